@@ -299,10 +299,19 @@ impl Node {
 
     /// Carries out a read that was deferred with [`Platform::read_later`].
     pub fn on_pending_read(&self, read: &PendingRead) {
+        self.read_deferred(read, platform::Deferral::Long);
+    }
+
+    /// Carries out a read that was deferred with [`Platform::read_from_disk`].
+    pub fn on_disk_read(&self, read: &PendingRead) {
+        self.read_deferred(read, platform::Deferral::Disk);
+    }
+
+    fn read_deferred(&self, read: &PendingRead, deferral: platform::Deferral) {
         if read.coordinator == self.context.local {
-            self.coordinator.on_pending_read(read);
+            self.coordinator.on_pending_read(read, deferral);
         } else {
-            self.replica.on_pending_read(read);
+            self.replica.on_pending_read(read, deferral);
         }
     }
 

@@ -58,6 +58,15 @@ pub struct PendingRead {
     pub position: LogPosition,
 }
 
+/// Why a read is deferred.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Deferral {
+    /// It has many rows, or its thread has read much already.
+    Long,
+    /// It has to wait for the disk.
+    Disk,
+}
+
 /// Called with the hash of a password.
 pub type HashListener = Box<dyn FnOnce(Result<String, CqlError>) + Send>;
 
@@ -84,6 +93,10 @@ pub trait Platform: Send + Sync {
     /// Defers a long read to another thread, which calls `Node::on_pending_read` with it. An error means that the read
     /// was not queued and will not be carried out.
     fn read_later(&self, read: PendingRead) -> Result<(), ReplicaFailure>;
+    /// The same for a short read that has to wait for the disk, and `Node::on_disk_read`.
+    fn read_from_disk(&self, read: PendingRead) -> Result<(), ReplicaFailure> {
+        self.read_later(read)
+    }
     /// Does what waits for the disk, if possible while the caller goes on. One work at a time: the next one waits.
     fn in_background(&self, work: Box<dyn FnOnce() + Send>) {
         work();

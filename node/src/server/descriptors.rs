@@ -18,3 +18,10 @@ pub(super) fn raise_limit() {
         tracing::warn!("at most {count} file descriptors: clients and files may need more (ulimit -n, LimitNOFILE)");
     }
 }
+
+/// How many data files the store keeps open: a quarter of the limit, and enough for 2 TB at most. A read of a file that is not
+/// open takes several accesses to the disk instead of one.
+#[cfg(feature = "rocksdb")]
+pub(super) fn for_data_files() -> i32 {
+    (getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX) / 4).clamp(512, 32_768) as i32
+}

@@ -1,5 +1,6 @@
-//! Thread pool for long reads of this replica: scans, long slices, and the rest of reads of many partitions. The
-//! runtime's threads handle gossip, connections and short requests, which must not wait for them.
+//! Thread pools for deferred reads of this replica: one for scans, long slices and the rest of reads of many partitions, and one
+//! for short reads that wait for the disk. The runtime's threads handle gossip, connections and other requests, which
+//! must not wait for them.
 
 use std::collections::VecDeque;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -11,14 +12,17 @@ use parking_lot::{Condvar, Mutex};
 use crate::assembly::PendingRead;
 use crate::message::ReplicaFailure;
 
-/// Maximum number of queued reads. Further ones are refused: the coordinator counts this replica as failed, asks
+/// Maximum number of queued long reads. Further ones are refused: the coordinator counts this replica as failed, asks
 /// another one, and answers READ_FAILURE if there is none. A queued read takes some hundred bytes; its result takes
 /// about 1 MiB at most, once it runs. 64 to 65,536.
 pub const WAITING_MAX: usize = 4_096;
+/// The same for reads that wait for the disk: those of eight connections that send all they may. 4,096 to 65,536.
+pub const DISK_WAITING_MAX: usize = 32_768;
 
 /// A queue of reads, with the threads that execute them.
 pub struct ReadPool {
     queue: Arc<Queue>,
+    waiting_max: usize,
     threads: Mutex<Vec<JoinHandle<()>>>,
 }
 
@@ -61,11 +65,16 @@ pub fn default_threads() -> usize {
 
 impl ReadPool {
     /// Starts the threads, which call `read` with the queued reads, in order.
-    pub fn start(threads: usize, read: impl Fn(PendingRead) + Send + Clone + 'static) -> std::io::Result<Self> {
-        let pool = ReadPool { queue: Arc::default(), threads: Mutex::default() };
+    pub fn start(
+        name: &str,
+        threads: usize,
+        waiting_max: usize,
+        read: impl Fn(PendingRead) + Send + Clone + 'static,
+    ) -> std::io::Result<Self> {
+        let pool = ReadPool { queue: Arc::default(), waiting_max, threads: Mutex::default() };
         for number in 0..threads {
             let (queue, read) = (pool.queue.clone(), read.clone());
-            let thread = std::thread::Builder::new().name(format!("reader-{number}"));
+            let thread = std::thread::Builder::new().name(format!("{name}-{number}"));
             pool.threads.lock().push(thread.spawn(move || queue.work_off(&read))?);
         }
         pool.queue.state.lock().threads = threads;
@@ -75,7 +84,7 @@ impl ReadPool {
     /// Queues a read; fails if the queue is full.
     pub fn submit(&self, read: PendingRead) -> Result<(), ReplicaFailure> {
         let mut state = self.queue.state.lock();
-        if state.is_closed || state.waiting.len() >= WAITING_MAX {
+        if state.is_closed || state.waiting.len() >= self.waiting_max {
             state.refused += 1;
             return Err(ReplicaFailure::Overloaded);
         }
@@ -191,7 +200,7 @@ mod tests {
         let (tell, told) = mpsc::channel();
         let (open, gate) = mpsc::channel::<()>();
         let gate = Arc::new(Mutex::new(gate));
-        let pool = ReadPool::start(1, move |read| {
+        let pool = ReadPool::start("reader", 1, WAITING_MAX, move |read| {
             if read.reply_to.operation.0 == 0 {
                 let _ = gate.lock().recv();
             }
@@ -220,7 +229,8 @@ mod tests {
     fn a_pool_that_is_closing_can_be_looked_at() {
         let (open, gate) = mpsc::channel::<()>();
         let gate = Arc::new(Mutex::new(gate));
-        let pool = ReadPool::start(1, move |_| assert!(gate.lock().recv().is_err())).expect("threads");
+        let pool =
+            ReadPool::start("reader", 1, WAITING_MAX, move |_| assert!(gate.lock().recv().is_err())).expect("threads");
         pool.submit(read(0)).expect("room");
         while pool.read().running == 0 {
             std::thread::yield_now();

@@ -79,7 +79,7 @@ pub async fn start_node(settings: Settings) -> Result<Running> {
     let disk = DiskSpace::new(settings.data_dir().to_owned(), settings.min_free_space_per_drive.bytes);
     let audit = settings.has_audit_log().then(|| AuditLog::start(&settings, store.clone()));
     let audit = audit.transpose().context("the audit log")?;
-    let world = World::new(links.clone(), store.clone(), committers, usize::from(SHARDS), disk, audit)?;
+    let world = World::new(links.clone(), store.clone(), committers, usize::from(SHARDS), disk, audit, &settings)?;
     let mut config = ClusterConfig { format_version_max, ..ClusterConfig::default() };
     config.gossip.phi_convict_threshold = settings.phi_convict_threshold;
     config.founding_seeds = settings.founding_seeds.into();
@@ -165,6 +165,7 @@ fn open_engine(dir: &Path, settings: &Settings) -> Result<Arc<dyn Engine>> {
         block_cache_bytes: settings.block_cache_size.bytes as usize,
         write_buffer_bytes,
         wal_bytes_max: (4 * write_buffer_bytes as u64).max(256 << 20),
+        open_files_max: super::descriptors::for_data_files(),
         // If there are other nodes, they have what a damaged end of the commit log has lost.
         may_lose_tail: !settings.seed_hosts.is_empty()
             || settings.seeds.iter().any(|seed| *seed != settings.told_address()),
@@ -325,6 +326,7 @@ impl Running {
         let background = self.background;
         let closed = tokio::task::spawn_blocking(move || {
             drop(background);
+            world.disk_readers.close();
             world.readers.close();
             world.close_committers();
             world.store.sync().and_then(|()| lost_tail::stopped_in_order(&world.store))

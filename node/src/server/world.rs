@@ -19,12 +19,13 @@ use super::disk_space::DiskSpace;
 use super::links::{Inbox, Links};
 use super::native::events::EventListeners;
 use super::passwords::Passwords;
-use super::read_pool::{self, ReadPool};
+use super::read_pool::{DISK_WAITING_MAX, ReadPool, WAITING_MAX, default_threads};
 use crate::assembly::client::ClientEvent;
 use crate::assembly::{CommitTicket, HashListener, Node, PendingRead, Platform};
 use crate::audit::AuditEvent;
 use crate::cluster::Records;
 use crate::message::{Destination, ReplicaFailure, Stamped};
+use crate::settings::Settings;
 
 /// Told when a mutation is committed.
 pub struct Committed {
@@ -66,6 +67,8 @@ pub struct World {
     pub audit: Option<AuditLog>,
     /// Threads of long reads.
     pub readers: ReadPool,
+    /// Threads of short reads that wait for the disk.
+    pub disk_readers: ReadPool,
     /// Of the data.
     pub disk: DiskSpace,
     /// Of snapshots, out of the cluster.
@@ -85,14 +88,20 @@ impl World {
         shards: usize,
         disk: DiskSpace,
         audit: Option<AuditLog>,
+        settings: &Settings,
     ) -> std::io::Result<Arc<Self>> {
         let node: Arc<OnceLock<Weak<Node>>> = Arc::default();
-        let reader = node.clone();
-        let readers = ReadPool::start(read_pool::default_threads(), move |read| {
-            if let Some(node) = reader.get().and_then(Weak::upgrade) {
-                node.on_pending_read(&read);
+        let by_node = |carry_out: fn(&Node, &PendingRead)| {
+            let node = node.clone();
+            move |read| {
+                if let Some(node) = node.get().and_then(Weak::upgrade) {
+                    carry_out(&node, &read);
+                }
             }
-        })?;
+        };
+        let readers = ReadPool::start("reader", default_threads(), WAITING_MAX, by_node(Node::on_pending_read))?;
+        let disk_threads = usize::from(settings.concurrent_reads);
+        let disk_readers = ReadPool::start("disk-reader", disk_threads, DISK_WAITING_MAX, by_node(Node::on_disk_read))?;
         Ok(Arc::new(World {
             links,
             store,
@@ -104,6 +113,7 @@ impl World {
             passwords: Passwords::start()?,
             audit,
             readers,
+            disk_readers,
             uploads: Uploads::new(disk.folder().join("snapshots")),
             disk,
             writer: parking_lot::Mutex::default(),
@@ -202,6 +212,10 @@ impl Platform for World {
 
     fn read_later(&self, read: PendingRead) -> Result<(), ReplicaFailure> {
         self.readers.submit(read)
+    }
+
+    fn read_from_disk(&self, read: PendingRead) -> Result<(), ReplicaFailure> {
+        self.disk_readers.submit(read)
     }
 
     fn in_background(&self, work: Box<dyn FnOnce() + Send>) {

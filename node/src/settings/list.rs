@@ -220,6 +220,9 @@ settings! {
     /// Number of threads that commit writes, each of which syncs a part of the commit log.
     committers: u16 = 1, in 1..=64;
 
+    /// Number of short reads that wait for the disk at once, each on a thread; more for disks that are fast only with many requests.
+    concurrent_reads: u16 = 32, in 1..=1024;
+
     /// Time between two purges of [tombstones](healing.md#deletions) older than `gc_grace_seconds`; a shorter one frees disk
     /// space sooner and reads more.
     purge_interval: Duration = hours(1), in seconds(10)..=days(30);

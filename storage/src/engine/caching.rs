@@ -71,6 +71,15 @@ impl Engine for CachingEngine {
         self.engine.snapshot()
     }
 
+    fn get_cached(&self, space: Space, key: &[u8]) -> Result<Option<Bytes>, EngineError> {
+        let read = || self.engine.get_cached(space, key);
+        if space == Space::Rows { self.cache.get_or_read(key, read) } else { read() }
+    }
+
+    fn snapshot_cached(&self) -> Result<Box<dyn Snapshot + '_>, EngineError> {
+        self.engine.snapshot_cached()
+    }
+
     fn sync(&self) -> Result<(), EngineError> {
         self.engine.sync()
     }

@@ -191,6 +191,9 @@ pub enum EngineError {
     /// It cannot be opened as asked.
     #[error("storage cannot be opened: {0}")]
     Open(String),
+    /// A read that was to use memory alone needs a file.
+    #[error("the data is not in memory")]
+    NotCached,
 }
 
 /// Estimated sizes, in bytes.
@@ -264,6 +267,16 @@ pub trait Engine: Send + Sync {
 
     /// A consistent view that later writes do not change.
     fn snapshot(&self) -> Result<Box<dyn Snapshot + '_>, EngineError>;
+
+    /// As [`Engine::get`], but fails with [`EngineError::NotCached`] instead of reading a file.
+    fn get_cached(&self, space: Space, key: &[u8]) -> Result<Option<Bytes>, EngineError> {
+        self.get(space, key)
+    }
+
+    /// A snapshot whose lookups and cursors fail with [`EngineError::NotCached`] instead of reading a file.
+    fn snapshot_cached(&self) -> Result<Box<dyn Snapshot + '_>, EngineError> {
+        self.snapshot()
+    }
 
     /// Syncs the log.
     fn sync(&self) -> Result<(), EngineError>;

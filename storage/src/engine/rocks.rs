@@ -10,6 +10,7 @@ mod encryption;
 mod errors;
 mod ingestion;
 mod options;
+mod reads;
 
 use std::path::{Path, PathBuf};
 use std::sync::atomic::AtomicU64;
@@ -18,9 +19,8 @@ use std::sync::{Arc, OnceLock};
 use bytes::Bytes;
 use rocksdb::statistics::Ticker;
 use rocksdb::{
-    BottommostLevelCompaction, Cache, ColumnFamily, ColumnFamilyDescriptor, CompactOptions, DB, DBRawIterator,
-    DBRecoveryMode, DEFAULT_COLUMN_FAMILY_NAME, FlushOptions, Options, ReadOptions, WriteBatch, WriteOptions,
-    properties,
+    BottommostLevelCompaction, Cache, ColumnFamily, ColumnFamilyDescriptor, CompactOptions, DB, DBRecoveryMode,
+    DEFAULT_COLUMN_FAMILY_NAME, FlushOptions, Options, ReadOptions, ReadTier, WriteBatch, WriteOptions, properties,
 };
 pub use starling_encryption::{KeyId, Keys, KeysError};
 
@@ -29,10 +29,11 @@ use encryption::OldFiles;
 use errors::{engine_error, open_error};
 use ingestion::INGESTED;
 use options::{SMALL_WRITE_BUFFER_BYTES, database_options, environment, space_options};
+use reads::{copied, read_options};
 
 use super::{
-    Batch, BatchOperation, Cursor, Direction, Durability, Engine, EngineError, EngineSize, EngineStats, KeyUse,
-    Snapshot, Space, StagedEntries, StagedFile,
+    Batch, BatchOperation, Durability, Engine, EngineError, EngineSize, EngineStats, KeyUse, Snapshot, Space,
+    StagedEntries, StagedFile,
 };
 
 /// Settings of the RocksDB engine.
@@ -85,6 +86,7 @@ pub struct RocksEngine {
     synced: WriteOptions,
     unsynced: WriteOptions,
     reads: ReadOptions,
+    cached_reads: ReadOptions,
     /// Gives access to the statistics.
     options: Options,
     settings: RocksSettings,
@@ -160,6 +162,7 @@ impl RocksEngine {
             synced,
             unsynced,
             reads,
+            cached_reads: read_options(ReadTier::BlockCache),
             options,
             settings,
             keys,
@@ -306,12 +309,19 @@ impl Engine for RocksEngine {
     }
 
     fn get(&self, space: Space, key: &[u8]) -> Result<Option<Bytes>, EngineError> {
-        let found = self.db.get_pinned_cf_opt(self.family(space)?, key, &self.reads);
-        Ok(found.map_err(|error| engine_error(&error))?.map(|value| Bytes::copy_from_slice(&value)))
+        copied(self.db.get_pinned_cf_opt(self.family(space)?, key, &self.reads))
     }
 
     fn snapshot(&self) -> Result<Box<dyn Snapshot + '_>, EngineError> {
-        Ok(Box::new(RocksSnapshot { engine: self, snapshot: self.db.snapshot() }))
+        Ok(self.snapshot_of(ReadTier::All))
+    }
+
+    fn get_cached(&self, space: Space, key: &[u8]) -> Result<Option<Bytes>, EngineError> {
+        copied(self.db.get_pinned_cf_opt(self.family(space)?, key, &self.cached_reads))
+    }
+
+    fn snapshot_cached(&self) -> Result<Box<dyn Snapshot + '_>, EngineError> {
+        Ok(self.snapshot_of(ReadTier::BlockCache))
     }
 
     fn sync(&self) -> Result<(), EngineError> {
@@ -451,103 +461,5 @@ impl Engine for RocksEngine {
 
     fn failure(&self) -> Option<EngineError> {
         self.failure.get().cloned()
-    }
-}
-
-struct RocksSnapshot<'a> {
-    engine: &'a RocksEngine,
-    snapshot: rocksdb::Snapshot<'a>,
-}
-
-impl RocksSnapshot<'_> {
-    fn cursor_with(
-        &self,
-        mut options: ReadOptions,
-        space: Space,
-        (start, end): (&[u8], &[u8]),
-        direction: Direction,
-    ) -> Result<Box<dyn Cursor + '_>, EngineError> {
-        options.set_iterate_lower_bound(start);
-        options.set_iterate_upper_bound(end);
-        let iterator = self.snapshot.raw_iterator_cf_opt(self.engine.family(space)?, options);
-        let next = if start < end { Next::First } else { Next::End };
-        Ok(Box::new(RocksCursor { iterator, direction, next }))
-    }
-}
-
-impl Snapshot for RocksSnapshot<'_> {
-    fn get(&self, space: Space, key: &[u8]) -> Result<Option<Bytes>, EngineError> {
-        let found = self.snapshot.get_pinned_cf(self.engine.family(space)?, key);
-        Ok(found.map_err(|error| engine_error(&error))?.map(|value| Bytes::copy_from_slice(&value)))
-    }
-
-    fn cursor(
-        &self,
-        space: Space,
-        start: &[u8],
-        end: &[u8],
-        direction: Direction,
-    ) -> Result<Box<dyn Cursor + '_>, EngineError> {
-        self.cursor_with(ReadOptions::default(), space, (start, end), direction)
-    }
-
-    fn cursor_uncached(&self, space: Space, start: &[u8], end: &[u8]) -> Result<Box<dyn Cursor + '_>, EngineError> {
-        let mut options = ReadOptions::default();
-        options.fill_cache(false);
-        self.cursor_with(options, space, (start, end), Direction::Forward)
-    }
-}
-
-/// The next step of a cursor.
-enum Next {
-    First,
-    Seek(Vec<u8>),
-    Step,
-    End,
-}
-
-struct RocksCursor<'a> {
-    iterator: DBRawIterator<'a>,
-    direction: Direction,
-    next: Next,
-}
-
-impl Cursor for RocksCursor<'_> {
-    fn advance(&mut self) -> Result<bool, EngineError> {
-        match (std::mem::replace(&mut self.next, Next::Step), self.direction) {
-            (Next::First, Direction::Forward) => self.iterator.seek_to_first(),
-            (Next::First, Direction::Reverse) => self.iterator.seek_to_last(),
-            (Next::Seek(key), Direction::Forward) => self.iterator.seek(key),
-            (Next::Seek(key), Direction::Reverse) => {
-                self.iterator.seek_for_prev(&key);
-                if self.iterator.key() == Some(&key) {
-                    self.iterator.prev();
-                }
-            }
-            (Next::Step, Direction::Forward) => self.iterator.next(),
-            (Next::Step, Direction::Reverse) => self.iterator.prev(),
-            (Next::End, _) => {
-                self.next = Next::End;
-                return Ok(false);
-            }
-        }
-        if self.iterator.valid() {
-            return Ok(true);
-        }
-        self.next = Next::End;
-        self.iterator.status().map_err(|error| engine_error(&error))?;
-        Ok(false)
-    }
-
-    fn seek(&mut self, key: &[u8]) {
-        self.next = Next::Seek(key.to_vec());
-    }
-
-    fn key(&self) -> &[u8] {
-        self.iterator.key().unwrap_or_default()
-    }
-
-    fn value(&self) -> &[u8] {
-        self.iterator.value().unwrap_or_default()
     }
 }

@@ -117,9 +117,9 @@ impl RowCache {
             lookups.hits.fetch_add(1, Ordering::Relaxed);
             return Ok(Some(row.value));
         }
-        lookups.misses.fetch_add(1, Ordering::Relaxed);
         let version = self.version(slot);
         let value = read()?;
+        lookups.misses.fetch_add(1, Ordering::Relaxed);
         if let (Some(value), Some(version)) = (&value, version)
             && self.admits(slot, hash)
         {

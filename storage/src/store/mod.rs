@@ -360,32 +360,41 @@ impl Store {
     /// Like [`Store::read`], but returns `None` if more than `rows_max` slices or rows must be read: for callers that
     /// must not block for long.
     pub fn read_within(&self, command: &ReadCommand, rows_max: u32) -> Result<Option<ReadResult>, StoreError> {
-        self.check_table(command.table)?;
-        if command.slices.len() > rows_max as usize {
-            return Ok(None);
-        }
-        let mut read = self.engine_read(command, Some(rows_max));
-        let (result, is_whole) = read.run()?;
-        self.queue_folds(read.fold_hints);
-        Ok(is_whole.then_some(result))
+        Ok(self.run_read(self.engine_read(command, Some(rows_max)), false)?.map(|found| found.result))
     }
 
     /// Reads rows of one partition, and lists only those with something alive. Rows without that are skipped if an earlier
     /// read has found many of them side by side. `rows_max` as in [`Store::read_within`].
     pub fn read_live(&self, command: &ReadCommand, rows_max: Option<u32>) -> Result<Option<LiveRead>, StoreError> {
-        let ReadTarget::Partition { token, .. } = &command.target else {
-            let result = rows_max.map_or_else(|| self.read(command).map(Some), |rows| self.read_within(command, rows));
-            return Ok(result?.map(LiveRead::from));
-        };
+        self.run_read(self.engine_read(command, rows_max), true)
+    }
+
+    /// As [`Store::read_live`] if `live_only`, else as [`Store::read_within`], but fails with [`EngineError::NotCached`] instead of
+    /// reading a file: for callers that must not wait for the disk.
+    pub fn read_cached(
+        &self,
+        command: &ReadCommand,
+        rows_max: u32,
+        live_only: bool,
+    ) -> Result<Option<LiveRead>, StoreError> {
+        self.run_read(EngineRead { is_cached_only: true, ..self.engine_read(command, Some(rows_max)) }, live_only)
+    }
+
+    fn run_read<'a>(&'a self, mut read: EngineRead<'a>, live_only: bool) -> Result<Option<LiveRead>, StoreError> {
+        let command = read.command;
         self.check_table(command.table)?;
-        if rows_max.is_some_and(|rows_max| command.slices.len() > rows_max as usize) {
+        if read.rows_max.is_some_and(|rows_max| command.slices.len() > rows_max as usize) {
             return Ok(None);
         }
-        let mut read = self.engine_read(command, rows_max);
-        read.dead_runs = self.shards.get(self.shard_of(*token)).map(|shard| &shard.dead_runs);
-        let (live, is_whole) = read.run_live(self.settings.dead_run_rows_min.max(1))?;
+        let (found, is_whole) = match &command.target {
+            ReadTarget::Partition { token, .. } if live_only => {
+                read.dead_runs = self.shards.get(self.shard_of(*token)).map(|shard| &shard.dead_runs);
+                read.run_live(self.settings.dead_run_rows_min.max(1))?
+            }
+            _ => read.run().map(|(result, is_whole)| (result.into(), is_whole))?,
+        };
         self.queue_folds(read.fold_hints);
-        Ok(is_whole.then_some(live))
+        Ok(is_whole.then_some(found))
     }
 
     fn engine_read<'a>(&'a self, command: &'a ReadCommand, rows_max: Option<u32>) -> EngineRead<'a> {
@@ -394,6 +403,7 @@ impl Store {
             filter: &self.filter,
             command,
             rows_max,
+            is_cached_only: false,
             fold_threshold: self.settings.fold_threshold.max(2),
             fold_hints: Vec::new(),
             dead_runs: None,

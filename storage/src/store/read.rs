@@ -28,6 +28,8 @@ pub(crate) struct EngineRead<'a> {
     pub(crate) command: &'a ReadCommand,
     /// Maximum number of rows; the read is aborted beyond it.
     pub(crate) rows_max: Option<u32>,
+    /// Whether the read fails instead of reading a file.
+    pub(crate) is_cached_only: bool,
     /// Number of fragments from which on a key is folded.
     pub(crate) fold_threshold: u8,
     /// Keys to fold.
@@ -38,7 +40,7 @@ pub(crate) struct EngineRead<'a> {
     pub(super) taken_runs: Option<TakenRuns>,
 }
 
-impl EngineRead<'_> {
+impl<'a> EngineRead<'a> {
     /// Executes the read. Returns the result, and whether it is complete or the read was aborted.
     pub(crate) fn run(&mut self) -> Result<(ReadResult, bool), StoreError> {
         let mut collector = Collector::new(self.command).within(self.rows_max);
@@ -64,6 +66,14 @@ impl EngineRead<'_> {
         Ok((read, is_whole))
     }
 
+    fn get_row(&self, key: &[u8]) -> Result<Option<Bytes>, EngineError> {
+        if self.is_cached_only { self.engine.get_cached(Space::Rows, key) } else { self.engine.get(Space::Rows, key) }
+    }
+
+    fn snapshot(&self) -> Result<Box<dyn Snapshot + 'a>, EngineError> {
+        if self.is_cached_only { self.engine.snapshot_cached() } else { self.engine.snapshot() }
+    }
+
     fn collect(&mut self, collector: &mut Collector<'_>) -> Result<(), StoreError> {
         match &self.command.target {
             ReadTarget::Partition { token, key } => self.partition(collector, *token, key),
@@ -81,7 +91,7 @@ impl EngineRead<'_> {
         }
         let prefix = key::partition_prefix(command.table, token, key);
         if !command.has_clustering {
-            if let Some(value) = undamaged(self.engine.get(Space::Rows, &prefix))? {
+            if let Some(value) = undamaged(self.get_row(&prefix))? {
                 let row = self.decode(Space::Rows, &prefix, value)?;
                 collector.begin(token, key.clone(), Header::default());
                 collector.row(Bytes::new(), row);
@@ -90,10 +100,9 @@ impl EngineRead<'_> {
             return Ok(());
         }
         let single_rows = regions.len() <= POINT_LOOKUPS_MAX && regions.iter().all(|r| r.single_row().is_some());
-        let engine = self.engine;
         if single_rows && regions.len() == 1 && !self.filter.may_contain(&prefix) {
             let row_key = [prefix.as_slice(), &regions[0].start].concat();
-            let value = engine.get(Space::Rows, &row_key)?;
+            let value = self.get_row(&row_key)?;
             // Checked again: a deletion that was committed before this row is in the filter by now.
             if !self.filter.may_contain(&prefix) {
                 collector.begin(token, key.clone(), Header::default());
@@ -110,11 +119,11 @@ impl EngineRead<'_> {
         let snapshot = match self.dead_runs.filter(|_| !single_rows) {
             Some(dead_runs) => {
                 let taken = dead_runs.lock().take(&prefix);
-                let snapshot = engine.snapshot()?;
+                let snapshot = self.snapshot()?;
                 self.taken_runs = taken.map(|taken| dead_runs.lock().confirm(&prefix, taken));
                 snapshot
             }
-            None => engine.snapshot()?,
+            None => self.snapshot()?,
         };
         // After the snapshot, as the filter then has all headers in it.
         let header = match self.filter.may_contain(&prefix) {
@@ -232,8 +241,7 @@ impl EngineRead<'_> {
         if first >= last {
             return Ok(());
         }
-        let engine = self.engine;
-        let snapshot = engine.snapshot()?;
+        let snapshot = self.snapshot()?;
         let mut rows = PositionedCursor::new(snapshot.cursor(Space::Rows, &first, &last, Direction::Forward)?)?;
         let is_inside_partition = command.resume.as_ref().is_some_and(|resume| resume.clustering.is_some());
         if !command.has_clustering && command.slices.is_empty() && !is_inside_partition {

@@ -168,6 +168,10 @@ pub fn agrees_with_the_model(engine: Arc<dyn Engine>, steps: Vec<Step>, reads: V
         }
         let rows = model(&mutations, NOW_S);
         let command = &reads[number % reads.len()];
+        match store.read_cached(command, 10_000, false) {
+            Err(StoreError::Engine(starling_storage::engine::EngineError::NotCached)) => {}
+            cached => assert_eq!(cached, store.read(command).map(|whole| Some(whole.into())), "{command:?}"),
+        }
         let found = read_pages(command, |command| store.read(command).expect("reads"));
         assert_eq!(found, expected(&rows, command), "{command:?}");
         is_all_or_nothing_within_few_rows(&store, command);

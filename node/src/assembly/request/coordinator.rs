@@ -14,7 +14,7 @@ use super::super::anti_entropy::AntiEntropy;
 use super::super::context::Context;
 use super::super::handoff::HintedHandoff;
 use super::super::log::EpochLog;
-use super::super::platform::{CommitTicket, PendingRead};
+use super::super::platform::{CommitTicket, Deferral, PendingRead};
 use super::super::{Depth, Depths};
 use super::parked::Parked;
 use super::replica::{ReadReply, Replica};
@@ -126,14 +126,16 @@ impl Coordinator {
     }
 
     /// Carries out a deferred read of this node's own data.
-    pub fn on_pending_read(&self, read: &PendingRead) {
+    pub fn on_pending_read(&self, read: &PendingRead, deferral: Deferral) {
         let shard = self.shards.get(read.reply_to.operation.shard());
         if !shard.is_some_and(|shard| shard.lock().is_open(read.reply_to.operation)) {
             // The operation has ended, so that the result would be thrown away.
             self.context.metrics.late_reads.fetch_add(1, Ordering::Relaxed);
             return;
         }
-        self.on_answer(read.reply_to, self.context.local, self.replica.read(read));
+        if let Some(answer) = self.replica.read(read, deferral) {
+            self.on_answer(read.reply_to, self.context.local, answer);
+        }
     }
 
     /// Handles the deadlines of one shard that have passed. Returns the monotonic time of the next one, in
@@ -238,7 +240,7 @@ impl Coordinator {
                     ReadReply { coordinator: local, reply_to, digest_only, live_only },
                     command,
                     position,
-                    turn.is_long(),
+                    turn.deferral(),
                 ) {
                     self.deliver(reply_to, local, answer, turn);
                 }

@@ -328,7 +328,7 @@ impl Coordinator {
     /// Reads what this node alone may answer, without the bookkeeping for other replicas' answers. `None`: it has to be done with
     /// it, as it takes long or cannot be answered now.
     fn read_alone(&self, fence: Fence, command: &ReadCommand, turn: &mut WorkBatch) -> Option<ReadResult> {
-        if turn.is_long() || command.is_scan() {
+        if turn.deferral().is_some() || command.is_scan() {
             return None;
         }
         let mut position = LogPosition::ZERO;
@@ -338,11 +338,7 @@ impl Coordinator {
         });
         owner.and_then(|()| self.anti_entropy.check_read(false, command)).ok()?;
         self.anti_entropy.note_foreground();
-        let result = self.replica.read_alone(command, position);
-        if result.is_none() {
-            turn.end_early();
-        }
-        result
+        self.replica.read_alone(command, position).map_err(|deferral| turn.defer(deferral)).ok()
     }
 
     /// Ends a read whose commands have all ended, or one of which has failed.

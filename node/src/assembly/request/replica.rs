@@ -14,7 +14,8 @@ use super::super::View;
 use super::super::anti_entropy::AntiEntropy;
 use super::super::context::Context;
 use super::super::log::EpochLog;
-use super::super::platform::{CommitTicket, PendingRead};
+use super::super::platform::{CommitTicket, Deferral, PendingRead};
+use super::file_latency::FileLatency;
 use crate::cluster::LogPosition;
 use crate::coordinate::ReplicaResponse;
 use crate::message::{
@@ -38,16 +39,23 @@ pub struct ReadReply {
     pub live_only: bool,
 }
 
+/// What came of a read on the thread on which it arrived.
+enum Attempt {
+    Found(LiveRead),
+    Deferred(Deferral),
+}
+
 /// Applies mutations to this node's data, and reads it.
 pub struct Replica {
     context: Arc<Context>,
     log: Arc<EpochLog>,
     anti_entropy: Arc<AntiEntropy>,
+    files: FileLatency,
 }
 
 impl Replica {
     pub fn new(context: Arc<Context>, log: Arc<EpochLog>, anti_entropy: Arc<AntiEntropy>) -> Self {
-        Replica { context, log, anti_entropy }
+        Replica { context, log, anti_entropy, files: FileLatency::default() }
     }
 
     /// Takes another coordinator's request for this replica.
@@ -98,33 +106,36 @@ impl Replica {
     }
 
     /// Reads this node's own data for a request that it coordinates. `None`: the read was deferred, which happens to
-    /// long ones, and to all if the turn `is_long` already.
+    /// long ones, to those that wait for the disk, and to all with a `deferral`.
     pub fn read_own(
         &self,
         reply: ReadReply,
         command: Arc<ReadCommand>,
         position: LogPosition,
-        is_long: bool,
+        deferral: Option<Deferral>,
     ) -> Option<ReplicaResponse> {
-        let read = if is_long { Ok(None) } else { self.read_briefly(&command, reply.live_only) };
+        let read = deferral.map_or_else(|| self.attempt(&command, reply.live_only), |why| Ok(Attempt::Deferred(why)));
         match read {
-            Ok(Some(found)) => Some(self.checked(&command, position, answer_of(found, reply.digest_only))),
-            Ok(None) => self.read_later(reply, command, position).err().map(ReplicaResponse::Failed),
+            Ok(Attempt::Found(found)) => Some(self.checked(&command, position, answer_of(found, reply.digest_only))),
+            Ok(Attempt::Deferred(why)) => self.defer(why, reply, command, position).err().map(ReplicaResponse::Failed),
             Err(failure) => Some(ReplicaResponse::Failed(failure)),
         }
     }
 
-    /// Reads this node's own data for a request that needs no other replica's answer. `None` if that takes long or fails.
-    pub fn read_alone(&self, command: &ReadCommand, position: LogPosition) -> Option<ReadResult> {
-        let found = self.read_briefly(command, true).ok()??;
-        self.context.check_answered(command, position).is_ok().then_some(found.result)
+    /// Reads this node's own data for a request that needs no other replica's answer. `Err` if that takes long or fails.
+    pub fn read_alone(&self, command: &ReadCommand, position: LogPosition) -> Result<ReadResult, Deferral> {
+        match self.attempt(command, true) {
+            Ok(Attempt::Found(found)) if self.context.check_answered(command, position).is_ok() => Ok(found.result),
+            Ok(Attempt::Deferred(why)) => Err(why),
+            Ok(Attempt::Found(_)) | Err(_) => Err(Deferral::Long),
+        }
     }
 
-    /// Carries out a deferred read for a request that this node coordinates.
-    pub fn read(&self, read: &PendingRead) -> ReplicaResponse {
-        let found = self.read_all(&read.command, read.live_only);
+    /// Carries out a deferred read for a request that this node coordinates. `None`: it was deferred again.
+    pub fn read(&self, read: &PendingRead, deferral: Deferral) -> Option<ReplicaResponse> {
+        let found = self.read_deferred(read, deferral).transpose()?;
         let answer = found.map_or_else(ReplicaResponse::Failed, |found| answer_of(found, read.digest_only));
-        self.checked(&read.command, read.position, answer)
+        Some(self.checked(&read.command, read.position, answer))
     }
 
     /// The answer, if the replicas of what was read are still those that they were.
@@ -133,7 +144,7 @@ impl Replica {
     }
 
     /// Carries out a deferred read of another coordinator.
-    pub fn on_pending_read(&self, read: &PendingRead) {
+    pub fn on_pending_read(&self, read: &PendingRead, deferral: Deferral) {
         let config = &self.context.config;
         let timeout_ms = config.settings.range_request_timeout.ms.max(config.settings.read_request_timeout.ms);
         if self.context.now().us.saturating_sub(read.came_us) >= timeout_ms.saturating_mul(1_000) {
@@ -141,7 +152,7 @@ impl Replica {
             self.context.metrics.late_reads.fetch_add(1, Ordering::Relaxed);
             return;
         }
-        let found = self.read_all(&read.command, read.live_only);
+        let Some(found) = self.read_deferred(read, deferral).transpose() else { return };
         let answer = found.map_or_else(ReplicaAnswer::Failed, |found| encoded(&found, read.digest_only));
         let answer = self.context.check_answered(&read.command, read.position).err().unwrap_or(answer);
         self.answer(read.coordinator, read.reply_to, answer);
@@ -185,12 +196,12 @@ impl Replica {
             self.anti_entropy.check_read(is_resync, &command)?;
             view.check_read(fence, reply.coordinator, &command)?;
             let position = view.metadata.position;
-            match self.read_briefly(&command, reply.live_only)? {
-                Some(found) => {
+            match self.attempt(&command, reply.live_only)? {
+                Attempt::Found(found) => {
                     self.context.check_answered(&command, position)?;
                     self.answer(reply.coordinator, reply.reply_to, encoded(&found, reply.digest_only));
                 }
-                None => self.read_later(reply, Arc::new(command), position)?,
+                Attempt::Deferred(why) => self.defer(why, reply, Arc::new(command), position)?,
             }
             Ok(())
         });
@@ -199,16 +210,42 @@ impl Replica {
         }
     }
 
-    /// Reads on the present thread; `None` if that would take too long.
-    fn read_briefly(&self, command: &ReadCommand, live_only: bool) -> Result<Option<LiveRead>, ReplicaFailure> {
+    /// Reads on the present thread, unless that would take too long.
+    fn attempt(&self, command: &ReadCommand, live_only: bool) -> Result<Attempt, ReplicaFailure> {
         if command.is_scan() {
-            return Ok(None);
+            return Ok(Attempt::Deferred(Deferral::Long));
         }
+        let found = match self.context.store.read_cached(command, BRIEF_ROWS_MAX, live_only && command.has_clustering) {
+            Err(StoreError::Engine(EngineError::NotCached)) if self.files.is_slow() => {
+                return Ok(Attempt::Deferred(Deferral::Disk));
+            }
+            Err(StoreError::Engine(EngineError::NotCached)) => self.read_files(command, live_only)?,
+            found => found.map_err(|error| storage_failure(&error))?,
+        };
+        Ok(found.map_or(Attempt::Deferred(Deferral::Long), Attempt::Found))
+    }
+
+    /// A short read that needs files; `None` if it turns out to be long.
+    fn read_files(&self, command: &ReadCommand, live_only: bool) -> Result<Option<LiveRead>, ReplicaFailure> {
+        let began = self.context.now();
         let found = match live_only && command.has_clustering {
             true => self.context.store.read_live(command, Some(BRIEF_ROWS_MAX)),
             false => self.context.store.read_within(command, BRIEF_ROWS_MAX).map(|found| found.map(LiveRead::from)),
         };
+        self.files.record(self.context.now().us.saturating_sub(began.us));
         found.map_err(|error| storage_failure(&error))
+    }
+
+    /// `None`: a read of the disk has turned out to be long, and waits with the other long ones.
+    fn read_deferred(&self, read: &PendingRead, deferral: Deferral) -> Result<Option<LiveRead>, ReplicaFailure> {
+        let found = match deferral {
+            Deferral::Long => Some(self.read_all(&read.command, read.live_only)?),
+            Deferral::Disk => self.read_files(&read.command, read.live_only)?,
+        };
+        if found.is_none() {
+            self.context.platform.read_later(read.clone())?;
+        }
+        Ok(found)
     }
 
     fn read_all(&self, command: &ReadCommand, live_only: bool) -> Result<LiveRead, ReplicaFailure> {
@@ -219,15 +256,19 @@ impl Replica {
         found.map_err(|error| storage_failure(&error))
     }
 
-    fn read_later(
+    fn defer(
         &self,
+        deferral: Deferral,
         ReadReply { coordinator, reply_to, digest_only, live_only }: ReadReply,
         command: Arc<ReadCommand>,
         position: LogPosition,
     ) -> Result<(), ReplicaFailure> {
         let came_us = self.context.now().us;
         let read = PendingRead { coordinator, reply_to, command, digest_only, live_only, came_us, position };
-        self.context.platform.read_later(read)
+        match deferral {
+            Deferral::Long => self.context.platform.read_later(read),
+            Deferral::Disk => self.context.platform.read_from_disk(read),
+        }
     }
 }
 

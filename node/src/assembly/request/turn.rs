@@ -1,6 +1,7 @@
 //! One thread's work on operations without a pause: those that end start their next reads, and so on until all wait for
 //! other replicas.
 
+use super::super::platform::Deferral;
 use super::shard::Ended;
 use crate::coordinate::Instant;
 
@@ -15,24 +16,24 @@ pub(super) struct WorkBatch {
     /// read of many local partitions does not exhaust the stack.
     pub ended: Vec<Ended>,
     began_us: Option<u64>,
-    is_long: bool,
+    deferral: Option<Deferral>,
 }
 
 impl WorkBatch {
     /// Updates how long the turn has taken.
     pub fn note(&mut self, now: Instant) {
         let began_us = *self.began_us.get_or_insert(now.us);
-        self.is_long = now.us.saturating_sub(began_us) > PATIENCE_US;
+        self.deferral = (now.us.saturating_sub(began_us) > PATIENCE_US).then_some(Deferral::Long);
     }
 
-    /// Has further reads move to other threads, as after one that is too long for this one.
-    pub fn end_early(&mut self) {
-        self.is_long = true;
+    /// Has the next read move to another thread without a second attempt on this one.
+    pub fn defer(&mut self, deferral: Deferral) {
+        self.deferral = Some(deferral);
     }
 
-    /// Whether the turn has taken longer than its limit.
-    pub fn is_long(&self) -> bool {
-        self.is_long
+    /// Why the next read has to move to another thread, if it has.
+    pub fn deferral(&self) -> Option<Deferral> {
+        self.deferral
     }
 }
 
@@ -45,7 +46,7 @@ mod tests {
         let mut turn = WorkBatch::default();
         let is_long_at = |turn: &mut WorkBatch, us| {
             turn.note(Instant { us });
-            turn.is_long()
+            turn.deferral() == Some(Deferral::Long)
         };
         assert!(!is_long_at(&mut turn, 1_000_000));
         assert!(!is_long_at(&mut turn, 1_000_000 + PATIENCE_US));

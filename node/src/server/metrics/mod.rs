@@ -222,6 +222,7 @@ impl Collector for NodeFigures {
         hints::write(&mut page, &self.node, &self.world.store)?;
         repair::write(&mut page, &self.node, &self.world.store)?;
         reads::write(&mut page, &self.node, &self.world.readers)?;
+        reads::write_of_disk(&mut page, &self.world.disk_readers)?;
         access::write(&mut page, &self.native, &self.world)?;
         storage::write(&mut page, &self.world)
     }

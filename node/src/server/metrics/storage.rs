@@ -107,7 +107,7 @@ fn write_engine(page: &mut Page<'_>, figures: &EngineStats) -> fmt::Result {
     page.gauges("engine_files", "Sorted files by level.", levels)?;
     let counters = [
         ("engine_block_cache_hits", "Lookups that found a block in the cache.", figures.block_cache_hits),
-        ("engine_block_cache_misses", "Lookups that read a block from a file.", figures.block_cache_misses),
+        ("engine_block_cache_misses", "Lookups of a block that was not in the cache.", figures.block_cache_misses),
         ("engine_row_cache_hits", "Lookups that found their row in the row cache.", figures.row_cache_hits),
         ("engine_row_cache_misses", "Lookups that did not.", figures.row_cache_misses),
         ("engine_wal_written_bytes", "Written to the log.", figures.wal_written_bytes),

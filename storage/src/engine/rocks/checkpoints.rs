@@ -6,8 +6,9 @@ use std::sync::OnceLock;
 use std::sync::atomic::AtomicU64;
 
 use rocksdb::checkpoint::Checkpoint;
-use rocksdb::{Cache, ColumnFamilyDescriptor, DB, ReadOptions, WriteOptions};
+use rocksdb::{Cache, ColumnFamilyDescriptor, DB, ReadOptions, ReadTier, WriteOptions};
 
+use super::reads::read_options;
 use super::{
     BackgroundWrites, Batch, Durability, Engine, EngineError, Keys, OldFiles, RocksEngine, RocksSettings, Space,
     database_options, encryption, engine_error, open_error, space_options,
@@ -43,6 +44,7 @@ impl RocksEngine {
         let db = DB::open_cf_descriptors_read_only(&options, path, spaces, false);
         let db = db.map_err(|error| encryption::explain(open_error(path, &error), path, keys))?;
         Ok(RocksEngine {
+            cached_reads: read_options(ReadTier::BlockCache),
             db,
             path: path.to_owned(),
             synced: WriteOptions::default(),

@@ -1,4 +1,4 @@
-//! Scans and other long reads run on threads of their own, and delay neither gossip nor short requests.
+//! Scans, other long reads and reads of the disk run on threads of their own, and delay neither gossip nor short requests.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -38,6 +38,8 @@ fn with_timeout(ms: u64) -> NodeConfig {
 struct GatedEngine {
     inner: MemoryEngine,
     is_slow: AtomicBool,
+    /// Whether snapshots need the disk.
+    is_cold: AtomicBool,
     panics_left: AtomicUsize,
     is_shut: Mutex<bool>,
     opened: Condvar,
@@ -50,6 +52,7 @@ impl GatedEngine {
         Arc::new(GatedEngine {
             inner: MemoryEngine::new(MemorySettings::default()),
             is_slow: AtomicBool::new(false),
+            is_cold: AtomicBool::new(false),
             panics_left: AtomicUsize::new(0),
             is_shut: Mutex::new(false),
             opened: Condvar::new(),
@@ -86,6 +89,10 @@ impl Engine for GatedEngine {
         self.lost_patience.fetch_or(waited.timed_out(), Ordering::Relaxed);
         drop(is_shut);
         self.inner.snapshot()
+    }
+
+    fn snapshot_cached(&self) -> Result<Box<dyn Snapshot + '_>, EngineError> {
+        if self.is_cold.load(Ordering::Relaxed) { Err(EngineError::NotCached) } else { self.inner.snapshot() }
     }
 
     fn sync(&self) -> Result<(), EngineError> {
@@ -170,6 +177,36 @@ async fn only_long_reads_change_threads() {
     engine.is_slow.store(true, Ordering::Relaxed);
     assert_eq!(rows(&mut client, "SELECT v FROM ks.t WHERE k IN (1, 2, 3)").await, 3);
     until("the second and the third", || put_off() >= 3).await;
+}
+
+#[tokio::test]
+async fn reads_wait_for_the_disk_side_by_side_and_hold_up_no_others() {
+    let engine = GatedEngine::open();
+    let served = serve_from(with_timeout(600_000), engine.clone()).await;
+    let (world, mut client) = (&served.server.world, served.client().await);
+    client.query("CREATE TABLE ks.wide (k int, c int, PRIMARY KEY (k, c))").await;
+    for c in 0..300 {
+        client.query(&format!("INSERT INTO ks.wide (k, c) VALUES (1, {c})")).await;
+    }
+    engine.is_cold.store(true, Ordering::Relaxed);
+    engine.set_shut(true);
+    let threads = usize::from(Settings::default().concurrent_reads);
+    for _ in 0..threads + 3 {
+        client.send(&query("SELECT c FROM ks.wide WHERE k = 1 LIMIT 5")).await;
+    }
+    until("all threads wait", || engine.waiting.load(Ordering::Relaxed) == threads).await;
+    client.query("INSERT INTO ks.t (k, v) VALUES (1, 0x01)").await;
+    assert_eq!(rows(&mut client, "SELECT v FROM ks.t WHERE k = 1").await, 1);
+    assert_eq!(world.disk_readers.read().waiting, 3);
+    engine.set_shut(false);
+    for _ in 0..threads + 3 {
+        let answer = client.frame().await.1.response;
+        assert!(matches!(&answer, Response::Rows(found) if found.rows.len() == 5), "{answer:?}");
+    }
+    assert_eq!(world.readers.read().done, 0);
+    assert_eq!(rows(&mut client, "SELECT c FROM ks.wide WHERE k = 1").await, 300);
+    until("the long one has gone to the other threads", || world.readers.read().done == 1).await;
+    assert!(!engine.lost_patience.load(Ordering::Relaxed), "the disk held the runtime up");
 }
 
 #[tokio::test]

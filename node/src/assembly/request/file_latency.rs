@@ -1,0 +1,53 @@
+//! How long short reads take that need files. The operating system's cache answers them sooner than another thread could take them
+//! over; a disk does not, and requests behind them must not wait for it.
+
+use std::sync::atomic::{AtomicU64, Ordering};
+
+/// Mean duration above which they go to other threads, in microseconds: about twice what that costs. 30 to 200.
+const SLOW_US: u64 = 60;
+/// A longer read counts as this long, in microseconds: one thread that has lost its core for a while is no slow disk.
+const COUNTED_US_MAX: u64 = 2_000;
+/// Number of reads over which the mean moves.
+const READS: u64 = 64;
+
+/// A moving mean of the duration. Threads may overwrite each other's reads in it.
+pub(super) struct FileLatency {
+    sum_us: AtomicU64,
+}
+
+impl Default for FileLatency {
+    /// Files count as slow until reads have shown otherwise.
+    fn default() -> Self {
+        FileLatency { sum_us: AtomicU64::new(COUNTED_US_MAX * READS) }
+    }
+}
+
+impl FileLatency {
+    pub fn record(&self, elapsed_us: u64) {
+        let sum_us = self.sum_us.load(Ordering::Relaxed);
+        self.sum_us.store(sum_us - sum_us / READS + elapsed_us.min(COUNTED_US_MAX), Ordering::Relaxed);
+    }
+
+    pub fn is_slow(&self) -> bool {
+        self.sum_us.load(Ordering::Relaxed) > SLOW_US * READS
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_disk_is_noticed_soon_and_one_pause_is_not_taken_for_one() {
+        let latency = FileLatency::default();
+        assert!(latency.is_slow(), "nothing is known");
+        for (elapsed_us, noticed_after) in [(1_000_000, 2), (1_000, 3), (150, 26)] {
+            (0..1_000).for_each(|_| latency.record(15));
+            for _ in 0..noticed_after {
+                assert!(!latency.is_slow(), "{elapsed_us} us");
+                latency.record(elapsed_us);
+            }
+            assert!(latency.is_slow(), "{elapsed_us} us");
+        }
+    }
+}

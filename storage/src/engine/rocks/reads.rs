@@ -1,0 +1,194 @@
+//! Lookups, snapshots and cursors: of all data, or of what is in memory.
+
+use bytes::Bytes;
+use rocksdb::{DBPinnableSlice, DBRawIterator, ErrorKind, ReadOptions, ReadTier};
+
+use super::RocksEngine;
+use super::errors::engine_error;
+use crate::engine::{Cursor, Direction, EngineError, Snapshot, Space};
+
+/// Options of reads that go no further than `tier`.
+pub(super) fn read_options(tier: ReadTier) -> ReadOptions {
+    let mut options = ReadOptions::default();
+    options.set_read_tier(tier);
+    options
+}
+
+impl RocksEngine {
+    pub(super) fn snapshot_of(&self, tier: ReadTier) -> Box<dyn Snapshot + '_> {
+        Box::new(RocksSnapshot { engine: self, snapshot: self.db.snapshot(), tier })
+    }
+}
+
+/// The outcome of a lookup, in memory of its own.
+pub(super) fn copied(found: Result<Option<DBPinnableSlice<'_>>, rocksdb::Error>) -> Result<Option<Bytes>, EngineError> {
+    Ok(found.map_err(|error| read_error(&error))?.map(|value| Bytes::copy_from_slice(&value)))
+}
+
+fn read_error(error: &rocksdb::Error) -> EngineError {
+    if error.kind() == ErrorKind::Incomplete { EngineError::NotCached } else { engine_error(error) }
+}
+
+struct RocksSnapshot<'a> {
+    engine: &'a RocksEngine,
+    snapshot: rocksdb::Snapshot<'a>,
+    tier: ReadTier,
+}
+
+impl RocksSnapshot<'_> {
+    fn cursor_with(
+        &self,
+        mut options: ReadOptions,
+        space: Space,
+        (start, end): (&[u8], &[u8]),
+        direction: Direction,
+    ) -> Result<Box<dyn Cursor + '_>, EngineError> {
+        options.set_iterate_lower_bound(start);
+        options.set_iterate_upper_bound(end);
+        let iterator = self.snapshot.raw_iterator_cf_opt(self.engine.family(space)?, options);
+        let next = if start < end { Next::First } else { Next::End };
+        Ok(Box::new(RocksCursor { iterator, direction, next }))
+    }
+}
+
+impl Snapshot for RocksSnapshot<'_> {
+    fn get(&self, space: Space, key: &[u8]) -> Result<Option<Bytes>, EngineError> {
+        copied(self.snapshot.get_pinned_cf_opt(self.engine.family(space)?, key, read_options(self.tier)))
+    }
+
+    fn cursor(
+        &self,
+        space: Space,
+        start: &[u8],
+        end: &[u8],
+        direction: Direction,
+    ) -> Result<Box<dyn Cursor + '_>, EngineError> {
+        self.cursor_with(read_options(self.tier), space, (start, end), direction)
+    }
+
+    fn cursor_uncached(&self, space: Space, start: &[u8], end: &[u8]) -> Result<Box<dyn Cursor + '_>, EngineError> {
+        let mut options = read_options(self.tier);
+        options.fill_cache(false);
+        self.cursor_with(options, space, (start, end), Direction::Forward)
+    }
+}
+
+/// The next step of a cursor.
+enum Next {
+    First,
+    Seek(Vec<u8>),
+    Step,
+    End,
+}
+
+struct RocksCursor<'a> {
+    iterator: DBRawIterator<'a>,
+    direction: Direction,
+    next: Next,
+}
+
+impl Cursor for RocksCursor<'_> {
+    fn advance(&mut self) -> Result<bool, EngineError> {
+        match (std::mem::replace(&mut self.next, Next::Step), self.direction) {
+            (Next::First, Direction::Forward) => self.iterator.seek_to_first(),
+            (Next::First, Direction::Reverse) => self.iterator.seek_to_last(),
+            (Next::Seek(key), Direction::Forward) => self.iterator.seek(key),
+            (Next::Seek(key), Direction::Reverse) => {
+                self.iterator.seek_for_prev(&key);
+                if self.iterator.key() == Some(&key) {
+                    self.iterator.prev();
+                }
+            }
+            (Next::Step, Direction::Forward) => self.iterator.next(),
+            (Next::Step, Direction::Reverse) => self.iterator.prev(),
+            (Next::End, _) => {
+                self.next = Next::End;
+                return Ok(false);
+            }
+        }
+        if self.iterator.valid() {
+            return Ok(true);
+        }
+        self.next = Next::End;
+        self.iterator.status().map_err(|error| read_error(&error))?;
+        Ok(false)
+    }
+
+    fn seek(&mut self, key: &[u8]) {
+        self.next = Next::Seek(key.to_vec());
+    }
+
+    fn key(&self) -> &[u8] {
+        self.iterator.key().unwrap_or_default()
+    }
+
+    fn value(&self) -> &[u8] {
+        self.iterator.value().unwrap_or_default()
+    }
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use super::*;
+    use crate::engine::rocks::RocksSettings;
+    use crate::engine::{Batch, Durability, Engine};
+    use crate::format::fragment;
+    use crate::model::{Marker, Row};
+
+    const KEYS: u32 = 5_000;
+
+    /// Each row has a fragment in each of two files and in the memtable. That in the oldest file wins.
+    fn layered(folder: &std::path::Path) -> RocksEngine {
+        let engine = RocksEngine::open(folder, &RocksSettings::default()).unwrap();
+        for timestamp_us in [3, 2, 1] {
+            engine.flush().unwrap();
+            let row = fragment(&Row { marker: Some(Marker { timestamp_us, expiry: None }), ..Row::default() });
+            let mut batch = Batch::new();
+            (0..KEYS).for_each(|key| batch.merge(Space::Rows, key.to_be_bytes().to_vec(), row.clone()));
+            engine.write(batch, Durability::NoSync).unwrap();
+        }
+        engine
+    }
+
+    /// Reads around every 97th key: from memory, from everywhere, and from memory again.
+    fn is_whole_or_refused(read: impl Fn(&RocksEngine, ReadTier, u32) -> Result<Vec<Bytes>, EngineError>) {
+        let folder = tempfile::tempdir().unwrap();
+        let (engine, mut refused) = (layered(folder.path()), 0);
+        for key in (0..KEYS).step_by(97) {
+            let [cold, whole, warm] =
+                [ReadTier::BlockCache, ReadTier::All, ReadTier::BlockCache].map(|tier| read(&engine, tier, key));
+            assert!(whole.as_ref().is_ok_and(|values| !values.is_empty()));
+            assert!(cold == whole || cold == Err(EngineError::NotCached), "{key}: {cold:?}");
+            assert_eq!(warm, whole);
+            refused += u32::from(cold.is_err());
+        }
+        assert!(refused > 5, "{refused} reads needed a file");
+    }
+
+    #[test]
+    fn lookups_in_memory_never_return_a_part_of_a_row() {
+        is_whole_or_refused(|engine, tier, key| {
+            let get = if tier == ReadTier::All { RocksEngine::get } else { RocksEngine::get_cached };
+            get(engine, Space::Rows, &key.to_be_bytes()).map(Vec::from_iter)
+        });
+        is_whole_or_refused(|engine, tier, key| {
+            engine.snapshot_of(tier).get(Space::Rows, &key.to_be_bytes()).map(Vec::from_iter)
+        });
+    }
+
+    #[test]
+    fn cursors_in_memory_never_end_early() {
+        for direction in [Direction::Forward, Direction::Reverse] {
+            is_whole_or_refused(|engine, tier, key| {
+                let (snapshot, mut values) = (engine.snapshot_of(tier), Vec::new());
+                let mut cursor =
+                    snapshot.cursor(Space::Rows, &key.to_be_bytes(), &(key + 150).to_be_bytes(), direction)?;
+                while cursor.advance()? {
+                    values.push(Bytes::copy_from_slice(cursor.value()));
+                }
+                Ok(values)
+            });
+        }
+    }
+}
