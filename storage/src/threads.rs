@@ -3,6 +3,8 @@
 //!
 //! The only threads, and the only clock, of this crate.
 
+mod periodic_sync;
+
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -10,6 +12,8 @@ use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 use parking_lot::{Condvar, Mutex};
+
+use periodic_sync::PeriodicSync;
 
 use crate::commit_delay::CommitDelay;
 use crate::committer::{Committer, CommitterLimits, Pending, Write};
@@ -26,7 +30,7 @@ pub enum SyncMode {
     Batch,
     /// After it is written to the log. A power failure may lose what was written since the last sync.
     Periodic {
-        /// Interval between two syncs, in milliseconds.
+        /// The writes of so many milliseconds at most are acknowledged and not synced.
         interval_ms: u64,
     },
 }
@@ -117,8 +121,14 @@ impl<C: Completion> CommitterThreads<C> {
             });
             let (store, ours) = (committers.store.clone(), shard.clone());
             let thread = std::thread::Builder::new().name(format!("committer-{number}"));
+            let periodic = match mode {
+                SyncMode::Batch => None,
+                SyncMode::Periodic { interval_ms } => {
+                    Some(PeriodicSync::start(store.clone(), Duration::from_millis(interval_ms))?)
+                }
+            };
             committers.shards.push(shard);
-            committers.threads.push(thread.spawn(move || run(&store, number, &ours, mode))?);
+            committers.threads.push(thread.spawn(move || run(&store, number, &ours, periodic))?);
         }
         Ok(committers)
     }
@@ -220,31 +230,17 @@ fn complete_ticket<C: Completion>(ticket: C, outcome: Result<(), StoreError>) {
     let _ = catch_unwind(AssertUnwindSafe(|| ticket.complete(outcome)));
 }
 
-fn run<C: Completion>(store: &Store, number: usize, shard: &Shard<C>, mode: SyncMode) {
+fn run<C: Completion>(store: &Store, number: usize, shard: &Shard<C>, mut periodic: Option<PeriodicSync>) {
     let _ending = Ending(shard);
-    let interval = match mode {
-        SyncMode::Batch => None,
-        SyncMode::Periodic { interval_ms } => Some(Duration::from_millis(interval_ms)),
-    };
     let mut batch: Vec<Pending<C>> = Vec::new();
-    let mut unsynced_since: Option<Instant> = None;
+    let durability = if periodic.is_none() { Durability::Sync } else { Durability::NoSync };
     loop {
-        let is_closing =
-            wait(shard, interval.zip(unsynced_since).map(|(interval, since)| since + interval), &mut batch);
+        let is_closing = wait(shard, periodic.as_ref().and_then(PeriodicSync::due), &mut batch);
         if !batch.is_empty() {
-            let durability = if interval.is_none() { Durability::Sync } else { Durability::NoSync };
+            periodic.iter_mut().for_each(PeriodicSync::note_write);
             commit(store, shard, &mut batch, durability);
-            if interval.is_some() {
-                unsynced_since.get_or_insert_with(Instant::now);
-            }
         }
-        if let (Some(interval), Some(since)) = (interval, unsynced_since)
-            && (is_closing || since.elapsed() >= interval)
-        {
-            // A failed sync stops the engine, which the next write reports.
-            let _ = store.sync();
-            unsynced_since = None;
-        }
+        periodic.iter_mut().for_each(PeriodicSync::begin_if_due);
         // A failed fold changes nothing. A failed engine is reported by the next write.
         let _ = store.fold_pending(number, FOLDS_PER_TURN);
         if is_closing && batch.is_empty() && shard.state.lock().committer.waiting() == 0 {

@@ -1,8 +1,9 @@
 //! Group commit: the bounded queue, and the committer threads.
 #![allow(clippy::unwrap_used, reason = "a test panics where it fails")]
 
-use std::sync::Arc;
-use std::sync::mpsc::channel;
+use std::sync::mpsc::{Receiver, Sender, channel};
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
 use bytes::Bytes;
 use starling_ring::Token;
@@ -150,7 +151,7 @@ fn a_refused_ticket_is_returned_without_completion() {
     let (entered, enter) = channel();
     let (release, released) = channel::<()>();
     let committers = CommitterThreads::start(store, limits, SyncMode::Batch).unwrap();
-    let ticket = move |entered: std::sync::mpsc::Sender<()>, released: std::sync::mpsc::Receiver<()>| -> Ticket {
+    let ticket = move |entered: Sender<()>, released: Receiver<()>| -> Ticket {
         Box::new(move |_| {
             entered.send(()).unwrap();
             released.recv().unwrap();
@@ -181,7 +182,7 @@ fn a_completion_that_panics_leaves_the_committer_running() {
 /// When a committer panics, queued writes fail and no more are accepted.
 #[test]
 fn queued_writes_fail_when_a_committer_ends() {
-    let engine = Arc::new(PanickingEngine(MemoryEngine::new(MemorySettings::default())));
+    let engine = Arc::new(FaultyEngine(MemoryEngine::new(MemorySettings::default()), Fault::WritesPanic));
     let store = Arc::new(Store::open(engine, StoreSettings::default()).unwrap());
     let limits = CommitterLimits { batch_count_max: 1, ..CommitterLimits::default() };
     let committers: CommitterThreads<Ticket> = CommitterThreads::start(store, limits, SyncMode::Batch).unwrap();
@@ -201,13 +202,46 @@ fn queued_writes_fail_when_a_committer_ends() {
     assert!(matches!(last, Err((_, StoreError::Closed))));
 }
 
-/// An engine that panics in every write after the store was opened.
-struct PanickingEngine(MemoryEngine);
+#[test]
+fn periodic_writes_go_on_during_a_sync_until_the_next_is_due() {
+    const PERIOD: Duration = Duration::from_millis(40);
+    let ((begins, begun), (end, ends)) = (channel(), channel());
+    let engine = FaultyEngine(MemoryEngine::new(MemorySettings::default()), Fault::SyncsWait(begins, Mutex::new(ends)));
+    let store = Arc::new(Store::open(Arc::new(engine), StoreSettings::default()).unwrap());
+    let mode = SyncMode::Periodic { interval_ms: PERIOD.as_millis() as u64 };
+    let committers = CommitterThreads::<Ticket>::start(store, limits(), mode).unwrap();
+    // Dropped before the committers, also by a failure.
+    let end: Sender<()> = end;
+    let write = |number| {
+        let (tell, told) = channel();
+        assert!(committers.submit(mutation(number, 1), Box::new(move |outcome| _ = tell.send(outcome))).is_ok());
+        told
+    };
+    write(1);
+    begun.recv().unwrap();
+    assert_eq!(write(2).recv_timeout(Duration::from_secs(30)), Ok(Ok(())), "it waits for the sync");
+    std::thread::sleep(PERIOD);
+    // A committer that wakes late takes one batch before it looks at the time.
+    let _ = write(3).recv_timeout(10 * PERIOD);
+    let late = write(4);
+    assert!(late.recv_timeout(PERIOD).is_err(), "more than a period is acknowledged and not synced");
+    drop(end);
+    assert_eq!(late.recv(), Ok(Ok(())));
+}
 
-impl Engine for PanickingEngine {
+enum Fault {
+    /// Each one after the store was opened.
+    WritesPanic,
+    /// Each one tells that it has begun, and waits to be told to end.
+    SyncsWait(Sender<()>, Mutex<Receiver<()>>),
+}
+
+struct FaultyEngine(MemoryEngine, Fault);
+
+impl Engine for FaultyEngine {
     fn write(&self, batch: Batch, durability: Durability) -> Result<(), EngineError> {
         let is_data = |operation: &BatchOperation| matches!(operation, BatchOperation::Merge(..));
-        assert!(!batch.operations().iter().any(is_data), "meant to panic");
+        assert!(!matches!(self.1, Fault::WritesPanic) || !batch.operations().iter().any(is_data), "meant to panic");
         self.0.write(batch, durability)
     }
 
@@ -220,6 +254,9 @@ impl Engine for PanickingEngine {
     }
 
     fn sync(&self) -> Result<(), EngineError> {
+        if let Fault::SyncsWait(begins, ends) = &self.1 {
+            let _ = (begins.send(()), ends.lock().unwrap().recv());
+        }
         self.0.sync()
     }
 

@@ -14,7 +14,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::{OsStr, OsString};
 use std::path::Path;
-use std::time::{Instant, SystemTime};
+use std::time::{Duration, Instant, SystemTime};
 
 use crate::draw::Draw;
 
@@ -110,6 +110,8 @@ pub struct Disk {
     journal: Vec<Journalled>,
     /// It claims to sync and does not.
     pub is_lying: bool,
+    /// How long each sync of a file takes, while all else waits.
+    pub sync_time: Duration,
     /// When the last sync of a write-ahead log that was done began.
     pub log_synced_at: Option<Instant>,
     /// Syncs of files and folders that were done.
@@ -126,6 +128,7 @@ impl Disk {
             safe: BTreeMap::new(),
             journal: Vec::new(),
             is_lying: false,
+            sync_time: Duration::ZERO,
             log_synced_at: None,
             syncs: 0,
         };

@@ -20,7 +20,7 @@ const PHASE: Duration = Duration::from_secs(4);
 const SLOW: Duration = Duration::from_millis(500);
 
 /// How long the requests between the two took. One that was under way when the freeze began belongs to the freeze.
-fn between(written: &[Written], from: Instant, to: Instant, is_freeze: bool) -> Vec<Duration> {
+pub fn between(written: &[Written], from: Instant, to: Instant, is_freeze: bool) -> Vec<Duration> {
     let within = written.iter().flat_map(|one| &one.answered).filter(|timed| match is_freeze {
         true => timed.at < to && timed.at + timed.took >= from,
         false => timed.at >= from && timed.at + timed.took < to,
@@ -29,7 +29,7 @@ fn between(written: &[Written], from: Instant, to: Instant, is_freeze: bool) -> 
 }
 
 /// The median and the 99th percentile.
-fn percentiles(took: &[Duration]) -> String {
+pub fn percentiles(took: &[Duration]) -> String {
     let mut took = took.to_vec();
     took.sort_unstable();
     let at = |percent: usize| took[(took.len() - 1) * percent / 100].as_secs_f64() * 1_000.0;

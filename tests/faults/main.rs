@@ -36,6 +36,7 @@ mod namespace;
 mod power_cut;
 mod relay;
 mod rows;
+mod slow_disk;
 mod space;
 mod struck;
 mod wipe;

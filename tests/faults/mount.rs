@@ -270,6 +270,8 @@ impl Filesystem for Files {
     }
 
     fn fsync(&self, _: &Request, ino: INodeNo, _fh: FileHandle, _datasync: bool, reply: ReplyEmpty) {
+        let sync_time = self.disk().sync_time;
+        std::thread::sleep(sync_time);
         self.disk().sync_file(ino.0);
         reply.ok();
     }

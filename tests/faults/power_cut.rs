@@ -22,20 +22,20 @@ const WRITERS: usize = 6;
 /// Every so many rounds all three nodes lose power at once.
 const ALL_AT_ONCE_EVERY: usize = 5;
 /// FUSE has to be there, and allowed. Nobody serves this one: whoever looks at it is stopped by the time.
-const PROBE: &str = "exec 3<>/dev/fuse && \
+pub const PROBE: &str = "exec 3<>/dev/fuse && \
     timeout 10 mount -i -n -t fuse -o fd=3,rootmode=40000,user_id=0,group_id=0 none /mnt";
 
 /// A key for files: any 64 digits.
 const KEYS: &str = "{keys_command: 'printf %064d 7'}";
 
 /// Nodes whose data are on forgetful disks.
-struct Powered {
-    cluster: Cluster,
-    disks: Vec<Mounted>,
+pub struct Powered {
+    pub cluster: Cluster,
+    pub disks: Vec<Mounted>,
 }
 
 impl Powered {
-    fn of(name: &str, count: usize, environment: &[(&str, &str)]) -> Powered {
+    pub fn of(name: &str, count: usize, environment: &[(&str, &str)]) -> Powered {
         let mut powered = Powered { cluster: Cluster::new(name), disks: Vec::new() };
         for index in 0..count {
             let folder = powered.cluster.prepare(&[]).data_dir.clone();
@@ -154,9 +154,8 @@ fn nodes_that_never_sync_are_found_out() {
     within("power_cut::nodes_that_never_sync_are_found_out", PROBE, lie_about_syncs);
 }
 
-const PERIODIC: [(&str, &str); 2] =
-    [("STARLING_COMMITLOG_SYNC", "periodic"), ("STARLING_COMMITLOG_SYNC_PERIOD", "500ms")];
-/// Some of those periods.
+const PERIODIC: [(&str, &str); 2] = [("STARLING_COMMITLOG_SYNC", "periodic"), ("STARLING_COMMITLOG_SYNC_PERIOD", "1s")];
+/// Some syncs, of which there are two in a period.
 const PERIODIC_LOAD: Duration = Duration::from_millis(1_600);
 
 /// One node loses what came after the last sync, and nothing else.

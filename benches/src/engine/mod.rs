@@ -101,7 +101,7 @@ pub enum EngineWorkload {
 pub enum CommitlogSync {
     /// After the sync of its batch.
     Batch,
-    /// After it is written; the log is synced once a second.
+    /// After it is written; the log is synced twice a second.
     Periodic,
 }
 

@@ -214,8 +214,7 @@ impl NodeClock {
         }
     }
 
-    /// Compares clocks with other members, judges this node's, and raises the stored ceiling in time. To be called
-    /// every 50 to 200 ms.
+    /// Compares clocks with other members, and judges this node's. To be called every 50 to 200 ms.
     pub(super) fn tick(&self, view: Option<&View>) {
         let (now_us, wall_us) = (self.platform.monotonic_us(), self.platform.wall_us());
         if let Some(view) = view {
@@ -223,8 +222,14 @@ impl NodeClock {
         }
         let verdict = self.judge(now_us, wall_us);
         self.open_if_compared(verdict);
+    }
+
+    /// Raises the stored ceiling before writes have to wait for that. To be called every 50 to 200 ms, on a thread that may wait for
+    /// the disk.
+    pub fn keep_ceiling_ahead(&self) {
+        let (now_us, wall_us) = (self.platform.monotonic_us(), self.platform.wall_us());
         let rested_us = wall_us.saturating_sub(self.issued_us.load(Ordering::Relaxed));
-        let is_due = verdict == Verdict::Trusted && (0..ACTIVE_FOR_US).contains(&rested_us);
+        let is_due = self.is_as_judged(now_us, wall_us) && (0..ACTIVE_FOR_US).contains(&rested_us);
         if is_due && self.hybrid.ceiling_due(wall_us).is_some() {
             // A write that needs a higher ceiling tries again itself, and reports the error to its client.
             let _ = self.raise_ceiling(wall_us);

@@ -338,13 +338,18 @@ impl Running {
     }
 }
 
-/// Starts the threads for background work that reads from the disk.
+/// Starts the threads for background work that waits for the disk.
 fn background_work(node: &Arc<Node>, world: &World, settings: &Settings) -> std::io::Result<Vec<BackgroundThread>> {
-    let (delivering, comparing) = (node.clone(), node.clone());
+    let (delivering, comparing, stamping) = (node.clone(), node.clone(), node.clone());
     let deliver = move || if delivering.handoff.tick() { HANDOFF_PAUSE } else { HANDOFF_IDLE_PAUSE };
     Ok(vec![
         maintenance::start(node.clone(), world.store.clone(), settings.purge_interval.ms / 1_000)?,
         encryption_at_rest::start(world.store.clone())?,
+        BackgroundThread::start_for_clients("clock-ceiling", move |stop| {
+            while !stop.comes_within(CLUSTER_TICK) {
+                stamping.clock().keep_ceiling_ahead();
+            }
+        })?,
         BackgroundThread::repeat("handoff", deliver)?,
         BackgroundThread::repeat("anti-entropy", move || Duration::from_micros(comparing.anti_entropy.tick()))?,
     ])

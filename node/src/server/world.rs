@@ -25,7 +25,7 @@ use crate::assembly::{CommitTicket, HashListener, Node, PendingRead, Platform};
 use crate::audit::AuditEvent;
 use crate::cluster::Records;
 use crate::message::{Destination, ReplicaFailure, Stamped};
-use crate::settings::Settings;
+use crate::settings::{CommitlogSync, Settings};
 
 /// Told when a mutation is committed.
 pub struct Committed {
@@ -60,6 +60,7 @@ pub struct World {
     pub progress: watch::Sender<Progress>,
     node: Arc<OnceLock<Weak<Node>>>,
     committers: parking_lot::RwLock<Option<CommitterThreads<Committed>>>,
+    commitlog_sync: CommitlogSync,
     timers: Vec<watch::Sender<u64>>,
     /// Checks and hashes passwords.
     pub passwords: Arc<Passwords>,
@@ -109,6 +110,7 @@ impl World {
             progress: watch::Sender::new(Progress::Starting),
             node,
             committers: parking_lot::RwLock::new(Some(committers)),
+            commitlog_sync: settings.commitlog_sync,
             timers: (0..shards).map(|_| watch::Sender::new(NEVER_MS)).collect(),
             passwords: Passwords::start()?,
             audit,
@@ -238,7 +240,14 @@ impl Platform for World {
 
     fn persist(&self, records: Records) -> Result<(), String> {
         let entries: Vec<_> = records.iter().map(|(key, value)| (&key[..], value.as_deref())).collect();
-        self.store.put_meta_all(&entries, Durability::Sync).map_err(|error| error.to_string())
+        let stored = match self.commitlog_sync {
+            CommitlogSync::Batch => self.store.put_meta_all(&entries, Durability::Sync),
+            // A write that syncs would hold up all others until the whole log is on the disk.
+            CommitlogSync::Periodic => {
+                self.store.put_meta_all(&entries, Durability::NoSync).and_then(|()| self.store.sync())
+            }
+        };
+        stored.map_err(|error| error.to_string())
     }
 
     fn publish(&self, event: ClientEvent) {

@@ -150,7 +150,7 @@ settings! {
     /// at once, so that a power failure may lose the last `commitlog_sync_period`.
     commitlog_sync: CommitlogSync = CommitlogSync::Batch;
 
-    /// Time between two syncs of the commit log, for `commitlog_sync: periodic`.
+    /// For `commitlog_sync: periodic`: the commit log is synced twice in this time, and writes wait only if the disk falls behind.
     commitlog_sync_period: Duration = seconds(1), in milliseconds(1)..=minutes(1);
 
     /// File whose text changes whenever the machine starts, which tells a power failure from a killed process for

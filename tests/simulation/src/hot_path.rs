@@ -130,6 +130,7 @@ impl HotPath {
             self.now_us.fetch_add(CLUSTER_TICK_US, Ordering::Relaxed);
             for life in self.machines.iter().filter_map(|machine| machine.life.as_ref()) {
                 life.node.on_cluster_time();
+                life.node.clock().keep_ceiling_ahead();
                 (0..life.wakes.len()).for_each(|shard| _ = life.node.on_shard_time(shard));
             }
             self.settle()?;

@@ -352,6 +352,7 @@ impl World {
         if let Some(life) = &self.machines[node].life {
             let running = life.node.clone();
             running.on_cluster_time();
+            running.clock().keep_ceiling_ahead();
             running.handoff.tick();
             let steps = if self.random.one_in(2) { 1 } else { SYNC_STEPS };
             run_anti_entropy(&running, steps);
