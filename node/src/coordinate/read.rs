@@ -18,6 +18,7 @@ use super::latency::Latencies;
 use super::replicas::{ReadPlan, Replica};
 use super::{BehindRetries, Order, ReplicaResponse, Work, errors};
 use crate::message::{Fence, ReplicaFailure};
+use crate::schema::SpeculativeRetry;
 
 /// Leg numbers of a read: the first round, the round in which all replicas send data, and then one per repaired
 /// partition.
@@ -190,6 +191,15 @@ impl ReadCoordination {
             read.ask(now, replica, digest_only, orders);
         }
         read
+    }
+
+    /// Has the first spare replica asked when the table says, instead of after the delay that the read has just begun with. That
+    /// delay, the replicas' 99th percentile, stays for further spares and for repairs.
+    pub fn follow(&mut self, policy: SpeculativeRetry, now: Instant, orders: &mut Vec<Order>) {
+        match policy.delay_ms(self.speculation_delay_ms).filter(|_| !self.spares.is_empty()) {
+            Some(0) => self.speculate(now, orders),
+            delay_ms => self.speculate_ms = delay_ms.map(|delay_ms| now.ms().saturating_add(delay_ms)),
+        }
     }
 
     fn ask(&mut self, now: Instant, replica: Replica, digest_only: bool, orders: &mut Vec<Order>) {

@@ -18,6 +18,7 @@ mod mask;
 pub(crate) mod property;
 mod record;
 mod replication;
+mod speculative_retry;
 mod storage_options;
 mod table_options;
 mod version;
@@ -32,6 +33,7 @@ use uuid::Uuid;
 
 pub use delta::SchemaDelta;
 pub use mask::ColumnMask;
+pub use speculative_retry::SpeculativeRetry;
 pub use table_options::{CLIENT_TIMESTAMPS, ClientTimestamps};
 
 pub use change::{ChangeContext, ChangeTarget, ChangeType, SchemaChange, SchemaEffect, SchemaOutcome, apply};

@@ -6,11 +6,11 @@ use std::collections::BTreeMap;
 
 use starling_cql_lite::protocol::error::CqlError;
 
-use super::TableOptions;
 use super::compaction::canonical_compaction;
 use super::error::{config, syntax};
 use super::property::{Properties, PropertyValue};
 use super::storage_options::{canonical_caching, canonical_compression};
+use super::{SpeculativeRetry, TableOptions};
 
 /// Maximum TTL: 20 years, in seconds.
 pub const MAX_TTL_S: i32 = 20 * 365 * 24 * 60 * 60;
@@ -33,7 +33,7 @@ pub enum ClientTimestamps {
 /// Name of the option for [`ClientTimestamps`]. Cassandra does not have it, so it is shown only if it is set.
 pub const CLIENT_TIMESTAMPS: &str = "client_timestamps";
 
-/// Cassandra's options that are stored as text, in order of name. Only `read_repair` has an effect.
+/// Cassandra's options that are stored as text, in order of name. Only `read_repair` and `speculative_retry` have an effect.
 pub const TEXT_OPTIONS: [&str; 16] = [
     "additional_write_policy",
     "allow_auto_snapshot",
@@ -77,6 +77,12 @@ impl TableOptions {
     pub fn repairs_reads(&self) -> bool {
         // Only values other than the default are stored.
         !self.texts.contains_key("read_repair")
+    }
+
+    /// When reads ask one more replica.
+    pub fn speculative_retry(&self) -> SpeculativeRetry {
+        let stored = self.texts.get("speculative_retry");
+        stored.and_then(|text| SpeculativeRetry::from_canonical(text.trim_matches('\''))).unwrap_or_default()
     }
 
     /// The value of one of the [`TEXT_OPTIONS`], or its default.

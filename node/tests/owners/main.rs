@@ -6,6 +6,7 @@
 mod comparing;
 mod handoff;
 mod node;
+mod speculation;
 
 use std::sync::atomic::Ordering;
 

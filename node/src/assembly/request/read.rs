@@ -16,13 +16,14 @@ use super::call::ClientCall;
 use super::client::{ClientResponse, ColumnMetadata, RowsMetadata};
 use super::coordinator::Coordinator;
 use super::metrics::Locality;
-use super::shard::{Ended, InFlight};
+use super::shard::{Ended, InFlight, Shard};
 use super::turn::WorkBatch;
 use super::write::{with_planted_bug, written_replicas};
 use crate::cluster::LogPosition;
-use crate::coordinate::{Instant, Latencies, ReadCoordination, ReadPlan, errors, plan_joint_read, plan_read};
+use crate::coordinate::{Instant, Latencies, Order, ReadCoordination, ReadPlan, errors, plan_joint_read, plan_read};
 use crate::message::Fence;
 use crate::plan::{PendingWrite, ReadOperation, ReadProgress};
+use crate::schema::TableOptions;
 
 /// A read under way, between and during its commands.
 pub struct ReadRun {
@@ -111,6 +112,25 @@ impl ReadRun {
         let new = requirement_for(view, &movement.to.replication, self.requirement.level());
         let new = new.unwrap_or_else(|_| self.requirement.clone());
         plan_joint_read(written_replicas(liveness, ranges, token), &self.requirement, new)
+    }
+
+    /// Begins a command, with read repair and speculative reads as the table's options say.
+    fn coordinate(
+        &self,
+        command: ReadCommand,
+        plan: ReadPlan,
+        shard: &Shard,
+        now: Instant,
+        orders: &mut Vec<Order>,
+    ) -> ReadCoordination {
+        let options = self.view.table(command.table.id).map(|table| &table.options);
+        let live_only = lists_live_rows(&self.view, &command, &plan);
+        let plan = ReadPlan { repairs: options.is_none_or(TableOptions::repairs_reads), live_only, ..plan };
+        let p99_ms = plan.speculation_delay_ms(&shard.latencies, &shard.speculation);
+        let (command, requirement) = (Arc::new(command), self.requirement.clone());
+        let mut read = ReadCoordination::start(command, plan, requirement, now, self.deadline_ms, p99_ms, orders);
+        read.follow(options.map(TableOptions::speculative_retry).unwrap_or_default(), now, orders);
+        read
     }
 
     /// Whether this node's own answer is all that the level needs.
@@ -298,20 +318,8 @@ impl Coordinator {
                     Err((run, self.overloaded()))
                 }
                 Ok(plan) => {
-                    let live_only = lists_live_rows(&view, &command, &plan);
-                    let plan = ReadPlan { fence, repairs: repairs_reads(&view, &command), live_only, ..plan };
-                    let (requirement, deadline_ms) = (run.requirement.clone(), run.deadline_ms);
-                    let speculation_delay_ms = plan.speculation_delay_ms(&shard.latencies, &shard.speculation);
-                    let command = Arc::new(command);
-                    let read = ReadCoordination::start(
-                        command,
-                        plan,
-                        requirement,
-                        now,
-                        deadline_ms,
-                        speculation_delay_ms,
-                        &mut orders,
-                    );
+                    let plan = ReadPlan { fence, ..plan };
+                    let read = run.coordinate(command, plan, &shard, now, &mut orders);
                     Ok(shard.insert(InFlight::Read(Box::new(read), run)))
                 }
             }
@@ -396,11 +404,6 @@ fn requirement_for(
     Requirement::for_read(level, replication, view.topology(), &view.local_datacenter)
         .map(|requirement| with_planted_bug(requirement, view))
         .map_err(|error| CqlError::Invalid(error.to_string()))
-}
-
-/// Whether the table's options ask for read repair.
-fn repairs_reads(view: &View, command: &ReadCommand) -> bool {
-    view.table(command.table.id).is_none_or(|table| table.options.repairs_reads())
 }
 
 /// Whether the replicas first list only rows with something alive. While the range moves, each answer may be the only data in
