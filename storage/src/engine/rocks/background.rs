@@ -32,9 +32,11 @@ struct Backlog {
 }
 
 impl Backlog {
-    /// Well before RocksDB holds up writes: at 3 memtables, 20 files or 64 GiB. A compaction begins at 4 files.
-    fn is_behind(self) -> bool {
-        self.memtables >= 2 || self.flushed_files >= 8 || self.compaction_bytes >= 8 << 30
+    /// Well before RocksDB holds up writes: at 3 memtables, 20 files or 64 GiB. A compaction begins at 4 files, so one that was behind
+    /// has caught up only below that.
+    fn is_behind(self, was_behind: bool) -> bool {
+        let files_max = if was_behind { 4 } else { 7 };
+        self.memtables >= 2 || self.flushed_files >= files_max || self.compaction_bytes >= 8 << 30
     }
 }
 
@@ -71,7 +73,8 @@ impl BackgroundWrites {
     }
 
     fn follow(&self, backlog: Backlog) {
-        let limit = if backlog.is_behind() { UNLIMITED_BYTES_PER_S } else { STEADY_BYTES_PER_S };
+        let was_behind = self.limiter.bytes_per_s() == UNLIMITED_BYTES_PER_S;
+        let limit = if backlog.is_behind(was_behind) { UNLIMITED_BYTES_PER_S } else { STEADY_BYTES_PER_S };
         if self.limiter.bytes_per_s() != limit {
             self.limiter.set_bytes_per_s(limit);
         }
@@ -100,9 +103,18 @@ impl RocksEngine {
 mod tests {
     use bytes::Bytes;
 
-    use super::{BYTES_PER_LOOK, RocksEngine, STEADY_BYTES_PER_S};
+    use super::{BYTES_PER_LOOK, Backlog, RocksEngine, STEADY_BYTES_PER_S};
     use crate::engine::rocks::RocksSettings;
     use crate::engine::{Batch, Durability, Engine, Space};
+
+    #[test]
+    fn the_limit_comes_back_once_no_compaction_is_due() {
+        let mut is_behind = false;
+        for (flushed_files, expected) in [(6, false), (7, true), (4, true), (3, false), (4, false)] {
+            is_behind = Backlog { flushed_files, ..Backlog::default() }.is_behind(is_behind);
+            assert_eq!(is_behind, expected, "{flushed_files} files");
+        }
+    }
 
     #[test]
     fn the_limit_is_lifted_while_flushed_files_pile_up() {
