@@ -14,8 +14,8 @@ use clap::{Args, ValueEnum};
 use hdrhistogram::Histogram;
 use serde_json::{Value, json};
 use starling_storage::committer::CommitterLimits;
-use starling_storage::engine::Durability;
 use starling_storage::engine::rocks::{Keys, RocksEngine, RocksSettings};
+use starling_storage::engine::{Direction, Durability, Space};
 use starling_storage::store::{Store, StoreError, StoreSettings};
 use starling_storage::threads::{CommitterThreads, Completion, SyncMode};
 
@@ -94,6 +94,8 @@ pub enum EngineWorkload {
     Write,
     /// Reads of one row by its key, one after the other.
     Read,
+    /// Walks over all rows with RocksDB's iterator, without decoding them. An operation is one whole walk.
+    Scan,
 }
 
 /// When a write is acknowledged.
@@ -159,23 +161,50 @@ fn measure(args: &EngineArgs, folder: &Path) -> Result<Value> {
             observed(args.duration, || load.run(args.seed, duration))
         }
         EngineWorkload::Read => {
-            for start in (0..args.keys).step_by(LOAD_BATCH as usize) {
-                let batch: Vec<_> =
-                    (start..args.keys.min(start + LOAD_BATCH)).map(|key| rows.mutation(key, 1)).collect();
-                store.commit(&batch, Durability::NoSync)?;
-            }
-            settle(&store);
+            fill(&store, &rows, args.keys)?;
             read_in_parallel(args.readers, &rows, &store, !args.seed, warmup)?;
             observed(args.duration, || read_in_parallel(args.readers, &rows, &store, args.seed, duration))
+        }
+        EngineWorkload::Scan => {
+            fill(&store, &rows, args.keys)?;
+            scan(&store, args.keys, warmup)?;
+            observed(args.duration, || scan(&store, args.keys, duration))
         }
     }
 }
 
-/// Waits until what was written is compacted, or for a minute.
+/// Writes each row once.
+fn fill(store: &Store, rows: &Rows, keys: u64) -> Result<()> {
+    for start in (0..keys).step_by(LOAD_BATCH as usize) {
+        let batch: Vec<_> = (start..keys.min(start + LOAD_BATCH)).map(|key| rows.mutation(key, 1)).collect();
+        store.commit(&batch, Durability::NoSync)?;
+    }
+    settle(store);
+    Ok(())
+}
+
+/// Walks over all rows again and again and returns how long that took, in microseconds.
+fn scan(store: &Store, keys: u64, length: Length) -> Result<Histogram<u64>> {
+    let (mut latency_us, start) = (histogram(), Instant::now());
+    while !length.is_over(start.elapsed(), latency_us.len()) {
+        let (began, snapshot, mut found) = (Instant::now(), store.engine().snapshot()?, 0);
+        let mut cursor = snapshot.cursor(Space::Rows, &[], &[0xFF], Direction::Forward)?;
+        while cursor.advance()? {
+            found += u64::from(!cursor.key().is_empty() && !cursor.value().is_empty());
+        }
+        if found != keys {
+            bail!("{found} of {keys} rows are found");
+        }
+        latency_us.saturating_record(u64::try_from(began.elapsed().as_micros()).unwrap_or(u64::MAX));
+    }
+    Ok(latency_us)
+}
+
+/// Waits until what was written is compacted, or for ten minutes.
 fn settle(store: &Store) {
     let is_busy = || store.engine().stats().is_some_and(|stats| stats.compactions_running + stats.flushes_running > 0);
     let (mut quiet, began) = (0, Instant::now());
-    while quiet < 5 && began.elapsed() < Duration::from_secs(60) {
+    while quiet < 5 && began.elapsed() < Duration::from_secs(600) {
         std::thread::sleep(Duration::from_millis(100));
         quiet = if is_busy() { 0 } else { quiet + 1 };
     }
@@ -353,10 +382,12 @@ mod tests {
         let store = Arc::new(Store::open(engine, StoreSettings::default()).unwrap());
         let rows = Rows::new(1, 1, 200);
         assert!(read(&rows, &store, 1, Length::Operations(1)).is_err(), "nothing is there yet");
+        assert!(scan(&store, 1, Length::Operations(1)).is_err());
         let committers = CommitterThreads::start(store.clone(), CommitterLimits::default(), SyncMode::Batch).unwrap();
         let mut load = WriteLoad::new(&rows, &committers, 16);
         assert!(load.run(1, Length::Operations(100)).unwrap().len() >= 100);
         assert_eq!(read(&rows, &store, 1, Length::Operations(5)).unwrap().len(), 5);
+        assert_eq!(scan(&store, 1, Length::Operations(2)).unwrap().len(), 2);
         assert_eq!(read_in_parallel(3, &rows, &store, 1, Length::Operations(9)).unwrap().len(), 9);
     }
 }
