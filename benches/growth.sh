@@ -30,19 +30,7 @@ PYTHON
 # Fills the table that a workload reads, and waits until what that leaves to do is done.
 fill() { # WORKLOAD [ARGUMENT...]
     duration=1 measure "$@" >/dev/null
-    local before=0 now quiet=0
-    while [ $quiet -lt 6 ]; do
-        sleep 0.5
-        now=$(cat $(printf '/proc/%s/stat ' "${pids[@]}") | awk '{ ticks += $14 + $15 } END { print ticks }')
-        if [ $((now - before)) -lt 3 ]; then quiet=$((quiet + 1)); else quiet=0; fi
-        before=$now
-    done
-}
-
-fresh() { # NODES
-    stop
-    rm -rf "$folder"/[0-9]*
-    for number in $(seq "$1"); do start "$number"; done
+    settle
 }
 
 # Lines of: how many, then the three figures of the first kind of operation, then of the second.

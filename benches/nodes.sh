@@ -25,6 +25,23 @@ stop() { # all that run
     pids=()
 }
 
+fresh() { # NODES
+    stop
+    rm -rf "$folder"/[0-9]*
+    for number in $(seq "$1"); do start "$number"; done
+}
+
+# Waits until the nodes have been idle for three seconds.
+settle() {
+    local before=0 now quiet=0
+    while [ $quiet -lt 6 ]; do
+        sleep 0.5
+        now=$(cat $(printf '/proc/%s/stat ' "${pids[@]}") | awk '{ ticks += $14 + $15 } END { print ticks }')
+        if [ $((now - before)) -lt 3 ]; then quiet=$((quiet + 1)); else quiet=0; fi
+        before=$now
+    done
+}
+
 write() { # NAME [ARGUMENT...]
     local name=$1
     shift
