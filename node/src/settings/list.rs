@@ -89,6 +89,10 @@ settings! {
     /// Maximum number of client connections; one more is closed at once.
     native_transport_max_concurrent_connections: u32 = 16_384, in 1..=1_000_000;
 
+    /// Number of requests under way from which on each connection has only an equal share of them
+    /// ([overload](limits.md#overload)); at least the rate times the latency.
+    native_transport_max_concurrent_requests: u32 = 4_096, in 16..=1_000_000;
+
     /// TLS for clients.
     client_encryption_options: ClientEncryptionOptions = ClientEncryptionOptions::default();
 

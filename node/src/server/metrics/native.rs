@@ -49,6 +49,12 @@ pub(super) fn write(page: &mut Page<'_>, native: &NativeServer, listeners: usize
         "Large requests that are taken apart and planned now.",
         Depth::new(large, large_max),
     )?;
+    let under_way = Depth::new(native.under_way.load(Ordering::Relaxed), native.limits.requests);
+    page.bounded(
+        "native_under_way_requests",
+        "Requests under way; beyond the limit each connection has its share.",
+        under_way,
+    )?;
     let budget = &native.budget;
     page.gauge(
         "native_memory_limit_bytes",

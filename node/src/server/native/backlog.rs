@@ -16,6 +16,8 @@ const WAIT_MAX: Duration = Duration::from_secs(1);
 const WINDOW: Duration = Duration::from_secs(1);
 /// With fewer requests before it none is refused: those may take long by themselves.
 const MANY: u32 = 256;
+/// The same while the node has all the requests that it takes, of which each of many connections may have few.
+const MANY_IF_FULL: u32 = 16;
 /// Memory of a request besides its body, in bytes.
 const ENTRY_BYTES: usize = 64;
 
@@ -31,6 +33,8 @@ pub(super) struct Backlog {
     window: Option<Window>,
     /// Time from one answer to the next in the last window, on average.
     pace: Option<Duration>,
+    /// Whether requests have waited ever since the node had all that it takes.
+    is_node_full: bool,
 }
 
 struct Window {
@@ -52,6 +56,15 @@ impl Backlog {
         if let Some(window) = &mut self.window {
             window.taken = window.taken.saturating_sub(1);
         }
+    }
+
+    /// The next request waits because the node has all that it takes.
+    pub fn note_full_node(&mut self) {
+        self.is_node_full = true;
+    }
+
+    fn many(&self) -> u32 {
+        if self.is_node_full { MANY_IF_FULL } else { MANY }
     }
 
     pub fn pop(&mut self) -> Option<(Header, Bytes)> {
@@ -80,8 +93,9 @@ impl Backlog {
     /// Measures how fast requests are answered, as long as there are many. To be called now and then, with the number of those that
     /// have begun and are not answered.
     pub fn measure(&mut self, now: Instant, under_way: usize) {
+        self.is_node_full &= !self.waiting.is_empty();
         let under_way = count(under_way);
-        if under_way.saturating_add(count(self.waiting.len())) < MANY {
+        if under_way.saturating_add(count(self.waiting.len())) < self.many() {
             (self.window, self.pace) = (None, None);
             return;
         }
@@ -96,7 +110,7 @@ impl Backlog {
     /// Whether there are so many requests already that one more would take too long.
     pub fn is_too_long(&self, under_way: usize) -> bool {
         let before = count(under_way).saturating_add(count(self.waiting.len()));
-        before >= MANY && self.pace.is_some_and(|pace| pace.saturating_mul(before) > WAIT_MAX)
+        before >= self.many() && self.pace.is_some_and(|pace| pace.saturating_mul(before) > WAIT_MAX)
     }
 }
 

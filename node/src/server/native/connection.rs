@@ -221,6 +221,7 @@ impl Drop for Connection {
     /// were never written.
     fn drop(&mut self) {
         self.server.world.listeners.forget(self);
+        self.server.under_way.fetch_sub(*self.under_way.get_mut(), Ordering::Relaxed);
         let budget = &self.server.budget;
         budget.end(*self.bytes_under_way.get_mut());
         budget.written(self.outgoing.get_mut().unread_bytes());
@@ -382,7 +383,16 @@ impl Connection {
         }
         under_way == 0
             || under_way < REQUESTS_UNDER_WAY_MAX
+                && !self.has_its_share()
                 && self.bytes_under_way.load(Ordering::Acquire) + size_bytes <= REQUEST_BYTES_UNDER_WAY_MAX
+    }
+
+    /// Whether the node has all the requests that it takes, and this connection an equal share of them. More would wait in the
+    /// replicas' queues, where they can only time out or fail half done; here they can still be refused.
+    pub(super) fn has_its_share(&self) -> bool {
+        let (server, limit) = (&self.server, self.server.limits.requests);
+        server.under_way.load(Ordering::Relaxed) >= limit
+            && self.requests_under_way() >= limit / server.figures.connections.load(Ordering::Relaxed).max(1)
     }
 
     /// Number of requests that have begun and are not answered.
@@ -408,6 +418,7 @@ impl Connection {
         if !self.has_room(size_bytes, patience) || !self.budget().try_begin(held_bytes, size_bytes) {
             return false;
         }
+        self.server.under_way.fetch_add(1, Ordering::Relaxed);
         self.under_way.fetch_add(1, Ordering::AcqRel);
         self.bytes_under_way.fetch_add(size_bytes, Ordering::AcqRel);
         true
@@ -417,6 +428,7 @@ impl Connection {
     pub(super) fn end(&self, size_bytes: usize) {
         self.budget().end(size_bytes);
         self.bytes_under_way.fetch_sub(size_bytes, Ordering::AcqRel);
+        self.server.under_way.fetch_sub(1, Ordering::Relaxed);
         self.under_way.fetch_sub(1, Ordering::AcqRel);
         self.room.notify_one();
     }

@@ -53,6 +53,8 @@ pub(in crate::server) struct NativeLimits {
     pub(super) frame_bytes: usize,
     /// Maximum number of connections; further ones are closed at once.
     pub(in crate::server) connections: usize,
+    /// Number of requests under way from which on each connection has only its share.
+    pub(in crate::server) requests: usize,
 }
 
 /// Counters of all client connections.
@@ -142,6 +144,8 @@ pub struct NativeServer {
     /// For all of them, and the admin side.
     pub(in crate::server) tls: Tls,
     pub(in crate::server) limits: NativeLimits,
+    /// Number of requests under way, of all connections.
+    pub(in crate::server) under_way: AtomicUsize,
     /// Memory budget of all connections.
     pub budget: Arc<Budget>,
     /// Limits how many large requests are decoded and planned at once.
@@ -176,7 +180,9 @@ impl NativeServer {
             limits: NativeLimits {
                 frame_bytes: settings.native_transport_max_frame_size.bytes as usize,
                 connections: settings.native_transport_max_concurrent_connections as usize,
+                requests: settings.native_transport_max_concurrent_requests as usize,
             },
+            under_way: AtomicUsize::new(0),
             budget: Arc::new(Budget::new(settings.native_transport_max_request_data_in_flight.bytes as usize)),
             large_requests: Arc::new(Semaphore::new(large_requests_max())),
             state: watch::Sender::new(ServerState::Open),

@@ -485,7 +485,7 @@ impl Reader {
 
     fn overloaded(&self, head: &ResponseHead<'_>) {
         self.server.figures.overloaded.fetch_add(1, Ordering::Relaxed);
-        let message = "Too many bytes of requests are under way on this node; nothing was done";
+        let message = "Too many requests, or bytes of them, are under way on this node; nothing was done";
         self.connection.append(|out| write_error(out, head, &CqlError::Overloaded(message.to_owned())));
     }
 

@@ -48,6 +48,9 @@ impl Reader {
         while let Some((header, body)) = self.backlog.pop() {
             if let Some((header, body)) = self.handle(header, body).await? {
                 self.backlog.put_back(header, body);
+                if self.connection.has_its_share() {
+                    self.backlog.note_full_node();
+                }
                 turn = Turn::Blocked;
                 break;
             }

@@ -299,3 +299,36 @@ async fn what_would_wait_too_long_is_refused_at_once_and_other_clients_are_answe
     }
     assert!(matches!(greedy.ask(&ask).await, Response::Rows(_)), "there is time again");
 }
+
+#[tokio::test]
+async fn on_a_full_node_each_connection_has_its_share_and_the_rest_is_refused() {
+    let (engine, mut config) = (GatedEngine::open(), with_timeout(600_000));
+    config.settings.native_transport_max_concurrent_requests = 16;
+    let served = serve_from(config, engine.clone()).await;
+    let (mut greedy, mut other, server) = (served.client().await, served.client().await, &served.server);
+    until("only these are connected", || server.figures.connections.load(Ordering::Relaxed) == 2).await;
+    let (scan, under_way) = (query("SELECT k FROM ks.t"), || server.under_way.load(Ordering::Relaxed));
+    engine.set_shut(true);
+    let mut sent = 0;
+    while server.figures.overloaded.load(Ordering::Relaxed) == 0 {
+        greedy.send(&scan).await;
+        tokio::time::sleep(Duration::from_millis(25)).await;
+        sent += 1;
+        assert!(sent < 200, "none was refused");
+    }
+    assert!(matches!(greedy.frame().await.1.response, Response::Error(CqlError::Overloaded(_))));
+    assert_eq!(under_way(), 16);
+    assert_eq!(rows(&mut other, "SELECT v FROM ks.t WHERE k = 1").await, 0);
+    for _ in 0..12 {
+        other.send(&scan).await;
+    }
+    until("the other has its half", || under_way() == 16 + 8).await;
+    engine.set_shut(false);
+    for _ in 0..12 {
+        assert!(matches!(other.frame().await.1.response, Response::Rows(_)));
+    }
+    for _ in 1..sent {
+        greedy.frame().await;
+    }
+    until("all have ended", || under_way() == 0).await;
+}
