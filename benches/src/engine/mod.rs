@@ -155,6 +155,7 @@ fn measure(args: &EngineArgs, folder: &Path) -> Result<Value> {
     let duration = Length::Seconds(args.duration);
     match args.workload {
         EngineWorkload::Write => {
+            share_marks(&store, &rows)?;
             let committers = CommitterThreads::start(store, CommitterLimits::default(), args.durability.mode())?;
             let mut load = WriteLoad::new(&rows, &committers, args.in_flight);
             load.run(!args.seed, warmup)?;
@@ -173,8 +174,15 @@ fn measure(args: &EngineArgs, folder: &Path) -> Result<Value> {
     }
 }
 
+/// Lets writes share their mark for anti-entropy, as a node does after a table's first write. Else each would write two keys.
+fn share_marks(store: &Store, rows: &Rows) -> Result<()> {
+    store.commit(&[rows.mutation(0, 0)], Durability::NoSync)?;
+    Ok(store.trees().learn_leaves()?)
+}
+
 /// Writes each row once.
 fn fill(store: &Store, rows: &Rows, keys: u64) -> Result<()> {
+    share_marks(store, rows)?;
     for start in (0..keys).step_by(LOAD_BATCH as usize) {
         let batch: Vec<_> = (start..keys.min(start + LOAD_BATCH)).map(|key| rows.mutation(key, 1)).collect();
         store.commit(&batch, Durability::NoSync)?;
@@ -384,8 +392,10 @@ mod tests {
         assert!(read(&rows, &store, 1, Length::Operations(1)).is_err(), "nothing is there yet");
         assert!(scan(&store, 1, Length::Operations(1)).is_err());
         let committers = CommitterThreads::start(store.clone(), CommitterLimits::default(), SyncMode::Batch).unwrap();
+        share_marks(&store, &rows).unwrap();
         let mut load = WriteLoad::new(&rows, &committers, 16);
         assert!(load.run(1, Length::Operations(100)).unwrap().len() >= 100);
+        assert_eq!(store.trees().tree_stats().marks, 2, "that of the first row, and that of the table");
         assert_eq!(read(&rows, &store, 1, Length::Operations(5)).unwrap().len(), 5);
         assert_eq!(scan(&store, 1, Length::Operations(2)).unwrap().len(), 2);
         assert_eq!(read_in_parallel(3, &rows, &store, 1, Length::Operations(9)).unwrap().len(), 9);
