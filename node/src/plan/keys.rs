@@ -1,5 +1,7 @@
 //! Encoding of partition keys and clustering keys.
 
+use std::borrow::Cow;
+
 use bytes::Bytes;
 use starling_cql_lite::ordered;
 use starling_cql_lite::protocol::error::CqlError;
@@ -47,9 +49,9 @@ fn check_length(length: usize) -> Result<(), CqlError> {
 }
 
 /// The components of a partition key; `None` if the key does not have `count` of them.
-pub(crate) fn split_partition_key(key: &Bytes, count: usize) -> Option<Vec<Bytes>> {
+pub(crate) fn split_partition_key(key: &Bytes, count: usize) -> Option<Cow<'_, [Bytes]>> {
     if count == 1 {
-        return Some(vec![key.clone()]);
+        return Some(Cow::Borrowed(std::slice::from_ref(key)));
     }
     let mut components = Vec::with_capacity(count);
     let mut at = 0_usize;
@@ -60,7 +62,7 @@ pub(crate) fn split_partition_key(key: &Bytes, count: usize) -> Option<Vec<Bytes
         components.push(key.slice(start..start + length));
         at = start + length + 1;
     }
-    (at == key.len()).then_some(components)
+    (at == key.len()).then_some(Cow::Owned(components))
 }
 
 /// Encoding of a table's clustering columns.

@@ -192,6 +192,10 @@ impl<'a> Collector<'a> {
             self.size_bytes += std::mem::take(&mut open.size_bytes) + row_size_bytes(&clustering, &row);
             self.live_rows += u32::from(is_alive);
             open.live_rows += u32::from(is_alive);
+            if !self.command.has_clustering {
+                // A scan holds thousands of such lists, each of which would get room for four rows.
+                open.rows.reserve_exact(1);
+            }
             open.rows.push((clustering.clone(), row));
             self.dead_rows.iter_mut().for_each(DeadTally::end_run);
         }

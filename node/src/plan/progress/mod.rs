@@ -196,9 +196,10 @@ impl ReadProgress {
             return Ok(());
         }
         let truncated_at = result.truncated_at;
-        for partition in &result.partitions {
-            self.enter(partition)?;
-            if self.state != State::Reading || self.walk(partition, truncated_at.as_ref())? == Next::Stop {
+        // Each is freed while it is still in the processor's cache.
+        for partition in result.partitions {
+            self.enter(&partition)?;
+            if self.state != State::Reading || self.walk(&partition, truncated_at.as_ref())? == Next::Stop {
                 return Ok(());
             }
         }
