@@ -79,6 +79,10 @@ pub trait Platform: Send + Sync {
     fn wall_us(&self) -> i64;
     /// CPU time that the calling thread has used, in microseconds.
     fn cpu_us(&self) -> u64;
+    /// How often the calling thread has waited for something, such as the disk; `None` if that is not known.
+    fn thread_waits(&self) -> Option<u64> {
+        None
+    }
     /// Number of cores that this node may use.
     fn cores(&self) -> usize {
         1

@@ -189,6 +189,12 @@ impl Platform for World {
         clock::thread_cpu_us()
     }
 
+    #[cfg(target_os = "linux")]
+    fn thread_waits(&self) -> Option<u64> {
+        use nix::sys::resource::{UsageWho, getrusage};
+        u64::try_from(getrusage(UsageWho::RUSAGE_THREAD).ok()?.voluntary_context_switches()).ok()
+    }
+
     fn cores(&self) -> usize {
         std::thread::available_parallelism().map_or(1, std::num::NonZero::get)
     }

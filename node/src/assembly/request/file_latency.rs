@@ -1,11 +1,11 @@
-//! How long short reads take that need files. The operating system's cache answers them sooner than another thread could take them
+//! How long short reads wait that need files. The operating system's cache answers them sooner than another thread could take them
 //! over; a disk does not, and requests behind them must not wait for it.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
 /// Mean duration above which they go to other threads, in microseconds: about twice what that costs. 30 to 200.
 const SLOW_US: u64 = 60;
-/// A longer read counts as this long, in microseconds: one thread that has lost its core for a while is no slow disk.
+/// A longer read counts as this long, in microseconds: one wait for a lock is no slow disk.
 const COUNTED_US_MAX: u64 = 2_000;
 /// Number of reads over which the mean moves.
 const READS: u64 = 64;

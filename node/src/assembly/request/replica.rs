@@ -227,12 +227,14 @@ impl Replica {
 
     /// A short read that needs files; `None` if it turns out to be long.
     fn read_files(&self, command: &ReadCommand, live_only: bool) -> Result<Option<LiveRead>, ReplicaFailure> {
-        let began = self.context.now();
+        let (began, waits) = (self.context.now(), self.context.platform.thread_waits());
         let found = match live_only && command.has_clustering {
             true => self.context.store.read_live(command, Some(BRIEF_ROWS_MAX)),
             false => self.context.store.read_within(command, BRIEF_ROWS_MAX).map(|found| found.map(LiveRead::from)),
         };
-        self.files.record(self.context.now().us.saturating_sub(began.us));
+        // More threads do not help a read that has only computed for long, or lost its core.
+        let has_waited = waits.is_none() || waits != self.context.platform.thread_waits();
+        self.files.record(if has_waited { self.context.now().us.saturating_sub(began.us) } else { 0 });
         found.map_err(|error| storage_failure(&error))
     }
 
