@@ -3,6 +3,7 @@
 
 use std::future::ready;
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use starling_cql_lite::protocol::error::CqlError;
@@ -12,6 +13,9 @@ use tokio::io::AsyncRead;
 use tokio::time::Instant;
 
 use super::reader::{Close, Reader, SMALL_FRAME_BYTES, read_some};
+
+/// A turn ends after this time, however few requests it had. 0.2 to 5 ms.
+const TURN: Duration = Duration::from_millis(1);
 
 /// What there is to do after a turn.
 pub(super) enum Turn {
@@ -44,7 +48,7 @@ impl Reader {
 
     /// Carries out some of the waiting requests.
     pub(super) async fn take_turn(&mut self) -> Result<Turn, Close> {
-        let mut turn = Turn::Done;
+        let (mut turn, began) = (Turn::Done, Instant::now());
         while let Some((header, body)) = self.backlog.pop() {
             if let Some((header, body)) = self.handle(header, body).await? {
                 self.backlog.put_back(header, body);
@@ -57,7 +61,7 @@ impl Reader {
             if self.connection.is_broken() {
                 return Err(Close);
             }
-            if self.is_turn_over() {
+            if self.is_turn_over() || began.elapsed() >= TURN {
                 turn = Turn::Over;
                 break;
             }
