@@ -100,9 +100,10 @@ of_memory() {
     load "filled" read --value-bytes 1000 --in-flight 256 --warmup 0 --duration 1
     settle
     load "warm-up" read --skip-load --in-flight 256 --warmup 0 --duration 10
-    for _ in $(seq "$rounds"); do
+    # Each round reads other rows than those before it, which are cached.
+    for round in $(seq "$rounds"); do
         before=$(disk_reads)
-        load "node" read --skip-load --in-flight 256 --warmup 0 --operations 100000
+        load "node" read --skip-load --in-flight 256 --warmup 0 --operations 100000 --seed $((round + 1))
         echo "$(($(disk_reads) - before)) reads of the disk for 100000 rows"
     done
     fresh 0
