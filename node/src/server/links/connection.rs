@@ -23,7 +23,7 @@ use crate::message::{Destination, Lane};
 
 /// Number of messages that a lane delivers before other tasks run, such as gossip and clients' connections. More delay these
 /// longer, as each may read many rows; fewer cost more. 8 to 128. They are counted anew for each chunk, so that under
-/// overload what other nodes have begun goes before new requests: with equal turns of 1 ms, half as many were answered.
+/// overload what other nodes have begun goes before new requests: with equal turns of 1 ms, goodput was half of the peak.
 const TURN_MESSAGES: u32 = 16;
 /// Time within which another node must complete its handshake and greeting.
 const GREETING_TIMEOUT: Duration = Duration::from_secs(2);
