@@ -204,6 +204,7 @@ fn every_limit_is_watched() {
     let others: Vec<&str> = BOUNDED.iter().filter(|name| !watched.contains(*name)).copied().collect();
     let may_be_full = [
         "dead_runs_bytes",
+        "disk_read_threads_busy",
         "engine_block_cache_bytes",
         "engine_row_cache_bytes",
         "native_large_requests",
