@@ -2,6 +2,9 @@
 
 use std::time::{Duration, Instant};
 
+use starling_ring::ConsistencyLevel::Quorum;
+
+use crate::client::Client;
 use crate::freeze::{between, percentiles};
 use crate::ledger::Fate;
 use crate::load::make_tables;
@@ -12,10 +15,12 @@ use crate::struck::{Audited, addresses, at_quorum, under_load_of};
 /// Longer than a request may take: one that waits for a sync of this disk fails.
 const SYNC_TIME: Duration = Duration::from_secs(6);
 
-fn slow_one_of_three() {
+fn slow_one_of_three(speculative_retry: &str) {
     let powered = Powered::of("faults-slow-disk", 3, &[]);
     make_tables(&powered.cluster, 3);
     let (nodes, slow, began) = (addresses(&powered.cluster), &powered.disks[2], Instant::now());
+    let alter = format!("ALTER TABLE faults.registers WITH speculative_retry = '{speculative_retry}'");
+    Client::connect(nodes[0]).query(&alter, Quorum).unwrap();
     let (mut slowed, mut syncs) = (began, 0);
     let written = under_load_of(&at_quorum(&nodes[..2], 0..6), || {
         std::thread::sleep(SYNC_TIME / 2);
@@ -37,5 +42,11 @@ fn slow_one_of_three() {
 
 #[test]
 fn a_slow_disk_costs_the_others_not_one_request() {
-    within("slow_disk::a_slow_disk_costs_the_others_not_one_request", PROBE, slow_one_of_three);
+    within("slow_disk::a_slow_disk_costs_the_others_not_one_request", PROBE, || slow_one_of_three("99p"));
+}
+
+/// All three are asked. If the slow one answers first, the one that was overtaken has to take its repair.
+#[test]
+fn a_read_repair_goes_round_a_slow_disk() {
+    within("slow_disk::a_read_repair_goes_round_a_slow_disk", PROBE, || slow_one_of_three("ALWAYS"));
 }

@@ -178,7 +178,6 @@ impl Shard {
             let stale = self.operations.remove(&id).map(|slot| Ended::Stale(from, position, slot.operation));
             return Answered { ended: stale, wake_ms: None };
         }
-        let failed = matches!(answer, ReplicaResponse::Failed(_));
         let ended = match &mut slot.operation {
             InFlight::Write(write, _) => {
                 let outcome = write.on_answer(now.us / 1_000, reply_to.leg, from, &answer);
@@ -196,9 +195,8 @@ impl Shard {
                 outcome.and_then(|outcome| self.end_read(id, outcome))
             }
         };
-        // Only a failure can bring the next deadline forward: the replica is to be asked again.
-        let wake_ms = if failed && ended.is_none() { self.set_timer(id, 0) } else { None };
-        Answered { ended, wake_ms }
+        // Any answer may bring the next deadline forward: to ask again, or to send a repair to a spare replica.
+        Answered { ended, wake_ms: self.set_timer(id, 0) }
     }
 
     /// Ends a write for its client. It stays registered while replicas that may need a hint have not answered.
