@@ -195,7 +195,7 @@ fn a_clock_that_is_set_wrong() {
     recording.check("alerts::a_clock_that_is_set_wrong");
 }
 
-/// The alert for limits names everything that has one, but for caches and workers, which may be fully used.
+/// The alert for limits names everything that has one, but for caches, workers and the trash, which may be fully used.
 #[test]
 fn every_limit_is_watched() {
     let rules = include_str!("../../deploy/kubernetes/starling/files/alerts.yaml");
@@ -207,6 +207,7 @@ fn every_limit_is_watched() {
         "disk_read_threads_busy",
         "engine_block_cache_bytes",
         "engine_row_cache_bytes",
+        "engine_trash_bytes",
         "native_large_requests",
         "prepared_statements",
         "prepared_statements_bytes",

@@ -17,6 +17,7 @@ pub const BOUNDED: &[&str] = &[
     "disk_read_threads_busy",
     "engine_block_cache_bytes",
     "engine_row_cache_bytes",
+    "engine_trash_bytes",
     "fold_queue",
     "hints_bytes",
     "internode_handshakes",

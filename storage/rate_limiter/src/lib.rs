@@ -1,6 +1,8 @@
-//! Limits what RocksDB's flushes and compactions write per second. The limit can be changed while the store is open, which
-//! the `rocksdb` crate does not offer.
+//! Limits what RocksDB's flushes and compactions write per second, and how fast it deletes files. The limits can be changed
+//! while the store is open, which the `rocksdb` crate does not offer.
 #![allow(unsafe_code)]
+
+use std::sync::{Mutex, PoisonError};
 
 use rocksdb::{AsRawPtr, Options};
 
@@ -14,6 +16,8 @@ mod bridge {
         type RawOptions;
         #[namespace = "rocksdb"]
         type RateLimiter;
+        #[namespace = "rocksdb"]
+        type SstFileManager;
 
         /// Fails if this RocksDB's options are not as expected.
         ///
@@ -27,6 +31,14 @@ mod bridge {
         ) -> Result<SharedPtr<RateLimiter>>;
         fn set_bytes_per_s(limiter: &SharedPtr<RateLimiter>, bytes_per_s: i64);
         fn bytes_per_s(limiter: &SharedPtr<RateLimiter>) -> i64;
+
+        /// Fails if this RocksDB's options are not as expected.
+        ///
+        /// # Safety
+        /// The options must exist.
+        unsafe fn limit_deletions(options: *mut RawOptions, piece_bytes: u64) -> Result<SharedPtr<SstFileManager>>;
+        fn set_deletion_limits(manager: &SharedPtr<SstFileManager>, bytes_per_s: i64, trash_bytes_max: u64);
+        fn trash_bytes(manager: &SharedPtr<SstFileManager>) -> u64;
     }
 }
 
@@ -70,6 +82,42 @@ impl RateLimiter {
     /// The limit, in bytes per second.
     pub fn bytes_per_s(&self) -> i64 {
         bridge::bytes_per_s(&self.0)
+    }
+}
+
+/// Has the obsolete files of a store renamed to `*.trash`, and shortened piece by piece until they are gone.
+pub struct DeletionLimiter {
+    manager: cxx::SharedPtr<bridge::SstFileManager>,
+    /// RocksDB starts its thread when a rate is set, without a lock.
+    changing: Mutex<()>,
+}
+
+// SAFETY: RocksDB calls its manager from all its threads, and what it does not lock is done under `changing`.
+unsafe impl Send for DeletionLimiter {}
+// SAFETY: as above.
+unsafe impl Sync for DeletionLimiter {}
+
+impl DeletionLimiter {
+    /// For the store that is opened with these options. Until limits are set, files are deleted at once.
+    ///
+    /// # Errors
+    /// If RocksDB is another than this crate was written for.
+    pub fn new(options: &mut Options, piece_bytes: u64) -> Result<Self, String> {
+        // SAFETY: the options are borrowed for the whole call, which keeps no pointer to them.
+        let manager = unsafe { bridge::limit_deletions(options.as_raw_ptr().cast(), piece_bytes) };
+        Ok(DeletionLimiter { manager: manager.map_err(|error| error.to_string())?, changing: Mutex::new(()) })
+    }
+
+    /// With a rate of 0, or while there is more trash than `trash_bytes_max`, files are deleted at once. RocksDB keeps that size
+    /// as a part of the store's, so it has to be set again as the store grows.
+    pub fn set_limits(&self, bytes_per_s: i64, trash_bytes_max: u64) {
+        let _changing = self.changing.lock().unwrap_or_else(PoisonError::into_inner);
+        bridge::set_deletion_limits(&self.manager, bytes_per_s, trash_bytes_max);
+    }
+
+    /// Size of what waits to be deleted, in bytes.
+    pub fn trash_bytes(&self) -> u64 {
+        bridge::trash_bytes(&self.manager)
     }
 }
 

@@ -5,6 +5,7 @@
 #include <memory>
 
 #include "rocksdb/rate_limiter.h"
+#include "rocksdb/sst_file_manager.h"
 
 struct rocksdb_options_t;
 
@@ -14,5 +15,10 @@ std::shared_ptr<rocksdb::RateLimiter> limit_writes(rocksdb_options_t* options, i
                                                    int32_t flushes_per_compaction);
 void set_bytes_per_s(const std::shared_ptr<rocksdb::RateLimiter>& limiter, int64_t bytes_per_s);
 int64_t bytes_per_s(const std::shared_ptr<rocksdb::RateLimiter>& limiter);
+
+std::shared_ptr<rocksdb::SstFileManager> limit_deletions(rocksdb_options_t* options, uint64_t piece_bytes);
+void set_deletion_limits(const std::shared_ptr<rocksdb::SstFileManager>& manager, int64_t bytes_per_s,
+                         uint64_t trash_bytes_max);
+uint64_t trash_bytes(const std::shared_ptr<rocksdb::SstFileManager>& manager);
 
 }  // namespace starling

@@ -11,6 +11,7 @@ mod errors;
 mod ingestion;
 mod options;
 mod reads;
+mod trash;
 
 use std::path::{Path, PathBuf};
 use std::sync::atomic::AtomicU64;
@@ -376,6 +377,7 @@ impl Engine for RocksEngine {
     fn reclaim(&self, space: Space, start: &[u8], last: &[u8], is_thorough: bool) -> Result<(), EngineError> {
         self.check()?;
         let family = self.family(space)?;
+        self.background.trash.hurry();
         self.stop_on(self.db.delete_file_in_range_cf(family, start, last))?;
         if is_thorough {
             self.db.compact_range_cf(family, Some(start), Some(last));
@@ -434,6 +436,8 @@ impl Engine for RocksEngine {
             table_reader_bytes: self.sum_of(properties::ESTIMATE_TABLE_READERS_MEM),
             sst_bytes: self.sum_of(properties::TOTAL_SST_FILES_SIZE),
             level_files: (0..LEVELS).map(files_at).collect(),
+            trash_bytes: self.background.trash.size_bytes(),
+            trash_limit_bytes: trash::BYTES_MAX,
             wal_bytes: self.wal_bytes(),
             wal_written_bytes: ticker(Ticker::WalFileBytes),
             flush_written_bytes: ticker(Ticker::FlushWriteBytes),

@@ -21,6 +21,10 @@ pub struct EngineStats {
     pub stalled_us: u64,
     /// What flushes and compactions may write, in bytes per second; 0: any amount, as they are behind.
     pub background_write_limit_bytes_per_s: u64,
+    /// Size of the obsolete files that wait to be deleted.
+    pub trash_bytes: u64,
+    /// Size of those above which further files are deleted at once.
+    pub trash_limit_bytes: u64,
     /// Background errors.
     pub background_errors: u64,
     /// Size of the blocks in the cache.

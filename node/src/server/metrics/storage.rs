@@ -103,6 +103,8 @@ fn write_engine(page: &mut Page<'_>, figures: &EngineStats) -> fmt::Result {
     page.bounded("engine_block_cache_bytes", "Blocks in the cache.", cache)?;
     let rows = Depth { now: figures.row_cache_bytes, limit: figures.row_cache_limit_bytes };
     page.bounded("engine_row_cache_bytes", "Rows in the row cache.", rows)?;
+    let trash = Depth { now: figures.trash_bytes, limit: figures.trash_limit_bytes };
+    page.bounded("engine_trash_bytes", "Obsolete files that wait to be deleted.", trash)?;
     let levels = figures.level_files.iter().enumerate().map(|(level, files)| ([("level", level.to_string())], *files));
     page.gauges("engine_files", "Sorted files by level.", levels)?;
     let counters = [

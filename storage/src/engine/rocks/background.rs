@@ -6,6 +6,7 @@ use rocksdb::{Options, properties};
 use starling_rate_limiter::RateLimiter;
 
 use super::RocksEngine;
+use super::trash::Trash;
 use crate::engine::EngineError;
 
 /// What they write while they keep up, in bytes per second: syncs of the log wait for bursts. RocksDB begins with the
@@ -43,6 +44,7 @@ impl Backlog {
 /// The limit of a store, and when to look at it again.
 pub(super) struct BackgroundWrites {
     limiter: RateLimiter,
+    pub(super) trash: Trash,
     unseen_bytes: AtomicU64,
 }
 
@@ -50,7 +52,11 @@ impl BackgroundWrites {
     /// Limits the store that is opened with these options.
     pub(super) fn limit(options: &mut Options) -> Result<Self, EngineError> {
         let limiter = RateLimiter::new(options, STEADY_BYTES_PER_S, REFILL_US, FLUSHES_PER_COMPACTION);
-        Ok(BackgroundWrites { limiter: limiter.map_err(EngineError::Open)?, unseen_bytes: AtomicU64::new(0) })
+        Ok(BackgroundWrites {
+            limiter: limiter.map_err(EngineError::Open)?,
+            trash: Trash::of(options)?,
+            unseen_bytes: AtomicU64::new(0),
+        })
     }
 
     /// The limit, in bytes per second; 0 for none.
@@ -64,6 +70,7 @@ impl BackgroundWrites {
     /// Lifts the limit, until requests have written more.
     pub(super) fn hurry(&self) {
         self.limiter.set_bytes_per_s(UNLIMITED_BYTES_PER_S);
+        self.trash.hurry();
     }
 
     /// Whether it is time to look at the backlog, with so much more to be written.
@@ -86,6 +93,7 @@ impl RocksEngine {
     pub(super) fn pace_background(&self, written_bytes: usize) {
         if self.background.is_due(written_bytes as u64) {
             self.background.follow(self.backlog());
+            self.background.trash.pace();
         }
     }
 

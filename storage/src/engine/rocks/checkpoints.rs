@@ -11,7 +11,7 @@ use rocksdb::{Cache, ColumnFamilyDescriptor, DB, ReadOptions, ReadTier, WriteOpt
 use super::reads::read_options;
 use super::{
     BackgroundWrites, Batch, Durability, Engine, EngineError, Keys, OldFiles, RocksEngine, RocksSettings, Space,
-    database_options, encryption, engine_error, open_error, space_options,
+    database_options, encryption, engine_error, open_error, space_options, trash,
 };
 
 /// Subfolder with the checkpoints.
@@ -123,7 +123,9 @@ fn write_to(
     let settings = RocksSettings { block_cache_bytes: CACHE_BYTES, ..RocksSettings::default() };
     let engine = RocksEngine::open_encrypted(folder, &settings, keys)?;
     engine.write(batch, Durability::Sync)?;
-    reclaimed.iter().try_for_each(|(space, start, last)| engine.reclaim(*space, start, last, false))
+    reclaimed.iter().try_for_each(|(space, start, last)| engine.reclaim(*space, start, last, false))?;
+    drop(engine);
+    trash::remove(folder).map_err(|error| io_error(folder, &error))
 }
 
 /// Removes a checkpoint, if it is there.

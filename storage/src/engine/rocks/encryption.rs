@@ -9,7 +9,7 @@ use rocksdb::{BottommostLevelCompaction, CompactOptions, DB};
 use starling_encryption::{KeyId, Keys, key_of};
 
 use super::checkpoints::{self, io_error};
-use super::{RocksEngine, engine_error};
+use super::{RocksEngine, engine_error, trash};
 use crate::engine::{EngineError, KeyUse, Space};
 
 /// Names of those files.
@@ -91,6 +91,7 @@ fn missing_key(file: &Path, key: KeyId) -> EngineError {
 /// Why a store cannot be opened: a missing key, of which RocksDB knows nothing, or else the error that it gave.
 pub(super) fn explain(error: EngineError, folder: &Path, keys: &Keys) -> EngineError {
     let files = files_with_keys(folder).unwrap_or_default().into_iter();
+    let files = files.filter(|(file, _)| !file.file_name().to_string_lossy().ends_with(trash::ENDING));
     let mut missing = files.filter_map(|(file, key)| Some((file, key.filter(|key| !keys.has(*key))?)));
     missing.next().map_or(error, |(file, key)| missing_key(&file.path(), key))
 }
@@ -134,7 +135,7 @@ fn files_with_keys(folder: &Path) -> Result<Vec<(DirEntry, Option<KeyId>)>, Engi
     let entries = entries(folder).map_err(|error| io_error(folder, &error))?;
     let has_data = |entry: &DirEntry| {
         let name = entry.file_name().to_string_lossy().into_owned();
-        [".sst", ".log"].iter().any(|end| name.ends_with(end)) || name.starts_with("MANIFEST-")
+        [".sst", ".log", trash::ENDING].iter().any(|end| name.ends_with(end)) || name.starts_with("MANIFEST-")
     };
     let files = entries.into_iter().filter(has_data);
     Ok(files.filter_map(|entry| key_of(&entry.path()).ok().map(|key| (entry, key))).collect())
