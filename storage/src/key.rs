@@ -171,6 +171,11 @@ fn escape(bytes: &[u8], mask: u8, out: &mut Vec<u8>) {
 fn unescape(bytes: &[u8], mask: u8) -> Result<(Vec<u8>, usize), KeyError> {
     // Most values reach to the end of the key, and are short.
     let mut value = Vec::with_capacity(bytes.len().min(64));
+    let length = unescape_into(bytes, mask, &mut value)?;
+    Ok((value, length))
+}
+
+fn unescape_into(bytes: &[u8], mask: u8, value: &mut Vec<u8>) -> Result<usize, KeyError> {
     let mut at = 0;
     loop {
         let byte = bytes.get(at).ok_or(KeyError::Truncated)? ^ mask;
@@ -183,7 +188,7 @@ fn unescape(bytes: &[u8], mask: u8) -> Result<(Vec<u8>, usize), KeyError> {
         at += 1;
         match next {
             ESCAPED_ZERO => value.push(0x00),
-            TERMINATOR => return Ok((value, at)),
+            TERMINATOR => return Ok(at),
             _ => return Err(KeyError::Escape),
         }
     }
@@ -286,15 +291,26 @@ pub(crate) fn partition_length(bytes: &[u8]) -> Result<usize, KeyError> {
     }
 }
 
+/// The token of an engine key. Its partition key replaces what is in `key`.
+pub(crate) fn parse_partition(bytes: &[u8], key: &mut Vec<u8>) -> Result<Token, KeyError> {
+    let (fixed, rest) = bytes.split_at_checked(ENGINE_PREFIX_LENGTH).ok_or(KeyError::Truncated)?;
+    key.clear();
+    unescape_into(rest, 0x00, key)?;
+    token_in(fixed)
+}
+
+fn token_in(prefix: &[u8]) -> Result<Token, KeyError> {
+    Ok(Token(i64::from_be_bytes(*prefix.last_chunk().ok_or(KeyError::Truncated)?) ^ i64::MIN))
+}
+
 /// Takes an engine key apart.
 pub fn parse_engine_key(bytes: &[u8]) -> Result<EngineKey, KeyError> {
     let (fixed, rest) = bytes.split_at_checked(ENGINE_PREFIX_LENGTH).ok_or(KeyError::Truncated)?;
     let number = |at: usize| u32::from_be_bytes([fixed[at], fixed[at + 1], fixed[at + 2], fixed[at + 3]]);
-    let token = ((u64::from(number(8)) << 32) | u64::from(number(12))) ^ (1 << 63);
     let (key, length) = unescape(rest, 0x00)?;
     Ok(EngineKey {
         table: TableRef { id: TableId(number(0)), incarnation: number(4) },
-        token: Token(token as i64),
+        token: token_in(fixed)?,
         key: key.into(),
         prefix_length: ENGINE_PREFIX_LENGTH + length,
     })

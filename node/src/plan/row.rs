@@ -119,8 +119,8 @@ impl RowValues {
         partition: &Partition,
         statics: Option<&LiveRow<'_>>,
     ) -> Result<(), CqlError> {
-        self.cells.clear();
-        self.cells.resize(shape.columns, None);
+        // Each column that is read is set below, and the others stay null.
+        self.cells.resize_with(shape.columns, || None);
         let key = keys::split_partition_key(&partition.key, shape.key_components)
             .ok_or_else(|| CqlError::Server("damaged partition key".to_owned()))?;
         for (index, source) in &shape.sources {

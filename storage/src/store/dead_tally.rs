@@ -127,7 +127,9 @@ impl DeadTally {
         }
         let edge = if self.reversed { run.slice.start.clone() } else { run.slice.end.clone() };
         if walked >= self.run_rows_min {
-            self.found.push(run);
+            // The keys share their memory with rows, which must not stay as long as the run.
+            let [start, end] = [&run.slice.start, &run.slice.end].map(|key| Bytes::copy_from_slice(key));
+            self.found.push(DeadRun { slice: Slice { start, end }, ..run });
         }
         Some(edge)
     }

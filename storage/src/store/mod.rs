@@ -1,5 +1,6 @@
 //! The store: applies mutations and executes reads, on top of an engine.
 
+mod arena;
 mod changed_keys;
 mod checkpoint;
 mod clear;

@@ -14,6 +14,7 @@ use crate::key;
 use crate::model::{LiveRead, ReadCommand, ReadResult, ReadTarget, Slice};
 
 use super::StoreError;
+use super::arena::Arena;
 use super::collect::{Collector, Flow, regions};
 use super::dead_runs::{DeadRuns, RunsAhead, TakenRuns};
 use super::filter::HeaderFilter;
@@ -216,8 +217,8 @@ impl<'a> EngineRead<'a> {
                     }
                     continue;
                 }
-                let clustering = Bytes::copy_from_slice(clustering);
-                let value = Bytes::copy_from_slice(walk.cursor.value());
+                let clustering = walk.arena.copy(clustering);
+                let value = walk.arena.copy(walk.cursor.value());
                 let row = self.decode(Space::Rows, walk.cursor.key(), value)?;
                 walk.advance()?;
                 match collector.row(clustering, row) {
@@ -288,12 +289,13 @@ impl<'a> EngineRead<'a> {
         collector: &mut Collector<'_>,
         rows: &mut PositionedCursor<'_>,
     ) -> Result<(), StoreError> {
+        let mut key = Vec::new();
         while rows.valid {
-            let parsed = key::parse_engine_key(rows.cursor.key())?;
-            let value = Bytes::copy_from_slice(rows.cursor.value());
+            let token = key::parse_partition(rows.cursor.key(), &mut key)?;
+            let value = rows.arena.copy(rows.cursor.value());
             let row = self.decode(Space::Rows, rows.cursor.key(), value)?;
             rows.advance()?;
-            collector.begin(parsed.token, parsed.key, Header::default());
+            collector.begin(token, rows.arena.copy(&key), Header::default());
             if collector.row(Bytes::new(), row) != Flow::Continue || collector.end() != Flow::Continue {
                 return Ok(());
             }
@@ -322,12 +324,13 @@ fn undamaged(found: Result<Option<Bytes>, EngineError>) -> Result<Option<Bytes>,
 pub(crate) struct PositionedCursor<'a> {
     pub(crate) cursor: Box<dyn Cursor + 'a>,
     pub(crate) valid: bool,
+    arena: Arena,
 }
 
 impl<'a> PositionedCursor<'a> {
     pub(crate) fn new(mut cursor: Box<dyn Cursor + 'a>) -> Result<Self, StoreError> {
         let valid = cursor.advance()?;
-        Ok(PositionedCursor { cursor, valid })
+        Ok(PositionedCursor { cursor, valid, arena: Arena::default() })
     }
 
     pub(crate) fn advance(&mut self) -> Result<(), StoreError> {

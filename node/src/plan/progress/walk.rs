@@ -1,8 +1,6 @@
 //! Processes the rows of an answer: filters, limits and groups, and the row that a partition with static columns only
 //! has.
 
-use std::sync::Arc;
-
 use bytes::Bytes;
 use starling_cql_lite::protocol::error::CqlError;
 use starling_storage::live::{self, LiveRow};
@@ -44,13 +42,13 @@ impl ReadProgress {
     }
 
     pub(super) fn walk(&mut self, partition: &Partition, truncated_at: Option<&Position>) -> Result<Next, CqlError> {
-        let plan = Arc::clone(&self.operation.plan);
-        let now_s = self.operation.now_s;
+        let plan = &self.operation.plan;
+        let (now_s, reversed) = (self.operation.now_s, plan.reversed);
         let statics = live::live_static_row(partition, now_s);
         self.values.set_partition(&plan.shape, partition, statics.as_ref())?;
         let mut rows = live::live_rows(partition, now_s);
         let mut next = Next::Row;
-        while let Some(row) = if plan.reversed { rows.next_back() } else { rows.next() } {
+        while let Some(row) = if reversed { rows.next_back() } else { rows.next() } {
             if let Some(current) = &mut self.current {
                 current.has_rows = true;
                 current.static_only = None;
@@ -80,7 +78,7 @@ impl ReadProgress {
         if self.partition_is_exhausted() {
             return Ok(Next::Partition);
         }
-        let plan = Arc::clone(&self.operation.plan);
+        let plan = &self.operation.plan;
         self.values.set_row(&plan.shape, &plan.layout, row)?;
         for filter in &self.operation.filters {
             if !filter.passes(&plan.info, |column| self.values.value(column))? {
