@@ -201,6 +201,25 @@ fn periodic_loses_at_most_what_came_after_the_last_sync() {
     within("power_cut::periodic_loses_at_most_what_came_after_the_last_sync", PROBE, cut_one_periodic);
 }
 
+/// Each new table is used after a power cut, long before the log's next sync.
+fn cut_after_schema_changes() {
+    let mut draw = Draw::new();
+    let seldom = [PERIODIC[0], ("STARLING_COMMITLOG_SYNC_PERIOD", "60s")];
+    let mut powered = Powered::of("faults-periodic-schema", 1, &seldom);
+    make_tables(&powered.cluster, 1);
+    let node = powered.cluster.nodes()[0].address;
+    for round in 0..rounds(8, 50) {
+        Client::connect(node).query(&format!("CREATE TABLE faults.t{round} (k int PRIMARY KEY)"), One).unwrap();
+        Powered::cut(&mut powered.cluster, &powered.disks, &[0], &mut draw);
+        Client::connect(node).query(&format!("INSERT INTO faults.t{round} (k) VALUES (1)"), One).unwrap();
+    }
+}
+
+#[test]
+fn periodic_loses_no_entry_of_the_epoch_log() {
+    within("power_cut::periodic_loses_no_entry_of_the_epoch_log", PROBE, cut_after_schema_changes);
+}
+
 /// The power of one of three goes: the other two have all that it forgets.
 fn cut_one_of_three_periodic() {
     let mut draw = Draw::new();

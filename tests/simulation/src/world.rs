@@ -185,6 +185,7 @@ impl World {
         // has to join at once.
         shape.is_upgraded &= options.plant.is_none() && options.strike.is_none();
         let machines: Vec<Machine> = (0..shape.nodes).map(|n| Machine::new(n, &mut random, &shape)).collect();
+        machines.iter().step_by(2).for_each(|machine| machine.engine.set_uncached_one_in(4));
         let by_host = machines.iter().enumerate().map(|(n, m)| (m.host_id, n)).collect();
         let count = random.between(3, 6);
         let count = if shape.is_calm { 2 } else { count };

@@ -31,11 +31,17 @@ pub(super) struct State {
     pub(super) failure: Option<EngineError>,
     pub(super) fail_next: Option<EngineError>,
     pub(super) is_full: bool,
+    /// One in so many reads needs a file; 0: none.
+    pub(super) uncached_one_in: u32,
     /// Keys with corrupted values.
     pub(super) damaged: Arc<BTreeSet<(Space, Bytes)>>,
 }
 
 impl State {
+    pub(super) fn check_cached(&mut self) -> Result<(), EngineError> {
+        if self.one_in(self.uncached_one_in) { Err(EngineError::NotCached) } else { Ok(()) }
+    }
+
     /// Splitmix64.
     pub(super) fn next_random(&mut self) -> u64 {
         self.random = self.random.wrapping_add(0x9E37_79B9_7F4A_7C15);

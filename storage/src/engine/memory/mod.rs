@@ -54,6 +54,7 @@ impl MemoryEngine {
             failure: None,
             fail_next: None,
             is_full: false,
+            uncached_one_in: 0,
             damaged: Arc::default(),
         };
         MemoryEngine { state: Mutex::new(state), checkpoints: Mutex::default(), settings }
@@ -91,6 +92,11 @@ impl MemoryEngine {
     /// Makes the disk full, or gives space back. On a full disk every write fails.
     pub fn set_full(&self, is_full: bool) {
         self.state.lock().is_full = is_full;
+    }
+
+    /// Lets one in so many reads of cached data fail with [`EngineError::NotCached`] (0: none).
+    pub fn set_uncached_one_in(&self, reads: u32) {
+        self.state.lock().uncached_one_in = reads;
     }
 
     /// Whether a write has failed or would fail.
@@ -161,6 +167,16 @@ impl Engine for MemoryEngine {
 
     fn snapshot(&self) -> Result<Box<dyn Snapshot + '_>, EngineError> {
         Ok(Box::new(self.state.lock().view()))
+    }
+
+    fn get_cached(&self, space: Space, key: &[u8]) -> Result<Option<Bytes>, EngineError> {
+        self.state.lock().check_cached()?;
+        self.get(space, key)
+    }
+
+    fn snapshot_cached(&self) -> Result<Box<dyn Snapshot + '_>, EngineError> {
+        self.state.lock().check_cached()?;
+        self.snapshot()
     }
 
     fn sync(&self) -> Result<(), EngineError> {
