@@ -199,9 +199,15 @@ impl Node {
         self.start();
     }
 
-    /// Freezes the process (SIGSTOP).
+    /// Freezes the process (SIGSTOP). Waits for that: until one thread has taken the signal, the others still answer.
     pub fn pause(&self) {
         self.signal(Signal::Stop);
+        let threads = format!("/proc/{}/task", self.pid().expect("a running node"));
+        wait_until("all threads are stopped", || {
+            let threads = std::fs::read_dir(&threads).unwrap().flatten();
+            let mut states = threads.filter_map(|thread| std::fs::read_to_string(thread.path().join("status")).ok());
+            states.all(|status| status.contains("State:\tT"))
+        });
     }
 
     /// Resumes a frozen process (SIGCONT).
