@@ -111,7 +111,10 @@ of_memory() {
         echo $BASHPID >"$group/cgroup.procs"
         exec "$starling" bench engine --workload read --keys $keys --value-bytes 1000 --readers 32 \
             --block-cache $((memory_mib * 6 / 16)) --warmup 10 --duration 20 --data-dir "$folder"
-    )
+    ) &
+    # Among those that an interruption stops.
+    pids[1]=$!
+    wait $!
 }
 
 [ $# -gt 0 ] || set -- tail overload frozen scans
