@@ -168,7 +168,11 @@ impl ListRead {
                 )));
             }
             if !found.is_empty() {
-                self.states.lists.insert((table.table, key.clone(), clustering.clone(), column.id), found);
+                // Copies, as these share their memory with the whole answer, which is not counted.
+                let copy = Bytes::copy_from_slice;
+                let found =
+                    found.into_iter().map(|part| Part { key: copy(&part.key), value: copy(&part.value), ..part });
+                self.states.lists.insert((table.table, copy(key), clustering.clone(), column.id), found.collect());
             }
         }
         Ok(())

@@ -70,6 +70,16 @@ impl Output {
         self.size_bytes
     }
 
+    /// Moves the values of this row and all later ones to memory of their own.
+    pub fn copy_rows_from(&mut self, operation: &ReadOperation, first: u32) {
+        let width = operation.plan.clause.selectors.len();
+        let cells = self.cells.get_mut(first as usize * width..).unwrap_or_default();
+        let mut copies = Vec::with_capacity(cells.iter().flatten().map(Bytes::len).sum());
+        cells.iter().flatten().for_each(|value| copies.extend_from_slice(value));
+        let mut copies = Bytes::from(copies);
+        cells.iter_mut().flatten().for_each(|value| *value = copies.split_to(value.len()));
+    }
+
     /// Adds a result row, computed from a row's column values.
     pub fn push(&mut self, operation: &ReadOperation, values: &RowValues) -> Result<(), CqlError> {
         if !operation.plan.sort.is_empty() {

@@ -10,6 +10,7 @@ mod functions;
 mod hostile;
 mod json;
 mod masks;
+mod memory;
 mod moments;
 mod more_functions;
 mod random;

@@ -19,6 +19,9 @@ use super::row::RowValues;
 const FETCH_ROWS: u32 = 5_000;
 /// Size at which a replica cuts off its answer, in bytes.
 const ANSWER_BYTES: u32 = 1 << 20;
+/// Values share the memory of the answer that they came in. If fewer bytes than this are taken from one, they are copied before the
+/// next is read: else a page of few columns, or of few matches, would hold all that was read for it.
+const SHARED_BYTES_MIN: usize = ANSWER_BYTES as usize / 2;
 /// Size at which a page ends, in bytes of values, even if it has fewer rows than requested.
 const PAGE_BYTES: usize = 4 << 20;
 /// Maximum size of a result without paging, in bytes.
@@ -195,6 +198,15 @@ impl ReadProgress {
         if self.state != State::Reading {
             return Ok(());
         }
+        let (rows_before, bytes_before) = (self.output.row_count(), self.output.size_bytes());
+        self.take(result, covered_to)?;
+        if self.state == State::Reading && self.output.size_bytes() - bytes_before < SHARED_BYTES_MIN {
+            self.output.copy_rows_from(&self.operation, rows_before);
+        }
+        Ok(())
+    }
+
+    fn take(&mut self, result: ReadResult, covered_to: Option<Token>) -> Result<(), CqlError> {
         let truncated_at = result.truncated_at;
         // Each is freed while it is still in the processor's cache.
         for partition in result.partitions {
