@@ -7,6 +7,9 @@ use std::sync::atomic::{AtomicU64, Ordering};
 const SLOW_US: u64 = 60;
 /// A longer read counts as this long, in microseconds: one wait for a lock is no slow disk.
 const COUNTED_US_MAX: u64 = 2_000;
+/// A read that is known to have waited counts as this long at least, in microseconds: where half of all wait, even the fastest disk
+/// does more for several threads than for one.
+const WAITED_US_MIN: u64 = 2 * SLOW_US;
 /// Number of reads over which the mean moves.
 const READS: u64 = 64;
 
@@ -23,7 +26,14 @@ impl Default for FileLatency {
 }
 
 impl FileLatency {
-    pub fn record(&self, elapsed_us: u64) {
+    /// `has_waited`: whether its thread has slept meanwhile, if that is known.
+    pub fn record(&self, elapsed_us: u64, has_waited: Option<bool>) {
+        let elapsed_us = match has_waited {
+            Some(true) => elapsed_us.max(WAITED_US_MIN),
+            // More threads do not help a read that has only computed for long, or lost its core.
+            Some(false) => 0,
+            None => elapsed_us,
+        };
         let sum_us = self.sum_us.load(Ordering::Relaxed);
         self.sum_us.store(sum_us - sum_us / READS + elapsed_us.min(COUNTED_US_MAX), Ordering::Relaxed);
     }
@@ -38,14 +48,23 @@ mod tests {
     use super::*;
 
     #[test]
+    fn a_fast_disk_is_a_disk_if_most_reads_wait_for_it() {
+        let latency = FileLatency::default();
+        for (waiting_of_ten, is_slow) in [(0, false), (9, true), (2, false)] {
+            (0..1_000).for_each(|number| latency.record(40, Some(number % 10 < waiting_of_ten)));
+            assert_eq!(latency.is_slow(), is_slow, "{waiting_of_ten} of 10 wait");
+        }
+    }
+
+    #[test]
     fn a_disk_is_noticed_soon_and_one_pause_is_not_taken_for_one() {
         let latency = FileLatency::default();
         assert!(latency.is_slow(), "nothing is known");
         for (elapsed_us, noticed_after) in [(1_000_000, 2), (1_000, 3), (150, 26)] {
-            (0..1_000).for_each(|_| latency.record(15));
+            (0..1_000).for_each(|_| latency.record(15, None));
             for _ in 0..noticed_after {
                 assert!(!latency.is_slow(), "{elapsed_us} us");
-                latency.record(elapsed_us);
+                latency.record(elapsed_us, None);
             }
             assert!(latency.is_slow(), "{elapsed_us} us");
         }

@@ -232,9 +232,8 @@ impl Replica {
             true => self.context.store.read_live(command, Some(BRIEF_ROWS_MAX)),
             false => self.context.store.read_within(command, BRIEF_ROWS_MAX).map(|found| found.map(LiveRead::from)),
         };
-        // More threads do not help a read that has only computed for long, or lost its core.
-        let has_waited = waits.is_none() || waits != self.context.platform.thread_waits();
-        self.files.record(if has_waited { self.context.now().us.saturating_sub(began.us) } else { 0 });
+        let has_waited = waits.map(|_| waits != self.context.platform.thread_waits());
+        self.files.record(self.context.now().us.saturating_sub(began.us), has_waited);
         found.map_err(|error| storage_failure(&error))
     }
 
