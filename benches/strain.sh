@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Nodes under strain: steady writes at half of saturation, three times too many requests, a frozen replica, scans, and data of 20
 # times the memory (as root, with cgroups, and 35 GB of disk). Clients and nodes share this machine.
-# Usage: [ROUNDS=5] benches/strain.sh PATH_OF_STARLING [tail|overload|frozen|scans|memory]...
+# Usage: [ROUNDS=5] benches/strain.sh PATH_OF_STARLING [tail|overload|counts|frozen|scans|memory]...
 set -euo pipefail
 starling=$1
 shift
@@ -57,6 +57,21 @@ of_overload() {
             load "three times that" slice --slice-rows 100 --skip-load --rate "$(part_of_last 3)" --in-flight 30000 --warmup 0 --duration 10
         done
         loaded=
+    done
+}
+
+# The same with answers of a few bytes, which the client has the time to read.
+of_counts() {
+    local keys=100000 counts=(--workload-file "$folder/counts.yaml")
+    echo "{columns: {key: {type: bigint, distinct: 400}}, statements: {count: {share: 1,
+        cql: 'SELECT count(*) FROM starling_bench.series WHERE key = :key'}}}" >"$folder/counts.yaml"
+    for count in 1 3; do
+        fresh $count
+        load "filled" slice --partition-rows 250 --warmup 0 --duration 1
+        for _ in $(seq "$rounds"); do
+            measure "$count nodes, saturated" "${counts[@]}" --in-flight 256 --warmup 1 --duration 4
+            measure "three times that" "${counts[@]}" --rate "$(part_of_last 3)" --in-flight 30000 --warmup 0 --duration 10
+        done
     done
 }
 
@@ -117,5 +132,5 @@ of_memory() {
     wait $!
 }
 
-[ $# -gt 0 ] || set -- tail overload frozen scans
+[ $# -gt 0 ] || set -- tail overload counts frozen scans
 for part in "$@"; do "of_$part"; done

@@ -30,10 +30,12 @@ pub struct Keeper {
     arrived: Mutex<Vec<(HostId, Stamped)>>,
     addresses: Mutex<HashMap<HostId, SocketAddr>>,
     clusters: Mutex<BTreeSet<Uuid>>,
+    work_time: Mutex<Duration>,
 }
 
 impl Inbox for Keeper {
     fn on_peer_message(&self, from: HostId, message: Stamped) {
+        std::thread::sleep(*self.work_time.lock());
         self.arrived.lock().push((from, message));
     }
 
@@ -116,6 +118,11 @@ impl Endpoint {
     /// Tells it where a host is.
     pub fn learn(&self, host: HostId, address: SocketAddr) {
         self.keeper.addresses.lock().insert(host, address);
+    }
+
+    /// From now on each message that arrives keeps its thread for so long.
+    pub fn set_work_time(&self, time: Duration) {
+        *self.keeper.work_time.lock() = time;
     }
 
     /// Sends to a host.

@@ -12,4 +12,5 @@ mod reconnect;
 mod refusal;
 mod slow;
 mod stranger;
+mod turns;
 mod versions;

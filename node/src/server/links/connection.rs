@@ -4,7 +4,7 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail};
 use bytes::BytesMut;
@@ -22,9 +22,12 @@ use super::{Inbox, Links};
 use crate::message::{Destination, Lane};
 
 /// Number of messages that a lane delivers before other tasks run, such as gossip and clients' connections. More delay these
-/// longer, as each may read many rows; fewer cost more. 8 to 128. They are counted anew for each chunk, so that under
-/// overload what other nodes have begun goes before new requests: with equal turns of 1 ms, goodput was half of the peak.
+/// longer, as each may read many rows; fewer cost more. 8 to 128. They are counted anew for each chunk.
 const TURN_MESSAGES: u32 = 16;
+/// Time after which a lane's turn ends with its chunk. Chunks that have come are read without a pause, so an overloaded lane would keep
+/// its thread, also from the task that sends its answers. Longer than a client's turn, so that what other nodes have begun goes before
+/// new requests: with equal turns, goodput was half of the peak. 2 to 10 ms.
+const TURN: Duration = Duration::from_millis(2);
 /// Time within which another node must complete its handshake and greeting.
 const GREETING_TIMEOUT: Duration = Duration::from_secs(2);
 /// Time without an answer after which another attempt to connect starts in parallel; it doubles with each. QUIC doubles the
@@ -330,11 +333,17 @@ impl Links {
     }
 
     async fn read_lane(&self, from: HostId, mut stream: quinn::RecvStream) -> Result<()> {
-        let mut buffer = BytesMut::new();
+        let (mut buffer, mut worked) = (BytesMut::new(), Duration::ZERO);
         while let Some(chunk) = stream.read_chunk(READ_CHUNK_MAX_BYTES, true).await? {
             buffer.extend_from_slice(&chunk.bytes);
             let Some(inbox) = self.inbox() else { bail!("shutting down") };
+            let began = Instant::now();
             self.deliver(&*inbox, from, &mut buffer).await?;
+            worked += began.elapsed();
+            if worked >= TURN {
+                worked = Duration::ZERO;
+                tokio::task::yield_now().await;
+            }
             if buffer.is_empty() && buffer.capacity() > BUFFER_KEPT_BYTES {
                 buffer = BytesMut::new();
             }
