@@ -49,10 +49,19 @@ impl SpeculationBudget {
     }
 }
 
+/// Mean latency from which on a replica counts as busy, in milliseconds: the longest delay is then below its 99th percentile.
+pub(super) const BUSY_MS: u64 = 100;
+/// A replica that has answered nothing for so long is not busy but hangs, in microseconds. 0.2 to 1 s.
+const SILENT_US: u64 = 500_000;
+/// A spare that is so many times faster than a busy replica has time for more. 4 to 32.
+const FASTER_TIMES: u64 = 16;
+
 #[derive(Clone, Copy, Debug, Default)]
 struct Estimate {
     mean_us: u64,
     deviation_us: u64,
+    /// Monotonic time of the last answer.
+    answered_us: u64,
 }
 
 /// Latency estimates of the replicas.
@@ -65,16 +74,33 @@ pub struct Latencies {
 impl Latencies {
     /// Records that `host` answered a read after `elapsed_us` microseconds.
     pub fn record(&mut self, host: HostId, elapsed_us: u64) {
+        self.record_at(host, elapsed_us, 0);
+    }
+
+    /// The same, with the monotonic time of the answer.
+    pub fn record_at(&mut self, host: HostId, elapsed_us: u64, answered_us: u64) {
         self.speculation.give(1);
         match self.estimates.get_mut(&host) {
             None => {
-                self.estimates.insert(host, Estimate { mean_us: elapsed_us, deviation_us: elapsed_us / 2 });
+                self.estimates
+                    .insert(host, Estimate { mean_us: elapsed_us, deviation_us: elapsed_us / 2, answered_us });
             }
             Some(e) => {
                 e.deviation_us = (3 * e.deviation_us + e.mean_us.abs_diff(elapsed_us)) / 4;
                 e.mean_us = (7 * e.mean_us + elapsed_us) / 8;
+                e.answered_us = answered_us;
             }
         }
+    }
+
+    /// Whether a read that `asked` has had since `since_us` only waits in line, as it would at `spare`. Asking both would add to an
+    /// overload.
+    pub(super) fn are_both_busy(&self, asked: HostId, spare: HostId, since_us: u64, now_us: u64) -> bool {
+        let (Some(asked), Some(spare)) = (self.estimates.get(&asked), self.estimates.get(&spare)) else { return false };
+        asked.mean_us >= BUSY_MS * 1_000
+            && now_us.saturating_sub(asked.answered_us) < SILENT_US
+            && now_us.saturating_sub(since_us) < 2 * asked.mean_us + 4 * asked.deviation_us
+            && spare.mean_us > asked.mean_us / FASTER_TIMES
     }
 
     /// Whether one more speculative read may be sent; it then counts as sent.

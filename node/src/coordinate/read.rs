@@ -14,7 +14,7 @@ use starling_storage::canonical::{digest, digest_live};
 use starling_storage::model::{LiveRead, Mutation, Partition, ReadCommand, ReadResult, ReadTarget, TableRef};
 
 use super::joint_tally::JointTally;
-use super::latency::Latencies;
+use super::latency::{BUSY_MS, Latencies};
 use super::replicas::{ReadPlan, Replica};
 use super::{BehindRetries, Order, ReplicaResponse, Work, errors};
 use crate::message::{Fence, ReplicaFailure};
@@ -59,6 +59,8 @@ pub struct ReadCoordination {
     speculate_ms: Option<u64>,
     /// Delay before each speculative read, in milliseconds.
     speculation_delay_ms: u64,
+    /// Whether the table names no time by which a spare has to be asked.
+    follows_latency: bool,
     deadline_ms: u64,
     behind: BehindRetries,
     /// Number of speculative reads and repairs that were sent.
@@ -173,6 +175,7 @@ impl ReadCoordination {
             contacts: Vec::with_capacity(plan.contacts.len()),
             speculate_ms: (!plan.spares.is_empty()).then(|| now.ms() + speculation_delay_ms),
             speculation_delay_ms,
+            follows_latency: true,
             spares: plan.spares,
             fence: plan.fence,
             repairs: plan.repairs,
@@ -196,6 +199,7 @@ impl ReadCoordination {
     /// Has the first spare replica asked when the table says, instead of after the delay that the read has just begun with. That
     /// delay, the replicas' 99th percentile, stays for further spares and for repairs.
     pub fn follow(&mut self, policy: SpeculativeRetry, now: Instant, orders: &mut Vec<Order>) {
+        self.follows_latency = matches!(policy, SpeculativeRetry::Percentile(_) | SpeculativeRetry::Max(..));
         match policy.delay_ms(self.speculation_delay_ms).filter(|_| !self.spares.is_empty()) {
             Some(0) => self.speculate(now, orders),
             delay_ms => self.speculate_ms = delay_ms.map(|delay_ms| now.ms().saturating_add(delay_ms)),
@@ -264,7 +268,7 @@ impl ReadCoordination {
         };
         match contact.state {
             ContactState::Replied(_) => {
-                latencies.record(from, now.us.saturating_sub(since_us));
+                latencies.record_at(from, now.us.saturating_sub(since_us), now.us);
                 if self.contacts.iter().any(|c| matches!(c.state, ContactState::Asked { since_us: s } if s < since_us))
                 {
                     latencies.speculation_helped();
@@ -305,6 +309,19 @@ impl ReadCoordination {
             self.speculated += 1;
         }
         self.speculate_ms = self.speculate_next_ms(now);
+    }
+
+    /// Whether the replicas that have not answered yet are only busy, like the next spare.
+    fn are_all_busy(&self, now: Instant, latencies: &Latencies) -> bool {
+        let Some(spare) = self.spares.first() else { return false };
+        let mut open = self.contacts.iter().filter_map(|Contact { replica, state, .. }| match *state {
+            ContactState::Asked { since_us } => {
+                Some(latencies.are_both_busy(replica.host, spare.host, since_us, now.us))
+            }
+            ContactState::Behind { .. } => Some(false),
+            ContactState::Replied(_) | ContactState::Failed => None,
+        });
+        open.next() == Some(true) && open.all(|is_busy| is_busy)
     }
 
     fn speculate_next_ms(&self, now: Instant) -> Option<u64> {
@@ -547,7 +564,10 @@ impl ReadCoordination {
         }
         if self.speculate_ms.is_some_and(|at| now.ms() >= at) {
             // A repair always goes on: the data is there, and the client waits for a copy more.
-            if matches!(self.round, Round::Repair { .. }) || latencies.may_speculate() {
+            let is_repair = matches!(self.round, Round::Repair { .. });
+            if !is_repair && self.follows_latency && self.are_all_busy(now, latencies) {
+                self.speculate_ms = Some(now.ms() + BUSY_MS);
+            } else if is_repair || latencies.may_speculate() {
                 self.speculate(now, orders);
             } else {
                 self.speculate_ms = self.speculate_next_ms(now);

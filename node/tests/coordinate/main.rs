@@ -3,6 +3,7 @@
 
 #![allow(clippy::unwrap_used)]
 
+mod busy;
 mod bytes;
 mod hints;
 mod latencies;
