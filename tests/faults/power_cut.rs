@@ -3,7 +3,10 @@
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
+use starling_node::assembly::CEILING_KEY;
 use starling_ring::ConsistencyLevel::One;
+use starling_storage::engine::Space;
+use starling_storage::engine::rocks::RocksEngine;
 
 use crate::audit::{Questions, read_list};
 use crate::client::Client;
@@ -12,7 +15,7 @@ use crate::forgetful::Forgotten;
 use crate::handoff::{SETTLED, pending};
 use crate::harness::{Cluster, Exposition, wait_until};
 use crate::ledger::Fate;
-use crate::load::make_tables;
+use crate::load::{make_tables, number_of};
 use crate::mount::Mounted;
 use crate::namespace::within;
 use crate::rounds;
@@ -218,6 +221,37 @@ fn cut_after_schema_changes() {
 #[test]
 fn periodic_loses_no_entry_of_the_epoch_log() {
     within("power_cut::periodic_loses_no_entry_of_the_epoch_log", PROBE, cut_after_schema_changes);
+}
+
+/// A write may be lost, but no timestamp that was given out may come again.
+fn cut_after_timestamps() {
+    let mut draw = Draw::new();
+    let seldom = [PERIODIC[0], ("STARLING_COMMITLOG_SYNC_PERIOD", "60s")];
+    let mut powered = Powered::of("faults-periodic-clock", 1, &seldom);
+    make_tables(&powered.cluster, 1);
+    for _ in 0..rounds(5, 50) {
+        let node = powered.cluster.node(0);
+        let (mut client, began) = (Client::connect(node.address), Instant::now());
+        // Long enough for the ceiling to be raised in the background too.
+        let lasts = Duration::from_millis(draw.below(1_500));
+        let mut write = || client.query("INSERT INTO faults.registers (k, n) VALUES (1, 1)", One).unwrap();
+        write();
+        while began.elapsed() < lasts {
+            std::thread::sleep(Duration::from_millis(100));
+            write();
+        }
+        let rows = client.query("SELECT writetime(n) FROM faults.registers WHERE k = 1", One).unwrap();
+        node.kill();
+        powered.disks[0].cut(&mut draw);
+        let ceiling = RocksEngine::peek(&node.data_dir, Space::Meta, CEILING_KEY).unwrap();
+        assert!(number_of(ceiling.as_ref()) >= number_of(rows[0][0].as_ref()), "the ceiling is below a timestamp");
+        node.start();
+    }
+}
+
+#[test]
+fn periodic_keeps_the_clocks_ceiling_above_all_timestamps() {
+    within("power_cut::periodic_keeps_the_clocks_ceiling_above_all_timestamps", PROBE, cut_after_timestamps);
 }
 
 /// The power of one of three goes: the other two have all that it forgets.

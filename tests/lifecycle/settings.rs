@@ -64,3 +64,14 @@ fn mistakes_end_the_start_and_are_named() {
     assert_eq!(node.wait().code(), Some(1));
     assert!(node.log_tail().contains("num_token"), "{}", node.log_tail());
 }
+
+#[test]
+fn a_quarter_of_the_descriptors_is_for_data_files() {
+    let cluster = Cluster::new("descriptors");
+    let mut node = cluster.prepare(&[]);
+    node.set_launcher(&["sh", "-c", r#"ulimit -Sn 1024 && ulimit -Hn 4000 && exec "$@""#, "sh"]);
+    node.start();
+    let paths = fs::read_dir(&node.data_dir).unwrap().map(|entry| entry.unwrap().path());
+    let options = paths.filter(|path| path.file_name().unwrap().to_string_lossy().starts_with("OPTIONS-")).max();
+    assert!(fs::read_to_string(options.unwrap()).unwrap().contains("max_open_files=1000\n"));
+}

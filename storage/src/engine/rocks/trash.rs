@@ -60,7 +60,7 @@ mod tests {
     use std::time::{Duration, Instant};
 
     use super::*;
-    use crate::engine::rocks::{RocksEngine, RocksSettings};
+    use crate::engine::rocks::{Keys, RocksEngine, RocksSettings};
     use crate::engine::{Batch, Durability, Engine, Space};
 
     const VALUE_BYTES: usize = 3 << 20;
@@ -103,6 +103,46 @@ mod tests {
         wait_for(folder, ENDING, &[]);
         assert_eq!(sizes_mib(folder, "kept"), [3]);
         assert!(engine.options.get_ticker_count(rocksdb::statistics::Ticker::FilesMarkedTrash) > 0);
+    }
+
+    fn keys() -> Keys {
+        Keys::parse(&"7".repeat(64)).unwrap()
+    }
+
+    /// A power cut may forget that a file was renamed, and keep that it was shortened.
+    #[test]
+    fn shortened_files_that_get_their_names_back_do_no_harm() {
+        for keys in [Keys::default(), keys()] {
+            let folder = tempfile::tempdir().unwrap();
+            let open = || RocksEngine::open_encrypted(folder.path(), &RocksSettings::default(), &keys).unwrap();
+            let engine = open();
+            write(&engine);
+            engine.flush().unwrap();
+            write(&engine);
+            let paths = std::fs::read_dir(folder.path()).unwrap().map(|entry| entry.unwrap().path());
+            let paths = paths.filter(|path| path.extension().is_some_and(|ending| ending == "log" || ending == "sst"));
+            let files: Vec<_> = paths.filter_map(|path| Some((std::fs::read(&path).ok()?, path))).collect();
+            engine.compact().unwrap();
+            drop(engine);
+            // What is left may end within a record, or within the header of an encrypted file.
+            for left_bytes in [1_500_000, 5_000, 20, 1] {
+                assert!(files.len() >= 2 && files.iter().all(|(_, path)| !path.exists()));
+                for (bytes, path) in &files {
+                    std::fs::write(path, &bytes[..left_bytes.min(bytes.len())]).unwrap();
+                }
+                let engine = open();
+                assert_eq!(engine.get(Space::Meta, b"key").unwrap().unwrap().len(), VALUE_BYTES);
+            }
+        }
+    }
+
+    #[test]
+    fn trash_counts_among_the_files_that_are_not_encrypted() {
+        let folder = tempfile::tempdir().unwrap();
+        let engine = RocksEngine::open_encrypted(folder.path(), &RocksSettings::default(), &keys()).unwrap();
+        std::fs::write(folder.path().join("000001.sst.trash"), [7; 9_000]).unwrap();
+        let plain = engine.key_uses().unwrap().into_iter().find(|one| one.key.is_none());
+        assert_eq!(plain.map(|plain| (plain.files, plain.bytes)), Some((1, 9_000)));
     }
 
     #[test]

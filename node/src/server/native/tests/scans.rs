@@ -38,6 +38,7 @@ fn with_timeout(ms: u64) -> NodeConfig {
 struct GatedEngine {
     inner: MemoryEngine,
     is_slow: AtomicBool,
+    slow_lookups: AtomicUsize,
     /// Whether snapshots need the disk.
     is_cold: AtomicBool,
     panics_left: AtomicUsize,
@@ -52,6 +53,7 @@ impl GatedEngine {
         Arc::new(GatedEngine {
             inner: MemoryEngine::new(MemorySettings::default()),
             is_slow: AtomicBool::new(false),
+            slow_lookups: AtomicUsize::new(0),
             is_cold: AtomicBool::new(false),
             panics_left: AtomicUsize::new(0),
             is_shut: Mutex::new(false),
@@ -74,6 +76,7 @@ impl Engine for GatedEngine {
 
     fn get(&self, space: Space, key: &[u8]) -> Result<Option<Bytes>, EngineError> {
         if self.is_slow.load(Ordering::Relaxed) {
+            self.slow_lookups.fetch_add(1, Ordering::Relaxed);
             std::thread::sleep(SLOW_LOOKUP);
         }
         self.inner.get(space, key)
@@ -262,6 +265,22 @@ pub fn scan() -> ReadCommand {
         size_limit_bytes: 1,
         resume: None,
     }
+}
+
+/// Client and node have one thread, so the client sees what was answered when a turn ended.
+#[tokio::test]
+async fn a_turn_ends_after_a_slow_request() {
+    let engine = GatedEngine::open();
+    let served = serve_from(with_timeout(600_000), engine.clone()).await;
+    let mut client = served.client().await;
+    client.stream.set_nodelay(true).expect("an open socket");
+    engine.is_slow.store(true, Ordering::Relaxed);
+    for _ in 0..30 {
+        client.send(&query("SELECT * FROM ks.t WHERE k = 1")).await;
+    }
+    client.frame().await;
+    let lookups = engine.slow_lookups.load(Ordering::Relaxed);
+    assert!((1..=5).contains(&lookups), "the first answer waited for {lookups} lookups");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
