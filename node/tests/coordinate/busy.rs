@@ -37,3 +37,15 @@ fn a_read_waits_for_a_busy_replica_but_not_for_one_that_hangs() {
         assert_eq!(spare_asked_at_ms(policy, latencies_ms, silent_from_ms), expected_ms, "{why}");
     }
 }
+
+#[test]
+fn an_answer_to_another_read_shows_that_a_replica_does_not_hang() {
+    let start = || Reading::start(&Layout::new(&[3]), ConsistencyLevel::Quorum, 0, one_partition()).unwrap();
+    let mut other = start();
+    other.latencies.record(host(2), 700_000);
+    assert_eq!(other.answer(700, 1, &holding(9)), None);
+    let mut reading = Reading { latencies: other.latencies, ..start() };
+    assert_eq!(reading.answer(700, 0, &holding(9)), None);
+    assert_eq!(reading.time(800), None);
+    assert_eq!(reading.asked(), [1]);
+}
