@@ -115,6 +115,13 @@ impl ComparisonSchedule {
         }
     }
 
+    /// As [`ComparisonSchedule::request`], but leaves a requested comparison that has not ended as it is.
+    pub fn request_unless_awaited(&mut self, now_us: u64, as_of_us: u64, pair: Pair) {
+        if self.turns.get(&pair).is_some_and(|turn| !turn.is_awaited()) {
+            self.request(now_us, as_of_us, |other| *other == pair);
+        }
+    }
+
     /// Schedules a comparison within the interval divided by `part`.
     pub fn bring_forward(&mut self, now_us: u64, part: u64, which: impl Fn(&Pair) -> bool) {
         let due_us = now_us + self.settings.interval_us / part.max(1);
@@ -211,6 +218,23 @@ mod tests {
         // Another failure may be due to later writes, so the retry covers those too.
         schedule.ended(2_000, pairs[1], 1_500, ComparisonOutcome::Failed);
         assert_eq!(schedule.next(2_010, |pair, _| *pair == pairs[1]), Some((pairs[1], 2_010)));
+    }
+
+    /// A replica that is back is compared at 100. A request of 103 is lost, and its repetition looks like that of 100.
+    #[test]
+    fn a_comparison_from_just_before_a_request_does_not_fulfil_it() {
+        let (mut schedule, pair) = (ComparisonSchedule::new(SETTINGS), pair(1, 1));
+        schedule.set_pairs(100, &[pair], |_| None);
+        schedule.request(100, 100, |_| true);
+        schedule.ended(110, pair, 100, ComparisonOutcome::NotReady);
+        schedule.request_unless_awaited(120, 103, pair);
+        assert_eq!(schedule.next(120, |_, _| true), Some((pair, 100)), "hashing does not begin anew");
+        schedule.ended(130, pair, 100, ComparisonOutcome::Equal);
+        schedule.request_unless_awaited(140, 103, pair);
+        assert_eq!(schedule.next(140, |_, _| true), Some((pair, 140)));
+        schedule.ended(150, pair, 140, ComparisonOutcome::Equal);
+        schedule.request_unless_awaited(160, 104, pair);
+        assert_eq!(schedule.next(160, |_, _| true), None, "once is enough");
     }
 
     /// After a start all pairs are due at once, and none may always come last.

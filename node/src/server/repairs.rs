@@ -56,7 +56,10 @@ pub fn begin(node: &Node, wanted: &RepairRequest) -> Result<Value, Refused> {
         node.anti_entropy.verify_now(|table| tables.contains(&table));
         return Ok(json!({ "tables": tables.len() }));
     }
-    let since_us = node.anti_entropy.repair_now(wanted.asked_us, |table| tables.contains(&table));
+    let since_us = match wanted.asked_us {
+        None => node.anti_entropy.begin_repair(&tables),
+        asked_us => node.anti_entropy.repair_now(asked_us, |table| tables.contains(&table)),
+    };
     Ok(json!({ "since_us": since_us, "tables": tables.len() }))
 }
 

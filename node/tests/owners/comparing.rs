@@ -1,8 +1,11 @@
 //! Anti-entropy of a whole node: who is told of reasons to compare, and what is said of how equal replicas are.
 
+use std::sync::atomic::Ordering;
+
 use starling_node::message::{Fence, PeerMessage, SyncAnswer, SyncAsk, SyncMessage};
+use starling_repair::sync::{CompareRequest, CompareResponse};
 use starling_ring::{ConsistencyLevel, HostId};
-use starling_storage::model::TableId;
+use starling_storage::model::{TableId, TableRef};
 
 use super::node::{Lone, host, unstamped};
 
@@ -14,6 +17,23 @@ fn until_open(lone: &Lone) {
         lone.pass_ms(50);
     }
     panic!("it does not open");
+}
+
+/// A table with three replicas, of which this node leads both comparisons.
+fn with_three_replicas() -> (Lone, TableRef) {
+    let mut lone = Lone::start();
+    lone.decide("CREATE KEYSPACE r WITH replication = {'class': 'SimpleStrategy', 'replication_factor': 3}");
+    lone.decide("CREATE TABLE r.t (a int PRIMARY KEY)");
+    until_open(&lone);
+    let table = lone.node.view().unwrap().user_tables().find(|table| table.keyspace == "r").unwrap().table;
+    (lone, table)
+}
+
+fn tell(lone: &Lone, from: HostId, table: TableRef, ask: SyncAsk) {
+    let changed_at = lone.metadata.position;
+    let (table, fence) = ((table.id.0, table.incarnation), Fence { position: changed_at, changed_at });
+    let message = SyncMessage::Ask { number: 1, table, purge_before_s: i64::MIN, fence, ask };
+    lone.node.on_peer_message(from, unstamped(PeerMessage::Sync(message)));
 }
 
 /// Who was told to compare which table soon, since the last look.
@@ -77,11 +97,7 @@ fn who_was_equal_before_the_owners_changed_is_not_said_to_be() {
 /// While it compares with one replica, another may have it leave out what is to be purged from now on.
 #[test]
 fn a_raised_purge_horizon_holds_for_comparisons_under_way() {
-    let mut lone = Lone::start();
-    lone.decide("CREATE KEYSPACE r WITH replication = {'class': 'SimpleStrategy', 'replication_factor': 3}");
-    lone.decide("CREATE TABLE r.t (a int PRIMARY KEY)");
-    until_open(&lone);
-    let of_r = lone.node.view().unwrap().user_tables().find(|table| table.keyspace == "r").unwrap().table;
+    let (lone, of_r) = with_three_replicas();
     let table = (of_r.id.0, of_r.incarnation);
     // Whom it asks about that table, with the number of the question, its horizon, its fence and what it is.
     let asked = || -> Vec<(HostId, u64, i64, Fence, SyncAsk)> {
@@ -120,4 +136,71 @@ fn a_raised_purge_horizon_holds_for_comparisons_under_way() {
     assert!(matches!(ask, SyncAsk::Compare(_)), "{compared:?}");
     let then = ready_again(*number);
     assert!(!then.iter().any(|(.., ask)| matches!(ask, SyncAsk::Level { .. })), "{then:?}");
+}
+
+/// The request may be lost on its way to the replica that leads a comparison, and so may the result on its way back.
+#[test]
+fn a_repair_is_requested_again_until_it_is_done() {
+    let (lone, of_r) = with_three_replicas();
+    // In which of the next seconds the others are asked.
+    let requests = |seconds: u64| -> Vec<u64> {
+        let is_asked = |_: &u64| {
+            lone.pass_ms(1_000);
+            lone.node.anti_entropy.tick();
+            let mut sent = lone.sent().into_iter().map(|(_, message)| message);
+            sent.any(|message| {
+                matches!(message, PeerMessage::Sync(SyncMessage::Ask { ask: SyncAsk::Hurry { .. }, .. }))
+            })
+        };
+        (1..=seconds).filter(is_asked).collect()
+    };
+    let since_us = lone.node.anti_entropy.begin_repair(&[of_r]);
+    assert_eq!(requests(30), [1, 5, 10, 20]);
+    for from in [host(2), host(3)] {
+        tell(&lone, from, of_r, SyncAsk::Level { age_ms: 0 });
+    }
+    assert!(requests(60).is_empty());
+    assert_eq!(lone.node.anti_entropy.repair_progress(since_us, |table| table == of_r), (2, 2));
+}
+
+#[test]
+fn a_result_that_came_before_a_repair_does_not_count_for_it() {
+    let (lone, of_r) = with_three_replicas();
+    tell(&lone, host(2), of_r, SyncAsk::Level { age_ms: 0 });
+    lone.pass_ms(1_000);
+    let since_us = lone.node.anti_entropy.begin_repair(&[of_r]);
+    tell(&lone, host(3), of_r, SyncAsk::Level { age_ms: 0 });
+    lone.node.anti_entropy.tick();
+    assert_eq!(lone.node.anti_entropy.repair_progress(since_us, |table| table == of_r), (1, 2));
+}
+
+/// Lets two seconds pass in which the others hold the same as this node. Answers how many comparisons have ended by then.
+fn compare_with_equals(lone: &Lone) -> u64 {
+    for _ in 0..40 {
+        lone.node.anti_entropy.tick();
+        for (to, message) in lone.sent() {
+            let PeerMessage::Sync(SyncMessage::Ask { number, purge_before_s, ask, .. }) = message else { continue };
+            let answer = match ask {
+                SyncAsk::Prepare { .. } => SyncAnswer::Ready(purge_before_s),
+                SyncAsk::Compare(CompareRequest::Spans(spans)) => {
+                    SyncAnswer::Compared(CompareResponse::Spans(vec![Vec::new(); spans.len()]))
+                }
+                _ => continue,
+            };
+            lone.node.on_peer_message(to, unstamped(PeerMessage::Sync(SyncMessage::Answer { number, answer })));
+        }
+        lone.pass_ms(50);
+    }
+    lone.node.anti_entropy.metrics.completed.load(Ordering::Relaxed)
+}
+
+/// A node compares its replicas when it starts. A repair was requested just after that, and only the repetition arrives.
+#[test]
+fn a_lost_request_is_not_taken_for_an_earlier_one() {
+    let (lone, of_r) = with_three_replicas();
+    assert_eq!(compare_with_equals(&lone), 2);
+    tell(&lone, host(2), of_r, SyncAsk::Hurry { age_ms: 1_900 });
+    assert_eq!(compare_with_equals(&lone), 3);
+    tell(&lone, host(2), of_r, SyncAsk::Hurry { age_ms: 3_900 });
+    assert_eq!(compare_with_equals(&lone), 3);
 }

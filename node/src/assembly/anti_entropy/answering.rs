@@ -22,7 +22,7 @@ impl AntiEntropy {
     pub(super) fn answer_others(&self, view: &View, state: &mut State) -> bool {
         let mut has_work = false;
         loop {
-            let Some((from, message)) = self.inbox.lock().pop_front() else { return has_work };
+            let Some((from, message, came_us)) = self.inbox.lock().pop_front() else { return has_work };
             has_work = true;
             match message {
                 SyncMessage::Answer { number, answer } => {
@@ -30,7 +30,11 @@ impl AntiEntropy {
                         self.on_sync_answer(state, from, number, answer);
                     }
                 }
-                SyncMessage::Ask { number, table, purge_before_s, fence, ask } => {
+                SyncMessage::Ask { number, table, purge_before_s, fence, mut ask } => {
+                    if let SyncAsk::Level { age_ms } = &mut ask {
+                        // Otherwise it would count for what was written while it waited here.
+                        *age_ms = age_ms.saturating_add(self.context.now().us.saturating_sub(came_us) / 1_000);
+                    }
                     let table = TableRef { id: TableId(table.0), incarnation: table.1 };
                     let subject = SyncScope { table, purge_before_s };
                     if let Some(answer) = self.answer_of(view, state, (from, number), subject, fence, ask) {

@@ -72,8 +72,8 @@ enum Ended {
     PutOff,
     /// Broken off for this reason; it is tried again.
     Later(String),
-    /// Both replicas hold the same.
-    Level,
+    /// Both replicas hold the same; the other is told so with this fence.
+    Level(Fence),
 }
 
 impl AntiEntropy {
@@ -154,7 +154,7 @@ impl AntiEntropy {
         metrics.row_bytes.fetch_add(moved.row_bytes, Ordering::Relaxed);
         metrics.leaves_differing.fetch_add(moved.leaves, Ordering::Relaxed);
         let outcome = match ended {
-            Ended::Level => ComparisonOutcome::Equal,
+            Ended::Level(_) => ComparisonOutcome::Equal,
             _ if comparison.unhashed_since_us.is_some() => ComparisonOutcome::NotReady,
             _ => ComparisonOutcome::Failed,
         };
@@ -163,8 +163,13 @@ impl AntiEntropy {
             known.rounds.bring_forward(now_us, SOON_PART, |pair| pair.table == table && *pair != comparison.pair);
         }
         match ended {
-            Ended::Level => {
+            Ended::Level(fence) => {
                 metrics.completed.fetch_add(1, Ordering::Relaxed);
+                drop(known);
+                // Last, so that whoever sees a repair done finds its rows counted.
+                let age_ms = self.context.now().us.saturating_sub(comparison.since_us) / 1_000;
+                comparison.send(self, fence, SyncAsk::Level { age_ms });
+                self.note_level(comparison.pair, age_ms, comparison.owners);
             }
             Ended::PutOff => {}
             Ended::Later(reason) => {
@@ -258,12 +263,7 @@ impl Comparison {
             Ok(None) if session.is_incomplete() => {
                 Err(Ended::Later("some rows were left out: unreadable, or too many".into()))
             }
-            Ok(None) => {
-                let age_ms = now_us.saturating_sub(self.since_us) / 1_000;
-                self.ask(node, view, state, SyncAsk::Level { age_ms }, now_us)?;
-                node.note_level(self.pair, age_ms, self.owners);
-                Err(Ended::Level)
-            }
+            Ok(None) => Err(Ended::Level(self.fence(view)?)),
             Err(SyncError::NotHashed) => {
                 state.want_hashed(self.pair.table);
                 self.wait_for_hashing(now_us)
@@ -280,9 +280,16 @@ impl Comparison {
         ask: SyncAsk,
         now_us: u64,
     ) -> Result<(), Ended> {
-        let Some(session) = &self.session else { return Err(Ended::Later("it has not begun".into())) };
-        let SyncScope { table, purge_before_s } = session.scope();
-        let ranges = view.table_ranges(table.id).ok_or_else(|| Ended::Later("the table is gone".into()))?;
+        let fence = self.fence(view)?;
+        state.next_number += 1;
+        (self.number, self.asked_us, self.pause_until_us) = (state.next_number, now_us, 0);
+        self.send(node, fence, ask);
+        Ok(())
+    }
+
+    /// The fence for the next message, unless the owners have changed since the comparison began.
+    fn fence(&mut self, view: &View) -> Result<Fence, Ended> {
+        let ranges = view.table_ranges(self.pair.table.id).ok_or_else(|| Ended::Later("the table is gone".into()))?;
         let fence = Fence { position: view.metadata.position, changed_at: ranges.history.last_change() };
         if self.owners_at != fence.position {
             self.owners_at = fence.position;
@@ -290,12 +297,14 @@ impl Comparison {
                 return Err(Ended::Later("the owners have changed".into()));
             }
         }
-        state.next_number += 1;
-        (self.number, self.asked_us, self.pause_until_us) = (state.next_number, now_us, 0);
+        Ok(fence)
+    }
+
+    fn send(&self, node: &AntiEntropy, fence: Fence, ask: SyncAsk) {
+        let Some(SyncScope { table, purge_before_s }) = self.session.as_ref().map(SyncSession::scope) else { return };
         let table = (table.id.0, table.incarnation);
         let message = SyncMessage::Ask { number: self.number, table, purge_before_s, fence, ask };
         node.context.send(Destination::Host(self.pair.peer), PeerMessage::Sync(message));
-        Ok(())
     }
 
     fn follow_answer(

@@ -75,7 +75,10 @@ impl AntiEntropy {
         let asked_us = now_us.saturating_sub(age_ms.saturating_mul(1_000));
         let is_again = *age_ms > 0;
         known.rounds.request_again(now_us, asked_us, if is_again { SAME_US } else { 0 }, |pair| pair.table == table);
-        let level_us = known.pairs.get(&Pair { table, peer: from }).and_then(|status| status.level_us);
+        let with_sender = Pair { table, peer: from };
+        // The sender counts no comparison that began before it asked, however shortly.
+        known.rounds.request_unless_awaited(now_us, asked_us, with_sender);
+        let level_us = known.pairs.get(&with_sender).and_then(|status| status.level_us);
         drop(known);
         let level_us = level_us.filter(|at_us| is_again && at_us + SAME_US >= asked_us);
         if let (Some(level_us), Some(view)) = (level_us, self.context.view()) {

@@ -8,6 +8,7 @@ use starling_repair::sync::SyncStats;
 use starling_storage::model::TableRef;
 
 use super::super::context::Context;
+use super::requested::RequestedRepair;
 use super::streams::StreamedRange;
 use super::transfers::Transfer;
 use crate::cluster::LogPosition;
@@ -24,6 +25,8 @@ pub(super) struct Known {
     pub copied: BTreeSet<StreamedRange>,
     /// Tables whose ranges come to this node.
     pub transfers: BTreeMap<TableRef, Transfer>,
+    /// Tables that an operator wants repaired.
+    pub requested: BTreeMap<TableRef, RequestedRepair>,
     /// Tables that somebody wants verified, the one that is being verified first.
     pub to_verify: VecDeque<TableRef>,
 }
@@ -36,6 +39,7 @@ impl Known {
             ranges: BTreeMap::new(),
             copied: BTreeSet::new(),
             transfers: BTreeMap::new(),
+            requested: BTreeMap::new(),
             to_verify: VecDeque::new(),
         }
     }

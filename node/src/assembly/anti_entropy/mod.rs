@@ -12,6 +12,7 @@ mod hashing;
 mod known;
 mod levelling;
 mod pairs;
+mod requested;
 mod status;
 mod stream_source;
 mod streaming;
@@ -85,8 +86,8 @@ pub struct AntiEntropy {
     state: Mutex<State>,
     /// Locked for a moment only; after `state`, by whoever locks both.
     known: Mutex<Known>,
-    /// Messages of other replicas that wait for the next tick.
-    inbox: Mutex<VecDeque<(HostId, SyncMessage)>>,
+    /// Messages of other replicas that wait for the next tick, with the monotonic time at which they came.
+    inbox: Mutex<VecDeque<(HostId, SyncMessage, u64)>>,
     applying: Applying,
     /// Tables whose replicas have answered a read differently since the last look.
     differing: Mutex<BTreeSet<TableRef>>,
@@ -281,6 +282,7 @@ impl AntiEntropy {
         self.note_settled(&view, &mut state, began_us);
         self.catch_up(&view, &mut state);
         let has_answered = self.answer_others(&view, &mut state);
+        self.repeat_repairs(&view, began_us);
         self.read_ahead(&mut state, began_us);
         let has_hashed = state.is_hashing_turn(began_us) && self.hash_some(&view, &mut state, began_us);
         let has_asked = self.stream(&view, &mut state);
@@ -321,7 +323,7 @@ impl AntiEntropy {
         }
         let mut inbox = self.inbox.lock();
         if inbox.len() < INBOX_MAX {
-            inbox.push_back((from, message));
+            inbox.push_back((from, message, self.context.now().us));
         } else {
             self.metrics.dropped.fetch_add(1, Ordering::Relaxed);
         }

@@ -128,7 +128,7 @@ impl AntiEntropy {
         state.streaming.asked = match state.streaming.take_early(&range, source) {
             Some(Early { asked, answer }) => {
                 let message = answer.map(|answer| SyncMessage::Answer { number: asked.number, answer });
-                self.inbox.lock().extend(message.map(|message| (source, message)));
+                self.inbox.lock().extend(message.map(|message| (source, message, self.context.now().us)));
                 Some(asked)
             }
             None => self.ask_for_part(view, state, range, source),
