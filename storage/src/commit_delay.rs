@@ -7,7 +7,7 @@
 /// writes wait longer; less, and more of the time goes to syncs. 2 to 8.
 const SPACING: u64 = 4;
 /// So many writes are worth a sync at once. More, and answers and new writes no longer overlap with syncs; fewer, and there are
-/// more syncs. 16 to 64.
+/// more syncs. With 128, clients with 64 writes in flight lose 30%. 16 to 64.
 const ENOUGH: usize = 32;
 
 /// What a committer knows of the last batch.

@@ -39,6 +39,14 @@ pub enum SyncMode {
 pub trait Completion: Send + 'static {
     /// Called once, on the committer's thread, which it must not block.
     fn complete(self, outcome: Result<(), StoreError>);
+
+    /// Runs `complete_all`, which completes the writes of one batch: for what is to be done once before or after them.
+    fn around_batch(complete_all: impl FnOnce())
+    where
+        Self: Sized,
+    {
+        complete_all();
+    }
 }
 
 impl<F: FnOnce(Result<(), StoreError>) + Send + 'static> Completion for F {
@@ -101,6 +109,16 @@ pub struct CommitterThreads<C: Completion> {
 impl<C: Completion> CommitterThreads<C> {
     /// Starts a committer for each shard of the store.
     pub fn start(store: Arc<Store>, limits: CommitterLimits, mode: SyncMode) -> std::io::Result<Self> {
+        Self::start_with(store, limits, mode, || {})
+    }
+
+    /// The same; each committer's thread calls `on_start` first.
+    pub fn start_with(
+        store: Arc<Store>,
+        limits: CommitterLimits,
+        mode: SyncMode,
+        on_start: fn(),
+    ) -> std::io::Result<Self> {
         let mut committers = CommitterThreads { store, limits, shards: Vec::new(), threads: Vec::new() };
         for number in 0..committers.store.shards() {
             let state = State {
@@ -128,7 +146,10 @@ impl<C: Completion> CommitterThreads<C> {
                 }
             };
             committers.shards.push(shard);
-            committers.threads.push(thread.spawn(move || run(&store, number, &ours, periodic))?);
+            committers.threads.push(thread.spawn(move || {
+                on_start();
+                run(&store, number, &ours, periodic);
+            })?);
         }
         Ok(committers)
     }
@@ -284,7 +305,7 @@ fn commit<C: Completion>(store: &Store, shard: &Shard<C>, batch: &mut Vec<Pendin
     }
     shard.batches.fetch_add(1, Ordering::Relaxed);
     shard.mutations.fetch_add(batch.len() as u64, Ordering::Relaxed);
-    match outcome {
+    C::around_batch(|| match outcome {
         Ok(committed) => {
             let mut refused = committed.refused.into_iter().peekable();
             for (index, pending) in batch.drain(..).enumerate() {
@@ -300,5 +321,5 @@ fn commit<C: Completion>(store: &Store, shard: &Shard<C>, batch: &mut Vec<Pendin
                 complete_ticket(pending.ticket, Err(error.clone()));
             }
         }
-    }
+    });
 }

@@ -2,7 +2,7 @@
 #![allow(clippy::unwrap_used, reason = "a test panics where it fails")]
 
 use std::sync::mpsc::{Receiver, Sender, channel};
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Barrier, Mutex};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -12,7 +12,7 @@ use starling_storage::engine::memory::{MemoryEngine, MemorySettings};
 use starling_storage::engine::{Batch, BatchOperation, Durability, Engine, EngineError, EngineSize, Snapshot, Space};
 use starling_storage::model::*;
 use starling_storage::store::{Refusal, Store, StoreError, StoreSettings};
-use starling_storage::threads::{CommitterThreads, SyncMode};
+use starling_storage::threads::{CommitterThreads, Completion, SyncMode};
 
 const TABLE: TableRef = TableRef { id: TableId(1024), incarnation: 3 };
 
@@ -293,4 +293,39 @@ fn a_completion_may_be_the_last_owner() {
     released.send(()).unwrap();
     // A ticket that is dropped by a panic sends nothing.
     assert_eq!(end.recv(), Ok(Ok(())));
+}
+
+/// Says what happens to it, and around it, on the committer's thread.
+struct Told;
+
+static TOLD: Mutex<Vec<&str>> = Mutex::new(Vec::new());
+
+fn tell(what: &'static str) {
+    TOLD.lock().unwrap().push(what);
+}
+
+impl Completion for Told {
+    fn complete(self, _: Result<(), StoreError>) {
+        tell("write");
+    }
+
+    fn around_batch(complete_all: impl FnOnce()) {
+        tell("before");
+        complete_all();
+        tell("after");
+    }
+}
+
+#[test]
+fn the_writes_of_a_batch_are_completed_together() {
+    static ALL_ARE_QUEUED: Barrier = Barrier::new(2);
+    let engine = Arc::new(MemoryEngine::new(MemorySettings::default()));
+    let store = Arc::new(Store::open(engine, StoreSettings::default()).unwrap());
+    let on_start = || _ = ALL_ARE_QUEUED.wait();
+    let committers = CommitterThreads::start_with(store, limits(), SyncMode::Batch, on_start).unwrap();
+    let queued = (0..3).filter(|number| committers.submit(mutation(*number, 10), Told).is_ok()).count();
+    ALL_ARE_QUEUED.wait();
+    drop(committers);
+    assert_eq!(queued, 3);
+    assert_eq!(*TOLD.lock().unwrap(), ["before", "write", "write", "after", "before", "write", "after"]);
 }

@@ -197,3 +197,27 @@ fn an_answer_stops_at_its_size() {
         }
     }
 }
+
+/// Scans of tables without clustering columns have a short way for live rows.
+#[test]
+fn a_scan_of_single_rows_stops_where_any_other_read_of_them_does() {
+    let deletion = |local_deletion_time_s| Some(Deletion { timestamp_us: 4, local_deletion_time_s, issue_stamp: 0 });
+    let expired = Marker { timestamp_us: 5, expiry: Some(Expiry { ttl_s: 1, expires_at_s: NOW_S }) };
+    let rows = [
+        marked(),
+        Row { deletion: deletion(NOW_S), ..Row::default() },
+        Row { deletion: deletion(1), ..with_static() },
+        Row { deletion: deletion(1), ..Row::default() },
+        Row { marker: Some(expired), ..Row::default() },
+        Row { deletion: deletion(NOW_S), ..with_static() },
+    ];
+    let of_row = |(number, row)| Partition { rows: vec![(Bytes::new(), row)], ..partition(number, false, 0) };
+    let partitions: Vec<Partition> = (0..).zip(rows).map(of_row).collect();
+    let store = store_of(partitions.clone());
+    let whole = ReadCommand { has_clustering: false, gc_grace_s: 10, ..read_all() };
+    assert_eq!(store.read(&whole).unwrap().partitions.len(), 5);
+    for (row_limit, size_limit_bytes) in (1..=4).flat_map(|rows| (0..400).map(move |bytes| (rows, bytes))) {
+        let command = ReadCommand { row_limit, size_limit_bytes, ..whole.clone() };
+        assert_eq!(store.read(&command).unwrap(), read_partitions(&command, &partitions), "{command:?}");
+    }
+}

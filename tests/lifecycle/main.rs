@@ -18,3 +18,4 @@ mod refusals;
 mod renewal;
 mod settings;
 mod shutdown;
+mod time_slices;

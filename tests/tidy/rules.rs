@@ -38,9 +38,11 @@ pub const LAYERS: &[Layer] = &[
             "starling-cql-lite",
             "starling-storage",
             "starling-repair",
+            "starling-time-slice",
         ],
         never: &[],
     },
+    Layer { package: "starling-time-slice", may_use: &[], never: IMPURE_CRATES },
     Layer { package: "starling-driver", may_use: &["starling-ring", "starling-cql-lite"], never: &[] },
     Layer {
         package: "starling-shell",
@@ -156,6 +158,7 @@ pub const FORBIDDEN_WORDS: &[(&str, &str)] = &[
 pub const UNSAFE: &[(&str, &str)] = &[
     ("storage/encryption/src/environment.rs", "docs/decisions/0007-encryption-at-rest.md"),
     ("storage/rate_limiter/src/lib.rs", "docs/decisions/0008-rate-limiter.md"),
+    ("node/time_slice/src/linux.rs", "docs/decisions/0009-time-slices.md"),
 ];
 
 /// Words of unfinished work, in sources and documents alike.

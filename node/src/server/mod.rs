@@ -27,6 +27,8 @@ mod restore;
 mod running;
 mod seeds;
 mod snapshots;
+mod time_slices;
+mod wakeups;
 mod world;
 
 pub use running::{Running, StopSignals, start_node};
@@ -40,7 +42,8 @@ use crate::settings::Settings;
 pub fn run_node(settings: Settings) -> Result<()> {
     init_logging();
     descriptors::raise_limit();
-    let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
+    let runtime =
+        tokio::runtime::Builder::new_multi_thread().on_thread_start(time_slices::shorten).enable_all().build()?;
     let has_name = settings.node_name.is_some();
     runtime.block_on(async {
         let mut signals = StopSignals::listen()?;

@@ -64,18 +64,22 @@ pub fn default_threads() -> usize {
 }
 
 impl ReadPool {
-    /// Starts the threads, which call `read` with the queued reads, in order.
+    /// Starts the threads, which call `on_start`, and then `read` with the queued reads, in order.
     pub fn start(
         name: &str,
         threads: usize,
         waiting_max: usize,
+        on_start: fn(),
         read: impl Fn(PendingRead) + Send + Clone + 'static,
     ) -> std::io::Result<Self> {
         let pool = ReadPool { queue: Arc::default(), waiting_max, threads: Mutex::default() };
         for number in 0..threads {
             let (queue, read) = (pool.queue.clone(), read.clone());
             let thread = std::thread::Builder::new().name(format!("{name}-{number}"));
-            pool.threads.lock().push(thread.spawn(move || queue.work_off(&read))?);
+            pool.threads.lock().push(thread.spawn(move || {
+                on_start();
+                queue.work_off(&read);
+            })?);
         }
         pool.queue.state.lock().threads = threads;
         Ok(pool)
@@ -200,13 +204,19 @@ mod tests {
         let (tell, told) = mpsc::channel();
         let (open, gate) = mpsc::channel::<()>();
         let gate = Arc::new(Mutex::new(gate));
-        let pool = ReadPool::start("reader", 1, WAITING_MAX, move |read| {
-            if read.reply_to.operation.0 == 0 {
-                let _ = gate.lock().recv();
-            }
-            assert_ne!(read.reply_to.operation.0, 1, "planted");
-            let _ = tell.send(read.reply_to.operation.0);
-        })
+        let pool = ReadPool::start(
+            "reader",
+            1,
+            WAITING_MAX,
+            || {},
+            move |read| {
+                if read.reply_to.operation.0 == 0 {
+                    let _ = gate.lock().recv();
+                }
+                assert_ne!(read.reply_to.operation.0, 1, "planted");
+                let _ = tell.send(read.reply_to.operation.0);
+            },
+        )
         .expect("a thread");
         pool.submit(read(0)).expect("room");
         while pool.read().running == 0 {
@@ -229,8 +239,8 @@ mod tests {
     fn a_pool_that_is_closing_can_be_looked_at() {
         let (open, gate) = mpsc::channel::<()>();
         let gate = Arc::new(Mutex::new(gate));
-        let pool =
-            ReadPool::start("reader", 1, WAITING_MAX, move |_| assert!(gate.lock().recv().is_err())).expect("threads");
+        let pool = ReadPool::start("reader", 1, WAITING_MAX, || {}, move |_| assert!(gate.lock().recv().is_err()))
+            .expect("threads");
         pool.submit(read(0)).expect("room");
         while pool.read().running == 0 {
             std::thread::yield_now();

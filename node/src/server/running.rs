@@ -27,7 +27,7 @@ use super::native::NativeServer;
 use super::world::{NEVER_MS, Progress, World};
 use super::{
     admin, certificates, clock, encryption_at_rest, first_superuser, fresh_start, identity, lost_tail, maintenance,
-    metrics, seeds,
+    metrics, seeds, time_slices,
 };
 use crate::assembly::{Node, Platform};
 use crate::cluster::{Cluster, ClusterConfig, Identity, journal};
@@ -75,7 +75,8 @@ pub async fn start_node(settings: Settings) -> Result<Running> {
         CommitlogSync::Batch => SyncMode::Batch,
         CommitlogSync::Periodic => SyncMode::Periodic { interval_ms: settings.commitlog_sync_period.ms },
     };
-    let committers = CommitterThreads::start(store.clone(), CommitterLimits::default(), mode)?;
+    let committers =
+        CommitterThreads::start_with(store.clone(), CommitterLimits::default(), mode, time_slices::shorten)?;
     let disk = DiskSpace::new(settings.data_dir().to_owned(), settings.min_free_space_per_drive.bytes);
     let audit = settings.has_audit_log().then(|| AuditLog::start(&settings, store.clone()));
     let audit = audit.transpose().context("the audit log")?;

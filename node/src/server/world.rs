@@ -20,6 +20,7 @@ use super::links::{Inbox, Links};
 use super::native::events::EventListeners;
 use super::passwords::Passwords;
 use super::read_pool::{DISK_WAITING_MAX, ReadPool, WAITING_MAX, default_threads};
+use super::{time_slices, wakeups};
 use crate::assembly::client::ClientEvent;
 use crate::assembly::{CommitTicket, HashListener, Node, PendingRead, Platform};
 use crate::audit::AuditEvent;
@@ -38,6 +39,10 @@ impl Completion for Committed {
         if let Some(node) = self.node.upgrade() {
             node.on_committed(self.ticket, outcome.map_err(|error| crate::assembly::storage_failure(&error)));
         }
+    }
+
+    fn around_batch(complete_all: impl FnOnce()) {
+        wakeups::gather(complete_all);
     }
 }
 
@@ -100,9 +105,10 @@ impl World {
                 }
             }
         };
-        let readers = ReadPool::start("reader", default_threads(), WAITING_MAX, by_node(Node::on_pending_read))?;
+        let readers = ReadPool::start("reader", default_threads(), WAITING_MAX, || {}, by_node(Node::on_pending_read))?;
         let disk_threads = usize::from(settings.concurrent_reads);
-        let disk_readers = ReadPool::start("disk-reader", disk_threads, DISK_WAITING_MAX, by_node(Node::on_disk_read))?;
+        let (on_start, read) = (time_slices::wait_for_turns, by_node(Node::on_disk_read));
+        let disk_readers = ReadPool::start("disk-reader", disk_threads, DISK_WAITING_MAX, on_start, read)?;
         Ok(Arc::new(World {
             links,
             store,
@@ -245,6 +251,7 @@ impl Platform for World {
     }
 
     fn persist(&self, records: Records) -> Result<(), String> {
+        wakeups::wake_gathered();
         let entries: Vec<_> = records.iter().map(|(key, value)| (&key[..], value.as_deref())).collect();
         let stored = match self.commitlog_sync {
             CommitlogSync::Batch => self.store.put_meta_all(&entries, Durability::Sync),

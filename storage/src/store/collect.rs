@@ -19,6 +19,8 @@ use super::dead_tally::DeadTally;
 
 /// Number of purgeable or shadowed fragments after which a read stops and returns its position.
 const DEAD_FRAGMENTS_MAX: u32 = 20_000;
+/// Approximate size of a partition in the response besides its key and rows, in bytes.
+const PARTITION_BYTES: usize = 32;
 
 /// How to continue after a fragment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -143,7 +145,7 @@ impl<'a> Collector<'a> {
     pub(crate) fn begin(&mut self, token: Token, key: Bytes, mut header: Header) {
         header.reduce(&self.times);
         let static_row = header.static_row.as_ref();
-        let size_bytes = 32 + key.len() + static_row.map_or(0, |row| row_size_bytes(&[], row));
+        let size_bytes = PARTITION_BYTES + key.len() + static_row.map_or(0, |row| row_size_bytes(&[], row));
         self.open = Some(OpenPartition { token, key, header, rows: Vec::new(), live_rows: 0, size_bytes });
     }
 
@@ -213,6 +215,28 @@ impl<'a> Collector<'a> {
             return Flow::NextPartition;
         }
         Flow::Continue
+    }
+
+    /// A whole partition of a table without clustering columns, in a scan: [`Collector::begin`], [`Collector::row`] and
+    /// [`Collector::end`] in one step.
+    pub(crate) fn only_row(&mut self, token: Token, key: Bytes, mut row: Row) -> Flow {
+        let is_plain = self.rows_left.is_none() && self.dead_rows.is_none();
+        if is_plain {
+            reduce_row(&mut row, None, &self.times);
+        }
+        if !is_plain || !is_live(&row, self.command.now_s) {
+            self.begin(token, key, Header::default());
+            return if self.row(Bytes::new(), row) == Flow::Continue { self.end() } else { Flow::Stop };
+        }
+        self.size_bytes += PARTITION_BYTES + key.len() + row_size_bytes(&[], &row);
+        self.live_rows += 1;
+        let is_last = self.limit_is_met(false);
+        if is_last {
+            self.result.truncated_at = Some(Position { token, key: key.clone(), clustering: None });
+        }
+        let (range_tombstones, rows) = (Vec::new(), vec![(Bytes::new(), row)]);
+        self.result.partitions.push(Partition { token, key, deletion: None, range_tombstones, static_row: None, rows });
+        if is_last { Flow::Stop } else { Flow::Continue }
     }
 
     /// The partition was read to its end.

@@ -295,8 +295,7 @@ impl<'a> EngineRead<'a> {
             let value = rows.arena.copy(rows.cursor.value());
             let row = self.decode(Space::Rows, rows.cursor.key(), value)?;
             rows.advance()?;
-            collector.begin(token, rows.arena.copy(&key), Header::default());
-            if collector.row(Bytes::new(), row) != Flow::Continue || collector.end() != Flow::Continue {
+            if collector.only_row(token, rows.arena.copy(&key), row) != Flow::Continue {
                 return Ok(());
             }
         }

@@ -20,11 +20,11 @@ use super::node_certificate::NodeCertificate;
 use super::tls::{CERTIFICATE_NAME, newest_format};
 use super::{Inbox, Links};
 use crate::message::{Destination, Lane};
+use crate::server::wakeups;
 
-/// Number of messages that a lane delivers before other tasks run, such as gossip and clients' connections. More delay these
-/// longer, as each may read many rows; fewer cost more. 8 to 128. They are counted anew for each chunk.
-const TURN_MESSAGES: u32 = 16;
-/// Time after which a lane's turn ends with its chunk. Chunks that have come are read without a pause, so an overloaded lane would keep
+/// Number of messages that a lane delivers between two looks at the time. Each may read many rows. 8 to 32.
+const MESSAGES_PER_LOOK: u32 = 16;
+/// Time after which a lane's turn ends. Chunks that have come are read without a pause, so an overloaded lane would keep
 /// its thread, also from the task that sends its answers. Longer than a client's turn, so that what other nodes have begun goes before
 /// new requests: with equal turns, goodput was half of the peak. 2 to 10 ms.
 const TURN: Duration = Duration::from_millis(2);
@@ -170,7 +170,7 @@ impl LaneTask {
     }
 
     async fn read(mut self, stream: quinn::RecvStream) {
-        match self.links.read_lane(self.link.host_id, stream).await {
+        match wakeups::gather_in_turns(self.links.read_lane(self.link.host_id, stream)).await {
             // The other node is closing the connection; its other lanes may still deliver messages.
             Ok(()) => self.in_order = self.link.reading.fetch_sub(1, Ordering::AcqRel) > 1,
             Err(error) => tracing::debug!(peer = %self.link.host_id, "link ended: {error:#}"),
@@ -337,12 +337,15 @@ impl Links {
         while let Some(chunk) = stream.read_chunk(READ_CHUNK_MAX_BYTES, true).await? {
             buffer.extend_from_slice(&chunk.bytes);
             let Some(inbox) = self.inbox() else { bail!("shutting down") };
-            let began = Instant::now();
-            self.deliver(&*inbox, from, &mut buffer).await?;
-            worked += began.elapsed();
-            if worked >= TURN {
-                worked = Duration::ZERO;
-                tokio::task::yield_now().await;
+            let mut has_more = true;
+            while has_more {
+                let began = Instant::now();
+                has_more = self.deliver_some(&*inbox, from, &mut buffer)?;
+                worked += began.elapsed();
+                if worked >= TURN {
+                    worked = Duration::ZERO;
+                    tokio::task::yield_now().await;
+                }
             }
             if buffer.is_empty() && buffer.capacity() > BUFFER_KEPT_BYTES {
                 buffer = BytesMut::new();
@@ -351,19 +354,17 @@ impl Links {
         Ok(())
     }
 
-    async fn deliver(&self, inbox: &dyn Inbox, from: HostId, buffer: &mut BytesMut) -> Result<()> {
-        for delivered in 1_u32.. {
+    /// Delivers the first messages in the buffer. Returns whether it may have more.
+    fn deliver_some(&self, inbox: &dyn Inbox, from: HostId, buffer: &mut BytesMut) -> Result<bool> {
+        for _ in 0..MESSAGES_PER_LOOK {
             let before = buffer.len();
-            let Some(message) = take_frame(buffer)? else { return Ok(()) };
+            let Some(message) = take_frame(buffer)? else { return Ok(false) };
             let kind = message.message.kind();
             self.figures.received[kind].fetch_add(1, Ordering::Relaxed);
             self.figures.received_bytes[kind].fetch_add((before - buffer.len()) as u64, Ordering::Relaxed);
             inbox.on_peer_message(from, message);
-            if delivered.is_multiple_of(TURN_MESSAGES) {
-                tokio::task::yield_now().await;
-            }
         }
-        Ok(())
+        Ok(true)
     }
 }
 

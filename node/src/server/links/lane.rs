@@ -2,12 +2,15 @@
 //!
 //! Frame layout: length of the rest (u32, little endian), format version (u8), message. See docs/FORMATS.md.
 
+use std::sync::Arc;
+
 use bytes::{Buf, BytesMut};
 use parking_lot::Mutex;
 use starling_format::{FormatError, FormatVersion, MESSAGE_SIZE_MAX_BYTES, codec};
 use tokio::sync::Notify;
 
 use crate::message::Stamped;
+use crate::server::wakeups;
 
 /// Size of a lane's send queue, with the messages being written, from which on further messages are refused, in bytes.
 /// A larger queue absorbs longer bursts and takes more memory per node. From a burst of 1 MiB to the machine's memory.
@@ -146,14 +149,14 @@ impl Queue {
 /// The send queue of a lane: any thread adds messages, one task writes them.
 pub struct LaneQueue {
     queue: Mutex<Queue>,
-    wake: Notify,
+    wake: Arc<Notify>,
 }
 
 impl LaneQueue {
     /// An empty queue for a connection with this format version.
     pub fn new(version: FormatVersion) -> Self {
         let queue = Queue { waiting: Frames::new(version), writing_bytes: 0, state: QueueState::Open };
-        LaneQueue { queue: Mutex::new(queue), wake: Notify::new() }
+        LaneQueue { queue: Mutex::new(queue), wake: Arc::default() }
     }
 
     /// Adds a message.
@@ -164,7 +167,7 @@ impl LaneQueue {
         queue.waiting.push(message)?;
         drop(queue);
         if was_empty {
-            self.wake.notify_one();
+            wakeups::wake(&self.wake);
         }
         Ok(())
     }

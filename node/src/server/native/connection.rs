@@ -21,6 +21,7 @@ use super::outgoing::{Batch, Form, Outgoing};
 use super::reader::Reader;
 use super::{NativeServer, responses};
 use crate::assembly::client::{ClientRequest, ClientResponse, ClientSink, Session};
+use crate::server::wakeups;
 
 /// Maximum number of requests under way per connection; beyond it nothing more is read from the connection.
 const REQUESTS_UNDER_WAY_MAX: usize = 4_096;
@@ -52,7 +53,7 @@ pub struct Connection {
     server: Arc<NativeServer>,
     outgoing: Mutex<Outgoing>,
     /// Notified when there is something to write.
-    wake: Notify,
+    wake: Arc<Notify>,
     /// Protocol version of the responses; before STARTUP, the version for errors.
     version: AtomicU8,
     under_way: AtomicUsize,
@@ -163,7 +164,7 @@ pub(super) async fn serve_stream<R, W>(
         }
     });
     runtime.spawn(async move {
-        reader.run(&mut read, &mut buffer).await;
+        wakeups::gather_in_turns(reader.run(&mut read, &mut buffer)).await;
         here.spawn(async move { drop((reader, read, counted)) });
     });
 }
@@ -233,7 +234,7 @@ impl Connection {
         Connection {
             server,
             outgoing: Mutex::default(),
-            wake: Notify::new(),
+            wake: Arc::default(),
             version: AtomicU8::new(0),
             under_way: AtomicUsize::new(0),
             bytes_under_way: AtomicUsize::new(0),
@@ -277,7 +278,7 @@ impl Connection {
         self.budget().answer(added);
         drop(outgoing);
         if was_empty {
-            self.wake.notify_one();
+            wakeups::wake(&self.wake);
         }
     }
 
@@ -314,7 +315,7 @@ impl Connection {
         }
         drop(outgoing);
         if was_empty {
-            self.wake.notify_one();
+            wakeups::wake(&self.wake);
         }
     }
 

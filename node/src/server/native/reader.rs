@@ -36,7 +36,7 @@ pub(super) const SMALL_FRAME_BYTES: usize = 16 << 10;
 /// times their size in memory. In bytes.
 const LARGE_REQUEST_BYTES: usize = 64 << 10;
 /// Number of frames that a connection processes before other tasks run. A request to the node counts as several frames.
-const TURN_FRAMES: u32 = 128;
+const TURN_FRAMES: u32 = 512;
 const REQUEST_IN_FRAMES: u32 = 8;
 /// Time within which a client must send STARTUP.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(30);

@@ -14,8 +14,8 @@ use crate::engine::EngineError;
 const STEADY_BYTES_PER_S: i64 = 50 << 20;
 /// What they may write while they are behind: more than any disk takes.
 const UNLIMITED_BYTES_PER_S: i64 = 10_000 << 20;
-/// How often the limit lets them go on, in microseconds. 2 to 20 ms.
-const REFILL_US: i64 = 5_000;
+/// How often the limit lets them go on, in microseconds. 1 to 20 ms.
+const REFILL_US: i64 = 2_000;
 /// Of so many chances one is given to compactions while flushes wait.
 const FLUSHES_PER_COMPACTION: i32 = 10;
 /// How much is written by requests between two looks at the backlog, in bytes. 1 to 8 MiB.

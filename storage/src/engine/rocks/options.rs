@@ -20,6 +20,11 @@ pub(super) const SMALL_WRITE_BUFFER_BYTES: usize = 4 << 20;
 /// Memtable size of the hints, in bytes. As hints are written in order, each memtable becomes one file without overlap.
 /// 4 to 64 MiB.
 const HINTS_WRITE_BUFFER_BYTES: usize = 16 << 20;
+/// How much a flush or compaction gathers before it writes and meets its rate limit, in bytes. It keeps a core meanwhile: 4 ms for
+/// each MiB. 64 KiB to 1 MiB.
+const FILE_BUFFER_BYTES: u64 = 128 << 10;
+/// How much of a table file goes to the disk at once, in bytes. A sync of the log may wait behind it. 256 KiB to 1 MiB.
+const WRITE_BACK_BYTES: u64 = 256 << 10;
 /// Number and size of RocksDB's information logs.
 const INFO_LOGS_KEPT: usize = 4;
 const INFO_LOG_BYTES_MAX: usize = 1 << 20;
@@ -43,7 +48,8 @@ pub(super) fn database_options(settings: &RocksSettings, keys: &Keys) -> Result<
     }
     options.set_max_open_files(settings.open_files_max.max(64));
     // Writes dirty pages continuously, so that a sync of the log never waits for a whole table file.
-    options.set_bytes_per_sync(1 << 20);
+    options.set_bytes_per_sync(WRITE_BACK_BYTES);
+    options.set_writable_file_max_buffer_size(FILE_BUFFER_BYTES);
     options.set_keep_log_file_num(INFO_LOGS_KEPT);
     options.set_max_log_file_size(INFO_LOG_BYTES_MAX);
     options.set_stats_dump_period_sec(0);

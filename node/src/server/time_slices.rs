@@ -1,0 +1,28 @@
+//! Which threads get a busy core first when they wake up: docs/decisions/0009-time-slices.md.
+
+use std::sync::Once;
+use std::time::Duration;
+
+use starling_time_slice::Scheduling;
+
+/// Well below the kernel's own, which is 0.7 to 2.8 ms. With a shorter one, these threads interrupt each other more. 0.1 to 0.5 ms.
+const SLICE: Duration = Duration::from_micros(300);
+
+/// For threads that every request passes. With the usual slice, one that wakes up beside a flush waits for the kernel's next tick,
+/// up to 4 ms.
+pub(super) fn shorten() {
+    static TOLD: Once = Once::new();
+    if let Err(error) = starling_time_slice::set(Scheduling::Slice(SLICE)) {
+        TOLD.call_once(|| {
+            tracing::info!("requests have no short time slices, and wait longer for a busy core: {error}")
+        });
+    }
+}
+
+/// For the many threads that wait for the disk. Each would interrupt the one that hands out reads, which then hands out one at a time.
+pub(super) fn wait_for_turns() {
+    static TOLD: Once = Once::new();
+    if let Err(error) = starling_time_slice::set(Scheduling::Batch) {
+        TOLD.call_once(|| tracing::info!("reads of the disk interrupt other threads, and cost more: {error}"));
+    }
+}
