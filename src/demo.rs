@@ -7,7 +7,7 @@ use std::path::PathBuf;
 
 use anyhow::{Context, Result};
 use clap::Args;
-use starling_node::server::{Running, StopSignals, start_node};
+use starling_node::server::{Running, StopSignals, runtime, start_node};
 use starling_node::settings::Settings;
 use starling_shell::{LoginArgs, ShellArgs};
 
@@ -43,7 +43,7 @@ impl Drop for Folder {
 
 /// Runs the demo until the shell is left or a signal comes.
 pub fn run(arguments: DemoArguments) -> Result<()> {
-    let runtime = tokio::runtime::Runtime::new()?;
+    let runtime = runtime()?;
     // A signal counts from here on, so that one during the start leaves no folder behind either.
     let mut signals = runtime.block_on(async { StopSignals::listen() })?;
     let folder = match arguments.data_dir {

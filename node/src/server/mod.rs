@@ -42,8 +42,7 @@ use crate::settings::Settings;
 pub fn run_node(settings: Settings) -> Result<()> {
     init_logging();
     descriptors::raise_limit();
-    let runtime =
-        tokio::runtime::Builder::new_multi_thread().on_thread_start(time_slices::shorten).enable_all().build()?;
+    let runtime = runtime()?;
     let has_name = settings.node_name.is_some();
     runtime.block_on(async {
         let mut signals = StopSignals::listen()?;
@@ -55,6 +54,11 @@ pub fn run_node(settings: Settings) -> Result<()> {
         node.stop().await;
         ended
     })
+}
+
+/// A runtime for [`start_node`], whose threads get a busy core before background work does.
+pub fn runtime() -> std::io::Result<tokio::runtime::Runtime> {
+    tokio::runtime::Builder::new_multi_thread().on_thread_start(time_slices::shorten).enable_all().build()
 }
 
 /// Prints the ready line once the node is ready; returns when the node has failed for good.

@@ -40,6 +40,12 @@ pub(super) async fn gather_in_turns<T>(task: impl Future<Output = T>) -> T {
     poll_fn(|context| gather(|| task.as_mut().poll(context))).await
 }
 
+/// Whether this thread is within a [`gather`].
+#[cfg(test)]
+pub(super) fn is_gathering() -> bool {
+    IS_GATHERING.get()
+}
+
 /// Wakes the writers when it is dropped, so also after a panic.
 struct Gathering {
     is_outermost: bool,

@@ -7,11 +7,12 @@ use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use starling_cql_lite::protocol::error::CqlError;
-use starling_cql_lite::protocol::frame::{Header, Opcode};
+use starling_cql_lite::protocol::frame::Header;
 use starling_cql_lite::protocol::response::{ResponseHead, write_error};
 use tokio::io::AsyncRead;
 use tokio::time::Instant;
 
+use super::backlog::Waiting;
 use super::reader::{Close, Reader, SMALL_FRAME_BYTES, read_some};
 
 /// A turn ends after this time, however few requests it had. 0.2 to 5 ms.
@@ -30,10 +31,14 @@ pub(super) enum Turn {
 impl Reader {
     /// Lets a request wait for its turn, or refuses it if that would take too long.
     pub(super) fn enqueue(&mut self, header: Header, body: Bytes) {
-        let is_work = matches!(header.opcode, Opcode::Query | Opcode::Prepare | Opcode::Execute | Opcode::Batch);
-        if !is_work || !self.backlog.is_too_long(self.connection.requests_under_way()) {
-            return self.backlog.push(header, body);
+        let request = Waiting { header, body, came: Instant::now() };
+        match request.is_work() && self.backlog.is_too_long(self.connection.requests_under_way()) {
+            true => self.refuse_as_late(header),
+            false => self.backlog.push(request),
         }
+    }
+
+    fn refuse_as_late(&self, header: Header) {
         self.server.figures.overloaded.fetch_add(1, Ordering::Relaxed);
         let message = "This node has more requests of this connection than it can answer in time; nothing was done";
         let head = ResponseHead::new(self.version.unwrap_or(header.version), header.stream);
@@ -49,9 +54,9 @@ impl Reader {
     /// Carries out some of the waiting requests.
     pub(super) async fn take_turn(&mut self) -> Result<Turn, Close> {
         let (mut turn, began) = (Turn::Done, Instant::now());
-        while let Some((header, body)) = self.backlog.pop() {
+        while let Some(Waiting { header, body, came }) = self.backlog.pop() {
             if let Some((header, body)) = self.handle(header, body).await? {
-                self.backlog.put_back(header, body);
+                self.backlog.put_back(Waiting { header, body, came });
                 if self.connection.has_its_share() {
                     self.backlog.note_full_node();
                 }
@@ -70,7 +75,9 @@ impl Reader {
             self.backlog.shrink();
             self.backlog_reservation.release();
         }
-        self.backlog.measure(Instant::now(), self.connection.requests_under_way());
+        for header in self.backlog.measure(Instant::now(), self.connection.requests_under_way()) {
+            self.refuse_as_late(header);
+        }
         Ok(turn)
     }
 

@@ -53,7 +53,7 @@ pub(super) fn database_options(settings: &RocksSettings, keys: &Keys) -> Result<
     options.set_keep_log_file_num(INFO_LOGS_KEPT);
     options.set_max_log_file_size(INFO_LOG_BYTES_MAX);
     options.set_stats_dump_period_sec(0);
-    // Counters only, as histograms and timers read the clock at every operation.
+    // No timers, which read the clock at every operation. The crate numbers this level one too high, so histograms are kept too.
     options.enable_statistics();
     options.set_statistics_level(StatsLevel::ExceptHistogramOrTimers);
     Ok(options)

@@ -12,13 +12,15 @@ use starling_ring::{HostId, Token};
 use starling_storage::engine::memory::{MemoryEngine, MemorySettings};
 use starling_storage::engine::{Batch, Durability, Engine, EngineError, EngineSize, Snapshot, Space};
 use starling_storage::model::{ReadCommand, ReadTarget, TableId, TableRef};
+use tokio::sync::Notify;
 use uuid::Uuid;
 
 use super::fixture::{Client, query, serve, serve_from, until};
-use crate::assembly::{NodeConfig, PendingRead};
+use crate::assembly::{NodeConfig, PendingRead, Platform};
 use crate::cluster::LogPosition;
 use crate::message::{OperationId, ReplyTo};
 use crate::server::read_pool::default_threads;
+use crate::server::wakeups;
 use crate::settings::{self, Settings};
 
 /// Scans that wait for this long have blocked everything else, and the test fails.
@@ -39,6 +41,8 @@ struct GatedEngine {
     inner: MemoryEngine,
     is_slow: AtomicBool,
     slow_lookups: AtomicUsize,
+    /// Lookups by a thread that gathers its wake-ups.
+    gathering_lookups: AtomicUsize,
     /// Whether snapshots need the disk.
     is_cold: AtomicBool,
     panics_left: AtomicUsize,
@@ -54,6 +58,7 @@ impl GatedEngine {
             inner: MemoryEngine::new(MemorySettings::default()),
             is_slow: AtomicBool::new(false),
             slow_lookups: AtomicUsize::new(0),
+            gathering_lookups: AtomicUsize::new(0),
             is_cold: AtomicBool::new(false),
             panics_left: AtomicUsize::new(0),
             is_shut: Mutex::new(false),
@@ -75,6 +80,7 @@ impl Engine for GatedEngine {
     }
 
     fn get(&self, space: Space, key: &[u8]) -> Result<Option<Bytes>, EngineError> {
+        self.gathering_lookups.fetch_add(usize::from(wakeups::is_gathering()), Ordering::Relaxed);
         if self.is_slow.load(Ordering::Relaxed) {
             self.slow_lookups.fetch_add(1, Ordering::Relaxed);
             std::thread::sleep(SLOW_LOOKUP);
@@ -319,6 +325,30 @@ async fn what_would_wait_too_long_is_refused_at_once_and_other_clients_are_answe
     assert!(matches!(greedy.ask(&ask).await, Response::Rows(_)), "there is time again");
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_end_of_a_burst_that_would_miss_its_deadline_is_refused() {
+    // Ten seconds of work, all of which has come before the node knows its speed.
+    const REQUESTS: usize = 4_000;
+    let engine = GatedEngine::open();
+    let served = serve_from(NodeConfig::default(), engine.clone()).await;
+    let mut client = served.client().await;
+    engine.is_slow.store(true, Ordering::Relaxed);
+    let ask = query("SELECT * FROM ks.t WHERE k = 1");
+    for _ in 0..REQUESTS {
+        client.send(&ask).await;
+    }
+    let mut answered = 0;
+    for _ in 0..REQUESTS {
+        match client.frame().await.1.response {
+            Response::Rows(_) => answered += 1,
+            Response::Error(CqlError::Overloaded(_)) => engine.is_slow.store(false, Ordering::Relaxed),
+            other => panic!("{other:?}"),
+        }
+    }
+    assert!((256..REQUESTS / 2).contains(&answered), "{answered} were answered");
+    assert_eq!(served.server.figures.overloaded.load(Ordering::Relaxed), (REQUESTS - answered) as u64);
+}
+
 #[tokio::test]
 async fn on_a_full_node_each_connection_has_its_share_and_the_rest_is_refused() {
     let (engine, mut config) = (GatedEngine::open(), with_timeout(600_000));
@@ -350,4 +380,23 @@ async fn on_a_full_node_each_connection_has_its_share_and_the_rest_is_refused() 
         greedy.frame().await;
     }
     until("all have ended", || under_way() == 0).await;
+}
+
+#[tokio::test]
+async fn the_answers_of_a_turn_wake_their_writer_together() {
+    let engine = GatedEngine::open();
+    let mut client = serve_from(NodeConfig::default(), engine.clone()).await.client().await;
+    let before = engine.gathering_lookups.load(Ordering::Relaxed);
+    client.query("SELECT * FROM ks.t WHERE k = 1").await;
+    assert_eq!(engine.gathering_lookups.load(Ordering::Relaxed), before + 1);
+}
+
+#[tokio::test]
+async fn no_answer_waits_for_a_sync_of_the_cluster_records() {
+    let (served, writer) = (serve(NodeConfig::default()).await, Arc::<Notify>::default());
+    wakeups::gather(|| {
+        wakeups::wake(&writer);
+        served.server.world.persist(Vec::new()).expect("stored");
+        assert!(std::pin::pin!(writer.notified()).enable(), "it is not woken");
+    });
 }
