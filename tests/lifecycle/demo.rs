@@ -7,13 +7,13 @@ use std::process::{Child, Command, ExitStatus, Stdio};
 use crate::harness::{Cluster, program, wait_until};
 
 /// A demo with addresses, a folder for temporary files and a certificate authority of its own.
-struct Demo {
-    child: Child,
+pub struct Demo {
+    pub child: Child,
     output: PathBuf,
 }
 
 impl Demo {
-    fn start(cluster: &Cluster, temporary: &Path, arguments: &[&str]) -> Demo {
+    pub fn start(cluster: &Cluster, temporary: &Path, arguments: &[&str]) -> Demo {
         let path = cluster.folder().join("demo.out");
         let first = cluster.prepare(&[]).address;
         let output = fs::File::create(&path).unwrap();
@@ -30,7 +30,7 @@ impl Demo {
         Demo { child, output: path }
     }
 
-    fn wait_until_ready(&mut self) {
+    pub fn wait_until_ready(&mut self) {
         wait_until("both nodes are ready", || {
             assert!(self.child.try_wait().unwrap().is_none(), "the demo has ended");
             fs::read_to_string(&self.output).unwrap().matches("ready host_id=").count() == 2

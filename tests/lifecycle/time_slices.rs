@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
+use crate::demo::Demo;
 use crate::harness::{Cluster, skip, wait_until};
 
 const SCHED_OTHER: u64 = 0;
@@ -34,11 +35,22 @@ fn has_slices_of_choice() -> bool {
 
 #[test]
 fn requests_have_short_slices_and_flushes_do_not() {
+    let mut cluster = Cluster::of("time-slices", 1);
+    expect_short_slices(cluster.node(0).pid().unwrap());
+}
+
+#[test]
+fn the_demo_has_the_slices_of_a_node() {
+    let cluster = Cluster::new("time-slices-demo");
+    let mut demo = Demo::start(&cluster, cluster.folder(), &[]);
+    demo.wait_until_ready();
+    expect_short_slices(demo.child.id());
+}
+
+fn expect_short_slices(pid: u32) {
     let Some((SCHED_OTHER, usual_ns)) = scheduling(Path::new("/proc/self")).filter(|_| has_slices_of_choice()) else {
         return skip("time slices", "this is not Linux 6.12 or newer with the normal policy, or it does not show them");
     };
-    let mut cluster = Cluster::of("time-slices", 1);
-    let pid = cluster.node(0).pid().unwrap();
     for (name, expected) in [
         ("tokio-rt-worker", (SCHED_OTHER, 300_000)),
         ("committer", (SCHED_OTHER, 300_000)),

@@ -28,6 +28,7 @@ use crate::server::first_superuser;
 use crate::server::links::Links;
 use crate::server::links::hello::Greeting;
 use crate::server::world::World;
+use crate::settings::{self, Settings};
 
 const CLUSTER: &str = "front door";
 
@@ -49,6 +50,13 @@ fn identity(host_id: HostId) -> Identity {
         cluster_id_if_founding: Uuid::from_u128(2),
         replaces: None,
     }
+}
+
+/// A configuration with these timeouts for reads, in milliseconds.
+pub fn with_timeout(ms: u64) -> NodeConfig {
+    let timeout = settings::Duration { ms };
+    let settings = Settings { read_request_timeout: timeout, range_request_timeout: timeout, ..Settings::default() };
+    settings.into()
 }
 
 /// Starts a node of its own cluster with `ks.t (k int PRIMARY KEY, v blob)` and `other.t (k int PRIMARY KEY, w int)`.
@@ -203,5 +211,13 @@ impl Client {
         let response = self.ask(&query(text)).await;
         assert!(!matches!(response, Response::Error(_)), "{text}: {response:?}");
         response
+    }
+}
+
+/// The number of rows that a statement returns.
+pub async fn rows(client: &mut Client, text: &str) -> usize {
+    match client.query(text).await {
+        Response::Rows(rows) => rows.rows.len(),
+        other => panic!("{text}: {other:?}"),
     }
 }

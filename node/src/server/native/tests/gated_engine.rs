@@ -1,0 +1,107 @@
+//! A storage engine that is as slow as a test wants it.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::time::Duration;
+
+use bytes::Bytes;
+use parking_lot::{Condvar, Mutex};
+use starling_storage::engine::memory::{MemoryEngine, MemorySettings};
+use starling_storage::engine::{Batch, Durability, Engine, EngineError, EngineSize, Snapshot, Space};
+
+use crate::server::wakeups;
+
+/// Scans that wait for this long have blocked everything else, and the test fails.
+const PATIENCE: Duration = Duration::from_secs(30);
+
+/// Time of a lookup in the slow engine: longer than a read may take on the runtime's threads.
+const SLOW_LOOKUP: Duration = Duration::from_micros(2_500);
+
+/// An engine in memory whose snapshots block while the gate is shut. Scans need snapshots, reads of single rows do not.
+pub struct GatedEngine {
+    inner: MemoryEngine,
+    pub is_slow: AtomicBool,
+    pub slow_lookups: AtomicUsize,
+    /// Lookups by a thread that gathers its wake-ups.
+    pub gathering_lookups: AtomicUsize,
+    /// Whether snapshots need the disk.
+    pub is_cold: AtomicBool,
+    pub panics_left: AtomicUsize,
+    is_shut: Mutex<bool>,
+    opened: Condvar,
+    pub waiting: AtomicUsize,
+    pub lost_patience: AtomicBool,
+}
+
+impl GatedEngine {
+    pub fn open() -> Arc<Self> {
+        Arc::new(GatedEngine {
+            inner: MemoryEngine::new(MemorySettings::default()),
+            is_slow: AtomicBool::new(false),
+            slow_lookups: AtomicUsize::new(0),
+            gathering_lookups: AtomicUsize::new(0),
+            is_cold: AtomicBool::new(false),
+            panics_left: AtomicUsize::new(0),
+            is_shut: Mutex::new(false),
+            opened: Condvar::new(),
+            waiting: AtomicUsize::new(0),
+            lost_patience: AtomicBool::new(false),
+        })
+    }
+
+    pub fn set_shut(&self, is_shut: bool) {
+        *self.is_shut.lock() = is_shut;
+        self.opened.notify_all();
+    }
+}
+
+impl Engine for GatedEngine {
+    fn write(&self, batch: Batch, durability: Durability) -> Result<(), EngineError> {
+        self.inner.write(batch, durability)
+    }
+
+    fn get(&self, space: Space, key: &[u8]) -> Result<Option<Bytes>, EngineError> {
+        self.gathering_lookups.fetch_add(usize::from(wakeups::is_gathering()), Ordering::Relaxed);
+        if self.is_slow.load(Ordering::Relaxed) {
+            self.slow_lookups.fetch_add(1, Ordering::Relaxed);
+            std::thread::sleep(SLOW_LOOKUP);
+        }
+        self.inner.get(space, key)
+    }
+
+    fn snapshot(&self) -> Result<Box<dyn Snapshot + '_>, EngineError> {
+        let planted = self.panics_left.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |left| left.checked_sub(1));
+        assert!(planted.is_err(), "planted");
+        let mut is_shut = self.is_shut.lock();
+        self.waiting.fetch_add(1, Ordering::Relaxed);
+        let waited = self.opened.wait_while_for(&mut is_shut, |is_shut| *is_shut, PATIENCE);
+        self.waiting.fetch_sub(1, Ordering::Relaxed);
+        self.lost_patience.fetch_or(waited.timed_out(), Ordering::Relaxed);
+        drop(is_shut);
+        self.inner.snapshot()
+    }
+
+    fn snapshot_cached(&self) -> Result<Box<dyn Snapshot + '_>, EngineError> {
+        if self.is_cold.load(Ordering::Relaxed) { Err(EngineError::NotCached) } else { self.inner.snapshot() }
+    }
+
+    fn sync(&self) -> Result<(), EngineError> {
+        self.inner.sync()
+    }
+
+    fn flush(&self) -> Result<(), EngineError> {
+        self.inner.flush()
+    }
+
+    fn compact(&self) -> Result<(), EngineError> {
+        self.inner.compact()
+    }
+
+    fn size(&self) -> EngineSize {
+        self.inner.size()
+    }
+
+    fn failure(&self) -> Option<EngineError> {
+        self.inner.failure()
+    }
+}
