@@ -170,6 +170,16 @@ fn a_server_that_stalls_cannot_hide_it() {
 }
 
 #[test]
+fn the_wait_for_a_tick_counts_as_latency() {
+    let cluster = Cluster::of("bench-ticks", 1);
+    let ticked = figures(&cluster, &["--rate", "200", "--tick-us", "250000"]);
+    assert_eq!((&ticked["operations"], &ticked["tick_us"]), (&200.into(), &250_000.into()));
+    // Requests are due evenly throughout a tick, so that half of them wait for half of it or more.
+    let mut latencies = ticked["latency_us"].as_object().unwrap().values();
+    assert!(latencies.next().unwrap()["p50"].as_u64().unwrap() > 100_000, "{}", ticked["latency_us"]);
+}
+
+#[test]
 fn runs_are_compared() {
     let cluster = Cluster::of("bench-compare", 1);
     let run = |name: &str| {

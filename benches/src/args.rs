@@ -76,6 +76,10 @@ pub struct BenchArgs {
     /// Operations to start per second, whatever the servers answer (an open loop). Without it the loop is closed.
     #[arg(long, value_name = "PER_SECOND", value_parser = clap::value_parser!(u64).range(1..=100_000_000))]
     pub rate: Option<u64>,
+    /// Starts the operations that are due only every so many microseconds, which disturbs servers on the client's cores less.
+    /// Latency still counts from when each was due.
+    #[arg(long, value_name = "MICROSECONDS", requires = "rate", value_parser = clap::value_parser!(u64).range(1..=1_000_000))]
+    pub tick_us: Option<u64>,
     /// Requests in flight: as many as this in a closed loop, at most this in an open one.
     #[arg(long, default_value_t = 128, value_parser = clap::value_parser!(u32).range(1..=100_000))]
     pub in_flight: u32,

@@ -21,7 +21,7 @@ use crate::workload::{Found, Workload};
 /// Time between two lines of progress, which is also the length of a sample.
 const INTERVAL: Duration = Duration::from_secs(1);
 
-/// An operation of an open loop that starts this much after its time is counted as late: too many others were in flight, or
+/// An operation of an open loop that starts this much after its time and tick is counted as late: too many others were in flight, or
 /// this program lacked CPU time.
 const LATE: Duration = Duration::from_millis(1);
 
@@ -50,6 +50,8 @@ pub enum Source {
 #[derive(Clone, Copy, Debug)]
 pub struct Phase {
     pace: Pace,
+    /// An open loop starts operations only at multiples of this; zero for at any time.
+    tick: Duration,
     in_flight: usize,
     operations: Option<u64>,
     duration: Option<Duration>,
@@ -61,7 +63,14 @@ impl Phase {
     /// Loading: writes `rows` rows as fast as possible.
     pub fn loading(args: &BenchArgs, rows: u64) -> Phase {
         let in_flight = args.in_flight.max(64) as usize;
-        Phase { pace: Pace::Closed, in_flight, operations: Some(rows), duration: None, behind_max: BEHIND_MAX }
+        Phase {
+            pace: Pace::Closed,
+            tick: Duration::ZERO,
+            in_flight,
+            operations: Some(rows),
+            duration: None,
+            behind_max: BEHIND_MAX,
+        }
     }
 
     /// The warm-up; `None` if it is switched off.
@@ -86,6 +95,7 @@ impl Phase {
         let hopeless = duration.zip(args.stages.until).map(|(duration, limit)| limit.hopeless_behind(duration));
         Phase {
             pace,
+            tick: Duration::from_micros(args.tick_us.unwrap_or(0)),
             in_flight: args.in_flight as usize,
             operations: operations.or(planned),
             duration,
@@ -130,7 +140,9 @@ impl Shared {
             return None;
         }
         match self.phase.pace.offset(index) {
-            Some(offset) => Some(Start { index, intended: self.start + offset, is_late: elapsed > offset + LATE }),
+            Some(offset) => {
+                Some(Start { index, intended: self.start + offset, is_late: elapsed > offset + self.phase.tick + LATE })
+            }
             None if self.phase.duration.is_some_and(|duration| elapsed >= duration) => None,
             None => Some(Start { index, intended: self.start + elapsed, is_late: false }),
         }
@@ -181,7 +193,7 @@ pub async fn run<W: Workload>(
     let mut usage = processes.sample()?;
     let shared = Arc::new(Shared::new(phase, kinds));
     if let (Pace::Open { .. }, Some(total)) = (phase.pace, phase.operations) {
-        pace::dispatch(phase.pace, shared.start, total, phase.in_flight, shared.gate.clone())?;
+        pace::dispatch(phase.pace, phase.tick, shared.start, total, phase.in_flight, shared.gate.clone())?;
     }
     let mut workers = JoinSet::new();
     for worker in 0..phase.in_flight {

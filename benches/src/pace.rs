@@ -43,6 +43,12 @@ impl Pace {
         }
     }
 
+    /// When an operation is let through: at the first tick that is not before its scheduled start.
+    fn release(self, index: u64, tick: Duration) -> Option<Duration> {
+        let nanos = self.offset(index)?.as_nanos().next_multiple_of(tick.as_nanos().max(1));
+        Some(Duration::from_nanos(u64::try_from(nanos).unwrap_or(u64::MAX)))
+    }
+
     /// Whether an operation is further behind its schedule than `behind_max`, so that the rest is given up.
     pub fn is_too_late(self, index: u64, elapsed: Duration, behind_max: Duration) -> bool {
         self.offset(index).is_some_and(|offset| elapsed > offset + behind_max)
@@ -51,8 +57,15 @@ impl Pace {
 
 /// Releases the permits for `total` operations of an open loop on schedule, and then one for each worker, so that all
 /// workers notice the end. Runs in a thread of its own, since the runtime's timers have a resolution of only a
-/// millisecond.
-pub fn dispatch(pace: Pace, start: Instant, total: u64, workers: usize, gate: Arc<Semaphore>) -> std::io::Result<()> {
+/// millisecond. It wakes up at most once in a `tick`.
+pub fn dispatch(
+    pace: Pace,
+    tick: Duration,
+    start: Instant,
+    total: u64,
+    workers: usize,
+    gate: Arc<Semaphore>,
+) -> std::io::Result<()> {
     let run = move || {
         let mut let_through = 0;
         while let_through < total {
@@ -61,8 +74,8 @@ pub fn dispatch(pace: Pace, start: Instant, total: u64, workers: usize, gate: Ar
                 gate.add_permits(usize::try_from(due - let_through).unwrap_or(Semaphore::MAX_PERMITS >> 1));
                 let_through = due;
             }
-            if let Some(offset) = pace.offset(let_through) {
-                std::thread::sleep(offset.saturating_sub(start.elapsed()));
+            if let Some(release) = pace.release(let_through, tick) {
+                std::thread::sleep(release.saturating_sub(start.elapsed()));
             }
         }
         gate.add_permits(workers);
@@ -86,5 +99,13 @@ mod tests {
         assert!(!pace.is_too_late(3_000, Duration::from_secs(11), BEHIND_MAX));
         assert!(pace.is_too_late(3_000, Duration::from_secs(12), BEHIND_MAX));
         assert!(Pace::Closed.offset(1).is_none());
+    }
+
+    #[test]
+    fn operations_wait_for_the_next_tick() {
+        let pace = Pace::Open { per_second: 5_000 };
+        let releases_us = |tick| [0, 1, 2, 3, 5, 6].map(|index| pace.release(index, tick).unwrap().as_micros());
+        assert_eq!(releases_us(Duration::ZERO), [0, 200, 400, 600, 1_000, 1_200]);
+        assert_eq!(releases_us(Duration::from_micros(500)), [0, 500, 500, 1_000, 1_000, 1_500]);
     }
 }

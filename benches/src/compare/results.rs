@@ -6,11 +6,12 @@ use anyhow::{Context, Result, ensure};
 use serde_json::Value;
 
 /// Settings that have to agree for a comparison of the servers.
-const SETTINGS: [&str; 10] = [
+const SETTINGS: [&str; 11] = [
     "workload",
     "mix",
     "loop",
     "rate_per_s",
+    "tick_us",
     "in_flight",
     "connections",
     "consistency",

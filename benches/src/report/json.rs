@@ -22,6 +22,7 @@ impl Report<'_> {
             "mix": workload::mix(&self.shares),
             "loop": if args.rate.is_some() { "open" } else { "closed" },
             "rate_per_s": args.rate,
+            "tick_us": args.tick_us,
             "in_flight": args.in_flight,
             "connections": args.connections,
             "consistency": format!("{:?}", args.consistency),

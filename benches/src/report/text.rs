@@ -47,8 +47,9 @@ impl Report<'_> {
     /// What was run, in two lines.
     pub(super) fn settings(&self) -> [String; 2] {
         let args = self.args;
+        let ticks = args.tick_us.map(|us| format!(" in ticks of {us} us")).unwrap_or_default();
         let pace = match args.rate {
-            Some(rate) => format!("open loop at {rate}/s, at most {} in flight", args.in_flight),
+            Some(rate) => format!("open loop at {rate}/s{ticks}, at most {} in flight", args.in_flight),
             None => format!("closed loop, {} in flight", args.in_flight),
         };
         let mix = workload::mix(&self.shares);
