@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Nodes under strain: steady writes at half of saturation, three times too many requests, a frozen replica, scans, and data of 20
-# times the memory (as root, with cgroups, and 35 GB of disk). Clients and nodes share this machine.
-# Usage: [ROUNDS=5] benches/strain.sh PATH_OF_STARLING [tail|overload|counts|frozen|scans|memory]...
+# times the memory (as root, with cgroups, and 35 GB of disk). Clients and nodes share the cores; with APART each have half of them.
+# Usage: [ROUNDS=5] [APART=yes] benches/strain.sh PATH_OF_STARLING [tail|overload|counts|frozen|scans|memory]...
 set -euo pipefail
 starling=$1
 shift
@@ -9,24 +9,33 @@ network=127.0.80
 source "$(dirname "$0")/nodes.sh"
 rounds=${ROUNDS:-5}
 keys=1000000
+client=("$starling")
+if [ -n "${APART:-}" ]; then
+    cores=$(nproc)
+    taskset --pid --cpu-list "0-$((cores / 2 - 1))" $$ >/dev/null
+    client=(taskset --cpu-list "$((cores / 2))-$((cores - 1))" "$starling")
+fi
 
 measure() { # NAME [ARGUMENT...]
-    local name=$1 processes=()
+    local name=$1 processes=() before
+    before=$(head -n 1 /proc/stat)
     shift
     for pid in "${pids[@]}"; do processes+=(--server-pid "$pid"); done
     rm -f "$folder/run.json"
     # Operations that fail are among the results.
-    "$starling" bench --host "$network.1" --consistency quorum "$@" "${processes[@]}" --json "$folder/run.json" \
+    "${client[@]}" bench --host "$network.1" --consistency quorum "$@" "${processes[@]}" --json "$folder/run.json" \
         >"$folder/bench.out" 2>&1 || [ -s "$folder/run.json" ] || { tail -n 3 "$folder/bench.out" >&2; exit 1; }
-    python3 - "$name" "$folder/run.json" <<'PYTHON'
+    python3 - "$name" "$folder/run.json" "$before" <<'PYTHON'
 import json, sys
 run = json.load(open(sys.argv[2]))
 quantiles = lambda us: " ".join(f"{name} {us[name] / 1000:.1f}" for name in ("p50", "p99", "p99.9")) + " ms"
 parts = [f'{run["throughput_per_s"]:.1f}/s', *(f"{kind} {quantiles(us)}" for kind, us in run["latency_us"].items())]
 parts.append(f'CPU {run["server_cpu_us_per_operation"]:.1f} us, {max(one["resident_peak_bytes"] for one in run["servers"]) >> 20} MiB')
 parts.append(f'pauses of the machine {quantiles(run["machine_wait_us"])}')
+ticks = [int(now) - int(then) for now, then in zip(open("/proc/stat").readline().split()[1:9], sys.argv[3].split()[1:9])]
+parts.append(f"steal time {ticks[7] / sum(ticks):.0%}")
 parts += [f'loaded in {load["elapsed_s"]:.0f} s, {quantiles(load["latency_us"])}' for load in run["loads"]]
-parts += [f"{run[name]} {name}" for name in ("missing", "given_up") if run[name]]
+parts += [f"{run[name]} {name}" for name in ("missing", "given_up", "started_late") if run[name]]
 if run["failures"]:
     parts.append(f'failed after {quantiles(run["failure_latency_us"])}: {run["failures"]}')
 print(f"{sys.argv[1]}:", "; ".join(parts))
@@ -37,12 +46,18 @@ load() { # NAME WORKLOAD [ARGUMENT...]
     measure "$1" --keys $keys --replication-factor ${#pids[@]} --workload "${@:2}"
 }
 
+# Each operation at its own instant, and then in ticks, which cost the client and the nodes beside it fewer wake-ups.
+both_ways() { # measure|load NAME [ARGUMENT...]
+    "$@"
+    "$1" "$2, in ticks" "${@:3}" --tick-us 500
+}
+
 of_tail() {
     for count in 1 3; do
         fresh $count
         load "$count nodes, saturated" write --in-flight 256 --warmup 2 --duration 10
         rate=$(part_of_last 0.5)
-        for _ in $(seq "$rounds"); do load "half of that" write --rate "$rate" --in-flight 2000 --warmup 1 --duration 15; done
+        for _ in $(seq "$rounds"); do both_ways load "half of that" write --rate "$rate" --in-flight 2000 --warmup 1 --duration 15; done
     done
 }
 
@@ -54,7 +69,7 @@ of_overload() {
         for _ in $(seq "$rounds"); do
             load "$count nodes, saturated" slice --slice-rows 100 --in-flight 256 --warmup 1 --duration 4 ${loaded:+--skip-load}
             loaded=yes
-            load "three times that" slice --slice-rows 100 --skip-load --rate "$(part_of_last 3)" --in-flight 30000 --warmup 0 --duration 10
+            both_ways load "three times that" slice --slice-rows 100 --skip-load --rate "$(part_of_last 3)" --in-flight 30000 --warmup 0 --duration 10
         done
         loaded=
     done
@@ -70,7 +85,7 @@ of_counts() {
         load "filled" slice --partition-rows 250 --warmup 0 --duration 1
         for _ in $(seq "$rounds"); do
             measure "$count nodes, saturated" "${counts[@]}" --in-flight 256 --warmup 1 --duration 4
-            measure "three times that" "${counts[@]}" --rate "$(part_of_last 3)" --in-flight 30000 --warmup 0 --duration 10
+            both_ways measure "three times that" "${counts[@]}" --rate "$(part_of_last 3)" --in-flight 30000 --warmup 0 --duration 10
         done
     done
 }
