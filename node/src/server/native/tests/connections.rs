@@ -88,8 +88,8 @@ async fn nothing_stays_of_a_client_that_leaves_without_having_read() {
     let figures = &served.server.figures;
     // The fixture's first client has disconnected too.
     until("the end of all connections", || figures.connections.load(Ordering::Relaxed) == 0).await;
-    assert_eq!(served.server.budget.under_way_bytes(), 0);
-    assert_eq!(served.server.budget.unread_bytes(), 0);
+    let budget = &served.server.budget;
+    until("all memory is given back", || (budget.under_way_bytes(), budget.unread_bytes()) == (0, 0)).await;
 }
 
 #[tokio::test]

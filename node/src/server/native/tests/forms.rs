@@ -15,7 +15,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
 use super::super::outgoing::Form;
-use super::fixture::{Served, query, serve};
+use super::fixture::{Served, query, serve, until};
 use crate::assembly::NodeConfig;
 
 const LIMIT: usize = 64 << 20;
@@ -170,7 +170,9 @@ async fn every_form_carries_small_and_large_requests_and_answers() {
             assert_eq!(rows(client.frame().await.response).len(), 1);
         }
     }
-    assert_eq!((served.server.budget.under_way_bytes(), served.server.budget.receiving_bytes()), (0, 0));
+    // The last answer may arrive before the reader has ended its turn.
+    let budget = &served.server.budget;
+    until("all memory is given back", || (budget.under_way_bytes(), budget.receiving_bytes()) == (0, 0)).await;
 }
 
 #[tokio::test]

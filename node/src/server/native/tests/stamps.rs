@@ -13,7 +13,7 @@ use starling_cql_lite::protocol::segment::SegmentFormat;
 use starling_ring::ConsistencyLevel;
 
 use super::super::outgoing::Form;
-use super::fixture::{Served, query, serve};
+use super::fixture::{Served, query, serve, until};
 use super::forms::Client;
 use crate::settings::{Duration, Settings};
 use crate::time::Stamp;
@@ -217,7 +217,7 @@ async fn each_of_many_requests_is_answered_as_it_asked() {
             assert_eq!(header.flags & FLAG_TRACING != 0, header.stream % 3 == 0, "{}", header.stream);
         }
     }
-    assert_eq!(served.server.budget.under_way_bytes(), 0);
+    until("all memory is given back", || served.server.budget.under_way_bytes() == 0).await;
 }
 
 /// A QUERY whose custom payload has these entries.
