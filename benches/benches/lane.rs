@@ -12,13 +12,13 @@ use std::sync::{Arc, OnceLock, Weak};
 use bytes::Bytes;
 use criterion::{Criterion, Throughput};
 use parking_lot::Mutex;
-use starling_node::cluster::LogPosition;
-use starling_node::message::{
+use starling_cluster::LogPosition;
+use starling_links::hello::Greeting;
+use starling_links::tls::Credentials;
+use starling_links::{Inbox, Links};
+use starling_message::{
     Destination, Fence, OperationId, Payload, PeerMessage, ReplicaAnswer, ReplicaRequest, ReplyTo, Stamped,
 };
-use starling_node::server::links::hello::Greeting;
-use starling_node::server::links::tls::Credentials;
-use starling_node::server::links::{Inbox, Links};
 use starling_ring::HostId;
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 use uuid::Uuid;

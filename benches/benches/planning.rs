@@ -6,10 +6,11 @@ use std::hint::black_box;
 
 use bytes::Bytes;
 use criterion::Criterion;
+use starling_catalog::schema::Schema;
+use starling_catalog::schema::change::ChangeContext;
 use starling_cql_lite::parser::parse_statement;
-use starling_node::plan::{BindContext, BoundValue, BoundValues, prepare};
-use starling_node::schema::Schema;
-use starling_node::schema::change::{ChangeContext, apply};
+use starling_query::ddl::apply;
+use starling_query::plan::{BindContext, BoundValue, BoundValues, prepare};
 use uuid::Uuid;
 
 fn schema() -> Schema {

@@ -1,8 +1,8 @@
 //! Whether a client's prepared requests arrive at a replica of their partition, by the nodes' own counters.
 
+use super::run::{Client, Way};
+use super::script::Script;
 use crate::harness::{Cluster, Exposition};
-use crate::run::{Client, Way};
-use crate::script::Script;
 
 /// Steps that are done once more by themselves, with the counters read before and after.
 pub const ROUTING: &str = "routing/";

@@ -5,8 +5,8 @@ use std::net::Ipv4Addr;
 use std::path::PathBuf;
 use std::process::Command;
 
-use crate::certificates::{Authority, For};
 use crate::harness::Cluster;
+use crate::harness::certificates::{Authority, For};
 
 /// The nodes, and what clients need.
 pub struct EncryptedCluster {

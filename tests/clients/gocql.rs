@@ -2,7 +2,7 @@
 
 use std::process::Command;
 
-use crate::run::{Client, carry_out};
+use super::run::{Client, carry_out};
 
 /// The runner is one program, built at set-up.
 pub const GOCQL: Client =

@@ -4,7 +4,7 @@ use std::ffi::OsStr;
 use std::path::Path;
 use std::process::Command;
 
-use crate::run::{Client, carry_out};
+use super::run::{Client, carry_out};
 
 pub const JAVA: Client = Client { name: "java", variable: "TEST_CLIENTS_JAVA", command: run_script };
 

@@ -6,10 +6,10 @@ use std::process::Command;
 
 use starling_driver::{Credentials, QueryOptions, Session, SessionOptions, TlsOptions};
 
-use crate::encrypted::EncryptedCluster;
+use super::encrypted::EncryptedCluster;
+use super::run::{Client, Way, in_way, steps};
+use super::{gocql, java, nodejs, process, python, rust};
 use crate::harness::{installed, program};
-use crate::run::{Client, Way, in_way, steps};
-use crate::{gocql, java, nodejs, process, python, rust};
 
 /// With these settings, clients may have a certificate; without one they log in with a password.
 const SETTINGS: &str = "  optional: true\nauthenticator: MutualTlsWithPasswordFallbackAuthenticator\nauth_superuser_password: of a superuser\n";

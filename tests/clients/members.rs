@@ -2,10 +2,10 @@
 
 use std::fs::{self, File};
 
+use super::python::{CASSANDRA, in_folder};
 use crate::harness::installed;
+use crate::harness::process::{self, Running};
 use crate::harness::{Cluster, Exposition, admin_ok, wait_until};
-use crate::process::{self, Running};
-use crate::python::{CASSANDRA, in_folder};
 
 /// `python/load.py`, which writes and reads until it is told to stop.
 struct Load(Running);

@@ -3,8 +3,8 @@
 use std::ffi::OsStr;
 use std::process::Command;
 
-use crate::run::{Client, carry_out};
-use crate::script;
+use super::run::{Client, carry_out};
+use super::script;
 
 pub const NODEJS: Client = Client { name: "nodejs", variable: "TEST_CLIENTS_NODEJS", command: run_script };
 

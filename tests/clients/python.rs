@@ -3,11 +3,11 @@
 use std::ffi::OsStr;
 use std::process::Command;
 
-use crate::encrypted::EncryptedCluster;
+use super::encrypted::EncryptedCluster;
+use super::run::{Client, carry_out, once};
+use super::{process, script};
 use crate::harness::Cluster;
 use crate::harness::installed;
-use crate::run::{Client, carry_out, once};
-use crate::{process, script};
 
 pub const CASSANDRA: Client =
     Client { name: "cassandra-driver", variable: "TEST_CLIENTS_PYTHON", command: |python| run_script(python) };

@@ -3,11 +3,11 @@
 use std::ffi::OsStr;
 use std::process::Command;
 
-use crate::arrivals::{Arrivals, ROUTING};
+use super::arrivals::{Arrivals, ROUTING};
+use super::report::complaints;
+use super::script::{self, Script};
+use crate::harness::process;
 use crate::harness::{Cluster, installed};
-use crate::process;
-use crate::report::complaints;
-use crate::script::{self, Script};
 
 /// A client and how its runner is started.
 pub struct Client {

@@ -3,7 +3,7 @@
 
 use std::process::Command;
 
-use crate::run::{Client, carry_out};
+use super::run::{Client, carry_out};
 
 pub const SCYLLA: Client =
     Client { name: "scylla", variable: "TEST_CLIENTS_RUST", command: |program| Command::new(program) };

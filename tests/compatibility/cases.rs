@@ -3,7 +3,7 @@
 
 use std::fs;
 
-use crate::lists::{path, release_in_the_making};
+use super::lists::{path, release_in_the_making};
 
 /// What is typed, and what came of it when it was released.
 struct Case<'a> {

@@ -2,8 +2,8 @@
 
 use std::process::Command;
 
+use super::lists::{Entries, assert_none, broken};
 use crate::harness::program;
-use crate::lists::{Entries, assert_none, broken};
 
 /// Second names of subcommands, which the help does not tell.
 const SECOND_NAMES: [&str; 2] = ["admin listpendinghints", "admin removenode"];

@@ -4,8 +4,8 @@ use std::net::Ipv4Addr;
 
 use serde_json::Value;
 
+use super::lists::{Entries, broken};
 use crate::harness;
-use crate::lists::{Entries, broken};
 
 const LOOKS: [&str; 9] = [
     "GET /livez",

@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 
+use super::lists::{broken, entries};
 use crate::harness::http_get;
-use crate::lists::{broken, entries};
 
 /// Reads the node's page.
 pub fn check(address: Ipv4Addr) -> Vec<String> {

@@ -2,7 +2,7 @@
 
 use starling_node::settings::Settings;
 
-use crate::lists::{Entries, assert_none, broken};
+use super::lists::{Entries, assert_none, broken};
 
 /// Values to try, in order of size: of what a setting takes, the list names the least and the greatest.
 const VALUES: [&str; 44] = [

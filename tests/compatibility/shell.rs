@@ -3,7 +3,7 @@
 use std::net::Ipv4Addr;
 use std::process::Command;
 
-use crate::cases;
+use super::cases;
 use crate::harness::program;
 
 /// Runs the released commands, each in a shell of its own.

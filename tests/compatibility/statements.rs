@@ -2,7 +2,7 @@
 
 use starling_driver::{Column, DriverError, QueryOptions, QueryResult, Session};
 
-use crate::cases;
+use super::cases;
 
 /// Runs the released statements. Those with bind markers are prepared: what counts is what they take and give.
 pub async fn check(session: &Session) -> Vec<String> {

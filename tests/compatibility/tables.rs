@@ -2,7 +2,7 @@
 
 use starling_driver::{QueryOptions, Session};
 
-use crate::lists::{broken, entries};
+use super::lists::{broken, entries};
 
 /// Reads the columns of all system keyspaces.
 pub async fn check(session: &Session) -> Vec<String> {

@@ -2,9 +2,9 @@
 
 use std::fs;
 
+use super::machine::{Machine, hub, shell};
+use crate::harness::namespace;
 use crate::harness::wait_until;
-use crate::machine::{Machine, hub, shell};
-use crate::namespace;
 
 const PAGE: &str = include_str!("../../docs/manual/procedures/closed-cluster.md");
 
@@ -21,7 +21,7 @@ fn settings() -> String {
 
 #[test]
 fn a_closed_cluster_is_made() {
-    namespace::within_network("closed_cluster::a_closed_cluster_is_made", follow);
+    namespace::within_network("documented::closed_cluster::a_closed_cluster_is_made", follow);
 }
 
 fn follow() {

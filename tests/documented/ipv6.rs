@@ -3,16 +3,16 @@
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use super::machine::{Machine, hub};
+use crate::harness::namespace;
 use crate::harness::{skip, wait_until};
-use crate::machine::{Machine, hub};
-use crate::namespace;
 
 const NODE: &str = "env STARLING_AUTH_SUPERUSER_PASSWORD=secret starling node --data-dir /var/lib/starling \
                     --seed fd00::1 --seed fd00::2 --listen";
 
 #[test]
 fn a_node_moves_while_clients_log_in() {
-    let name = "ipv6::a_node_moves_while_clients_log_in";
+    let name = "documented::ipv6::a_node_moves_while_clients_log_in";
     if !Path::new("/proc/net/if_inet6").exists() {
         return skip(name, "this machine has no IPv6");
     }

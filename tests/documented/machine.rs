@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Output, Stdio};
 
 use crate::harness::program;
-use crate::space::Space;
+use crate::harness::space::Space;
 
 /// A machine with at most one node.
 pub struct Machine {

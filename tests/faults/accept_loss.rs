@@ -2,10 +2,10 @@
 
 use starling_ring::ConsistencyLevel::{All, One};
 
-use crate::client::Client;
+use super::load::make_tables;
+use super::struck::addresses;
 use crate::harness::{Cluster, Exposition, http, wait_until};
-use crate::load::make_tables;
-use crate::struck::addresses;
+use crate::log::client::Client;
 
 const ACCEPT: &str = "/v1/level/accept_loss";
 

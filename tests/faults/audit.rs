@@ -5,9 +5,9 @@ use std::net::Ipv4Addr;
 
 use starling_ring::ConsistencyLevel;
 
-use crate::client::Client;
-use crate::ledger::{Fate, Ledger};
-use crate::load::{LIST_PART, list_partition, number_of, register_of, register_query, text_of};
+use super::ledger::{Fate, Ledger};
+use super::load::{LIST_PART, list_partition, number_of, register_of, register_query, text_of};
+use crate::log::client::Client;
 
 /// How what was written is asked for: at QUORUM through each node, and at ALL before or after that.
 pub struct Questions {

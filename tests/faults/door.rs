@@ -8,7 +8,7 @@ use std::sync::{Arc, Mutex};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-use crate::space::Space;
+use crate::harness::space::Space;
 
 const PORT: u16 = 9042;
 /// How soon a thread sees that something has changed.

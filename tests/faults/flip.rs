@@ -6,10 +6,10 @@ use std::path::{Path, PathBuf};
 
 use starling_ring::ConsistencyLevel::{One, Quorum};
 
-use crate::draw::Draw;
+use super::draw::Draw;
+use super::rounds;
+use super::rows::{Reading, Rows};
 use crate::harness::{Cluster, Node};
-use crate::rounds;
-use crate::rows::{Reading, Rows};
 
 /// The kinds of files that RocksDB cannot do without.
 const KINDS: [&str; 5] = ["sst", "log", "MANIFEST", "CURRENT", "OPTIONS"];
@@ -167,7 +167,7 @@ fn fill(cluster: &mut Cluster, restarted: usize, replicas: usize) -> Rows {
         rows.write(first, generation);
         if generation < 2 {
             cluster.node(restarted).kill_and_restart();
-            let mut client = crate::client::Client::connect(first);
+            let mut client = crate::log::client::Client::connect(first);
             crate::harness::wait_until("all answer", || {
                 client.query("SELECT v FROM flips.t0 WHERE p = 0", starling_ring::ConsistencyLevel::All).is_ok()
             });

@@ -16,7 +16,7 @@ use std::ffi::{OsStr, OsString};
 use std::path::Path;
 use std::time::{Duration, Instant, SystemTime};
 
-use crate::draw::Draw;
+use super::draw::Draw;
 
 /// The folder that is mounted.
 pub const ROOT: u64 = 1;

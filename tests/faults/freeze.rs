@@ -4,13 +4,13 @@ use std::time::{Duration, Instant};
 
 use starling_ring::ConsistencyLevel::All;
 
-use crate::audit::{Questions, audit, count};
-use crate::client::Client;
+use super::audit::{Questions, audit, count};
+use super::ledger::{Fate, Ledger};
+use super::load::{Written, make_tables};
+use super::rounds;
+use super::struck::{at_quorum, under_load_of};
 use crate::harness::{Cluster, wait_until};
-use crate::ledger::{Fate, Ledger};
-use crate::load::{Written, make_tables};
-use crate::rounds;
-use crate::struck::{at_quorum, under_load_of};
+use crate::log::client::Client;
 
 const WRITERS: usize = 6;
 /// Before, during and after the freeze. The death is noticed within it: both what is asked of a node that only seems

@@ -10,10 +10,10 @@ use std::time::Instant;
 
 use starling_ring::ConsistencyLevel::One;
 
-use crate::client::{Client, Failure};
+use super::load::text_of;
+use crate::harness::namespace::within;
 use crate::harness::{Cluster, Recording, wait_until};
-use crate::load::text_of;
-use crate::namespace::within;
+use crate::log::client::{Client, Failure};
 
 const DISK_BYTES: usize = 64 << 20;
 /// Its removal makes space: more than is kept free, and than RocksDB wants before it goes on (one memtable).
@@ -129,12 +129,12 @@ const PROBE: &str = "mount -t tmpfs -o size=1m none /mnt";
 
 #[test]
 fn a_nearly_full_disk_refuses_writes_and_loses_none() {
-    within("full_disk::a_nearly_full_disk_refuses_writes_and_loses_none", PROBE, || {
+    within("faults::full_disk::a_nearly_full_disk_refuses_writes_and_loses_none", PROBE, || {
         fill_the_disk("16MiB", true);
     });
 }
 
 #[test]
 fn a_full_disk_refuses_writes_and_loses_none() {
-    within("full_disk::a_full_disk_refuses_writes_and_loses_none", PROBE, || fill_the_disk("0B", false));
+    within("faults::full_disk::a_full_disk_refuses_writes_and_loses_none", PROBE, || fill_the_disk("0B", false));
 }

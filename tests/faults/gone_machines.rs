@@ -2,8 +2,8 @@
 
 use std::time::{Duration, Instant};
 
-use crate::machine::{Machine, hub};
-use crate::namespace;
+use crate::documented::machine::{Machine, hub};
+use crate::harness::namespace;
 
 const NODE: &str =
     "env STARLING_ALLOW_REMOTE_CLIENTS=true starling node --data-dir /var/lib/starling --seed 10.9.0.1 --listen";
@@ -12,7 +12,7 @@ const WATCHED_FOR: Duration = Duration::from_secs(15);
 
 #[test]
 fn former_members_do_not_hold_up_the_others() {
-    namespace::within_network("gone_machines::former_members_do_not_hold_up_the_others", write_beside_them);
+    namespace::within_network("faults::gone_machines::former_members_do_not_hold_up_the_others", write_beside_them);
 }
 
 fn done(machine: &Machine, script: &str) {

@@ -6,14 +6,14 @@ use std::time::Duration;
 
 use starling_ring::ConsistencyLevel::{All, One, Quorum};
 
-use crate::audit::Questions;
-use crate::client::Client;
-use crate::draw::Draw;
+use super::audit::Questions;
+use super::draw::Draw;
+use super::ledger::Fate;
+use super::load::make_tables;
+use super::rounds;
+use super::struck::{Audited, addresses, at_quorum, under_load_of};
 use crate::harness::{Cluster, http_get, wait_until};
-use crate::ledger::Fate;
-use crate::load::make_tables;
-use crate::rounds;
-use crate::struck::{Audited, addresses, at_quorum, under_load_of};
+use crate::log::client::Client;
 
 const WRITERS: usize = 6;
 /// Rows of which half are deleted while the replica is away, in as many partitions as there are rounds.

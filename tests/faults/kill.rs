@@ -2,12 +2,12 @@
 
 use std::time::{Duration, Instant};
 
-use crate::draw::Draw;
+use super::draw::Draw;
+use super::ledger::Fate;
+use super::load::make_tables;
+use super::rounds;
+use super::struck::{Audited, addresses, under_load};
 use crate::harness::Cluster;
-use crate::ledger::Fate;
-use crate::load::make_tables;
-use crate::rounds;
-use crate::struck::{Audited, addresses, under_load};
 
 const WRITERS: usize = 6;
 /// Every so many rounds all three nodes die at once.

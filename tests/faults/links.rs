@@ -7,18 +7,18 @@ use std::time::{Duration, Instant};
 
 use starling_ring::ConsistencyLevel::{All, One, Quorum};
 
-use crate::audit::{Questions, audit};
-use crate::client::Client;
-use crate::door::{Door, Flow, Passage};
-use crate::draw::Draw;
+use super::audit::{Questions, audit};
+use super::door::{Door, Flow, Passage};
+use super::draw::Draw;
+use super::ledger::{Fate, Ledger};
+use super::load::{Writer, make_tables};
+use super::relay::{Quality, Relay};
+use super::rounds;
+use super::struck::{Audited, addresses, at_quorum, under_load_of};
+use crate::harness::namespace::within_network;
+use crate::harness::space::Space;
 use crate::harness::{Cluster, wait_until};
-use crate::ledger::{Fate, Ledger};
-use crate::load::{Writer, make_tables};
-use crate::namespace::within_network;
-use crate::relay::{Quality, Relay};
-use crate::rounds;
-use crate::space::Space;
-use crate::struck::{Audited, addresses, at_quorum, under_load_of};
+use crate::log::client::Client;
 
 const NODES: usize = 3;
 /// Of each level: one at each node.
@@ -227,5 +227,5 @@ fn cut_and_slow_under_load() {
 
 #[test]
 fn no_acknowledged_write_is_lost_when_links_are_cut_and_slow() {
-    within_network("links::no_acknowledged_write_is_lost_when_links_are_cut_and_slow", cut_and_slow_under_load);
+    within_network("faults::links::no_acknowledged_write_is_lost_when_links_are_cut_and_slow", cut_and_slow_under_load);
 }

@@ -9,9 +9,9 @@ use bytes::Bytes;
 use starling_cql_lite::protocol::CqlError;
 use starling_ring::ConsistencyLevel::{self, Quorum};
 
-use crate::client::{Cells, Client, Failure};
+use super::ledger::{Fate, Ledger, text};
 use crate::harness::Cluster;
-use crate::ledger::{Fate, Ledger, text};
+use crate::log::client::{Cells, Client, Failure};
 
 /// Writes of a list that are kept in one partition.
 pub const LIST_PART: usize = 1_000;

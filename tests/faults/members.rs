@@ -2,11 +2,11 @@
 
 use std::fs;
 
+use super::ledger::Fate;
+use super::load::make_tables;
+use super::rounds;
+use super::struck::{Audited, at_quorum, under_load_of};
 use crate::harness::{Cluster, Exposition, admin_ok, wait_until};
-use crate::ledger::Fate;
-use crate::load::make_tables;
-use crate::rounds;
-use crate::struck::{Audited, at_quorum, under_load_of};
 
 const WRITERS: usize = 6;
 

@@ -12,8 +12,8 @@ use fuser::{
     ReplyEmpty, ReplyEntry, ReplyOpen, ReplyStatfs, ReplyWrite, Request, TimeOrNow, WriteFlags,
 };
 
-use crate::draw::Draw;
-use crate::forgetful::{Disk, Forgotten, ROOT};
+use super::draw::Draw;
+use super::forgetful::{Disk, Forgotten, ROOT};
 
 /// The kernel keeps no name and no length of its own: after a cut they are others.
 const NOT_KEPT: Duration = Duration::ZERO;

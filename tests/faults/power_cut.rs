@@ -8,18 +8,18 @@ use starling_ring::ConsistencyLevel::One;
 use starling_storage::engine::Space;
 use starling_storage::engine::rocks::RocksEngine;
 
-use crate::audit::{Questions, read_list};
-use crate::client::Client;
-use crate::draw::Draw;
-use crate::forgetful::Forgotten;
-use crate::handoff::{SETTLED, pending};
+use super::audit::{Questions, read_list};
+use super::draw::Draw;
+use super::forgetful::Forgotten;
+use super::handoff::{SETTLED, pending};
+use super::ledger::Fate;
+use super::load::{make_tables, number_of};
+use super::mount::Mounted;
+use super::rounds;
+use super::struck::{Audited, addresses, under_load};
+use crate::harness::namespace::within;
 use crate::harness::{Cluster, Exposition, wait_until};
-use crate::ledger::Fate;
-use crate::load::{make_tables, number_of};
-use crate::mount::Mounted;
-use crate::namespace::within;
-use crate::rounds;
-use crate::struck::{Audited, addresses, under_load};
+use crate::log::client::Client;
 
 const WRITERS: usize = 6;
 /// Every so many rounds all three nodes lose power at once.
@@ -120,7 +120,7 @@ fn cut_under_load() {
 
 #[test]
 fn no_acknowledged_write_is_lost_when_the_power_goes() {
-    within("power_cut::no_acknowledged_write_is_lost_when_the_power_goes", PROBE, cut_under_load);
+    within("faults::power_cut::no_acknowledged_write_is_lost_when_the_power_goes", PROBE, cut_under_load);
 }
 
 /// What a database that never syncs comes to.
@@ -154,7 +154,7 @@ fn lie_about_syncs() {
 
 #[test]
 fn nodes_that_never_sync_are_found_out() {
-    within("power_cut::nodes_that_never_sync_are_found_out", PROBE, lie_about_syncs);
+    within("faults::power_cut::nodes_that_never_sync_are_found_out", PROBE, lie_about_syncs);
 }
 
 const PERIODIC: [(&str, &str); 2] = [("STARLING_COMMITLOG_SYNC", "periodic"), ("STARLING_COMMITLOG_SYNC_PERIOD", "1s")];
@@ -201,7 +201,7 @@ fn cut_one_periodic() {
 
 #[test]
 fn periodic_loses_at_most_what_came_after_the_last_sync() {
-    within("power_cut::periodic_loses_at_most_what_came_after_the_last_sync", PROBE, cut_one_periodic);
+    within("faults::power_cut::periodic_loses_at_most_what_came_after_the_last_sync", PROBE, cut_one_periodic);
 }
 
 /// Each new table is used after a power cut, long before the log's next sync.
@@ -220,7 +220,7 @@ fn cut_after_schema_changes() {
 
 #[test]
 fn periodic_loses_no_entry_of_the_epoch_log() {
-    within("power_cut::periodic_loses_no_entry_of_the_epoch_log", PROBE, cut_after_schema_changes);
+    within("faults::power_cut::periodic_loses_no_entry_of_the_epoch_log", PROBE, cut_after_schema_changes);
 }
 
 /// A write may be lost, but no timestamp that was given out may come again.
@@ -251,7 +251,7 @@ fn cut_after_timestamps() {
 
 #[test]
 fn periodic_keeps_the_clocks_ceiling_above_all_timestamps() {
-    within("power_cut::periodic_keeps_the_clocks_ceiling_above_all_timestamps", PROBE, cut_after_timestamps);
+    within("faults::power_cut::periodic_keeps_the_clocks_ceiling_above_all_timestamps", PROBE, cut_after_timestamps);
 }
 
 /// The power of one of three goes: the other two have all that it forgets.
@@ -308,11 +308,15 @@ fn level_one_of_three() {
 
 #[test]
 fn a_replica_that_lost_the_end_of_its_log_catches_up_before_it_counts() {
-    within("power_cut::a_replica_that_lost_the_end_of_its_log_catches_up_before_it_counts", PROBE, level_one_of_three);
+    within(
+        "faults::power_cut::a_replica_that_lost_the_end_of_its_log_catches_up_before_it_counts",
+        PROBE,
+        level_one_of_three,
+    );
 }
 
 #[test]
 fn periodic_loses_nothing_at_quorum_when_one_of_three_loses_power() {
-    let name = "power_cut::periodic_loses_nothing_at_quorum_when_one_of_three_loses_power";
+    let name = "faults::power_cut::periodic_loses_nothing_at_quorum_when_one_of_three_loses_power";
     within(name, PROBE, cut_one_of_three_periodic);
 }

@@ -12,8 +12,8 @@ use std::sync::{Arc, Condvar, Mutex};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
-use crate::draw::Draw;
-use crate::space::Space;
+use super::draw::Draw;
+use crate::harness::space::Space;
 
 const PORT: u16 = 7000;
 /// How soon a thread sees that it is over.

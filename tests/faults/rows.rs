@@ -5,8 +5,8 @@ use std::net::Ipv4Addr;
 
 use starling_ring::ConsistencyLevel::{self, All};
 
-use crate::client::{Cells, Client, Failure};
-use crate::load::{number_of, text_of};
+use super::load::{number_of, text_of};
+use crate::log::client::{Cells, Client, Failure};
 
 const TABLES: usize = 3;
 const PARTITIONS: usize = 12;

@@ -4,13 +4,13 @@ use std::time::{Duration, Instant};
 
 use starling_ring::ConsistencyLevel::Quorum;
 
-use crate::client::Client;
-use crate::freeze::{between, percentiles};
-use crate::ledger::Fate;
-use crate::load::make_tables;
-use crate::namespace::within;
-use crate::power_cut::{PROBE, Powered};
-use crate::struck::{Audited, addresses, at_quorum, under_load_of};
+use super::freeze::{between, percentiles};
+use super::ledger::Fate;
+use super::load::make_tables;
+use super::power_cut::{PROBE, Powered};
+use super::struck::{Audited, addresses, at_quorum, under_load_of};
+use crate::harness::namespace::within;
+use crate::log::client::Client;
 
 /// Longer than a request may take: one that waits for a sync of this disk fails.
 const SYNC_TIME: Duration = Duration::from_secs(6);
@@ -42,11 +42,11 @@ fn slow_one_of_three(speculative_retry: &str) {
 
 #[test]
 fn a_slow_disk_costs_the_others_not_one_request() {
-    within("slow_disk::a_slow_disk_costs_the_others_not_one_request", PROBE, || slow_one_of_three("99p"));
+    within("faults::slow_disk::a_slow_disk_costs_the_others_not_one_request", PROBE, || slow_one_of_three("99p"));
 }
 
 /// All three are asked. If the slow one answers first, the one that was overtaken has to take its repair.
 #[test]
 fn a_read_repair_goes_round_a_slow_disk() {
-    within("slow_disk::a_read_repair_goes_round_a_slow_disk", PROBE, || slow_one_of_three("ALWAYS"));
+    within("faults::slow_disk::a_read_repair_goes_round_a_slow_disk", PROBE, || slow_one_of_three("ALWAYS"));
 }

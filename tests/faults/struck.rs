@@ -6,11 +6,11 @@ use std::sync::atomic::AtomicBool;
 
 use starling_ring::ConsistencyLevel::{All, Quorum};
 
-use crate::audit::{Questions, audit, count};
-use crate::client::Client;
+use super::audit::{Questions, audit, count};
+use super::ledger::{Fate, Ledger};
+use super::load::{Over, Writer, Written, register_query};
 use crate::harness::{Cluster, wait_until};
-use crate::ledger::{Fate, Ledger};
-use crate::load::{Over, Writer, Written, register_query};
+use crate::log::client::Client;
 
 /// The addresses of the nodes.
 pub fn addresses(cluster: &Cluster) -> Vec<Ipv4Addr> {

@@ -1,14 +1,15 @@
 //! Test clusters of real `starling node` processes. Each cluster has its own loopback addresses, data directories and
 //! certificate authority. Dropping it kills its processes.
 
-#![allow(dead_code, reason = "each test uses a part of the harness")]
-#![allow(clippy::unwrap_used)]
-
 mod addresses;
+pub mod certificates;
 mod exposition;
+pub mod namespace;
 mod node;
+pub mod process;
 mod recording;
 mod responses;
+pub mod space;
 
 use std::ffi::OsString;
 use std::io::{Read, Write};
@@ -18,12 +19,9 @@ use std::process::{Command, Output};
 use std::time::{Duration, Instant};
 
 use addresses::AddressBlock;
-#[allow(unused_imports, reason = "each test uses a part of the harness")]
 pub use exposition::Exposition;
 pub use node::Node;
-#[allow(unused_imports, reason = "each test uses a part of the harness")]
 pub use recording::Recording;
-#[allow(unused_imports, reason = "each test uses a part of the harness")]
 pub use responses::take_response;
 use tempfile::TempDir;
 

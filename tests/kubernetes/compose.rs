@@ -5,9 +5,9 @@ use std::process::Command;
 
 use serde_json::Value;
 
+use super::pod::{Pod, items, shell, text};
+use crate::harness::namespace;
 use crate::harness::{installed, program, wait_until};
-use crate::namespace;
-use crate::pod::{Pod, items, shell, text};
 
 const READ_YAML: &str = "import json, sys, yaml; print(json.dumps(yaml.safe_load(open(sys.argv[1]))))";
 /// As the image has it.
@@ -18,7 +18,7 @@ const DATA: &str = "/var/lib/starling";
 
 #[test]
 fn the_compose_file_makes_a_cluster() {
-    let name = "compose::the_compose_file_makes_a_cluster";
+    let name = "kubernetes::compose::the_compose_file_makes_a_cluster";
     let Some(tools) = installed(name, "TEST_MANIFESTS") else { return };
     namespace::within_network(name, || start(&Path::new(&tools).join("python")));
 }

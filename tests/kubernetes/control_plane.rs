@@ -6,7 +6,7 @@ use std::process::{Child, Command, Stdio};
 
 use serde_json::json;
 
-use crate::api::Api;
+use super::api::Api;
 use crate::harness::wait_until;
 
 /// Who may do everything: this is a cluster of its own, in a network of its own.

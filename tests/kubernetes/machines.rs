@@ -13,9 +13,9 @@ use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
 
-use crate::api::Api;
+use super::api::Api;
+use super::pod::{Pod, text};
 use crate::harness;
-use crate::pod::{Pod, text};
 
 pub const MACHINES: [&str; 3] = ["machine-a", "machine-b", "machine-c"];
 const ZONE_LABEL: &str = "topology.kubernetes.io/zone";

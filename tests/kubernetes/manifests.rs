@@ -53,7 +53,9 @@ fn rendered(helm: &Path, values: &[&str]) -> Output {
 
 #[test]
 fn the_plain_manifests_are_those_of_the_chart() {
-    let Some(programs) = installed("manifests::the_plain_manifests_are_those_of_the_chart", "TEST_KUBERNETES") else {
+    let Some(programs) =
+        installed("kubernetes::manifests::the_plain_manifests_are_those_of_the_chart", "TEST_KUBERNETES")
+    else {
         return;
     };
     let rendered = succeeded(&rendered(&Path::new(&programs).join("helm"), PLAIN_VALUES));
@@ -64,7 +66,8 @@ fn the_plain_manifests_are_those_of_the_chart() {
 
 #[test]
 fn helm_finds_nothing_wrong_and_refuses_unknown_values() {
-    let Some(programs) = installed("manifests::helm_finds_nothing_wrong_and_refuses_unknown_values", "TEST_KUBERNETES")
+    let Some(programs) =
+        installed("kubernetes::manifests::helm_finds_nothing_wrong_and_refuses_unknown_values", "TEST_KUBERNETES")
     else {
         return;
     };
@@ -83,7 +86,7 @@ fn helm_finds_nothing_wrong_and_refuses_unknown_values() {
 
 #[test]
 fn every_version_of_kubernetes_takes_the_manifests() {
-    let name = "manifests::every_version_of_kubernetes_takes_the_manifests";
+    let name = "kubernetes::manifests::every_version_of_kubernetes_takes_the_manifests";
     let (Some(programs), Some(checkers)) = (installed(name, "TEST_KUBERNETES"), installed(name, "TEST_MANIFESTS"))
     else {
         return;

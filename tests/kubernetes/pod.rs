@@ -11,9 +11,9 @@ use base64::prelude::BASE64_STANDARD;
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 
-use crate::api::Api;
+use super::api::Api;
 use crate::harness::program;
-use crate::space::Space;
+use crate::harness::space::Space;
 
 /// A pod with one container.
 pub struct Pod {

@@ -6,12 +6,12 @@ use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
 
-use crate::control_plane::ControlPlane;
+use super::control_plane::ControlPlane;
+use super::machines::Machines;
+use super::pod::{Pod, shell, text};
+use crate::harness::namespace;
+use crate::harness::process::{self, Running};
 use crate::harness::{installed, skip};
-use crate::machines::Machines;
-use crate::namespace;
-use crate::pod::{Pod, shell, text};
-use crate::process::{self, Running};
 
 const ADDRESS: &str = "10.244.0.1";
 const POD: &str = "/api/v1/namespaces/db/pods/starling";
@@ -35,7 +35,7 @@ fn plain_commands() -> &'static str {
 
 #[test]
 fn the_plain_manifests_make_a_cluster_that_goes_on() {
-    let name = "rehearsal::the_plain_manifests_make_a_cluster_that_goes_on";
+    let name = "kubernetes::rehearsal::the_plain_manifests_make_a_cluster_that_goes_on";
     rehearse(name, |rehearsal| {
         let files = rehearsal.folder.join("files");
         std::fs::create_dir(&files).unwrap();
@@ -61,7 +61,7 @@ fn the_plain_manifests_make_a_cluster_that_goes_on() {
 
 #[test]
 fn a_release_of_the_chart_goes_on_whatever_happens_to_its_pods() {
-    let name = "rehearsal::a_release_of_the_chart_goes_on_whatever_happens_to_its_pods";
+    let name = "kubernetes::rehearsal::a_release_of_the_chart_goes_on_whatever_happens_to_its_pods";
     if std::env::var_os("STARLING_FULL_TESTS").is_none() {
         return skip(name, "it takes minutes: `make soak` runs it");
     }

@@ -5,7 +5,7 @@ use std::path::Path;
 
 use starling_driver::Session;
 
-use crate::data::{connect, is_there, make_table, write};
+use super::data::{connect, is_there, make_table, write};
 use crate::harness::{Cluster, Node, admin_ok, wait_until};
 
 /// A part of each value that `write` stores.

@@ -3,7 +3,7 @@
 
 use std::time::{Duration, Instant};
 
-use crate::admin_side::state_of;
+use super::admin_side::state_of;
 use crate::harness::{Cluster, wait_until};
 
 fn wait_until_all_see(cluster: &Cluster, index: usize, wanted: &str) -> Duration {

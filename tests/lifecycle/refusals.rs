@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use crate::data::{connect, make_table};
+use super::data::{connect, make_table};
 use crate::harness::{Cluster, Node, wait_until};
 
 /// Starts a node that must be refused; answers what it logged.

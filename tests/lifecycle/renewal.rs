@@ -6,7 +6,7 @@ use std::path::PathBuf;
 
 use starling_driver::{Session, SessionOptions, TlsOptions};
 
-use crate::certificates::{Authority, For};
+use crate::harness::certificates::{Authority, For};
 use crate::harness::{Cluster, Node, wait_until};
 
 /// The files of a node, and its settings.

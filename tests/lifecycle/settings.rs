@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use crate::admin_side::status;
+use super::admin_side::status;
 use crate::harness::Cluster;
 
 #[test]

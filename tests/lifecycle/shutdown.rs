@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex};
 use starling_driver::Session;
 use tokio::task::JoinSet;
 
-use crate::data::{connect, is_there, make_table, write};
+use super::data::{connect, is_there, make_table, write};
 use crate::harness::{Cluster, wait_until_async};
 
 const WRITERS: i64 = 16;

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
-use crate::demo::Demo;
+use super::demo::Demo;
 use crate::harness::{Cluster, skip, wait_until};
 
 const SCHED_OTHER: u64 = 0;

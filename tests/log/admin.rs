@@ -3,10 +3,10 @@
 use std::net::Ipv4Addr;
 
 use serde_json::Value;
-
-use crate::client::Client;
-use crate::harness::{Cluster, Exposition, admin_ok, admin_refused, http, wait_until};
 use starling_ring::ConsistencyLevel;
+
+use super::client::Client;
+use crate::harness::{Cluster, Exposition, admin_ok, admin_refused, http, wait_until};
 
 /// The log as a node has it.
 pub fn log_of(address: Ipv4Addr) -> Value {

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 
-use crate::client::Client;
-use crate::statements::{Fate, Ledger, Shape};
+use super::client::Client;
+use super::statements::{Fate, Ledger, Shape};
 
 /// Tables with their columns and types.
 pub type Tables = BTreeMap<String, BTreeMap<String, String>>;
@@ -87,7 +87,7 @@ pub fn audit(tables: &Tables, ledger: &Ledger) -> (Vec<String>, usize) {
 
 #[test]
 fn the_audit_sees_what_does_not_fit() {
-    use crate::statements::OwnTable;
+    use super::statements::OwnTable;
     let columns = |names: &[&str]| names.iter().map(|name| ((*name).to_owned(), "int".to_owned())).collect();
     let shape = |names: &[&str]| Some(names.iter().map(|name| (*name).to_owned()).collect());
     let own = |name: &str, shape, or| OwnTable { name: name.into(), shape, or };

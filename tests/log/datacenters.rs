@@ -3,8 +3,8 @@
 use starling_cql_lite::protocol::error::CqlError;
 use starling_ring::ConsistencyLevel::{self, EachQuorum, LocalQuorum, Quorum};
 
-use crate::admin::wait_until_seen;
-use crate::client::{Client, Failure};
+use super::admin::wait_until_seen;
+use super::client::{Client, Failure};
 use crate::harness::{Cluster, Exposition, wait_until};
 
 const ROWS: usize = 500;

@@ -6,11 +6,11 @@ use std::time::{Duration, Instant};
 
 use starling_driver::{QueryOptions, Session, SessionOptions};
 
-use crate::admin::log_of;
-use crate::audit::{audit, tables_at};
+use super::admin::log_of;
+use super::audit::{audit, tables_at};
+use super::is_full;
+use super::statements::{Fate, Ledger, fate, next, victim};
 use crate::harness::{Cluster, HANG_GUARD, wait_until};
-use crate::is_full;
-use crate::statements::{Fate, Ledger, fate, next, victim};
 
 const CLIENTS: usize = 3;
 /// What happens to nodes in turn. Deaths are mostly not noticed before the node is back, sometimes they are.

@@ -3,10 +3,10 @@
 use std::fs;
 use std::time::Duration;
 
-use crate::admin::log_of;
+use super::admin::log_of;
+use super::is_full;
+use super::members::refused;
 use crate::harness::{Cluster, http};
-use crate::is_full;
-use crate::members::refused;
 
 /// After so long it is started again, in milliseconds.
 const AFTER_MS: [u64; 3] = [0, 1_000, 10_000];

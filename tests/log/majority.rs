@@ -8,8 +8,8 @@ use starling_cql_lite::protocol::CqlError;
 use starling_driver::{Session, SessionOptions};
 use starling_ring::{ConsistencyLevel, Token};
 
-use crate::admin::{log_of, wait_until_seen};
-use crate::client::{Cells, Client, Failure};
+use super::admin::{log_of, wait_until_seen};
+use super::client::{Cells, Client, Failure};
 use crate::harness::{Cluster, admin_ok};
 
 /// Connections that write and read all the time.

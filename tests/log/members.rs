@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use starling_ring::ConsistencyLevel;
 
-use crate::admin::{log_of, state_of, wait_until_seen};
-use crate::client::Client;
+use super::admin::{log_of, state_of, wait_until_seen};
+use super::client::Client;
 use crate::harness::{Cluster, Node, admin_ok, admin_refused, wait_until};
 
 /// Starts a node that must be refused; answers what it logged in this run.

@@ -5,10 +5,10 @@ use std::net::Ipv4Addr;
 use starling_cql_lite::protocol::CqlError;
 use starling_ring::ConsistencyLevel;
 
-use crate::admin::{log_of, state_of, wait_until_seen};
-use crate::client::{Client, Failure};
+use super::admin::{log_of, state_of, wait_until_seen};
+use super::client::{Client, Failure};
+use super::members::refused;
 use crate::harness::{Cluster, admin_ok, admin_refused, wait_until};
-use crate::members::refused;
 
 const ROWS: i32 = 200;
 

@@ -9,9 +9,9 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use bytes::Bytes;
 use starling_ring::ConsistencyLevel;
 
-use crate::client::Client;
+use super::client::Client;
+use super::object_store::ObjectStore;
 use crate::harness::{Cluster, admin_ok, admin_refused, wait_until};
-use crate::object_store::ObjectStore;
 
 #[test]
 fn a_snapshot_has_what_was_acknowledged_before_it_and_nothing_later() {

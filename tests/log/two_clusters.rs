@@ -4,8 +4,8 @@ use std::fs;
 
 use starling_ring::ConsistencyLevel;
 
-use crate::admin::log_of;
-use crate::client::Client;
+use super::admin::log_of;
+use super::client::Client;
 use crate::harness::{Cluster, wait_until};
 
 #[test]

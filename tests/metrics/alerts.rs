@@ -7,10 +7,10 @@ use std::process::{Command, Stdio};
 
 use starling_driver::{ConsistencyLevel, Credentials, Session, SessionOptions};
 
-use crate::certificates::{Authority, For};
+use super::page::BOUNDED;
+use super::{at, connect, first, make_table};
+use crate::harness::certificates::{Authority, For};
 use crate::harness::{Cluster, Exposition, Recording, admin_refused, http_get, program, wait_until};
-use crate::page::BOUNDED;
-use crate::{at, connect, first, make_table};
 
 /// A recording of a cluster that is well.
 fn well(cluster: &Cluster, minutes_between: usize) -> Recording {

@@ -2,8 +2,8 @@
 
 use starling_driver::{Batch, BatchKind, ConsistencyLevel, Value};
 
+use super::{Pages, at, connect, make_table};
 use crate::harness::Cluster;
-use crate::{Pages, at, connect, make_table};
 
 const LOCAL: &str = "starling_requests_local_total";
 const REMOTE: &str = "starling_requests_remote_total";

@@ -2,8 +2,8 @@
 
 use starling_driver::{Batch, BatchKind, ConsistencyLevel, CqlError, DriverError, QueryOptions, Value};
 
+use super::{Pages, at, connect, make_table};
 use crate::harness::{Cluster, wait_until_async};
-use crate::{Pages, at, connect, make_table};
 
 const REQUESTS: &str = "starling_requests_total";
 
@@ -98,7 +98,7 @@ async fn messages_between_nodes_are_counted_by_kind_and_deaths_show() {
 
     cluster.node(2).kill();
     let survivors = |cluster: &Cluster| {
-        let pages = cluster.nodes()[..2].iter().map(|node| crate::Exposition::of(node.address)).collect();
+        let pages = cluster.nodes()[..2].iter().map(|node| super::Exposition::of(node.address)).collect();
         Pages(pages)
     };
     let labels = [("operation", "write"), ("consistency", "ALL"), ("outcome", "unavailable")];

@@ -4,7 +4,7 @@ use std::process::Command;
 
 use serde_json::{Value, json};
 
-use crate::first;
+use super::first;
 use crate::harness::{Cluster, Exposition, installed};
 
 const DASHBOARD: &str = include_str!("../../deploy/kubernetes/starling/files/dashboard.json");

@@ -2,9 +2,10 @@
 
 use std::collections::BTreeSet;
 
-use crate::harness::{Cluster, Exposition, http_get, wait_until};
-use crate::{at, connect, first, make_table};
 use starling_driver::{ConsistencyLevel, Value};
+
+use super::{at, connect, first, make_table};
+use crate::harness::{Cluster, Exposition, http_get, wait_until};
 
 /// Everything that has a bound: what it holds, and the bound as `NAME_limit`.
 pub const BOUNDED: &[&str] = &[

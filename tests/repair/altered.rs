@@ -7,8 +7,8 @@ use starling_driver::ConsistencyLevel::All;
 use starling_storage::engine::rocks::{RocksEngine, RocksSettings};
 use starling_storage::engine::{Batch, Direction, Durability, Engine, Space};
 
+use super::replicas::{Replicas, value};
 use crate::harness::{Exposition, Recording, program, wait_until};
-use crate::replicas::{Replicas, value};
 
 /// The table's number: the first that users make.
 const TABLE: u32 = 1_024;

@@ -4,7 +4,7 @@ use std::time::Instant;
 
 use starling_driver::ConsistencyLevel::{All, One};
 
-use crate::replicas::{Replicas, is_full, neighbours};
+use super::replicas::{Replicas, is_full, neighbours};
 
 #[test]
 fn the_cost_follows_the_difference() {
@@ -43,7 +43,7 @@ fn the_cost_follows_the_difference() {
     }
 }
 
-fn report(name: &str, cost: crate::replicas::Counters, data_bytes: f64, seconds: f64) {
+fn report(name: &str, cost: super::replicas::Counters, data_bytes: f64, seconds: f64) {
     println!(
         "{name:<20} {:>11.0}  {:>10.4}%  {:>7}  {:>7}  {seconds:>8.2}  {:>11.3}",
         cost.bytes,

@@ -5,8 +5,8 @@ use std::time::Instant;
 
 use starling_driver::ConsistencyLevel::{All, One};
 
+use super::replicas::{Replicas, is_full, value};
 use crate::harness::wait_until;
-use crate::replicas::{Replicas, is_full, value};
 
 #[test]
 fn what_was_missed_is_there_when_that_replica_is_asked_alone() {

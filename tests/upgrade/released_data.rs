@@ -4,8 +4,8 @@
 
 use starling_driver::{ConsistencyLevel, QueryOptions, Session, SessionOptions};
 
+use super::{data, downgrade, packed, released_program, upgrade};
 use crate::harness::{Cluster, Exposition, http_get, wait_until};
-use crate::{data, downgrade, packed, released_program, upgrade};
 
 /// The nodes' addresses are part of the data: 127.253.1.1 to 127.253.1.3, where no other test is.
 const BLOCK: u8 = 1;

@@ -8,8 +8,8 @@ use std::time::Duration;
 use starling_driver::{ConsistencyLevel, QueryOptions, Session, SessionOptions, Value};
 use tokio::task::JoinSet;
 
+use super::{downgrade, upgrade};
 use crate::harness::{Cluster, http_get, wait_until, wait_until_async};
-use crate::{downgrade, upgrade};
 
 const CLIENTS: i64 = 8;
 const KEYS: i64 = 400;

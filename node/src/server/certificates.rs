@@ -5,11 +5,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Result;
+use starling_links::Links;
+use starling_links::tls::Credentials;
+use starling_settings::Settings;
 
-use super::links::Links;
-use super::links::tls::Credentials;
 use super::native::NativeServer;
-use crate::settings::Settings;
 
 /// Time between two looks at the files. New certificates are used that much later at most.
 const LOOK_EVERY: Duration = Duration::from_secs(5);

@@ -5,11 +5,10 @@ use std::time::{Duration, Instant};
 
 use axum::http::StatusCode;
 use serde_json::{Value, json};
+use starling_assembly::Node;
+use starling_cluster::{ChangeError, ChangeRequest, MemberState, Metadata, RecoverError};
 use starling_ring::HostId;
 use tokio::sync::oneshot;
-
-use crate::assembly::Node;
-use crate::cluster::{ChangeError, ChangeRequest, MemberState, Metadata, RecoverError};
 
 /// Maximum time to wait for the outcome of a change; longer than the log takes to give up, or to wait for all nodes to
 /// adopt the change.

@@ -5,12 +5,12 @@ use std::sync::Arc;
 
 use axum::http::StatusCode;
 use serde_json::{Value, json};
+use starling_assembly::Node;
+use starling_catalog::auth::{AddressRange, Roles};
+use starling_cluster::{ChangeRequest, Metadata};
 use starling_cql_lite::protocol::error::CqlError;
 
 use super::changes::{Refused, change};
-use crate::assembly::Node;
-use crate::auth::{AddressRange, Roles};
-use crate::cluster::{ChangeRequest, Metadata};
 
 /// All groups with their ranges, as JSON.
 pub fn list(node: &Node) -> Value {

@@ -2,8 +2,9 @@
 
 use std::time::Duration;
 
+use starling_assembly::Node;
+
 use super::native::NativeServer;
-use crate::assembly::Node;
 
 /// How long running requests are waited for.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(5);

@@ -65,9 +65,8 @@ mod keys {
     use std::time::{Duration, Instant};
 
     use anyhow::{Context, Result, bail};
+    use starling_settings::StorageEncryptionOptions;
     use starling_storage::engine::rocks::Keys;
-
-    use crate::settings::StorageEncryptionOptions;
 
     /// How long a command may take to print keys, and how much it may print.
     const COMMAND_PATIENCE: Duration = Duration::from_secs(30);
@@ -113,8 +112,9 @@ mod keys {
 
     #[cfg(test)]
     mod tests {
+        use starling_settings::Secret;
+
         use super::*;
-        use crate::settings::Secret;
 
         fn load_from(command: &str) -> Result<Keys> {
             let keys_command = Some(Secret(command.to_owned()));

@@ -9,13 +9,13 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
+use starling_assembly::Node;
+use starling_catalog::auth::{Role, Roles, password};
+use starling_cluster::{ChangeRequest, Metadata};
+use starling_settings::Settings;
 use tokio::sync::oneshot;
 
 use super::passwords::{Passwords, random};
-use crate::assembly::Node;
-use crate::auth::{Role, Roles, password};
-use crate::cluster::{ChangeRequest, Metadata};
-use crate::settings::Settings;
 
 /// The file with a random password, in the data folder.
 pub(super) const PASSWORD_FILE: &str = "superuser_password";

@@ -4,14 +4,13 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
 use bytes::Bytes;
+use starling_assembly::CEILING_KEY;
+use starling_cluster::{Metadata, StoredLog, StoredLogError, journal};
 use starling_format::{FormatVersion, record};
+use starling_ordering::time::Stamp;
 use starling_ring::HostId;
 use starling_storage::store::{Store, StoreError};
 use uuid::Uuid;
-
-use crate::assembly::CEILING_KEY;
-use crate::cluster::{Metadata, StoredLog, StoredLogError, journal};
-use crate::time::Stamp;
 
 const HOST_ID_KEY: &[u8] = b"node/host_id";
 const GENERATION_KEY: &[u8] = b"node/generation";

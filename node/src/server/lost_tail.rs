@@ -5,12 +5,12 @@
 
 use std::path::Path;
 
+use starling_assembly::LOST_TAIL_KEY;
+use starling_cluster::journal;
 use starling_storage::engine::Durability;
 use starling_storage::store::{Store, StoreError};
 
 use super::identity;
-use crate::assembly::LOST_TAIL_KEY;
-use crate::cluster::journal;
 
 const MARK_KEY: &[u8] = b"node/unsynced_in_boot";
 /// The mark where the machine does not say which run it is: it is taken for an earlier one.

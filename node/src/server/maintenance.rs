@@ -4,13 +4,13 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use starling_assembly::{Node, View};
+use starling_catalog::schema::Table;
+use starling_cluster::LogPosition;
 use starling_storage::store::{Store, StoreError};
 
 use super::background::{BackgroundThread, Stop};
 use super::clock;
-use crate::assembly::{Node, View};
-use crate::cluster::LogPosition;
-use crate::schema::Table;
 
 /// Between two looks at the schema.
 const LOOK_INTERVAL: Duration = Duration::from_secs(1);

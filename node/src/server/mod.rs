@@ -15,7 +15,6 @@ mod encryption_at_rest;
 mod first_superuser;
 mod fresh_start;
 mod identity;
-pub mod links;
 mod lost_tail;
 mod maintenance;
 mod metrics;
@@ -28,14 +27,13 @@ mod running;
 mod seeds;
 mod snapshots;
 mod time_slices;
-mod wakeups;
 mod world;
 
 pub use running::{Running, StopSignals, start_node};
+pub use starling_links as links;
 
 use anyhow::Result;
-
-use crate::settings::Settings;
+use starling_settings::Settings;
 
 /// Runs a node until SIGTERM, SIGINT or SIGHUP, then lets running requests finish and stops it. Prints the ready line
 /// on standard output.

@@ -11,14 +11,14 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use ring::hmac;
 use ring::rand::{SecureRandom, SystemRandom};
+use starling_assembly::HashListener;
+use starling_catalog::auth::password::{self, HashMemory};
+use starling_catalog::auth::throttle::LoginThrottle;
 use starling_cql_lite::protocol::error::CqlError;
 use tokio::sync::oneshot;
 
 use super::background::{BackgroundThread, Stop};
 use super::clock;
-use crate::assembly::HashListener;
-use crate::auth::password::{self, HashMemory};
-use crate::auth::throttle::LoginThrottle;
 
 /// Maximum number of passwords that wait; further logins are refused. They take half a minute, after which clients have gone.
 const WAITING_MAX: usize = 1_024;
@@ -103,8 +103,8 @@ impl Passwords {
     }
 
     /// Number of passwords that wait, and its limit.
-    pub fn depth(&self) -> crate::assembly::Depth {
-        crate::assembly::Depth::new(self.waiting.load(Ordering::Relaxed), WAITING_MAX)
+    pub fn depth(&self) -> starling_assembly::Depth {
+        starling_assembly::Depth::new(self.waiting.load(Ordering::Relaxed), WAITING_MAX)
     }
 
     /// Hashes a new password, and passes the hash on.

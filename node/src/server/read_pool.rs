@@ -8,9 +8,8 @@ use std::sync::Arc;
 use std::thread::JoinHandle;
 
 use parking_lot::{Condvar, Mutex};
-
-use crate::assembly::PendingRead;
-use crate::message::ReplicaFailure;
+use starling_assembly::PendingRead;
+use starling_message::ReplicaFailure;
 
 /// Maximum number of queued long reads. Further ones are refused: the coordinator counts this replica as failed, asks
 /// another one, and answers READ_FAILURE if there is none. A queued read takes some hundred bytes; its result takes
@@ -166,13 +165,13 @@ impl Queue {
 mod tests {
     use std::sync::mpsc;
 
+    use starling_cluster::LogPosition;
+    use starling_message::{OperationId, ReplyTo};
     use starling_ring::{HostId, Token};
     use starling_storage::model::{ReadCommand, ReadTarget, TableId, TableRef};
     use uuid::Uuid;
 
     use super::*;
-    use crate::cluster::LogPosition;
-    use crate::message::{OperationId, ReplyTo};
 
     fn read(number: u64) -> PendingRead {
         let command = ReadCommand {

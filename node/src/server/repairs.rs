@@ -2,10 +2,10 @@
 
 use axum::http::StatusCode;
 use serde_json::{Value, json};
+use starling_assembly::{AntiEntropyStatus, Node};
 use starling_storage::model::TableRef;
 
 use super::changes::Refused;
-use crate::assembly::{AntiEntropyStatus, Node};
 
 /// Which tables to compare or verify.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -6,8 +6,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
+use starling_assembly::{Node, Platform};
+use starling_cluster::{Cluster, ClusterConfig, Identity, journal};
 use starling_format::FormatVersion;
+use starling_links::hello::Greeting;
+use starling_links::{Inbox, Links};
 use starling_ring::Member;
+use starling_settings::{CommitlogSync, Settings};
 use starling_storage::committer::CommitterLimits;
 use starling_storage::engine::{Engine, Space};
 use starling_storage::hints::HintLimits;
@@ -21,17 +26,12 @@ use super::audit_log::AuditLog;
 use super::background::BackgroundThread;
 use super::disk_space::DiskSpace;
 use super::drain::drain;
-use super::links::hello::Greeting;
-use super::links::{Inbox, Links};
 use super::native::NativeServer;
 use super::world::{NEVER_MS, Progress, World};
 use super::{
     admin, certificates, clock, encryption_at_rest, first_superuser, fresh_start, identity, lost_tail, maintenance,
     metrics, seeds, time_slices,
 };
-use crate::assembly::{Node, Platform};
-use crate::cluster::{Cluster, ClusterConfig, Identity, journal};
-use crate::settings::{CommitlogSync, Settings};
 
 /// Number of coordinator shards: more than the usual number of cores, so that two threads seldom need the same one.
 const SHARDS: u8 = 8;

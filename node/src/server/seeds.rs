@@ -4,8 +4,8 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::assembly::Node;
-use crate::settings::Settings;
+use starling_assembly::Node;
+use starling_settings::Settings;
 
 /// Time between two look-ups while this node is in no cluster, and afterwards.
 const WHILE_JOINING: Duration = Duration::from_secs(1);

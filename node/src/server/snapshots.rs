@@ -5,14 +5,14 @@ use std::time::{Duration, Instant};
 
 use axum::http::StatusCode;
 use serde_json::{Value, json};
+use starling_assembly::{Node, NodeStatus};
+use starling_cluster::snapshots::{NewSnapshot, check_location, place_of};
+use starling_cluster::{ChangeRequest, MemberState};
 use starling_ring::HostId;
 
 use super::archive::{Archive, Uploads};
 use super::changes::{Refused, change};
 use super::metrics::moment;
-use crate::assembly::{Node, NodeStatus};
-use crate::cluster::snapshots::{NewSnapshot, check_location, place_of};
-use crate::cluster::{ChangeRequest, MemberState};
 
 /// Maximum time to wait until all live members have their part.
 const PARTS_TIMEOUT: Duration = Duration::from_secs(30);

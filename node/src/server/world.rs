@@ -3,7 +3,15 @@
 use std::net::SocketAddr;
 use std::sync::{Arc, OnceLock, Weak};
 
+use starling_assembly::client::ClientEvent;
+use starling_assembly::{CommitTicket, HashListener, Node, PendingRead, Platform};
+use starling_cluster::Records;
+use starling_links::Links;
+use starling_links::wakeups;
+use starling_message::{Destination, ReplicaFailure, Stamped};
 use starling_ring::HostId;
+use starling_settings::audit::AuditEvent;
+use starling_settings::{CommitlogSync, Settings};
 use starling_storage::committer::Write;
 use starling_storage::engine::{Durability, EngineError};
 use starling_storage::store::{Store, StoreError};
@@ -16,17 +24,10 @@ use super::audit_log::AuditLog;
 use super::background::BackgroundThread;
 use super::clock;
 use super::disk_space::DiskSpace;
-use super::links::{Inbox, Links};
 use super::native::events::EventListeners;
 use super::passwords::Passwords;
 use super::read_pool::{DISK_WAITING_MAX, ReadPool, WAITING_MAX, default_threads};
-use super::{time_slices, wakeups};
-use crate::assembly::client::ClientEvent;
-use crate::assembly::{CommitTicket, HashListener, Node, PendingRead, Platform};
-use crate::audit::AuditEvent;
-use crate::cluster::Records;
-use crate::message::{Destination, ReplicaFailure, Stamped};
-use crate::settings::{CommitlogSync, Settings};
+use super::time_slices;
 
 /// Told when a mutation is committed.
 pub struct Committed {
@@ -37,7 +38,7 @@ pub struct Committed {
 impl Completion for Committed {
     fn complete(self, outcome: Result<(), StoreError>) {
         if let Some(node) = self.node.upgrade() {
-            node.on_committed(self.ticket, outcome.map_err(|error| crate::assembly::storage_failure(&error)));
+            node.on_committed(self.ticket, outcome.map_err(|error| starling_assembly::storage_failure(&error)));
         }
     }
 
@@ -221,7 +222,7 @@ impl Platform for World {
         let committers = self.committers.read();
         let committers = committers.as_ref().ok_or(ReplicaFailure::Overloaded)?;
         let taken = committers.submit(write, Committed { node, ticket });
-        taken.map_err(|(_, error)| crate::assembly::storage_failure(&error))
+        taken.map_err(|(_, error)| starling_assembly::storage_failure(&error))
     }
 
     fn read_later(&self, read: PendingRead) -> Result<(), ReplicaFailure> {
@@ -298,20 +299,6 @@ impl World {
             }
             change
         });
-    }
-}
-
-impl Inbox for Node {
-    fn on_peer_message(&self, from: HostId, message: Stamped) {
-        Node::on_peer_message(self, from, message);
-    }
-
-    fn on_cluster_heard(&self, cluster_id: Uuid) {
-        self.log.on_cluster_heard(cluster_id);
-    }
-
-    fn internode_address(&self, host: HostId) -> Option<SocketAddr> {
-        self.log.internode_address(host)
     }
 }
 

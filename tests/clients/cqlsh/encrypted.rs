@@ -3,9 +3,9 @@
 use std::fs;
 use std::process::Command;
 
-use crate::encrypted::EncryptedCluster;
+use crate::clients::encrypted::EncryptedCluster;
 use crate::harness::installed;
-use crate::process;
+use crate::harness::process;
 
 #[test]
 fn cqlsh_connects_over_tls() {

@@ -12,7 +12,7 @@ use std::process::Command;
 
 use crate::harness::Cluster;
 use crate::harness::installed;
-use crate::process::{self, Ended};
+use crate::harness::process::{self, Ended};
 
 /// What glibc says if a thread of the Python driver (3.30.1) meets the end of the interpreter, once in thousands of runs. All
 /// is printed by then, and checked as ever.

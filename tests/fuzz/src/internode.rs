@@ -1,10 +1,10 @@
 //! Messages between nodes, and what they carry.
 
 use bytes::Bytes;
+use starling_cluster::Metadata;
 use starling_format::codec;
-use starling_node::cluster::Metadata;
-use starling_node::message::{PeerMessage, ReplicaAnswer, ReplicaRequest, Stamped};
-use starling_node::server::links::hello::Greeting;
+use starling_links::hello::Greeting;
+use starling_message::{PeerMessage, ReplicaAnswer, ReplicaRequest, Stamped};
 use starling_storage::model::{Mutation, ReadCommand, ReadResult};
 
 pub(crate) fn run(bytes: &[u8]) {

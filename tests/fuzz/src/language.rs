@@ -6,6 +6,8 @@ use std::collections::BTreeMap;
 use std::sync::OnceLock;
 
 use bytes::Bytes;
+use starling_catalog::schema::Schema;
+use starling_catalog::schema::change::ChangeContext;
 use starling_cql_lite::ast::Statement;
 use starling_cql_lite::collection::sort_parts;
 use starling_cql_lite::ordered;
@@ -13,9 +15,8 @@ use starling_cql_lite::parser::parse_statement;
 use starling_cql_lite::protocol::CqlError;
 use starling_cql_lite::types::CqlType;
 use starling_cql_lite::value::Value;
-use starling_node::plan::{BindContext, BoundValue, BoundValues, Operation, ReadProgress, WriteOperation, prepare};
-use starling_node::schema::Schema;
-use starling_node::schema::change::{ChangeContext, apply};
+use starling_query::ddl::apply;
+use starling_query::plan::{BindContext, BoundValue, BoundValues, Operation, ReadProgress, WriteOperation, prepare};
 use starling_storage::model::{Mutation, ReadResult};
 use uuid::Uuid;
 

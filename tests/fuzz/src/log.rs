@@ -5,9 +5,9 @@
 
 use std::net::IpAddr;
 
+use starling_cluster::{Cluster, ClusterAction, ClusterConfig, Identity, Metadata, StoredLog, journal};
 use starling_format::codec;
-use starling_node::cluster::{Cluster, ClusterAction, ClusterConfig, Identity, Metadata, StoredLog, journal};
-use starling_node::message::PeerMessage;
+use starling_message::PeerMessage;
 use starling_ring::{Member, Token};
 use uuid::Uuid;
 

@@ -3,6 +3,8 @@
 use std::net::IpAddr;
 
 use bytes::{BufMut, Bytes, BytesMut};
+use starling_catalog::schema::{Schema, SchemaDelta};
+use starling_cluster::{Change, Entry, EntryId, Metadata};
 use starling_cql_lite::protocol::client::encode_stamped_request;
 use starling_cql_lite::protocol::compression::{Compression, compress_frame};
 use starling_cql_lite::protocol::frame::HEADER_BYTES;
@@ -15,13 +17,11 @@ use starling_cql_lite::protocol::segment::{SegmentFormat, put_segments};
 use starling_cql_lite::protocol::{ColumnSpec, CqlError, WriteType};
 use starling_cql_lite::types::CqlType;
 use starling_format::codec;
-use starling_node::cluster::{Change, Entry, EntryId, Metadata};
-use starling_node::message::{
+use starling_message::{
     ClockMessage, ClusterMessage, Fence, JoinAnswer, OperationId, Payload, PeerMessage, ReplicaAnswer, ReplicaFailure,
     ReplicaRequest, ReplyTo, SenderState, Stamped,
 };
-use starling_node::paxos::{AcceptorReply, Ballot};
-use starling_node::schema::{Schema, SchemaDelta};
+use starling_ordering::paxos::{AcceptorReply, Ballot};
 use starling_ring::gossip::{GossipConfig, Gossiper, StateKey};
 use starling_ring::{ConsistencyLevel as Level, Member, Token};
 use uuid::Uuid;

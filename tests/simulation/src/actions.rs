@@ -3,8 +3,7 @@
 use std::sync::Arc;
 
 use starling_format::{FormatVersion, codec};
-use starling_node::message::{Destination, PeerMessage, Stamped};
-
+use starling_message::{Destination, PeerMessage, Stamped};
 use starling_storage::engine::EngineError;
 use starling_storage::store::StoreError;
 

@@ -1,9 +1,9 @@
 //! Clients and their statements. Each client has one request under way at a time.
 
 use bytes::Bytes;
+use starling_assembly::client::{ClientRequest, ClientResponse, Parameters, Session};
 use starling_cql_lite::protocol::error::CqlError;
-use starling_node::assembly::client::{ClientRequest, ClientResponse, Parameters, Session};
-use starling_node::plan::{BoundValue, BoundValues};
+use starling_query::plan::{BoundValue, BoundValues};
 use starling_ring::ConsistencyLevel;
 
 use crate::ddl::{Element, Step};

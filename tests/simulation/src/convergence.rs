@@ -2,7 +2,7 @@
 
 use std::sync::atomic::Ordering;
 
-use starling_node::assembly::Node;
+use starling_assembly::Node;
 
 use crate::oracle;
 use crate::world::{Event, Phase, World};

@@ -3,9 +3,9 @@
 
 use std::collections::BTreeMap;
 
+use starling_assembly::client::ClientResponse;
+use starling_catalog::schema::Schema;
 use starling_cql_lite::protocol::error::CqlError;
-use starling_node::assembly::client::ClientResponse;
-use starling_node::schema::Schema;
 
 use crate::oracle::Outcome;
 use crate::random::Random;
@@ -156,8 +156,9 @@ pub fn outcome(response: &ClientResponse) -> Outcome {
 mod tests {
     use std::sync::Arc;
 
+    use starling_catalog::schema::ChangeContext;
     use starling_cql_lite::parser::parse_statement;
-    use starling_node::schema::{ChangeContext, apply};
+    use starling_query::ddl::apply;
     use uuid::Uuid;
 
     use super::*;

@@ -7,10 +7,10 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use anyhow::{Context, Result, bail};
 use bytes::Bytes;
+use starling_assembly::client::{ClientRequest, ClientResponse, ClientTicket, Parameters, Session};
 use starling_format::{FormatVersion, codec};
-use starling_node::assembly::client::{ClientRequest, ClientResponse, ClientTicket, Parameters, Session};
-use starling_node::message::{Destination, Stamped};
-use starling_node::plan::{BoundValue, BoundValues};
+use starling_message::{Destination, Stamped};
+use starling_query::plan::{BoundValue, BoundValues};
 use starling_ring::{ConsistencyLevel, HostId};
 
 use crate::clients::plain;

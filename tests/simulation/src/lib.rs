@@ -1,7 +1,7 @@
 //! Deterministic simulation of whole clusters: one thread, with simulated time, network and disks. The same seed always
 //! gives the same run.
 //!
-//! The nodes run the server's own code (`starling_node::assembly`). `world` is the event loop, `machine` a disk and the
+//! The nodes run the server's own code (`starling_assembly`). `world` is the event loop, `machine` a disk and the
 //! node process on it, `network` and `nemesis` inject faults, `clients` and `load` generate the workload, and `oracle`
 //! checks the invariants. `hot_path` counts what requests cost, and `log` simulates the epoch log alone: membership and schema without data.
 

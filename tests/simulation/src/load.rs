@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use starling_node::assembly::client::{ClientRequest, ClientResponse, ClientSink, ClientTicket};
+use starling_assembly::client::{ClientRequest, ClientResponse, ClientSink, ClientTicket};
 use starling_ring::ConsistencyLevel;
 
 use crate::clients::{self, ClientOperation};

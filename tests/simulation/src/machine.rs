@@ -4,12 +4,12 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use starling_assembly::{CEILING_KEY, CommitTicket, LOST_TAIL_KEY, Node, NodeConfig};
+use starling_cluster::{Cluster, ClusterConfig, Identity, LogPosition, StoredLog, journal};
 use starling_format::FormatVersion;
-use starling_node::assembly::{CEILING_KEY, CommitTicket, LOST_TAIL_KEY, Node, NodeConfig};
-use starling_node::cluster::{Cluster, ClusterConfig, Identity, LogPosition, StoredLog, journal};
-use starling_node::message::ReplicaFailure;
-use starling_node::settings::{Duration, Settings};
+use starling_message::ReplicaFailure;
 use starling_ring::{HostId, Member};
+use starling_settings::{Duration, Settings};
 use starling_storage::committer::{Committer, CommitterLimits, Pending, Write};
 use starling_storage::engine::memory::{MemoryEngine, MemorySettings};
 use starling_storage::engine::{Durability, Engine, EngineError, Space};

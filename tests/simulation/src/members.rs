@@ -1,6 +1,6 @@
 //! The operator: starts new nodes, and lets members leave, while the cluster serves its data.
 
-use starling_node::cluster::{ChangeRequest, MemberState, Metadata};
+use starling_cluster::{ChangeRequest, MemberState, Metadata};
 
 use crate::machine::Machine;
 use crate::world::{Event, Phase, World};

@@ -1,6 +1,6 @@
 //! Runs the clients that use wide partitions and check them against a model ([`ModelClient`]).
 
-use starling_node::assembly::client::{ClientRequest, ClientResponse};
+use starling_assembly::client::{ClientRequest, ClientResponse};
 
 use crate::clients::Client;
 use crate::platform::EPOCH_US;

@@ -3,8 +3,8 @@
 
 use std::collections::HashMap;
 
-use starling_node::cluster::LogPosition;
-use starling_node::cluster::movements::{MovedRange, RangeMovement};
+use starling_cluster::LogPosition;
+use starling_cluster::movements::{MovedRange, RangeMovement};
 use starling_ring::{HostId, Token};
 use starling_storage::model::Mutation;
 

@@ -1,14 +1,14 @@
-//! The environment of a simulated node (`starling_node::assembly::Platform`): clocks, randomness, and a queue of actions that
+//! The environment of a simulated node (`starling_assembly::Platform`): clocks, randomness, and a queue of actions that
 //! the event loop executes.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 
 use parking_lot::Mutex;
-use starling_node::assembly::client::{ClientEvent, ClientResponse, ClientSink};
-use starling_node::assembly::{CommitTicket, PendingRead, Platform};
-use starling_node::cluster::Records;
-use starling_node::message::{Destination, ReplicaFailure, Stamped};
+use starling_assembly::client::{ClientEvent, ClientResponse, ClientSink};
+use starling_assembly::{CommitTicket, PendingRead, Platform};
+use starling_cluster::Records;
+use starling_message::{Destination, ReplicaFailure, Stamped};
 use starling_storage::committer::Write;
 use starling_storage::engine::Durability;
 use starling_storage::store::Store;

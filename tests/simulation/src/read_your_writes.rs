@@ -2,8 +2,8 @@
 //! `sim.diaries`), with timestamps from the server: into one through a fixed coordinator, into the other through any node,
 //! with the clock stamp of the last response in each request.
 
+use starling_assembly::client::{ClientRequest, ClientResponse};
 use starling_cql_lite::protocol::error::CqlError;
-use starling_node::assembly::client::{ClientRequest, ClientResponse};
 
 use crate::clients::{self, ClientOperation};
 use crate::platform::EPOCH_US;

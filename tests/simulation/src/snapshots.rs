@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
-use starling_node::cluster::snapshots::NewSnapshot;
-use starling_node::cluster::{ChangeRequest, LogPosition, MemberState};
+use starling_cluster::snapshots::NewSnapshot;
+use starling_cluster::{ChangeRequest, LogPosition, MemberState};
 
 use crate::oracle::snapshots;
 use crate::world::{Event, Phase, World};
@@ -59,7 +59,7 @@ impl World {
         let told = position.clone();
         if let Some(life) = &self.machines[node].life {
             let done = move |outcome: Result<_, _>| {
-                let metadata: Option<Arc<starling_node::cluster::Metadata>> = outcome.ok();
+                let metadata: Option<Arc<starling_cluster::Metadata>> = outcome.ok();
                 *told.lock() = metadata.and_then(|metadata| Some(metadata.snapshots.last()?.position));
             };
             let new = NewSnapshot { name: NAME.into(), ..NewSnapshot::default() };

@@ -1,6 +1,6 @@
 //! One crash at a chosen step of a join, in a cluster that is calm otherwise.
 
-use starling_node::message::{ClusterMessage, PeerMessage, SyncAnswer, SyncAsk, SyncMessage};
+use starling_message::{ClusterMessage, PeerMessage, SyncAnswer, SyncAsk, SyncMessage};
 
 use crate::world::{Phase, World};
 

@@ -2,7 +2,7 @@
 
 use std::fmt::{self, Arguments};
 
-use starling_node::message::PeerMessage;
+use starling_message::PeerMessage;
 use xxhash_rust::xxh3::Xxh3Default;
 
 /// Maximum length of a line, in characters.

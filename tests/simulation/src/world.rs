@@ -5,9 +5,9 @@ use std::collections::{BTreeSet, BinaryHeap, HashMap};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use starling_assembly::client::{ClientRequest, ClientResponse};
+use starling_assembly::{Node, PendingRead};
 use starling_format::FormatVersion;
-use starling_node::assembly::client::{ClientRequest, ClientResponse};
-use starling_node::assembly::{Node, PendingRead};
 use starling_planted::{Bug, plant};
 use starling_ring::HostId;
 

@@ -11,15 +11,15 @@ use axum::response::{IntoResponse, Response};
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use serde_json::json;
+use starling_assembly::Platform;
+use starling_assembly::client::Session;
+use starling_catalog::auth::Resource;
+use starling_catalog::auth::sasl::Credentials;
 use starling_cql_lite::ast::Permission;
 use starling_cql_lite::protocol::error::CqlError;
+use starling_settings::audit::{AuditEvent, Category, Outcome};
 use tokio_rustls::TlsAcceptor;
 
-use crate::assembly::Platform;
-use crate::assembly::client::Session;
-use crate::audit::{AuditEvent, Category, Outcome};
-use crate::auth::Resource;
-use crate::auth::sasl::Credentials;
 use crate::server::changes::Refused;
 use crate::server::native::{NativeServer, Peer};
 

@@ -21,10 +21,11 @@ use tokio::net::TcpListener;
 
 pub use access::Access;
 
+use starling_cluster::snapshots::NewSnapshot;
+
 use super::changes::{AdminChange, Refused};
 use super::repairs::RepairRequest;
 use super::restore::RestoreRequest;
-use crate::cluster::snapshots::NewSnapshot;
 
 /// The future outcome of a change.
 pub type ChangeFuture = Pin<Box<dyn Future<Output = Result<Value, Refused>> + Send>>;

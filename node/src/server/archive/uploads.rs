@@ -6,12 +6,12 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use parking_lot::Mutex;
+use starling_assembly::Node;
+use starling_cluster::snapshots::ClusterSnapshot;
+use starling_cluster::{ChangeRequest, Metadata};
 
 use super::super::changes::change;
 use super::Archive;
-use crate::assembly::Node;
-use crate::cluster::snapshots::ClusterSnapshot;
-use crate::cluster::{ChangeRequest, Metadata};
 
 /// Interval between two looks for snapshots, and the longest pause after failures.
 const LOOK_INTERVAL: Duration = Duration::from_secs(1);

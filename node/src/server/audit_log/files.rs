@@ -6,8 +6,7 @@ use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
-
-use crate::audit::{AuditEvent, Broken, Checked, Link, check, write_line};
+use starling_settings::audit::{AuditEvent, Broken, Checked, Link, check, write_line};
 
 /// A file has this share of the log's size at most, and this many bytes.
 const FILES_MIN: u64 = 8;

@@ -9,6 +9,9 @@ use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::mpsc::{self, Receiver, RecvTimeoutError, SyncSender};
 use std::time::Duration;
 
+use starling_assembly::Depth;
+use starling_settings::Settings;
+use starling_settings::audit::{AuditEvent, AuditFilter, Broken, Category, Checked, Outcome};
 use starling_storage::engine::Durability;
 use starling_storage::store::Store;
 use tokio::sync::oneshot;
@@ -16,9 +19,6 @@ use tokio::sync::oneshot;
 use super::background::{BackgroundThread, Stop};
 use super::clock;
 use super::metrics::moment;
-use crate::assembly::Depth;
-use crate::audit::{AuditEvent, AuditFilter, Broken, Category, Checked, Outcome};
-use crate::settings::Settings;
 use files::{Files, verify};
 
 /// Maximum number of events that wait to be written. When there are more, the log says how many are missing.

@@ -3,8 +3,9 @@
 use std::fmt;
 use std::sync::atomic::Ordering;
 
+use starling_assembly::Depth;
+
 use super::page::Page;
-use crate::assembly::Depth;
 use crate::server::audit_log::WAITING_MAX;
 use crate::server::native::NativeServer;
 use crate::server::world::World;

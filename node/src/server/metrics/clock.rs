@@ -2,8 +2,9 @@
 
 use std::fmt;
 
+use starling_assembly::Node;
+
 use super::page::Page;
-use crate::assembly::Node;
 
 pub(super) fn write(page: &mut Page<'_>, node: &Node) -> fmt::Result {
     let clock = node.clock().metrics();

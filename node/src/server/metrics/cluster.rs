@@ -3,8 +3,9 @@
 use std::fmt;
 use std::sync::atomic::Ordering;
 
+use starling_assembly::Node;
+
 use super::page::Page;
-use crate::assembly::Node;
 
 pub(super) fn write(page: &mut Page<'_>, node: &Node) -> fmt::Result {
     page.gauge("ready", "1 once the node is open for clients.", u64::from(node.is_ready()))?;

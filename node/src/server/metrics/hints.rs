@@ -4,11 +4,11 @@ use std::fmt;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use serde_json::{Value, json};
+use starling_assembly::{Depth, Node};
 use starling_storage::store::Store;
 
 use super::log::moment;
 use super::page::Page;
-use crate::assembly::{Depth, Node};
 
 pub(super) fn write(page: &mut Page<'_>, node: &Node, store: &Store) -> fmt::Result {
     let pending = node.handoff.pending();

@@ -3,11 +3,12 @@
 use std::fmt;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use starling_assembly::Depth;
+use starling_links::Links;
+use starling_links::figures::LIMITS;
+use starling_message::{Lane, MESSAGE_KINDS};
+
 use super::page::Page;
-use crate::assembly::Depth;
-use crate::message::{Lane, MESSAGE_KINDS};
-use crate::server::links::Links;
-use crate::server::links::figures::LIMITS;
 
 pub(super) fn write(page: &mut Page<'_>, links: &Links) -> fmt::Result {
     let figures = &links.figures;

@@ -1,11 +1,10 @@
 //! The log of membership and schema as this node has it, for `starling admin log`.
 
 use serde_json::{Value, json};
+use starling_assembly::{LogStatus, NodeStatus};
+use starling_cluster::Entry;
 use starling_cql_lite::value::Value as CqlValue;
 use starling_ring::HostId;
-
-use crate::assembly::{LogStatus, NodeStatus};
-use crate::cluster::Entry;
 
 /// The log with the last `entries_max` of the entries that are at hand, the oldest first.
 pub(super) fn log_of(log: &LogStatus, entries_max: usize) -> Value {

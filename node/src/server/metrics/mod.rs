@@ -25,6 +25,8 @@ use prometheus_client::collector::Collector;
 use prometheus_client::encoding::{DescriptorEncoder, text};
 use prometheus_client::registry::Registry;
 use serde_json::{Value, json};
+use starling_assembly::Node;
+use starling_cluster::snapshots::NewSnapshot;
 use starling_storage::store::Store;
 
 use super::admin::{AdminSource, ChangeFuture};
@@ -37,8 +39,6 @@ use super::repairs::{self, RepairRequest};
 use super::restore::{RestoreRequest, Restores};
 use super::snapshots;
 use super::world::World;
-use crate::assembly::Node;
-use crate::cluster::snapshots::NewSnapshot;
 pub(super) use log::moment;
 use page::Page;
 use process::Process;

@@ -3,8 +3,9 @@
 use std::fmt;
 use std::sync::atomic::Ordering;
 
+use starling_assembly::Depth;
+
 use super::page::Page;
-use crate::assembly::Depth;
 use crate::server::native::outgoing::FORMS;
 use crate::server::native::{NativeServer, large_requests_max};
 

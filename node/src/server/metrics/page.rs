@@ -6,9 +6,8 @@ use prometheus_client::encoding::{
     DescriptorEncoder, EncodeCounterValue, EncodeGaugeValue, EncodeLabelSet, NoLabelSet,
 };
 use prometheus_client::metrics::MetricType;
-
-use crate::assembly::Depth;
-use crate::assembly::metrics::{BOUNDS_US, HistogramValues};
+use starling_assembly::Depth;
+use starling_assembly::metrics::{BOUNDS_US, HistogramValues};
 
 /// A metrics page that is being written.
 pub(super) struct Page<'a>(DescriptorEncoder<'a>);

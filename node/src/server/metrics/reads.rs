@@ -3,8 +3,9 @@
 use std::fmt;
 use std::sync::atomic::Ordering;
 
+use starling_assembly::{Depth, Node};
+
 use super::page::Page;
-use crate::assembly::{Depth, Node};
 use crate::server::read_pool::{DISK_WAITING_MAX, ReadPool, WAITING_MAX};
 
 pub(super) fn write(page: &mut Page<'_>, node: &Node, pool: &ReadPool) -> fmt::Result {

@@ -5,13 +5,13 @@ use std::fmt;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use serde_json::{Value, json};
+use starling_assembly::Node;
+use starling_query::system::RangeInSync;
 use starling_storage::store::Store;
 
 use super::super::repairs::failures;
 use super::log::moment;
 use super::page::Page;
-use crate::assembly::Node;
-use crate::system::RangeInSync;
 
 fn value(counter: &AtomicU64) -> u64 {
     counter.load(Ordering::Relaxed)

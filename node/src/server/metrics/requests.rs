@@ -3,11 +3,11 @@
 use std::fmt;
 use std::sync::atomic::Ordering;
 
+use starling_assembly::Node;
+use starling_assembly::metrics::{Locality, OperationKind, RequestMetrics, RequestOutcome};
 use starling_ring::ConsistencyLevel;
 
 use super::page::Page;
-use crate::assembly::Node;
-use crate::assembly::metrics::{Locality, OperationKind, RequestMetrics, RequestOutcome};
 
 /// Label of operations to which a consistency level means nothing.
 const NO_LEVEL: &str = "none";

@@ -1,12 +1,11 @@
 //! The members of the cluster as this node sees them, for `starling admin status`.
 
 use serde_json::{Value, json};
+use starling_assembly::View;
+use starling_assembly::{LogStatus, NodeStatus};
+use starling_cluster::MemberState;
+use starling_cluster::movements::RangeMovement;
 use starling_ring::HostId;
-
-use crate::assembly::View;
-use crate::assembly::{LogStatus, NodeStatus};
-use crate::cluster::MemberState;
-use crate::cluster::movements::RangeMovement;
 
 /// Members and nodes on their way in. There is no view before this node is a member; shares of the ring are not known
 /// then.

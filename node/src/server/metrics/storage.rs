@@ -3,11 +3,11 @@
 use std::fmt;
 use std::sync::atomic::Ordering;
 
+use starling_assembly::Depth;
 use starling_storage::engine::EngineStats;
 use starling_storage::store::Store;
 
 use super::page::Page;
-use crate::assembly::Depth;
 use crate::server::world::World;
 
 pub(super) fn write(page: &mut Page<'_>, world: &World) -> fmt::Result {

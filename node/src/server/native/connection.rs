@@ -8,9 +8,11 @@ use std::time::Duration;
 
 use bytes::BytesMut;
 use parking_lot::Mutex;
+use starling_assembly::client::{ClientRequest, ClientResponse, ClientSink, Session};
 use starling_cql_lite::protocol::error::CqlError;
 use starling_cql_lite::protocol::event::Event;
 use starling_cql_lite::protocol::response::{ResponseHead, write_error, write_event};
+use starling_links::wakeups;
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
 use tokio::runtime::Handle;
 use tokio::sync::{Notify, watch};
@@ -20,8 +22,6 @@ use super::budget::{Budget, has_little_unread};
 use super::outgoing::{Batch, Form, Outgoing};
 use super::reader::Reader;
 use super::{NativeServer, responses};
-use crate::assembly::client::{ClientRequest, ClientResponse, ClientSink, Session};
-use crate::server::wakeups;
 
 /// Maximum number of requests under way per connection; beyond it nothing more is read from the connection.
 const REQUESTS_UNDER_WAY_MAX: usize = 4_096;
@@ -476,13 +476,13 @@ impl ClientSink for Connection {
 
 #[cfg(test)]
 mod tests {
+    use starling_assembly::NodeConfig;
+    use starling_assembly::client::{ColumnMetadata, RowsMetadata};
     use starling_cql_lite::protocol::frame::Opcode;
+    use starling_query::plan::Page;
 
     use super::super::tests::fixture::serve;
     use super::*;
-    use crate::assembly::NodeConfig;
-    use crate::assembly::client::{ColumnMetadata, RowsMetadata};
-    use crate::plan::Page;
 
     const OPCODE: usize = 4;
 

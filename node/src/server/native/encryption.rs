@@ -7,13 +7,12 @@ use rustls::RootCertStore;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::server::WebPkiClientVerifier;
+use starling_links::tls::{expiry_s, read_certificates};
+use starling_settings::ClientEncryptionOptions;
 use tokio_rustls::TlsAcceptor;
 use x509_parser::certificate::X509Certificate;
 use x509_parser::extensions::GeneralName;
 use x509_parser::prelude::FromDer;
-
-use crate::server::links::tls::{expiry_s, read_certificates};
-use crate::settings::ClientEncryptionOptions;
 
 /// First byte of a TLS connection (a handshake record). No protocol version of CQL begins with it.
 pub(in crate::server) const TLS_HANDSHAKE: u8 = 22;

@@ -5,11 +5,11 @@ use std::net::SocketAddr;
 use std::sync::{Arc, Weak};
 
 use parking_lot::Mutex;
+use starling_assembly::client::ClientEvent;
+use starling_catalog::schema::change;
 use starling_cql_lite::protocol::event::{ChangeKind, ChangeTarget, Event, SchemaChange, TopologyChange};
 
 use super::connection::Connection;
-use crate::assembly::client::ClientEvent;
-use crate::schema::change;
 
 /// The connections that registered for events.
 #[derive(Default)]

@@ -5,8 +5,7 @@ use starling_cql_lite::ast::Statement;
 use starling_cql_lite::parser::parse_statement;
 use starling_cql_lite::protocol::frame::Header;
 use starling_cql_lite::protocol::request::{Request, decode_request};
-
-use crate::system::is_system_keyspace;
+use starling_query::system::is_system_keyspace;
 
 /// Whether the request can be answered now, as those can with which drivers begin. Others wait: a keyspace that this node does not
 /// know may be one of its cluster.

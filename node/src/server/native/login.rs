@@ -2,17 +2,17 @@
 
 use std::sync::atomic::Ordering;
 
+use starling_assembly::client::Session;
+use starling_assembly::{Platform, View};
+use starling_catalog::auth::Resource;
+use starling_catalog::auth::sasl::{self, Credentials};
 use starling_cql_lite::ast::Permission;
 use starling_cql_lite::protocol::error::CqlError;
+use starling_settings::Authorizer;
+use starling_settings::audit::AuditEvent;
 
 use super::NativeServer;
 use super::connection::Peer;
-use crate::assembly::client::Session;
-use crate::assembly::{Platform, View};
-use crate::audit::AuditEvent;
-use crate::auth::Resource;
-use crate::auth::sasl::{self, Credentials};
-use crate::settings::Authorizer;
 
 /// What clients are told to log in with. Drivers know this class of Cassandra as one that wants a password.
 pub(super) const PASSWORD_AUTHENTICATOR: &str = "org.apache.cassandra.auth.PasswordAuthenticator";

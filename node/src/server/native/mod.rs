@@ -26,9 +26,9 @@ use std::time::Duration;
 use anyhow::{Context, Result};
 use budget::Budget;
 pub(in crate::server) use connection::Peer;
-use connection::{Counted, serve_stream};
-use logins::LoginRuntime;
 use parking_lot::RwLock;
+use starling_assembly::Node;
+use starling_settings::{Authenticator, Authorizer, ClientEncryptionOptions, Settings};
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
 use tokio::runtime::Handle;
 use tokio::sync::{Semaphore, watch};
@@ -36,9 +36,9 @@ use tokio_rustls::TlsAcceptor;
 use tokio_rustls::server::TlsStream;
 
 use super::world::{Progress, World};
-use crate::assembly::Node;
 use crate::server::passwords::Passwords;
-use crate::settings::{Authenticator, Authorizer, ClientEncryptionOptions, Settings};
+use connection::{Counted, serve_stream};
+use logins::LoginRuntime;
 
 /// Interval between looks whether the node has founded its cluster.
 const FOUNDING_PAUSE: Duration = Duration::from_millis(10);

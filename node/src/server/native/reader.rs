@@ -5,6 +5,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
+use starling_assembly::client::{ClientSink, ClientTicket, Session};
 use starling_cql_lite::protocol::compression::{Compression, announced_length, decompress_body};
 use starling_cql_lite::protocol::error::CqlError;
 use starling_cql_lite::protocol::event::Event;
@@ -24,7 +25,6 @@ use super::inbound::{Broken, Inbound, Next};
 use super::outgoing::Form;
 use super::turns::Turn;
 use super::{NativeServer, ServerState, founding, handshake, login, requests};
-use crate::assembly::client::{ClientSink, ClientTicket, Session};
 
 /// Size of a read from a connection with little traffic, in bytes; an idle connection holds no larger buffer.
 const READ_BYTES_MIN: usize = 2 << 10;

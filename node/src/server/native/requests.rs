@@ -3,13 +3,12 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use starling_assembly::client::{BatchStatement, ClientRequest, ColumnMetadata, Parameters};
 use starling_cql_lite::ast::BatchKind;
 use starling_cql_lite::protocol::request as wire;
 use starling_cql_lite::protocol::request::{BatchQuery, QueryParameters, Request};
-
-use crate::assembly::client::{BatchStatement, ClientRequest, ColumnMetadata, Parameters};
-use crate::plan::{BoundValue, BoundValues};
-use crate::time::Stamp;
+use starling_ordering::time::Stamp;
+use starling_query::plan::{BoundValue, BoundValues};
 
 /// Whether the node handles a request, rather than the connection.
 pub fn is_for_node(request: &Request<'_>) -> bool {

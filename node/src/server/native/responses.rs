@@ -1,16 +1,16 @@
 //! Encodes the node's responses, directly into the connection's buffer.
 
 use bytes::BytesMut;
+use starling_assembly::client::{self, ClientResponse, ColumnMetadata, StatementId};
 use starling_cql_lite::protocol::metadata::ColumnSpec;
 use starling_cql_lite::protocol::response::{
     Prepared, ResponseHead, write_error, write_prepared, write_schema_change, write_set_keyspace, write_void,
 };
 use starling_cql_lite::protocol::rows::{RowsMetadata, RowsWriter};
 use starling_cql_lite::types::CqlType;
+use starling_query::plan::{self, Page, ResultColumn, Variable};
 
 use super::events::schema_change;
-use crate::assembly::client::{self, ClientResponse, ColumnMetadata, StatementId};
-use crate::plan::{self, Page, ResultColumn, Variable};
 
 /// Appends a response.
 pub fn write(out: &mut BytesMut, head: &ResponseHead<'_>, response: &ClientResponse) {

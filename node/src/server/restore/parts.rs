@@ -4,12 +4,12 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use starling_cluster::Metadata;
 use starling_ring::HostId;
 use starling_storage::engine::Engine;
 use starling_storage::store::{Store, StoreSettings};
 
 use super::schema::Wanted;
-use crate::cluster::Metadata;
 use crate::server::identity;
 
 /// File that each part has.

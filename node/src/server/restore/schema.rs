@@ -3,14 +3,14 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use starling_catalog::schema::{Keyspace, Schema, Table};
+use starling_cluster::Metadata;
 use starling_cql_lite::protocol::error::CqlError;
 use starling_ring::{Placement, ReplicationStrategy, Token, Topology};
 use starling_storage::model::{TableId, TableRef};
 use uuid::Uuid;
 
 use super::RestoreRequest;
-use crate::cluster::Metadata;
-use crate::schema::{Keyspace, Schema, Table};
 
 /// Keyspaces of a snapshot with the tables that are wanted, under the names that they are to have.
 #[derive(Clone, Debug)]

@@ -5,6 +5,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::{Condvar, Mutex};
+use starling_assembly::Node;
+use starling_assembly::client::{ClientResponse, ClientSink, ClientTicket};
+use starling_catalog::schema::Table;
 use starling_cql_lite::protocol::error::CqlError;
 use starling_repair::reconcile;
 use starling_ring::Token;
@@ -13,9 +16,6 @@ use starling_storage::store::{Store, StoreError};
 
 use super::Restores;
 use super::parts::Parts;
-use crate::assembly::Node;
-use crate::assembly::client::{ClientResponse, ClientSink, ClientTicket};
-use crate::schema::Table;
 
 /// Writes that wait for their acknowledgement, at most. More are faster, and take more from clients. 16 to 1,024.
 const OPEN_MAX: usize = 128;

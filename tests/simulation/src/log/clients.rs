@@ -4,11 +4,11 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
+use starling_catalog::schema::change::{ChangeContext, SchemaEffect, SchemaOutcome};
+use starling_catalog::schema::{Schema, Table};
+use starling_cluster::{ChangeRequest, Metadata};
 use starling_cql_lite::ast::Statement;
 use starling_cql_lite::parser::parse_statement;
-use starling_node::cluster::{ChangeRequest, Metadata};
-use starling_node::schema::change::{self, ChangeContext, SchemaEffect, SchemaOutcome};
-use starling_node::schema::{Schema, Table};
 use uuid::Uuid;
 
 use crate::random::Random;
@@ -35,7 +35,7 @@ impl SchemaRequest {
     /// The result of the statement on a schema; `None` if it does not apply.
     pub fn apply(&self, schema: &Schema) -> Option<SchemaOutcome> {
         let context = ChangeContext { new_uuid: self.new_uuid, datacenters: &self.datacenters };
-        change::apply(schema, None, &self.statement, &context).ok()
+        starling_query::ddl::apply(schema, None, &self.statement, &context).ok()
     }
 
     /// The summary of the log entry that it becomes, by which the oracle finds it.
@@ -48,7 +48,7 @@ impl SchemaRequest {
         let request = self.clone();
         ChangeRequest::schema(&self.summary(), move |metadata: &Metadata| {
             let context = ChangeContext { new_uuid: request.new_uuid, datacenters: &request.datacenters };
-            let outcome = change::apply(&metadata.schema, None, &request.statement, &context)?;
+            let outcome = starling_query::ddl::apply(&metadata.schema, None, &request.statement, &context)?;
             let changed = outcome.effect != SchemaEffect::Nothing;
             *slot.lock() = outcome.effect;
             Ok(changed.then_some(outcome.schema))

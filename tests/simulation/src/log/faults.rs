@@ -2,9 +2,8 @@
 
 use std::sync::Arc;
 
+use starling_cluster::{LogPosition, MemberState, Metadata};
 use starling_format::FormatVersion;
-use starling_node::cluster::{LogPosition, MemberState, Metadata};
-
 use starling_ring::HostId;
 
 use super::machine::DAMAGED_MAX;

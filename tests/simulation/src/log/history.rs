@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use starling_node::cluster::{Change, Entry, LogPosition, MemberState, Metadata};
+use starling_cluster::{Change, Entry, LogPosition, MemberState, Metadata};
 use starling_ring::{HostId, Member};
 use uuid::Uuid;
 
@@ -203,8 +203,8 @@ fn problem_of_schema(
 
 #[cfg(test)]
 mod tests {
-    use starling_node::cluster::EntryId;
-    use starling_node::schema::SchemaDelta;
+    use starling_catalog::schema::SchemaDelta;
+    use starling_cluster::EntryId;
 
     use super::super::machine::Machine;
     use super::super::shape::Shape;
@@ -326,7 +326,7 @@ mod tests {
 
     #[test]
     fn ids_that_are_used_twice_are_detected() {
-        let faults: [fn(&mut starling_node::schema::Table); 2] =
+        let faults: [fn(&mut starling_catalog::schema::Table); 2] =
             [|table| table.uuid = Uuid::from_u128(77), |table| table.columns[0].name = "other".into()];
         for fault in faults {
             let mut log = Log::founded();

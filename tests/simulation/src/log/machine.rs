@@ -3,9 +3,9 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
+use starling_cluster::{Cluster, ClusterConfig, Identity, LogPosition, Records, StoredLog, journal};
 use starling_format::{FormatVersion, record};
-use starling_node::cluster::{Cluster, ClusterConfig, Identity, LogPosition, Records, StoredLog, journal};
-use starling_node::message::PeerMessage;
+use starling_message::PeerMessage;
 use starling_ring::{HostId, Member};
 use uuid::Uuid;
 
@@ -198,11 +198,11 @@ impl Machine {
     ///
     /// # Errors
     /// If the node refuses.
-    pub fn recover(&mut self, now_ms: u64) -> Result<LogPosition, starling_node::cluster::RecoverError> {
+    pub fn recover(&mut self, now_ms: u64) -> Result<LogPosition, starling_cluster::RecoverError> {
         let random = &mut self.random;
         match &mut self.life {
             Some(life) => life.recover(now_ms, &mut || random.bits()),
-            None => Err(starling_node::cluster::RecoverError::NoMember),
+            None => Err(starling_cluster::RecoverError::NoMember),
         }
     }
 }

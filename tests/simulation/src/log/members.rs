@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use starling_node::cluster::{Change, DECIDERS_MAX, Entry, Metadata};
+use starling_cluster::{Change, DECIDERS_MAX, Entry, Metadata};
 use starling_ring::HostId;
 
 fn hosts(metadata: &Metadata) -> BTreeSet<HostId> {
@@ -119,7 +119,7 @@ pub fn problem_of_change(before: &Metadata, entry: &Entry, after: &Metadata) -> 
 
 #[cfg(test)]
 mod tests {
-    use starling_node::cluster::{EntryId, LogPosition};
+    use starling_cluster::{EntryId, LogPosition};
     use uuid::Uuid;
 
     use super::super::machine::Machine;

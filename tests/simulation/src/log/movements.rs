@@ -3,8 +3,8 @@
 
 use std::collections::BTreeSet;
 
-use starling_node::cluster::movements::{MovedRanges, RangeMovement};
-use starling_node::cluster::{ChangeRequest, Metadata};
+use starling_cluster::movements::{MovedRanges, RangeMovement};
+use starling_cluster::{ChangeRequest, Metadata};
 use starling_ring::{HostId, Token};
 
 use super::world::LogWorld;

@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use starling_node::cluster::{ChangeError, ChangeRequest, Metadata, majority};
+use starling_cluster::{ChangeError, ChangeRequest, Metadata, majority};
 use starling_ring::HostId;
 
 use super::shape::{MemberFault, losable_members};

@@ -3,9 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use starling_node::cluster::{Change, Entry, LogPosition, Metadata};
-use starling_node::message::ClusterMessage;
-use starling_node::paxos::AcceptorReply;
+use starling_cluster::{Change, Entry, LogPosition, Metadata};
+use starling_message::ClusterMessage;
+use starling_ordering::paxos::AcceptorReply;
 use starling_ring::HostId;
 
 use super::clients::SchemaRequest;
@@ -172,8 +172,8 @@ fn kind_of(entry: &Entry) -> Option<(HostId, &'static str)> {
 
 #[cfg(test)]
 mod tests {
-    use starling_node::cluster::EntryId;
-    use starling_node::paxos::Ballot;
+    use starling_cluster::EntryId;
+    use starling_ordering::paxos::Ballot;
     use uuid::Uuid;
 
     use super::super::machine::Machine;
@@ -201,7 +201,7 @@ mod tests {
         let text = "CREATE KEYSPACE k WITH replication = {'class': 'SimpleStrategy', 'replication_factor': 1}";
         let request = SchemaRequest::new(1, text.into(), Uuid::nil(), BTreeMap::from([("dc1".to_owned(), 1)])).unwrap();
         let schema = request.apply(&before.schema).unwrap().schema;
-        let change = Change::Schema(starling_node::schema::SchemaDelta::between(&before.schema, &schema));
+        let change = Change::Schema(starling_catalog::schema::SchemaDelta::between(&before.schema, &schema));
         oracle.request_begins(request);
         oracle.observe(0, &before, [].into_iter(), before.position);
         let made = entry(&before, "wish 1", change);

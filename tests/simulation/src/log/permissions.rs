@@ -3,9 +3,9 @@
 
 use std::sync::Arc;
 
+use starling_catalog::auth::{PermissionSet, Resource, Role, Roles};
+use starling_cluster::{ChangeError, ChangeRequest, Metadata};
 use starling_cql_lite::ast::Permission;
-use starling_node::auth::{PermissionSet, Resource, Role, Roles};
-use starling_node::cluster::{ChangeError, ChangeRequest, Metadata};
 
 use super::world::{Event, LogWorld, Phase};
 use crate::random::Random;

@@ -1,7 +1,7 @@
 //! Loss of a majority: most deciders are lost for good, the operator recovers the log on a survivor, and some lost
 //! members come back.
 
-use starling_node::cluster::{ChangeRequest, LogPosition, MemberState, RecoverError, majority};
+use starling_cluster::{ChangeRequest, LogPosition, MemberState, RecoverError, majority};
 use starling_ring::HostId;
 
 use super::world::{Event, LogWorld, Phase};

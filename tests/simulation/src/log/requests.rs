@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
-use starling_node::cluster::{ChangeError, Metadata};
-use starling_node::schema::change::SchemaEffect;
+use starling_catalog::schema::change::SchemaEffect;
+use starling_cluster::{ChangeError, Metadata};
 use uuid::Uuid;
 
 use super::clients::{self, PendingRequest, SchemaRequest};

@@ -1,6 +1,6 @@
 //! The configuration that a seed draws for a cluster of the log alone.
 
-use starling_node::cluster::ClusterConfig;
+use starling_cluster::ClusterConfig;
 
 use crate::random::Random;
 

@@ -7,9 +7,9 @@ use std::net::SocketAddr;
 use std::rc::Rc;
 use std::sync::Arc;
 
+use starling_cluster::{ChangeError, Cluster, ClusterAction, LogPosition, Metadata};
 use starling_format::{FormatVersion, codec};
-use starling_node::cluster::{ChangeError, Cluster, ClusterAction, LogPosition, Metadata};
-use starling_node::message::{Destination, PeerMessage};
+use starling_message::{Destination, PeerMessage};
 use starling_planted::plant;
 use starling_ring::HostId;
 use uuid::Uuid;

@@ -1,7 +1,7 @@
 //! A received stamp moves no hybrid clock further ahead of its node's wall clock than the allowed skew, and a node that restarts
 //! issues no stamp a second time.
 
-use starling_node::assembly::{CEILING_KEY, Platform as _};
+use starling_assembly::{CEILING_KEY, Platform as _};
 
 use crate::machine::Machine;
 

@@ -1,7 +1,7 @@
 //! An acknowledged write is on as many replicas as its consistency level requires. Their disks are checked, not their responses.
 
 use bytes::Bytes;
-use starling_node::cluster::movements::RangeMovement;
+use starling_cluster::movements::RangeMovement;
 use starling_ring::{ConsistencyLevel, Token};
 use starling_storage::model::{Deletion, Partition, ReadResult};
 

@@ -3,9 +3,9 @@
 use std::collections::VecDeque;
 
 use bytes::Bytes;
+use starling_assembly::client::{ClientRequest, ClientResponse, Parameters};
 use starling_cql_lite::protocol::error::CqlError;
-use starling_node::assembly::client::{ClientRequest, ClientResponse, Parameters};
-use starling_node::plan::BoundValues;
+use starling_query::plan::BoundValues;
 use starling_ring::ConsistencyLevel;
 
 use super::check::{Page, Progress};
@@ -429,7 +429,7 @@ impl ModelClient {
         read: Read,
         mut progress: Progress,
         (level, dated_s): (ConsistencyLevel, Option<i64>),
-        page: &starling_node::plan::Page,
+        page: &starling_query::plan::Page,
     ) -> Result<(), String> {
         let (earliest_s, latest_s) = dated_s.map_or_else(|| self.seconds_until(now_us), |s| (s, s));
         let asked = &mut self.partitions[partition];
@@ -459,7 +459,7 @@ impl ModelClient {
         mut read: MultiRead,
         level: ConsistencyLevel,
         now_s: i64,
-        page: &starling_node::plan::Page,
+        page: &starling_query::plan::Page,
     ) -> Result<(), String> {
         let now = TimeWindow { earliest_s: now_s, latest_s: now_s };
         let partitions = &mut self.partitions;

@@ -1,8 +1,8 @@
 //! Decodes responses into rows, counts and groups.
 
 use bytes::Bytes;
-use starling_node::assembly::client::ClientResponse;
-use starling_node::plan::Page;
+use starling_assembly::client::ClientResponse;
+use starling_query::plan::Page;
 
 use super::blob;
 use super::reads::Query;

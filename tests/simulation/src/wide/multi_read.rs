@@ -85,7 +85,7 @@ impl MultiRead {
     /// Checks a page. `at` calls back with the model of the partition at an index.
     pub fn check(
         &mut self,
-        page: &starling_node::plan::Page,
+        page: &starling_query::plan::Page,
         now: TimeWindow,
         mut at: impl FnMut(usize, CheckModel<'_>) -> Result<(), String>,
     ) -> Result<(), String> {
@@ -178,7 +178,7 @@ mod tests {
                 c[place] += 1;
             }
             let paging_state = (at + 1 < pages.len()).then(Bytes::new);
-            let page = starling_node::plan::Page { width: 7, cells, paging_state };
+            let page = starling_query::plan::Page { width: 7, cells, paging_state };
             read.check(&page, NOW, |place, check| check(&mut models[place], true)).is_ok()
         })
     }

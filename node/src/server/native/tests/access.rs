@@ -6,13 +6,13 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
+use starling_assembly::NodeConfig;
 use starling_cql_lite::protocol::client::{Response, ResponseFrame, Rows};
 use starling_cql_lite::protocol::error::CqlError;
 use starling_cql_lite::value::Value;
+use starling_settings::{Authenticator, Authorizer, Secret, Settings};
 
 use super::fixture::{Client, Served, query, serve};
-use crate::assembly::NodeConfig;
-use crate::settings::{Authenticator, Authorizer, Secret, Settings};
 
 fn closed() -> NodeConfig {
     let authenticator = Some(Authenticator::Password);

@@ -3,6 +3,9 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use starling_assembly::NodeConfig;
+use starling_assembly::client::ClientEvent;
+use starling_catalog::schema::change::{ChangeTarget, ChangeType, SchemaChange};
 use starling_cql_lite::protocol::client::Response;
 use starling_cql_lite::protocol::error::CqlError;
 use starling_cql_lite::protocol::frame::Opcode;
@@ -15,9 +18,6 @@ use tokio::io::AsyncWriteExt;
 
 use super::fixture::{Client, Served, query, serve, serve_from, startup, until};
 use super::scans::scan;
-use crate::assembly::NodeConfig;
-use crate::assembly::client::ClientEvent;
-use crate::schema::change::{ChangeTarget, ChangeType, SchemaChange};
 use crate::server::drain::drain;
 
 #[tokio::test]

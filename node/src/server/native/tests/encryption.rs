@@ -9,8 +9,10 @@ use rcgen::{BasicConstraints, CertificateParams, IsCa, Issuer, KeyPair};
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
 use rustls::{ClientConfig, RootCertStore};
+use starling_assembly::NodeConfig;
 use starling_cql_lite::protocol::client::encode_request;
 use starling_cql_lite::protocol::frame::Opcode;
+use starling_settings::ClientEncryptionOptions;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::runtime::Handle;
@@ -18,8 +20,6 @@ use tokio_rustls::TlsConnector;
 
 use super::super::{ListenAddress, encryption};
 use super::fixture::{Served, serve, startup};
-use crate::assembly::NodeConfig;
-use crate::settings::ClientEncryptionOptions;
 
 /// Files of a certificate authority, and of a certificate for `localhost` that it has signed.
 struct Files {

@@ -5,11 +5,16 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::{Buf, BytesMut};
+use starling_assembly::{Node, NodeConfig, Platform};
+use starling_cluster::{Cluster, ClusterConfig, Identity, StoredLog};
 use starling_cql_lite::protocol::client::{Response, ResponseFrame, decode_response, encode_request};
 use starling_cql_lite::protocol::error::CqlError;
 use starling_cql_lite::protocol::frame::{Direction, HEADER_BYTES, Header, decode_header};
 use starling_cql_lite::protocol::request::{QueryParameters, Request};
+use starling_links::Links;
+use starling_links::hello::Greeting;
 use starling_ring::{ConsistencyLevel, HostId, Member};
+use starling_settings::Settings;
 use starling_storage::committer::CommitterLimits;
 use starling_storage::engine::Engine;
 use starling_storage::engine::memory::{MemoryEngine, MemorySettings};
@@ -21,14 +26,9 @@ use tokio::runtime::Handle;
 use uuid::Uuid;
 
 use super::super::{ListenAddress, NativeServer};
-use crate::assembly::{Node, NodeConfig, Platform};
-use crate::cluster::{Cluster, ClusterConfig, Identity, StoredLog};
 use crate::server::disk_space::DiskSpace;
 use crate::server::first_superuser;
-use crate::server::links::Links;
-use crate::server::links::hello::Greeting;
 use crate::server::world::World;
-use crate::settings::{self, Settings};
 
 const CLUSTER: &str = "front door";
 
@@ -54,7 +54,7 @@ fn identity(host_id: HostId) -> Identity {
 
 /// A configuration with these timeouts for reads, in milliseconds.
 pub fn with_timeout(ms: u64) -> NodeConfig {
-    let timeout = settings::Duration { ms };
+    let timeout = starling_settings::Duration { ms };
     let settings = Settings { read_request_timeout: timeout, range_request_timeout: timeout, ..Settings::default() };
     settings.into()
 }

@@ -1,6 +1,7 @@
 //! Protocol versions, segments and compression, from the client's point of view.
 
 use bytes::{Buf, Bytes, BytesMut};
+use starling_assembly::NodeConfig;
 use starling_cql_lite::protocol::assembler::FrameAssembler;
 use starling_cql_lite::protocol::client::{
     PreparedStatement, Response, ResponseFrame, decode_response, encode_request,
@@ -16,7 +17,6 @@ use tokio::net::TcpStream;
 
 use super::super::outgoing::Form;
 use super::fixture::{Served, query, serve, until};
-use crate::assembly::NodeConfig;
 
 const LIMIT: usize = 64 << 20;
 

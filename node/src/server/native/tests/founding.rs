@@ -3,12 +3,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use starling_assembly::NodeConfig;
 use starling_cql_lite::protocol::client::Response;
 use starling_storage::engine::memory::{MemoryEngine, MemorySettings};
 use uuid::Uuid;
 
 use super::fixture::{Served, begin, query};
-use crate::assembly::NodeConfig;
 use crate::server::world::Progress;
 
 const KEYSPACE: &str = "CREATE KEYSPACE k WITH replication = {'class': 'SimpleStrategy', 'replication_factor': 1}";

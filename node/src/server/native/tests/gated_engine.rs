@@ -6,10 +6,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use parking_lot::{Condvar, Mutex};
+use starling_links::wakeups;
 use starling_storage::engine::memory::{MemoryEngine, MemorySettings};
 use starling_storage::engine::{Batch, Durability, Engine, EngineError, EngineSize, Snapshot, Space};
-
-use crate::server::wakeups;
 
 /// Scans that wait for this long have blocked everything else, and the test fails.
 const PATIENCE: Duration = Duration::from_secs(30);

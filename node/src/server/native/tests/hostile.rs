@@ -7,6 +7,8 @@ use bytes::{Bytes, BytesMut};
 use parking_lot::Mutex;
 use proptest::prelude::*;
 use proptest::test_runner::TestRunner;
+use starling_assembly::NodeConfig;
+use starling_assembly::client::{ClientResponse, ClientSink, ClientTicket, Session};
 use starling_cql_lite::protocol::client::{Response, encode_request};
 use starling_cql_lite::protocol::frame::{Direction, HEADER_BYTES, decode_header};
 use starling_cql_lite::protocol::request::{
@@ -16,8 +18,6 @@ use starling_ring::ConsistencyLevel;
 
 use super::super::requests;
 use super::fixture::{Served, serve, until};
-use crate::assembly::NodeConfig;
-use crate::assembly::client::{ClientResponse, ClientSink, ClientTicket, Session};
 
 /// Counts the responses by request.
 #[derive(Default)]

@@ -6,16 +6,16 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::BytesMut;
+use starling_assembly::{NodeConfig, Platform};
 use starling_cql_lite::protocol::client::{Response, ResponseFrame, encode_request};
 use starling_cql_lite::protocol::error::CqlError;
 use starling_cql_lite::protocol::frame::Header;
+use starling_links::wakeups;
 use tokio::io::AsyncWriteExt;
 use tokio::sync::Notify;
 
 use super::fixture::{query, rows, serve, serve_from, until, with_timeout};
 use super::gated_engine::GatedEngine;
-use crate::assembly::{NodeConfig, Platform};
-use crate::server::wakeups;
 
 /// Client and node have one thread, so the client sees what was answered when a turn ended.
 #[tokio::test]

@@ -1,14 +1,14 @@
 //! Every statement against every permission: each is granted alone, and the statement has to be refused unless it is the one
 //! that it needs; also as a prepared statement and as a part of a batch, and again once the permission is taken away.
 
+use starling_assembly::NodeConfig;
 use starling_cql_lite::protocol::client::Response;
 use starling_cql_lite::protocol::error::CqlError;
 use starling_cql_lite::protocol::request::{Batch, BatchKind, BatchQuery, BatchStatement, QueryParameters, Request};
 use starling_ring::ConsistencyLevel;
+use starling_settings::{Authenticator, Secret, Settings};
 
 use super::fixture::{Client, Served, query, serve};
-use crate::assembly::NodeConfig;
-use crate::settings::{Authenticator, Secret, Settings};
 
 const PERMISSIONS: [&str; 11] = [
     "ALL",

@@ -3,19 +3,19 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use starling_assembly::{NodeConfig, PendingRead};
+use starling_cluster::LogPosition;
 use starling_cql_lite::protocol::client::Response;
 use starling_cql_lite::protocol::error::CqlError;
+use starling_message::{OperationId, ReplyTo};
 use starling_ring::{HostId, Token};
+use starling_settings::Settings;
 use starling_storage::model::{ReadCommand, ReadTarget, TableId, TableRef};
 use uuid::Uuid;
 
 use super::fixture::{query, rows, serve, serve_from, until, with_timeout};
 use super::gated_engine::GatedEngine;
-use crate::assembly::{NodeConfig, PendingRead};
-use crate::cluster::LogPosition;
-use crate::message::{OperationId, ReplyTo};
 use crate::server::read_pool::default_threads;
-use crate::settings::Settings;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn gossip_and_point_reads_go_on_while_scans_read() {

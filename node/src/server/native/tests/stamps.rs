@@ -10,13 +10,13 @@ use starling_cql_lite::protocol::request::{
     Batch, BatchKind, BatchQuery, BatchStatement, BoundValue, QueryParameters, Request,
 };
 use starling_cql_lite::protocol::segment::SegmentFormat;
+use starling_ordering::time::Stamp;
 use starling_ring::ConsistencyLevel;
+use starling_settings::{Duration, Settings};
 
 use super::super::outgoing::Form;
 use super::fixture::{Served, query, serve, until};
 use super::forms::Client;
-use crate::settings::{Duration, Settings};
-use crate::time::Stamp;
 
 /// Beyond the allowed skew, which is set to an hour, as tests may be slow.
 const TOO_FAR_US: u64 = 4_000_000_000;

@@ -1,14 +1,14 @@
 //! Statements over a connection: prepared statements after schema changes, warnings, timeouts.
 
 use bytes::Bytes;
+use starling_assembly::NodeConfig;
 use starling_cql_lite::protocol::client::{PreparedStatement, Response};
 use starling_cql_lite::protocol::error::CqlError;
 use starling_cql_lite::protocol::request::{QueryParameters, Request};
 use starling_ring::ConsistencyLevel;
+use starling_settings::{Duration, Settings, Size};
 
 use super::fixture::{Client, query, serve};
-use crate::assembly::NodeConfig;
-use crate::settings::{Duration, Settings, Size};
 
 async fn prepare(client: &mut Client, text: &str) -> PreparedStatement {
     match client.ask(&Request::Prepare { query: text, keyspace: None }).await {

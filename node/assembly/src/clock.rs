@@ -1,0 +1,346 @@
+//! This node's hybrid logical clock: issues timestamps, and decides whether this node's wall clock is good enough for
+//! it to coordinate.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
+
+use parking_lot::Mutex;
+use starling_cql_lite::protocol::error::CqlError;
+use starling_message::{ClockMessage, Destination, PeerMessage, Stamped};
+use starling_ordering::time::{ClockError, ClockSettings, HybridClock, PeerClocks, Stamp, Verdict};
+use starling_planted::{Bug, is_planted};
+use starling_ring::HostId;
+
+use super::View;
+use super::platform::Platform;
+
+/// Key of the stored clock ceiling, an upper bound of all timestamps issued so far. The value has 8 bytes, big endian.
+pub const CEILING_KEY: &[u8] = b"node/clock_ceiling";
+
+/// Interval between comparisons with other nodes' clocks, in microseconds. A shorter one notices a wrong clock sooner.
+/// Sensible: 0.1 to 60 s.
+const ASK_EVERY_US: u64 = 1_000_000;
+/// The same interval while no other node's clock is known yet.
+const ASK_SOON_US: u64 = 100_000;
+/// How long a node that was the only live member goes on coordinating after others have appeared, in microseconds,
+/// until their clocks are known.
+const COMPANY_GRACE_US: u64 = 1_000_000;
+/// Number of members that are asked for their clock in each comparison.
+const ASKED_AT_A_TIME: usize = 3;
+/// How long after the last timestamp the stored ceiling is still raised ahead of the clock, in microseconds. The first
+/// write after a longer pause waits for the disk once; with a longer time, an idle node writes to its disk for longer.
+/// Sensible: 1 s to a minute.
+const ACTIVE_FOR_US: i64 = 10_000_000;
+/// How far the ceiling is stored ahead at most, in microseconds: after a restart timestamps begin there.
+const CEILING_STEP_US_MAX: u64 = 1_000_000;
+/// Value of [`NodeClock::trusted_lead_us`] while the wall clock is not trusted.
+const DISTRUSTED: i64 = i64::MIN;
+
+/// The hybrid logical clock of a node, with the verdict on its wall clock from comparing it with other nodes'.
+pub struct NodeClock {
+    platform: Arc<dyn Platform>,
+    hybrid: HybridClock,
+    max_skew_us: u64,
+    peers: Mutex<Peers>,
+    /// Wall clock minus monotonic clock, in microseconds, when the wall clock was last found to be good; [`DISTRUSTED`]
+    /// if it was not.
+    trusted_lead_us: AtomicI64,
+    /// Wall-clock time of the last issued timestamp, in microseconds.
+    issued_us: AtomicI64,
+    /// Held while the ceiling is stored, so that one thread at a time does it.
+    raising: Mutex<()>,
+    /// Number of timestamps of other nodes that were rejected as beyond the allowed skew.
+    beyond: AtomicU64,
+    /// Number of requests refused because of the clock.
+    refused: AtomicU64,
+    opening: Mutex<Opening>,
+}
+
+/// Progress towards accepting clients: if other members are alive, the clock has to be compared with theirs first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Opening {
+    /// Some live members do not know this node yet.
+    NotYet,
+    /// All live members know this node; only the clock comparison is missing.
+    AwaitsClock,
+    Open,
+}
+
+#[derive(Default)]
+struct Peers {
+    clocks: PeerClocks,
+    verdict: Verdict,
+    /// Whether some other member is alive.
+    has_company: bool,
+    next_ask_us: u64,
+    /// Monotonic time when this node was last open for clients with no other member alive, in microseconds.
+    alone_us: Option<u64>,
+}
+
+/// The clock's figures for the metrics page.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub struct ClockMetrics {
+    /// Whether the clock allows this node to coordinate requests.
+    pub is_trusted: bool,
+    /// Wall clock minus the median of the other nodes' wall clocks, in microseconds.
+    pub ahead_us: i64,
+    /// How far the hybrid logical clock is ahead of the wall clock, in microseconds; 0 if it is not ahead.
+    pub drawn_us: u64,
+    /// Number of other nodes' clocks that were compared.
+    pub compared: usize,
+    /// Number of other nodes' timestamps that were rejected as beyond the allowed skew.
+    pub beyond: u64,
+    /// Number of requests refused because of the clock.
+    pub refused: u64,
+}
+
+impl NodeClock {
+    /// The clock of a node that starts with this stored ceiling.
+    pub(super) fn new(platform: Arc<dyn Platform>, max_skew_us: u64, ceiling: Stamp) -> Self {
+        let settings = ClockSettings { max_skew_us, ceiling_step_us: (max_skew_us / 2).min(CEILING_STEP_US_MAX) };
+        let ceiling = if is_planted(Bug::ClockRestartsInPast) { 0 } else { ceiling };
+        NodeClock {
+            platform,
+            hybrid: HybridClock::new(settings, ceiling),
+            max_skew_us,
+            peers: Mutex::default(),
+            trusted_lead_us: AtomicI64::new(DISTRUSTED),
+            issued_us: AtomicI64::new(i64::MIN),
+            raising: Mutex::new(()),
+            beyond: AtomicU64::new(0),
+            refused: AtomicU64::new(0),
+            opening: Mutex::new(Opening::NotYet),
+        }
+    }
+
+    /// The latest timestamp that this node has issued or received.
+    pub fn last_stamp(&self) -> Stamp {
+        self.hybrid.last()
+    }
+
+    /// The clock's figures, for the metrics page.
+    pub fn metrics(&self) -> ClockMetrics {
+        let (now_us, wall_us) = (self.platform.monotonic_us(), self.platform.wall_us());
+        let peers = self.peers.lock();
+        ClockMetrics {
+            is_trusted: self.is_as_judged(now_us, wall_us) && self.hybrid.beyond_us(wall_us).is_none(),
+            ahead_us: peers.clocks.ahead_us(now_us, wall_us),
+            drawn_us: self.hybrid.last().saturating_sub(u64::try_from(wall_us).unwrap_or(0)),
+            compared: peers.clocks.known(),
+            beyond: self.beyond.load(Ordering::Relaxed),
+            refused: self.refused.load(Ordering::Relaxed),
+        }
+    }
+
+    /// Whether the node accepts clients' requests.
+    pub(super) fn is_open(&self) -> bool {
+        *self.opening.lock() == Opening::Open
+    }
+
+    /// Notes that all live members know this node: it accepts clients once its clock has been compared.
+    pub(super) fn on_known_to_all(&self) {
+        let mut opening = self.opening.lock();
+        if *opening == Opening::NotYet {
+            *opening = Opening::AwaitsClock;
+        }
+    }
+
+    /// Notes that members have come or gone, or that their liveness has changed: the clock is judged again before the
+    /// next request.
+    pub(super) fn members_changed(&self, view: &View) {
+        let is_live_other = |index: u16| index != view.local_index && view.is_alive(index);
+        let mut peers = self.peers.lock();
+        peers.has_company = (0..view.topology().members().len() as u16).any(is_live_other);
+        self.trusted_lead_us.store(DISTRUSTED, Ordering::Relaxed);
+    }
+
+    /// Adds the clock's latest timestamp to a message that is to be sent.
+    pub(super) fn stamped(&self, message: PeerMessage) -> Stamped {
+        Stamped { stamp: self.hybrid.last(), message }
+    }
+
+    /// Adopts another node's timestamp, so that those issued here afterwards are greater. Rejects one beyond the
+    /// allowed skew.
+    pub(super) fn observe(&self, stamp: Stamp) -> Result<(), ClockError> {
+        if stamp <= self.hybrid.last() {
+            return Ok(());
+        }
+        let observed = self.hybrid.observe(self.platform.wall_us(), stamp);
+        if observed.is_err() {
+            self.beyond.fetch_add(1, Ordering::Relaxed);
+        }
+        observed
+    }
+
+    /// Adopts the latest timestamp that a client has seen, so that what it does next is ordered after that.
+    pub(super) fn follow_client(&self, stamp: Stamp) -> Result<(), CqlError> {
+        self.observe(stamp).map_err(|error| match error {
+            ClockError::Ahead { by_us } | ClockError::Behind { by_us } => {
+                let by_s = by_us as f64 / 1e6;
+                self.refuse(&format!("its clock is {by_s:.1} s behind the stamp that the request brings"))
+            }
+            ClockError::Ceiling => self.refuse("its clock's ceiling is used up; try again"),
+        })
+    }
+
+    /// Checks whether this node's clock allows it to coordinate requests.
+    pub(super) fn check(&self) -> Result<(), CqlError> {
+        let (now_us, wall_us) = (self.platform.monotonic_us(), self.platform.wall_us());
+        if !self.is_as_judged(now_us, wall_us) {
+            let verdict = self.judge(now_us, wall_us);
+            if verdict != Verdict::Trusted {
+                return Err(self.refuse(&format!("its clock {verdict}")));
+            }
+        }
+        self.hybrid.beyond_us(wall_us).map_or(Ok(()), |by_us| Err(self.refuse_beyond(by_us)))
+    }
+
+    /// Issues the timestamp of a client's write.
+    pub(super) fn issue(&self) -> Result<Stamp, CqlError> {
+        self.check()?;
+        let wall_us = self.platform.wall_us();
+        let mut issued = self.hybrid.issue(wall_us);
+        if issued == Err(ClockError::Ceiling) {
+            self.raise_ceiling(wall_us)?;
+            issued = self.hybrid.issue(wall_us);
+        }
+        match issued {
+            Ok(stamp) => {
+                self.issued_us.store(wall_us, Ordering::Relaxed);
+                Ok(stamp)
+            }
+            Err(ClockError::Behind { by_us } | ClockError::Ahead { by_us }) => Err(self.refuse_beyond(by_us)),
+            Err(ClockError::Ceiling) => Err(self.refuse("its clock's ceiling is used up; try again")),
+        }
+    }
+
+    /// Compares clocks with other members, and judges this node's. To be called every 50 to 200 ms.
+    pub(super) fn tick(&self, view: Option<&View>) {
+        let (now_us, wall_us) = (self.platform.monotonic_us(), self.platform.wall_us());
+        if let Some(view) = view {
+            self.ask_for_clocks(view, now_us);
+        }
+        let verdict = self.judge(now_us, wall_us);
+        self.open_if_compared(verdict);
+    }
+
+    /// Raises the stored ceiling before writes have to wait for that. To be called every 50 to 200 ms, on a thread that may wait for
+    /// the disk.
+    pub fn keep_ceiling_ahead(&self) {
+        let (now_us, wall_us) = (self.platform.monotonic_us(), self.platform.wall_us());
+        let rested_us = wall_us.saturating_sub(self.issued_us.load(Ordering::Relaxed));
+        let is_due = self.is_as_judged(now_us, wall_us) && (0..ACTIVE_FOR_US).contains(&rested_us);
+        if is_due && self.hybrid.ceiling_due(wall_us).is_some() {
+            // A write that needs a higher ceiling tries again itself, and reports the error to its client.
+            let _ = self.raise_ceiling(wall_us);
+        }
+    }
+
+    /// Answers another node's question for this node's wall clock, or takes another node's answer.
+    pub(super) fn on_message(&self, from: HostId, message: ClockMessage) {
+        match message {
+            ClockMessage::Ask { asked_us } => {
+                let answer = ClockMessage::Answer { asked_us, wall_us: self.platform.wall_us() };
+                self.platform.send(Destination::Host(from), self.stamped(PeerMessage::Clock(answer)));
+            }
+            ClockMessage::Answer { asked_us, wall_us } => {
+                let now_us = self.platform.monotonic_us();
+                let taken = self.peers.lock().clocks.answered(from, asked_us, now_us, wall_us);
+                if taken {
+                    self.judge(now_us, self.platform.wall_us());
+                }
+            }
+        }
+    }
+
+    /// Whether the wall clock has kept step with the monotonic clock since it was found to be good; if so, a request
+    /// needs no new judgement.
+    fn is_as_judged(&self, now_us: u64, wall_us: i64) -> bool {
+        let judged_us = self.trusted_lead_us.load(Ordering::Relaxed);
+        judged_us != DISTRUSTED && lead_us(now_us, wall_us).abs_diff(judged_us) <= self.max_skew_us / 2
+    }
+
+    fn judge(&self, now_us: u64, wall_us: i64) -> Verdict {
+        let mut peers = self.peers.lock();
+        let has_company = peers.has_company;
+        let mut verdict = peers.clocks.verdict(now_us, wall_us, self.max_skew_us, has_company);
+        if !has_company && self.is_open() {
+            peers.alone_us = Some(now_us);
+        }
+        let was_alone = |at_us: u64| now_us.saturating_sub(at_us) < COMPANY_GRACE_US;
+        if verdict == Verdict::Unknown && peers.alone_us.is_some_and(was_alone) {
+            verdict = Verdict::Trusted;
+        }
+        let lead_us = if verdict == Verdict::Trusted { lead_us(now_us, wall_us) } else { DISTRUSTED };
+        self.trusted_lead_us.store(lead_us, Ordering::Relaxed);
+        let before = std::mem::replace(&mut peers.verdict, verdict);
+        drop(peers);
+        match (before, verdict) {
+            (Verdict::Wrong { .. }, Verdict::Wrong { .. }) => {}
+            (_, Verdict::Wrong { .. }) => tracing::error!("this node coordinates nothing: its clock {verdict}"),
+            (Verdict::Wrong { .. }, _) => tracing::info!("this node coordinates again: its clock {verdict}"),
+            _ => {}
+        }
+        verdict
+    }
+
+    fn open_if_compared(&self, verdict: Verdict) {
+        let mut opening = self.opening.lock();
+        if verdict != Verdict::Unknown && *opening == Opening::AwaitsClock {
+            *opening = Opening::Open;
+            drop(opening);
+            self.platform.on_ready();
+        }
+    }
+
+    /// Stores a higher ceiling. A restarted node begins above it, so that no timestamp is issued twice.
+    fn raise_ceiling(&self, wall_us: i64) -> Result<(), CqlError> {
+        let _one = self.raising.lock();
+        let Some(ceiling) = self.hybrid.ceiling_due(wall_us) else { return Ok(()) };
+        let record = (CEILING_KEY.to_vec(), Some(ceiling.to_be_bytes().to_vec()));
+        self.platform
+            .persist(vec![record])
+            .map_err(|reason| self.refuse(&format!("its clock's ceiling cannot be stored: {reason}")))?;
+        self.hybrid.raised(ceiling);
+        Ok(())
+    }
+
+    fn refuse_beyond(&self, by_us: u64) -> CqlError {
+        let by_s = by_us as f64 / 1e6;
+        self.refuse(&format!("its clock is {by_s:.1} s behind what the cluster has come to"))
+    }
+
+    /// The error for a request refused because of the clock; drivers try another node. Nothing was done.
+    fn refuse(&self, why: &str) -> CqlError {
+        self.refused.fetch_add(1, Ordering::Relaxed);
+        let max_s = self.max_skew_us as f64 / 1e6;
+        CqlError::IsBootstrapping(format!(
+            "This node does not coordinate now: {why} (max_clock_skew is {max_s} s). Nothing was done"
+        ))
+    }
+
+    fn ask_for_clocks(&self, view: &View, now_us: u64) {
+        let mut peers = self.peers.lock();
+        if now_us < peers.next_ask_us {
+            return;
+        }
+        peers.next_ask_us = now_us + if peers.clocks.known() == 0 { ASK_SOON_US } else { ASK_EVERY_US };
+        let members = view.topology().members();
+        peers.clocks.forget(now_us, |host| view.topology().index_of(host).is_some());
+        let others =
+            members.iter().enumerate().filter(|(index, m)| m.host_id != view.local && view.is_alive(*index as u16));
+        let others: Vec<HostId> = others.map(|(_, member)| member.host_id).collect();
+        let first = self.platform.random() as usize % others.len().max(1);
+        for step in 0..others.len().min(ASKED_AT_A_TIME) {
+            let host = others[(first + step) % others.len()];
+            peers.clocks.ask(host, now_us);
+            let ask = PeerMessage::Clock(ClockMessage::Ask { asked_us: now_us });
+            self.platform.send(Destination::Host(host), self.stamped(ask));
+        }
+    }
+}
+
+/// How far the wall clock is ahead of the monotonic one, in microseconds.
+fn lead_us(now_us: u64, wall_us: i64) -> i64 {
+    wall_us.saturating_sub(i64::try_from(now_us).unwrap_or(i64::MAX))
+}

@@ -1,0 +1,37 @@
+//! The configuration of one node: its settings, and limits that are the same for all nodes.
+
+use starling_settings::Settings;
+
+/// A node's settings, and limits that users cannot set.
+#[derive(Clone, Debug)]
+pub struct NodeConfig {
+    /// The settings that users make.
+    pub settings: Settings,
+    /// Maximum number of operations that one shard coordinates at a time; further requests are refused as OVERLOADED.
+    pub operations_per_shard_max: usize,
+    /// Maximum number of statements in the prepared-statement cache; clients have to prepare evicted ones again.
+    pub prepared_statements_max: usize,
+    /// Number of rows that anti-entropy repair hashes without a pause; with a higher number, requests wait longer for
+    /// an answer.
+    pub anti_entropy_rows_per_step: usize,
+    /// Size of the parts in which ranges are copied to a new replica, in bytes, while no client is served.
+    pub stream_part_bytes: usize,
+}
+
+impl From<Settings> for NodeConfig {
+    fn from(settings: Settings) -> Self {
+        NodeConfig {
+            settings,
+            operations_per_shard_max: 32_768,
+            prepared_statements_max: 10_000,
+            anti_entropy_rows_per_step: 1_024,
+            stream_part_bytes: 4 << 20,
+        }
+    }
+}
+
+impl Default for NodeConfig {
+    fn default() -> Self {
+        Settings::default().into()
+    }
+}

@@ -1,0 +1,127 @@
+//! What all parts of a node share: settings, store, clock, the [`Platform`], and the newest view of the cluster.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use parking_lot::{Mutex, RwLock};
+use starling_cluster::LogPosition;
+use starling_coordinate::Instant;
+use starling_message::{Destination, PeerMessage, ReplicaAnswer};
+use starling_ordering::time::Stamp;
+use starling_ring::HostId;
+use starling_settings::audit::AuditFilter;
+use starling_storage::model::ReadCommand;
+use starling_storage::store::Store;
+
+use super::clock::NodeClock;
+use super::metrics::RequestMetrics;
+use super::platform::{Platform, WritePlace};
+use super::settled::SettledTime;
+use super::{NodeConfig, View};
+
+/// State that all parts of a node share. The parts themselves are not in here: each names the others that it needs.
+pub(super) struct Context {
+    /// This node's host id.
+    pub local: HostId,
+    pub config: NodeConfig,
+    pub store: Arc<Store>,
+    pub platform: Arc<dyn Platform>,
+    pub clock: NodeClock,
+    /// When this node started, by its wall clock, in seconds since 1970.
+    pub started_s: u32,
+    /// Up to when deletions are known to all replicas.
+    pub settled: SettledTime,
+    /// Locked while some partitions are purged. Ranges are not copied to new replicas meanwhile, so that whoever copies
+    /// knows that no tombstone of them is purged before all is copied.
+    pub purging: Mutex<()>,
+    /// Counters of clients' requests.
+    pub metrics: RequestMetrics,
+    /// Chooses what is written to the audit log; `None` if there is none.
+    pub audit: Option<AuditFilter>,
+    /// The newest view; `None` before the node is a member of a cluster.
+    view: RwLock<Option<Arc<View>>>,
+    /// Epoch of the last entry that has changed the replicas of any range.
+    ranges_changed_epoch: AtomicU64,
+}
+
+impl Context {
+    /// `clock_ceiling`: an upper bound of all timestamps that this node issued before it was restarted.
+    pub fn new(
+        local: HostId,
+        config: NodeConfig,
+        store: Arc<Store>,
+        platform: Arc<dyn Platform>,
+        clock_ceiling: Stamp,
+    ) -> Self {
+        let clock = NodeClock::new(platform.clone(), config.settings.max_clock_skew.ms * 1_000, clock_ceiling);
+        let started_s = u32::try_from(platform.wall_us() / 1_000_000).unwrap_or(0);
+        let settled = SettledTime::new(&store, &config.settings);
+        let audit = config.settings.has_audit_log().then(|| AuditFilter::new(&config.settings.audit_logging_options));
+        let (metrics, view, ranges_changed_epoch) = (RequestMetrics::default(), RwLock::new(None), AtomicU64::new(0));
+        Context {
+            local,
+            config,
+            store,
+            platform,
+            clock,
+            started_s,
+            settled,
+            purging: Mutex::new(()),
+            metrics,
+            audit,
+            view,
+            ranges_changed_epoch,
+        }
+    }
+
+    /// The newest view. A request keeps the one that it began with.
+    pub fn view(&self) -> Option<Arc<View>> {
+        self.view.read().clone()
+    }
+
+    /// Checks a request that this node coordinates and serves itself against the newest view: the node may have ceased
+    /// to be a replica of the data since the request began.
+    pub fn check_view(&self, check: impl FnOnce(&View) -> Result<(), ReplicaAnswer>) -> Result<(), ReplicaAnswer> {
+        self.view.read().as_ref().map_or(Ok(()), |view| check(view))
+    }
+
+    /// Checks whether a committed write still counts, or the replicas of its range have changed since it was accepted.
+    pub fn check_committed(&self, place: WritePlace) -> Result<(), ReplicaAnswer> {
+        // Sequentially consistent, as is the store: either this sees the change, or whoever hashes the range afterwards
+        // sees the write.
+        if self.ranges_changed_epoch.load(Ordering::SeqCst) <= place.position.epoch {
+            return Ok(());
+        }
+        self.check_view(|view| view.check_committed(place))
+    }
+
+    /// Checks whether the answer to a read that was accepted as of `position` still counts, or the replicas of what it asks
+    /// for have changed since.
+    pub fn check_answered(&self, command: &ReadCommand, position: LogPosition) -> Result<(), ReplicaAnswer> {
+        if self.ranges_changed_epoch.load(Ordering::SeqCst) <= position.epoch {
+            return Ok(());
+        }
+        self.check_view(|view| view.check_answered(command, position))
+    }
+
+    /// Makes `view` the newest one.
+    pub fn set_view(&self, view: Arc<View>) {
+        self.ranges_changed_epoch.store(view.ranges_changed_at().epoch, Ordering::SeqCst);
+        *self.view.write() = Some(view);
+    }
+
+    /// The monotonic time.
+    pub fn now(&self) -> Instant {
+        Instant { us: self.platform.monotonic_us() }
+    }
+
+    /// The wall clock's time, in milliseconds since 1970.
+    pub fn wall_ms(&self) -> u64 {
+        u64::try_from(self.platform.wall_us() / 1_000).unwrap_or(0)
+    }
+
+    /// Sends a message stamped with this node's hybrid logical clock, so that the receiver's next timestamps are later.
+    pub fn send(&self, to: Destination, message: PeerMessage) {
+        self.platform.send(to, self.clock.stamped(message));
+    }
+}

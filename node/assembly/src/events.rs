@@ -1,0 +1,117 @@
+//! Events for clients (protocol EVENT messages): the differences between two successive views.
+
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+use std::sync::Arc;
+
+use starling_catalog::schema::Keyspace;
+use starling_catalog::schema::change::{ChangeTarget, ChangeType, SchemaChange};
+use starling_ring::Member;
+
+use super::View;
+use super::client::ClientEvent;
+
+impl View {
+    /// The events that lead from `previous` to this view: members that came, left, went up or down, and schema changes.
+    pub(super) fn events_since(&self, previous: &View) -> Vec<ClientEvent> {
+        let mut events = member_events(&previous.members_for_clients(), &self.members_for_clients());
+        if self.metadata.position != previous.metadata.position {
+            let (before, after) = (&previous.metadata.schema.keyspaces, &self.metadata.schema.keyspaces);
+            schema_changes(before, after, &mut |change| events.push(ClientEvent::Schema(change)));
+        }
+        events
+    }
+
+    /// The members as clients know them: by address, and whether each is alive. A joining node serves no clients yet.
+    fn members_for_clients(&self) -> BTreeMap<ClientAddress, bool> {
+        let is_alive = |member: &Member| self.topology().index_of(member.host_id).is_some_and(|at| self.is_alive(at));
+        let members = self.metadata.members.iter();
+        members.map(|member| ((member.rpc_address, member.native_transport_port), is_alive(member))).collect()
+    }
+}
+
+type ClientAddress = (IpAddr, u16);
+
+/// A node that comes back under another address is another one to clients.
+fn member_events(before: &BTreeMap<ClientAddress, bool>, after: &BTreeMap<ClientAddress, bool>) -> Vec<ClientEvent> {
+    let mut events = Vec::new();
+    for (&(address, port), &is_alive) in after {
+        let was_alive = before.get(&(address, port));
+        if was_alive.is_none() {
+            events.push(ClientEvent::NewNode(address, port));
+        }
+        match was_alive.copied().unwrap_or(false) {
+            was_alive if was_alive == is_alive => {}
+            true => events.push(ClientEvent::Down(address, port)),
+            false => events.push(ClientEvent::Up(address, port)),
+        }
+    }
+    let gone = before.keys().filter(|address| !after.contains_key(address));
+    events.extend(gone.map(|(address, port)| ClientEvent::RemovedNode(*address, *port)));
+    events
+}
+
+type Keyspaces = BTreeMap<String, Arc<Keyspace>>;
+
+fn schema_changes(before: &Keyspaces, after: &Keyspaces, tell: &mut dyn FnMut(SchemaChange)) {
+    let change = |change_type, keyspace: &str, table: Option<&str>| SchemaChange {
+        change_type,
+        target: if table.is_some() { ChangeTarget::Table } else { ChangeTarget::Keyspace },
+        keyspace: keyspace.to_owned(),
+        name: table.map(str::to_owned),
+    };
+    for (name, keyspace) in after {
+        let old = before.get(name);
+        match old {
+            None => tell(change(ChangeType::Created, name, None)),
+            Some(old) if old.replication != keyspace.replication || old.durable_writes != keyspace.durable_writes => {
+                tell(change(ChangeType::Updated, name, None));
+            }
+            Some(_) => {}
+        }
+        for (table, definition) in &keyspace.tables {
+            match old.and_then(|old| old.tables.get(table)) {
+                None => tell(change(ChangeType::Created, name, Some(table))),
+                Some(old) if old.uuid != definition.uuid => {
+                    tell(change(ChangeType::Dropped, name, Some(table)));
+                    tell(change(ChangeType::Created, name, Some(table)));
+                }
+                // TRUNCATE changes the table's incarnation only, which is no schema change for clients.
+                Some(old) if old.columns != definition.columns || old.options != definition.options => {
+                    tell(change(ChangeType::Updated, name, Some(table)));
+                }
+                Some(_) => {}
+            }
+        }
+    }
+    for (name, keyspace) in before {
+        let kept = after.get(name);
+        for table in keyspace.tables.keys().filter(|table| kept.is_none_or(|k| !k.tables.contains_key(*table))) {
+            tell(change(ChangeType::Dropped, name, Some(table)));
+        }
+        if kept.is_none() {
+            tell(change(ChangeType::Dropped, name, None));
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::net::Ipv4Addr;
+
+    use super::*;
+
+    #[test]
+    fn clients_are_told_what_became_of_each_address() {
+        let at = |last: u8| IpAddr::from(Ipv4Addr::new(10, 0, 0, last));
+        let members = |of: &[(u8, bool)]| of.iter().map(|(last, is_alive)| ((at(*last), 9042), *is_alive)).collect();
+        let events = |before: &[(u8, bool)], after: &[(u8, bool)]| member_events(&members(before), &members(after));
+        let (new, up) = (|last| ClientEvent::NewNode(at(last), 9042), |last| ClientEvent::Up(at(last), 9042));
+        let (gone, down) = (|last| ClientEvent::RemovedNode(at(last), 9042), |last| ClientEvent::Down(at(last), 9042));
+        assert_eq!(events(&[(1, true), (2, true)], &[(1, true), (2, true)]), []);
+        assert_eq!(events(&[(1, true), (2, true)], &[(1, false), (2, true)]), [down(1)]);
+        assert_eq!(events(&[(1, false)], &[(1, true), (2, false), (3, true)]), [up(1), new(2), new(3), up(3)]);
+        // Restarted so quickly under another address that nobody saw it down.
+        assert_eq!(events(&[(1, true), (2, true)], &[(1, true), (7, true)]), [new(7), up(7), gone(2)]);
+    }
+}

@@ -1,0 +1,343 @@
+//! Puts one node together from its parts. The node does no input or output itself: it goes through the trait
+//! [`Platform`], which the server and the simulation implement.
+//!
+//! Each part has its own state and locks, and names the parts that it needs; all share the [`context`]. [`Node`] passes
+//! events on to them: clients' requests, messages of other nodes, finished commits, and the passing of time.
+//!
+//! - [`log`]: membership and schema, from the epoch log. [`view`] is the snapshot of them that requests use, [`fence`]
+//!   compares it with the coordinator's.
+//! - [`request`]: clients' requests, at the coordinator and at the replicas.
+//! - [`clock`]: timestamps (hybrid logical clock), and whether this node's clock is good enough to coordinate.
+//! - [`bootstrap`]: reports the ranges that this node has become a complete replica of.
+//! - [`settled`]: up to when all replicas have all deletions, so that tombstones may be purged.
+//! - [`handoff`] (hinted handoff), [`anti_entropy`] (repair in the background), [`resync`] (catching up after a lost
+//!   end of the commit log): bring replicas up to date that have missed writes.
+
+mod anti_entropy;
+mod bootstrap;
+mod clock;
+mod config;
+mod context;
+mod depths;
+mod events;
+mod fence;
+mod handoff;
+mod inbox;
+mod log;
+mod platform;
+mod purging;
+mod request;
+mod resync;
+mod settled;
+mod snapshot_parts;
+mod view;
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use starling_catalog::schema::Table;
+use starling_cluster::Cluster;
+use starling_coordinate::ReplicaResponse;
+use starling_cql_lite::protocol::error::{CqlError, WriteType};
+use starling_message::{PeerMessage, ReplicaAnswer, ReplicaFailure, ReplyTo, Stamped};
+use starling_ordering::time::Stamp;
+use starling_query::plan::{TableMutation, WriteOperation};
+use starling_ring::{ConsistencyLevel, HostId};
+use starling_storage::model::{Mutation, Partition, Position};
+use starling_storage::store::{PurgeCommand, PurgeProgress, Store, StoreError};
+
+pub use anti_entropy::{AntiEntropy, AntiEntropyMetrics, AntiEntropyStatus, Effort, PairStatus};
+pub use clock::{CEILING_KEY, ClockMetrics, NodeClock};
+pub use config::NodeConfig;
+pub use depths::{Depth, Depths};
+pub use handoff::{HandoffMetrics, HintedHandoff, PendingHints};
+pub use log::{ChangeListener, EpochLog, LogStatus, NodeStatus};
+pub use platform::{CommitTicket, HashListener, PendingRead, Platform, WritePlace};
+pub use request::processor::QueryProcessor;
+pub use request::replica::storage_failure;
+pub use request::{client, metrics};
+pub use resync::{LOST_TAIL_KEY, Resync};
+pub use view::View;
+
+use bootstrap::Bootstrap;
+use client::{ClientRequest, ClientTicket, Session};
+use context::Context;
+use metrics::RequestMetrics;
+use request::call::ClientCall;
+use request::coordinator::{Coordinator, Parts};
+use request::replica::Replica;
+
+/// One database node: coordinates clients' requests, holds replicas of data, and takes part in the epoch log.
+pub struct Node {
+    context: Arc<Context>,
+    /// Membership and schema, as agreed with the other nodes.
+    pub log: Arc<EpochLog>,
+    /// Hinted handoff: stores writes for replicas that are down, and delivers them later.
+    pub handoff: Arc<HintedHandoff>,
+    /// Anti-entropy repair: compares this node's replicas with those of other nodes in the background.
+    pub anti_entropy: Arc<AntiEntropy>,
+    /// Whether this node may have lost writes that it had acknowledged, and how far it has caught up with the other
+    /// replicas.
+    pub resync: Arc<Resync>,
+    bootstrap: Bootstrap,
+    /// Runs clients' statements, and records their traces.
+    pub queries: QueryProcessor,
+    coordinator: Arc<Coordinator>,
+    replica: Arc<Replica>,
+    has_clients: AtomicBool,
+}
+
+impl Node {
+    /// Builds a node from what its store holds. `first_sequence` must be above every operation number that this node
+    /// gave out before it was restarted, so that late answers find no operation; `clock_ceiling` is the value stored
+    /// under [`CEILING_KEY`], 0 if there is none.
+    pub fn new(
+        config: NodeConfig,
+        cluster: Cluster,
+        store: Arc<Store>,
+        platform: Arc<dyn Platform>,
+        shard_count: u8,
+        first_sequence: u64,
+        clock_ceiling: Stamp,
+    ) -> Self {
+        let context = Arc::new(Context::new(cluster.host_id(), config, store, platform, clock_ceiling));
+        let log = Arc::new(EpochLog::new(context.clone(), cluster));
+        let handoff = Arc::new(HintedHandoff::new(context.clone(), log.clone(), first_sequence));
+        let resync = Arc::new(Resync::new(context.clone()));
+        let anti_entropy =
+            AntiEntropy::new(context.clone(), log.clone(), handoff.clone(), resync.clone(), first_sequence);
+        let anti_entropy = Arc::new(anti_entropy);
+        let bootstrap = Bootstrap::new(context.clone(), log.clone(), anti_entropy.clone());
+        let replica = Arc::new(Replica::new(context.clone(), log.clone(), anti_entropy.clone()));
+        let parts = Parts {
+            log: log.clone(),
+            handoff: handoff.clone(),
+            anti_entropy: anti_entropy.clone(),
+            replica: replica.clone(),
+        };
+        let coordinator = Arc::new(Coordinator::new(context.clone(), parts, shard_count, first_sequence));
+        let queries = QueryProcessor::new(context.clone(), log.clone(), anti_entropy.clone(), coordinator.clone());
+        let has_clients = AtomicBool::new(false);
+        Node { context, log, handoff, anti_entropy, resync, bootstrap, queries, coordinator, replica, has_clients }
+    }
+
+    /// Notes whether this node accepts clients. It is a member for as long as it does, so that their requests can end.
+    pub fn set_has_clients(&self, has_clients: bool) {
+        self.has_clients.store(has_clients, Ordering::Relaxed);
+    }
+
+    /// Whether only its clients keep this node from leaving the cluster.
+    pub fn is_handed_over(&self) -> bool {
+        let Some(view) = self.view().filter(|view| view.is_leaving()) else { return false };
+        let is_moving = view.metadata.all_movements().any(|(_, movement)| movement.involves(view.local));
+        !is_moving && self.handoff.pending().is_empty()
+    }
+
+    /// This node's host id.
+    pub fn host_id(&self) -> HostId {
+        self.context.local
+    }
+
+    /// The newest snapshot of topology, placement and schema; `None` before the node is a member of a cluster.
+    pub fn view(&self) -> Option<Arc<View>> {
+        self.context.view()
+    }
+
+    /// Whether the node accepts clients' requests.
+    pub fn is_ready(&self) -> bool {
+        self.context.clock.is_open()
+    }
+
+    /// The node's hybrid logical clock.
+    pub fn clock(&self) -> &NodeClock {
+        &self.context.clock
+    }
+
+    /// Counters and latencies of clients' requests.
+    pub fn metrics(&self) -> &RequestMetrics {
+        &self.context.metrics
+    }
+
+    /// Number of operations under way, including writes whose client has its answer but that still wait for replicas.
+    pub fn operations(&self) -> usize {
+        self.coordinator.operations()
+    }
+
+    /// Number of operations whose clients wait for an answer.
+    pub fn client_operations(&self) -> usize {
+        self.coordinator.client_operations()
+    }
+
+    /// Number of coordinator shards: [`Node::on_shard_time`] is to be called for each.
+    pub fn shard_count(&self) -> usize {
+        self.coordinator.shard_count()
+    }
+
+    /// Sizes and limits of the node's queues and caches.
+    pub fn depths(&self) -> Depths {
+        let (prepared, prepared_bytes) = self.queries.prepared.size();
+        let config = &self.context.config;
+        Depths {
+            prepared: Depth::new(prepared, config.prepared_statements_max.max(1)),
+            prepared_bytes: Depth::new(prepared_bytes, config.settings.prepared_statements_cache_size.bytes as usize),
+            prepared_evicted: self.queries.prepared.evicted.load(Ordering::Relaxed),
+            changes: self.log.depth(),
+            ..self.coordinator.depths()
+        }
+    }
+
+    /// All that was written before this time, in seconds since 1970, has reached every replica; 0 while it is not known.
+    /// `gc_grace_seconds` counts back from it.
+    pub fn settled_s(&self) -> u64 {
+        u64::try_from(self.context.settled.at_s()).unwrap_or(0)
+    }
+
+    /// The command that purges expired tombstones and data from a table, beginning at its first partition,
+    /// `partitions_max` partitions at a time.
+    pub fn purge_command(&self, table: &Table, partitions_max: usize) -> PurgeCommand {
+        let now_s = self.context.platform.wall_us().div_euclid(1_000_000);
+        let view = self.context.view();
+        // A new replica may have copied deleted data from here, and not yet the tombstone.
+        let is_moving = |view: &Arc<View>| view.table_ranges(table.table.id).is_some_and(|ranges| ranges.is_moving());
+        let settled_s = if view.is_none_or(|view| is_moving(&view)) { i64::MIN } else { self.context.settled.at_s() };
+        purging::command(table, partitions_max, now_s, settled_s)
+    }
+
+    /// Purges the next partitions of a table, those after `resume`.
+    ///
+    /// # Errors
+    /// If the table is gone, or the disk fails.
+    pub fn purge(
+        &self,
+        table: &Table,
+        resume: Option<Position>,
+        partitions_max: usize,
+    ) -> Result<PurgeProgress, StoreError> {
+        let _purging = self.context.purging.lock();
+        self.context.store.purge(&PurgeCommand { resume, ..self.purge_command(table, partitions_max) })
+    }
+
+    /// Deletes the data of ranges that this node is no replica of any more. To be called now and then, on a thread that may
+    /// wait for the disk.
+    ///
+    /// # Errors
+    /// If the disk fails.
+    pub fn drop_moved_data(&self) -> Result<(), StoreError> {
+        self.log.drop_moved_data()
+    }
+
+    /// Writes what was stored elsewhere, with its timestamps, at QUORUM. The answer goes to `ticket`. Returns the size in
+    /// bytes.
+    pub fn write_stored(&self, ticket: ClientTicket, table: &Arc<Table>, partition: Partition) -> usize {
+        let call = ClientCall::stored(ticket, self.context.now().us);
+        let issued = self.context.clock.issue();
+        let view = self.context.view().ok_or_else(|| CqlError::Server("this node belongs to no cluster".into()));
+        let (issue_stamp, view) = match issued.and_then(|stamp| Ok((stamp, view?))) {
+            Ok(both) => both,
+            Err(error) => {
+                call.fail(&self.context, error);
+                return 0;
+            }
+        };
+        let mutation = Mutation { table: table.table, issue_stamp, partition };
+        let size_bytes = mutation.encode().len();
+        let mutations = vec![TableMutation { table: table.clone(), mutation }];
+        let write = WriteOperation { mutations, kind: WriteType::Simple, is_batch: false };
+        self.coordinator.write(&view, call, write, ConsistencyLevel::Quorum);
+        size_bytes
+    }
+
+    /// Takes a client's request. The answer goes to `ticket`, at once or later, exactly once.
+    pub fn on_client_request(&self, ticket: ClientTicket, session: &Session, request: ClientRequest) {
+        self.queries.process(ticket, session, request);
+    }
+
+    /// Takes a message from another node.
+    pub fn on_peer_message(&self, from: HostId, stamped: Stamped) {
+        let Stamped { stamp, message } = stamped;
+        // A stamp beyond the allowed clock skew is counted and not adopted.
+        let _ = self.context.clock.observe(stamp);
+        match message {
+            PeerMessage::Request { coordinator, reply_to, fence, request } => {
+                self.replica.on_request(from, coordinator, reply_to, fence, request);
+            }
+            PeerMessage::Answer { reply_to, answer } => self.on_answer(reply_to, from, answer.into()),
+            PeerMessage::Clock(message) => self.context.clock.on_message(from, message),
+            PeerMessage::Sync(message) => self.anti_entropy.on_message(from, message),
+            PeerMessage::Gossip { .. } | PeerMessage::Cluster(..) => {
+                self.log.on_message(from, message);
+                // They may have waited for an entry that has just come.
+                self.coordinator.resume_parked();
+            }
+        }
+    }
+
+    /// Takes the outcome of a commit that this node had asked [`Platform::commit`] for: durable as the commit mode
+    /// promises, or failed.
+    pub fn on_committed(&self, ticket: CommitTicket, outcome: Result<(), ReplicaFailure>) {
+        let CommitTicket { coordinator, reply_to, hint_for, place } = ticket;
+        let moved = place.filter(|_| outcome.is_ok()).and_then(|place| self.context.check_committed(place).err());
+        if let Some(target) = hint_for {
+            self.on_answer(reply_to, target, self.handoff.on_kept(outcome.is_ok()));
+        } else if let Some(answer) = moved {
+            if coordinator == self.context.local {
+                self.on_answer(reply_to, coordinator, answer.into());
+            } else {
+                self.replica.answer(coordinator, reply_to, answer);
+            }
+        } else if coordinator == self.context.local {
+            self.on_answer(
+                reply_to,
+                coordinator,
+                outcome.map_or_else(ReplicaResponse::Failed, |()| ReplicaResponse::Applied),
+            );
+        } else {
+            let answer = outcome.map_or_else(ReplicaAnswer::Failed, |()| ReplicaAnswer::Applied);
+            self.replica.answer(coordinator, reply_to, answer);
+        }
+    }
+
+    /// Carries out a read that was deferred with [`Platform::read_later`].
+    pub fn on_pending_read(&self, read: &PendingRead) {
+        self.read_deferred(read, platform::Deferral::Long);
+    }
+
+    /// Carries out a read that was deferred with [`Platform::read_from_disk`].
+    pub fn on_disk_read(&self, read: &PendingRead) {
+        self.read_deferred(read, platform::Deferral::Disk);
+    }
+
+    fn read_deferred(&self, read: &PendingRead, deferral: platform::Deferral) {
+        if read.coordinator == self.context.local {
+            self.coordinator.on_pending_read(read, deferral);
+        } else {
+            self.replica.on_pending_read(read, deferral);
+        }
+    }
+
+    /// Does the periodic work: gossip, joining, changes of membership and schema, clock comparison. To be
+    /// called every 50 to 200 ms.
+    pub fn on_cluster_time(&self) {
+        let is_leaving = self.view().is_some_and(|view| view.is_leaving());
+        let has_duties = is_leaving && (self.has_clients.load(Ordering::Relaxed) || !self.handoff.pending().is_empty());
+        self.log.tick(has_duties);
+        self.bootstrap.tick();
+        self.context.clock.tick(self.view().as_deref());
+        self.coordinator.resume_parked();
+    }
+
+    /// Handles the deadlines of one coordinator shard that have passed. Returns the monotonic time of the next one, in
+    /// milliseconds.
+    pub fn on_shard_time(&self, shard: usize) -> Option<u64> {
+        self.coordinator.on_shard_time(shard)
+    }
+
+    /// Passes a replica's answer on to the part that asked: hinted handoff, anti-entropy, or the coordinator.
+    fn on_answer(&self, reply_to: ReplyTo, from: HostId, answer: ReplicaResponse) {
+        match reply_to.operation.shard() {
+            handoff::SHARD => self.handoff.on_answer(reply_to.operation, from, &answer),
+            anti_entropy::SHARD => self.anti_entropy.on_answer(reply_to.operation, &answer),
+            _ => self.coordinator.on_answer(reply_to, from, answer),
+        }
+    }
+}

@@ -1,0 +1,124 @@
+//! Operations that wait for the epoch log: a replica has reported that the owners of the data have changed. Once this
+//! node has the newer entries, they restart with the new replicas, within their original timeout.
+
+use std::sync::atomic::Ordering;
+
+use parking_lot::Mutex;
+use starling_cluster::LogPosition;
+use starling_coordinate::WriteCoordination;
+use starling_query::plan::TableMutation;
+use starling_ring::HostId;
+use starling_storage::model::Mutation;
+
+use super::super::Depth;
+use super::coordinator::Coordinator;
+use super::read::ReadRun;
+use super::shard::InFlight;
+use super::turn::WorkBatch;
+use super::write::{WriteRun, write_leg};
+
+/// Maximum number of operations that wait for the log. Further ones end with a timeout.
+const PARKED_MAX: usize = 16_384;
+
+/// The waiting operations, each with the log position that it needs.
+#[derive(Default)]
+pub(super) struct Parked(Mutex<Vec<(LogPosition, InFlight)>>);
+
+impl Parked {
+    /// Number of waiting operations, and its limit.
+    pub fn depth(&self) -> Depth {
+        Depth::new(self.0.lock().len(), PARKED_MAX)
+    }
+}
+
+impl Coordinator {
+    /// Restarts the operations whose log position this node has reached, and ends those that have timed out.
+    pub fn resume_parked(&self) {
+        let now_ms = self.context.now().us / 1_000;
+        let position = self.context.view().map_or(LogPosition::ZERO, |view| view.metadata.position);
+        let mut waiting = self.parked.0.lock();
+        let due: Vec<(LogPosition, InFlight)> = waiting
+            .extract_if(.., |(wanted, operation)| *wanted <= position || operation.deadline_ms() <= now_ms)
+            .collect();
+        drop(waiting);
+        for (_, operation) in due {
+            if operation.deadline_ms() <= now_ms {
+                self.give_up(operation);
+                continue;
+            }
+            self.context.metrics.begun_anew.fetch_add(1, Ordering::Relaxed);
+            match operation {
+                InFlight::Write(write, run) => self.write_anew(write, run),
+                // The client has its answer already.
+                InFlight::Settling(_) => {}
+                InFlight::Read(_, run) => self.read_anew(run),
+            }
+        }
+    }
+
+    /// Keeps an operation until this node has the log up to `position`, and fetches that from `from`.
+    pub(super) fn park(&self, from: HostId, position: LogPosition, operation: InFlight) {
+        self.log.fetch_if_newer(from, position);
+        let mut waiting = self.parked.0.lock();
+        if waiting.len() < PARKED_MAX {
+            waiting.push((position, operation));
+            return;
+        }
+        drop(waiting);
+        self.give_up(operation);
+    }
+
+    fn give_up(&self, operation: InFlight) {
+        match operation {
+            InFlight::Write(write, run) => run.finish(&self.context, Err(write.timed_out())),
+            InFlight::Settling(_) => {}
+            InFlight::Read(read, run) => {
+                let mut turn = WorkBatch::default();
+                self.on_command_read(run, Err(read.timed_out()), &mut turn);
+                self.finish(turn);
+            }
+        }
+    }
+
+    fn write_anew(&self, write: WriteCoordination, run: WriteRun) {
+        let context = &*self.context;
+        let unknown = write.timed_out();
+        let Some(view) = context.view() else { return run.finish(context, Err(unknown)) };
+        let (legs, kind, deadline_ms) = write.into_legs();
+        let mut anew = Vec::new();
+        for leg in legs {
+            let level = leg.requirement.level();
+            let Ok(mutation) = Mutation::decode(&leg.encoded) else { return run.finish(context, Err(unknown)) };
+            // The table was dropped, so that nobody can see what was written.
+            let Some(table) = view.table(mutation.table.id) else { return run.finish(context, Err(unknown)) };
+            match write_leg(context, &view, TableMutation { table: table.clone(), mutation }, level) {
+                Ok(leg) => anew.push(leg),
+                Err(_) => return run.finish(context, Err(unknown)),
+            }
+        }
+        let now_ms = context.now().us / 1_000;
+        let local_datacenter = view.topology().datacenter_of(view.local_index).unwrap_or(u16::MAX);
+        let mut orders = Vec::new();
+        let started =
+            WriteCoordination::start(anew, kind, context.local, local_datacenter, now_ms, deadline_ms, &mut orders);
+        match started {
+            Ok(write) => {
+                if let Err(InFlight::Write(_, run)) = self.start(InFlight::Write(write, run), orders) {
+                    run.finish(context, Err(unknown));
+                }
+            }
+            // Replicas may have applied the first attempt, so that Unavailable would be a false promise.
+            Err(_) => run.finish(context, Err(unknown)),
+        }
+    }
+
+    fn read_anew(&self, mut run: Box<ReadRun>) {
+        let mut turn = WorkBatch::default();
+        let renewed = self.context.view().map(|view| run.renew(view));
+        match renewed {
+            Some(Err(error)) => self.on_command_read(run, Err(error), &mut turn),
+            _ => self.next_read(run, &mut turn),
+        }
+        self.finish(turn);
+    }
+}

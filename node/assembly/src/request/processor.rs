@@ -1,0 +1,301 @@
+//! Query processor: parses, binds and executes clients' statements.
+
+use std::net::IpAddr;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use starling_catalog::auth::change::is_of_roles;
+use starling_catalog::schema::describe::{self, ClusterDescription};
+use starling_cql_lite::ast::{BatchKind, Describe, Statement};
+use starling_cql_lite::protocol::error::CqlError;
+use starling_query::plan::{self, BindContext, BoundValue, BoundValues, Operation, Page, Prepared, ReadOperation};
+use starling_query::system::{PARTITIONER, SNITCH};
+use starling_ring::ConsistencyLevel;
+use uuid::Uuid;
+
+use super::super::View;
+use super::super::anti_entropy::AntiEntropy;
+use super::super::context::Context;
+use super::super::log::EpochLog;
+use super::audit::Draft;
+use super::call::ClientCall;
+use super::client::{
+    BatchStatement, ClientRequest, ClientResponse, ClientTicket, ColumnMetadata, Parameters, RowsMetadata, Session,
+};
+use super::coordinator::Coordinator;
+use super::metrics::OperationKind;
+use super::prepared::{self, Entry, PreparedStatements, STATEMENT_BYTES_MAX};
+use super::traces::{self, Traces};
+
+/// Maximum number of statements in one BATCH message; the protocol's count has 16 bits.
+const BATCH_STATEMENTS_MAX: usize = 65_535;
+
+/// Executes the statements of this node's clients.
+pub struct QueryProcessor {
+    pub(super) context: Arc<Context>,
+    pub(super) log: Arc<EpochLog>,
+    pub(super) anti_entropy: Arc<AntiEntropy>,
+    coordinator: Arc<Coordinator>,
+    pub(super) traces: Traces,
+    /// The prepared-statement cache.
+    pub(crate) prepared: PreparedStatements,
+}
+
+impl QueryProcessor {
+    pub(crate) fn new(
+        context: Arc<Context>,
+        log: Arc<EpochLog>,
+        anti_entropy: Arc<AntiEntropy>,
+        coordinator: Arc<Coordinator>,
+    ) -> Self {
+        let prepared = PreparedStatements::new(
+            context.config.prepared_statements_max,
+            context.config.settings.prepared_statements_cache_size.bytes as usize,
+        );
+        QueryProcessor { context, log, anti_entropy, coordinator, traces: Traces::default(), prepared }
+    }
+
+    /// Executes a client's request. The response goes to `ticket`, at once or later, exactly once.
+    pub fn process(&self, ticket: ClientTicket, session: &Session, request: ClientRequest) {
+        let mut call = ClientCall::new(ticket, &request, self.context.now().us);
+        call.audit = self.context.audit.is_some().then(|| Draft::new(session, &request));
+        let Some(view) = self.context.view() else {
+            let error = CqlError::IsBootstrapping("This node is still joining the cluster".into());
+            return call.fail(&self.context, error);
+        };
+        if let Err(error) = self.dispatch(&view, &mut call, session, request) {
+            call.fail(&self.context, error);
+        }
+    }
+
+    /// Begins the trace of a request. Returns the trace's id, a time-based UUID.
+    pub fn begin_trace(&self, client: Option<IpAddr>, request: &ClientRequest) -> Uuid {
+        self.begin_trace_of(None, client, request)
+    }
+
+    /// Begins the trace of a request by this role, which only it and superusers see.
+    pub fn begin_trace_of(&self, role: Option<String>, client: Option<IpAddr>, request: &ClientRequest) -> Uuid {
+        let platform = &self.context.platform;
+        let random = (u128::from(platform.random()) << 64) | u128::from(platform.random());
+        let description = traces::describe(request, &self.prepared);
+        self.traces.begin(role, client, description, random, platform.wall_us(), platform.monotonic_us())
+    }
+
+    /// Ends the trace of a request that has been answered.
+    pub fn end_trace(&self, id: Uuid) {
+        self.traces.end(id, self.context.platform.monotonic_us());
+    }
+
+    fn dispatch(
+        &self,
+        view: &Arc<View>,
+        call: &mut ClientCall,
+        session: &Session,
+        request: ClientRequest,
+    ) -> Result<(), CqlError> {
+        if let Some(stamp) = request.stamp() {
+            self.context.clock.follow_client(stamp)?;
+        }
+        match request {
+            ClientRequest::Query { text, parameters } => {
+                note(call, |draft| draft.add_text(&text));
+                let keyspace = parameters.keyspace.clone().or_else(|| session.keyspace());
+                let prepared = prepared::parse(view, keyspace.as_deref(), &text)?;
+                self.run(view, call, session, &prepared, parameters)
+            }
+            ClientRequest::Prepare { text, keyspace } => {
+                note(call, |draft| draft.add_text(&text));
+                session.with_grants(view, |_| Ok(()))?;
+                let keyspace = keyspace.or_else(|| session.keyspace());
+                let (id, Entry { prepared, metadata_id, .. }) = self.prepared.prepare(view, keyspace, &text, None)?;
+                call.take().respond(&self.context, ClientResponse::Prepared { id, metadata_id, prepared });
+                Ok(())
+            }
+            ClientRequest::Execute { id, metadata_id, mut parameters } => {
+                let entry = self.prepared.current(view, &id)?;
+                note(call, |draft| draft.add_prepared(&entry.text));
+                parameters.descriptions = match metadata_id {
+                    Some(known) if *known != entry.metadata_id[..] => ColumnMetadata::Changed(entry.metadata_id),
+                    None if !entry.columns_are_known() => ColumnMetadata::Full,
+                    _ => parameters.descriptions,
+                };
+                self.run(view, call, session, &entry.prepared, parameters)
+            }
+            ClientRequest::Batch { kind, statements, parameters } => {
+                self.run_batch(view, call, session, kind, statements, &parameters)
+            }
+        }
+    }
+
+    /// What binding needs besides the values. If the statement `writes`, this issues its timestamp, which fails while
+    /// this node's clock is wrong.
+    fn bind_context(&self, parameters: &Parameters, writes: bool) -> Result<BindContext, CqlError> {
+        let platform = &self.context.platform;
+        let now_us = platform.wall_us();
+        let stamp = if writes { self.context.clock.issue()? } else { 0 };
+        Ok(BindContext {
+            now_us,
+            now_s: parameters.now_s.unwrap_or_else(|| now_us.div_euclid(1_000_000)),
+            client_timestamp_us: parameters.timestamp_us,
+            stamp,
+            entropy: (u128::from(platform.random()) << 64) | u128::from(platform.random()),
+            page_size: parameters.page_size,
+            paging_state: parameters.paging_state.clone(),
+        })
+    }
+
+    fn run(
+        &self,
+        view: &Arc<View>,
+        call: &mut ClientCall,
+        session: &Session,
+        prepared: &Prepared,
+        mut parameters: Parameters,
+    ) -> Result<(), CqlError> {
+        call.operation = OperationKind::expected(prepared);
+        let sees_all = authorize(view, session, prepared)?;
+        let context = self.bind_context(&parameters, prepared.writes())?;
+        let values = std::mem::replace(&mut parameters.values, BoundValues::NONE);
+        let bound = prepared.bind(values, &context)?;
+        call.operation = OperationKind::of(&bound, prepared.is_batch());
+        let bound = match bound {
+            Operation::Truncate { statement, .. } | Operation::Other(statement) => {
+                return self.run_other(view, call, session, statement);
+            }
+            bound => bound,
+        };
+        let (call, level) = (call.take(), parameters.consistency);
+        match bound {
+            Operation::Write(write) => self.coordinator.write(view, call, write, level),
+            Operation::ReadThenWrite(pending) => self.coordinator.read_then_write(view, call, pending, level),
+            Operation::Read(mut read) => {
+                if !sees_all {
+                    read.mask();
+                }
+                self.read(view, call, session, *read, level, parameters.descriptions);
+            }
+            Operation::Use(keyspace) => {
+                session.set_keyspace(&keyspace);
+                call.respond(&self.context, ClientResponse::SetKeyspace(keyspace));
+            }
+            Operation::Truncate { .. } | Operation::Other(_) => {}
+        }
+        Ok(())
+    }
+
+    /// Runs a statement that is about no data: DESCRIBE, LIST, and changes of schema and roles.
+    fn run_other(
+        &self,
+        view: &View,
+        call: &mut ClientCall,
+        session: &Session,
+        statement: Arc<Statement>,
+    ) -> Result<(), CqlError> {
+        let answer = match &*statement {
+            Statement::Describe(wanted) => describe(view, session.keyspace().as_deref(), wanted)?,
+            Statement::ListRoles(_)
+            | Statement::ListUsers
+            | Statement::ListSuperusers
+            | Statement::ListPermissions(_) => self.list_roles(view, session, &statement)?,
+            other if is_of_roles(other) => return self.change_roles(view, call, session, statement),
+            _ => return self.change_schema(view, call, session, statement),
+        };
+        call.take().respond(&self.context, answer);
+        Ok(())
+    }
+
+    fn read(
+        &self,
+        view: &Arc<View>,
+        call: ClientCall,
+        session: &Session,
+        read: ReadOperation,
+        level: ConsistencyLevel,
+        descriptions: ColumnMetadata,
+    ) {
+        if read.is_virtual() {
+            let response = self.read_system_table(view, session, read, descriptions);
+            return call.respond(&self.context, response.unwrap_or_else(ClientResponse::Error));
+        }
+        self.coordinator.read(view, call, read, level, descriptions);
+    }
+
+    fn run_batch(
+        &self,
+        view: &Arc<View>,
+        call: &mut ClientCall,
+        session: &Session,
+        kind: BatchKind,
+        statements: Vec<(BatchStatement, Vec<BoundValue>)>,
+        parameters: &Parameters,
+    ) -> Result<(), CqlError> {
+        if statements.len() > BATCH_STATEMENTS_MAX {
+            return Err(CqlError::invalid("too many statements in one batch"));
+        }
+        let keyspace = parameters.keyspace.clone().or_else(|| session.keyspace());
+        let mut parts = Vec::with_capacity(statements.len());
+        let mut text_bytes = 0;
+        for (statement, values) in statements {
+            let prepared = match statement {
+                BatchStatement::Text(text) if text_bytes + text.len() > STATEMENT_BYTES_MAX => {
+                    return Err(CqlError::Invalid(format!(
+                        "the statements of the batch have more than {STATEMENT_BYTES_MAX} bytes; prepare them"
+                    )));
+                }
+                BatchStatement::Text(text) => {
+                    text_bytes += text.len();
+                    note(call, |draft| draft.add_text(&text));
+                    Arc::new(prepared::parse(view, keyspace.as_deref(), &text)?)
+                }
+                BatchStatement::Prepared(id) => {
+                    let entry = self.prepared.current(view, &id)?;
+                    note(call, |draft| draft.add_prepared(&entry.text));
+                    entry.prepared
+                }
+            };
+            authorize(view, session, &prepared)?;
+            parts.push((prepared, values));
+        }
+        let context = self.bind_context(parameters, true)?;
+        let parts = parts.iter().map(|(prepared, values)| (&**prepared, values.clone())).collect();
+        let level = parameters.consistency;
+        match plan::bind_batch(kind, parts, &context)? {
+            Operation::Write(write) => self.coordinator.write(view, call.take(), write, level),
+            Operation::ReadThenWrite(pending) => self.coordinator.read_then_write(view, call.take(), pending, level),
+            other => return Err(CqlError::Server(format!("a batch came to {other:?}"))),
+        }
+        Ok(())
+    }
+}
+
+/// Notes something of the request for the audit log, if there is one.
+fn note(call: &mut ClientCall, write: impl FnOnce(&mut Draft)) {
+    if let Some(draft) = &mut call.audit {
+        write(draft);
+    }
+}
+
+/// Checks whether the client may read and write the statement's tables. Returns whether it may see the values of masked
+/// columns.
+fn authorize(view: &View, session: &Session, prepared: &Prepared) -> Result<bool, CqlError> {
+    session.with_grants(view, |grants| {
+        if grants.is_superuser {
+            return Ok(true);
+        }
+        prepared.check_tables(|permission, table| grants.check_table(permission, table))?;
+        prepared.masked().map_or(Ok(true), |(table, restricted)| grants.check_masked(table, restricted))
+    })
+}
+
+fn describe(view: &View, keyspace: Option<&str>, wanted: &Describe) -> Result<ClientResponse, CqlError> {
+    let cluster =
+        ClusterDescription { cluster_name: &view.metadata.cluster_name, partitioner: PARTITIONER, snitch: SNITCH };
+    let described = describe::describe(view.schema(), keyspace, wanted, &cluster)?;
+    let cells = described.rows.into_iter().flatten().map(|text| Some(Bytes::from(text))).collect();
+    let page = Page { width: described.columns.len(), cells, paging_state: None };
+    Ok(ClientResponse::Rows {
+        metadata: RowsMetadata::Text(described.columns),
+        page,
+        descriptions: ColumnMetadata::Full,
+    })
+}

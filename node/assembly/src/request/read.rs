@@ -1,0 +1,419 @@
+//! Reads of clients. A read runs as one or more commands, each at the consistency level, until the page is full.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use starling_catalog::schema::TableOptions;
+use starling_cluster::LogPosition;
+use starling_coordinate::{Instant, Latencies, Order, ReadCoordination, ReadPlan, errors, plan_joint_read, plan_read};
+use starling_cql_lite::protocol::error::CqlError;
+use starling_message::Fence;
+use starling_query::plan::{PendingWrite, ReadOperation, ReadProgress};
+use starling_ring::placement::Placement;
+use starling_ring::requirement::Scope;
+use starling_ring::{ConsistencyLevel, ReplicationStrategy, Requirement, Token, Unavailable};
+use starling_storage::model::{ReadCommand, ReadResult, ReadTarget, TableRef};
+
+use super::super::View;
+use super::super::context::Context;
+use super::super::view::{Ranges, token_of};
+use super::call::ClientCall;
+use super::client::{ClientResponse, ColumnMetadata, RowsMetadata};
+use super::coordinator::Coordinator;
+use super::metrics::Locality;
+use super::shard::{Ended, InFlight, Shard};
+use super::turn::WorkBatch;
+use super::write::{with_planted_bug, written_replicas};
+
+/// A read under way, between and during its commands.
+pub struct ReadRun {
+    call: ClientCall,
+    view: Arc<View>,
+    keyspace: String,
+    requirement: Requirement,
+    purpose: Purpose,
+    deadline_ms: u64,
+    /// End of the token range that the present command covers, if it is a scan.
+    covered_to: Option<Token>,
+    speculated: u32,
+    /// A table whose replicas returned different data.
+    differing: Option<TableRef>,
+    is_arrival_counted: bool,
+}
+
+/// What a read is for.
+#[allow(clippy::large_enum_variant, reason = "the run that holds it is boxed, and most are of the large kind")]
+enum Purpose {
+    /// Rows for a client.
+    Rows(ReadProgress, ColumnMetadata),
+    /// The contents of lists that a write depends on, and the consistency level of that write.
+    Lists(Box<PendingWrite>, ConsistencyLevel),
+}
+
+impl ReadRun {
+    /// Adds up the speculative reads and digest mismatches of a command that has ended.
+    pub fn note(&mut self, read: &ReadCoordination) {
+        self.speculated += read.speculated;
+        self.differing = read.mismatched.then_some(read.table()).or(self.differing);
+    }
+
+    /// Moves the read to the newest view, to restart its present command.
+    pub fn renew(&mut self, view: Arc<View>) -> Result<(), CqlError> {
+        self.requirement = requirement(&view, &self.keyspace, self.requirement.level())?;
+        self.view = view;
+        Ok(())
+    }
+
+    /// The next command, limited to a token range with one set of replicas; `None` if the page is complete.
+    fn next_command(&mut self, context: &Context) -> Option<ReadCommand> {
+        let mut command = match &self.purpose {
+            Purpose::Rows(progress, _) => progress.next_command()?,
+            Purpose::Lists(pending, _) => pending.next_command()?,
+        };
+        command.gc_grace_s = context.settled.grace_s(command.gc_grace_s, command.now_s);
+        self.covered_to = None;
+        if let ReadTarget::TokenRange { start, end } = command.target {
+            let end = end_of_same_replicas(&self.view, &self.keyspace, start, end);
+            command.target = ReadTarget::TokenRange { start, end };
+            self.covered_to = Some(end);
+        }
+        Some(command)
+    }
+
+    /// Adapts the requirement to the range of the next command, if its replicas are being changed: where those that a changed
+    /// replication wants are not complete, the old one counts.
+    fn follow_movement(&mut self, ranges: &Ranges, token: Token) -> Result<(), CqlError> {
+        if ranges.is_moving() {
+            let level = self.requirement.level();
+            self.requirement = match ranges.movement(token) {
+                Some(movement) => requirement_for(&self.view, &movement.from.replication, level)?,
+                None => requirement(&self.view, &self.keyspace, level)?,
+            };
+        }
+        Ok(())
+    }
+
+    /// Whom to ask. `liveness` is the view that tells who is alive.
+    fn plan(
+        &self,
+        liveness: &View,
+        ranges: &Ranges,
+        token: Token,
+        latencies: &Latencies,
+        spread: u64,
+    ) -> Result<ReadPlan, Unavailable> {
+        let view = &*self.view;
+        let Some(movement) = ranges.movement(token).filter(|movement| movement.is_joint) else {
+            let is_alive = |index| liveness.is_alive(index);
+            let (topology, replicas) = (view.topology(), ranges.read().replicas(token));
+            return plan_read(topology, replicas, view.local_index, &self.requirement, latencies, spread, &is_alive);
+        };
+        // The level fits, as it does with the old replication.
+        let new = requirement_for(view, &movement.to.replication, self.requirement.level());
+        let new = new.unwrap_or_else(|_| self.requirement.clone());
+        plan_joint_read(written_replicas(liveness, ranges, token), &self.requirement, new)
+    }
+
+    /// Begins a command, with read repair and speculative reads as the table's options say.
+    fn coordinate(
+        &self,
+        command: ReadCommand,
+        plan: ReadPlan,
+        shard: &Shard,
+        now: Instant,
+        orders: &mut Vec<Order>,
+    ) -> ReadCoordination {
+        let options = self.view.table(command.table.id).map(|table| &table.options);
+        let live_only = lists_live_rows(&self.view, &command, &plan);
+        let plan = ReadPlan { repairs: options.is_none_or(TableOptions::repairs_reads), live_only, ..plan };
+        let p99_ms = plan.speculation_delay_ms(&shard.latencies, &shard.speculation);
+        let (command, requirement) = (Arc::new(command), self.requirement.clone());
+        let mut read = ReadCoordination::start(command, plan, requirement, now, self.deadline_ms, p99_ms, orders);
+        read.follow(options.map(TableOptions::speculative_retry).unwrap_or_default(), now, orders);
+        read
+    }
+
+    /// Whether this node's own answer is all that the level needs.
+    fn is_answered_alone(&self, ranges: &Ranges, replicas: &[u16], token: Token) -> bool {
+        self.requirement.required() == 1
+            && !matches!(self.requirement.scope(), Scope::Each(_))
+            && replicas.contains(&self.view.local_index)
+            && ranges.movement(token).is_none_or(|movement| !movement.is_joint)
+    }
+
+    /// Adapts the requirement to the next command's keyspace: a batch may depend on lists of several keyspaces.
+    fn change_keyspace(&mut self) -> Result<(), CqlError> {
+        let Purpose::Lists(pending, level) = &self.purpose else { return Ok(()) };
+        let next = pending.table().map(|table| &table.keyspace).filter(|name| **name != self.keyspace);
+        if let Some(keyspace) = next.cloned() {
+            self.requirement = requirement(&self.view, &keyspace, *level)?;
+            self.keyspace = keyspace;
+        }
+        Ok(())
+    }
+
+    /// Reads of this node's own data may never wait, and so never meet a timer: the timeout is checked here.
+    fn check_deadline(&self, now: Instant) -> Result<(), CqlError> {
+        if now.us / 1_000 >= self.deadline_ms {
+            return Err(CqlError::read_timeout(self.requirement.level(), 0, self.requirement.required(), false));
+        }
+        Ok(())
+    }
+
+    /// Counts whether a read of one partition arrived at a replica of it, once for all its commands.
+    fn count_arrival(&mut self, context: &Context, is_local: bool) {
+        if !std::mem::replace(&mut self.is_arrival_counted, true) {
+            self.call.count_arrival(context, if is_local { Locality::Local } else { Locality::Remote });
+        }
+    }
+}
+
+impl Coordinator {
+    /// Executes a SELECT.
+    pub fn read(
+        &self,
+        view: &Arc<View>,
+        call: ClientCall,
+        operation: ReadOperation,
+        level: ConsistencyLevel,
+        descriptions: ColumnMetadata,
+    ) {
+        if let Err(error) = self.context.clock.check() {
+            return call.fail(&self.context, error);
+        }
+        if level.is_serial() {
+            // A quorum read would return the same rows, but promise less.
+            let message =
+                format!("Consistency level {level} is not supported yet: there are no lightweight transactions");
+            return call.fail(&self.context, CqlError::Invalid(message));
+        }
+        let keyspace = operation.table().keyspace.clone();
+        let purpose = Purpose::Rows(ReadProgress::new(operation), descriptions);
+        self.begin_read(view, call, keyspace, level, purpose);
+    }
+
+    /// Reads the lists that a write depends on, then writes; both at the consistency level, as in Cassandra.
+    pub fn read_then_write(
+        &self,
+        view: &Arc<View>,
+        call: ClientCall,
+        pending: Box<PendingWrite>,
+        level: ConsistencyLevel,
+    ) {
+        if level == ConsistencyLevel::Any {
+            let message =
+                format!("A write that depends on what a list holds reads it, and consistency {level} has no reads");
+            return call.fail(&self.context, CqlError::Invalid(message));
+        }
+        let Some(keyspace) = pending.table().map(|table| table.keyspace.clone()) else {
+            return self.write_after_read(view, call, pending, level);
+        };
+        self.begin_read(view, call, keyspace, level, Purpose::Lists(pending, level));
+    }
+
+    fn begin_read(
+        &self,
+        view: &Arc<View>,
+        call: ClientCall,
+        keyspace: String,
+        level: ConsistencyLevel,
+        purpose: Purpose,
+    ) {
+        let context = &*self.context;
+        let requirement = match requirement(view, &keyspace, level) {
+            Ok(requirement) => requirement,
+            Err(error) => {
+                return call.fail(context, error);
+            }
+        };
+        let settings = &context.config.settings;
+        let (timeout_ms, is_arrival_counted) = match &purpose {
+            Purpose::Rows(rows, _) if rows.operation().is_single_partition() => {
+                (settings.read_request_timeout.ms, false)
+            }
+            Purpose::Rows(rows, _) => {
+                call.count_arrival(context, Locality::Several);
+                let is_scan = rows.operation().is_scan();
+                (if is_scan { settings.range_request_timeout.ms } else { settings.read_request_timeout.ms }, true)
+            }
+            // Its write counts the request.
+            Purpose::Lists(..) => (settings.read_request_timeout.ms, true),
+        };
+        let run = ReadRun {
+            deadline_ms: call.began_us / 1_000 + timeout_ms,
+            is_arrival_counted,
+            call,
+            view: view.clone(),
+            keyspace,
+            requirement,
+            purpose,
+            covered_to: None,
+            speculated: 0,
+            differing: None,
+        };
+        let mut turn = WorkBatch::default();
+        self.next_read(Box::new(run), &mut turn);
+        self.finish(turn);
+    }
+
+    /// Takes the result of a read command that has ended.
+    pub(super) fn on_command_read(
+        &self,
+        mut run: Box<ReadRun>,
+        outcome: Result<ReadResult, CqlError>,
+        turn: &mut WorkBatch,
+    ) {
+        let fed = outcome.and_then(|result| match &mut run.purpose {
+            Purpose::Rows(progress, _) => progress.feed(result, run.covered_to),
+            Purpose::Lists(pending, _) => pending.feed(&result),
+        });
+        match fed {
+            Ok(()) => self.next_read(run, turn),
+            Err(error) => self.finish_read(*run, Err(error)),
+        }
+    }
+
+    /// Begins the next command of a read, or ends the read.
+    pub(super) fn next_read(&self, mut run: Box<ReadRun>, turn: &mut WorkBatch) {
+        let Some(command) = run.next_command(&self.context) else {
+            return self.finish_read(*run, Ok(()));
+        };
+        let now = self.context.now();
+        turn.note(now);
+        if let Err(error) = run.change_keyspace().and_then(|()| run.check_deadline(now)) {
+            return self.finish_read(*run, Err(error));
+        }
+        let view = run.view.clone();
+        let Some(ranges) = view.ranges(&run.keyspace) else {
+            return self.finish_read(*run, Err(CqlError::invalid("the keyspace was dropped meanwhile")));
+        };
+        let token = token_of(&command.target);
+        if let Err(error) = run.follow_movement(ranges, token) {
+            return self.finish_read(*run, Err(error));
+        }
+        let replicas = ranges.read().replicas(token);
+        run.count_arrival(&self.context, replicas.contains(&view.local_index));
+        // Uses the liveness of the newest view: the read may have waited for its earlier commands.
+        let current = self.context.view();
+        let liveness = current.as_ref().filter(|c| c.metadata.position == view.metadata.position).unwrap_or(&view);
+        let fence = view.read_fence(ranges, &command.target);
+        if run.is_answered_alone(ranges, replicas, token)
+            && let Some(result) = self.read_alone(fence, &command, turn)
+        {
+            return turn.ended.push(Ended::Read(run, Ok(result)));
+        }
+        let spread = self.context.platform.random();
+        let shard = self.pick_shard();
+        let mut orders = Vec::new();
+        let started = {
+            let mut shard = self.shards[shard].lock();
+            match run.plan(liveness, ranges, token, &shard.latencies, spread) {
+                Err(unavailable) => Err((run, errors::unavailable(unavailable))),
+                // A keyspace with a replication factor of 0 here has no replicas that could answer.
+                Ok(plan) if plan.contacts.is_empty() => {
+                    let level = run.requirement.level();
+                    Err((run, CqlError::unavailable(level, 1, 0)))
+                }
+                Ok(_) if shard.operation_count() >= self.context.config.operations_per_shard_max => {
+                    Err((run, self.overloaded()))
+                }
+                Ok(plan) => {
+                    let plan = ReadPlan { fence, ..plan };
+                    let read = run.coordinate(command, plan, &shard, now, &mut orders);
+                    Ok(shard.insert(InFlight::Read(Box::new(read), run)))
+                }
+            }
+        };
+        match started {
+            Ok((id, at_ms)) => {
+                self.context.platform.wake_at(shard, at_ms);
+                self.carry_out(id, orders, turn);
+            }
+            Err((run, error)) => self.finish_read(*run, Err(error)),
+        }
+    }
+
+    /// Reads what this node alone may answer, without the bookkeeping for other replicas' answers. `None`: it has to be done with
+    /// it, as it takes long or cannot be answered now.
+    fn read_alone(&self, fence: Fence, command: &ReadCommand, turn: &mut WorkBatch) -> Option<ReadResult> {
+        if turn.deferral().is_some() || command.is_scan() {
+            return None;
+        }
+        let mut position = LogPosition::ZERO;
+        let owner = self.context.check_view(|view| {
+            position = view.metadata.position;
+            view.check_read(fence, self.context.local, command)
+        });
+        owner.and_then(|()| self.anti_entropy.check_read(false, command)).ok()?;
+        self.anti_entropy.note_foreground();
+        self.replica.read_alone(command, position).map_err(|deferral| turn.defer(deferral)).ok()
+    }
+
+    /// Ends a read whose commands have all ended, or one of which has failed.
+    fn finish_read(&self, run: ReadRun, outcome: Result<(), CqlError>) {
+        let context = &*self.context;
+        context.metrics.speculative_reads.fetch_add(u64::from(run.speculated), Ordering::Relaxed);
+        if let Some(table) = run.differing {
+            context.metrics.read_repairs.fetch_add(1, Ordering::Relaxed);
+            self.anti_entropy.note_differing(table);
+        }
+        match run.purpose {
+            Purpose::Rows(progress, descriptions) => {
+                let response = outcome.and_then(|()| rows(progress, descriptions));
+                run.call.respond(context, response.unwrap_or_else(ClientResponse::Error));
+            }
+            Purpose::Lists(pending, level) => match outcome {
+                // Uses the newest view: the replicas may have changed during the read.
+                Ok(()) => self.write_after_read(&context.view().unwrap_or(run.view), run.call, pending, level),
+                Err(error) => run.call.fail(context, error),
+            },
+        }
+    }
+
+    fn write_after_read(&self, view: &View, call: ClientCall, pending: Box<PendingWrite>, level: ConsistencyLevel) {
+        // The timestamp is issued after the read, so that the write is later than what was read.
+        let stamp = match self.context.clock.issue() {
+            Ok(stamp) => stamp,
+            Err(error) => return call.fail(&self.context, error),
+        };
+        match pending.finish(stamp) {
+            Ok(write) => self.write_from(view, call, write, level, self.context.now().us),
+            Err(error) => call.fail(&self.context, error),
+        }
+    }
+}
+
+/// The page of rows for the client.
+pub(super) fn rows(progress: ReadProgress, descriptions: ColumnMetadata) -> Result<ClientResponse, CqlError> {
+    let metadata = RowsMetadata::Select(progress.operation().metadata());
+    Ok(ClientResponse::Rows { metadata, page: progress.finish()?, descriptions })
+}
+
+/// How many answers a read needs from which replicas, at a consistency level.
+fn requirement(view: &View, keyspace: &str, level: ConsistencyLevel) -> Result<Requirement, CqlError> {
+    let known = view.schema().keyspaces.get(keyspace);
+    let known = known.ok_or_else(|| CqlError::Invalid(format!("Keyspace {keyspace} does not exist")))?;
+    requirement_for(view, &known.replication, level)
+}
+
+fn requirement_for(
+    view: &View,
+    replication: &ReplicationStrategy,
+    level: ConsistencyLevel,
+) -> Result<Requirement, CqlError> {
+    Requirement::for_read(level, replication, view.topology(), &view.local_datacenter)
+        .map(|requirement| with_planted_bug(requirement, view))
+        .map_err(|error| CqlError::Invalid(error.to_string()))
+}
+
+/// Whether the replicas first list only rows with something alive. While the range moves, each answer may be the only data in
+/// time.
+fn lists_live_rows(view: &View, command: &ReadCommand, plan: &ReadPlan) -> bool {
+    command.has_clustering && !command.is_scan() && plan.new_requirement.is_none() && view.metadata.can_read_live()
+}
+
+/// The furthest token up to `end` such that the range from `start` has one set of replicas.
+fn end_of_same_replicas(view: &View, keyspace: &str, start: Token, end: Token) -> Token {
+    let ranges = view.placement(keyspace).map(Placement::scan_ranges).unwrap_or_default();
+    ranges.iter().find(|(_, to, _)| *to > start).map_or(end, |(_, to, _)| end.min(*to))
+}

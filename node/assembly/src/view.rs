@@ -1,0 +1,205 @@
+//! An immutable snapshot of the cluster for requests: members, placement, schema, and which members are alive.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use parking_lot::RwLock;
+use starling_catalog::auth::Grants;
+use starling_catalog::schema::{Keyspace, Schema, Table};
+use starling_cluster::movements::{RangeMovement, RangeReplicas};
+use starling_cluster::ownership::RangeHistory;
+use starling_cluster::{Cluster, LogPosition, Metadata};
+use starling_query::system::with_system;
+use starling_ring::placement::Placement;
+use starling_ring::topology::{Topology, TopologyError};
+use starling_ring::{HostId, Token};
+use starling_storage::model::{ReadTarget, TableId};
+
+/// What is computed from one epoch of the metadata; all views of that epoch share it.
+struct Layout {
+    topology: Topology,
+    schema: Arc<Schema>,
+    schema_version: uuid::Uuid,
+    ranges: BTreeMap<String, Arc<Ranges>>,
+    /// The same [`Ranges`], by table.
+    table_ranges: BTreeMap<TableId, Arc<Ranges>>,
+    tables: BTreeMap<TableId, Arc<Table>>,
+    ranges_changed_at: LogPosition,
+    /// What roles may do, of those that have asked.
+    grants: Arc<RwLock<BTreeMap<String, Arc<Grants>>>>,
+}
+
+/// The replicas of a keyspace's token ranges, and when they last changed.
+pub(super) struct Ranges {
+    replicas: RangeReplicas,
+    pub history: RangeHistory,
+    /// The ranges whose replicas are being changed, in token order.
+    movements: Vec<RangeMovement>,
+}
+
+impl Ranges {
+    /// The replicas that reads ask.
+    pub fn read(&self) -> &Placement {
+        &self.replicas.read
+    }
+
+    /// The replicas that writes go to: while a range moves, the old and the new ones.
+    pub fn written(&self) -> &Placement {
+        self.replicas.written()
+    }
+
+    /// Whether the replicas of some range are being changed.
+    pub fn is_moving(&self) -> bool {
+        !self.movements.is_empty()
+    }
+
+    /// The ranges whose replicas are being changed, in token order.
+    pub fn movements(&self) -> &[RangeMovement] {
+        &self.movements
+    }
+
+    /// The movement of a token's range, if its replicas are being changed.
+    pub fn movement(&self, token: Token) -> Option<&RangeMovement> {
+        let at = self.movements.partition_point(|movement| movement.end < token);
+        let is_in = |movement: &&RangeMovement| movement.start < token || movement.start == Token::MIN;
+        self.movements.get(at).filter(is_in)
+    }
+}
+
+/// The cluster as one request sees it, from its start to its end.
+pub struct View {
+    /// Host id of this node.
+    pub local: HostId,
+    /// Index of this node among the topology's members.
+    pub local_index: u16,
+    /// Name of this node's datacentre.
+    pub local_datacenter: String,
+    /// The metadata (membership and schema) that the view was computed from.
+    pub metadata: Arc<Metadata>,
+    /// Whether the cluster is [expected](Cluster::expected), and not founded yet.
+    pub is_expected: bool,
+    layout: Arc<Layout>,
+    alive: Vec<bool>,
+}
+
+impl Layout {
+    fn new(metadata: &Metadata, previous: Option<&View>) -> Result<Self, TopologyError> {
+        let topology = metadata.topology()?;
+        let schema = Arc::new(with_system(&metadata.schema));
+        let ranges_of = |keyspace: &Keyspace| Ranges {
+            replicas: metadata.range_replicas(&topology, &keyspace.name, &keyspace.replication),
+            history: metadata.ownership.get(&keyspace.name).cloned().unwrap_or_default(),
+            movements: metadata.movements.get(&keyspace.name).cloned().unwrap_or_default(),
+        };
+        let ranges: BTreeMap<String, Arc<Ranges>> =
+            schema.keyspaces.values().map(|k| (k.name.clone(), Arc::new(ranges_of(k)))).collect();
+        let of_table = |table: &Arc<Table>| Some((table.table.id, ranges.get(&table.keyspace)?.clone()));
+        let table_ranges = schema.keyspaces.values().flat_map(|k| k.tables.values()).filter_map(of_table).collect();
+        let tables =
+            schema.keyspaces.values().flat_map(|k| k.tables.values()).map(|t| (t.table.id, t.clone())).collect();
+        let ranges_changed_at = ranges.values().map(|ranges| ranges.history.last_change()).max().unwrap_or_default();
+        let schema_version = metadata.schema_version();
+        let same_roles = previous.filter(|previous| Arc::ptr_eq(&previous.metadata.roles, &metadata.roles));
+        let grants = same_roles.map(|previous| previous.layout.grants.clone()).unwrap_or_default();
+        Ok(Layout { grants, schema_version, topology, schema, ranges, table_ranges, tables, ranges_changed_at })
+    }
+}
+
+impl View {
+    /// Builds the view of the cluster's present state; `None` before the node is a member. Reuses what `previous`
+    /// computed from the metadata if that has not changed.
+    pub fn build(cluster: &Cluster, previous: Option<&Arc<View>>) -> Result<Option<View>, TopologyError> {
+        let is_expected = cluster.metadata().is_none();
+        let Some(metadata) = cluster.metadata().or_else(|| cluster.expected()).cloned() else {
+            return Ok(None);
+        };
+        let layout = match previous.filter(|p| p.metadata.position == metadata.position) {
+            Some(previous) => previous.layout.clone(),
+            None => Arc::new(Layout::new(&metadata, previous.map(Arc::as_ref))?),
+        };
+        let local = cluster.host_id();
+        let topology = &layout.topology;
+        let Some((local_index, member)) = topology.index_of(local).and_then(|i| Some((i, topology.member(i)?))) else {
+            return Ok(None);
+        };
+        let local_datacenter = member.datacenter.clone();
+        let alive = topology.members().iter().map(|m| cluster.is_alive(m.host_id)).collect();
+        Ok(Some(View { local, local_index, local_datacenter, metadata, is_expected, layout, alive }))
+    }
+
+    /// What a role may do; `None` if there is no such role.
+    pub fn grants(&self, role: &str) -> Option<Arc<Grants>> {
+        if let Some(known) = self.layout.grants.read().get(role) {
+            return Some(known.clone());
+        }
+        let grants = Arc::new(Grants::of(&self.metadata.roles, role)?);
+        self.layout.grants.write().insert(role.to_owned(), grants.clone());
+        Some(grants)
+    }
+
+    /// Whether this node is leaving the cluster.
+    pub fn is_leaving(&self) -> bool {
+        self.metadata.leaving.contains(&self.local)
+    }
+
+    /// Members and their tokens.
+    pub fn topology(&self) -> &Topology {
+        &self.layout.topology
+    }
+
+    /// The schema: user keyspaces and system keyspaces.
+    pub fn schema(&self) -> &Arc<Schema> {
+        &self.layout.schema
+    }
+
+    /// Version of the schema, which drivers compare between nodes for schema agreement.
+    pub fn schema_version(&self) -> uuid::Uuid {
+        self.layout.schema_version
+    }
+
+    /// The replicas of a keyspace's token ranges that reads ask; `None` if the keyspace does not exist.
+    pub fn placement(&self, keyspace: &str) -> Option<&Placement> {
+        self.ranges(keyspace).map(Ranges::read)
+    }
+
+    /// The replicas of a keyspace's token ranges that writes go to: while a range moves, the old and the new ones.
+    pub fn written_placement(&self, keyspace: &str) -> Option<&Placement> {
+        self.ranges(keyspace).map(Ranges::written)
+    }
+
+    pub(super) fn ranges(&self, keyspace: &str) -> Option<&Ranges> {
+        self.layout.ranges.get(keyspace).map(Arc::as_ref)
+    }
+
+    pub(super) fn table_ranges(&self, table: TableId) -> Option<&Ranges> {
+        self.layout.table_ranges.get(&table).map(Arc::as_ref)
+    }
+
+    /// Position of the last entry that has changed the replicas of any range.
+    pub fn ranges_changed_at(&self) -> LogPosition {
+        self.layout.ranges_changed_at
+    }
+
+    /// A table by its numeric id.
+    pub fn table(&self, id: TableId) -> Option<&Arc<Table>> {
+        self.layout.tables.get(&id)
+    }
+
+    /// The tables of user keyspaces.
+    pub fn user_tables(&self) -> impl Iterator<Item = &Arc<Table>> {
+        self.metadata.schema.keyspaces.values().filter(|k| !k.is_virtual).flat_map(|k| k.tables.values())
+    }
+
+    /// Whether failure detection sees the member with this index alive.
+    pub fn is_alive(&self, index: u16) -> bool {
+        self.alive.get(usize::from(index)).copied().unwrap_or(false)
+    }
+}
+
+/// A token whose replicas are those of the whole read: the partition's, or the end of the range.
+pub(super) fn token_of(target: &ReadTarget) -> Token {
+    match target {
+        ReadTarget::Partition { token, .. } => *token,
+        ReadTarget::TokenRange { end, .. } => *end,
+    }
+}

@@ -1,0 +1,5 @@
+//! What a cluster defines: keyspaces and tables, roles and permissions, and the system tables. Pure.
+
+pub mod auth;
+pub mod schema;
+pub mod system;

@@ -1,0 +1,134 @@
+//! Schema: keyspaces, tables and columns, as immutable snapshots that a request keeps from start to end. Pure.
+
+pub mod change;
+pub mod describe;
+pub mod name;
+
+mod alter_table;
+mod column_type;
+mod compaction;
+pub mod create_statement;
+pub(crate) mod create_table;
+mod delta;
+pub(crate) mod error;
+mod given_property;
+mod keyspace_change;
+mod lookup;
+mod mask;
+pub mod property;
+mod record;
+mod replication;
+mod speculative_retry;
+mod storage_options;
+mod table_options;
+mod version;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use starling_cql_lite::types::CqlType;
+use starling_ring::placement::ReplicationStrategy;
+use starling_storage::model::{ColumnId, TableId, TableRef};
+use uuid::Uuid;
+
+pub use delta::SchemaDelta;
+pub use mask::{ColumnMask, MaskFunctions};
+pub use speculative_retry::SpeculativeRetry;
+pub use table_options::{CLIENT_TIMESTAMPS, ClientTimestamps};
+
+pub use change::{
+    ChangeContext, ChangeTarget, ChangeType, SchemaChange, SchemaEffect, SchemaOutcome, apply_with_masks,
+};
+
+/// All keyspaces and tables as of one entry of the epoch log.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Schema {
+    /// Keyspaces by their stored names; unquoted names are stored in lower case.
+    pub keyspaces: BTreeMap<String, Arc<Keyspace>>,
+    /// Id for the next new table; ids are never reused.
+    pub next_table_id: u32,
+}
+
+/// A keyspace.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Keyspace {
+    /// Name as stored.
+    pub name: String,
+    /// Replication strategy and factors.
+    pub replication: ReplicationStrategy,
+    /// The option `durable_writes`. It is stored and shown, but has no effect: writes always go to the commit log.
+    pub durable_writes: bool,
+    /// Whether this is a system keyspace, whose tables are computed from the node's state and read-only.
+    pub is_virtual: bool,
+    /// Tables by name.
+    pub tables: BTreeMap<String, Arc<Table>>,
+}
+
+/// The role of a column in its table.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ColumnKind {
+    /// Part of the partition key, with its position there.
+    PartitionKey(usize),
+    /// A clustering column.
+    Clustering {
+        /// Position among the clustering columns.
+        position: usize,
+        /// Whether the order is descending (CLUSTERING ORDER BY ... DESC).
+        reversed: bool,
+    },
+    /// A static column: one value per partition.
+    Static,
+    /// A regular column: one value per row.
+    Regular,
+}
+
+/// A column of a table.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Column {
+    /// Id of the column, never reused within its table.
+    pub id: ColumnId,
+    /// Name as stored.
+    pub name: String,
+    /// Its type.
+    pub cql_type: CqlType,
+    /// Role of the column.
+    pub kind: ColumnKind,
+    /// What those see who may not see its values.
+    pub mask: Option<ColumnMask>,
+}
+
+/// Options of a table (WITH clause).
+#[derive(Clone, Debug, PartialEq)]
+pub struct TableOptions {
+    /// The option `comment`.
+    pub comment: String,
+    /// `gc_grace_seconds`: age in seconds after which tombstones may be purged.
+    pub gc_grace_s: u32,
+    /// `default_time_to_live` in seconds; 0 if rows do not expire.
+    pub default_ttl_s: u32,
+    /// Other options that differ from their defaults, as CQL text by name. Most of them are only stored and shown
+    /// (compaction, caching, ...).
+    pub texts: BTreeMap<String, String>,
+}
+
+/// A table.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Table {
+    /// Name of the keyspace.
+    pub keyspace: String,
+    /// Name as stored.
+    pub name: String,
+    /// The table's UUID, as clients see it.
+    pub uuid: Uuid,
+    /// Numeric id and incarnation, which are part of the storage keys. TRUNCATE raises the incarnation.
+    pub table: TableRef,
+    /// Id for the next new column.
+    pub next_column_id: u32,
+    /// All columns: partition key, clustering columns, then static and regular columns by name.
+    pub columns: Vec<Column>,
+    /// The table's options.
+    pub options: TableOptions,
+}
+
+/// The first id for user tables; lower ones are for system tables.
+pub const FIRST_USER_TABLE_ID: TableId = TableId(1024);

@@ -1,0 +1,404 @@
+//! One connection to another node: connecting or accepting, the exchange of greetings on each lane, and receiving
+//! messages.
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result, bail};
+use bytes::BytesMut;
+use rustls::pki_types::CertificateDer;
+use starling_format::FormatVersion;
+use starling_message::{Destination, Lane};
+use starling_ring::HostId;
+use tokio::task::JoinSet;
+use uuid::Uuid;
+
+use super::hello::{self, Greeting};
+use super::lane::{BUFFER_KEPT_BYTES, LaneQueue, take_frame};
+use super::node_certificate::NodeCertificate;
+use super::tls::{CERTIFICATE_NAME, newest_format};
+use super::{Inbox, Links};
+use crate::wakeups;
+
+/// Number of messages that a lane delivers between two looks at the time. Each may read many rows. 8 to 32.
+const MESSAGES_PER_LOOK: u32 = 16;
+/// Time after which a lane's turn ends. Chunks that have come are read without a pause, so an overloaded lane would keep
+/// its thread, also from the task that sends its answers. Longer than a client's turn, so that what other nodes have begun goes before
+/// new requests: with equal turns, goodput was half of the peak. 2 to 10 ms.
+const TURN: Duration = Duration::from_millis(2);
+/// Time within which another node must complete its handshake and greeting.
+const GREETING_TIMEOUT: Duration = Duration::from_secs(2);
+/// Time without an answer after which another attempt to connect starts in parallel; it doubles with each. QUIC doubles the
+/// interval between its retransmissions, so that a node that comes up during an attempt would be reached up to a second late. A
+/// shorter time connects sooner, but sends more packets, which the socket holds for seconds while a machine that is gone does not
+/// tell its hardware address. From a round trip to `GREETING_TIMEOUT`.
+const DIAL_AGAIN_AFTER: Duration = Duration::from_millis(300);
+const READ_CHUNK_MAX_BYTES: usize = 256 << 10;
+const LANES: [Lane; 3] = Lane::ALL;
+/// QUIC error code of a connection that was closed in order.
+const ENDED: u32 = 0;
+/// QUIC error code of a refused connection; its reason is sent along.
+const REFUSED: u32 = 1;
+
+/// Reasons why this node cannot connect that are not the other node's fault.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum NotNow {
+    #[error("shutting down")]
+    ShuttingDown,
+    #[error("no address known for {0}")]
+    NoAddress(HostId),
+}
+
+/// An open connection to another node.
+pub struct Link {
+    /// Host id of the other node.
+    pub host_id: HostId,
+    /// Number of the other node's start.
+    pub generation: u64,
+    /// Id of the cluster that the other node has named in its greeting.
+    cluster_id: Option<Uuid>,
+    /// The newest format version that both nodes know, in which messages are encoded.
+    format: FormatVersion,
+    /// Whether this node's greeting named its cluster.
+    is_told: bool,
+    connection: quinn::Connection,
+    /// One queue per lane.
+    lanes: [LaneQueue; LANES.len()],
+    closed: AtomicBool,
+    /// Number of lanes that the other node has not finished.
+    reading: AtomicUsize,
+    writing: AtomicUsize,
+}
+
+impl Link {
+    fn new(connection: quinn::Connection, own: &Greeting, peer: &Greeting) -> Arc<Self> {
+        let format = own.newest_format.min(peer.newest_format);
+        Arc::new(Link {
+            host_id: peer.host_id,
+            generation: peer.generation,
+            cluster_id: peer.cluster_id,
+            format,
+            is_told: own.cluster_id.is_some(),
+            connection,
+            lanes: LANES.map(|_| LaneQueue::new(format)),
+            closed: AtomicBool::new(false),
+            reading: AtomicUsize::new(LANES.len()),
+            writing: AtomicUsize::new(LANES.len()),
+        })
+    }
+
+    /// The send queue of a lane.
+    pub fn lane(&self, lane: Lane) -> &LaneQueue {
+        &self.lanes[lane as usize]
+    }
+
+    /// Round-trip time as measured by QUIC.
+    pub fn round_trip(&self) -> Duration {
+        self.connection.rtt()
+    }
+
+    /// Bytes that are queued or being sent.
+    pub fn queued_bytes(&self) -> usize {
+        self.lanes.iter().map(LaneQueue::depth_bytes).sum()
+    }
+
+    /// Whether the connection accepts messages.
+    pub fn is_open(&self) -> bool {
+        !self.closed.load(Ordering::Acquire)
+    }
+
+    /// Whether all queued messages have arrived, or are lost.
+    pub fn is_written(&self) -> bool {
+        self.writing.load(Ordering::Acquire) == 0
+    }
+
+    /// Stops accepting messages; those already queued are still sent.
+    pub fn finish(&self) {
+        self.closed.store(true, Ordering::Release);
+        self.lanes.iter().for_each(LaneQueue::finish);
+    }
+
+    /// Closes the connection if the other node belongs to another cluster or does not know this cluster's format
+    /// version. Also ends it if neither greeting named a cluster: the next one will.
+    pub(super) fn check_cluster(&self, own: Uuid, format: FormatVersion) {
+        match self.cluster_id {
+            Some(theirs) if theirs != own => _ = self.end(REFUSED, &two_clusters(own, theirs)),
+            _ if self.format < format => _ = self.end(REFUSED, &older_release(format, self.host_id, self.format)),
+            // The greetings on the next connection will name the cluster.
+            None if !self.is_told => self.finish(),
+            _ => {}
+        }
+    }
+
+    /// Closes the connection. Returns `true` for the first call if the connection had ended because the other node was
+    /// restarted and did not know it any more.
+    pub fn close(&self) -> bool {
+        self.end(ENDED, "closed")
+    }
+
+    fn end(&self, code: u32, reason: &str) -> bool {
+        // Must be checked before the connection is closed here, which would become the reason.
+        let is_reset = matches!(self.connection.close_reason(), Some(quinn::ConnectionError::Reset));
+        let is_first = !self.closed.swap(true, Ordering::AcqRel);
+        self.lanes.iter().for_each(LaneQueue::close);
+        self.connection.close(code.into(), reason.as_bytes());
+        is_first && is_reset
+    }
+}
+
+/// Removes a connection when one of its tasks ends, for whatever reason.
+struct LaneTask {
+    links: Arc<Links>,
+    link: Arc<Link>,
+    in_order: bool,
+}
+
+impl LaneTask {
+    fn new(links: &Arc<Links>, link: &Arc<Link>) -> Self {
+        LaneTask { links: links.clone(), link: link.clone(), in_order: false }
+    }
+
+    async fn write(mut self, lane: Lane, stream: quinn::SendStream) {
+        // Higher priority for control traffic, then data, then bulk traffic. If the stream has ended, the next write
+        // will fail.
+        let _ = stream.set_priority(-(lane as i32));
+        self.link.lane(lane).write_to(stream).await;
+        self.in_order = !self.link.is_open();
+        self.link.writing.fetch_sub(1, Ordering::AcqRel);
+    }
+
+    async fn read(mut self, stream: quinn::RecvStream) {
+        match wakeups::gather_in_turns(self.links.read_lane(self.link.host_id, stream)).await {
+            // The other node is closing the connection; its other lanes may still deliver messages.
+            Ok(()) => self.in_order = self.link.reading.fetch_sub(1, Ordering::AcqRel) > 1,
+            Err(error) => tracing::debug!(peer = %self.link.host_id, "link ended: {error:#}"),
+        }
+    }
+}
+
+impl Drop for LaneTask {
+    fn drop(&mut self) {
+        let restarted = !self.in_order && self.link.close();
+        self.links.forget(&self.link);
+        if restarted {
+            self.links.figures.reset.fetch_add(1, Ordering::Relaxed);
+            self.links.dial_again(self.link.host_id);
+        }
+    }
+}
+
+type Streams = Vec<(Lane, quinn::SendStream, quinn::RecvStream)>;
+
+impl Links {
+    pub(super) async fn dial(self: &Arc<Self>, to: Destination) -> Result<()> {
+        let address = match to {
+            Destination::Address(address) => address,
+            Destination::Host(host) => {
+                let inbox = self.inbox().ok_or(NotNow::ShuttingDown)?;
+                inbox.internode_address(host).ok_or(NotNow::NoAddress(host))?
+            }
+        };
+        let connecting = tokio::time::timeout(GREETING_TIMEOUT, self.connect(address));
+        let connection = connecting.await.context("no answer")??;
+        refuse_on_error(&connection, self.check_certificate(&connection).await).with_context(|| address.to_string())?;
+        let own = self.greeting_on(&connection);
+        let greeted = tokio::time::timeout(GREETING_TIMEOUT, self.greet(&connection, &own, to));
+        let (peer, streams) = refuse_on_error(&connection, greeted.await.context("no greeting").flatten())
+            .with_context(|| address.to_string())?;
+        self.run(connection, &own, &peer, streams, Some(to));
+        Ok(())
+    }
+
+    /// Checks that the other side has a node's certificate.
+    async fn check_certificate(&self, connection: &quinn::Connection) -> Result<()> {
+        let chain = connection.peer_identity().and_then(|identity| identity.downcast::<Vec<CertificateDer<'_>>>().ok());
+        let certificate = chain.as_ref().and_then(|chain| chain.first()).context("no certificate")?;
+        let node_names = self.dialling.lock().node_names.clone();
+        NodeCertificate::parse(certificate)?.check(connection.remote_address().ip().to_canonical(), &node_names).await
+    }
+
+    fn greeting_on(&self, connection: &quinn::Connection) -> Greeting {
+        let own = self.greeting.lock().clone();
+        Greeting { newest_format: newest_format(connection, own.newest_format), ..own }
+    }
+
+    async fn connect(&self, address: SocketAddr) -> Result<quinn::Connection> {
+        let (mut attempts, mut patience) = (JoinSet::new(), DIAL_AGAIN_AFTER);
+        loop {
+            let config = self.dialling.lock().config.clone();
+            let connecting = self.endpoint.connect_with(config, address, CERTIFICATE_NAME)?;
+            attempts.spawn(connecting.into_future());
+            if let Ok(Some(first)) = tokio::time::timeout(patience, attempts.join_next()).await {
+                // Dropping the other attempts tells the other node that they are given up.
+                return Ok(first??);
+            }
+            patience *= 2;
+        }
+    }
+
+    async fn greet(
+        &self,
+        connection: &quinn::Connection,
+        own: &Greeting,
+        to: Destination,
+    ) -> Result<(Greeting, Streams)> {
+        let mut streams = Vec::new();
+        let mut peer = None;
+        for lane in LANES {
+            let (mut send, mut recv) = connection.open_bi().await?;
+            hello::write(&mut send, lane, own).await?;
+            let (answered, greeting) = self.hear(&mut recv, own.newest_format).await?;
+            if answered != lane || peer.as_ref().is_some_and(|p: &Greeting| *p != greeting) {
+                bail!("the lanes of one link disagree about who answers");
+            }
+            check_peer(own, &greeting)?;
+            if let Destination::Host(host) = to
+                && host != greeting.host_id
+            {
+                bail!("{} is now here, not {host}", greeting.host_id);
+            }
+            peer = Some(greeting);
+            streams.push((lane, send, recv));
+        }
+        Ok((peer.context("no lanes")?, streams))
+    }
+
+    pub(super) async fn accept(self: &Arc<Self>, incoming: quinn::Incoming) -> Result<()> {
+        let address = incoming.remote_address();
+        let connection = tokio::time::timeout(GREETING_TIMEOUT, incoming)
+            .await
+            .context("no handshake")?
+            .with_context(|| address.to_string())?;
+        refuse_on_error(&connection, self.check_certificate(&connection).await).with_context(|| address.to_string())?;
+        let own = self.greeting_on(&connection);
+        let greeted = tokio::time::timeout(GREETING_TIMEOUT, self.answer_greetings(&connection, &own));
+        let (peer, streams) = refuse_on_error(&connection, greeted.await.context("no greeting").flatten())
+            .with_context(|| address.to_string())?;
+        self.run(connection, &own, &peer, streams, None);
+        Ok(())
+    }
+
+    async fn answer_greetings(&self, connection: &quinn::Connection, own: &Greeting) -> Result<(Greeting, Streams)> {
+        let mut streams: Streams = Vec::new();
+        let mut peer: Option<Greeting> = None;
+        while streams.len() < LANES.len() {
+            let (mut send, mut recv) = connection.accept_bi().await?;
+            let (lane, greeting) = self.hear(&mut recv, own.newest_format).await?;
+            if streams.iter().any(|(l, _, _)| *l == lane) || peer.as_ref().is_some_and(|p| *p != greeting) {
+                bail!("the lanes of one link disagree");
+            }
+            check_peer(own, &greeting)?;
+            hello::write(&mut send, lane, own).await?;
+            peer = Some(greeting);
+            streams.push((lane, send, recv));
+        }
+        Ok((peer.context("no lanes")?, streams))
+    }
+
+    /// Reads a greeting. The cluster that it names is noted even if the connection is then refused.
+    async fn hear(&self, stream: &mut quinn::RecvStream, newest: FormatVersion) -> Result<(Lane, Greeting)> {
+        let (lane, greeting) = hello::read(stream, newest).await?;
+        if let Some(cluster_id) = greeting.cluster_id
+            && let Some(inbox) = self.inbox()
+        {
+            inbox.on_cluster_heard(cluster_id);
+        }
+        Ok((lane, greeting))
+    }
+
+    fn run(
+        self: &Arc<Self>,
+        connection: quinn::Connection,
+        own: &Greeting,
+        peer: &Greeting,
+        streams: Streams,
+        dialled: Option<Destination>,
+    ) {
+        let link = Link::new(connection, own, peer);
+        let mut destinations = vec![Destination::Host(link.host_id)];
+        destinations.extend(dialled.filter(|d| *d != Destination::Host(link.host_id)));
+        // Registered before its tasks run, as a task that ends at once has to find it to remove it.
+        self.register(&destinations, &link);
+        // This node may have joined a cluster since its greeting.
+        let now = self.greeting.lock().clone();
+        if let Some(cluster_id) = now.cluster_id {
+            link.check_cluster(cluster_id, now.cluster_format);
+        }
+        for (lane, send, recv) in streams {
+            tokio::spawn(LaneTask::new(self, &link).write(lane, send));
+            tokio::spawn(LaneTask::new(self, &link).read(recv));
+        }
+    }
+
+    async fn read_lane(&self, from: HostId, mut stream: quinn::RecvStream) -> Result<()> {
+        let (mut buffer, mut worked) = (BytesMut::new(), Duration::ZERO);
+        while let Some(chunk) = stream.read_chunk(READ_CHUNK_MAX_BYTES, true).await? {
+            buffer.extend_from_slice(&chunk.bytes);
+            let Some(inbox) = self.inbox() else { bail!("shutting down") };
+            let mut has_more = true;
+            while has_more {
+                let began = Instant::now();
+                has_more = self.deliver_some(&*inbox, from, &mut buffer)?;
+                worked += began.elapsed();
+                if worked >= TURN {
+                    worked = Duration::ZERO;
+                    tokio::task::yield_now().await;
+                }
+            }
+            if buffer.is_empty() && buffer.capacity() > BUFFER_KEPT_BYTES {
+                buffer = BytesMut::new();
+            }
+        }
+        Ok(())
+    }
+
+    /// Delivers the first messages in the buffer. Returns whether it may have more.
+    fn deliver_some(&self, inbox: &dyn Inbox, from: HostId, buffer: &mut BytesMut) -> Result<bool> {
+        for _ in 0..MESSAGES_PER_LOOK {
+            let before = buffer.len();
+            let Some(message) = take_frame(buffer)? else { return Ok(false) };
+            let kind = message.message.kind();
+            self.figures.received[kind].fetch_add(1, Ordering::Relaxed);
+            self.figures.received_bytes[kind].fetch_add((before - buffer.len()) as u64, Ordering::Relaxed);
+            inbox.on_peer_message(from, message);
+        }
+        Ok(true)
+    }
+}
+
+fn check_peer(own: &Greeting, peer: &Greeting) -> Result<()> {
+    if peer.host_id == own.host_id {
+        bail!("{} is this node itself", peer.host_id);
+    }
+    if let (Some(own), Some(theirs)) = (own.cluster_id, peer.cluster_id)
+        && own != theirs
+    {
+        bail!(two_clusters(own, theirs));
+    }
+    for (cluster, node) in [(own, peer), (peer, own)] {
+        if node.newest_format < cluster.cluster_format {
+            bail!(older_release(cluster.cluster_format, node.host_id, node.newest_format));
+        }
+    }
+    Ok(())
+}
+
+/// The message is shown on both nodes, so it must be correct for each.
+fn older_release(needed: FormatVersion, host: HostId, newest: FormatVersion) -> String {
+    format!(
+        "the cluster writes format version {needed}, and node {host} knows versions up to {newest}: start a newer release \
+         there"
+    )
+}
+
+/// The message is shown on both nodes, so it must not say "this" or "the other".
+fn two_clusters(one: Uuid, other: Uuid) -> String {
+    format!("cluster {one} met cluster {other}: these are two clusters, whose nodes do not talk to each other")
+}
+
+/// Closes the connection if the greetings failed, and tells the other node why.
+fn refuse_on_error<T>(connection: &quinn::Connection, greeted: Result<T>) -> Result<T> {
+    greeted.inspect_err(|error| connection.close(REFUSED.into(), format!("{error:#}").as_bytes()))
+}

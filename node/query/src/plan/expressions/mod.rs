@@ -1,0 +1,14 @@
+//! Expressions: terms, literals, operators and functions, with their types and their evaluation.
+
+pub(crate) mod aggregate;
+pub(crate) mod arithmetic;
+pub(crate) mod cast;
+pub(crate) mod collection_function;
+pub(crate) mod composite;
+pub(crate) mod floor;
+pub(crate) mod function;
+pub(crate) mod json_value;
+pub(crate) mod mask;
+pub(crate) mod number;
+pub(crate) mod term;
+pub mod timeuuid;

@@ -1,0 +1,140 @@
+//! Encoding of partition keys and clustering keys.
+
+use std::borrow::Cow;
+
+use bytes::Bytes;
+use starling_catalog::schema::ColumnKind;
+use starling_cql_lite::ordered;
+use starling_cql_lite::protocol::error::CqlError;
+use starling_cql_lite::types::CqlType;
+use starling_storage::key::{self, ComponentSpec, KeyComponent};
+
+use super::errors::invalid;
+use super::names::TableInfo;
+
+/// Maximum length of a partition key and of a clustering component in bytes; the protocol counts them in 16 bits.
+pub(crate) const KEY_BYTES_MAX: usize = u16::MAX as usize;
+/// Additional bytes of each component in a composite partition key: a length of two bytes before it, and a zero after
+/// it.
+const COMPOSITE_OVERHEAD_BYTES: usize = 3;
+
+/// Encodes a partition key as Cassandra does: a single component as it is, several with lengths and end marks.
+pub(crate) fn partition_key(components: &[impl AsRef<[u8]>]) -> Result<Bytes, CqlError> {
+    if let [only] = components {
+        let only = only.as_ref();
+        if only.is_empty() {
+            return Err(invalid("Key may not be empty"));
+        }
+        check_length(only.len())?;
+        return Ok(Bytes::copy_from_slice(only));
+    }
+    let length = components.iter().map(|component| component.as_ref().len() + COMPOSITE_OVERHEAD_BYTES).sum();
+    check_length(length)?;
+    let mut out = Vec::with_capacity(length);
+    for component in components {
+        let component = component.as_ref();
+        // Checked above: the whole is shorter than 2^16.
+        out.extend_from_slice(&(component.len() as u16).to_be_bytes());
+        out.extend_from_slice(component);
+        out.push(0);
+    }
+    Ok(Bytes::from(out))
+}
+
+fn check_length(length: usize) -> Result<(), CqlError> {
+    if length > KEY_BYTES_MAX {
+        return Err(invalid(format!("Key length of {length} is longer than maximum of {KEY_BYTES_MAX}")));
+    }
+    Ok(())
+}
+
+/// The components of a partition key; `None` if the key does not have `count` of them.
+pub(crate) fn split_partition_key(key: &Bytes, count: usize) -> Option<Cow<'_, [Bytes]>> {
+    if count == 1 {
+        return Some(Cow::Borrowed(std::slice::from_ref(key)));
+    }
+    let mut components = Vec::with_capacity(count);
+    let mut at = 0_usize;
+    for _ in 0..count {
+        let length = usize::from(u16::from_be_bytes(key.get(at..at + 2)?.try_into().ok()?));
+        let start = at + 2;
+        key.get(start..start + length + 1)?;
+        components.push(key.slice(start..start + length));
+        at = start + length + 1;
+    }
+    (at == key.len()).then_some(Cow::Owned(components))
+}
+
+/// Encoding of a table's clustering columns.
+#[derive(Clone, Debug)]
+pub(crate) struct ClusteringLayout {
+    columns: Vec<(CqlType, bool)>,
+    specs: Vec<ComponentSpec>,
+}
+
+impl ClusteringLayout {
+    /// The layout of a table.
+    pub fn new(info: &TableInfo) -> ClusteringLayout {
+        let columns: Vec<(CqlType, bool)> = info
+            .clustering
+            .iter()
+            .map(|&index| {
+                let column = info.column(index);
+                let reversed = matches!(column.kind, ColumnKind::Clustering { reversed: true, .. });
+                (column.cql_type.clone(), reversed)
+            })
+            .collect();
+        let specs = columns
+            .iter()
+            .map(|(cql_type, reversed)| ComponentSpec { fixed_length: cql_type.fixed_length(), reversed: *reversed })
+            .collect();
+        ClusteringLayout { columns, specs }
+    }
+
+    /// Number of clustering columns.
+    pub fn len(&self) -> usize {
+        self.columns.len()
+    }
+
+    /// Whether a clustering column is in descending order (CLUSTERING ORDER BY DESC).
+    pub fn is_reversed(&self, position: usize) -> bool {
+        self.columns.get(position).is_some_and(|column| column.1)
+    }
+
+    /// Encodes one component so that bytes compare in clustering order. A clustering key is the concatenation of its
+    /// components.
+    pub fn component(&self, position: usize, wire: &[u8]) -> Result<Vec<u8>, CqlError> {
+        let Some((cql_type, reversed)) = self.columns.get(position) else {
+            return Err(invalid(format!("No clustering column at position {position}")));
+        };
+        if wire.len() > KEY_BYTES_MAX {
+            return Err(invalid(format!(
+                "The sum of all clustering columns is too long ({} > {KEY_BYTES_MAX})",
+                wire.len()
+            )));
+        }
+        let mut bytes = Vec::with_capacity(wire.len() + 1);
+        // The empty value has no ordered encoding: its component is empty and comes first.
+        if !wire.is_empty() {
+            ordered::encode(cql_type, wire, &mut bytes).map_err(|error| invalid(error.to_string()))?;
+        }
+        let fixed_length = cql_type.fixed_length();
+        Ok(key::compose(&[KeyComponent { bytes: &bytes, fixed_length, reversed: *reversed }]))
+    }
+
+    /// Decodes an encoded clustering key into values in wire format.
+    pub fn decode(&self, composed: &[u8]) -> Result<Vec<Bytes>, CqlError> {
+        let damaged = |error: &dyn std::fmt::Display| CqlError::Server(format!("damaged clustering key: {error}"));
+        let components = key::decompose(&self.specs, composed).map_err(|error| damaged(&error))?;
+        components
+            .iter()
+            .zip(&self.columns)
+            .map(|(component, (cql_type, _))| {
+                if component.is_empty() {
+                    return Ok(Bytes::new());
+                }
+                ordered::decode(cql_type, component).map(Bytes::from).map_err(|error| damaged(&error))
+            })
+            .collect()
+    }
+}

@@ -1,0 +1,34 @@
+//! Query planning: translates statements with their bound values into mutations and read commands, and the replicas'
+//! answers into result rows. Pure.
+//!
+//! [`prepare`] resolves a statement's names and types against a [`starling_catalog::schema::Schema`] once. [`Prepared::bind`]
+//! inserts the values and returns an [`Operation`]. [`ReadProgress`] runs a read: it returns the commands to execute
+//! and builds the page.
+
+mod elements;
+mod errors;
+mod expressions;
+mod keys;
+mod modification;
+mod names;
+mod operation;
+mod prepared;
+mod restrictions;
+mod selection;
+mod values;
+mod variables;
+
+pub(crate) use elements::virtual_table_cells;
+pub use expressions::timeuuid;
+pub use modification::pending::PendingWrite;
+pub use names::TableInfo;
+pub use operation::{Operation, TableMutation, WriteOperation};
+pub use prepared::{Prepared, bind_batch, prepare};
+pub use selection::clause::ResultColumn;
+pub(crate) use selection::column_mask::PlannerMasks;
+pub use selection::page::Page;
+pub use selection::paging::PagingState;
+pub use selection::progress::ReadProgress;
+pub use selection::read::{ReadOperation, ResultMetadata};
+pub use values::{BindContext, BoundValue, BoundValues};
+pub use variables::Variable;

@@ -1,0 +1,11 @@
+//! INSERT, UPDATE, DELETE and BATCH statements, and the mutations that they produce.
+
+pub(crate) mod assignment;
+pub(crate) mod attributes;
+pub(crate) mod batch;
+pub(crate) mod cells;
+pub(crate) mod json_insert;
+pub(crate) mod list_state;
+pub(crate) mod pending;
+pub(crate) mod statement;
+pub(crate) mod write;

@@ -1,0 +1,53 @@
+//! The result of binding a statement: what the coordinator has to execute.
+
+use std::sync::Arc;
+
+use starling_catalog::schema::Table;
+use starling_cql_lite::ast::Statement;
+use starling_cql_lite::protocol::error::WriteType;
+use starling_storage::model::Mutation;
+
+use super::modification::pending::PendingWrite;
+use super::selection::read::ReadOperation;
+
+/// A mutation with its table, whose keyspace determines the replicas.
+#[derive(Clone, Debug, PartialEq)]
+pub struct TableMutation {
+    /// The table that is written to.
+    pub table: Arc<Table>,
+    /// The mutation, which has the timestamp and stamp of the write.
+    pub mutation: Mutation,
+}
+
+/// A write, which succeeds if all its mutations are acknowledged.
+#[derive(Clone, Debug, PartialEq)]
+pub struct WriteOperation {
+    /// One mutation per partition and table; empty if there is nothing to write.
+    pub mutations: Vec<TableMutation>,
+    /// Type of the write in timeout and failure errors.
+    pub kind: WriteType,
+    /// Whether the write is a batch.
+    pub is_batch: bool,
+}
+
+/// What a bound statement does.
+#[derive(Debug)]
+pub enum Operation {
+    /// An INSERT, UPDATE, DELETE or BATCH.
+    Write(WriteOperation),
+    /// A write that depends on the contents of lists, which must be read first.
+    ReadThenWrite(Box<PendingWrite>),
+    /// A SELECT.
+    Read(Box<ReadOperation>),
+    /// USE of an existing keyspace.
+    Use(String),
+    /// TRUNCATE of an existing user table.
+    Truncate {
+        /// The table to truncate.
+        table: Arc<Table>,
+        /// The parsed statement, for the schema change.
+        statement: Arc<Statement>,
+    },
+    /// DESCRIBE, a schema change, or a statement about roles and permissions, as parsed.
+    Other(Arc<Statement>),
+}

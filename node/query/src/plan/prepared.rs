@@ -1,0 +1,274 @@
+//! Prepared statements: names and types are resolved once, values are bound for each execution.
+
+use std::sync::Arc;
+
+use starling_catalog::schema::{Schema, Table};
+use starling_cql_lite::ast::{BatchKind, Identifier, ParsedStatement, Permission, Selection, Statement};
+use starling_cql_lite::protocol::error::CqlError;
+
+use super::errors::invalid;
+use super::modification::batch::{self, BatchPlan};
+use super::modification::list_state::ListStates;
+use super::modification::pending::{self, BoundWrite, PendingWrite};
+use super::modification::statement::{self, Modification, check_writable, key_markers};
+use super::modification::write::WriteTimes;
+use super::names;
+use super::operation::Operation;
+use super::selection::clause::ResultColumn;
+use super::selection::read::ReadOperation;
+use super::selection::select::{self, SelectPlan};
+use super::values::{BindContext, BoundValue, BoundValues, Entropy};
+use super::variables::{Variable, Variables};
+
+/// A statement whose names and types are resolved against one version of the schema.
+#[derive(Clone, Debug)]
+pub struct Prepared {
+    /// The bind variables, in order.
+    pub variables: Vec<Variable>,
+    /// Indices of the variables that form the partition key, one per component, for token-aware drivers. Empty if not
+    /// all components are plain bind markers.
+    pub partition_key_indices: Vec<u16>,
+    /// Columns of the result; empty for statements without rows, and for DESCRIBE, whose columns are determined when it
+    /// runs.
+    pub columns: Vec<ResultColumn>,
+    /// The table of the variables and result columns; `None` for a BATCH over several tables, USE and schema
+    /// statements.
+    pub table: Option<Arc<Table>>,
+    /// Whether this is `SELECT *`, whose columns change with the table.
+    pub selects_all: bool,
+    /// Approximate memory of the plan, in bytes.
+    pub size_bytes: usize,
+    plan: Plan,
+}
+
+/// Measured upper bounds of a plan's memory, in bytes, per token of the statement and per bind variable or result
+/// column. The worst statements take a hundred times the size of their text.
+const TOKEN_BYTES: usize = 96;
+const COLUMN_BYTES: usize = 256;
+/// Memory of the smallest plan, in bytes.
+const PLAN_BYTES_MIN: usize = 1 << 10;
+
+#[derive(Clone, Debug)]
+enum Plan {
+    Modification(Box<Modification>),
+    Batch(Box<BatchPlan>),
+    Select(Arc<SelectPlan>),
+    Use(String),
+    Truncate(Arc<Table>, Arc<Statement>),
+    Other(Arc<Statement>),
+}
+
+/// Prepares a statement. `session`: the keyspace set by USE, if any.
+///
+/// # Errors
+/// `Invalid` for unknown names and invalid statements; `Unauthorized` for writes to system tables.
+pub fn prepare(schema: &Schema, session: Option<&str>, parsed: ParsedStatement) -> Result<Prepared, CqlError> {
+    let mut variables = Variables::new(parsed.markers.len());
+    let selects_all = matches!(&parsed.statement, Statement::Select(select) if select.selection == Selection::All);
+    let (plan, table) = match parsed.statement {
+        Statement::Select(select) => {
+            let info = Arc::new(names::table(schema, session, &select.table)?);
+            let plan = select::prepare(&info, &mut variables, &select)?;
+            (Plan::Select(Arc::new(plan)), Some(Arc::clone(&info.table)))
+        }
+        Statement::Insert(insert) => {
+            let info = Arc::new(names::table(schema, session, &insert.table)?);
+            modification_plan(statement::insert(&info, &mut variables, &insert)?)
+        }
+        Statement::Update(update) => {
+            let info = Arc::new(names::table(schema, session, &update.table)?);
+            modification_plan(statement::update(&info, &mut variables, &update)?)
+        }
+        Statement::Delete(delete) => {
+            let info = Arc::new(names::table(schema, session, &delete.table)?);
+            modification_plan(statement::delete(&info, &mut variables, &delete)?)
+        }
+        Statement::Batch(batch) => {
+            let plan = batch::prepare(schema, session, &mut variables, &batch)?;
+            let first = plan.modifications.first().map(|first| Arc::clone(&first.info.table));
+            let same =
+                |table: &Arc<Table>| plan.modifications.iter().all(|other| Arc::ptr_eq(&other.info.table, table));
+            let table = first.filter(same);
+            (Plan::Batch(Box::new(plan)), table)
+        }
+        Statement::Use(name) => (Plan::Use(existing_keyspace(schema, &name)?), None),
+        Statement::Truncate(name) => {
+            let info = names::table(schema, session, &name)?;
+            check_writable(&info)?;
+            let statement = Arc::new(Statement::Truncate(name));
+            (Plan::Truncate(Arc::clone(&info.table), statement), Some(info.table))
+        }
+        other => (Plan::Other(Arc::new(other)), None),
+    };
+    if matches!(plan, Plan::Other(_)) && !parsed.markers.is_empty() {
+        return Err(invalid("Bind variables are not allowed in this statement"));
+    }
+    let (partition_key_indices, columns) = match &plan {
+        Plan::Modification(modification) => (modification.partition_key_markers(), Vec::new()),
+        Plan::Batch(batch) if table.is_some() => {
+            let first = batch.modifications.first();
+            (first.map(Modification::partition_key_markers).unwrap_or_default(), Vec::new())
+        }
+        Plan::Select(select) => (key_markers(&select.restrictions), select.clause.columns.clone()),
+        _ => (Vec::new(), Vec::new()),
+    };
+    let type_bytes = variables.type_bytes();
+    let variables = variables.finish()?;
+    // Values from an INSERT JSON document are not bind markers of the statement.
+    let are_markers = partition_key_indices.iter().all(|index| usize::from(*index) < variables.len());
+    let partition_key_indices = if are_markers { partition_key_indices } else { Vec::new() };
+    let shown = (variables.len() + columns.len()) * COLUMN_BYTES;
+    let size_bytes = PLAN_BYTES_MIN + parsed.tokens * TOKEN_BYTES + shown + type_bytes;
+    Ok(Prepared { variables, partition_key_indices, columns, table, selects_all, size_bytes, plan })
+}
+
+fn modification_plan(modification: Modification) -> (Plan, Option<Arc<Table>>) {
+    let table = Arc::clone(&modification.info.table);
+    (Plan::Modification(Box::new(modification)), Some(table))
+}
+
+fn existing_keyspace(schema: &Schema, name: &Identifier) -> Result<String, CqlError> {
+    if !schema.keyspaces.contains_key(&name.name) {
+        return Err(invalid(format!("Keyspace '{}' does not exist", name.name)));
+    }
+    Ok(name.name.clone())
+}
+
+impl Prepared {
+    /// Whether the statement is a SELECT.
+    pub fn is_read(&self) -> bool {
+        matches!(self.plan, Plan::Select(_))
+    }
+
+    /// Warnings that are sent with every response to the statement.
+    pub fn warnings(&self) -> Vec<String> {
+        match &self.plan {
+            Plan::Select(select) => select.warnings(),
+            _ => Vec::new(),
+        }
+    }
+
+    /// Whether the statement is a BATCH.
+    pub fn is_batch(&self) -> bool {
+        matches!(self.plan, Plan::Batch(_))
+    }
+
+    /// Calls `check` for each table that the statement reads or writes, with the permission that this needs.
+    ///
+    /// # Errors
+    /// The first error of `check`.
+    pub fn check_tables(
+        &self,
+        mut check: impl FnMut(Permission, &Table) -> Result<(), CqlError>,
+    ) -> Result<(), CqlError> {
+        match &self.plan {
+            Plan::Select(select) => check(Permission::Select, &select.info.table),
+            Plan::Modification(modification) => check(Permission::Modify, &modification.info.table),
+            Plan::Batch(batch) => {
+                batch.modifications.iter().try_for_each(|part| check(Permission::Modify, &part.info.table))
+            }
+            Plan::Truncate(table, _) => check(Permission::Modify, table),
+            Plan::Use(_) | Plan::Other(_) => Ok(()),
+        }
+    }
+
+    /// The table and the restricted columns of a SELECT that shows or restricts masked columns.
+    pub fn masked(&self) -> Option<(&Table, &[String])> {
+        match &self.plan {
+            Plan::Select(select) if !select.masks.is_empty() || !select.masked_restrictions.is_empty() => {
+                Some((&select.info.table, &select.masked_restrictions))
+            }
+            _ => None,
+        }
+    }
+
+    /// Whether the statement writes: INSERT, UPDATE, DELETE or BATCH.
+    pub fn writes(&self) -> bool {
+        matches!(self.plan, Plan::Modification(_) | Plan::Batch(_))
+    }
+
+    /// Whether the statement is allowed in a BATCH message: INSERT, UPDATE or DELETE.
+    pub fn is_modification(&self) -> bool {
+        matches!(self.plan, Plan::Modification(_))
+    }
+
+    /// Binds values to the statement's variables.
+    ///
+    /// # Errors
+    /// `Invalid` for wrong values; `Protocol` for a paging state of another statement.
+    pub fn bind(&self, values: BoundValues, context: &BindContext) -> Result<Operation, CqlError> {
+        let mut values = values.resolve(&self.variables)?;
+        match &self.plan {
+            Plan::Modification(modification) => expand_json(std::iter::once(&**modification), &mut values, context)?,
+            Plan::Batch(batch) => expand_json(batch.modifications.iter(), &mut values, context)?,
+            _ => {}
+        }
+        let entropy = Entropy::new(context.entropy);
+        let environment = context.environment(&values, &entropy);
+        Ok(match &self.plan {
+            Plan::Modification(modification) if modification.reads_lists() => {
+                let write = BoundWrite::Single(modification.clone(), values);
+                Operation::ReadThenWrite(Box::new(PendingWrite::new(write, context)?))
+            }
+            Plan::Modification(modification) => {
+                Operation::Write(pending::single(modification, &environment, context, &ListStates::default())?)
+            }
+            Plan::Batch(batch) if batch.modifications.iter().any(Modification::reads_lists) => {
+                let write = BoundWrite::Batch(batch.clone(), values);
+                Operation::ReadThenWrite(Box::new(PendingWrite::new(write, context)?))
+            }
+            Plan::Batch(batch) => {
+                let times = WriteTimes::of(context);
+                Operation::Write(batch.bind(&environment, times, &ListStates::default())?)
+            }
+            Plan::Select(select) => Operation::Read(Box::new(ReadOperation::bind(select, &environment, context)?)),
+            Plan::Use(keyspace) => Operation::Use(keyspace.clone()),
+            Plan::Truncate(table, statement) => {
+                Operation::Truncate { table: Arc::clone(table), statement: Arc::clone(statement) }
+            }
+            Plan::Other(statement) => Operation::Other(Arc::clone(statement)),
+        })
+    }
+}
+
+/// Appends the values from the documents of INSERT JSON.
+fn expand_json<'a>(
+    modifications: impl Iterator<Item = &'a Modification>,
+    values: &mut Vec<BoundValue>,
+    context: &BindContext,
+) -> Result<(), CqlError> {
+    for json in modifications.filter_map(|modification| modification.json.as_ref()) {
+        let entropy = Entropy::new(context.entropy);
+        let more = json.expand(&context.environment(values, &entropy))?;
+        values.extend(more);
+    }
+    Ok(())
+}
+
+/// Binds a BATCH message of the protocol: prepared statements, each with its values.
+///
+/// # Errors
+/// As [`Prepared::bind`]; also `Invalid` for statements that a batch cannot contain, and for a logged batch over more
+/// than one partition.
+pub fn bind_batch(
+    kind: BatchKind,
+    statements: Vec<(&Prepared, Vec<BoundValue>)>,
+    context: &BindContext,
+) -> Result<Operation, CqlError> {
+    batch::check_kind(kind)?;
+    let mut parts = Vec::with_capacity(statements.len());
+    for (prepared, values) in statements {
+        let Plan::Modification(modification) = &prepared.plan else {
+            return Err(invalid("Invalid statement in batch: only UPDATE, INSERT and DELETE statements are allowed."));
+        };
+        let mut values = BoundValues::Positional(values).resolve(&prepared.variables)?;
+        expand_json(std::iter::once(&**modification), &mut values, context)?;
+        parts.push((&**modification, values));
+    }
+    if parts.iter().any(|(modification, _)| modification.reads_lists()) {
+        let parts = parts.into_iter().map(|(modification, values)| (modification.clone(), values)).collect();
+        return Ok(Operation::ReadThenWrite(Box::new(PendingWrite::new(BoundWrite::Message(kind, parts), context)?)));
+    }
+    let parts = parts.iter().map(|(modification, values)| (*modification, values.as_slice()));
+    pending::message(kind, parts, context, &ListStates::default()).map(Operation::Write)
+}

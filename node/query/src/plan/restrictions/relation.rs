@@ -1,0 +1,335 @@
+//! Restrictions of a WHERE clause, with columns and types resolved, merged by column.
+
+use starling_catalog::schema::ColumnKind;
+use starling_cql_lite::ast::{self, Operator, RelationKind};
+use starling_cql_lite::protocol::error::CqlError;
+use starling_cql_lite::types::CqlType;
+
+use super::operand::{AcceptedValues, Operand, column_choice, tuple_choice, tuple_columns, tuple_operand};
+use crate::plan::errors::invalid;
+use crate::plan::expressions::composite::element_receiver;
+use crate::plan::expressions::term::{Term, Terms};
+use crate::plan::names::TableInfo;
+use crate::plan::variables::Receiver;
+
+/// One bound of a range.
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) struct End {
+    /// Value of the bound.
+    pub operand: Operand,
+    /// Whether the value itself is included: `<=` or `>=`.
+    pub inclusive: bool,
+}
+
+/// The condition of one relation, or of two that form a range.
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) enum Condition {
+    /// Equal to one of these values.
+    AcceptedValues(AcceptedValues),
+    /// Within a range that has one or two bounds.
+    Range {
+        /// The bound of `>` or `>=`.
+        lower: Option<End>,
+        /// The bound of `<` or `<=`.
+        upper: Option<End>,
+    },
+    /// CONTAINS: a collection has this element or value.
+    Contains(Term),
+    /// CONTAINS KEY: a map has this key.
+    ContainsKey(Term),
+    /// `m[key] = value`: a map has this entry.
+    Entry {
+        /// Key of the entry.
+        key: Term,
+        /// Value of the entry.
+        value: Term,
+    },
+}
+
+/// A condition on one column, or on a tuple of clustering columns.
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) struct Restriction {
+    /// Indices of the columns in the table.
+    pub columns: Vec<usize>,
+    /// The condition.
+    pub demand: Condition,
+}
+
+impl Restriction {
+    /// Whether the condition is `=`.
+    pub fn is_equality(&self) -> bool {
+        matches!(self.demand, Condition::AcceptedValues(AcceptedValues::One(_)))
+    }
+
+    /// Whether the condition is about the elements of a collection.
+    pub fn looks_inside(&self) -> bool {
+        matches!(self.demand, Condition::Contains(_) | Condition::ContainsKey(_) | Condition::Entry { .. })
+    }
+
+    /// Whether the condition is a range.
+    pub fn is_range(&self) -> bool {
+        matches!(self.demand, Condition::Range { .. })
+    }
+}
+
+/// All restrictions of a WHERE clause.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Relations {
+    /// Restrictions on columns.
+    pub columns: Vec<Restriction>,
+    /// The restriction on the partition key's token.
+    pub token: Option<Condition>,
+}
+
+impl Relations {
+    /// Prepares a WHERE clause.
+    pub fn prepare(terms: &mut Terms<'_>, relations: &[ast::Relation]) -> Result<Relations, CqlError> {
+        let mut all = Relations::default();
+        for relation in relations {
+            all.add(terms, &relation.kind)?;
+        }
+        Ok(all)
+    }
+
+    fn add(&mut self, terms: &mut Terms<'_>, relation: &RelationKind) -> Result<(), CqlError> {
+        let info = terms.info;
+        match relation {
+            RelationKind::Column { column, operator, value } => {
+                let index = info.find(column)?;
+                check_operator(info, index, *operator, relation)?;
+                if let Operator::Contains | Operator::ContainsKey = operator {
+                    return self.contains(terms, index, *operator, value);
+                }
+                let operand = Operand::Terms(vec![terms.prepare(value, &Receiver::column(info, index))?]);
+                self.merge(info, vec![index], demand(*operator, operand)?)
+            }
+            RelationKind::In { column, values } => {
+                let index = info.find(column)?;
+                check_open_collection(info, index, "IN")?;
+                let receiver = Receiver::column(info, index);
+                let choice = column_choice(terms, values, &receiver)?;
+                self.merge(info, vec![index], Condition::AcceptedValues(choice))
+            }
+            RelationKind::Tuple { columns, operator, value } => {
+                let (indices, receivers) = tuple_columns(info, relation, columns)?;
+                let operand = tuple_operand(terms, value, &receivers)?;
+                self.merge(info, indices, demand(*operator, operand)?)
+            }
+            RelationKind::TupleIn { columns, values } => {
+                let (indices, receivers) = tuple_columns(info, relation, columns)?;
+                let choice = tuple_choice(terms, values, &receivers)?;
+                self.merge(info, indices, Condition::AcceptedValues(choice))
+            }
+            RelationKind::Token { columns, operator, value } => {
+                check_token(info, columns)?;
+                let receiver = Receiver::new("partition key token", CqlType::BigInt);
+                let operand = Operand::Terms(vec![terms.prepare(value, &receiver)?]);
+                let demand = demand(*operator, operand)?;
+                let name = format!("token({})", info.names(&info.partition_key));
+                self.token = Some(match self.token.take() {
+                    None => demand,
+                    Some(earlier) => combine(&name, earlier, demand)?,
+                });
+                Ok(())
+            }
+            RelationKind::IsNotNull { column } => {
+                info.find(column)?;
+                Err(invalid(format!("Unsupported restriction: {column} IS NOT NULL")))
+            }
+            RelationKind::Element { column, key, operator, value } => {
+                let index = info.find(column)?;
+                let name = &info.column(index).name;
+                let (keys, values) = entry_receivers(info, index, *operator)?;
+                let (key, value) = (terms.prepare(key, &keys)?, terms.prepare(value, &values)?);
+                self.inside(name, index, Condition::Entry { key, value })
+            }
+            RelationKind::Expression { index, .. } => {
+                Err(invalid(format!("Invalid index expression: no index {index}")))
+            }
+        }
+    }
+
+    fn contains(
+        &mut self,
+        terms: &mut Terms<'_>,
+        index: usize,
+        operator: Operator,
+        value: &ast::Term,
+    ) -> Result<(), CqlError> {
+        let name = &terms.info.column(index).name;
+        let of_key = operator == Operator::ContainsKey;
+        let element = match terms.info.column(index).cql_type.unfrozen() {
+            CqlType::Map(key, _) if of_key => key,
+            CqlType::List(element) | CqlType::Set(element) | CqlType::Map(_, element) if !of_key => element,
+            _ => return Err(invalid(format!("Cannot use CONTAINS KEY on non-map column {name}"))),
+        };
+        let term = terms.prepare(value, &element_receiver(if of_key { "key" } else { "value" }, name, element))?;
+        self.inside(name, index, if of_key { Condition::ContainsKey(term) } else { Condition::Contains(term) })
+    }
+
+    /// Adds a condition on a collection's elements. A column can have several of them, but no other conditions with
+    /// them.
+    fn inside(&mut self, name: &str, index: usize, demand: Condition) -> Result<(), CqlError> {
+        if self.columns.iter().any(|other| other.columns.contains(&index) && !other.looks_inside()) {
+            return Err(only_inside(name));
+        }
+        self.columns.push(Restriction { columns: vec![index], demand });
+        Ok(())
+    }
+
+    fn merge(&mut self, info: &TableInfo, columns: Vec<usize>, demand: Condition) -> Result<(), CqlError> {
+        let shares = |other: &&mut Restriction| other.columns.iter().any(|column| columns.contains(column));
+        let Some(earlier) = self.columns.iter_mut().find(shares) else {
+            self.columns.push(Restriction { columns, demand });
+            return Ok(());
+        };
+        if earlier.looks_inside() {
+            return Err(only_inside(&info.names(&columns)));
+        }
+        let shared: Vec<usize> = columns.iter().filter(|column| earlier.columns.contains(column)).copied().collect();
+        let name = info.names(&shared);
+        // Tuples of different lengths can be combined if they start with the same column, as in (a, b) > (1, 2) AND (a)
+        // < (5).
+        let starts_alike = earlier.columns.first() == columns.first();
+        if !starts_alike && earlier.is_range() && matches!(demand, Condition::Range { .. }) {
+            // The common columns begin with the later of the two first columns.
+            let first = info.names(shared.get(..1).unwrap_or_default());
+            return Err(invalid(format!(
+                "Column \"{first}\" cannot be restricted by two inequalities not starting with the same column"
+            )));
+        }
+        earlier.demand = combine(&name, earlier.demand.clone(), demand)?;
+        if columns.len() > earlier.columns.len() {
+            earlier.columns = columns;
+        }
+        Ok(())
+    }
+}
+
+fn check_operator(info: &TableInfo, index: usize, operator: Operator, relation: &RelationKind) -> Result<(), CqlError> {
+    let column = info.column(index);
+    let name = &column.name;
+    match operator {
+        Operator::NotEq => Err(invalid(format!("Unsupported \"!=\" relation: {relation}"))),
+        Operator::Like => Err(invalid(format!(
+            "LIKE restriction is only supported on properly indexed columns. {relation} is not valid."
+        ))),
+        Operator::Contains if column.cql_type.is_collection() => Ok(()),
+        Operator::Contains => Err(invalid(format!("Cannot use CONTAINS on non-collection column {name}"))),
+        // Checked in `contains`.
+        Operator::ContainsKey => Ok(()),
+        _ if column.cql_type.is_multi_cell() => check_open_collection(info, index, operator.as_str()),
+        Operator::Eq => Ok(()),
+        _ if matches!(column.cql_type, CqlType::Duration) => {
+            Err(invalid("Slice restrictions are not supported on duration columns"))
+        }
+        _ => Ok(()),
+    }
+}
+
+fn check_open_collection(info: &TableInfo, index: usize, operator: &str) -> Result<(), CqlError> {
+    let column = info.column(index);
+    if !column.cql_type.is_multi_cell() {
+        return Ok(());
+    }
+    Err(invalid(format!(
+        "Collection column '{}' ({}) cannot be restricted by a '{operator}' relation",
+        column.name, column.cql_type
+    )))
+}
+
+fn only_inside(name: &str) -> CqlError {
+    invalid(format!(
+        "Collection column {name} can only be restricted by CONTAINS, CONTAINS KEY, or map-entry equality if it already \
+         restricted by one of those"
+    ))
+}
+
+/// Names and types by which the key and value of `m[key] = value` are checked.
+fn entry_receivers(info: &TableInfo, index: usize, operator: Operator) -> Result<(Receiver, Receiver), CqlError> {
+    let column = info.column(index);
+    let name = &column.name;
+    let (key, value) = match &column.cql_type {
+        CqlType::Map(key, value) => (key, value),
+        other => {
+            return Err(invalid(match other.unfrozen() {
+                CqlType::List(_) => {
+                    format!("Indexes on list entries ({name}[index] = value) are not currently supported.")
+                }
+                CqlType::Map(..) => {
+                    format!("Map-entry equality predicates on frozen map column {name} are not supported")
+                }
+                _ => format!("Column {name} cannot be used as a map"),
+            }));
+        }
+    };
+    if operator != Operator::Eq {
+        return Err(invalid("Only EQ relations are supported on map entries"));
+    }
+    Ok((element_receiver("key", name, key), element_receiver("value", name, value)))
+}
+
+fn demand(operator: Operator, operand: Operand) -> Result<Condition, CqlError> {
+    let end = |inclusive| Some(End { operand: operand.clone(), inclusive });
+    Ok(match operator {
+        Operator::Eq => Condition::AcceptedValues(AcceptedValues::One(operand)),
+        Operator::Gt => Condition::Range { lower: end(false), upper: None },
+        Operator::GtEq => Condition::Range { lower: end(true), upper: None },
+        Operator::Lt => Condition::Range { lower: None, upper: end(false) },
+        Operator::LtEq => Condition::Range { lower: None, upper: end(true) },
+        other => return Err(invalid(format!("Unsupported operator {} here", other.as_str()))),
+    })
+}
+
+fn combine(name: &str, earlier: Condition, later: Condition) -> Result<Condition, CqlError> {
+    // If two relations contradict each other, the error names the earlier one.
+    let (a, b) = match earlier {
+        Condition::AcceptedValues(choice) => {
+            let what = match choice {
+                AcceptedValues::One(_) => "an Equal",
+                AcceptedValues::Any(_) | AcceptedValues::List(_) | AcceptedValues::Tuples(_) => "a IN",
+            };
+            return Err(invalid(format!(
+                "{name} cannot be restricted by more than one relation if it includes {what}"
+            )));
+        }
+        Condition::Range { lower, upper } => (lower, upper),
+        Condition::Contains(_) | Condition::ContainsKey(_) | Condition::Entry { .. } => return Err(only_inside(name)),
+    };
+    let Condition::Range { lower: c, upper: d } = later else {
+        return Err(invalid(format!(
+            "Column \"{name}\" cannot be restricted by both an equality and an inequality relation"
+        )));
+    };
+    let twice = |side: &str| invalid(format!("More than one restriction was found for the {side} bound on {name}"));
+    if a.is_some() && c.is_some() {
+        return Err(twice("start"));
+    }
+    if b.is_some() && d.is_some() {
+        return Err(twice("end"));
+    }
+    Ok(Condition::Range { lower: a.or(c), upper: b.or(d) })
+}
+
+fn check_token(info: &TableInfo, columns: &[ast::Identifier]) -> Result<(), CqlError> {
+    let mut indices = Vec::with_capacity(columns.len());
+    for column in columns {
+        let index = info.find(column)?;
+        if !matches!(info.column(index).kind, ColumnKind::PartitionKey(_)) {
+            return Err(invalid(
+                "The token() function must be applied to all partition key components or none of them",
+            ));
+        }
+        indices.push(index);
+    }
+    if indices == info.partition_key {
+        return Ok(());
+    }
+    if indices.len() != info.partition_key.len() {
+        return Err(invalid("The token() function must be applied to all partition key components or none of them"));
+    }
+    Err(invalid(format!(
+        "The token function arguments must be in the partition key order: {}",
+        info.names(&info.partition_key)
+    )))
+}

@@ -1,0 +1,258 @@
+//! Analyses a WHERE clause: which partitions and clustering ranges it selects, and which conditions remain as filters.
+
+use starling_catalog::schema::ColumnKind;
+use starling_cql_lite::protocol::error::CqlError;
+
+use super::operand::AcceptedValues;
+use super::relation::{Condition, Relations, Restriction};
+use crate::plan::errors::{invalid, requires_filtering};
+use crate::plan::names::TableInfo;
+
+/// The kind of statement that a WHERE clause belongs to, which determines the allowed restrictions.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Purpose {
+    /// SELECT, with whether filtering is allowed.
+    Select {
+        /// Whether filtering is allowed: by ALLOW FILTERING, or because the table is virtual.
+        filtering: bool,
+    },
+    /// UPDATE, which needs the full primary key.
+    Update,
+    /// DELETE of rows, ranges or partitions.
+    Delete,
+    /// DELETE of columns, which needs the full primary key.
+    DeleteColumns,
+}
+
+impl Purpose {
+    fn name(self) -> &'static str {
+        match self {
+            Purpose::Select { .. } => "SELECT",
+            Purpose::Update => "UPDATE",
+            Purpose::Delete | Purpose::DeleteColumns => "DELETE",
+        }
+    }
+}
+
+/// The partitions that a statement selects.
+#[derive(Clone, Debug)]
+pub(crate) enum PartitionRestriction {
+    /// All combinations of these values, one choice per component of the partition key.
+    Keys(Vec<AcceptedValues>),
+    /// The partitions whose token is in a range.
+    Token(Box<Condition>),
+    /// All partitions of the table.
+    All,
+}
+
+/// An analysed WHERE clause.
+#[derive(Clone, Debug)]
+pub(crate) struct Restrictions {
+    /// The selected partitions.
+    pub partition: PartitionRestriction,
+    /// Of partitions that are given by their keys, only those are read whose token meets this.
+    pub token: Option<Condition>,
+    /// Accepted values for the first clustering columns: number of columns, and values.
+    pub prefix: Vec<(usize, AcceptedValues)>,
+    /// A range of the clustering columns after these.
+    pub range: Option<Condition>,
+    /// Number of clustering columns in `prefix` and `range`.
+    pub clustering_depth: usize,
+    /// Conditions that have to be checked on each row.
+    pub filters: Vec<Restriction>,
+    /// Columns that are restricted to a single value.
+    pub equal_columns: Vec<usize>,
+}
+
+impl Restrictions {
+    /// Analyses the restrictions of a statement.
+    pub fn new(info: &TableInfo, relations: Relations, purpose: Purpose) -> Result<Restrictions, CqlError> {
+        let equal_columns = relations
+            .columns
+            .iter()
+            .filter(|restriction| restriction.is_equality())
+            .flat_map(|restriction| restriction.columns.iter().copied())
+            .collect();
+        let mut sorted = Sorted::new(info, relations.columns);
+        let mut filters = Vec::new();
+        let (partition, token) = partition(info, &mut sorted.partition, relations.token, purpose, &mut filters)?;
+        let clustering = clustering(info, sorted.clustering, purpose, &mut filters)?;
+        let names: Vec<usize> = sorted.other.iter().flat_map(|other| other.columns.iter().copied()).collect();
+        if !names.is_empty() && !matches!(purpose, Purpose::Select { .. }) {
+            return Err(invalid(format!("Non PRIMARY KEY columns found in where clause: {} ", info.names(&names))));
+        }
+        filters.append(&mut sorted.other);
+        let scans = !matches!(partition, PartitionRestriction::Keys(_));
+        let restrictions = Restrictions {
+            partition,
+            token,
+            clustering_depth: clustering.depth,
+            prefix: clustering.prefix,
+            range: clustering.range,
+            filters,
+            equal_columns,
+        };
+        let filters_needed = !restrictions.filters.is_empty() || (scans && restrictions.clustering_depth > 0);
+        if filters_needed && purpose == (Purpose::Select { filtering: false }) {
+            return Err(requires_filtering());
+        }
+        Ok(restrictions)
+    }
+
+    /// Whether the partition key is restricted by IN.
+    pub fn has_partition_in(&self) -> bool {
+        match &self.partition {
+            PartitionRestriction::Keys(choices) => {
+                choices.iter().any(|choice| !matches!(choice, AcceptedValues::One(_)))
+            }
+            _ => false,
+        }
+    }
+
+    /// Whether the partitions are given by their keys.
+    pub fn names_partitions(&self) -> bool {
+        matches!(self.partition, PartitionRestriction::Keys(_))
+    }
+}
+
+struct Sorted {
+    partition: Vec<Restriction>,
+    clustering: Vec<Restriction>,
+    other: Vec<Restriction>,
+}
+
+impl Sorted {
+    fn new(info: &TableInfo, restrictions: Vec<Restriction>) -> Sorted {
+        let mut sorted = Sorted { partition: Vec::new(), clustering: Vec::new(), other: Vec::new() };
+        for restriction in restrictions {
+            let kind = restriction.columns.first().map(|&index| info.column(index).kind);
+            match kind {
+                _ if restriction.looks_inside() => sorted.other.push(restriction),
+                Some(ColumnKind::PartitionKey(_)) => sorted.partition.push(restriction),
+                Some(ColumnKind::Clustering { .. }) => sorted.clustering.push(restriction),
+                _ => sorted.other.push(restriction),
+            }
+        }
+        sorted
+    }
+}
+
+fn partition(
+    info: &TableInfo,
+    restrictions: &mut Vec<Restriction>,
+    token: Option<Condition>,
+    purpose: Purpose,
+    filters: &mut Vec<Restriction>,
+) -> Result<(PartitionRestriction, Option<Condition>), CqlError> {
+    let selects = matches!(purpose, Purpose::Select { .. });
+    if token.is_some() && !selects {
+        return Err(invalid(format!(
+            "The token function cannot be used in WHERE clauses for {} statements",
+            purpose.name()
+        )));
+    }
+    let mut choices = Vec::with_capacity(info.partition_key.len());
+    let mut missing = Vec::new();
+    for &column in &info.partition_key {
+        match restrictions.iter().find(|restriction| restriction.columns.contains(&column)) {
+            Some(Restriction { demand: Condition::AcceptedValues(choice), .. }) => choices.push(choice.clone()),
+            Some(_) => {}
+            None => missing.push(column),
+        }
+    }
+    if choices.len() == info.partition_key.len() {
+        return Ok((PartitionRestriction::Keys(choices), token));
+    }
+    if !selects {
+        if !missing.is_empty() {
+            return Err(invalid(format!("Some partition key parts are missing: {}", info.names(&missing))));
+        }
+        return Err(invalid(format!(
+            "Only EQ and IN relation are supported on the partition key (unless you use the token() function) for {} \
+             statements",
+            purpose.name()
+        )));
+    }
+    filters.append(restrictions);
+    Ok((token.map_or(PartitionRestriction::All, |token| PartitionRestriction::Token(Box::new(token))), None))
+}
+
+struct Clustering {
+    prefix: Vec<(usize, AcceptedValues)>,
+    range: Option<Condition>,
+    depth: usize,
+}
+
+fn clustering(
+    info: &TableInfo,
+    mut restrictions: Vec<Restriction>,
+    purpose: Purpose,
+    filters: &mut Vec<Restriction>,
+) -> Result<Clustering, CqlError> {
+    let mut found = Clustering { prefix: Vec::new(), range: None, depth: 0 };
+    while let Some(column) = info.clustering.get(found.depth) {
+        let next = restrictions.iter().position(|restriction| restriction.columns.first() == Some(column));
+        let Some(restriction) = next.map(|next| restrictions.swap_remove(next)) else {
+            break;
+        };
+        let width = restriction.columns.len();
+        found.depth += width;
+        match restriction.demand {
+            Condition::AcceptedValues(choice) => found.prefix.push((width, choice)),
+            range => {
+                found.range = Some(range);
+                break;
+            }
+        }
+    }
+    check_clustering_use(info, &found, &restrictions, purpose)?;
+    filters.append(&mut restrictions);
+    Ok(found)
+}
+
+fn check_clustering_use(
+    info: &TableInfo,
+    found: &Clustering,
+    left: &[Restriction],
+    purpose: Purpose,
+) -> Result<(), CqlError> {
+    let whole_keys = matches!(purpose, Purpose::Update | Purpose::DeleteColumns);
+    if whole_keys && (found.range.is_some() || left.iter().any(Restriction::is_range)) {
+        return Err(invalid(format!(
+            "Slice restrictions are not supported on the clustering columns in {} statements",
+            purpose.name()
+        )));
+    }
+    if whole_keys {
+        let restricted = |column: &usize| left.iter().any(|restriction| restriction.columns.contains(column));
+        let missing: Vec<usize> =
+            info.clustering.iter().skip(found.depth).filter(|column| !restricted(column)).copied().collect();
+        // Statements on static columns only need no clustering key; the caller checks that.
+        if !missing.is_empty() && (found.depth > 0 || !left.is_empty()) {
+            return Err(invalid(format!("Some clustering keys are missing: {}", info.names(&missing))));
+        }
+    }
+    if purpose == (Purpose::Select { filtering: true }) {
+        return Ok(());
+    }
+    // The first remaining column in the order of the clustering key.
+    let first = info
+        .clustering
+        .iter()
+        .find(|column| left.iter().any(|restriction| restriction.columns.first() == Some(*column)));
+    let Some(&column) = first else { return Ok(()) };
+    let name = &info.column(column).name;
+    let previous =
+        |depth: usize| info.clustering.get(depth).map(|&index| info.column(index).name.clone()).unwrap_or_default();
+    Err(match found.range {
+        Some(_) => invalid(format!(
+            "Clustering column \"{name}\" cannot be restricted (preceding column \"{}\" is restricted by a non-EQ \
+             relation)",
+            previous(found.depth - 1)
+        )),
+        None => invalid(format!(
+            "PRIMARY KEY column \"{name}\" cannot be restricted as preceding column \"{}\" is not restricted",
+            previous(found.depth)
+        )),
+    })
+}

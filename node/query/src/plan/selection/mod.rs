@@ -1,0 +1,16 @@
+//! SELECT statements: the select clause, grouping, paging, and the rows of the result.
+
+pub(crate) mod cell_metadata;
+pub(crate) mod clause;
+pub(crate) mod column_mask;
+pub(crate) mod element_selector;
+pub(crate) mod grouping;
+pub(crate) mod output;
+pub(crate) mod page;
+pub(crate) mod paging;
+pub(crate) mod progress;
+pub(crate) mod read;
+pub(crate) mod row;
+pub(crate) mod select;
+pub(crate) mod selector;
+pub(crate) mod selector_type;

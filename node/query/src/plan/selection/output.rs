@@ -1,0 +1,261 @@
+//! Builds the rows of a result page: plain, aggregated or sorted.
+
+use std::borrow::Cow;
+use std::cmp::Ordering;
+
+use bytes::Bytes;
+use starling_cql_lite::protocol::error::CqlError;
+use starling_storage::model::Partition;
+
+use super::page::Page;
+use super::read::ReadOperation;
+use super::row::RowValues;
+use super::selector::{EvaluationContext, Selector};
+use crate::plan::errors::invalid;
+use crate::plan::expressions::aggregate::Accumulator;
+use crate::plan::restrictions::locate::order_bytes;
+use crate::plan::values::Entropy;
+
+/// Size of a cell besides its value, for the limits on a page, in bytes.
+const CELL_OVERHEAD_BYTES: usize = 4;
+
+/// Maximum size of the computed values in one row, in bytes: each selector may copy a large value. Twice the largest
+/// mutation.
+const ROW_BUILT_BYTES_MAX: usize = 32 << 20;
+
+/// The rows of a page so far.
+#[derive(Debug)]
+pub(crate) struct Output {
+    cells: Vec<Option<Bytes>>,
+    rows: u32,
+    size_bytes: usize,
+    /// One key per row, if the rows are to be sorted.
+    sort_keys: Vec<Vec<Option<Vec<u8>>>>,
+    group: Option<Group>,
+    has_grouped: bool,
+    entropy: Entropy,
+}
+
+#[derive(Debug)]
+struct Group {
+    partition_key: Bytes,
+    first: RowValues,
+    /// Result of the function in GROUP BY for this group.
+    bucket: Option<Bytes>,
+    accumulators: Vec<Accumulator>,
+}
+
+impl Output {
+    /// An empty page.
+    pub fn new(operation: &ReadOperation) -> Output {
+        Output {
+            cells: Vec::new(),
+            rows: 0,
+            size_bytes: 0,
+            sort_keys: Vec::new(),
+            group: None,
+            has_grouped: false,
+            // A seed different from the one for constants, so that random values differ.
+            entropy: Entropy::new(operation.entropy.wrapping_add(1)),
+        }
+    }
+
+    /// Number of rows so far.
+    pub fn row_count(&self) -> u32 {
+        self.rows
+    }
+
+    /// Approximate size of the rows, in bytes.
+    pub fn size_bytes(&self) -> usize {
+        self.size_bytes
+    }
+
+    /// Moves the values of this row and all later ones to memory of their own.
+    pub fn copy_rows_from(&mut self, operation: &ReadOperation, first: u32) {
+        let width = operation.plan.clause.selectors.len();
+        let cells = self.cells.get_mut(first as usize * width..).unwrap_or_default();
+        let mut copies = Vec::with_capacity(cells.iter().flatten().map(Bytes::len).sum());
+        cells.iter().flatten().for_each(|value| copies.extend_from_slice(value));
+        let mut copies = Bytes::from(copies);
+        cells.iter_mut().flatten().for_each(|value| *value = copies.split_to(value.len()));
+    }
+
+    /// Adds a result row, computed from a row's column values.
+    pub fn push(&mut self, operation: &ReadOperation, values: &RowValues) -> Result<(), CqlError> {
+        if !operation.plan.sort.is_empty() {
+            let info = &operation.plan.info;
+            let key = |column: usize| -> Result<Option<Vec<u8>>, CqlError> {
+                values.value(column).map(|value| order_bytes(&info.column(column).cql_type, value)).transpose()
+            };
+            let keys: Result<Vec<_>, CqlError> = operation.plan.sort.iter().map(|sort| key(sort.column)).collect();
+            self.sort_keys.push(keys?);
+        }
+        self.push_with(operation, values, &[])
+    }
+
+    fn push_with(
+        &mut self,
+        operation: &ReadOperation,
+        values: &RowValues,
+        aggregates: &[Option<Bytes>],
+    ) -> Result<(), CqlError> {
+        let around = EvaluationContext {
+            constants: &operation.constants,
+            aggregates,
+            now_us: operation.now_us,
+            entropy: &self.entropy,
+        };
+        let values = &*shown(operation, values, &around)?;
+        let mut built_bytes = 0;
+        for selector in &operation.plan.clause.selectors {
+            let cell = selector.evaluate(values, &around)?;
+            let size = cell.as_ref().map_or(0, Bytes::len);
+            if !matches!(selector, Selector::Column(_)) {
+                built_bytes += size;
+            }
+            if built_bytes > ROW_BUILT_BYTES_MAX {
+                return Err(invalid(format!("A row of more than {ROW_BUILT_BYTES_MAX} bytes would be built")));
+            }
+            self.size_bytes += CELL_OVERHEAD_BYTES + size;
+            self.cells.push(cell);
+        }
+        self.rows += 1;
+        Ok(())
+    }
+
+    /// Whether a row starts a new group.
+    pub fn begins_group(
+        &self,
+        operation: &ReadOperation,
+        partition: &Partition,
+        values: &RowValues,
+    ) -> Result<bool, CqlError> {
+        let Some(group) = &self.group else { return Ok(true) };
+        let plan = &operation.plan;
+        let Some(grouping) = &plan.grouping else { return Ok(false) };
+        let by_value = grouping.clustering_columns - usize::from(grouping.last.is_some());
+        let differs = |&column: &usize| group.first.value(column) != values.value(column);
+        if group.partition_key != partition.key || plan.info.clustering.iter().take(by_value).any(differs) {
+            return Ok(true);
+        }
+        Ok(group.bucket != self.bucket(operation, values)?)
+    }
+
+    /// Result of the function in GROUP BY for a row.
+    fn bucket(&self, operation: &ReadOperation, values: &RowValues) -> Result<Option<Bytes>, CqlError> {
+        let Some(last) = operation.plan.grouping.as_ref().and_then(|grouping| grouping.last.as_ref()) else {
+            return Ok(None);
+        };
+        let around = EvaluationContext {
+            constants: &operation.constants,
+            aggregates: &[],
+            now_us: operation.now_us,
+            entropy: &self.entropy,
+        };
+        last.evaluate(values, &around)
+    }
+
+    /// Starts a group with its first row.
+    pub fn open_group(
+        &mut self,
+        operation: &ReadOperation,
+        partition: &Partition,
+        values: &RowValues,
+    ) -> Result<(), CqlError> {
+        self.has_grouped = true;
+        self.group = Some(Group {
+            partition_key: partition.key.clone(),
+            first: values.clone(),
+            bucket: self.bucket(operation, values)?,
+            accumulators: operation.plan.clause.aggregates.iter().map(|aggregate| aggregate.start()).collect(),
+        });
+        Ok(())
+    }
+
+    /// Adds a row to the present group.
+    pub fn add_to_group(&mut self, operation: &ReadOperation, values: &RowValues) -> Result<(), CqlError> {
+        let Some(group) = &mut self.group else { return Ok(()) };
+        let around = EvaluationContext {
+            constants: &operation.constants,
+            aggregates: &[],
+            now_us: operation.now_us,
+            entropy: &self.entropy,
+        };
+        let values = &*shown(operation, values, &around)?;
+        for (aggregate, accumulator) in operation.plan.clause.aggregates.iter().zip(&mut group.accumulators) {
+            match &aggregate.argument {
+                None => accumulator.add(Some(&Bytes::new()))?,
+                Some(argument) => accumulator.add(argument.evaluate(values, &around)?.as_ref())?,
+            }
+        }
+        Ok(())
+    }
+
+    /// Turns the present group into a result row; `false` if there is none.
+    pub fn close_group(&mut self, operation: &ReadOperation) -> Result<bool, CqlError> {
+        let Some(group) = self.group.take() else {
+            return Ok(false);
+        };
+        let results: Result<Vec<Option<Bytes>>, CqlError> =
+            group.accumulators.into_iter().map(Accumulator::finish).collect();
+        self.push_with(operation, &group.first, &results?)?;
+        Ok(true)
+    }
+
+    /// Finishes the page. `last`: nothing is left to read.
+    pub fn finish(mut self, operation: &ReadOperation, last: bool) -> Result<Page, CqlError> {
+        let plan = &operation.plan;
+        if plan.aggregates() && last {
+            self.close_group(operation)?;
+            if plan.grouping.is_none() && !self.has_grouped {
+                // Aggregates over no rows still return one row.
+                self.group = Some(Group {
+                    partition_key: Bytes::new(),
+                    first: RowValues::default(),
+                    bucket: None,
+                    accumulators: plan.clause.aggregates.iter().map(|aggregate| aggregate.start()).collect(),
+                });
+                self.close_group(operation)?;
+            }
+        }
+        let width = plan.clause.columns.len();
+        if !plan.sort.is_empty() {
+            self.sort(operation, width);
+        }
+        Ok(Page { width, cells: self.cells, paging_state: None })
+    }
+
+    fn sort(&mut self, operation: &ReadOperation, width: usize) {
+        let descending: Vec<bool> = operation.plan.sort.iter().map(|sort| sort.descending).collect();
+        let rows: Vec<Vec<Option<Bytes>>> = self.cells.chunks(width.max(1)).map(<[_]>::to_vec).collect();
+        let mut keyed: Vec<_> = std::mem::take(&mut self.sort_keys).into_iter().zip(rows).collect();
+        keyed.sort_by(|a, b| compare_keys(&a.0, &b.0, &descending));
+        keyed.truncate(operation.limit.map_or(usize::MAX, |limit| limit as usize));
+        self.cells = keyed.into_iter().flat_map(|(_, row)| row).collect();
+    }
+}
+
+/// The values that the client may see. Grouping, sorting and filters have used the others before.
+fn shown<'a>(
+    operation: &ReadOperation,
+    values: &'a RowValues,
+    around: &EvaluationContext<'_>,
+) -> Result<Cow<'a, RowValues>, CqlError> {
+    if !operation.is_masked || operation.plan.masks.is_empty() {
+        return Ok(Cow::Borrowed(values));
+    }
+    let masks = operation.plan.masks.iter();
+    let masked: Result<Vec<_>, CqlError> =
+        masks.map(|(column, mask)| Ok((*column, mask.evaluate(values, around)?))).collect();
+    Ok(Cow::Owned(values.with_masked(masked?)))
+}
+
+/// Compares rows that are sorted over several partitions; null comes first.
+fn compare_keys(a: &[Option<Vec<u8>>], b: &[Option<Vec<u8>>], descending: &[bool]) -> Ordering {
+    a.iter()
+        .zip(b)
+        .zip(descending)
+        .map(|((a, b), descending)| if *descending { b.cmp(a) } else { a.cmp(b) })
+        .find(|order| order.is_ne())
+        .unwrap_or(Ordering::Equal)
+}

@@ -1,0 +1,331 @@
+//! Runs a read as a state machine: returns the next command, takes the merged answer of the replicas, and ends with a
+//! page. It does no input or output itself.
+
+mod walk;
+
+use bytes::Bytes;
+use starling_cql_lite::protocol::error::CqlError;
+use starling_ring::Token;
+use starling_storage::model::{Partition, Position, ReadCommand, ReadResult, ReadTarget};
+
+use super::output::Output;
+use super::page::Page;
+use super::paging::PagingState;
+use super::read::ReadOperation;
+use super::row::RowValues;
+use crate::plan::errors::invalid;
+
+/// Number of rows to fetch per command if not every row is returned, or without paging.
+const FETCH_ROWS: u32 = 5_000;
+/// Size at which a replica cuts off its answer, in bytes.
+const ANSWER_BYTES: u32 = 1 << 20;
+/// Values share the memory of the answer that they came in. If fewer bytes than this are taken from one, they are copied before the
+/// next is read: else a page of few columns, or of few matches, would hold all that was read for it.
+const SHARED_BYTES_MIN: usize = ANSWER_BYTES as usize / 2;
+/// Size at which a page ends, in bytes of values, even if it has fewer rows than requested.
+const PAGE_BYTES: usize = 4 << 20;
+/// Maximum size of a result without paging, in bytes.
+const UNPAGED_BYTES_MAX: usize = 16 << 20;
+
+/// Runs a [`ReadOperation`]. While [`ReadProgress::next_command`] returns a command, the caller executes it and passes
+/// the result to [`ReadProgress::feed`]; then [`ReadProgress::finish`] returns the page.
+#[derive(Debug)]
+pub struct ReadProgress {
+    operation: ReadOperation,
+    output: Output,
+    values: RowValues,
+    /// Index of the present target.
+    target: usize,
+    /// Position within the target after which the next command continues.
+    resume: Option<Position>,
+    /// Exclusive start of the remaining part of a token range.
+    scan_start: Option<Token>,
+    /// The present partition.
+    current: Option<Current>,
+    /// Number of rows or groups that LIMIT still allows.
+    limit_left: Option<u32>,
+    /// The last row that was added to a group.
+    last_grouped: Option<LastRow>,
+    state: State,
+}
+
+/// Position of the last row of the present group.
+#[derive(Debug)]
+struct LastRow {
+    target: usize,
+    position: Position,
+    taken: u32,
+}
+
+/// State of the present partition.
+#[derive(Debug, Default)]
+struct Current {
+    key: Bytes,
+    /// Number of rows returned from it.
+    taken: u32,
+    /// Whether it has a live row.
+    has_rows: bool,
+    /// Its static row, while no live row has been found: the static columns then form a result row when the partition
+    /// ends.
+    static_only: Option<Partition>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+enum State {
+    /// Some rows are still to be read.
+    Reading,
+    /// The page is full, and the next one starts here.
+    PageFull(Box<PagingState>),
+    /// Everything was read.
+    Done,
+}
+
+/// How to continue after a row.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Next {
+    Row,
+    Partition,
+    Stop,
+}
+
+impl ReadProgress {
+    /// Begins the read at its start or at the paging state.
+    pub fn new(operation: ReadOperation) -> ReadProgress {
+        let mut progress = ReadProgress {
+            output: Output::new(&operation),
+            values: RowValues::default(),
+            target: 0,
+            resume: None,
+            scan_start: None,
+            current: None,
+            limit_left: operation.limit,
+            last_grouped: None,
+            state: if operation.targets.is_empty() { State::Done } else { State::Reading },
+            operation,
+        };
+        if let Some(resume) = progress.operation.resume.take() {
+            progress.target = resume.target as usize;
+            progress.limit_left = resume.limit_left;
+            progress.current = Some(Current {
+                key: resume.position.key.clone(),
+                taken: resume.taken_of_partition,
+                has_rows: resume.partition_has_rows,
+                static_only: None,
+            });
+            progress.resume = Some(resume.position);
+            progress.skip_finished_target();
+        }
+        progress
+    }
+
+    /// The operation that is running.
+    pub fn operation(&self) -> &ReadOperation {
+        &self.operation
+    }
+
+    /// The next command; `None` once the page is complete.
+    ///
+    /// A command for a token range may be executed for its first part only; then [`ReadProgress::feed`] needs the end
+    /// of that part.
+    pub fn next_command(&self) -> Option<ReadCommand> {
+        if self.state != State::Reading {
+            return None;
+        }
+        let plan = &self.operation.plan;
+        let target = match self.operation.targets.get(self.target)? {
+            ReadTarget::TokenRange { start, end } => {
+                // If the read resumes, the range starts just before the token of the resume position.
+                let resumed = self.resume.as_ref().map(|position| Token(position.token.0.saturating_sub(1)));
+                ReadTarget::TokenRange { start: resumed.or(self.scan_start).unwrap_or(*start), end: *end }
+            }
+            partition => partition.clone(),
+        };
+        Some(ReadCommand {
+            table: plan.info.table.table,
+            has_clustering: plan.layout.len() > 0,
+            gc_grace_s: plan.info.table.options.gc_grace_s,
+            target,
+            slices: self.operation.slices.clone(),
+            reversed: plan.reversed,
+            row_limit: self.row_limit(),
+            per_partition_limit: self.fetch_per_partition(),
+            size_limit_bytes: ANSWER_BYTES,
+            now_s: self.operation.now_s,
+            resume: self.resume.clone(),
+        })
+    }
+
+    /// Whether each live row that a replica counts is a row of the result.
+    fn is_plain(&self) -> bool {
+        self.operation.filters.is_empty() && !self.operation.plan.aggregates()
+    }
+
+    fn row_limit(&self) -> u32 {
+        if !self.is_plain() {
+            return FETCH_ROWS;
+        }
+        if !self.operation.plan.sort.is_empty() {
+            return self.operation.limit.unwrap_or(u32::MAX).min(FETCH_ROWS);
+        }
+        let page = match self.operation.page_size {
+            Some(size) => size.saturating_sub(self.output.row_count()),
+            None => FETCH_ROWS,
+        };
+        self.limit_left.unwrap_or(u32::MAX).min(page).max(1)
+    }
+
+    /// Maximum number of rows from each partition.
+    fn partition_limit(&self) -> Option<u32> {
+        let limit = self.operation.per_partition_limit;
+        if self.operation.plan.sort.is_empty() {
+            return limit;
+        }
+        // If the rows are sorted afterwards, no partition can contribute more than LIMIT.
+        limit.into_iter().chain(self.operation.limit).min()
+    }
+
+    fn fetch_per_partition(&self) -> u32 {
+        let first_alone = self.operation.plan.distinct && self.operation.filters.is_empty();
+        self.partition_limit().filter(|_| self.is_plain() || first_alone).unwrap_or(u32::MAX)
+    }
+
+    /// Takes the merged result of the last command. `covered_to`: the last token of the range for which the command was
+    /// executed; `None` if for all of it.
+    ///
+    /// # Errors
+    /// A server error if the result is damaged; `Invalid` if the page would be too large.
+    pub fn feed(&mut self, result: ReadResult, covered_to: Option<Token>) -> Result<(), CqlError> {
+        if self.state != State::Reading {
+            return Ok(());
+        }
+        let (rows_before, bytes_before) = (self.output.row_count(), self.output.size_bytes());
+        self.take(result, covered_to)?;
+        if self.state == State::Reading && self.output.size_bytes() - bytes_before < SHARED_BYTES_MIN {
+            self.output.copy_rows_from(&self.operation, rows_before);
+        }
+        Ok(())
+    }
+
+    fn take(&mut self, result: ReadResult, covered_to: Option<Token>) -> Result<(), CqlError> {
+        let truncated_at = result.truncated_at;
+        // Each is freed while it is still in the processor's cache.
+        for partition in result.partitions {
+            self.enter(&partition)?;
+            if self.state != State::Reading || self.walk(&partition, truncated_at.as_ref())? == Next::Stop {
+                return Ok(());
+            }
+        }
+        let Some(mut position) = truncated_at else {
+            self.leave()?;
+            if self.state == State::Reading {
+                self.resume = None;
+                self.advance(covered_to);
+            }
+            return Ok(());
+        };
+        let within = self.current.as_ref().is_some_and(|current| current.key == position.key);
+        if !within || position.clustering.is_none() {
+            self.leave()?;
+        } else if self.partition_is_exhausted() {
+            position.clustering = None;
+        }
+        if self.state == State::Reading {
+            self.resume = Some(position);
+            self.skip_finished_target();
+        }
+        Ok(())
+    }
+
+    /// Whether the present partition has reached its limit of rows.
+    fn partition_is_exhausted(&self) -> bool {
+        let taken = self.current.as_ref().map_or(0, |current| current.taken);
+        // With GROUP BY, the limit counts groups, and the last group may have more rows.
+        let counts_rows = self.operation.plan.grouping.is_none() || self.operation.plan.distinct;
+        counts_rows && self.partition_limit().is_some_and(|limit| taken >= limit)
+    }
+
+    /// The page, once [`ReadProgress::next_command`] returns `None`.
+    ///
+    /// # Errors
+    /// As [`ReadProgress::feed`]; a server error if the read is not complete.
+    pub fn finish(self) -> Result<Page, CqlError> {
+        let paging_state = match &self.state {
+            State::PageFull(state) => Some(state.encode()),
+            State::Done => None,
+            State::Reading => return Err(CqlError::Server("the read is not over".to_owned())),
+        };
+        let last = paging_state.is_none();
+        let mut page = self.output.finish(&self.operation, last)?;
+        page.paging_state = paging_state;
+        Ok(page)
+    }
+
+    /// Continues with the rest of the token range, or with the next target.
+    fn advance(&mut self, covered_to: Option<Token>) {
+        if let (Some(ReadTarget::TokenRange { end, .. }), Some(covered)) =
+            (self.operation.targets.get(self.target), covered_to)
+            && covered < *end
+        {
+            self.scan_start = Some(covered);
+            return;
+        }
+        self.scan_start = None;
+        self.target += 1;
+        if self.target >= self.operation.targets.len() {
+            self.state = State::Done;
+        }
+    }
+
+    /// Goes to the next target if the present one is a partition that was read to its end.
+    fn skip_finished_target(&mut self) {
+        let over = self.resume.as_ref().is_some_and(|position| position.clustering.is_none());
+        if over && matches!(self.operation.targets.get(self.target), Some(ReadTarget::Partition { .. })) {
+            self.resume = None;
+            self.advance(None);
+        }
+    }
+
+    fn page_is_full(&self) -> Result<bool, CqlError> {
+        let bytes = self.output.size_bytes();
+        match self.operation.page_size {
+            Some(size) if self.operation.plan.sort.is_empty() => {
+                Ok(self.output.row_count() >= size || bytes >= PAGE_BYTES)
+            }
+            _ if bytes > UNPAGED_BYTES_MAX => {
+                Err(invalid(format!("The result is larger than {UNPAGED_BYTES_MAX} bytes: read it in pages")))
+            }
+            _ => Ok(false),
+        }
+    }
+
+    fn stop_after(&mut self, position: Position) {
+        let current = self.current.as_ref();
+        self.state = State::PageFull(Box::new(PagingState {
+            table: self.operation.plan.info.table.table,
+            // The limit on IN restrictions keeps this far below 2^32.
+            target: self.target as u32,
+            limit_left: self.limit_left,
+            taken_of_partition: current.map_or(0, |current| current.taken),
+            partition_has_rows: current.is_some_and(|current| current.has_rows),
+            position,
+        }));
+        self.end_if_nothing_is_left();
+    }
+
+    /// Marks the page as the last one if no further row can follow.
+    fn end_if_nothing_is_left(&mut self) {
+        let State::PageFull(state) = &self.state else { return };
+        let is_partition = matches!(self.operation.targets.get(self.target), Some(ReadTarget::Partition { .. }));
+        let last_target = self.target + 1 >= self.operation.targets.len();
+        let slices = &self.operation.slices;
+        let last_slice = if self.operation.plan.reversed { slices.first() } else { slices.last() };
+        let at_last_row = || {
+            let last_row = last_slice.and_then(|slice| slice.single_row());
+            last_row.is_some() && last_row == state.position.clustering.as_ref()
+        };
+        let over = is_partition && last_target && (state.position.clustering.is_none() || at_last_row());
+        if over && self.operation.plan.grouping.is_none() {
+            self.state = State::Done;
+        }
+    }
+}

@@ -1,0 +1,220 @@
+//! Bound SELECT statements: the partitions to read, with filters, limits and paging.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use starling_cql_lite::protocol::error::CqlError;
+use starling_ring::Token;
+use starling_storage::model::{ReadTarget, Slice};
+
+use super::clause::ResultColumn;
+use super::paging::{self, PagingState};
+use super::select::SelectPlan;
+use crate::plan::errors::invalid;
+use crate::plan::expressions::term::Term;
+use crate::plan::names::TableInfo;
+use crate::plan::restrictions::clustering;
+use crate::plan::restrictions::filter::Filter;
+use crate::plan::restrictions::locate;
+use crate::plan::restrictions::restriction::{PartitionRestriction, Restrictions};
+use crate::plan::values::{BindContext, Environment, TermValue};
+
+/// A SELECT that is ready to run; [`super::progress::ReadProgress`] runs it.
+#[derive(Clone, Debug)]
+pub struct ReadOperation {
+    pub(crate) plan: Arc<SelectPlan>,
+    /// The partitions or token ranges to read, in order.
+    pub(crate) targets: Vec<ReadTarget>,
+    /// The selected clustering slices; empty selects all rows.
+    pub(crate) slices: Vec<Slice>,
+    pub(crate) filters: Vec<Filter>,
+    pub(crate) constants: Vec<Option<Bytes>>,
+    pub(crate) limit: Option<u32>,
+    pub(crate) per_partition_limit: Option<u32>,
+    /// Rows per page; `None` without paging.
+    pub(crate) page_size: Option<u32>,
+    pub(crate) resume: Option<PagingState>,
+    pub(crate) now_s: i64,
+    pub(crate) now_us: i64,
+    pub(crate) entropy: u128,
+    /// Whether masked columns show what their masks make of them.
+    pub(crate) is_masked: bool,
+}
+
+/// The result columns of a SELECT. Cheap to clone.
+#[derive(Clone, Debug)]
+pub struct ResultMetadata(Arc<SelectPlan>);
+
+impl ResultMetadata {
+    /// The table that is read.
+    pub fn table(&self) -> &Arc<starling_catalog::schema::Table> {
+        &self.0.info.table
+    }
+
+    /// The columns of the result.
+    pub fn columns(&self) -> &[ResultColumn] {
+        &self.0.clause.columns
+    }
+
+    /// Warnings for the client.
+    pub fn warnings(&self) -> Vec<String> {
+        self.0.warnings()
+    }
+}
+
+impl ReadOperation {
+    /// The table that is read.
+    pub fn table(&self) -> &Arc<starling_catalog::schema::Table> {
+        &self.plan.info.table
+    }
+
+    /// The result columns, which can outlive the read.
+    pub fn metadata(&self) -> ResultMetadata {
+        ResultMetadata(self.plan.clone())
+    }
+
+    /// Hides the values of masked columns.
+    pub fn mask(&mut self) {
+        self.is_masked = true;
+    }
+
+    /// Whether the table is virtual: its rows are computed from the node's state.
+    pub fn is_virtual(&self) -> bool {
+        self.plan.info.is_virtual
+    }
+
+    /// The columns of the result.
+    pub fn columns(&self) -> &[ResultColumn] {
+        &self.plan.clause.columns
+    }
+
+    /// Whether the read scans token ranges, instead of single partitions.
+    pub fn is_scan(&self) -> bool {
+        self.targets.iter().any(|target| matches!(target, ReadTarget::TokenRange { .. }))
+    }
+
+    /// Whether the read concerns exactly one partition.
+    pub fn is_single_partition(&self) -> bool {
+        matches!(self.targets[..], [ReadTarget::Partition { .. }])
+    }
+
+    /// Binds a prepared SELECT.
+    pub(crate) fn bind(
+        plan: &Arc<SelectPlan>,
+        environment: &Environment<'_>,
+        context: &BindContext,
+    ) -> Result<ReadOperation, CqlError> {
+        let info = &plan.info;
+        let restrictions = &plan.restrictions;
+        let limit = limit(plan.limit.as_ref(), environment, "LIMIT")?;
+        let per_partition_limit = limit_or_distinct(plan, environment)?;
+        let page_size = context.page_size.filter(|&rows| rows > 0 && rows <= i32::MAX as u32);
+        let sorts_pages = !plan.sort.is_empty() && page_size.is_some_and(|page| limit.is_none_or(|limit| limit > page));
+        if sorts_pages {
+            return Err(invalid(
+                "Cannot page queries with both ORDER BY and a IN restriction on the partition key; you must either \
+                 remove the ORDER BY or the IN and sort client side, or disable paging for this query",
+            ));
+        }
+        let mut targets = targets(info, restrictions, environment)?;
+        let slices = match clustering::clustering_slices(info, &plan.layout, restrictions, environment)? {
+            None => Vec::new(),
+            // The restrictions contradict each other, so there is nothing to read.
+            Some(slices) if slices.is_empty() => {
+                targets.clear();
+                slices
+            }
+            Some(slices) => slices,
+        };
+        let filters: Result<Vec<Filter>, CqlError> =
+            restrictions.filters.iter().map(|filter| Filter::bind(info, filter, environment)).collect();
+        let constants: Result<Vec<Option<Bytes>>, CqlError> =
+            plan.clause.constants.iter().map(|term| term.evaluate_optional(environment)).collect();
+        let resume = match context.paging_state.as_deref() {
+            Some(bytes) => Some(check_resume(PagingState::decode(bytes, info.table.table)?, &targets, limit)?),
+            None => None,
+        };
+        Ok(ReadOperation {
+            plan: Arc::clone(plan),
+            targets,
+            slices,
+            filters: filters?,
+            constants: constants?,
+            limit,
+            per_partition_limit,
+            page_size,
+            resume,
+            now_s: context.now_s,
+            now_us: context.now_us,
+            entropy: context.entropy,
+            is_masked: false,
+        })
+    }
+}
+
+fn targets(
+    info: &TableInfo,
+    restrictions: &Restrictions,
+    environment: &Environment<'_>,
+) -> Result<Vec<ReadTarget>, CqlError> {
+    Ok(match &restrictions.partition {
+        PartitionRestriction::Keys(choices) => {
+            let within = match &restrictions.token {
+                Some(demand) => locate::token_range(demand, environment)?,
+                None => Some(ReadTarget::TokenRange { start: Token::MIN, end: Token::MAX }),
+            };
+            let keys = locate::partition_keys(info, choices, environment)?.into_iter();
+            keys.map(|key| (Token::from_key(&key), key))
+                .filter(|(token, _)| within.as_ref().is_some_and(|within| has_token(within, *token)))
+                .map(|(token, key)| ReadTarget::Partition { token, key })
+                .collect()
+        }
+        PartitionRestriction::Token(demand) => locate::token_range(demand, environment)?.into_iter().collect(),
+        PartitionRestriction::All => vec![ReadTarget::TokenRange { start: Token::MIN, end: Token::MAX }],
+    })
+}
+
+/// Whether a partition with this token can be part of what is read.
+fn has_token(target: &ReadTarget, wanted: Token) -> bool {
+    match target {
+        ReadTarget::Partition { token, .. } => *token == wanted,
+        ReadTarget::TokenRange { start, end } => (*start < wanted || *start == Token::MIN) && wanted <= *end,
+    }
+}
+
+fn limit_or_distinct(plan: &SelectPlan, environment: &Environment<'_>) -> Result<Option<u32>, CqlError> {
+    if plan.distinct {
+        return Ok(Some(1));
+    }
+    limit(plan.per_partition_limit.as_ref(), environment, "PER PARTITION LIMIT")
+}
+
+fn limit(term: Option<&Term>, environment: &Environment<'_>, name: &str) -> Result<Option<u32>, CqlError> {
+    let Some(term) = term else { return Ok(None) };
+    match term.evaluate(environment)? {
+        TermValue::Unset => Ok(None),
+        TermValue::Null => Err(invalid("Invalid null value of limit")),
+        TermValue::Value(bytes) => {
+            let bytes = <[u8; 4]>::try_from(&bytes[..]).map_err(|_| invalid(format!("Invalid {name} value")))?;
+            let value = i32::from_be_bytes(bytes);
+            match u32::try_from(value) {
+                Ok(value) if value > 0 => Ok(Some(value)),
+                _ => Err(invalid(format!("{name} must be strictly positive"))),
+            }
+        }
+    }
+}
+
+/// Refuses a paging state whose position is not part of what this statement reads.
+fn check_resume(state: PagingState, targets: &[ReadTarget], limit: Option<u32>) -> Result<PagingState, CqlError> {
+    let inside = targets.get(state.target as usize).is_some_and(|target| {
+        let is_other = matches!(target, ReadTarget::Partition { key, .. } if *key != state.position.key);
+        has_token(target, state.position.token) && !is_other
+    });
+    let limited = match (state.limit_left, limit) {
+        (Some(left), Some(limit)) => left <= limit,
+        (None, None) => true,
+        _ => false,
+    };
+    if inside && limited { Ok(state) } else { Err(paging::invalid_state()) }
+}

@@ -1,0 +1,458 @@
+//! Settings of a node: read from an optional file with the names of cassandra.yaml, then from environment variables,
+//! then from command-line flags; later sources take precedence. `list` declares them.
+
+mod access;
+pub mod audit;
+mod descriptor;
+mod list;
+mod listed;
+#[cfg(test)]
+mod manual;
+mod memory;
+mod units;
+mod value;
+
+use std::ffi::OsString;
+use std::net::{IpAddr, Ipv4Addr};
+use std::path::{Path, PathBuf};
+
+pub use access::{Authenticator, Authorizer, Secret};
+use anyhow::{Context, Result, bail};
+pub use descriptor::Setting;
+pub use list::{
+    AuditLoggingOptions, ClientEncryptionOptions, CommitlogSync, ServerEncryptionOptions, Settings,
+    StorageEncryptionOptions,
+};
+pub use listed::Listed;
+use starling_catalog::system::Listing;
+pub use units::{Duration, Size, UnitError};
+use value::Group;
+
+/// Prefix of the environment variables that are settings.
+const ENVIRONMENT_PREFIX: &str = "STARLING_";
+/// Environment variables with this prefix that are not settings of a node.
+const ENVIRONMENT_OTHER: [&str; 3] = ["STARLING_DEV_CA", "STARLING_LOG", "STARLING_PASSWORD"];
+
+/// Values of command-line flags by the name of the setting; lists may have several values.
+pub type Flags = Vec<(&'static str, Vec<OsString>)>;
+
+impl Settings {
+    /// Reads the settings from the file (if there is one), the environment and the flags, and validates them.
+    pub fn load(file: Option<&Path>, flags: &Flags) -> Result<Self> {
+        let text = match file {
+            Some(path) => std::fs::read_to_string(path).with_context(|| format!("settings file {}", path.display()))?,
+            None => String::new(),
+        };
+        let mut environment = Vec::new();
+        for (name, value) in std::env::vars_os() {
+            let Ok(name) = name.into_string() else { continue };
+            if name.starts_with(ENVIRONMENT_PREFIX) && !ENVIRONMENT_OTHER.contains(&name.as_str()) {
+                let value =
+                    value.into_string().ok().with_context(|| format!("environment variable {name}: no UTF-8"))?;
+                environment.push((name, value));
+            }
+        }
+        let name = file.map_or_else(String::new, |f| f.display().to_string());
+        let mut settings = Self::read(&text, environment.into_iter()).with_context(|| format!("settings {name}"))?;
+        for (key, texts) in flags {
+            settings.set(key, texts)?;
+        }
+        settings.validate()?;
+        Ok(settings)
+    }
+
+    /// Reads the settings from a file's text and environment variables, and validates them.
+    pub fn from_parts(text: &str, environment: impl Iterator<Item = (String, String)>) -> Result<Self> {
+        let settings = Self::read(text, environment)?;
+        settings.validate()?;
+        Ok(settings)
+    }
+
+    fn read(text: &str, environment: impl Iterator<Item = (String, String)>) -> Result<Self> {
+        let declared = Self::declared();
+        let mut values: serde_json::Map<String, serde_json::Value> = if text.trim().is_empty() {
+            serde_json::Map::new()
+        } else {
+            serde_saphyr::from_str::<Option<_>>(text)?.unwrap_or_default()
+        };
+        for (alias, key) in declared.iter().filter_map(|setting| Some((setting.alias?, setting.key))) {
+            if let Some(value) = values.remove(alias)
+                && values.insert(key.into(), value).is_some()
+            {
+                bail!("{alias} and {key} are the same setting: give one of them");
+            }
+        }
+        let is_name = |seed: &serde_json::Value| seed.as_str().is_some_and(|seed| seed.parse::<IpAddr>().is_err());
+        if values.get("seeds").and_then(|seeds| seeds.as_array()).is_some_and(|seeds| seeds.iter().any(is_name))
+            && let Some(seeds) = values.remove("seeds")
+        {
+            values.insert("seed_hosts".into(), seeds);
+        }
+        let mut over_file = Vec::new();
+        for (name, text) in environment {
+            let given = name[ENVIRONMENT_PREFIX.len()..].to_lowercase();
+            let setting = declared.iter().find(|setting| setting.key == given || setting.alias == Some(given.as_str()));
+            let key = setting.map_or(given.as_str(), |setting| setting.key).to_owned();
+            // An environment variable replaces the file's value, even an invalid one.
+            values.remove(&key);
+            if key == "seeds" {
+                values.remove("seed_hosts");
+            }
+            over_file.push((name, key, text, setting.is_some_and(|setting| setting.is_list)));
+        }
+        let mut given: Vec<String> = values.keys().cloned().collect();
+        let mut settings: Settings = serde_json::from_value(serde_json::Value::Object(values.clone()))
+            .map_err(|error| culprit(values).unwrap_or_else(|| error.into()))?;
+        for (name, key, text, is_list) in over_file {
+            let texts = if is_list { items(&text) } else { Ok(vec![text.into()]) };
+            texts
+                .and_then(|texts| settings.set(&key, &texts))
+                .with_context(|| format!("environment variable {name}"))?;
+            given.push(key);
+        }
+        settings.fit_memory(|key| given.iter().any(|given| given == key));
+        Ok(settings)
+    }
+
+    /// Sets one setting from the text of a flag or environment variable; a list may have several texts.
+    pub fn set(&mut self, key: &str, texts: &[OsString]) -> Result<()> {
+        if key != "seeds" {
+            return Group::set(self, key, texts);
+        }
+        // Seeds of both kinds stay together, because their order matters.
+        let is_address = |text: &OsString| text.to_str().is_some_and(|text| text.trim().parse::<IpAddr>().is_ok());
+        let key = if texts.iter().all(is_address) { "seeds" } else { "seed_hosts" };
+        (self.seeds, self.seed_hosts) = Default::default();
+        Group::set(self, key, texts)
+    }
+
+    /// Descriptions of all settings, in the order of the manual.
+    pub fn declared() -> Vec<Setting> {
+        <Self as Group>::declared()
+    }
+
+    /// All settings with their present values. Shows keys and certificates only by file name.
+    pub fn listing(&self) -> Listing {
+        Settings {
+            admin_address: Some(self.admin_address()),
+            authenticator: Some(self.authenticator()),
+            authorizer: Some(self.authorizer()),
+            ..self.clone()
+        }
+        .values()
+    }
+
+    /// Checks that all values are allowed, also in combination.
+    pub fn validate(&self) -> Result<()> {
+        self.check_ranges()?;
+        // A frame that is being received reserves memory for its header and segments besides its body.
+        let frame_bytes_max = self.native_transport_max_request_data_in_flight.bytes / 24 * 5 - (256 << 10);
+        if self.native_transport_max_frame_size.bytes > frame_bytes_max {
+            bail!(
+                "native_transport_max_frame_size is {}: with native_transport_max_request_data_in_flight at {} it must be at \
+                 most {}",
+                self.native_transport_max_frame_size,
+                self.native_transport_max_request_data_in_flight,
+                Size { bytes: frame_bytes_max }
+            );
+        }
+        if self.native_transport_port_ssl == Some(self.native_transport_port) {
+            bail!("native_transport_port_ssl must differ from native_transport_port");
+        }
+        if self.cluster_name.is_empty() || self.cluster_name.len() > 256 {
+            bail!("cluster_name must have 1 to 256 bytes");
+        }
+        if self.node_name.as_ref().is_some_and(|name| name.trim().is_empty()) {
+            bail!("node_name cannot be blank");
+        }
+        self.check_memory()?;
+        self.check_access()?;
+        self.check_data_keys()?;
+        if self.data_file_directories.len() != 1 {
+            bail!("data_file_directories must name exactly one folder");
+        }
+        if self.listen_address.is_unspecified() && self.broadcast_address.is_none() {
+            bail!(
+                "listen_address must be one address that other nodes can reach, not {}, unless broadcast_address is set",
+                self.listen_address
+            );
+        }
+        for (name, address) in
+            [("broadcast_address", self.broadcast_address), ("broadcast_rpc_address", self.broadcast_rpc_address)]
+        {
+            if address.is_some_and(|address| address.is_unspecified()) {
+                bail!("{name} must be an address that others can reach");
+            }
+        }
+        if let Some(wrong) = self.seed_hosts.iter().find(|host| !is_host(host)) {
+            bail!("seeds: '{wrong}' is neither an IP address nor a host name");
+        }
+        Ok(())
+    }
+
+    fn check_access(&self) -> Result<()> {
+        let authenticator = self.authenticator();
+        if !self.rpc_address.is_loopback() && !self.allow_remote_clients && !authenticator.needs_login() {
+            bail!(
+                "rpc_address {} is not loopback, and with AllowAllAuthenticator nobody has to log in: \
+                 set allow_remote_clients: true to open it all the same",
+                self.rpc_address
+            );
+        }
+        if self.authorizer == Some(Authorizer::Cassandra) && !authenticator.needs_login() {
+            bail!(
+                "authorizer: CassandraAuthorizer needs clients that log in: set authenticator: PasswordAuthenticator"
+            );
+        }
+        if authenticator.takes_certificates() && self.client_encryption_options.authority.is_none() {
+            bail!(
+                "client_encryption_options needs authority, enabled and a certificate for clients to log in with theirs"
+            );
+        }
+        if self.auth_superuser_name.is_empty() {
+            bail!("auth_superuser_name cannot be empty");
+        }
+        if self.auth_superuser_password.is_some() && self.auth_superuser_password_file.is_some() {
+            bail!("give one of auth_superuser_password and auth_superuser_password_file");
+        }
+        Ok(())
+    }
+
+    fn check_data_keys(&self) -> Result<()> {
+        let StorageEncryptionOptions { keys_file, keys_command } = &self.storage_encryption_options;
+        if keys_file.is_some() && keys_command.is_some() {
+            bail!("storage_encryption_options: give one of keys_file and keys_command");
+        }
+        if keys_file.as_ref().is_some_and(|file| file.starts_with(self.data_dir())) {
+            bail!(
+                "storage_encryption_options.keys_file is in the data folder: beside what they encrypt, keys protect nothing"
+            );
+        }
+        Ok(())
+    }
+
+    /// How clients log in: as set, or else with passwords unless only this machine can reach the node or it is open to
+    /// everybody on purpose.
+    pub fn authenticator(&self) -> Authenticator {
+        let is_open = self.rpc_address.is_loopback() || self.allow_remote_clients;
+        self.authenticator.unwrap_or(if is_open { Authenticator::AllowAll } else { Authenticator::Password })
+    }
+
+    /// Whether roles need permissions: as set, or else where clients log in.
+    pub fn authorizer(&self) -> Authorizer {
+        let needs_login = self.authenticator().needs_login();
+        self.authorizer.unwrap_or(if needs_login { Authorizer::Cassandra } else { Authorizer::AllowAll })
+    }
+
+    /// Whether there is an audit log: as set, or else where clients log in.
+    pub fn has_audit_log(&self) -> bool {
+        self.audit_logging_options.enabled.unwrap_or(self.authenticator().needs_login())
+    }
+
+    /// Folder of the audit log.
+    pub fn audit_logs_dir(&self) -> PathBuf {
+        self.audit_logging_options.audit_logs_dir.clone().unwrap_or_else(|| self.data_dir().join("audit"))
+    }
+
+    /// What others could use who are not meant to, as far as the settings tell: to be said at each start.
+    pub fn open_doors(&self) -> Vec<String> {
+        let (mut doors, address) = (Vec::new(), self.rpc_address);
+        let needs_login = self.authenticator().needs_login();
+        if !address.is_loopback() && !needs_login {
+            doors.push(format!("allow_remote_clients: whoever reaches {address} reads and writes everything"));
+        }
+        let has_plain = !self.client_encryption_options.enabled || self.client_encryption_options.optional;
+        if !address.is_loopback() && has_plain && self.authenticator().takes_passwords() {
+            doors.push("clients may send passwords unencrypted: client_encryption_options can require TLS".into());
+        }
+        if !self.admin_address().is_loopback() && !needs_login {
+            doors.push(format!("whoever reaches {} may use the admin side", self.admin_address()));
+        }
+        if !self.listen_address.is_loopback() && self.server_encryption_options.authority.is_none() {
+            doors.push(
+                "nodes know each other by a development authority: server_encryption_options can name one that is kept safe"
+                    .into(),
+            );
+        }
+        doors
+    }
+
+    /// Address that other nodes are told.
+    pub fn told_address(&self) -> IpAddr {
+        self.broadcast_address.unwrap_or(self.listen_address)
+    }
+
+    /// Address that clients are told.
+    pub fn told_rpc_address(&self) -> IpAddr {
+        let own = if self.rpc_address.is_unspecified() { self.told_address() } else { self.rpc_address };
+        self.broadcast_rpc_address.unwrap_or(own)
+    }
+
+    /// The data directory.
+    pub fn data_dir(&self) -> &Path {
+        self.data_file_directories.first().map_or(Path::new("data"), PathBuf::as_path)
+    }
+
+    /// Address of the admin interface: the configured one, or else `rpc_address` if that is loopback, or else
+    /// 127.0.0.1.
+    pub fn admin_address(&self) -> IpAddr {
+        let fallback = if self.rpc_address.is_loopback() { self.rpc_address } else { Ipv4Addr::LOCALHOST.into() };
+        self.admin_address.unwrap_or(fallback)
+    }
+}
+
+/// Splits a list in an environment variable, written as `a, b` or, as in the file, `[a, b]`.
+fn items(text: &str) -> Result<Vec<OsString>> {
+    if text.trim_start().starts_with('[') {
+        let items: Vec<String> = serde_saphyr::from_str(text)?;
+        return Ok(items.into_iter().map(OsString::from).collect());
+    }
+    Ok(text.split(',').map(|item| item.trim().into()).collect())
+}
+
+/// Whether this could be a host's name or address.
+fn is_host(text: &str) -> bool {
+    let is_in_names = |character: char| character.is_ascii_alphanumeric() || matches!(character, '-' | '.' | '_');
+    text.parse::<IpAddr>().is_ok() || !text.is_empty() && text.len() <= 253 && text.chars().all(is_in_names)
+}
+
+/// Finds the setting that cannot be read, because the error for the whole file does not name it if a value has the
+/// wrong type.
+fn culprit(values: serde_json::Map<String, serde_json::Value>) -> Option<anyhow::Error> {
+    values.into_iter().find_map(|(key, value)| {
+        let alone = serde_json::Map::from_iter([(key.clone(), value)]);
+        let error = serde_json::from_value::<Settings>(serde_json::Value::Object(alone)).err()?;
+        Some(anyhow::Error::new(error).context(key))
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn environment(pairs: &[(&str, &str)]) -> impl Iterator<Item = (String, String)> {
+        pairs.iter().map(|(k, v)| (k.to_string(), v.to_string())).collect::<Vec<_>>().into_iter()
+    }
+
+    #[test]
+    fn open_doors_are_told() {
+        let doors = |text: &str| Settings::from_parts(text, std::iter::empty()).unwrap().open_doors().len();
+        assert_eq!(doors(""), 0);
+        assert_eq!(doors("authenticator: PasswordAuthenticator"), 0);
+        assert_eq!(doors("rpc_address: 10.1.1.1\nallow_remote_clients: true"), 1);
+        assert_eq!(doors("rpc_address: 10.1.1.1"), 1, "passwords in plain text");
+        assert_eq!(doors("rpc_address: 10.1.1.1\nclient_encryption_options: {enabled: true}"), 0);
+        assert_eq!(doors("rpc_address: 10.1.1.1\nallow_remote_clients: true\nadmin_address: 10.1.1.1"), 2);
+        assert_eq!(doors("listen_address: 10.1.1.1"), 1);
+    }
+
+    #[test]
+    fn file_then_environment() {
+        let text = "cluster_name: prod\nread_request_timeout: 7s\nseeds: [127.0.0.2]\n";
+        let env = [("STARLING_CLUSTER_NAME", "test"), ("STARLING_SEEDS", "127.0.0.3, 127.0.0.4")];
+        let settings = Settings::from_parts(text, environment(&env)).unwrap();
+        assert_eq!(settings.cluster_name, "test");
+        assert_eq!(settings.read_request_timeout.ms, 7_000);
+        assert_eq!(settings.seeds.len(), 2);
+        assert_eq!(settings.commitlog_sync, CommitlogSync::Batch);
+    }
+
+    #[test]
+    fn nothing_given_is_the_default() {
+        assert_eq!(Settings::from_parts("", environment(&[])).unwrap(), Settings::default());
+        assert_eq!(Settings::from_parts("# only a comment\n", environment(&[])).unwrap(), Settings::default());
+    }
+
+    #[test]
+    fn mistakes_are_named() {
+        for (text, named) in [
+            ("clustr_name: x", "clustr_name"),
+            ("num_tokens: 0", "num_tokens"),
+            ("num_tokens: many", "num_tokens"),
+            ("read_request_timeout: 5", "unit"),
+            ("commitlog_sync: never", "never"),
+            ("rpc_address: 10.1.1.1\nauthenticator: AllowAllAuthenticator", "allow_remote_clients"),
+            ("authorizer: CassandraAuthorizer", "PasswordAuthenticator"),
+            ("storage_encryption_options: {keys_file: /k, keys_command: cat /k}", "one of"),
+            ("storage_encryption_options: {keys_file: data/keys}", "data folder"),
+            ("authenticator: Mine", "PasswordAuthenticator"),
+            ("authenticator: MutualTlsAuthenticator", "authority"),
+        ] {
+            let error = format!("{:#}", Settings::from_parts(text, environment(&[])).unwrap_err());
+            assert!(error.contains(named), "{text}: {error}");
+        }
+        assert!(Settings::from_parts("", environment(&[("STARLING_NUM_TOKEN", "3")])).is_err());
+    }
+
+    #[test]
+    fn the_environment_stands_over_whatever_the_file_says() {
+        let text = "dc: file\nseeds: [12, {}]\nnum_tokens: many\nreplace_address: 127.0.0.7\n";
+        let env = [("STARLING_SEEDS", "[127.0.0.3]"), ("STARLING_NUM_TOKENS", "4"), ("STARLING_REPLACE_ADDRESS", "")];
+        let settings = Settings::from_parts(text, environment(&env)).unwrap();
+        assert_eq!((settings.datacenter.as_str(), settings.num_tokens, settings.replace_address), ("file", 4, None));
+        assert_eq!(settings.seeds, [IpAddr::from([127, 0, 0, 3])]);
+        let error = Settings::from_parts(text, environment(&[("STARLING_NUM_TOKENS", "x")])).unwrap_err();
+        assert!(format!("{error:#}").contains("seeds"), "{error:#}");
+        let error = Settings::from_parts("", environment(&[("STARLING_NUM_TOKENS", "x")])).unwrap_err();
+        assert!(format!("{error:#}").contains("STARLING_NUM_TOKENS"), "{error:#}");
+    }
+
+    #[test]
+    fn clients_log_in_unless_only_this_machine_reaches_the_node() {
+        for (text, needs_login) in [
+            ("", false),
+            ("rpc_address: 10.1.1.1", true),
+            ("rpc_address: 10.1.1.1\nallow_remote_clients: true", false),
+            ("rpc_address: 10.1.1.1\nallow_remote_clients: true\nauthenticator: PasswordAuthenticator", true),
+            ("rpc_address: ::1", false),
+            ("authenticator: PasswordAuthenticator", true),
+        ] {
+            let settings = Settings::from_parts(text, environment(&[])).unwrap();
+            assert_eq!(settings.authenticator().needs_login(), needs_login, "{text}");
+            assert_eq!(settings.authorizer() == Authorizer::Cassandra, needs_login, "{text}");
+        }
+    }
+
+    #[test]
+    fn seeds_may_be_names_and_what_others_are_told_is_no_wildcard() {
+        for (text, seeds, hosts) in [
+            ("seeds: [127.0.0.2, '::1']", 2, &[][..]),
+            ("seeds: [db1.example.com, 127.0.0.2]", 0, &["db1.example.com", "127.0.0.2"]),
+        ] {
+            let settings = Settings::from_parts(text, environment(&[])).unwrap();
+            assert_eq!(
+                (settings.seeds.len(), settings.seed_hosts),
+                (seeds, hosts.iter().map(ToString::to_string).collect())
+            );
+        }
+        let settings = Settings::from_parts("seeds: [a]", environment(&[("STARLING_SEEDS", "10.0.0.1")])).unwrap();
+        assert_eq!((settings.seeds.len(), settings.seed_hosts.len()), (1, 0));
+        assert!(Settings::from_parts("seeds: ['no name']", environment(&[])).is_err());
+        let text = "listen_address: 10.0.0.1\nrpc_address: 0.0.0.0";
+        let settings = Settings::from_parts(text, environment(&[])).unwrap();
+        assert_eq!(settings.told_rpc_address(), settings.listen_address);
+        let text =
+            "listen_address: 0.0.0.0\nbroadcast_address: 10.0.0.1\nrpc_address: '::'\nbroadcast_rpc_address: 1.2.3.4";
+        let settings = Settings::from_parts(text, environment(&[])).unwrap();
+        assert_eq!(
+            [settings.told_address(), settings.told_rpc_address()],
+            ["10.0.0.1", "1.2.3.4"].map(|ip| ip.parse::<IpAddr>().unwrap())
+        );
+    }
+
+    #[test]
+    fn secrets_are_not_shown() {
+        let settings = Settings::from_parts("auth_superuser_password: hidden", environment(&[])).unwrap();
+        assert_eq!(settings.auth_superuser_password, Some(Secret("hidden".into())));
+        assert!(!format!("{settings:?} {:?}", settings.listing()).contains("hidden"));
+    }
+
+    #[test]
+    fn every_default_is_allowed_and_reads_back() {
+        Settings::default().validate().unwrap();
+        let listing = Settings::default().listing();
+        let flat = listing.iter().filter(|(name, _)| !name.contains('.'));
+        let text: String = flat.filter_map(|(name, value)| Some(format!("{name}: {}\n", value.as_deref()?))).collect();
+        assert_eq!(Settings::from_parts(&text, environment(&[])).unwrap().listing(), listing);
+    }
+}

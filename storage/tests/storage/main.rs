@@ -1,0 +1,17 @@
+//! Tests of merging, formats, the store, hints and repair trees, on the memory engine and on RocksDB.
+
+mod committers;
+mod common;
+mod dead_runs;
+mod encryption;
+mod formats;
+mod hints;
+mod keys;
+mod limits;
+mod live;
+mod memory_store;
+mod merge_laws;
+mod rocks_processes;
+mod rocks_store;
+mod suite;
+mod trees;

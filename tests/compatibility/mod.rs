@@ -1,0 +1,73 @@
+//! What earlier releases offered is still there (docs/manual/compatibility.md). For each kind `released` has a list, and a
+//! test here that names what is gone or has changed.
+
+mod cases;
+mod commands;
+mod driver;
+mod http;
+mod lists;
+mod metrics;
+mod settings;
+mod shell;
+mod statements;
+mod tables;
+
+use starling_driver::{ConsistencyLevel, QueryOptions, Session, SessionOptions};
+
+use crate::harness::{Cluster, wait_until};
+
+/// One cluster for all that only a running node shows. The second node, in a datacentre of its own so that clients leave it
+/// alone, gives the first one a peer to tell of.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_node_keeps_its_statements_tables_routes_metrics_and_shell() {
+    let mut cluster = Cluster::of("compatibility", 1);
+    cluster.add(&["--dc", "elsewhere"]);
+    let first = cluster.address(0);
+    let defaults = QueryOptions::default().consistency(ConsistencyLevel::One);
+    let options = SessionOptions { defaults, ..SessionOptions::default() };
+    let session = Session::connect([&cluster.contact_points()[0]], options).await.unwrap();
+    let mut broken = statements::check(&session).await;
+    broken.extend(tables::check(&session).await);
+    broken.extend(shell::check(first).await);
+
+    let replication = "{'class': 'SimpleStrategy', 'replication_factor': 2}";
+    run(&session, &format!("CREATE KEYSPACE kept WITH replication = {replication}")).await;
+    run(&session, "CREATE TABLE kept.t (k int PRIMARY KEY)").await;
+    cluster.node(1).pause();
+    run(&session, "INSERT INTO kept.t (k) VALUES (1)").await;
+    wait_until("a hint is kept", || http::get(first, "/v1/hints").to_string().contains("host_id"));
+    broken.extend(metrics::check(first));
+    broken.extend(http::check_looks(first));
+
+    cluster.node(1).resume();
+    run(&session, "DROP KEYSPACE kept").await;
+    let host_id = cluster.node(1).ready("host_id");
+    broken.extend(http::check_changes(first, &host_id));
+    lists::assert_none(&broken);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_survivor_keeps_the_routes_of_a_recovery() {
+    let mut cluster = Cluster::of("compatibility-recovery", 2);
+    let options = SessionOptions::default();
+    let session = Session::connect([&cluster.contact_points()[0]], options).await.unwrap();
+    run(&session, "CREATE KEYSPACE kept WITH replication = {'class': 'SimpleStrategy', 'replication_factor': 2}").await;
+    run(&session, "CREATE TABLE kept.t (k int PRIMARY KEY)").await;
+    let lost_host_id = cluster.node(1).ready("host_id");
+    // With another boot id the first node may have lost the end of its log, and the second one, which it would ask, is gone.
+    let boot_id_file = cluster.nodes()[0].data_dir.with_extension("boot");
+    std::fs::write(&boot_id_file, "first").unwrap();
+    cluster.node(0).set_environment("STARLING_COMMITLOG_SYNC", "periodic");
+    cluster.node(0).set_environment("STARLING_BOOT_ID_FILE", boot_id_file.to_str().unwrap());
+    cluster.node(0).kill_and_restart();
+    cluster.node(1).kill();
+    cluster.node(0).kill();
+    std::fs::write(&boot_id_file, "second").unwrap();
+    cluster.node(0).start();
+    lists::assert_none(&http::check_recovery(cluster.address(0), &lost_host_id));
+}
+
+async fn run(session: &Session, statement: &str) {
+    let done = session.query(statement, &[], &QueryOptions::default()).await;
+    done.unwrap_or_else(|error| panic!("{statement}: {error}"));
+}

@@ -1,0 +1,36 @@
+//! What the README and the manual show does what they say: the first statements, the driver's example, the procedures.
+
+mod closed_cluster;
+mod ipv6;
+pub mod machine;
+#[path = "../../driver/examples/orders.rs"]
+#[allow(dead_code, reason = "whoever runs the example begins in its `main`")]
+mod orders;
+mod procedures;
+
+use std::process::Command;
+
+use crate::harness::{Cluster, program};
+
+/// The first block of CQL in the README.
+fn first_statements() -> &'static str {
+    let readme = include_str!("../../README.md");
+    readme.split("```sql\n").nth(1).and_then(|rest| rest.split("```").next()).expect("a block of CQL")
+}
+
+#[test]
+fn the_readme_writes_and_reads_a_row() {
+    let cluster = Cluster::of("documented-readme", 3);
+    let host = cluster.address(0).to_string();
+    let output = Command::new(program()).args(["shell", &host, "-e", first_statements()]).output().unwrap();
+    let printed = String::from_utf8_lossy(&output.stdout);
+    assert!(output.status.success(), "{printed}{}", String::from_utf8_lossy(&output.stderr));
+    assert!(printed.contains("ada") && printed.contains("12.50"), "{printed}");
+}
+
+#[tokio::test]
+async fn the_drivers_example_reads_what_it_wrote() {
+    let cluster = Cluster::of("documented-driver", 3);
+    let total = orders::order(&cluster.address(0).to_string()).await.unwrap();
+    assert_eq!(total.to_string(), "12.50");
+}

@@ -1,0 +1,13 @@
+//! The life of real processes: how they start, stop, die, come back and are turned away.
+
+mod admin_side;
+mod data;
+mod demo;
+mod encryption_at_rest;
+mod first_select;
+mod liveness;
+mod refusals;
+mod renewal;
+mod settings;
+mod shutdown;
+mod time_slices;

@@ -1,0 +1,18 @@
+//! All tests that run real `starling` processes. They are one test binary, so that the harness is compiled once.
+
+#![allow(clippy::unwrap_used, reason = "a test panics where it fails")]
+#![allow(clippy::print_stdout, reason = "tests print their seeds and figures")]
+
+mod basics;
+mod clients;
+mod compatibility;
+mod documented;
+mod faults;
+mod harness;
+mod hostile;
+mod kubernetes;
+mod lifecycle;
+mod log;
+mod metrics;
+mod repair;
+mod upgrade;

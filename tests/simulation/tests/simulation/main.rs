@@ -1,0 +1,7 @@
+//! Runs seeds of the simulation, with and without planted bugs.
+
+mod log;
+#[cfg(feature = "planted")]
+mod planted;
+mod seeds;
+mod strikes;
