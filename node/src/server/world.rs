@@ -1,6 +1,5 @@
 //! The outside of a real node: clocks, links, committers and clients.
 
-use std::net::SocketAddr;
 use std::sync::{Arc, OnceLock, Weak};
 
 use starling_assembly::client::ClientEvent;
@@ -9,7 +8,6 @@ use starling_cluster::Records;
 use starling_links::Links;
 use starling_links::wakeups;
 use starling_message::{Destination, ReplicaFailure, Stamped};
-use starling_ring::HostId;
 use starling_settings::audit::AuditEvent;
 use starling_settings::{CommitlogSync, Settings};
 use starling_storage::committer::Write;
@@ -17,7 +15,6 @@ use starling_storage::engine::{Durability, EngineError};
 use starling_storage::store::{Store, StoreError};
 use starling_storage::threads::{CommitStats, CommitterThreads, Completion};
 use tokio::sync::watch;
-use uuid::Uuid;
 
 use super::archive::Uploads;
 use super::audit_log::AuditLog;
