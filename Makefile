@@ -1,8 +1,7 @@
 # Starling's commands. Both `make demo` and `make test` set up what they need (on Debian, as root, with apt);
 # elsewhere they name what is missing and stop.
 #
-# The target folder outlives a checkout: RocksDB takes 20 minutes to compile on two cores, once
-# (docs/decisions/0001-one-profile.md).
+# The target directory is outside the checkout, so that a new checkout reuses it (docs/decisions/0001-build.md).
 
 SHELL := /bin/bash
 .SHELLFLAGS := -euo pipefail -c
@@ -15,15 +14,14 @@ export SECONDS_EACH ?= 1200
 export CARGO_TERM_COLOR ?= never
 
 CARGO := cargo
-RELEASE := --release --locked
 
 .PHONY: help demo test soak check fmt bench fuzz fuzz-planted build setup-build setup-test deny
 
 help:
-	@echo 'make demo    build, and start a cluster of three nodes on loopback with a shell'
+	@echo 'make demo    build quickly, and start a cluster of three nodes on loopback with a shell'
 	@echo 'make test    formatting, lints, licences and every test; the summary comes last'
 	@echo 'make soak    the long forms of the tests: hours'
-	@echo 'make build   the program: $(CARGO_TARGET_DIR)/release/starling'
+	@echo 'make build   the optimised binary: $(CARGO_TARGET_DIR)/release/starling'
 	@echo 'make check   formatting and lints only'
 	@echo 'make fmt     format the sources'
 	@echo 'make bench   the criterion benches'
@@ -36,16 +34,15 @@ setup-test:
 	@.ci/setup test
 
 build: setup-build
-	$(CARGO) build $(RELEASE) --bin starling
+	$(CARGO) build --release --locked --bin starling
 
-demo: build
-	@"$(CARGO_TARGET_DIR)/release/starling" demo
+demo: setup-build
+	$(CARGO) build --locked --bin starling
+	@echo 'This is the quick build, with assertions and little optimisation. To measure or deploy, use `make build`.'
+	@"$(CARGO_TARGET_DIR)/debug/starling" demo
 
-test: setup-test deny
-	$(CARGO) fmt --all --check
-	$(CARGO) clippy $(RELEASE) --workspace --all-targets -- -D warnings
-	@eval "$$(.ci/programs env)"; \
-	.ci/summary .ci/tests $(CARGO) $(RELEASE)
+test: deny check
+	@.ci/tests
 
 soak: setup-test
 	@.ci/soak
@@ -56,7 +53,8 @@ deny: setup-test
 
 check: setup-test
 	$(CARGO) fmt --all --check
-	$(CARGO) clippy $(RELEASE) --workspace --all-targets -- -D warnings
+	.ci/lint-scripts
+	$(CARGO) clippy --locked --workspace --all-targets --features starling-simulation/planted -- -D warnings
 
 fmt:
 	$(CARGO) fmt --all

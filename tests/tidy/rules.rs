@@ -192,7 +192,7 @@ pub const LAYERS: &[Layer] = &[
         never: &["rocksdb"],
     },
     Layer { package: "starling-planted", may_use: &[], never: IMPURE_CRATES },
-    Layer { package: "starling-tidy", may_use: &[], never: &[] },
+    Layer { package: "starling-tidy", may_use: &["starling-format"], never: &[] },
     Layer { package: "starling-client-tests", may_use: &[], never: &[] },
     Layer {
         package: "starling",
@@ -268,6 +268,7 @@ pub const IMPURE_WORDS: &[(&str, &str)] = &[
 pub const FORBIDDEN_WORDS: &[(&str, &str)] = &[
     ("todo!", "finish it or leave it out"),
     ("unimplemented!", "finish it or leave it out"),
+    ("#[ignore", "a test that cannot run calls `skip`, so that the summary lists it"),
     ("dbg!", "left over from debugging"),
     ("unsafe", "the workspace forbids it"),
 ];
