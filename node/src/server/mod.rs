@@ -15,6 +15,7 @@ mod encryption_at_rest;
 mod first_superuser;
 mod fresh_start;
 mod identity;
+mod logging;
 mod lost_tail;
 mod maintenance;
 mod metrics;
@@ -29,6 +30,7 @@ mod snapshots;
 mod time_slices;
 mod world;
 
+pub use logging::init_logging;
 pub use running::{Running, StopSignals, start_node};
 pub use starling_links as links;
 
@@ -78,11 +80,4 @@ fn print_line(line: &str) {
     println!("{line}");
     // An error means that nobody reads the output, which is no reason to stop.
     let _ = std::io::stdout().flush();
-}
-
-/// Starts logging to standard error, at the level that `STARLING_LOG` sets (default: info).
-pub fn init_logging() {
-    let filter = tracing_subscriber::EnvFilter::try_from_env("STARLING_LOG")
-        .unwrap_or_else(|_| tracing_subscriber::EnvFilter::new("info"));
-    let _ = tracing_subscriber::fmt().with_env_filter(filter).with_writer(std::io::stderr).try_init();
 }
