@@ -4,13 +4,14 @@
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
+use std::path::Path;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use starling_driver::{
-    Batch, BatchKind, ClusterMap, Column, ConsistencyLevel, ContactPoint, CqlError, CqlType, DEFAULT_PORT, Decimal,
-    DriverError, Duration, FromValue, Pages, PreparedStatement, QueryOptions, QueryResult, Row, Session,
-    SessionOptions, Value, ValueError,
+    Batch, BatchKind, ClusterMap, Column, ConsistencyLevel, ContactPoint, CqlError, CqlType, Credentials, DEFAULT_PORT,
+    Decimal, DriverError, Duration, FromValue, Pages, PreparedStatement, QueryOptions, QueryResult, Row, Session,
+    SessionOptions, TlsOptions, Value, ValueError,
 };
 use uuid::Uuid;
 
@@ -40,6 +41,21 @@ fn options_keep_their_fields_and_defaults() {
         timeout_ms: Some(9),
     };
     assert_eq!(options, written);
+}
+
+#[test]
+fn logins_and_tls_keep_their_options() {
+    let SessionOptions { credentials, tls, .. } = SessionOptions::default();
+    let (credentials, tls): (Option<Credentials>, Option<TlsOptions>) = (credentials, tls);
+    assert!(credentials.is_none() && tls.is_none());
+    let Credentials { user, password } = Credentials::new("ada", "secret".to_owned()).clone();
+    assert_eq!((user, password), ("ada".to_owned(), "secret".to_owned()));
+
+    let missing = Path::new("/no/such/file");
+    assert!(matches!(TlsOptions::new(missing), Err(DriverError::Tls(_))));
+    assert!(matches!(TlsOptions::with_certificate(missing, missing, missing), Err(DriverError::Tls(_))));
+    let _: fn(TlsOptions, &str) -> Result<TlsOptions, DriverError> = TlsOptions::server_name;
+    let _ = async |tls: TlsOptions, socket: tokio::net::TcpStream| tls.clone().connect(socket).await.is_ok();
 }
 
 #[test]

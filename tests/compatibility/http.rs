@@ -5,13 +5,15 @@ use std::net::Ipv4Addr;
 use serde_json::Value;
 
 use super::lists::{Entries, broken};
-use crate::harness;
+use crate::harness::{self, wait_until};
 
-const LOOKS: [&str; 9] = [
+const LOOKS: [&str; 11] = [
     "GET /livez",
     "GET /readyz",
     "GET /metrics",
     "GET /v1/status",
+    "GET /v1/ring",
+    "GET /v1/transfers",
     "GET /v1/hints",
     "GET /v1/log?entries=5",
     "GET /v1/repair",
@@ -30,6 +32,17 @@ const CHANGES: [&str; 5] = [
 
 /// What somebody does on the survivor of a cluster that has lost its majority. `UUID` is the lost node's.
 const RECOVERY: [&str; 3] = ["POST /v1/level/accept_loss", "POST /v1/log/recover", "POST /v1/log/readmit?host_id=UUID"];
+
+/// Routes of security, and of members that leave. The node takes no clients afterwards.
+const MEMBERS: [&str; 7] = [
+    "GET /v1/encryption",
+    "GET /v1/audit/verify",
+    "POST /v1/cidr_groups?name=office&ranges=10.0.0.0/8",
+    "GET /v1/cidr_groups",
+    "POST /v1/members/leave?force=true",
+    "POST /v1/members/stay",
+    "POST /v1/drain",
+];
 
 /// The JSON at a path.
 pub fn get(address: Ipv4Addr, path: &str) -> Value {
@@ -51,18 +64,48 @@ pub fn check_recovery(address: Ipv4Addr, lost_host_id: &str) -> Vec<String> {
     check("recovery", address, &RECOVERY, lost_host_id)
 }
 
+/// Takes a snapshot, stores it in `directory`, restores it and drops it.
+pub fn check_backups(address: Ipv4Addr, directory: &str) -> Vec<String> {
+    let mut offered = Entries::new();
+    let mut send = |request: &str| record(address, request, &request.replace("DIRECTORY", directory), &mut offered);
+    send("POST /v1/snapshots?name=kept&of=kept.t&to=DIRECTORY");
+    let stored = || get(address, "/v1/snapshots")["snapshots"][0]["stored"].as_array().map_or(0, Vec::len);
+    wait_until("all three nodes have stored the snapshot", || stored() == 3);
+    send("GET /v1/snapshots");
+    send("POST /v1/restore?folder=DIRECTORY/kept&keyspace=kept&table=t&into=restored&force=false");
+    wait_until("the restore has ended", || get(address, "/v1/restore")["state"] != "running");
+    assert_eq!(get(address, "/v1/restore")["state"], "done");
+    send("GET /v1/restore");
+    send("POST /v1/snapshots/drop?name=kept");
+    compare("backups", &offered)
+}
+
+/// Sends the requests of [`MEMBERS`].
+pub fn check_members(address: Ipv4Addr) -> Vec<String> {
+    check("members", address, &MEMBERS, "")
+}
+
 fn check(kind: &str, address: Ipv4Addr, requests: &[&str], host_id: &str) -> Vec<String> {
     let mut offered = Entries::new();
     for request in requests {
-        let (method, path) = request.split_once(' ').unwrap();
-        let (code, body) = harness::http(address, method, &path.replace("UUID", host_id), "").unwrap();
-        offered.insert((*request).to_owned(), code.to_string());
-        if let Ok(json) = serde_json::from_str(&body) {
-            add_fields(request, &json, &mut offered);
-        }
+        record(address, request, &request.replace("UUID", host_id), &mut offered);
     }
+    compare(kind, &offered)
+}
+
+/// Sends a request, and records the status and the fields of its answer under `name`.
+fn record(address: Ipv4Addr, name: &str, request: &str, offered: &mut Entries) {
+    let (method, path) = request.split_once(' ').unwrap();
+    let (code, body) = harness::http(address, method, path, "").unwrap();
+    offered.insert(name.to_owned(), code.to_string());
+    if let Ok(json) = serde_json::from_str(&body) {
+        add_fields(name, &json, offered);
+    }
+}
+
+fn compare(kind: &str, offered: &Entries) -> Vec<String> {
     // A field may be null at times.
-    broken(kind, &offered, |_, released, now| released == "null" || now == "null")
+    broken(kind, offered, |_, released, now| released == "null" || now == "null")
 }
 
 fn add_fields(name: &str, json: &Value, fields: &mut Entries) {

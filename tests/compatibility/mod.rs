@@ -2,11 +2,13 @@
 //! test here that names what is gone or has changed.
 
 mod cases;
+mod closed_cluster;
 mod commands;
 mod driver;
 mod http;
 mod lists;
 mod metrics;
+mod node_paths;
 mod settings;
 mod shell;
 mod statements;
@@ -26,7 +28,7 @@ async fn a_node_keeps_its_statements_tables_routes_metrics_and_shell() {
     let defaults = QueryOptions::default().consistency(ConsistencyLevel::One);
     let options = SessionOptions { defaults, ..SessionOptions::default() };
     let session = Session::connect([&cluster.contact_points()[0]], options).await.unwrap();
-    let mut broken = statements::check(&session).await;
+    let mut broken = statements::check("statements", &session).await;
     broken.extend(tables::check(&session).await);
     broken.extend(shell::check(first).await);
 

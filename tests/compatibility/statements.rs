@@ -4,9 +4,9 @@ use starling_driver::{Column, DriverError, QueryOptions, QueryResult, Session};
 
 use super::cases;
 
-/// Runs the released statements. Those with bind markers are prepared: what counts is what they take and give.
-pub async fn check(session: &Session) -> Vec<String> {
-    cases::check("statements", async |statement| {
+/// Runs the statements of a list. A statement with bind markers is only prepared, and its metadata is compared.
+pub async fn check(list: &str, session: &Session) -> Vec<String> {
+    cases::check(list, async |statement| {
         let done = if statement.contains('?') || statement.contains(" :") {
             let prepared = session.prepare(statement).await;
             prepared.map(|s| format!("takes ({}), gives ({})", columns(&s.variables()), columns(&s.columns())))

@@ -114,9 +114,9 @@ impl Cluster {
     }
 }
 
-/// Path of the `starling` program under test.
+/// Path of the `starling` binary under test: the one that was built with the tests, unless `TEST_BINARY` names another.
 pub fn program() -> PathBuf {
-    PathBuf::from(env!("CARGO_BIN_EXE_starling"))
+    std::env::var_os("TEST_BINARY").map_or_else(|| env!("CARGO_BIN_EXE_starling").into(), PathBuf::from)
 }
 
 /// Runs `starling admin` against a node.

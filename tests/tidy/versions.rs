@@ -1,8 +1,15 @@
-//! The version of the release stands in several files.
+//! Version numbers that stand in several files.
 
 use std::fs;
 
 use crate::root;
+
+#[test]
+fn the_page_on_upgrading_names_the_newest_format_version() {
+    let page = fs::read_to_string(root().join("docs/manual/upgrading.md")).unwrap();
+    let row = format!("| this one | {} |", starling_format::FormatVersion::NEWEST);
+    assert!(page.lines().any(|line| line == row), "docs/manual/upgrading.md lacks the row `{row}`");
+}
 
 #[test]
 fn image_chart_and_compose_file_have_the_version_of_the_release() {

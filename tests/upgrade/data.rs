@@ -92,8 +92,8 @@ pub const HINTED: &[&str] = &[
     "INSERT INTO released.truncated (k, v) VALUES (3, 'hinted')",
 ];
 
-/// What is compared.
-const QUERIES: &[&str] = &[
+/// Queries whose results are compared with those that the release gave.
+pub const QUERIES: &[&str] = &[
     "SELECT * FROM released.types WHERE k IN (1, 2, 3, 4)",
     "SELECT * FROM released.events WHERE p = 'p' AND q IN (0, 1, 2, 3)",
     "SELECT p, q, c2, writetime(v) FROM released.events WHERE p = 'p' AND q = 3",
@@ -109,10 +109,18 @@ const QUERIES: &[&str] = &[
      IN ('released', 'Odd_Names')",
 ];
 
-/// All of it as text, read at a level.
-pub async fn contents(session: &Session, level: ConsistencyLevel) -> String {
+/// Runs statements that have to succeed.
+pub async fn run(session: &Session, statements: &[impl AsRef<str>], level: ConsistencyLevel) {
+    let options = QueryOptions::default().consistency(level);
+    for statement in statements.iter().map(AsRef::as_ref) {
+        session.query(statement, &[], &options).await.unwrap_or_else(|error| panic!("{statement}: {error}"));
+    }
+}
+
+/// The queries with their results as text.
+pub async fn contents(session: &Session, queries: &[&str], level: ConsistencyLevel) -> String {
     let mut text = String::new();
-    for query in QUERIES {
+    for query in queries {
         text += &format!("{query}\n");
         let result = session.query(query, &[], &QueryOptions::default().consistency(level)).await.unwrap();
         for row in result.rows() {

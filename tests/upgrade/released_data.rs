@@ -1,97 +1,135 @@
-//! Today's nodes start on the data folders of three nodes of an earlier release and show every value.
+//! Today's nodes start on the data directories of three nodes of an earlier release, and show every value.
 //!
-//! With STARLING_BLESS set the folders are made anew, by the program that STARLING_RELEASED_PROGRAM names.
+//! With STARLING_BLESS set, a test first writes its data set again, with the binary that STARLING_RELEASED_PROGRAM names.
+//! Select only the test of that binary's release.
 
 use starling_driver::{ConsistencyLevel, QueryOptions, Session, SessionOptions};
+use starling_format::FormatVersion;
 
-use super::{data, downgrade, packed, released_program, upgrade};
-use crate::harness::{Cluster, Exposition, http_get, wait_until};
+use super::{data, packed, released_program, secured};
+use crate::harness::{Cluster, Exposition, Node, http_get, wait_until};
 
-/// The nodes' addresses are part of the data: 127.253.1.1 to 127.253.1.3, where no other test is.
-const BLOCK: u8 = 1;
-const CLUSTER: &str = "released-1";
-
-fn folders(cluster: &Cluster) -> Vec<String> {
-    (0..3).map(|index| format!("data-{}", cluster.address(index))).collect()
+/// A release of which a data set is kept.
+#[derive(Clone, Copy)]
+struct Release {
+    /// The format version that the release writes. It is also part of the nodes' addresses, which the data contains.
+    version: u8,
+    /// Whether the data set has what is in [`secured`].
+    is_secured: bool,
 }
 
-async fn connect(cluster: &Cluster, index: usize) -> Session {
-    Session::connect(vec![cluster.address(index).to_string()], SessionOptions::default()).await.unwrap()
-}
+impl Release {
+    fn cluster(self) -> Cluster {
+        Cluster::at(&format!("released-{}", self.version), self.version)
+    }
 
-/// Writes the data set with nodes of the first release, and packs what they leave behind.
-async fn make_data() {
-    let mut cluster = Cluster::at(CLUSTER, BLOCK);
-    for _ in 0..3 {
+    fn file(self, extension: &str) -> std::path::PathBuf {
+        packed::file(&format!("version-{}.{extension}", self.version))
+    }
+
+    fn prepare_node(self, cluster: &Cluster) -> Node {
         let mut node = cluster.prepare(&[]);
-        downgrade(&mut node);
+        if self.is_secured {
+            secured::configure(&mut node, cluster.folder());
+        }
+        node
+    }
+
+    async fn connect(self, cluster: &Cluster, index: usize) -> Session {
+        let options = SessionOptions { credentials: self.is_secured.then(secured::superuser), ..Default::default() };
+        Session::connect([cluster.address(index).to_string()], options).await.unwrap()
+    }
+
+    async fn contents(self, session: &Session, level: ConsistencyLevel) -> String {
+        let more = if self.is_secured { secured::QUERIES } else { &[] };
+        data::contents(session, &[data::QUERIES, more].concat(), level).await
+    }
+}
+
+/// Writes the data set with nodes of the release, and packs their data directories.
+async fn write_data_set(release: Release) {
+    let mut cluster = release.cluster();
+    for _ in 0..3 {
+        let mut node = release.prepare_node(&cluster);
+        node.set_program(released_program().expect("STARLING_RELEASED_PROGRAM names the release's binary"));
         cluster.add_prepared(node);
     }
-    let session = connect(&cluster, 0).await;
-    let all = QueryOptions::default().consistency(ConsistencyLevel::All);
-    for statement in data::first_statements() {
-        session.query(&statement, &[], &all).await.unwrap_or_else(|error| panic!("{statement}: {error}"));
+    let session = release.connect(&cluster, 0).await;
+    data::run(&session, &data::first_statements(), ConsistencyLevel::All).await;
+    if release.is_secured {
+        secured::write(&cluster, &session).await;
     }
-    // What lives for a second is over.
+    // Let the value with a TTL of one second expire.
     std::thread::sleep(std::time::Duration::from_secs(2));
     cluster.node(2).kill();
     let alive = |index: usize| Exposition::of(cluster.address(index)).value("starling_members_alive");
     wait_until("the third node is seen down", || alive(0) == Some(2.0) && alive(1) == Some(2.0));
-    let quorum = QueryOptions::default().consistency(ConsistencyLevel::Quorum);
-    for statement in data::HINTED {
-        session.query(statement, &[], &quorum).await.unwrap_or_else(|error| panic!("{statement}: {error}"));
-    }
-    let contents = data::contents(&session, ConsistencyLevel::Quorum).await;
+    data::run(&session, data::HINTED, ConsistencyLevel::Quorum).await;
+    let contents = release.contents(&session, ConsistencyLevel::Quorum).await;
     assert!(Exposition::of(cluster.address(0)).sum("starling_hints_pending", &[]) > 0.0);
-    // One ends in order, one does not: what it has is in its log alone.
+    // One node stops cleanly. The other is killed, so its last writes are only in its commit log.
     cluster.node(1).stop();
     cluster.node(0).kill();
-    packed::pack(cluster.folder(), &folders(&cluster), &packed::file("version-1.tar.gz"));
-    std::fs::write(packed::file("version-1.txt"), contents).unwrap();
+    let directories: Vec<String> = (0..3).map(|index| format!("data-{}", cluster.address(index))).collect();
+    packed::pack(cluster.folder(), &directories, &release.file("tar.gz"));
+    std::fs::write(release.file("txt"), contents).unwrap();
 }
 
 fn hints_pending(cluster: &Cluster) -> f64 {
     (0..3).map(|index| Exposition::of(cluster.address(index)).sum("starling_hints_pending", &[])).sum()
 }
 
-/// Each node alone has everything, its own replicas first.
-async fn check(cluster: &Cluster, when: &str) {
+/// Checks that each node returns everything, from its own replicas and from all replicas.
+async fn check(release: Release, cluster: &Cluster, when: &str) {
     wait_until("all hints are delivered", || hints_pending(cluster) == 0.0);
-    let expected = std::fs::read_to_string(packed::file("version-1.txt")).unwrap();
+    let expected = std::fs::read_to_string(release.file("txt")).unwrap();
     for index in 0..3 {
-        let session = connect(cluster, index).await;
+        let session = release.connect(cluster, index).await;
         for level in [ConsistencyLevel::One, ConsistencyLevel::All] {
-            let found = data::contents(&session, level).await;
-            assert_eq!(found, expected, "{when}, node {index} at {level:?}");
+            assert_eq!(release.contents(&session, level).await, expected, "{when}, node {index} at {level:?}");
+        }
+        if release.is_secured {
+            secured::check_node(cluster.address(index)).await;
         }
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn data_of_version_1_opens_whole() {
+/// Starts today's nodes on the data set and checks it, before and after a restart in the newest format.
+async fn open_data_set(release: Release) -> Cluster {
     if std::env::var_os("STARLING_BLESS").is_some() && released_program().is_some() {
-        make_data().await;
+        write_data_set(release).await;
     }
-    let mut cluster = Cluster::at(CLUSTER, BLOCK);
-    packed::unpack(&packed::file("version-1.tar.gz"), cluster.folder());
+    let mut cluster = release.cluster();
+    packed::unpack(&release.file("tar.gz"), cluster.folder());
     for _ in 0..3 {
-        // They know each other already: none is ready before a majority is there.
-        let mut node = cluster.prepare(&[]);
-        upgrade(&mut node);
+        // The nodes know each other already, so none is ready before a majority runs.
+        let mut node = release.prepare_node(&cluster);
         node.begin();
         cluster.add_begun(node);
     }
     (0..3).for_each(|index| cluster.node(index).wait_until_ready());
-    check(&cluster, "after the upgrade").await;
-    wait_until("the newer format is written", || {
-        (0..3).all(|index| {
-            http_get(cluster.address(index), "/v1/log").is_some_and(|(_, log)| log.contains("format-version"))
-        })
-    });
-    for index in 0..3 {
-        cluster.node(index).kill();
+    check(release, &cluster, "after the upgrade").await;
+    if release.version < FormatVersion::NEWEST.number() {
+        let log = |index: usize| http_get(cluster.address(index), "/v1/log").map(|(_, log)| log).unwrap_or_default();
+        wait_until("the newest format is written", || (0..3).all(|index| log(index).contains("format-version")));
     }
+    (0..3).for_each(|index| cluster.node(index).kill());
     (0..3).for_each(|index| cluster.node(index).begin());
     (0..3).for_each(|index| cluster.node(index).wait_until_ready());
-    check(&cluster, "in the newer format").await;
+    check(release, &cluster, "in the newest format").await;
+    cluster
+}
+
+/// The data set of commit 2b3f0c6.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn data_of_version_1_opens_whole() {
+    open_data_set(Release { version: 1, is_secured: false }).await;
+}
+
+/// The data set of commit 4ac2447.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn data_of_version_5_opens_whole() {
+    let release = Release { version: 5, is_secured: true };
+    let cluster = open_data_set(release).await;
+    secured::check_snapshot(&cluster, &release.connect(&cluster, 0).await).await;
 }

@@ -6,9 +6,10 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use starling_driver::{ConsistencyLevel, QueryOptions, Session, SessionOptions, Value};
+use starling_format::FormatVersion;
 use tokio::task::JoinSet;
 
-use super::{downgrade, upgrade};
+use super::{downgrade, released_format_version, upgrade};
 use crate::harness::{Cluster, http_get, wait_until, wait_until_async};
 
 const CLIENTS: i64 = 8;
@@ -119,8 +120,10 @@ async fn nodes_are_upgraded_one_by_one_without_a_failed_request() {
         upgrade(cluster.node(index));
         cluster.node(index).start();
     }
-    // Schema changes too go through both releases; from here on in the newer format.
-    wait_until("the newer format is written", || (0..3).all(|index| is_raised(&cluster, index)));
+    let has_newer_format = released_format_version() < FormatVersion::NEWEST.number();
+    if has_newer_format {
+        wait_until("the newer format is written", || (0..3).all(|index| is_raised(&cluster, index)));
+    }
     session.query("ALTER TABLE upgraded.rows ADD later text", &[], &QueryOptions::default()).await.unwrap();
     load.serve_some().await;
     let (failures, written) = load.finish().await;
@@ -128,9 +131,13 @@ async fn nodes_are_upgraded_one_by_one_without_a_failed_request() {
     for (key, value) in written {
         assert_eq!(read(&session, key).await, Ok(value));
     }
-    // There is no way back now, and the older release says so.
+    // A node can go back to the older release only if the format has not changed.
     cluster.node(2).stop();
     downgrade(cluster.node(2));
-    let said = cluster.node(2).refused();
-    assert!(said.contains("format") || said.contains("damaged"), "{said}");
+    if has_newer_format {
+        let said = cluster.node(2).refused();
+        assert!(said.contains("format") || said.contains("damaged"), "{said}");
+    } else {
+        cluster.node(2).start();
+    }
 }
