@@ -1,5 +1,8 @@
-//! Gathers the wake-ups of tasks that write to sockets. A writer that is woken for the first of many answers starts at once on
-//! another core and sends them a few at a time, each time for a system call here and a wake-up at the receiver.
+//! Batches the wake-ups of tasks that write to sockets.
+//!
+//! Without batching, a writer that is woken for the first of many responses starts at once on another core and sends
+//! the responses a few at a time. Each of those small writes costs a system call on this node and a wake-up at the
+//! receiver.
 
 use std::cell::{Cell, RefCell};
 use std::future::poll_fn;
@@ -10,11 +13,12 @@ use tokio::sync::Notify;
 
 thread_local! {
     static IS_GATHERING: Cell<bool> = const { Cell::new(false) };
-    /// Writers that this thread has to wake. A queue asks for that only when it ceases to be empty, so each is here once.
+    /// Writers that this thread has yet to wake. A queue requests a wake-up only when it stops being empty, so no
+    /// writer is listed twice.
     static GATHERED: RefCell<Vec<Arc<Notify>>> = const { RefCell::new(Vec::new()) };
 }
 
-/// Wakes a writer: at the end of this thread's [`gather`], or at once outside of one.
+/// Wakes a writer. Inside [`gather`], the wake-up is deferred until the outermost `gather` on this thread ends.
 pub fn wake(writer: &Arc<Notify>) {
     if IS_GATHERING.get() {
         GATHERED.with_borrow_mut(|writers| writers.push(writer.clone()));
@@ -23,18 +27,19 @@ pub fn wake(writer: &Arc<Notify>) {
     }
 }
 
-/// Does `work`, which must be short, and then wakes the writers that it has left something for.
+/// Runs `work`, which must be short, and then wakes all writers for which it called [`wake`].
 pub fn gather<T>(work: impl FnOnce() -> T) -> T {
     let _gathering = Gathering { is_outermost: !IS_GATHERING.replace(true) };
     work()
 }
 
-/// Wakes those that this thread has gathered so far. To be called before it waits for long: nobody else wakes them meanwhile.
+/// Delivers the wake-ups that this thread has deferred so far. Call this before the thread blocks for long, because no
+/// other thread wakes those writers in the meantime.
 pub fn wake_gathered() {
     GATHERED.with_borrow_mut(|writers| writers.drain(..).for_each(|writer| writer.notify_one()));
 }
 
-/// Runs a task, and gathers the wake-ups of each of its turns.
+/// Runs a task with each of its polls wrapped in [`gather`].
 pub async fn gather_in_turns<T>(task: impl Future<Output = T>) -> T {
     let mut task = pin!(task);
     poll_fn(|context| gather(|| task.as_mut().poll(context))).await
@@ -45,7 +50,7 @@ pub fn is_gathering() -> bool {
     IS_GATHERING.get()
 }
 
-/// Wakes the writers when it is dropped, so also after a panic.
+/// Wakes the writers on drop, so that they are woken even after a panic.
 struct Gathering {
     is_outermost: bool,
 }
@@ -75,7 +80,7 @@ mod tests {
     }
 
     #[test]
-    fn writers_are_woken_when_the_outermost_work_ends() {
+    fn writers_are_woken_when_the_outermost_gather_ends() {
         let writers: [Arc<Notify>; 2] = Default::default();
         gather(|| {
             wake(&writers[0]);
@@ -84,22 +89,22 @@ mod tests {
         });
         assert!(writers.iter().all(|writer| is_woken(writer)));
         wake(&writers[0]);
-        assert!(is_woken(&writers[0]), "nothing is gathered any more");
+        assert!(is_woken(&writers[0]), "outside `gather`, a wake-up is immediate");
     }
 
     #[test]
-    fn work_that_is_about_to_wait_wakes_them_earlier() {
+    fn wake_gathered_wakes_writers_before_gather_ends() {
         let writer = Arc::default();
         gather(|| {
             wake(&writer);
             wake_gathered();
             assert!(is_woken(&writer));
         });
-        assert!(!is_woken(&writer), "once is enough");
+        assert!(!is_woken(&writer), "the writer is woken only once");
     }
 
     #[test]
-    fn a_task_that_waits_holds_no_writer_back() {
+    fn a_pending_task_does_not_delay_wake_ups() {
         let writer = Arc::default();
         let mut task = pin!(gather_in_turns(async {
             wake(&writer);

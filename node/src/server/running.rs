@@ -320,7 +320,7 @@ impl Running {
     /// the connections.
     pub async fn stop(self) {
         // Whoever saw it ready finds the same cluster when it is started again.
-        self.native.until_founded().await;
+        self.native.wait_for_cluster_creation().await;
         drain(&self.node, &self.native).await;
         self.tasks.iter().for_each(JoinHandle::abort);
         let world = self.world.clone();

@@ -115,7 +115,7 @@ pub async fn check(
     let asked = (request.method(), request.uri().path());
     if !HEALTH_CHECKS.contains(&asked.1) {
         // Nothing can be said of a cluster that is not founded yet.
-        access.native.until_founded().await;
+        access.native.wait_for_cluster_creation().await;
     }
     let operation = format!("{} {}", request.method(), request.uri());
     let refusal = match access.admit(&requester, asked, request.headers()).await {

@@ -6,7 +6,7 @@ use std::sync::atomic::Ordering;
 use starling_assembly::Depth;
 
 use super::page::Page;
-use crate::server::native::outgoing::FORMS;
+use crate::server::native::outgoing::FRAMINGS;
 use crate::server::native::{NativeServer, large_requests_max};
 
 pub(super) fn write(page: &mut Page<'_>, native: &NativeServer, listeners: usize) -> fmt::Result {
@@ -39,7 +39,7 @@ pub(super) fn write(page: &mut Page<'_>, native: &NativeServer, listeners: usize
     for (name, help, value) in counters {
         page.counter(name, help, value.load(Ordering::Relaxed))?;
     }
-    let sessions = FORMS.into_iter().zip(&figures.sessions).map(|((version, compression), count)| {
+    let sessions = FRAMINGS.into_iter().zip(&figures.sessions).map(|((version, compression), count)| {
         ([("version", version), ("compression", compression)], count.load(Ordering::Relaxed))
     });
     page.counters("native_sessions", "Connections that came as far as STARTUP, by what they agreed on.", sessions)?;
@@ -50,7 +50,7 @@ pub(super) fn write(page: &mut Page<'_>, native: &NativeServer, listeners: usize
         "Large requests that are taken apart and planned now.",
         Depth::new(large, large_max),
     )?;
-    let under_way = Depth::new(native.under_way.load(Ordering::Relaxed), native.limits.requests);
+    let under_way = Depth::new(native.in_flight.load(Ordering::Relaxed), native.limits.requests);
     page.bounded(
         "native_under_way_requests",
         "Requests under way; beyond the limit each connection has its share.",
@@ -69,7 +69,7 @@ pub(super) fn write(page: &mut Page<'_>, native: &NativeServer, listeners: usize
             budget.receiving_bytes(),
             budget.receiving_limit_bytes(),
         ),
-        ("native_under_way_bytes", "Requests under way.", budget.under_way_bytes(), budget.under_way_limit_bytes()),
+        ("native_under_way_bytes", "Requests under way.", budget.in_flight_bytes(), budget.in_flight_limit_bytes()),
         ("native_unread_bytes", "Answers not read yet.", budget.unread_bytes(), budget.unread_limit_bytes()),
     ] {
         page.bounded(name, help, Depth::new(now, limit))?;

@@ -1,4 +1,7 @@
-//! Requests of one connection that wait for their turn, and how long one more would take. Pure.
+//! The queue of one connection's requests that have not started yet, and the load shedding for that queue.
+//!
+//! The backlog measures how fast the connection's requests are answered, and estimates from that rate how long a
+//! request will wait. This module does no I/O and reads no clock.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -7,39 +10,44 @@ use bytes::Bytes;
 use starling_cql_lite::protocol::frame::{Header, Opcode};
 use tokio::time::Instant;
 
-/// A request that would be answered later than this, as there are so many before it, is refused. A longer time outlasts the patience
-/// of drivers, which give up after 2 s or more, so that the node would work for nobody; a shorter one refuses what a burst of requests
-/// could still get.
+/// A new request is refused on arrival if the requests ahead of it are expected to take longer than this. Drivers give
+/// up after 2 s or more, so with a higher limit the node would work on requests that their clients have abandoned. A
+/// lower limit would refuse bursts that the node could still serve.
 const WAIT_MAX: Duration = Duration::from_secs(1);
-/// A request that waits already is refused if its answer would come later than this after its arrival. That happens to those that
-/// came before the speed was known, or before it fell. Below the 5 s after which a read has timed out; a shorter time refuses the end of
-/// a burst that patient clients would have waited for.
+/// A request that is already queued is shed if its expected latency, counted from its arrival, exceeds this deadline.
+/// That happens to requests that were queued before the response rate was measured, or before the rate dropped. The
+/// deadline is below the read timeout of 5 s. A shorter deadline would shed the end of a burst that clients with long
+/// timeouts would have waited for.
 const DEADLINE: Duration = Duration::from_secs(4);
-/// For so long the speed of a connection is measured. Shorter, and a stall of the disk looks like an overload; longer, and more is
-/// taken before the first refusal. 0.5 s to 2 s.
+/// Length of the window over which a connection's response rate is measured. With a shorter window, a disk stall looks
+/// like overload. With a longer window, more requests are accepted before the first refusal. Sensible range: 0.5 s to 2
+/// s.
 const WINDOW: Duration = Duration::from_secs(1);
-/// A window with fewer answers was a stall, which may end at any moment: what waits is then refused only once its deadline has passed.
-const STALL_ANSWERS: u32 = 16;
-/// With fewer requests before it none is refused: those may take long by themselves.
-const MANY: u32 = 256;
-/// The same while the node has all the requests that it takes, of which each of many connections may have few.
-const MANY_IF_FULL: u32 = 16;
-/// Memory of a request besides its body, in bytes.
+/// A window with fewer responses than this counts as a stall. A stall may end at any moment, so during a stall a queued
+/// request is shed only after its deadline has passed.
+const STALL_RESPONSES: u32 = 16;
+/// A request is never refused if fewer than this many requests are ahead of it. A few slow requests are not overload.
+const SHED_THRESHOLD: u32 = 256;
+/// Replaces `SHED_THRESHOLD` while the node is at its limit of in-flight requests. With many connections, the node can
+/// be full although each connection has only a few requests.
+const SHED_THRESHOLD_IF_FULL: u32 = 16;
+/// Memory that a queued request takes in addition to its body, in bytes.
 const ENTRY_BYTES: usize = 80;
 
-/// Requests that an idle connection keeps memory for.
+/// Queue capacity that an idle connection keeps allocated, in requests.
 const IDLE_ENTRIES: usize = 16;
 
-/// A request that waits for its turn.
-pub(super) struct Waiting {
+/// A request that was received and has not started yet.
+pub(super) struct QueuedRequest {
     pub header: Header,
     pub body: Bytes,
-    pub came: Instant,
+    pub arrived_at: Instant,
 }
 
-impl Waiting {
-    /// Whether it may be refused. The others cost little, and drivers close a connection on which one of them fails.
-    pub fn is_work(&self) -> bool {
+impl QueuedRequest {
+    /// Whether the request may be refused under overload. The other kinds of request are cheap, and drivers close the
+    /// connection if such a request fails.
+    pub fn can_be_shed(&self) -> bool {
         matches!(self.header.opcode, Opcode::Query | Opcode::Prepare | Opcode::Execute | Opcode::Batch)
     }
 
@@ -48,59 +56,59 @@ impl Waiting {
     }
 }
 
-/// The requests that wait, oldest first.
+/// The queued requests of one connection, oldest first.
 #[derive(Default)]
 pub(super) struct Backlog {
-    waiting: VecDeque<Waiting>,
+    waiting: VecDeque<QueuedRequest>,
     bytes: usize,
-    /// The present window; none while there are few requests.
+    /// The current measurement window; `None` while the number of requests is below the shed threshold.
     window: Option<Window>,
-    /// Time from one answer to the next in the last window, on average.
-    pace: Option<Duration>,
-    /// Whether requests have waited ever since the node had all that it takes.
+    /// Average time between two responses in the last complete window.
+    response_interval: Option<Duration>,
+    /// Whether the node's limit of in-flight requests has blocked this connection since the queue was last empty.
     is_node_full: bool,
 }
 
 struct Window {
     began: Instant,
-    /// Requests that have begun since, and those that were under way before.
-    taken: u32,
+    /// Requests that have started in this window, plus the requests that were in flight when it began.
+    started: u32,
 }
 
 impl Backlog {
-    pub fn push(&mut self, request: Waiting) {
+    pub fn push(&mut self, request: QueuedRequest) {
         self.bytes += request.bytes();
         self.waiting.push_back(request);
     }
 
-    /// Returns a request that could not be carried out yet.
-    pub fn put_back(&mut self, request: Waiting) {
+    /// Puts a request that could not start yet back at the front of the queue.
+    pub fn put_back(&mut self, request: QueuedRequest) {
         self.bytes += request.bytes();
         self.waiting.push_front(request);
         if let Some(window) = &mut self.window {
-            window.taken = window.taken.saturating_sub(1);
+            window.started = window.started.saturating_sub(1);
         }
     }
 
-    /// The next request waits because the node has all that it takes.
+    /// Records that the next request is blocked by the node's limit of in-flight requests.
     pub fn note_full_node(&mut self) {
         self.is_node_full = true;
     }
 
-    fn many(&self) -> u32 {
-        if self.is_node_full { MANY_IF_FULL } else { MANY }
+    fn shed_threshold(&self) -> u32 {
+        if self.is_node_full { SHED_THRESHOLD_IF_FULL } else { SHED_THRESHOLD }
     }
 
-    pub fn pop(&mut self) -> Option<Waiting> {
+    pub fn pop(&mut self) -> Option<QueuedRequest> {
         let next = self.waiting.pop_front()?;
         self.bytes -= next.bytes();
         if let Some(window) = &mut self.window {
-            window.taken += 1;
+            window.started += 1;
         }
         Some(next)
     }
 
-    /// Frees the memory that a burst has left, so that an idle connection takes little.
+    /// Frees the queue capacity that a burst has left behind, so that an idle connection uses little memory.
     pub fn shrink(&mut self) {
         self.waiting.shrink_to(IDLE_ENTRIES);
     }
@@ -109,54 +117,60 @@ impl Backlog {
         self.waiting.is_empty()
     }
 
-    /// Memory of all, in bytes.
+    /// Memory used by all queued requests, in bytes.
     pub fn bytes(&self) -> usize {
         self.bytes
     }
 
-    /// Measures how fast requests are answered, as long as there are many. To be called now and then, with the number of those that
-    /// have begun and are not answered. Returns the requests that would miss their deadline at that speed, which wait no longer.
+    /// Updates the response rate, which is measured only at or above the shed threshold. Call this regularly, with the
+    /// number of the connection's requests that have started and are not answered yet.
+    ///
+    /// Removes the requests that would miss their deadline at the measured rate, and returns their headers.
     #[must_use]
-    pub fn measure(&mut self, now: Instant, under_way: usize) -> Vec<Header> {
+    pub fn measure(&mut self, now: Instant, in_flight: usize) -> Vec<Header> {
         self.is_node_full &= !self.waiting.is_empty();
-        let under_way = count(under_way);
-        if under_way.saturating_add(count(self.waiting.len())) < self.many() {
-            (self.window, self.pace) = (None, None);
+        let in_flight = count(in_flight);
+        if in_flight.saturating_add(count(self.waiting.len())) < self.shed_threshold() {
+            (self.window, self.response_interval) = (None, None);
             return Vec::new();
         }
-        let window = self.window.get_or_insert(Window { began: now, taken: under_way });
+        let window = self.window.get_or_insert(Window { began: now, started: in_flight });
         let lasted = now.saturating_duration_since(window.began);
         if lasted < WINDOW {
             return Vec::new();
         }
-        let answers = window.taken.saturating_sub(under_way);
-        let pace = lasted / answers.max(1);
-        (self.window, self.pace) = (Some(Window { began: now, taken: under_way }), Some(pace));
-        self.shed(now, if answers < STALL_ANSWERS { Duration::ZERO } else { pace }, under_way)
+        let responses = window.started.saturating_sub(in_flight);
+        let response_interval = lasted / responses.max(1);
+        (self.window, self.response_interval) =
+            (Some(Window { began: now, started: in_flight }), Some(response_interval));
+        self.shed(now, if responses < STALL_RESPONSES { Duration::ZERO } else { response_interval }, in_flight)
     }
 
-    /// Takes out the requests that would miss their deadline.
-    fn shed(&mut self, now: Instant, pace: Duration, under_way: u32) -> Vec<Header> {
-        let (many, mut before, mut late) = (self.many(), under_way, Vec::new());
+    /// Removes the requests that would miss their deadline, and returns their headers.
+    fn shed(&mut self, now: Instant, response_interval: Duration, in_flight: u32) -> Vec<Header> {
+        let (shed_threshold, mut ahead, mut late) = (self.shed_threshold(), in_flight, Vec::new());
         self.waiting.retain(|request| {
-            let to_come = pace.saturating_mul(before.saturating_add(1));
-            let latency = now.saturating_duration_since(request.came).saturating_add(to_come);
-            let is_late = before >= many && latency > DEADLINE && request.is_work();
+            let remaining = response_interval.saturating_mul(ahead.saturating_add(1));
+            let latency = now.saturating_duration_since(request.arrived_at).saturating_add(remaining);
+            let is_late = ahead >= shed_threshold && latency > DEADLINE && request.can_be_shed();
             if is_late {
                 self.bytes -= request.bytes();
                 late.push(request.header);
             } else {
-                before = before.saturating_add(1);
+                ahead = ahead.saturating_add(1);
             }
             !is_late
         });
         late
     }
 
-    /// Whether there are so many requests already that one more would take too long.
-    pub fn is_too_long(&self, under_way: usize) -> bool {
-        let before = count(under_way).saturating_add(count(self.waiting.len()));
-        before >= self.many() && self.pace.is_some_and(|pace| pace.saturating_mul(before) > WAIT_MAX)
+    /// Whether the connection has so many requests that a new request would wait longer than `WAIT_MAX`.
+    pub fn is_too_long(&self, in_flight: usize) -> bool {
+        let ahead = count(in_flight).saturating_add(count(self.waiting.len()));
+        ahead >= self.shed_threshold()
+            && self
+                .response_interval
+                .is_some_and(|response_interval| response_interval.saturating_mul(ahead) > WAIT_MAX)
     }
 }
 
@@ -168,21 +182,21 @@ fn count(requests: usize) -> u32 {
 mod tests {
     use super::*;
 
-    fn request(opcode: Opcode, came: Instant) -> Waiting {
+    fn request(opcode: Opcode, arrived_at: Instant) -> QueuedRequest {
         let header = Header { version: 4, flags: 0, stream: 1, opcode, body_length_bytes: 10 };
-        Waiting { header, body: Bytes::from_static(&[0; 10]), came }
+        QueuedRequest { header, body: Bytes::from_static(&[0; 10]), arrived_at }
     }
 
     fn push(backlog: &mut Backlog, count: usize, now: Instant) {
         (0..count).for_each(|_| backlog.push(request(Opcode::Query, now)));
     }
 
-    /// Measures, and expects that nothing is refused.
-    fn measure(backlog: &mut Backlog, now: Instant, under_way: usize) {
-        assert_eq!(backlog.measure(now, under_way).len(), 0);
+    /// Calls [`Backlog::measure`] and asserts that no request is shed.
+    fn measure(backlog: &mut Backlog, now: Instant, in_flight: usize) {
+        assert_eq!(backlog.measure(now, in_flight).len(), 0);
     }
 
-    /// Lets a request go every millisecond for so long.
+    /// Starts one request per millisecond for `lasts_ms`, and returns the time at the end.
     fn work(backlog: &mut Backlog, from: Instant, lasts_ms: u64) -> Instant {
         for passed_ms in 0..lasts_ms {
             measure(backlog, from + Duration::from_millis(passed_ms), 0);
@@ -192,20 +206,20 @@ mod tests {
     }
 
     #[test]
-    fn what_would_wait_longer_than_a_second_is_too_much() {
+    fn backlog_is_too_long_if_the_expected_wait_exceeds_a_second() {
         let (mut backlog, start) = (Backlog::default(), Instant::now());
         push(&mut backlog, 3_900, start);
         let now = work(&mut backlog, start, 900);
-        assert!(!backlog.is_too_long(0), "nothing is known yet");
+        assert!(!backlog.is_too_long(0), "the response rate is not measured yet");
         let now = work(&mut backlog, now, 1_900);
         assert!(backlog.is_too_long(0));
         work(&mut backlog, now, 200);
-        assert!(!backlog.is_too_long(0), "{} wait", backlog.waiting.len());
+        assert!(!backlog.is_too_long(0), "{} requests are queued", backlog.waiting.len());
         assert_eq!(backlog.bytes(), backlog.waiting.len() * (ENTRY_BYTES + 10));
     }
 
     #[test]
-    fn idle_times_do_not_count() {
+    fn idle_time_does_not_lower_the_response_rate() {
         let (mut backlog, start) = (Backlog::default(), Instant::now());
         push(&mut backlog, 300, start);
         let now = work(&mut backlog, start, 301);
@@ -217,23 +231,23 @@ mod tests {
         let now = work(&mut backlog, later, 10);
         assert!(!backlog.is_too_long(0));
         work(&mut backlog, now, 1_100);
-        assert!(!backlog.is_too_long(0), "{} wait a millisecond each", backlog.waiting.len());
+        assert!(!backlog.is_too_long(0), "{} queued requests take 1 ms each", backlog.waiting.len());
     }
 
     #[test]
-    fn requests_under_way_count_as_well() {
+    fn in_flight_requests_count_towards_the_wait() {
         let (mut backlog, start) = (Backlog::default(), Instant::now());
         push(&mut backlog, 300, start);
         measure(&mut backlog, start, 4_000);
         (0..100).for_each(|_| _ = backlog.pop());
-        // 2,000 are answered in a second.
+        // 2,000 requests were answered in one second.
         measure(&mut backlog, start + WINDOW, 2_100);
         assert!(backlog.is_too_long(2_100));
         assert!(!backlog.is_too_long(1_700));
     }
 
     #[test]
-    fn few_slow_requests_are_no_overload() {
+    fn a_few_slow_requests_are_not_overload() {
         let (mut backlog, start) = (Backlog::default(), Instant::now());
         push(&mut backlog, 6, start);
         for second in 0..5 {
@@ -243,19 +257,19 @@ mod tests {
         push(&mut backlog, 100, start + WINDOW * 5);
         measure(&mut backlog, start + WINDOW * 6, 200);
         measure(&mut backlog, start + WINDOW * 7, 200);
-        assert!(backlog.is_too_long(200), "no answer in a second");
+        assert!(backlog.is_too_long(200), "no request was answered for a second");
     }
 
     #[test]
-    fn what_came_before_the_speed_was_known_is_refused_if_it_would_miss_its_deadline() {
+    fn requests_queued_before_the_first_measurement_are_shed_if_they_would_miss_their_deadline() {
         let (mut backlog, start) = (Backlog::default(), Instant::now());
         push(&mut backlog, 10_000, start);
         backlog.push(request(Opcode::Options, start));
         let now = work(&mut backlog, start, 1_000);
-        // A second has passed; 3,000 more are answered in the three that are left.
+        // One second has passed. Another 3,000 requests can be answered in the 3 s that remain until the deadline.
         assert_eq!(backlog.measure(now, 0).len(), 9_000 - 3_000);
         assert_eq!(backlog.bytes(), 3_001 * (ENTRY_BYTES + 10));
-        assert!(backlog.waiting.back().is_some_and(|last| !last.is_work()), "a heartbeat is answered");
+        assert!(backlog.waiting.back().is_some_and(|last| !last.can_be_shed()), "heartbeats are never shed");
     }
 
     #[test]
@@ -266,9 +280,10 @@ mod tests {
         assert_eq!(backlog.measure(start + WINDOW * 5, 0).len(), 1_000 - 256);
     }
 
-    /// Three requests come in every millisecond, while the node answers one, and later only one in 8 ms.
+    /// Three requests arrive per millisecond. The node answers one request per millisecond at first, and later only one
+    /// every 8 ms.
     #[test]
-    fn a_node_that_becomes_slower_does_not_work_for_clients_that_have_given_up() {
+    fn no_request_starts_after_its_deadline_when_the_node_slows_down() {
         let (mut backlog, start) = (Backlog::default(), Instant::now());
         let (mut slowest, mut answered) = (Duration::ZERO, 0);
         for passed_ms in 0..20_000 {
@@ -277,7 +292,7 @@ mod tests {
                 push(&mut backlog, 3, now);
             }
             if passed_ms < 1_000 || passed_ms % 8 == 0 {
-                slowest = slowest.max(now - backlog.pop().expect("there is always work").came);
+                slowest = slowest.max(now - backlog.pop().expect("the queue is never empty").arrived_at);
                 answered += 1;
             }
             let _refused = backlog.measure(now, 0);

@@ -1,40 +1,40 @@
 //! Memory budget of the client connections.
 //!
-//! It has three shares: partly received frames, requests under way, and responses that clients have not read yet. A
-//! connection may hold up to twice as much of a share as is still free. So a single one can use two thirds, and however
-//! many there are, something is left for the next. Clients that send half a frame or do not read their responses cannot
-//! lock out others.
+//! The budget is divided into three pools: partly received frames, in-flight requests, and responses that clients have
+//! not read yet. A connection may hold at most twice as much of a pool as is still free. A single connection can
+//! therefore use two thirds of a pool, and with any number of connections some memory is left for the next connection.
+//! Clients that send half a frame or do not read their responses cannot lock out other clients.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-/// Size up to which a response is sent even if the share is used up, if the connection has few unread responses, in
-/// bytes. Mainly for errors.
-pub(super) const SMALL_ANSWER_BYTES: usize = 16 << 10;
-/// Size of unread responses that counts as few, in bytes. A larger one spares slow clients OVERLOADED errors, but each
-/// connection may use that much beyond the share.
+/// A response of up to this many bytes is sent even if the pool is exhausted, provided that the connection has few
+/// unread responses. This is mainly for errors.
+pub(super) const SMALL_RESPONSE_BYTES: usize = 16 << 10;
+/// A connection has few unread responses if they take at most this many bytes. A higher value spares slow clients
+/// OVERLOADED errors, but every connection may exceed the pool by this much.
 const LITTLE_UNREAD_BYTES: usize = 64 << 10;
 
-/// One share of the budget.
+/// One of the three pools of the budget.
 #[derive(Default)]
-struct Share {
+struct Pool {
     limit_bytes: usize,
     used: AtomicUsize,
 }
 
-impl Share {
+impl Pool {
     fn new(limit_bytes: usize) -> Self {
-        Share { limit_bytes, used: AtomicUsize::new(0) }
+        Pool { limit_bytes, used: AtomicUsize::new(0) }
     }
 
-    /// Takes memory for a connection that holds `held_bytes` of this share, if it then holds at most twice of what is
-    /// left.
+    /// Takes `bytes` for a connection that already holds `held_bytes` of this pool. Fails if the connection would then
+    /// hold more than twice the memory that remains free.
     fn try_take(&self, held_bytes: usize, bytes: usize) -> bool {
         let before = self.used.fetch_add(bytes, Ordering::AcqRel);
         let holds = held_bytes.saturating_add(bytes);
         let fits = before.saturating_add(bytes).saturating_add(holds.div_ceil(2)) <= self.limit_bytes;
         if !fits {
-            self.give_back(bytes);
+            self.release(bytes);
         }
         fits
     }
@@ -43,7 +43,7 @@ impl Share {
         self.used.fetch_add(bytes, Ordering::AcqRel);
     }
 
-    fn give_back(&self, bytes: usize) {
+    fn release(&self, bytes: usize) {
         self.used.fetch_sub(bytes, Ordering::AcqRel);
     }
 
@@ -52,25 +52,25 @@ impl Share {
     }
 }
 
-/// The memory budget, with the present use of each share.
+/// The memory budget, with the current use of each pool.
 #[derive(Default)]
 pub struct Budget {
     limit_bytes: usize,
-    receiving: Share,
-    under_way: Share,
-    unread: Share,
+    receiving: Pool,
+    in_flight: Pool,
+    unread: Pool,
 }
 
 impl Budget {
-    /// Divides `limit_bytes`: 3/8 for partly received frames, and 5/16 each for requests under way and unread
+    /// Divides `limit_bytes`: 3/8 for partly received frames, and 5/16 each for in-flight requests and unread
     /// responses.
     pub(super) fn new(limit_bytes: usize) -> Self {
         let part = limit_bytes / 16;
         Budget {
             limit_bytes,
-            receiving: Share::new(6 * part),
-            under_way: Share::new(5 * part),
-            unread: Share::new(5 * part),
+            receiving: Pool::new(6 * part),
+            in_flight: Pool::new(5 * part),
+            unread: Pool::new(5 * part),
         }
     }
 
@@ -89,9 +89,15 @@ impl Budget {
         self.unread.limit_bytes
     }
 
-    /// Limit for requests under way, in bytes.
+    /// Limit for in-flight requests, in bytes.
+    pub fn in_flight_limit_bytes(&self) -> usize {
+        self.in_flight.limit_bytes
+    }
+
+    /// Former name of [`Budget::in_flight_limit_bytes`].
+    #[doc(hidden)]
     pub fn under_way_limit_bytes(&self) -> usize {
-        self.under_way.limit_bytes
+        self.in_flight_limit_bytes()
     }
 
     /// Memory reserved for partly received frames, in bytes.
@@ -99,9 +105,15 @@ impl Budget {
         self.receiving.used_bytes()
     }
 
-    /// Memory of requests under way, in bytes.
+    /// Memory of in-flight requests, in bytes.
+    pub fn in_flight_bytes(&self) -> usize {
+        self.in_flight.used_bytes()
+    }
+
+    /// Former name of [`Budget::in_flight_bytes`].
+    #[doc(hidden)]
     pub fn under_way_bytes(&self) -> usize {
-        self.under_way.used_bytes()
+        self.in_flight_bytes()
     }
 
     /// Memory of unread responses, in bytes.
@@ -109,40 +121,40 @@ impl Budget {
         self.unread.used_bytes()
     }
 
-    /// Takes memory for a request of a connection with `held_bytes` of requests under way. `false` if there is not
-    /// enough.
+    /// Takes memory for a request of a connection whose in-flight requests already hold `held_bytes`. `false` if there
+    /// is not enough memory.
     pub(super) fn try_begin(&self, held_bytes: usize, bytes: usize) -> bool {
-        self.under_way.try_take(held_bytes, bytes)
+        self.in_flight.try_take(held_bytes, bytes)
     }
 
-    /// Returns the memory of a request that has ended.
+    /// Releases the memory of a request that has ended.
     pub(super) fn end(&self, bytes: usize) {
-        self.under_way.give_back(bytes);
+        self.in_flight.release(bytes);
     }
 
     /// Whether a connection may send more requests, if its unread and expected responses take `held_bytes`.
-    pub(super) fn has_room_for_answers(&self, held_bytes: usize) -> bool {
+    pub(super) fn has_room_for_responses(&self, held_bytes: usize) -> bool {
         self.unread.used_bytes().saturating_add(held_bytes) < self.unread.limit_bytes
     }
 
-    /// Takes memory for a response of a connection with `held_bytes` of unread responses. `false` if there is not
-    /// enough.
-    pub(super) fn try_answer(&self, held_bytes: usize, bytes: usize) -> bool {
-        if bytes <= SMALL_ANSWER_BYTES && has_little_unread(held_bytes) {
+    /// Takes memory for a response of a connection whose unread responses already hold `held_bytes`. `false` if there
+    /// is not enough memory.
+    pub(super) fn try_take_for_response(&self, held_bytes: usize, bytes: usize) -> bool {
+        if bytes <= SMALL_RESPONSE_BYTES && has_little_unread(held_bytes) {
             self.unread.take(bytes);
             return true;
         }
         self.unread.try_take(held_bytes, bytes)
     }
 
-    /// Takes memory for a response that must be sent even if the share is used up.
-    pub(super) fn answer(&self, bytes: usize) {
+    /// Takes memory for a response that must be sent even if the pool is exhausted.
+    pub(super) fn take_for_response(&self, bytes: usize) {
         self.unread.take(bytes);
     }
 
-    /// Returns the memory of a response that was written to the socket or dropped.
+    /// Releases the memory of a response that was written to the socket or dropped.
     pub(super) fn written(&self, bytes: usize) {
-        self.unread.give_back(bytes);
+        self.unread.release(bytes);
     }
 }
 
@@ -151,7 +163,7 @@ pub(super) fn has_little_unread(held_bytes: usize) -> bool {
     held_bytes <= LITTLE_UNREAD_BYTES
 }
 
-/// Memory reserved for a partly received frame of one connection; returned when this is dropped.
+/// Memory reserved for one connection's partly received frame or queued requests. It is released on drop.
 pub(super) struct Reservation {
     budget: Arc<Budget>,
     bytes: usize,
@@ -166,8 +178,8 @@ impl Reservation {
         self.bytes
     }
 
-    /// Enlarges the reservation to `bytes`. `false` if there is not enough memory; the reservation then stays as it
-    /// was.
+    /// Grows the reservation to `bytes`. If there is not enough memory, returns `false` and leaves the reservation
+    /// unchanged.
     pub(super) fn try_grow_to(&mut self, bytes: usize) -> bool {
         let more = bytes.saturating_sub(self.bytes);
         let granted = more == 0 || self.budget.receiving.try_take(self.bytes, more);
@@ -180,7 +192,7 @@ impl Reservation {
     pub(super) fn release(&mut self) {
         let bytes = std::mem::take(&mut self.bytes);
         if bytes > 0 {
-            self.budget.receiving.give_back(bytes);
+            self.budget.receiving.release(bytes);
         }
     }
 }
@@ -195,31 +207,31 @@ impl Drop for Reservation {
 mod tests {
     use super::*;
 
-    /// A budget with 384 KiB for partly received frames, and 320 KiB for each other share.
+    /// A budget with 384 KiB for partly received frames, and 320 KiB for each of the other pools.
     fn budget() -> Arc<Budget> {
         Arc::new(Budget::new(1 << 20))
     }
 
     #[test]
-    fn shares_are_kept_and_given_back() {
+    fn pool_limits_are_enforced_and_memory_is_released() {
         let budget = budget();
         let (mut one, mut two) = (Reservation::new(budget.clone()), Reservation::new(budget.clone()));
-        assert!(!one.try_grow_to(257 << 10), "two thirds of the share are the most for one");
+        assert!(!one.try_grow_to(257 << 10), "one connection gets at most two thirds of the pool");
         assert!(one.try_grow_to(256 << 10));
-        assert!(one.try_grow_to(100 << 10), "it has more than that");
+        assert!(one.try_grow_to(100 << 10), "the reservation is already larger");
         assert!(!two.try_grow_to(96 << 10));
         assert!(two.try_grow_to(80 << 10));
-        assert!(budget.try_begin(0, 213 << 10), "others' halves of frames take nothing away");
-        assert!(!budget.try_begin(213 << 10, 1 << 10), "it has twice what is left");
+        assert!(budget.try_begin(0, 213 << 10), "partly received frames use a different pool");
+        assert!(!budget.try_begin(213 << 10, 1 << 10), "the connection already holds twice the free memory");
         drop(one);
         assert!(two.try_grow_to(192 << 10));
         two.release();
         budget.end(213 << 10);
-        assert_eq!((budget.receiving_bytes(), budget.under_way_bytes()), (0, 0));
+        assert_eq!((budget.receiving_bytes(), budget.in_flight_bytes()), (0, 0));
     }
 
     #[test]
-    fn something_is_left_however_many_take_what_they_can() {
+    fn greedy_connections_cannot_exhaust_a_pool() {
         let budget = budget();
         let mut greedy: Vec<Reservation> = (0..400).map(|_| Reservation::new(budget.clone())).collect();
         for size_bytes in (0..18).rev().map(|bits| 1_usize << bits) {
@@ -230,18 +242,18 @@ mod tests {
         }
         let left = budget.receiving_limit_bytes() - budget.receiving_bytes();
         assert!(left > 0);
-        assert!(Reservation::new(budget.clone()).try_grow_to(left / 2), "the next one gets its part");
+        assert!(Reservation::new(budget.clone()).try_grow_to(left / 2), "the next connection still gets memory");
     }
 
     #[test]
-    fn small_answers_are_never_refused_to_those_who_read() {
+    fn small_responses_are_never_refused_to_clients_that_keep_reading() {
         let budget = budget();
-        assert!(budget.try_answer(0, 160 << 10));
-        assert!(!budget.try_answer(0, 110 << 10));
-        assert!(budget.has_room_for_answers(0));
-        assert!(!budget.has_room_for_answers(160 << 10));
-        assert!(budget.try_answer(0, 100));
-        assert!(!budget.try_answer(1 << 20, 100));
+        assert!(budget.try_take_for_response(0, 160 << 10));
+        assert!(!budget.try_take_for_response(0, 110 << 10));
+        assert!(budget.has_room_for_responses(0));
+        assert!(!budget.has_room_for_responses(160 << 10));
+        assert!(budget.try_take_for_response(0, 100));
+        assert!(!budget.try_take_for_response(1 << 20, 100));
         budget.written((160 << 10) + 100);
         assert_eq!(budget.unread_bytes(), 0);
     }

@@ -1,4 +1,4 @@
-//! One client connection: its requests under way, within limits, and its responses, which are sent in any order.
+//! One client connection: the limits on its in-flight requests, and its responses, which are sent in any order.
 
 use std::collections::HashMap;
 use std::net::IpAddr;
@@ -19,28 +19,28 @@ use tokio::sync::{Notify, watch};
 use uuid::Uuid;
 
 use super::budget::{Budget, has_little_unread};
-use super::outgoing::{Batch, Form, Outgoing};
+use super::outgoing::{Batch, Framing, Outgoing};
 use super::reader::Reader;
 use super::{NativeServer, responses};
 
-/// Maximum number of requests under way per connection; beyond it nothing more is read from the connection.
-const REQUESTS_UNDER_WAY_MAX: usize = 4_096;
-/// Maximum size of a connection's requests under way, in bytes; beyond it nothing more is read from the connection. A
-/// single request may be larger.
-const REQUEST_BYTES_UNDER_WAY_MAX: usize = 8 << 20;
-/// Size of unread responses, with an estimate for requests under way, from which on nothing more is read from the
-/// connection, in bytes.
+/// Maximum number of in-flight requests per connection. At this limit the connection starts no more requests.
+const REQUESTS_IN_FLIGHT_MAX: usize = 4_096;
+/// Maximum total size of a connection's in-flight requests, in bytes. At this limit the connection starts no more
+/// requests. A single request may be larger.
+const REQUEST_BYTES_IN_FLIGHT_MAX: usize = 8 << 20;
+/// A connection starts no more requests once its unread responses, plus the estimated responses to its in-flight
+/// requests, reach this many bytes.
 const UNREAD_BYTES_SOFT_MAX: usize = 8 << 20;
-/// First and longest interval between checks whether other connections have returned memory. A longer one delays
-/// waiting clients; a shorter one takes more CPU time while many wait.
-const LOOK_AGAIN_MIN: Duration = Duration::from_millis(2);
-const LOOK_AGAIN_MAX: Duration = Duration::from_millis(100);
-/// How long a connection with large responses waits for memory before it may send a single request anyway.
+/// First and longest interval between checks whether other connections have released memory. Longer intervals delay
+/// waiting clients; shorter intervals use more CPU time while many clients wait.
+const RECHECK_INTERVAL_MIN: Duration = Duration::from_millis(2);
+const RECHECK_INTERVAL_MAX: Duration = Duration::from_millis(100);
+/// How long a connection with large responses waits for memory before it may start a single request anyway.
 const ONE_AT_A_TIME_AFTER: Duration = Duration::from_secs(1);
 /// A client that reads nothing of its responses for this long is disconnected.
 const WRITE_STALL: Duration = Duration::from_secs(60);
 
-/// Who is at the other end of a connection.
+/// The client at the other end of a connection.
 #[derive(Clone, Debug, Default)]
 pub(in crate::server) struct Peer {
     pub(in crate::server) address: Option<IpAddr>,
@@ -48,7 +48,7 @@ pub(in crate::server) struct Peer {
     pub(in crate::server) identities: Vec<String>,
 }
 
-/// A client connection, shared by its reader, its writer and the requests under way.
+/// A client connection, shared by its reader, its writer and its in-flight requests.
 pub struct Connection {
     server: Arc<NativeServer>,
     outgoing: Mutex<Outgoing>,
@@ -56,12 +56,12 @@ pub struct Connection {
     wake: Arc<Notify>,
     /// Protocol version of the responses; before STARTUP, the version for errors.
     version: AtomicU8,
-    under_way: AtomicUsize,
-    bytes_under_way: AtomicUsize,
-    /// Estimated size of the next response in bytes: that of the largest recent one, which decays slowly.
-    answer_bytes_guess: AtomicUsize,
+    in_flight: AtomicUsize,
+    bytes_in_flight: AtomicUsize,
+    /// Estimated size of the next response in bytes: the size of the largest recent response, decaying slowly.
+    response_bytes_estimate: AtomicUsize,
     pub(super) peer: Peer,
-    /// Ids of the traces of requests under way, by stream id.
+    /// Trace ids of the in-flight requests that are traced, by stream id.
     traces: Mutex<HashMap<i16, Uuid>>,
     /// Notified when a request has ended, so that there may be room for more.
     room: Notify,
@@ -69,7 +69,7 @@ pub struct Connection {
     broken: watch::Sender<bool>,
 }
 
-/// Intervals between the checks for memory, which grow.
+/// Exponential backoff between the checks for free memory.
 pub(super) struct Backoff {
     next: Duration,
     waited: Duration,
@@ -77,49 +77,50 @@ pub(super) struct Backoff {
 
 impl Default for Backoff {
     fn default() -> Self {
-        Backoff { next: LOOK_AGAIN_MIN, waited: Duration::ZERO }
+        Backoff { next: RECHECK_INTERVAL_MIN, waited: Duration::ZERO }
     }
 }
 
 impl Backoff {
     pub(super) fn next(&mut self) -> Duration {
         let now = self.next;
-        self.next = (now * 2).min(LOOK_AGAIN_MAX);
+        self.next = (now * 2).min(RECHECK_INTERVAL_MAX);
         self.waited += now;
         now
     }
 }
 
 /// Counts a connection in the metrics until both reader and writer have ended.
-pub(super) struct Counted(Arc<NativeServer>);
+pub(super) struct ConnectionGauge(Arc<NativeServer>);
 
-impl Counted {
+impl ConnectionGauge {
     pub(super) fn new(server: Arc<NativeServer>) -> Arc<Self> {
         server.figures.connections.fetch_add(1, Ordering::Relaxed);
         server.figures.accepted.fetch_add(1, Ordering::Relaxed);
-        Arc::new(Counted(server))
+        Arc::new(ConnectionGauge(server))
     }
 }
 
-impl Drop for Counted {
+impl Drop for ConnectionGauge {
     fn drop(&mut self) {
         self.0.figures.connections.fetch_sub(1, Ordering::Relaxed);
     }
 }
 
-/// Ends a connection's responses when its reader ends, also by a panic.
-pub(super) struct Finish(Arc<Connection>);
+/// Closes a connection's response queue when its reader ends, even if the reader panics.
+pub(super) struct FinishOnDrop(Arc<Connection>);
 
-impl Drop for Finish {
+impl Drop for FinishOnDrop {
     fn drop(&mut self) {
         self.0.finish();
     }
 }
 
-/// Serves a connection: here until the client may send requests, and from then on in `runtime`.
+/// Serves a connection. The handshake, the login and the teardown run on the current runtime, which is the login
+/// thread. The client's requests are served in `runtime`.
 pub(super) async fn serve_stream<R, W>(
     server: Arc<NativeServer>,
-    counted: Arc<Counted>,
+    counted: Arc<ConnectionGauge>,
     peer: Peer,
     (mut read, write): (R, W),
     runtime: Handle,
@@ -128,7 +129,7 @@ pub(super) async fn serve_stream<R, W>(
     W: AsyncWrite + Unpin + Send + 'static,
 {
     let connection = Arc::new(Connection::new(server.clone(), peer));
-    let (finish, mut broken) = (Finish(connection.clone()), connection.broken.subscribe());
+    let (finish, mut broken) = (FinishOnDrop(connection.clone()), connection.broken.subscribe());
     let mut reader = Reader::new(server, connection.clone(), finish);
     let mut writing = Box::pin(async move {
         tokio::select! {
@@ -149,7 +150,8 @@ pub(super) async fn serve_stream<R, W>(
     tokio::select! {
         biased;
         _ = &mut writing => return,
-        // The response that lets the client in is written here, if the socket takes it.
+        // Poll the writer once, so that the response that admits the client is written from this thread if the socket
+        // has room.
         () = std::future::ready(()) => {}
     }
     let (here, writer_counted) = (Handle::current(), counted.clone());
@@ -169,7 +171,7 @@ pub(super) async fn serve_stream<R, W>(
     });
 }
 
-/// Closes the writing half, once all was written.
+/// Shuts down the writing half of the socket after all responses were written.
 async fn shut_down<W: AsyncWrite + Unpin>(stream: Option<W>) {
     if let Some(mut stream) = stream {
         let _ = tokio::time::timeout(WRITE_STALL, stream.shutdown()).await;
@@ -183,7 +185,7 @@ enum ToWrite {
     End,
 }
 
-/// Writes until all is written, and returns the stream; `None` if it is broken.
+/// Writes responses until the queue is closed and empty, and then returns the stream. `None` if a write failed.
 async fn write_out<W: AsyncWrite + Unpin>(connection: Arc<Connection>, mut stream: W) -> Option<W> {
     loop {
         connection.wake.notified().await;
@@ -199,7 +201,7 @@ async fn write_out<W: AsyncWrite + Unpin>(connection: Arc<Connection>, mut strea
             let is_written = write_all(&mut stream, encoded).await;
             connection.written(size_bytes);
             if !is_written {
-                connection.break_off();
+                connection.abort();
                 return None;
             }
         }
@@ -218,13 +220,13 @@ async fn write_all<W: AsyncWrite + Unpin>(stream: &mut W, mut bytes: BytesMut) -
 }
 
 impl Drop for Connection {
-    /// Returns the memory of requests that were never answered, as after a panic of the reader, and of responses that
-    /// were never written.
+    /// Releases the memory of requests that were never answered (for example after a panic of the reader) and of
+    /// responses that were never written.
     fn drop(&mut self) {
         self.server.world.listeners.forget(self);
-        self.server.under_way.fetch_sub(*self.under_way.get_mut(), Ordering::Relaxed);
+        self.server.in_flight.fetch_sub(*self.in_flight.get_mut(), Ordering::Relaxed);
         let budget = &self.server.budget;
-        budget.end(*self.bytes_under_way.get_mut());
+        budget.end(*self.bytes_in_flight.get_mut());
         budget.written(self.outgoing.get_mut().unread_bytes());
     }
 }
@@ -236,9 +238,9 @@ impl Connection {
             outgoing: Mutex::default(),
             wake: Arc::default(),
             version: AtomicU8::new(0),
-            under_way: AtomicUsize::new(0),
-            bytes_under_way: AtomicUsize::new(0),
-            answer_bytes_guess: AtomicUsize::new(0),
+            in_flight: AtomicUsize::new(0),
+            bytes_in_flight: AtomicUsize::new(0),
+            response_bytes_estimate: AtomicUsize::new(0),
             peer,
             traces: Mutex::default(),
             room: Notify::new(),
@@ -274,24 +276,25 @@ impl Connection {
         write(outgoing.frames());
         let added = outgoing.frames().len() - before;
         then(&mut outgoing);
-        // Counted before the writer can have written it.
-        self.budget().answer(added);
+        // Charge the budget while the lock is held, before the writer can write the response and release its memory.
+        self.budget().take_for_response(added);
         drop(outgoing);
         if was_empty {
             wakeups::wake(&self.wake);
         }
     }
 
-    /// Adds the response to STARTUP; everything after it uses `form`.
-    pub(super) fn start(&self, version: u8, form: Form, write: impl FnOnce(&mut BytesMut)) {
+    /// Adds the response to STARTUP. All later frames use `framing`.
+    pub(super) fn start(&self, version: u8, framing: Framing, write: impl FnOnce(&mut BytesMut)) {
         self.version.store(version, Ordering::Relaxed);
-        self.server.figures.sessions[form.index()].fetch_add(1, Ordering::Relaxed);
-        self.append_and(write, |outgoing| outgoing.switch_to(form));
+        self.server.figures.sessions[framing.index()].fetch_add(1, Ordering::Relaxed);
+        self.append_and(write, |outgoing| outgoing.switch_to(framing));
     }
 
-    /// Adds a response, or an OVERLOADED error if it is one to a read and would take too much memory. Drivers repeat a request
-    /// that was answered so; a write has been carried out.
-    fn append_answer(&self, head: &ResponseHead<'_>, response: &ClientResponse) {
+    /// Adds a response. A response to a read that does not fit into the memory budget is replaced by an OVERLOADED
+    /// error. A response to a write is never replaced: drivers retry after OVERLOADED, and the write has already been
+    /// executed.
+    fn append_response(&self, head: &ResponseHead<'_>, response: &ClientResponse) {
         let mut outgoing = self.outgoing.lock();
         if outgoing.is_closed {
             return;
@@ -301,16 +304,16 @@ impl Connection {
         let before = frames.len();
         responses::write(frames, head, response);
         let mut added = frames.len() - before;
-        let guess = self.answer_bytes_guess.load(Ordering::Relaxed);
-        self.answer_bytes_guess.store(added.max(guess - guess / 16), Ordering::Relaxed);
+        let estimate = self.response_bytes_estimate.load(Ordering::Relaxed);
+        self.response_bytes_estimate.store(added.max(estimate - estimate / 16), Ordering::Relaxed);
         if !response.is_of_a_read() {
-            self.budget().answer(added);
-        } else if !self.budget().try_answer(held, added) {
+            self.budget().take_for_response(added);
+        } else if !self.budget().try_take_for_response(held, added) {
             frames.truncate(before);
-            let message = "Too many bytes of answers wait to be read from this node: this one was dropped";
+            let message = "This response was dropped because clients have too many unread responses on this node";
             write_error(frames, head, &CqlError::Overloaded(message.to_owned()));
             added = frames.len() - before;
-            self.budget().answer(added);
+            self.budget().take_for_response(added);
             self.server.figures.answers_dropped.fetch_add(1, Ordering::Relaxed);
         }
         drop(outgoing);
@@ -319,7 +322,7 @@ impl Connection {
         }
     }
 
-    /// Notes that a batch was written to the socket, or failed.
+    /// Releases the memory of a batch that was written to the socket, or whose write failed.
     fn written(&self, size_bytes: usize) {
         let mut outgoing = self.outgoing.lock();
         outgoing.in_writing_bytes = 0;
@@ -328,14 +331,14 @@ impl Connection {
         self.room.notify_one();
     }
 
-    /// Accepts no more responses; those already queued are still sent.
+    /// Accepts no more responses. Responses that are already queued are still sent.
     fn finish(&self) {
         self.outgoing.lock().is_closed = true;
         self.wake.notify_one();
     }
 
     /// Drops the queued responses and ends reader and writer, because nothing reaches the client any more.
-    fn break_off(&self) {
+    fn abort(&self) {
         let unsent = {
             let mut outgoing = self.outgoing.lock();
             outgoing.is_closed = true;
@@ -347,12 +350,12 @@ impl Connection {
         self.room.notify_one();
     }
 
-    /// Sends an event. If the client does not read them, closes the connection, since it must not miss an event
-    /// unnoticed.
+    /// Sends an event. If the client has left too many responses unread, closes the connection instead, because a
+    /// client must not miss an event without noticing.
     pub fn send_event(&self, event: &Event) {
         let held = self.outgoing.lock().unread_bytes();
-        if !has_little_unread(held) && !self.budget().has_room_for_answers(held) {
-            return self.break_off();
+        if !has_little_unread(held) && !self.budget().has_room_for_responses(held) {
+            return self.abort();
         }
         let version = self.version.load(Ordering::Relaxed);
         self.append(|out| write_event(out, version, event));
@@ -368,43 +371,45 @@ impl Connection {
     }
 
     /// Whether the connection's limits allow another request of this size.
-    fn has_room(&self, size_bytes: usize, patience: &Backoff) -> bool {
-        let under_way = self.under_way.load(Ordering::Acquire);
+    fn has_room(&self, size_bytes: usize, backoff: &Backoff) -> bool {
+        let in_flight = self.in_flight.load(Ordering::Acquire);
         let unread = self.outgoing.lock().unread_bytes();
-        let guess = self.answer_bytes_guess.load(Ordering::Relaxed);
-        // Each connection may always have one request under way; after large responses, only from time to time.
-        if under_way == 0 && unread == 0 && (has_little_unread(guess) || patience.waited >= ONE_AT_A_TIME_AFTER) {
+        let estimate = self.response_bytes_estimate.load(Ordering::Relaxed);
+        // An idle connection may always start one request. If its recent responses were large, it must first wait for
+        // `ONE_AT_A_TIME_AFTER`.
+        if in_flight == 0 && unread == 0 && (has_little_unread(estimate) || backoff.waited >= ONE_AT_A_TIME_AFTER) {
             return true;
         }
-        let to_come = (under_way + 1).saturating_mul(guess);
+        let to_come = (in_flight + 1).saturating_mul(estimate);
         let answers = unread.saturating_add(to_come);
-        let is_busy = under_way > 0 || unread > 0;
-        if is_busy && answers >= UNREAD_BYTES_SOFT_MAX || !self.budget().has_room_for_answers(answers) {
+        let is_busy = in_flight > 0 || unread > 0;
+        if is_busy && answers >= UNREAD_BYTES_SOFT_MAX || !self.budget().has_room_for_responses(answers) {
             return false;
         }
-        under_way == 0
-            || under_way < REQUESTS_UNDER_WAY_MAX
-                && !self.has_its_share()
-                && self.bytes_under_way.load(Ordering::Acquire) + size_bytes <= REQUEST_BYTES_UNDER_WAY_MAX
+        in_flight == 0
+            || in_flight < REQUESTS_IN_FLIGHT_MAX
+                && !self.has_fair_share()
+                && self.bytes_in_flight.load(Ordering::Acquire) + size_bytes <= REQUEST_BYTES_IN_FLIGHT_MAX
     }
 
-    /// Whether the node has all the requests that it takes, and this connection an equal share of them. More would wait in the
-    /// replicas' queues, where they can only time out or fail half done; here they can still be refused.
-    pub(super) fn has_its_share(&self) -> bool {
+    /// Whether the node is at its limit of in-flight requests and this connection holds at least an equal share of that
+    /// limit. Further requests would wait in the replicas' queues, where they can only time out or fail half applied.
+    /// In the connection's backlog they can still be refused cleanly.
+    pub(super) fn has_fair_share(&self) -> bool {
         let (server, limit) = (&self.server, self.server.limits.requests);
-        server.under_way.load(Ordering::Relaxed) >= limit
-            && self.requests_under_way() >= limit / server.figures.connections.load(Ordering::Relaxed).max(1)
+        server.in_flight.load(Ordering::Relaxed) >= limit
+            && self.requests_in_flight() >= limit / server.figures.connections.load(Ordering::Relaxed).max(1)
     }
 
-    /// Number of requests that have begun and are not answered.
-    pub(super) fn requests_under_way(&self) -> usize {
-        self.under_way.load(Ordering::Relaxed)
+    /// Number of requests that have started and are not answered yet.
+    pub(super) fn requests_in_flight(&self) -> usize {
+        self.in_flight.load(Ordering::Relaxed)
     }
 
-    /// Whether the client reads its answers fast enough to be told what is refused.
+    /// Whether the client reads its responses fast enough that OVERLOADED errors can still be queued for it.
     pub(super) fn has_room_for_refusals(&self) -> bool {
         let unread = self.outgoing.lock().unread_bytes();
-        unread < UNREAD_BYTES_SOFT_MAX / 8 && self.budget().has_room_for_answers(unread)
+        unread < UNREAD_BYTES_SOFT_MAX / 8 && self.budget().has_room_for_responses(unread)
     }
 
     /// Begins the trace of a request.
@@ -414,41 +419,41 @@ impl Connection {
     }
 
     /// Registers a request if the limits allow it; on `false`, the caller must not process it yet.
-    pub(super) fn try_begin(&self, size_bytes: usize, patience: &Backoff) -> bool {
-        let held_bytes = self.bytes_under_way.load(Ordering::Acquire);
-        if !self.has_room(size_bytes, patience) || !self.budget().try_begin(held_bytes, size_bytes) {
+    pub(super) fn try_begin(&self, size_bytes: usize, backoff: &Backoff) -> bool {
+        let held_bytes = self.bytes_in_flight.load(Ordering::Acquire);
+        if !self.has_room(size_bytes, backoff) || !self.budget().try_begin(held_bytes, size_bytes) {
             return false;
         }
-        self.server.under_way.fetch_add(1, Ordering::Relaxed);
-        self.under_way.fetch_add(1, Ordering::AcqRel);
-        self.bytes_under_way.fetch_add(size_bytes, Ordering::AcqRel);
+        self.server.in_flight.fetch_add(1, Ordering::Relaxed);
+        self.in_flight.fetch_add(1, Ordering::AcqRel);
+        self.bytes_in_flight.fetch_add(size_bytes, Ordering::AcqRel);
         true
     }
 
     /// Notes that a registered request has ended.
     pub(super) fn end(&self, size_bytes: usize) {
         self.budget().end(size_bytes);
-        self.bytes_under_way.fetch_sub(size_bytes, Ordering::AcqRel);
-        self.server.under_way.fetch_sub(1, Ordering::Relaxed);
-        self.under_way.fetch_sub(1, Ordering::AcqRel);
+        self.bytes_in_flight.fetch_sub(size_bytes, Ordering::AcqRel);
+        self.server.in_flight.fetch_sub(1, Ordering::Relaxed);
+        self.in_flight.fetch_sub(1, Ordering::AcqRel);
         self.room.notify_one();
     }
 
-    /// Waits until there may be room for another request. The interval between checks grows with `patience`.
-    pub(super) async fn room_changed(&self, patience: &mut Backoff) {
-        // Memory that other connections return does not notify this one.
-        let _ = tokio::time::timeout(patience.next(), self.room.notified()).await;
+    /// Waits until there may be room for another request, but no longer than the next interval of `backoff`.
+    pub(super) async fn wait_for_room(&self, backoff: &mut Backoff) {
+        // This connection is not notified when other connections release memory, so it has to poll.
+        let _ = tokio::time::timeout(backoff.next(), self.room.notified()).await;
     }
 
     pub(super) async fn wait_until_idle(&self) {
-        while self.under_way.load(Ordering::Acquire) > 0 {
+        while self.in_flight.load(Ordering::Acquire) > 0 {
             self.room.notified().await;
         }
     }
 }
 
-/// Packs what a response needs to know about its request into a number: the stream id, whether the client wants a trace
-/// and a timestamp, and the request's size, to return its memory.
+/// Packs the facts that a response needs about its request into one number: the stream id, whether the client wants a
+/// trace, whether it wants a timestamp, and the request's size, which is needed to release its memory.
 pub(super) fn request_number(stream: i16, is_traced: bool, is_stamped: bool, size_bytes: usize) -> u64 {
     (size_bytes as u64) << 18 | u64::from(is_stamped) << 17 | u64::from(is_traced) << 16 | u64::from(stream as u16)
 }
@@ -458,7 +463,7 @@ impl ClientSink for Connection {
         let stream = request as u16 as i16;
         let mut head = ResponseHead::new(self.version.load(Ordering::Relaxed), stream);
         if request >> 16 & 1 == 1 {
-            // If two requests use the same stream id, the trace of the later one is known.
+            // If two requests use the same stream id, only the trace id of the later request is kept.
             head.tracing_id = self.traces.lock().remove(&stream);
             if let Some(id) = head.tracing_id {
                 self.server.node.queries.end_trace(id);
@@ -468,7 +473,7 @@ impl ClientSink for Connection {
             // The clock's latest timestamp is not earlier than anything that the response reports.
             head.stamp = Some(self.server.node.clock().last_stamp());
         }
-        self.append_answer(&head, &response);
+        self.append_response(&head, &response);
         drop(response);
         self.end((request >> 18) as usize);
     }
@@ -489,10 +494,10 @@ mod tests {
     #[tokio::test]
     async fn the_response_to_a_write_is_never_replaced() {
         let connection = Connection::new(serve(NodeConfig::default()).await.server, Peer::default());
-        connection.under_way.store(2, Ordering::Relaxed);
+        connection.in_flight.store(2, Ordering::Relaxed);
         // The client reads nothing, and no memory is left.
         connection.append(|out| out.resize(1 << 20, 0));
-        connection.budget().answer(1 << 40);
+        connection.budget().take_for_response(1 << 40);
         let page = Page { width: 0, cells: Vec::new(), paging_state: None };
         let metadata = RowsMetadata::Text(&[]);
         let rows = ClientResponse::Rows { metadata, page, descriptions: ColumnMetadata::Full };

@@ -17,7 +17,7 @@ use x509_parser::prelude::FromDer;
 /// First byte of a TLS connection (a handshake record). No protocol version of CQL begins with it.
 pub(in crate::server) const TLS_HANDSHAKE: u8 = 22;
 
-/// What accepts TLS connections.
+/// The TLS configuration for client connections.
 #[derive(Clone)]
 pub(in crate::server) struct ClientTls {
     pub acceptor: TlsAcceptor,
@@ -25,8 +25,8 @@ pub(in crate::server) struct ClientTls {
     pub certificate_expiry_s: Option<i64>,
 }
 
-/// What accepts TLS connections; `None` if TLS is not enabled. If it `takes_certificates`, clients may have one even where
-/// they need none.
+/// Builds the TLS configuration; `None` if TLS is not enabled. With `takes_certificates`, clients may present a
+/// certificate even if `require_client_auth` is off.
 pub(in crate::server) fn acceptor(
     options: &ClientEncryptionOptions,
     takes_certificates: bool,
@@ -35,7 +35,7 @@ pub(in crate::server) fn acceptor(
         return Ok(None);
     }
     let (Some(certificate), Some(key)) = (&options.certificate, &options.private_key) else {
-        bail!("client_encryption_options needs certificate and private_key where it is enabled");
+        bail!("client_encryption_options needs certificate and private_key when it is enabled");
     };
     let chain: Vec<CertificateDer<'static>> = read_certificates(certificate)?;
     let key = PrivateKeyDer::from_pem_file(key).with_context(|| format!("private key {}", key.display()))?;
@@ -61,8 +61,8 @@ pub(in crate::server) fn acceptor(
     Ok(Some(ClientTls { acceptor: TlsAcceptor::from(Arc::new(config)), certificate_expiry_s }))
 }
 
-/// The identities of a client's certificate: the URIs among its subject alternative names (as SPIFFE has them), then `CN=` and
-/// its common name.
+/// The identities in a client's certificate: first the URIs among its subject alternative names (such as SPIFFE IDs),
+/// then its common name with the prefix `CN=`.
 pub(in crate::server) fn identities(certificate: &CertificateDer<'_>) -> Vec<String> {
     let Ok((_, certificate)) = X509Certificate::from_der(certificate) else { return Vec::new() };
     let names = certificate.subject_alternative_name().ok().flatten();

@@ -14,7 +14,7 @@ use super::connection::Connection;
 /// The connections that registered for events.
 #[derive(Default)]
 pub struct EventListeners {
-    /// By the memory address of the connection, which removes itself when it ends.
+    /// Keyed by the memory address of the connection. A connection removes its entry when it is dropped.
     listeners: Mutex<HashMap<usize, Listener>>,
 }
 
@@ -67,7 +67,7 @@ fn to_protocol(event: &ClientEvent) -> Event {
     }
 }
 
-/// Converts a schema change to the protocol's form.
+/// Converts a schema change to the protocol's type.
 pub(super) fn schema_change(change: &change::SchemaChange) -> SchemaChange {
     let kind = match change.change_type {
         change::ChangeType::Created => ChangeKind::Created,

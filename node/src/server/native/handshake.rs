@@ -4,10 +4,10 @@ use starling_cql_lite::protocol::compression::Compression;
 use starling_cql_lite::protocol::payload::{STAMP_OPTION, STAMP_VERSION};
 use starling_cql_lite::protocol::segment::SegmentFormat;
 
-use super::outgoing::Form;
+use super::outgoing::Framing;
 
-/// The options of the SUPPORTED message. The protocol has no Snappy compression from version 5 on. Clients that do not
-/// know the option for timestamps ignore it.
+/// The options of the SUPPORTED message. The protocol has no Snappy compression from version 5 on. `STAMP_OPTION`
+/// announces Starling's extension for exchanging timestamps; clients that do not know the extension ignore it.
 pub(super) fn supported(version: u8) -> [(&'static str, &'static [&'static str]); 4] {
     let compression: &[&str] = if version >= 5 { &["lz4"] } else { &["lz4", "snappy"] };
     [
@@ -19,15 +19,15 @@ pub(super) fn supported(version: u8) -> [(&'static str, &'static [&'static str])
 }
 
 /// What the client has chosen in STARTUP.
-pub(super) struct Agreed {
+pub(super) struct StartupOptions {
     /// Encoding of all further frames, in both directions.
-    pub(super) form: Form,
-    /// Whether to refuse requests beyond the limits (OVERLOADED), instead of reading them later.
+    pub(super) framing: Framing,
+    /// Whether to refuse requests that exceed the limits with OVERLOADED, instead of applying backpressure.
     pub(super) throws_on_overload: bool,
 }
 
 /// Checks the options of STARTUP.
-pub(super) fn agree(version: u8, options: &[(&str, &str)]) -> Result<Agreed, String> {
+pub(super) fn negotiate(version: u8, options: &[(&str, &str)]) -> Result<StartupOptions, String> {
     let option = |name: &str| options.iter().find(|(key, _)| key.eq_ignore_ascii_case(name)).map(|(_, value)| *value);
     match option("CQL_VERSION") {
         None => return Err("Missing value CQL_VERSION in STARTUP message".to_owned()),
@@ -46,13 +46,13 @@ pub(super) fn agree(version: u8, options: &[(&str, &str)]) -> Result<Agreed, Str
             None => return Err(format!("Unknown compression algorithm: {name}")),
         },
     };
-    let form = match compression {
-        Some(_) if version >= 5 => Form::Segments(SegmentFormat::Lz4),
-        None if version >= 5 => Form::Segments(SegmentFormat::Plain),
-        Some(compression) => Form::Compressed(compression),
-        None => Form::Plain,
+    let framing = match compression {
+        Some(_) if version >= 5 => Framing::Segments(SegmentFormat::Lz4),
+        None if version >= 5 => Framing::Segments(SegmentFormat::Plain),
+        Some(compression) => Framing::Compressed(compression),
+        None => Framing::Plain,
     };
     let throws_on_overload =
         option("THROW_ON_OVERLOAD").is_some_and(|value| value == "1" || value.eq_ignore_ascii_case("true"));
-    Ok(Agreed { form, throws_on_overload })
+    Ok(StartupOptions { framing, throws_on_overload })
 }

@@ -5,7 +5,7 @@ use starling_cql_lite::protocol::assembler::{AssemblyError, FrameAssembler};
 use starling_cql_lite::protocol::frame::{Direction, FrameError, HEADER_BYTES, Header, decode_header};
 use starling_cql_lite::protocol::segment::{SegmentError, SegmentFormat, read_segment, segment_bytes};
 
-/// The next thing in the received bytes.
+/// The result of looking for the next frame in the received bytes.
 pub(super) enum Next {
     /// A complete frame.
     Frame(Header, Bytes),
@@ -29,7 +29,7 @@ pub(super) enum Next {
     Refused(FrameError),
 }
 
-/// The received bytes are invalid, so that the connection must be closed.
+/// The received bytes are invalid, and the connection must be closed.
 pub(super) enum Broken {
     Frame(FrameError),
     Segment(SegmentError),
@@ -62,7 +62,7 @@ impl Inbound {
         Inbound::Segments { format, assembler: FrameAssembler::new(Direction::Request, body_limit_bytes) }
     }
 
-    /// Takes the next frame from the buffer. At most `granted_bytes` of memory may be used for a partly received one.
+    /// Takes the next frame from the buffer. A partly received frame may use at most `granted_bytes` of memory.
     pub(super) fn next(&mut self, buffer: &mut BytesMut, granted_bytes: usize) -> Result<Next, Broken> {
         match self {
             Inbound::Plain { body_limit_bytes, skip_bytes } => next_plain(*body_limit_bytes, skip_bytes, buffer),
@@ -108,7 +108,8 @@ fn next_plain(body_limit_bytes: usize, skip_bytes: &mut usize, buffer: &mut Byte
         }
         Ok(None) => Ok(Next::More { held_bytes: buffer.len(), buffer_bytes: buffer.len(), stream: 0 }),
         Err(error) => {
-            // Only the length of a body that is too long is known; after other errors, nothing can be skipped.
+            // An oversized body can be skipped because its length is known. After any other error, the start of the
+            // next frame is unknown.
             let FrameError::BodyTooLong { length, .. } = error else { return Err(Broken::Frame(error)) };
             let Ok(length) = usize::try_from(length) else { return Err(Broken::Frame(error)) };
             *skip_bytes = HEADER_BYTES + length;
@@ -157,7 +158,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_bomb_in_segments_is_not_unpacked_before_there_is_memory_for_it() {
+    fn a_compression_bomb_is_not_decompressed_before_memory_is_reserved() {
         let body_bytes = 16 << 20;
         let mut frame = BytesMut::new();
         frame.put_slice(&[5, 0, 0, 9, Opcode::Query as u8]);
@@ -167,11 +168,11 @@ mod tests {
         put_segments(&mut buffer, SegmentFormat::Lz4, &frame);
         let mut inbound = Inbound::segments(SegmentFormat::Lz4, body_bytes);
         let Ok(Next::Memory { held_bytes, stream }) = inbound.next(&mut buffer, 16 << 10) else {
-            panic!("it goes on without memory")
+            panic!("the frame was decompressed without a memory reservation")
         };
         assert_eq!((held_bytes, stream), (frame.len(), 9));
         let Inbound::Segments { assembler, .. } = &inbound else { unreachable!() };
-        assert!(assembler.held_bytes() < 200_000, "one segment at most");
+        assert!(assembler.held_bytes() < 200_000, "at most one segment is decompressed");
         inbound.make_room();
         assert!(matches!(inbound.next(&mut buffer, held_bytes), Ok(Next::Frame(_, body)) if body.len() == body_bytes));
     }

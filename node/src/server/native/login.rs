@@ -14,7 +14,7 @@ use starling_settings::audit::AuditEvent;
 use super::NativeServer;
 use super::connection::Peer;
 
-/// What clients are told to log in with. Drivers know this class of Cassandra as one that wants a password.
+/// The authenticator class that is announced to clients. Drivers recognise this Cassandra class and send a password.
 pub(super) const PASSWORD_AUTHENTICATOR: &str = "org.apache.cassandra.auth.PasswordAuthenticator";
 
 /// What a client has to do after STARTUP.
@@ -25,10 +25,11 @@ pub(super) enum Next {
     Password,
 }
 
-/// Logs a client in with its certificate, if that suffices; or says what it has to do.
+/// Logs a client in with its certificate if possible, and returns what the client has to do next.
 ///
 /// # Errors
-/// `BadCredentials` if only certificates count, and this one belongs to no role.
+/// `BadCredentials` if only certificate logins are allowed and the client's certificate maps to no role, or if the
+/// certificate's role may not log in.
 pub(super) fn begin(server: &NativeServer, session: &Session, peer: &Peer) -> Result<Next, CqlError> {
     if !server.needs_login() || server.log_in_with_certificate(session, peer)? {
         return Ok(Next::Ready);
@@ -38,18 +39,18 @@ pub(super) fn begin(server: &NativeServer, session: &Session, peer: &Peer) -> Re
     }
     let shown = peer.identities.join(", ");
     let outcome = Err(CqlError::BadCredentials(if shown.is_empty() {
-        "Clients log in with a certificate here, and this one has none".into()
+        "This node requires a client certificate to log in, and the client sent none".into()
     } else {
         format!("No role has an identity of this client's certificate ({shown}): a superuser can ADD IDENTITY")
     }));
-    server.note_refusal(None, peer, &outcome);
+    server.audit_if_refused(None, peer, &outcome);
     outcome.map(|()| Next::Ready)
 }
 
 /// Logs a client in with the token of its AUTH_RESPONSE.
 ///
 /// # Errors
-/// `BadCredentials`, worded as Cassandra does; `Overloaded` if too many log in.
+/// `BadCredentials`, with the same wording as Cassandra; `Overloaded` if too many logins are in progress.
 pub(super) async fn with_password(
     server: &NativeServer,
     session: &Session,
@@ -60,13 +61,13 @@ pub(super) async fn with_password(
         Ok(credentials) => server.log_in_with_password(session, peer, credentials).await,
         Err(error) => {
             let outcome = Err(CqlError::BadCredentials(error.to_owned()));
-            server.note_refusal(None, peer, &outcome);
+            server.audit_if_refused(None, peer, &outcome);
             outcome
         }
     }
 }
 
-/// Drivers expect that all that is wrong with a login is of this kind.
+/// Converts an error to `BadCredentials`, which drivers expect for every failed login.
 fn refused(error: CqlError) -> CqlError {
     CqlError::BadCredentials(error.to_string())
 }
@@ -76,7 +77,7 @@ fn not_ready() -> CqlError {
 }
 
 impl NativeServer {
-    /// Whether whoever has logged in may do everything.
+    /// Whether every client that has logged in has all permissions (`AllowAllAuthorizer`).
     fn is_unrestricted(&self) -> bool {
         self.authorizer == Authorizer::AllowAll
     }
@@ -86,7 +87,7 @@ impl NativeServer {
         self.authenticator.needs_login()
     }
 
-    /// Logs a client in as the role that has an identity of its certificate; `false` if there is none.
+    /// Logs a client in as the role that an identity in its certificate maps to; `false` if there is no such role.
     ///
     /// # Errors
     /// `BadCredentials` if the role may not log in.
@@ -98,14 +99,15 @@ impl NativeServer {
         let identities = &view.metadata.roles.identities;
         let Some(role) = peer.identities.iter().find_map(|identity| identities.get(identity)) else { return Ok(false) };
         let outcome = session.log_in(&view, role, peer.address, self.is_unrestricted()).map_err(refused);
-        self.note_refusal(Some(role), peer, &outcome);
+        self.audit_if_refused(Some(role), peer, &outcome);
         outcome.map(|()| true)
     }
 
     /// Logs a client in with a password.
     ///
     /// # Errors
-    /// `BadCredentials` if they are wrong, or the role may not log in; `Overloaded` if too many log in.
+    /// `BadCredentials` if the user name or password is wrong, or the role may not log in; `Overloaded` if too many
+    /// logins are in progress.
     pub(in crate::server) async fn log_in_with_password(
         &self,
         session: &Session,
@@ -114,7 +116,7 @@ impl NativeServer {
     ) -> Result<(), CqlError> {
         let Credentials { user, password } = credentials;
         let outcome = self.check_password(session, peer, &user, password).await;
-        self.note_refusal(Some(&user), peer, &outcome);
+        self.audit_if_refused(Some(&user), peer, &outcome);
         outcome
     }
 
@@ -126,7 +128,7 @@ impl NativeServer {
         password: String,
     ) -> Result<(), CqlError> {
         if !self.authenticator.takes_passwords() {
-            return Err(CqlError::BadCredentials("Clients log in with a certificate here".into()));
+            return Err(CqlError::BadCredentials("This node requires a client certificate to log in".into()));
         }
         let hash_of = |view: &View| view.metadata.roles.get(user).and_then(|role| role.password_hash.clone());
         let hash = hash_of(&*self.node.view().ok_or_else(not_ready)?);
@@ -134,26 +136,26 @@ impl NativeServer {
             let message = format!("Provided username {user} and/or password are incorrect");
             return Err(CqlError::BadCredentials(message));
         }
-        // The password may have been changed meanwhile.
+        // The password may have been changed while the hash was being computed.
         let view = self.node.view().filter(|view| hash_of(view) == hash);
         let view =
             view.ok_or_else(|| CqlError::BadCredentials(format!("The password of {user} was changed just now")))?;
         session.log_in(&view, user, peer.address, self.is_unrestricted()).map_err(refused)
     }
 
-    fn note_refusal(&self, user: Option<&str>, peer: &Peer, outcome: &Result<(), CqlError>) {
+    fn audit_if_refused(&self, user: Option<&str>, peer: &Peer, outcome: &Result<(), CqlError>) {
         if let Err(error) = outcome {
             self.world.audit(AuditEvent::login(user, peer.address, Some(error.to_string())));
         }
     }
 
-    /// Notes that a client has logged in.
+    /// Records a successful login in the metrics and the audit log.
     pub(super) fn note_login(&self, session: &Session) {
         self.figures.logins.fetch_add(1, Ordering::Relaxed);
         self.world.audit(AuditEvent::login(session.role().as_deref(), session.address(), None));
     }
 
-    /// Checks a permission of whoever has logged in.
+    /// Checks that the session's role has a permission on a resource.
     ///
     /// # Errors
     /// `Unauthorized`.

@@ -2,14 +2,14 @@
 
 mod backlog;
 pub mod budget;
+mod cluster_creation;
 mod connection;
 pub(in crate::server) mod encryption;
 pub mod events;
-mod founding;
 mod handshake;
 mod inbound;
 mod login;
-mod logins;
+mod login_runtime;
 pub(in crate::server) mod outgoing;
 mod reader;
 mod requests;
@@ -37,11 +37,11 @@ use tokio_rustls::server::TlsStream;
 
 use super::world::{Progress, World};
 use crate::server::passwords::Passwords;
-use connection::{Counted, serve_stream};
-use logins::LoginRuntime;
+use connection::{ConnectionGauge, serve_stream};
+use login_runtime::LoginRuntime;
 
-/// Interval between looks whether the node has founded its cluster.
-const FOUNDING_PAUSE: Duration = Duration::from_millis(10);
+/// Interval between checks whether the node has finished creating its cluster.
+const CLUSTER_CREATION_POLL_INTERVAL: Duration = Duration::from_millis(10);
 /// Maximum number of TCP connections that wait to be accepted.
 const BACKLOG: u32 = 1_024;
 /// Time within which a client must complete the TLS handshake, or begin without TLS if that is allowed.
@@ -53,7 +53,8 @@ pub(in crate::server) struct NativeLimits {
     pub(super) frame_bytes: usize,
     /// Maximum number of connections; further ones are closed at once.
     pub(in crate::server) connections: usize,
-    /// Number of requests under way from which on each connection has only its share.
+    /// Number of in-flight requests at which the node counts as full. Each connection is then limited to an equal share
+    /// of this number.
     pub(in crate::server) requests: usize,
 }
 
@@ -64,11 +65,11 @@ pub struct NativeMetrics {
     pub connections: AtomicUsize,
     /// Number of connections accepted since the start.
     pub accepted: AtomicU64,
-    /// Number of those that use TLS.
+    /// Number of accepted connections that use TLS.
     pub tls_accepted: AtomicU64,
     /// Number of connections that have completed STARTUP, by protocol version and compression; see
-    /// [`outgoing::Form::index`].
-    pub sessions: [AtomicU64; outgoing::FORMS.len()],
+    /// [`outgoing::Framing::index`].
+    pub sessions: [AtomicU64; outgoing::FRAMINGS.len()],
     /// Bytes received, without TLS overhead.
     pub received_bytes: AtomicU64,
     /// Bytes sent, without TLS overhead.
@@ -77,9 +78,9 @@ pub struct NativeMetrics {
     pub refused: AtomicU64,
     /// Number of requests received.
     pub requests: AtomicU64,
-    /// Requests refused because too much was under way.
+    /// Requests refused with OVERLOADED because too many requests were in flight or queued, or used too much memory.
     pub overloaded: AtomicU64,
-    /// Responses replaced by an OVERLOADED error, because too many were unread.
+    /// Responses replaced by an OVERLOADED error because clients had left too many response bytes unread.
     pub answers_dropped: AtomicU64,
     /// Connections closed because the client did not complete a handshake or frame in time.
     pub timeouts: AtomicU64,
@@ -96,7 +97,7 @@ pub struct NativeMetrics {
 /// Whether the server accepts connections and requests.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum ServerState {
-    /// The server accepts them.
+    /// The server accepts new connections and requests.
     Open,
     /// The server accepts no new connections or requests; responses are still sent.
     Draining,
@@ -104,17 +105,17 @@ pub(super) enum ServerState {
     Closed,
 }
 
-/// What accepts TLS connections, until the certificate changes; `None` if TLS is not enabled.
+/// The TLS configuration for clients, which is replaced when the certificate is renewed; `None` if TLS is not enabled.
 pub(in crate::server) type Tls = Arc<RwLock<Option<encryption::ClientTls>>>;
 
 /// An address on which the server listens for clients.
 #[derive(Clone)]
 pub(super) struct ListenAddress {
     address: SocketAddr,
-    /// `None` if it takes no TLS connections.
+    /// `None` if this address does not accept TLS connections.
     tls: Option<Tls>,
     /// Whether connections without TLS are accepted too.
-    takes_plain: bool,
+    accepts_plaintext: bool,
 }
 
 impl ListenAddress {
@@ -125,14 +126,14 @@ impl ListenAddress {
         let main = at(settings.native_transport_port);
         match settings.native_transport_port_ssl {
             Some(port) if tls.is_some() => {
-                vec![ListenAddress::plain(main), ListenAddress { address: at(port), tls, takes_plain: false }]
+                vec![ListenAddress::plain(main), ListenAddress { address: at(port), tls, accepts_plaintext: false }]
             }
-            _ => vec![ListenAddress { address: main, tls, takes_plain: options.optional }],
+            _ => vec![ListenAddress { address: main, tls, accepts_plaintext: options.optional }],
         }
     }
 
     pub(super) fn plain(address: SocketAddr) -> Self {
-        ListenAddress { address, tls: None, takes_plain: true }
+        ListenAddress { address, tls: None, accepts_plaintext: true }
     }
 }
 
@@ -141,11 +142,11 @@ pub struct NativeServer {
     pub(super) node: Arc<Node>,
     pub(in crate::server) world: Arc<World>,
     listen_addresses: Vec<ListenAddress>,
-    /// For all of them, and the admin side.
+    /// TLS configuration, shared by all listen addresses and by the admin API.
     pub(in crate::server) tls: Tls,
     pub(in crate::server) limits: NativeLimits,
-    /// Number of requests under way, of all connections.
-    pub(in crate::server) under_way: AtomicUsize,
+    /// Number of in-flight requests on all connections together.
+    pub(in crate::server) in_flight: AtomicUsize,
     /// Memory budget of all connections.
     pub budget: Arc<Budget>,
     /// Limits how many large requests are decoded and planned at once.
@@ -182,7 +183,7 @@ impl NativeServer {
                 connections: settings.native_transport_max_concurrent_connections as usize,
                 requests: settings.native_transport_max_concurrent_requests as usize,
             },
-            under_way: AtomicUsize::new(0),
+            in_flight: AtomicUsize::new(0),
             budget: Arc::new(Budget::new(settings.native_transport_max_request_data_in_flight.bytes as usize)),
             large_requests: Arc::new(Semaphore::new(large_requests_max())),
             state: watch::Sender::new(ServerState::Open),
@@ -190,10 +191,10 @@ impl NativeServer {
         }))
     }
 
-    /// Uses the certificate that is in the files now for all connections from now on; those that there are go on.
+    /// Reloads the certificate files. New connections use the new certificate; open connections are not affected.
     ///
     /// # Errors
-    /// If the files cannot be read, or do not fit together.
+    /// If the files cannot be read, or the key does not match the certificate.
     pub fn renew_certificates(&self, options: &ClientEncryptionOptions) -> Result<()> {
         let tls = encryption::acceptor(options, self.authenticator.takes_certificates())?;
         *self.tls.write() = tls;
@@ -230,26 +231,30 @@ impl NativeServer {
                     self.figures.refused.fetch_add(1, Ordering::Relaxed);
                 }
                 Err(error) => {
-                    // Probably there are no file descriptors left; some may be closed soon.
-                    tracing::warn!("a connection cannot be accepted: {error}");
+                    // The process has probably run out of file descriptors. Retry shortly, when some may have been
+                    // closed.
+                    tracing::warn!("cannot accept a client connection: {error}");
                     tokio::time::sleep(Duration::from_millis(50)).await;
                 }
             }
         }
     }
 
-    /// Serves a connection until it ends, in `runtime` while the client may send requests.
+    /// Serves a connection until it ends. The handshake, the login and the teardown run on the login thread; requests
+    /// are served in `runtime`.
     pub(super) fn serve(self: &Arc<Self>, stream: TcpStream, listen_address: &ListenAddress, runtime: &Handle) {
-        let counted = Counted::new(self.clone());
+        let counted = ConnectionGauge::new(self.clone());
         let (server, listen_address, runtime) = (self.clone(), listen_address.clone(), runtime.clone());
-        self.logins.handle.spawn(async move { server.let_in(stream, &listen_address, counted, runtime).await });
+        self.logins
+            .handle
+            .spawn(async move { server.negotiate_and_serve(stream, &listen_address, counted, runtime).await });
     }
 
-    async fn let_in(
+    async fn negotiate_and_serve(
         self: Arc<Self>,
         stream: TcpStream,
         listen_address: &ListenAddress,
-        counted: Arc<Counted>,
+        counted: Arc<ConnectionGauge>,
         runtime: Handle,
     ) {
         let _ = stream.set_nodelay(true);
@@ -260,19 +265,20 @@ impl NativeServer {
             return serve_stream(self, counted, peer, stream.into_split(), runtime).await;
         };
         let mut state = self.state.subscribe();
-        let encrypting = tokio::select! {
-            encrypting = tokio::time::timeout(TLS_TIMEOUT, encrypt(stream, &tls, listen_address.takes_plain)) => encrypting,
+        let negotiation = negotiate_tls(stream, &tls, listen_address.accepts_plaintext);
+        let transport = tokio::select! {
+            transport = tokio::time::timeout(TLS_TIMEOUT, negotiation) => transport,
             _ = state.wait_for(|s| *s == ServerState::Closed) => return,
         };
-        match encrypting {
-            Ok(Ok(Encrypting::Done(stream))) => {
+        match transport {
+            Ok(Ok(Transport::Tls(stream))) => {
                 let certificate = stream.get_ref().1.peer_certificates().and_then(<[_]>::first);
                 let identities = certificate.map(encryption::identities).unwrap_or_default();
                 let peer = Peer { identities, ..peer };
                 self.figures.tls_accepted.fetch_add(1, Ordering::Relaxed);
                 serve_stream(self, counted, peer, tokio::io::split(*stream), runtime).await;
             }
-            Ok(Ok(Encrypting::IsPlain(stream))) => {
+            Ok(Ok(Transport::Plain(stream))) => {
                 serve_stream(self, counted, peer, stream.into_split(), runtime).await;
             }
             Ok(Err(_)) | Err(_) => {
@@ -281,21 +287,22 @@ impl NativeServer {
         }
     }
 
-    /// Whether it takes no more clients.
+    /// Whether the server has stopped accepting connections and requests.
     pub fn is_closed(&self) -> bool {
         *self.state.borrow() != ServerState::Open
     }
 
-    /// Whether the node still listens for another cluster before it founds its own.
-    fn is_founding(&self) -> bool {
+    /// Whether the node is about to create a new cluster, but is still waiting to see if an existing cluster contacts
+    /// it.
+    fn is_creating_cluster(&self) -> bool {
         self.node.view().is_some_and(|view| view.is_expected)
             && !matches!(*self.world.progress.borrow(), Progress::Fatal(_))
     }
 
-    /// Returns once the node has founded its cluster, if it is to found one.
-    pub(in crate::server) async fn until_founded(&self) {
-        while self.is_founding() {
-            tokio::time::sleep(FOUNDING_PAUSE).await;
+    /// Waits until the node has created its cluster. Returns at once if the node is not creating a cluster.
+    pub(in crate::server) async fn wait_for_cluster_creation(&self) {
+        while self.is_creating_cluster() {
+            tokio::time::sleep(CLUSTER_CREATION_POLL_INTERVAL).await;
         }
     }
 
@@ -320,7 +327,7 @@ impl NativeServer {
     }
 }
 
-/// Accepts a connection whose input and output belong to `runtime`.
+/// Accepts a connection and registers its socket with the I/O driver of `runtime`.
 async fn accept_into(listener: &TcpListener, runtime: &Handle) -> std::io::Result<(TcpStream, SocketAddr)> {
     std::future::poll_fn(|context| {
         let _entered = runtime.enter();
@@ -329,23 +336,23 @@ async fn accept_into(listener: &TcpListener, runtime: &Handle) -> std::io::Resul
     .await
 }
 
-/// A connection to an address that takes TLS.
-enum Encrypting {
-    Done(Box<TlsStream<TcpStream>>),
-    /// The client does not want it, and need not.
-    IsPlain(TcpStream),
+/// The transport of a connection to an address that accepts TLS.
+enum Transport {
+    Tls(Box<TlsStream<TcpStream>>),
+    /// The client did not start a TLS handshake, and TLS is optional on this address.
+    Plain(TcpStream),
 }
 
-async fn encrypt(stream: TcpStream, tls: &TlsAcceptor, takes_plain: bool) -> std::io::Result<Encrypting> {
+async fn negotiate_tls(stream: TcpStream, tls: &TlsAcceptor, accepts_plaintext: bool) -> std::io::Result<Transport> {
     let mut first = [0];
-    if takes_plain && stream.peek(&mut first).await? > 0 && first != [encryption::TLS_HANDSHAKE] {
-        return Ok(Encrypting::IsPlain(stream));
+    if accepts_plaintext && stream.peek(&mut first).await? > 0 && first != [encryption::TLS_HANDSHAKE] {
+        return Ok(Transport::Plain(stream));
     }
-    Ok(Encrypting::Done(Box::new(tls.accept(stream).await?)))
+    Ok(Transport::Tls(Box::new(tls.accept(stream).await?)))
 }
 
-/// Maximum number of large requests that are decoded and planned at once: half of the cores, so that small ones find a
-/// free core.
+/// Maximum number of large requests that are decoded and planned at once. It is half of the cores, so that small
+/// requests still find a free core.
 pub(in crate::server) fn large_requests_max() -> usize {
     std::thread::available_parallelism().map_or(1, |cores| (cores.get() / 2).max(1))
 }

@@ -7,7 +7,7 @@ use starling_cql_lite::protocol::segment::{SegmentFormat, put_segments};
 
 /// Encoding of frames on a connection, as chosen in STARTUP.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) enum Form {
+pub(super) enum Framing {
     /// Plain frames.
     #[default]
     Plain,
@@ -18,18 +18,18 @@ pub(super) enum Form {
 }
 
 /// Protocol version and compression of each encoding, for the metrics page.
-pub(in crate::server) const FORMS: [(&str, &str); 5] =
+pub(in crate::server) const FRAMINGS: [(&str, &str); 5] =
     [("4", "none"), ("4", "lz4"), ("4", "snappy"), ("5", "none"), ("5", "lz4")];
 
-impl Form {
-    /// Index of the encoding in [`FORMS`].
+impl Framing {
+    /// Index of the encoding in [`FRAMINGS`].
     pub(super) fn index(self) -> usize {
         match self {
-            Form::Plain => 0,
-            Form::Compressed(Compression::Lz4) => 1,
-            Form::Compressed(Compression::Snappy) => 2,
-            Form::Segments(SegmentFormat::Plain) => 3,
-            Form::Segments(SegmentFormat::Lz4) => 4,
+            Framing::Plain => 0,
+            Framing::Compressed(Compression::Lz4) => 1,
+            Framing::Compressed(Compression::Snappy) => 2,
+            Framing::Segments(SegmentFormat::Plain) => 3,
+            Framing::Segments(SegmentFormat::Lz4) => 4,
         }
     }
 }
@@ -38,9 +38,9 @@ impl Form {
 #[derive(Default)]
 pub(super) struct Outgoing {
     frames: BytesMut,
-    /// Number of bytes at the front that are sent as plain frames: those up to the response to STARTUP.
+    /// Number of leading bytes that are sent as plain frames: everything up to and including the response to STARTUP.
     plain_bytes: usize,
-    form: Form,
+    framing: Framing,
     /// Bytes that the writer has taken but not yet written to the socket.
     pub(super) in_writing_bytes: usize,
     /// Whether no more frames are accepted.
@@ -51,7 +51,7 @@ pub(super) struct Outgoing {
 pub(super) struct Batch {
     frames: BytesMut,
     plain_bytes: usize,
-    form: Form,
+    framing: Framing,
 }
 
 impl Outgoing {
@@ -70,16 +70,16 @@ impl Outgoing {
     }
 
     /// Sets the encoding of all frames that are added from now on.
-    pub(super) fn switch_to(&mut self, form: Form) {
+    pub(super) fn switch_to(&mut self, framing: Framing) {
         self.plain_bytes = self.frames.len();
-        self.form = form;
+        self.framing = framing;
     }
 
     /// Takes all frames for the writer.
     pub(super) fn take(&mut self) -> Batch {
         let frames = std::mem::take(&mut self.frames);
         self.in_writing_bytes = frames.len();
-        Batch { frames, plain_bytes: std::mem::take(&mut self.plain_bytes), form: self.form }
+        Batch { frames, plain_bytes: std::mem::take(&mut self.plain_bytes), framing: self.framing }
     }
 }
 
@@ -93,14 +93,14 @@ impl Batch {
     pub(super) fn encode(mut self) -> BytesMut {
         let rest = self.frames.split_off(self.plain_bytes);
         let mut out = self.frames;
-        match self.form {
-            Form::Plain if out.is_empty() => return rest,
-            Form::Plain => out.extend_from_slice(&rest),
-            Form::Segments(format) => {
+        match self.framing {
+            Framing::Plain if out.is_empty() => return rest,
+            Framing::Plain => out.extend_from_slice(&rest),
+            Framing::Segments(format) => {
                 out.reserve(rest.len() + (rest.len() >> 10) + 64);
                 put_segments(&mut out, format, &rest);
             }
-            Form::Compressed(compression) => {
+            Framing::Compressed(compression) => {
                 let mut rest = &rest[..];
                 while let Some(length) = rest.get(5..HEADER_BYTES) {
                     let length = length.iter().fold(0_usize, |sum, byte| sum << 8 | usize::from(*byte));

@@ -20,11 +20,11 @@ use tokio::time::{Instant, timeout};
 
 use super::backlog::Backlog;
 use super::budget::Reservation;
-use super::connection::{Backoff, Connection, Finish, request_number};
+use super::connection::{Backoff, Connection, FinishOnDrop, request_number};
 use super::inbound::{Broken, Inbound, Next};
-use super::outgoing::Form;
+use super::outgoing::Framing;
 use super::turns::Turn;
-use super::{NativeServer, ServerState, founding, handshake, login, requests};
+use super::{NativeServer, ServerState, cluster_creation, handshake, login, requests};
 
 /// Size of a read from a connection with little traffic, in bytes; an idle connection holds no larger buffer.
 const READ_BYTES_MIN: usize = 2 << 10;
@@ -35,13 +35,14 @@ pub(super) const SMALL_FRAME_BYTES: usize = 16 << 10;
 /// Requests above this size are decoded and planned a few at a time, because that can take long and, for a moment, many
 /// times their size in memory. In bytes.
 const LARGE_REQUEST_BYTES: usize = 64 << 10;
-/// Number of frames that a connection processes before other tasks run. A request to the node counts as several frames.
+/// Number of frames that a connection processes before it yields to other tasks. A request that is passed to the node
+/// counts as `REQUEST_IN_FRAMES` additional frames.
 const TURN_FRAMES: u32 = 512;
 const REQUEST_IN_FRAMES: u32 = 8;
 /// Time within which a client must send STARTUP.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(30);
-/// Time within which a partly received frame must advance by `PROGRESS_BYTES`, and within which memory for it must
-/// become free.
+/// Time within which a partly received frame must advance by `PROGRESS_BYTES`. It also limits the wait for memory for
+/// such a frame.
 const PROGRESS_TIMEOUT: Duration = Duration::from_secs(30);
 /// Bytes that must arrive within `PROGRESS_TIMEOUT`.
 const PROGRESS_BYTES: usize = 64 << 10;
@@ -58,7 +59,7 @@ pub(super) struct Reader {
     has_cluster: bool,
     /// Whether the client has to log in before it may send requests.
     awaits_login: bool,
-    /// The token of an AUTH_RESPONSE that is to be checked.
+    /// The SASL token of an AUTH_RESPONSE that has not been checked yet.
     token: Option<Vec<u8>>,
     compression: Option<Compression>,
     throws_on_overload: bool,
@@ -66,30 +67,31 @@ pub(super) struct Reader {
     broken: watch::Receiver<bool>,
     /// Memory reserved for a partly received frame.
     reservation: Reservation,
-    /// Requests that wait for their turn, and memory reserved for them.
+    /// Requests that have not started yet, and the memory reserved for them.
     pub(super) backlog: Backlog,
     pub(super) backlog_reservation: Reservation,
-    /// How long the next of them has waited for memory.
-    pub(super) patience: Backoff,
+    /// Backoff of the first queued request while it waits for memory or an in-flight slot.
+    pub(super) backoff: Backoff,
     /// Size of the next read, in bytes.
     pub(super) read_size_bytes: usize,
     /// Time by which more bytes must arrive.
     deadline: Option<Instant>,
     /// Bytes received since the deadline was set.
     progress_bytes: usize,
-    /// Number of frames left before other tasks run.
+    /// Number of frames left before the connection yields to other tasks.
     turn_frames: u32,
-    _finish: Finish,
+    _finish: FinishOnDrop,
 }
 
-/// Number of reads at most after the server has closed: a client that goes on sending does not keep its connection.
+/// Maximum number of reads after the server has closed, so that a client cannot keep its connection open by sending
+/// more.
 const LAST_READS_MAX: usize = 16;
 
 /// Signals that the connection has to be closed.
 pub(super) struct Close;
 
 impl Reader {
-    pub(super) fn new(server: Arc<NativeServer>, connection: Arc<Connection>, finish: Finish) -> Self {
+    pub(super) fn new(server: Arc<NativeServer>, connection: Arc<Connection>, finish: FinishOnDrop) -> Self {
         Reader {
             session: if server.needs_login() { Session::closed() } else { Session::default() }
                 .from(connection.peer.address),
@@ -105,7 +107,7 @@ impl Reader {
             reservation: Reservation::new(server.budget.clone()),
             backlog: Backlog::default(),
             backlog_reservation: Reservation::new(server.budget.clone()),
-            patience: Backoff::default(),
+            backoff: Backoff::default(),
             read_size_bytes: READ_BYTES_MIN,
             deadline: Some(Instant::now() + HANDSHAKE_TIMEOUT),
             progress_bytes: 0,
@@ -116,8 +118,10 @@ impl Reader {
         }
     }
 
-    /// Reads until the client has been let in, which is `true`; called again, until it disconnects or is refused, or the
-    /// server closes. What was received and not processed yet is in `buffer`.
+    /// Reads and processes frames. The first call returns `true` as soon as the client is admitted, which means that it
+    /// has completed STARTUP and any login. The second call serves its requests. Returns `false` when the client
+    /// disconnects or is refused, or the server closes. `buffer` holds the bytes that were received and not processed
+    /// yet.
     pub(super) async fn run<R: AsyncRead + Unpin>(&mut self, stream: &mut R, buffer: &mut BytesMut) -> bool {
         let was_admitted = self.is_admitted();
         while self.take_frames(buffer).await.is_ok() {
@@ -125,9 +129,10 @@ impl Reader {
                 return true;
             }
             if *self.state.borrow_and_update() == ServerState::Closed {
-                // What is here already is refused: whoever is only cut off does not know whether it was carried out.
+                // Explicitly refuse the requests that have already arrived. A client that is just disconnected cannot
+                // know whether its requests were executed.
                 for _ in 0..LAST_READS_MAX {
-                    let read = match self.work_off().await {
+                    let read = match self.drain_backlog().await {
                         Ok(()) => timeout(Duration::ZERO, read_some(stream, buffer, READ_BYTES_MIN)).await,
                         Err(Close) => break,
                     };
@@ -135,19 +140,19 @@ impl Reader {
                         break;
                     }
                 }
-                let _ = self.work_off().await;
+                let _ = self.drain_backlog().await;
                 self.connection.wait_until_idle().await;
                 return false;
             }
             let Ok(turn) = self.take_turn().await else { return false };
             if !matches!(turn, Turn::Done) {
-                // The rest of a frame may have come meanwhile.
+                // The rest of a partly received frame may be waiting in the socket, so do not time the client out.
                 self.deadline = None;
-                match self.look_ahead(&turn, stream, buffer).await {
+                match self.read_ahead(&turn, stream, buffer).await {
                     Some(Ok(count @ 1..)) => self.note_read(count),
-                    // What was received is carried out, also if its client has gone.
+                    // Execute the requests that were received, even though the client has disconnected.
                     Some(_) => {
-                        let _ = self.work_off().await;
+                        let _ = self.drain_backlog().await;
                         return false;
                     }
                     None => {}
@@ -185,7 +190,7 @@ impl Reader {
         }
     }
 
-    /// Processes all complete frames in the buffer, or those up to the one that lets the client in.
+    /// Processes all complete frames in the buffer, but stops after the frame that admits the client.
     async fn take_frames(&mut self, buffer: &mut BytesMut) -> Result<(), Close> {
         loop {
             match self.inbound.next(buffer, self.reservation.bytes().max(SMALL_FRAME_BYTES)) {
@@ -196,8 +201,8 @@ impl Reader {
                         self.deadline = None;
                     }
                     self.enqueue(header, body);
-                    if !was_admitted || size_bytes > SMALL_FRAME_BYTES || !self.may_wait() {
-                        self.work_off().await?;
+                    if !was_admitted || size_bytes > SMALL_FRAME_BYTES || !self.reserve_for_backlog() {
+                        self.drain_backlog().await?;
                     }
                     self.reservation.release();
                     if self.is_admitted() != was_admitted {
@@ -205,14 +210,14 @@ impl Reader {
                     }
                 }
                 Ok(Next::Memory { held_bytes, stream }) => {
-                    self.work_off().await?;
+                    self.drain_backlog().await?;
                     if self.reserve(held_bytes, stream, buffer).await? {
                         self.inbound.make_room();
                     }
                 }
                 Ok(Next::More { held_bytes, buffer_bytes, stream }) => {
                     if held_bytes > SMALL_FRAME_BYTES {
-                        self.work_off().await?;
+                        self.drain_backlog().await?;
                         if !self.reserve(held_bytes, stream, buffer).await? {
                             continue;
                         }
@@ -221,7 +226,7 @@ impl Reader {
                     return Ok(());
                 }
                 Ok(Next::Refused(error)) => {
-                    self.work_off().await?;
+                    self.drain_backlog().await?;
                     self.count_protocol_error();
                     let head = ResponseHead::new(self.version.unwrap_or(LOWEST_VERSION), error.stream());
                     self.connection.append(|out| write_error(out, &head, &error.to_cql_error()));
@@ -230,7 +235,7 @@ impl Reader {
                     }
                 }
                 Err(Broken::Frame(error)) => {
-                    self.work_off().await?;
+                    self.drain_backlog().await?;
                     self.count_protocol_error();
                     self.connection.append(|out| match (&error, self.version) {
                         (FrameError::UnsupportedVersion { .. }, _) | (_, None) => write_frame_error(out, &error),
@@ -242,7 +247,7 @@ impl Reader {
                     return Err(Close);
                 }
                 Err(Broken::Segment(error)) => {
-                    self.work_off().await?;
+                    self.drain_backlog().await?;
                     self.refuse(&ResponseHead::new(self.version.unwrap_or(5), 0), &error.to_string());
                     return Err(Close);
                 }
@@ -250,12 +255,13 @@ impl Reader {
         }
     }
 
-    /// Whether the client may send requests. None needs to send anything large before.
+    /// Whether the client has completed STARTUP and any login, and so may send requests. Until then it has no reason to
+    /// send a large frame.
     fn is_admitted(&self) -> bool {
         self.version.is_some() && !self.awaits_login
     }
 
-    /// Whether other tasks are to run, after a number of frames.
+    /// Counts one frame, and returns whether the connection must now yield to other tasks.
     pub(super) fn is_turn_over(&mut self) -> bool {
         self.turn_frames = self.turn_frames.saturating_sub(1);
         let is_over = self.turn_frames == 0;
@@ -266,7 +272,7 @@ impl Reader {
     }
 
     /// Prepares the buffer and the deadline for the rest of a partly received frame.
-    fn expect_more(&mut self, buffer: &mut BytesMut, buffer_bytes: usize, is_inside: bool) {
+    fn expect_more(&mut self, buffer: &mut BytesMut, buffer_bytes: usize, is_mid_frame: bool) {
         if buffer.is_empty() {
             // Frees the buffer of an idle connection.
             *buffer = BytesMut::new();
@@ -275,17 +281,17 @@ impl Reader {
             larger.extend_from_slice(buffer);
             *buffer = larger;
         }
-        if is_inside && self.deadline.is_none() {
+        if is_mid_frame && self.deadline.is_none() {
             self.deadline = Some(Instant::now() + PROGRESS_TIMEOUT);
             self.progress_bytes = 0;
         }
     }
 
-    /// Reserves memory for a large frame. `false` if there was none and the frame was abandoned.
+    /// Reserves memory for a large frame. `false` if no memory was available and the frame was abandoned.
     async fn reserve(&mut self, held_bytes: usize, stream: i16, buffer: &mut BytesMut) -> Result<bool, Close> {
         let version = self.version.filter(|_| self.is_admitted()).ok_or(Close)?;
         let give_up_at = Instant::now() + PROGRESS_TIMEOUT;
-        let mut patience = Backoff::default();
+        let mut backoff = Backoff::default();
         while !self.reservation.try_grow_to(held_bytes) {
             if self.connection.is_broken() {
                 return Err(Close);
@@ -295,14 +301,14 @@ impl Reader {
                 self.reservation.release();
                 return if self.inbound.give_up(buffer) { Ok(false) } else { Err(Close) };
             }
-            tokio::time::sleep(patience.next()).await;
+            tokio::time::sleep(backoff.next()).await;
             // The delay was not the client's fault.
             self.deadline = None;
         }
         Ok(true)
     }
 
-    /// Carries out a request, or returns it if there is no room for it yet.
+    /// Starts a request. Hands the request back if the limits do not allow it to start yet.
     pub(super) async fn handle(&mut self, received: Header, body: Bytes) -> Result<Option<(Header, Bytes)>, Close> {
         let mut header = received;
         let head = ResponseHead::new(header.version, header.stream);
@@ -330,7 +336,7 @@ impl Reader {
                 return Ok(None);
             }
         };
-        if !self.connection.try_begin(size_bytes, &self.patience) {
+        if !self.connection.try_begin(size_bytes, &self.backoff) {
             if self.connection.is_broken() {
                 return Err(Close);
             }
@@ -340,8 +346,8 @@ impl Reader {
             }
             return Ok(Some((received, body)));
         }
-        self.patience = Backoff::default();
-        // The holder of this permit waits for nothing else, so that it is returned soon.
+        self.backoff = Backoff::default();
+        // The task awaits nothing else while it holds this permit, so the permit is released soon.
         let _permit = match size_bytes > LARGE_REQUEST_BYTES {
             true => self.server.large_requests.clone().acquire_owned().await.ok(),
             false => None,
@@ -355,11 +361,11 @@ impl Reader {
                 return Ok(None);
             }
         };
-        self.has_cluster = self.has_cluster || !self.server.is_founding();
-        if !self.has_cluster && !founding::is_answered_before(&header, &body) {
+        self.has_cluster = self.has_cluster || !self.server.is_creating_cluster();
+        if !self.has_cluster && !cluster_creation::can_answer_early(&header, &body) {
             self.await_cluster().await?;
         }
-        // From here on, the memory counts as a request under way.
+        // From here on, the frame's memory is charged to the budget for in-flight requests.
         self.reservation.release();
         self.answer(&header, &body, size_bytes)?;
         if let Some(token) = self.token.take() {
@@ -368,17 +374,17 @@ impl Reader {
         Ok(None)
     }
 
-    /// Waits until the node has founded its cluster, if it still listens for another one.
+    /// Waits until the node has created its cluster, if it is still waiting to see whether a cluster already exists.
     async fn await_cluster(&mut self) -> Result<(), Close> {
         let (mut state, mut broken) = (self.server.state.subscribe(), self.connection.watch_broken());
         tokio::select! {
-            () = self.server.until_founded() => Ok(()),
+            () = self.server.wait_for_cluster_creation() => Ok(()),
             _ = state.wait_for(|state| *state == ServerState::Closed) => Err(Close),
             _ = broken.wait_for(|broken| *broken) => Err(Close),
         }
     }
 
-    /// Checks a password. The client's further frames wait.
+    /// Checks a password. The client's later frames are not processed in the meantime.
     async fn log_in(&mut self, head: &ResponseHead<'_>, token: &[u8]) -> Result<(), Close> {
         let peer = &self.connection.peer;
         let (mut state, mut broken) = (self.server.state.subscribe(), self.connection.watch_broken());
@@ -399,12 +405,12 @@ impl Reader {
 
     fn refuse_login(&self, head: &ResponseHead<'_>, error: &CqlError) -> Close {
         self.server.figures.logins_refused.fetch_add(1, Ordering::Relaxed);
-        tracing::warn!(address = ?self.connection.peer.address, "a client may not log in: {error}");
+        tracing::warn!(address = ?self.connection.peer.address, "refused a client's login: {error}");
         self.connection.append(|out| write_error(out, head, error));
         Close
     }
 
-    /// Answers a registered request, or passes it to the node.
+    /// Answers a request that [`Connection::try_begin`] has registered, or passes it to the node.
     fn answer(&mut self, header: &Header, body: &Bytes, size_bytes: usize) -> Result<(), Close> {
         let head = ResponseHead::new(header.version, header.stream);
         let frame = match decode_request(header, body) {
@@ -419,7 +425,7 @@ impl Reader {
         let (is_traced, stamp) = (frame.tracing, frame.stamp);
         let outcome = match frame.request {
             request if requests::is_for_node(&request) && self.server.is_closed() => {
-                let message = "This node takes no more requests, as it is being stopped or drained; nothing was done";
+                let message = "This node is being stopped or drained and accepts no more requests; nothing was done";
                 let error = CqlError::IsBootstrapping(message.into());
                 self.connection.append(|out| write_error(out, &head, &error));
                 Ok(())
@@ -457,7 +463,7 @@ impl Reader {
             }
             Request::Startup(options) => self.start(&head, &options),
             Request::AuthResponse(_) => {
-                self.refuse(&head, "Unexpected AUTH_RESPONSE: this client need not log in (any more)");
+                self.refuse(&head, "Unexpected AUTH_RESPONSE: no login is pending on this connection");
                 Ok(())
             }
             Request::Register(types) if self.version.is_some() => {
@@ -485,36 +491,36 @@ impl Reader {
 
     fn overloaded(&self, head: &ResponseHead<'_>) {
         self.server.figures.overloaded.fetch_add(1, Ordering::Relaxed);
-        let message = "Too many requests, or bytes of them, are under way on this node; nothing was done";
+        let message = "Too many requests or request bytes are in flight on this node; nothing was done";
         self.connection.append(|out| write_error(out, head, &CqlError::Overloaded(message.to_owned())));
     }
 
     fn start(&mut self, head: &ResponseHead<'_>, options: &[(&str, &str)]) -> Result<(), Close> {
-        let agreed = handshake::agree(head.version, options).map_err(|message| {
+        let negotiated = handshake::negotiate(head.version, options).map_err(|message| {
             self.refuse(head, &message);
             Close
         })?;
         let next = login::begin(&self.server, &self.session, &self.connection.peer);
         let next = next.map_err(|error| self.refuse_login(head, &error))?;
-        match agreed.form {
-            Form::Plain => {}
-            Form::Compressed(compression) => self.compression = Some(compression),
-            Form::Segments(format) => self.inbound = Inbound::segments(format, self.server.limits.frame_bytes),
+        match negotiated.framing {
+            Framing::Plain => {}
+            Framing::Compressed(compression) => self.compression = Some(compression),
+            Framing::Segments(format) => self.inbound = Inbound::segments(format, self.server.limits.frame_bytes),
         }
         self.version = Some(head.version);
-        self.throws_on_overload = agreed.throws_on_overload;
+        self.throws_on_overload = negotiated.throws_on_overload;
         match next {
             login::Next::Ready => {
                 if self.server.needs_login() {
                     self.server.note_login(&self.session);
                 }
                 self.deadline = None;
-                self.connection.start(head.version, agreed.form, |out| write_ready(out, head));
+                self.connection.start(head.version, negotiated.framing, |out| write_ready(out, head));
             }
             login::Next::Password => {
                 self.awaits_login = true;
                 let class = login::PASSWORD_AUTHENTICATOR;
-                self.connection.start(head.version, agreed.form, |out| write_authenticate(out, head, class));
+                self.connection.start(head.version, negotiated.framing, |out| write_authenticate(out, head, class));
             }
         }
         Ok(())

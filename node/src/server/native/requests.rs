@@ -1,4 +1,4 @@
-//! Converts protocol requests to the node's form. Values are not copied: they refer to the frame's buffer.
+//! Converts protocol requests to the node's request type. Values are not copied: they refer to the frame's buffer.
 
 use std::sync::Arc;
 
@@ -15,8 +15,8 @@ pub fn is_for_node(request: &Request<'_>) -> bool {
     matches!(request, Request::Query { .. } | Request::Prepare { .. } | Request::Execute { .. } | Request::Batch(_))
 }
 
-/// Converts a request; `None` for those that the connection handles. `stamp` is the latest timestamp that the client
-/// has seen; a PREPARE does not need it.
+/// Converts a request; `None` if the connection handles the request itself. `stamp` is the latest timestamp that the
+/// client has seen; a PREPARE does not need it.
 pub fn to_client_request(
     version: u8,
     body: &Bytes,

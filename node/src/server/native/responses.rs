@@ -51,7 +51,7 @@ fn write_rows(
     rows.finish();
 }
 
-/// Columns of which only the number is sent.
+/// Placeholder columns for a response without metadata, in which only the number of columns is sent.
 fn unnamed(count: usize) -> Vec<ColumnSpec> {
     let column =
         || ColumnSpec { keyspace: String::new(), table: String::new(), name: String::new(), cql_type: CqlType::Int };

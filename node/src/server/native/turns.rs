@@ -1,5 +1,8 @@
-//! The turns of a connection. In each it carries out a few of the requests that wait; then other connections have theirs, and it
-//! looks what else has come. So a request that would wait for too long is refused at once, not when its turn comes.
+//! Fair scheduling between connections.
+//!
+//! In one turn, a connection starts a few of its queued requests. It then yields to other connections and reads any new
+//! requests from its socket. Reading ahead lets the node refuse a request that would wait too long as soon as it
+//! arrives, instead of when it reaches the front of the queue.
 
 use std::future::ready;
 use std::sync::atomic::Ordering;
@@ -12,27 +15,27 @@ use starling_cql_lite::protocol::response::{ResponseHead, write_error};
 use tokio::io::AsyncRead;
 use tokio::time::Instant;
 
-use super::backlog::Waiting;
+use super::backlog::QueuedRequest;
 use super::reader::{Close, Reader, SMALL_FRAME_BYTES, read_some};
 
-/// A turn ends after this time, however few requests it had. 0.2 to 5 ms.
+/// A turn ends after this time, even if it started only a few requests. Sensible range: 0.2 to 5 ms.
 const TURN: Duration = Duration::from_millis(1);
 
-/// What there is to do after a turn.
+/// Why a turn ended.
 pub(super) enum Turn {
-    /// No request waits.
+    /// The queue is empty.
     Done,
-    /// Other connections come first; more may wait here.
+    /// The turn is used up, and the connection must yield. More requests may be queued.
     Over,
-    /// The next one needs memory or a place, which others have.
+    /// The next request cannot start until other requests release memory or an in-flight slot.
     Blocked,
 }
 
 impl Reader {
-    /// Lets a request wait for its turn, or refuses it if that would take too long.
+    /// Queues a request, or refuses it with OVERLOADED if it would wait too long.
     pub(super) fn enqueue(&mut self, header: Header, body: Bytes) {
-        let request = Waiting { header, body, came: Instant::now() };
-        match request.is_work() && self.backlog.is_too_long(self.connection.requests_under_way()) {
+        let request = QueuedRequest { header, body, arrived_at: Instant::now() };
+        match request.can_be_shed() && self.backlog.is_too_long(self.connection.requests_in_flight()) {
             true => self.refuse_as_late(header),
             false => self.backlog.push(request),
         }
@@ -40,24 +43,25 @@ impl Reader {
 
     fn refuse_as_late(&self, header: Header) {
         self.server.figures.overloaded.fetch_add(1, Ordering::Relaxed);
-        let message = "This node has more requests of this connection than it can answer in time; nothing was done";
+        let message = "This connection has too many requests for the node to answer in time; nothing was done";
         let head = ResponseHead::new(self.version.unwrap_or(header.version), header.stream);
         self.connection.append(|out| write_error(out, &head, &CqlError::Overloaded(message.to_owned())));
     }
 
-    /// Whether there is memory for the requests that wait. A few need none: small ones take many times their size.
-    pub(super) fn may_wait(&mut self) -> bool {
+    /// Reserves memory for the queued requests; `false` if the budget has no room. A short queue needs no reservation.
+    /// The queue must be accounted for because a small request takes many times its wire size in memory.
+    pub(super) fn reserve_for_backlog(&mut self) -> bool {
         let bytes = self.backlog.bytes();
         bytes <= SMALL_FRAME_BYTES || self.backlog_reservation.try_grow_to(bytes.next_multiple_of(SMALL_FRAME_BYTES))
     }
 
-    /// Carries out some of the waiting requests.
+    /// Starts queued requests until the queue is empty, the turn is used up, or a request is blocked.
     pub(super) async fn take_turn(&mut self) -> Result<Turn, Close> {
         let (mut turn, began) = (Turn::Done, Instant::now());
-        while let Some(Waiting { header, body, came }) = self.backlog.pop() {
+        while let Some(QueuedRequest { header, body, arrived_at }) = self.backlog.pop() {
             if let Some((header, body)) = self.handle(header, body).await? {
-                self.backlog.put_back(Waiting { header, body, came });
-                if self.connection.has_its_share() {
+                self.backlog.put_back(QueuedRequest { header, body, arrived_at });
+                if self.connection.has_fair_share() {
                     self.backlog.note_full_node();
                 }
                 turn = Turn::Blocked;
@@ -75,26 +79,28 @@ impl Reader {
             self.backlog.shrink();
             self.backlog_reservation.release();
         }
-        for header in self.backlog.measure(Instant::now(), self.connection.requests_under_way()) {
+        for header in self.backlog.measure(Instant::now(), self.connection.requests_in_flight()) {
             self.refuse_as_late(header);
         }
         Ok(turn)
     }
 
-    /// Carries out all waiting requests, before something that cannot wait beside them.
-    pub(super) async fn work_off(&mut self) -> Result<(), Close> {
+    /// Starts all queued requests, over as many turns as needed. Called before any step that must not overtake them or
+    /// cannot be queued with them, such as a large frame, a protocol error or closing the connection.
+    pub(super) async fn drain_backlog(&mut self) -> Result<(), Close> {
         loop {
             match self.take_turn().await? {
                 Turn::Done => return Ok(()),
                 Turn::Over => tokio::task::yield_now().await,
-                Turn::Blocked => self.connection.room_changed(&mut self.patience).await,
+                Turn::Blocked => self.connection.wait_for_room(&mut self.backoff).await,
             }
         }
     }
 
-    /// Reads what has come while requests wait, for which it does not wait after a turn that is over. `None` if there is nothing,
-    /// or no memory for it.
-    pub(super) async fn look_ahead<R: AsyncRead + Unpin>(
+    /// Reads from the socket while requests are queued. After [`Turn::Over`] it yields once and takes only the bytes
+    /// that have already arrived. After [`Turn::Blocked`] it waits until bytes arrive or there may be room for the next
+    /// request. `None` if nothing was read, also when there is no memory for more requests or for refusals.
+    pub(super) async fn read_ahead<R: AsyncRead + Unpin>(
         &mut self,
         turn: &Turn,
         stream: &mut R,
@@ -113,7 +119,7 @@ impl Reader {
         }
         tokio::select! {
             read = read_some(stream, buffer, size_bytes), if may_read => Some(read),
-            () = self.connection.room_changed(&mut self.patience) => None,
+            () = self.connection.wait_for_room(&mut self.backoff) => None,
         }
     }
 }

@@ -1,7 +1,7 @@
 //! Roles and permissions over connections.
 //!
-//! `access.txt` has statements of several users with their answers. Unless a comment says otherwise, these are those of
-//! Apache Cassandra 5.0.9 with `PasswordAuthenticator` and `CassandraAuthorizer`.
+//! `access.txt` contains statements of several users with the expected responses. Unless a comment says otherwise, the
+//! responses are those of Apache Cassandra 5.0.9 with `PasswordAuthenticator` and `CassandraAuthorizer`.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -12,9 +12,9 @@ use starling_cql_lite::protocol::error::CqlError;
 use starling_cql_lite::value::Value;
 use starling_settings::{Authenticator, Authorizer, Secret, Settings};
 
-use super::fixture::{Client, Served, query, serve};
+use super::fixture::{Client, TestNode, query, serve};
 
-fn closed() -> NodeConfig {
+fn config_with_logins() -> NodeConfig {
     let authenticator = Some(Authenticator::Password);
     let auth_superuser_password = Some(Secret("cassandra".into()));
     Settings { authenticator, auth_superuser_password, password_length_warn_threshold: 0, ..Settings::default() }.into()
@@ -24,7 +24,7 @@ fn error_line(error: &CqlError) -> String {
     format!("{:04x} {error}", error.code())
 }
 
-/// An answer as lines of text.
+/// Formats a response as lines of text.
 fn lines(frame: &ResponseFrame) -> Vec<String> {
     let warnings = frame.warnings.iter().map(|warning| format!("warning: {warning}"));
     let answer = match &frame.response {
@@ -49,9 +49,10 @@ fn table(rows: &Rows) -> Vec<String> {
     std::iter::once(names.join(" | ")).chain(rows.rows.iter().map(row)).collect()
 }
 
-/// Clients by user, who log in with their first statement. The password of everybody else is their name.
+/// One client per user. The pseudo-user `login` logs in explicitly with `user/password`. Every other user logs in at
+/// its first statement, with its name as the password.
 struct Users<'a> {
-    served: &'a Served,
+    served: &'a TestNode,
     clients: BTreeMap<String, Client>,
 }
 
@@ -79,10 +80,11 @@ impl Users<'_> {
     }
 }
 
-/// `AllowAllAuthorizer` lets whoever has logged in do everything but change roles, or see others' hashes.
+/// With `AllowAllAuthorizer`, a user that has logged in may do everything except change roles and see other users'
+/// password hashes.
 #[tokio::test]
 async fn without_an_authorizer_users_need_no_permissions() {
-    let mut config = closed();
+    let mut config = config_with_logins();
     config.settings.authorizer = Some(Authorizer::AllowAll);
     let served = serve(config).await;
     let mut superuser = served.log_in("cassandra", "cassandra").await.expect("the first superuser");
@@ -103,7 +105,7 @@ async fn statements_are_answered_as_by_cassandra() {
     let package = std::env::var_os("CARGO_MANIFEST_DIR").expect("set by cargo");
     let path = Path::new(&package).join("src/server/native/tests/access.txt");
     let expected = std::fs::read_to_string(&path).expect("readable");
-    let served = serve(closed()).await;
+    let served = serve(config_with_logins()).await;
     let mut users = Users { served: &served, clients: BTreeMap::new() };
     let mut actual = String::new();
     for line in expected.lines().filter(|line| !line.starts_with("    ")) {

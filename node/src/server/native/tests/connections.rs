@@ -16,12 +16,12 @@ use starling_storage::model::ReadCommand;
 use starling_storage::store::{Store, StoreSettings};
 use tokio::io::AsyncWriteExt;
 
-use super::fixture::{Client, Served, query, serve, serve_from, startup, until};
+use super::fixture::{Client, TestNode, query, serve, serve_from, startup, until};
 use super::scans::scan;
 use crate::server::drain::drain;
 
 #[tokio::test]
-async fn registering_twice_brings_each_event_once() {
+async fn registering_twice_delivers_each_event_once() {
     let served = serve(NodeConfig::default()).await;
     let (mut listener, mut other) = (served.client().await, served.client().await);
     for types in [vec!["SCHEMA_CHANGE", "SCHEMA_CHANGE"], vec!["schema_change"]] {
@@ -40,7 +40,7 @@ async fn registering_twice_brings_each_event_once() {
 }
 
 #[tokio::test]
-async fn a_second_startup_is_refused_and_the_connection_goes_on() {
+async fn a_second_startup_is_refused_and_the_connection_stays_open() {
     let served = serve(NodeConfig::default()).await;
     let mut client = served.client().await;
     let refused = client.ask(&startup()).await;
@@ -49,14 +49,14 @@ async fn a_second_startup_is_refused_and_the_connection_goes_on() {
 }
 
 #[tokio::test]
-async fn a_request_that_is_too_long_is_refused_and_the_connection_goes_on() {
+async fn an_oversized_request_is_refused_and_the_connection_stays_open() {
     let served = serve(NodeConfig::default()).await;
     let mut client = served.client().await;
     let length = served.server.limits.frame_bytes + 1;
     let mut frame = vec![4, 0, 0, 9, Opcode::Query as u8];
     frame.extend_from_slice(&(length as u32).to_be_bytes());
     frame.resize(frame.len() + length, 0);
-    client.stream.write_all(&frame).await.expect("the server reads on");
+    client.stream.write_all(&frame).await.expect("the server keeps reading");
     let (header, answer) = client.frame().await;
     assert_eq!(header.stream, 9);
     assert!(matches!(answer.response, Response::Error(CqlError::Invalid(_))), "{:?}", answer.response);
@@ -64,7 +64,7 @@ async fn a_request_that_is_too_long_is_refused_and_the_connection_goes_on() {
 }
 
 /// Sends requests without reading the responses, until the server stops reading from the connection.
-async fn ask_without_reading(served: &Served, client: &mut Client) {
+async fn ask_without_reading(served: &TestNode, client: &mut Client) {
     let value = "00".repeat(500 << 10);
     client.query(&format!("INSERT INTO ks.t (k, v) VALUES (1, 0x{value})")).await;
     for _ in 0..400 {
@@ -80,16 +80,16 @@ async fn ask_without_reading(served: &Served, client: &mut Client) {
 }
 
 #[tokio::test]
-async fn nothing_stays_of_a_client_that_leaves_without_having_read() {
+async fn memory_is_released_when_a_client_disconnects_with_unread_responses() {
     let served = serve(NodeConfig::default()).await;
     let mut client = served.client().await;
     ask_without_reading(&served, &mut client).await;
     drop(client);
     let figures = &served.server.figures;
     // The fixture's first client has disconnected too.
-    until("the end of all connections", || figures.connections.load(Ordering::Relaxed) == 0).await;
+    until("all connections are closed", || figures.connections.load(Ordering::Relaxed) == 0).await;
     let budget = &served.server.budget;
-    until("all memory is given back", || (budget.under_way_bytes(), budget.unread_bytes()) == (0, 0)).await;
+    until("all memory is released", || (budget.in_flight_bytes(), budget.unread_bytes()) == (0, 0)).await;
 }
 
 #[tokio::test]
@@ -111,19 +111,19 @@ async fn a_client_that_does_not_read_its_events_is_disconnected() {
         }
         connections.load(Ordering::Relaxed) == 1
     };
-    until("the end of the silent one", publish).await;
+    until("the client that does not read is disconnected", publish).await;
     other.query("CREATE TABLE ks.u (k int PRIMARY KEY)").await;
     other.query("SELECT * FROM ks.u").await;
 }
 
 #[tokio::test]
-async fn requests_beyond_the_memory_for_all_wait_or_are_refused_as_overloaded() {
+async fn requests_beyond_the_memory_budget_wait_or_are_refused_as_overloaded() {
     let served = serve(NodeConfig::default()).await;
     let (mut patient, mut hasty) = (served.client().await, served.unstarted().await);
     let options = vec![("CQL_VERSION", "3.0.0"), ("THROW_ON_OVERLOAD", "1")];
     assert_eq!(hasty.ask(&Request::Startup(options)).await, Response::Ready);
     let budget = &served.server.budget;
-    let (mut taken, mut part) = (0, budget.under_way_limit_bytes());
+    let (mut taken, mut part) = (0, budget.in_flight_limit_bytes());
     while part > 0 {
         match budget.try_begin(0, part) {
             true => taken += part,
@@ -134,16 +134,16 @@ async fn requests_beyond_the_memory_for_all_wait_or_are_refused_as_overloaded() 
     assert!(matches!(refused, Response::Error(CqlError::Overloaded(_))), "{refused:?}");
     patient.send(&query("SELECT * FROM ks.t")).await;
     let waits = tokio::time::timeout(std::time::Duration::from_millis(100), patient.frame()).await;
-    assert!(waits.is_err(), "it is not answered before there is room");
+    assert!(waits.is_err(), "the request waits until memory is free");
     budget.end(taken);
     assert!(matches!(patient.frame().await.1.response, Response::Rows(_)));
     hasty.query("SELECT * FROM ks.t").await;
-    // The memory is returned shortly after the response.
-    until("the end of both", || budget.under_way_bytes() == 0).await;
+    // The memory is released shortly after the response is sent.
+    until("both requests have released their memory", || budget.in_flight_bytes() == 0).await;
 }
 
 #[tokio::test]
-async fn who_is_in_does_not_wait_for_those_that_come_and_go() {
+async fn established_connections_do_not_wait_for_the_login_thread() {
     let served = serve(NodeConfig::default()).await;
     let (mut client, leaving) = (served.client().await, served.client().await);
     let (go_on, held_up) = std::sync::mpsc::channel::<()>();
@@ -155,14 +155,14 @@ async fn who_is_in_does_not_wait_for_those_that_come_and_go() {
         client.query("SELECT * FROM ks.t").await;
     }
     let waits = tokio::time::timeout(std::time::Duration::from_millis(50), coming.frame()).await;
-    assert!(waits.is_err(), "it is let in where the others do not wait for it");
+    assert!(waits.is_err(), "STARTUP waits for the blocked login thread");
     drop(go_on);
     assert_eq!(coming.frame().await.1.response, Response::Ready);
 }
 
-/// A client that has sent requests before the node stops knows of each whether it was carried out.
+/// A client that sent requests before the node stopped learns for each request whether it was executed.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_that_stops_answers_what_it_was_asked_before() {
+async fn a_stopping_node_answers_all_requests_that_it_has_received() {
     const REQUESTS: usize = 300;
     let engine: Arc<dyn Engine> = Arc::new(MemoryEngine::new(MemorySettings::default()));
     let served = serve_from(NodeConfig::default(), engine.clone()).await;
@@ -175,7 +175,7 @@ async fn a_node_that_stops_answers_what_it_was_asked_before() {
                 let key = number * REQUESTS + request;
                 client.send(&query(&format!("INSERT INTO ks.t (k, v) VALUES ({key}, 0x01)"))).await;
             }
-            tell.send(()).await.expect("it is waited for");
+            tell.send(()).await.expect("the test is waiting");
             let mut written = 0;
             for _ in 0..REQUESTS {
                 match client.frame().await.1.response {
@@ -194,7 +194,7 @@ async fn a_node_that_stops_answers_what_it_was_asked_before() {
     let written: usize = asking.join_all().await.into_iter().sum();
     let view = served.server.node.view().expect("a member");
     let table = view.schema().keyspaces["ks"].tables["t"].table;
-    let store = Store::open(engine, StoreSettings::default()).expect("what it has stored");
+    let store = Store::open(engine, StoreSettings::default()).expect("the store reopens");
     let kept = store
         .read(&ReadCommand { table, row_limit: u32::MAX, size_limit_bytes: u32::MAX, ..scan() })
         .expect("reads")

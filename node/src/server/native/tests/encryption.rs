@@ -19,33 +19,33 @@ use tokio::runtime::Handle;
 use tokio_rustls::TlsConnector;
 
 use super::super::{ListenAddress, encryption};
-use super::fixture::{Served, serve, startup};
+use super::fixture::{TestNode, serve, startup};
 
 /// Files of a certificate authority, and of a certificate for `localhost` that it has signed.
 struct Files {
-    folder: tempfile::TempDir,
+    directory: tempfile::TempDir,
 }
 
 impl Files {
     fn new() -> Files {
-        let folder = tempfile::tempdir().expect("a folder");
-        let authority_key = KeyPair::generate().expect("a key");
+        let directory = tempfile::tempdir().expect("a directory");
+        let ca_key = KeyPair::generate().expect("a key");
         let mut params = CertificateParams::new(Vec::new()).expect("no names");
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
-        let authority = params.self_signed(&authority_key).expect("signed");
-        let issuer = Issuer::new(params, authority_key);
+        let authority = params.self_signed(&ca_key).expect("signed");
+        let issuer = Issuer::new(params, ca_key);
         let key = KeyPair::generate().expect("a key");
         let params = CertificateParams::new(vec!["localhost".to_owned()]).expect("a name");
         let certificate = params.signed_by(&key, &issuer).expect("signed");
-        let write = |name: &str, text: String| std::fs::write(folder.path().join(name), text).expect("written");
+        let write = |name: &str, text: String| std::fs::write(directory.path().join(name), text).expect("written");
         write("ca.pem", authority.pem());
         write("node.pem", certificate.pem());
         write("node.key", key.serialize_pem());
-        Files { folder }
+        Files { directory }
     }
 
     fn path(&self, name: &str) -> PathBuf {
-        self.folder.path().join(name)
+        self.directory.path().join(name)
     }
 
     fn options(&self) -> ClientEncryptionOptions {
@@ -58,7 +58,7 @@ impl Files {
         }
     }
 
-    /// A client that trusts the authority, with or without a certificate of its own.
+    /// A client that trusts the CA, with or without a certificate of its own.
     fn connector(&self, with_certificate: bool) -> TlsConnector {
         let certificates = |path: &Path| -> Vec<CertificateDer<'static>> {
             CertificateDer::pem_file_iter(path).expect("a file").collect::<Result<_, _>>().expect("certificates")
@@ -72,7 +72,9 @@ impl Files {
             .with_root_certificates(roots);
         let config = if with_certificate {
             let key = PrivateKeyDer::from_pem_file(self.path("node.key")).expect("a key");
-            builder.with_client_auth_cert(certificates(&self.path("node.pem")), key).expect("they belong together")
+            builder
+                .with_client_auth_cert(certificates(&self.path("node.pem")), key)
+                .expect("the key matches the certificate")
         } else {
             builder.with_no_client_auth()
         };
@@ -81,12 +83,12 @@ impl Files {
 }
 
 /// Opens another listen address of the node.
-async fn open(served: &Served, options: &ClientEncryptionOptions) -> SocketAddr {
+async fn open(served: &TestNode, options: &ClientEncryptionOptions) -> SocketAddr {
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.expect("a free port");
     let address = listener.local_addr().expect("bound");
     let tls = encryption::acceptor(options, false).expect("valid options");
     let tls = Some(std::sync::Arc::new(parking_lot::RwLock::new(tls)));
-    let listen_address = ListenAddress { address, tls, takes_plain: options.optional };
+    let listen_address = ListenAddress { address, tls, accepts_plaintext: options.optional };
     let server = served.server.clone();
     tokio::spawn(async move {
         while let Ok((stream, _)) = listener.accept().await {
@@ -112,34 +114,34 @@ async fn start_with_tls(address: SocketAddr, connector: &TlsConnector) -> std::i
     start(connector.connect(name, stream).await?).await
 }
 
-async fn start_plainly(address: SocketAddr) -> std::io::Result<u8> {
+async fn start_without_tls(address: SocketAddr) -> std::io::Result<u8> {
     start(TcpStream::connect(address).await?).await
 }
 
 const READY: u8 = Opcode::Ready as u8;
 
 #[tokio::test]
-async fn a_port_with_tls_takes_nothing_else_unless_it_is_optional() {
+async fn a_tls_port_refuses_plaintext_unless_tls_is_optional() {
     let (served, files) = (serve(NodeConfig::default()).await, Files::new());
     let connector = files.connector(false);
     let strict = open(&served, &files.options()).await;
     assert_eq!(start_with_tls(strict, &connector).await.expect("TLS"), READY);
-    assert_ne!(start_plainly(strict).await.ok(), Some(READY));
+    assert_ne!(start_without_tls(strict).await.ok(), Some(READY));
     let optional = ClientEncryptionOptions { optional: true, ..files.options() };
     let lenient = open(&served, &optional).await;
     assert_eq!(start_with_tls(lenient, &connector).await.expect("TLS"), READY);
-    assert_eq!(start_plainly(lenient).await.expect("plain"), READY);
+    assert_eq!(start_without_tls(lenient).await.expect("plain"), READY);
     // Without TLS, the first byte of a TLS handshake is an unsupported protocol version.
     assert!(start_with_tls(served.address, &connector).await.is_err());
 }
 
 #[tokio::test]
-async fn clients_need_a_certificate_where_they_are_asked_for_one() {
+async fn require_client_auth_refuses_clients_without_a_certificate() {
     let (served, files) = (serve(NodeConfig::default()).await, Files::new());
     let options = ClientEncryptionOptions { require_client_auth: true, ..files.options() };
     let address = open(&served, &options).await;
     assert_eq!(start_with_tls(address, &files.connector(true)).await.expect("TLS"), READY);
     assert!(start_with_tls(address, &files.connector(false)).await.is_err());
     let without = ClientEncryptionOptions { authority: None, ..options };
-    assert!(encryption::acceptor(&without, false).is_err(), "nobody could be trusted");
+    assert!(encryption::acceptor(&without, false).is_err(), "client certificates cannot be verified without a CA");
 }

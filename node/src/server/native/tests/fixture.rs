@@ -32,8 +32,8 @@ use crate::server::world::World;
 
 const CLUSTER: &str = "front door";
 
-/// A node that accepts clients.
-pub struct Served {
+/// A running node that accepts clients.
+pub struct TestNode {
     pub server: Arc<NativeServer>,
     pub address: SocketAddr,
 }
@@ -59,18 +59,21 @@ pub fn with_timeout(ms: u64) -> NodeConfig {
     settings.into()
 }
 
-/// Starts a node of its own cluster with `ks.t (k int PRIMARY KEY, v blob)` and `other.t (k int PRIMARY KEY, w int)`.
-pub async fn serve(config: NodeConfig) -> Served {
+/// Starts a single-node cluster with the tables `ks.t (k int PRIMARY KEY, v blob)` and
+/// `other.t (k int PRIMARY KEY, w int)`.
+pub async fn serve(config: NodeConfig) -> TestNode {
     serve_from(config, Arc::new(MemoryEngine::new(MemorySettings::default()))).await
 }
 
 /// Starts a node with this storage engine.
-pub async fn serve_from(config: NodeConfig, engine: Arc<dyn Engine>) -> Served {
+pub async fn serve_from(config: NodeConfig, engine: Arc<dyn Engine>) -> TestNode {
     let settings = config.settings.clone();
     let served = begin(config, engine, 0).await;
     let password = settings.auth_superuser_password.as_ref().map(|secret| secret.0.clone());
     let mut client = match &password {
-        Some(password) => served.log_in(&settings.auth_superuser_name, password).await.expect("its password"),
+        Some(password) => {
+            served.log_in(&settings.auth_superuser_name, password).await.expect("the superuser's password is right")
+        }
         None => served.client().await,
     };
     for (keyspace, column) in [("ks", "v blob"), ("other", "w int")] {
@@ -81,8 +84,9 @@ pub async fn serve_from(config: NodeConfig, engine: Arc<dyn Engine>) -> Served {
     served
 }
 
-/// Starts a node without keyspaces that founds its cluster after listening so long for another one.
-pub async fn begin(config: NodeConfig, engine: Arc<dyn Engine>, found_alone_after_ms: u64) -> Served {
+/// Starts a node without keyspaces. The node creates its cluster after waiting `found_alone_after_ms` for an existing
+/// cluster to contact it.
+pub async fn begin(config: NodeConfig, engine: Arc<dyn Engine>, found_alone_after_ms: u64) -> TestNode {
     let host_id = HostId(Uuid::from_u128(1));
     let settings = StoreSettings { header_filter_bytes: 16 << 10, ..StoreSettings::default() };
     let store = Arc::new(Store::open(engine, settings).expect("an empty store"));
@@ -107,7 +111,7 @@ pub async fn begin(config: NodeConfig, engine: Arc<dyn Engine>, found_alone_afte
             tokio::time::sleep(Duration::from_millis(2)).await;
         }
     });
-    until("a member", || server.node.is_ready() && server.node.view().is_some()).await;
+    until("the node is a member", || server.node.is_ready() && server.node.view().is_some()).await;
     if settings.authenticator().needs_login() {
         let created =
             first_superuser::create(Arc::downgrade(&server.node), server.passwords.clone(), settings.clone()).await;
@@ -123,10 +127,10 @@ pub async fn begin(config: NodeConfig, engine: Arc<dyn Engine>, found_alone_afte
             }
         }
     });
-    Served { server, address }
+    TestNode { server, address }
 }
 
-/// Waits until a condition holds that is certain to hold soon.
+/// Polls until a condition holds. Panics if that takes more than about 10 seconds.
 pub async fn until(what: &str, holds: impl Fn() -> bool) {
     for _ in 0..5_000 {
         if holds() {
@@ -134,10 +138,10 @@ pub async fn until(what: &str, holds: impl Fn() -> bool) {
         }
         tokio::time::sleep(Duration::from_millis(2)).await;
     }
-    panic!("it never came: {what}");
+    panic!("timed out waiting until: {what}");
 }
 
-impl Served {
+impl TestNode {
     /// A client that has not sent anything yet.
     pub async fn unstarted(&self) -> Client {
         let stream = TcpStream::connect(self.address).await.expect("the listener accepts");

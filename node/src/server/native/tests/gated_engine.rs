@@ -1,4 +1,4 @@
-//! A storage engine that is as slow as a test wants it.
+//! A storage engine that tests can slow down or block.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -10,26 +10,26 @@ use starling_links::wakeups;
 use starling_storage::engine::memory::{MemoryEngine, MemorySettings};
 use starling_storage::engine::{Batch, Durability, Engine, EngineError, EngineSize, Snapshot, Space};
 
-/// Scans that wait for this long have blocked everything else, and the test fails.
-const PATIENCE: Duration = Duration::from_secs(30);
+/// If a scan waits at the gate for this long, it has blocked the rest of the test, and the test fails.
+const GATE_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Time of a lookup in the slow engine: longer than a read may take on the runtime's threads.
+/// Duration of a lookup while `is_slow` is set. It is longer than a read may take on the runtime's threads.
 const SLOW_LOOKUP: Duration = Duration::from_micros(2_500);
 
-/// An engine in memory whose snapshots block while the gate is shut. Scans need snapshots, reads of single rows do not.
+/// An in-memory engine whose snapshots block while the gate is shut. Scans need snapshots; reads of single rows do not.
 pub struct GatedEngine {
     inner: MemoryEngine,
     pub is_slow: AtomicBool,
     pub slow_lookups: AtomicUsize,
-    /// Lookups by a thread that gathers its wake-ups.
+    /// Number of lookups made inside `wakeups::gather`.
     pub gathering_lookups: AtomicUsize,
-    /// Whether snapshots need the disk.
+    /// Whether cached snapshots fail, as if the data had to be read from disk.
     pub is_cold: AtomicBool,
     pub panics_left: AtomicUsize,
     is_shut: Mutex<bool>,
     opened: Condvar,
     pub waiting: AtomicUsize,
-    pub lost_patience: AtomicBool,
+    pub gate_timed_out: AtomicBool,
 }
 
 impl GatedEngine {
@@ -44,7 +44,7 @@ impl GatedEngine {
             is_shut: Mutex::new(false),
             opened: Condvar::new(),
             waiting: AtomicUsize::new(0),
-            lost_patience: AtomicBool::new(false),
+            gate_timed_out: AtomicBool::new(false),
         })
     }
 
@@ -73,9 +73,9 @@ impl Engine for GatedEngine {
         assert!(planted.is_err(), "planted");
         let mut is_shut = self.is_shut.lock();
         self.waiting.fetch_add(1, Ordering::Relaxed);
-        let waited = self.opened.wait_while_for(&mut is_shut, |is_shut| *is_shut, PATIENCE);
+        let waited = self.opened.wait_while_for(&mut is_shut, |is_shut| *is_shut, GATE_TIMEOUT);
         self.waiting.fetch_sub(1, Ordering::Relaxed);
-        self.lost_patience.fetch_or(waited.timed_out(), Ordering::Relaxed);
+        self.gate_timed_out.fetch_or(waited.timed_out(), Ordering::Relaxed);
         drop(is_shut);
         self.inner.snapshot()
     }

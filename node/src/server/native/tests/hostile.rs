@@ -17,7 +17,7 @@ use starling_cql_lite::protocol::request::{
 use starling_ring::ConsistencyLevel;
 
 use super::super::requests;
-use super::fixture::{Served, serve, until};
+use super::fixture::{TestNode, serve, until};
 
 /// Counts the responses by request.
 #[derive(Default)]
@@ -80,7 +80,7 @@ fn valid(values: &[Vec<u8>], text: usize, id: &[u8], paging: &[u8]) -> Vec<Vec<u
 }
 
 /// Processes a frame as the connection does. Returns whether it was a valid request.
-fn feed(served: &Served, answers: &Arc<Answers>, session: &Session, frame: &[u8], number: u64) -> bool {
+fn feed(served: &TestNode, answers: &Arc<Answers>, session: &Session, frame: &[u8], number: u64) -> bool {
     let Ok(Some(header)) = decode_header(frame, Direction::Request, 1 << 20) else { return false };
     let Some(body) = frame.get(HEADER_BYTES..).and_then(|rest| rest.get(..header.body_length_bytes)) else {
         return false;
@@ -95,8 +95,8 @@ fn feed(served: &Served, answers: &Arc<Answers>, session: &Session, frame: &[u8]
     true
 }
 
-/// Changes random bytes, and then corrects the length in the header, without which most frames would be refused at
-/// once.
+/// Changes random bytes, and then corrects the length in the header. With a wrong length, most frames would be refused
+/// at once.
 fn mutated(mut frame: Vec<u8>, changes: &[(prop::sample::Index, u8)], cut: Option<prop::sample::Index>) -> Vec<u8> {
     if let Some(cut) = cut {
         frame.truncate(HEADER_BYTES + cut.index(frame.len() - HEADER_BYTES + 1));
@@ -110,7 +110,7 @@ fn mutated(mut frame: Vec<u8>, changes: &[(prop::sample::Index, u8)], cut: Optio
     frame
 }
 
-async fn prepared_ids(served: &Served) -> Vec<Bytes> {
+async fn prepared_ids(served: &TestNode) -> Vec<Bytes> {
     let mut client = served.client().await;
     let types = "k int, c text, v int, m decimal, l timeuuid, d duration, i inet, PRIMARY KEY (k, c)";
     client.query(&format!("CREATE TABLE ks.h ({types})")).await;
@@ -161,7 +161,7 @@ async fn every_request_is_answered_once_whatever_its_bytes() {
         Ok(())
     });
     outcome.expect("no input panics");
-    until("the last answer", || answers.0.lock().len() as u64 >= asked.get()).await;
+    until("all requests are answered", || answers.0.lock().len() as u64 >= asked.get()).await;
     assert!(asked.get() > 1_000, "most inputs are requests: {}", asked.get());
     assert!(answers.0.lock().values().all(|count| *count == 1));
 }

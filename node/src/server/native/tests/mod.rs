@@ -1,11 +1,11 @@
 //! Tests of client connections against a node that keeps its data in memory.
 
 mod access;
+mod cluster_creation;
 mod connections;
 mod encryption;
 pub(super) mod fixture;
-mod forms;
-mod founding;
+mod framings;
 mod gated_engine;
 mod hostile;
 mod overload;

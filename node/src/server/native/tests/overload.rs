@@ -17,7 +17,7 @@ use tokio::sync::Notify;
 use super::fixture::{query, rows, serve, serve_from, until, with_timeout};
 use super::gated_engine::GatedEngine;
 
-/// Client and node have one thread, so the client sees what was answered when a turn ended.
+/// Client and node share one thread, so the client runs only between turns and sees the responses of the first turn.
 #[tokio::test]
 async fn a_turn_ends_after_a_slow_request() {
     let engine = GatedEngine::open();
@@ -34,7 +34,7 @@ async fn a_turn_ends_after_a_slow_request() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_would_wait_too_long_is_refused_at_once_and_other_clients_are_answered() {
+async fn requests_that_would_wait_too_long_are_refused_at_once_and_other_clients_are_served() {
     let engine = GatedEngine::open();
     let served = serve_from(NodeConfig::default(), engine.clone()).await;
     let (mut greedy, mut modest) = (served.client().await, served.client().await);
@@ -52,7 +52,7 @@ async fn what_would_wait_too_long_is_refused_at_once_and_other_clients_are_answe
         sent += 1;
         assert!(sent < 1_040, "none of {sent} was refused");
     }
-    assert!(matches!(modest.ask(&ask).await, Response::Rows(_)), "it has not asked for much");
+    assert!(matches!(modest.ask(&ask).await, Response::Rows(_)), "a connection with few requests is served");
     let mut answered = 0;
     let refusal = loop {
         match greedy.frame().await.1.response {
@@ -61,17 +61,17 @@ async fn what_would_wait_too_long_is_refused_at_once_and_other_clients_are_answe
         }
     };
     assert!(matches!(refusal, Response::Error(CqlError::Overloaded(_))), "{refusal:?}");
-    assert!(answered < 1_000, "the refusal waited for all others");
+    assert!(answered < 1_000, "the refusal was sent only after all other responses");
     engine.is_slow.store(false, Ordering::Relaxed);
     for _ in answered + 1..sent {
         greedy.frame().await;
     }
-    assert!(matches!(greedy.ask(&ask).await, Response::Rows(_)), "there is time again");
+    assert!(matches!(greedy.ask(&ask).await, Response::Rows(_)), "requests are accepted again");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_end_of_a_burst_that_would_miss_its_deadline_is_refused() {
-    // Ten seconds of work, all of which has come before the node knows its speed.
+    // Ten seconds of work, all of which arrives before the node has measured its response rate.
     const REQUESTS: usize = 4_000;
     let engine = GatedEngine::open();
     let served = serve_from(NodeConfig::default(), engine.clone()).await;
@@ -94,8 +94,9 @@ async fn the_end_of_a_burst_that_would_miss_its_deadline_is_refused() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn of_a_burst_exactly_the_acknowledged_writes_are_stored() {
-    // Every other request is a slow read, which are ten seconds of work. The others write the number of their stream.
+async fn exactly_the_acknowledged_writes_of_a_burst_are_stored() {
+    // Every other request is a slow read; together these reads are ten seconds of work. Each remaining request inserts
+    // its stream id as a key.
     const REQUESTS: i16 = 8_000;
     let (engine, mut config) = (GatedEngine::open(), with_timeout(600_000));
     config.settings.write_request_timeout = config.settings.read_request_timeout;
@@ -127,28 +128,28 @@ async fn of_a_burst_exactly_the_acknowledged_writes_are_stored() {
 }
 
 #[tokio::test]
-async fn on_a_full_node_each_connection_has_its_share_and_the_rest_is_refused() {
+async fn a_full_node_gives_each_connection_its_share_and_refuses_further_requests() {
     let (engine, mut config) = (GatedEngine::open(), with_timeout(600_000));
     config.settings.native_transport_max_concurrent_requests = 16;
     let served = serve_from(config, engine.clone()).await;
     let (mut greedy, mut other, server) = (served.client().await, served.client().await, &served.server);
-    until("only these are connected", || server.figures.connections.load(Ordering::Relaxed) == 2).await;
-    let (scan, under_way) = (query("SELECT k FROM ks.t"), || server.under_way.load(Ordering::Relaxed));
+    until("only these two clients are connected", || server.figures.connections.load(Ordering::Relaxed) == 2).await;
+    let (scan, in_flight) = (query("SELECT k FROM ks.t"), || server.in_flight.load(Ordering::Relaxed));
     engine.set_shut(true);
     let mut sent = 0;
     while server.figures.overloaded.load(Ordering::Relaxed) == 0 {
         greedy.send(&scan).await;
         tokio::time::sleep(Duration::from_millis(25)).await;
         sent += 1;
-        assert!(sent < 200, "none was refused");
+        assert!(sent < 200, "no request was refused");
     }
     assert!(matches!(greedy.frame().await.1.response, Response::Error(CqlError::Overloaded(_))));
-    assert_eq!(under_way(), 16);
+    assert_eq!(in_flight(), 16);
     assert_eq!(rows(&mut other, "SELECT v FROM ks.t WHERE k = 1").await, 0);
     for _ in 0..12 {
         other.send(&scan).await;
     }
-    until("the other has its half", || under_way() == 16 + 8).await;
+    until("the other connection has its half of the limit", || in_flight() == 16 + 8).await;
     engine.set_shut(false);
     for _ in 0..12 {
         assert!(matches!(other.frame().await.1.response, Response::Rows(_)));
@@ -156,11 +157,11 @@ async fn on_a_full_node_each_connection_has_its_share_and_the_rest_is_refused() 
     for _ in 1..sent {
         greedy.frame().await;
     }
-    until("all have ended", || under_way() == 0).await;
+    until("all requests have ended", || in_flight() == 0).await;
 }
 
 #[tokio::test]
-async fn the_answers_of_a_turn_wake_their_writer_together() {
+async fn the_responses_of_a_turn_wake_the_writer_once() {
     let engine = GatedEngine::open();
     let mut client = serve_from(NodeConfig::default(), engine.clone()).await.client().await;
     let before = engine.gathering_lookups.load(Ordering::Relaxed);
@@ -169,11 +170,11 @@ async fn the_answers_of_a_turn_wake_their_writer_together() {
 }
 
 #[tokio::test]
-async fn no_answer_waits_for_a_sync_of_the_cluster_records() {
+async fn responses_do_not_wait_for_an_fsync_of_the_epoch_log() {
     let (served, writer) = (serve(NodeConfig::default()).await, Arc::<Notify>::default());
     wakeups::gather(|| {
         wakeups::wake(&writer);
         served.server.world.persist(Vec::new()).expect("stored");
-        assert!(std::pin::pin!(writer.notified()).enable(), "it is not woken");
+        assert!(std::pin::pin!(writer.notified()).enable(), "the writer was not woken before the sync");
     });
 }

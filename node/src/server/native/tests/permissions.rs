@@ -1,5 +1,6 @@
-//! Every statement against every permission: each is granted alone, and the statement has to be refused unless it is the one
-//! that it needs; also as a prepared statement and as a part of a batch, and again once the permission is taken away.
+//! Tests every statement against every permission. Each permission is granted alone, and the statement must be refused
+//! unless that permission is the one it needs. Each statement is also run as a prepared statement and inside a batch,
+//! and again after the permission is revoked.
 
 use starling_assembly::NodeConfig;
 use starling_cql_lite::protocol::client::Response;
@@ -8,7 +9,7 @@ use starling_cql_lite::protocol::request::{Batch, BatchKind, BatchQuery, BatchSt
 use starling_ring::ConsistencyLevel;
 use starling_settings::{Authenticator, Secret, Settings};
 
-use super::fixture::{Client, Served, query, serve};
+use super::fixture::{Client, TestNode, query, serve};
 
 const PERMISSIONS: [&str; 11] = [
     "ALL",
@@ -23,7 +24,7 @@ const PERMISSIONS: [&str; 11] = [
     "UNMASK",
     "SELECT_MASKED",
 ];
-/// Resources, each with the larger ones that it is a part of.
+/// Each resource, with the parent resources that contain it.
 const RESOURCES: [(&str, &[&str]); 12] = [
     ("ALL KEYSPACES", &[]),
     ("KEYSPACE ks", &["ALL KEYSPACES"]),
@@ -41,9 +42,10 @@ const RESOURCES: [(&str, &[&str]); 12] = [
 
 struct Case {
     statement: &'static str,
-    /// What it needs: permissions with their resources. Only ALL gives more than one.
+    /// The permissions that the statement needs, with their resources. Only a grant of ALL can cover more than one
+    /// permission.
     needs: &'static [(&'static str, &'static str)],
-    /// Statements of a superuser that put everything back.
+    /// Statements that a superuser runs to undo the statement's effects.
     undo: &'static [&'static str],
 }
 
@@ -117,8 +119,8 @@ const CASES: &[Case] = &[
 /// Whether one grant covers all that a statement needs.
 fn covers((permission, resource): (&str, &str), needs: &[(&str, &str)]) -> bool {
     needs.iter().all(|(needed, on)| {
-        let larger = RESOURCES.iter().find(|(name, _)| name == on).map_or(&[][..], |(_, larger)| larger);
-        (permission == "ALL" || permission == *needed) && (resource == *on || larger.contains(&resource))
+        let parents = RESOURCES.iter().find(|(name, _)| name == on).map_or(&[][..], |(_, parents)| parents);
+        (permission == "ALL" || permission == *needed) && (resource == *on || parents.contains(&resource))
     })
 }
 
@@ -132,15 +134,15 @@ fn parameters() -> QueryParameters<'static> {
 }
 
 impl Tester {
-    /// Whether the statement is allowed, in each way to send it. `superuser` puts back what it changes, and the `grant`, which
-    /// may have gone with what was dropped.
+    /// Returns whether the statement is allowed, and asserts that all ways of sending it agree. `superuser` undoes the
+    /// statement's effects and repeats the `grant`, which may have been dropped together with its resource.
     async fn runs(&mut self, case: &Case, superuser: &mut Client, grant: Option<&str>) -> bool {
         let mut answers = vec![self.client.ask(&query(case.statement)).await];
-        put_back(superuser, case, &answers, grant).await;
+        undo_effects(superuser, case, &answers, grant).await;
         if let Some(id) = &self.prepared {
             let execute = Request::Execute { id, result_metadata_id: &[], parameters: parameters() };
             answers.push(self.client.ask(&execute).await);
-            put_back(superuser, case, &answers[1..], grant).await;
+            undo_effects(superuser, case, &answers[1..], grant).await;
         }
         if ["INSERT", "UPDATE", "DELETE"].contains(&case.statement.split(' ').next().expect("a word")) {
             let statements = vec![BatchStatement { query: BatchQuery::Text(case.statement), values: Vec::new() }];
@@ -166,7 +168,7 @@ impl Tester {
     }
 }
 
-async fn put_back(superuser: &mut Client, case: &Case, answers: &[Response], grant: Option<&str>) {
+async fn undo_effects(superuser: &mut Client, case: &Case, answers: &[Response], grant: Option<&str>) {
     if !case.undo.is_empty() && !matches!(answers, [Response::Error(_), ..]) {
         for statement in case.undo.iter().copied().chain(grant) {
             superuser.query(statement).await;
@@ -174,8 +176,8 @@ async fn put_back(superuser: &mut Client, case: &Case, answers: &[Response], gra
     }
 }
 
-/// A node where clients log in, and its superuser.
-async fn serve_with_logins() -> (Served, Client) {
+/// Starts a node that requires logins, and returns it with a superuser's connection.
+async fn serve_with_logins() -> (TestNode, Client) {
     let authenticator = Some(Authenticator::Password);
     let auth_superuser_password = Some(Secret("cassandra".into()));
     let settings = Settings { authenticator, auth_superuser_password, ..Settings::default() };
@@ -192,7 +194,8 @@ async fn each_statement_needs_its_permission() {
     {
         superuser.query(statement).await;
     }
-    let mut tester = Tester { client: served.log_in("tester", "x").await.expect("its password"), prepared: None };
+    let mut tester =
+        Tester { client: served.log_in("tester", "x").await.expect("the password is right"), prepared: None };
     let (mut tried, mut allowed) = (0, 0);
     for case in CASES {
         let prepare = Request::Prepare { query: case.statement, keyspace: None };
@@ -203,7 +206,7 @@ async fn each_statement_needs_its_permission() {
         assert_eq!(
             tester.runs(case, &mut superuser, None).await,
             case.needs.is_empty(),
-            "{} without any",
+            "{} without any permission",
             case.statement
         );
         for (resource, _) in RESOURCES {
@@ -229,7 +232,7 @@ async fn each_statement_needs_its_permission() {
     assert!(tried > 40 * CASES.len() && allowed > 2 * CASES.len(), "{tried} tried, {allowed} allowed");
 }
 
-/// The state that a page ends with lets nobody read on who may not read the table.
+/// A paging state does not let a client fetch further pages of a table that it may not read.
 #[tokio::test]
 async fn later_pages_need_the_permission_too() {
     let (served, mut superuser) = serve_with_logins().await;
@@ -237,7 +240,7 @@ async fn later_pages_need_the_permission_too() {
     for key in 0..3 {
         superuser.query(&format!("INSERT INTO ks.t (k, v) VALUES ({key}, 0x01)")).await;
     }
-    let mut tester = served.log_in("tester", "x").await.expect("its password");
+    let mut tester = served.log_in("tester", "x").await.expect("the password is right");
     for text in
         ["SELECT * FROM ks.t", "SELECT k FROM ks.t WHERE k IN (0, 1, 2)", "SELECT k, count(*) FROM ks.t GROUP BY k"]
     {

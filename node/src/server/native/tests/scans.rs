@@ -1,4 +1,4 @@
-//! Scans, other long reads and reads of the disk run on threads of their own, and delay neither gossip nor short requests.
+//! Scans, other long reads and disk reads run on separate thread pools, and delay neither gossip nor short requests.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -18,9 +18,9 @@ use super::gated_engine::GatedEngine;
 use crate::server::read_pool::default_threads;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn gossip_and_point_reads_go_on_while_scans_read() {
+async fn gossip_and_point_reads_continue_during_scans() {
     let engine = GatedEngine::open();
-    // The timeout is longer than the time after which the test fails.
+    // The read timeout is longer than the gate's timeout, after which the test fails.
     let served = serve_from(with_timeout(600_000), engine.clone()).await;
     let mut reader = served.client().await;
     reader.query("INSERT INTO ks.t (k, v) VALUES (1, 0x01)").await;
@@ -32,24 +32,24 @@ async fn gossip_and_point_reads_go_on_while_scans_read() {
         scanner.send(&query("SELECT k FROM ks.t")).await;
         scanners.push(scanner);
     }
-    until("scans read", || engine.waiting.load(Ordering::Relaxed) == default_threads()).await;
+    until("all pool threads run a scan", || engine.waiting.load(Ordering::Relaxed) == default_threads()).await;
     let rounds = served.server.node.log.gossip_rounds();
-    until("gossip goes on", || served.server.node.log.gossip_rounds() >= rounds + 2).await;
+    until("gossip has run two more rounds", || served.server.node.log.gossip_rounds() >= rounds + 2).await;
     assert!(matches!(reader.query("SELECT v FROM ks.t WHERE k = 1").await, Response::Rows(_)));
-    assert_eq!(engine.waiting.load(Ordering::Relaxed), default_threads(), "the scans read all the while");
+    assert_eq!(engine.waiting.load(Ordering::Relaxed), default_threads(), "the scans are still blocked");
     engine.set_shut(false);
     for mut scanner in scanners {
         let answer = scanner.frame().await.1.response;
         assert!(matches!(answer, Response::Rows(_)), "{answer:?}");
     }
-    assert!(!engine.lost_patience.load(Ordering::Relaxed), "scans held the runtime up");
+    assert!(!engine.gate_timed_out.load(Ordering::Relaxed), "scans blocked the runtime");
 }
 
 #[tokio::test]
-async fn only_long_reads_change_threads() {
+async fn only_long_reads_move_to_the_scan_pool() {
     let engine = GatedEngine::open();
     let served = serve_from(NodeConfig::default(), engine.clone()).await;
-    let put_off = || served.server.world.readers.read().done;
+    let deferred = || served.server.world.readers.read().done;
     let mut client = served.client().await;
     client.query("CREATE TABLE ks.wide (k int, c int, PRIMARY KEY (k, c))").await;
     for c in 0..400 {
@@ -58,23 +58,23 @@ async fn only_long_reads_change_threads() {
     assert_eq!(rows(&mut client, "SELECT c FROM ks.wide WHERE k = 1 AND c = 7").await, 1);
     assert_eq!(rows(&mut client, "SELECT c FROM ks.wide WHERE k = 1 AND c < 250").await, 250);
     assert_eq!(rows(&mut client, "SELECT c FROM ks.wide WHERE k = 1 LIMIT 200").await, 200);
-    assert_eq!(put_off(), 0);
+    assert_eq!(deferred(), 0);
     assert_eq!(rows(&mut client, "SELECT c FROM ks.wide WHERE k = 1").await, 400);
     assert_eq!(rows(&mut client, "SELECT c FROM ks.wide WHERE k = 1 ORDER BY c DESC LIMIT 300").await, 300);
-    until("two long slices", || put_off() == 2).await;
-    // In a read of many partitions, the rest is deferred once it has taken long, which can also happen on a busy
-    // machine.
+    until("two long slices were deferred", || deferred() == 2).await;
+    // A multi-partition read defers its remaining partitions once it has run for too long. On a busy machine, that can
+    // also happen to this fast read.
     assert_eq!(rows(&mut client, "SELECT c FROM ks.wide WHERE k IN (1, 2, 3) AND c < 9").await, 9);
     for k in 1..4 {
         client.query(&format!("INSERT INTO ks.t (k, v) VALUES ({k}, 0x01)")).await;
     }
     engine.is_slow.store(true, Ordering::Relaxed);
     assert_eq!(rows(&mut client, "SELECT v FROM ks.t WHERE k IN (1, 2, 3)").await, 3);
-    until("the second and the third", || put_off() >= 3).await;
+    until("the remaining partitions were deferred", || deferred() >= 3).await;
 }
 
 #[tokio::test]
-async fn reads_wait_for_the_disk_side_by_side_and_hold_up_no_others() {
+async fn disk_reads_run_concurrently_and_do_not_block_other_requests() {
     let engine = GatedEngine::open();
     let served = serve_from(with_timeout(600_000), engine.clone()).await;
     let (world, mut client) = (&served.server.world, served.client().await);
@@ -88,7 +88,7 @@ async fn reads_wait_for_the_disk_side_by_side_and_hold_up_no_others() {
     for _ in 0..threads + 3 {
         client.send(&query("SELECT c FROM ks.wide WHERE k = 1 LIMIT 5")).await;
     }
-    until("all threads wait", || engine.waiting.load(Ordering::Relaxed) == threads).await;
+    until("all disk read threads are blocked", || engine.waiting.load(Ordering::Relaxed) == threads).await;
     client.query("INSERT INTO ks.t (k, v) VALUES (1, 0x01)").await;
     assert_eq!(rows(&mut client, "SELECT v FROM ks.t WHERE k = 1").await, 1);
     assert_eq!(world.disk_readers.read().waiting, 3);
@@ -99,12 +99,12 @@ async fn reads_wait_for_the_disk_side_by_side_and_hold_up_no_others() {
     }
     assert_eq!(world.readers.read().done, 0);
     assert_eq!(rows(&mut client, "SELECT c FROM ks.wide WHERE k = 1").await, 300);
-    until("the long one has gone to the other threads", || world.readers.read().done == 1).await;
-    assert!(!engine.lost_patience.load(Ordering::Relaxed), "the disk held the runtime up");
+    until("the long read has moved to the scan pool", || world.readers.read().done == 1).await;
+    assert!(!engine.gate_timed_out.load(Ordering::Relaxed), "disk reads blocked the runtime");
 }
 
 #[tokio::test]
-async fn a_long_read_that_panics_is_answered_and_takes_no_other_with_it() {
+async fn a_long_read_that_panics_times_out_and_does_not_affect_other_reads() {
     let engine = GatedEngine::open();
     let served = serve_from(with_timeout(500), engine.clone()).await;
     let mut client = served.client().await;
@@ -119,11 +119,11 @@ async fn a_long_read_that_panics_is_answered_and_takes_no_other_with_it() {
             return assert!(rows.rows.is_empty());
         }
     }
-    panic!("the threads have ended");
+    panic!("the panics have killed the pool's threads");
 }
 
 #[tokio::test]
-async fn a_read_that_nobody_waits_for_any_more_is_dropped() {
+async fn a_deferred_read_is_dropped_after_its_timeout() {
     let served = serve(with_timeout(0)).await;
     let node = &served.server.node;
     for (number, coordinator) in [node.host_id(), HostId(Uuid::from_u128(9))].into_iter().enumerate() {

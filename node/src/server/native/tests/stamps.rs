@@ -1,5 +1,5 @@
-//! Clients that send the latest timestamp that they have seen: their next requests are ordered after it, and responses
-//! contain the node's latest one.
+//! The timestamp extension of the protocol. A client sends the latest timestamp that it has seen, and the node orders
+//! the request after that timestamp. The response contains the node's latest timestamp.
 
 use bytes::{Bytes, BytesMut};
 use starling_cql_lite::protocol::client::{Response, ResponseFrame, decode_response, encode_stamped_request};
@@ -14,21 +14,21 @@ use starling_ordering::time::Stamp;
 use starling_ring::ConsistencyLevel;
 use starling_settings::{Duration, Settings};
 
-use super::super::outgoing::Form;
-use super::fixture::{Served, query, serve, until};
-use super::forms::Client;
+use super::super::outgoing::Framing;
+use super::fixture::{TestNode, query, serve, until};
+use super::framings::Client;
 
-/// Beyond the allowed skew, which is set to an hour, as tests may be slow.
+/// An offset beyond the allowed clock skew. The skew is set to an hour because tests may run slowly.
 const TOO_FAR_US: u64 = 4_000_000_000;
 
-async fn served() -> Served {
+async fn served() -> TestNode {
     let settings = Settings { max_clock_skew: Duration { ms: 3_600_000 }, ..Settings::default() };
     serve(settings.into()).await
 }
 
-async fn clients(served: &Served) -> [Client; 2] {
-    let segments = Form::Segments(SegmentFormat::Plain);
-    [Client::started(served, 4, Form::Plain).await, Client::started(served, 5, segments).await]
+async fn clients(served: &TestNode) -> [Client; 2] {
+    let segments = Framing::Segments(SegmentFormat::Plain);
+    [Client::started(served, 4, Framing::Plain).await, Client::started(served, 5, segments).await]
 }
 
 impl Client {
@@ -55,8 +55,8 @@ impl Client {
     }
 }
 
-/// A later timestamp than any that the node has issued.
-fn later(served: &Served) -> Stamp {
+/// A timestamp that is later than any the node has issued.
+fn later(served: &TestNode) -> Stamp {
     let wall_us = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH).expect("after 1970");
     (wall_us.as_micros() as u64).max(served.server.node.clock().last_stamp()) + 1_000_000
 }
@@ -66,7 +66,7 @@ fn parameters() -> QueryParameters<'static> {
 }
 
 #[tokio::test]
-async fn whatever_follows_a_stamp_is_later() {
+async fn requests_are_ordered_after_the_client_timestamp() {
     let served = served().await;
     for (mut client, version) in clients(&served).await.into_iter().zip([4, 5]) {
         let prepare = Request::Prepare { query: "INSERT INTO ks.t (k, v) VALUES (1, ?)", keyspace: None };
@@ -98,45 +98,45 @@ async fn whatever_follows_a_stamp_is_later() {
             assert_eq!(frame.response, Response::Void, "{write:?}");
             let written = client.write_time(version).await;
             assert!(written > stamp, "{write:?}");
-            assert!(frame.stamp.expect("told") >= written, "{write:?}");
+            assert!(frame.stamp.expect("a timestamp") >= written, "{write:?}");
         }
         // A read with a timestamp advances the clock for later writes.
         let stamp = later(&served);
         let read = client.ask_with(version, Some(stamp), &query("SELECT * FROM ks.t")).await;
-        assert!(read.stamp.expect("told") >= stamp);
+        assert!(read.stamp.expect("a timestamp") >= stamp);
         client.ask_with(version, None, &query("INSERT INTO ks.t (k, v) VALUES (1, 0x03)")).await;
         assert!(client.write_time(version).await > stamp);
         // A client that has not seen a timestamp yet sends 0.
         let first = client.ask_with(version, Some(0), &query("SELECT * FROM ks.t")).await;
-        assert!(first.stamp.expect("told") > stamp);
+        assert!(first.stamp.expect("a timestamp") > stamp);
     }
 }
 
 /// Two nodes without a connection: only the client carries timestamps from one to the other.
 #[tokio::test]
-async fn writes_that_follow_each_other_through_two_nodes_are_in_that_order() {
+async fn consecutive_writes_through_two_nodes_keep_their_order() {
     let (fast, slow) = (served().await, served().await);
     let mut at_slow = slow.client().await;
     let [mut at_fast_v4, _] = clients(&fast).await;
     let [mut at_slow_v4, mut at_slow_v5] = clients(&slow).await;
-    // The clock of one node is further ahead than the test can take.
-    let drawn = later(&fast) + 600_000_000;
+    // Move the clock of one node ahead by more than the duration of the test.
+    let ahead = later(&fast) + 600_000_000;
     let insert = query("INSERT INTO ks.t (k, v) VALUES (1, 0x01)");
-    let told = at_fast_v4.ask_with(4, Some(drawn), &insert).await.stamp.expect("told");
+    let returned = at_fast_v4.ask_with(4, Some(ahead), &insert).await.stamp.expect("a timestamp");
     let first = at_fast_v4.write_time(4).await;
-    // Without a timestamp, the write is earlier.
+    // If the client sends no timestamp, the write on the other node gets an earlier write time.
     at_slow.query("INSERT INTO ks.t (k, v) VALUES (1, 0x02)").await;
     assert!(at_slow_v4.write_time(4).await < first);
-    let told = at_slow_v5.ask_with(5, Some(told), &insert).await.stamp.expect("told");
+    let returned = at_slow_v5.ask_with(5, Some(returned), &insert).await.stamp.expect("a timestamp");
     let second = at_slow_v4.write_time(4).await;
     assert!(second > first);
     // The same in the other direction.
-    at_fast_v4.ask_with(4, Some(told), &insert).await;
+    at_fast_v4.ask_with(4, Some(returned), &insert).await;
     assert!(at_fast_v4.write_time(4).await > second);
 }
 
 #[tokio::test]
-async fn errors_tell_it_too_and_one_too_far_ahead_is_not_followed() {
+async fn errors_carry_a_timestamp_and_timestamps_too_far_ahead_are_refused() {
     let served = served().await;
     for (mut client, version) in clients(&served).await.into_iter().zip([4, 5]) {
         let unprepared = Request::Execute { id: &[9; 16], result_metadata_id: &[9; 16], parameters: parameters() };
@@ -144,15 +144,17 @@ async fn errors_tell_it_too_and_one_too_far_ahead_is_not_followed() {
             let stamp = later(&served);
             let frame = client.ask_with(version, Some(stamp), &request).await;
             assert!(matches!(frame.response, Response::Error(_)), "{request:?}");
-            assert!(frame.stamp.expect("told") >= stamp, "{request:?}");
+            assert!(frame.stamp.expect("a timestamp") >= stamp, "{request:?}");
         }
         let before = served.server.node.clock().last_stamp();
         let stamp = later(&served) + TOO_FAR_US;
         let frame = client.ask_with(version, Some(stamp), &query("INSERT INTO ks.t (k, v) VALUES (9, 0x09)")).await;
-        let Response::Error(CqlError::IsBootstrapping(message)) = frame.response else { panic!("it was followed") };
+        let Response::Error(CqlError::IsBootstrapping(message)) = frame.response else {
+            panic!("the timestamp was accepted")
+        };
         assert!(message.starts_with("This node does not coordinate now: its clock is "), "{message}");
-        let told = frame.stamp.expect("told");
-        assert!((before..stamp).contains(&told));
+        let returned = frame.stamp.expect("a timestamp");
+        assert!((before..stamp).contains(&returned));
         let none = client.ask_with(version, None, &query("SELECT * FROM ks.t WHERE k = 9")).await.response;
         assert!(matches!(none, Response::Rows(rows) if rows.rows.is_empty()), "nothing was done");
     }
@@ -160,7 +162,7 @@ async fn errors_tell_it_too_and_one_too_far_ahead_is_not_followed() {
 
 /// Clients that send no timestamp get the same bytes as without this feature.
 #[tokio::test]
-async fn others_are_answered_as_ever() {
+async fn responses_are_unchanged_for_clients_that_send_no_timestamp() {
     let served = served().await;
     for (mut client, version) in clients(&served).await.into_iter().zip([4, 5]) {
         client.ask_with(version, None, &query("INSERT INTO ks.t (k, v) VALUES (1, 0x01)")).await;
@@ -187,7 +189,8 @@ async fn others_are_answered_as_ever() {
             let without: Bytes = [&stamped_body[..warnings_bytes], &rest].concat().into();
             assert_eq!(without, body, "{text}");
         }
-        // The response to OPTIONS never has a timestamp; that to PREPARE has one if the client sends one.
+        // The response to OPTIONS never has a timestamp. The response to PREPARE has a timestamp if the request has
+        // one.
         let supported = client.ask_with(version, Some(5), &Request::Options).await;
         let Response::Supported(options) = supported.response else { panic!("SUPPORTED") };
         assert!(options.contains(&(STAMP_OPTION.to_owned(), vec!["1".to_owned()])));
@@ -199,7 +202,7 @@ async fn others_are_answered_as_ever() {
 }
 
 #[tokio::test]
-async fn each_of_many_requests_is_answered_as_it_asked() {
+async fn pipelined_requests_get_timestamps_and_traces_only_if_they_ask() {
     let served = served().await;
     for (mut client, version) in clients(&served).await.into_iter().zip([4, 5]) {
         for stream in 0..200 {
@@ -217,7 +220,7 @@ async fn each_of_many_requests_is_answered_as_it_asked() {
             assert_eq!(header.flags & FLAG_TRACING != 0, header.stream % 3 == 0, "{}", header.stream);
         }
     }
-    until("all memory is given back", || served.server.budget.under_way_bytes() == 0).await;
+    until("all memory is released", || served.server.budget.in_flight_bytes() == 0).await;
 }
 
 /// A QUERY whose custom payload has these entries.
@@ -238,7 +241,7 @@ fn with_payload(version: u8, entries: &[(&str, &[u8])]) -> BytesMut {
 }
 
 #[tokio::test]
-async fn payloads_of_others_are_ignored_and_broken_ones_refused() {
+async fn unknown_payload_keys_are_ignored_and_malformed_timestamps_refused() {
     let served = served().await;
     for (mut client, version) in clients(&served).await.into_iter().zip([4, 5]) {
         client.send_frame(with_payload(version, &[("request-id", b"7"), ("stamp", &[1; 8])])).await;

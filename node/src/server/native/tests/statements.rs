@@ -27,7 +27,7 @@ async fn columns_sent(client: &mut Client, id: &Bytes) -> Option<Vec<String>> {
 }
 
 #[tokio::test]
-async fn columns_are_left_out_only_where_the_client_must_know_them() {
+async fn result_metadata_is_skipped_only_if_the_client_has_the_current_columns() {
     let served = serve(NodeConfig::default()).await;
     let mut client = served.client().await;
     let all = prepare(&mut client, "SELECT * FROM ks.t").await;
@@ -38,7 +38,7 @@ async fn columns_are_left_out_only_where_the_client_must_know_them() {
     let expected = ["k", "a", "v"].map(str::to_owned).to_vec();
     assert_eq!(columns_sent(&mut client, &all.id).await, Some(expected));
     assert_eq!(columns_sent(&mut client, &one.id).await, None);
-    // A column with the same name and another type.
+    // Recreate the column with the same name and a different type.
     client.query("DROP TABLE ks.t").await;
     client.query("CREATE TABLE ks.t (k int PRIMARY KEY, v text)").await;
     assert_eq!(columns_sent(&mut client, &one.id).await, Some(vec!["v".to_owned()]));
@@ -49,7 +49,7 @@ async fn columns_are_left_out_only_where_the_client_must_know_them() {
 }
 
 #[tokio::test]
-async fn a_statement_that_names_its_keyspace_is_the_same_after_use() {
+async fn use_does_not_change_the_id_of_a_statement_that_names_its_keyspace() {
     let served = serve(NodeConfig::default()).await;
     let mut client = served.client().await;
     let named = prepare(&mut client, "SELECT * FROM ks.t").await;
@@ -60,13 +60,13 @@ async fn a_statement_that_names_its_keyspace_is_the_same_after_use() {
     assert_eq!(prepare(&mut client, "SELECT * FROM ks.t").await.id, named.id);
     let elsewhere = prepare(&mut client, "SELECT * FROM t").await;
     assert_ne!(elsewhere.id, unnamed.id);
-    // A prepared statement keeps its keyspace, whichever is in use.
+    // A prepared statement keeps its keyspace, regardless of later USE statements.
     assert_eq!(columns_sent(&mut client, &unnamed.id).await, Some(vec!["k".to_owned(), "v".to_owned()]));
     assert_eq!(columns_sent(&mut client, &elsewhere.id).await, Some(vec!["k".to_owned(), "w".to_owned()]));
 }
 
 #[tokio::test]
-async fn aggregation_over_all_partitions_is_warned_of() {
+async fn aggregation_over_all_partitions_gets_a_warning() {
     let served = serve(NodeConfig::default()).await;
     let mut client = served.client().await;
     client.send(&query("SELECT count(*) FROM ks.t")).await;
@@ -85,7 +85,7 @@ async fn a_scan_of_local_data_ends_at_its_deadline() {
 }
 
 #[tokio::test]
-async fn a_batch_is_joined_in_any_order_and_bounded_in_rows() {
+async fn a_batch_merges_rows_in_any_order_and_has_a_row_limit() {
     let served = serve(NodeConfig::default()).await;
     let mut client = served.client().await;
     client.query("CREATE TABLE ks.w (k int, c int, v int, PRIMARY KEY (k, c))").await;
@@ -111,7 +111,7 @@ async fn a_batch_is_joined_in_any_order_and_bounded_in_rows() {
 }
 
 #[tokio::test]
-async fn large_batches_are_warned_of_and_larger_ones_refused() {
+async fn batches_above_the_size_thresholds_get_a_warning_or_fail() {
     let (warn, fail) = (Size { bytes: 1_000 }, Size { bytes: 10_000 });
     let settings = Settings { batch_size_warn_threshold: warn, batch_size_fail_threshold: fail, ..Settings::default() };
     let served = serve(settings.into()).await;
@@ -142,7 +142,7 @@ async fn large_batches_are_warned_of_and_larger_ones_refused() {
 }
 
 #[tokio::test]
-async fn what_was_never_made_is_not_missed_when_it_is_dropped() {
+async fn dropping_a_nonexistent_object_succeeds_only_with_if_exists() {
     let served = serve(NodeConfig::default()).await;
     let mut client = served.client().await;
     for kind in ["INDEX", "TYPE", "FUNCTION", "AGGREGATE", "MATERIALIZED VIEW"] {

@@ -1,4 +1,5 @@
-//! A runtime for clients that come and go, so that those that are in do not wait behind hundreds of others.
+//! A separate runtime for connection setup and teardown, so that established connections do not wait behind hundreds of
+//! clients that connect or disconnect.
 
 use std::io;
 
@@ -7,8 +8,8 @@ use tokio::sync::oneshot;
 
 use crate::server::background::lower_priority;
 
-/// A thread of low priority that accepts connections, carries out TLS handshakes, STARTUP and logins, and closes
-/// connections. It ends soon after this was dropped.
+/// A low-priority thread that accepts connections, runs TLS handshakes, STARTUP and logins, and closes connections. The
+/// thread ends soon after this value is dropped.
 pub(super) struct LoginRuntime {
     pub(super) handle: Handle,
     _stop: oneshot::Sender<()>,
@@ -19,7 +20,7 @@ impl LoginRuntime {
         let runtime = Builder::new_current_thread().enable_time().build()?;
         let handle = runtime.handle().clone();
         let (stop, stopped) = oneshot::channel::<()>();
-        // Nobody waits for its end: a connection may be the last to hold the server, and ends on this very thread.
+        // The thread is never joined: a connection on this very thread may drop the last reference to the server.
         std::thread::Builder::new().name("logins".into()).spawn(move || {
             lower_priority();
             let _ = runtime.block_on(stopped);

@@ -15,8 +15,8 @@ use starling_ring::ConsistencyLevel;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
-use super::super::outgoing::Form;
-use super::fixture::{Served, query, serve, until};
+use super::super::outgoing::Framing;
+use super::fixture::{TestNode, query, serve, until};
 
 const LIMIT: usize = 64 << 20;
 
@@ -24,31 +24,31 @@ const LIMIT: usize = 64 << 20;
 pub(super) struct Client {
     stream: TcpStream,
     version: u8,
-    form: Form,
+    framing: Framing,
     read: BytesMut,
     assembler: FrameAssembler,
     was_compressed: bool,
 }
 
 impl Client {
-    async fn connect(served: &Served, version: u8) -> Client {
+    async fn connect(served: &TestNode, version: u8) -> Client {
         let stream = TcpStream::connect(served.address).await.expect("the listener accepts");
         let assembler = FrameAssembler::new(Direction::Response, LIMIT);
-        Client { stream, version, form: Form::Plain, read: BytesMut::new(), assembler, was_compressed: false }
+        Client { stream, version, framing: Framing::Plain, read: BytesMut::new(), assembler, was_compressed: false }
     }
 
-    pub(super) async fn started(served: &Served, version: u8, form: Form) -> Client {
+    pub(super) async fn started(served: &TestNode, version: u8, framing: Framing) -> Client {
         let mut client = Client::connect(served, version).await;
         let mut options = vec![("CQL_VERSION", "3.0.0")];
-        match form {
-            Form::Compressed(Compression::Lz4) | Form::Segments(SegmentFormat::Lz4) => {
+        match framing {
+            Framing::Compressed(Compression::Lz4) | Framing::Segments(SegmentFormat::Lz4) => {
                 options.push(("COMPRESSION", "LZ4"));
             }
-            Form::Compressed(Compression::Snappy) => options.push(("COMPRESSION", "snappy")),
-            Form::Plain | Form::Segments(SegmentFormat::Plain) => {}
+            Framing::Compressed(Compression::Snappy) => options.push(("COMPRESSION", "snappy")),
+            Framing::Plain | Framing::Segments(SegmentFormat::Plain) => {}
         }
         assert_eq!(client.ask(&Request::Startup(options)).await, Response::Ready);
-        client.form = form;
+        client.framing = framing;
         client
     }
 
@@ -61,19 +61,19 @@ impl Client {
     /// Sends a frame in the encoding that was chosen in STARTUP.
     pub(super) async fn send_frame(&mut self, mut frame: BytesMut) {
         let mut bytes = BytesMut::new();
-        match self.form {
-            Form::Plain => bytes = frame,
-            Form::Compressed(compression) => {
+        match self.framing {
+            Framing::Plain => bytes = frame,
+            Framing::Compressed(compression) => {
                 compress_frame(&mut frame, 0, compression);
                 bytes = frame;
             }
-            Form::Segments(format) => put_segments(&mut bytes, format, &frame),
+            Framing::Segments(format) => put_segments(&mut bytes, format, &frame),
         }
         self.stream.write_all(&bytes).await.expect("the server reads");
     }
 
     fn take_frame(&mut self) -> Option<(Header, Bytes)> {
-        if let Form::Segments(format) = self.form {
+        if let Framing::Segments(format) = self.framing {
             loop {
                 if let Some(frame) = self.assembler.next_frame().expect("frames") {
                     return Some(frame);
@@ -101,7 +101,7 @@ impl Client {
             if let Some((mut header, mut body)) = self.take_frame() {
                 assert_eq!(header.version, self.version);
                 self.was_compressed = header.flags & FLAG_COMPRESSION != 0;
-                if let (Form::Compressed(compression), true) = (self.form, self.was_compressed) {
+                if let (Framing::Compressed(compression), true) = (self.framing, self.was_compressed) {
                     header.flags &= !FLAG_COMPRESSION;
                     body = Bytes::from(decompress_body(compression, &body, LIMIT).expect("compressed"));
                 }
@@ -141,26 +141,30 @@ fn rows(response: Response) -> Vec<Vec<Option<Bytes>>> {
 }
 
 #[tokio::test]
-async fn every_form_carries_small_and_large_requests_and_answers() {
+async fn every_framing_carries_small_and_large_requests_and_responses() {
     let served = serve(NodeConfig::default()).await;
-    let forms = [
-        (4, Form::Plain),
-        (4, Form::Compressed(Compression::Lz4)),
-        (4, Form::Compressed(Compression::Snappy)),
-        (5, Form::Segments(SegmentFormat::Plain)),
-        (5, Form::Segments(SegmentFormat::Lz4)),
+    let framings = [
+        (4, Framing::Plain),
+        (4, Framing::Compressed(Compression::Lz4)),
+        (4, Framing::Compressed(Compression::Snappy)),
+        (5, Framing::Segments(SegmentFormat::Plain)),
+        (5, Framing::Segments(SegmentFormat::Lz4)),
     ];
-    for (version, form) in forms {
-        let mut client = Client::started(&served, version, form).await;
+    for (version, framing) in framings {
+        let mut client = Client::started(&served, version, framing).await;
         for length in [10, 3_000, 400_000] {
             let value: Vec<u8> = (0..length).map(|i| (i / 100) as u8).collect();
             let values = vec![BoundValue::Bytes(&value)];
             let write = QueryParameters { values, ..parameters() };
             let insert = Request::Query { query: "INSERT INTO ks.t (k, v) VALUES (1, ?)", parameters: write };
-            assert_eq!(client.ask(&insert).await, Response::Void, "{form:?} {length}");
+            assert_eq!(client.ask(&insert).await, Response::Void, "{framing:?} {length}");
             let read = client.ask(&query("SELECT v FROM ks.t WHERE k = 1")).await;
-            assert_eq!(rows(read), [[Some(Bytes::from(value))]], "{form:?} {length}");
-            assert_eq!(client.was_compressed, matches!(form, Form::Compressed(_)) && length > 10, "{form:?} {length}");
+            assert_eq!(rows(read), [[Some(Bytes::from(value))]], "{framing:?} {length}");
+            assert_eq!(
+                client.was_compressed,
+                matches!(framing, Framing::Compressed(_)) && length > 10,
+                "{framing:?} {length}"
+            );
         }
         // Many requests at once.
         for _ in 0..100 {
@@ -170,13 +174,13 @@ async fn every_form_carries_small_and_large_requests_and_answers() {
             assert_eq!(rows(client.frame().await.response).len(), 1);
         }
     }
-    // The last answer may arrive before the reader has ended its turn.
+    // The last response may arrive before the reader has finished its turn.
     let budget = &served.server.budget;
-    until("all memory is given back", || (budget.under_way_bytes(), budget.receiving_bytes()) == (0, 0)).await;
+    until("all memory is released", || (budget.in_flight_bytes(), budget.receiving_bytes()) == (0, 0)).await;
 }
 
 #[tokio::test]
-async fn what_cannot_be_agreed_on_is_refused_and_the_connection_closed() {
+async fn unsupported_compression_or_a_version_change_closes_the_connection() {
     let served = serve(NodeConfig::default()).await;
     let cases: [(u8, &str, &str); 3] = [
         (5, "snappy", "Snappy compression is not supported from protocol version 5 on; use lz4"),
@@ -190,7 +194,7 @@ async fn what_cannot_be_agreed_on_is_refused_and_the_connection_closed() {
         assert_eq!(refused, Response::Error(CqlError::Protocol(message.to_owned())));
         assert!(client.is_closed().await);
     }
-    let mut client = Client::started(&served, 4, Form::Plain).await;
+    let mut client = Client::started(&served, 4, Framing::Plain).await;
     client.version = 5;
     let refused = client.ask(&Request::Options).await;
     assert!(
@@ -203,7 +207,7 @@ async fn what_cannot_be_agreed_on_is_refused_and_the_connection_closed() {
 #[tokio::test]
 async fn a_damaged_segment_is_refused_and_the_connection_closed() {
     let served = serve(NodeConfig::default()).await;
-    let mut client = Client::started(&served, 5, Form::Segments(SegmentFormat::Plain)).await;
+    let mut client = Client::started(&served, 5, Framing::Segments(SegmentFormat::Plain)).await;
     let (mut frame, mut bytes) = (BytesMut::new(), BytesMut::new());
     encode_request(&mut frame, 5, 7, false, &Request::Options).expect("short");
     put_segments(&mut bytes, SegmentFormat::Plain, &frame);
@@ -216,9 +220,9 @@ async fn a_damaged_segment_is_refused_and_the_connection_closed() {
 }
 
 #[tokio::test]
-async fn a_request_has_its_own_keyspace_and_its_own_now() {
+async fn a_request_can_set_its_keyspace_and_current_time() {
     let served = serve(NodeConfig::default()).await;
-    let mut client = Client::started(&served, 5, Form::Segments(SegmentFormat::Plain)).await;
+    let mut client = Client::started(&served, 5, Framing::Segments(SegmentFormat::Plain)).await;
     let unqualified = "INSERT INTO t (k, v) VALUES (5, 0x01) USING TTL 100";
     let refused = client.ask(&query(unqualified)).await;
     assert!(matches!(refused, Response::Error(CqlError::Invalid(_))), "{refused:?}");
@@ -239,9 +243,9 @@ async fn a_request_has_its_own_keyspace_and_its_own_now() {
 }
 
 #[tokio::test]
-async fn changed_columns_are_described_anew_under_a_new_id() {
+async fn changed_result_metadata_is_resent_with_a_new_id() {
     let served = serve(NodeConfig::default()).await;
-    let mut client = Client::started(&served, 5, Form::Segments(SegmentFormat::Lz4)).await;
+    let mut client = Client::started(&served, 5, Framing::Segments(SegmentFormat::Lz4)).await;
     let prepared = client.prepare("SELECT * FROM other.t", None).await;
     assert_eq!(prepared.result_metadata_id.len(), 16);
     let execute = |id: Bytes| {
@@ -263,9 +267,9 @@ async fn changed_columns_are_described_anew_under_a_new_id() {
 }
 
 #[tokio::test]
-async fn who_wants_a_trace_is_given_an_id() {
+async fn traced_requests_get_a_trace_id() {
     let served = serve(NodeConfig::default()).await;
-    let mut client = Client::started(&served, 4, Form::Plain).await;
+    let mut client = Client::started(&served, 4, Framing::Plain).await;
     client.send(&query("SELECT * FROM ks.t"), true).await;
     let first = client.frame().await.tracing_id.expect("an id");
     client.send(&query("SELECT * FROM ks.t"), true).await;

@@ -1,4 +1,5 @@
-//! What clients are told while the node does not know yet whether it founds a cluster or belongs to one that will call it.
+//! Decides which requests a new node answers while it does not know yet whether it will create a cluster or be
+//! contacted by an existing cluster that it belongs to.
 
 use bytes::Bytes;
 use starling_cql_lite::ast::Statement;
@@ -7,19 +8,21 @@ use starling_cql_lite::protocol::frame::Header;
 use starling_cql_lite::protocol::request::{Request, decode_request};
 use starling_query::system::is_system_keyspace;
 
-/// Whether the request can be answered now, as those can with which drivers begin. Others wait: a keyspace that this node does not
-/// know may be one of its cluster.
-pub(super) fn is_answered_before(header: &Header, body: &Bytes) -> bool {
+/// Whether the request can be answered before the node knows its cluster. This is true of the requests that drivers
+/// send when they connect. All other requests wait, because a keyspace that this node does not know may exist in its
+/// cluster.
+pub(super) fn can_answer_early(header: &Header, body: &Bytes) -> bool {
     let Ok(frame) = decode_request(header, body) else { return true };
     match frame.request {
-        Request::Query { query, .. } | Request::Prepare { query, .. } => reads_system(query),
+        Request::Query { query, .. } | Request::Prepare { query, .. } => is_cluster_independent(query),
         Request::Batch(_) => false,
-        // Only statements that were prepared here can be run.
+        // This includes EXECUTE: it can only run a statement that was prepared on this node, and so has passed this
+        // check.
         _ => true,
     }
 }
 
-fn reads_system(text: &str) -> bool {
+fn is_cluster_independent(text: &str) -> bool {
     let Ok(parsed) = parse_statement(text) else { return true };
     let Statement::Select(select) = parsed.statement else { return false };
     select.table.keyspace.is_some_and(|keyspace| is_system_keyspace(&keyspace.name))
@@ -30,12 +33,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_what_does_not_depend_on_the_cluster_is_answered() {
+    fn only_cluster_independent_statements_are_answered_early() {
         for text in ["SELECT * FROM system.local", "select key from SYSTEM.LOCAL where key='local'", "no CQL"] {
-            assert!(reads_system(text), "{text}");
+            assert!(is_cluster_independent(text), "{text}");
         }
         for text in ["SELECT * FROM shop.orders", "SELECT * FROM orders", "USE shop", "DROP KEYSPACE shop"] {
-            assert!(!reads_system(text), "{text}");
+            assert!(!is_cluster_independent(text), "{text}");
         }
     }
 }
