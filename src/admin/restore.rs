@@ -1,4 +1,4 @@
-//! `starling admin restore`: writes a snapshot into the cluster, and shows how far that is.
+//! `starling admin restore`: restores a snapshot into the cluster, and shows the progress.
 #![allow(clippy::print_stdout, reason = "the command's output")]
 
 use std::io::{IsTerminal, Write};
@@ -12,27 +12,27 @@ use serde_json::Value;
 use super::size::size;
 use super::{Endpoint, escaped, plain};
 
-/// Time between two looks at how far it is.
-const LOOK_INTERVAL: Duration = Duration::from_millis(500);
+/// Interval between checks of the progress.
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 #[derive(Args)]
 pub struct RestoreArguments {
-    /// Folder on the node's machine: a copy of one node's `snapshots/NAME`, or a folder with such a copy for each node. Or the
-    /// URL of a snapshot in an object store, as in `s3://bucket/backup/nightly`.
+    /// A directory on the node's machine: a copy of one node's `snapshots/NAME`, or a directory with one such copy per
+    /// node. Alternatively, the URL of a snapshot in an object store, such as `s3://bucket/backup/nightly`.
     #[arg(value_name = "FOLDER_OR_URL")]
     folder: PathBuf,
-    /// Only this keyspace or table; without it all of them.
+    /// Restore only this keyspace or table. By default, all tables are restored.
     #[arg(value_name = "KEYSPACE[.TABLE]")]
     what: Option<String>,
     /// Restore the keyspace under this name.
     #[arg(long, value_name = "KEYSPACE")]
     into: Option<String>,
-    /// Also if so many parts of the snapshot are missing that acknowledged writes may be.
+    /// Restore even if so many nodes are missing from the backup that acknowledged writes could be lost.
     #[arg(long)]
     force: bool,
 }
 
-/// Begins, and waits until all is written.
+/// Starts the restore, and waits until it has finished.
 pub fn run(node: &Endpoint, arguments: &RestoreArguments) -> Result<()> {
     let is_url = arguments.folder.to_string_lossy().contains("://");
     let folder = if is_url { arguments.folder.clone() } else { absolute(&arguments.folder)? };
@@ -62,9 +62,9 @@ pub fn run(node: &Endpoint, arguments: &RestoreArguments) -> Result<()> {
                 );
                 return Ok(());
             }
-            _ => bail!("not restored to the end: {}", plain(&progress["error"])),
+            _ => bail!("the restore did not finish: {}", plain(&progress["error"])),
         }
-        std::thread::sleep(LOOK_INTERVAL);
+        std::thread::sleep(POLL_INTERVAL);
     }
 }
 

@@ -10,36 +10,38 @@ use starling_node::cluster::snapshots::check_name;
 
 use super::{Endpoint, escaped, plain};
 
-/// Time between two looks at what is stored.
-const LOOK_INTERVAL: Duration = Duration::from_secs(1);
+/// Interval between checks of the upload progress.
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 #[derive(Args)]
 pub struct SnapshotArguments {
-    /// Only these keyspaces and tables; without them all.
+    /// Include only these keyspaces and tables. By default, the snapshot includes all tables.
     #[arg(value_name = "KEYSPACE[.TABLE]")]
     of: Vec<String>,
-    /// Its name: letters, digits, hyphens, underscores and dots. Without one it is called after the seconds since 1970.
+    /// The snapshot's name: letters, digits, hyphens, underscores and dots. The default is the current time in seconds
+    /// since 1970.
     #[arg(short = 't', long, visible_alias = "tag")]
     name: Option<String>,
-    /// Also store it outside the cluster: in an object store, as in `s3://bucket/backup`, or in a folder that all nodes have.
+    /// Also upload the snapshot to an object store, such as `s3://bucket/backup`, or to a directory that all nodes
+    /// share.
     #[arg(long, value_name = "URL_OR_FOLDER")]
     to: Option<String>,
-    /// Delete it from the nodes' disks once it is stored there.
+    /// Delete the snapshot from the nodes' disks once it is uploaded.
     #[arg(long, requires = "to")]
     drop: bool,
 }
 
 #[derive(Args)]
 pub struct DropArguments {
-    /// The snapshot, as `starling admin snapshots` shows it.
+    /// The snapshot's name, as `starling admin snapshots` shows it.
     #[arg(required_unless_present = "tag")]
     name: Option<String>,
-    /// The same, as nodetool has it.
+    /// The snapshot's name, in nodetool's syntax.
     #[arg(short = 't', long, hide = true, conflicts_with = "name")]
     tag: Option<String>,
 }
 
-/// Takes a snapshot, and tells whose part is missing.
+/// Takes a snapshot, and prints which nodes have a checkpoint and which nodes are down.
 pub fn take(node: &Endpoint, arguments: &SnapshotArguments) -> Result<()> {
     let name = arguments.name.clone().unwrap_or_else(|| {
         let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
@@ -47,7 +49,7 @@ pub fn take(node: &Endpoint, arguments: &SnapshotArguments) -> Result<()> {
     });
     let to = arguments.to.as_deref().map(|to| format!("&to={}", escaped(to))).unwrap_or_default();
     let of = escaped(&arguments.of.join(","));
-    let taken = node.post(&format!("/v1/snapshots?name={}{to}&of={of}", named(&name)?))?;
+    let taken = node.post(&format!("/v1/snapshots?name={}{to}&of={of}", validated_name(&name)?))?;
     let addresses = |nodes: &Value| -> Vec<String> {
         nodes.as_array().into_iter().flatten().map(|node| plain(node).to_owned()).collect()
     };
@@ -55,23 +57,23 @@ pub fn take(node: &Endpoint, arguments: &SnapshotArguments) -> Result<()> {
     println!("Snapshot {name}{of} is kept by {}.", addresses(&taken["nodes"]).join(", "));
     let missing = addresses(&taken["missing"]);
     if !missing.is_empty() {
-        println!("Down, and therefore not part of it: {}.", missing.join(", "));
+        println!("These nodes are down and have no checkpoint yet: {}.", missing.join(", "));
     }
     match &arguments.to {
-        Some(to) => wait_until_stored(node, &name, to, &addresses(&taken["nodes"]))?,
+        Some(to) => wait_until_uploaded(node, &name, to, &addresses(&taken["nodes"]))?,
         None => return Ok(()),
     }
     if arguments.drop { drop_named(node, &name) } else { Ok(()) }
 }
 
-/// Waits until these nodes have stored their parts. They go on without anybody waiting.
-fn wait_until_stored(node: &Endpoint, name: &str, to: &str, nodes: &[String]) -> Result<()> {
-    let mut told = String::new();
+/// Waits until these nodes have uploaded their checkpoints. The uploads continue even if the command is interrupted.
+fn wait_until_uploaded(node: &Endpoint, name: &str, to: &str, nodes: &[String]) -> Result<()> {
+    let mut last_error = String::new();
     loop {
         let answer = node.get("/v1/snapshots")?;
         let snapshots = answer["snapshots"].as_array().into_iter().flatten();
         let Some(snapshot) = snapshots.into_iter().find(|snapshot| plain(&snapshot["name"]) == name) else {
-            bail!("the snapshot {name} was dropped before it was stored");
+            bail!("the snapshot {name} was dropped before its upload finished");
         };
         let stored: Vec<&str> = snapshot["stored"].as_array().into_iter().flatten().map(plain).collect();
         if nodes.iter().all(|node| stored.contains(&node.as_str())) {
@@ -79,11 +81,11 @@ fn wait_until_stored(node: &Endpoint, name: &str, to: &str, nodes: &[String]) ->
             return Ok(());
         }
         let error = answer["upload_error"].as_str().unwrap_or_default();
-        if !error.is_empty() && error != told {
-            eprintln!("Not stored yet, and tried again: {error}");
-            error.clone_into(&mut told);
+        if !error.is_empty() && error != last_error {
+            eprintln!("The upload failed and will be retried: {error}");
+            error.clone_into(&mut last_error);
         }
-        std::thread::sleep(LOOK_INTERVAL);
+        std::thread::sleep(POLL_INTERVAL);
     }
 }
 
@@ -94,13 +96,13 @@ pub fn drop(node: &Endpoint, arguments: &DropArguments) -> Result<()> {
 }
 
 fn drop_named(node: &Endpoint, name: &str) -> Result<()> {
-    node.post(&format!("/v1/snapshots/drop?name={}", named(name)?))?;
+    node.post(&format!("/v1/snapshots/drop?name={}", validated_name(name)?))?;
     println!("Snapshot {name} is dropped.");
     Ok(())
 }
 
-/// The name, if it is one: then nothing in it has to be escaped.
-fn named(name: &str) -> Result<&str> {
+/// Validates a snapshot's name. A valid name needs no escaping in a URL.
+fn validated_name(name: &str) -> Result<&str> {
     check_name(name).map_err(anyhow::Error::msg)?;
     Ok(name)
 }

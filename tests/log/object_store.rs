@@ -1,17 +1,17 @@
-//! An object store that speaks as much of S3's protocol as storing and fetching files takes. It keeps everything in memory, and
-//! checks no signature.
+//! A fake object store that implements just enough of the S3 protocol to upload and download files. It keeps everything
+//! in memory and does not check signatures.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream};
 use std::sync::{Arc, Mutex};
 
-/// Objects by key, and the pieces of those that are not complete.
+/// Complete objects by key, and the chunks of unfinished multipart uploads.
 #[derive(Default)]
 struct Objects {
     whole: BTreeMap<String, Vec<u8>>,
-    pieces: BTreeMap<String, BTreeMap<usize, Vec<u8>>>,
-    /// Requests that are still to be refused.
+    chunks: BTreeMap<String, BTreeMap<usize, Vec<u8>>>,
+    /// Number of upcoming requests to refuse.
     failures: usize,
 }
 
@@ -25,7 +25,7 @@ impl ObjectStore {
         let listener = TcpListener::bind((at, 0)).unwrap();
         let (address, objects) = (listener.local_addr().unwrap(), Arc::<Mutex<Objects>>::default());
         let served = objects.clone();
-        // It ends with the test's process.
+        // The thread runs until the test process exits.
         std::thread::spawn(move || {
             for stream in listener.incoming().flatten() {
                 let objects = served.clone();
@@ -35,7 +35,7 @@ impl ObjectStore {
         ObjectStore { address, objects }
     }
 
-    /// What a node's environment has to say to use it.
+    /// The environment variables that make a node use this store.
     pub fn environment(&self) -> [(&'static str, String); 5] {
         [
             ("AWS_ENDPOINT_URL", format!("http://{}", self.address)),
@@ -59,7 +59,7 @@ impl ObjectStore {
     }
 }
 
-/// Answers one request; `None`: the connection has ended.
+/// Answers one request. Returns `None` if the connection has ended.
 fn answer(mut stream: &TcpStream, objects: &Mutex<Objects>) -> Option<()> {
     let mut reader = BufReader::new(stream);
     let mut line = String::new();
@@ -80,7 +80,7 @@ fn answer(mut stream: &TcpStream, objects: &Mutex<Objects>) -> Option<()> {
     let mut body = vec![0; length];
     reader.read_exact(&mut body).ok()?;
     let (path, query) = target.split_once('?').unwrap_or((&target, ""));
-    let (status, headers, content) = objects.lock().unwrap().act(&method, path, query, body, range);
+    let (status, headers, content) = objects.lock().unwrap().handle(&method, path, query, body, range);
     let size = content.len();
     let head = format!("HTTP/1.1 {status}\r\nContent-Length: {size}\r\nETag: \"1\"\r\n{headers}\r\n");
     stream.write_all(head.as_bytes()).ok()?;
@@ -94,7 +94,14 @@ fn parsed((from, to): (&str, &str)) -> (usize, usize) {
 type Answer = (&'static str, String, Vec<u8>);
 
 impl Objects {
-    fn act(&mut self, method: &str, path: &str, query: &str, body: Vec<u8>, range: Option<(usize, usize)>) -> Answer {
+    fn handle(
+        &mut self,
+        method: &str,
+        path: &str,
+        query: &str,
+        body: Vec<u8>,
+        range: Option<(usize, usize)>,
+    ) -> Answer {
         let argument = |name: &str| {
             let found = query.split('&').find_map(|part| part.split_once('=').filter(|(key, _)| *key == name));
             found.map(|(_, value)| value.replace("%2F", "/"))
@@ -118,14 +125,14 @@ impl Objects {
             }
             "PUT" => {
                 match argument("partNumber") {
-                    Some(number) => _ = self.pieces.entry(key).or_default().insert(number.parse().unwrap(), body),
+                    Some(number) => _ = self.chunks.entry(key).or_default().insert(number.parse().unwrap(), body),
                     None => _ = self.whole.insert(key, body),
                 }
                 plain("200 OK", String::new())
             }
             "POST" if argument("uploadId").is_some() => {
-                let pieces = self.pieces.remove(&key).unwrap().into_values().collect::<Vec<_>>();
-                self.whole.insert(key, pieces.concat());
+                let chunks = self.chunks.remove(&key).unwrap().into_values().collect::<Vec<_>>();
+                self.whole.insert(key, chunks.concat());
                 let of = "<CompleteMultipartUploadResult><ETag>1</ETag></CompleteMultipartUploadResult>";
                 plain("200 OK", of.into())
             }
@@ -137,7 +144,7 @@ impl Objects {
         }
     }
 
-    /// What is right below a prefix that ends with a slash.
+    /// Lists the "directories" (common prefixes) directly below a prefix that ends with a slash.
     fn list(&self, bucket: &str, prefix: &str) -> String {
         let below = format!("{}/{prefix}", bucket.trim_end_matches('/'));
         let names = self.whole.keys().filter_map(|key| key.strip_prefix(&below));

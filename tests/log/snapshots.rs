@@ -1,4 +1,4 @@
-//! Snapshots of a cluster that is being written to, and what a cluster has that is started from one.
+//! Snapshots of a cluster under write load, and the data of clusters that are restored from them.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -14,7 +14,7 @@ use super::object_store::ObjectStore;
 use crate::harness::{Cluster, admin_ok, admin_refused, wait_until};
 
 #[test]
-fn a_snapshot_has_what_was_acknowledged_before_it_and_nothing_later() {
+fn a_snapshot_contains_all_earlier_acknowledged_writes_and_no_later_writes() {
     let mut cluster = Cluster::of("log-snapshot", 3);
     let addresses: Vec<_> = cluster.nodes().iter().map(|node| node.address).collect();
     let mut client = Client::connect(addresses[0]);
@@ -37,12 +37,12 @@ fn a_snapshot_has_what_was_acknowledged_before_it_and_nothing_later() {
                 acknowledged.store(key, Ordering::SeqCst);
             }
         });
-        wait_until("some rows are there", || acknowledged.load(Ordering::SeqCst) > 100);
+        wait_until("some rows are written", || acknowledged.load(Ordering::SeqCst) > 100);
         let before = acknowledged.load(Ordering::SeqCst);
-        let said = admin_ok(addresses[2], &["snapshot", "-t", "nightly"]);
+        let output = admin_ok(addresses[2], &["snapshot", "-t", "nightly"]);
         let after = begun.load(Ordering::SeqCst);
-        assert!(addresses.iter().all(|address| said.contains(&address.to_string())), "{said}");
-        wait_until("some more are there", || acknowledged.load(Ordering::SeqCst) > after + 100);
+        assert!(addresses.iter().all(|address| output.contains(&address.to_string())), "{output}");
+        wait_until("more rows are written after the snapshot", || acknowledged.load(Ordering::SeqCst) > after + 100);
         is_done.store(true, Ordering::SeqCst);
         (before, after)
     });
@@ -51,21 +51,21 @@ fn a_snapshot_has_what_was_acknowledged_before_it_and_nothing_later() {
     );
     assert!(admin_refused(addresses[0], &["snapshot", "-t", "../x"]).contains("a snapshot's name has"));
 
-    let is_as_it_was = |addresses: &[Ipv4Addr], table: &str| {
+    let assert_restored = |addresses: &[Ipv4Addr], table: &str| {
         let rows = Client::connect(addresses[0]).query(&format!("SELECT k FROM {table}"), ConsistencyLevel::Quorum);
         let key = |row: &Vec<Option<Bytes>>| u32::from_be_bytes(row[0].as_ref().unwrap()[..].try_into().unwrap());
         let keys: BTreeSet<usize> = rows.unwrap().iter().map(|row| key(row) as usize).collect();
         let lost: Vec<usize> = (1..=before).filter(|key| !keys.contains(key)).collect();
-        assert!(lost.is_empty(), "acknowledged before it: {lost:?}");
-        assert!(keys.last() <= Some(&after), "{:?} was begun after it, as {after} was the last one", keys.last());
+        assert!(lost.is_empty(), "missing, although acknowledged before the snapshot: {lost:?}");
+        assert!(keys.last() <= Some(&after), "key {:?} was written after the snapshot (key {after})", keys.last());
     };
     let backup = cluster.folder().join("backup");
     for (number, node) in cluster.nodes().iter().enumerate() {
         copy(&node.data_dir.join("snapshots/nightly"), &backup.join(number.to_string()));
     }
-    restores_into_another_cluster(&backup, &is_as_it_was);
+    restores_into_another_cluster(&backup, &assert_restored);
 
-    // Back in time, as the manual says.
+    // Roll the whole cluster back to the snapshot, following the manual.
     for number in 0..3 {
         let node = cluster.node(number);
         node.kill();
@@ -76,26 +76,26 @@ fn a_snapshot_has_what_was_acknowledged_before_it_and_nothing_later() {
     }
     (0..3).for_each(|number| cluster.node(number).begin());
     (0..3).for_each(|number| cluster.node(number).wait_until_ready());
-    is_as_it_was(&addresses, "ks.t");
+    assert_restored(&addresses, "ks.t");
 }
 
-fn restores_into_another_cluster(backup: &Path, is_as_it_was: &dyn Fn(&[Ipv4Addr], &str)) {
+fn restores_into_another_cluster(backup: &Path, assert_restored: &dyn Fn(&[Ipv4Addr], &str)) {
     let cluster = Cluster::of("log-snapshot-restored", 5);
     let addresses: Vec<_> = cluster.nodes().iter().map(|node| node.address).collect();
     let folder = backup.to_str().unwrap();
-    let said = admin_ok(addresses[3], &["restore", folder]);
-    assert!(said.contains("Restored 1 tables"), "{said}");
-    is_as_it_was(&addresses, "ks.t");
-    assert!(admin_refused(addresses[1], &["restore", folder]).contains("ks.t is there already: drop it first"));
+    let output = admin_ok(addresses[3], &["restore", folder]);
+    assert!(output.contains("Restored 1 tables"), "{output}");
+    assert_restored(&addresses, "ks.t");
+    assert!(admin_refused(addresses[1], &["restore", folder]).contains("ks.t already exists: drop it first"));
     admin_ok(addresses[1], &["restore", folder, "ks.t", "--into", "before"]);
-    is_as_it_was(&addresses, "before.t");
+    assert_restored(&addresses, "before.t");
     let alone = backup.join("0");
-    let said = admin_refused(addresses[0], &["restore", alone.to_str().unwrap(), "--into", "alone"]);
-    assert!(said.contains("are missing"), "{said}");
+    let output = admin_refused(addresses[0], &["restore", alone.to_str().unwrap(), "--into", "alone"]);
+    assert!(output.contains("are missing"), "{output}");
     let empty = backup.with_extension("empty");
     fs::create_dir(&empty).unwrap();
-    let said = admin_refused(addresses[0], &["restore", empty.to_str().unwrap()]);
-    assert!(said.contains("no snapshot in"), "{said}");
+    let output = admin_refused(addresses[0], &["restore", empty.to_str().unwrap()]);
+    assert!(output.contains("no snapshot in"), "{output}");
 }
 
 fn copy(from: &Path, to: &Path) {
@@ -120,7 +120,7 @@ fn a_dropped_snapshot_frees_its_space() {
 }
 
 #[test]
-fn a_snapshot_of_some_tables_has_no_others() {
+fn a_snapshot_of_selected_tables_contains_no_other_tables() {
     let cluster = Cluster::of("log-snapshot-some", 2);
     let addresses: Vec<_> = cluster.nodes().iter().map(|node| node.address).collect();
     let mut client = Client::connect(addresses[0]);
@@ -133,11 +133,11 @@ fn a_snapshot_of_some_tables_has_no_others() {
             query(&format!("INSERT INTO {keyspace}.{table} (k) VALUES (1)"));
         }
     }
-    let said = admin_refused(addresses[0], &["snapshot", "shop.ordres"]);
-    assert!(said.contains("there is no table shop.ordres"), "{said}");
+    let output = admin_refused(addresses[0], &["snapshot", "shop.ordres"]);
+    assert!(output.contains("there is no table shop.ordres"), "{output}");
     assert!(admin_refused(addresses[0], &["snapshot", "system"]).contains("there is no table system"));
-    let said = admin_ok(addresses[0], &["snapshot", "-t", "some", "shop.orders", "other"]);
-    assert!(said.contains("Snapshot some of shop.orders, other is kept by"), "{said}");
+    let output = admin_ok(addresses[0], &["snapshot", "-t", "some", "shop.orders", "other"]);
+    assert!(output.contains("Snapshot some of shop.orders, other is kept by"), "{output}");
     let listed = admin_ok(addresses[1], &["snapshots"]);
     assert!(listed.contains("shop.orders, other"), "{listed}");
 
@@ -146,21 +146,22 @@ fn a_snapshot_of_some_tables_has_no_others() {
         copy(&node.data_dir.join("snapshots/some"), &backup.join(number.to_string()));
     }
     let folder = backup.to_str().unwrap();
-    let said = admin_refused(addresses[0], &["restore", folder, "shop.items"]);
-    assert!(said.contains("it has other.items, other.orders, shop.orders"), "{said}");
+    let output = admin_refused(addresses[0], &["restore", folder, "shop.items"]);
+    assert!(output.contains("it has other.items, other.orders, shop.orders"), "{output}");
     for table in ["shop.orders", "other.items", "other.orders"] {
         client.query(&format!("DROP TABLE {table}"), ConsistencyLevel::All).unwrap();
     }
     assert!(admin_ok(addresses[0], &["restore", folder]).contains("Restored 3 tables, 3 partitions"));
 
-    // Nobody takes it for all that there was.
+    // A node must refuse to use a snapshot of only some tables as its data directory.
     let mut node = cluster.prepare(&[]);
     copy(&backup.join("0"), &node.data_dir);
-    let said = node.refused();
-    assert!(said.contains("a snapshot of only some tables"), "{said}");
+    let output = node.refused();
+    assert!(output.contains("a snapshot of only some tables"), "{output}");
 }
 
-/// Each node stores its part by itself, tries again what fails, and another cluster is filled from there.
+/// Each node uploads its own checkpoint and retries after failures. Another cluster is then restored from the object
+/// store.
 #[test]
 fn a_snapshot_outlives_its_cluster_in_an_object_store() {
     let mut cluster = Cluster::new("log-snapshot-stored");
@@ -176,45 +177,45 @@ fn a_snapshot_outlives_its_cluster_in_an_object_store() {
         "CREATE KEYSPACE ks WITH replication = {'class': 'SimpleStrategy', 'replication_factor': 3}".to_owned(),
         "CREATE TABLE ks.t (k int PRIMARY KEY, v text)".to_owned(),
     ];
-    // Larger than what is sent at a time.
+    // The data is larger than one chunk of a multipart upload.
     let rows = (1..=12).map(|key| format!("INSERT INTO ks.t (k, v) VALUES ({key}, '{}')", "x".repeat(1_000_000)));
     for statement in statements.into_iter().chain(rows) {
         client.query(&statement, ConsistencyLevel::Quorum).unwrap();
     }
     store.refuse(1);
-    let said = admin_refused(addresses[0], &["snapshot", "-t", "nightly", "--to", "s3://bucket/backup"]);
-    assert!(said.contains("cannot be reached"), "{said}");
-    let said = admin_refused(addresses[0], &["snapshot", "--to", "s3://key:secret@bucket/backup"]);
-    assert!(said.contains("environment"), "{said}");
-    let said = admin_ok(addresses[0], &["snapshot", "-t", "nightly", "--to", "s3://bucket/backup"]);
-    assert!(said.contains("It is stored at s3://bucket/backup/nightly."), "{said}");
+    let output = admin_refused(addresses[0], &["snapshot", "-t", "nightly", "--to", "s3://bucket/backup"]);
+    assert!(output.contains("cannot be reached"), "{output}");
+    let output = admin_refused(addresses[0], &["snapshot", "--to", "s3://key:secret@bucket/backup"]);
+    assert!(output.contains("environment"), "{output}");
+    let output = admin_ok(addresses[0], &["snapshot", "-t", "nightly", "--to", "s3://bucket/backup"]);
+    assert!(output.contains("It is stored at s3://bucket/backup/nightly."), "{output}");
     assert!(admin_ok(addresses[1], &["snapshots"]).contains("s3://bucket/backup (3 nodes)"));
     assert_eq!(store.keys().iter().filter(|key| key.ends_with("/part.json")).count(), 3, "{:?}", store.keys());
     admin_ok(addresses[2], &["drop-snapshot", "nightly"]);
-    let said = admin_refused(addresses[0], &["snapshot", "-t", "nightly", "--to", "s3://bucket/backup"]);
-    assert!(said.contains("is there already"), "{said}");
+    let output = admin_refused(addresses[0], &["snapshot", "-t", "nightly", "--to", "s3://bucket/backup"]);
+    assert!(output.contains("already exists"), "{output}");
     admin_ok(addresses[0], &["snapshot", "-t", "hourly", "--to", "s3://bucket/backup", "--drop"]);
     assert!(admin_ok(addresses[0], &["snapshots"]).contains("No snapshots are kept"));
     drop((client, cluster));
 
     let mut cluster = Cluster::new("log-snapshot-fetched");
     let first = start(&mut cluster);
-    let said = admin_refused(first, &["restore", "s3://bucket/backup/weekly"]);
-    assert!(said.contains("no snapshot in"), "{said}");
-    let said = admin_refused(first, &["restore", "s3://bucket/backup/nightly"]);
-    assert!(said.contains("wants 3 replicas, and here it has 1"), "{said}");
+    let output = admin_refused(first, &["restore", "s3://bucket/backup/weekly"]);
+    assert!(output.contains("no snapshot in"), "{output}");
+    let output = admin_refused(first, &["restore", "s3://bucket/backup/nightly"]);
+    assert!(output.contains("needs 3 replicas, but this cluster can place only 1"), "{output}");
     let statement = "CREATE KEYSPACE ks WITH replication = {'class': 'SimpleStrategy', 'replication_factor': 1}";
     Client::connect(first).query(statement, ConsistencyLevel::One).unwrap();
-    let said = admin_ok(first, &["restore", "s3://bucket/backup/nightly"]);
-    assert!(said.contains("Restored 1 tables, 12 partitions"), "{said}");
+    let output = admin_ok(first, &["restore", "s3://bucket/backup/nightly"]);
+    assert!(output.contains("Restored 1 tables, 12 partitions"), "{output}");
     let rows = Client::connect(first).query("SELECT k FROM ks.t", ConsistencyLevel::All).unwrap();
     assert_eq!(rows.len(), 12);
     assert!(!cluster.nodes()[0].data_dir.join("restoring").exists());
 
-    // Parts that were not stored to their end do not count.
-    let is_list = |key: &String| key.contains("/nightly/") && key.ends_with("/part.json");
-    let lists: Vec<String> = store.keys().into_iter().filter(is_list).collect();
-    lists[..2].iter().for_each(|list| store.remove(list));
-    let said = admin_refused(first, &["restore", "s3://bucket/backup/nightly", "--into", "other"]);
-    assert!(said.contains("are missing"), "{said}");
+    // Checkpoints whose upload did not finish are ignored.
+    let is_manifest = |key: &String| key.contains("/nightly/") && key.ends_with("/part.json");
+    let manifests: Vec<String> = store.keys().into_iter().filter(is_manifest).collect();
+    manifests[..2].iter().for_each(|manifest| store.remove(manifest));
+    let output = admin_refused(first, &["restore", "s3://bucket/backup/nightly", "--into", "other"]);
+    assert!(output.contains("are missing"), "{output}");
 }

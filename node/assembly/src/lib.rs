@@ -29,7 +29,7 @@ mod purging;
 mod request;
 mod resync;
 mod settled;
-mod snapshot_parts;
+mod snapshot_checkpoints;
 mod view;
 
 use std::sync::Arc;

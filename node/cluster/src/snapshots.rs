@@ -1,8 +1,9 @@
 //! Snapshots of the whole cluster.
 //!
-//! A snapshot is an entry of the log. Each node keeps a checkpoint of its data before it adopts the entry, and the snapshot
-//! is there when all live nodes have theirs. What was acknowledged before it was asked for is in as many checkpoints as its
-//! consistency level says, and what is begun after it is there is in none.
+//! A snapshot is an entry of the epoch log. Each node takes a checkpoint of its data before it adopts that entry, and
+//! the snapshot is complete when all live nodes have their checkpoints. A write that was acknowledged before the
+//! snapshot was requested is in as many checkpoints as its consistency level requires. A write that starts after the
+//! snapshot is complete is in no checkpoint.
 
 use std::collections::BTreeSet;
 
@@ -17,72 +18,78 @@ use super::LogPosition;
 pub const SNAPSHOTS_MAX: usize = 1_000;
 /// Maximum length of a snapshot's name.
 const NAME_LENGTH_MAX: usize = 100;
-/// Maximum length of a location.
+/// Maximum length of a backup location.
 const LOCATION_LENGTH_MAX: usize = 1_000;
 /// Maximum number of keyspaces and tables that a snapshot names.
 const NAMED_MAX: usize = 100;
-/// Kinds of URLs that name a place in an object store.
+/// URL schemes of the supported object stores.
 const SCHEMES: [&str; 6] = ["s3", "gs", "az", "abfs", "abfss", "file"];
 
 /// A snapshot of the whole cluster.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ClusterSnapshot {
-    /// Its name, unique among those that are kept.
+    /// The snapshot's name, unique among the existing snapshots.
     pub name: String,
-    /// The entry that separates what is in it from what is not.
+    /// Position of the snapshot's entry in the epoch log. Each node takes its checkpoint just before it adopts this
+    /// entry.
     pub position: LogPosition,
-    /// When it was made, in milliseconds since 1970, by the proposer's clock; shown to people only.
+    /// When the snapshot was taken, in milliseconds since 1970, by the clock of the node that proposed it. Only for
+    /// display.
     pub at_ms: i64,
-    /// Where all members store their parts, if not with themselves alone.
+    /// The backup location to which all members upload their checkpoints; `None` if the checkpoints stay on the nodes
+    /// only.
     pub to: Option<String>,
-    /// The keyspaces and tables (`keyspace.table`) that are in it; none: all.
+    /// The keyspaces and tables (`keyspace.table`) in the snapshot; empty means all tables.
     pub of: Vec<String>,
-    /// The members that have done so.
+    /// The members that have finished uploading their checkpoints.
     pub stored: BTreeSet<HostId>,
 }
 
 impl ClusterSnapshot {
-    /// The place of this snapshot at such a location.
+    /// The URL or path of this snapshot under a backup location.
     pub fn place(&self, location: &str) -> String {
         place_of(location, &self.name)
     }
 }
 
-/// The place of a snapshot at a location.
+/// The URL or path of the snapshot `name` under a backup location.
 pub fn place_of(location: &str, name: &str) -> String {
     format!("{}/{name}", location.trim_end_matches('/'))
 }
 
-/// A snapshot that is to be taken.
+/// A request to take a snapshot.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NewSnapshot {
-    /// Its name.
+    /// The snapshot's name.
     pub name: String,
-    /// Where all members store their parts, if not with themselves alone.
+    /// The backup location to which all members upload their checkpoints; `None` if the checkpoints stay on the nodes
+    /// only.
     pub to: Option<String>,
-    /// The keyspaces and tables (`keyspace.table`) that are to be in it; none: all.
+    /// The keyspaces and tables (`keyspace.table`) to include; empty means all tables.
     pub of: Vec<String>,
 }
 
 impl NewSnapshot {
+    /// Validates the request.
+    ///
     /// # Errors
-    /// Says what is wrong with it.
+    /// If the name or the location is invalid, or `of` is too long or has an entry that matches no table.
     pub(super) fn check(&self, schema: &Schema) -> Result<(), String> {
         check_name(&self.name)?;
         self.to.as_deref().map_or(Ok(()), check_location)?;
         if self.of.len() > NAMED_MAX {
             return Err(format!(
-                "a snapshot names at most {NAMED_MAX} keyspaces and tables; without a name it has all"
+                "a snapshot can list at most {NAMED_MAX} keyspaces and tables; list none to include all tables"
             ));
         }
         match self.of.iter().find(|name| tables_of(schema, std::slice::from_ref(*name)).is_empty()) {
-            Some(name) => Err(format!("there is no table {name}, nor a keyspace of that name with tables")),
+            Some(name) => Err(format!("there is no table {name}, and no keyspace of that name that has tables")),
             None => Ok(()),
         }
     }
 }
 
-/// The users' tables that keyspaces and tables (`keyspace.table`) name.
+/// The ids of the user tables that match `names`. Each name is a keyspace or a `keyspace.table`.
 pub fn tables_of(schema: &Schema, names: &[String]) -> Vec<TableId> {
     let is_named = |table: &Table| {
         names.iter().any(|name| match name.split_once('.') {
@@ -93,19 +100,19 @@ pub fn tables_of(schema: &Schema, names: &[String]) -> Vec<TableId> {
     schema.tables().filter(|table| is_named(table)).map(|table| table.table.id).collect()
 }
 
-/// A member's part of a snapshot that is where it was to be stored.
+/// Records that a member has uploaded its checkpoint of a snapshot to the backup location.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StoredPart {
-    /// The snapshot.
+    /// The snapshot's name.
     pub name: String,
     /// The member.
     pub host: HostId,
 }
 
-/// Checks a place outside the cluster: a folder, or the URL of an object store.
+/// Validates a backup location, which is the absolute path of a directory or the URL of an object store.
 ///
 /// # Errors
-/// Says what is wrong with it.
+/// If the location is too long, has control characters or an unknown scheme, or may contain credentials.
 pub fn check_location(location: &str) -> Result<(), String> {
     if location.len() > LOCATION_LENGTH_MAX || location.chars().any(char::is_control) {
         return Err(format!("a location has at most {LOCATION_LENGTH_MAX} characters, and no control characters"));
@@ -115,23 +122,23 @@ pub fn check_location(location: &str) -> Result<(), String> {
     }
     match location.split_once("://") {
         Some((scheme, rest)) if SCHEMES.contains(&scheme) => {
-            // All nodes keep the log, and its entries are shown.
+            // The location is stored in the epoch log, which every node keeps and operators can display.
             if rest.contains(['@', '?', '#']) {
-                return Err("keys do not belong into a location: set them in the environment of each node".into());
+                return Err("a location must not contain credentials: set them in each node's environment".into());
             }
             Ok(())
         }
         _ => Err(format!(
-            "a location is the absolute path of a folder that all nodes have, or a URL that begins with {}://",
+            "a location must be the absolute path of a directory that all nodes share, or a URL that begins with {}://",
             SCHEMES.join("://, ")
         )),
     }
 }
 
-/// Checks that a name can be that of a folder on any system.
+/// Checks that a snapshot's name is a valid directory name on any system.
 ///
 /// # Errors
-/// Says what is wrong with it.
+/// If the name is empty or too long, begins with a dot, or has a character that is not allowed.
 pub fn check_name(name: &str) -> Result<(), String> {
     let is_allowed = |c: char| c.is_ascii_alphanumeric() || "-_.".contains(c);
     let is_valid = !name.is_empty() && name.len() <= NAME_LENGTH_MAX && name.chars().all(is_allowed);
@@ -139,8 +146,8 @@ pub fn check_name(name: &str) -> Result<(), String> {
         return Ok(());
     }
     Err(format!(
-        "a snapshot's name has 1 to {NAME_LENGTH_MAX} letters, digits, hyphens, underscores and dots, and does not begin with \
-         a dot"
+        "a snapshot's name has 1 to {NAME_LENGTH_MAX} letters, digits, hyphens, underscores and dots, and must not \
+         begin with a dot"
     ))
 }
 
@@ -149,7 +156,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_stay_in_their_folder() {
+    fn names_cannot_escape_the_snapshots_directory() {
         for name in ["nightly", "2026-12-22_20.15", "A"] {
             assert_eq!(check_name(name), Ok(()));
         }
@@ -159,7 +166,7 @@ mod tests {
     }
 
     #[test]
-    fn locations_have_no_secrets() {
+    fn locations_cannot_contain_credentials() {
         for location in
             ["/mnt/backup", "s3://bucket", "s3://bucket/a/b", "gs://b/x", "az://container/x", "file:///mnt/x"]
         {

@@ -53,7 +53,7 @@ impl Work<'_> {
             let Some(view) = self.node.view() else { continue };
             self.drop_gone_tables(&view);
             self.drop_moved_data(&view);
-            if let Err(error) = self.node.log.narrow_parts() {
+            if let Err(error) = self.node.log.trim_checkpoints() {
                 tracing::warn!("parts of snapshots cannot be looked at: {error}");
             }
             if let Err(error) = self.store.hints().reclaim_space() {

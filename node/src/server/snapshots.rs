@@ -1,4 +1,4 @@
-//! Snapshots of the whole cluster, as an operator requests them.
+//! The admin API's operations on cluster-wide snapshots: list, take and drop.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -14,12 +14,12 @@ use super::archive::{Archive, Uploads};
 use super::changes::{Refused, change};
 use super::metrics::moment;
 
-/// Maximum time to wait until all live members have their part.
-const PARTS_TIMEOUT: Duration = Duration::from_secs(30);
-/// Interval between checks whether they do.
-const PARTS_POLL: Duration = Duration::from_millis(50);
+/// Maximum time to wait until all live members have their checkpoints. Also the timeout for checking a backup location.
+const CHECKPOINTS_TIMEOUT: Duration = Duration::from_secs(30);
+/// Interval between checks whether all live members have their checkpoints.
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
-/// The snapshots that are kept, and why this node could not store its part of one last.
+/// Lists the existing snapshots, and the error of this node's last failed upload.
 pub fn list(node: &Node, uploads: &Uploads) -> Value {
     let view = node.view();
     let address = |host: HostId| {
@@ -40,30 +40,34 @@ pub fn list(node: &Node, uploads: &Uploads) -> Value {
     json!({ "snapshots": snapshots.collect::<Vec<_>>(), "upload_error": *uploads.error.lock() })
 }
 
-/// Takes a snapshot. It is complete when this returns, except for the parts of members that are down. They are stored at the
-/// location `to` afterwards.
+/// Takes a snapshot. When this returns, all members except those that are down have their checkpoints. If the request
+/// has a backup location (`to`), the members upload their checkpoints afterwards.
 ///
 /// # Errors
-/// If there is none then, or a live member does not have its part.
+/// If the snapshot cannot be created, or a live member does not take its checkpoint in time.
 pub async fn take(node: Arc<Node>, new: NewSnapshot) -> Result<Value, Refused> {
     let name = new.name.clone();
     if let Some(to) = &new.to {
         check_location(to).map_err(|error| Refused::new(StatusCode::BAD_REQUEST, error))?;
-        check_free(&place_of(to, &name)).await.map_err(|error| Refused::new(StatusCode::CONFLICT, error))?;
+        check_unused(&place_of(to, &name)).await.map_err(|error| Refused::new(StatusCode::CONFLICT, error))?;
     }
     let metadata = change(&node, ChangeRequest::take_snapshot(new)).await?;
     let at = metadata.snapshots.iter().find(|snapshot| snapshot.name == name).map(|snapshot| snapshot.position);
     let Some(position) = at else {
-        return Err(Refused::new(StatusCode::CONFLICT, format!("the snapshot {name} was dropped at once")));
+        return Err(Refused::new(
+            StatusCode::CONFLICT,
+            format!("the snapshot {name} was dropped right after it was taken"),
+        ));
     };
-    let until = Instant::now() + PARTS_TIMEOUT;
+    let until = Instant::now() + CHECKPOINTS_TIMEOUT;
     loop {
         let nodes = node.log.status().map(|log| log.nodes).unwrap_or_default();
         let members = nodes
             .into_iter()
             .filter(|node| matches!(node.standing, MemberState::Normal | MemberState::Leaving | MemberState::Lost));
-        let has_part = |host: HostId| node.log.gossiped_snapshot(host) >= Some(position);
-        let (kept, lacking): (Vec<NodeStatus>, Vec<NodeStatus>) = members.partition(|node| has_part(node.host_id));
+        let has_checkpoint = |host: HostId| node.log.gossiped_snapshot(host) >= Some(position);
+        let (kept, lacking): (Vec<NodeStatus>, Vec<NodeStatus>) =
+            members.partition(|node| has_checkpoint(node.host_id));
         let addresses = |nodes: &[NodeStatus]| nodes.iter().map(|node| node.address.to_string()).collect::<Vec<_>>();
         if !lacking.iter().any(|node| node.alive) {
             return Ok(json!({
@@ -75,30 +79,31 @@ pub async fn take(node: Arc<Node>, new: NewSnapshot) -> Result<Value, Refused> {
         }
         if Instant::now() >= until {
             let error = format!(
-                "{} did not keep its part of the snapshot {name}: see its log; drop the snapshot, and take another one",
+                "no checkpoint for the snapshot {name} was taken by {}: check the log there, then drop the snapshot \
+                 and take a new one",
                 addresses(&lacking).join(", ")
             );
             return Err(Refused::new(StatusCode::GATEWAY_TIMEOUT, error));
         }
-        tokio::time::sleep(PARTS_POLL).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 
-/// Checks that this node can reach a place, and that nothing is there.
-async fn check_free(place: &str) -> Result<(), String> {
+/// Checks that this node can reach a snapshot's URL or path, and that it holds no files.
+async fn check_unused(place: &str) -> Result<(), String> {
     let is_empty = async { Archive::open(place)?.is_empty().await };
-    let looked = tokio::time::timeout(PARTS_TIMEOUT, is_empty).await;
-    let is_empty = looked.unwrap_or_else(|_| Err("no answer in time".into()));
+    let looked = tokio::time::timeout(CHECKPOINTS_TIMEOUT, is_empty).await;
+    let is_empty = looked.unwrap_or_else(|_| Err("timed out".into()));
     match is_empty.map_err(|error| format!("{place} cannot be reached: {error}"))? {
         true => Ok(()),
-        false => Err(format!("{place} is there already: take another name")),
+        false => Err(format!("{place} already exists: choose another snapshot name")),
     }
 }
 
-/// Drops a snapshot. Each node deletes its part soon afterwards; what is stored elsewhere stays.
+/// Drops a snapshot. Each node deletes its checkpoint soon afterwards. Uploaded backups are not deleted.
 ///
 /// # Errors
-/// If there is no such snapshot, or the change is not known to have been made.
+/// If there is no such snapshot, or it is unknown whether the change was committed.
 pub async fn drop(node: Arc<Node>, name: String) -> Result<Value, Refused> {
     let metadata = change(&node, ChangeRequest::drop_snapshot(name.clone())).await?;
     Ok(json!({ "name": name, "position": metadata.position.to_string() }))

@@ -354,7 +354,7 @@ impl Engine for RocksEngine {
 
     fn checkpoint(&self, name: &str) -> Result<(), EngineError> {
         self.check()?;
-        checkpoints::keep(&self.db, &self.path, name)
+        checkpoints::create(&self.db, &self.path, name)
     }
 
     fn change_checkpoint(

@@ -1,4 +1,4 @@
-//! Checkpoints: all data as it was at some time, or that of some tables, kept under a name.
+//! Checkpoints: named point-in-time copies of the store. A checkpoint can be trimmed so that it keeps only some tables.
 
 use bytes::Bytes;
 
@@ -7,20 +7,21 @@ use crate::engine::{Batch, Durability, Space};
 use crate::key;
 use crate::model::TableId;
 
-/// Keys that say which checkpoints there are: this, then the name. The value names the tables to which it is still to be
-/// narrowed; empty: none.
+/// Prefix of the metadata keys that list the checkpoints; the checkpoint's name follows it. If the checkpoint has yet
+/// to be trimmed, the value lists the tables to keep. Otherwise the value is empty.
 const CHECKPOINT_KEY: &[u8] = b"checkpoint/";
-/// Key within a checkpoint that has only some tables; the value names them.
+/// Metadata key inside a trimmed checkpoint. Its value lists the tables that the checkpoint contains.
 const TABLES_KEY: &[u8] = b"checkpoint-tables";
-/// Number of names that are read together.
-const NAMES_EACH: usize = 1_000;
+/// Number of checkpoint names that one metadata scan reads.
+const NAMES_PER_SCAN: usize = 1_000;
 
 impl Store {
-    /// Keeps all data as it is now under a name. It is complete once this returns, also after a crash. If tables are named,
-    /// the others are to be removed from it: [`Store::next_wide_checkpoint`].
+    /// Takes a checkpoint of all data. Once this returns, the checkpoint is complete and survives a crash. If `only` is
+    /// not empty, the checkpoint is marked to be trimmed to those tables later; see
+    /// [`Store::next_untrimmed_checkpoint`].
     ///
     /// # Errors
-    /// If the disk fails or is full. Nothing is kept then.
+    /// If the disk fails or is full. No checkpoint is recorded in that case.
     pub fn checkpoint(&self, name: &str, only: &[TableId]) -> Result<(), StoreError> {
         self.engine.checkpoint(name)?;
         self.put_meta_all(&[(&checkpoint_key(name), Some(&encode(only)))], Durability::Sync)
@@ -34,35 +35,48 @@ impl Store {
         Ok(self.all_checkpoints()?.into_iter().map(|(name, _)| name).collect())
     }
 
-    /// Whether a checkpoint is still to be narrowed.
+    /// Whether any checkpoint has yet to be trimmed.
     ///
     /// # Errors
     /// If the disk fails.
-    pub fn has_wide_checkpoint(&self) -> Result<bool, StoreError> {
+    pub fn has_untrimmed_checkpoint(&self) -> Result<bool, StoreError> {
         Ok(self.all_checkpoints()?.iter().any(|(_, tables)| !tables.is_empty()))
     }
 
-    /// A checkpoint that is still to be narrowed to these tables. It is named once only.
+    /// Former name of [`Store::has_untrimmed_checkpoint`].
+    #[doc(hidden)]
+    pub fn has_wide_checkpoint(&self) -> Result<bool, StoreError> {
+        self.has_untrimmed_checkpoint()
+    }
+
+    /// Returns the name of a checkpoint that has yet to be trimmed, and the tables to keep. This clears the
+    /// checkpoint's mark, so each checkpoint is returned only once.
     ///
     /// # Errors
     /// If the disk fails.
-    pub fn next_wide_checkpoint(&self) -> Result<Option<(String, Vec<TableId>)>, StoreError> {
-        let wide = self.all_checkpoints()?.into_iter().find(|(_, tables)| !tables.is_empty());
-        if let Some((name, _)) = &wide {
+    pub fn next_untrimmed_checkpoint(&self) -> Result<Option<(String, Vec<TableId>)>, StoreError> {
+        let untrimmed = self.all_checkpoints()?.into_iter().find(|(_, tables)| !tables.is_empty());
+        if let Some((name, _)) = &untrimmed {
             self.put_meta_all(&[(&checkpoint_key(name), Some(&[]))], Durability::Sync)?;
         }
-        Ok(wide)
+        Ok(untrimmed)
     }
 
-    /// Removes all rows of other tables from a checkpoint.
+    /// Former name of [`Store::next_untrimmed_checkpoint`].
+    #[doc(hidden)]
+    pub fn next_wide_checkpoint(&self) -> Result<Option<(String, Vec<TableId>)>, StoreError> {
+        self.next_untrimmed_checkpoint()
+    }
+
+    /// Trims a checkpoint: removes the rows of all tables except `tables`.
     ///
     /// # Errors
-    /// If the disk fails. It then has all tables, or those that it is to have.
-    pub fn narrow_checkpoint(&self, name: &str, tables: &[TableId]) -> Result<(), StoreError> {
+    /// If the disk fails. The checkpoint is then either unchanged or completely trimmed.
+    pub fn trim_checkpoint(&self, name: &str, tables: &[TableId]) -> Result<(), StoreError> {
         let mut batch = Batch::new();
         batch.put(Space::Meta, TABLES_KEY, encode(tables));
         let mut reclaimed = Vec::new();
-        for (start, end) in others(tables) {
+        for (start, end) in ranges_of_other_tables(tables) {
             for space in [Space::Rows, Space::Headers] {
                 batch.delete_range(space, start.clone(), end.clone());
                 reclaimed.push((space, start.clone(), end.clone()));
@@ -71,7 +85,13 @@ impl Store {
         Ok(self.engine.change_checkpoint(name, batch, &reclaimed)?)
     }
 
-    /// The tables that are here, if this is a checkpoint of only some.
+    /// Former name of [`Store::trim_checkpoint`].
+    #[doc(hidden)]
+    pub fn narrow_checkpoint(&self, name: &str, tables: &[TableId]) -> Result<(), StoreError> {
+        self.trim_checkpoint(name, tables)
+    }
+
+    /// If this store is a trimmed checkpoint, returns the tables that it contains.
     ///
     /// # Errors
     /// If the disk fails.
@@ -79,10 +99,11 @@ impl Store {
         Ok(self.get_meta(TABLES_KEY)?.map(|stored| decode(&stored)))
     }
 
-    /// Removes a checkpoint, and frees the space that only it takes.
+    /// Removes a checkpoint. This frees the space of the files that it shares with neither the store nor another
+    /// checkpoint.
     ///
     /// # Errors
-    /// If the disk fails. It may then be there in part, and is removed by another call.
+    /// If the disk fails. Some of the checkpoint's files may then remain; another call removes them.
     pub fn remove_checkpoint(&self, name: &str) -> Result<(), StoreError> {
         self.engine.remove_checkpoint(name)?;
         self.put_meta_all(&[(&checkpoint_key(name), None)], Durability::Sync)
@@ -91,7 +112,7 @@ impl Store {
     fn all_checkpoints(&self) -> Result<Vec<(String, Vec<TableId>)>, StoreError> {
         let (mut all, mut after) = (Vec::new(), None::<Bytes>);
         loop {
-            let stored = self.scan_meta(CHECKPOINT_KEY, after.as_deref(), NAMES_EACH)?;
+            let stored = self.scan_meta(CHECKPOINT_KEY, after.as_deref(), NAMES_PER_SCAN)?;
             let Some((last, _)) = stored.last() else { return Ok(all) };
             after = Some(last.clone());
             let name = |key: &Bytes| String::from_utf8_lossy(&key[CHECKPOINT_KEY.len()..]).into_owned();
@@ -112,8 +133,8 @@ fn decode(stored: &[u8]) -> Vec<TableId> {
     stored.as_chunks().0.iter().map(|id| TableId(u32::from_be_bytes(*id))).collect()
 }
 
-/// The ranges of engine keys of all tables but these.
-fn others(tables: &[TableId]) -> Vec<(Vec<u8>, Vec<u8>)> {
+/// The engine key ranges that cover all tables except `tables`.
+fn ranges_of_other_tables(tables: &[TableId]) -> Vec<(Vec<u8>, Vec<u8>)> {
     let mut kept: Vec<_> = tables.iter().map(|table| key::whole_table(*table)).collect();
     kept.sort_unstable();
     let starts = std::iter::once(Vec::new()).chain(kept.iter().map(|(_, end)| end.clone()));

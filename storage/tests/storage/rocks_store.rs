@@ -282,7 +282,7 @@ fn a_checkpoint_is_narrowed_to_some_tables() {
     }
     let store = open(&engine);
     store.checkpoint("some", &[TableId(1025)]).unwrap();
-    assert!(store.has_wide_checkpoint().unwrap());
+    assert!(store.has_untrimmed_checkpoint().unwrap());
     // A crash while it is narrowed leaves it there.
     let part = folder.path().join("snapshots/some");
     std::fs::rename(&part, folder.path().join("snapshots/.changing-some")).unwrap();
@@ -290,10 +290,10 @@ fn a_checkpoint_is_narrowed_to_some_tables() {
     let engine: Arc<dyn Engine> = Arc::new(RocksEngine::open_encrypted(folder.path(), &small(), &keys()).unwrap());
     let store = open(&engine);
     assert!(part.is_dir());
-    let (name, only) = store.next_wide_checkpoint().unwrap().unwrap();
+    let (name, only) = store.next_untrimmed_checkpoint().unwrap().unwrap();
     assert_eq!((name.as_str(), &only[..]), ("some", &[TableId(1025)][..]));
-    assert_eq!(store.next_wide_checkpoint().unwrap(), None);
-    store.narrow_checkpoint(&name, &only).unwrap();
+    assert_eq!(store.next_untrimmed_checkpoint().unwrap(), None);
+    store.trim_checkpoint(&name, &only).unwrap();
 
     let size_bytes: u64 = files(&part, ".sst").iter().map(|file| std::fs::metadata(file).unwrap().len()).sum();
     assert!(size_bytes < 20 << 20, "{size_bytes}");

@@ -1,7 +1,9 @@
-//! Snapshots outside the cluster: in an object store, or in a folder that all nodes have, such as a network disk.
+//! Backups of snapshots outside the cluster: in an object store, or in a directory that all nodes share, such as a
+//! network disk.
 //!
-//! Each node stores its own part, as the folder `LOCATION/SNAPSHOT/HOST_ID`; last of all comes `part.json`, which lists its
-//! files. Credentials are each node's own: they come from its environment, and never into the log.
+//! Each node uploads its own checkpoint to the directory `LOCATION/SNAPSHOT/HOST_ID`. It uploads the manifest
+//! `part.json`, which lists the checkpoint's files, last. Each node reads its credentials from its own environment;
+//! credentials are never written to the epoch log.
 
 #[cfg(not(feature = "rocksdb"))]
 mod no_store;

@@ -1,4 +1,4 @@
-//! What stands for [`Archive`] in a build without RocksDB, which has no snapshots.
+//! A stub of [`Archive`] for builds without RocksDB, which have no snapshots.
 
 use std::path::Path;
 use std::sync::atomic::AtomicU64;
@@ -9,7 +9,7 @@ pub(in crate::server) enum Archive {}
 
 impl Archive {
     pub fn open(_: &str) -> Result<Self, String> {
-        Err("this build has no object stores (feature `rocksdb`)".into())
+        Err("this build does not support object stores (it needs the feature `rocksdb`)".into())
     }
 
     pub async fn is_empty(&self) -> Result<bool, String> {

@@ -1,9 +1,10 @@
-//! Restoring: writes what a snapshot has into the running cluster, whatever its size, through the usual way of writes.
+//! Restores a snapshot into a running cluster of any size, through the normal write path.
 //!
-//! The parts of the snapshot, one for each node that it was taken of, lie in one folder. They are read side by side
-//! and merged: as each write is on a quorum of replicas, that is all that was acknowledged.
+//! A snapshot consists of one checkpoint per node, and all checkpoints lie in one directory. The restore reads them in
+//! step and merges them. A write that was acknowledged at QUORUM is in a quorum of its replicas' checkpoints, so the
+//! merged data contains all such writes.
 
-mod parts;
+mod checkpoints;
 mod schema;
 mod writer;
 
@@ -24,34 +25,35 @@ use uuid::Uuid;
 use super::archive::Archive;
 use super::changes::{Refused, change};
 use super::disk_space::DiskSpace;
-use parts::Parts;
-use schema::Wanted;
+use checkpoints::Checkpoints;
+use schema::Selection;
 use writer::Writer;
 
-/// What an operator wants restored.
+/// An operator's request to restore a snapshot.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct RestoreRequest {
-    /// The folder on this node with the snapshot's parts, or with one of them; or its URL in an object store.
+    /// A directory on this node that holds the snapshot's checkpoints or is itself one checkpoint, or the snapshot's
+    /// URL in an object store.
     pub folder: PathBuf,
-    /// Only this keyspace.
+    /// Restore only this keyspace.
     pub keyspace: Option<String>,
-    /// Only this table of it.
+    /// Restore only this table of the keyspace.
     pub table: Option<String>,
-    /// Under this name instead of the keyspace's own.
+    /// Restore the keyspace under this name instead of its original name.
     pub into: Option<String>,
-    /// Also if so many parts are missing that acknowledged writes may be.
+    /// Restore even if so many checkpoints are missing that acknowledged writes could be lost.
     pub is_forced: bool,
 }
 
-/// A copy of a snapshot that was in an object store; deleted when it is dropped.
-struct Fetched(PathBuf);
+/// The local copy of a snapshot that was downloaded from an object store. The copy is deleted on drop.
+struct DownloadedSnapshot(PathBuf);
 
-impl Fetched {
+impl DownloadedSnapshot {
     fn within(data_dir: &Path) -> Self {
-        Fetched(data_dir.join("restoring"))
+        DownloadedSnapshot(data_dir.join("restoring"))
     }
 
-    /// Deletes what an earlier start of the node has left there.
+    /// Deletes the directory if it exists. An earlier run of the node may have left it behind.
     fn clear(&self) -> Result<(), String> {
         match std::fs::remove_dir_all(&self.0) {
             Err(error) if error.kind() != ErrorKind::NotFound => Err(format!("{}: {error}", self.0.display())),
@@ -60,15 +62,15 @@ impl Fetched {
     }
 }
 
-impl Drop for Fetched {
+impl Drop for DownloadedSnapshot {
     fn drop(&mut self) {
         if let Err(error) = self.clear() {
-            tracing::warn!("the copy of a snapshot is left on the disk: {error}");
+            tracing::warn!("cannot delete the downloaded copy of a snapshot: {error}");
         }
     }
 }
 
-/// How far the last restore is.
+/// Progress of the current or most recent restore.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Progress {
     is_running: bool,
@@ -89,12 +91,12 @@ pub struct Restores {
 }
 
 impl Restores {
-    /// For snapshots that can be opened as the node's own engine is.
+    /// `engine` is the node's own engine. Checkpoints are opened through it, and so with its encryption keys.
     pub fn new(engine: Arc<dyn Engine>) -> Self {
         Restores { engine, progress: Arc::default() }
     }
 
-    /// How far it is.
+    /// Progress of the current or most recent restore, as JSON for the admin API.
     pub fn progress(&self) -> Value {
         let Some(progress) = self.progress.lock().clone() else { return json!({ "state": "none" }) };
         let state = match &progress.error {
@@ -113,11 +115,11 @@ impl Restores {
         })
     }
 
-    /// Creates the tables, and begins to fill them. A snapshot that is in an object store is copied to this node first; whether
-    /// that goes well, [`Restores::progress`] tells.
+    /// Creates the tables and starts to fill them in the background. A snapshot in an object store is downloaded to
+    /// this node first. In that case this method returns at once, and [`Restores::progress`] reports any error.
     ///
     /// # Errors
-    /// If the snapshot cannot be read, or a table is there already.
+    /// If another restore is running, the snapshot cannot be read, or a table already exists.
     pub async fn begin(
         &self,
         node: Arc<Node>,
@@ -127,7 +129,7 @@ impl Restores {
         {
             let mut progress = self.progress.lock();
             if progress.as_ref().is_some_and(|progress| progress.is_running) {
-                return Err(Refused::new(StatusCode::CONFLICT, "another snapshot is being restored here"));
+                return Err(Refused::new(StatusCode::CONFLICT, "another restore is running on this node"));
             }
             *progress = Some(Progress { is_running: true, ..Progress::default() });
         }
@@ -135,19 +137,20 @@ impl Restores {
         if !location.contains("://") {
             return self.prepare(&node, request, None).await;
         }
-        let (restores, fetched, bytes_max) = (self.clone(), Fetched::within(disk.folder()), disk.spare_bytes());
+        let (restores, downloaded, bytes_max) =
+            (self.clone(), DownloadedSnapshot::within(disk.folder()), disk.spare_bytes());
         tokio::spawn(async move {
             restores.update(|progress| progress.table = format!("copying {location}"));
             let copied = async {
                 check_location(&location)?;
-                fetched.clear()?;
-                Archive::open(&location)?.download(&fetched.0, bytes_max).await
+                downloaded.clear()?;
+                Archive::open(&location)?.download(&downloaded.0, bytes_max).await
             };
             match copied.await {
                 Ok(()) => {
-                    request.folder.clone_from(&fetched.0);
-                    // Its outcome is noted.
-                    let _ = restores.prepare(&node, request, Some(fetched)).await;
+                    request.folder.clone_from(&downloaded.0);
+                    // `prepare` records any error in the progress.
+                    let _ = restores.prepare(&node, request, Some(downloaded)).await;
                 }
                 Err(error) => restores.end(Some(error)),
             }
@@ -159,9 +162,9 @@ impl Restores {
         &self,
         node: &Arc<Node>,
         request: RestoreRequest,
-        fetched: Option<Fetched>,
+        downloaded: Option<DownloadedSnapshot>,
     ) -> Result<Value, Refused> {
-        let begun = self.create_tables(node, request, fetched).await;
+        let begun = self.create_tables(node, request, downloaded).await;
         if let Err(refused) = &begun {
             self.end(Some(refused.error.clone()));
         }
@@ -172,43 +175,44 @@ impl Restores {
         &self,
         node: &Arc<Node>,
         request: RestoreRequest,
-        fetched: Option<Fetched>,
+        downloaded: Option<DownloadedSnapshot>,
     ) -> Result<Value, Refused> {
         let conflict = |error: String| Refused::new(StatusCode::CONFLICT, error);
         let (folder, engine) = (request.folder.clone(), self.engine.clone());
-        let parts = tokio::task::spawn_blocking(move || Parts::open(&folder, &*engine)).await;
-        let parts = parts.map_err(|error| error.to_string()).flatten().map_err(conflict)?;
-        let wanted = Wanted::of(&parts.metadata.schema, &request).map_err(conflict)?;
-        let missing = parts.missing();
-        if !request.is_forced && parts.may_lack_acknowledged(&wanted) {
+        let checkpoints = tokio::task::spawn_blocking(move || Checkpoints::open(&folder, &*engine)).await;
+        let checkpoints = checkpoints.map_err(|error| error.to_string()).flatten().map_err(conflict)?;
+        let selection = Selection::of(&checkpoints.metadata.schema, &request).map_err(conflict)?;
+        let missing = checkpoints.missing();
+        if !request.is_forced && checkpoints.may_lack_acknowledged_writes(&selection) {
             let missing: Vec<String> = missing.iter().map(ToString::to_string).collect();
             return Err(conflict(format!(
-                "the parts of {} are missing: with them may be what was acknowledged at QUORUM; add them, or say --force",
+                "the checkpoints of nodes {} are missing, so writes that were acknowledged at QUORUM could be lost: \
+                 add the checkpoints, or use --force",
                 missing.join(", ")
             )));
         }
         let uuid = Uuid::new_v4();
-        let to_add = wanted.clone();
+        let to_add = selection.clone();
         let made = change(
             node,
-            ChangeRequest::schema(&format!("restore {}", wanted.summary()), move |metadata| {
+            ChangeRequest::schema(&format!("restore {}", selection.summary()), move |metadata| {
                 to_add.add_to(metadata, uuid).map(Some)
             }),
         );
         let schema = made.await?.schema.clone();
-        let tables = wanted.tables(&schema);
+        let tables = selection.tables(&schema);
         let names: Vec<String> = tables.iter().map(|(_, table)| format!("{}.{}", table.keyspace, table.name)).collect();
         if let Some(progress) = &mut *self.progress.lock() {
             progress.tables = tables.len();
         }
         let (restores, node) = (self.clone(), node.clone());
         let work = move || {
-            let outcome = Writer::new(&node, &restores).write_all(&parts, &tables);
-            drop((parts, fetched));
+            let outcome = Writer::new(&node, &restores).write_all(&checkpoints, &tables);
+            drop((checkpoints, downloaded));
             restores.end(outcome.err());
         };
         let thread = std::thread::Builder::new().name("restore".into()).spawn(work);
-        thread.map_err(|error| conflict(format!("no thread for it: {error}")))?;
+        thread.map_err(|error| conflict(format!("cannot start the restore thread: {error}")))?;
         Ok(json!({ "tables": names, "missing": missing.iter().map(HostId::to_string).collect::<Vec<_>>() }))
     }
 
@@ -220,7 +224,7 @@ impl Restores {
 
     fn end(&self, error: Option<String>) {
         match &error {
-            Some(error) => tracing::error!("the snapshot is not restored: {error}"),
+            Some(error) => tracing::error!("the restore failed: {error}"),
             None => tracing::info!("the snapshot is restored"),
         }
         self.update(|progress| (progress.is_running, progress.error) = (false, error));

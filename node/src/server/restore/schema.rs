@@ -1,4 +1,4 @@
-//! Which tables a restore creates.
+//! Selects the tables to restore, and adds them to the cluster's schema.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -12,16 +12,16 @@ use uuid::Uuid;
 
 use super::RestoreRequest;
 
-/// Keyspaces of a snapshot with the tables that are wanted, under the names that they are to have.
+/// The keyspaces and tables of a snapshot that a restore request selects.
 #[derive(Clone, Debug)]
-pub(super) struct Wanted {
-    /// Each with its new name.
+pub(super) struct Selection {
+    /// Each keyspace, reduced to the selected tables, with the name that it is restored under.
     keyspaces: Vec<(Arc<Keyspace>, String)>,
 }
 
-impl Wanted {
-    /// What a request names.
-    pub fn of(schema: &Schema, request: &RestoreRequest) -> Result<Wanted, String> {
+impl Selection {
+    /// Selects the tables that `request` names from the snapshot's schema.
+    pub fn of(schema: &Schema, request: &RestoreRequest) -> Result<Selection, String> {
         let users = schema.keyspaces.values().filter(|keyspace| !keyspace.is_virtual);
         let named = users.filter(|keyspace| request.keyspace.as_ref().is_none_or(|name| *name == keyspace.name));
         let mut keyspaces: Vec<Arc<Keyspace>> = named.cloned().collect();
@@ -36,38 +36,39 @@ impl Wanted {
             return Err(format!("the snapshot has no such table; it has {}", names.collect::<Vec<_>>().join(", ")));
         }
         if request.into.is_some() && keyspaces.len() > 1 {
-            return Err("name the keyspace that is to be restored under another name".into());
+            return Err("--into needs a single keyspace: name the keyspace to restore".into());
         }
         let name = |keyspace: &Keyspace| request.into.clone().unwrap_or_else(|| keyspace.name.clone());
-        Ok(Wanted { keyspaces: keyspaces.into_iter().map(|keyspace| (keyspace.clone(), name(&keyspace))).collect() })
+        Ok(Selection { keyspaces: keyspaces.into_iter().map(|keyspace| (keyspace.clone(), name(&keyspace))).collect() })
     }
 
-    /// The keyspaces as they were.
+    /// The selected keyspaces as they are defined in the snapshot.
     pub fn keyspaces(&self) -> impl Iterator<Item = &Keyspace> {
         self.keyspaces.iter().map(|(keyspace, _)| &**keyspace)
     }
 
-    /// Describes it for people who read the log.
+    /// The names of the target keyspaces, for the description of the epoch log entry.
     pub fn summary(&self) -> String {
         self.keyspaces.iter().map(|(_, name)| name.as_str()).collect::<Vec<_>>().join(", ")
     }
 
-    /// A schema with these tables. They keep the numbers of their columns, by which data is stored.
+    /// Returns the cluster's schema with the selected tables added. The tables keep their column ids, because stored
+    /// data refers to columns by id.
     pub fn add_to(&self, metadata: &Metadata, uuid: Uuid) -> Result<Schema, CqlError> {
         let topology = metadata.topology().map_err(|error| CqlError::Invalid(error.to_string()))?;
         let datacenters = metadata.members.iter().map(|member| member.datacenter.clone()).collect();
         let mut next = metadata.schema.clone();
         for (keyspace, name) in &self.keyspaces {
-            let held = match next.keyspaces.get(name) {
-                Some(held) => held.clone(),
+            let target = match next.keyspaces.get(name) {
+                Some(target) => target.clone(),
                 None => Arc::new(new_keyspace(keyspace, name, &datacenters)?),
             };
-            let mut held = Keyspace::clone(&held);
-            check_quorum(&held, &topology)?;
+            let mut target = Keyspace::clone(&target);
+            check_quorum(&target, &topology)?;
             for table in keyspace.tables.values() {
-                if held.tables.contains_key(&table.name) {
+                if target.tables.contains_key(&table.name) {
                     return Err(CqlError::Invalid(format!(
-                        "{name}.{} is there already: drop it first, or restore into another keyspace (--into NAME)",
+                        "{name}.{} already exists: drop it first, or restore into another keyspace (--into NAME)",
                         table.name
                     )));
                 }
@@ -75,14 +76,14 @@ impl Wanted {
                 let uuid = Uuid::from_u128(uuid.as_u128() ^ u128::from(next.next_table_id));
                 next.next_table_id += 1;
                 let table = Table { keyspace: name.clone(), table: id, uuid, ..Table::clone(table) };
-                held.tables.insert(table.name.clone(), Arc::new(table));
+                target.tables.insert(table.name.clone(), Arc::new(table));
             }
-            next.keyspaces.insert(name.clone(), Arc::new(held));
+            next.keyspaces.insert(name.clone(), Arc::new(target));
         }
         Ok(next)
     }
 
-    /// Each table as it was, with the new one.
+    /// Pairs each selected table of the snapshot with the table that was created for it in `schema`.
     pub fn tables(&self, schema: &Schema) -> Vec<(Arc<Table>, Arc<Table>)> {
         let all = self.keyspaces.iter().flat_map(|(keyspace, name)| {
             let new = schema.keyspaces.get(name);
@@ -93,16 +94,17 @@ impl Wanted {
     }
 }
 
-/// Refuses a keyspace of whose replicas too few can be there: nothing could be written to it.
+/// Refuses a keyspace for which the cluster cannot place a quorum of replicas, because every write of the restore would
+/// fail.
 fn check_quorum(keyspace: &Keyspace, topology: &Topology) -> Result<(), CqlError> {
     let wanted = keyspace.replication.replication_factor();
-    let there = Placement::new(topology, &keyspace.replication).replicas(Token::MIN).len();
-    if there > wanted as usize / 2 {
+    let placed = Placement::new(topology, &keyspace.replication).replicas(Token::MIN).len();
+    if placed > wanted as usize / 2 {
         return Ok(());
     }
     Err(CqlError::Invalid(format!(
-        "keyspace {} wants {wanted} replicas, and here it has {there}: add members, or create the keyspace with fewer replicas \
-         first",
+        "keyspace {} needs {wanted} replicas, but this cluster can place only {placed}: add nodes, or first create \
+         the keyspace with a lower replication factor",
         keyspace.name
     )))
 }
@@ -112,8 +114,8 @@ fn new_keyspace(before: &Keyspace, name: &str, datacenters: &BTreeSet<String>) -
         && let Some(unknown) = wanted.keys().find(|datacenter| !datacenters.contains(*datacenter))
     {
         return Err(CqlError::Invalid(format!(
-            "keyspace {} had replicas in datacentre {unknown}, which is not here: create the keyspace {name} first, with the \
-             replication that it shall have",
+            "keyspace {} had replicas in datacentre {unknown}, which this cluster does not have: first create the \
+             keyspace {name} with the replication that you want",
             before.name
         )));
     }

@@ -1,4 +1,4 @@
-//! Writes the data of a snapshot's parts to the replicas that are to have it now.
+//! Writes the data in a snapshot's checkpoints to the replicas that own it now.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -15,35 +15,37 @@ use starling_storage::model::{Partition, ReadCommand, ReadResult, ReadTarget, Ta
 use starling_storage::store::{Store, StoreError};
 
 use super::Restores;
-use super::parts::Parts;
+use super::checkpoints::Checkpoints;
 
-/// Writes that wait for their acknowledgement, at most. More are faster, and take more from clients. 16 to 1,024.
-const OPEN_MAX: usize = 128;
-/// Size of what is read at a time, in bytes.
+/// Maximum number of writes in flight. A higher value restores faster, but leaves less capacity for clients. Sensible
+/// range: 16 to 1,024.
+const IN_FLIGHT_MAX: usize = 128;
+/// Size of a page that is read from the checkpoints, in bytes.
 const PAGE_BYTES: u32 = 1 << 20;
-/// How often a write is tried, and the pause before it is tried again.
-const TRIES: u32 = 40;
-const TRY_AGAIN: Duration = Duration::from_millis(500);
+/// Maximum number of attempts per write, and the delay before a retry.
+const ATTEMPTS_MAX: u32 = 40;
+const RETRY_DELAY: Duration = Duration::from_millis(500);
 
-/// The writes that are not acknowledged.
+/// The writes that are not acknowledged yet.
 #[derive(Default)]
-struct Open {
+struct PendingWrites {
     state: Mutex<State>,
     changed: Condvar,
 }
 
 #[derive(Default)]
 struct State {
-    /// By number, with how often it was tried.
+    /// In-flight writes by request number, each with its number of attempts so far.
     waiting: BTreeMap<u64, (Partition, u32)>,
     failed: VecDeque<(Partition, u32, CqlError)>,
 }
 
-impl ClientSink for Open {
+impl ClientSink for PendingWrites {
     fn respond(&self, request: u64, response: ClientResponse) {
         let mut state = self.state.lock();
-        if let (Some((partition, tries)), ClientResponse::Error(error)) = (state.waiting.remove(&request), response) {
-            state.failed.push_back((partition, tries, error));
+        if let (Some((partition, attempts)), ClientResponse::Error(error)) = (state.waiting.remove(&request), response)
+        {
+            state.failed.push_back((partition, attempts, error));
         }
         self.changed.notify_one();
     }
@@ -53,33 +55,34 @@ impl ClientSink for Open {
 pub(super) struct Writer<'a> {
     node: &'a Arc<Node>,
     restores: &'a Restores,
-    open: Arc<Open>,
+    pending: Arc<PendingWrites>,
     next_number: u64,
 }
 
 impl<'a> Writer<'a> {
     pub fn new(node: &'a Arc<Node>, restores: &'a Restores) -> Self {
-        Writer { node, restores, open: Arc::default(), next_number: 0 }
+        Writer { node, restores, pending: Arc::default(), next_number: 0 }
     }
 
-    /// Writes these tables, each given as it was and as it is now.
-    pub fn write_all(mut self, parts: &Parts, tables: &[(Arc<Table>, Arc<Table>)]) -> Result<(), String> {
-        for (before, now) in tables {
-            self.restores.update(|progress| progress.table = format!("{}.{}", now.keyspace, now.name));
-            self.write_table(&parts.stores, before, now)?;
-            self.wait_for(0, now)?;
+    /// Writes these tables. Each pair is a table of the snapshot and the new table that receives its data.
+    pub fn write_all(mut self, checkpoints: &Checkpoints, tables: &[(Arc<Table>, Arc<Table>)]) -> Result<(), String> {
+        for (source, target) in tables {
+            self.restores.update(|progress| progress.table = format!("{}.{}", target.keyspace, target.name));
+            self.write_table(&checkpoints.stores, source, target)?;
+            self.wait_for(0, target)?;
             self.restores.update(|progress| progress.tables_done += 1);
         }
         Ok(())
     }
 
-    fn write_table(&mut self, parts: &[Store], before: &Table, now: &Arc<Table>) -> Result<(), String> {
-        let mut command = everything(before.table, before.has_clustering());
+    fn write_table(&mut self, checkpoints: &[Store], source: &Table, target: &Arc<Table>) -> Result<(), String> {
+        let mut command = full_scan(source.table, source.has_clustering());
         loop {
-            let page = read_merged(parts, &command).map_err(|error| format!("the snapshot cannot be read: {error}"))?;
+            let page =
+                read_merged(checkpoints, &command).map_err(|error| format!("the snapshot cannot be read: {error}"))?;
             for partition in page.partitions {
-                self.wait_for(OPEN_MAX - 1, now)?;
-                self.write(partition, 1, now);
+                self.wait_for(IN_FLIGHT_MAX - 1, target)?;
+                self.write(partition, 1, target);
             }
             command.resume = page.truncated_at;
             if command.resume.is_none() {
@@ -88,44 +91,44 @@ impl<'a> Writer<'a> {
         }
     }
 
-    /// Waits until at most so many writes are open, and tries those again that have failed.
-    fn wait_for(&mut self, open_max: usize, table: &Arc<Table>) -> Result<(), String> {
+    /// Waits until at most `in_flight_max` writes are in flight, and retries the writes that have failed.
+    fn wait_for(&mut self, in_flight_max: usize, table: &Arc<Table>) -> Result<(), String> {
         loop {
             let failed = {
-                let mut state = self.open.state.lock();
-                while state.waiting.len() > open_max && state.failed.is_empty() {
-                    self.open.changed.wait(&mut state);
+                let mut state = self.pending.state.lock();
+                while state.waiting.len() > in_flight_max && state.failed.is_empty() {
+                    self.pending.changed.wait(&mut state);
                 }
                 state.failed.pop_front()
             };
-            let Some((partition, tries, error)) = failed else { return Ok(()) };
-            if tries >= TRIES || matches!(error, CqlError::Invalid(_)) {
+            let Some((partition, attempts, error)) = failed else { return Ok(()) };
+            if attempts >= ATTEMPTS_MAX || matches!(error, CqlError::Invalid(_)) {
                 return Err(format!("{}.{}: {error}", table.keyspace, table.name));
             }
-            tracing::debug!("a write is tried again: {error}");
-            std::thread::sleep(TRY_AGAIN);
-            self.write(partition, tries + 1, table);
+            tracing::debug!("retrying a write of the restore: {error}");
+            std::thread::sleep(RETRY_DELAY);
+            self.write(partition, attempts + 1, table);
         }
     }
 
-    fn write(&mut self, partition: Partition, tries: u32, table: &Arc<Table>) {
+    fn write(&mut self, partition: Partition, attempts: u32, table: &Arc<Table>) {
         self.next_number += 1;
-        self.open.state.lock().waiting.insert(self.next_number, (partition.clone(), tries));
-        let ticket = ClientTicket { sink: self.open.clone(), request: self.next_number };
+        self.pending.state.lock().waiting.insert(self.next_number, (partition.clone(), attempts));
+        let ticket = ClientTicket { sink: self.pending.clone(), request: self.next_number };
         let size_bytes = self.node.write_stored(ticket, table, partition) as u64;
         self.restores.update(|progress| {
-            progress.partitions += u64::from(tries == 1);
-            progress.bytes += if tries == 1 { size_bytes } else { 0 };
+            progress.partitions += u64::from(attempts == 1);
+            progress.bytes += if attempts == 1 { size_bytes } else { 0 };
         });
     }
 }
 
-/// The first page of a table.
-fn everything(table: TableRef, has_clustering: bool) -> ReadCommand {
+/// The command that reads the first page of a full table scan.
+fn full_scan(table: TableRef, has_clustering: bool) -> ReadCommand {
     ReadCommand {
         table,
         has_clustering,
-        // Deletions of any age, as another part may have what they delete.
+        // Read tombstones of any age, because another checkpoint may still hold the data that they delete.
         gc_grace_s: u32::MAX,
         target: ReadTarget::TokenRange { start: Token::MIN, end: Token::MAX },
         slices: Vec::new(),
@@ -138,10 +141,11 @@ fn everything(table: TableRef, has_clustering: bool) -> ReadCommand {
     }
 }
 
-/// What all parts have together. Merged before it is written: a deletion that only one of them has may be old enough to be
-/// purged at once, and would then not meet what another one brings.
-fn read_merged(parts: &[Store], command: &ReadCommand) -> Result<ReadResult, StoreError> {
-    let pages = parts.iter().map(|part| part.read(command)).collect::<Result<Vec<_>, _>>()?;
+/// Reads one page from every checkpoint and merges the pages. The merge must happen before the write: a tombstone that
+/// only one checkpoint has may be old enough for the replicas to purge it at once, and the deleted data from another
+/// checkpoint would then come back.
+fn read_merged(checkpoints: &[Store], command: &ReadCommand) -> Result<ReadResult, StoreError> {
+    let pages = checkpoints.iter().map(|checkpoint| checkpoint.read(command)).collect::<Result<Vec<_>, _>>()?;
     Ok(reconcile(command, pages.into_iter().enumerate().collect()).result)
 }
 
@@ -157,7 +161,7 @@ mod tests {
 
     const TABLE: TableRef = TableRef { id: TableId(1_024), incarnation: 0 };
 
-    fn part(row: Row) -> Store {
+    fn checkpoint(row: Row) -> Store {
         let store = Store::open(Arc::new(MemoryEngine::new(MemorySettings::default())), StoreSettings::default());
         let store = store.expect("an empty engine");
         let key = Bytes::from_static(b"key");
@@ -169,12 +173,12 @@ mod tests {
     }
 
     #[test]
-    fn what_one_part_has_deleted_no_other_brings_back() {
+    fn a_row_deleted_in_one_checkpoint_is_not_resurrected_by_another() {
         let marker = Some(Marker { timestamp_us: 1, expiry: None });
-        let written = part(Row { marker, deletion: None, columns: Vec::new() });
+        let written = checkpoint(Row { marker, deletion: None, columns: Vec::new() });
         let deletion = Some(Deletion { timestamp_us: 2, local_deletion_time_s: 1, issue_stamp: 0 });
-        let deleted = part(Row { marker: None, deletion, columns: Vec::new() });
-        let page = read_merged(&[deleted, written], &everything(TABLE, false)).expect("it is there");
+        let deleted = checkpoint(Row { marker: None, deletion, columns: Vec::new() });
+        let page = read_merged(&[deleted, written], &full_scan(TABLE, false)).expect("the checkpoints are readable");
         let [partition] = &page.partitions[..] else { panic!("{page:?}") };
         assert_eq!(
             partition.rows.iter().map(|(_, row)| (row.marker, row.deletion)).collect::<Vec<_>>(),

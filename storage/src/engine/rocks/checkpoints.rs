@@ -1,4 +1,5 @@
-//! Checkpoints: links to the files of the store, and a copy of its log, in a folder of their own.
+//! RocksDB checkpoints. Each checkpoint is a directory with hard links to the store's SST files and a copy of its
+//! write-ahead log.
 
 use std::io::{Error, ErrorKind};
 use std::path::Path;
@@ -14,15 +15,15 @@ use super::{
     database_options, encryption, engine_error, open_error, space_options, trash,
 };
 
-/// Subfolder with the checkpoints.
-pub(super) const FOLDER: &str = "snapshots";
-/// What the name of a checkpoint begins with while it is changed.
-const CHANGING: &str = ".changing-";
-/// A log of up to this size is copied; if it is larger, the memtables are written out before. 16 to 256 MiB: what takes a
-/// fraction of a second.
+/// Subdirectory of the data directory that holds the checkpoints.
+pub(super) const DIRECTORY: &str = "snapshots";
+/// Prefix of a checkpoint's directory name while the checkpoint is being modified.
+const CHANGING_PREFIX: &str = ".changing-";
+/// A write-ahead log of up to this size is copied into the checkpoint. If the log is larger, the memtables are flushed
+/// first. Sensible range: 16 to 256 MiB, which can be copied in a fraction of a second.
 const COPIED_LOG_BYTES_MAX: u64 = 64 << 20;
 
-/// Block cache for reading a checkpoint from end to end, in bytes.
+/// Size of the block cache for scanning a checkpoint, in bytes.
 const CACHE_BYTES: usize = 16 << 20;
 
 impl RocksEngine {
@@ -31,7 +32,7 @@ impl RocksEngine {
         Self::open_encrypted_checkpoint(path, &Keys::default())
     }
 
-    /// The same where files are encrypted with these keys.
+    /// Like [`RocksEngine::open_checkpoint`], for a checkpoint whose files are encrypted with `keys`.
     pub fn open_encrypted_checkpoint(path: &Path, keys: &Keys) -> Result<Self, EngineError> {
         let settings = RocksSettings { block_cache_bytes: CACHE_BYTES, ..RocksSettings::default() };
         let cache = Cache::new_lru_cache(settings.block_cache_bytes);
@@ -62,18 +63,18 @@ impl RocksEngine {
     }
 }
 
-/// Keeps the store as it is now.
-pub(super) fn keep(db: &DB, path: &Path, name: &str) -> Result<(), EngineError> {
+/// Takes a checkpoint of the store, replacing any checkpoint of the same name.
+pub(super) fn create(db: &DB, path: &Path, name: &str) -> Result<(), EngineError> {
     remove(path, name)?;
-    let folder = path.join(FOLDER);
-    std::fs::create_dir_all(&folder).map_err(|error| io_error(&folder, &error))?;
-    // It is complete under a temporary name before it gets its own.
-    let kept = Checkpoint::new(db)
-        .and_then(|new| new.create_checkpoint_with_log_size(folder.join(name), COPIED_LOG_BYTES_MAX));
-    kept.map_err(|error| engine_error(&error))
+    let directory = path.join(DIRECTORY);
+    std::fs::create_dir_all(&directory).map_err(|error| io_error(&directory, &error))?;
+    // RocksDB builds the checkpoint under a temporary name, and renames it when it is complete.
+    let created = Checkpoint::new(db)
+        .and_then(|new| new.create_checkpoint_with_log_size(directory.join(name), COPIED_LOG_BYTES_MAX));
+    created.map_err(|error| engine_error(&error))
 }
 
-/// Writes to a checkpoint, and removes files from it that have only keys of these ranges.
+/// Writes `batch` to a checkpoint, and deletes the checkpoint's files whose keys all lie within the `reclaimed` ranges.
 pub(super) fn change(
     path: &Path,
     keys: &Keys,
@@ -81,61 +82,61 @@ pub(super) fn change(
     batch: Batch,
     reclaimed: &[(Space, Vec<u8>, Vec<u8>)],
 ) -> Result<(), EngineError> {
-    let folder = path.join(FOLDER).join(name);
-    // Under another name, as meanwhile a new checkpoint may take this one's.
-    let changing = path.join(FOLDER).join(format!("{CHANGING}{name}"));
-    match std::fs::rename(&folder, &changing) {
+    let directory = path.join(DIRECTORY).join(name);
+    // Work under a temporary name, because a new checkpoint may take the original name in the meantime.
+    let changing = path.join(DIRECTORY).join(format!("{CHANGING_PREFIX}{name}"));
+    match std::fs::rename(&directory, &changing) {
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(()),
-        renamed => renamed.map_err(|error| io_error(&folder, &error))?,
+        renamed => renamed.map_err(|error| io_error(&directory, &error))?,
     }
     let changed = write_to(&changing, keys, batch, reclaimed);
-    rename_back(&changing, &folder)?;
+    rename_back(&changing, &directory)?;
     changed
 }
 
-fn rename_back(changing: &Path, folder: &Path) -> Result<(), EngineError> {
-    match std::fs::rename(changing, folder) {
-        // Which of the two it is depends on the file system.
+fn rename_back(changing: &Path, directory: &Path) -> Result<(), EngineError> {
+    match std::fs::rename(changing, directory) {
+        // A new checkpoint has taken the name. Which of the two errors reports this depends on the file system.
         Err(error) if matches!(error.kind(), ErrorKind::DirectoryNotEmpty | ErrorKind::AlreadyExists) => {
-            remove_folder(changing)
+            remove_directory(changing)
         }
-        renamed => renamed.map_err(|error| io_error(folder, &error)),
+        renamed => renamed.map_err(|error| io_error(directory, &error)),
     }
 }
 
-/// Gives checkpoints their names back that were being changed when the process ended.
+/// Restores the original names of checkpoints that were being modified when the process ended.
 pub(super) fn recover(path: &Path) -> Result<(), EngineError> {
-    let folder = path.join(FOLDER);
-    for entry in std::fs::read_dir(&folder).into_iter().flatten().flatten() {
-        if let Some(name) = entry.file_name().to_str().and_then(|name| name.strip_prefix(CHANGING)) {
-            rename_back(&entry.path(), &folder.join(name))?;
+    let directory = path.join(DIRECTORY);
+    for entry in std::fs::read_dir(&directory).into_iter().flatten().flatten() {
+        if let Some(name) = entry.file_name().to_str().and_then(|name| name.strip_prefix(CHANGING_PREFIX)) {
+            rename_back(&entry.path(), &directory.join(name))?;
         }
     }
     Ok(())
 }
 
 fn write_to(
-    folder: &Path,
+    directory: &Path,
     keys: &Keys,
     batch: Batch,
     reclaimed: &[(Space, Vec<u8>, Vec<u8>)],
 ) -> Result<(), EngineError> {
     let settings = RocksSettings { block_cache_bytes: CACHE_BYTES, ..RocksSettings::default() };
-    let engine = RocksEngine::open_encrypted(folder, &settings, keys)?;
+    let engine = RocksEngine::open_encrypted(directory, &settings, keys)?;
     engine.write(batch, Durability::Sync)?;
     reclaimed.iter().try_for_each(|(space, start, last)| engine.reclaim(*space, start, last, false))?;
     drop(engine);
-    trash::remove(folder).map_err(|error| io_error(folder, &error))
+    trash::remove(directory).map_err(|error| io_error(directory, &error))
 }
 
-/// Removes a checkpoint, if it is there.
+/// Removes a checkpoint if it exists.
 pub(super) fn remove(path: &Path, name: &str) -> Result<(), EngineError> {
-    remove_folder(&path.join(FOLDER).join(name))
+    remove_directory(&path.join(DIRECTORY).join(name))
 }
 
-fn remove_folder(folder: &Path) -> Result<(), EngineError> {
-    match std::fs::remove_dir_all(folder) {
-        Err(error) if error.kind() != ErrorKind::NotFound => Err(io_error(folder, &error)),
+fn remove_directory(directory: &Path) -> Result<(), EngineError> {
+    match std::fs::remove_dir_all(directory) {
+        Err(error) if error.kind() != ErrorKind::NotFound => Err(io_error(directory, &error)),
         _ => Ok(()),
     }
 }

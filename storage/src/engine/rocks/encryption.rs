@@ -113,7 +113,7 @@ pub(super) fn key_uses(folder: &Path, keys: &Keys) -> Result<Vec<KeyUse>, Engine
         one.files += 1;
         one.bytes += file.metadata().map_or(0, |metadata| metadata.len());
     }
-    for checkpoint in entries(&folder.join(checkpoints::FOLDER)).unwrap_or_default() {
+    for checkpoint in entries(&folder.join(checkpoints::DIRECTORY)).unwrap_or_default() {
         let name = checkpoint.file_name().to_string_lossy().into_owned();
         for (_, key) in files_with_keys(&checkpoint.path())? {
             let one = uses.entry(key).or_default();

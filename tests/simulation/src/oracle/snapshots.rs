@@ -1,4 +1,4 @@
-//! Reads the parts of a snapshot.
+//! Reads the nodes' checkpoints of a snapshot.
 
 use std::sync::Arc;
 
@@ -10,8 +10,9 @@ use super::levels::newest_of;
 use super::whole_partition;
 use crate::machine::Machine;
 
-/// The newest timestamp that these machines' parts of a snapshot have for a register.
-pub fn newest_us(machines: &[Machine], parts: &[usize], name: &str, key: i32) -> Option<i64> {
+/// The newest timestamp of the register `key` in a snapshot's checkpoints. `holders` are the indices of the machines to
+/// read.
+pub fn newest_us(machines: &[Machine], holders: &[usize], name: &str, key: i32) -> Option<i64> {
     let log = machines.iter().find_map(|machine| machine.life.as_ref()?.node.log.status())?;
     let table = log.metadata.schema.keyspaces.get("sim")?.tables.get("registers")?.table;
     let command = whole_partition(table, false, Bytes::copy_from_slice(&key.to_be_bytes()));
@@ -21,5 +22,5 @@ pub fn newest_us(machines: &[Machine], parts: &[usize], name: &str, key: i32) ->
         store.set_tables(&[table], log.metadata.schema.next_table_id);
         Some(newest_of(&store.read(&command).ok()?))
     };
-    parts.iter().filter_map(|part| read(&machines[*part])).max().flatten()
+    holders.iter().filter_map(|holder| read(&machines[*holder])).max().flatten()
 }

@@ -1,4 +1,4 @@
-//! The parts of a snapshot, each the checkpoint of one node.
+//! Opens the checkpoints of a snapshot, one per node.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -9,32 +9,33 @@ use starling_ring::HostId;
 use starling_storage::engine::Engine;
 use starling_storage::store::{Store, StoreSettings};
 
-use super::schema::Wanted;
+use super::schema::Selection;
 use crate::server::identity;
 
-/// File that each part has.
-const MARK: &str = "CURRENT";
+/// A RocksDB file that every checkpoint contains. It identifies a directory as a checkpoint.
+const MARKER_FILE: &str = "CURRENT";
 
-/// The parts of a snapshot that are there.
-pub(super) struct Parts {
+/// The checkpoints of a snapshot that are available for a restore.
+pub(super) struct Checkpoints {
     pub stores: Vec<Store>,
     /// Schema and members as of the snapshot.
     pub metadata: Metadata,
     hosts: BTreeSet<HostId>,
 }
 
-impl Parts {
-    /// Opens a part, or all parts in the subfolders of a folder, with the keys of the node's engine.
-    pub fn open(folder: &Path, engine: &dyn Engine) -> Result<Parts, String> {
+impl Checkpoints {
+    /// Opens `directory` if it is a checkpoint, or else all checkpoints in its subdirectories. Uses the encryption keys
+    /// of the node's engine.
+    pub fn open(directory: &Path, engine: &dyn Engine) -> Result<Checkpoints, String> {
         let (mut stores, mut hosts, mut newest) = (Vec::new(), BTreeSet::new(), None::<Metadata>);
         let mut only = None;
-        for folder in folders(folder)? {
-            let store = open_part(&folder, engine)?;
+        for directory in checkpoint_directories(directory)? {
+            let store = open_checkpoint(&directory, engine)?;
             store.set_tables(&[], 0);
             let (host, metadata) =
-                identity::look(&store).map_err(|error| format!("{}: {error:#}", folder.display()))?;
+                identity::look(&store).map_err(|error| format!("{}: {error:#}", directory.display()))?;
             if newest.as_ref().is_some_and(|newest| newest.cluster_id != metadata.cluster_id) {
-                return Err(format!("{} is of another cluster than the parts beside it", folder.display()));
+                return Err(format!("{} is from a different cluster than the other checkpoints", directory.display()));
             }
             if newest.as_ref().is_none_or(|newest| newest.position < metadata.position) {
                 newest = Some(metadata);
@@ -45,9 +46,9 @@ impl Parts {
         }
         let mut metadata = newest.ok_or_else(|| {
             format!(
-                "no snapshot in {}: it has to be the copy of a node's folder snapshots/NAME, or a folder with one such copy for \
-                 each node",
-                folder.display()
+                "no snapshot in {}: expected a copy of one node's directory snapshots/NAME, or a directory with one \
+                 such copy per node",
+                directory.display()
             )
         })?;
         for store in &stores {
@@ -59,19 +60,20 @@ impl Parts {
                 Arc::make_mut(keyspace).tables.retain(|_, table| only.contains(&table.table.id));
             }
         }
-        Ok(Parts { stores, metadata, hosts })
+        Ok(Checkpoints { stores, metadata, hosts })
     }
 
-    /// The members whose parts are not there.
+    /// The members whose checkpoints are missing.
     pub fn missing(&self) -> Vec<HostId> {
         let members = self.metadata.members.iter().map(|member| member.host_id);
         members.filter(|host| !self.hosts.contains(host)).collect()
     }
 
-    /// Whether for some range the parts of half of the replicas or more are missing.
-    pub fn may_lack_acknowledged(&self, wanted: &Wanted) -> bool {
+    /// Whether acknowledged writes could be lost: true if, for any token range, the checkpoints of half or more of the
+    /// replicas are missing.
+    pub fn may_lack_acknowledged_writes(&self, selection: &Selection) -> bool {
         let Ok(topology) = self.metadata.topology() else { return true };
-        wanted.keyspaces().any(|keyspace| {
+        selection.keyspaces().any(|keyspace| {
             let ranges = self.metadata.range_replicas(&topology, &keyspace.name, &keyspace.replication);
             let is_here = |index: &&u16| topology.member(**index).is_some_and(|m| self.hosts.contains(&m.host_id));
             ranges.read.ranges().any(|(.., replicas)| 2 * replicas.iter().filter(is_here).count() <= replicas.len())
@@ -79,19 +81,19 @@ impl Parts {
     }
 }
 
-fn folders(folder: &Path) -> Result<Vec<PathBuf>, String> {
-    if folder.join(MARK).is_file() {
-        return Ok(vec![folder.to_owned()]);
+fn checkpoint_directories(directory: &Path) -> Result<Vec<PathBuf>, String> {
+    if directory.join(MARKER_FILE).is_file() {
+        return Ok(vec![directory.to_owned()]);
     }
-    let entries = std::fs::read_dir(folder).map_err(|error| format!("{}: {error}", folder.display()))?;
+    let entries = std::fs::read_dir(directory).map_err(|error| format!("{}: {error}", directory.display()))?;
     let mut found: Vec<PathBuf> = entries.flatten().map(|entry| entry.path()).collect();
-    found.retain(|path| path.join(MARK).is_file());
+    found.retain(|path| path.join(MARKER_FILE).is_file());
     found.sort_unstable();
     Ok(found)
 }
 
-fn open_part(folder: &Path, engine: &dyn Engine) -> Result<Store, String> {
-    let engine = engine.open_copy(folder).map_err(|error| error.to_string())?;
+fn open_checkpoint(directory: &Path, engine: &dyn Engine) -> Result<Store, String> {
+    let engine = engine.open_copy(directory).map_err(|error| error.to_string())?;
     let settings = StoreSettings { is_read_only: true, ..StoreSettings::default() };
-    Store::open(engine, settings).map_err(|error| format!("{}: {error}", folder.display()))
+    Store::open(engine, settings).map_err(|error| format!("{}: {error}", directory.display()))
 }

@@ -1,4 +1,8 @@
-//! This node's parts of snapshots of the whole cluster, each a checkpoint of its store.
+//! Takes, trims and deletes this node's checkpoints for cluster-wide snapshots.
+//!
+//! A checkpoint always starts with all tables. If the snapshot covers only some tables, the checkpoint is trimmed
+//! later: the other tables are removed from it. The node announces its checkpoints by gossip only when none is left to
+//! trim.
 
 use std::sync::atomic::Ordering;
 
@@ -9,43 +13,50 @@ use starling_storage::store::StoreError;
 use super::log::EpochLog;
 
 impl EpochLog {
-    /// Keeps this node's part of new snapshots.
+    /// Takes a checkpoint for each snapshot whose log entry comes after the position `known`.
     pub(super) fn keep_snapshots(&self, cluster: &mut Cluster, metadata: &Metadata, known: LogPosition) {
-        // A node that joins later was not there.
+        // A node that joins later replays the entry, but was not a member then and takes no checkpoint.
         let is_member = metadata.member(cluster.host_id()).is_some();
         for snapshot in metadata.snapshots.iter().filter(|snapshot| is_member && snapshot.position > known) {
             let tables = tables_of(&metadata.schema, &snapshot.of);
             if let Err(error) = self.context.store.checkpoint(&snapshot.name, &tables) {
-                // Whoever asked for the snapshot learns that this part is missing.
-                tracing::error!(name = snapshot.name, "no snapshot of this node's data: {error}");
+                // The checkpoint is not announced, so the node that requested the snapshot reports it as missing.
+                tracing::error!(name = snapshot.name, "cannot take this node's checkpoint for a snapshot: {error}");
                 continue;
             }
             if !tables.is_empty() {
                 self.has_wide_parts.store(true, Ordering::Relaxed);
             }
-            if !self.has_wide_parts() {
+            if !self.has_untrimmed_checkpoints() {
                 cluster.publish_snapshot(snapshot.position);
             }
         }
     }
 
-    /// Whether there may be parts that have more tables than they are to have. They change soon.
-    pub fn has_wide_parts(&self) -> bool {
+    /// Whether some checkpoint may still contain tables that its snapshot does not cover. The files of such a
+    /// checkpoint are about to change.
+    pub fn has_untrimmed_checkpoints(&self) -> bool {
         self.has_wide_parts.load(Ordering::Relaxed)
     }
 
-    /// Removes the tables that parts are not to have, and then tells that they are there. Takes a while, without holding up the
-    /// log.
+    /// Former name of [`EpochLog::has_untrimmed_checkpoints`].
+    #[doc(hidden)]
+    pub fn has_wide_parts(&self) -> bool {
+        self.has_untrimmed_checkpoints()
+    }
+
+    /// Removes from each checkpoint the tables that its snapshot does not cover, and then announces the newest
+    /// checkpoint by gossip. Trimming takes a while, so it runs without the lock on the epoch log.
     ///
     /// # Errors
     /// If the disk fails.
-    pub fn narrow_parts(&self) -> Result<(), StoreError> {
+    pub fn trim_checkpoints(&self) -> Result<(), StoreError> {
         let store = &self.context.store;
-        while self.has_wide_parts() {
+        while self.has_untrimmed_checkpoints() {
             let next = {
-                // With the log locked none of that name is taken anew meanwhile.
+                // While the epoch log is locked, no new checkpoint of the same name can be taken.
                 let mut cluster = self.cluster.lock();
-                let next = store.next_wide_checkpoint()?;
+                let next = store.next_untrimmed_checkpoint()?;
                 if next.is_none() {
                     self.has_wide_parts.store(false, Ordering::Relaxed);
                     let kept = store.checkpoints()?;
@@ -56,15 +67,21 @@ impl EpochLog {
                 next
             };
             if let Some((name, tables)) = next
-                && let Err(error) = store.narrow_checkpoint(&name, &tables)
+                && let Err(error) = store.trim_checkpoint(&name, &tables)
             {
-                tracing::warn!(name, "this part of a snapshot has all tables, as they cannot be removed: {error}");
+                tracing::warn!(name, "cannot trim this checkpoint, so it keeps all tables: {error}");
             }
         }
         Ok(())
     }
 
-    /// Deletes this node's part of snapshots that were dropped.
+    /// Former name of [`EpochLog::trim_checkpoints`].
+    #[doc(hidden)]
+    pub fn narrow_parts(&self) -> Result<(), StoreError> {
+        self.trim_checkpoints()
+    }
+
+    /// Deletes this node's checkpoints of snapshots that were dropped.
     ///
     /// # Errors
     /// If the disk fails.
