@@ -107,7 +107,13 @@ impl Placement {
             walk.collect(start, &mut placement.replicas);
             placement.ends.push(end);
             placement.offsets.push(u32::try_from(placement.replicas.len()).unwrap_or(u32::MAX));
+            debug_assert!(is_distinct(placement.of_range(start)), "no member is a replica of a range twice");
+            debug_assert!(
+                placement.of_range(start).len() <= strategy.replication_factor() as usize,
+                "a range has no more replicas than the replication factor"
+            );
         }
+        debug_assert!(placement.ends.is_sorted_by(|a, b| a < b), "tokens are sorted, and each has one owner");
         placement
     }
 
@@ -169,6 +175,11 @@ impl Placement {
         let start = position.checked_sub(1).and_then(|i| self.offsets.get(i)).map_or(0, |&offset| offset as usize);
         self.replicas.get(start..end).unwrap_or_default()
     }
+}
+
+/// Whether no member is listed twice.
+fn is_distinct(members: &[u16]) -> bool {
+    members.iter().enumerate().all(|(place, member)| !members[..place].contains(member))
 }
 
 /// Whether two lists without duplicates have the same elements.

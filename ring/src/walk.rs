@@ -139,8 +139,9 @@ impl<'a> Walk<'a> {
     /// Continues from a position by lookups instead of steps.
     fn jump(&mut self, mut from: usize, replicas: &mut Vec<u16>) {
         while self.missing > 0 {
-            let Some(next) = self.next_useful(from) else { return };
-            self.offer(self.ring[next].1, replicas);
+            let next = self.next_useful(from).expect("a quota wants no more replicas than its members can provide");
+            let is_added = self.offer(self.ring[next].1, replicas);
+            debug_assert!(is_added, "the lookup finds only suitable members");
             from = next;
         }
     }

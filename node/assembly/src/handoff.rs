@@ -246,6 +246,8 @@ impl HintedHandoff {
                     let operation = OperationId::new(SHARD as u8, state.next_sequence);
                     state.next_sequence += 1;
                     let sent = SentHint { target, number: hint.number, sent_us: now_us, awaited: hosts.clone() };
+                    debug_assert!(!hosts.is_empty(), "a hint is sent to at least one replica");
+                    debug_assert!(!state.sent.contains_key(&operation), "each hint in flight has its own operation id");
                     state.sent.insert(operation, sent);
                     sends.push((operation, hosts, fence, hint.mutation));
                 }

@@ -247,14 +247,15 @@ impl EpochLog {
         result
     }
 
-    /// Does to the data what new entries want, before anybody sees them adopted: no write that follows from them arrives
-    /// before that.
+    /// Applies the effects of new entries to the stored data. This happens before other nodes learn that the entries
+    /// are adopted, so that no write that follows from an entry arrives earlier.
     fn prepare_data(&self, cluster: &mut Cluster) {
         let Some(metadata) = cluster.metadata().cloned() else { return };
         let known = *self.prepared_to.lock();
         if metadata.position == known {
             return;
         }
+        debug_assert!(metadata.position > known, "data is prepared for entries in the order of the log");
         self.keep_snapshots(cluster, &metadata, known);
         self.clear_new_ranges(cluster.host_id(), &metadata, known);
     }
@@ -333,6 +334,12 @@ impl EpochLog {
         let previous = context.view();
         match View::build(cluster, previous.as_ref()) {
             Ok(Some(view)) => {
+                debug_assert!(
+                    previous
+                        .as_ref()
+                        .is_none_or(|old| old.is_expected || old.metadata.position <= view.metadata.position),
+                    "a view is never replaced by a view of an earlier entry"
+                );
                 let tables: Vec<TableRef> = view.user_tables().map(|t| t.table).collect();
                 context.store.set_tables(&tables, view.metadata.schema.next_table_id);
                 let view = Arc::new(view);

@@ -56,6 +56,17 @@ impl Acceptor {
         };
         let before = acceptance.clone();
         let reply = act(&mut acceptance);
+        debug_assert!(acceptance.promised >= before.promised, "a promise never goes back");
+        debug_assert!(
+            !matches!(reply, AcceptorReply::Accepted)
+                || acceptance.accepted.as_ref().map(|(ballot, _)| *ballot) == acceptance.promised
+                || is_planted(Bug::AcceptLowerBallot),
+            "an entry is accepted only with the highest promised ballot"
+        );
+        debug_assert!(
+            !matches!(reply, AcceptorReply::Refused(_)) || acceptance.promised == before.promised,
+            "a refusal promises nothing"
+        );
         if acceptance != before {
             let format = members.metadata().map_or(FormatVersion::OLDEST, |metadata| metadata.format_version);
             let records = match journal::acceptance(format, position, &acceptance) {

@@ -24,14 +24,12 @@ impl Metadata {
     /// # Errors
     /// If the entry is not the next one or contradicts the metadata; this never happens to a decided entry.
     pub fn apply(&self, entry: &Entry) -> Result<Metadata, NotApplicable> {
-        let is_next = match &entry.change {
-            Change::Recovered { .. } => {
-                entry.position.generation > self.position.generation
-                    && entry.position.epoch == self.position.epoch.saturating_add(1)
-            }
-            _ => entry.position == self.position.next(),
+        let has_generation = match &entry.change {
+            Change::Recovered { .. } => entry.position.generation > self.position.generation,
+            _ => entry.position.generation == self.position.generation,
         };
-        if !is_next {
+        // No entry follows the highest epoch, which a malformed snapshot can contain.
+        if !has_generation || self.position.epoch.checked_add(1) != Some(entry.position.epoch) {
             return Err(NotApplicable::Position { entry: entry.position, have: self.position });
         }
         let mut next = self.draft(entry.position, &entry.change)?;
@@ -44,6 +42,11 @@ impl Metadata {
         let ended = if let Change::RangesMoved(ranges) = &entry.change { ranges } else { &none };
         next.plan_movements(self, ended).map_err(inconsistent)?;
         next.note_ownership(self, entry.position)?;
+        // A snapshot from a peer or from the disk may be malformed. Then the next metadata may be malformed too.
+        if cfg!(debug_assertions) && self.broken_invariant().is_none() {
+            debug_assert_eq!(next.broken_invariant(), None, "entry {} breaks an invariant", entry.position);
+            debug_assert!(next.has_steps_in_order(self, &entry.change), "movements go through their steps in order");
+        }
         Ok(next)
     }
 
@@ -271,7 +274,7 @@ impl Metadata {
         let (old, new) = (before.topology().map_err(inconsistent)?, self.topology().map_err(inconsistent)?);
         let mut histories: BTreeMap<String, RangeHistory> = BTreeMap::new();
         for name in changed {
-            let Some(keyspace) = self.schema.keyspaces.get(&name) else { continue };
+            let keyspace = &self.schema.keyspaces[&name];
             let history = match (before.schema.keyspaces.get(&name), before.ownership.get(&name)) {
                 (Some(was), Some(history)) => {
                     let from = before.range_replicas(&old, &name, &was.replication);

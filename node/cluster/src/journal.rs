@@ -170,6 +170,11 @@ impl Journal {
     /// # Errors
     /// If a record would exceed the size limit.
     pub fn append(&mut self, entry: Arc<Entry>, metadata: &Metadata) -> Result<Records, FormatError> {
+        debug_assert_eq!(entry.position, metadata.position, "the metadata is the result of the appended entry");
+        debug_assert!(
+            self.entries.back().is_none_or(|(last, _)| last.position <= entry.position),
+            "positions in the journal never go back"
+        );
         let bytes = record::encode(metadata.format_version, &*entry)?;
         let mut records = vec![(entry_key(entry.position), Some(bytes.clone()))];
         self.keep(entry.clone(), bytes.len(), true);
@@ -183,10 +188,16 @@ impl Journal {
         while self.entries.len() > self.since_snapshot.max(1)
             && (self.entries.len() > ENTRIES_MAX || self.bytes > BYTES_MAX)
         {
-            let Some((oldest, size_bytes)) = self.entries.pop_front() else { break };
+            let (oldest, size_bytes) = self.entries.pop_front().expect("the journal has more than one entry");
             self.bytes -= size_bytes;
             records.push((entry_key(oldest.position), None));
         }
+        debug_assert!(self.entries.len() >= self.since_snapshot, "all entries after the snapshot are kept");
+        debug_assert_eq!(
+            self.bytes,
+            self.entries.iter().map(|(_, size)| size).sum::<usize>(),
+            "every entry is counted once"
+        );
         Ok(records)
     }
 

@@ -14,6 +14,7 @@ mod change;
 mod config;
 mod deciders;
 mod entry;
+mod invariants;
 mod join;
 pub mod journal;
 mod log;

@@ -46,6 +46,7 @@ impl LocalLog {
                 return None;
             }
         };
+        debug_assert_eq!(next.epoch() - 1, metadata.epoch(), "entries are adopted in order, without gaps");
         let entry = Arc::new(entry);
         let records = self.journal.append(entry.clone(), &next);
         let is_forgotten = is_planted(Bug::ForgetEntry) && entry.id.proposer != self.members.host_id();
@@ -88,7 +89,7 @@ impl LocalLog {
 
     /// Sends a decided entry to all nodes, including those that it removes.
     pub fn publish(&mut self, entry: &Entry, before: &Metadata) {
-        let Some(metadata) = self.members.metadata().cloned() else { return };
+        let metadata = self.members.metadata().cloned().expect("a node that has decided an entry has metadata");
         let own = self.members.host_id();
         let all: BTreeSet<HostId> = metadata.admitted().chain(before.admitted()).map(|member| member.host_id).collect();
         for host in all.into_iter().filter(|host| *host != own) {
@@ -135,6 +136,7 @@ impl LocalLog {
 
     /// This node's own answer to `Prepare`; `None` if it is not a decider.
     pub fn promise(&mut self, position: LogPosition, ballot: Ballot) -> Option<AcceptorReply<Entry>> {
+        debug_assert_eq!(position, self.members.position().next(), "a voter promises only for its next entry");
         self.acceptor.decide(&mut self.members, position, |acceptance| acceptance.on_prepare(ballot))
     }
 

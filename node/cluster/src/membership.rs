@@ -141,6 +141,11 @@ impl Membership {
 
     /// Makes `metadata` the newest one. Returns the one before it.
     pub fn install(&mut self, now_ms: u64, metadata: Arc<Metadata>) -> Option<Arc<Metadata>> {
+        if let Some(before) = &self.metadata {
+            debug_assert!(metadata.position > before.position, "a node's position in the log only advances");
+            debug_assert!(metadata.continues(before.position), "new metadata continues this node's log");
+            debug_assert_eq!(metadata.cluster_id, before.cluster_id, "a node never changes its cluster");
+        }
         let admitted: Vec<HostId> = metadata.admitted().map(|member| member.host_id).collect();
         self.gossiper.set_members(now_ms, &admitted);
         let position = metadata.position.to_bytes().to_vec();

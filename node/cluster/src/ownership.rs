@@ -85,6 +85,7 @@ impl RangeHistory {
     }
 
     fn push(&mut self, end: Token, position: LogPosition) {
+        debug_assert!(self.runs.last().is_none_or(|(last, _)| *last < end), "ranges are added in token order");
         match self.runs.last_mut() {
             Some(last) if last.1 == position => last.0 = end,
             _ => self.runs.push((end, position)),

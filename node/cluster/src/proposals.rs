@@ -151,8 +151,10 @@ impl Proposals {
 
     /// Begins an attempt to get a change decided.
     fn propose(&mut self, log: &mut LocalLog, now_ms: u64, mut pending: PendingChange) {
-        let Some(metadata) = log.members.metadata().cloned() else { return };
+        let metadata = log.members.metadata().cloned().expect("a change starts only once the node has metadata");
+        debug_assert!(self.open.is_none(), "a node proposes one change at a time");
         if pending.entry.is_none() {
+            debug_assert!(!pending.is_exposed, "an entry that may still be decided is not computed again");
             match self.make_entry(&log.members, &metadata, &pending.request) {
                 Ok(Some(entry)) => pending.entry = Some(entry),
                 Ok(None) => return report(&mut log.members, pending.requester, Ok(metadata)),
@@ -181,7 +183,9 @@ impl Proposals {
             let error = pending.given_up(&log.members);
             return report(&mut log.members, pending.requester, Err(error));
         };
-        let Some(entry) = pending.entry.clone() else { return };
+        let entry = pending.entry.as_ref().expect("the entry was computed above");
+        debug_assert_eq!(entry.position, metadata.position.next(), "an entry is proposed only at the next position");
+        debug_assert!(ballot.round > self.round, "a node never uses a ballot twice");
         self.round = ballot.round;
         let attempt = Attempt {
             position: entry.position,
@@ -275,14 +279,20 @@ impl Proposals {
         match attempt.proposer.on_answer(from, ballot, reply) {
             Step::Wait => {}
             Step::Promised => {
-                let Some(own) = pending.entry.clone() else { return };
-                let Some(entry) = attempt.proposer.propose(|| own) else { return };
-                pending.is_exposed |= pending.entry.as_ref().is_some_and(|own| own.id == entry.id);
+                let own = pending.entry.as_ref().expect("a change has an entry during an attempt");
+                let entry = attempt.proposer.propose(|| own.clone()).expect("a majority has just promised");
+                pending.is_exposed |= own.id == entry.id;
                 attempt.accepting = Some(entry);
                 attempt.unanswered = attempt.proposer.acceptors().clone();
                 self.ask(log, now_ms);
             }
-            Step::Chosen(entry) => self.on_chosen(log, now_ms, entry),
+            Step::Chosen(entry) => {
+                debug_assert!(
+                    attempt.accepting.as_ref().is_some_and(|sent| sent.id == entry.id),
+                    "the decided entry is the entry that the voters were asked to accept"
+                );
+                self.on_chosen(log, now_ms, entry);
+            }
             Step::Outbid(other) => {
                 self.round = self.round.max(other.round);
                 self.back_off(now_ms, random);
@@ -291,7 +301,7 @@ impl Proposals {
     }
 
     fn on_chosen(&mut self, log: &mut LocalLog, now_ms: u64, entry: Entry) {
-        let Some(before) = log.members.metadata().cloned() else { return };
+        let before = log.members.metadata().cloned().expect("a node that proposes has metadata");
         if let Some(learnt) = log.learn(now_ms, entry.clone()) {
             self.note_decided(log, now_ms, &learnt);
         }

@@ -78,7 +78,8 @@ impl LocalLog {
         }
         let failed = |error: &dyn std::fmt::Display| RecoverError::Failed(error.to_string());
         let generation = own.generation.next(random()).ok_or_else(|| failed(&"there are no generations left"))?;
-        let position = LogPosition { generation, epoch: own.epoch + 1 };
+        let epoch = own.epoch.checked_add(1).ok_or_else(|| failed(&"there are no epochs left"))?;
+        let position = LogPosition { generation, epoch };
         let change = Change::Recovered { lost };
         let draft = metadata.draft(position, &change).map_err(|error| failed(&error))?;
         let entry = Entry {
@@ -98,5 +99,58 @@ impl LocalLog {
         self.adopt(now_ms, Arc::new(next), records);
         let others = alive.into_iter().filter(|host| *host != this).collect();
         Ok(Recovery { position, before: own, others })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use starling_ring::{Member, Token};
+    use uuid::Uuid;
+
+    use super::*;
+    use crate::{Cluster, ClusterConfig, Identity, Metadata, NotApplicable, StoredLog};
+
+    fn member(number: u8) -> Member {
+        let host = HostId(Uuid::from_u128(number.into()));
+        Member { tokens: vec![Token(number.into())], ..Member::at(host, [10, 0, 0, number].into()) }
+    }
+
+    /// Three voters at the highest epoch, as a malformed snapshot can describe them.
+    fn at_highest_epoch() -> Metadata {
+        let mut metadata = Metadata::found(Uuid::from_u128(7), "c".into(), member(1));
+        metadata.members = (1..=3).map(member).collect();
+        metadata.deciders = metadata.members.iter().map(|member| member.host_id).collect();
+        metadata.position.epoch = u64::MAX;
+        metadata
+    }
+
+    #[test]
+    fn recovery_is_refused_at_the_highest_epoch() {
+        let identity = Identity {
+            member: member(1),
+            generation: 1,
+            cluster_name: "c".into(),
+            num_tokens: 1,
+            seeds: Vec::new(),
+            cluster_id_if_founding: Uuid::nil(),
+            replaces: None,
+        };
+        let stored = StoredLog { metadata: Some(at_highest_epoch()), ..StoredLog::default() };
+        let mut cluster = Cluster::new(ClusterConfig::default(), identity, stored, 0);
+        assert_eq!(cluster.recover(0, &mut || 0), Err(RecoverError::Failed("there are no epochs left".into())));
+    }
+
+    #[test]
+    fn no_entry_follows_the_highest_epoch() {
+        let metadata = at_highest_epoch();
+        let entry = Entry {
+            position: metadata.position.next(),
+            id: EntryId { proposer: member(1).host_id, life: 1, number: 1 },
+            proposed_at_ms: 0,
+            summary: String::new(),
+            deciders: metadata.deciders.clone(),
+            change: Change::Deciders,
+        };
+        assert!(matches!(metadata.apply(&entry), Err(NotApplicable::Position { .. })));
     }
 }

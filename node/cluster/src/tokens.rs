@@ -96,8 +96,8 @@ impl Metadata {
         nodes.push(Member { tokens, ..member.clone() });
         let weights = weights.into_iter().chain([(member.host_id, num_tokens)]).collect();
         balance_tokens_by_weight(&mut nodes, &weights, &self.balanced_strategies(&member.datacenter));
-        let mut tokens = nodes.pop().map(|member| member.tokens).unwrap_or_default();
-        // Those of leaving members stay free, as these may stay after all.
+        let mut tokens = nodes.pop().expect("the joining node was added last").tokens;
+        // The tokens of leaving members are not given away, because these members may stay after all.
         let mut taken: BTreeSet<Token> = self.members.iter().flat_map(|member| member.tokens.iter().copied()).collect();
         taken.extend(nodes.iter().flat_map(|node| node.tokens.iter().copied()));
         for token in &mut tokens {
@@ -106,6 +106,7 @@ impl Metadata {
             }
         }
         tokens.sort_unstable();
+        debug_assert!(tokens.is_sorted_by(|a, b| a < b), "a joining node gets no token twice");
         tokens
     }
 

@@ -2,7 +2,7 @@
 //! and among the new ones (a joint quorum, as in Raft's membership changes).
 
 use starling_planted::{Bug, is_planted};
-use starling_ring::{Requirement, Tally};
+use starling_ring::{ConsistencyLevel, Requirement, Tally};
 
 use super::replicas::{Replica, ReplicaPart};
 
@@ -30,6 +30,16 @@ impl JointTally {
         }
     }
 
+    /// Whether every tally in which the replica counts still waits for an answer. Always true at ANY, where a replica
+    /// may acknowledge a write after it has failed.
+    fn expects_answer(&self, replica: &Replica) -> bool {
+        let expects = |tally: &Tally| tally.outstanding() > 0 || !tally.requirement().counts(replica.datacenter);
+        let in_old = replica.part == ReplicaPart::Comes || expects(&self.old);
+        let in_new = replica.part == ReplicaPart::Leaves || self.new.as_deref().is_none_or(expects);
+        let is_any = self.old.requirement().level() == ConsistencyLevel::Any;
+        (in_old && in_new) || is_any || is_planted(Bug::CountTwice)
+    }
+
     /// A replica was contacted.
     pub fn contacted(&mut self, replica: &Replica) {
         self.update(replica, Tally::contacted);
@@ -37,11 +47,13 @@ impl JointTally {
 
     /// A contacted replica has succeeded.
     pub fn succeeded(&mut self, replica: &Replica) {
+        debug_assert!(self.expects_answer(replica), "more replicas have answered than were contacted");
         self.update(replica, Tally::succeeded);
     }
 
     /// A contacted replica has failed. Returns whether its answer would have counted.
     pub fn failed(&mut self, replica: &Replica) -> bool {
+        debug_assert!(self.expects_answer(replica), "more replicas have answered than were contacted");
         let before = self.failures();
         self.update(replica, Tally::failed);
         self.failures() > before

@@ -363,6 +363,12 @@ impl ReadCoordination {
             let hopeless = !self.tally.can_still_be_met() || !self.may_get_data();
             return hopeless.then(|| Err(errors::read_failure(self.tally.unmet(), &self.failures, has_data)));
         }
+        debug_assert!(
+            self.contacts.iter().filter(|c| matches!(c.state, ContactState::Replied(_))).count()
+                >= self.requirement.required() as usize
+                || is_planted(Bug::QuorumOfNewOnly),
+            "a read goes on only after as many replicas have answered as its consistency level requires"
+        );
         if matches!(self.round, Round::First) {
             if let Some(result) = self.agreed() {
                 return Some(Ok(result));
@@ -414,7 +420,7 @@ impl ReadCoordination {
         match std::mem::replace(&mut self.contacts[place].state, ContactState::Failed) {
             ContactState::Replied(Received::Data(result)) => Some(result),
             ContactState::Replied(Received::LiveData(live)) => Some(live.result),
-            _ => None,
+            _ => unreachable!("the replica at this place has sent data"),
         }
     }
 
@@ -473,6 +479,7 @@ impl ReadCoordination {
             }
             lagging.push(Lagging { replica, left, is_spare: false });
         }
+        debug_assert!(lacking.is_empty(), "only replicas that have sent data are found to lack some");
         if !self.repairs || is_planted(Bug::NoReadRepair) {
             orders.clear();
             return Some(Ok(reconciled.result));
@@ -549,7 +556,7 @@ impl ReadCoordination {
             ContactState::Behind { again_ms } => Some(again_ms),
             _ => None,
         });
-        behind.chain(self.speculate_ms).chain([self.deadline_ms]).min().unwrap_or(self.deadline_ms)
+        behind.chain(self.speculate_ms).fold(self.deadline_ms, u64::min)
     }
 
     /// Handles timeouts and due retries. `Some`: the read has timed out.

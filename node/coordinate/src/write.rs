@@ -248,7 +248,12 @@ impl WriteCoordination {
 
     /// Whether the write has met its level and the hints for dead replicas are stored, or were waited for long enough.
     fn is_done(&self, now_ms: u64) -> bool {
-        self.unmet == 0 && (self.unkept == 0 || now_ms >= self.hints_until_ms)
+        let is_done = self.unmet == 0 && (self.unkept == 0 || now_ms >= self.hints_until_ms);
+        debug_assert!(
+            !is_done || self.legs.iter().all(|leg| leg.tally.is_met() && leg.has_enough_answers()),
+            "a write succeeds only after each mutation has met its consistency level"
+        );
+        is_done
     }
 
     /// The mutations, type and deadline of a write that has to restart with other replicas. Some replicas may apply a
@@ -374,8 +379,23 @@ impl Leg {
         self.parts.is_hinted && self.parts.requirement.level() == ConsistencyLevel::Any
     }
 
+    /// Cross-checks the tally: whether at least as many different replicas have answered as the level requires.
+    fn has_enough_answers(&self) -> bool {
+        let answered = self.states.iter().filter(|state| **state == ReplicaState::Answered).count();
+        answered >= self.parts.requirement.required() as usize
+            || self.is_met_by_hints()
+            || is_planted(Bug::CountTwice)
+            || is_planted(Bug::QuorumOfNewOnly)
+    }
+
     /// Records the answer of a replica that was asked.
     fn note(&mut self, place: usize, now_ms: u64, answer: &ReplicaResponse, again_ms: &mut u64) {
+        debug_assert!(
+            matches!(self.states[place], ReplicaState::Asked | ReplicaState::AgainAt(_))
+                || self.is_met_by_hints()
+                || is_planted(Bug::CountTwice),
+            "no replica is counted twice"
+        );
         let replica = self.parts.replicas[place];
         let reason = match answer {
             ReplicaResponse::Applied => {

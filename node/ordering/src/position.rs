@@ -63,10 +63,8 @@ impl LogPosition {
 
     /// Decodes the result of [`LogPosition::to_bytes`]; `None` for anything else.
     pub fn from_bytes(bytes: &[u8]) -> Option<LogPosition> {
-        let bytes: [u8; 16] = bytes.try_into().ok()?;
-        let (generation, epoch) = bytes.split_at(8);
-        let number = |half: &[u8]| half.try_into().ok().map(u64::from_be_bytes);
-        Some(LogPosition { generation: Generation(number(generation)?), epoch: number(epoch)? })
+        let number = u128::from_be_bytes(bytes.try_into().ok()?);
+        Some(LogPosition { generation: Generation((number >> 64) as u64), epoch: number as u64 })
     }
 }
 

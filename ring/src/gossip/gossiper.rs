@@ -100,7 +100,7 @@ impl Gossiper {
                 peer
             }));
         }
-        self.own = self.position(own).unwrap_or(0);
+        self.own = self.position(own).expect("this member was added to the list above");
         self.cursor = self.own;
         let mut hot: Vec<usize> = (0..self.peers.len()).filter(|&i| self.peers[i].hot_until >= self.round).collect();
         hot.sort_by_key(|&i| self.peers[i].hot_until);

@@ -70,6 +70,7 @@ impl EndpointState {
     /// reached.
     pub(super) fn set(&mut self, key: StateKey, versioned: VersionedValue, max_keys: usize) -> bool {
         let version = versioned.version;
+        debug_assert!(version > self.version, "the version of a member's state only advances");
         match self.values.binary_search_by_key(&key, |(key, _)| *key) {
             Ok(found) => self.values[found].1 = versioned,
             Err(_) if self.values.len() >= max_keys => return false,

@@ -97,7 +97,7 @@ impl Coordinator {
             }
         }
         let now_ms = context.now().us / 1_000;
-        let local_datacenter = view.topology().datacenter_of(view.local_index).unwrap_or(u16::MAX);
+        let local_datacenter = view.topology().datacenter_of(view.local_index).expect("a view has its own node");
         let mut orders = Vec::new();
         let started =
             WriteCoordination::start(anew, kind, context.local, local_datacenter, now_ms, deadline_ms, &mut orders);

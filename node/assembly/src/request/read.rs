@@ -108,9 +108,8 @@ impl ReadRun {
             let (topology, replicas) = (view.topology(), ranges.read().replicas(token));
             return plan_read(topology, replicas, view.local_index, &self.requirement, latencies, spread, &is_alive);
         };
-        // The level fits, as it does with the old replication.
         let new = requirement_for(view, &movement.to.replication, self.requirement.level());
-        let new = new.unwrap_or_else(|_| self.requirement.clone());
+        let new = new.expect("whether a read may use a consistency level does not depend on the replication");
         plan_joint_read(written_replicas(liveness, ranges, token), &self.requirement, new)
     }
 

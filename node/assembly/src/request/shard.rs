@@ -141,6 +141,7 @@ impl Shard {
         let id = OperationId::new(self.index, self.next_sequence);
         self.next_sequence += 1;
         let deadline_ms = operation.next_deadline_ms();
+        debug_assert!(!self.is_open(id), "each operation in flight has its own id");
         self.operations.insert(id.0, Slot { operation, look_at_ms: u64::MAX });
         self.set_timer(id.0, 0);
         (id, deadline_ms)
@@ -208,7 +209,7 @@ impl Shard {
         orders: &mut Vec<Order>,
     ) -> Option<Ended> {
         let Slot { operation: InFlight::Write(mut write, run), look_at_ms } = self.operations.remove(&id)? else {
-            return None;
+            unreachable!("only a write ends with the outcome of a write");
         };
         let size_bytes = write.size_bytes();
         let has_room = self.settling_bytes + size_bytes <= SETTLING_BYTES_MAX;
@@ -227,6 +228,8 @@ impl Shard {
         if let Some(Slot { operation: InFlight::Settling(mut write), .. }) = self.operations.remove(&id) {
             self.settling_bytes -= write.size_bytes();
             self.settling -= 1;
+            debug_assert!(self.settling <= self.operations.len(), "every settling write is registered");
+            debug_assert!(self.settling > 0 || self.settling_bytes == 0, "a write gives back the memory that it took");
             write.keep_missed(orders);
         }
     }
@@ -237,7 +240,7 @@ impl Shard {
                 run.note(&read);
                 Some(Ended::Read(run, outcome))
             }
-            InFlight::Write(..) | InFlight::Settling(_) => None,
+            InFlight::Write(..) | InFlight::Settling(_) => unreachable!("only a read ends with the outcome of a read"),
         }
     }
 

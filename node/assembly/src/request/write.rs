@@ -68,7 +68,7 @@ impl Coordinator {
         call.count_arrival(context, locality(context.local, &legs));
         let now_ms = now_us / 1_000;
         let deadline_ms = now_ms + context.config.settings.write_request_timeout.ms;
-        let local_datacenter = view.topology().datacenter_of(view.local_index).unwrap_or(u16::MAX);
+        let local_datacenter = view.topology().datacenter_of(view.local_index).expect("a view has its own node");
         let mut orders = Vec::new();
         let write = match WriteCoordination::start(
             legs,

@@ -90,6 +90,7 @@ impl<V: Clone> Proposer<V> {
                 if promises.len() < majority {
                     return Step::Wait;
                 }
+                debug_assert_eq!(promises.len(), majority, "phase 1 ends with the promise that completes the majority");
                 let last = promises.values().flatten().max_by_key(|(ballot, _)| *ballot);
                 let last = last.filter(|_| !is_planted(Bug::IgnoreAccepted));
                 self.phase = Phase::Promised { bound: last.map(|(_, value)| value.clone()) };
@@ -100,6 +101,8 @@ impl<V: Clone> Proposer<V> {
                 if accepted_by.len() < majority {
                     return Step::Wait;
                 }
+                debug_assert_eq!(accepted_by.len(), majority, "phase 2 ends with the vote that completes the majority");
+                debug_assert!(accepted_by.is_subset(&self.acceptors), "only the votes of acceptors count");
                 let value = value.clone();
                 self.phase = Phase::Ended;
                 Step::Chosen(value)

@@ -104,6 +104,7 @@ impl PeerClocks {
         {
             self.samples.remove(&oldest);
         }
+        debug_assert!(self.samples.len() <= SAMPLES_MAX, "the number of clock samples is bounded");
         true
     }
 
