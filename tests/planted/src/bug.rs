@@ -80,6 +80,8 @@ bugs! {
     AcceptSkew = "accept-skew", Data, Interleaving, "last write wins under clock skew";
     /// A node that starts again does not heed what its clock had come to.
     ClockRestartsInPast = "clock-restarts-in-past", Data, Crash, "last write wins under clock skew";
+    /// A received timestamp's lead is subtracted from the allowed skew, which overflows when a clock is minutes off.
+    SkewMarginOverflows = "skew-margin-overflows", Data, Interleaving, "integer overflow under clock skew";
 
     /// A replica acknowledges a write before it has applied it.
     AcknowledgeBeforeApplying = "acknowledge-before-applying", Data, Crash, "acknowledged, not done";
@@ -161,4 +163,11 @@ bugs! {
     QuorumOfNewOnly = "quorum-of-new-only", Data, Interleaving, "the effective level falls while a replica is pending";
     /// A write from before a TRUNCATE goes into the table after it.
     LateWriteAfterTruncate = "late-write-after-truncate", Data, Interleaving, "TRUNCATE races with writes";
+}
+
+impl Bug {
+    /// Whether the bug is an integer overflow. An overflow check finds such a bug; an oracle must find every other bug.
+    pub const fn is_overflow(self) -> bool {
+        matches!(self, Bug::SkewMarginOverflows)
+    }
 }

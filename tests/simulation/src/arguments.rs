@@ -5,7 +5,7 @@ use std::ops::Range;
 use clap::{Parser, ValueEnum};
 use starling_planted::{Bug, CAN_BE_PLANTED, Scenario as Ground};
 use starling_simulation::log::LogWorld;
-use starling_simulation::{Report, RunOptions, World};
+use starling_simulation::{Report, RunOptions, World, has_overflow_checks};
 
 /// Runs simulated clusters and checks what their clients saw.
 #[derive(Parser)]
@@ -98,6 +98,12 @@ pub fn scenario_of(bug: Bug) -> Scenario {
     }
 }
 
+/// Why this build cannot find a planted bug; `None` if it can.
+pub fn why_left_out(bug: Bug) -> Option<&'static str> {
+    (bug.is_overflow() && !has_overflow_checks())
+        .then_some("it is an integer overflow, and this build has no overflow checks; build without --release")
+}
+
 impl Arguments {
     /// The seeds to run; one seed unless a range is given.
     pub fn seeds(&self) -> Range<u64> {
@@ -130,7 +136,8 @@ impl Arguments {
                 let scenario = if is_log { "data" } else { "log" };
                 Some(format!("{} is a bug of the scenario `{scenario}`", bug.name()))
             }
-            _ => None,
+            Some(bug) => why_left_out(bug).map(|why| format!("{} cannot be planted: {why}", bug.name())),
+            None => None,
         }
     }
 

@@ -20,6 +20,7 @@ mod moved_ranges;
 mod nemesis;
 mod network;
 mod oracle;
+mod panics;
 mod platform;
 mod random;
 mod read_your_writes;
@@ -31,5 +32,6 @@ mod violations;
 mod wide;
 mod world;
 
+pub use panics::has_overflow_checks;
 pub use strike::{Role, Strike};
 pub use world::{Report, RunOptions, World};

@@ -3,37 +3,51 @@
 use std::process::ExitCode;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use parking_lot::Mutex;
 use starling_planted::Bug;
-use starling_simulation::RunOptions;
+use starling_simulation::{Report, RunOptions};
 
-use crate::arguments::{Arguments, scenario_of};
+use crate::arguments::{Arguments, scenario_of, why_left_out};
 
 /// Number of seeds without faults; no bug may show in them.
 const CALM_SEEDS: u64 = 20;
 
-/// Prints a line for each bug. Fails if a bug is not found, or shows without any fault.
+/// Prints a line for each bug. Fails if a bug is not found, or shows without any fault. A panic does not count as
+/// finding a bug, unless the bug is an overflow.
 pub fn find_all(arguments: &Arguments) -> ExitCode {
     let seeds = arguments.many_seeds();
-    let (mut missed, mut early) = (0, 0);
+    let (mut planted, mut missed, mut early) = (0, 0, 0);
     for &bug in Bug::ALL {
-        let first = first_seed(arguments, bug, false, seeds.start, seeds.end);
+        if let Some(why) = why_left_out(bug) {
+            line!("{}: left out: {why}", bug.name());
+            continue;
+        }
+        planted += 1;
+        let first = first_failure(arguments, bug, false, seeds.start, seeds.end);
         let count = seeds.end - seeds.start;
-        match first {
-            Some(seed) => line!("{}: found after {} seeds", bug.name(), seed - seeds.start + 1),
+        match &first {
+            Some(report) if report.has_found(bug) => {
+                line!("{}: found after {} seeds", bug.name(), report.seed - seeds.start + 1);
+            }
+            Some(report) => {
+                let violations = report.violations.join("; ");
+                line!("{}: NOT FOUND, seed {} fails for another reason: {violations}", bug.name(), report.seed);
+            }
             None => line!("{}: NOT FOUND in {count} seeds", bug.name()),
         }
-        missed += u64::from(first.is_none());
-        if let Some(seed) = first_seed(arguments, bug, true, seeds.start, seeds.start + CALM_SEEDS) {
-            line!("{}: SHOWS WITHOUT FAULTS at seed {seed}", bug.name());
+        missed += u64::from(!first.is_some_and(|report| report.has_found(bug)));
+        if let Some(report) = first_failure(arguments, bug, true, seeds.start, seeds.start + CALM_SEEDS) {
+            line!("{}: SHOWS WITHOUT FAULTS at seed {}", bug.name(), report.seed);
             early += 1;
         }
     }
-    line!("planted: {}, not found: {missed}, without faults: {early}", Bug::ALL.len());
+    line!("planted: {planted}, not found: {missed}, without faults: {early}");
     if missed + early == 0 { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
 
-/// The first seed in which a planted bug causes a violation.
-fn first_seed(arguments: &Arguments, bug: Bug, is_calm: bool, from: u64, to: u64) -> Option<u64> {
+/// The report of the first seed in which a planted bug causes a violation.
+fn first_failure(arguments: &Arguments, bug: Bug, is_calm: bool, from: u64, to: u64) -> Option<Report> {
+    let failures = Mutex::new(Vec::new());
     let (next, found) = (AtomicU64::new(from), AtomicU64::new(u64::MAX));
     std::thread::scope(|scope| {
         for _ in 0..arguments.threads.max(1) {
@@ -44,12 +58,14 @@ fn first_seed(arguments: &Arguments, bug: Bug, is_calm: bool, from: u64, to: u64
                         return;
                     }
                     let options = RunOptions { plant: Some(bug), is_calm, ..RunOptions::default() };
-                    if !arguments.run(scenario_of(bug), seed, options).violations.is_empty() {
+                    let report = arguments.run(scenario_of(bug), seed, options);
+                    if !report.violations.is_empty() {
                         found.fetch_min(seed, Ordering::Relaxed);
+                        failures.lock().push(report);
                     }
                 }
             });
         }
     });
-    Some(found.into_inner()).filter(|seed| *seed != u64::MAX)
+    failures.into_inner().into_iter().min_by_key(|report| report.seed)
 }

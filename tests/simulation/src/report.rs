@@ -16,6 +16,7 @@ pub fn print_seed(arguments: &Arguments, report: &Report) {
         let line = serde_json::json!({
             "seed": report.seed,
             "violations": report.violations,
+            "panic": report.panic,
             "simulated_s": report.simulated_us as f64 / 1e6,
             "operations": report.operations,
             "acknowledged": report.acknowledged,

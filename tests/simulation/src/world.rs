@@ -18,6 +18,7 @@ use crate::model_clients::with_model_clients;
 use crate::moved_ranges::MovedRanges;
 use crate::network::Network;
 use crate::oracle::Oracle;
+use crate::panics;
 use crate::random::Random;
 use crate::shape::Shape;
 use crate::snapshots::SnapshotRun;
@@ -44,6 +45,8 @@ pub struct Report {
     pub seed: u64,
     /// Violated invariants. The run ends at the first.
     pub violations: Vec<String>,
+    /// The place and the message of the panic that ended the run, if any. The panic is also the last of the violations.
+    pub panic: Option<String>,
     /// Simulated time, in microseconds.
     pub simulated_us: u64,
     /// Operations that clients invoked.
@@ -64,6 +67,17 @@ pub struct Report {
     pub trace: u64,
     /// The trace as text, if [`RunOptions::with_lines`] is set.
     pub lines: Vec<String>,
+}
+
+impl Report {
+    /// Whether the run has found a planted bug in the intended way: an overflow by an overflow check, and any other bug
+    /// by an oracle.
+    pub fn has_found(&self, bug: Bug) -> bool {
+        if bug.is_overflow() {
+            return self.panic.as_ref().is_some_and(|panic| panic.contains("with overflow"));
+        }
+        self.violations.len() > usize::from(self.panic.is_some())
+    }
 }
 
 /// Runs anti-entropy until it has nothing to do, for `steps` steps at most.
@@ -250,6 +264,29 @@ impl World {
     pub fn run(mut self, seconds: u64) -> Report {
         self.seconds = seconds;
         plant(self.options.plant);
+        let panic = panics::catch(|| self.run_events());
+        if let Some(panic) = &panic {
+            self.violation(panic.clone());
+        }
+        Report {
+            seed: self.seed,
+            violations: self.oracle.violations.all().to_vec(),
+            panic,
+            simulated_us: self.now(),
+            operations_begun: self.operations_begun,
+            operations: self.operations,
+            acknowledged: self.acknowledged,
+            reads_in_turn: self.reads_in_turn,
+            faults: self.faults,
+            steps: self.steps,
+            messages: self.messages,
+            trace: self.trace.digest(),
+            lines: self.trace.into_lines(),
+        }
+    }
+
+    /// Starts the nodes, and handles events until the first violation or the end of the final checks.
+    fn run_events(&mut self) {
         for node in 0..self.machines.len() {
             self.after(node as u64 * 5_000, Event::Start { node });
         }
@@ -266,20 +303,6 @@ impl World {
             if self.is_all_read() && self.model_clients_are_done() && self.is_healthy() {
                 break;
             }
-        }
-        Report {
-            seed: self.seed,
-            violations: self.oracle.violations.all().to_vec(),
-            simulated_us: self.now(),
-            operations_begun: self.operations_begun,
-            operations: self.operations,
-            acknowledged: self.acknowledged,
-            reads_in_turn: self.reads_in_turn,
-            faults: self.faults,
-            steps: self.steps,
-            messages: self.messages,
-            trace: self.trace.digest(),
-            lines: self.trace.into_lines(),
         }
     }
 

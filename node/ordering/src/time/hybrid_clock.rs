@@ -77,7 +77,13 @@ impl HybridClock {
             (next <= ceiling && next - wall <= self.settings.max_skew_us).then_some(next)
         };
         match self.last.fetch_update(Ordering::Relaxed, Ordering::Relaxed, next) {
-            Ok(last) => Ok(wall.max(last.saturating_add(1))),
+            Ok(last) => {
+                let stamp = wall.max(last.saturating_add(1));
+                debug_assert!(stamp > last, "a timestamp is greater than all earlier timestamps");
+                debug_assert!(stamp <= ceiling, "no timestamp is issued above the stored ceiling");
+                debug_assert!(stamp - wall <= self.settings.max_skew_us, "no timestamp is issued beyond the skew");
+                Ok(stamp)
+            }
             Err(last) => {
                 let by_us = last.saturating_add(1).saturating_sub(wall);
                 Err(if by_us > self.settings.max_skew_us { ClockError::Behind { by_us } } else { ClockError::Ceiling })
@@ -88,7 +94,13 @@ impl HybridClock {
     /// Adopts a received timestamp, so that later ones issued here are greater. Refuses one beyond the allowed skew.
     pub fn observe(&self, wall_us: i64, stamp: Stamp) -> Result<(), ClockError> {
         let by_us = stamp.saturating_sub(wall(wall_us));
-        if by_us > self.settings.max_skew_us && !is_planted(Bug::AcceptSkew) {
+        let is_too_far = if is_planted(Bug::SkewMarginOverflows) {
+            let margin_us = self.settings.max_skew_us - by_us;
+            margin_us == 0
+        } else {
+            by_us > self.settings.max_skew_us
+        };
+        if is_too_far && !is_planted(Bug::AcceptSkew) {
             return Err(ClockError::Ahead { by_us });
         }
         self.last.fetch_max(stamp, Ordering::Relaxed);
@@ -106,8 +118,11 @@ impl HybridClock {
     /// [`HybridClock::raised`].
     pub fn ceiling_due(&self, wall_us: i64) -> Option<Stamp> {
         let latest = self.last().max(wall(wall_us));
-        let is_near = latest.saturating_add(self.settings.ceiling_step_us / 2) > self.ceiling.load(Ordering::Acquire);
-        is_near.then(|| latest.saturating_add(self.settings.ceiling_step_us))
+        let stored = self.ceiling.load(Ordering::Acquire);
+        let is_near = latest.saturating_add(self.settings.ceiling_step_us / 2) > stored;
+        let due = is_near.then(|| latest.saturating_add(self.settings.ceiling_step_us));
+        debug_assert!(due.is_none_or(|due| due > stored), "the stored ceiling never goes back");
+        due
     }
 
     /// Notes that this ceiling is stored.

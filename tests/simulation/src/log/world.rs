@@ -23,6 +23,7 @@ use super::permissions::Officer;
 use super::recovery::Recovery;
 use super::shape::Shape;
 use crate::network::{Network, Weather};
+use crate::panics;
 use crate::random::Random;
 use crate::trace::{MessageSummary, Trace};
 use crate::world::{Report, RunOptions};
@@ -190,18 +191,14 @@ impl LogWorld {
     /// Runs the seed: `seconds` of changes and faults, then recovery and the final checks.
     pub fn run(mut self, seconds: u64) -> Report {
         self.end_us = seconds * 1_000_000;
-        self.begin();
-        while self.oracle.violations.all().is_empty() && self.phase != Phase::Over {
-            let Some(due) = self.queue.pop() else { break };
-            self.now_us = due.at_us;
-            if self.phase == Phase::Faults && self.now_us >= self.end_us {
-                self.begin_healing();
-            }
-            self.handle(due.event);
+        let panic = panics::catch(|| self.run_events());
+        if let Some(panic) = &panic {
+            self.violation(panic.clone());
         }
         Report {
             seed: self.seed,
             violations: self.oracle.violations.all().to_vec(),
+            panic,
             simulated_us: self.now_us,
             operations_begun: self.operations_begun,
             operations: self.operations,
@@ -212,6 +209,19 @@ impl LogWorld {
             messages: self.messages,
             trace: self.trace.digest(),
             lines: self.trace.into_lines(),
+        }
+    }
+
+    /// Starts the nodes, and handles events until the first violation or the end of the final checks.
+    fn run_events(&mut self) {
+        self.begin();
+        while self.oracle.violations.all().is_empty() && self.phase != Phase::Over {
+            let Some(due) = self.queue.pop() else { break };
+            self.now_us = due.at_us;
+            if self.phase == Phase::Faults && self.now_us >= self.end_us {
+                self.begin_healing();
+            }
+            self.handle(due.event);
         }
     }
 

@@ -1,12 +1,12 @@
 //! Every planted bug is found within a number of seeds, and causes no violation without faults. Needs a build that can
-//! plant bugs: `cargo test --release -p starling-simulation --features planted --test planted`.
+//! plant bugs: `cargo test -p starling-simulation --features planted planted::`.
 #![allow(clippy::unwrap_used, clippy::print_stdout)]
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use starling_planted::{Bug, CAN_BE_PLANTED, Needs, Scenario};
 use starling_simulation::log::LogWorld;
-use starling_simulation::{Report, RunOptions, World};
+use starling_simulation::{Report, RunOptions, World, has_overflow_checks};
 
 /// Maximum number of seeds per bug; `starling-simulation --planted` tries 10,000.
 const SEEDS: u64 = 3_000;
@@ -49,42 +49,57 @@ fn run(seed: u64, bug: Bug, is_calm: bool) -> Report {
     }
 }
 
-/// A seed in which a bug is found, searched with two threads. `None`: it was not found.
-fn find(bug: Bug) -> Option<u64> {
-    let known = KNOWN_SEEDS.iter().find(|(known, _)| *known == bug).map(|(_, seed)| *seed);
-    if let Some(seed) = known.filter(|&seed| !run(seed, bug, false).violations.is_empty()) {
-        return Some(seed);
+/// The report of a seed that fails with a bug, searched with two threads. `None`: no seed fails.
+fn find(bug: Bug) -> Option<Report> {
+    let failure = |seed: u64| Some(run(seed, bug, false)).filter(|report| !report.violations.is_empty());
+    let known = KNOWN_SEEDS.iter().find(|(known, _)| *known == bug);
+    if let Some(report) = known.and_then(|(_, seed)| failure(*seed)) {
+        return Some(report);
     }
-    let (next, found) = (AtomicU64::new(0), AtomicU64::new(SEEDS));
+    let next = AtomicU64::new(0);
     let search = || {
-        while found.load(Ordering::Relaxed) == SEEDS {
-            let seed = next.fetch_add(1, Ordering::Relaxed);
-            if seed >= SEEDS {
-                return;
-            }
-            if !run(seed, bug, false).violations.is_empty() {
-                found.fetch_min(seed, Ordering::Relaxed);
-            }
-        }
+        let seeds = std::iter::repeat_with(|| next.fetch_add(1, Ordering::Relaxed));
+        let found = seeds.take_while(|seed| *seed < SEEDS).find_map(failure);
+        // Stops the other thread after its current seed.
+        next.store(SEEDS, Ordering::Relaxed);
+        found
     };
     std::thread::scope(|scope| {
-        scope.spawn(search);
-        search();
-    });
-    Some(found.into_inner()).filter(|&seed| seed < SEEDS)
+        let other = scope.spawn(search);
+        [search(), other.join().unwrap()].into_iter().flatten().min_by_key(|report| report.seed)
+    })
 }
 
-fn check(scenario: Scenario) {
+/// Checks that a seed fails with the bug, and that no seed fails without faults. Returns the failing report.
+fn check_bug(bug: Bug) -> Report {
     const { assert!(CAN_BE_PLANTED) };
-    for &bug in Bug::ALL.iter().filter(|bug| bug.scenario() == scenario) {
-        let found = find(bug);
-        println!("{}: found in seed {found:?}", bug.name());
-        assert!(found.is_some(), "{} was not found in {SEEDS} seeds", bug.name());
-        for seed in 0..3 {
-            let report = run(seed, bug, true);
-            assert!(report.violations.is_empty(), "{}, seed {seed}: {:?}", bug.name(), report.violations);
-        }
+    let Some(found) = find(bug) else { panic!("{} was not found in {SEEDS} seeds", bug.name()) };
+    println!("{}: found in seed {}", bug.name(), found.seed);
+    for seed in 0..3 {
+        let report = run(seed, bug, true);
+        assert!(report.violations.is_empty(), "{}, seed {seed}: {:?}", bug.name(), report.violations);
     }
+    found
+}
+
+/// Checks that an oracle, and not a panic, finds each bug of a scenario.
+fn check(scenario: Scenario) {
+    for &bug in Bug::ALL.iter().filter(|bug| bug.scenario() == scenario && !bug.is_overflow()) {
+        let report = check_bug(bug);
+        assert!(report.has_found(bug), "{}, seed {}: no oracle found it: {:?}", bug.name(), report.seed, report.panic);
+    }
+}
+
+#[test]
+fn an_overflow_is_a_violation_with_its_message_and_place() {
+    assert!(has_overflow_checks(), "this test needs overflow checks: run it without --release");
+    let bug = Bug::SkewMarginOverflows;
+    let report = check_bug(bug);
+    assert!(report.has_found(bug), "seed {}: {:?}", report.seed, report.violations);
+    let violation = report.violations.last().unwrap();
+    assert!(violation.contains("attempt to subtract with overflow"), "{violation}");
+    assert!(violation.contains("hybrid_clock.rs:"), "{violation}");
+    assert_eq!(run(report.seed, bug, false), report, "the seed replays the panic");
 }
 
 #[test]
