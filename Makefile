@@ -15,7 +15,7 @@ export CARGO_TERM_COLOR ?= never
 
 CARGO := cargo
 
-.PHONY: help demo test soak check fmt bench fuzz fuzz-planted build setup-build setup-test deny
+.PHONY: help env demo test soak check fmt bench fuzz fuzz-planted build setup-build setup-test deny
 
 help:
 	@echo 'make demo    build quickly, and start a cluster of three nodes on loopback with a shell'
@@ -24,8 +24,13 @@ help:
 	@echo 'make build   the optimised binary: $(CARGO_TARGET_DIR)/release/starling'
 	@echo 'make check   formatting and lints only'
 	@echo 'make fmt     format the sources'
+	@echo 'make env     the variables for running cargo by hand: eval "$$(make -s env)"'
 	@echo 'make bench   the criterion benches'
 	@echo 'make fuzz    coverage-guided fuzzing, 20 minutes for each target'
+
+env:
+	@printf 'export CARGO_TARGET_DIR=%q BUILD_TOOLS_DIR=%q PATH=%q\n' "$$CARGO_TARGET_DIR" "$$BUILD_TOOLS_DIR" "$$PATH"
+	@.ci/programs env
 
 setup-build:
 	@.ci/setup build
