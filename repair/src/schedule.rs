@@ -1,4 +1,5 @@
-//! Schedules anti-entropy: which table is compared with which replica next.
+//! Schedules repair sessions: decides which table is repaired with which replica next. Times are monotonic
+//! microseconds.
 
 use std::collections::BTreeMap;
 
@@ -17,43 +18,45 @@ pub struct Pair {
 /// Settings of the schedule, in microseconds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ScheduleSettings {
-    /// Interval between two comparisons of a pair. A longer one costs less, as leaves that are written often are hashed
-    /// once per comparison, but finds missed writes later.
+    /// Interval between two sessions of a pair. A longer interval costs less, because a leaf that is written often is
+    /// hashed once per session, but it finds missed writes later.
     pub interval_us: u64,
     /// Delay of the first retry after a failure. It doubles with each failure, up to the interval.
     pub retry_us: u64,
 }
 
 #[derive(Clone, Copy, Debug)]
-struct Turn {
+struct PairSchedule {
+    /// When the next session is due.
     due_us: u64,
-    /// Time of the last request for a comparison: writes up to then must be covered.
+    /// Time of the last request for a session, or 0. The session must cover all writes up to this time.
     asked_us: u64,
-    /// Start of a comparison that found a replica not ready. The retry covers the writes up to then and no later ones,
-    /// so that a replica that hashes for long need not begin again.
+    /// Start of a session that found a replica not ready. The retry covers the writes up to this time and no later
+    /// writes, so that a replica that takes long to hash need not start again.
     as_of_us: Option<u64>,
-    /// The last reason for an early comparison: when it came up, and the deadline.
-    reason: Option<(u64, u64)>,
+    /// The last call of `bring_forward`: its time, and the deadline that it set.
+    early: Option<(u64, u64)>,
+    /// Number of consecutive sessions that did not end in sync.
     failures: u32,
-    /// Start of the last comparison that found both equal. Negative: before this process started.
-    equal_us: Option<i64>,
+    /// Start of the last session that ended in sync. It is negative if that was before this process started.
+    in_sync_us: Option<i64>,
 }
 
-impl Turn {
-    /// Whether a comparison was requested, and none has found both equal since.
+impl PairSchedule {
+    /// Whether a session was requested, and no session that covers the request has ended in sync.
     fn is_awaited(&self) -> bool {
-        self.asked_us > 0 && self.equal_us < Some(self.asked_us as i64)
+        self.asked_us > 0 && self.in_sync_us < Some(self.asked_us as i64)
     }
 }
 
-/// The outcome of a comparison.
+/// The outcome of a repair session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ComparisonOutcome {
-    /// Both replicas are equal.
+    /// The two replicas are in sync.
     Equal,
     /// A replica had not hashed its data in time.
     NotReady,
-    /// It was aborted.
+    /// The session was aborted.
     Failed,
 }
 
@@ -61,102 +64,112 @@ pub enum ComparisonOutcome {
 #[derive(Debug)]
 pub struct ComparisonSchedule {
     settings: ScheduleSettings,
-    turns: BTreeMap<Pair, Turn>,
+    entries: BTreeMap<Pair, PairSchedule>,
 }
 
 impl ComparisonSchedule {
     /// An empty schedule.
     pub fn new(settings: ScheduleSettings) -> Self {
-        ComparisonSchedule { settings, turns: BTreeMap::new() }
+        ComparisonSchedule { settings, entries: BTreeMap::new() }
     }
 
-    /// Sets the pairs. `age_us` tells how long ago a new pair was equal, as far as known; it is due when that exceeds
-    /// the interval.
+    /// Replaces the set of pairs. For a new pair, `age_us` returns how long ago it was last in sync. The pair is due
+    /// when that age reaches the interval, or at once if the age is unknown.
     pub fn set_pairs(&mut self, now_us: u64, pairs: &[Pair], mut age_us: impl FnMut(Pair) -> Option<u64>) {
-        let known = std::mem::take(&mut self.turns);
+        let known = std::mem::take(&mut self.entries);
         for pair in pairs {
-            let turn = known.get(pair).copied().unwrap_or_else(|| {
+            let entry = known.get(pair).copied().unwrap_or_else(|| {
                 let age_us = age_us(*pair);
                 let left_us = age_us.map_or(0, |age_us| self.settings.interval_us.saturating_sub(age_us));
-                let equal_us = age_us.map(|age_us| (now_us as i64).saturating_sub_unsigned(age_us));
-                Turn { due_us: now_us + left_us, asked_us: 0, as_of_us: None, reason: None, failures: 0, equal_us }
+                let in_sync_us = age_us.map(|age_us| (now_us as i64).saturating_sub_unsigned(age_us));
+                PairSchedule {
+                    due_us: now_us + left_us,
+                    asked_us: 0,
+                    as_of_us: None,
+                    early: None,
+                    failures: 0,
+                    in_sync_us,
+                }
             });
-            self.turns.insert(*pair, turn);
+            self.entries.insert(*pair, entry);
         }
     }
 
-    /// The next pair to compare, and the time up to which writes must be covered. Of the pairs that are due, the one
-    /// that has been due longest comes first, then the one that was equal the longest ago. `may` tells whether a pair
-    /// can be compared now; it gets the time for which the pair has been due.
-    pub fn next(&self, now_us: u64, may: impl Fn(&Pair, u64) -> bool) -> Option<(Pair, u64)> {
-        let waits_us = |turn: &Turn| now_us.saturating_sub(if turn.is_awaited() { turn.asked_us } else { turn.due_us });
-        let due = self.turns.iter().filter(|(pair, turn)| turn.due_us <= now_us && may(pair, waits_us(turn)));
-        due.min_by_key(|(_, turn)| (turn.due_us, turn.equal_us)).map(|(pair, turn)| {
-            let fresh_us = turn.due_us.max(turn.asked_us);
-            (*pair, turn.as_of_us.filter(|as_of_us| *as_of_us >= turn.asked_us).unwrap_or(fresh_us))
+    /// The next pair to repair, and the time up to which the session must cover writes. The pair that has been due
+    /// longest comes first; on a tie, the pair that was in sync longest ago. `is_eligible` says whether a pair can be
+    /// repaired now; it also gets the time for which the pair has been waiting.
+    pub fn next(&self, now_us: u64, is_eligible: impl Fn(&Pair, u64) -> bool) -> Option<(Pair, u64)> {
+        let waits_us = |entry: &PairSchedule| {
+            now_us.saturating_sub(if entry.is_awaited() { entry.asked_us } else { entry.due_us })
+        };
+        let due =
+            self.entries.iter().filter(|(pair, entry)| entry.due_us <= now_us && is_eligible(pair, waits_us(entry)));
+        due.min_by_key(|(_, entry)| (entry.due_us, entry.in_sync_us)).map(|(pair, entry)| {
+            let fresh_us = entry.due_us.max(entry.asked_us);
+            (*pair, entry.as_of_us.filter(|as_of_us| *as_of_us >= entry.asked_us).unwrap_or(fresh_us))
         })
     }
 
-    /// Requests a comparison that covers the writes up to `as_of_us`.
+    /// Requests sessions that cover the writes up to `as_of_us`, for the pairs that `which` selects.
     pub fn request(&mut self, now_us: u64, as_of_us: u64, which: impl Fn(&Pair) -> bool) {
         self.request_again(now_us, as_of_us, 0, which);
     }
 
-    /// Repeats a request that may not have arrived here the first time. One from up to `slack_us` before `as_of_us`
-    /// counts as the same. Pairs that were compared since are not compared again.
+    /// Handles a repeated request, whose first copy may have been lost. A known request from up to `slack_us` before
+    /// `as_of_us` counts as that first copy. Pairs that were repaired since then are not repaired again.
     pub fn request_again(&mut self, now_us: u64, as_of_us: u64, slack_us: u64, which: impl Fn(&Pair) -> bool) {
-        for (_, turn) in self.turns.iter_mut().filter(|(pair, _)| which(pair)) {
-            let is_known = turn.asked_us > 0 && turn.asked_us + slack_us >= as_of_us;
-            let as_of_us = if is_known { as_of_us.min(turn.asked_us) } else { as_of_us };
-            if turn.equal_us < Some(as_of_us as i64) {
-                let asked_us = turn.asked_us.max(as_of_us);
-                *turn = Turn { due_us: turn.due_us.min(now_us), asked_us, failures: 0, ..*turn };
+        for (_, entry) in self.entries.iter_mut().filter(|(pair, _)| which(pair)) {
+            let is_known = entry.asked_us > 0 && entry.asked_us + slack_us >= as_of_us;
+            let as_of_us = if is_known { as_of_us.min(entry.asked_us) } else { as_of_us };
+            if entry.in_sync_us < Some(as_of_us as i64) {
+                let asked_us = entry.asked_us.max(as_of_us);
+                *entry = PairSchedule { due_us: entry.due_us.min(now_us), asked_us, failures: 0, ..*entry };
             }
         }
     }
 
-    /// As [`ComparisonSchedule::request`], but leaves a requested comparison that has not ended as it is.
+    /// Like [`ComparisonSchedule::request`], but does nothing if an earlier request for the pair is still unfulfilled.
     pub fn request_unless_awaited(&mut self, now_us: u64, as_of_us: u64, pair: Pair) {
-        if self.turns.get(&pair).is_some_and(|turn| !turn.is_awaited()) {
+        if self.entries.get(&pair).is_some_and(|entry| !entry.is_awaited()) {
             self.request(now_us, as_of_us, |other| *other == pair);
         }
     }
 
-    /// Schedules a comparison within the interval divided by `part`.
-    pub fn bring_forward(&mut self, now_us: u64, part: u64, which: impl Fn(&Pair) -> bool) {
-        let due_us = now_us + self.settings.interval_us / part.max(1);
-        for (_, turn) in self.turns.iter_mut().filter(|(pair, _)| which(pair)) {
-            turn.due_us = turn.due_us.min(due_us);
-            turn.reason = Some((now_us, due_us));
+    /// Makes sessions due within the interval divided by `divisor`.
+    pub fn bring_forward(&mut self, now_us: u64, divisor: u64, which: impl Fn(&Pair) -> bool) {
+        let due_us = now_us + self.settings.interval_us / divisor.max(1);
+        for (_, entry) in self.entries.iter_mut().filter(|(pair, _)| which(pair)) {
+            entry.due_us = entry.due_us.min(due_us);
+            entry.early = Some((now_us, due_us));
         }
     }
 
-    /// A comparison that began at `since_us` has ended.
+    /// Records the end of a session that covered the writes up to `since_us`, and schedules the pair's next session.
     pub fn ended(&mut self, now_us: u64, pair: Pair, since_us: u64, outcome: ComparisonOutcome) {
         let ScheduleSettings { interval_us, retry_us } = self.settings;
-        if let Some(turn) = self.turns.get_mut(&pair) {
-            let is_equal = outcome == ComparisonOutcome::Equal;
-            turn.as_of_us = (outcome == ComparisonOutcome::NotReady).then_some(since_us);
-            turn.failures = if is_equal { 0 } else { (turn.failures + 1).min(32) };
-            turn.equal_us = if is_equal { Some(since_us as i64) } else { turn.equal_us };
-            let pause_us = match turn.failures {
+        if let Some(entry) = self.entries.get_mut(&pair) {
+            let is_in_sync = outcome == ComparisonOutcome::Equal;
+            entry.as_of_us = (outcome == ComparisonOutcome::NotReady).then_some(since_us);
+            entry.failures = if is_in_sync { 0 } else { (entry.failures + 1).min(32) };
+            entry.in_sync_us = if is_in_sync { Some(since_us as i64) } else { entry.in_sync_us };
+            let pause_us = match entry.failures {
                 0 => interval_us,
                 failures => retry_us.saturating_mul(1 << (failures - 1)).min(interval_us),
             };
-            let is_asked_again = is_equal && turn.asked_us > since_us;
-            turn.due_us = if is_asked_again { now_us } else { now_us + pause_us };
-            if is_equal {
-                // Reasons that came up during the comparison still count.
-                turn.reason = turn.reason.filter(|(came_us, _)| *came_us > since_us);
-                turn.due_us = turn.reason.map_or(turn.due_us, |(_, until_us)| turn.due_us.min(until_us));
+            let is_asked_again = is_in_sync && entry.asked_us > since_us;
+            entry.due_us = if is_asked_again { now_us } else { now_us + pause_us };
+            if is_in_sync {
+                // A call of `bring_forward` during the session still counts.
+                entry.early = entry.early.filter(|(raised_us, _)| *raised_us > since_us);
+                entry.due_us = entry.early.map_or(entry.due_us, |(_, until_us)| entry.due_us.min(until_us));
             }
         }
     }
 
-    /// Number of all pairs, and of those that are due and that `may` be compared.
-    pub fn count(&self, now_us: u64, may: impl Fn(&Pair) -> bool) -> (usize, usize) {
-        let due = self.turns.iter().filter(|(pair, turn)| turn.due_us <= now_us && may(pair));
-        (self.turns.len(), due.count())
+    /// The number of all pairs, and the number of eligible pairs that are due.
+    pub fn count(&self, now_us: u64, is_eligible: impl Fn(&Pair) -> bool) -> (usize, usize) {
+        let due = self.entries.iter().filter(|(pair, entry)| entry.due_us <= now_us && is_eligible(pair));
+        (self.entries.len(), due.count())
     }
 }
 
@@ -178,7 +191,7 @@ mod tests {
         let mut schedule = ComparisonSchedule::new(SETTINGS);
         let pairs = [pair(1, 1), pair(1, 2), pair(2, 1)];
         schedule.set_pairs(5_000, &pairs, |pair| (pair.table.id.0 == 1).then_some(400));
-        assert_eq!(schedule.next(5_000, |_, _| true), Some((pairs[2], 5_000)), "never equal yet");
+        assert_eq!(schedule.next(5_000, |_, _| true), Some((pairs[2], 5_000)), "this pair has never been in sync");
         schedule.ended(5_000, pairs[2], 5_000, ComparisonOutcome::Equal);
         assert_eq!(schedule.next(5_000, |_, _| true), None);
         assert_eq!(schedule.next(5_600, |_, _| true).map(|(pair, _)| pair), Some(pairs[0]));
@@ -187,16 +200,20 @@ mod tests {
         assert_eq!(schedule.next(5_100, |_, _| true), Some((pairs[2], 5_100)));
         schedule.request(5_101, 5_101, |pair| *pair == pairs[2]);
         schedule.ended(5_102, pairs[2], 5_100, ComparisonOutcome::Equal);
-        assert_eq!(schedule.next(5_102, |_, _| true), Some((pairs[2], 5_102)), "asked for while it was compared");
+        assert_eq!(schedule.next(5_102, |_, _| true), Some((pairs[2], 5_102)), "requested during the session");
         schedule.ended(5_102, pairs[2], 5_102, ComparisonOutcome::Equal);
         schedule.bring_forward(5_600, 10, |pair| *pair == pairs[2]);
         assert_eq!(schedule.next(5_699, |pair, _| *pair == pairs[2]), None);
-        assert_eq!(schedule.next(5_700, |pair, _| *pair == pairs[2]), Some((pairs[2], 5_700)), "some reason");
+        assert_eq!(schedule.next(5_700, |pair, _| *pair == pairs[2]), Some((pairs[2], 5_700)), "brought forward");
         schedule.bring_forward(5_710, 10, |pair| *pair == pairs[2]);
         schedule.ended(5_720, pairs[2], 5_700, ComparisonOutcome::Equal);
-        assert_eq!(schedule.next(5_810, |pair, _| *pair == pairs[2]), Some((pairs[2], 5_810)), "while it was compared");
+        assert_eq!(
+            schedule.next(5_810, |pair, _| *pair == pairs[2]),
+            Some((pairs[2], 5_810)),
+            "brought forward mid-session"
+        );
         schedule.set_pairs(5_100, &pairs[..1], |_| None);
-        assert_eq!(schedule.count(5_700, |_| true), (1, 1), "what is gone has no turn");
+        assert_eq!(schedule.count(5_700, |_| true), (1, 1), "removed pairs are not scheduled");
     }
 
     #[test]
@@ -208,38 +225,39 @@ mod tests {
         schedule.ended(150, pairs[0], 100, ComparisonOutcome::Equal);
         schedule.ended(150, pairs[1], 100, ComparisonOutcome::NotReady);
         schedule.request_again(155, 103, 5, |_| true);
-        assert_eq!(schedule.next(155, |_, _| true), Some((pairs[1], 100)), "as of the first time, and at once");
-        assert_eq!(schedule.next(155, |_, due_us| due_us < 55), None, "it waits since then");
+        assert_eq!(schedule.next(155, |_, _| true), Some((pairs[1], 100)), "due at once, as of the first request");
+        assert_eq!(schedule.next(155, |_, due_us| due_us < 55), None, "the wait counts from the first request");
         schedule.ended(160, pairs[1], 100, ComparisonOutcome::Equal);
         assert_eq!(schedule.count(1_000, |_| true), (2, 0));
         schedule.request_again(1_000, 106, 5, |_| true);
-        assert_eq!(schedule.count(1_000, |_| true), (2, 2), "the first time has not come here");
+        assert_eq!(schedule.count(1_000, |_| true), (2, 2), "the first request was lost");
         pairs.iter().for_each(|pair| schedule.ended(1_000, *pair, 1_000, ComparisonOutcome::Equal));
-        // Another failure may be due to later writes, so the retry covers those too.
+        // Any other failure may be caused by later writes, so the retry covers those writes too.
         schedule.ended(2_000, pairs[1], 1_500, ComparisonOutcome::Failed);
         assert_eq!(schedule.next(2_010, |pair, _| *pair == pairs[1]), Some((pairs[1], 2_010)));
     }
 
-    /// A replica that is back is compared at 100. A request of 103 is lost, and its repetition looks like that of 100.
+    /// A replica comes back and is repaired at time 100. A request at time 103 is lost, and its repetition looks like a
+    /// repetition of the request at 100.
     #[test]
-    fn a_comparison_from_just_before_a_request_does_not_fulfil_it() {
+    fn session_from_just_before_a_request_does_not_fulfil_it() {
         let (mut schedule, pair) = (ComparisonSchedule::new(SETTINGS), pair(1, 1));
         schedule.set_pairs(100, &[pair], |_| None);
         schedule.request(100, 100, |_| true);
         schedule.ended(110, pair, 100, ComparisonOutcome::NotReady);
         schedule.request_unless_awaited(120, 103, pair);
-        assert_eq!(schedule.next(120, |_, _| true), Some((pair, 100)), "hashing does not begin anew");
+        assert_eq!(schedule.next(120, |_, _| true), Some((pair, 100)), "hashing does not restart");
         schedule.ended(130, pair, 100, ComparisonOutcome::Equal);
         schedule.request_unless_awaited(140, 103, pair);
         assert_eq!(schedule.next(140, |_, _| true), Some((pair, 140)));
         schedule.ended(150, pair, 140, ComparisonOutcome::Equal);
         schedule.request_unless_awaited(160, 104, pair);
-        assert_eq!(schedule.next(160, |_, _| true), None, "once is enough");
+        assert_eq!(schedule.next(160, |_, _| true), None, "one session is enough");
     }
 
-    /// After a start all pairs are due at once, and none may always come last.
+    /// After a restart all pairs are due at once. The same pair must not come last every time.
     #[test]
-    fn the_pair_with_the_oldest_comparison_comes_first() {
+    fn pair_with_the_oldest_session_comes_first() {
         let mut schedule = ComparisonSchedule::new(SETTINGS);
         let pairs = [pair(1, 1), pair(2, 1), pair(3, 1)];
         schedule.set_pairs(50, &pairs, |pair| [Some(100), None, Some(900)][pair.table.id.0 as usize - 1]);

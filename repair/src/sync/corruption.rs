@@ -7,20 +7,21 @@ use starling_storage::trees::Interval;
 use super::message::DIGESTS_MAX;
 use super::{SyncError, SyncScope};
 
-/// Maximum number of rows that are read to find the place: more than one request covers.
-const WALKED_MAX: usize = 4 * DIGESTS_MAX;
+/// Maximum number of rows that are read to find the unreadable data. It is more than one request covers.
+const ROWS_READ_MAX: usize = 4 * DIGESTS_MAX;
 
-/// Where to split an interval that contains unreadable data; `None`: it is within one leaf.
+/// The leaf boundary at which to split an interval that contains unreadable data; `None` if the interval lies within
+/// one leaf.
 pub(super) fn split_at_corruption(
     store: &Store,
     scope: SyncScope,
     interval: &Interval,
 ) -> Result<Option<Bytes>, SyncError> {
-    let (mut last, mut walked) = (interval.start.clone(), 0);
+    let (mut last, mut rows_read) = (interval.start.clone(), 0);
     let visited = store.trees().visit_items(scope.table, interval, scope.purge_before_s, |item| {
         last = Bytes::copy_from_slice(item.position());
-        walked += 1;
-        walked < WALKED_MAX
+        rows_read += 1;
+        rows_read < ROWS_READ_MAX
     });
     match visited {
         Err(error) if !error.is_damage() => return Err(error.into()),

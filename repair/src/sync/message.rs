@@ -1,4 +1,4 @@
-//! The requests and responses of a comparison. The sender keeps to the size limits, and the receiver checks them.
+//! The requests and responses of a repair session. The sender keeps to the size limits, and the receiver checks them.
 
 use serde::{Deserialize, Serialize};
 use starling_storage::trees::ItemDigest;
@@ -9,8 +9,8 @@ use crate::payload::Payload;
 pub(super) const SPANS_MAX: usize = 1_024;
 /// Maximum number of row digests in a request, 32 KiB.
 pub(super) const DIGESTS_MAX: usize = 2_048;
-/// Size of the rows in a message, in bytes, above which no more are added. A higher limit takes fewer messages and more
-/// memory.
+/// No more rows are added to a message once its rows have this size, in bytes. A higher limit takes fewer messages and
+/// more memory.
 pub(super) const ROWS_BYTES_MAX: usize = 1 << 20;
 
 /// A part of an interval, with the sum of its row hashes.
@@ -27,20 +27,21 @@ pub struct Span {
 pub struct SpansOf {
     /// Start of the first span.
     pub start: Payload,
-    /// Ascending, without gaps.
+    /// The spans in ascending order, without gaps.
     pub spans: Vec<Span>,
 }
 
-/// Digest of a row, in 16 bytes: 7 of the hash of its content, 6 of the hash of its position, and 3 of its newest
-/// timestamp.
+/// The digest of a row, in 16 bytes: 7 bytes of the hash of its content, 6 of the hash of its position, and 3 of its
+/// newest timestamp.
 ///
-/// Equal content hashes mean equal rows. Of two versions the newer one is sent first, which usually makes sending the
-/// older one unnecessary. If position or timestamp mislead, more is sent, or the next comparison finds the rest.
+/// Equal content hashes mean equal rows. If the replicas have different versions of a row, the newer version is sent
+/// first, which usually makes sending the older version unnecessary. If position hashes collide or the truncated
+/// timestamps mislead, more rows are sent, or the next session finds the remaining difference.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Digest([u8; 16]);
 
 /// Timestamps are in units of 2^20 microseconds; 3 bytes cover half a year.
-const AGE_SHIFT: u32 = 20;
+const TIMESTAMP_SHIFT: u32 = 20;
 
 fn number(bytes: &[u8]) -> u64 {
     bytes.iter().fold(0, |all, byte| (all << 8) | u64::from(*byte))
@@ -68,7 +69,7 @@ impl From<ItemDigest> for Digest {
         let mut bytes = [0; 16];
         bytes[..7].copy_from_slice(&item.content.to_be_bytes()[1..]);
         bytes[7..13].copy_from_slice(&item.place.to_be_bytes()[2..]);
-        bytes[13..].copy_from_slice(&(item.newest_us >> AGE_SHIFT).to_be_bytes()[5..]);
+        bytes[13..].copy_from_slice(&(item.newest_us >> TIMESTAMP_SHIFT).to_be_bytes()[5..]);
         Digest(bytes)
     }
 }
@@ -80,7 +81,7 @@ pub struct RowsOf {
     pub start: Payload,
     /// First position after the interval; empty: none.
     pub end: Payload,
-    /// All rows that the sender has in the interval.
+    /// The digests of all rows that the sender has in the interval.
     pub digests: Vec<Digest>,
 }
 
@@ -89,7 +90,7 @@ pub struct RowsOf {
 pub struct Sent {
     /// Encoded `Partition`.
     pub rows: Payload,
-    /// The receiver has other data at these positions, and returns what these rows lack.
+    /// The receiver has a different version of these rows, and must send back the data that the sender's version lacks.
     pub wants_rest: bool,
 }
 
@@ -114,7 +115,7 @@ impl CompareRequest {
     }
 }
 
-/// Adjacent spans that differ. They count as one, as the responder has no leaf boundary between them.
+/// Adjacent spans that differ. They count as one group, because the responder has no leaf boundary between them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Different {
     /// Index of the first span.
@@ -128,11 +129,12 @@ pub struct Different {
 pub struct RowsAnswer {
     /// Encoded `Partition`s that the initiator lacks or has in an older version.
     pub rows: Vec<Payload>,
-    /// Indexes of the digests whose rows the responder lacks, each with whether it has other data at that position.
+    /// The indexes of the digests whose rows the responder lacks. The flag says that it has a different version of that
+    /// row.
     pub wanted: Vec<(u32, bool)>,
     /// The responder cannot read its data in this interval.
     pub is_damaged: bool,
-    /// Set if not everything fitted: `rows` ends before this position, and `wanted` is empty.
+    /// Set if the response did not fit into one message: `rows` ends before this position, and `wanted` is empty.
     pub cut_at: Option<Payload>,
 }
 
@@ -143,7 +145,8 @@ pub enum CompareResponse {
     Spans(Vec<Vec<Different>>),
     /// For each interval, the rows that differ.
     Rows(Vec<RowsAnswer>),
-    /// All rows were applied. The encoded `Partition`s are what the rows lacked; `true` if there was more than fitted.
+    /// All rows were applied. The encoded `Partition`s hold the responder's data that those rows lacked. The flag is
+    /// true if not all of that data fitted.
     Taken(Vec<Payload>, bool),
 }
 

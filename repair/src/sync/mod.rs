@@ -1,5 +1,5 @@
-//! Anti-entropy between two replicas: they compare the sums of their Merkle trees, narrow the differences down to rows,
-//! and exchange those.
+//! The protocol of a repair session: two replicas compare the sums of their Merkle trees, narrow the differences down
+//! to rows, and exchange those rows.
 //!
 //! The initiator keeps the state ([`SyncSession`]); the responder ([`answer`]) keeps none. Both return mutations, which
 //! the caller applies like all other writes before the next message. See docs/ANTI-ENTROPY.md.
@@ -18,25 +18,26 @@ pub use session::{SyncSession, SyncStats};
 use starling_storage::model::TableRef;
 use starling_storage::store::StoreError;
 
-/// What is compared.
+/// The table and the purge horizon of a repair session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SyncScope {
     /// The table.
     pub table: TableRef,
-    /// Seconds since 1970. Both sides leave out tombstones and expired cells that may be purged before then.
+    /// The purge horizon, in seconds since 1970. Both sides leave out tombstones and expired cells from before this
+    /// time.
     pub purge_before_s: i64,
 }
 
-/// Why a comparison cannot continue.
+/// Why a repair session cannot continue.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum SyncError {
     /// The store failed.
     #[error(transparent)]
     Store(#[from] StoreError),
-    /// The trees are not up to date, or not cut at the bounds of these ranges.
+    /// The Merkle tree is not up to date, or has no leaf boundaries at the bounds of the compared ranges.
     #[error("not hashed yet")]
     NotHashed,
     /// The other side sent an invalid message.
-    #[error("a message that makes no sense: {0}")]
+    #[error("invalid repair message: {0}")]
     Malformed(&'static str),
 }

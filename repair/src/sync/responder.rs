@@ -1,4 +1,4 @@
-//! The responder of a comparison.
+//! The responder's side of a repair session.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -11,29 +11,29 @@ use super::corruption::split_at_corruption;
 use super::message::{
     CompareRequest, CompareResponse, DIGESTS_MAX, Digest, ROWS_BYTES_MAX, RowsAnswer, RowsOf, SPANS_MAX, Sent,
 };
-use super::row_transfer::{Outgoing, add_rows, decoded, mutations, rest_of, without_empty_rows};
+use super::row_transfer::{Outgoing, add_rows, decoded, missing_from, mutations, without_empty_rows};
 use super::spans::differing;
 use super::{SyncError, SyncScope};
 use crate::payload::Payload;
 
-/// Maximum number of rows per interval and request that are found missing on the other side.
-const OWN_MAX: usize = 2 * DIGESTS_MAX;
+/// Maximum number of rows that the responder finds missing on the initiator, per interval and request.
+const MISSING_ROWS_MAX: usize = 2 * DIGESTS_MAX;
 
 /// A response, and the mutations to apply before it is sent.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SyncReply {
     /// The response.
     pub answer: CompareResponse,
-    /// To be applied first.
+    /// The mutations that must be durable before the response is sent.
     pub apply: Vec<Mutation>,
 }
 
-/// Handles a request, from the data of this replica.
+/// Computes the response to a request from this replica's data.
 ///
 /// # Errors
 /// If the trees are not up to date, the table is gone, or the request is invalid.
-pub fn answer(store: &Store, scope: SyncScope, question: &CompareRequest) -> Result<SyncReply, SyncError> {
-    let (answer, apply) = match question {
+pub fn answer(store: &Store, scope: SyncScope, request: &CompareRequest) -> Result<SyncReply, SyncError> {
+    let (answer, apply) = match request {
         CompareRequest::Spans(parts) => {
             if parts.iter().map(|part| part.spans.len()).sum::<usize>() > SPANS_MAX {
                 return Err(SyncError::Malformed("too many spans"));
@@ -55,7 +55,7 @@ pub fn answer(store: &Store, scope: SyncScope, question: &CompareRequest) -> Res
     Ok(SyncReply { answer, apply })
 }
 
-/// Unreadable data in one interval must not prevent the comparison of the others.
+/// Like [`rows`], but reports unreadable data in the response, so that the other intervals are still compared.
 fn rows_or_damage(
     store: &Store,
     scope: SyncScope,
@@ -72,41 +72,41 @@ fn rows_or_damage(
     }
 }
 
-/// Compares the rows of an interval with the digests of the other side.
+/// Compares this replica's rows in an interval with the initiator's digests.
 fn rows(store: &Store, scope: SyncScope, theirs: &RowsOf, room_bytes: &mut usize) -> Result<RowsAnswer, SyncError> {
     if *room_bytes == 0 {
         return Ok(RowsAnswer { cut_at: Some(theirs.start.clone()), ..RowsAnswer::default() });
     }
     let interval = Interval { start: theirs.start.0.clone(), end: theirs.end.0.clone() };
-    let mut left: BTreeMap<u64, (u32, Digest)> =
+    let mut unmatched: BTreeMap<u64, (u32, Digest)> =
         (0..).zip(&theirs.digests).map(|(number, digest)| (digest.content(), (number, *digest))).collect();
     let mut own: Vec<(Bytes, Digest)> = Vec::new();
     let mut buffer = Vec::new();
     store.trees().visit_items(scope.table, &interval, scope.purge_before_s, |item| {
         let digest = Digest::from(item.digest(&mut buffer));
-        if left.remove(&digest.content()).is_none() {
+        if unmatched.remove(&digest.content()).is_none() {
             own.push((Bytes::copy_from_slice(item.position()), digest));
         }
-        // The other side may lack any number of rows: the rest comes with the next request.
-        own.len() < OWN_MAX
+        // The initiator may lack any number of rows. Those beyond the limit are found by the next request.
+        own.len() < MISSING_ROWS_MAX
     })?;
-    let mut cut_at = (own.len() == OWN_MAX).then(|| own.pop()).flatten().map(|(place, _)| place);
-    let mut left: BTreeMap<u64, (u32, Digest)> =
-        left.into_values().map(|(number, digest)| (digest.place(), (number, digest))).collect();
+    let mut cut_at = (own.len() == MISSING_ROWS_MAX).then(|| own.pop()).flatten().map(|(place, _)| place);
+    let mut unmatched: BTreeMap<u64, (u32, Digest)> =
+        unmatched.into_values().map(|(number, digest)| (digest.place(), (number, digest))).collect();
     let mut wanted = Vec::new();
-    // The newer version is sent first; the side with the older one then returns what the newer one lacks.
-    own.retain(|(_, digest)| match left.get(&digest.place()) {
+    // The newer version of a row is sent first. Its receiver then sends back the data that this version lacks.
+    own.retain(|(_, digest)| match unmatched.get(&digest.place()) {
         Some((number, theirs)) if theirs.newest() >= digest.newest() => {
             wanted.push((*number, true));
-            left.remove(&digest.place());
+            unmatched.remove(&digest.place());
             false
         }
         _ => {
-            left.remove(&digest.place());
+            unmatched.remove(&digest.place());
             true
         }
     });
-    wanted.extend(left.into_values().map(|(number, _)| (number, false)));
+    wanted.extend(unmatched.into_values().map(|(number, _)| (number, false)));
     let mut lacking: VecDeque<(Bytes, bool)> = own.into_iter().map(|(place, _)| (place, false)).collect();
     let mut outgoing = Outgoing::default();
     add_rows(store, scope, &mut lacking, &mut outgoing, *room_bytes)?;
@@ -120,6 +120,7 @@ fn rows(store: &Store, scope: SyncScope, theirs: &RowsOf, room_bytes: &mut usize
     Ok(RowsAnswer { rows, wanted, is_damaged: false, cut_at: cut_at.map(Payload) })
 }
 
+/// Handles rows from the initiator: returns them as mutations, and responds with the local data that they lack.
 fn take(store: &Store, scope: SyncScope, sent: &[Sent]) -> Result<(CompareResponse, Vec<Mutation>), SyncError> {
     let (mut rest, mut rest_bytes) = (Vec::new(), 0);
     let mut apply = Vec::with_capacity(sent.len());
@@ -128,7 +129,7 @@ fn take(store: &Store, scope: SyncScope, sent: &[Sent]) -> Result<(CompareRespon
         for partition in rows {
             if *wants_rest
                 && rest_bytes < ROWS_BYTES_MAX
-                && let Some(own) = rest_of(store, scope, &partition)?
+                && let Some(own) = missing_from(store, scope, &partition)?
             {
                 let own = own.encode();
                 rest_bytes += own.len();

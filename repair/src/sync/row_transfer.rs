@@ -1,4 +1,4 @@
-//! Collects the rows to send, and decodes received ones.
+//! Collects the rows to send, and decodes received rows.
 
 use std::collections::VecDeque;
 
@@ -22,7 +22,7 @@ pub(super) struct Outgoing {
 }
 
 impl Outgoing {
-    /// Adds a row, to the fragment of its neighbours if possible.
+    /// Adds a row. It is appended to the previous fragment if that fragment is of the same partition.
     pub fn add(&mut self, item: Item, wants_rest: bool) -> Result<(), SyncError> {
         let mut fragment = item.into_fragment()?;
         if is_planted(Bug::SyncWithoutDeletions) {
@@ -31,7 +31,7 @@ impl Outgoing {
             fragment.rows.iter_mut().for_each(|(_, row)| row.deletion = None);
         }
         self.size_bytes += fragment.encode().len();
-        // Only rows in ascending order can be appended, and none before a partition header.
+        // A row can be appended only in ascending order, and a partition header always starts a new fragment.
         let continues = |last: &Partition| {
             let last_row = last.rows.last().filter(|_| last.key == fragment.key && !has_header(&fragment));
             last_row.zip(fragment.rows.first()).is_some_and(|((before, _), (clustering, _))| before < clustering)
@@ -43,22 +43,22 @@ impl Outgoing {
         Ok(())
     }
 
-    /// Requests what the other side has at a position.
-    fn ask_for(&mut self, place: &[u8]) -> Result<(), SyncError> {
-        let (token, key, clustering) = Interval::place(place).map_err(StoreError::from)?;
+    /// Adds an empty row, which asks the peer to send its data at this position.
+    fn ask_for(&mut self, position: &[u8]) -> Result<(), SyncError> {
+        let (token, key, clustering) = Interval::place(position).map_err(StoreError::from)?;
         let rows = vec![(clustering, Row::default())];
         let (deletion, range_tombstones, static_row) = (None, Vec::new(), None);
         self.fragments.push((Partition { token, key, deletion, range_tombstones, static_row, rows }, true));
         Ok(())
     }
 
-    /// Adds rows that are at hand already.
+    /// Adds rows that are in memory already.
     pub fn add_rows(&mut self, rows: Partition) {
         self.size_bytes += rows.encode().len();
         self.fragments.push((rows, false));
     }
 
-    /// The fragments, each with whether the other side should return what it has there.
+    /// The fragments, each with whether the peer should send back its own data at their positions.
     pub fn into_fragments(self) -> Vec<(Partition, bool)> {
         self.fragments
     }
@@ -77,10 +77,10 @@ pub(super) fn add_rows(
     let interval = Interval { start: first.clone(), end: Bytes::from([last, &[0][..]].concat()) };
     let (mut added, mut gone) = (Ok(()), Vec::new());
     store.trees().visit_items(scope.table, &interval, scope.purge_before_s, |item| {
-        while let Some(place) = lacking.pop_front_if(|(place, _)| place.as_ref() < item.position()) {
-            gone.push(place);
+        while let Some(position) = lacking.pop_front_if(|(position, _)| position.as_ref() < item.position()) {
+            gone.push(position);
         }
-        if let Some((_, wants_rest)) = lacking.pop_front_if(|(place, _)| place.as_ref() == item.position()) {
+        if let Some((_, wants_rest)) = lacking.pop_front_if(|(position, _)| position.as_ref() == item.position()) {
             added = outgoing.add(item, wants_rest);
         }
         added.is_ok() && !lacking.is_empty() && outgoing.size_bytes < room_bytes
@@ -89,11 +89,11 @@ pub(super) fn add_rows(
     if outgoing.size_bytes < room_bytes {
         gone.extend(lacking.drain(..));
     }
-    // Rows that a deletion has removed since are not sent, but the data of the other side is still requested.
-    gone.iter().filter(|(_, wants_rest)| *wants_rest).try_for_each(|(place, _)| outgoing.ask_for(place))
+    // A row that has been deleted meanwhile is not sent, but the peer's version is still requested.
+    gone.iter().filter(|(_, wants_rest)| *wants_rest).try_for_each(|(position, _)| outgoing.ask_for(position))
 }
 
-/// The data of a fragment; `None` if it only requests data.
+/// Removes the empty rows, which only request data. Returns `None` if nothing is left.
 pub(super) fn without_empty_rows(mut partition: Partition) -> Option<Partition> {
     partition.rows.retain(|(_, row)| !row_is_empty(row));
     (!partition_is_empty(&partition)).then_some(partition)
@@ -111,8 +111,12 @@ pub(super) fn mutations(scope: SyncScope, rows: Vec<Partition>) -> Vec<Mutation>
     rows.into_iter().map(mutation).collect()
 }
 
-/// What this replica has at the positions of these rows and the rows lack.
-pub(super) fn rest_of(store: &Store, scope: SyncScope, theirs: &Partition) -> Result<Option<Partition>, SyncError> {
+/// The data that this replica has at the positions of the peer's rows, and that those rows lack.
+pub(super) fn missing_from(
+    store: &Store,
+    scope: SyncScope,
+    theirs: &Partition,
+) -> Result<Option<Partition>, SyncError> {
     let mut merged: Option<Partition> = None;
     for position in positions(theirs) {
         if let Some(item) = store.trees().item_at(scope.table, &position, scope.purge_before_s)? {

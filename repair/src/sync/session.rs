@@ -1,4 +1,4 @@
-//! The initiator of a comparison: one request at a time, until no difference is left.
+//! The initiator's side of a repair session: sends one request at a time, until no difference is left.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Bound;
@@ -14,12 +14,12 @@ use super::message::{
     CompareRequest, CompareResponse, DIGESTS_MAX, Different, ROWS_BYTES_MAX, RowsAnswer, RowsOf, SPANS_MAX, Sent,
     SpansOf,
 };
-use super::row_transfer::{Outgoing, add_rows, decoded, mutations, rest_of};
+use super::row_transfer::{Outgoing, add_rows, decoded, missing_from, mutations};
 use super::spans::{FAN_OUT, spans_of};
 use super::{SyncError, SyncScope};
 use crate::payload::Payload;
 
-/// Counters of a comparison.
+/// Counters of a repair session.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct SyncStats {
     /// Size of the rows sent and received, in bytes.
@@ -33,7 +33,7 @@ pub struct SyncStats {
 }
 
 impl SyncStats {
-    /// The sum of both.
+    /// Adds two sets of counters.
     pub fn plus(&self, other: &SyncStats) -> SyncStats {
         SyncStats {
             row_bytes: self.row_bytes + other.row_bytes,
@@ -47,11 +47,11 @@ impl SyncStats {
 /// An interval that is still to be compared.
 #[derive(Clone, Debug)]
 enum Task {
-    /// Compare its sum.
+    /// Compare the sum of the whole interval.
     Check(Interval),
-    /// It differs: compare the sums of its parts.
+    /// The interval differs: compare the sums of its parts.
     Narrow(Interval),
-    /// It differs and has no common boundary within: compare its rows.
+    /// The interval differs, and the replicas have no common leaf boundary inside it: compare its rows.
     Rows(Interval),
 }
 
@@ -62,48 +62,57 @@ impl Task {
     }
 }
 
-/// Intervals are narrowed breadth-first, which takes the fewest requests, until this many are queued; then depth-first,
-/// to limit the memory. About 100 bytes each.
-const BREADTH_MAX: usize = 16_384;
+/// Intervals are narrowed breadth-first, which takes the fewest requests, until this many tasks are queued. Beyond that
+/// they are narrowed depth-first, to limit memory. A task takes about 100 bytes.
+const BREADTH_FIRST_MAX: usize = 16_384;
 
-/// The request under way.
+/// The request in flight.
 #[derive(Debug)]
-enum PendingQuestion {
+enum PendingRequest {
     Spans(Vec<SpansOf>),
     /// The intervals, each with the positions of its rows.
     Rows(Vec<(Interval, Vec<Bytes>)>),
     Take,
 }
 
-/// A comparison of a table's ranges with another replica.
+/// A repair session: compares ranges of one table with another replica.
 #[derive(Debug)]
 pub struct SyncSession {
     scope: SyncScope,
     tasks: VecDeque<Task>,
-    /// Positions of rows that the other side lacks, with whether it has other data there. One ordered list for each
-    /// interval.
+    /// The positions of the rows that the peer lacks, in one sorted list per interval. The flag says that the peer has
+    /// a different version of the row.
     lacking: VecDeque<VecDeque<(Bytes, bool)>>,
-    /// What received rows lack, to be sent back.
-    rest: Vec<Partition>,
-    asked: Option<PendingQuestion>,
+    /// This replica's data that the received rows lacked. It is sent back to the peer.
+    send_back: Vec<Partition>,
+    in_flight: Option<PendingRequest>,
     /// Counters by start of the range.
     ranges: BTreeMap<Bytes, SyncStats>,
     /// Start of the first interval in the last request.
     at: Bytes,
-    /// Something was left out: unreadable data, or more than fitted.
+    /// Whether the session skipped data that was unreadable or did not fit into a message.
     is_incomplete: bool,
 }
 
 impl SyncSession {
-    /// A comparison of these ranges.
+    /// Creates a session that compares these ranges.
     pub fn new(scope: SyncScope, ranges: impl IntoIterator<Item = Interval>) -> Self {
         let tasks: VecDeque<Task> = ranges.into_iter().map(Task::Check).collect();
         let ranges = tasks.iter().map(|task| (task.interval().start.clone(), SyncStats::default())).collect();
-        let (lacking, rest) = (VecDeque::new(), Vec::new());
-        SyncSession { scope, tasks, lacking, rest, asked: None, ranges, at: Bytes::new(), is_incomplete: false }
+        let (lacking, send_back) = (VecDeque::new(), Vec::new());
+        SyncSession {
+            scope,
+            tasks,
+            lacking,
+            send_back,
+            in_flight: None,
+            ranges,
+            at: Bytes::new(),
+            is_incomplete: false,
+        }
     }
 
-    /// Whether something was left out, so that the replicas may still differ in the end.
+    /// Whether the session skipped some data, so that the replicas may still differ when it ends.
     pub fn is_incomplete(&self) -> bool {
         self.is_incomplete
     }
@@ -118,51 +127,52 @@ impl SyncSession {
         self.ranges.values().fold(SyncStats::default(), |all, range| all.plus(range))
     }
 
-    /// Start of the range that the last request was about; the first one if there were several.
+    /// Start of the range that the last request was about. If the request covered several ranges, the first of them.
     pub fn at(&self) -> &Bytes {
         let range = self.ranges.range::<Bytes, _>(..=&self.at).next_back();
         range.map_or(&self.at, |(start, _)| start)
     }
 
-    fn note(&mut self, position: &[u8], stats: &SyncStats) {
+    fn add_stats(&mut self, position: &[u8], stats: &SyncStats) {
         let range = self.ranges.range_mut::<[u8], _>((Bound::Unbounded, Bound::Included(position))).next_back();
         if let Some((_, range)) = range {
             *range = range.plus(stats);
         }
     }
 
-    fn note_rows(&mut self, rows: &Partition, size_bytes: usize, is_sent: bool) {
+    fn count_rows(&mut self, rows: &Partition, size_bytes: usize, is_sent: bool) {
         let count = rows.rows.len().max(1) as u64;
         let (rows_sent, rows_received) = if is_sent { (count, 0) } else { (0, count) };
         let stats = SyncStats { row_bytes: size_bytes as u64, leaves: 0, rows_sent, rows_received };
-        self.note(&Interval::position(rows.token, &rows.key, &[]), &stats);
+        self.add_stats(&Interval::position(rows.token, &rows.key, &[]), &stats);
     }
 
-    /// What is compared.
+    /// The table and the purge horizon.
     pub fn scope(&self) -> SyncScope {
         self.scope
     }
 
-    /// The next request; `None`: the comparison is done. The mutations of the last response must have been applied.
+    /// Returns the next request; `None` if the session is done. The caller must have applied the mutations of the last
+    /// response.
     ///
     /// # Errors
     /// If the trees are not up to date, or the store fails.
     pub fn ask(&mut self, store: &Store) -> Result<Option<CompareRequest>, SyncError> {
-        if !self.rest.is_empty() || !self.lacking.is_empty() {
+        if !self.send_back.is_empty() || !self.lacking.is_empty() {
             return Ok(Some(self.send(store)?));
         }
         let Some(first) = self.tasks.front() else { return Ok(None) };
         self.at = first.interval().start.clone();
-        let question = if matches!(first, Task::Rows(_)) { self.ask_rows(store)? } else { self.ask_spans(store)? };
-        match question {
-            Some(question) => Ok(Some(question)),
+        let request = if matches!(first, Task::Rows(_)) { self.ask_rows(store)? } else { self.ask_spans(store)? };
+        match request {
+            Some(request) => Ok(Some(request)),
             None => self.ask(store),
         }
     }
 
-    /// See [`BREADTH_MAX`].
+    /// See [`BREADTH_FIRST_MAX`].
     fn add_task(&mut self, task: Task) {
-        if self.tasks.len() < BREADTH_MAX { self.tasks.push_back(task) } else { self.tasks.push_front(task) }
+        if self.tasks.len() < BREADTH_FIRST_MAX { self.tasks.push_back(task) } else { self.tasks.push_front(task) }
     }
 
     fn ask_spans(&mut self, store: &Store) -> Result<Option<CompareRequest>, SyncError> {
@@ -174,7 +184,7 @@ impl SyncSession {
                 Some(Task::Rows(_)) | None => break,
             };
             let spans = match spans_of(store, self.scope, &interval, fan_out) {
-                // Intervals that are hashed are compared first.
+                // Send the intervals that are hashed first; this interval stays in the queue.
                 Err(SyncError::NotHashed) if !parts.is_empty() => break,
                 spans => spans?,
             };
@@ -190,14 +200,15 @@ impl SyncSession {
         if parts.is_empty() {
             return Ok(None);
         }
-        self.asked = Some(PendingQuestion::Spans(parts.clone()));
+        debug_assert!(count <= SPANS_MAX, "the responder refuses a request with more spans");
+        self.in_flight = Some(PendingRequest::Spans(parts.clone()));
         Ok(Some(CompareRequest::Spans(parts)))
     }
 
     fn ask_rows(&mut self, store: &Store) -> Result<Option<CompareRequest>, SyncError> {
         let (mut parts, mut asked, mut count) = (Vec::new(), Vec::new(), 0);
         while let Some(Task::Rows(interval)) = self.tasks.front().cloned() {
-            let (mut digests, mut places, mut rest) = (Vec::new(), Vec::new(), None);
+            let (mut digests, mut positions, mut rest) = (Vec::new(), Vec::new(), None);
             let mut buffer = Vec::new();
             let visited = store.trees().visit_items(self.scope.table, &interval, self.scope.purge_before_s, |item| {
                 if count == DIGESTS_MAX {
@@ -206,7 +217,7 @@ impl SyncSession {
                 }
                 count += 1;
                 digests.push(item.digest(&mut buffer).into());
-                places.push(Bytes::copy_from_slice(item.position()));
+                positions.push(Bytes::copy_from_slice(item.position()));
                 true
             });
             self.tasks.pop_front();
@@ -214,7 +225,7 @@ impl SyncSession {
                 Err(error) if error.is_damage() => {
                     count -= digests.len();
                     match split_at_corruption(store, self.scope, &interval)? {
-                        Some(at) => self.cut_rows(interval, at),
+                        Some(at) => self.split_rows_task(interval, at),
                         None => self.is_incomplete = true,
                     }
                     continue;
@@ -227,29 +238,30 @@ impl SyncSession {
                 self.tasks.push_front(Task::Rows(Interval { start: rest.clone(), end }));
             }
             if rest.as_ref() != Some(&start) {
-                self.note(&start, &SyncStats { leaves: 1, ..SyncStats::default() });
+                self.add_stats(&start, &SyncStats { leaves: 1, ..SyncStats::default() });
                 parts.push(RowsOf { start: Payload(start.clone()), end: Payload(reached.clone()), digests });
-                asked.push((Interval { start, end: reached }, places));
+                asked.push((Interval { start, end: reached }, positions));
             }
             if rest.is_some() || count == DIGESTS_MAX || parts.len() == SPANS_MAX {
                 break;
             }
         }
-        self.asked = Some(PendingQuestion::Rows(asked));
+        debug_assert!(count <= DIGESTS_MAX, "the responder refuses a request with more digests");
+        self.in_flight = Some(PendingRequest::Rows(asked));
         Ok(Some(CompareRequest::Rows(parts)))
     }
 
-    /// Compares the rows of an interval in two parts.
-    fn cut_rows(&mut self, Interval { start, end }: Interval, at: Bytes) {
+    /// Queues the row comparison of an interval as two tasks, split at `at`.
+    fn split_rows_task(&mut self, Interval { start, end }: Interval, at: Bytes) {
         self.tasks.push_front(Task::Rows(Interval { start: at.clone(), end }));
         if at != start {
             self.tasks.push_front(Task::Rows(Interval { start, end: at }));
         }
     }
 
-    /// Sends rows that the other side lacks, as many as fit.
+    /// Builds a request with as many of the rows that the peer lacks as fit.
     fn send(&mut self, store: &Store) -> Result<CompareRequest, SyncError> {
-        let rest = std::mem::take(&mut self.rest);
+        let rest = std::mem::take(&mut self.send_back);
         let mut outgoing = Outgoing::default();
         rest.into_iter().for_each(|rows| outgoing.add_rows(rows));
         while let Some(mut lacking) = self.lacking.pop_front() {
@@ -264,20 +276,20 @@ impl SyncSession {
         let mut sent = Vec::new();
         for (fragment, wants_rest) in outgoing.into_fragments() {
             let rows = Payload(fragment.encode());
-            self.note_rows(&fragment, rows.0.len(), true);
+            self.count_rows(&fragment, rows.0.len(), true);
             sent.push(Sent { rows, wants_rest });
         }
-        self.asked = Some(PendingQuestion::Take);
+        self.in_flight = Some(PendingRequest::Take);
         Ok(CompareRequest::Take(sent))
     }
 
-    /// Handles the response to the last request. Returns the mutations to apply before the next one.
+    /// Handles the response to the last request. Returns the mutations to apply before the next request.
     ///
     /// # Errors
     /// If the response is invalid, or the store fails.
     pub fn on_answer(&mut self, store: &Store, answer: CompareResponse) -> Result<Vec<Mutation>, SyncError> {
-        match (self.asked.take(), answer) {
-            (Some(PendingQuestion::Spans(asked)), CompareResponse::Spans(different))
+        match (self.in_flight.take(), answer) {
+            (Some(PendingRequest::Spans(asked)), CompareResponse::Spans(different))
                 if asked.len() == different.len() =>
             {
                 for (asked, different) in asked.iter().zip(&different) {
@@ -287,24 +299,24 @@ impl SyncSession {
                 }
                 Ok(Vec::new())
             }
-            (Some(PendingQuestion::Rows(asked)), CompareResponse::Rows(answers)) if asked.len() == answers.len() => {
+            (Some(PendingRequest::Rows(asked)), CompareResponse::Rows(answers)) if asked.len() == answers.len() => {
                 let mut apply = Vec::new();
-                for ((interval, places), answer) in asked.into_iter().zip(answers) {
-                    apply.extend(self.on_rows(store, interval, &places, answer)?);
+                for ((interval, positions), answer) in asked.into_iter().zip(answers) {
+                    apply.extend(self.on_rows(store, interval, &positions, answer)?);
                 }
                 Ok(mutations(self.scope, apply))
             }
-            (Some(PendingQuestion::Take), CompareResponse::Taken(rest, has_more)) => {
+            (Some(PendingRequest::Take), CompareResponse::Taken(rest, has_more)) => {
                 self.is_incomplete |= has_more;
                 Ok(mutations(self.scope, self.received(&rest)?))
             }
-            _ => Err(SyncError::Malformed("not an answer to what was asked")),
+            _ => Err(SyncError::Malformed("the response does not match the request")),
         }
     }
 
     fn received(&mut self, encoded: &[Payload]) -> Result<Vec<Partition>, SyncError> {
         let rows = decoded(encoded)?;
-        rows.iter().zip(encoded).for_each(|(rows, encoded)| self.note_rows(rows, encoded.0.len(), false));
+        rows.iter().zip(encoded).for_each(|(rows, encoded)| self.count_rows(rows, encoded.0.len(), false));
         Ok(rows)
     }
 
@@ -314,7 +326,7 @@ impl SyncSession {
         let start = if first == 0 { Some(asked.start.0.clone()) } else { end(first - 1) };
         let last = (first.checked_add(count)).and_then(|after| after.checked_sub(1)).and_then(end);
         let (Some(start), Some(end)) = (start, last) else {
-            return Err(SyncError::Malformed("spans that were not asked for"));
+            return Err(SyncError::Malformed("spans that were not in the request"));
         };
         let is_narrower = count < asked.spans.len() || asked.spans.len() == 1;
         let interval = Interval { start, end };
@@ -326,15 +338,15 @@ impl SyncSession {
         &mut self,
         store: &Store,
         interval: Interval,
-        places: &[Bytes],
+        positions: &[Bytes],
         answer: RowsAnswer,
     ) -> Result<Vec<Partition>, SyncError> {
         if let Some(Payload(cut_at)) = answer.cut_at {
             if !interval.contains(&cut_at) {
-                return Err(SyncError::Malformed("cut off outside of what was asked"));
+                return Err(SyncError::Malformed("a cut outside the requested interval"));
             }
-            // The received rows are applied first, so they do not count in the next request.
-            self.cut_rows(interval, cut_at);
+            // The received rows are applied before the next request, so they do not show up as differences again.
+            self.split_rows_task(interval, cut_at);
         }
         self.is_incomplete |= answer.is_damaged;
         let rows = self.received(&answer.rows)?;
@@ -344,17 +356,17 @@ impl SyncSession {
                 self.is_incomplete = true;
                 break;
             }
-            let rest = rest_of(store, self.scope, partition)?;
+            let rest = missing_from(store, self.scope, partition)?;
             rest_bytes += rest.as_ref().map_or(0, |rest| rest.encode().len());
-            self.rest.extend(rest);
+            self.send_back.extend(rest);
         }
         if is_planted(Bug::SyncOneWay) {
-            self.rest.clear();
+            self.send_back.clear();
             return Ok(rows);
         }
-        let place = |(number, has_other)| Some((places.get(number as usize)?.clone(), has_other));
+        let place = |(number, has_other)| Some((positions.get(number as usize)?.clone(), has_other));
         let lacking: Option<VecDeque<(Bytes, bool)>> = answer.wanted.into_iter().map(place).collect();
-        let mut lacking = lacking.ok_or(SyncError::Malformed("a row that was not named"))?;
+        let mut lacking = lacking.ok_or(SyncError::Malformed("a row that was not in the request"))?;
         lacking.make_contiguous().sort_unstable();
         if !lacking.is_empty() {
             self.lacking.push_back(lacking);
@@ -391,10 +403,10 @@ mod tests {
             let spans = ends.map(|end| Span { end: Payload(end), sum: 1 }).collect();
             let asked = SpansOf { start: Payload(start), spans };
             for first in 0..FAN_OUT as u32 {
-                session.on_different(&asked, Different { first, count: 1 }).expect("was asked for");
+                session.on_different(&asked, Different { first, count: 1 }).expect("the span was in the request");
             }
         }
         assert_eq!(leaves, LEAVES);
-        assert!(most < BREADTH_MAX + 6 * SPANS_MAX, "{most} tasks");
+        assert!(most < BREADTH_FIRST_MAX + 6 * SPANS_MAX, "{most} tasks");
     }
 }

@@ -1,4 +1,4 @@
-//! Compares the sums of spans.
+//! Builds and compares spans. A span is a run of consecutive Merkle tree leaves, with the sum of their row hashes.
 
 use bytes::Bytes;
 use starling_storage::store::Store;
@@ -8,11 +8,11 @@ use super::message::{Different, Span, SpansOf};
 use super::{SyncError, SyncScope};
 use crate::payload::Payload;
 
-/// Number of spans into which an interval is divided. A lower one takes fewer bytes for a single difference, and more
-/// round trips. 2 to 256.
+/// Number of spans into which an interval is divided. A lower number takes fewer bytes to find a single difference, but
+/// more round trips. 2 to 256.
 pub(super) const FAN_OUT: usize = 16;
 
-/// The leaves of this replica, joined into at most `count_max` spans.
+/// Groups this replica's leaves in an interval into at most `count_max` spans.
 pub(super) fn spans_of(
     store: &Store,
     scope: SyncScope,
@@ -26,9 +26,9 @@ pub(super) fn spans_of(
     }
     // Start and sum of each span.
     let mut spans: Vec<(Bytes, u128)> = vec![(interval.start.clone(), 0)];
-    let (mut leaves_each, mut in_last) = (1_usize, 0_usize);
+    let (mut leaves_per_span, mut leaves_in_last) = (1_usize, 0_usize);
     let is_hashed = store.trees().visit_leaves(scope.table, interval, |start, leaf| {
-        if in_last == leaves_each {
+        if leaves_in_last == leaves_per_span {
             if spans.len() == 2 * count_max {
                 // There are more leaves than expected: join neighbouring spans.
                 let joined = spans.chunks(2).map(|pair| {
@@ -36,15 +36,14 @@ pub(super) fn spans_of(
                     (pair[0].0.clone(), sum)
                 });
                 spans = joined.collect();
-                leaves_each *= 2;
+                leaves_per_span *= 2;
             }
             spans.push((Bytes::copy_from_slice(start), 0));
-            in_last = 0;
+            leaves_in_last = 0;
         }
-        in_last += 1;
-        if let Some((_, sum)) = spans.last_mut() {
-            *sum = sum.wrapping_add(leaf.sum);
-        }
+        leaves_in_last += 1;
+        let (_, sum) = spans.last_mut().expect("the list starts with one span, and joining never empties it");
+        *sum = sum.wrapping_add(leaf.sum);
     })?;
     if !is_hashed {
         return Err(SyncError::NotHashed);
@@ -59,9 +58,10 @@ pub(super) fn spans_of(
     Ok(SpansOf { start: Payload(interval.start.clone()), spans: spans.collect() })
 }
 
-/// The spans of the other side that differ here. Spans between two common boundaries are compared as one.
+/// The peer's spans whose sums differ from this replica's. All spans between two leaf boundaries that both replicas
+/// have are compared as one group.
 pub(super) fn differing(store: &Store, scope: SyncScope, theirs: &SpansOf) -> Result<Vec<Different>, SyncError> {
-    let mut comparison = Comparison { theirs: &theirs.spans, next: 0, first: 0, balance: 0, different: Vec::new() };
+    let mut matcher = SpanMatcher { theirs: &theirs.spans, next: 0, first: 0, balance: 0, different: Vec::new() };
     let end = theirs.spans.last().ok_or(SyncError::Malformed("no spans"))?.end.0.clone();
     let interval = Interval { start: theirs.start.0.clone(), end };
     if let [span] = theirs.spans.as_slice() {
@@ -69,53 +69,54 @@ pub(super) fn differing(store: &Store, scope: SyncScope, theirs: &SpansOf) -> Re
         return Ok(if sum == span.sum { Vec::new() } else { vec![Different { first: 0, count: 1 }] });
     }
     let is_hashed = store.trees().visit_leaves(scope.table, &interval, |start, leaf| {
-        comparison.pass(start);
-        comparison.balance = comparison.balance.wrapping_add(leaf.sum);
+        matcher.on_leaf_start(start);
+        matcher.balance = matcher.balance.wrapping_add(leaf.sum);
     })?;
     if !is_hashed {
         return Err(SyncError::NotHashed);
     }
-    while comparison.next < theirs.spans.len() {
-        comparison.take_next();
+    while matcher.next < theirs.spans.len() {
+        matcher.subtract_next_span();
     }
-    comparison.close();
-    Ok(comparison.different)
+    matcher.close_group();
+    Ok(matcher.different)
 }
 
-struct Comparison<'a> {
+/// Walks the peer's spans alongside this replica's leaves, and compares their sums at each common boundary.
+struct SpanMatcher<'a> {
     theirs: &'a [Span],
     /// Index of the next span to subtract.
     next: usize,
     /// Index of the first span since the last common boundary.
     first: usize,
-    /// Sum of this side less the other's, since the last common boundary.
+    /// This replica's sum minus the peer's sum, since the last common boundary.
     balance: u128,
     different: Vec<Different>,
 }
 
-impl Comparison<'_> {
-    /// A leaf of this side begins at `start`.
-    fn pass(&mut self, start: &[u8]) {
+impl SpanMatcher<'_> {
+    /// Subtracts the peer's spans that end at or before `start`, where a leaf of this replica begins.
+    fn on_leaf_start(&mut self, start: &[u8]) {
         while let Some(span) = self.theirs.get(self.next).filter(|span| !span.end.0.is_empty()) {
             let is_common = span.end.0 == start;
             if !is_common && span.end.0.as_ref() > start {
                 return;
             }
-            self.take_next();
+            self.subtract_next_span();
             if is_common {
-                self.close();
+                self.close_group();
             }
         }
     }
 
-    fn take_next(&mut self) {
-        if let Some(span) = self.theirs.get(self.next) {
-            self.balance = self.balance.wrapping_sub(span.sum);
-            self.next += 1;
-        }
+    fn subtract_next_span(&mut self) {
+        let span = self.theirs.get(self.next).expect("both callers check that a span is left");
+        self.balance = self.balance.wrapping_sub(span.sum);
+        self.next += 1;
     }
 
-    fn close(&mut self) {
+    /// At a common boundary: records the spans since the previous common boundary if their sums differ.
+    fn close_group(&mut self) {
         if self.balance != 0 && self.next > self.first {
             self.different.push(Different { first: self.first as u32, count: (self.next - self.first) as u32 });
         }

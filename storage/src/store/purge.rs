@@ -1,9 +1,9 @@
 //! Purging: removes shadowed and expired data, and after `gc_grace_seconds` the tombstones themselves.
 //!
-//! Each partition is purged on the basis of a snapshot. Shadowed data goes first, in batches of limited size; the last
-//! batch removes the tombstones. Batches are written under the shard's lock, and only if the partition was not written
-//! since the snapshot: otherwise a new fragment could be lost, or reappear without its tombstone. Compaction then frees
-//! the disk space.
+//! Each partition is purged from a snapshot. Shadowed data is removed first, in batches of limited size, and the last
+//! batch removes the partition and range tombstones. A batch is written under the shard's lock, and only if the
+//! partition has not been written since the snapshot. Otherwise the purge could lose a new write, or remove the
+//! tombstone that shadows it. Compaction frees the disk space later.
 
 use bytes::Bytes;
 use starling_ring::Token;
@@ -18,19 +18,20 @@ use crate::model::{Position, Row, TableRef};
 use super::read::PositionedCursor;
 use super::{Store, StoreError};
 
-/// Size of a batch, in bytes.
+/// A batch is written when it reaches this size, in bytes.
 const BATCH_BYTES_MAX: usize = 256 << 10;
+const SHARD_EXISTS: &str = "`shard_of` returns an index below the number of shards";
 
 /// Which part of a table to purge.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PurgeCommand {
     /// The table.
     pub table: TableRef,
-    /// Its `gc_grace_seconds`.
+    /// The table's `gc_grace_seconds`.
     pub gc_grace_s: u32,
-    /// Seconds since 1970, as of which tombstones are purgeable.
+    /// The time from which `gc_grace_s` counts back, in seconds since 1970.
     pub now_s: i64,
-    /// Tokens `start < token <= end`.
+    /// The purge covers the tokens `start < token <= end`.
     pub start: Token,
     /// See `start`.
     pub end: Token,
@@ -49,16 +50,18 @@ pub struct PurgeProgress {
     pub partitions: usize,
     /// Keys removed or rewritten.
     pub keys: usize,
-    /// Partitions that were skipped, as they were written meanwhile.
+    /// Partitions that were skipped because they were written during the purge.
     pub postponed: usize,
     /// Partitions that were skipped or purged in part because of corrupt values.
     pub damaged: usize,
 }
 
+/// The purge of one partition.
 struct PartitionPurge<'a> {
     store: &'a Store,
     times: PurgeTimes,
     shard: usize,
+    /// The shard's commit sequence number before the snapshot was taken.
     sequence: u64,
     prefix: Vec<u8>,
     batch: Batch,
@@ -75,7 +78,7 @@ impl Store {
             from = from.max(key::partition_end(&prefix));
         }
         let times = PurgeTimes::new(command.now_s, command.gc_grace_s);
-        // Purged data must not count in Merkle trees, so the horizon comes first.
+        // Raise the horizon first, so that the Merkle trees do not count the data that is about to be purged.
         self.trees().raise_purge_horizon(command.table, times.purge_before_s)?;
         let mut progress = PurgeProgress::default();
         while from < end {
@@ -83,7 +86,7 @@ impl Store {
                 break;
             };
             let parsed = key::parse_engine_key(&found)?;
-            let prefix = found.get(..parsed.prefix_length).unwrap_or_default().to_vec();
+            let prefix = found.get(..parsed.prefix_length).expect("the prefix was parsed from this key").to_vec();
             from = key::partition_end(&prefix);
             match self.purge_partition(parsed.token, prefix, times) {
                 Ok(Some(keys)) => progress.keys += keys,
@@ -103,7 +106,7 @@ impl Store {
         Ok(progress)
     }
 
-    /// The first key of the next partition at or after `from`, of a row or a header.
+    /// The first row key or header key at or after `from`.
     fn next_partition(&self, from: &[u8], end: &[u8]) -> Result<Option<Vec<u8>>, StoreError> {
         let snapshot = self.engine.snapshot()?;
         let mut first: Option<Vec<u8>> = None;
@@ -119,11 +122,8 @@ impl Store {
     /// Purges a partition. Returns the number of keys removed or rewritten; `None` if it was written meanwhile.
     fn purge_partition(&self, token: Token, prefix: Vec<u8>, times: PurgeTimes) -> Result<Option<usize>, StoreError> {
         let shard = self.shard_of(token);
-        let Some(recent) = self.shards.get(shard) else {
-            return Ok(Some(0));
-        };
-        // Taken before the snapshot: a commit in between counts as a later one.
-        let sequence = recent.recent.lock().sequence();
+        // Read before the snapshot is taken, so that a commit in between counts as a write after the snapshot.
+        let sequence = self.shards.get(shard).expect(SHARD_EXISTS).recent.lock().sequence();
         let snapshot = self.engine.snapshot()?;
         let purge = PartitionPurge { store: self, times, shard, sequence, prefix, batch: Batch::new(), keys: 0 };
         purge.run(&*snapshot)
@@ -142,9 +142,9 @@ impl PartitionPurge<'_> {
         let end = key::partition_end(&self.prefix);
         let mut rows = PositionedCursor::new(snapshot.cursor(Space::Rows, &self.prefix, &end, Direction::Forward)?)?;
         while rows.valid {
-            self.row(rows.cursor.key(), rows.cursor.value(), &header)?;
+            self.purge_row(rows.cursor.key(), rows.cursor.value(), &header)?;
             rows.advance()?;
-            if self.batch.size_bytes() >= BATCH_BYTES_MAX && !self.write()? {
+            if self.batch.size_bytes() >= BATCH_BYTES_MAX && !self.write_batch()? {
                 return Ok(None);
             }
         }
@@ -157,10 +157,10 @@ impl PartitionPurge<'_> {
                 self.batch.put(Space::Headers, self.prefix.clone(), header.to_stored(0));
             }
         }
-        Ok(if self.write()? { Some(self.keys) } else { None })
+        Ok(if self.write_batch()? { Some(self.keys) } else { None })
     }
 
-    fn row(&mut self, key: &[u8], value: &[u8], header: &Header) -> Result<(), StoreError> {
+    fn purge_row(&mut self, key: &[u8], value: &[u8], header: &Header) -> Result<(), StoreError> {
         let (mut row, _) = Row::from_stored(&Bytes::copy_from_slice(value))?;
         let before = row.clone();
         let clustering = key.get(self.prefix.len()..).unwrap_or_default();
@@ -175,14 +175,12 @@ impl PartitionPurge<'_> {
         Ok(())
     }
 
-    /// Writes the current batch, unless the partition was written since the snapshot.
-    fn write(&mut self) -> Result<bool, StoreError> {
+    /// Writes the current batch. Returns false, and writes nothing, if the partition was written since the snapshot.
+    fn write_batch(&mut self) -> Result<bool, StoreError> {
         if self.batch.is_empty() {
             return Ok(true);
         }
-        let Some(shard) = self.store.shards.get(self.shard) else {
-            return Ok(false);
-        };
+        let shard = self.store.shards.get(self.shard).expect(SHARD_EXISTS);
         let recent = shard.recent.lock();
         if recent.touched_since(&self.prefix, self.sequence) {
             return Ok(false);

@@ -1,5 +1,5 @@
-//! The purge horizon of a table, in seconds since 1970: tombstones and cells that expired before it may be purged, and
-//! count in no leaf. Nothing after it is purged.
+//! The purge horizon of a table, in seconds since 1970. Tombstones and expired cells from before the horizon may be
+//! purged, and no leaf counts them. Nothing newer is purged.
 
 use bytes::Bytes;
 
@@ -17,14 +17,14 @@ use super::leaf::{TABLES, tree_key};
 pub(super) struct Horizons {
     /// The purge horizon.
     pub purge_before_s: i64,
-    /// The horizon for which all affected leaves have been marked.
+    /// All leaves with purgeable data from before this time have been marked as dirty. It follows the purge horizon.
     pub leaves_s: i64,
 }
 
 const NONE: Horizons = Horizons { purge_before_s: i64::MIN, leaves_s: i64::MIN };
 
 impl MerkleTrees<'_> {
-    /// The purge horizon of a table, in seconds since 1970. Older tombstones and expired cells count in no leaf.
+    /// The purge horizon of a table, in seconds since 1970. No leaf counts older tombstones and expired cells.
     ///
     /// # Errors
     /// If the disk cannot be read.

@@ -45,7 +45,7 @@ impl Interval {
     /// Token, partition key and clustering key of a position.
     ///
     /// # Errors
-    /// If it is malformed.
+    /// If the position is malformed.
     pub fn place(position: &[u8]) -> Result<(Token, Bytes, Bytes), KeyError> {
         let key = engine_key(TableRef { id: TableId(0), incarnation: 0 }, position);
         let parsed = key::parse_engine_key(&key)?;
@@ -61,17 +61,17 @@ impl Interval {
         (token(&self.start), if self.end.is_empty() { Token::MAX } else { token(&self.end) })
     }
 
-    /// Whether it is empty.
+    /// Whether the interval is empty.
     pub fn is_empty(&self) -> bool {
         !self.end.is_empty() && self.start >= self.end
     }
 
-    /// Whether it contains a position.
+    /// Whether the interval contains a position.
     pub fn contains(&self, position: &[u8]) -> bool {
         self.start.as_ref() <= position && is_before_end(position, &self.end)
     }
 
-    /// The range of its engine keys in any space whose keys begin with the table.
+    /// The interval's range of engine keys, in any key space whose keys begin with the table.
     pub(crate) fn engine_keys(&self, table: TableRef) -> (Vec<u8>, Vec<u8>) {
         let start = engine_key(table, &self.start);
         let end = if self.end.is_empty() { key::incarnation_end(table) } else { engine_key(table, &self.end) };
@@ -98,13 +98,13 @@ pub(crate) fn put_engine_key(out: &mut Vec<u8>, table: TableRef, position: &[u8]
     out.extend_from_slice(position);
 }
 
-/// Number of bits of a position up to its last 1: the depth in the trie.
+/// The depth of a position in the trie: its number of bits up to and including the last 1 bit.
 pub(crate) fn depth_bits(position: &[u8]) -> usize {
     let last = position.iter().rposition(|byte| *byte != 0);
     last.map_or(0, |at| 8 * (at + 1) - position[at].trailing_zeros() as usize)
 }
 
-/// A position halfway between two, by token; `None` if there is no token in between.
+/// The position of the token halfway between two positions; `None` if no token lies between them.
 pub(crate) fn halfway(low: &[u8], end: &[u8]) -> Option<Bytes> {
     let token =
         |position: &[u8]| u64::from_be_bytes(std::array::from_fn(|at| position.get(at).copied().unwrap_or_default()));

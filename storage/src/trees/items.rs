@@ -71,7 +71,7 @@ impl Item {
         Ok(Partition { token: parsed.token, key: parsed.key, deletion, range_tombstones, static_row, rows })
     }
 
-    /// Times of its rows, and those of its other deletions.
+    /// The times of the item's row and static row, and of its partition and range tombstones.
     fn times(&self) -> impl Iterator<Item = RowTimes> {
         let headers = self.header.iter();
         let ranges = headers.clone().flat_map(|header| header.range_tombstones.iter().map(|range| &range.deletion));
@@ -84,7 +84,7 @@ impl Item {
         self.times().map(|times| times.newest_us).max().unwrap_or(i64::MIN)
     }
 
-    /// The earliest time at which something in it may be purged, in seconds since 1970.
+    /// The earliest time at which data in the item becomes purgeable, in seconds since 1970.
     pub(super) fn purge_from_s(&self) -> i64 {
         self.times().map(|times| times.purge_from_s).min().unwrap_or(i64::MAX)
     }
@@ -93,7 +93,7 @@ impl Item {
 /// The partition that is being read.
 struct OpenPartition {
     prefix: Vec<u8>,
-    /// With all its deletions, which shadow rows.
+    /// The header with all its tombstones, including purgeable tombstones, because they still shadow rows.
     header: Header,
 }
 
@@ -152,7 +152,8 @@ impl<'a> Items<'a> {
         }
     }
 
-    /// Begins the partition of this key, if it is a new one. Returns its header, if the key is that of the header.
+    /// Opens the partition of this key, unless it is open already. Returns the partition's header if `key` is the
+    /// header's key.
     fn enter(&mut self, key: &[u8], has_header: bool) -> Result<Option<Header>, StoreError> {
         if has_header {
             let stored = Bytes::copy_from_slice(self.headers.cursor.value());

@@ -26,8 +26,8 @@ pub struct Leaf {
     pub sum: u128,
     /// Number of rows and partition headers.
     pub rows: u32,
-    /// The earliest time at which something in the leaf may be purged, in seconds since 1970. When the purge horizon
-    /// passes it, the leaf is hashed again.
+    /// The earliest time at which data in the leaf becomes purgeable, in seconds since 1970. When the purge horizon
+    /// passes this time, the leaf is hashed again.
     pub purge_from_s: i64,
     /// False if the leaf has not been hashed yet.
     pub is_hashed: bool,
@@ -40,8 +40,8 @@ impl Leaf {
     /// A leaf that has not been hashed yet.
     pub(crate) const UNKNOWN: Leaf = Leaf { is_hashed: false, ..Leaf::EMPTY };
 
-    /// A leaf with unreadable data. Its sum differs from that of all other replicas, so the readable rows in it are
-    /// compared each time. It counts as full, so that it is not joined with a neighbour.
+    /// A leaf with unreadable data. Its sum differs from the sum on every other replica, so each repair session
+    /// compares its readable rows. It counts as full, so that it is not merged with a neighbour.
     pub(super) fn unread(start: &[u8], cycle: u64) -> Leaf {
         let sum = xxh3_128(&[b"unread".as_slice(), &cycle.to_be_bytes(), start].concat());
         Leaf { sum, rows: ROWS_MAX as u32, ..Leaf::EMPTY }

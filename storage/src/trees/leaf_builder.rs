@@ -5,7 +5,7 @@ use bytes::Bytes;
 use super::interval::{Interval, depth_bits, halfway, separator};
 use super::leaf::Leaf;
 
-/// Maximum number of rows in a leaf. A lower one makes a single difference cheaper, and the trees larger.
+/// Maximum number of rows in a leaf. A lower number makes a single difference cheaper to repair, and the trees larger.
 pub(super) const ROWS_MAX: usize = 128;
 /// Neighbouring leaves are joined if they have at most this many rows together.
 pub(super) const ROWS_JOINED_MAX: u32 = ROWS_MAX as u32 / 2;
@@ -17,7 +17,7 @@ pub(super) struct HashedRow {
     pub purge_from_s: i64,
 }
 
-/// Collects rows in order, and cuts leaves where a binary trie over their positions would.
+/// Collects rows in order, and ends each leaf where a binary trie over the rows' positions branches.
 pub(super) struct LeafBuilder {
     /// Start of the current leaf, and its depth in the trie; 0 at a fixed boundary.
     start: Bytes,
@@ -46,8 +46,8 @@ impl LeafBuilder {
         true
     }
 
-    /// Where to cut the collected rows: after the largest subtree of the trie that begins here and fits into a leaf.
-    /// Returns the number of rows and the position.
+    /// Finds where to end the leaf: after the largest subtree of the trie that begins at the leaf's start and fits into
+    /// a leaf. Returns the number of rows in the leaf, and the position of the boundary.
     fn place_to_cut(&self) -> Option<(usize, Vec<u8>)> {
         let mut best: Option<(usize, usize, Vec<u8>)> = None;
         for (count, pair) in self.gathered.windows(2).enumerate() {
@@ -71,8 +71,8 @@ impl LeafBuilder {
         self.leaves.push((Interval { start, end }, leaf));
     }
 
-    /// The next row cannot be read. An unreadable leaf takes half of the remaining range, so that it gets smaller with
-    /// each attempt.
+    /// Ends with an unreadable leaf, because the next row cannot be read. That leaf covers half of the remaining range,
+    /// so the unreadable part gets smaller with each attempt.
     pub fn skip_unreadable(mut self, run_end: &Bytes, cycle: u64) -> Vec<(Interval, Leaf)> {
         let last = self.gathered.last().map_or(self.start.as_ref(), |row| &row.position);
         let end = halfway(last, run_end).unwrap_or_else(|| run_end.clone());
@@ -81,7 +81,7 @@ impl LeafBuilder {
         self.leaves
     }
 
-    /// The end of the range.
+    /// Ends the last leaf at `end`, and returns all leaves.
     pub fn finish(mut self, end: Bytes) -> Vec<(Interval, Leaf)> {
         self.end_leaf(end);
         self.leaves

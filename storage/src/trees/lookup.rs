@@ -25,7 +25,7 @@ pub(super) fn position_of(key: &[u8]) -> Bytes {
     Bytes::copy_from_slice(key.get(1 + TABLE_LENGTH..).unwrap_or_default())
 }
 
-/// The leaf that contains a position, with its interval. Before the first leaf there are no rows.
+/// The leaf that contains a position, with its interval. A position before the first stored leaf gets an empty leaf.
 pub(super) fn leaf_at(
     snapshot: &dyn Snapshot,
     table: TableRef,
@@ -88,7 +88,7 @@ pub(super) fn previous_leaf(
     Ok(if previous.advance()? { Some((position_of(previous.key()), Leaf::decode(previous.value())?)) } else { None })
 }
 
-/// Whether a leaf boundary is at `start`, or no rows are there.
+/// Whether an interval can begin at `start`: a leaf begins there, or the leaf that contains `start` is empty.
 pub(super) fn begins_at_leaf(snapshot: &dyn Snapshot, table: TableRef, start: &Bytes) -> Result<bool, StoreError> {
     if start.is_empty() {
         return Ok(true);
@@ -97,7 +97,8 @@ pub(super) fn begins_at_leaf(snapshot: &dyn Snapshot, table: TableRef, start: &B
     Ok(found.start == *start || leaf.rows == 0 && leaf.is_hashed)
 }
 
-/// The same for the end of an interval. `has_rows`: its last leaf has rows.
+/// Whether an interval can end at `end`: a leaf begins there, or the interval's last leaf is empty. `has_rows` says
+/// whether that last leaf has rows.
 pub(super) fn ends_at_leaf(
     snapshot: &dyn Snapshot,
     table: TableRef,

@@ -1,10 +1,10 @@
-//! Dirty marks: which leaves have changed since they were hashed. A write adds one mark per leaf and cycle, in its own
-//! batch.
+//! Dirty marks record which leaves have changed since they were hashed. A write adds the mark to its own batch, once
+//! per leaf and cycle.
 //!
-//! A mark is a dirty interval with the number of a cycle. Hashing begins a new cycle, waits for the commits under way,
-//! and then removes the marks of earlier cycles only, as writes meanwhile add marks of the new cycle. The boundaries of
-//! leaves are learnt in the background; a write that does not know its leaf marks its own row. Marks stay valid when
-//! leaves change.
+//! A mark is a dirty interval with a cycle number. A rehash begins a new cycle, waits for the commits in flight, and
+//! then removes only the marks of earlier cycles; concurrent writes add marks of the new cycle. The boundaries of
+//! leaves are looked up in the background and cached. A write whose leaf is not cached marks only its own row. Marks
+//! stay valid when leaf boundaries change.
 
 use std::collections::{BTreeMap, HashMap};
 use std::ops::Bound;
@@ -23,19 +23,19 @@ use crate::model::{Partition, TableRef};
 use super::interval::{Interval, TABLE_LENGTH, is_before_end};
 use super::leaf::{MARKS, put_tree_key, tree_key};
 
-/// Maximum number of positions whose leaves are to be learnt.
+/// Maximum number of written positions that wait for the look-up of their leaves.
 const UNKNOWN_MAX: usize = 4_096;
 /// Number of recent marks in the current batch that are checked to avoid duplicates.
 const SAME_BATCH: usize = 8;
 /// Length of the cycle's number in a mark's key.
 const CYCLE_LENGTH: usize = 8;
 
-/// A leaf whose boundaries are known in memory.
+/// A leaf whose boundaries are cached in memory.
 #[derive(Debug)]
 struct KnownLeaf {
     end: Box<[u8]>,
-    /// The last cycle in which the whole leaf was marked. `None`: it has not been hashed yet and may be most of the
-    /// table, so each write marks its own row.
+    /// The last cycle in which the whole leaf was marked. `None` if the leaf has not been hashed yet: it may then cover
+    /// most of the table, so each write marks only its own row.
     marked_in: Option<Arc<AtomicU64>>,
 }
 
@@ -43,7 +43,7 @@ struct KnownLeaf {
 #[derive(Debug)]
 pub(super) struct TableMarks {
     cycle: AtomicU64,
-    /// By start. They do not overlap.
+    /// The leaves by their start. They do not overlap.
     leaves: RwLock<BTreeMap<Box<[u8]>, KnownLeaf>>,
 }
 
@@ -74,7 +74,7 @@ impl DirtyMarks {
         }
     }
 
-    /// For a store without Merkle trees, until [`DirtyMarks::switch_on`].
+    /// Creates marks that record nothing until [`DirtyMarks::switch_on`], for a store without Merkle trees.
     pub(super) fn off(first_cycle: u64, known_max: usize) -> Self {
         DirtyMarks { is_off: AtomicBool::new(true), ..DirtyMarks::new(first_cycle, known_max) }
     }
@@ -95,13 +95,14 @@ impl DirtyMarks {
         self.tables.write().entry(table).or_insert_with(new).clone()
     }
 
-    /// Begins the next cycle of a table, and returns its number. Commits under way may still add marks of the previous
-    /// one.
+    /// Begins the next cycle of a table, and returns its number. Commits in flight may still add marks of the previous
+    /// cycle.
     pub(super) fn next_cycle(&self, table: TableRef) -> u64 {
         let marks = self.table(table);
         let cycle = marks.cycle.fetch_add(1, Ordering::AcqRel) + 1;
         if self.known.load(Ordering::Relaxed) > self.known_max / 2 {
-            // Makes room for the leaves that are written now.
+            // Evict the leaves that were not written in the last cycle, to make room for the leaves that are written
+            // now.
             let mut leaves = marks.leaves.write();
             let before = leaves.len();
             let is_written = |marked_in: &Arc<AtomicU64>| marked_in.load(Ordering::Relaxed) + 1 >= cycle;
@@ -128,15 +129,15 @@ impl DirtyMarks {
         std::mem::take(&mut self.unknown.lock())
     }
 
-    /// Whether the leaf of a position has been hashed; `None` if it is not known.
+    /// Whether the leaf that contains a position has been hashed; `None` if that leaf is not cached.
     pub(super) fn knows(&self, table: TableRef, position: &[u8]) -> Option<bool> {
         let marks = self.table(table);
         let leaves = marks.leaves.read();
         find(&leaves, position).map(|(_, leaf)| leaf.marked_in.is_some())
     }
 
-    /// Replaces the known leaves in `replaced` and in the given intervals by the given ones, each with whether it has
-    /// been hashed.
+    /// Caches the leaves in `learnt`, each with whether it has been hashed. First evicts the cached leaves that overlap
+    /// them or `replaced`.
     pub(super) fn learn(&self, table: TableRef, replaced: &Interval, learnt: &[(Interval, bool)]) {
         let marks = self.table(table);
         let mut leaves = marks.leaves.write();
@@ -171,7 +172,7 @@ impl DirtyMarks {
         self.known.load(Ordering::Relaxed)
     }
 
-    /// Begins the marks of a commit. Its shards must be locked until it is written.
+    /// Begins to collect the marks of a commit. The caller must hold the commit's shard locks until it is written.
     pub(crate) fn commit_marks(&self) -> CommitMarks<'_> {
         CommitMarks { marks: self, table: None, made: Vec::new() }
     }
@@ -187,7 +188,8 @@ pub(crate) struct CommitMarks<'a> {
     marks: &'a DirtyMarks,
     /// The table of the last mutation, with its cycle at the start of the commit.
     table: Option<(TableRef, Arc<TableMarks>, u64)>,
-    /// Leaves that were marked as a whole. Other writes may rely on that once the batch is written.
+    /// The leaves that this commit marks as a whole. Other writes may rely on these marks only after the batch is
+    /// written.
     made: Vec<(Arc<AtomicU64>, u64)>,
 }
 
@@ -250,7 +252,7 @@ impl CommitMarks<'_> {
         self.put(table, cycle, position(start), Some(position(end)), batch);
     }
 
-    /// The batch was written.
+    /// Call this after the batch is written. Later writes in the same cycle then skip marking these leaves.
     pub(crate) fn written(self) {
         for (marked_in, cycle) in self.made {
             marked_in.fetch_max(cycle, Ordering::AcqRel);
@@ -275,8 +277,8 @@ impl CommitMarks<'_> {
     }
 }
 
-/// Adds a mark from `start` to `end`; without `end`, for the position `start` alone. Marks with the same start are
-/// merged to the longest one.
+/// Adds a mark from `start` to `end`, or for the position `start` alone if `end` is `None`. Of several marks with the
+/// same start, the longest is kept.
 pub(super) fn put_mark(batch: &mut Batch, table: TableRef, cycle: u64, start: &[u8], end: Option<&[u8]>) {
     let mut key = Vec::with_capacity(1 + TABLE_LENGTH + CYCLE_LENGTH + start.len());
     put_tree_key(&mut key, MARKS, table, &cycle.to_be_bytes());

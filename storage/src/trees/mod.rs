@@ -1,8 +1,8 @@
 //! Merkle trees for anti-entropy: stored on disk, and hashed again only where data has changed.
 //!
-//! Each table is divided into leaves of at most 128 rows, which hold the sum of the row hashes; upper levels are
-//! computed on demand. Rows are hashed in canonical form as of the table's purge horizon. The horizon only moves
-//! forward, and nothing after it is purged, so folding, expiry and purging do not change the sums.
+//! Each table is divided into leaves of at most 128 rows. A leaf stores the sum of its row hashes, and the upper levels
+//! are computed on demand. Rows are hashed in canonical form at the table's purge horizon. The horizon only moves
+//! forward, and nothing newer than the horizon is purged, so compaction, expiry and purging do not change the sums.
 
 mod horizon;
 mod interval;
@@ -37,19 +37,19 @@ use leaf::{LEAVES, MARKS, TABLES};
 
 /// Key of the number of times that the store was opened with Merkle trees.
 const LIVES_KEY: &[u8] = b"storage/trees";
-/// Its first value.
+/// The value of that key after the first time.
 const FIRST_LIFE: u32 = 1;
 
 /// Statistics of the Merkle trees since the store was opened.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct TreeStats {
-    /// Marks written.
+    /// Number of dirty marks written.
     pub marks: u64,
-    /// Leaves known in memory.
+    /// Number of leaves whose boundaries are cached in memory.
     pub known_leaves: u64,
 }
 
-/// Opens the trees. Data from before they were enabled is marked as dirty.
+/// Opens the trees. Data that was written while the trees were disabled is marked as dirty.
 pub(crate) fn open(
     engine: &dyn Engine,
     stored: impl FnOnce() -> Result<BTreeSet<TableRef>, StoreError>,
@@ -74,7 +74,7 @@ pub(crate) fn open(
         + 1;
     let mut batch = Batch::new();
     if before.is_none() {
-        // Trees from before they were disabled are outdated.
+        // Any stored trees are outdated, because writes did not mark them while they were disabled.
         batch.delete_range(Space::Trees, vec![LEAVES], vec![MARKS + 1]);
         mark_tables(&mut batch, &stored()?);
     }
@@ -86,7 +86,7 @@ pub(crate) fn open(
     Ok(DirtyMarks::new(first_cycle(life), settings.known_leaves_max))
 }
 
-/// The first cycle after the store was opened so many times.
+/// The first cycle number after the store was opened `life` times. It is above all earlier cycle numbers.
 fn first_cycle(life: u32) -> u64 {
     (u64::from(life) << 32) + 1
 }
@@ -97,7 +97,7 @@ fn mark_tables(batch: &mut Batch, tables: &BTreeSet<TableRef>) {
     }
 }
 
-/// The tables that have trees. Takes one seek for each.
+/// The tables that have trees. This takes one seek per table.
 pub(crate) fn known_tables(snapshot: &dyn Snapshot) -> Result<BTreeSet<TableRef>, StoreError> {
     let mut tables = BTreeSet::new();
     for kind in [LEAVES, MARKS, TABLES] {
@@ -122,7 +122,8 @@ pub(crate) fn delete_tables(batch: &mut Batch, start: &[u8], end: &[u8]) {
     }
 }
 
-/// Marks an interval of a table as changed, in the batch that changes it. The shards must be locked until it is written.
+/// Marks an interval of a table as dirty, in the batch that changes the interval. The caller must hold the shard locks
+/// until the batch is written.
 pub(crate) fn mark_changed(batch: &mut Batch, marks: &DirtyMarks, table: TableRef, interval: &Interval) {
     marks.commit_marks().touch_interval(table, interval, batch);
 }
@@ -134,14 +135,14 @@ pub struct MerkleTrees<'a> {
 }
 
 impl Store {
-    /// The Merkle trees over the tables' rows, by which replicas are compared.
+    /// The Merkle trees of the tables, which repair uses to compare replicas.
     pub fn trees(&self) -> MerkleTrees<'_> {
         MerkleTrees { store: self }
     }
 }
 
 impl MerkleTrees<'_> {
-    /// Begins to keep trees, in a store that was opened without them. All that it has is hashed anew.
+    /// Enables the trees in a store that was opened without them. All existing data is marked as dirty.
     ///
     /// # Errors
     /// If the disk fails.
@@ -154,7 +155,7 @@ impl MerkleTrees<'_> {
         batch.delete_range(Space::Trees, vec![LEAVES], vec![MARKS + 1]);
         engine.write(batch, Durability::NoSync)?;
         marks.switch_on();
-        // What those write that did not mark yet is among the stored tables then.
+        // Commits in flight may not write marks yet. Wait for them, so that their tables are marked below.
         self.store.wait_for_commits();
         let mut batch = Batch::new();
         mark_tables(&mut batch, &stored_tables(&**engine)?);
@@ -162,8 +163,8 @@ impl MerkleTrees<'_> {
         Ok(engine.write(batch, Durability::NoSync)?)
     }
 
-    /// Looks up the leaves of recently written positions, so that further writes to them share a mark. To be called
-    /// periodically, on a thread that may wait for the disk.
+    /// Looks up the leaves of recently written positions, so that further writes to those leaves share one dirty mark.
+    /// Call it periodically, on a thread that may wait for the disk.
     ///
     /// # Errors
     /// If the disk cannot be read.
@@ -187,14 +188,14 @@ impl MerkleTrees<'_> {
         Ok(())
     }
 
-    /// Marks an interval as dirty, for the next rehash after this cycle.
+    /// Marks an interval as dirty in `cycle`. The first rehash that begins a later cycle hashes the interval.
     fn mark_again(&self, table: TableRef, interval: &Interval, cycle: u64) -> Result<(), StoreError> {
         let mut batch = Batch::new();
         marks::put_mark(&mut batch, table, cycle, &interval.start, Some(interval.end.as_ref()));
         Ok(self.store.engine().write(batch, Durability::NoSync)?)
     }
 
-    /// The statistics.
+    /// Statistics of the trees since the store was opened.
     pub fn tree_stats(&self) -> TreeStats {
         let marks = self.store.marks.made.load(Ordering::Relaxed);
         TreeStats { marks, known_leaves: self.store.marks.known() as u64 }

@@ -18,16 +18,16 @@ use super::marks::{Mark, marks_of, put_mark};
 /// Number of leaves that are checked in one step for data before the purge horizon.
 const LEAVES_LOOKED_AT: usize = 4_096;
 
-/// The update of one table's tree.
+/// A rehash in flight: the update of one table's tree.
 #[derive(Debug)]
 pub struct TreeRehash {
     table: TableRef,
     purge_before_s: i64,
-    /// Fixed leaf boundaries, ascending: the bounds of ranges with different replicas.
+    /// Fixed leaf boundaries, in ascending order: the bounds of the token ranges, where the set of replicas changes.
     cuts: Vec<Bytes>,
     /// Only marks of earlier cycles are processed.
     below_cycle: u64,
-    /// Leaves from here on are still to be checked for data before the purge horizon.
+    /// The leaves from this position on have not been checked yet for data older than the purge horizon.
     expired_from: Option<Bytes>,
     /// Key of the current mark.
     resume: Vec<u8>,
@@ -38,7 +38,7 @@ pub struct TreeRehash {
 #[derive(Clone, Debug)]
 struct Reached {
     cycle: u64,
-    /// Everything up to here is hashed; `None`: the whole table.
+    /// The marks of this cycle are hashed up to this position; `None` means up to the end of the table.
     to: Option<Bytes>,
 }
 
@@ -67,12 +67,12 @@ impl TreeRehash {
         self.table
     }
 
-    /// The purge horizon as of which it hashes, in seconds since 1970.
+    /// The purge horizon at which the rows are hashed, in seconds since 1970.
     pub fn purge_before_s(&self) -> i64 {
         self.purge_before_s
     }
 
-    /// Start of the range that it hashed last.
+    /// Start of the token range that was hashed last.
     pub fn range_start(&self) -> Bytes {
         let before = match self.reached.as_ref().map(|reached| &reached.to) {
             Some(Some(to)) => self.cuts.partition_point(|cut| cut < to),
@@ -134,10 +134,10 @@ impl MerkleTrees<'_> {
         }
         let below_cycle =
             if is_planted(Bug::ClearMarksTooEarly) { u64::MAX } else { self.store.marks.next_cycle(table) };
-        // Commits that began before may still add marks of the previous cycle, until their locks are free.
+        // Commits in flight may still add marks of the previous cycle, so wait until they release their locks.
         self.store.wait_for_commits();
         if is_first {
-            // A single mark for the whole table, so that it is not hashed once per cycle.
+            // Replace all marks with one mark for the whole table, so that the table is not hashed once per cycle.
             let mut batch = Batch::new();
             batch.delete_range(Space::Trees, marks_of(table, 0), marks_of(table, below_cycle));
             put_mark(&mut batch, table, 0, &[], Some(&[]));
@@ -196,8 +196,8 @@ impl MerkleTrees<'_> {
         Ok(if found { Some((marks.key().to_vec(), Mark::decode(marks.key(), marks.value())?)) } else { None })
     }
 
-    /// Hashes the leaf that contains `from`, or a part of it if `rows_max` is reached, and removes the mark if it is
-    /// done. Leaves and marks change in one batch.
+    /// Hashes the leaf that contains `from`, or only a part of the leaf if `rows_max` is reached. Removes the mark once
+    /// its whole interval is hashed. Leaves and marks change in one batch.
     fn hash_leaf(
         &self,
         rehash: &TreeRehash,
@@ -228,7 +228,7 @@ impl MerkleTrees<'_> {
             }
         }
         if let Some((unread, _)) = leaves.last().filter(|_| progress.damaged > damaged_before) {
-            // The next update tries to read it again.
+            // Mark the unreadable leaf, so that the next rehash tries to read it again.
             put_mark(&mut batch, rehash.table, rehash.below_cycle, &unread.start, Some(unread.end.as_ref()));
         }
         for (interval, leaf) in &leaves {
@@ -247,8 +247,8 @@ impl MerkleTrees<'_> {
         if let Some(was_hashed) = self.store.marks.knows(rehash.table, &interval.start)
             && !is_planted(Bug::ClearMarksTooEarly)
         {
-            // When a table is hashed for the first time, most leaves are not written again soon. They are learnt on
-            // demand.
+            // After a table's first hashing, most leaves are not written again soon. So their boundaries are not cached
+            // now, but looked up when a write needs them.
             let leaves = leaves.into_iter().filter(|_| was_hashed).map(|(interval, _)| (interval, true));
             let rest = (to != interval.end).then(|| (Interval { start: to, end: interval.end.clone() }, false));
             self.store.marks.learn(rehash.table, &interval, &leaves.chain(rest).collect::<Vec<_>>());
@@ -256,7 +256,8 @@ impl MerkleTrees<'_> {
         Ok(reached)
     }
 
-    /// Divides the rows of an interval into leaves. Stops before the end if there are many more than `rows_max`.
+    /// Divides the rows of an interval into leaves. Stops early, at the end of a leaf, once it has read `rows_max`
+    /// rows.
     fn build_leaves(
         &self,
         snapshot: &dyn Snapshot,
@@ -296,7 +297,7 @@ impl MerkleTrees<'_> {
         Ok(builder.finish(run.end.clone()))
     }
 
-    /// Joins a leaf with few rows with a small neighbour.
+    /// Merges a small leaf with a small neighbour, unless a fixed boundary lies between them.
     fn join_small(
         &self,
         snapshot: &dyn Snapshot,
@@ -323,7 +324,7 @@ impl MerkleTrees<'_> {
         Ok(())
     }
 
-    /// Marks the next leaves with data before the purge horizon.
+    /// Checks the next leaves, and marks those as dirty that hold purgeable data from before the purge horizon.
     fn mark_expired(&self, rehash: &mut TreeRehash) -> Result<(), StoreError> {
         let from = rehash.expired_from.take().unwrap_or_default();
         let snapshot = self.store.engine().snapshot()?;

@@ -1,4 +1,4 @@
-//! Caches sums over many leaves, so that unchanged leaves are not read for each comparison.
+//! Caches the sums of long runs of leaves, so that repair sessions do not read unchanged leaves again.
 
 use std::collections::BTreeMap;
 use std::ops::Bound;
@@ -25,14 +25,14 @@ const RUNS_MAX: usize = 32_768;
 struct Run {
     end: Bytes,
     sum: u128,
-    /// The last leaf has rows.
+    /// Whether the last leaf has rows.
     ends_in_rows: bool,
 }
 
 /// The cached sums of all tables, by start. They do not overlap.
 #[derive(Debug, Default)]
 struct Runs {
-    /// Number of changes of leaves since the start.
+    /// Number of times that leaves have changed since the store was opened.
     changes: u64,
     of: BTreeMap<(TableRef, Bytes), Run>,
 }
@@ -61,8 +61,8 @@ impl Runs {
 pub(crate) struct SumCache(Mutex<Runs>);
 
 impl SumCache {
-    /// Leaves in an interval have changed. To be called after the change was written, so that no outdated sum is cached
-    /// later.
+    /// Evicts the sums that overlap an interval whose leaves have changed. Call it after the change is written, so that
+    /// no outdated sum is cached later.
     pub(super) fn forget(&self, table: TableRef, interval: &Interval) {
         let mut runs = self.0.lock();
         runs.changes += 1;
@@ -74,8 +74,8 @@ impl SumCache {
         self.0.lock().of.retain(|(table, _), _| is_kept(*table));
     }
 
-    /// The cached sum that starts at a position and ends within `end`; the start of the next cached sum; and the number
-    /// of changes.
+    /// Returns three things: the cached sum that starts at `position` and ends no later than `end`, the start of the
+    /// next cached sum, and the change counter.
     fn at(&self, table: TableRef, position: &Bytes, end: &Bytes) -> (Option<Run>, Option<Bytes>, u64) {
         let runs = self.0.lock();
         let is_within = |run: &Run| run.end == *end || !run.end.is_empty() && is_before_end(&run.end, end);
@@ -133,7 +133,7 @@ impl MerkleTrees<'_> {
             at = run.end;
             let snapshot_at = changes;
             (known, next, changes) = self.store.sums.at(table, &at, &interval.end);
-            // A sum may be cached only if it was read after this number of changes.
+            // A sum may be cached only if its snapshot was taken after the change counter was read.
             if changes != snapshot_at {
                 snapshot = self.store.engine().snapshot()?;
             }
@@ -141,7 +141,8 @@ impl MerkleTrees<'_> {
     }
 }
 
-/// Sums up leaves from the start of an interval, and counts them. `None` if one has not been hashed.
+/// Adds up at most `leaves_max` leaves from the start of an interval, and counts them. Returns `None` if one of these
+/// leaves has not been hashed.
 fn summed(
     snapshot: &dyn Snapshot,
     table: TableRef,

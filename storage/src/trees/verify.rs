@@ -27,8 +27,9 @@ pub struct VerifyProgress {
 }
 
 impl MerkleTrees<'_> {
-    /// Verifies leaves of a table from the position `from` on, for about `rows_max` rows. Wrong ones are marked as
-    /// dirty, so that the next update corrects them. Leaves that were not hashed yet or cannot be read are skipped.
+    /// Verifies about `rows_max` rows of a table, starting with the leaf at `from`. Leaves that do not match their data
+    /// are marked as dirty, so that the next rehash corrects them. Leaves that are not hashed yet or cannot be read are
+    /// skipped.
     ///
     /// # Errors
     /// If the table is gone, or the trees cannot be read.
@@ -38,7 +39,7 @@ impl MerkleTrees<'_> {
         let mut at = from.clone();
         while progress.rows < rows_max {
             let snapshot = self.store.engine().snapshot()?;
-            // After the snapshot, as data in it may be purged up to this horizon.
+            // Read after the snapshot is taken, because the snapshot's data may have been purged up to this horizon.
             let purge_before_s = self.purge_horizon_s(table)?;
             let (interval, leaf) = leaf_at(&*snapshot, table, &at)?;
             progress.rows += 1 + leaf.rows as usize;
@@ -64,7 +65,7 @@ impl MerkleTrees<'_> {
     }
 }
 
-/// Whether the rows of a leaf match its sum. Stops at the first surplus row.
+/// Whether the rows of a leaf match its sum. Stops as soon as it finds more rows than the leaf has counted.
 fn is_as_hashed(
     snapshot: &dyn Snapshot,
     table: TableRef,
@@ -84,8 +85,8 @@ fn is_as_hashed(
     Ok(sum == leaf.sum)
 }
 
-/// Whether an interval was written since it was hashed. Looks for marks that begin in it first. Marks that begin
-/// earlier take longer to find; they matter only after a mismatch or a deletion over many leaves.
+/// Whether an interval was written since it was hashed. Marks that begin inside the interval are checked first. Marks
+/// that begin before it take longer to find; they matter only after a mismatch or a deletion that covers many leaves.
 fn is_dirty(snapshot: &dyn Snapshot, table: TableRef, interval: &Interval) -> Result<bool, StoreError> {
     let (first, last) = (marks_of(table, 0), marks_of(table, u64::MAX));
     let mut marks = snapshot.cursor(Space::Trees, &first, &last, Direction::Forward)?;
