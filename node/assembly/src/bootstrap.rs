@@ -1,7 +1,8 @@
-//! New replicas: reports to the epoch log which ranges this node holds all data of, so that reads can ask it.
+//! Bootstrap: reports to the epoch log which moving ranges this node has all data of, so that reads can use it.
 //!
-//! A range is complete once this node has the data of all that it needs it of ([`RangeMovement::sources`]), as of a time after
-//! these had learnt of the movement: by a [copy](super::anti_entropy), or because it was found equal to them.
+//! A range is complete once this node has the data of all its sources ([`RangeMovement::sources`]), as of a time after
+//! they learnt of the movement. A new replica gets that data by streaming, and a replica that keeps the range gets it
+//! by repair (both in [anti-entropy](super::anti_entropy)).
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -20,126 +21,128 @@ use super::anti_entropy::{AntiEntropy, StreamedRange};
 use super::context::Context;
 use super::log::EpochLog;
 
-/// How long the first complete ranges wait for the others, so that one log entry names them all, in microseconds. A longer
-/// time makes fewer entries, after each of which replicas are compared again; a shorter one gives ranges to a new replica
-/// sooner while some source is away.
-const GATHER_US: u64 = 5_000_000;
-/// Pause after a report, until its entry is expected to be here, in microseconds.
+/// How long the first complete ranges wait for the remaining ranges, so that one log entry reports them all, in
+/// microseconds. A longer wait makes fewer entries, each of which causes new repair sessions. A shorter wait hands
+/// ranges to a new replica sooner while some source is down.
+const BATCH_WAIT_US: u64 = 5_000_000;
+/// How long this node waits for the log entry of a report before it reports again, in microseconds.
 const REPORT_AGAIN_US: u64 = 2_000_000;
 
-/// How long after a change of replicas this node asks the others to compare their data with it, in microseconds, and how
-/// often it asks again. They do so by themselves first; after a restart of either side they may not know that it is due.
-const ASK_US: u64 = 5_000_000;
+/// Time from a change of replicas until this node requests repair, and between repeated requests, in microseconds. The
+/// sessions normally start without a request, but after a restart either side may not know that they are due.
+const REQUEST_REPAIR_US: u64 = 5_000_000;
 
-/// Whether this node keeps a range and is complete in it only once it has been compared with others.
-fn needs_comparing(view: &View, movement: &RangeMovement) -> bool {
+/// Whether this node stays a replica of a moving range, and needs repair with other replicas to be complete.
+fn needs_repair(view: &View, movement: &RangeMovement) -> bool {
     movement.incomplete.contains(&view.local) && !movement.is_new_at(view.local)
 }
 
-/// The comparisons that this node waits for.
+/// The request for the repair sessions that this node waits for.
 #[derive(Debug, Default)]
-struct Waiting {
-    /// The last change of any range's replicas.
+struct RepairRequest {
+    /// The last log entry that changed the replicas of any range.
     since: LogPosition,
-    ask_at_us: u64,
-    /// When they were asked for first; what is compared since is not compared again.
+    send_at_us: u64,
+    /// When the request was first sent. Pairs that were repaired since then are not repaired again.
     asked_us: Option<u64>,
 }
 
-/// Follows the ranges that this node is to become a replica of.
+/// Watches the ranges that this node is becoming a complete replica of.
 pub(super) struct Bootstrap {
     context: Arc<Context>,
     log: Arc<EpochLog>,
     anti_entropy: Arc<AntiEntropy>,
-    /// Monotonic time at which complete ranges are reported although others are not, in microseconds; 0: there are none.
+    /// Monotonic time at which the complete ranges are reported even if other ranges are incomplete, in microseconds; 0
+    /// if no range is complete.
     report_at_us: AtomicU64,
-    waiting: Mutex<Waiting>,
+    repair_request: Mutex<RepairRequest>,
 }
 
 impl Bootstrap {
     pub fn new(context: Arc<Context>, log: Arc<EpochLog>, anti_entropy: Arc<AntiEntropy>) -> Self {
-        Bootstrap { context, log, anti_entropy, report_at_us: AtomicU64::new(0), waiting: Mutex::default() }
+        Bootstrap { context, log, anti_entropy, report_at_us: AtomicU64::new(0), repair_request: Mutex::default() }
     }
 
     /// Reports the ranges that have become complete.
     pub fn tick(&self) {
         let Some(view) = self.context.view().filter(|view| !view.metadata.movements.is_empty()) else { return };
         let local = view.local;
-        let awaited = view.metadata.all_movements().filter(|(_, movement)| movement.incomplete.contains(&local));
-        let (mut filled, mut count, mut waiting, mut is_compared) = (MovedRanges::new(), 0, 0, false);
-        let mut level = BTreeMap::new();
-        for (keyspace, movement) in awaited {
-            if count < RANGES_PER_ENTRY_MAX && self.is_filled(&view, keyspace, movement, &mut level) {
-                filled.entry(keyspace.to_owned()).or_default().push(movement.range());
+        let incomplete = view.metadata.all_movements().filter(|(_, movement)| movement.incomplete.contains(&local));
+        let (mut complete, mut count, mut waiting, mut wants_repair) = (MovedRanges::new(), 0, 0, false);
+        let mut in_sync = BTreeMap::new();
+        for (keyspace, movement) in incomplete {
+            if count < RANGES_PER_ENTRY_MAX && self.is_complete(&view, keyspace, movement, &mut in_sync) {
+                complete.entry(keyspace.to_owned()).or_default().push(movement.range());
                 count += 1;
             } else {
                 waiting += 1;
-                is_compared |= needs_comparing(&view, movement);
+                wants_repair |= needs_repair(&view, movement);
             }
         }
-        if is_compared {
-            self.ask_for_comparisons(&view);
+        if wants_repair {
+            self.request_repair(&view);
         }
         if count == 0 {
             return self.report_at_us.store(0, Ordering::Relaxed);
         }
         let now_us = self.context.now().us;
         let report_at_us = match self.report_at_us.load(Ordering::Relaxed) {
-            0 => now_us + if waiting == 0 { 0 } else { GATHER_US },
+            0 => now_us + if waiting == 0 { 0 } else { BATCH_WAIT_US },
             at_us => at_us,
         };
         let is_due = now_us >= report_at_us;
         self.report_at_us.store(if is_due { now_us + REPORT_AGAIN_US } else { report_at_us }, Ordering::Relaxed);
         if is_due {
-            tracing::info!(ranges = count, waiting, "this node holds all data of ranges that it is a new replica of");
-            self.log.change(ChangeRequest::fill_ranges(local, filled), Box::new(|_| ()));
+            tracing::info!(ranges = count, waiting, "this node has all data of ranges that it is a new replica of");
+            self.log.change(ChangeRequest::fill_ranges(local, complete), Box::new(|_| ()));
         }
     }
 
-    /// Asks the other replicas to compare their data with this node's, if that takes long.
-    fn ask_for_comparisons(&self, view: &View) {
+    /// Requests repair of the tables that need it, if the sessions have not finished in time.
+    fn request_repair(&self, view: &View) {
         let now_us = self.context.now().us;
-        let mut waiting = self.waiting.lock();
+        let mut request = self.repair_request.lock();
         let since = view.ranges_changed_at();
-        if waiting.since != since {
-            *waiting = Waiting { since, ask_at_us: now_us + ASK_US, asked_us: None };
+        if request.since != since {
+            *request = RepairRequest { since, send_at_us: now_us + REQUEST_REPAIR_US, asked_us: None };
         }
-        if now_us < waiting.ask_at_us {
+        if now_us < request.send_at_us {
             return;
         }
-        waiting.ask_at_us = now_us + ASK_US;
-        let is_compared = |table: TableRef| {
+        request.send_at_us = now_us + REQUEST_REPAIR_US;
+        let wants_repair = |table: TableRef| {
             let movements = view.table_ranges(table.id).map_or(&[][..], |ranges| ranges.movements());
-            movements.iter().any(|movement| needs_comparing(view, movement))
+            movements.iter().any(|movement| needs_repair(view, movement))
         };
-        waiting.asked_us = Some(self.anti_entropy.repair_now(waiting.asked_us, is_compared));
+        request.asked_us = Some(self.anti_entropy.repair_now(request.asked_us, wants_repair));
     }
 
-    /// Whether this node holds all data of a range that it needs. `level` keeps which replicas of which keyspace it was
-    /// found equal to.
-    fn is_filled<'v>(
+    /// Whether this node has all the data of a range that it needs. `in_sync` caches, by keyspace and peer, whether
+    /// this node is in sync with that peer.
+    fn is_complete<'v>(
         &self,
         view: &'v View,
         name: &'v str,
         movement: &RangeMovement,
-        level: &mut BTreeMap<(&'v str, HostId), bool>,
+        in_sync: &mut BTreeMap<(&'v str, HostId), bool>,
     ) -> bool {
         if is_planted(Bug::ReadFromPending) {
             return true;
         }
         let Some(keyspace) = view.metadata.schema.keyspaces.get(name) else { return false };
-        // What this node had may be lost with the end of its commit log.
-        let has_kept =
+        // This node may have lost data of the range with the tail of its commit log.
+        let has_caught_up =
             |table: &Arc<Table>| self.anti_entropy.has_caught_up(view, table.table, movement.start, movement.end);
-        if !keyspace.tables.values().all(has_kept) {
+        if !keyspace.tables.values().all(has_caught_up) {
             return false;
         }
         let sources = movement.sources(view.local, |host| view.metadata.is_gone(host));
         if movement.is_new_at(view.local) {
-            let is_copied = |table: &Arc<Table>| self.anti_entropy.is_copied(&StreamedRange::of(table.table, movement));
-            return sources.is_empty() || keyspace.tables.values().all(is_copied);
+            let is_streamed =
+                |table: &Arc<Table>| self.anti_entropy.is_streamed(&StreamedRange::of(table.table, movement));
+            return sources.is_empty() || keyspace.tables.values().all(is_streamed);
         }
-        let is_level = |peer| keyspace.tables.values().all(|t| self.anti_entropy.is_level(view, t.table, peer));
-        sources.into_iter().all(|peer| *level.entry((name, peer)).or_insert_with(|| is_level(peer)))
+        let is_in_sync = |peer| keyspace.tables.values().all(|t| self.anti_entropy.is_in_sync(view, t.table, peer));
+        sources.into_iter().all(|peer| *in_sync.entry((name, peer)).or_insert_with(|| is_in_sync(peer)))
     }
 }

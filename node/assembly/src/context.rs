@@ -16,7 +16,7 @@ use starling_storage::store::Store;
 use super::clock::NodeClock;
 use super::metrics::RequestMetrics;
 use super::platform::{Platform, WritePlace};
-use super::settled::SettledTime;
+use super::watermark::RepairWatermark;
 use super::{NodeConfig, View};
 
 /// State that all parts of a node share. The parts themselves are not in here: each names the others that it needs.
@@ -29,8 +29,8 @@ pub(super) struct Context {
     pub clock: NodeClock,
     /// When this node started, by its wall clock, in seconds since 1970.
     pub started_s: u32,
-    /// Up to when deletions are known to all replicas.
-    pub settled: SettledTime,
+    /// The repair watermark: every write older than this has reached all its replicas.
+    pub settled: RepairWatermark,
     /// Locked while some partitions are purged. Ranges are not copied to new replicas meanwhile, so that whoever copies
     /// knows that no tombstone of them is purged before all is copied.
     pub purging: Mutex<()>,
@@ -55,7 +55,7 @@ impl Context {
     ) -> Self {
         let clock = NodeClock::new(platform.clone(), config.settings.max_clock_skew.ms * 1_000, clock_ceiling);
         let started_s = u32::try_from(platform.wall_us() / 1_000_000).unwrap_or(0);
-        let settled = SettledTime::new(&store, &config.settings);
+        let settled = RepairWatermark::new(&store, &config.settings);
         let audit = config.settings.has_audit_log().then(|| AuditFilter::new(&config.settings.audit_logging_options));
         let (metrics, view, ranges_changed_epoch) = (RequestMetrics::default(), RwLock::new(None), AtomicU64::new(0));
         Context {

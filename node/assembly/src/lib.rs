@@ -9,7 +9,7 @@
 //! - [`request`]: clients' requests, at the coordinator and at the replicas.
 //! - [`clock`]: timestamps (hybrid logical clock), and whether this node's clock is good enough to coordinate.
 //! - [`bootstrap`]: reports the ranges that this node has become a complete replica of.
-//! - [`settled`]: up to when all replicas have all deletions, so that tombstones may be purged.
+//! - [`watermark`]: the repair watermark, which decides when tombstones may be purged.
 //! - [`handoff`] (hinted handoff), [`anti_entropy`] (repair in the background), [`resync`] (catching up after a lost
 //!   end of the commit log): bring replicas up to date that have missed writes.
 
@@ -28,9 +28,9 @@ mod platform;
 mod purging;
 mod request;
 mod resync;
-mod settled;
 mod snapshot_parts;
 mod view;
+mod watermark;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};

@@ -1,92 +1,117 @@
-//! Hashing what was written, before it is compared.
+//! Brings the Merkle trees up to date before repair compares them: hashes the dirty leaves, one table at a time.
 
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::atomic::Ordering;
 
+use starling_cluster::LogPosition;
 use starling_planted::{Bug, is_planted};
-use starling_repair::sync::SyncStats;
+use starling_storage::model::TableRef;
 use starling_storage::store::StoreError;
+use starling_storage::trees::TreeRehash;
 
-use super::super::View;
-use super::{AntiEntropy, Effort, FAILED_PAUSE_US, State, shared_ranges};
+use super::Effort;
+use super::replicas::shared_ranges;
+use super::tick::Tick;
 
-/// Ranges count as being copied for this long after the pause that follows each part, in microseconds.
-const STREAMING_US: u64 = 300_000;
-/// Number of parts that are copied between two steps of hashing, each of which takes as long as some parts. 16 to 256.
-const PARTS_PER_STEP: u32 = 64;
+/// Which tables need hashing, and how fresh each table's tree is. Times are monotonic microseconds.
+#[derive(Default)]
+pub(crate) struct Hasher {
+    /// The pass in flight, and when it began.
+    pass: Option<(TreeRehash, u64)>,
+    /// Tables that wait for a pass.
+    queue: VecDeque<TableRef>,
+    /// When the last complete pass over each table began.
+    hashed_us: BTreeMap<TableRef, u64>,
+    /// For each table with moving ranges: the last change of its replicas, and when this node noticed that change.
+    replicas_changed: BTreeMap<TableRef, (LogPosition, u64)>,
+}
 
-impl AntiEntropy {
-    /// Goes on hashing. Whether there was something to hash.
-    pub(super) fn hash_some(&self, view: &View, state: &mut State, now_us: u64) -> bool {
-        if state.hashing.is_none() {
-            let Some(table) = state.wanted.pop_front() else { return false };
+impl Hasher {
+    /// Queues a table for hashing, unless it is queued or being hashed.
+    pub fn enqueue(&mut self, table: TableRef) {
+        let is_in_flight = self.pass.as_ref().is_some_and(|(pass, _)| pass.table() == table);
+        if !is_in_flight && !self.queue.contains(&table) {
+            self.queue.push_back(table);
+        }
+    }
+
+    /// Whether the table's tree covers all writes up to `since_us`. If the table's replicas changed later, the tree
+    /// must cover all writes up to that change, because the new replicas were not sent those writes.
+    pub fn is_hashed_since(&self, table: TableRef, since_us: u64) -> bool {
+        let changed_us = self.replicas_changed.get(&table).map_or(0, |(_, changed_us)| *changed_us);
+        self.hashed_us.get(&table).is_some_and(|began_us| *began_us >= since_us.max(changed_us))
+    }
+
+    /// Raises a table's purge horizon to a peer's horizon. The table then needs another pass.
+    pub fn raise_horizon(&mut self, tick: &Tick, table: TableRef, purge_before_s: i64) -> Result<(), StoreError> {
+        tick.context.store.trees().raise_purge_horizon(table, purge_before_s)?;
+        self.hashed_us.remove(&table);
+        Ok(())
+    }
+
+    /// Forgets dropped tables, and records when the replicas of tables with moving ranges changed.
+    pub fn follow_view(&mut self, tick: &Tick) {
+        self.hashed_us.retain(|table, _| tick.context.store.check_table(*table).is_ok());
+        let moving = tick.view.user_tables().filter_map(|table| {
+            let ranges = tick.view.table_ranges(table.table.id).filter(|ranges| ranges.is_moving())?;
+            Some((table.table, ranges.history.last_change()))
+        });
+        let known = std::mem::take(&mut self.replicas_changed);
+        self.replicas_changed = moving
+            .map(|(table, changed_at)| {
+                let before = known.get(&table).filter(|(before, _)| *before == changed_at);
+                (table, before.copied().unwrap_or((changed_at, tick.began_us)))
+            })
+            .collect();
+    }
+
+    /// Hashes the next rows. Returns whether there was work.
+    pub fn step(&mut self, tick: &mut Tick) -> bool {
+        let Tick { view, context, shared, metrics, .. } = *tick;
+        let trees = context.store.trees();
+        if self.pass.is_none() {
+            let Some(table) = self.queue.pop_front() else { return false };
             if is_planted(Bug::HashByTheClock) {
-                let _ = self
-                    .context
-                    .store
-                    .trees()
-                    .raise_purge_horizon(table, self.context.platform.wall_us().div_euclid(1_000_000));
+                let _ = trees.raise_purge_horizon(table, context.platform.wall_us().div_euclid(1_000_000));
             }
-            let ranges = view.table(table.id).and_then(|known| view.written_placement(&known.keyspace));
-            let ranges = ranges.map(|placement| shared_ranges(view, placement, view.local_index)).unwrap_or_default();
-            match self.context.store.trees().begin_rehash(table, &ranges) {
-                Ok(Some(pass)) => state.hashing = Some((pass, now_us)),
+            let placement = view.table(table.id).and_then(|known| view.written_placement(&known.keyspace));
+            let ranges = placement.map(|placement| shared_ranges(view, placement, view.local_index));
+            match trees.begin_rehash(table, &ranges.unwrap_or_default()) {
+                Ok(Some(pass)) => self.pass = Some((pass, tick.began_us)),
                 Ok(None) => {
-                    state.hashed_us.insert(table, now_us);
+                    self.hashed_us.insert(table, tick.began_us);
                     return true;
                 }
-                Err(error) => return state.hashing_failed(now_us, &error),
+                Err(error) => return self.abort_pass(tick, &error),
             }
         }
-        let Some((pass, began_us)) = &mut state.hashing else { return false };
-        let began = Effort::now(&self.context);
-        match self.context.store.trees().rehash_some(pass, self.context.config.anti_entropy_rows_per_step) {
+        let (pass, began_us) = self.pass.as_mut().expect("a pass was in flight, or has just begun");
+        let began = Effort::now(context);
+        match trees.rehash_some(pass, context.config.anti_entropy_rows_per_step) {
             Ok(progress) => {
-                let range = (pass.table(), pass.range_start());
-                let effort = Effort::now(&self.context).since(began);
-                self.known.lock().ranges.entry(range).or_default().add(&SyncStats::default(), effort);
-                self.metrics.rows_hashed.fetch_add(progress.rows as u64, Ordering::Relaxed);
-                self.metrics.leaves_hashed.fetch_add(progress.leaves as u64, Ordering::Relaxed);
+                let table = pass.table();
+                shared.repairs.add_effort(table, pass.range_start(), Effort::now(context).since(began));
+                metrics.rows_hashed.fetch_add(progress.rows as u64, Ordering::Relaxed);
+                metrics.leaves_hashed.fetch_add(progress.leaves as u64, Ordering::Relaxed);
                 if progress.damaged > 0 {
-                    tracing::error!(table = ?pass.table(), places = progress.damaged, "stored data cannot be read; not hashed");
+                    tracing::error!(?table, places = progress.damaged, "hashing skipped data that cannot be read");
                 }
                 if progress.is_done {
-                    state.hashed_us.insert(pass.table(), *began_us);
-                    state.hashing = None;
+                    self.hashed_us.insert(table, *began_us);
+                    self.pass = None;
                 }
                 true
             }
-            Err(error) => state.hashing_failed(now_us, &error),
+            Err(error) => self.abort_pass(tick, &error),
         }
     }
-}
 
-impl State {
-    /// Whether something may be hashed now: seldom while ranges are copied, as a new replica waits for them.
-    pub(super) fn is_hashing_turn(&mut self, now_us: u64) -> bool {
-        let is_turn = !self.is_streaming(now_us) || self.parts_since_hashed >= PARTS_PER_STEP;
-        if is_turn {
-            self.parts_since_hashed = 0;
-        }
-        is_turn
-    }
-
-    /// Whether ranges are being copied, from or to this node.
-    pub(super) fn is_streaming(&self, now_us: u64) -> bool {
-        self.streamed_bytes > 0 || now_us < self.streaming_until_us
-    }
-
-    /// A part was copied, and is followed by a pause until that time.
-    pub(super) fn note_streamed(&mut self, rest_until_us: u64) {
-        self.streaming_until_us = rest_until_us + STREAMING_US;
-        self.parts_since_hashed += 1;
-    }
-
-    fn hashing_failed(&mut self, now_us: u64, error: &StoreError) -> bool {
-        // What was marked stays marked: the next pass takes it up.
-        self.hashing = None;
+    /// Gives up the pass. Its dirty marks stay, so the next pass does the rest. Returns false: no work was done.
+    fn abort_pass(&mut self, tick: &mut Tick, error: &StoreError) -> bool {
+        self.pass = None;
         if !matches!(error, StoreError::Refused(_)) {
-            tracing::error!("a table cannot be hashed: {error}");
-            self.rest_until_us = now_us + FAILED_PAUSE_US;
+            tracing::error!("cannot hash a table: {error}");
+            tick.throttle.pause_after_disk_failure(tick.began_us);
         }
         false
     }

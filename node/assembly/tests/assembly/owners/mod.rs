@@ -3,9 +3,9 @@
 
 #![allow(clippy::unwrap_used)]
 
-mod comparing;
 mod handoff;
 mod node;
+mod repair_sessions;
 mod speculation;
 
 use std::sync::atomic::Ordering;

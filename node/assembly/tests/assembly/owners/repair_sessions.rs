@@ -1,4 +1,4 @@
-//! Anti-entropy of a whole node: who is told of reasons to compare, and what is said of how equal replicas are.
+//! Repair on a whole node: which peers it asks for sessions, and which replicas it reports as in sync.
 
 use std::sync::atomic::Ordering;
 
@@ -9,35 +9,35 @@ use starling_storage::model::{TableId, TableRef};
 
 use super::node::{Lone, host, unstamped};
 
-fn until_open(lone: &Lone) {
+fn wait_until_ready(lone: &Lone) {
     for _ in 0..1_000 {
         if lone.node.is_ready() {
             return;
         }
         lone.pass_ms(50);
     }
-    panic!("it does not open");
+    panic!("the node does not become ready");
 }
 
-/// A table with three replicas, of which this node leads both comparisons.
+/// A table with three replicas. This node initiates the sessions with both peers.
 fn with_three_replicas() -> (Lone, TableRef) {
     let mut lone = Lone::start();
     lone.decide("CREATE KEYSPACE r WITH replication = {'class': 'SimpleStrategy', 'replication_factor': 3}");
     lone.decide("CREATE TABLE r.t (a int PRIMARY KEY)");
-    until_open(&lone);
+    wait_until_ready(&lone);
     let table = lone.node.view().unwrap().user_tables().find(|table| table.keyspace == "r").unwrap().table;
     (lone, table)
 }
 
-fn tell(lone: &Lone, from: HostId, table: TableRef, ask: SyncAsk) {
+fn deliver(lone: &Lone, from: HostId, table: TableRef, ask: SyncAsk) {
     let changed_at = lone.metadata.position;
     let (table, fence) = ((table.id.0, table.incarnation), Fence { position: changed_at, changed_at });
     let message = SyncMessage::Ask { number: 1, table, purge_before_s: i64::MIN, fence, ask };
     lone.node.on_peer_message(from, unstamped(PeerMessage::Sync(message)));
 }
 
-/// Who was told to compare which table soon, since the last look.
-fn told(lone: &Lone) -> Vec<(HostId, TableId)> {
+/// The peers and tables for which the node has requested an early repair since the last call.
+fn asked_to_repair_soon(lone: &Lone) -> Vec<(HostId, TableId)> {
     lone.node.anti_entropy.tick();
     let of = |(to, message)| match message {
         PeerMessage::Sync(SyncMessage::Ask { table, ask: SyncAsk::Soon, .. }) => Some((to, TableId(table.0))),
@@ -46,36 +46,36 @@ fn told(lone: &Lone) -> Vec<(HostId, TableId)> {
     lone.sent().into_iter().filter_map(of).collect()
 }
 
-/// Not all comparisons are led by whoever sees that something is missing.
+/// The node that drops a hint does not initiate all the sessions that could deliver the write.
 #[test]
-fn all_hear_of_a_hint_that_could_not_be_kept() {
+fn dropped_hint_asks_all_members_to_repair_soon() {
     let lone = Lone::start();
-    until_open(&lone);
-    assert_eq!(told(&lone), []);
+    wait_until_ready(&lone);
+    assert_eq!(asked_to_repair_soon(&lone), []);
     lone.bury(host(2));
     let missed = |request| {
         lone.ask_at(ConsistencyLevel::Any, "INSERT INTO k.t (a, b) VALUES (?, ?)", vec![lone.key_of(2), 5], request);
         assert_eq!(lone.refuse_hints(), 1);
         lone.sent();
         lone.pass_ms(1_000);
-        told(&lone)
+        asked_to_repair_soon(&lone)
     };
     let first = missed(1);
-    assert_eq!(first.len(), 4, "two tables, two others: {first:?}");
+    assert_eq!(first.len(), 4, "two tables, two peers: {first:?}");
     assert!([2, 3].iter().all(|number| first.iter().filter(|(to, _)| *to == host(*number)).count() == 2));
-    assert_eq!(missed(2), [], "they know");
+    assert_eq!(missed(2), [], "the peers were asked recently");
     lone.pass_ms(60_000);
-    assert_eq!(told(&lone).len(), 4, "what came after they were told is not forgotten");
+    assert_eq!(asked_to_repair_soon(&lone).len(), 4, "the second dropped hint is announced later");
     lone.pass_ms(120_000);
-    assert_eq!(told(&lone), []);
+    assert_eq!(asked_to_repair_soon(&lone), []);
 }
 
-/// A replica may have got ranges since that it holds nothing of.
+/// With the change, a replica may have gained ranges for which it has no data.
 #[test]
-fn who_was_equal_before_the_owners_changed_is_not_said_to_be() {
+fn change_of_replicas_resets_the_in_sync_time() {
     let mut lone = Lone::start();
     lone.decide("ALTER KEYSPACE k WITH replication = {'class': 'SimpleStrategy', 'replication_factor': 2}");
-    until_open(&lone);
+    wait_until_ready(&lone);
     lone.node.anti_entropy.tick();
     let view = lone.node.view().unwrap();
     let table = view.user_tables().next().unwrap().table;
@@ -83,23 +83,23 @@ fn who_was_equal_before_the_owners_changed_is_not_said_to_be() {
     let fence = Fence { position: lone.metadata.position, changed_at: lone.metadata.position };
     let ask = SyncAsk::Level { age_ms: 0 };
     let table = (table.id.0, table.incarnation);
-    let level = SyncMessage::Ask { number: 1, table, purge_before_s: i64::MIN, fence, ask };
-    lone.node.on_peer_message(host(3), unstamped(PeerMessage::Sync(level)));
-    let level = |lone: &Lone| {
+    let in_sync = SyncMessage::Ask { number: 1, table, purge_before_s: i64::MIN, fence, ask };
+    lone.node.on_peer_message(host(3), unstamped(PeerMessage::Sync(in_sync)));
+    let in_sync = |lone: &Lone| {
         lone.node.anti_entropy.tick();
         lone.node.anti_entropy.ranges().iter().filter(|range| range.level_at_ms.is_some()).count()
     };
-    assert!(level(&lone) > 0);
+    assert!(in_sync(&lone) > 0);
     lone.decide("ALTER KEYSPACE k WITH replication = {'class': 'SimpleStrategy', 'replication_factor': 3}");
-    assert_eq!(level(&lone), 0);
+    assert_eq!(in_sync(&lone), 0);
 }
 
-/// While it compares with one replica, another may have it leave out what is to be purged from now on.
+/// During a session with one peer, another peer may raise this node's purge horizon.
 #[test]
-fn a_raised_purge_horizon_holds_for_comparisons_under_way() {
-    let (lone, of_r) = with_three_replicas();
-    let table = (of_r.id.0, of_r.incarnation);
-    // Whom it asks about that table, with the number of the question, its horizon, its fence and what it is.
+fn raised_purge_horizon_applies_to_sessions_in_flight() {
+    let (lone, table_ref) = with_three_replicas();
+    let table = (table_ref.id.0, table_ref.incarnation);
+    // The node's requests about the table: recipient, request number, purge horizon, fence and content.
     let asked = || -> Vec<(HostId, u64, i64, Fence, SyncAsk)> {
         let of = |(to, message)| match message {
             PeerMessage::Sync(SyncMessage::Ask { number, table: of, purge_before_s, fence, ask }) if of == table => {
@@ -113,7 +113,7 @@ fn a_raised_purge_horizon_holds_for_comparisons_under_way() {
         }
         lone.sent().into_iter().filter_map(of).collect()
     };
-    lone.node.anti_entropy.compare_now(|compared| compared == of_r);
+    lone.node.anti_entropy.compare_now(|compared| compared == table_ref);
     let (second, number, before_s, fence, _) = asked().swap_remove(0);
     let third = if second == host(2) { host(3) } else { host(2) };
     let prepare = SyncAsk::Prepare { age_ms: 0 };
@@ -125,7 +125,7 @@ fn a_raised_purge_horizon_holds_for_comparisons_under_way() {
     assert!(!then.is_empty());
     assert!(then.iter().all(|(_, _, purge_before_s, ..)| *purge_before_s == before_s + 5), "{then:?}");
 
-    // What is no answer to a question does not count as one: the two are not known to be equal.
+    // A response of the wrong kind must not complete the request: the replicas are not known to be in sync.
     let ready_again = |number| {
         let ready = SyncMessage::Answer { number, answer: SyncAnswer::Ready(before_s + 5) };
         lone.node.on_peer_message(second, unstamped(PeerMessage::Sync(ready)));
@@ -138,11 +138,11 @@ fn a_raised_purge_horizon_holds_for_comparisons_under_way() {
     assert!(!then.iter().any(|(.., ask)| matches!(ask, SyncAsk::Level { .. })), "{then:?}");
 }
 
-/// The request may be lost on its way to the replica that leads a comparison, and so may the result on its way back.
+/// The request may be lost on its way to the initiator of a session, and the result may be lost on its way back.
 #[test]
-fn a_repair_is_requested_again_until_it_is_done() {
-    let (lone, of_r) = with_three_replicas();
-    // In which of the next seconds the others are asked.
+fn manual_repair_is_requested_again_until_it_is_done() {
+    let (lone, table_ref) = with_three_replicas();
+    // Lets this many seconds pass, and returns the seconds in which the node asked its peers for a repair.
     let requests = |seconds: u64| -> Vec<u64> {
         let is_asked = |_: &u64| {
             lone.pass_ms(1_000);
@@ -154,28 +154,29 @@ fn a_repair_is_requested_again_until_it_is_done() {
         };
         (1..=seconds).filter(is_asked).collect()
     };
-    let since_us = lone.node.anti_entropy.begin_repair(&[of_r]);
+    let since_us = lone.node.anti_entropy.begin_repair(&[table_ref]);
     assert_eq!(requests(30), [1, 5, 10, 20]);
     for from in [host(2), host(3)] {
-        tell(&lone, from, of_r, SyncAsk::Level { age_ms: 0 });
+        deliver(&lone, from, table_ref, SyncAsk::Level { age_ms: 0 });
     }
     assert!(requests(60).is_empty());
-    assert_eq!(lone.node.anti_entropy.repair_progress(since_us, |table| table == of_r), (2, 2));
+    assert_eq!(lone.node.anti_entropy.repair_progress(since_us, |table| table == table_ref), (2, 2));
 }
 
 #[test]
-fn a_result_that_came_before_a_repair_does_not_count_for_it() {
-    let (lone, of_r) = with_three_replicas();
-    tell(&lone, host(2), of_r, SyncAsk::Level { age_ms: 0 });
+fn result_from_before_a_manual_repair_does_not_count_for_it() {
+    let (lone, table_ref) = with_three_replicas();
+    deliver(&lone, host(2), table_ref, SyncAsk::Level { age_ms: 0 });
     lone.pass_ms(1_000);
-    let since_us = lone.node.anti_entropy.begin_repair(&[of_r]);
-    tell(&lone, host(3), of_r, SyncAsk::Level { age_ms: 0 });
+    let since_us = lone.node.anti_entropy.begin_repair(&[table_ref]);
+    deliver(&lone, host(3), table_ref, SyncAsk::Level { age_ms: 0 });
     lone.node.anti_entropy.tick();
-    assert_eq!(lone.node.anti_entropy.repair_progress(since_us, |table| table == of_r), (1, 2));
+    assert_eq!(lone.node.anti_entropy.repair_progress(since_us, |table| table == table_ref), (1, 2));
 }
 
-/// Lets two seconds pass in which the others hold the same as this node. Answers how many comparisons have ended by then.
-fn compare_with_equals(lone: &Lone) -> u64 {
+/// Lets two seconds pass in which the peers respond that they have the same data. Returns the total number of completed
+/// sessions.
+fn run_sessions_with_equal_peers(lone: &Lone) -> u64 {
     for _ in 0..40 {
         lone.node.anti_entropy.tick();
         for (to, message) in lone.sent() {
@@ -194,13 +195,14 @@ fn compare_with_equals(lone: &Lone) -> u64 {
     lone.node.anti_entropy.metrics.completed.load(Ordering::Relaxed)
 }
 
-/// A node compares its replicas when it starts. A repair was requested just after that, and only the repetition arrives.
+/// A node runs repair when it starts. A peer requests a repair just after that, and only the repetition of the request
+/// arrives.
 #[test]
-fn a_lost_request_is_not_taken_for_an_earlier_one() {
-    let (lone, of_r) = with_three_replicas();
-    assert_eq!(compare_with_equals(&lone), 2);
-    tell(&lone, host(2), of_r, SyncAsk::Hurry { age_ms: 1_900 });
-    assert_eq!(compare_with_equals(&lone), 3);
-    tell(&lone, host(2), of_r, SyncAsk::Hurry { age_ms: 3_900 });
-    assert_eq!(compare_with_equals(&lone), 3);
+fn repeated_request_is_not_mistaken_for_an_earlier_session() {
+    let (lone, table_ref) = with_three_replicas();
+    assert_eq!(run_sessions_with_equal_peers(&lone), 2);
+    deliver(&lone, host(2), table_ref, SyncAsk::Hurry { age_ms: 1_900 });
+    assert_eq!(run_sessions_with_equal_peers(&lone), 3);
+    deliver(&lone, host(2), table_ref, SyncAsk::Hurry { age_ms: 3_900 });
+    assert_eq!(run_sessions_with_equal_peers(&lone), 3);
 }

@@ -1,0 +1,95 @@
+//! Commits the rows that repair receives. A session continues only when they are durable.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use parking_lot::Mutex;
+use starling_coordinate::ReplicaResponse;
+use starling_message::{OperationId, ReplicaFailure, ReplyTo, SyncAnswer};
+use starling_ring::HostId;
+use starling_storage::model::Mutation;
+
+use super::super::inbox::send_answer;
+use crate::context::Context;
+use crate::platform::CommitTicket;
+
+/// The shard number in the operation ids of these commits. It routes their outcomes here instead of to a coordinator.
+pub(crate) const SHARD: usize = u8::MAX as usize - 1;
+
+/// Who waits for a batch of rows to be durable.
+pub(super) enum Waiter {
+    /// A peer, which then gets this response to its request.
+    Peer { host: HostId, number: u64, answer: SyncAnswer },
+    /// The session that this node initiated.
+    OwnSession,
+}
+
+struct Batch {
+    /// Number of commits whose outcome is missing.
+    pending: usize,
+    failure: Option<ReplicaFailure>,
+    waiter: Waiter,
+}
+
+/// The batches of rows whose commits are in flight.
+pub(crate) struct RowApplier {
+    context: Arc<Context>,
+    batches: Mutex<HashMap<OperationId, Batch>>,
+    next_sequence: AtomicU64,
+    /// The outcome of the last batch of a session that this node initiated.
+    own_outcome: Mutex<Option<(OperationId, Result<(), ReplicaFailure>)>>,
+}
+
+impl RowApplier {
+    /// `first_sequence` must be above every operation number that the node used before it restarted.
+    pub fn new(context: Arc<Context>, first_sequence: u64) -> Self {
+        let next_sequence = AtomicU64::new(first_sequence);
+        RowApplier { context, batches: Mutex::default(), next_sequence, own_outcome: Mutex::new(None) }
+    }
+
+    /// Takes the outcome of a batch of this node's session; `None` while the batch is in flight.
+    pub(super) fn take_own_outcome(&self, operation: OperationId) -> Option<Result<(), ReplicaFailure>> {
+        self.own_outcome.lock().take_if(|(ended, _)| *ended == operation).map(|(_, outcome)| outcome)
+    }
+
+    /// Queues rows for commit. The waiter is notified when all commits have ended.
+    pub(super) fn apply(&self, rows: Vec<Mutation>, waiter: Waiter) -> OperationId {
+        let operation = OperationId::new(SHARD as u8, self.next_sequence.fetch_add(1, Ordering::Relaxed));
+        // The extra count keeps the batch from ending before all its rows are queued.
+        let batch = Batch { pending: rows.len() + 1, failure: None, waiter };
+        self.batches.lock().insert(operation, batch);
+        for (leg, mutation) in (0..).zip(rows) {
+            let (coordinator, reply_to) = (self.context.local, ReplyTo { operation, leg });
+            let ticket = CommitTicket { coordinator, reply_to, hint_for: None, place: None };
+            if let Err(failure) = self.context.platform.commit(mutation.into(), ticket) {
+                self.on_committed(operation, &ReplicaResponse::Failed(failure));
+            }
+        }
+        self.on_committed(operation, &ReplicaResponse::Applied);
+        operation
+    }
+
+    /// Takes the outcome of one commit.
+    pub fn on_committed(&self, operation: OperationId, answer: &ReplicaResponse) {
+        let mut batches = self.batches.lock();
+        let Some(batch) = batches.get_mut(&operation) else { return };
+        batch.pending -= 1;
+        match answer {
+            ReplicaResponse::Applied => {}
+            ReplicaResponse::Failed(failure) => batch.failure = Some(*failure),
+            _ => batch.failure = Some(ReplicaFailure::Storage),
+        }
+        if batch.pending > 0 {
+            return;
+        }
+        let Batch { failure, waiter, .. } = batches.remove(&operation).expect("it was found under the same lock");
+        drop(batches);
+        match waiter {
+            Waiter::OwnSession => *self.own_outcome.lock() = Some((operation, failure.map_or(Ok(()), Err))),
+            Waiter::Peer { host, number, answer } => {
+                send_answer(&self.context, host, number, failure.map_or(answer, SyncAnswer::Refused));
+            }
+        }
+    }
+}

@@ -1,0 +1,20 @@
+//! Streaming: a new replica copies a range, in its stored form, from the replica that it replaces.
+//!
+//! A range moves in two steps. In the first step the new replica makes a full copy. In the second (joint) step it gets
+//! the changes: the keys that were written on the source since the full copy began. If it needs the data of several
+//! replicas, it streams from only one of them, and in each step gets the changes once repair has brought that source in
+//! sync with the other replicas. A stream resumes at its last position after either side restarts.
+//!
+//! On the new replica, [`receiver`] chooses and requests the blocks, and [`ingest`] writes them. On the source,
+//! [`sender`] reads them.
+
+mod ingest;
+mod progress;
+mod range;
+mod receiver;
+mod sender;
+
+pub(super) use progress::StreamProgress;
+pub(crate) use range::StreamedRange;
+pub(super) use receiver::StreamReceiver;
+pub(super) use sender::StreamSender;

@@ -1,0 +1,145 @@
+//! One range that is streamed to this node, and the position of its stream.
+
+use serde::{Deserialize, Serialize};
+use starling_cluster::LogPosition;
+use starling_cluster::movements::RangeMovement;
+use starling_message::{Payload, StreamWanted};
+use starling_ring::{HostId, Token};
+use starling_storage::model::TableRef;
+use starling_storage::store::stream::StreamPosition;
+use starling_storage::store::stream_changes::LackingKeys;
+
+/// Prefix of the keys that store the position of each stream.
+pub(super) const CHECKPOINT_PREFIX: &[u8] = b"sync/stream/";
+
+/// A range of a table that is streamed to this node. Ranges are streamed in the sort order of this type.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct StreamedRange {
+    pub(super) table: TableRef,
+    pub(super) start: Token,
+    pub(super) end: Token,
+    /// The log entry that began the current step of the range's movement.
+    pub(super) since: LogPosition,
+}
+
+impl StreamedRange {
+    /// The range of a movement, in one table.
+    pub fn of(table: TableRef, movement: &RangeMovement) -> Self {
+        StreamedRange { table, start: movement.start, end: movement.end, since: movement.since }
+    }
+
+    /// Identifies the step of the movement. It is the same for all tables.
+    pub(super) fn step(&self) -> (Token, Token, LogPosition) {
+        (self.start, self.end, self.since)
+    }
+
+    /// The key of the range's [`Checkpoint`]. It is the same for all steps of the movement.
+    pub(super) fn key(&self) -> Vec<u8> {
+        let table = [self.table.id.0.to_be_bytes(), self.table.incarnation.to_be_bytes()].concat();
+        [CHECKPOINT_PREFIX, &table, &self.start.0.to_be_bytes(), &self.end.0.to_be_bytes()].concat()
+    }
+}
+
+/// The stored position of a stream, from which it resumes after a restart.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(super) struct Checkpoint {
+    /// The log entry that began the step of the movement that this position is for.
+    pub since: LogPosition,
+    /// The replica that the range is streamed from.
+    pub source: Option<HostId>,
+    /// Whether the full copy is done, and the changes are being streamed.
+    pub only_changed: bool,
+    /// The encoded `StreamPosition`.
+    pub at: Payload,
+}
+
+/// The stream of one range.
+#[derive(Clone, Debug)]
+pub(super) struct Stream {
+    /// The replicas whose data this node needs.
+    pub sources: Vec<HostId>,
+    /// The replica that this node streams from; `None` before the first request.
+    pub source: Option<HostId>,
+    /// Whether the movement is in its second step, so this node has made a full copy already.
+    pub is_joint: bool,
+    /// Whether the full copy is done, and the changes are being streamed.
+    pub only_changed: bool,
+    pub at: StreamPosition,
+    /// The changed keys after `at` whose values this node still needs, and the position of the changes after them.
+    pub missing: Option<(LackingKeys, StreamPosition)>,
+    /// Monotonic time before which the source is not asked again, in microseconds.
+    pub paused_until_us: u64,
+}
+
+impl Stream {
+    /// A stream for the step that began with the log entry `since`. It resumes at the checkpoint if that still applies.
+    pub fn new(sources: Vec<HostId>, is_joint: bool, since: LogPosition, stored: Option<Checkpoint>) -> Self {
+        let mut stream = Stream {
+            sources,
+            source: None,
+            is_joint,
+            only_changed: is_joint,
+            at: StreamPosition::default(),
+            missing: None,
+            paused_until_us: 0,
+        };
+        let Some(stored) = stored.filter(|stored| stored.source.is_some_and(|host| stream.sources.contains(&host)))
+        else {
+            return stream;
+        };
+        stream.source = stored.source;
+        if let Some(at) = StreamPosition::decode(&stored.at.0).ok().filter(|_| stored.since == since) {
+            (stream.only_changed, stream.at) = (stored.only_changed, at);
+        }
+        stream
+    }
+
+    /// A stream that is already done, because there is nothing to copy.
+    pub fn of_new_table(sources: Vec<HostId>, is_joint: bool) -> Self {
+        let mut stream = Stream::new(sources, is_joint, LogPosition::ZERO, None);
+        (stream.only_changed, stream.at) = (true, StreamPosition::END);
+        stream
+    }
+
+    /// Starts again with another source. A source that has not tracked the changes sends all keys.
+    pub fn switch_source(&mut self, source: HostId) {
+        debug_assert!(self.sources.contains(&source), "a range is streamed only from a replica whose data is needed");
+        (self.source, self.only_changed, self.at) = (Some(source), self.is_joint, StreamPosition::default());
+        self.missing = None;
+    }
+
+    /// Whether nothing is left to stream in this step.
+    pub fn is_done(&self) -> bool {
+        self.at.is_end()
+    }
+
+    /// Whether the full copy is unfinished.
+    pub fn needs_full_copy(&self) -> bool {
+        !self.only_changed && !self.is_done()
+    }
+
+    /// The needed replicas other than the source. The source must be in sync with them before it sends the changes.
+    pub fn other_sources(&self) -> Vec<HostId> {
+        self.sources.iter().copied().filter(|host| Some(*host) != self.source).collect()
+    }
+
+    /// What to request from the source next.
+    pub fn wanted(&self) -> StreamWanted {
+        debug_assert!(!self.is_done(), "a finished stream requests nothing");
+        debug_assert!(self.only_changed || self.missing.is_none(), "single values are requested only for changes");
+        match &self.missing {
+            Some((keys, _)) => StreamWanted::Lacking(Payload(keys.encode())),
+            None if self.only_changed => StreamWanted::Changed(self.other_sources()),
+            None => StreamWanted::All,
+        }
+    }
+
+    /// Moves on after a block. If the data of several replicas is needed, the full copy is followed by the changes,
+    /// which include the rows that the source got from the other replicas.
+    pub fn advance(&mut self, next: StreamPosition) {
+        self.at = next;
+        if self.at.is_end() && !self.only_changed && self.sources.len() > 1 {
+            (self.only_changed, self.at) = (true, StreamPosition::default());
+        }
+    }
+}

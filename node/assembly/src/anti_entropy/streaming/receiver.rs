@@ -1,0 +1,331 @@
+//! The new replica's side of streaming: plans the ranges, chooses their sources, and requests one block after another.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Bound;
+use std::sync::atomic::Ordering;
+
+use starling_format::record;
+use starling_message::{Destination, Payload, PeerMessage, StreamRequest, SyncAnswer, SyncAsk, SyncMessage};
+use starling_ring::HostId;
+use starling_storage::model::TableRef;
+use starling_storage::store::Store;
+use starling_storage::store::stream::StreamPosition;
+
+use super::super::replicas::{is_alive, table_fence};
+use super::super::tick::{Tick, delete_stale_keys};
+use super::ingest::IngestBuffer;
+use super::range::{CHECKPOINT_PREFIX, Checkpoint, Stream, StreamedRange};
+
+/// After this many consecutive failures a range is streamed from another source, if it has one.
+const FAILURES_MAX: u32 = 10;
+/// Pause after a failure, and before a source that was not ready is asked again, in microseconds.
+const RETRY_US: u64 = 1_000_000;
+/// How long the receiver waits for a response, in microseconds.
+const RESPONSE_TIMEOUT_US: u64 = 30_000_000;
+
+/// A request for a block that is in flight.
+#[derive(Debug)]
+struct BlockRequest {
+    range: StreamedRange,
+    source: HostId,
+    number: u64,
+    /// Monotonic time, in microseconds.
+    sent_us: u64,
+}
+
+impl BlockRequest {
+    fn is_timed_out(&self, now_us: u64) -> bool {
+        now_us > self.sent_us + RESPONSE_TIMEOUT_US
+    }
+}
+
+/// The request for the first block of the next range, which is sent while the current range is still streaming.
+#[derive(Debug)]
+struct Prefetch {
+    request: BlockRequest,
+    answer: Option<SyncAnswer>,
+}
+
+/// The ranges that are streamed to this node.
+#[derive(Debug, Default)]
+pub(crate) struct StreamReceiver {
+    pub(super) streams: BTreeMap<StreamedRange, Stream>,
+    pub(super) buffer: IngestBuffer,
+    /// Number of consecutive failures.
+    pub(super) failures: u32,
+    in_flight: Option<BlockRequest>,
+    prefetch: Option<Prefetch>,
+    /// Monotonic time before which no request is sent, in microseconds.
+    paused_until_us: u64,
+}
+
+impl StreamReceiver {
+    /// Finds the ranges to stream to this node, after members, tables or movements may have changed.
+    pub fn replan(&mut self, tick: &Tick) {
+        let Tick { view, context, shared, .. } = *tick;
+        let is_gone = |host| view.metadata.is_gone(host);
+        let new = view.metadata.all_movements().filter(|(_, movement)| movement.is_new_at(view.local));
+        let wanted: BTreeMap<StreamedRange, (Vec<HostId>, bool)> = new
+            .flat_map(|(keyspace, movement)| {
+                let tables = view.metadata.schema.keyspaces.get(keyspace).into_iter().flat_map(|k| k.tables.values());
+                let sources = movement.sources(view.local, is_gone);
+                tables
+                    .map(move |table| (StreamedRange::of(table.table, movement), (sources.clone(), movement.is_joint)))
+            })
+            .collect();
+        let steps: BTreeSet<_> = self.streams.keys().map(StreamedRange::step).collect();
+        let tables = self.tables();
+        if !self.buffer.ranges.iter().all(|range| wanted.contains_key(range)) {
+            // Part of the buffer must not be written any more. Drop all of it, and resume at the checkpoints.
+            let dropped = std::mem::take(&mut self.buffer).ranges;
+            self.streams.retain(|range, _| !dropped.contains(range));
+            (self.in_flight, self.prefetch) = (None, None);
+        }
+        let mut before = std::mem::take(&mut self.streams);
+        for (range, (sources, is_joint)) in wanted {
+            let known = before.remove(&range).filter(|stream| stream.sources == sources);
+            let stream = known.unwrap_or_else(|| {
+                let stored = load_checkpoint(&context.store, &range);
+                // If a table was created during this step, all writes to it were sent to this node too.
+                let is_new = !tables.contains(&range.table) && steps.contains(&range.step());
+                if is_new {
+                    Stream::of_new_table(sources, is_joint)
+                } else {
+                    Stream::new(sources, is_joint, range.since, stored)
+                }
+            });
+            self.streams.insert(range, stream);
+        }
+        delete_stale_keys(&context.store, CHECKPOINT_PREFIX, &self.streams.keys().map(StreamedRange::key).collect());
+        shared.stream_progress.set_plan(self, context.now().us);
+        shared.stream_progress.set_complete(self.complete_ranges());
+    }
+
+    /// Whether repair of a table must wait for a full copy, because it would fetch the same data row by row. Repair
+    /// does not wait while a member is catching up: that member needs repair before it can be a source.
+    pub fn blocks_repair(&self, tick: &Tick, table: TableRef) -> bool {
+        !tick.shared.catch_up.is_any_member_catching_up()
+            && self.streams.iter().any(|(range, stream)| range.table == table && stream.needs_full_copy())
+    }
+
+    /// Requests the next block if none is in flight. Returns whether there was work.
+    pub fn step(&mut self, tick: &mut Tick) -> bool {
+        if self.should_flush(tick.context.now().us) {
+            let written = self.ingest_buffer(tick);
+            self.restart_on_error(tick, written);
+        }
+        self.request_next(tick)
+    }
+
+    /// Handles a response if it is for a streaming request. Otherwise returns it, for repair to handle.
+    pub fn on_answer(&mut self, tick: &mut Tick, from: HostId, number: u64, answer: SyncAnswer) -> Option<SyncAnswer> {
+        let now_us = tick.context.now().us;
+        if let Some(prefetch) = self.prefetch.as_mut().filter(|prefetch| prefetch.request.number == number) {
+            prefetch.answer = Some(answer);
+            return None;
+        }
+        let Some(BlockRequest { range, .. }) = self.in_flight.take_if(|request| request.number == number) else {
+            return Some(answer);
+        };
+        match answer {
+            SyncAnswer::Streamed(part) => {
+                let size_bytes = part.entries.0.len() as u64;
+                tick.throttle.charge_streaming(size_bytes);
+                tick.metrics.stream_bytes_received.fetch_add(size_bytes, Ordering::Relaxed);
+                let written = self.on_block(tick, range, part);
+                self.restart_on_error(tick, written);
+            }
+            SyncAnswer::NotYet => self.wait_for_source(&range, now_us),
+            other => {
+                if let SyncAnswer::Stale(position) = other {
+                    tick.shared.log.fetch_if_newer(from, position);
+                }
+                tracing::debug!(?range, %from, "streaming request failed: {other:?}");
+                self.back_off(now_us);
+            }
+        }
+        None
+    }
+
+    /// Requests the next block, unless a request is in flight or the receiver is paused. Returns whether it did.
+    pub(super) fn request_next(&mut self, tick: &mut Tick) -> bool {
+        let (view, now_us) = (tick.view, tick.context.now().us);
+        if self.in_flight.as_ref().is_some_and(|request| request.is_timed_out(now_us)) {
+            self.back_off(now_us);
+        }
+        // A prefetched block expires, because it must be written here before other replicas may purge any of its data.
+        self.prefetch.take_if(|prefetch| prefetch.request.is_timed_out(now_us));
+        let Some((range, source)) = self.next_with_source(now_us, |host| is_alive(view, host)) else { return false };
+        self.in_flight = match self.take_prefetch(&range, source) {
+            Some(Prefetch { request, answer }) => {
+                if let Some(answer) = answer {
+                    let message = SyncMessage::Answer { number: request.number, answer };
+                    tick.shared.inbox.requeue(source, message, tick.context.now().us);
+                }
+                Some(request)
+            }
+            None => self.send_request(tick, range, source),
+        };
+        // No prefetch under load: the messages of client requests would queue behind the extra block.
+        if !tick.throttle.is_under_load(now_us) && self.prefetch.is_none() {
+            let following = self.range_to_prefetch(&range, |host| is_alive(view, host));
+            let request = following.and_then(|(range, source)| self.send_request(tick, range, source));
+            self.prefetch = request.map(|request| Prefetch { request, answer: None });
+        }
+        self.in_flight.is_some()
+    }
+
+    fn send_request(&self, tick: &mut Tick, range: StreamedRange, source: HostId) -> Option<BlockRequest> {
+        let stream = self.streams.get(&range).expect("the range was chosen from the planned streams");
+        debug_assert_eq!(stream.source, Some(source), "a stream's position is valid only for its own source");
+        let fence = table_fence(tick.view, tick.view.table_ranges(range.table.id)?);
+        let (after, wanted) = (Payload(stream.at.encode()), stream.wanted());
+        let ask = SyncAsk::Stream(StreamRequest { start: range.start, end: range.end, after, wanted });
+        let (number, table) = (tick.next_request_number(), (range.table.id.0, range.table.incarnation));
+        let message = SyncMessage::Ask { number, table, purge_before_s: i64::MIN, fence, ask };
+        tick.context.send(Destination::Host(source), PeerMessage::Sync(message));
+        Some(BlockRequest { range, source, number, sent_us: tick.context.now().us })
+    }
+
+    /// If received data could not be written, drops all state in memory and resumes at the checkpoints.
+    fn restart_on_error(&mut self, tick: &Tick, written: Result<(), String>) {
+        if let Err(error) = written {
+            tracing::warn!("cannot store streamed data, and will stream it again: {error}");
+            *self = StreamReceiver { failures: self.failures, ..StreamReceiver::default() };
+            self.back_off(tick.context.now().us);
+            self.replan(tick);
+        }
+    }
+
+    /// The tables that have ranges to stream.
+    pub(super) fn tables(&self) -> BTreeSet<TableRef> {
+        self.streams.keys().map(|range| range.table).collect()
+    }
+
+    /// The ranges that have been received and ingested into their tables.
+    pub(super) fn complete_ranges(&self) -> BTreeSet<StreamedRange> {
+        let done = self.streams.iter().filter(|(_, stream)| stream.is_done());
+        done.map(|(range, _)| *range).filter(|range| !self.buffer.ranges.contains(range)).collect()
+    }
+
+    /// The next range to stream. Changes go before full copies, because the source has to track them until then.
+    pub(super) fn next_range(&self, now_us: u64) -> Option<(&StreamedRange, &Stream)> {
+        let is_ready = |(_, stream): &(&StreamedRange, &Stream)| !stream.is_done() && now_us >= stream.paused_until_us;
+        let mut ready = self.streams.iter().filter(is_ready);
+        ready.clone().find(|(_, stream)| stream.only_changed).or_else(|| ready.next())
+    }
+
+    /// The next range to stream and its source; `None` if nothing can be requested now.
+    fn next_with_source(&mut self, now_us: u64, is_alive: impl Fn(HostId) -> bool) -> Option<(StreamedRange, HostId)> {
+        if self.in_flight.is_some() || now_us < self.paused_until_us {
+            return None;
+        }
+        let range = *self.next_range(now_us)?.0;
+        let source = self.choose_source(&range, is_alive);
+        if source.is_none() {
+            self.back_off(now_us);
+        }
+        Some((range, source?))
+    }
+
+    /// The range after `range` and its source, if both ranges need a full copy and the later one has not begun.
+    fn range_to_prefetch(
+        &mut self,
+        range: &StreamedRange,
+        is_alive: impl Fn(HostId) -> bool,
+    ) -> Option<(StreamedRange, HostId)> {
+        self.streams.get(range).filter(|stream| stream.needs_full_copy())?;
+        let mut later = self.streams.range((Bound::Excluded(range), Bound::Unbounded));
+        let next = later.find(|(_, stream)| stream.needs_full_copy());
+        let next = *next.filter(|(_, stream)| stream.at == StreamPosition::default())?.0;
+        Some((next, self.choose_source(&next, is_alive)?))
+    }
+
+    /// Takes the prefetch, if it is for the next block of this range and from this source.
+    fn take_prefetch(&mut self, range: &StreamedRange, source: HostId) -> Option<Prefetch> {
+        self.streams.get(range).filter(|stream| !stream.only_changed && stream.at == StreamPosition::default())?;
+        let prefetch = self.prefetch.take_if(|prefetch| prefetch.request.range == *range)?;
+        Some(prefetch).filter(|prefetch| prefetch.request.source == source)
+    }
+
+    /// The source of a range, if it is alive. Chooses one if the range has none yet, or after too many failures.
+    fn choose_source(&mut self, range: &StreamedRange, is_alive: impl Fn(HostId) -> bool) -> Option<HostId> {
+        let stream = self.streams.get_mut(range).expect("the range was chosen from the planned streams");
+        let may_switch = stream.source.is_none() || self.failures >= FAILURES_MAX;
+        let candidates: Vec<HostId> = stream.other_sources().into_iter().filter(|host| is_alive(*host)).collect();
+        // The start token spreads neighbouring ranges over the sources.
+        let candidate = candidates.get(range.start.0.unsigned_abs() as usize % candidates.len().max(1));
+        if let Some(candidate) = candidate.filter(|_| may_switch) {
+            self.failures = 0;
+            stream.switch_source(*candidate);
+        }
+        stream.source.filter(|source| is_alive(*source))
+    }
+
+    /// Whether the buffer has data and no further block is coming: the remaining ranges are no longer wanted, or their
+    /// source is unavailable.
+    fn should_flush(&self, now_us: u64) -> bool {
+        let is_stalled = now_us < self.paused_until_us || self.next_range(now_us).is_none();
+        !self.buffer.ranges.is_empty() && self.in_flight.is_none() && is_stalled
+    }
+
+    /// Counts a failure, abandons the requests in flight, and pauses.
+    fn back_off(&mut self, now_us: u64) {
+        (self.in_flight, self.prefetch) = (None, None);
+        self.failures = self.failures.saturating_add(1);
+        self.paused_until_us = now_us + RETRY_US;
+    }
+
+    /// The source is not ready to send a range's changes. Pauses all streams of that table's changes from that source.
+    fn wait_for_source(&mut self, range: &StreamedRange, now_us: u64) {
+        let source = self.streams.get(range).and_then(|stream| stream.source);
+        for (_, stream) in self.streams.iter_mut().filter(|(other, _)| other.table == range.table) {
+            if stream.source == source && stream.only_changed {
+                stream.paused_until_us = now_us + RETRY_US;
+            }
+        }
+    }
+}
+
+fn load_checkpoint(store: &Store, range: &StreamedRange) -> Option<Checkpoint> {
+    record::decode(&store.get_meta(&range.key()).ok()??).ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use starling_cluster::LogPosition;
+    use starling_ring::Token;
+    use starling_storage::model::TableId;
+    use uuid::Uuid;
+
+    use super::*;
+
+    /// Two adjacent ranges of a table. The first is in the buffer, and the second, which is returned, has not begun.
+    fn half_streamed() -> (StreamReceiver, StreamedRange) {
+        let table = TableRef { id: TableId(1), incarnation: 0 };
+        let range =
+            |start| StreamedRange { table, start: Token(start), end: Token(start + 1), since: LogPosition::ZERO };
+        let sources = vec![HostId(Uuid::from_u128(1))];
+        let streams = [
+            (range(0), Stream::of_new_table(sources.clone(), false)),
+            (range(1), Stream::new(sources, false, LogPosition::ZERO, None)),
+        ];
+        let mut receiver = StreamReceiver { streams: streams.into(), ..StreamReceiver::default() };
+        receiver.buffer.ranges.insert(range(0));
+        (receiver, range(1))
+    }
+
+    #[test]
+    fn buffer_is_flushed_when_no_further_block_is_coming() {
+        let (mut receiver, second) = half_streamed();
+        assert!(!receiver.should_flush(0), "the second range follows");
+        receiver.streams.remove(&second);
+        assert!(receiver.should_flush(0), "the second range is no longer wanted");
+        assert!(receiver.complete_ranges().is_empty());
+
+        let (mut receiver, _) = half_streamed();
+        receiver.back_off(0);
+        assert!(receiver.should_flush(1), "the source of the second range is down");
+        assert!(!receiver.should_flush(RETRY_US));
+    }
+}

@@ -1,0 +1,116 @@
+//! Limits the CPU time and the bytes per second of all jobs together, by pausing between ticks.
+
+use std::sync::atomic::Ordering;
+
+use super::tick::Shared;
+use super::{AntiEntropyMetrics, Effort};
+
+/// Pause after a disk failure, in microseconds.
+pub(super) const DISK_FAILURE_PAUSE_US: u64 = 1_000_000;
+/// The node counts as under load if more foreground requests than this arrive between two steps.
+const IDLE_REQUESTS_MAX: u64 = 4;
+/// How long the node then counts as under load, in microseconds. The CPU limit applies only under load.
+const UNDER_LOAD_FOR_US: u64 = 1_000_000;
+/// Longest pause between two steps, in microseconds, because peers wait for responses meanwhile. The rest of a longer
+/// pause follows the next step.
+const PAUSE_MAX_US: u64 = 5_000_000;
+/// How long streaming counts as active after the pause that follows a block, in microseconds.
+const STREAMING_FOR_US: u64 = 300_000;
+/// Number of streaming steps between two hashing steps. A hashing step takes as long as several blocks. 16 to 256.
+const STREAM_STEPS_PER_HASH_STEP: u32 = 64;
+
+/// The budget that all jobs share. Times are monotonic microseconds.
+#[derive(Default)]
+pub(crate) struct Throttle {
+    cores: u64,
+    /// No job runs before this time.
+    paused_until_us: u64,
+    /// Pause that is still owed, because it did not fit into [`PAUSE_MAX_US`].
+    owed_us: u64,
+    /// The count of foreground requests at the last pause.
+    foreground_requests_seen: u64,
+    under_load_until_us: u64,
+    /// Bytes of rows that repair has sent or received since the last pause.
+    repair_bytes: u64,
+    /// Bytes streamed from or to this node since the last pause.
+    stream_bytes: u64,
+    streaming_until_us: u64,
+    stream_steps_since_hashing: u32,
+}
+
+impl Throttle {
+    pub fn new(cores: u64) -> Self {
+        Throttle { cores, ..Throttle::default() }
+    }
+
+    pub fn paused_until_us(&self) -> u64 {
+        self.paused_until_us
+    }
+
+    /// Whether the node is serving clients or coordinators.
+    pub fn is_under_load(&self, now_us: u64) -> bool {
+        now_us < self.under_load_until_us
+    }
+
+    /// Whether ranges are being streamed from or to this node.
+    pub fn is_streaming(&self, now_us: u64) -> bool {
+        self.stream_bytes > 0 || now_us < self.streaming_until_us
+    }
+
+    pub fn charge_repair(&mut self, bytes: u64) {
+        self.repair_bytes += bytes;
+    }
+
+    pub fn charge_streaming(&mut self, bytes: u64) {
+        self.stream_bytes += bytes;
+    }
+
+    /// Whether hashing may run in this tick. It seldom may during streaming, because a new replica waits for the data.
+    pub fn take_hashing_turn(&mut self, now_us: u64) -> bool {
+        let is_turn = !self.is_streaming(now_us) || self.stream_steps_since_hashing >= STREAM_STEPS_PER_HASH_STEP;
+        if is_turn {
+            self.stream_steps_since_hashing = 0;
+        }
+        is_turn
+    }
+
+    pub fn pause_after_disk_failure(&mut self, now_us: u64) {
+        self.paused_until_us = now_us + DISK_FAILURE_PAUSE_US;
+    }
+
+    /// Starts the pause that keeps the work since `began` within the limits. Returns its length in microseconds.
+    pub fn pause_after_work(&mut self, shared: &Shared, metrics: &AntiEntropyMetrics, began: Effort) -> u64 {
+        let now = Effort::now(&shared.context);
+        let (now_us, spent) = (now.busy_us, now.since(began));
+        metrics.busy_us.fetch_add(spent.busy_us, Ordering::Relaxed);
+        metrics.cpu_us.fetch_add(spent.cpu_us, Ordering::Relaxed);
+        let requests = shared.foreground_requests.load(Ordering::Relaxed);
+        if requests > self.foreground_requests_seen + IDLE_REQUESTS_MAX {
+            self.under_load_until_us = now_us + UNDER_LOAD_FOR_US;
+        }
+        self.foreground_requests_seen = requests;
+        let settings = &shared.context.config.settings;
+        let is_under_load = self.is_under_load(now_us);
+        let cpu_percent = match self.stream_bytes {
+            _ if !is_under_load => 100,
+            0 => u64::from(settings.anti_entropy_cpu_percent.clamp(1, 100)),
+            _ => (u64::from(settings.streaming_cpu_percent) * self.cores).clamp(1, 100),
+        };
+        let bytes_per_s = settings.anti_entropy_throttle.bytes.max(1);
+        // Streaming runs at full speed while the node is not under load.
+        let stream_bytes = std::mem::take(&mut self.stream_bytes);
+        let bytes = std::mem::take(&mut self.repair_bytes) + stream_bytes * u64::from(is_under_load);
+        let for_bytes_us = bytes.saturating_mul(1_000_000) / bytes_per_s;
+        let idle_us = began.busy_us.saturating_sub(self.paused_until_us);
+        self.owed_us = if cpu_percent == 100 { 0 } else { self.owed_us.saturating_sub(idle_us) };
+        self.owed_us += (spent.charged_us() * (100 - cpu_percent) / cpu_percent).max(for_bytes_us);
+        let pause_us = self.owed_us.min(PAUSE_MAX_US);
+        self.owed_us -= pause_us;
+        self.paused_until_us = now_us + pause_us;
+        if stream_bytes > 0 {
+            self.streaming_until_us = self.paused_until_us + STREAMING_FOR_US;
+            self.stream_steps_since_hashing += 1;
+        }
+        pause_us
+    }
+}

@@ -1,0 +1,107 @@
+//! Repair watermark: every write older than this has reached all its replicas.
+//!
+//! A replica that was down may come back with data that was deleted meanwhile. The other replicas must still have the
+//! tombstones then, however long the outage was. So `gc_grace_seconds` counts back from the watermark, not from the
+//! current time. Hints older than `gc_grace_seconds` are not delivered, so a deletion that travels as a hint arrives
+//! before the repair sessions that allow purging it.
+//!
+//! Each node gossips the time up to which repair has found it in sync with the other replicas of all its tables
+//! (`anti_entropy/watermark_gossip.rs`). The watermark is the earliest of these times.
+
+use std::sync::atomic::{AtomicI64, Ordering};
+
+use starling_planted::{Bug, is_planted};
+use starling_settings::Settings;
+use starling_storage::engine::Durability;
+use starling_storage::store::Store;
+
+/// Key of the last watermark that this node stored.
+const WATERMARK_KEY: &[u8] = b"node/settled";
+/// The watermark is stored whenever it has advanced by this many seconds.
+const STORE_INTERVAL_S: i64 = 60;
+
+/// Gossiped by a node that has not yet been in sync with all other replicas of its tables.
+pub(super) const NEVER_IN_SYNC: u64 = 0;
+/// Gossiped by a node that is catching up, so that the other nodes run repair with it. As a time it is older than any
+/// data, so the watermark does not advance meanwhile.
+pub(super) const CATCHING_UP: u64 = 1;
+/// Gossiped by a node that has anti-entropy disabled. The watermark does not wait for that node.
+pub(super) const REPAIR_DISABLED: u64 = u64::MAX;
+/// Gossiped by a node whose tables have no other replicas.
+pub(super) const NO_PEERS: u64 = u64::MAX - 1;
+
+/// The time up to which all replicas have all writes, including deletions.
+pub(super) struct RepairWatermark {
+    /// In seconds since 1970. It never goes back, because replicas keep their data and stream it to new replicas.
+    at_s: AtomicI64,
+    stored_s: AtomicI64,
+    /// A deletion may reach its first replica this many seconds after its timestamp, because clocks differ and requests
+    /// take time.
+    margin_s: i64,
+}
+
+impl RepairWatermark {
+    /// Loads the stored watermark.
+    pub fn new(store: &Store, settings: &Settings) -> Self {
+        let margin_ms = 2 * settings.max_clock_skew.ms + settings.write_request_timeout.ms;
+        let margin_s = i64::try_from(margin_ms.div_ceil(1_000)).unwrap_or(i64::MAX);
+        let stored = store.get_meta(WATERMARK_KEY).ok().flatten();
+        let stored_s = stored.and_then(|value| Some(i64::from_be_bytes(value.get(..8)?.try_into().ok()?)));
+        let stored_s = stored_s.unwrap_or(i64::MIN);
+        RepairWatermark { at_s: AtomicI64::new(stored_s), stored_s: AtomicI64::new(stored_s), margin_s }
+    }
+
+    /// The watermark, in seconds since 1970; `i64::MIN` while it is not known.
+    pub fn at_s(&self) -> i64 {
+        if is_planted(Bug::PurgeByTimeAlone) { i64::MAX } else { self.at_s.load(Ordering::Relaxed) }
+    }
+
+    /// Advances the watermark, given the time that each node has gossiped. `None` stands for a node that has gossiped
+    /// no time yet.
+    pub fn advance(&self, store: &Store, gossiped: impl Iterator<Item = Option<u64>>, now_s: i64) {
+        let Some(at_s) = watermark_s(gossiped, now_s, self.margin_s) else { return };
+        debug_assert!(at_s <= now_s.saturating_sub(self.margin_s), "the watermark lags the clock by the margin");
+        if self.at_s.fetch_max(at_s, Ordering::Relaxed) >= at_s {
+            return;
+        }
+        if at_s >= self.stored_s.load(Ordering::Relaxed).saturating_add(STORE_INTERVAL_S) {
+            // If the write fails, tombstones are only kept longer after a restart.
+            let stored = store.put_meta_all(&[(WATERMARK_KEY, Some(&at_s.to_be_bytes()))], Durability::NoSync);
+            if stored.is_ok() {
+                self.stored_s.store(at_s, Ordering::Relaxed);
+            }
+        }
+    }
+
+    /// The age in seconds at which a read at `now_s` may leave tombstones out: the table's `gc_grace_seconds` plus the
+    /// lag of the watermark.
+    pub fn grace_s(&self, gc_grace_s: u32, now_s: i64) -> u32 {
+        let lag_s = now_s.saturating_sub(self.at_s()).clamp(0, i64::from(u32::MAX));
+        gc_grace_s.saturating_add(u32::try_from(lag_s).expect("clamped to the range of u32"))
+    }
+}
+
+/// The earliest gossiped time, but not later than `now_s`, minus the margin; `None` if some node has no time yet.
+fn watermark_s(gossiped: impl Iterator<Item = Option<u64>>, now_s: i64, margin_s: i64) -> Option<i64> {
+    let earliest = gossiped.map(|at_s| at_s.unwrap_or(NEVER_IN_SYNC)).min()?;
+    match earliest {
+        NEVER_IN_SYNC => None,
+        at_s => Some(i64::try_from(at_s).unwrap_or(i64::MAX).min(now_s).saturating_sub(margin_s)),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn watermark_follows_the_node_that_is_furthest_behind() {
+        let watermark_s = |gossiped: &[Option<u64>]| watermark_s(gossiped.iter().copied(), 3_000, 10);
+        assert_eq!(watermark_s(&[Some(1_000), Some(2_000)]), Some(990));
+        assert_eq!(watermark_s(&[Some(1_000), Some(NO_PEERS)]), Some(990));
+        assert_eq!(watermark_s(&[Some(1_000), None]), None, "one node has not gossiped a time");
+        assert_eq!(watermark_s(&[Some(REPAIR_DISABLED); 2]), Some(2_990));
+        assert_eq!(watermark_s(&[Some(9_000)]), Some(2_990), "the node's clock is ahead");
+        assert_eq!(watermark_s(&[]), None);
+    }
+}
