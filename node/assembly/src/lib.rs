@@ -9,7 +9,7 @@
 //! - [`request`]: clients' requests, at the coordinator and at the replicas.
 //! - [`clock`]: timestamps (hybrid logical clock), and whether this node's clock is good enough to coordinate.
 //! - [`bootstrap`]: reports the ranges that this node has become a complete replica of.
-//! - [`settled`]: up to when all replicas have all deletions, so that tombstones may be purged.
+//! - [`watermark`]: the repair watermark, which decides when tombstones may be purged.
 //! - [`handoff`] (hinted handoff), [`anti_entropy`] (repair in the background), [`resync`] (catching up after a lost
 //!   end of the commit log): bring replicas up to date that have missed writes.
 
@@ -28,9 +28,9 @@ mod platform;
 mod purging;
 mod request;
 mod resync;
-mod settled;
 mod snapshot_checkpoints;
 mod view;
+mod watermark;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -189,7 +189,7 @@ impl Node {
     /// All that was written before this time, in seconds since 1970, has reached every replica; 0 while it is not known.
     /// `gc_grace_seconds` counts back from it.
     pub fn settled_s(&self) -> u64 {
-        u64::try_from(self.context.settled.at_s()).unwrap_or(0)
+        u64::try_from(self.context.watermark.at_s()).unwrap_or(0)
     }
 
     /// The command that purges expired tombstones and data from a table, beginning at its first partition,
@@ -199,8 +199,9 @@ impl Node {
         let view = self.context.view();
         // A new replica may have copied deleted data from here, and not yet the tombstone.
         let is_moving = |view: &Arc<View>| view.table_ranges(table.table.id).is_some_and(|ranges| ranges.is_moving());
-        let settled_s = if view.is_none_or(|view| is_moving(&view)) { i64::MIN } else { self.context.settled.at_s() };
-        purging::command(table, partitions_max, now_s, settled_s)
+        let watermark_s =
+            if view.is_none_or(|view| is_moving(&view)) { i64::MIN } else { self.context.watermark.at_s() };
+        purging::command(table, partitions_max, now_s, watermark_s)
     }
 
     /// Purges the next partitions of a table, those after `resume`.

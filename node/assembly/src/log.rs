@@ -70,7 +70,7 @@ pub struct EpochLog {
     /// The last entry for which this node's data was prepared.
     prepared_to: Mutex<LogPosition>,
     /// Set while parts of snapshots may have tables that they are not to have.
-    pub(super) has_wide_parts: AtomicBool,
+    pub(super) has_untrimmed_checkpoints: AtomicBool,
 }
 
 impl EpochLog {
@@ -78,7 +78,7 @@ impl EpochLog {
     pub(super) fn new(context: Arc<Context>, cluster: Cluster) -> Self {
         // Data is prepared for an entry before that is stored.
         let prepared_to = Mutex::new(cluster.position());
-        let has_wide_parts = AtomicBool::new(context.store.has_wide_checkpoint().unwrap_or(true));
+        let has_untrimmed_checkpoints = AtomicBool::new(context.store.has_untrimmed_checkpoint().unwrap_or(true));
         let log = EpochLog {
             context,
             prepared_to,
@@ -87,7 +87,7 @@ impl EpochLog {
             listeners: Mutex::new(HashMap::new()),
             next_change: AtomicU64::new(1),
             is_halted: AtomicBool::new(false),
-            has_wide_parts,
+            has_untrimmed_checkpoints,
         };
         // Builds the first view from the stored log.
         log.update(|_, _| ());

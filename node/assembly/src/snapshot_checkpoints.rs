@@ -25,7 +25,7 @@ impl EpochLog {
                 continue;
             }
             if !tables.is_empty() {
-                self.has_wide_parts.store(true, Ordering::Relaxed);
+                self.has_untrimmed_checkpoints.store(true, Ordering::Relaxed);
             }
             if !self.has_untrimmed_checkpoints() {
                 cluster.publish_snapshot(snapshot.position);
@@ -36,7 +36,7 @@ impl EpochLog {
     /// Whether some checkpoint may still contain tables that its snapshot does not cover. The files of such a
     /// checkpoint are about to change.
     pub fn has_untrimmed_checkpoints(&self) -> bool {
-        self.has_wide_parts.load(Ordering::Relaxed)
+        self.has_untrimmed_checkpoints.load(Ordering::Relaxed)
     }
 
     /// Former name of [`EpochLog::has_untrimmed_checkpoints`].
@@ -58,7 +58,7 @@ impl EpochLog {
                 let mut cluster = self.cluster.lock();
                 let next = store.next_untrimmed_checkpoint()?;
                 if next.is_none() {
-                    self.has_wide_parts.store(false, Ordering::Relaxed);
+                    self.has_untrimmed_checkpoints.store(false, Ordering::Relaxed);
                     let kept = store.checkpoints()?;
                     let snapshots = cluster.metadata().map(|metadata| metadata.snapshots.clone()).unwrap_or_default();
                     let newest = snapshots.iter().rfind(|snapshot| kept.contains(&snapshot.name));
