@@ -8,7 +8,8 @@ use starling_driver::{Credentials, QueryOptions, Session, SessionOptions, TlsOpt
 
 use super::encrypted::EncryptedCluster;
 use super::run::{Client, Way, in_way, steps};
-use super::{gocql, java, nodejs, process, python, rust};
+use super::{gocql, java, nodejs, python, rust};
+use crate::harness::process;
 use crate::harness::{installed, program};
 
 /// With these settings, clients may have a certificate; without one they log in with a password.

@@ -5,9 +5,10 @@ use std::process::Command;
 
 use super::encrypted::EncryptedCluster;
 use super::run::{Client, carry_out, once};
-use super::{process, script};
+use super::script;
 use crate::harness::Cluster;
 use crate::harness::installed;
+use crate::harness::process;
 
 pub const CASSANDRA: Client =
     Client { name: "cassandra-driver", variable: "TEST_CLIENTS_PYTHON", command: |python| run_script(python) };

@@ -5,8 +5,8 @@ use std::time::{Duration, Instant};
 use starling_cql_lite::protocol::client::Response;
 
 use super::client::{Client, query};
-use super::harness::Cluster;
 use super::{number_from, resident_bytes, runtime};
+use crate::harness::Cluster;
 
 /// Connections that say nothing after STARTUP; `IDLE_CONNECTIONS` makes it 10,000, say.
 const IDLE: u64 = 1_000;

@@ -3,7 +3,7 @@
 //! With STARLING_BLESS set, a test first writes its data set again, with the binary that STARLING_RELEASED_PROGRAM names.
 //! Select only the test of that binary's release.
 
-use starling_driver::{ConsistencyLevel, QueryOptions, Session, SessionOptions};
+use starling_driver::{ConsistencyLevel, Session, SessionOptions};
 use starling_format::FormatVersion;
 
 use super::{data, packed, released_program, secured};
