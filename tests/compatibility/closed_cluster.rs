@@ -5,12 +5,12 @@ use std::fs;
 use starling_driver::{Credentials, Session, SessionOptions};
 
 use super::{http, lists, run, statements};
-use crate::harness::{Cluster, wait_until};
+use crate::harness::{Cluster, admin_ok};
 
 const SUPERUSER: &str = "admin";
 const PASSWORD: &str = "compatible";
 
-/// Three nodes, so that a majority is left while one node is paused.
+/// Four nodes, so that a majority is left while one node is leaving and another is paused.
 fn closed_cluster() -> Cluster {
     let mut cluster = Cluster::new("compatibility-closed");
     let (settings, keys) = (cluster.folder().join("node.yaml"), cluster.folder().join("keys"));
@@ -21,7 +21,7 @@ fn closed_cluster() -> Cluster {
         keys.display()
     );
     fs::write(&settings, text).unwrap();
-    for _ in 0..3 {
+    for _ in 0..4 {
         cluster.add(&["--config", settings.to_str().unwrap()]);
     }
     cluster
@@ -38,12 +38,14 @@ async fn roles_and_the_routes_of_operators_are_kept() {
     run(&session, "CREATE KEYSPACE kept WITH replication = {'class': 'SimpleStrategy', 'replication_factor': 3}").await;
     run(&session, "CREATE TABLE kept.t (k int PRIMARY KEY)").await;
     run(&session, "INSERT INTO kept.t (k) VALUES (1)").await;
+    admin_ok(first, &["snapshot", "--name", "encrypted"]);
+    broken.extend(http::check_security(first));
+    admin_ok(first, &["drop-snapshot", "encrypted"]);
     let backup = cluster.folder().join("backup").display().to_string();
-    broken.extend(http::check_backups(first, &backup));
+    broken.extend(http::check_backups(first, cluster.nodes().len(), &backup));
 
-    // While a member is paused no range can move, so the first node is still leaving when it is told to stay.
-    wait_until("no range is moving", || http::get(first, "/v1/transfers")["ranges_moving"] == 0);
-    cluster.node(2).pause();
+    // A paused member cannot take over ranges, so the first node is still leaving when it is told to stay.
+    cluster.node(3).pause();
     broken.extend(http::check_members(first));
     lists::assert_none(&broken);
 }

@@ -33,15 +33,12 @@ const CHANGES: [&str; 5] = [
 /// What somebody does on the survivor of a cluster that has lost its majority. `UUID` is the lost node's.
 const RECOVERY: [&str; 3] = ["POST /v1/level/accept_loss", "POST /v1/log/recover", "POST /v1/log/readmit?host_id=UUID"];
 
-/// Routes of security, and of members that leave. The node takes no clients afterwards.
-const MEMBERS: [&str; 7] = [
+/// Routes of encryption, the audit log and address groups.
+const SECURITY: [&str; 4] = [
     "GET /v1/encryption",
     "GET /v1/audit/verify",
     "POST /v1/cidr_groups?name=office&ranges=10.0.0.0/8",
     "GET /v1/cidr_groups",
-    "POST /v1/members/leave?force=true",
-    "POST /v1/members/stay",
-    "POST /v1/drain",
 ];
 
 /// The JSON at a path.
@@ -65,12 +62,12 @@ pub fn check_recovery(address: Ipv4Addr, lost_host_id: &str) -> Vec<String> {
 }
 
 /// Takes a snapshot, stores it in `directory`, restores it and drops it.
-pub fn check_backups(address: Ipv4Addr, directory: &str) -> Vec<String> {
+pub fn check_backups(address: Ipv4Addr, nodes: usize, directory: &str) -> Vec<String> {
     let mut offered = Entries::new();
     let mut send = |request: &str| record(address, request, &request.replace("DIRECTORY", directory), &mut offered);
     send("POST /v1/snapshots?name=kept&of=kept.t&to=DIRECTORY");
     let stored = || get(address, "/v1/snapshots")["snapshots"][0]["stored"].as_array().map_or(0, Vec::len);
-    wait_until("all three nodes have stored the snapshot", || stored() == 3);
+    wait_until("all nodes have stored the snapshot", || stored() == nodes);
     send("GET /v1/snapshots");
     send("POST /v1/restore?folder=DIRECTORY/kept&keyspace=kept&table=t&into=restored&force=false");
     wait_until("the restore has ended", || get(address, "/v1/restore")["state"] != "running");
@@ -80,9 +77,14 @@ pub fn check_backups(address: Ipv4Addr, directory: &str) -> Vec<String> {
     compare("backups", &offered)
 }
 
-/// Sends the requests of [`MEMBERS`].
+/// Sends the requests of [`SECURITY`].
+pub fn check_security(address: Ipv4Addr) -> Vec<String> {
+    check("security", address, &SECURITY, "")
+}
+
+/// Lets the node begin to leave, tells it to stay, and drains it.
 pub fn check_members(address: Ipv4Addr) -> Vec<String> {
-    check("members", address, &MEMBERS, "")
+    check("members", address, &["POST /v1/members/leave?force=true", "POST /v1/members/stay", "POST /v1/drain"], "")
 }
 
 fn check(kind: &str, address: Ipv4Addr, requests: &[&str], host_id: &str) -> Vec<String> {

@@ -54,9 +54,15 @@ async fn write_data_set(release: Release) {
         node.set_program(released_program().expect("STARLING_RELEASED_PROGRAM names the release's binary"));
         cluster.add_prepared(node);
     }
-    let session = release.connect(&cluster, 0).await;
+    let mut session = release.connect(&cluster, 0).await;
     data::run(&session, &data::first_statements(), ConsistencyLevel::All).await;
     if release.is_secured {
+        // A restart flushes the commit log, so the data set has encrypted table files too.
+        (0..3).for_each(|index| cluster.node(index).kill_and_restart());
+        session = release.connect(&cluster, 0).await;
+        let all_alive =
+            |index: usize| Exposition::of(cluster.address(index)).value("starling_members_alive") == Some(3.0);
+        wait_until("all nodes see each other", || (0..3).all(all_alive));
         secured::write(&cluster, &session).await;
     }
     // Let the value with a TTL of one second expire.

@@ -10,9 +10,7 @@ use crate::cluster::{Cluster, host};
 const MEMBERS: usize = 1000;
 
 fn seeds() -> u64 {
-    // A debug build is about ten times slower.
-    let by_default = if cfg!(debug_assertions) { 1 } else { 20 };
-    std::env::var("GOSSIP_SEEDS").ok().and_then(|text| text.parse().ok()).unwrap_or(by_default)
+    std::env::var("GOSSIP_SEEDS").ok().and_then(|text| text.parse().ok()).unwrap_or(20)
 }
 
 #[test]
@@ -84,15 +82,13 @@ fn an_epoch_that_all_adopt_reaches_a_thousand_in_ten_rounds() {
 
 #[test]
 fn a_death_among_a_thousand_is_noticed_by_all_and_convicts_nobody_else() {
-    // Fewer in a debug build.
-    let members = if cfg!(debug_assertions) { 100 } else { MEMBERS };
-    let mut cluster = Cluster::new(members, 11);
+    let mut cluster = Cluster::new(MEMBERS, 11);
     cluster.loss_percent = 5;
     assert!(cluster.rounds_until(60, Cluster::everyone_is_alive).is_some());
     cluster.rounds(10);
     cluster.is_stopped[7] = true;
     let rounds = cluster.rounds_until(90, |cluster| cluster.is_dead_to_all(7));
-    println!("a death among {members} is known to all after {rounds:?} rounds");
+    println!("a death among {MEMBERS} is known to all after {rounds:?} rounds");
     assert!(rounds.is_some());
     assert!(cluster.convictions().iter().all(|&convicted| convicted == crate::cluster::host(7)));
     cluster.is_stopped[7] = false;
