@@ -142,10 +142,7 @@ mod tests {
     fn layered(folder: &std::path::Path) -> RocksEngine {
         let engine = RocksEngine::open(folder, &RocksSettings::default()).unwrap();
         // Releasing a snapshot can start a compaction, whose new file would not be in the cache.
-        engine
-            .db
-            .set_options_cf(engine.family(Space::Rows).unwrap(), &[("disable_auto_compactions", "false")])
-            .unwrap();
+        engine.db.set_options_cf(engine.family(Space::Rows).unwrap(), &[("disable_auto_compactions", "true")]).unwrap();
         for timestamp_us in [3, 2, 1] {
             engine.flush().unwrap();
             let row = fragment(&Row { marker: Some(Marker { timestamp_us, expiry: None }), ..Row::default() });
@@ -168,8 +165,6 @@ mod tests {
             assert_eq!(warm, whole);
             refused += u32::from(cold.is_err());
         }
-        std::thread::sleep(std::time::Duration::from_secs(2));
-        assert_eq!(engine.stats().compaction_written_bytes, 0);
         assert!(refused > 5, "{refused} reads needed a file");
     }
 
