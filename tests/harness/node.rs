@@ -263,5 +263,27 @@ impl Drop for Node {
             let _ = child.kill();
             let _ = child.wait();
         }
+        // A failed assertion or an overflow ends only one thread or task of the node, which a test might not notice.
+        let log = fs::read(&self.stderr_path).unwrap_or_default();
+        if !std::thread::panicking()
+            && let Some(panic) = first_panic(&String::from_utf8_lossy(&log))
+        {
+            panic!("the node at {} has panicked:\n{panic}", self.address);
+        }
     }
+}
+
+/// The place and the message of the first panic in a node's log.
+fn first_panic(log: &str) -> Option<String> {
+    let lines: Vec<&str> = log.lines().skip_while(|line| !line.contains(" panicked at ")).take(4).collect();
+    (!lines.is_empty()).then(|| lines.join("\n"))
+}
+
+#[test]
+#[should_panic(expected = "attempt to add with overflow")]
+fn a_panic_in_the_log_of_a_node_fails_the_test() {
+    let directory = tempfile::tempdir().unwrap();
+    let node = Node::new(Ipv4Addr::LOCALHOST, directory.path(), Vec::new());
+    fs::write(&node.stderr_path, "INFO\nthread 'gossip' (7) panicked at a.rs:1:1:\nattempt to add with overflow\n")
+        .unwrap();
 }
