@@ -11,8 +11,9 @@ use starling_simulation::{Report, RunOptions, World, has_overflow_checks};
 /// Maximum number of seeds per bug; `starling-simulation --planted` tries 10,000.
 const SEEDS: u64 = 3_000;
 
-/// Seeds that show bugs which few seeds show: each is tried first, so that the search is short. As soon as seeds mean
-/// something else, the search goes on as for the others and prints what it finds.
+/// A seed that shows each rare bug. The test tries this seed first, and searches only if the seed no longer fails. Seeds
+/// change their meaning when the simulation draws more random numbers, and the search then takes ten minutes. To update
+/// this list, run the test with `--no-capture`: it prints the seeds that it found.
 const KNOWN_SEEDS: &[(Bug, u64)] = &[
     (Bug::ForgetPromise, 378),
     (Bug::AcceptLowerBallot, 24),
@@ -20,25 +21,31 @@ const KNOWN_SEEDS: &[(Bug, u64)] = &[
     (Bug::JoinNeverExpires, 579),
     (Bug::TableWhileJoining, 25),
     (Bug::WipedNodeLetIn, 20),
-    (Bug::IgnoreFullDisk, 11),
-    (Bug::DamagedIsAbsent, 72),
-    (Bug::CountTwice, 11),
-    (Bug::ForgetMarksAtStart, 83),
-    (Bug::ClearMarksTooEarly, 371),
-    (Bug::ForgetChangedKeys, 61),
-    (Bug::TakeChangesAsKnown, 61),
+    (Bug::IgnoreDiskError, 30),
+    (Bug::IgnoreFullDisk, 2),
+    (Bug::DamagedIsAbsent, 14),
+    (Bug::CountTwice, 98),
+    (Bug::ForgetMarks, 2),
+    (Bug::ForgetMarksAtStart, 29),
+    (Bug::ClearMarksTooEarly, 124),
+    (Bug::ForgetChangedKeys, 75),
+    (Bug::TakeChangesAsKnown, 75),
     (Bug::CopyFirstPartOnly, 12),
-    (Bug::SnapshotWithoutLog, 14),
+    (Bug::SnapshotWithoutLog, 17),
     (Bug::SyncFormerOwners, 13),
-    (Bug::LostTailCounts, 445),
-    (Bug::AnswerBeforeRepair, 22),
-    (Bug::RepairWithOlderData, 12),
-    (Bug::RepairWithoutDeletions, 31),
-    (Bug::SkipWhatIsRepaired, 445),
-    (Bug::IgnoreShortReads, 239),
-    (Bug::TruncateOfSome, 224),
-    (Bug::QuorumOfNewOnly, 29),
-    (Bug::LateWriteAfterTruncate, 37),
+    (Bug::SyncWithoutDeletions, 4),
+    (Bug::LostTailCounts, 161),
+    (Bug::NoReadRepair, 4),
+    (Bug::AnswerBeforeRepair, 17),
+    (Bug::RepairWithOlderData, 2),
+    (Bug::RepairWithoutDeletions, 15),
+    (Bug::SkipWhatIsRepaired, 120),
+    (Bug::IgnoreShortReads, 45),
+    (Bug::AnswerWithoutDeletions, 2),
+    (Bug::TruncateOfSome, 368),
+    (Bug::ReadFromPending, 3),
+    (Bug::QuorumOfNewOnly, 25),
+    (Bug::LateWriteAfterTruncate, 50),
 ];
 
 fn run(seed: u64, bug: Bug, is_calm: bool) -> Report {
