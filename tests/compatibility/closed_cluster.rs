@@ -1,4 +1,4 @@
-//! What only a cluster with logins and encryption shows: statements about roles, and the routes of an operator's work.
+//! Checks that need a cluster with logins and encryption: statements about roles, and the routes for operators.
 
 use std::fs;
 

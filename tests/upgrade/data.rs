@@ -92,7 +92,7 @@ pub const HINTED: &[&str] = &[
     "INSERT INTO released.truncated (k, v) VALUES (3, 'hinted')",
 ];
 
-/// Queries whose results are compared with those that the release gave.
+/// Queries that must return the same results as on the release.
 pub const QUERIES: &[&str] = &[
     "SELECT * FROM released.types WHERE k IN (1, 2, 3, 4)",
     "SELECT * FROM released.events WHERE p = 'p' AND q IN (0, 1, 2, 3)",

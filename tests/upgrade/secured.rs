@@ -1,4 +1,4 @@
-//! What the data sets have from format version 5 on: encrypted files, roles, masks, an audit log and a snapshot.
+//! The extra contents of data sets from format version 5 on: encrypted files, roles, masks, an audit log and a snapshot.
 
 use std::fs;
 use std::net::Ipv4Addr;
@@ -35,7 +35,7 @@ const BEFORE_SNAPSHOT: &[&str] = &[
 const AFTER_SNAPSHOT: &[&str] =
     &["DELETE FROM secured.cards WHERE k = 2", "INSERT INTO secured.cards (k, number) VALUES (3, 'written later')"];
 
-/// Queries whose results are compared with those that the release gave.
+/// Queries that must return the same results as on the release.
 pub const QUERIES: &[&str] = &[
     "SELECT * FROM secured.cards WHERE k IN (1, 2, 3)",
     "SELECT speculative_retry FROM system_schema.tables WHERE keyspace_name = 'secured'",

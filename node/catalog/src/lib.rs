@@ -1,4 +1,4 @@
-//! What a cluster defines: keyspaces and tables, roles and permissions, and the system tables. Pure.
+//! The definitions that all nodes share: keyspaces and tables, roles and permissions, and the system tables. Pure.
 
 pub mod auth;
 pub mod schema;

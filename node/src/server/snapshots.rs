@@ -40,7 +40,7 @@ pub fn list(node: &Node, uploads: &Uploads) -> Value {
     json!({ "snapshots": snapshots.collect::<Vec<_>>(), "upload_error": *uploads.error.lock() })
 }
 
-/// Takes a snapshot. When this returns, all members except those that are down have their checkpoints. If the request
+/// Takes a snapshot. When this returns, every live member has its checkpoint. If the request
 /// has a backup location (`to`), the members upload their checkpoints afterwards.
 ///
 /// # Errors

@@ -17,7 +17,7 @@ use crate::platform::CommitTicket;
 /// The shard number in the operation ids of these commits. It routes their outcomes here instead of to a coordinator.
 pub(crate) const SHARD: usize = u8::MAX as usize - 1;
 
-/// Who waits for a batch of rows to be durable.
+/// The peer or repair session that waits for a batch of rows to be durable.
 pub(super) enum Waiter {
     /// A peer, which then gets this response to its request.
     Peer { host: HostId, number: u64, answer: SyncAnswer },
