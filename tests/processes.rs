@@ -3,9 +3,13 @@
 #![allow(clippy::unwrap_used, reason = "a test panics where it fails")]
 #![allow(clippy::print_stdout, reason = "tests print their seeds and figures")]
 
+mod access;
+mod backups;
 mod basics;
 mod clients;
+mod commands;
 mod compatibility;
+mod disk_space;
 mod documented;
 mod faults;
 mod harness;
@@ -13,6 +17,7 @@ mod hostile;
 mod kubernetes;
 mod lifecycle;
 mod log;
+mod membership;
 mod metrics;
 mod repair;
 mod upgrade;

@@ -1,0 +1,1 @@
+//! Who may connect and log in, and what the node keeps secret.

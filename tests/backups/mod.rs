@@ -1,0 +1,1 @@
+//! Backups: their manifests, damage to their files, uploads and restores.

@@ -1,0 +1,1 @@
+//! Disk space comes back after DROP, TRUNCATE, range movements and deletions.

@@ -1,0 +1,1 @@
+//! Membership changes that could lose data or make requests fail.
