@@ -1,28 +1,38 @@
-//! HTTP requests to a node's admin side: small enough that no client library is needed.
+//! One HTTP request to an admin port. The admin API needs so little of HTTP that a client library is not worth it.
 
 use std::net::IpAddr;
 use std::time::Duration;
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result, bail, ensure};
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
-use serde_json::Value;
 use starling_driver::{Credentials, TlsOptions};
 use starling_shell::LoginArgs;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::runtime::Runtime;
 use tokio::time::timeout;
+use uuid::Uuid;
 
-/// Longest wait for the connection.
+/// Time limit for connecting.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
-/// Longest wait for an answer. A change answers when it is made and known: longer than the node itself waits for that.
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(60);
-/// An answer larger than this is not one of ours.
-const ANSWER_BYTES_MAX: u64 = 64 << 20;
+/// Time limit for the response. It is longer than the node waits for a change of the epoch log.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(60);
+/// Maximum size of a response, in bytes.
+const RESPONSE_BYTES_MAX: u64 = 64 << 20;
 
-/// The admin side of a node.
-pub struct Endpoint {
+/// A complete response.
+pub struct Response {
+    pub status: u16,
+    pub body: String,
+    /// The node that has answered. Releases 1 and 2 do not say it.
+    pub node: Option<Uuid>,
+    /// Identifies the process that has answered.
+    pub run: Option<String>,
+}
+
+/// Sends requests to one address, each on a new connection.
+pub struct Client {
     host: String,
     port: u16,
     credentials: Option<Credentials>,
@@ -30,7 +40,7 @@ pub struct Endpoint {
     runtime: Runtime,
 }
 
-impl Endpoint {
+impl Client {
     /// # Errors
     /// If the certificates cannot be read, or a password would be sent to another machine unencrypted.
     pub fn new(host: &str, port: u16, login: &LoginArgs) -> Result<Self> {
@@ -48,60 +58,57 @@ impl Endpoint {
             );
         }
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-        Ok(Endpoint { host: host.to_owned(), port, credentials, tls, runtime })
+        Ok(Client { host: host.to_owned(), port, credentials, tls, runtime })
     }
 
-    /// Asks for something to look at.
-    pub fn get(&self, path: &str) -> Result<Value> {
-        self.runtime.block_on(self.request("GET", path))
+    /// Host and port, as in a URL.
+    pub fn address(&self) -> String {
+        let Client { host, port, .. } = self;
+        if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") }
     }
 
-    /// Asks for something to be done.
-    pub fn post(&self, path: &str) -> Result<Value> {
-        self.runtime.block_on(self.request("POST", path))
-    }
-
-    async fn request(&self, method: &str, path: &str) -> Result<Value> {
-        let Endpoint { host, port, .. } = self;
-        let socket = timeout(CONNECT_TIMEOUT, TcpStream::connect((host.as_str(), *port))).await;
-        let socket = socket
-            .map_err(std::io::Error::from)
-            .flatten()
-            .with_context(|| format!("no node answers at {host}:{port} (is it running? its admin port is 9180)"))?;
-        let host = if host.contains(':') { format!("[{host}]") } else { host.clone() };
+    /// Sends a request without a body. If it names a node, the node that receives it passes it on to that node.
+    pub fn request(&self, method: &str, path: &str, node: Option<Uuid>) -> Result<Response> {
+        let address = self.address();
         let login = self.credentials.as_ref().map_or_else(String::new, |Credentials { user, password, .. }| {
             format!("Authorization: Basic {}\r\n", BASE64_STANDARD.encode(format!("{user}:{password}")))
         });
+        let node = node.map_or_else(String::new, |node| format!("Starling-Node: {node}\r\n"));
         let request = format!(
-            "{method} {path} HTTP/1.0\r\nHost: {host}:{port}\r\n{login}Content-Length: 0\r\nConnection: close\r\n\r\n"
+            "{method} {path} HTTP/1.0\r\nHost: {address}\r\n{login}{node}Content-Length: 0\r\nConnection: close\r\n\r\n"
         );
-        let exchange = async {
-            match &self.tls {
-                Some(tls) => exchange(tls.connect(socket).await?, &request).await,
-                None => exchange(socket, &request).await,
-            }
-        };
-        let answer = timeout(ANSWER_TIMEOUT, exchange).await.map_err(anyhow::Error::from).flatten();
-        let answer =
-            answer.with_context(|| format!("{host}:{port} did not answer: whether it was done is not known"))?;
-        let (head, body) = answer.split_once("\r\n\r\n").context("not an HTTP answer (does the node want TLS?)")?;
-        let status = head.lines().next().unwrap_or_default();
-        let answer: Value = serde_json::from_str(body).unwrap_or_default();
-        if status.contains(" 200") {
-            return Ok(answer);
-        }
-        // Ours say in words what is wrong.
-        match answer["error"].as_str() {
-            Some(error) => bail!("{error}"),
-            None => bail!("{host}:{port} answered {status}: {}", body.trim()),
-        }
+        self.runtime.block_on(async {
+            let socket = timeout(CONNECT_TIMEOUT, TcpStream::connect((self.host.as_str(), self.port))).await;
+            let socket = socket.map_err(std::io::Error::from).flatten();
+            let socket = socket
+                .with_context(|| format!("no node answers at {address} (is it running? its admin port is 9180)"))?;
+            let exchange = async {
+                match &self.tls {
+                    Some(tls) => exchange(tls.connect(socket).await?, &request).await,
+                    None => exchange(socket, &request).await,
+                }
+            };
+            let response = timeout(RESPONSE_TIMEOUT, exchange).await.map_err(anyhow::Error::from).flatten();
+            response.with_context(|| format!("{address} did not answer: whether it was done is not known"))
+        })
     }
 }
 
-async fn exchange(mut stream: impl AsyncRead + AsyncWrite + Unpin, request: &str) -> Result<String> {
+async fn exchange(mut stream: impl AsyncRead + AsyncWrite + Unpin, request: &str) -> Result<Response> {
     stream.write_all(request.as_bytes()).await?;
     stream.flush().await?;
-    let mut answer = String::new();
-    stream.take(ANSWER_BYTES_MAX).read_to_string(&mut answer).await?;
-    Ok(answer)
+    let mut text = String::new();
+    stream.take(RESPONSE_BYTES_MAX).read_to_string(&mut text).await?;
+    ensure!(!text.is_empty(), "the connection was closed");
+    let (head, body) = text.split_once("\r\n\r\n").context("not an HTTP response (does the node want TLS?)")?;
+    let status =
+        head.split(' ').nth(1).and_then(|status| status.get(..3)?.parse().ok()).context("not an HTTP response")?;
+    let header = |name: &str| {
+        let mut headers = head.lines().filter_map(|line| line.split_once(':'));
+        headers.find(|(key, _)| key.eq_ignore_ascii_case(name)).map(|(_, value)| value.trim())
+    };
+    let length: Option<usize> = header("content-length").and_then(|length| length.parse().ok());
+    ensure!(length.is_none_or(|length| length == body.len()), "the response was cut short");
+    let (node, run) = (header("starling-node").and_then(|node| node.parse().ok()), header("starling-run"));
+    Ok(Response { status, body: body.to_owned(), node, run: run.map(str::to_owned) })
 }

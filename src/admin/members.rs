@@ -9,10 +9,10 @@ use serde_json::Value;
 use starling_ring::HostId;
 use uuid::Uuid;
 
-use super::{Endpoint, plain};
+use super::{Endpoint, operations, plain};
 
-/// Time between two looks at how far it is.
-const LOOK_INTERVAL: Duration = Duration::from_millis(500);
+/// Interval between two questions about the members.
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 #[derive(Args)]
 pub struct LeaveOptions {
@@ -33,12 +33,20 @@ pub fn host_id_of(node: &Endpoint, member: &str) -> Result<Uuid> {
         return Ok(host_id);
     }
     let status = node.get("/v1/status")?;
-    let mut nodes = status["nodes"].as_array().into_iter().flatten();
     let has_name = |node: &Value| host_id(node).is_some_and(|host_id| HostId(host_id).has_name(member));
-    let known = nodes.find(|node| plain(&node["address"]) == member || has_name(node));
-    known
-        .and_then(host_id)
-        .with_context(|| format!("{member} is neither the host ID nor the address or name of a member"))
+    let matching = members(&status)?.iter().filter(|node| plain(&node["address"]) == member || has_name(node));
+    match matching.filter_map(host_id).collect::<Vec<Uuid>>()[..] {
+        [] => bail!("{member} is neither the host ID nor the address or name of a member"),
+        [host_id] => Ok(host_id),
+        _ => bail!("several members have the address or name {member}: use a host ID from `starling admin status`"),
+    }
+}
+
+/// The members in a node's status. A node that has not joined yet knows none, which must not be taken for an answer.
+fn members(status: &Value) -> Result<&[Value]> {
+    let nodes = status["nodes"].as_array().filter(|_| status["cluster"].is_object());
+    let no_cluster = || format!("the node belongs to no cluster yet: {}", plain(&status["waiting_for"]));
+    nodes.map(Vec::as_slice).with_context(no_cluster)
 }
 
 fn host_id(node: &Value) -> Option<Uuid> {
@@ -51,7 +59,7 @@ const PODS_MAX: u32 = 10_000;
 /// Lets the members leave whose pods go when a StatefulSet is scaled down: those with the highest numbers.
 pub fn scale_down(node: &Endpoint, stateful_set: &str, replicas: u32, options: &LeaveOptions) -> Result<()> {
     let status = node.get("/v1/status")?;
-    let members: Vec<Uuid> = status["nodes"].as_array().into_iter().flatten().filter_map(host_id).collect();
+    let members: Vec<Uuid> = members(&status)?.iter().filter_map(host_id).collect();
     let mut leaving = Vec::new();
     for number in (replicas..PODS_MAX).rev() {
         let name = format!("{stateful_set}-{number}");
@@ -81,41 +89,64 @@ pub fn remove(node: &Endpoint, host_id: Option<Uuid>, options: &LeaveOptions) ->
     let host = plain(&begun["host_id"]);
     if options.no_wait {
         println!("{host} is leaving (the log is at {}).", plain(&begun["position"]));
+        begun["operation"].as_str().inspect(|id| println!("Operation {id} has begun."));
         return Ok(());
     }
-    let is_terminal = std::io::stdout().is_terminal();
-    let mut shown = None;
-    loop {
-        let status = match node.get("/v1/status") {
-            Ok(status) => status,
-            // A node that has left ends.
-            Err(_) if host_id.is_none() => break,
-            Err(error) => return Err(error),
-        };
-        let Some(node) = status["nodes"].as_array().into_iter().flatten().find(|node| plain(&node["host_id"]) == host)
-        else {
-            break;
-        };
-        if plain(&node["state"]).ends_with('N') {
-            bail!("{host} stays: somebody has aborted its leaving");
-        }
-        let left = node["ranges_moving"].as_u64();
-        if is_terminal && left != shown {
-            print!("\r{host} is leaving: {} ranges are still to be moved   ", left.unwrap_or(0));
-            std::io::stdout().flush()?;
-            shown = left;
-        }
-        std::thread::sleep(LOOK_INTERVAL);
-    }
-    if is_terminal && shown.is_some() {
-        println!();
-    }
-    println!("{host} has left the cluster.{}", position(node));
+    let position = if begun["operation"].is_string() { follow(node, &begun)? } else { follow_status(node, &begun)? };
+    println!("{host} has left the cluster. The log is at {position}.");
     Ok(())
 }
 
-/// Where the log is, if the node that was asked is still there to tell.
-fn position(node: &Endpoint) -> String {
-    let log: Value = node.get("/v1/log?entries=0").unwrap_or_default();
-    log["position"].as_str().map(|position| format!(" The log is at {position}.")).unwrap_or_default()
+/// Waits until the member has left, and returns the position of the log.
+fn follow(node: &Endpoint, begun: &Value) -> Result<String> {
+    let (host, is_terminal) = (plain(&begun["host_id"]), std::io::stdout().is_terminal());
+    let ended = operations::follow(node, begun, |progress| {
+        if is_terminal {
+            print!("\r{host} is leaving: {} ranges are still to be moved   ", progress["ranges_moving"]);
+        }
+        Ok(std::io::stdout().flush()?)
+    });
+    if is_terminal {
+        println!();
+    }
+    Ok(plain(&ended?["position"]).to_owned())
+}
+
+/// Like [`follow`], for nodes of releases 1 and 2, which have no operation ids. The scale-down job of a Kubernetes upgrade
+/// runs the new binary against them.
+fn follow_status(node: &Endpoint, begun: &Value) -> Result<String> {
+    let host = plain(&begun["host_id"]);
+    let mut was_leaving = false;
+    loop {
+        let status = node.poll_any_node("/v1/status").context("ask another member with `starling admin status`")?;
+        let Some(member) = members(&status)?.iter().find(|member| member["host_id"] == host) else {
+            return Ok(plain(&node.poll_any_node("/v1/log?entries=0")?["position"]).to_owned());
+        };
+        let is_leaving = !plain(&member["state"]).ends_with('N');
+        if was_leaving && !is_leaving {
+            bail!("{host} stays: somebody has aborted its leaving");
+        }
+        was_leaving |= is_leaving;
+        std::thread::sleep(POLL_INTERVAL);
+    }
+}
+
+/// Waits until no ranges are moving, and has the node delete the ranges that have moved away.
+pub fn clean_up(node: &Endpoint) -> Result<()> {
+    loop {
+        let status = node.poll("/v1/status")?;
+        let moving: Vec<&Value> = members(&status)?.iter().filter(|member| member["ranges_moving"] != 0).collect();
+        if moving.is_empty() {
+            break;
+        }
+        if let Some(down) = moving.iter().find(|member| ["DN", "DJ"].contains(&plain(&member["state"]))) {
+            bail!("ranges are still moving to or from {}, which is down", plain(&down["address"]));
+        }
+        std::thread::sleep(POLL_INTERVAL);
+    }
+    node.post("/v1/cleanup")?;
+    println!(
+        "No ranges are moving, and this node has deleted those that moved away. Nodes also do this by themselves."
+    );
+    Ok(())
 }

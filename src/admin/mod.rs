@@ -4,10 +4,12 @@
 mod audit;
 mod cidr_groups;
 mod encryption;
+mod endpoint;
 mod hints;
 mod http;
 mod log;
 mod members;
+mod operations;
 mod repair;
 mod restore;
 mod ring;
@@ -23,7 +25,7 @@ use serde_json::Value;
 use starling_shell::LoginArgs;
 use uuid::Uuid;
 
-use http::Endpoint;
+use endpoint::Endpoint;
 
 /// Arguments of `starling admin`.
 #[derive(Args)]
@@ -34,6 +36,10 @@ pub struct AdminArguments {
     /// Port of the node's admin side.
     #[arg(long, value_name = "PORT", default_value_t = 9180)]
     port: u16,
+    /// The member that the command is for: its host ID, address or `node_name`. The node at `--host`, which may be a load
+    /// balancer, passes the requests on.
+    #[arg(long, value_name = "HOST_ID_OR_IP")]
+    node: Option<String>,
     /// How to log in from another machine.
     #[command(flatten)]
     login: LoginArgs,
@@ -153,13 +159,28 @@ enum AdminCommand {
         #[command(flatten)]
         options: members::LeaveOptions,
     },
-    /// For scripts written for nodetool: a node deletes by itself what others have now, and gets what it lacks.
+    /// The state of a long operation, such as a repair, a restore or a removal. Any member can be asked.
+    Operation(operations::OperationArguments),
+    /// For scripts written for nodetool. Nodes stream and delete ranges by themselves; this waits until that is done.
     #[command(hide = true, alias = "rebuild")]
     Cleanup {
         /// Keyspace, tables or datacentre.
         #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
         ignored: Vec<String>,
     },
+}
+
+impl AdminCommand {
+    /// Whether the command would do harm on another node than the operator means.
+    fn is_for_one_node(&self) -> bool {
+        matches!(
+            self,
+            AdminCommand::Drain
+                | AdminCommand::AcceptLoss
+                | AdminCommand::Decommission { .. }
+                | AdminCommand::Log(LogArguments { command: Some(LogCommand::Recover), .. })
+        )
+    }
 }
 
 #[derive(Args)]
@@ -196,22 +217,28 @@ enum Format {
 /// Runs the command.
 pub fn run(arguments: &AdminArguments) -> Result<()> {
     let node = &Endpoint::new(&arguments.host, arguments.port, &arguments.login)?;
-    match &arguments.command {
+    if let Some(member) = &arguments.node {
+        node.choose_node(members::host_id_of(node, member)?);
+    }
+    if arguments.command.is_for_one_node() {
+        node.require_one_node()?;
+    }
+    carry_out(node, &arguments.command)
+}
+
+fn carry_out(node: &Endpoint, command: &AdminCommand) -> Result<()> {
+    match command {
         AdminCommand::Status { format } => show(&node.get("/v1/status")?, *format, status::print)?,
         AdminCommand::Ready => {
             node.get("/readyz")?;
             println!("This node serves clients.");
         }
         AdminCommand::Snapshot(arguments) => snapshots::take(node, arguments)?,
-        AdminCommand::Snapshots { format } => {
-            show(&node.get("/v1/snapshots")?, *format, snapshots::print)?;
-        }
+        AdminCommand::Snapshots { format } => show(&node.get("/v1/snapshots")?, *format, snapshots::print)?,
         AdminCommand::DropSnapshot(arguments) => snapshots::drop(node, arguments)?,
         AdminCommand::Restore(arguments) => restore::run(node, arguments)?,
         AdminCommand::Ring { format } => show(&node.get("/v1/ring")?, *format, ring::print)?,
-        AdminCommand::Transfers { format } => {
-            show(&node.get("/v1/transfers")?, *format, transfers::print)?;
-        }
+        AdminCommand::Transfers { format } => show(&node.get("/v1/transfers")?, *format, transfers::print)?,
         AdminCommand::Drain => {
             node.post("/v1/drain")?;
             println!("This node takes no more clients. It can be stopped.");
@@ -244,7 +271,8 @@ pub fn run(arguments: &AdminArguments) -> Result<()> {
         AdminCommand::Remove { member, options } => {
             members::remove(node, Some(members::host_id_of(node, member)?), options)?;
         }
-        AdminCommand::Cleanup { .. } => println!("Nothing has to be done: nodes do this by themselves."),
+        AdminCommand::Operation(arguments) => operations::run(node, arguments)?,
+        AdminCommand::Cleanup { .. } => members::clean_up(node)?,
         AdminCommand::Decommission { options } => members::remove(node, None, options)?,
         AdminCommand::ScaleDown { stateful_set, replicas, options } => {
             members::scale_down(node, stateful_set, *replicas, options)?;

@@ -1,4 +1,4 @@
-//! How equal replicas are, for people; and comparing them now.
+//! `starling admin repair`: repairs a node's ranges now, or shows when they were last in sync.
 #![allow(clippy::print_stdout, reason = "the command's output")]
 
 use std::io::{IsTerminal, Write};
@@ -8,15 +8,11 @@ use anyhow::{Result, bail};
 use clap::{Args, Subcommand};
 use serde_json::Value;
 
-use super::{Endpoint, Format, show};
+use super::{Endpoint, Format, operations, show};
 
-/// Between two looks at how far it is.
-const LOOK_PAUSE: Duration = Duration::from_millis(200);
-/// Others are asked again after this.
-const ASK_AGAIN: Duration = Duration::from_secs(10);
-/// Without a comparison that ends: what is known of the reasons is said so often, and it is given up after so long. Hashing much
-/// takes its time.
-const SAY_WHY: Duration = Duration::from_secs(300);
+/// While no repair session ends, the known reasons are printed at this interval.
+const EXPLAIN_INTERVAL: Duration = Duration::from_secs(300);
+/// The command gives up if no session ends for this long. Hashing a large table is slow.
 const STUCK: Duration = Duration::from_secs(3_600);
 /// Characters of the bar.
 const BAR_WIDTH: usize = 30;
@@ -57,72 +53,52 @@ pub fn run(node: &Endpoint, arguments: &RepairArguments) -> Result<()> {
         verify(node, &names)?;
     }
     let begun = node.post(&format!("/v1/repair?{names}"))?;
-    let progress = format!("/v1/repair/progress?since_us={}{names}", begun["since_us"]);
-    let again = format!("/v1/repair?since_us={}{names}", begun["since_us"]);
-    let (mut best, mut moved_at, mut asked_at, mut said_at) = (0, Instant::now(), Instant::now(), Instant::now());
-    loop {
-        let now = node.get(&progress)?;
-        let number = |name: &str| now[name].as_u64().unwrap_or_default();
-        let (done, all) = (number("done"), number("comparisons"));
+    let (mut best, mut moved_at, mut explained_at) = (0, Instant::now(), Instant::now());
+    let progress = operations::follow(node, &begun, |progress| {
+        let (done, all) = (count(progress, "done"), count(progress, "comparisons"));
         show_bar(done, all, "comparisons");
-        if done >= all {
-            println!("{} tables: all {all} comparisons with live replicas found them equal.", begun["tables"]);
-            if number("members_away") > 0 {
-                println!("{} members are away: they are compared when they are back.", now["members_away"]);
-            }
-            return Ok(());
-        }
         if done != best {
-            (best, moved_at, said_at) = (done, Instant::now(), Instant::now());
+            (best, moved_at, explained_at) = (done, Instant::now(), Instant::now());
         }
-        if said_at.elapsed() > SAY_WHY {
-            said_at = Instant::now();
-            let (left, minutes) = (all - done, moved_at.elapsed().as_secs() / 60);
+        let (left, minutes) = (all.saturating_sub(done), moved_at.elapsed().as_secs() / 60);
+        if explained_at.elapsed() > EXPLAIN_INTERVAL {
+            explained_at = Instant::now();
             eprintln!("{left} of {all} comparisons are awaited, and none has ended for {minutes} minutes.");
-            let failures = now["failures"].as_array().map_or(&[][..], Vec::as_slice);
-            failures.iter().filter_map(Value::as_str).for_each(|failure| eprintln!("The last one of {failure}"));
+            let failures = progress["failures"].as_array().into_iter().flatten();
+            failures.filter_map(Value::as_str).for_each(|failure| eprintln!("The last one of {failure}"));
         }
         if moved_at.elapsed() > STUCK {
             bail!(
-                "{} of {all} comparisons have not ended: they go on by themselves. `starling admin repair status` on each node says \
-                 what is in the way",
-                all - done
+                "{left} of {all} comparisons have not ended: they go on by themselves. `starling admin repair status` on each \
+                 node says what is in the way"
             );
         }
-        if asked_at.elapsed() > ASK_AGAIN {
-            // A message to another node may be lost.
-            node.post(&again)?;
-            asked_at = Instant::now();
-        }
-        std::thread::sleep(LOOK_PAUSE);
-    }
+        Ok(())
+    })?;
+    println!(
+        "{} tables: all {} comparisons with live replicas found them equal.",
+        begun["tables"], progress["comparisons"]
+    );
+    Ok(())
 }
 
-/// Hashes everything again, and waits for that.
+/// Has the node hash all its data again, and waits for the result.
 fn verify(node: &Endpoint, names: &str) -> Result<()> {
-    let progress = format!("/v1/repair/progress?since_us=0{names}");
-    let before = node.get(&progress)?;
-    let tables = node.post(&format!("/v1/repair?verify=true{names}"))?["tables"].as_u64().unwrap_or_default();
-    loop {
-        let now = node.get(&progress)?;
-        let left = now["verifying"].as_u64().unwrap_or_default().min(tables);
+    let begun = node.post(&format!("/v1/repair?verify=true{names}"))?;
+    let (tables, mut altered) = (count(&begun, "tables"), None);
+    let ended = operations::follow(node, &begun, |progress| {
+        let left = count(progress, "verifying").min(tables);
         show_bar(tables - left, tables, "tables verified");
-        if left == 0 {
-            let count = |page: &Value, name: &str| page[name].as_u64().unwrap_or_default();
-            // A node that was started again counts from 0.
-            let since = |name: &str| count(&now, name).saturating_sub(count(&before, name));
-            println!("{} places had changed without a write (the node's log names them).", since("leaves_altered"));
-            if since("leaves_unreadable") + since("tables_unverified") > 0 {
-                bail!(
-                    "{} places could not be read, and {} tables not to their end: the node's log says why",
-                    since("leaves_unreadable"),
-                    since("tables_unverified")
-                );
-            }
-            return Ok(());
-        }
-        std::thread::sleep(LOOK_PAUSE);
-    }
+        altered = progress["leaves_altered"].as_u64().filter(|_| left == 0);
+        Ok(())
+    });
+    // Also printed if some data could not be read.
+    altered.inspect(|altered| println!("{altered} places had changed without a write (the node's log names them)."));
+    ended.map(drop)
+}
+
+fn count(figures: &Value, name: &str) -> u64 {
+    figures[name].as_u64().unwrap_or_default()
 }
 
 fn show_bar(done: u64, all: u64, what: &str) {

@@ -2,6 +2,7 @@
 //! certificate authority. Dropping it kills its processes.
 
 mod addresses;
+pub mod balancer;
 pub mod certificates;
 mod exposition;
 pub mod namespace;

@@ -3,7 +3,7 @@
 //!
 //! With STARLING_FULL_TESTS set, the long forms run: a thousand statements, and five rounds of each lost disk.
 
-mod admin;
+pub mod admin;
 mod audit;
 pub mod client;
 mod datacenters;

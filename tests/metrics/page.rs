@@ -9,6 +9,7 @@ use crate::harness::{Cluster, Exposition, http_get, wait_until};
 
 /// Everything that has a bound: what it holds, and the bound as `NAME_limit`.
 pub const BOUNDED: &[&str] = &[
+    "admin_calls_waiting",
     "audit_events_waiting",
     "changes_waiting",
     "commit_queue_bytes",

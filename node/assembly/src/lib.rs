@@ -39,14 +39,14 @@ use starling_catalog::schema::Table;
 use starling_cluster::Cluster;
 use starling_coordinate::ReplicaResponse;
 use starling_cql_lite::protocol::error::{CqlError, WriteType};
-use starling_message::{PeerMessage, ReplicaAnswer, ReplicaFailure, ReplyTo, Stamped};
+use starling_message::{AdminMessage, Destination, PeerMessage, ReplicaAnswer, ReplicaFailure, ReplyTo, Stamped};
 use starling_ordering::time::Stamp;
 use starling_query::plan::{TableMutation, WriteOperation};
 use starling_ring::{ConsistencyLevel, HostId};
 use starling_storage::model::{Mutation, Partition, Position};
 use starling_storage::store::{PurgeCommand, PurgeProgress, Store, StoreError};
 
-pub use anti_entropy::{AntiEntropy, AntiEntropyMetrics, AntiEntropyStatus, Effort, PairStatus};
+pub use anti_entropy::{AntiEntropy, AntiEntropyMetrics, AntiEntropyStatus, Effort, PairStatus, RepairProgress};
 pub use clock::{CEILING_KEY, ClockMetrics, NodeClock};
 pub use config::NodeConfig;
 pub use depths::{Depth, Depths};
@@ -253,6 +253,11 @@ impl Node {
         self.queries.process(ticket, session, request);
     }
 
+    /// Sends a call of the admin API, or its response, to another node. The receiver's platform handles it.
+    pub fn send_admin_message(&self, to: HostId, message: AdminMessage) {
+        self.context.send(Destination::Host(to), PeerMessage::Admin(message));
+    }
+
     /// Takes a message from another node.
     pub fn on_peer_message(&self, from: HostId, stamped: Stamped) {
         let Stamped { stamp, message } = stamped;
@@ -265,6 +270,7 @@ impl Node {
             PeerMessage::Answer { reply_to, answer } => self.on_answer(reply_to, from, answer.into()),
             PeerMessage::Clock(message) => self.context.clock.on_message(from, message),
             PeerMessage::Sync(message) => self.anti_entropy.on_message(from, message),
+            PeerMessage::Admin(message) => self.context.platform.on_admin_message(from, message),
             PeerMessage::Gossip { .. } | PeerMessage::Cluster(..) => {
                 self.log.on_message(from, message);
                 // They may have waited for an entry that has just come.

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use starling_catalog::auth::password;
 use starling_cluster::{LogPosition, Records};
 use starling_cql_lite::protocol::error::CqlError;
-use starling_message::{Destination, ReplicaFailure, ReplyTo, Stamped};
+use starling_message::{AdminMessage, Destination, ReplicaFailure, ReplyTo, Stamped};
 use starling_ring::{HostId, Token};
 use starling_settings::audit::AuditEvent;
 use starling_storage::committer::Write;
@@ -114,6 +114,8 @@ pub trait Platform: Send + Sync {
     }
     /// Writes something to the audit log.
     fn audit(&self, _event: AuditEvent) {}
+    /// Takes a call of the admin API from another node, or the response to one.
+    fn on_admin_message(&self, _from: HostId, _message: AdminMessage) {}
     /// Stores metadata records durably, all or none, before it returns. An error is fatal for the node.
     fn persist(&self, records: Records) -> Result<(), String>;
     /// Sends an event to the clients that registered for its type.

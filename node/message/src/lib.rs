@@ -1,5 +1,6 @@
 //! Messages between nodes. Pure. docs/FORMATS.md describes their encoding.
 
+mod admin;
 mod inbox;
 
 use serde::{Deserialize, Serialize};
@@ -8,6 +9,7 @@ use starling_ring::gossip::GossipMessage;
 use starling_ring::{HostId, Token};
 use uuid::Uuid;
 
+pub use admin::AdminMessage;
 pub use inbox::Inbox;
 use starling_cluster::LogPosition;
 use starling_cluster::message::ClusterTraffic;
@@ -318,6 +320,9 @@ pub enum PeerMessage {
     Clock(ClockMessage),
     /// Anti-entropy repair.
     Sync(SyncMessage),
+    /// A call of the admin API that is meant for the receiver, or its response.
+    #[serde(with = "VariantSince::<6>")]
+    Admin(AdminMessage),
 }
 
 impl From<ClusterTraffic> for PeerMessage {
@@ -348,7 +353,7 @@ pub enum Lane {
     Control,
     /// Requests to replicas, and their answers.
     Data,
-    /// Traffic that is not urgent: hints and anti-entropy repair.
+    /// Traffic that is not urgent: hints, anti-entropy repair and calls of the admin API.
     Bulk,
 }
 
@@ -367,7 +372,8 @@ impl Lane {
 }
 
 /// Labels of the kinds of messages on the metrics page, indexed by [`PeerMessage::kind`].
-pub const MESSAGE_KINDS: [&str; 8] = ["mutate", "read", "answer", "gossip", "cluster", "clock", "hint", "sync"];
+pub const MESSAGE_KINDS: [&str; 9] =
+    ["mutate", "read", "answer", "gossip", "cluster", "clock", "hint", "sync", "admin"];
 
 impl PeerMessage {
     /// Index of the message's kind in [`MESSAGE_KINDS`].
@@ -381,6 +387,7 @@ impl PeerMessage {
             PeerMessage::Cluster(..) => 4,
             PeerMessage::Clock(_) => 5,
             PeerMessage::Sync(_) => 7,
+            PeerMessage::Admin(_) => 8,
         }
     }
 
@@ -388,7 +395,9 @@ impl PeerMessage {
     pub fn lane(&self) -> Lane {
         match self {
             PeerMessage::Gossip { .. } | PeerMessage::Cluster(..) | PeerMessage::Clock(_) => Lane::Control,
-            PeerMessage::Request { request: ReplicaRequest::Hint { .. }, .. } | PeerMessage::Sync(_) => Lane::Bulk,
+            PeerMessage::Request { request: ReplicaRequest::Hint { .. }, .. }
+            | PeerMessage::Sync(_)
+            | PeerMessage::Admin(_) => Lane::Bulk,
             PeerMessage::Request { .. } | PeerMessage::Answer { .. } => Lane::Data,
         }
     }

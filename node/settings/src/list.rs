@@ -96,7 +96,7 @@ settings! {
     client_encryption_options: ClientEncryptionOptions = ClientEncryptionOptions::default();
 
     /// TCP port of the admin side (HTTP): `/livez`, `/readyz`, `/metrics` ([metrics](metrics.md)) and `/v1/...`
-    /// ([membership](membership.md#over-http)).
+    /// ([admin API](admin.md#over-http)).
     admin_port: u16 = 9180;
 
     /// Address of the admin side; by default `rpc_address` if that is loopback, else 127.0.0.1.

@@ -10,6 +10,8 @@ use starling_cluster::{ChangeError, ChangeRequest, MemberState, Metadata, Recove
 use starling_ring::HostId;
 use tokio::sync::oneshot;
 
+use super::operations::OperationId;
+
 /// Maximum time to wait for the outcome of a change; longer than the log takes to give up, or to wait for all nodes to
 /// adopt the change.
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(20);
@@ -135,7 +137,8 @@ async fn leave(node: &Arc<Node>, host: HostId, is_forced: bool) -> Result<Value,
     let state = metadata.member_state(host);
     let state = if metadata.leaving.contains(&host) { MemberState::Leaving } else { state };
     let position = metadata.position.to_string();
-    Ok(json!({ "position": position, "host_id": host.to_string(), "state": state.name() }))
+    let operation = OperationId::Leave { host, epoch: metadata.epoch() }.to_string();
+    Ok(json!({ "position": position, "host_id": host.to_string(), "state": state.name(), "operation": operation }))
 }
 
 async fn stay(node: &Arc<Node>, host: HostId) -> Result<Value, Refused> {

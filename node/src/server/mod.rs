@@ -20,6 +20,7 @@ mod lost_tail;
 mod maintenance;
 mod metrics;
 pub mod native;
+mod operations;
 mod passwords;
 mod read_pool;
 pub mod repairs;

@@ -2,10 +2,11 @@
 
 use axum::http::StatusCode;
 use serde_json::{Value, json};
-use starling_assembly::{AntiEntropyStatus, Node};
+use starling_assembly::{AntiEntropyStatus, Node, RepairProgress};
 use starling_storage::model::TableRef;
 
 use super::changes::Refused;
+use super::operations::{Operations, Outcome, Report};
 
 /// Which tables to compare or verify.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -63,6 +64,60 @@ pub fn begin(node: &Node, wanted: &RepairRequest) -> Result<Value, Refused> {
     Ok(json!({ "since_us": since_us, "tables": tables.len() }))
 }
 
+/// Like [`begin`], and adds the id of an operation under which any node reports the progress.
+pub(super) fn begin_operation(node: &Node, operations: &Operations, wanted: &RepairRequest) -> Result<Value, Refused> {
+    let before = progress(node, wanted, 0)?;
+    let mut begun = begin(node, wanted)?;
+    if wanted.asked_us.is_some() {
+        // This only repeats an earlier request.
+        return Ok(begun);
+    }
+    let (kind, since_us) = (if wanted.verify { "verify" } else { "repair" }, begun["since_us"].as_u64().unwrap_or(0));
+    let wanted = wanted.clone();
+    let id = operations.begin(node.host_id(), kind, move |node| match progress(node, &wanted, since_us) {
+        Ok(now) if wanted.verify => verification_report(&before, now),
+        Ok(now) => repair_report(now),
+        Err(refusal) => Report { outcome: Outcome::Failed(refusal.error), progress: Value::Null },
+    });
+    begun["operation"] = id.to_string().into();
+    Ok(begun)
+}
+
+fn repair_report(progress: Value) -> Report {
+    let down: Vec<&str> =
+        progress["replicas_down"].as_array().into_iter().flatten().filter_map(Value::as_str).collect();
+    let outcome = if progress["done"].as_u64() < progress["comparisons"].as_u64() {
+        Outcome::Running
+    } else if down.is_empty() {
+        Outcome::Done
+    } else {
+        Outcome::Failed(format!(
+            "the repair is incomplete, because these replicas are down: {}. The live replicas are in sync. The others are \
+             repaired in the background when they are back",
+            down.join(", ")
+        ))
+    };
+    Report { outcome, progress }
+}
+
+/// Turns the node's counters into counts since the verification began.
+fn verification_report(before: &Value, mut progress: Value) -> Report {
+    for name in ["rows_verified", "leaves_altered", "leaves_unreadable", "tables_unverified"] {
+        progress[name] = progress[name].as_u64().unwrap_or(0).saturating_sub(before[name].as_u64().unwrap_or(0)).into();
+    }
+    let (leaves, tables) = (&progress["leaves_unreadable"], &progress["tables_unverified"]);
+    let outcome = if progress["verifying"] != 0 {
+        Outcome::Running
+    } else if *leaves == 0 && *tables == 0 {
+        Outcome::Done
+    } else {
+        let error =
+            format!("{leaves} places could not be read, and {tables} tables not to their end: the node's log says why");
+        Outcome::Failed(error)
+    };
+    Report { outcome, progress }
+}
+
 /// Why the latest comparisons of these tables that this node led have failed, for the operator.
 pub(super) fn failures(node: &Node, status: &AntiEntropyStatus, tables: &[TableRef]) -> Vec<String> {
     let Some(view) = node.view() else { return Vec::new() };
@@ -80,7 +135,9 @@ pub(super) fn failures(node: &Node, status: &AntiEntropyStatus, tables: &[TableR
 /// See [`begin`].
 pub fn progress(node: &Node, wanted: &RepairRequest, since_us: u64) -> Result<Value, Refused> {
     let tables = wanted.tables(node)?;
-    let (done, all) = node.anti_entropy.repair_progress(since_us, |table| tables.contains(&table));
+    let RepairProgress { done, all, down } =
+        node.anti_entropy.progress_since(since_us, |table| tables.contains(&table));
+    let address = |host| node.log.internode_address(host).map_or_else(|| host.to_string(), |at| at.ip().to_string());
     let away = node.view().map_or(0, |view| {
         let members = view.topology().members().len();
         members - (0..members).filter(|index| view.is_alive(u16::try_from(*index).unwrap_or(u16::MAX))).count()
@@ -97,5 +154,6 @@ pub fn progress(node: &Node, wanted: &RepairRequest, since_us: u64) -> Result<Va
         "leaves_unreadable": value(&figures.leaves_unreadable),
         "tables_unverified": value(&figures.tables_unverified),
         "members_away": away,
+        "replicas_down": down.into_iter().map(address).collect::<Vec<String>>(),
     }))
 }

@@ -319,6 +319,9 @@ impl Running {
     /// Stops the node: accepts no new clients, lets running requests finish, commits and syncs all writes, and closes
     /// the connections.
     pub async fn stop(self) {
+        if self.has_left() {
+            self.world.operations.wait_until_leaving_is_reported().await;
+        }
         // Whoever saw it ready finds the same cluster when it is started again.
         self.native.wait_for_cluster_creation().await;
         drain(&self.node, &self.native).await;

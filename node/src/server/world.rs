@@ -7,7 +7,8 @@ use starling_assembly::{CommitTicket, HashListener, Node, PendingRead, Platform}
 use starling_cluster::Records;
 use starling_links::Links;
 use starling_links::wakeups;
-use starling_message::{Destination, ReplicaFailure, Stamped};
+use starling_message::{AdminMessage, Destination, ReplicaFailure, Stamped};
+use starling_ring::HostId;
 use starling_settings::audit::AuditEvent;
 use starling_settings::{CommitlogSync, Settings};
 use starling_storage::committer::Write;
@@ -16,12 +17,14 @@ use starling_storage::store::{Store, StoreError};
 use starling_storage::threads::{CommitStats, CommitterThreads, Completion};
 use tokio::sync::watch;
 
+use super::admin::relay::Relay;
 use super::archive::Uploads;
 use super::audit_log::AuditLog;
 use super::background::BackgroundThread;
 use super::clock;
 use super::disk_space::DiskSpace;
 use super::native::events::EventListeners;
+use super::operations::Operations;
 use super::passwords::Passwords;
 use super::read_pool::{DISK_WAITING_MAX, ReadPool, WAITING_MAX, default_threads};
 use super::time_slices;
@@ -69,6 +72,10 @@ pub struct World {
     pub passwords: Arc<Passwords>,
     /// The audit log, if there is one.
     pub audit: Option<AuditLog>,
+    /// Calls the admin API of other nodes.
+    pub relay: Arc<Relay>,
+    /// The long operations that operators have started on this node.
+    pub operations: Arc<Operations>,
     /// Threads of long reads.
     pub readers: ReadPool,
     /// Threads of short reads that wait for the disk.
@@ -118,6 +125,8 @@ impl World {
             timers: (0..shards).map(|_| watch::Sender::new(NEVER_MS)).collect(),
             passwords: Passwords::start()?,
             audit,
+            relay: Relay::new(),
+            operations: Arc::default(),
             readers,
             disk_readers,
             uploads: Uploads::new(disk.folder().join("snapshots")),
@@ -246,6 +255,10 @@ impl Platform for World {
         if let Some(log) = &self.audit {
             log.write(event);
         }
+    }
+
+    fn on_admin_message(&self, from: HostId, message: AdminMessage) {
+        self.relay.on_message(from, message);
     }
 
     fn persist(&self, records: Records) -> Result<(), String> {

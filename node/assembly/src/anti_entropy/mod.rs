@@ -54,7 +54,7 @@ use super::resync::Resync;
 use catch_up::CatchUp;
 use inbox::{SyncInbox, send_answer};
 pub use metrics::{AntiEntropyMetrics, Effort};
-pub use operator::AntiEntropyStatus;
+pub use operator::{AntiEntropyStatus, RepairProgress};
 pub use repair::PairStatus;
 pub(super) use repair::SHARD;
 use repair::{RowApplier, SharedRepairState};

@@ -1,7 +1,10 @@
 //! The part of the facade that the admin API, the metrics page and the system tables use.
 
+use std::collections::BTreeSet;
+
 use starling_query::system::{RangeInSync, TableTransfer};
 use starling_repair::schedule::Pair;
+use starling_ring::HostId;
 use starling_storage::model::TableRef;
 
 use super::{AntiEntropy, PairStatus};
@@ -17,6 +20,17 @@ pub struct AntiEntropyStatus {
     pub due: usize,
     /// Number of tables whose requested verification has not finished.
     pub verifying: usize,
+}
+
+/// The progress of a repair that an operator has requested. It counts pairs of a table and another replica of that table.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct RepairProgress {
+    /// Number of pairs that have been in sync since the request.
+    pub done: usize,
+    /// Number of pairs that are done or whose peer is alive.
+    pub all: usize,
+    /// The replicas that are down and have not been repaired since the request.
+    pub down: BTreeSet<HostId>,
 }
 
 impl AntiEntropy {
@@ -64,6 +78,12 @@ impl AntiEntropy {
     /// Counts the pairs of these tables with live peers. Returns how many have been in sync since the call of
     /// [`AntiEntropy::repair_now`] that returned `asked_us`, and the total.
     pub fn repair_progress(&self, asked_us: u64, which: impl Fn(TableRef) -> bool) -> (usize, usize) {
+        let RepairProgress { done, all, .. } = self.progress_since(asked_us, which);
+        (done, all)
+    }
+
+    /// Like [`AntiEntropy::repair_progress`], but also names the replicas that cannot be repaired because they are down.
+    pub fn progress_since(&self, asked_us: u64, which: impl Fn(TableRef) -> bool) -> RepairProgress {
         self.shared.repairs.repair_progress(asked_us, which)
     }
 

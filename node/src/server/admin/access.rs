@@ -38,7 +38,7 @@ pub struct Requester {
 
 /// Decides who may use the admin side.
 pub struct Access {
-    native: Arc<NativeServer>,
+    pub(super) native: Arc<NativeServer>,
     /// Whether everybody may ask for [`PROBES`].
     has_open_probes: bool,
 }

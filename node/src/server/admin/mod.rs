@@ -2,6 +2,8 @@
 
 mod access;
 mod connections;
+mod operations;
+pub(super) mod relay;
 
 use std::net::SocketAddr;
 use std::pin::Pin;
@@ -84,6 +86,7 @@ type Source = Arc<dyn AdminSource>;
 /// Starts to listen; serves until the runtime ends.
 pub async fn serve(address: SocketAddr, source: Source, access: Arc<Access>) -> Result<()> {
     let listener = TcpListener::bind(address).await.with_context(|| format!("listening on TCP {address} (admin)"))?;
+    let (node, world) = (&access.native.node, &access.native.world);
     let router = Router::new()
         .route("/livez", get(|| async { "ok\n" }))
         .route("/readyz", get(readyz))
@@ -109,6 +112,10 @@ pub async fn serve(address: SocketAddr, source: Source, access: Arc<Access>) -> 
         .route("/v1/members/leave", post(leave))
         .route("/v1/members/stay", post(stay))
         .with_state(source)
+        .merge(operations::routes(node.clone(), world.clone()));
+    tokio::spawn(relay::serve_calls(world.relay.clone(), node.clone(), router.clone()));
+    let router = router
+        .layer(from_fn_with_state((world.relay.clone(), node.clone()), relay::pass_on))
         .layer(from_fn_with_state(access.clone(), access::check));
     tokio::spawn(connections::accept(listener, access, router));
     Ok(())

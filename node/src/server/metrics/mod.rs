@@ -3,6 +3,7 @@
 //! Whatever is counted is an atomic where it is counted; a scrape reads it. Nothing here runs for a request.
 
 mod access;
+mod admin;
 mod clock;
 mod cluster;
 mod hints;
@@ -153,7 +154,7 @@ impl AdminSource for Source {
     }
 
     fn begin_repair(&self, wanted: &RepairRequest) -> Result<Value, Refused> {
-        repairs::begin(&self.node, wanted)
+        repairs::begin_operation(&self.node, &self.world.operations, wanted)
     }
 
     fn repair_progress(&self, wanted: &RepairRequest, since_us: u64) -> Result<Value, Refused> {
@@ -185,6 +186,9 @@ impl AdminSource for Source {
     }
 
     fn change(&self, change: AdminChange) -> ChangeFuture {
+        if matches!(change, AdminChange::Leave { host, .. } if host.is_none_or(|host| host == self.node.host_id())) {
+            self.world.operations.expect_questions_about_leaving();
+        }
         Box::pin(changes::carry_out(self.node.clone(), change))
     }
 
@@ -223,6 +227,7 @@ impl Collector for NodeFigures {
         repair::write(&mut page, &self.node, &self.world.store)?;
         reads::write(&mut page, &self.node, &self.world.readers)?;
         reads::write_of_disk(&mut page, &self.world.disk_readers)?;
+        admin::write(&mut page, &self.world)?;
         access::write(&mut page, &self.native, &self.world)?;
         storage::write(&mut page, &self.world)
     }

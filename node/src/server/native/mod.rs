@@ -139,7 +139,7 @@ impl ListenAddress {
 
 /// The server for CQL clients.
 pub struct NativeServer {
-    pub(super) node: Arc<Node>,
+    pub(in crate::server) node: Arc<Node>,
     pub(in crate::server) world: Arc<World>,
     listen_addresses: Vec<ListenAddress>,
     /// TLS configuration, shared by all listen addresses and by the admin API.

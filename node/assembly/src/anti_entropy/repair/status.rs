@@ -7,8 +7,8 @@ use starling_ring::HostId;
 use starling_storage::model::TableRef;
 use starling_storage::trees::Interval;
 
-use super::super::AntiEntropyStatus;
 use super::super::replicas::{is_alive, peers};
+use super::super::{AntiEntropyStatus, RepairProgress};
 use super::{RangeMetrics, SharedRepairState};
 
 impl SharedRepairState {
@@ -60,22 +60,25 @@ impl SharedRepairState {
         ranges
     }
 
-    pub fn repair_progress(&self, asked_us: u64, which: impl Fn(TableRef) -> bool) -> (usize, usize) {
-        let Some(view) = self.context.view() else { return (0, 0) };
+    pub fn repair_progress(&self, asked_us: u64, which: impl Fn(TableRef) -> bool) -> RepairProgress {
+        let mut progress = RepairProgress::default();
+        let Some(view) = self.context.view() else { return progress };
         let records = self.records.lock();
-        let (mut done, mut all) = (0, 0);
         for keyspace in view.metadata.schema.keyspaces.values().filter(|keyspace| !keyspace.is_virtual) {
             let Some(placement) = view.written_placement(&keyspace.name) else { continue };
-            let alive: Vec<HostId> =
-                peers(&view, placement).into_iter().filter(|host| is_alive(&view, *host)).collect();
+            let peers = peers(&view, placement);
             let tables = keyspace.tables.values().map(|table| table.table).filter(|table| which(*table));
-            for pair in tables.flat_map(|table| alive.iter().map(move |peer| Pair { table, peer: *peer })) {
-                let in_sync_us = records.pairs.get(&pair).and_then(|status| status.level_us);
-                done += usize::from(in_sync_us >= Some(asked_us));
-                all += 1;
+            for pair in tables.flat_map(|table| peers.iter().map(move |peer| Pair { table, peer: *peer })) {
+                let is_in_sync = records.pairs.get(&pair).and_then(|status| status.level_us) >= Some(asked_us);
+                if is_in_sync || is_alive(&view, pair.peer) {
+                    progress.done += usize::from(is_in_sync);
+                    progress.all += 1;
+                } else {
+                    progress.down.insert(pair.peer);
+                }
             }
         }
-        (done, all)
+        progress
     }
 
     /// Number of pairs of these tables whose session was due at `at_us` and has not ended, and whose peer is alive.

@@ -374,13 +374,17 @@ pub fn messages(version: FormatVersion) -> Vec<(String, Stamped)> {
     ];
     let clocks = clocks.into_iter().map(PeerMessage::Clock);
     let streams = if version >= RANGES_MOVE_SINCE { streams() } else { Vec::new() };
-    let all = [requests(version), gossip(), log_messages(version), clocks.collect(), comparisons(), streams].concat();
+    let admin = super::admin::messages(version);
+    let all = [requests(version), gossip(), log_messages(version), clocks.collect(), comparisons(), streams, admin];
+    let all = all.concat();
     let stamped = |message| Stamped { stamp: 1_790_000_000_000_000, message };
     all.into_iter().map(|message| (name(&message), stamped(message))).collect()
 }
 
 /// Names of all messages there are.
 pub const NAMES: &[&str] = &[
+    "admin request",
+    "admin response",
     "answer applied",
     "answer data",
     "answer digest",
@@ -466,6 +470,7 @@ fn name(message: &PeerMessage) -> String {
         PeerMessage::Clock(ClockMessage::Ask { .. }) => "clock ask",
         PeerMessage::Clock(ClockMessage::Answer { .. }) => "clock answer",
         PeerMessage::Sync(message) => comparison_name(message),
+        PeerMessage::Admin(message) => super::admin::name(message).into(),
     }
     .into()
 }

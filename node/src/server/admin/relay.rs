@@ -1,0 +1,271 @@
+//! Calls the admin API of other nodes over the internode links, and serves their calls.
+//!
+//! Behind a load balancer, each request may reach another node. So a request can name the node that it is meant for in the
+//! header `Starling-Node`, and any member passes it on. The member that receives the HTTP request checks the login.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use axum::Router;
+use axum::body::{Body, to_bytes};
+use axum::extract::{Request, State};
+use axum::http::{HeaderName, HeaderValue, Method, StatusCode, header};
+use axum::middleware::Next;
+use axum::response::{IntoResponse, Response};
+use bytes::Bytes;
+use hyper::service::Service;
+use hyper_util::service::TowerToHyperService;
+use parking_lot::Mutex;
+use serde_json::Value;
+use starling_assembly::Node;
+use starling_message::{AdminMessage, Payload};
+use starling_ring::HostId;
+use tokio::sync::{Semaphore, mpsc, oneshot};
+
+use super::{from_web_page, refused};
+use crate::server::changes::Refused;
+use crate::server::clock;
+
+/// In a request: the host id of the node that is to answer. In a response: the host id of the node that has answered.
+const NODE_HEADER: HeaderName = HeaderName::from_static("starling-node");
+/// In a response: identifies the process that has answered. The value changes when the node restarts.
+const RUN_HEADER: HeaderName = HeaderName::from_static("starling-run");
+/// Routes under this prefix are for other nodes only. They are never passed on for an HTTP client.
+const INTERNAL_PREFIX: &str = "/internal";
+
+/// Maximum number of calls that wait for a response, and of calls from other nodes that are being served.
+pub const CALLS_MAX: usize = 64;
+/// Maximum size of the body of a response, in bytes.
+pub const BODY_BYTES_MAX: usize = 16 << 20;
+/// Time limit for a request that is passed on. A change of the epoch log can take 40 s, and the client waits for 60 s.
+const PASS_ON_TIMEOUT: Duration = Duration::from_secs(50);
+/// Interval at which a waiting call checks whether the other node is still up.
+const LIVENESS_INTERVAL: Duration = Duration::from_millis(500);
+/// The first format version that has calls between nodes.
+const SINCE_VERSION: u8 = 6;
+
+/// Another node's response.
+#[derive(Clone, Debug)]
+pub struct Reply {
+    pub status: StatusCode,
+    pub body: Bytes,
+    content_type: String,
+    run: u64,
+}
+
+impl Reply {
+    /// The body as JSON.
+    ///
+    /// # Errors
+    /// If the other node has refused the request.
+    pub fn json(&self) -> Result<Value, Refused> {
+        let body = serde_json::from_slice::<Value>(&self.body).ok();
+        if let Some(error) = body.as_ref().filter(|_| !self.status.is_success()).and_then(|body| body["error"].as_str())
+        {
+            return Err(Refused::new(self.status, error));
+        }
+        let unexpected = || Refused::new(StatusCode::BAD_GATEWAY, format!("the other node answered {}", self.status));
+        body.filter(|_| self.status.is_success()).ok_or_else(unexpected)
+    }
+}
+
+/// A request from another node.
+struct IncomingCall {
+    from: HostId,
+    number: u64,
+    method: Method,
+    path: String,
+}
+
+/// This node's end of the calls between nodes.
+pub struct Relay {
+    run: u64,
+    /// The calls that wait for a response, by the called node and the call's number.
+    waiting: Mutex<HashMap<(HostId, u64), oneshot::Sender<Reply>>>,
+    incoming: mpsc::Sender<IncomingCall>,
+    /// Taken by [`serve_calls`].
+    incoming_queue: Mutex<Option<mpsc::Receiver<IncomingCall>>>,
+}
+
+impl Relay {
+    pub fn new() -> Arc<Self> {
+        let (incoming, queue) = mpsc::channel(CALLS_MAX);
+        let (waiting, incoming_queue) = (Mutex::default(), Mutex::new(Some(queue)));
+        Arc::new(Relay { run: clock::random(), waiting, incoming, incoming_queue })
+    }
+
+    /// Number of calls that wait for a response.
+    pub fn calls_waiting(&self) -> usize {
+        self.waiting.lock().len()
+    }
+
+    /// Takes a message from another node.
+    pub fn on_message(&self, from: HostId, message: AdminMessage) {
+        match message {
+            AdminMessage::Request { number, is_post, path } => {
+                let method = if is_post { Method::POST } else { Method::GET };
+                // If the queue is full, the call times out.
+                let _ = self.incoming.try_send(IncomingCall { from, number, method, path });
+            }
+            AdminMessage::Response { number, run, status, content_type, body } => {
+                let status = StatusCode::from_u16(status).unwrap_or(StatusCode::BAD_GATEWAY);
+                if let Some(caller) = self.waiting.lock().remove(&(from, number)) {
+                    let _ = caller.send(Reply { status, body: body.0, content_type, run });
+                }
+            }
+        }
+    }
+
+    /// Calls the admin API of another node. `path` includes the query string. The request is sent once.
+    ///
+    /// # Errors
+    /// 421 if this node cannot call the other one, 502 if that node is down, and 504 if it does not answer in time. Only
+    /// after a 504 may the request have been carried out.
+    pub async fn call(
+        &self,
+        node: &Node,
+        to: HostId,
+        method: &Method,
+        path: &str,
+        timeout: Duration,
+    ) -> Result<Reply, Refused> {
+        check_reachable(node, to)?;
+        // A random number cannot match a late response to an earlier run of this node.
+        let number = clock::random();
+        let (sender, mut response) = oneshot::channel();
+        let _registration = self.register((to, number), sender)?;
+        node.send_admin_message(
+            to,
+            AdminMessage::Request { number, is_post: method == Method::POST, path: path.into() },
+        );
+        let deadline = Instant::now() + timeout;
+        loop {
+            match tokio::time::timeout(LIVENESS_INTERVAL, &mut response).await {
+                Ok(Ok(reply)) => return Ok(reply),
+                Err(_) if Instant::now() < deadline && check_reachable(node, to).is_ok() => {}
+                _ => {
+                    let error =
+                        format!("node {to} did not answer, so it is not known whether it carried out the request");
+                    return Err(Refused::new(StatusCode::GATEWAY_TIMEOUT, error));
+                }
+            }
+        }
+    }
+
+    fn register(&self, key: (HostId, u64), sender: oneshot::Sender<Reply>) -> Result<Registration<'_>, Refused> {
+        let mut waiting = self.waiting.lock();
+        if waiting.len() >= CALLS_MAX {
+            return Err(Refused::new(StatusCode::BAD_GATEWAY, "too many requests wait for other nodes: try again"));
+        }
+        waiting.insert(key, sender);
+        Ok(Registration { relay: self, key })
+    }
+}
+
+/// Removes a call from the waiting calls when its caller gives up.
+struct Registration<'a> {
+    relay: &'a Relay,
+    key: (HostId, u64),
+}
+
+impl Drop for Registration<'_> {
+    fn drop(&mut self) {
+        self.relay.waiting.lock().remove(&self.key);
+    }
+}
+
+fn check_reachable(node: &Node, to: HostId) -> Result<(), Refused> {
+    let misdirected = |reason: &str| {
+        let error = format!("the request is for node {to}, and node {} cannot pass it on: {reason}", node.host_id());
+        Refused::new(StatusCode::MISDIRECTED_REQUEST, error)
+    };
+    let log = node.log.status().ok_or_else(|| misdirected("it belongs to no cluster yet"))?;
+    if log.metadata.format_version.number() < SINCE_VERSION {
+        return Err(misdirected("the cluster is not fully upgraded"));
+    }
+    match log.nodes.iter().find(|other| other.host_id == to && other.standing.is_admitted()) {
+        None => Err(misdirected("there is no such member")),
+        Some(other) if !other.alive => {
+            Err(Refused::new(StatusCode::BAD_GATEWAY, format!("node {to} at {} is down", other.address)))
+        }
+        Some(_) => Ok(()),
+    }
+}
+
+/// Serves the calls of other nodes with `router`, until the runtime ends.
+pub(super) async fn serve_calls(relay: Arc<Relay>, node: Arc<Node>, router: Router) {
+    let Some(mut queue) = relay.incoming_queue.lock().take() else { return };
+    let permits = Arc::new(Semaphore::new(CALLS_MAX));
+    while let Some(call) = queue.recv().await {
+        // A node that was removed, or was never let in, may still hold a valid certificate.
+        if node.log.internode_address(call.from).is_none() {
+            continue;
+        }
+        let Ok(permit) = permits.clone().acquire_owned().await else { return };
+        let (node, router, run) = (node.clone(), router.clone(), relay.run);
+        tokio::spawn(async move {
+            let (head, body) = respond(router, &call).await;
+            let content_type = head.headers.get(header::CONTENT_TYPE).and_then(|value| value.to_str().ok());
+            let (status, content_type) = (head.status.as_u16(), content_type.unwrap_or_default().to_owned());
+            let response =
+                AdminMessage::Response { number: call.number, run, status, content_type, body: Payload(body) };
+            node.send_admin_message(call.from, response);
+            drop(permit);
+        });
+    }
+}
+
+async fn respond(router: Router, call: &IncomingCall) -> (axum::http::response::Parts, Bytes) {
+    if call.method == Method::POST {
+        tracing::info!(from = %call.from, "another node passes on POST {}", call.path);
+    }
+    let response = match Request::builder().method(&call.method).uri(&call.path).body(Body::empty()) {
+        Ok(request) => TowerToHyperService::new(router).call(request).await.into_response(),
+        Err(_) => StatusCode::BAD_REQUEST.into_response(),
+    };
+    let (mut head, body) = response.into_parts();
+    let body = to_bytes(body, BODY_BYTES_MAX).await.unwrap_or_else(|_| {
+        head.status = StatusCode::INSUFFICIENT_STORAGE;
+        Bytes::from_static(br#"{"error":"the response is too large to be passed on: ask the node directly"}"#)
+    });
+    (head, body)
+}
+
+/// Passes on the requests that name another node, and says in each response which node has answered.
+pub(super) async fn pass_on(
+    State((relay, node)): State<(Arc<Relay>, Arc<Node>)>,
+    request: Request,
+    next: Next,
+) -> Response {
+    let named = request.headers().get(NODE_HEADER).map(|value| value.to_str().ok()?.parse().ok().map(HostId));
+    let to = match named {
+        None => node.host_id(),
+        Some(Some(to)) => to,
+        Some(None) => return refused(&Refused::new(StatusCode::BAD_REQUEST, "Starling-Node has to be a host id")),
+    };
+    if to == node.host_id() {
+        return signed(next.run(request).await, to, relay.run);
+    }
+    let (head, _) = request.into_parts();
+    if let Some(refusal) = from_web_page(&head.headers) {
+        return refused(&refusal);
+    }
+    let path = head.uri.path_and_query().map_or("/", |path| path.as_str());
+    if path.starts_with(INTERNAL_PREFIX) || ![Method::GET, Method::POST].contains(&head.method) {
+        return StatusCode::NOT_FOUND.into_response();
+    }
+    match relay.call(&node, to, &head.method, path, PASS_ON_TIMEOUT).await {
+        Ok(Reply { status, body, content_type, run }) => {
+            signed((status, [(header::CONTENT_TYPE, content_type)], body).into_response(), to, run)
+        }
+        Err(refusal) => refused(&refusal),
+    }
+}
+
+fn signed(mut response: Response, host: HostId, run: u64) -> Response {
+    for (name, value) in [(NODE_HEADER, host.to_string()), (RUN_HEADER, format!("{run:016x}"))] {
+        response.headers_mut().extend(HeaderValue::try_from(value).map(|value| (name, value)));
+    }
+    response
+}
