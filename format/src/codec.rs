@@ -6,10 +6,17 @@ use serde::de::DeserializeOwned;
 use crate::FormatVersion;
 use crate::since::with_version;
 
-/// Maximum length of an encoded message, in bytes. Limits what a decoder allocates, whatever the lengths in a message
-/// say. It lies above the largest mutation (`max_mutation_size`) and the largest page of a read, and far below a node's
-/// memory.
+/// Maximum length of an encoded message before format version 6, in bytes. It lies above the largest mutation
+/// (`max_mutation_size`) and the largest page of a read. Only a single row that has grown by many writes can exceed it.
 pub const MESSAGE_SIZE_MAX_BYTES: usize = 64 << 20;
+/// Maximum length of an encoded message from format version 6 on, in bytes. A row is streamed and repaired in one message,
+/// and RocksDB's limit for a row is 4 GiB.
+const LARGE_MESSAGE_SIZE_MAX_BYTES: usize = 4_095 << 20;
+
+/// Maximum length of an encoded message in a format version, in bytes.
+pub fn message_size_max_bytes(version: FormatVersion) -> usize {
+    if version.number() < 6 { MESSAGE_SIZE_MAX_BYTES } else { LARGE_MESSAGE_SIZE_MAX_BYTES }
+}
 
 /// Why a value cannot be encoded or decoded.
 #[derive(Debug, thiserror::Error)]
@@ -17,7 +24,7 @@ pub enum FormatError {
     /// The bytes are malformed, or use something that their format version lacks.
     #[error("malformed message: {0}")]
     Decode(#[from] bincode::error::DecodeError),
-    /// The value exceeds [`MESSAGE_SIZE_MAX_BYTES`], or cannot be expressed in an older format version.
+    /// The value is too large, or cannot be expressed in an older format version.
     #[error("message cannot be encoded: {0}")]
     Encode(#[from] bincode::error::EncodeError),
     /// Bytes follow the value; their number.
@@ -37,7 +44,7 @@ pub enum FormatError {
 const TYPICAL_SIZE_BYTES: usize = 256;
 
 fn config() -> impl bincode::config::Config {
-    bincode::config::standard().with_limit::<MESSAGE_SIZE_MAX_BYTES>()
+    bincode::config::standard().with_limit::<LARGE_MESSAGE_SIZE_MAX_BYTES>()
 }
 
 /// Appends the encoding of `value` to `out`, in the newest format version.

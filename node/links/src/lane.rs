@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use bytes::{Buf, BytesMut};
 use parking_lot::Mutex;
-use starling_format::{FormatError, FormatVersion, MESSAGE_SIZE_MAX_BYTES, codec};
+use starling_format::{FormatError, FormatVersion, codec};
 use starling_message::Stamped;
 use tokio::sync::Notify;
 
@@ -250,7 +250,7 @@ fn append_frame(version: FormatVersion, message: &Stamped, out: &mut Vec<u8>) ->
     out.extend_from_slice(&[0, 0, 0, 0, version.to_byte()]);
     codec::encode_into_as(version, message, out)?;
     let length = out.len() - start - 4;
-    if length > MESSAGE_SIZE_MAX_BYTES {
+    if length > codec::message_size_max_bytes(version) {
         return Err(LaneError::TooLong(length));
     }
     out[start..start + 4].copy_from_slice(&(length as u32).to_le_bytes());
@@ -265,7 +265,7 @@ pub fn take_frame(buffer: &mut BytesMut) -> Result<Option<Stamped>, FrameError> 
     let length = u32::from_le_bytes([header[0], header[1], header[2], header[3]]) as usize;
     let version = FormatVersion::from_byte(header[4]).filter(|version| version.is_known());
     let version = version.ok_or(FrameError::Version(header[4]))?;
-    if length == 0 || length > MESSAGE_SIZE_MAX_BYTES {
+    if length == 0 || length > codec::message_size_max_bytes(version) {
         return Err(FrameError::TooLong(length));
     }
     if buffer.len() < 4 + length {
@@ -279,6 +279,7 @@ pub fn take_frame(buffer: &mut BytesMut) -> Result<Option<Stamped>, FrameError> 
 #[cfg(test)]
 mod tests {
     use starling_cluster::LogPosition;
+    use starling_format::MESSAGE_SIZE_MAX_BYTES;
     use starling_message::{ClusterMessage, OperationId, Payload, PeerMessage, ReplicaAnswer, ReplyTo, SenderState};
 
     use super::*;
@@ -358,7 +359,8 @@ mod tests {
 
     #[test]
     fn what_the_peer_would_refuse_is_not_sent() {
-        let lane = LaneQueue::new(FormatVersion::NEWEST);
+        LaneQueue::new(FormatVersion::NEWEST).push(&data(MESSAGE_SIZE_MAX_BYTES)).unwrap();
+        let lane = LaneQueue::new(FormatVersion::new(5).unwrap());
         lane.push(&message(1)).unwrap();
         let before_bytes = lane.depth_bytes();
         assert!(matches!(lane.push(&data(MESSAGE_SIZE_MAX_BYTES)), Err(LaneError::TooLong(_))));

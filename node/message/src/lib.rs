@@ -353,7 +353,7 @@ pub enum Lane {
     Control,
     /// Requests to replicas, and their answers.
     Data,
-    /// Traffic that is not urgent: hints, anti-entropy repair and calls of the admin API.
+    /// Traffic that is not urgent: hints, anti-entropy repair, very large rows and calls of the admin API.
     Bulk,
 }
 
@@ -370,6 +370,9 @@ impl Lane {
         }
     }
 }
+
+/// Rows of more than this many bytes travel on the bulk lane, because they would fill the queue of the data lane.
+const DATA_LANE_BYTES_MAX: usize = 24 << 20;
 
 /// Labels of the kinds of messages on the metrics page, indexed by [`PeerMessage::kind`].
 pub const MESSAGE_KINDS: [&str; 9] =
@@ -398,6 +401,11 @@ impl PeerMessage {
             PeerMessage::Request { request: ReplicaRequest::Hint { .. }, .. }
             | PeerMessage::Sync(_)
             | PeerMessage::Admin(_) => Lane::Bulk,
+            PeerMessage::Request { request: ReplicaRequest::Mutate { mutation: rows, .. }, .. }
+            | PeerMessage::Answer {
+                answer: ReplicaAnswer::Data(rows) | ReplicaAnswer::LiveData(LiveData { data: rows, .. }),
+                ..
+            } if rows.0.len() > DATA_LANE_BYTES_MAX => Lane::Bulk,
             PeerMessage::Request { .. } | PeerMessage::Answer { .. } => Lane::Data,
         }
     }
