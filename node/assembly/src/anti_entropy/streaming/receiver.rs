@@ -75,16 +75,10 @@ impl StreamReceiver {
             .collect();
         let steps: BTreeSet<_> = self.streams.keys().map(StreamedRange::step).collect();
         let tables = self.tables();
-        if !self.buffer.ranges.iter().all(|range| wanted.contains_key(range)) {
-            // Part of the buffer must not be written any more. Drop all of it, and resume at the checkpoints.
-            let dropped = std::mem::take(&mut self.buffer).ranges;
-            self.streams.retain(|range, _| !dropped.contains(range));
-            (self.in_flight, self.prefetch) = (None, None);
-        }
+        self.forget_outdated(|range, sources| wanted.get(range).is_some_and(|(wanted, _)| wanted == sources));
         let mut before = std::mem::take(&mut self.streams);
         for (range, (sources, is_joint)) in wanted {
-            let known = before.remove(&range).filter(|stream| stream.sources == sources);
-            let stream = known.unwrap_or_else(|| {
+            let stream = before.remove(&range).unwrap_or_else(|| {
                 let stored = load_checkpoint(&context.store, &range);
                 // If a table was created during this step, all writes to it were sent to this node too.
                 let is_new = !tables.contains(&range.table) && steps.contains(&range.step());
@@ -99,6 +93,19 @@ impl StreamReceiver {
         delete_stale_keys(&context.store, CHECKPOINT_PREFIX, &self.streams.keys().map(StreamedRange::key).collect());
         shared.stream_progress.set_plan(self, context.now().us);
         shared.stream_progress.set_complete(self.complete_ranges());
+    }
+
+    /// Forgets the streams that are no longer wanted with their sources, and all that was received or requested for them. A new
+    /// stream of the same range resumes at its checkpoint, so a response to the old stream would make it skip rows.
+    fn forget_outdated(&mut self, is_wanted: impl Fn(&StreamedRange, &[HostId]) -> bool) {
+        self.streams.retain(|range, stream| is_wanted(range, &stream.sources));
+        if !self.buffer.ranges.iter().all(|range| self.streams.contains_key(range)) {
+            // Part of the buffer must not be written any more. Drop all of it, and resume at the checkpoints.
+            let dropped = std::mem::take(&mut self.buffer).ranges;
+            self.streams.retain(|range, _| !dropped.contains(range));
+        }
+        self.in_flight.take_if(|request| !self.streams.contains_key(&request.range));
+        self.prefetch.take_if(|prefetch| !self.streams.contains_key(&prefetch.request.range));
     }
 
     /// Whether repair of a table must wait for a full copy, because it would fetch the same data row by row. Repair
@@ -313,6 +320,23 @@ mod tests {
         let mut receiver = StreamReceiver { streams: streams.into(), ..StreamReceiver::default() };
         receiver.buffer.ranges.insert(range(0));
         (receiver, range(1))
+    }
+
+    #[test]
+    fn requests_and_data_of_a_stream_are_forgotten_when_its_sources_change() {
+        let (mut receiver, second) = half_streamed();
+        let request = |range| BlockRequest { range, source: HostId(Uuid::from_u128(1)), number: 7, sent_us: 0 };
+        receiver.in_flight = Some(request(second));
+        receiver.forget_outdated(|_, _| true);
+        assert!(receiver.in_flight.is_some() && receiver.streams.len() == 2);
+
+        receiver.prefetch = Some(Prefetch { request: request(second), answer: None });
+        receiver.forget_outdated(|range, _| *range != second);
+        assert!(receiver.in_flight.is_none() && receiver.prefetch.is_none());
+        assert_eq!(receiver.buffer.ranges.len(), 1, "the other range keeps its data");
+
+        receiver.forget_outdated(|_, _| false);
+        assert!(receiver.buffer.ranges.is_empty());
     }
 
     #[test]
