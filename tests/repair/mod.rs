@@ -4,4 +4,6 @@
 mod altered;
 mod cost;
 mod healing;
+mod large_row;
+mod purging;
 mod replicas;

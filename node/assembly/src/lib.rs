@@ -43,8 +43,8 @@ use starling_message::{AdminMessage, Destination, PeerMessage, ReplicaAnswer, Re
 use starling_ordering::time::Stamp;
 use starling_query::plan::{TableMutation, WriteOperation};
 use starling_ring::{ConsistencyLevel, HostId};
-use starling_storage::model::{Mutation, Partition, Position};
-use starling_storage::store::{PurgeCommand, PurgeProgress, Store, StoreError};
+use starling_storage::model::{Mutation, Partition};
+use starling_storage::store::{Store, StoreError};
 
 pub use anti_entropy::{AntiEntropy, AntiEntropyMetrics, AntiEntropyStatus, Effort, PairStatus, RepairProgress};
 pub use clock::{CEILING_KEY, ClockMetrics, NodeClock};
@@ -187,35 +187,9 @@ impl Node {
     }
 
     /// All that was written before this time, in seconds since 1970, has reached every replica; 0 while it is not known.
-    /// `gc_grace_seconds` counts back from it.
+    /// A single table may be further: [`Node::table_watermark_s`].
     pub fn settled_s(&self) -> u64 {
         u64::try_from(self.context.watermark.at_s()).unwrap_or(0)
-    }
-
-    /// The command that purges expired tombstones and data from a table, beginning at its first partition,
-    /// `partitions_max` partitions at a time.
-    pub fn purge_command(&self, table: &Table, partitions_max: usize) -> PurgeCommand {
-        let now_s = self.context.platform.wall_us().div_euclid(1_000_000);
-        let view = self.context.view();
-        // A new replica may have copied deleted data from here, and not yet the tombstone.
-        let is_moving = |view: &Arc<View>| view.table_ranges(table.table.id).is_some_and(|ranges| ranges.is_moving());
-        let watermark_s =
-            if view.is_none_or(|view| is_moving(&view)) { i64::MIN } else { self.context.watermark.at_s() };
-        purging::command(table, partitions_max, now_s, watermark_s)
-    }
-
-    /// Purges the next partitions of a table, those after `resume`.
-    ///
-    /// # Errors
-    /// If the table is gone, or the disk fails.
-    pub fn purge(
-        &self,
-        table: &Table,
-        resume: Option<Position>,
-        partitions_max: usize,
-    ) -> Result<PurgeProgress, StoreError> {
-        let _purging = self.context.purging.lock();
-        self.context.store.purge(&PurgeCommand { resume, ..self.purge_command(table, partitions_max) })
     }
 
     /// Deletes the data of ranges that this node is no replica of any more. To be called now and then, on a thread that may

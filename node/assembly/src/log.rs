@@ -21,7 +21,8 @@ use starling_storage::store::StoreError;
 use uuid::Uuid;
 
 use super::context::Context;
-use super::{Depth, View};
+use super::watermark::TableTimes;
+use super::{Depth, View, purging};
 
 /// Called with the outcome of a change of schema or membership.
 pub type ChangeListener = Box<dyn FnOnce(Result<Arc<Metadata>, ChangeError>) + Send>;
@@ -216,6 +217,17 @@ impl EpochLog {
         hosts.map(|host| (host, cluster.gossiped_level_at(host))).collect()
     }
 
+    /// Publishes this node's encoded in-sync times per table.
+    pub(super) fn publish_table_times(&self, encoded: Vec<u8>) {
+        self.cluster.lock().publish_table_times(encoded);
+    }
+
+    /// The in-sync times per table that these nodes have published, as far as gossip has brought them.
+    pub(super) fn published_table_times(&self, hosts: impl Iterator<Item = HostId>) -> BTreeMap<HostId, TableTimes> {
+        let cluster = self.cluster.lock();
+        hosts.filter_map(|host| Some((host, TableTimes::decode(cluster.gossiped_table_times(host)?)?))).collect()
+    }
+
     /// Schema versions of the members that lack the last schema change, according to gossip. Drivers use them for
     /// schema agreement.
     pub(super) fn older_schema_versions(&self, view: &View) -> BTreeMap<HostId, Uuid> {
@@ -342,6 +354,7 @@ impl EpochLog {
                 );
                 let tables: Vec<TableRef> = view.user_tables().map(|t| t.table).collect();
                 context.store.set_tables(&tables, view.metadata.schema.next_table_id);
+                context.store.set_dropped_columns(purging::dropped_columns(&view));
                 let view = Arc::new(view);
                 let events = previous.map(|p| view.events_since(&p)).unwrap_or_default();
                 context.set_view(view.clone());

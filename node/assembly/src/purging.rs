@@ -1,18 +1,106 @@
 //! Decides which tombstones and expired data may be purged from a table now.
 
+use std::collections::HashMap;
+use std::sync::Arc;
+
 use starling_catalog::schema::Table;
 use starling_ring::Token;
-use starling_storage::store::PurgeCommand;
+use starling_storage::model::{ColumnId, Position, TableId};
+use starling_storage::store::{PurgeCommand, PurgePass, PurgeProgress, PurgeRules, Refusal, StoreError};
+
+use crate::{Node, View};
+
+/// The first format version whose nodes keep a purge index and remove the values of dropped columns.
+const INDEX_SINCE: u8 = 6;
 
 /// The purge horizon (the second before which tombstones may be dropped) moves in steps of an eighth of
 /// `gc_grace_seconds`, within these bounds in seconds. So all replicas purge up to the same second, and the leaves of
 /// their Merkle trees are hashed again once per step instead of at every purge.
-const STEP_MIN_S: i64 = 60;
+const STEP_MIN_S: i64 = 1;
 const STEP_MAX_S: i64 = 86_400;
+
+impl Node {
+    /// The repair watermark of a table, in seconds since 1970; 0 while it is not known. Every earlier write has reached all its
+    /// replicas. `gc_grace_seconds` counts back from it.
+    pub fn table_watermark_s(&self, table: TableId) -> u64 {
+        u64::try_from(self.context.watermark.of_table_s(table)).unwrap_or(0)
+    }
+
+    /// Begins a pass over what is due to be purged from a table. Only one pass of a table may be in flight.
+    ///
+    /// # Errors
+    /// If the table is gone, or the disk fails.
+    pub fn begin_purge(&self, table: &Table) -> Result<PurgePass, StoreError> {
+        let _purging = self.context.purging.lock();
+        self.context.store.begin_purge(self.purge_rules(table))
+    }
+
+    /// Does the next step of a pass.
+    ///
+    /// # Errors
+    /// If the table is gone, or the disk fails. The pass has then ended.
+    pub fn purge_some(&self, pass: &mut PurgePass) -> Result<PurgeProgress, StoreError> {
+        let _purging = self.context.purging.lock();
+        // Look the table up again: its ranges may have begun to move, or `gc_grace_seconds` may have been raised.
+        let table = self.view().and_then(|view| view.table(pass.table().id).cloned());
+        let allowed_s = table.as_ref().map_or(i64::MIN, |table| self.purge_rules(table).purge_before_s);
+        let progress = self.context.store.purge_some(pass, allowed_s)?;
+        table.map(|_| progress).ok_or(Refusal::Gone.into())
+    }
+
+    fn purge_rules(&self, table: &Table) -> PurgeRules {
+        let PurgeCommand { table, gc_grace_s, now_s: grace_ends_s, .. } = self.purge_command(table, 1);
+        PurgeRules {
+            table,
+            purge_before_s: grace_ends_s.saturating_sub(gc_grace_s.into()),
+            now_s: self.context.platform.wall_us().div_euclid(1_000_000),
+            gc_grace_s,
+            may_be_downgraded: self.view().is_none_or(|view| view.metadata.format_version.number() < INDEX_SINCE),
+        }
+    }
+
+    /// The command that purges expired tombstones and data from a table, beginning at its first partition,
+    /// `partitions_max` partitions at a time.
+    pub fn purge_command(&self, table: &Table, partitions_max: usize) -> PurgeCommand {
+        let now_s = self.context.platform.wall_us().div_euclid(1_000_000);
+        let (view, id) = (self.context.view(), table.table.id);
+        // A new replica may have copied deleted data from here, and not yet the tombstone.
+        let is_moving = |view: &Arc<View>| view.table_ranges(id).is_some_and(|ranges| ranges.is_moving());
+        let watermark_s =
+            if view.is_none_or(|view| is_moving(&view)) { i64::MIN } else { self.context.watermark.of_table_s(id) };
+        command(table, partitions_max, now_s, watermark_s)
+    }
+
+    /// Purges the next partitions of a table, those after `resume`, whether or not they have anything to purge.
+    ///
+    /// # Errors
+    /// If the table is gone, or the disk fails.
+    pub fn purge(
+        &self,
+        table: &Table,
+        resume: Option<Position>,
+        partitions_max: usize,
+    ) -> Result<PurgeProgress, StoreError> {
+        let _purging = self.context.purging.lock();
+        self.context.store.purge(&PurgeCommand { resume, ..self.purge_command(table, partitions_max) })
+    }
+}
+
+/// The dropped columns of the tables that have any. There are none while the cluster may have nodes of an older release: they
+/// keep the values, and every repair would send them again.
+pub(super) fn dropped_columns(view: &View) -> HashMap<TableId, Vec<ColumnId>> {
+    let tables = view.user_tables().filter(|_| view.metadata.format_version.number() >= INDEX_SINCE);
+    let dropped = |table: &Arc<Table>| {
+        let mut kept: Vec<ColumnId> = table.columns.iter().map(|column| column.id).collect();
+        kept.sort_unstable();
+        (table.table.id, (0..table.next_column_id).map(ColumnId).filter(|id| kept.binary_search(id).is_err()).collect())
+    };
+    tables.filter(|table| table.columns.len() < table.next_column_id as usize).map(dropped).collect()
+}
 
 /// The command that purges a table from its start, `partitions_max` partitions at a time. `gc_grace_seconds` counts
 /// back from the repair watermark.
-pub(super) fn command(table: &Table, partitions_max: usize, now_s: i64, watermark_s: i64) -> PurgeCommand {
+fn command(table: &Table, partitions_max: usize, now_s: i64, watermark_s: i64) -> PurgeCommand {
     let grace_s = i64::from(table.options.gc_grace_s);
     let horizon_s = purge_before_s(now_s.min(watermark_s), grace_s);
     debug_assert!(horizon_s <= watermark_s.saturating_sub(grace_s), "a tombstone that a replica may lack must stay");
@@ -46,7 +134,7 @@ mod tests {
                 assert!(before_s <= now_s - grace_s && before_s > now_s - grace_s - STEP_MAX_S);
             }
         }
-        assert_eq!(purge_before_s(1_800_000_059, 0), purge_before_s(1_800_000_000, 0));
+        assert_eq!(purge_before_s(1_800_000_059, 480), purge_before_s(1_800_000_000, 480));
     }
 
     #[test]

@@ -176,6 +176,16 @@ impl Cluster {
         self.log.members.publish_level_at(level_at_s);
     }
 
+    /// Publishes the same for each table, in at most 1,024 bytes.
+    pub fn publish_table_times(&mut self, encoded: Vec<u8>) {
+        self.log.members.publish_table_times(encoded);
+    }
+
+    /// What a node has published by [`Cluster::publish_table_times`], as gossip reports it.
+    pub fn gossiped_table_times(&self, host: HostId) -> Option<&[u8]> {
+        self.log.members.gossiped_table_times(host)
+    }
+
     /// Up to when a node has what the other replicas of its tables have, as gossip reports it.
     pub fn gossiped_level_at(&self, host: HostId) -> Option<u64> {
         self.log.members.gossiped_level_at(host)

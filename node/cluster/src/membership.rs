@@ -107,6 +107,19 @@ impl Membership {
         Some(u64::from_be_bytes(value.try_into().ok()?))
     }
 
+    /// Publishes up to when this node is in sync with the other replicas of each table, in at most 1,024 bytes.
+    pub fn publish_table_times(&mut self, encoded: Vec<u8>) {
+        if self.gossiped_table_times(self.host_id()) != Some(&encoded[..]) {
+            let published = self.gossiper.set_local(StateKey::TABLE_TIMES, encoded);
+            debug_assert!(published.is_ok(), "the encoding fits the default gossip settings");
+        }
+    }
+
+    /// What a node has published by [`Membership::publish_table_times`].
+    pub fn gossiped_table_times(&self, host: HostId) -> Option<&[u8]> {
+        self.gossiper.state(host)?.value(StateKey::TABLE_TIMES)
+    }
+
     /// Publishes the last snapshot of which this node has its part.
     pub fn publish_snapshot(&mut self, position: LogPosition) {
         let published = self.gossiper.set_local(StateKey::SNAPSHOT, position.to_bytes().to_vec());

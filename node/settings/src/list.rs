@@ -226,8 +226,7 @@ settings! {
     /// Number of short reads that wait for the disk at once, each on a thread; more for disks that are fast only with many requests.
     concurrent_reads: u16 = 32, in 1..=1024;
 
-    /// Time between two purges of [tombstones](healing.md#deletions) older than `gc_grace_seconds`; a shorter one frees disk
-    /// space sooner and reads more.
+    /// Longest time between two [purges](healing.md#deletions) of a table. A table is also purged twice per `gc_grace_seconds`.
     purge_interval: Duration = hours(1), in seconds(10)..=days(30);
 
     /// Memory limit of the prepared-statement cache; clients prepare again what had to leave it.

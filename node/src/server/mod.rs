@@ -22,6 +22,7 @@ mod metrics;
 pub mod native;
 mod operations;
 mod passwords;
+mod purging;
 mod read_pool;
 pub mod repairs;
 mod restore;

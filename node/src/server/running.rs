@@ -30,7 +30,7 @@ use super::native::NativeServer;
 use super::world::{NEVER_MS, Progress, World};
 use super::{
     admin, certificates, clock, encryption_at_rest, first_superuser, fresh_start, identity, lost_tail, maintenance,
-    metrics, seeds, time_slices,
+    metrics, purging, seeds, time_slices,
 };
 
 /// Number of coordinator shards: more than the usual number of cores, so that two threads seldom need the same one.
@@ -346,8 +346,10 @@ impl Running {
 fn background_work(node: &Arc<Node>, world: &World, settings: &Settings) -> std::io::Result<Vec<BackgroundThread>> {
     let (delivering, comparing, stamping) = (node.clone(), node.clone(), node.clone());
     let deliver = move || if delivering.handoff.tick() { HANDOFF_PAUSE } else { HANDOFF_IDLE_PAUSE };
+    let purge_interval = Duration::from_millis(settings.purge_interval.ms);
     Ok(vec![
-        maintenance::start(node.clone(), world.store.clone(), settings.purge_interval.ms / 1_000)?,
+        maintenance::start(node.clone(), world.store.clone(), purge_interval)?,
+        purging::start(node.clone(), purge_interval)?,
         encryption_at_rest::start(world.store.clone())?,
         BackgroundThread::start_for_clients("clock-ceiling", move |stop| {
             while !stop.comes_within(CLUSTER_TICK) {

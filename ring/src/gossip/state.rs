@@ -25,6 +25,8 @@ impl StateKey {
     pub const LEVEL_AT: StateKey = StateKey(5);
     /// The last snapshot of the cluster of which the member has its part.
     pub const SNAPSHOT: StateKey = StateKey(6);
+    /// Like [`StateKey::LEVEL_AT`], for each table.
+    pub const TABLE_TIMES: StateKey = StateKey(12);
 }
 
 /// A published value.

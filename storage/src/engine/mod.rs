@@ -19,6 +19,7 @@ use thiserror::Error;
 use crate::format;
 use crate::header::Header;
 use crate::model::Row;
+use crate::store::purge::index as purge_index;
 use crate::trees;
 
 /// A key space (column family) of the engine. Tables are key prefixes within the spaces.
@@ -32,7 +33,7 @@ pub enum Space {
     Meta,
     /// Hints for other replicas. Values are not merged.
     Hints,
-    /// Merkle trees. Marks of dirty leaves are merged; of leaves the last write wins.
+    /// Merkle trees and the purge index. Dirty marks and index entries are merged; of leaves the last write wins.
     Trees,
 }
 
@@ -68,7 +69,11 @@ impl Space {
         match self {
             Space::Rows => format::combine::<Row>(parts),
             Space::Headers => format::combine::<Header>(parts),
-            Space::Trees => trees::combine_marks(parts),
+            Space::Trees => {
+                let mut parts = parts.peekable();
+                let names_rows = parts.peek().is_some_and(|value| purge_index::names_rows(value));
+                if names_rows { purge_index::combine_rows(parts) } else { trees::combine_marks(parts) }
+            }
             Space::Meta | Space::Hints => parts.last().unwrap_or_default().to_vec(),
         }
     }

@@ -21,15 +21,14 @@ pub(super) struct LockedShard<'a> {
 
 impl<'a> LockedShard<'a> {
     fn new(number: usize, shard: &'a Shard) -> Self {
-        let mut recent = shard.recent.lock();
-        recent.begin();
+        let recent = shard.recent.lock();
         let has_dead_runs = shard.dead_runs.lock().begin_commit();
         LockedShard { number, recent, dead_runs: &shard.dead_runs, has_dead_runs, is_all_touched: false }
     }
 
     /// Takes what is about to be written to a partition.
     pub fn touch(&mut self, prefix: &[u8], mutation: &Mutation) {
-        self.recent.touch(prefix);
+        self.recent.touch(prefix, &mutation.partition);
         // Repairs have no stamp.
         if self.has_dead_runs && (mutation.issue_stamp != 0 || !is_planted(Bug::SkipWhatIsRepaired)) {
             self.dead_runs.lock().touch(prefix, &mutation.partition);
@@ -39,6 +38,11 @@ impl<'a> LockedShard<'a> {
     /// Any partition may be changed.
     pub fn touch_all(&mut self) {
         self.recent.touch_all();
+        self.forget_dead_runs();
+    }
+
+    /// Makes reads forget which rows they have found dead.
+    pub fn forget_dead_runs(&mut self) {
         self.dead_runs.lock().clear();
         self.is_all_touched = true;
     }
@@ -56,6 +60,11 @@ impl Drop for LockedShard<'_> {
 }
 
 impl Store {
+    /// Locks one shard, and begins a commit in it.
+    pub(super) fn lock_shard(&self, number: usize) -> LockedShard<'_> {
+        LockedShard::new(number, &self.shards[number])
+    }
+
     /// Locks those shards whose bits are set, in order, and begins a commit in each.
     pub(super) fn lock_shards(&self, wanted: u64) -> Vec<LockedShard<'_>> {
         let shards = self.shards.iter().enumerate().filter(|(number, _)| wanted & (1 << number) != 0);

@@ -14,7 +14,7 @@ mod heavy_hitters;
 mod locked_shard;
 mod memory_read;
 mod meta;
-mod purge;
+pub(crate) mod purge;
 pub(crate) mod read;
 mod recent;
 mod stats;
@@ -22,7 +22,7 @@ pub mod stream;
 pub mod stream_changes;
 mod tables;
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::{BTreeSet, HashMap, VecDeque};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
@@ -38,12 +38,12 @@ use crate::format::fragment;
 use crate::header::Header;
 use crate::hints::{Hint, HintLimits, HintLog};
 use crate::key;
-use crate::model::{LiveRead, Mutation, ReadCommand, ReadResult, ReadTarget, TableId, TableRef};
+use crate::model::{ColumnId, LiveRead, Mutation, ReadCommand, ReadResult, ReadTarget, TableId, TableRef};
 use crate::trees::{self, CommitMarks, DirtyMarks, SumCache};
 
 pub use error::{Refusal, StoreError};
 pub use memory_read::read_partitions;
-pub use purge::{PurgeCommand, PurgeProgress};
+pub use purge::{PurgeCommand, PurgePass, PurgeProgress, PurgeRules};
 pub use stats::StoreStats;
 
 use changed_keys::ChangedKeys;
@@ -51,6 +51,8 @@ use dead_runs::DeadRuns;
 use filter::HeaderFilter;
 use fold::FoldHint;
 use locked_shard::LockedShard;
+use purge::dropped_columns;
+use purge::index::Inboxes;
 use read::EngineRead;
 use recent::RecentCommits;
 use tables::Tables;
@@ -124,6 +126,7 @@ pub struct Store {
     pub(crate) marks: DirtyMarks,
     pub(crate) sums: SumCache,
     changed_keys: ChangedKeys,
+    inboxes: Inboxes,
     /// Locked while a purge horizon is raised.
     pub(crate) raising: Mutex<()>,
     stats: StoreStats,
@@ -194,14 +197,33 @@ impl Store {
         let hints = HintLog::open(engine.clone(), settings.hints)?;
         let marks = trees::open(&*engine, || stored_tables(&*engine), &settings)?;
         let (tables, raising) = (RwLock::default(), Mutex::default());
-        let (sums, changed_keys) = (SumCache::default(), ChangedKeys::default());
-        Ok(Store { engine, settings, filter, tables, shards, hints, marks, sums, changed_keys, raising, stats })
+        let (sums, changed_keys, inboxes) = (SumCache::default(), ChangedKeys::default(), Inboxes::default());
+        Ok(Store {
+            engine,
+            settings,
+            filter,
+            tables,
+            shards,
+            hints,
+            marks,
+            sums,
+            changed_keys,
+            inboxes,
+            raising,
+            stats,
+        })
     }
 
     /// Sets the current tables and incarnations. Other ids below `next_table_id` were dropped; higher ones are not
     /// known yet.
     pub fn set_tables(&self, tables: &[TableRef], next_table_id: u32) {
-        *self.tables.write() = Tables::new(tables, next_table_id);
+        self.tables.write().set(tables, next_table_id);
+    }
+
+    /// Sets the dropped columns of the tables that have any, in ascending order. Their values are no longer written, and the
+    /// next purge removes the stored ones.
+    pub fn set_dropped_columns(&self, dropped: HashMap<TableId, Vec<ColumnId>>) {
+        self.tables.write().dropped_columns = dropped;
     }
 
     /// Whether mutations and reads of this table are accepted now.
@@ -273,7 +295,11 @@ impl Store {
                     Ok(()) => {
                         let shard = self.shard_of(mutation.partition.token);
                         let locked = guards.iter_mut().find(|locked| locked.number == shard);
-                        self.add(mutation, locked, &mut batch, &mut gathered);
+                        let stripped = match tables.dropped_columns(mutation.table.id) {
+                            [] => None,
+                            dropped => dropped_columns::stripped(mutation, dropped),
+                        };
+                        self.add(stripped.as_ref().unwrap_or(mutation), locked, &mut batch, &mut gathered);
                     }
                     Err(refusal) => committed.refused.push((index, refusal)),
                 }
@@ -304,7 +330,7 @@ impl Store {
         Ok(committed)
     }
 
-    /// Adds the fragments of a mutation to the batch, and marks the Merkle tree leaves that they change.
+    /// Adds the fragments of a mutation to the batch, with their dirty marks and their entry in the purge index.
     fn add(
         &self,
         mutation: &Mutation,
@@ -327,6 +353,7 @@ impl Store {
         if let Some(locked) = locked.as_mut() {
             locked.touch(&prefix, mutation);
         }
+        self.inboxes.note_write(batch, mutation.table, &prefix, partition);
         if let Some(header) = Header::of(partition) {
             // Before the write, so that reads that follow it look up the header.
             self.filter.insert(&prefix);
@@ -444,6 +471,7 @@ impl Store {
         for table in stored {
             if self.check_table(table) == Err(Refusal::Gone) {
                 self.drop_table(table.id, table.incarnation.checked_add(1))?;
+                self.inboxes.forget(table);
                 gone += 1;
                 self.stats.tables_dropped.fetch_add(1, Ordering::Relaxed);
             }

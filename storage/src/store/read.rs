@@ -338,7 +338,7 @@ impl<'a> PositionedCursor<'a> {
     }
 
     /// Moves forwards to the first entry at or after `key`: by steps if it is near, else by a seek.
-    fn skip_to(&mut self, key: &[u8]) -> Result<(), StoreError> {
+    pub(super) fn skip_to(&mut self, key: &[u8]) -> Result<(), StoreError> {
         for _ in 0..4 {
             if !self.valid || self.cursor.key() >= key {
                 return Ok(());

@@ -1,56 +1,61 @@
-//! Remembers which partitions were written recently, for folds and purges that replace data.
+//! What a shard remembers about its recent commits: which keys are hot, and the writes to partitions that are being purged.
 
-use xxhash_rust::xxh3::xxh3_64;
+use std::collections::HashMap;
 
 use super::heavy_hitters::HeavyHitters;
+use crate::model::{Partition, Row};
 
-/// Number of slots per shard. If partitions share a slot, a purge is sometimes repeated.
-const SLOTS: usize = 4096;
-
-/// The sequence number of a shard's last commit, and for each slot of partitions that of its last commit. There are
-/// false positives and no false negatives.
+/// The state of a shard that its lock protects.
 #[derive(Debug)]
 pub(crate) struct RecentCommits {
-    sequence: u64,
-    slots: Vec<u64>,
+    /// The partitions that are being purged, by prefix, each with the lowest timestamp that was written to it meanwhile.
+    watched: HashMap<Vec<u8>, Option<i64>>,
     /// Finds keys that gather many fragments.
     pub(crate) heavy_hitters: HeavyHitters,
 }
 
 impl RecentCommits {
     pub(crate) fn new() -> Self {
-        RecentCommits { sequence: 0, slots: vec![0; SLOTS], heavy_hitters: HeavyHitters::new() }
+        RecentCommits { watched: HashMap::new(), heavy_hitters: HeavyHitters::new() }
     }
 
-    /// The sequence number of the last commit. Taken before a snapshot, it identifies the snapshot.
-    pub(crate) fn sequence(&self) -> u64 {
-        self.sequence
+    /// Begins to record the writes to a partition.
+    pub(crate) fn watch(&mut self, partition_prefix: &[u8]) {
+        self.watched.entry(partition_prefix.to_vec()).or_default();
     }
 
-    /// Begins a commit.
-    pub(crate) fn begin(&mut self) {
-        self.sequence += 1;
+    pub(crate) fn unwatch(&mut self, partition_prefix: &[u8]) {
+        self.watched.remove(partition_prefix);
     }
 
-    /// Records a partition that the current commit writes.
-    pub(crate) fn touch(&mut self, partition_prefix: &[u8]) {
-        let sequence = self.sequence;
-        if let Some(slot) = self.slots.get_mut(slot_of(partition_prefix)) {
-            *slot = sequence;
+    /// Records a write of the current commit.
+    pub(crate) fn touch(&mut self, partition_prefix: &[u8], partition: &Partition) {
+        if !self.watched.is_empty()
+            && let Some(oldest_us) = self.watched.get_mut(partition_prefix)
+        {
+            *oldest_us = Some(oldest_us.unwrap_or(i64::MAX).min(oldest_timestamp_us(partition)));
         }
     }
 
-    /// Records that the current commit may write any partition.
+    /// Records that the current commit may write anything to any partition.
     pub(crate) fn touch_all(&mut self) {
-        self.slots.fill(self.sequence);
+        self.watched.values_mut().for_each(|oldest_us| *oldest_us = Some(i64::MIN));
     }
 
-    /// Whether a partition may have been written after `sequence`.
-    pub(crate) fn touched_since(&self, partition_prefix: &[u8], sequence: u64) -> bool {
-        self.slots.get(slot_of(partition_prefix)).is_none_or(|&touched| touched > sequence)
+    /// The lowest timestamp written to a partition since it is watched, in microseconds; `None` if it was not written. A
+    /// partition that is not watched may have been written with any timestamp.
+    pub(crate) fn oldest_write_us(&self, partition_prefix: &[u8]) -> Option<i64> {
+        self.watched.get(partition_prefix).copied().unwrap_or(Some(i64::MIN))
     }
 }
 
-fn slot_of(partition_prefix: &[u8]) -> usize {
-    (xxh3_64(partition_prefix) % SLOTS as u64) as usize
+fn oldest_timestamp_us(partition: &Partition) -> i64 {
+    fn of_row(row: &Row) -> impl Iterator<Item = i64> {
+        let deletions = row.deletion.iter().chain(row.columns.iter().flat_map(|data| &data.deletion));
+        let cells = row.columns.iter().flat_map(|data| &data.cells).map(|cell| cell.timestamp_us);
+        deletions.map(|deletion| deletion.timestamp_us).chain(row.marker.map(|marker| marker.timestamp_us)).chain(cells)
+    }
+    let deletions = partition.deletion.iter().chain(partition.range_tombstones.iter().map(|range| &range.deletion));
+    let rows = partition.rows.iter().map(|(_, row)| row).chain(&partition.static_row);
+    deletions.map(|deletion| deletion.timestamp_us).chain(rows.flat_map(of_row)).min().unwrap_or(i64::MAX)
 }

@@ -16,7 +16,7 @@ pub struct StoreStats {
     pub purge_visited: AtomicU64,
     /// Keys that a purge removed or rewrote.
     pub purge_keys: AtomicU64,
-    /// Partitions that a purge skipped because they were written meanwhile.
+    /// Partitions that kept a purgeable tombstone, because data that it shadows was written during the purge.
     pub purge_postponed: AtomicU64,
     /// Partitions that a purge skipped because of corrupt values.
     pub purge_damaged: AtomicU64,

@@ -304,12 +304,14 @@ impl Store {
         Ok(more()?)
     }
 
-    /// The marks of the leaves in these ranges.
+    /// The dirty marks and the entries of the purge index for these ranges.
     fn marks_of(&self, ranges: &[(TableRef, &[(Token, Token)])]) -> Batch {
         let mut marks = Batch::new();
         for (table, range) in ranges.iter().flat_map(|(table, ranges)| ranges.iter().map(|range| (*table, *range))) {
             self.changed_keys.note_all(table, range);
-            mark_changed(&mut marks, &self.marks, table, &Interval::of_tokens(range.0, range.1));
+            let interval = Interval::of_tokens(range.0, range.1);
+            mark_changed(&mut marks, &self.marks, table, &interval);
+            self.inboxes.note_interval(&mut marks, table, &interval);
         }
         marks
     }

@@ -2,7 +2,7 @@
 
 use std::collections::HashMap;
 
-use crate::model::{TableId, TableRef};
+use crate::model::{ColumnId, TableId, TableRef};
 
 use super::Refusal;
 
@@ -10,6 +10,8 @@ use super::Refusal;
 #[derive(Debug, Default)]
 pub(crate) struct Tables {
     known: Option<Known>,
+    /// The dropped columns of the tables that have any, in ascending order.
+    pub(crate) dropped_columns: HashMap<TableId, Vec<ColumnId>>,
 }
 
 #[derive(Debug)]
@@ -20,9 +22,14 @@ struct Known {
 }
 
 impl Tables {
-    pub(crate) fn new(tables: &[TableRef], next_table_id: u32) -> Self {
+    pub(crate) fn set(&mut self, tables: &[TableRef], next_table_id: u32) {
         let incarnations = tables.iter().map(|table| (table.id, table.incarnation)).collect();
-        Tables { known: Some(Known { incarnations, next_table_id }) }
+        self.known = Some(Known { incarnations, next_table_id });
+    }
+
+    /// The dropped columns of a table, in ascending order.
+    pub(crate) fn dropped_columns(&self, id: TableId) -> &[ColumnId] {
+        self.dropped_columns.get(&id).map_or(&[], Vec::as_slice)
     }
 
     /// The current incarnation of a table.

@@ -16,6 +16,7 @@ mod sums;
 mod verify;
 
 pub use interval::Interval;
+pub(crate) use interval::TABLE_LENGTH;
 pub use items::{Item, ItemDigest};
 pub use leaf::Leaf;
 pub(crate) use marks::{CommitMarks, DirtyMarks, combine_marks};
@@ -31,6 +32,7 @@ use starling_planted::{Bug, is_planted};
 use crate::engine::{Batch, Direction, Durability, Engine, Snapshot, Space};
 use crate::key;
 use crate::model::{TableId, TableRef};
+use crate::store::purge::index;
 use crate::store::{Store, StoreError, StoreSettings, stored_tables};
 
 use leaf::{LEAVES, MARKS, TABLES};
@@ -100,7 +102,7 @@ fn mark_tables(batch: &mut Batch, tables: &BTreeSet<TableRef>) {
 /// The tables that have trees. This takes one seek per table.
 pub(crate) fn known_tables(snapshot: &dyn Snapshot) -> Result<BTreeSet<TableRef>, StoreError> {
     let mut tables = BTreeSet::new();
-    for kind in [LEAVES, MARKS, TABLES] {
+    for kind in [LEAVES, MARKS, index::KIND, TABLES] {
         let mut cursor = snapshot.cursor(Space::Trees, &[kind], &[kind + 1], Direction::Forward)?;
         while cursor.advance()? {
             let number = |at: usize| {
@@ -115,9 +117,9 @@ pub(crate) fn known_tables(snapshot: &dyn Snapshot) -> Result<BTreeSet<TableRef>
     Ok(tables)
 }
 
-/// Deletes the trees of the tables in a range of engine keys.
+/// Deletes the trees and the purge index of the tables in a range of engine keys.
 pub(crate) fn delete_tables(batch: &mut Batch, start: &[u8], end: &[u8]) {
-    for kind in [LEAVES, MARKS, TABLES] {
+    for kind in [LEAVES, MARKS, index::KIND, TABLES] {
         batch.delete_range(Space::Trees, [&[kind], start].concat(), [&[kind], end].concat());
     }
 }

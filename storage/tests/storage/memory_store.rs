@@ -334,38 +334,59 @@ fn a_key_queued_twice_is_folded_once() {
     assert_eq!(store.fold_pending(shard, 99), Ok(17));
 }
 
-/// If a partition is written between a purge's snapshot and its batch, it is skipped, as its tombstone may have more to
-/// shadow.
-#[test]
-fn a_purge_leaves_a_partition_that_is_written_meanwhile() {
+/// Purges a partition that has these purgeable deletions of row 1, while the rows `written` are committed with their timestamps
+/// after the purge has taken its snapshot. Returns the store and the result.
+fn purge_during_writes(deleted: Partition, written: &[(u8, i64)]) -> (Arc<Store>, PurgeProgress) {
     let intruding = Arc::new(IntrudingEngine::new(engine(1)));
-    let engine: Arc<dyn Engine> = intruding.clone();
-    let store = Arc::new(open(&engine));
-    let mutation = |number, row| {
-        let (token, key) = partition_of(number);
-        let rows = vec![(clustering(1), row)];
-        let partition = Partition { token, key, deletion: None, range_tombstones: vec![], static_row: None, rows };
+    let store = Arc::new(open(&(intruding.clone() as Arc<dyn Engine>)));
+    let row = |&(number, timestamp_us): &(u8, i64)| {
+        (clustering(number), Row { marker: Some(Marker { timestamp_us, expiry: None }), ..Row::default() })
+    };
+    let write = |rows: &[(u8, i64)]| {
+        let (rows, range_tombstones) = (rows.iter().map(row).collect(), Vec::new());
+        let partition = Partition { deletion: None, range_tombstones, rows, ..deleted.clone() };
         Mutation { table: TABLE, issue_stamp: 0, partition }
     };
-    let deletion = Some(Deletion { timestamp_us: 9, local_deletion_time_s: 1, issue_stamp: 0 });
-    let gone = || Row { deletion, ..Row::default() };
-    let late = mutation(0, Row { marker: Some(Marker { timestamp_us: 5, expiry: None }), ..Row::default() });
-    store.commit(&[mutation(0, gone()), mutation(2, gone())], Durability::NoSync).unwrap();
+    let (old, late) = (write(&[(1, 1)]), write(written));
+    store.commit(&[old, Mutation { table: TABLE, issue_stamp: 0, partition: deleted }], Durability::NoSync).unwrap();
     intruding.passes.store(1, Relaxed);
     let committer = store.clone();
     *intruding.intruder.lock() = Some(Box::new(move || {
         committer.commit(std::slice::from_ref(&late), Durability::NoSync).unwrap();
     }));
-    let (start, end) = (Token::MIN, Token::MAX);
-    let command =
-        PurgeCommand { table: TABLE, gc_grace_s: 10, now_s: NOW_S, start, end, resume: None, partitions_max: 9 };
-    let progress = store.purge(&command).unwrap();
-    assert!(intruding.intruder.lock().is_none(), "it came in between");
-    assert_eq!(progress, PurgeProgress { partitions: 2, keys: 1, postponed: 1, ..PurgeProgress::default() });
-    assert!(store.read(&ReadCommand { gc_grace_s: 10, ..read_all() }).unwrap().partitions.is_empty());
-    let progress = store.purge(&command).unwrap();
-    assert_eq!(progress, PurgeProgress { partitions: 1, keys: 1, ..PurgeProgress::default() });
-    assert!(store.read(&read_all()).unwrap().partitions.is_empty());
+    let progress = purge_all(&store, NOW_S, 10);
+    assert!(intruding.intruder.lock().is_none(), "the write came in between");
+    (store, progress)
+}
+
+#[test]
+fn a_partition_is_purged_while_it_is_written() {
+    let (token, key) = partition_of(0);
+    let deletion = Deletion { timestamp_us: 9, local_deletion_time_s: 1, issue_stamp: 0 };
+    let empty = Partition { token, key, deletion: None, range_tombstones: vec![], static_row: None, rows: vec![] };
+    let of_row = vec![(clustering(1), Row { deletion: Some(deletion), ..Row::default() })];
+    let of_range = vec![RangeTombstone { start: clustering(0), end: clustering(5), deletion }];
+    let cases = [
+        (Partition { rows: of_row, ..empty.clone() }, 0),
+        (Partition { range_tombstones: of_range, ..empty.clone() }, 1),
+        (Partition { deletion: Some(deletion), ..empty }, 1),
+    ];
+    // Nothing may be purged at this read, so it shows all that is stored.
+    let stored = |store: &Store| store.read(&ReadCommand { gc_grace_s: u32::MAX, ..read_all() }).unwrap().partitions;
+    for (deleted, postponed) in cases {
+        let (store, progress) = purge_during_writes(deleted.clone(), &[(1, 10), (2, 10)]);
+        let [left] = &stored(&store)[..] else { panic!("the new rows are lost") };
+        assert_eq!((progress.postponed, left.deletion, left.range_tombstones.len()), (0, None, 0));
+        assert!(
+            left.rows.len() == 2 && left.rows.iter().all(|(_, row)| row.marker.is_some() && row.deletion.is_none())
+        );
+
+        let (store, progress) = purge_during_writes(deleted, &[(1, 5)]);
+        assert_eq!(progress.postponed, postponed, "a header's tombstone stays if it shadows a concurrent write");
+        assert!(stored(&store).iter().all(|partition| partition.rows.is_empty()), "the old write stays deleted");
+        purge_all(&store, NOW_S, 10);
+        assert_eq!(stored(&store), []);
+    }
 }
 
 /// The changes of a partition may exceed the size of a batch.

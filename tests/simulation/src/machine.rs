@@ -263,8 +263,14 @@ impl Machine {
         let Some(life) = &self.life else { return Ok(()) };
         let Some(view) = life.node.view() else { return Ok(()) };
         for table in view.user_tables() {
-            match life.node.purge(table, None, usize::MAX) {
-                Ok(_) | Err(StoreError::Refused(_)) => {}
+            let purged = life.node.begin_purge(table).and_then(|mut pass| {
+                while !pass.is_done() {
+                    life.node.purge_some(&mut pass)?;
+                }
+                Ok(())
+            });
+            match purged {
+                Ok(()) | Err(StoreError::Refused(_)) => {}
                 Err(error) => return Err(error),
             }
         }

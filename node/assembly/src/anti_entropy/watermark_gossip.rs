@@ -1,13 +1,15 @@
-//! Gossips up to when this node is in sync with all its peers, and advances the [repair watermark](crate::watermark)
+//! Gossips up to when this node is in sync with its peers, and advances the [repair watermarks](crate::watermark)
 //! from the times that all nodes gossip.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use starling_cluster::LogPosition;
 use starling_ring::HostId;
+use starling_storage::model::TableId;
 
 use super::tick::Tick;
-use crate::watermark::{CATCHING_UP, NEVER_IN_SYNC, NO_PEERS, REPAIR_DISABLED};
+use crate::View;
+use crate::watermark::{CATCHING_UP, NEVER_IN_SYNC, NO_PEERS, REPAIR_DISABLED, TableTimes};
 
 /// Time between two updates, in microseconds.
 const UPDATE_INTERVAL_US: u64 = 1_000_000;
@@ -17,6 +19,16 @@ const UPDATE_INTERVAL_US: u64 = 1_000_000;
 pub(crate) struct WatermarkGossip {
     /// Monotonic time of the next update, in microseconds.
     next_update_us: u64,
+    /// The holders of each keyspace, and the log entry that they were looked up for.
+    holders: (LogPosition, Vec<Holders>),
+}
+
+/// The nodes that hold data of a keyspace.
+struct Holders {
+    tables: Vec<TableId>,
+    hosts: BTreeSet<HostId>,
+    /// The log entry that last changed the keyspace's replicas.
+    since: LogPosition,
 }
 
 impl WatermarkGossip {
@@ -40,22 +52,70 @@ impl WatermarkGossip {
         }
         // The pairs are empty or outdated until they are built for this view; do not report that as "no peers".
         let has_pairs = pairs_built_for == metadata.position || !context.config.settings.anti_entropy_enabled;
-        let own_s = in_sync_at_s(tick, &gossiped).filter(|_| has_pairs).unwrap_or(NEVER_IN_SYNC);
+        let own = has_pairs.then(|| in_sync_times(tick, &gossiped));
+        let no_peers_s = if context.config.settings.anti_entropy_enabled { NO_PEERS } else { REPAIR_DISABLED };
+        let own_s = own.as_ref().map_or(NEVER_IN_SYNC, |own| own.values().copied().min().unwrap_or(no_peers_s));
         shared.log.publish_level_at(own_s);
-        gossiped.insert(context.local, Some(own_s));
+        if let Some(own) = own {
+            let tables: BTreeSet<TableId> = view.user_tables().map(|table| table.table.id).collect();
+            let times = tables.into_iter().map(|table| (table, own.get(&table).copied().unwrap_or(no_peers_s)));
+            shared
+                .log
+                .publish_table_times(TableTimes::new(metadata.position, times, metadata.schema.next_table_id).encode());
+        }
         let now_s = context.platform.wall_us().div_euclid(1_000_000);
+        let table_times = shared.log.published_table_times(gossiped.keys().copied());
+        if self.holders.0 != metadata.position {
+            self.holders = (metadata.position, holders(view));
+        }
+        let earliest =
+            self.holders.1.iter().flat_map(|holders| holders.earliest_times(&table_times, metadata.position));
+        context.watermark.advance_tables(&context.store, earliest, now_s);
+        gossiped.insert(context.local, Some(own_s));
         context.watermark.advance(&context.store, gossiped.into_values(), now_s);
     }
 }
 
-/// The oldest in-sync time of this node's pairs, in seconds since 1970; `None` if some pair has not been in sync since
-/// the node started. Earlier results do not count, because the wall clock may have been wrong then.
-fn in_sync_at_s(tick: &Tick, gossiped: &BTreeMap<HostId, Option<u64>>) -> Option<u64> {
-    if !tick.context.config.settings.anti_entropy_enabled {
-        return Some(REPAIR_DISABLED);
+impl Holders {
+    /// For each table, the earliest time that its holders have published. `position` is this node's last log entry.
+    fn earliest_times(
+        &self,
+        published: &BTreeMap<HostId, TableTimes>,
+        position: LogPosition,
+    ) -> impl Iterator<Item = (TableId, u64)> {
+        // Times for other replicas than this node knows say nothing. They could claim that a holder has no peers.
+        let is_comparable = |times: &&TableTimes| (self.since..=position).contains(&times.position);
+        let times: Option<Vec<&TableTimes>> =
+            self.hosts.iter().map(|host| published.get(host).filter(is_comparable)).collect();
+        self.tables.iter().map(move |table| {
+            (*table, times.iter().flatten().map(|times| times.of(*table)).min().unwrap_or(NEVER_IN_SYNC))
+        })
     }
-    let now_us = tick.context.now().us;
+}
+
+fn holders(view: &View) -> Vec<Holders> {
+    let keyspaces = view.metadata.schema.keyspaces.values().filter(|keyspace| !keyspace.is_virtual);
+    let holders = keyspaces.filter_map(|keyspace| {
+        let ranges = view.ranges(&keyspace.name)?;
+        let indexes: BTreeSet<u16> =
+            ranges.written().ranges().flat_map(|(.., replicas)| replicas.iter().copied()).collect();
+        let hosts =
+            indexes.into_iter().map(|index| Some(view.topology().member(index)?.host_id)).collect::<Option<_>>()?;
+        let tables = keyspace.tables.values().map(|table| table.table.id).collect();
+        Some(Holders { tables, hosts, since: ranges.history.last_change() })
+    });
+    holders.collect()
+}
+
+/// For each table that this node repairs with other replicas: the oldest in-sync time of its pairs, in seconds since 1970.
+/// Results from before the node started do not count, because the wall clock may have been wrong then.
+fn in_sync_times(tick: &Tick, gossiped: &BTreeMap<HostId, Option<u64>>) -> BTreeMap<TableId, u64> {
+    if !tick.context.config.settings.anti_entropy_enabled {
+        return BTreeMap::new();
+    }
     let runs_repair = |peer: HostId| gossiped.get(&peer) != Some(&Some(REPAIR_DISABLED));
-    let Some(oldest_us) = tick.shared.repairs.oldest_in_sync_us(runs_repair) else { return Some(NO_PEERS) };
-    Some(tick.context.wall_ms().saturating_sub(now_us.saturating_sub(oldest_us?) / 1_000) / 1_000)
+    let oldest = tick.shared.repairs.oldest_in_sync_us(runs_repair);
+    let (wall_ms, now_us) = (tick.context.wall_ms(), tick.context.now().us);
+    let wall_s = |at_us: u64| wall_ms.saturating_sub(now_us.saturating_sub(at_us) / 1_000) / 1_000;
+    oldest.into_iter().map(|(table, oldest_us)| (table, oldest_us.map_or(NEVER_IN_SYNC, wall_s))).collect()
 }

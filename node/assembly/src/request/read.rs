@@ -70,7 +70,7 @@ impl ReadRun {
             Purpose::Rows(progress, _) => progress.next_command()?,
             Purpose::Lists(pending, _) => pending.next_command()?,
         };
-        command.gc_grace_s = context.watermark.grace_s(command.gc_grace_s, command.now_s);
+        command.gc_grace_s = context.watermark.grace_s(command.table.id, command.gc_grace_s, command.now_s);
         self.covered_to = None;
         if let ReadTarget::TokenRange { start, end } = command.target {
             let end = end_of_same_replicas(&self.view, &self.keyspace, start, end);

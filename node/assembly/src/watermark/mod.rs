@@ -5,18 +5,28 @@
 //! current time. Hints older than `gc_grace_seconds` are not delivered, so a deletion that travels as a hint arrives
 //! before the repair sessions that allow purging it.
 //!
-//! Each node gossips the time up to which repair has found it in sync with the other replicas of all its tables
-//! (`anti_entropy/watermark_gossip.rs`). The watermark is the earliest of these times.
+//! Each node gossips the time up to which repair has found it in sync with the other replicas of each table
+//! (`anti_entropy/watermark_gossip.rs`). A table's watermark is the earliest time of the nodes that hold its data. Releases 1
+//! and 2 gossip only one time for all tables. The earliest of those is the cluster's watermark, which holds for every table.
 
+mod table_times;
+
+use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicI64, Ordering};
 
+use parking_lot::RwLock;
 use starling_planted::{Bug, is_planted};
 use starling_settings::Settings;
 use starling_storage::engine::Durability;
+use starling_storage::model::TableId;
 use starling_storage::store::Store;
+
+pub(crate) use table_times::TableTimes;
 
 /// Key of the last watermark that this node stored.
 const WATERMARK_KEY: &[u8] = b"node/settled";
+/// Key of the last watermarks of the tables that this node stored.
+const TABLES_KEY: &[u8] = b"node/table_watermarks";
 /// The watermark is stored whenever it has advanced by this many seconds.
 const STORE_INTERVAL_S: i64 = 60;
 
@@ -35,6 +45,10 @@ pub(super) struct RepairWatermark {
     /// In seconds since 1970. It never goes back, because replicas keep their data and stream it to new replicas.
     at_s: AtomicI64,
     stored_s: AtomicI64,
+    /// The watermarks of single tables, likewise.
+    tables: RwLock<BTreeMap<TableId, i64>>,
+    /// When those were last stored, in seconds since 1970.
+    tables_stored_s: AtomicI64,
     /// A deletion may reach its first replica this many seconds after its timestamp, because clocks differ and requests
     /// take time.
     margin_s: i64,
@@ -48,15 +62,43 @@ impl RepairWatermark {
         let stored = store.get_meta(WATERMARK_KEY).ok().flatten();
         let stored_s = stored.and_then(|value| Some(i64::from_be_bytes(value.get(..8)?.try_into().ok()?)));
         let stored_s = stored_s.unwrap_or(i64::MIN);
-        RepairWatermark { at_s: AtomicI64::new(stored_s), stored_s: AtomicI64::new(stored_s), margin_s }
+        let stored = store.get_meta(TABLES_KEY).ok().flatten().unwrap_or_default();
+        let tables = stored.chunks_exact(12).filter_map(|table| {
+            let (id, at_s) = table.split_first_chunk()?;
+            Some((TableId(u32::from_be_bytes(*id)), i64::from_be_bytes(at_s.try_into().ok()?)))
+        });
+        let (tables, tables_stored_s) = (RwLock::new(tables.collect()), AtomicI64::new(i64::MIN));
+        RepairWatermark { at_s: stored_s.into(), stored_s: stored_s.into(), tables, tables_stored_s, margin_s }
     }
 
-    /// The watermark, in seconds since 1970; `i64::MIN` while it is not known.
+    /// The cluster's watermark, in seconds since 1970; `i64::MIN` while it is not known.
     pub fn at_s(&self) -> i64 {
         if is_planted(Bug::PurgeByTimeAlone) { i64::MAX } else { self.at_s.load(Ordering::Relaxed) }
     }
 
-    /// Advances the watermark, given the time that each node has gossiped. `None` stands for a node that has gossiped
+    /// The watermark of a table, in seconds since 1970; `i64::MIN` while it is not known.
+    pub fn of_table_s(&self, table: TableId) -> i64 {
+        self.tables.read().get(&table).copied().unwrap_or(i64::MIN).max(self.at_s())
+    }
+
+    /// Advances the watermarks of all current tables, given for each the earliest time that its replicas have gossiped.
+    pub fn advance_tables(&self, store: &Store, earliest: impl Iterator<Item = (TableId, u64)>, now_s: i64) {
+        let before = self.tables.read().clone();
+        let advanced = earliest.filter_map(|(table, earliest_s)| {
+            let at_s = watermark_s([Some(earliest_s)].into_iter(), now_s, self.margin_s);
+            Some((table, at_s.max(before.get(&table).copied())?))
+        });
+        let tables: BTreeMap<TableId, i64> = advanced.collect();
+        if tables != before && now_s >= self.tables_stored_s.load(Ordering::Relaxed).saturating_add(STORE_INTERVAL_S) {
+            self.tables_stored_s.store(now_s, Ordering::Relaxed);
+            let encoded = tables.iter().flat_map(|(id, at_s)| id.0.to_be_bytes().into_iter().chain(at_s.to_be_bytes()));
+            // If the write fails, tombstones are only kept longer after a restart.
+            let _ = store.put_meta_all(&[(TABLES_KEY, Some(&encoded.collect::<Vec<u8>>()))], Durability::NoSync);
+        }
+        *self.tables.write() = tables;
+    }
+
+    /// Advances the cluster's watermark, given the time that each node has gossiped. `None` stands for a node that has gossiped
     /// no time yet.
     pub fn advance(&self, store: &Store, gossiped: impl Iterator<Item = Option<u64>>, now_s: i64) {
         let Some(at_s) = watermark_s(gossiped, now_s, self.margin_s) else { return };
@@ -75,8 +117,8 @@ impl RepairWatermark {
 
     /// The age in seconds at which a read at `now_s` may leave tombstones out: the table's `gc_grace_seconds` plus the
     /// lag of the watermark.
-    pub fn grace_s(&self, gc_grace_s: u32, now_s: i64) -> u32 {
-        let lag_s = now_s.saturating_sub(self.at_s()).clamp(0, i64::from(u32::MAX));
+    pub fn grace_s(&self, table: TableId, gc_grace_s: u32, now_s: i64) -> u32 {
+        let lag_s = now_s.saturating_sub(self.of_table_s(table)).clamp(0, i64::from(u32::MAX));
         gc_grace_s.saturating_add(u32::try_from(lag_s).expect("clamped to the range of u32"))
     }
 }

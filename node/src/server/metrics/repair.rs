@@ -121,7 +121,17 @@ fn write_tables(page: &mut Page<'_>, node: &Node) -> fmt::Result {
         ([("keyspace", keyspace.as_str()), ("table", table.as_str())], oldest_ms as f64 / 1e3)
     });
     let help = "When all replicas of each of this node's ranges were equal last, since 1970. 0: not yet.";
-    page.gauges("anti_entropy_table_last_in_sync_seconds", help, level)
+    page.gauges("anti_entropy_table_last_in_sync_seconds", help, level)?;
+    let view = node.view();
+    let watermarks = view.iter().flat_map(|view| view.user_tables()).map(|table| {
+        (
+            [("keyspace", table.keyspace.as_str()), ("table", table.name.as_str())],
+            node.table_watermark_s(table.table.id),
+        )
+    });
+    let help =
+        "The table's repair watermark: older writes have reached all its replicas. Since 1970; 0: not known yet.";
+    page.gauges("anti_entropy_table_watermark_seconds", help, watermarks)
 }
 
 /// For `starling admin transfers`.

@@ -60,7 +60,7 @@ fn write_upkeep(page: &mut Page<'_>, store: &Store) -> fmt::Result {
         ("folds_forgotten", "Keys that found the queue full; they are noticed again.", &figures.folds_forgotten),
         ("purge_visited_partitions", "Partitions visited by purges.", &figures.purge_visited),
         ("purged_keys", "Keys that purges removed or rewrote.", &figures.purge_keys),
-        ("purge_postponed_partitions", "Partitions that were written meanwhile.", &figures.purge_postponed),
+        ("purge_postponed_partitions", "Partitions that got old writes during their purge.", &figures.purge_postponed),
         ("purge_damaged_partitions", "Partitions with values that do not decode.", &figures.purge_damaged),
         ("dropped_tables", "Tables, or lives of truncated ones, whose data was removed.", &figures.tables_dropped),
     ];

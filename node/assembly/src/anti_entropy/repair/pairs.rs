@@ -7,7 +7,7 @@ use starling_format::{FormatVersion, record};
 use starling_repair::schedule::Pair;
 use starling_ring::HostId;
 use starling_storage::engine::Durability;
-use starling_storage::model::TableRef;
+use starling_storage::model::{TableId, TableRef};
 use starling_storage::store::Store;
 
 use super::super::replicas::{peers, shared_since};
@@ -84,16 +84,19 @@ impl SharedRepairState {
         status.is_some_and(|status| status.owners == shared_since(view, ranges, peer))
     }
 
-    /// The oldest in-sync time of the pairs with these peers, in monotonic microseconds. Returns `None` if there is no
-    /// such pair, and `Some(None)` if one of them has not been in sync since this node started.
-    pub fn oldest_in_sync_us(&self, which: impl Fn(HostId) -> bool) -> Option<Option<u64>> {
-        let records = self.records.lock();
-        let oldest_us = records.pairs.iter().filter(|(pair, _)| which(pair.peer)).map(|(_, pair)| pair.level_us).min();
-        debug_assert!(
-            oldest_us.flatten().is_none_or(|at_us| at_us >= self.started_us),
-            "a session from before the node started must not advance the repair watermark"
-        );
-        oldest_us
+    /// For each table that has pairs with these peers: the oldest in-sync time of those pairs, in monotonic microseconds. It is
+    /// `None` if one of them has not been in sync since this node started.
+    pub fn oldest_in_sync_us(&self, which: impl Fn(HostId) -> bool) -> BTreeMap<TableId, Option<u64>> {
+        let mut oldest: BTreeMap<TableId, Option<u64>> = BTreeMap::new();
+        for (pair, status) in self.records.lock().pairs.iter().filter(|(pair, _)| which(pair.peer)) {
+            debug_assert!(
+                status.level_us.is_none_or(|at_us| at_us >= self.started_us),
+                "a session from before the node started must not advance the repair watermark"
+            );
+            let oldest_us = oldest.entry(pair.table.id).or_insert(status.level_us);
+            *oldest_us = status.level_us.min(*oldest_us);
+        }
+        oldest
     }
 }
 

@@ -1,0 +1,413 @@
+//! Purges a group of partitions while they are being written.
+//!
+//! The rows are read from a snapshot without a lock, and the changes are written under the shard's lock. Meanwhile the shard
+//! watches the group's partitions. If one was written, the rows to be changed are read again under the lock, so no write is
+//! lost. A partition or range tombstone goes last, after the rows that it shadows. It stays if a write during the purge was old
+//! enough to be shadowed by it.
+
+use std::collections::{BTreeMap, VecDeque};
+
+use bytes::Bytes;
+
+use super::dropped_columns::strip;
+use super::index::{ALL_ROWS, NO_ROWS, Section, widen};
+use super::{PurgeProgress, PurgeRules};
+use crate::canonical::{PurgeTimes, RowTimes, reduce_row, row_is_empty};
+use crate::engine::{Batch, Durability, Snapshot, Space};
+use crate::format::Stored;
+use crate::header::Header;
+use crate::key;
+use crate::model::{ColumnId, Deletion, Row, Slice};
+use crate::store::locked_shard::LockedShard;
+use crate::store::read::PositionedCursor;
+use crate::store::{Store, StoreError};
+use crate::trees::CommitMarks;
+
+/// Maximum number of partitions in a group.
+pub(super) const PARTITIONS_MAX: usize = 256;
+/// A step ends when it has read this many rows, or this many bytes. Writes to a shard wait while a step's changes are applied.
+const STEP_ROWS_MAX: usize = 1_024;
+const STEP_BYTES_MAX: usize = 1 << 20;
+/// Due times are rounded up by at most this fraction of the wait. So a partition has about this many entries in the index, and
+/// data stays longer than necessary by at most this fraction.
+const DUE_STEPS: i64 = 8;
+
+/// The header and some rows of a partition.
+pub(super) struct Target {
+    /// The partition's engine prefix.
+    pub prefix: Vec<u8>,
+    pub rows: Slice,
+}
+
+impl Target {
+    pub fn whole(prefix: Vec<u8>) -> Self {
+        Target { prefix, rows: ALL_ROWS }
+    }
+}
+
+/// The purge of one partition.
+struct Job {
+    prefix: Vec<u8>,
+    shard: usize,
+    /// The rows that the index names.
+    requested: Slice,
+    /// The header without shadowed data, and the rows that are left to read; `None` before the first step.
+    begun: Option<(Header, VecDeque<Slice>)>,
+    stored_header: Option<Bytes>,
+    is_damaged: bool,
+    /// The rows that this step has found to change.
+    changes: Vec<RowChange>,
+}
+
+/// A row that is rewritten or deleted.
+struct RowChange {
+    key: Vec<u8>,
+    /// `None` deletes the row.
+    value: Option<Vec<u8>>,
+    freed_bytes: usize,
+    had_dropped_columns: bool,
+}
+
+/// Partitions that are purged together, so that they share the shards' locks.
+pub(super) struct Group {
+    rules: PurgeRules,
+    dropped: Vec<ColumnId>,
+    jobs: VecDeque<Job>,
+}
+
+/// The state of one step.
+#[derive(Default)]
+struct Step {
+    rows_read: usize,
+    bytes_read: usize,
+    freed_bytes: usize,
+    /// New entries of the index.
+    later: Batch,
+}
+
+impl Step {
+    fn is_full(&self) -> bool {
+        self.rows_read >= STEP_ROWS_MAX || self.bytes_read >= STEP_BYTES_MAX
+    }
+}
+
+impl Group {
+    /// Has the shards watch these partitions, which must be distinct.
+    pub fn begin(store: &Store, rules: PurgeRules, targets: Vec<Target>) -> Self {
+        let job = |Target { prefix, rows }| {
+            // No write can reach a partition whose key is malformed, so any shard will do.
+            let shard = key::parse_engine_key(&prefix).map_or(0, |parsed| store.shard_of(parsed.token));
+            Job {
+                prefix,
+                shard,
+                requested: rows,
+                begun: None,
+                stored_header: None,
+                is_damaged: false,
+                changes: Vec::new(),
+            }
+        };
+        let dropped = store.tables.read().dropped_columns(rules.table.id).to_vec();
+        let group = Group { rules, dropped, jobs: targets.into_iter().map(job).collect() };
+        for (shard, jobs) in by_shard(group.jobs.iter()) {
+            let mut recent = store.shards[shard].recent.lock();
+            jobs.into_iter().for_each(|(_, job)| recent.watch(&job.prefix));
+        }
+        group
+    }
+
+    pub fn is_done(&self) -> bool {
+        self.jobs.is_empty()
+    }
+
+    /// Gives up the remaining partitions.
+    pub fn abandon(&mut self, store: &Store) {
+        self.jobs.drain(..).for_each(|job| store.shards[job.shard].recent.lock().unwatch(&job.prefix));
+    }
+
+    /// Purges the next rows. Returns the number of bytes removed. After an error the group is done.
+    pub fn step(&mut self, store: &Store, progress: &mut PurgeProgress) -> Result<u64, StoreError> {
+        self.try_step(store, progress).inspect_err(|_| self.abandon(store))
+    }
+
+    fn try_step(&mut self, store: &Store, progress: &mut PurgeProgress) -> Result<u64, StoreError> {
+        let purger = Purger { store, rules: self.rules, dropped: &self.dropped };
+        let (mut step, mut finished) = (Step::default(), 0);
+        let snapshot = store.engine.snapshot()?;
+        for job in &mut self.jobs {
+            match purger.read(&*snapshot, job, &mut step) {
+                Ok(false) => break,
+                Ok(true) => {}
+                Err(error) if error.is_damage() => job.is_damaged = true,
+                Err(error) => return Err(error),
+            }
+            finished += 1;
+        }
+        drop(snapshot);
+        for (shard, jobs) in by_shard(self.jobs.iter().take(finished + 1)) {
+            let jobs = jobs.into_iter().map(|(index, job)| (job, index < finished));
+            let jobs: Vec<(&Job, bool)> = jobs.filter(|(job, is_read)| *is_read || !job.changes.is_empty()).collect();
+            purger.write(shard, &jobs, &mut step, progress)?;
+        }
+        if !step.later.is_empty() {
+            store.engine.write(step.later, Durability::NoSync)?;
+        }
+        self.jobs.drain(..finished);
+        self.jobs.front_mut().into_iter().for_each(|job| job.changes.clear());
+        progress.partitions += finished;
+        Ok(step.freed_bytes as u64)
+    }
+}
+
+/// The jobs of each shard, each with its index in `jobs`.
+fn by_shard<'a>(jobs: impl Iterator<Item = &'a Job>) -> BTreeMap<usize, Vec<(usize, &'a Job)>> {
+    let mut shards: BTreeMap<usize, Vec<(usize, &Job)>> = BTreeMap::new();
+    jobs.enumerate().for_each(|(index, job)| shards.entry(job.shard).or_default().push((index, job)));
+    shards
+}
+
+/// Applies the rules to the partitions of a group.
+struct Purger<'a> {
+    store: &'a Store,
+    rules: PurgeRules,
+    dropped: &'a [ColumnId],
+}
+
+/// The changes to one shard, which is locked meanwhile.
+struct ShardChanges<'a> {
+    locked: LockedShard<'a>,
+    batch: Batch,
+    marks: CommitMarks<'a>,
+    has_changed_content: bool,
+}
+
+impl Purger<'_> {
+    fn times(&self) -> PurgeTimes {
+        PurgeTimes { now_s: self.rules.now_s, purge_before_s: self.rules.purge_before_s }
+    }
+
+    /// Reads the next rows of a partition, and notes their changes in the job. Returns whether all its rows are read.
+    fn read(&self, snapshot: &dyn Snapshot, job: &mut Job, step: &mut Step) -> Result<bool, StoreError> {
+        if step.is_full() {
+            return Ok(false);
+        }
+        if job.begun.is_none() {
+            self.read_header(snapshot, job, step)?;
+        }
+        let Job { prefix, begun, changes, is_damaged, .. } = job;
+        let (header, slices) = begun.as_mut().expect("the header was read above");
+        let mut later: BTreeMap<i64, Slice> = BTreeMap::new();
+        let mut read_slice = |slice: &mut Slice, step: &mut Step| -> Result<bool, StoreError> {
+            let (start, end) = ([prefix, &slice.start[..]].concat(), [prefix, &slice.end[..]].concat());
+            let mut rows = snapshot.cursor_uncached(Space::Rows, &start, &end)?;
+            while rows.advance()? {
+                let clustering = Bytes::copy_from_slice(rows.key().get(prefix.len()..).unwrap_or_default());
+                if step.is_full() {
+                    slice.start = clustering;
+                    return Ok(false);
+                }
+                (step.rows_read, step.bytes_read) = (step.rows_read + 1, step.bytes_read + rows.value().len());
+                let Ok((change, purge_from_s)) = self.purge_row(rows.key(), rows.value(), header.covering(&clustering))
+                else {
+                    // One corrupt value must not keep the other rows from being purged.
+                    *is_damaged = true;
+                    continue;
+                };
+                changes.extend(change);
+                if let Some(due_s) = self.due_s(purge_from_s) {
+                    widen(later.entry(due_s).or_insert(NO_ROWS), Slice::of_row(clustering));
+                }
+            }
+            step.rows_read += 1;
+            Ok(true)
+        };
+        let mut outcome = Ok(true);
+        while let (Ok(true), Some(slice)) = (&outcome, slices.front_mut()) {
+            outcome = read_slice(slice, step);
+            slices.pop_front_if(|_| outcome == Ok(true));
+        }
+        for (due_s, rows) in later {
+            Section::Due(due_s).add_rows(&mut step.later, self.rules.table, prefix, &rows);
+        }
+        outcome
+    }
+
+    /// Reads the header, and chooses the rows to read: the requested rows, and all rows under a purgeable tombstone.
+    fn read_header(&self, snapshot: &dyn Snapshot, job: &mut Job, step: &mut Step) -> Result<(), StoreError> {
+        let may_exist = self.store.filter.may_contain(&job.prefix);
+        let stored = if may_exist { snapshot.get(Space::Headers, &job.prefix)? } else { None };
+        job.stored_header.clone_from(&stored);
+        step.bytes_read += stored.as_ref().map_or(0, Bytes::len);
+        let mut header = stored.map(|stored| Header::from_stored(&stored)).transpose()?.unwrap_or_default().0;
+        let times = self.times();
+        header.reduce(&times);
+        let ranges = header.range_tombstones.iter().filter(|range| times.may_purge_deletion(&range.deletion));
+        let mut slices: Vec<Slice> =
+            ranges.map(|range| Slice { start: range.start.clone(), end: range.end.clone() }).collect();
+        slices.extend(header.deletion.filter(|deletion| times.may_purge_deletion(deletion)).map(|_| ALL_ROWS));
+        slices.push(job.requested.clone());
+        slices.retain(|slice| slice.start < slice.end);
+        slices.sort_unstable_by(|a, b| a.start.cmp(&b.start));
+        slices.dedup_by(|next, kept| {
+            let overlaps = next.start <= kept.end;
+            if overlaps {
+                widen(kept, next.clone());
+            }
+            overlaps
+        });
+        job.begun = Some((header, slices.into()));
+        Ok(())
+    }
+
+    /// The change to a stored row, if any, and the time at which more of it becomes purgeable.
+    fn purge_row(
+        &self,
+        key: &[u8],
+        value: &[u8],
+        covering: Option<Deletion>,
+    ) -> Result<(Option<RowChange>, i64), StoreError> {
+        let (mut row, _) = Row::from_stored(&Bytes::copy_from_slice(value))?;
+        let before = row.clone();
+        let had_dropped_columns = strip(&mut row, self.dropped);
+        reduce_row(&mut row, covering, &self.times());
+        let is_empty = row_is_empty(&row);
+        let change = (is_empty || row != before).then(|| {
+            let kept = (!is_empty).then(|| row.to_stored(0));
+            let freed_bytes =
+                kept.as_ref().map_or(key.len() + value.len(), |kept| value.len().saturating_sub(kept.len()));
+            RowChange { key: key.to_vec(), value: kept, freed_bytes, had_dropped_columns }
+        });
+        Ok((change, RowTimes::of(&row).purge_from_s))
+    }
+
+    /// The horizon at which data that is purgeable from `purge_from_s` on is visited again; `None` if it never is purgeable.
+    fn due_s(&self, purge_from_s: i64) -> Option<i64> {
+        let wait_s = purge_from_s.saturating_sub(self.rules.now_s).max(0).saturating_add(self.rules.gc_grace_s.into());
+        let step_s = 1 << (wait_s / DUE_STEPS).max(1).ilog2();
+        (purge_from_s != i64::MAX).then(|| (purge_from_s.div_euclid(step_s) + 1).saturating_mul(step_s))
+    }
+
+    /// Writes the changes of some jobs of one shard. The flag says whether all rows of the job are read.
+    fn write(
+        &self,
+        shard: usize,
+        jobs: &[(&Job, bool)],
+        step: &mut Step,
+        progress: &mut PurgeProgress,
+    ) -> Result<(), StoreError> {
+        let (locked, marks) = (self.store.lock_shard(shard), self.store.marks.commit_marks());
+        let mut changes = ShardChanges { locked, batch: Batch::new(), marks, has_changed_content: false };
+        for (job, is_read) in jobs {
+            let oldest_write_us = changes.locked.recent.oldest_write_us(&job.prefix);
+            let mut outcome = self.write_rows(job, oldest_write_us.is_some(), &mut changes, step, progress);
+            if *is_read && job.stored_header.is_some() && !job.is_damaged {
+                outcome = outcome.and_then(|()| self.write_header(job, oldest_write_us, &mut changes, step, progress));
+            }
+            match outcome {
+                Err(error) if !error.is_damage() => return Err(error),
+                // Shadowed rows are left behind, so the job must not go on to the header.
+                Err(error) if !is_read => return Err(error),
+                Ok(()) if !(*is_read && job.is_damaged) => {}
+                _ => {
+                    progress.damaged += 1;
+                    self.rules.retry_section().add_rows(&mut step.later, self.rules.table, &job.prefix, &job.requested);
+                }
+            }
+            if *is_read {
+                changes.locked.recent.unwatch(&job.prefix);
+            }
+        }
+        if changes.has_changed_content {
+            changes.locked.forget_dead_runs();
+        }
+        if !changes.batch.is_empty() {
+            self.store.engine.write(changes.batch, Durability::NoSync)?;
+        }
+        changes.marks.written();
+        Ok(())
+    }
+
+    fn write_rows(
+        &self,
+        job: &Job,
+        was_written: bool,
+        changes: &mut ShardChanges<'_>,
+        step: &mut Step,
+        progress: &mut PurgeProgress,
+    ) -> Result<(), StoreError> {
+        let mut apply = |change: &RowChange| {
+            (progress.keys, step.freed_bytes) = (progress.keys + 1, step.freed_bytes + change.freed_bytes);
+            self.put(changes, Space::Rows, &change.key, change.value.clone(), change.had_dropped_columns);
+        };
+        let (Some((header, _)), Some(first), Some(last)) = (&job.begun, job.changes.first(), job.changes.last()) else {
+            return Ok(());
+        };
+        if !was_written {
+            job.changes.iter().for_each(apply);
+            return Ok(());
+        }
+        let snapshot = self.store.engine.snapshot()?;
+        let mut rows =
+            PositionedCursor::new(snapshot.cursor_uncached(Space::Rows, &first.key, &key::successor(&last.key))?)?;
+        for RowChange { key, .. } in &job.changes {
+            let covering = header.covering(key.get(job.prefix.len()..).unwrap_or_default());
+            if let Some(value) = rows.value_of(key)? {
+                self.purge_row(key, value, covering)?.0.iter().for_each(&mut apply);
+            }
+        }
+        Ok(())
+    }
+
+    /// Purges the header as it is now. `oldest_write_us` is the lowest timestamp that was written during the purge.
+    fn write_header(
+        &self,
+        job: &Job,
+        oldest_write_us: Option<i64>,
+        changes: &mut ShardChanges<'_>,
+        step: &mut Step,
+        progress: &mut PurgeProgress,
+    ) -> Result<(), StoreError> {
+        let stored = match oldest_write_us {
+            Some(_) => self.store.engine.snapshot()?.get(Space::Headers, &job.prefix)?,
+            None => job.stored_header.clone(),
+        };
+        let Some(stored) = stored else { return Ok(()) };
+        let (mut header, _) = Header::from_stored(&stored)?;
+        let (before, times) = (header.clone(), self.times());
+        let had_dropped_columns = header.static_row.as_mut().is_some_and(|row| strip(row, self.dropped));
+        header.reduce(&times);
+        let may_drop = |deletion: &Deletion| {
+            times.may_purge_deletion(deletion)
+                && oldest_write_us.is_none_or(|write_us| deletion.timestamp_us < write_us)
+        };
+        header.range_tombstones.retain(|range| !may_drop(&range.deletion));
+        header.deletion.take_if(|deletion| may_drop(deletion));
+        let deletions = header.deletion.iter().chain(header.range_tombstones.iter().map(|range| &range.deletion));
+        let left = deletions.map(RowTimes::of_deletion).chain(header.static_row.iter().map(RowTimes::of));
+        let purge_from_s = left.map(|times| times.purge_from_s).min().unwrap_or(i64::MAX);
+        let is_postponed = purge_from_s < self.rules.purge_before_s;
+        progress.postponed += usize::from(is_postponed);
+        let section =
+            if is_postponed { Some(self.rules.retry_section()) } else { self.due_s(purge_from_s).map(Section::Due) };
+        section.inspect(|section| section.add_rows(&mut step.later, self.rules.table, &job.prefix, &NO_ROWS));
+        if header != before {
+            let kept = (!header.is_empty()).then(|| header.to_stored(0));
+            step.freed_bytes += stored.len().saturating_sub(kept.as_ref().map_or(0, Vec::len));
+            progress.keys += 1;
+            self.put(changes, Space::Headers, &job.prefix, kept, had_dropped_columns);
+        }
+        Ok(())
+    }
+
+    /// Replaces or deletes a value. The Merkle trees count the values of dropped columns, unlike everything else that is purged.
+    fn put(&self, changes: &mut ShardChanges<'_>, space: Space, key: &[u8], value: Option<Vec<u8>>, is_counted: bool) {
+        if is_counted {
+            changes.has_changed_content = true;
+            changes.marks.touch(self.rules.table, key, &mut changes.batch);
+        }
+        match value {
+            Some(value) => changes.batch.put(space, key.to_vec(), value),
+            None => changes.batch.delete(space, key.to_vec()),
+        }
+    }
+}

@@ -1,0 +1,217 @@
+//! The purge index records where a table has something to purge, so that purging reads nothing else. docs/FORMATS.md
+//! describes its keys.
+//!
+//! A write with a tombstone or a TTL adds an entry for its partition to one of two *inboxes*, in its own batch. A pass
+//! switches the writes to the other inbox and then empties the first, so it never removes an entry that a write still relies
+//! on. The pass removes what can go at once. It files the rest under the time at which it becomes purgeable.
+
+use std::collections::HashSet;
+
+use bytes::Bytes;
+use parking_lot::RwLock;
+
+use crate::canonical::row_is_empty;
+use crate::engine::{Batch, Space};
+use crate::format::FormatError;
+use crate::format::wire::{Reader, put_bytes};
+use crate::key;
+use crate::model::{CellContent, Partition, Row, Slice, TableRef};
+use crate::trees::{Interval, TABLE_LENGTH};
+
+/// First byte of the index's keys in [`Space::Trees`].
+pub(crate) const KIND: u8 = b'P';
+/// First byte of a value that names an interval of any partitions. Dirty marks have the same form.
+const INTERVAL: u8 = 1;
+/// First byte of a value that names some rows of one partition.
+const ROWS: u8 = 2;
+/// Length of an entry's key before its position: kind, table, section and due time.
+const HEAD_LENGTH: usize = 1 + TABLE_LENGTH + 1 + 8;
+
+/// A part of a table's index.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Section {
+    /// One of the two inboxes.
+    Inbox(bool),
+    /// The entries that are due once the purge horizon has reached this time, in seconds since 1970.
+    Due(i64),
+    /// A single record, which says for which schema the whole table was last queued.
+    LastSweep,
+}
+
+impl Section {
+    /// The key of this section's entry at a position of the table. An empty position gives the section's first key.
+    pub(super) fn key(self, table: TableRef, position: &[u8]) -> Vec<u8> {
+        let (section, due_s) = match self {
+            Section::Inbox(second) => (u8::from(second), i64::MIN),
+            Section::Due(due_s) => (2, due_s),
+            Section::LastSweep => (3, i64::MIN),
+        };
+        let mut key = Vec::with_capacity(HEAD_LENGTH + position.len());
+        key.push(KIND);
+        key.extend_from_slice(&table.id.0.to_be_bytes());
+        key.extend_from_slice(&table.incarnation.to_be_bytes());
+        key.push(section);
+        key.extend_from_slice(&(due_s.cast_unsigned() ^ (1 << 63)).to_be_bytes());
+        key.extend_from_slice(position);
+        key
+    }
+
+    /// The first key after this section's entries.
+    pub(super) fn end(self, table: TableRef) -> Vec<u8> {
+        let mut key = self.key(table, &[]);
+        while key.pop_if(|byte| *byte == u8::MAX).is_some() {}
+        key.last_mut().into_iter().for_each(|byte| *byte += 1);
+        key
+    }
+
+    /// Adds an entry for the header and some rows of the partition with this engine prefix.
+    pub(super) fn add_rows(self, batch: &mut Batch, table: TableRef, prefix: &[u8], rows: &Slice) {
+        let position = prefix.get(TABLE_LENGTH..).unwrap_or_default();
+        batch.merge(Space::Trees, self.key(table, position), encode_rows(rows));
+    }
+
+    /// Adds an entry for all partitions in an interval.
+    pub(super) fn add_interval(self, batch: &mut Batch, table: TableRef, interval: &Interval) {
+        batch.merge(Space::Trees, self.key(table, &interval.start), [&[INTERVAL], interval.end.as_ref()].concat());
+    }
+}
+
+/// A decoded entry.
+pub(super) enum Entry {
+    /// The header and these rows of the partition with this engine prefix.
+    Rows(Vec<u8>, Slice),
+    /// All partitions in this interval.
+    Interval(Interval),
+}
+
+impl Entry {
+    pub(super) fn decode(key: &[u8], value: &[u8]) -> Result<Entry, FormatError> {
+        let (head, position) = key.split_at_checked(HEAD_LENGTH).ok_or(FormatError::Truncated)?;
+        if let Some((&INTERVAL, end)) = value.split_first() {
+            let (start, end) = (Bytes::copy_from_slice(position), Bytes::copy_from_slice(end));
+            return Ok(Entry::Interval(Interval { start, end }));
+        }
+        Ok(Entry::Rows([&head[1..=TABLE_LENGTH], position].concat(), decode_rows(value)))
+    }
+
+    /// Replaces the interval entry under `key` by one for the rest of its interval, in the same section.
+    pub(super) fn shorten(batch: &mut Batch, key: &[u8], rest: &Interval) {
+        batch.delete(Space::Trees, key.to_vec());
+        if !rest.is_empty() {
+            let key = [key.get(..HEAD_LENGTH).unwrap_or_default(), &rest.start].concat();
+            batch.merge(Space::Trees, key, [&[INTERVAL], rest.end.as_ref()].concat());
+        }
+    }
+}
+
+/// No rows: the entry is for the partition's header alone.
+pub(super) const NO_ROWS: Slice = Slice { start: Bytes::new(), end: Bytes::new() };
+/// All rows. No clustering key begins with 0xFF.
+pub(super) const ALL_ROWS: Slice = Slice { start: Bytes::new(), end: Bytes::from_static(&[0xFF]) };
+
+/// Widens `slice` so that it covers `other` too.
+pub(super) fn widen(slice: &mut Slice, other: Slice) {
+    if slice.start >= slice.end {
+        *slice = other;
+    } else if other.start < other.end {
+        slice.start = std::mem::take(&mut slice.start).min(other.start);
+        slice.end = std::mem::take(&mut slice.end).max(other.end);
+    }
+}
+
+fn encode_rows(rows: &Slice) -> Vec<u8> {
+    let mut value = Vec::with_capacity(4 + rows.start.len() + rows.end.len());
+    value.push(ROWS);
+    put_bytes(&mut value, &rows.start);
+    put_bytes(&mut value, &rows.end);
+    value
+}
+
+/// A damaged value counts as the whole partition, which is always safe.
+fn decode_rows(value: &[u8]) -> Slice {
+    let value = Bytes::copy_from_slice(value.get(1..).unwrap_or_default());
+    let mut reader = Reader::new(&value);
+    match (reader.bytes(), reader.bytes()) {
+        (Ok(start), Ok(end)) => Slice { start, end },
+        _ => ALL_ROWS,
+    }
+}
+
+/// Whether a value of [`Space::Trees`] has to be merged by [`combine_rows`].
+pub(crate) fn names_rows(value: &[u8]) -> bool {
+    value.first() == Some(&ROWS)
+}
+
+/// Merges the entries of one partition into one that covers all their rows.
+pub(crate) fn combine_rows<'a>(values: impl Iterator<Item = &'a [u8]>) -> Vec<u8> {
+    let mut rows = NO_ROWS;
+    values.for_each(|value| widen(&mut rows, decode_rows(value)));
+    encode_rows(&rows)
+}
+
+/// Which inbox of each table the writes use.
+#[derive(Debug, Default)]
+pub(crate) struct Inboxes {
+    /// The tables whose writes use the second inbox.
+    switched: RwLock<HashSet<TableRef>>,
+}
+
+impl Inboxes {
+    pub(super) fn uses_second(&self, table: TableRef) -> bool {
+        self.switched.read().contains(&table)
+    }
+
+    /// Switches the writes to the other inbox. Commits in flight may still use the old one.
+    pub(super) fn switch(&self, table: TableRef) {
+        let mut switched = self.switched.write();
+        if !switched.remove(&table) {
+            switched.insert(table);
+        }
+    }
+
+    /// Forgets a table that is gone.
+    pub(crate) fn forget(&self, table: TableRef) {
+        self.switched.write().remove(&table);
+    }
+
+    /// Adds an entry to the batch if the write has a tombstone or a TTL. The caller must hold the partition's shard lock
+    /// until the batch is written.
+    pub(crate) fn note_write(&self, batch: &mut Batch, table: TableRef, prefix: &[u8], partition: &Partition) {
+        let mut rows = partition.rows.iter().filter(|(_, row)| needs_purge(row)).map(|(clustering, _)| clustering);
+        let first = rows.next();
+        let has_deletions = partition.deletion.is_some() || !partition.range_tombstones.is_empty();
+        if first.is_none() && !has_deletions && !partition.static_row.as_ref().is_some_and(needs_purge) {
+            return;
+        }
+        let mut slice = match (partition.deletion, first) {
+            (Some(_), _) => ALL_ROWS,
+            (None, Some(first)) => {
+                Slice { start: first.clone(), end: key::successor(rows.next_back().unwrap_or(first)) }
+            }
+            (None, None) => NO_ROWS,
+        };
+        for range in &partition.range_tombstones {
+            widen(&mut slice, Slice { start: range.start.clone(), end: range.end.clone() });
+        }
+        Section::Inbox(self.uses_second(table)).add_rows(batch, table, prefix, &slice);
+    }
+
+    /// Adds an entry for an interval that receives data of unknown content. The caller must hold all shard locks until the
+    /// batch is written.
+    pub(crate) fn note_interval(&self, batch: &mut Batch, table: TableRef, interval: &Interval) {
+        Section::Inbox(self.uses_second(table)).add_interval(batch, table, interval);
+    }
+}
+
+/// Whether a row has a tombstone or a TTL, or is empty.
+fn needs_purge(row: &Row) -> bool {
+    let is_permanent =
+        |content: &CellContent| matches!(content, CellContent::Live { expiry: None, .. } | CellContent::Counter { .. });
+    row.deletion.is_some()
+        || row_is_empty(row)
+        || row.marker.is_some_and(|marker| marker.expiry.is_some())
+        || row
+            .columns
+            .iter()
+            .any(|data| data.deletion.is_some() || !data.cells.iter().all(|c| is_permanent(&c.content)))
+}

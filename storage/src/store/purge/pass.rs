@@ -1,0 +1,231 @@
+//! A pass works through the due entries of one table's purge index, a step at a time.
+//!
+//! An entry is removed only after its work is done. So the index is also the pass's stored position: after a restart, the next
+//! pass continues where this one stopped.
+
+use bytes::Bytes;
+
+use super::group::{Group, PARTITIONS_MAX, Target};
+use super::index::{Entry, Section};
+use super::{PurgeProgress, scan};
+use crate::engine::{Batch, Durability, Space};
+use crate::key;
+use crate::model::TableRef;
+use crate::store::{Store, StoreError};
+use crate::trees::{Interval, TABLE_LENGTH};
+
+/// What may be purged from a table. Times are in seconds since 1970.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct PurgeRules {
+    /// The table.
+    pub table: TableRef,
+    /// The purge horizon: tombstones made and cells expired before this time may be purged.
+    pub purge_before_s: i64,
+    /// The current time.
+    pub now_s: i64,
+    /// The table's `gc_grace_seconds`.
+    pub gc_grace_s: u32,
+    /// Whether a release without the purge index may still open this store. Its writes would not be in the index, so the whole
+    /// table is scanned once more when this becomes false.
+    pub may_be_downgraded: bool,
+}
+
+impl PurgeRules {
+    /// The section for work that has failed or was postponed. It is due as soon as the horizon moves.
+    pub(super) fn retry_section(&self) -> Section {
+        Section::Due(self.purge_before_s.saturating_add(1))
+    }
+}
+
+/// The sections that a pass works through, in this order.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Stage {
+    /// The inbox that writes do not use. It has entries only if an earlier pass was interrupted, or the table is swept.
+    IdleInbox,
+    /// The inbox that writes used until the pass switched them to the other one.
+    Inbox,
+    Due,
+    Done,
+}
+
+/// A pass in flight. Call [`Store::purge_some`] until it is done or fails.
+pub struct PurgePass {
+    rules: PurgeRules,
+    stage: Stage,
+    /// The keys of the index that are left in this stage.
+    next_key: Vec<u8>,
+    end_key: Vec<u8>,
+    /// The partitions that are being purged, and the change of the index that follows when they are done.
+    group: Option<(Group, Batch)>,
+    freed_bytes: u64,
+}
+
+impl PurgePass {
+    /// The table.
+    pub fn table(&self) -> TableRef {
+        self.rules.table
+    }
+
+    /// Whether the pass has ended.
+    pub fn is_done(&self) -> bool {
+        self.stage == Stage::Done
+    }
+
+    /// Size of the keys and values that the pass has removed so far, in bytes before compression.
+    pub fn freed_bytes(&self) -> u64 {
+        self.freed_bytes
+    }
+
+    fn enter(&mut self, stage: Stage, first: Section, last: Section) {
+        (self.stage, self.next_key, self.end_key) = (stage, first.key(self.table(), &[]), last.end(self.table()));
+    }
+
+    fn enter_idle_inbox(&mut self, store: &Store, stage: Stage) {
+        let idle = Section::Inbox(!store.inboxes.uses_second(self.table()));
+        self.enter(stage, idle, idle);
+    }
+
+    fn next_stage(&mut self, store: &Store) {
+        match self.stage {
+            Stage::IdleInbox => {
+                store.inboxes.switch(self.table());
+                store.wait_for_commits();
+                self.enter_idle_inbox(store, Stage::Inbox);
+            }
+            Stage::Inbox => self.enter(Stage::Due, Section::Due(i64::MIN), Section::Due(self.rules.purge_before_s)),
+            Stage::Due | Stage::Done => self.stage = Stage::Done,
+        }
+    }
+
+    fn step(&mut self, store: &Store, progress: &mut PurgeProgress) -> Result<(), StoreError> {
+        while self.group.is_none() && !self.is_done() {
+            match self.next_targets(store, progress)? {
+                Some((targets, when_done)) => self.group = Some((Group::begin(store, self.rules, targets), when_done)),
+                None => self.next_stage(store),
+            }
+        }
+        if let Some((group, _)) = &mut self.group {
+            self.freed_bytes += group.step(store, progress)?;
+        }
+        if let Some((_, when_done)) = self.group.take_if(|(group, _)| group.is_done()) {
+            store.engine.write(when_done, Durability::NoSync)?;
+        }
+        Ok(())
+    }
+
+    /// The partitions of the next entries, and the batch that removes those entries; `None` at the end of the stage.
+    fn next_targets(
+        &mut self,
+        store: &Store,
+        progress: &mut PurgeProgress,
+    ) -> Result<Option<(Vec<Target>, Batch)>, StoreError> {
+        let snapshot = store.engine.snapshot()?;
+        let mut entries = snapshot.cursor_uncached(Space::Trees, &self.next_key, &self.end_key)?;
+        let (mut targets, mut when_done) = (Vec::<Target>::new(), Batch::new());
+        while targets.len() < PARTITIONS_MAX && entries.advance()? {
+            let key = entries.key();
+            match Entry::decode(key, entries.value())? {
+                // Entries with different due times can name the same partition, which a group may contain only once.
+                Entry::Rows(prefix, _) if targets.last().is_some_and(|last| last.prefix >= prefix) => break,
+                Entry::Rows(prefix, rows) => {
+                    targets.push(Target { prefix, rows });
+                    when_done.delete(Space::Trees, key.to_vec());
+                    self.next_key = key::successor(key).to_vec();
+                }
+                Entry::Interval(_) if !targets.is_empty() => break,
+                Entry::Interval(interval) => {
+                    self.next_key = key::successor(key).to_vec();
+                    return self.targets_in(store, key, &interval, progress).map(Some);
+                }
+            }
+        }
+        Ok((!targets.is_empty()).then_some((targets, when_done)))
+    }
+
+    /// The first partitions of the interval entry under `key`, and the batch that shortens the entry accordingly.
+    fn targets_in(
+        &self,
+        store: &Store,
+        key: &[u8],
+        interval: &Interval,
+        progress: &mut PurgeProgress,
+    ) -> Result<(Vec<Target>, Batch), StoreError> {
+        let (from, end) = interval.engine_keys(self.table());
+        let position = |key: Vec<u8>| Bytes::from(key).slice(TABLE_LENGTH..);
+        let mut when_done = Batch::new();
+        let (prefixes, rest) = match scan::partitions(store, &from, &end, PARTITIONS_MAX) {
+            Ok(prefixes) => {
+                let rest = prefixes.last().map(|last| position(key::partition_end(last)));
+                (prefixes, rest)
+            }
+            Err(error) if error.is_damage() => {
+                progress.damaged += 1;
+                let rest = scan::after_damage(store, &from, &end)?.map(position);
+                let skipped =
+                    Interval { start: interval.start.clone(), end: rest.clone().unwrap_or(interval.end.clone()) };
+                self.rules.retry_section().add_interval(&mut when_done, self.table(), &skipped);
+                (Vec::new(), rest)
+            }
+            Err(error) => return Err(error),
+        };
+        match rest {
+            Some(start) => Entry::shorten(&mut when_done, key, &Interval { start, end: interval.end.clone() }),
+            None => when_done.delete(Space::Trees, key.to_vec()),
+        }
+        Ok((prefixes.into_iter().map(Target::whole).collect(), when_done))
+    }
+}
+
+impl Store {
+    /// Begins a pass over a table. Only one pass of a table may be in flight.
+    ///
+    /// # Errors
+    /// If the table is gone, or the disk fails.
+    pub fn begin_purge(&self, rules: PurgeRules) -> Result<PurgePass, StoreError> {
+        self.check_table(rules.table)?;
+        // Raise the horizon first, so that the Merkle trees do not count the data that is about to be purged.
+        self.trees().raise_purge_horizon(rules.table, rules.purge_before_s)?;
+        self.queue_sweep_if_needed(rules)?;
+        let (next_key, end_key) = (Vec::new(), Vec::new());
+        let mut pass = PurgePass { rules, stage: Stage::Done, next_key, end_key, group: None, freed_bytes: 0 };
+        pass.enter_idle_inbox(self, Stage::IdleInbox);
+        Ok(pass)
+    }
+
+    /// Queues the whole table if it has data that the index does not know: the writes of an older release, or the values of
+    /// a column that was dropped since the last sweep.
+    fn queue_sweep_if_needed(&self, PurgeRules { table, may_be_downgraded, .. }: PurgeRules) -> Result<(), StoreError> {
+        let dropped = self.tables.read().dropped_columns(table.id).len() as u64;
+        let (key, state) =
+            (Section::LastSweep.key(table, &[]), [&[u8::from(may_be_downgraded)][..], &dropped.to_be_bytes()]);
+        if self.engine.get(Space::Trees, &key)?.is_some_and(|swept| swept == state.concat()) {
+            return Ok(());
+        }
+        // Commits in flight may still write the dropped columns.
+        self.wait_for_commits();
+        let mut batch = Batch::new();
+        batch.put(Space::Trees, key, state.concat());
+        Section::Inbox(!self.inboxes.uses_second(table)).add_interval(&mut batch, table, &Interval::ALL);
+        Ok(self.engine.write(batch, Durability::NoSync)?)
+    }
+
+    /// Does the next step of a pass, which takes a few milliseconds. `purge_before_s` is the horizon that is allowed now. If it
+    /// is lower than the pass's horizon, as when the table's ranges have begun to move, the pass ends.
+    ///
+    /// # Errors
+    /// If the table is gone, or the disk fails. The pass has then ended, and the next pass does the rest.
+    pub fn purge_some(&self, pass: &mut PurgePass, purge_before_s: i64) -> Result<PurgeProgress, StoreError> {
+        let mut progress = PurgeProgress::default();
+        let is_allowed = purge_before_s >= pass.rules.purge_before_s;
+        let mut stepped = self.check_table(pass.table()).map_err(StoreError::from);
+        if is_allowed {
+            stepped = stepped.and_then(|()| pass.step(self, &mut progress));
+        }
+        if !is_allowed || stepped.is_err() {
+            pass.stage = Stage::Done;
+            pass.group.take().into_iter().for_each(|(mut group, _)| group.abandon(self));
+        }
+        self.stats.purged(&progress);
+        stepped.map(|()| progress)
+    }
+}
