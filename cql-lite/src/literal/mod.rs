@@ -2,6 +2,7 @@
 
 mod duration;
 mod temporal;
+mod time_zone;
 
 use std::fmt;
 use std::net::IpAddr;

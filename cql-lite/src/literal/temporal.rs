@@ -1,5 +1,6 @@
 //! Parses `timestamp`, `date` and `time` literals.
 
+use super::time_zone;
 use crate::calendar::{self, MILLIS_PER_DAY, NANOS_PER_DAY};
 use crate::value::ValueError;
 
@@ -71,25 +72,30 @@ impl<'a> Scan<'a> {
         Some((i64::from(hours) * 3600 + i64::from(minutes) * 60 + i64::from(seconds)) * 1_000_000_000 + nanos)
     }
 
-    /// Reads a time zone as seconds east of UTC: `Z`, `+hh`, `+hhmm`, `+hh:mm` or a name. Without one it is UTC.
-    fn zone(&mut self) -> Option<i64> {
-        self.rest = self.rest.trim();
-        if self.rest.is_empty() {
-            return Some(0);
+    /// Reads a time zone: an offset, `GMT` or `UTC` with an offset, or a name. Returns the zone's offset at the given
+    /// local time, in seconds east of UTC. Without a zone the offset is 0.
+    fn zone(&mut self, local_ms: i64) -> Option<i64> {
+        let zone = self.rest.trim();
+        let offset = ["GMT", "UTC", "UT"].iter().find_map(|prefix| zone.strip_prefix(prefix)).unwrap_or(zone);
+        if offset.starts_with(['+', '-']) {
+            self.rest = offset;
+            return self.offset();
         }
-        let sign = match self.rest.as_bytes().first() {
-            Some(b'+') => 1,
-            Some(b'-') => -1,
-            _ => {
-                let name = std::mem::take(&mut self.rest);
-                return ZONES.iter().find(|(zone, _)| zone.eq_ignore_ascii_case(name)).map(|(_, h)| h * 3600);
-            }
-        };
-        self.rest = self.rest.get(1..)?;
+        self.rest = "";
+        if zone.is_empty() { Some(0) } else { time_zone::offset_s(zone, local_ms) }
+    }
+
+    /// Reads `+hh`, `+hhmm`, `+hh:mm` or `+hh:mm:ss` as seconds east of UTC.
+    fn offset(&mut self) -> Option<i64> {
+        let sign = if self.accept('-') { -1 } else { self.expect('+').map(|()| 1)? };
         let digits = self.digits(2, 4)?;
         let (hours, mut minutes) = digits.split_at(2);
+        let mut seconds = 0;
         if self.accept(':') && minutes.is_empty() {
             minutes = self.digits(2, 2)?;
+            if self.accept(':') {
+                seconds = self.number(2, 2).filter(|s| *s < 60)?;
+            }
         }
         let hours: i64 = hours.parse().ok().filter(|h| *h <= 18)?;
         let minutes: i64 = match minutes.len() {
@@ -97,27 +103,9 @@ impl<'a> Scan<'a> {
             2 => minutes.parse().ok().filter(|m| *m < 60)?,
             _ => return None,
         };
-        Some(sign * (hours * 3600 + minutes * 60))
+        Some(sign * (hours * 3600 + minutes * 60 + i64::from(seconds)))
     }
 }
-
-/// Names of time zones with their offset in seconds: those that are unambiguous, and the North American ones that Java
-/// knows.
-const ZONES: [(&str, i64); 13] = [
-    ("Z", 0),
-    ("UTC", 0),
-    ("GMT", 0),
-    ("UT", 0),
-    ("EST", -5),
-    ("EDT", -4),
-    ("CST", -6),
-    ("CDT", -5),
-    ("MST", -7),
-    ("MDT", -6),
-    ("PST", -8),
-    ("PDT", -7),
-    ("CET", 1),
-];
 
 fn is_integer(text: &str) -> bool {
     let digits = text.strip_prefix('-').unwrap_or(text);
@@ -141,11 +129,12 @@ fn timestamp(text: &str) -> Option<i64> {
         scan.accept(' ');
         nanos = scan.time_of_day(false)?;
     }
-    let zone = scan.zone()?;
+    let local_ms = days.checked_mul(MILLIS_PER_DAY)?.checked_add(nanos / 1_000_000)?;
+    let offset_s = scan.zone(local_ms)?;
     if !scan.rest.is_empty() {
         return None;
     }
-    days.checked_mul(MILLIS_PER_DAY)?.checked_add(nanos / 1_000_000)?.checked_sub(zone * 1000)
+    local_ms.checked_sub(offset_s * 1000)
 }
 
 /// Parses a `date` in its wire format, where 1970-01-01 is 2^31: `yyyy-mm-dd`, or that number itself.

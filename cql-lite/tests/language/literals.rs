@@ -64,6 +64,39 @@ fn literals_as_values() {
     assert_eq!(value(Kind::String, "2001:DB8::1", "inet").to_literal(), "'2001:db8::1'");
 }
 
+/// The expected values are the answers of Apache Cassandra 5.0.9.
+#[test]
+fn timestamps_with_named_time_zones() {
+    for (text, expected) in [
+        ("2016-01-27 16:10 Europe/Berlin", 1_453_907_400_000),
+        ("2016-07-27T16:10:05.123 Europe/Berlin", 1_469_628_605_123),
+        ("2016-07-27 Asia/Kolkata", 1_469_557_800_000),
+        ("2016-01-27 16:10 America/Argentina/Buenos_Aires", 1_453_921_800_000),
+        ("2016-01-27 16:10 US/Pacific", 1_453_939_800_000),
+        // An abbreviation names a region, whatever the season.
+        ("2016-01-27 16:10 EEST", 1_453_903_800_000),
+        ("2016-07-27 EET", 1_469_566_800_000),
+        ("2016-07-27 EST", 1_469_592_000_000),
+        ("2016-01-27 16:10 AEST", 1_453_871_400_000),
+        ("2016-07-27 Pacific Standard Time", 1_469_602_800_000),
+        ("2016-01-27 16:10 Central European Summer Time", 1_453_907_400_000),
+        ("2016-01-27 16:10 GMT+02:00", 1_453_903_800_000),
+        ("2016-01-27 16:10 +01:00:30", 1_453_907_370_000),
+        // A skipped time, a repeated time, and times before and after the listed changes of the clocks.
+        ("2016-03-27 02:30 Europe/Berlin", 1_459_042_200_000),
+        ("2016-10-30 02:30 Europe/Berlin", 1_477_787_400_000),
+        ("1850-01-01 00:00 Europe/Berlin", -3_786_828_808_000),
+        ("2300-07-01 00:00 Europe/Berlin", 10_429_423_200_000),
+    ] {
+        assert_eq!(value(Kind::String, text, "timestamp"), Value::Timestamp(expected), "{text}");
+    }
+    for text in
+        ["2016-01-27 Mars/Base", "2016-01-27 Etc/Unknown", "2016-01-27 GMT+", "2016-01-27 BST", "999999-01-01 CET"]
+    {
+        assert_eq!(error(Kind::String, text, "timestamp"), format!("Unable to parse a date/time from '{text}'"));
+    }
+}
+
 #[test]
 fn timestamps_in_every_documented_form() {
     let millis = [
