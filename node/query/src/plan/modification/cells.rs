@@ -10,6 +10,7 @@ use starling_storage::merge::merge_column;
 use starling_storage::model::{Cell, CellContent, ColumnData, Deletion, Expiry};
 
 use super::assignment::{Assignment, Change};
+use super::working_list::WorkingList;
 use crate::plan::elements::{Part, path, positions_after, positions_before};
 use crate::plan::errors::invalid;
 use crate::plan::expressions::term::Term;
@@ -69,34 +70,48 @@ impl Writer {
     ) -> Result<Vec<ColumnData>, CqlError> {
         let mut columns: Vec<ColumnData> = Vec::with_capacity(assignments.len());
         let mut cells = 0;
-        for assignment in assignments {
-            let column = info.column(assignment.column);
-            let data = match &assignment.change {
-                Change::Set(term) if !column.cql_type.is_multi_cell() => {
-                    let cell = match term.evaluate(environment)? {
-                        TermValue::Unset => continue,
-                        TermValue::Null => self.tombstone(None),
-                        TermValue::Value(value) => self.live(None, value),
-                    };
-                    Changed { deletion: None, cells: vec![cell] }
+        for of_column in assignments.chunk_by(|a, b| a.column == b.column) {
+            // The list has to be kept up to date until the last operation that looks at it.
+            let last_reader = of_column.iter().enumerate().rfind(|(_, assignment)| assignment.reads_list(info));
+            let mut list = WorkingList::new(last_reader.map_or(&[], |(_, reader)| lists(reader)));
+            for (position, assignment) in of_column.iter().enumerate() {
+                let column = info.column(assignment.column);
+                let Some(changed) = self.change(&column.cql_type, assignment, environment, list.elements())? else {
+                    continue;
+                };
+                let data = ColumnData { column: column.id, deletion: changed.deletion, cells: changed.cells };
+                cells += data.cells.len();
+                check_cells(cells)?;
+                if last_reader.is_some_and(|(last, _)| position < last) {
+                    list.apply(&data);
                 }
-                Change::Clear if !column.cql_type.is_multi_cell() => {
-                    Changed { deletion: None, cells: vec![self.tombstone(None)] }
+                match columns.last_mut() {
+                    Some(last) if last.column == data.column => merge_column(last, data),
+                    _ => columns.push(data),
                 }
-                _ => match self.collection(&column.cql_type, assignment, environment, lists)? {
-                    Some(changed) => changed,
-                    None => continue,
-                },
-            };
-            let data = ColumnData { column: column.id, deletion: data.deletion, cells: data.cells };
-            cells += data.cells.len();
-            check_cells(cells)?;
-            match columns.last_mut() {
-                Some(last) if last.column == data.column => merge_column(last, data),
-                _ => columns.push(data),
             }
         }
         Ok(columns)
+    }
+
+    /// The cells of one assignment; `None` if nothing is written. `list`: the column's elements, if it is a list.
+    fn change(
+        &self,
+        cql_type: &CqlType,
+        assignment: &Assignment,
+        environment: &Environment<'_>,
+        list: &[Part],
+    ) -> Result<Option<Changed>, CqlError> {
+        let cell = match &assignment.change {
+            Change::Set(term) if !cql_type.is_multi_cell() => match term.evaluate(environment)? {
+                TermValue::Unset => return Ok(None),
+                TermValue::Null => self.tombstone(None),
+                TermValue::Value(value) => self.live(None, value),
+            },
+            Change::Clear if !cql_type.is_multi_cell() => self.tombstone(None),
+            _ => return self.collection(cql_type, assignment, environment, list),
+        };
+        Ok(Some(Changed { deletion: None, cells: vec![cell] }))
     }
 
     /// The changes of a collection column; `None` if nothing is written.
@@ -105,7 +120,7 @@ impl Writer {
         cql_type: &CqlType,
         assignment: &Assignment,
         environment: &Environment<'_>,
-        lists: ListsOfRow<'_>,
+        list: &[Part],
     ) -> Result<Option<Changed>, CqlError> {
         let value = |term: &Term| term.evaluate(environment);
         let (deletion, mut cells) = match &assignment.change {
@@ -124,23 +139,24 @@ impl Writer {
                 TermValue::Null | TermValue::Unset => return Ok(None),
             },
             Change::Remove(term) => match value(term)? {
-                TermValue::Value(wire) => (None, self.removed(cql_type, &wire, lists(assignment))?),
+                TermValue::Value(wire) => (None, self.removed(cql_type, &wire, list)?),
                 TermValue::Null | TermValue::Unset => return Ok(None),
             },
             Change::SetElement { key, value: element } => {
-                let path = self.element_path(cql_type, value(key)?, lists(assignment), "set")?;
+                let path = self.element_path(cql_type, value(key)?, list, "set")?;
                 match (path, value(element)?) {
                     (None, _) | (_, TermValue::Unset) => return Ok(None),
                     (path, TermValue::Null) => (None, vec![self.tombstone(path)]),
                     (path, TermValue::Value(value)) => (None, vec![self.live(path, value)]),
                 }
             }
-            Change::DeleteElement(key) => {
-                match self.element_path(cql_type, value(key)?, lists(assignment), "delete")? {
+            Change::DeleteElement(key) => match value(key)? {
+                TermValue::Unset if matches!(cql_type, CqlType::List(_)) => return Ok(None),
+                key => match self.element_path(cql_type, key, list, "delete")? {
                     None => return Ok(None),
                     path => (None, vec![self.tombstone(path)]),
-                }
-            }
+                },
+            },
         };
         if deletion.is_none() && cells.is_empty() {
             return Ok(None);

@@ -8,4 +8,5 @@ pub(crate) mod json_insert;
 pub(crate) mod list_state;
 pub(crate) mod pending;
 pub(crate) mod statement;
+pub(crate) mod working_list;
 pub(crate) mod write;
