@@ -32,6 +32,17 @@ pub(crate) enum AcceptedValues {
     Tuples(Term),
 }
 
+impl AcceptedValues {
+    /// Whether exactly one value is accepted: `=`, or `IN` with a list of one value, which counts as `=`.
+    pub fn is_single(&self) -> bool {
+        match self {
+            AcceptedValues::One(_) => true,
+            AcceptedValues::Any(values) => values.len() == 1,
+            AcceptedValues::List(_) | AcceptedValues::Tuples(_) => false,
+        }
+    }
+}
+
 /// The clustering columns of a tuple, which must be neighbours in their order.
 pub(crate) fn tuple_columns(
     info: &TableInfo,

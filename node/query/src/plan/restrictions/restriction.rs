@@ -99,12 +99,10 @@ impl Restrictions {
         Ok(restrictions)
     }
 
-    /// Whether the partition key is restricted by IN.
+    /// Whether the partition key is restricted by an IN that can have several values.
     pub fn has_partition_in(&self) -> bool {
         match &self.partition {
-            PartitionRestriction::Keys(choices) => {
-                choices.iter().any(|choice| !matches!(choice, AcceptedValues::One(_)))
-            }
+            PartitionRestriction::Keys(choices) => choices.iter().any(|choice| !choice.is_single()),
             _ => false,
         }
     }

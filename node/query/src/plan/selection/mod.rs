@@ -3,6 +3,7 @@
 pub(crate) mod cell_metadata;
 pub(crate) mod clause;
 pub(crate) mod column_mask;
+pub(crate) mod dropped_columns;
 pub(crate) mod element_selector;
 pub(crate) mod grouping;
 pub(crate) mod output;

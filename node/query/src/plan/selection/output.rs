@@ -82,6 +82,16 @@ impl Output {
 
     /// Adds a result row, computed from a row's column values.
     pub fn push(&mut self, operation: &ReadOperation, values: &RowValues) -> Result<(), CqlError> {
+        self.push_with(operation, values, &[])
+    }
+
+    /// Adds a result row. For a group, `values` is its first row, which also determines where the group is sorted.
+    fn push_with(
+        &mut self,
+        operation: &ReadOperation,
+        values: &RowValues,
+        aggregates: &[Option<Bytes>],
+    ) -> Result<(), CqlError> {
         if !operation.plan.sort.is_empty() {
             let info = &operation.plan.info;
             let key = |column: usize| -> Result<Option<Vec<u8>>, CqlError> {
@@ -90,15 +100,6 @@ impl Output {
             let keys: Result<Vec<_>, CqlError> = operation.plan.sort.iter().map(|sort| key(sort.column)).collect();
             self.sort_keys.push(keys?);
         }
-        self.push_with(operation, values, &[])
-    }
-
-    fn push_with(
-        &mut self,
-        operation: &ReadOperation,
-        values: &RowValues,
-        aggregates: &[Option<Bytes>],
-    ) -> Result<(), CqlError> {
         let around = EvaluationContext {
             constants: &operation.constants,
             aggregates,
@@ -228,8 +229,9 @@ impl Output {
     fn sort(&mut self, operation: &ReadOperation, width: usize) {
         let descending: Vec<bool> = operation.plan.sort.iter().map(|sort| sort.descending).collect();
         let rows: Vec<Vec<Option<Bytes>>> = self.cells.chunks(width.max(1)).map(<[_]>::to_vec).collect();
+        debug_assert_eq!(self.sort_keys.len(), rows.len());
         let mut keyed: Vec<_> = std::mem::take(&mut self.sort_keys).into_iter().zip(rows).collect();
-        keyed.sort_by(|a, b| compare_keys(&a.0, &b.0, &descending));
+        keyed.sort_by(|a, b| compare_keys(&a.0, &b.0, &descending, operation.plan.reversed));
         keyed.truncate(operation.limit.map_or(usize::MAX, |limit| limit as usize));
         self.cells = keyed.into_iter().flat_map(|(_, row)| row).collect();
     }
@@ -250,12 +252,16 @@ fn shown<'a>(
     Ok(Cow::Owned(values.with_masked(masked?)))
 }
 
-/// Compares rows that are sorted over several partitions; null comes first.
-fn compare_keys(a: &[Option<Vec<u8>>], b: &[Option<Vec<u8>>], descending: &[bool]) -> Ordering {
+/// Compares rows of several partitions. A partition with only static columns has null keys: it comes first, or last
+/// if the rows are read in reverse.
+fn compare_keys(a: &[Option<Vec<u8>>], b: &[Option<Vec<u8>>], descending: &[bool], reversed: bool) -> Ordering {
     a.iter()
         .zip(b)
         .zip(descending)
-        .map(|((a, b), descending)| if *descending { b.cmp(a) } else { a.cmp(b) })
+        .map(|((a, b), &descending)| {
+            let is_inverted = if a.is_some() && b.is_some() { descending } else { reversed };
+            if is_inverted { b.cmp(a) } else { a.cmp(b) }
+        })
         .find(|order| order.is_ne())
         .unwrap_or(Ordering::Equal)
 }

@@ -109,7 +109,9 @@ impl ReadOperation {
         let limit = limit(plan.limit.as_ref(), environment, "LIMIT")?;
         let per_partition_limit = limit_or_distinct(plan, environment)?;
         let page_size = context.page_size.filter(|&rows| rows > 0 && rows <= i32::MAX as u32);
-        let sorts_pages = !plan.sort.is_empty() && page_size.is_some_and(|page| limit.is_none_or(|limit| limit > page));
+        // Cassandra refuses every paged query that sorts. Plain rows whose LIMIT fits into one page are allowed here.
+        let fits = |page: u32| !plan.aggregates() && limit.is_some_and(|limit| limit <= page);
+        let sorts_pages = !plan.sort.is_empty() && page_size.is_some_and(|page| !fits(page));
         if sorts_pages {
             return Err(invalid(
                 "Cannot page queries with both ORDER BY and a IN restriction on the partition key; you must either \

@@ -9,6 +9,7 @@ use starling_cql_lite::types::CqlType;
 
 use super::clause::SelectClause;
 use super::column_mask::masks;
+use super::dropped_columns::DroppedColumns;
 use super::grouping::{Grouping, grouping};
 use super::row::RowShape;
 use super::selector::Selector;
@@ -54,6 +55,8 @@ pub(crate) struct SelectPlan {
     pub per_partition_limit: Option<Term>,
     /// The columns that selection, filters and sorting need.
     pub shape: RowShape,
+    /// The columns whose cells are ignored.
+    pub dropped_columns: DroppedColumns,
     /// The masks of the columns that are shown, by index of the column.
     pub masks: Vec<(usize, Selector)>,
     /// Names of the masked columns in the WHERE clause.
@@ -132,6 +135,7 @@ pub(crate) fn prepare(
         info: Arc::clone(info),
         layout: ClusteringLayout::new(info),
         shape: RowShape::new(info, &columns),
+        dropped_columns: DroppedColumns::of(&info.table),
         clause,
         restrictions,
         reversed,

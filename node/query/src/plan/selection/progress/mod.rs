@@ -46,6 +46,9 @@ pub struct ReadProgress {
     limit_left: Option<u32>,
     /// The last row that was added to a group.
     last_grouped: Option<LastRow>,
+    /// Whether a replica has returned a row that exists only in dropped columns. Replicas count such rows, so they are
+    /// no longer given the statement's limits.
+    has_hidden_rows: bool,
     state: State,
 }
 
@@ -100,6 +103,7 @@ impl ReadProgress {
             current: None,
             limit_left: operation.limit,
             last_grouped: None,
+            has_hidden_rows: false,
             state: if operation.targets.is_empty() { State::Done } else { State::Reading },
             operation,
         };
@@ -157,7 +161,7 @@ impl ReadProgress {
 
     /// Whether each live row that a replica counts is a row of the result.
     fn is_plain(&self) -> bool {
-        self.operation.filters.is_empty() && !self.operation.plan.aggregates()
+        self.operation.filters.is_empty() && !self.operation.plan.aggregates() && !self.has_hidden_rows
     }
 
     fn row_limit(&self) -> u32 {
@@ -177,7 +181,7 @@ impl ReadProgress {
     /// Maximum number of rows from each partition.
     fn partition_limit(&self) -> Option<u32> {
         let limit = self.operation.per_partition_limit;
-        if self.operation.plan.sort.is_empty() {
+        if self.operation.plan.sort.is_empty() || self.operation.plan.aggregates() {
             return limit;
         }
         // If the rows are sorted afterwards, no partition can contribute more than LIMIT.
@@ -185,7 +189,7 @@ impl ReadProgress {
     }
 
     fn fetch_per_partition(&self) -> u32 {
-        let first_alone = self.operation.plan.distinct && self.operation.filters.is_empty();
+        let first_alone = self.operation.plan.distinct && self.operation.filters.is_empty() && !self.has_hidden_rows;
         self.partition_limit().filter(|_| self.is_plain() || first_alone).unwrap_or(u32::MAX)
     }
 
@@ -194,9 +198,17 @@ impl ReadProgress {
     ///
     /// # Errors
     /// A server error if the result is damaged; `Invalid` if the page would be too large.
-    pub fn feed(&mut self, result: ReadResult, covered_to: Option<Token>) -> Result<(), CqlError> {
+    pub fn feed(&mut self, mut result: ReadResult, covered_to: Option<Token>) -> Result<(), CqlError> {
         if self.state != State::Reading {
             return Ok(());
+        }
+        if self.operation.plan.dropped_columns.remove_from(&mut result.partitions, self.operation.now_s) {
+            let was_limited_per_partition = self.fetch_per_partition() != u32::MAX;
+            self.has_hidden_rows = true;
+            if was_limited_per_partition {
+                // The replica may have left a partition before its first visible row. Repeat the command without the limit.
+                return Ok(());
+            }
         }
         let (rows_before, bytes_before) = (self.output.row_count(), self.output.size_bytes());
         self.take(result, covered_to)?;

@@ -142,7 +142,7 @@ impl ReadProgress {
     /// Whether LIMIT or the page ends after the group that was just completed. `next` is the partition of the next
     /// group's first row.
     fn ends_with_group(&mut self, next: &Partition) -> Result<bool, CqlError> {
-        if let Some(left) = &mut self.limit_left {
+        if let Some(left) = self.limit_left.as_mut().filter(|_| self.operation.plan.sort.is_empty()) {
             *left = left.saturating_sub(1);
             if *left == 0 {
                 self.state = State::Done;
