@@ -159,10 +159,19 @@ impl Parser<'_> {
             self.advance();
             let type_name = self.type_name()?;
             self.expect(TokenKind::RightParen)?;
-            let selector = Box::new(self.nested(Self::simple_selector)?);
+            let selector = Box::new(self.nested(Self::hinted_selector)?);
             return Ok(SelectorKind::TypeHint { type_name, selector });
         }
         Ok(SelectorKind::Tuple(self.in_parens(Self::selector)?))
+    }
+
+    /// Parses the selector after a type hint, which may be a negative number.
+    fn hinted_selector(&mut self) -> Parsed<Selector> {
+        let position = self.position();
+        if self.at(TokenKind::Minus) {
+            return Ok(constant_selector(self.constant()?, position));
+        }
+        self.simple_selector()
     }
 
     fn selector_braces(&mut self) -> Parsed<SelectorKind> {

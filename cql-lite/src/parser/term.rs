@@ -1,7 +1,9 @@
 //! Parses terms, the expressions that stand for values.
 
 use crate::ast::{ArithmeticOperator, FunctionCall, Term, TermKind};
-use crate::lexer::TokenKind;
+use crate::lexer::{Token, TokenKind};
+use crate::literal::LiteralKind;
+use crate::types::CqlType;
 
 use super::cursor::{Parsed, Parser};
 
@@ -103,10 +105,19 @@ impl Parser<'_> {
             self.advance();
             let type_name = self.type_name()?;
             self.expect(TokenKind::RightParen)?;
-            let term = Box::new(self.nested(Self::simple_term)?);
+            let term = Box::new(self.nested(Self::hinted_term)?);
             return Ok(Term { kind: TermKind::TypeHint { type_name, term }, position });
         }
         Ok(Term { kind: TermKind::Tuple(self.tuple()?), position })
+    }
+
+    /// Parses the term after a type hint, which may be a negative number.
+    fn hinted_term(&mut self) -> Parsed<Term> {
+        let position = self.position();
+        if self.at(TokenKind::Minus) {
+            return Ok(Term { kind: TermKind::Constant(self.constant()?), position });
+        }
+        self.simple_term()
     }
 
     /// The elements of a tuple.
@@ -118,7 +129,7 @@ impl Parser<'_> {
     /// column.
     pub(super) fn type_hint_follows(&self, columns: bool) -> bool {
         let [first, second, third, fourth, fifth] = self.ahead();
-        let closes = |token: crate::lexer::Token| token.kind == TokenKind::RightParen;
+        let closes = |token: Token| token.kind == TokenKind::RightParen;
         if matches!(first.kind, TokenKind::String | TokenKind::DollarString) {
             return closes(second) && self.starts_simple_term(third);
         }
@@ -131,10 +142,26 @@ impl Parser<'_> {
         if second.kind == TokenKind::Dot && self.is_name(third) {
             return closes(fourth) && (!columns || self.starts_simple_term(fifth));
         }
-        closes(second) && (!columns || self.starts_simple_term(third))
+        closes(second) && (!columns || self.starts_simple_term(third) || self.is_hinted_negative(first, third, fourth))
     }
 
-    fn starts_simple_term(&self, token: crate::lexer::Token) -> bool {
+    /// Whether `(name) -number` is a type hint for a negative number, and not a subtraction from the column `name`.
+    /// The name must be a type that can hold the number, and no space may follow the sign.
+    fn is_hinted_negative(&self, name: Token, sign: Token, number: Token) -> bool {
+        let kind = match number.kind {
+            TokenKind::Integer => LiteralKind::Integer,
+            TokenKind::Float => LiteralKind::Float,
+            TokenKind::Duration => LiteralKind::Duration,
+            _ if self.is_word(number, "nan") || self.is_word(number, "infinity") => LiteralKind::Float,
+            _ => return false,
+        };
+        sign.kind == TokenKind::Minus
+            && sign.end == number.start
+            && name.kind == TokenKind::Word
+            && CqlType::parse(self.text_of(name)).is_ok_and(|hinted| kind.is_assignable_to(&hinted))
+    }
+
+    fn starts_simple_term(&self, token: Token) -> bool {
         match token.kind {
             TokenKind::Word => {
                 self.is_constant_word(token)

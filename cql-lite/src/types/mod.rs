@@ -172,6 +172,19 @@ impl CqlType {
         }
     }
 
+    /// Whether the type is `duration` or has a duration anywhere inside. Values of such a type have no order.
+    pub fn contains_duration(&self) -> bool {
+        use CqlType as T;
+        match self.unfrozen() {
+            T::Duration => true,
+            T::List(element) | T::Set(element) | T::Vector(element, _) => element.contains_duration(),
+            T::Map(key, value) => key.contains_duration() || value.contains_duration(),
+            T::Tuple(types) => types.iter().any(T::contains_duration),
+            T::Udt { fields, .. } => fields.iter().any(|(_, ty)| ty.contains_duration()),
+            _ => false,
+        }
+    }
+
     /// Length of every value in the order-preserving encoding (see [`crate::ordered`]), in bytes; `None` if it varies.
     pub fn fixed_length(&self) -> Option<usize> {
         use CqlType as T;

@@ -4,7 +4,7 @@ use std::fmt::Write;
 
 use num_bigint::BigInt;
 
-use super::{Value, ValueError};
+use super::{Value, ValueError, float_text};
 use crate::calendar;
 
 impl Value {
@@ -43,12 +43,8 @@ fn write(value: &Value, out: &mut String, bytes_max: usize) -> Result<(), ValueE
         Value::Null | Value::Unset => out.push_str("null"),
         Value::Float(value) if !value.is_finite() => out.push_str("null"),
         Value::Double(value) if !value.is_finite() => out.push_str("null"),
-        Value::Float(value) => {
-            let _ = write!(out, "{value:?}");
-        }
-        Value::Double(value) => {
-            let _ = write!(out, "{value:?}");
-        }
+        Value::Float(value) => out.push_str(&float_text(*value)),
+        Value::Double(value) => out.push_str(&float_text(*value)),
         Value::Boolean(value) => {
             let _ = write!(out, "{value}");
         }

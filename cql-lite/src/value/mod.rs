@@ -4,6 +4,7 @@ mod decimal;
 mod decode;
 mod duration;
 mod encode;
+mod float;
 mod format;
 mod json;
 mod moment;
@@ -19,6 +20,7 @@ use crate::literal::LiteralKind;
 
 pub use decimal::Decimal;
 pub use duration::Duration;
+pub use float::float_text;
 pub use moment::FloorError;
 
 /// Why text or bytes are not a value of a type.

@@ -6,6 +6,8 @@ use num_bigint::{BigInt, Sign};
 use starling_cql_lite::protocol::error::CqlError;
 use starling_cql_lite::types::CqlType;
 
+use super::decimal;
+use super::float_sum::FloatSum;
 use super::number::{Number, is_numeric};
 use crate::plan::errors::invalid;
 use crate::plan::restrictions::locate::order_bytes;
@@ -66,7 +68,7 @@ pub(crate) struct Accumulator {
 enum Sum {
     Integer(i128),
     Big(BigInt),
-    Float(f64),
+    Float(FloatSum),
     Decimal(BigDecimal),
 }
 
@@ -75,7 +77,7 @@ impl Accumulator {
     pub fn new(kind: AggregateKind, cql_type: &CqlType) -> Accumulator {
         let sum = match cql_type {
             CqlType::Varint => Sum::Big(BigInt::from(0)),
-            CqlType::Float | CqlType::Double => Sum::Float(0.0),
+            CqlType::Float | CqlType::Double => Sum::Float(FloatSum::default()),
             CqlType::Decimal => Sum::Decimal(BigDecimal::from(0)),
             _ => Sum::Integer(0),
         };
@@ -105,8 +107,8 @@ impl Accumulator {
                 match (&mut self.sum, number) {
                     (Sum::Integer(sum), Number::Integer(value)) => *sum = sum.wrapping_add(i128::from(value)),
                     (Sum::Big(sum), number) => *sum += number.big()?,
-                    (Sum::Float(sum), number) => *sum += number.float(),
-                    (Sum::Decimal(sum), number) => *sum += number.decimal()?,
+                    (Sum::Float(sum), number) => sum.add(number.float()),
+                    (Sum::Decimal(sum), number) => *sum = decimal::add(sum, &number.decimal()?),
                     (Sum::Integer(sum), number) => *sum = sum.wrapping_add(number.float() as i128),
                 }
             }
@@ -124,7 +126,8 @@ impl Accumulator {
                 let number = match self.sum {
                     Sum::Integer(sum) => Number::Big(BigInt::from(sum / i128::from(divisor))),
                     Sum::Big(sum) => Number::Big(sum / divisor),
-                    Sum::Float(sum) => Number::Float(sum / divisor as f64),
+                    Sum::Float(sum) if self.kind == AggregateKind::Avg => Number::Float(sum.mean(divisor)),
+                    Sum::Float(sum) => Number::Float(sum.total()),
                     Sum::Decimal(sum) => Number::Decimal(mean(sum, divisor)),
                 };
                 number.encode(&self.cql_type).map(Some)

@@ -9,13 +9,11 @@ use starling_cql_lite::protocol::error::CqlError;
 use starling_cql_lite::types::CqlType;
 use starling_cql_lite::value::Duration;
 
+use super::decimal;
 use super::function::ms_of;
 use super::number::{Number, integer_bytes, is_numeric};
 use super::timeuuid;
 use crate::plan::errors::invalid;
-
-/// Precision to which a decimal quotient is rounded, in digits.
-const QUOTIENT_DIGITS: u64 = 34;
 
 /// Type of the result; `None` if the operator does not support these types.
 pub(crate) fn result_type(operator: ArithmeticOperator, left: &CqlType, right: &CqlType) -> Option<CqlType> {
@@ -59,12 +57,12 @@ pub(crate) fn unknown(operator: ArithmeticOperator, left: &str, right: &str) -> 
     invalid(format!("the '{}' operation is not supported between {left} and {right}", operator.as_str()))
 }
 
-/// Zero of a numeric type.
-pub(crate) fn zero(cql_type: &CqlType) -> Result<Bytes, CqlError> {
-    Number::Integer(0).encode(cql_type)
+/// The number -1 in a numeric type. Negation multiplies by it; subtracting from zero would lose the sign of `-(0.0)`.
+pub(crate) fn minus_one(cql_type: &CqlType) -> Result<Bytes, CqlError> {
+    Number::Integer(-1).encode(cql_type)
 }
 
-/// Evaluates an operation on values in wire format. Null if an operand is empty.
+/// Evaluates an operation on values in wire format. Null if an operand other than a string is empty.
 ///
 /// # Errors
 /// `FunctionFailure` if the result cannot be computed, as after a division by zero.
@@ -74,7 +72,8 @@ pub(crate) fn evaluate(
     right: (&[u8], &CqlType),
     result: &CqlType,
 ) -> Result<Option<Bytes>, CqlError> {
-    if left.0.is_empty() || right.0.is_empty() {
+    let joins_strings = matches!(result, CqlType::Ascii | CqlType::Text);
+    if !joins_strings && (left.0.is_empty() || right.0.is_empty()) {
         return Ok(None);
     }
     let computed = match result {
@@ -173,12 +172,12 @@ fn big(operator: ArithmeticOperator, a: BigInt, b: BigInt) -> Option<BigInt> {
 
 fn decimal(operator: ArithmeticOperator, a: &Number, b: &Number) -> Result<Option<Number>, CqlError> {
     let (a, b) = (a.decimal()?, b.decimal()?);
-    Ok(Some(Number::Decimal(match operator {
-        ArithmeticOperator::Add => a + b,
-        ArithmeticOperator::Subtract => a - b,
-        ArithmeticOperator::Multiply => a * b,
-        ArithmeticOperator::Divide if !b.is_zero() => (a / b).with_prec(QUOTIENT_DIGITS).normalized(),
-        ArithmeticOperator::Modulo if !b.is_zero() => a % b,
-        ArithmeticOperator::Divide | ArithmeticOperator::Modulo => return Ok(None),
-    })))
+    let result = match operator {
+        ArithmeticOperator::Add => Some(decimal::add(&a, &b)),
+        ArithmeticOperator::Subtract => Some(decimal::subtract(&a, &b)),
+        ArithmeticOperator::Multiply => Some(decimal::multiply(&a, &b)),
+        ArithmeticOperator::Divide => decimal::divide(&a, &b),
+        ArithmeticOperator::Modulo => decimal::remainder(&a, &b),
+    };
+    Ok(result.map(Number::Decimal))
 }

@@ -3,10 +3,10 @@
 use bytes::Bytes;
 use starling_cql_lite::protocol::error::CqlError;
 use starling_cql_lite::types::CqlType;
-use starling_cql_lite::value::Value;
+use starling_cql_lite::value::{Value, float_text};
 
 use super::function::ms_of;
-use super::number::{Number, check_printable, is_numeric};
+use super::number::{Number, check_printable, decimal_of_text, is_numeric};
 use super::timeuuid;
 use crate::plan::errors::invalid;
 
@@ -108,6 +108,10 @@ pub(crate) fn evaluate(from: &CqlType, to: &CqlType, wire: &Bytes) -> Result<Opt
             let date = date.ok_or_else(|| invalid("timestamp out of the range of dates"))?;
             Bytes::copy_from_slice(&date.to_be_bytes())
         }
+        // Widening the float to a double first would add digits: 1.1 would become 1.100000023841858.
+        CqlType::Decimal if *from == CqlType::Float => {
+            Number::Decimal(decimal_of_text(&text(from, wire)?)?).encode(to)?
+        }
         _ => match Number::decode(from, wire)? {
             Some(number) => number.encode(to)?,
             None => return Ok(None),
@@ -120,8 +124,8 @@ fn text(from: &CqlType, wire: &[u8]) -> Result<String, CqlError> {
     check_printable(from, wire)?;
     let value = Value::decode(from, Some(wire)).map_err(|error| invalid(error.to_string()))?;
     Ok(match value {
-        Value::Float(value) => java_float(value.into(), format!("{value:?}"), &format!("{value:e}")),
-        Value::Double(value) => java_float(value, format!("{value:?}"), &format!("{value:e}")),
+        Value::Float(value) => float_text(value),
+        Value::Double(value) => float_text(value),
         Value::Timestamp(_) => {
             let text = value.to_display();
             format!("{}Z", text.strip_suffix("000+0000").unwrap_or(&text).replace(' ', "T"))
@@ -131,19 +135,4 @@ fn text(from: &CqlType, wire: &[u8]) -> Result<String, CqlError> {
         Value::Decimal(value) => value.to_string(),
         other => other.to_literal().trim_matches('\'').to_owned(),
     })
-}
-
-/// Formats a float like Java's `Double.toString`: very large and small numbers get an exponent.
-fn java_float(value: f64, plain: String, scientific: &str) -> String {
-    if value.is_infinite() {
-        return if value > 0.0 { "Infinity" } else { "-Infinity" }.to_owned();
-    }
-    let is_short = value == 0.0 || (1e-3..1e7).contains(&value.abs());
-    match scientific.split_once('e') {
-        Some((mantissa, exponent)) if !is_short => {
-            let point = if mantissa.contains('.') { "" } else { ".0" };
-            format!("{mantissa}{point}E{exponent}")
-        }
-        _ => plain,
-    }
 }

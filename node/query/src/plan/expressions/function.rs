@@ -11,6 +11,7 @@ use super::cast;
 use super::collection_function::CollectionFunction;
 use super::composite::BUILT_BYTES_MAX;
 use super::floor;
+use super::json_document;
 use super::json_value;
 use super::mask::Mask;
 use super::term::assignable;
@@ -66,6 +67,16 @@ pub(crate) fn current_timestamp() -> Function {
     Function { name, arguments: Vec::new(), returns: CqlType::Timestamp, kind: Kind::CurrentTimestamp }
 }
 
+/// A function that returns its argument if that is a valid value of the type, and fails otherwise.
+pub(crate) fn validation(to: &CqlType) -> Function {
+    Function {
+        name: format!("blob_as_{to}"),
+        arguments: vec![CqlType::Blob],
+        returns: to.clone(),
+        kind: Kind::FromBlob,
+    }
+}
+
 /// Finds the function with this name for arguments of these types. `None` stands for a bind marker or null, which can
 /// have any type.
 pub(crate) fn resolve(
@@ -89,9 +100,9 @@ pub(crate) fn resolve(
         "totimestamp" | "to_timestamp" | "dateof" => {
             function(Kind::ToTimestamp, vec![moment(types)], CqlType::Timestamp)
         }
-        "todate" | "to_date" => function(Kind::ToDate, vec![moment(types)], CqlType::Date),
+        "todate" | "to_date" => function(Kind::ToDate, vec![moment_or_number(types)], CqlType::Date),
         "tounixtimestamp" | "to_unix_timestamp" | "unixtimestampof" => {
-            function(Kind::ToUnixTimestamp, vec![moment(types)], CqlType::BigInt)
+            function(Kind::ToUnixTimestamp, vec![moment_or_number(types)], CqlType::BigInt)
         }
         "mintimeuuid" | "min_timeuuid" => function(Kind::MinTimeUuid, vec![CqlType::Timestamp], CqlType::TimeUuid),
         "maxtimeuuid" | "max_timeuuid" => function(Kind::MaxTimeUuid, vec![CqlType::Timestamp], CqlType::TimeUuid),
@@ -159,10 +170,20 @@ pub(crate) fn cast_function(from: &CqlType, to: &CqlType) -> Result<Function, Cq
     Ok(Function { name: "cast".into(), arguments: vec![from.clone()], returns: to.clone(), kind: Kind::Cast })
 }
 
+/// The type of the argument of a time conversion. A string literal is read as a timestamp.
 fn moment(types: &[Option<CqlType>]) -> CqlType {
     match types.first() {
-        Some(Some(cql_type @ (CqlType::Date | CqlType::Timestamp))) => cql_type.clone(),
+        Some(Some(CqlType::Date)) => CqlType::Date,
+        Some(Some(CqlType::Timestamp | CqlType::Text)) => CqlType::Timestamp,
         _ => CqlType::TimeUuid,
+    }
+}
+
+/// As [`moment`], and a bigint or an integer literal is read as a timestamp.
+fn moment_or_number(types: &[Option<CqlType>]) -> CqlType {
+    match types.first() {
+        Some(Some(CqlType::Int | CqlType::BigInt)) => CqlType::Timestamp,
+        _ => moment(types),
     }
 }
 
@@ -241,7 +262,11 @@ impl Function {
             }
             Kind::FromJson => {
                 let Some(Some(document)) = arguments.first() else { return Ok(None) };
-                return json_value::from_json(&self.returns, document, now_us.div_euclid(US_PER_MS));
+                let document = String::from_utf8_lossy(document);
+                // A document beyond the size limit is an invalid request, as in INSERT JSON.
+                json_document::check_length(&document)?;
+                let value = json_value::from_json(&self.returns, &document, now_us.div_euclid(US_PER_MS));
+                return value.map_err(|error| self.failure(&error));
             }
             _ => {}
         }
@@ -250,7 +275,8 @@ impl Function {
         };
         let from = self.arguments.first().unwrap_or(&CqlType::Blob);
         Ok(match self.kind {
-            _ if argument.is_empty() && self.kind != Kind::ToBlob && self.kind != Kind::Cast => None,
+            // An empty number or point in time counts as null. Conversions keep the empty value.
+            _ if argument.is_empty() && !matches!(self.kind, Kind::ToBlob | Kind::FromBlob | Kind::Cast) => None,
             Kind::ToTimestamp => Some(timestamp(ms_of(from, argument)?)),
             Kind::ToDate => Some(date(ms_of(from, argument)?)?),
             Kind::ToUnixTimestamp => Some(timestamp(ms_of(from, argument)?)),
@@ -274,19 +300,36 @@ impl Function {
         })
     }
 
-    /// Null becomes the JSON value `null`.
+    /// The error for a call that fails while it runs.
+    fn failure(&self, reason: &CqlError) -> CqlError {
+        CqlError::FunctionFailure {
+            message: format!("execution of 'system.{}' failed: {reason}", self.name),
+            keyspace: "system".to_owned(),
+            function: self.name.clone(),
+            argument_types: self.arguments.iter().map(ToString::to_string).collect(),
+        }
+    }
+
+    /// Null becomes the JSON value `null`, and so does the empty value of types other than strings and blobs.
     fn to_json(&self, arguments: &[Option<Bytes>]) -> Result<Option<Bytes>, CqlError> {
         let cql_type = self.arguments.first().unwrap_or(&CqlType::Text);
         let wire = arguments.first().and_then(Option::as_deref);
         super::number::check_printable(cql_type, wire.unwrap_or_default())?;
-        let value = Value::decode(cql_type, wire).map_err(|error| invalid(error.to_string()))?;
+        let value = match Value::decode_shown(cql_type, wire).map_err(|error| invalid(error.to_string()))? {
+            Value::Empty => Value::Null,
+            value => value,
+        };
         value.to_json(BUILT_BYTES_MAX).map(|json| Some(json.into())).map_err(|error| invalid(error.to_string()))
     }
 
     fn token(&self, arguments: &[Option<Bytes>]) -> Result<Option<Bytes>, CqlError> {
         let components: Option<Vec<&[u8]>> = arguments.iter().map(Option::as_deref).collect();
         let Some(components) = components else { return Ok(None) };
-        let Token(token) = Token::from_key(&keys::partition_key(&components)?);
+        // No partition has the empty key. Its token is the lowest, so `token(k) > token('')` selects all partitions.
+        let Token(token) = match components[..] {
+            [[]] => Token::MIN,
+            _ => Token::from_key(&keys::partition_key(&components)?),
+        };
         Ok(Some(timestamp(token)))
     }
 }

@@ -1,81 +1,33 @@
 //! Converts JSON to CQL values, by the same rules as Cassandra.
 
 use bytes::Bytes;
-use serde_json::Value as Json;
+use serde_json::value::RawValue;
 use starling_cql_lite::literal::{LiteralKind, literal_to_wire};
 use starling_cql_lite::protocol::error::CqlError;
 use starling_cql_lite::types::CqlType;
 use starling_cql_lite::value::ValueError;
 
 use super::composite::assemble;
+use super::json_document::{Json, excerpt};
 use crate::plan::errors::invalid;
 
 /// Evaluates `from_json` for a document.
-pub(crate) fn from_json(cql_type: &CqlType, document: &[u8], now_ms: i64) -> Result<Option<Bytes>, CqlError> {
-    to_wire(cql_type, &parse(&String::from_utf8_lossy(document))?, now_ms)
-}
-
-/// Maximum size of a document in bytes: parsed, it takes up to 32 times as much memory.
-const DOCUMENT_BYTES_MAX: usize = 2 << 20;
-
-fn parse(text: &str) -> Result<Json, CqlError> {
-    check_length(text)?;
-    let shown = excerpt(text);
-    serde_json::from_str(text).map_err(|error| invalid(format!("Could not decode JSON string '{shown}': {error}")))
-}
-
-/// Refuses documents that are too long.
-pub(crate) fn check_length(text: &str) -> Result<(), CqlError> {
-    if text.len() > DOCUMENT_BYTES_MAX {
-        return Err(invalid(format!(
-            "A JSON document of {} bytes, at most {DOCUMENT_BYTES_MAX} are allowed",
-            text.len()
-        )));
-    }
-    Ok(())
-}
-
-/// The beginning of a text, for error messages.
-pub(crate) fn excerpt(text: &str) -> &str {
-    let end = text.char_indices().nth(200).map_or(text.len(), |(at, _)| at);
-    text.get(..end).unwrap_or(text)
-}
-
-fn kind(json: &Json) -> &'static str {
-    match json {
-        Json::Null => "null",
-        Json::Bool(_) => "Boolean",
-        Json::Number(number) if number.is_i64() => {
-            if number.as_i64().is_some_and(|value| i32::try_from(value).is_ok()) { "Integer" } else { "Long" }
-        }
-        Json::Number(number) if number.is_u64() => "BigInteger",
-        Json::Number(_) => "Double",
-        Json::String(_) => "String",
-        Json::Array(_) => "ArrayList",
-        Json::Object(_) => "LinkedHashMap",
-    }
-}
-
-/// The beginning of a JSON value for error messages, without the quotes of a string.
-fn shown(json: &Json) -> String {
-    match json {
-        Json::String(text) => excerpt(text).to_owned(),
-        other => excerpt(&other.to_string()).to_owned(),
-    }
+pub(crate) fn from_json(cql_type: &CqlType, document: &str, now_ms: i64) -> Result<Option<Bytes>, CqlError> {
+    to_wire(cql_type, &Json::parse(document)?, now_ms)
 }
 
 /// Converts a JSON value to wire format. Collections, tuples and vectors may also be given as a string that contains
 /// their JSON.
-pub(crate) fn to_wire(cql_type: &CqlType, json: &Json, now_ms: i64) -> Result<Option<Bytes>, CqlError> {
-    if json.is_null() {
+pub(crate) fn to_wire(cql_type: &CqlType, json: &Json<'_>, now_ms: i64) -> Result<Option<Bytes>, CqlError> {
+    if matches!(json, Json::Null) {
         return Ok(None);
     }
     let cql_type = cql_type.unfrozen();
-    let expected = |what: &str| invalid(format!("Expected {what}, but got a {}: {}", kind(json), shown(json)));
-    let elements = |element: &CqlType, items: &[Json], what: &str| -> Result<Vec<Option<Bytes>>, CqlError> {
+    let expected = |what: &str| invalid(format!("Expected {what}, but got a {}: {}", json.kind(), json.shown()));
+    let elements = |element: &CqlType, items: &[&RawValue], what: &str| -> Result<Vec<Option<Bytes>>, CqlError> {
         items
             .iter()
-            .map(|item| match to_wire(element, item, now_ms)? {
+            .map(|item| match to_wire(element, &Json::of(item)?, now_ms)? {
                 None => Err(invalid(format!("Invalid null element in {what}"))),
                 value => Ok(value),
             })
@@ -86,9 +38,9 @@ pub(crate) fn to_wire(cql_type: &CqlType, json: &Json, now_ms: i64) -> Result<Op
         CqlType::List(_) | CqlType::Set(_) | CqlType::Map(..) | CqlType::Tuple(_) | CqlType::Vector(..)
     );
     if let (true, Json::String(text)) = (is_composite, json) {
-        return match parse(text)? {
-            again @ Json::String(_) => {
-                Err(invalid(format!("Expected a document of type {cql_type}, but got {}", excerpt(&again.to_string()))))
+        return match Json::parse(text)? {
+            Json::String(_) => {
+                Err(invalid(format!("Expected a document of type {cql_type}, but got {}", excerpt(text))))
             }
             parsed => to_wire(cql_type, &parsed, now_ms),
         };
@@ -104,17 +56,21 @@ pub(crate) fn to_wire(cql_type: &CqlType, json: &Json, now_ms: i64) -> Result<Op
         }
         (CqlType::Tuple(types), Json::Array(items)) => {
             if items.len() > types.len() {
-                return Err(invalid(format!("Tuple contains extra items (expected {}): {}", types.len(), shown(json))));
+                return Err(invalid(format!(
+                    "Tuple contains extra items (expected {}): {}",
+                    types.len(),
+                    json.shown()
+                )));
             }
             let fields: Result<Vec<_>, CqlError> =
-                types.iter().zip(items).map(|(ty, item)| to_wire(ty, item, now_ms)).collect();
+                types.iter().zip(items).map(|(ty, item)| to_wire(ty, &Json::of(item)?, now_ms)).collect();
             assemble(cql_type, fields?).map(Some)
         }
         (CqlType::Map(key, value), Json::Object(entries)) => {
             let mut parts = Vec::with_capacity(2 * entries.len());
             for (name, item) in entries {
                 parts.push(map_key(key, name, now_ms)?);
-                match to_wire(value, item, now_ms)? {
+                match to_wire(value, &Json::of(item)?, now_ms)? {
                     None => return Err(invalid("Invalid null value in map")),
                     value => parts.push(value),
                 }
@@ -145,29 +101,34 @@ fn map_key(key: &CqlType, name: &str, now_ms: i64) -> Result<Option<Bytes>, CqlE
     }
 }
 
-fn scalar(cql_type: &CqlType, json: &Json) -> Result<Bytes, CqlError> {
+fn scalar(cql_type: &CqlType, json: &Json<'_>) -> Result<Bytes, CqlError> {
     use CqlType as T;
     let article = |name: &str| if name.starts_with(['a', 'i']) { "an" } else { "a" };
-    let expected = |what: String| invalid(format!("Expected {what}, but got a {}: {}", kind(json), shown(json)));
+    let expected = |what: String| invalid(format!("Expected {what}, but got a {}: {}", json.kind(), json.shown()));
     let literal = |kind: LiteralKind, text: &str| {
         literal_to_wire(kind, text, cql_type).map_err(|error: ValueError| invalid(error.to_string()))
     };
     let name = cql_type.to_string();
     match (cql_type, json) {
+        // SELECT JSON writes the empty value as "".
+        (_, Json::String(text)) if text.is_empty() && *cql_type != T::Blob && cql_type.validate(&[]).is_ok() => {
+            Ok(Bytes::new())
+        }
         (T::Text, Json::String(text)) | (T::Ascii, Json::String(text)) => literal(LiteralKind::String, text),
         (T::Text, _) => Err(expected("a UTF-8 string".to_owned())),
         (T::Ascii, _) => Err(expected("an ascii string".to_owned())),
         (T::Boolean, Json::Bool(value)) => literal(LiteralKind::Boolean, &value.to_string()),
         (T::Boolean, Json::String(text)) => literal(LiteralKind::Boolean, text),
-        (T::TinyInt | T::SmallInt | T::Int | T::BigInt | T::Varint, Json::Number(number)) if !number.is_f64() => {
-            literal(LiteralKind::Integer, &number.to_string())
-        }
         (T::TinyInt | T::SmallInt | T::Int | T::BigInt | T::Varint, Json::String(text)) => {
             literal(LiteralKind::Integer, text)
         }
-        (T::Float | T::Double | T::Decimal, Json::Number(number)) => literal(LiteralKind::Float, &number.to_string()),
+        (T::TinyInt | T::SmallInt | T::Int | T::BigInt | T::Varint | T::Timestamp, Json::Integer(text)) => {
+            literal(LiteralKind::Integer, text)
+        }
+        (T::Float | T::Double | T::Decimal, Json::Integer(text) | Json::Fraction(text)) => {
+            literal(LiteralKind::Float, text)
+        }
         (T::Float | T::Double | T::Decimal, Json::String(text)) => literal(LiteralKind::Float, text),
-        (T::Timestamp, Json::Number(number)) if !number.is_f64() => literal(LiteralKind::Integer, &number.to_string()),
         (T::Timestamp | T::Date | T::Time | T::Inet, Json::String(text)) => literal(LiteralKind::String, text),
         (T::Uuid | T::TimeUuid, Json::String(text)) => literal(LiteralKind::Uuid, text),
         (T::Duration, Json::String(text)) => literal(LiteralKind::Duration, text),

@@ -1,10 +1,11 @@
 //! A common representation of CQL's numeric types, for arithmetic and aggregates.
 
-use bigdecimal::{BigDecimal, FromPrimitive, RoundingMode, ToPrimitive};
+use bigdecimal::{BigDecimal, RoundingMode, ToPrimitive};
 use bytes::Bytes;
 use num_bigint::BigInt;
 use starling_cql_lite::protocol::error::CqlError;
 use starling_cql_lite::types::CqlType;
+use starling_cql_lite::value::float_text;
 
 use crate::plan::errors::invalid;
 
@@ -146,16 +147,14 @@ impl Number {
             Number::Integer(value) => Ok(BigDecimal::from(*value)),
             Number::Big(value) => Ok(BigDecimal::from(value.clone())),
             Number::Decimal(value) => Ok(value.clone()),
-            Number::Float(value) => {
-                // A float has the decimal value of its shortest text, as in CQL.
-                let text = format!("{value:?}");
-                text.parse()
-                    .ok()
-                    .or_else(|| BigDecimal::from_f64(*value))
-                    .ok_or_else(|| invalid("NaN and infinity have no decimal value"))
-            }
+            Number::Float(value) => decimal_of_text(&float_text(*value)),
         }
     }
+}
+
+/// The decimal value of a float, which in CQL is the value of its shortest text.
+pub(crate) fn decimal_of_text(text: &str) -> Result<BigDecimal, CqlError> {
+    text.parse().map_err(|_| invalid("NaN and infinity have no decimal value"))
 }
 
 fn fixed<const N: usize>(wire: &[u8]) -> Option<[u8; N]> {

@@ -71,7 +71,8 @@ impl Terms<'_> {
             TermKind::Function(call) => {
                 let (function, arguments) = self.call(call, Some(&receiver.cql_type))?;
                 check_assignable(&function.returns, receiver, &format!("function system.{}", function.name))?;
-                Ok(Term::Call(function, arguments))
+                let returns = function.returns.clone();
+                Ok(validated(Term::Call(function, arguments), &returns, receiver))
             }
             TermKind::TypeHint { type_name, term } => {
                 let hinted = parse_type(type_name)?;
@@ -79,7 +80,8 @@ impl Terms<'_> {
                     let Receiver { name, cql_type } = receiver;
                     return Err(invalid(format!("Cannot assign value ({hinted}){term} to {name} of type {cql_type}")));
                 }
-                self.prepare(term, &Receiver::new(receiver.name.clone(), hinted))
+                let term = self.prepare(term, &Receiver::new(receiver.name.clone(), hinted.clone()))?;
+                Ok(validated(term, &hinted, receiver))
             }
             TermKind::Cast { term, type_name } => {
                 let to = parse_type(type_name)?;
@@ -89,16 +91,16 @@ impl Terms<'_> {
                 })?;
                 let cast = function::cast_function(&from, &to)?;
                 let argument = self.prepare(term, &Receiver::new(receiver.name.clone(), from))?;
-                Ok(Term::Call(cast, vec![argument]))
+                Ok(validated(Term::Call(cast, vec![argument]), &to, receiver))
             }
             TermKind::Arithmetic { operator, left, right } => self.arithmetic(*operator, left, right, receiver),
             TermKind::Negate(inner) => {
-                let zero = Term::Value(arithmetic::zero(&receiver.cql_type)?);
+                let minus_one = Term::Value(arithmetic::minus_one(&receiver.cql_type)?);
                 let inner = self.prepare(inner, receiver)?;
                 let side = receiver.cql_type.clone();
                 Ok(Term::Arithmetic(Box::new(ArithmeticOperation {
-                    operator: ArithmeticOperator::Subtract,
-                    left: (zero, side.clone()),
+                    operator: ArithmeticOperator::Multiply,
+                    left: (minus_one, side.clone()),
                     right: (inner, side.clone()),
                     result: side,
                 })))
@@ -127,7 +129,15 @@ impl Terms<'_> {
         for argument in &call.arguments {
             types.push(self.natural_type(argument)?);
         }
-        let function = function::resolve(&call.name, &types, wanted, self.info)?;
+        let mut function = function::resolve(&call.name, &types, wanted, self.info)?;
+        if wanted.is_some_and(|wanted| !assignable(&function.returns, wanted)) {
+            // Literals can have other types than their natural ones: `abs(-5)` may be a bigint or a double.
+            for (cql_type, argument) in types.iter_mut().zip(&call.arguments) {
+                cql_type.take_if(|_| matches!(argument.kind, TermKind::Constant(_)));
+            }
+            let retyped = function::resolve(&call.name, &types, wanted, self.info).ok();
+            function = retyped.filter(|retyped| retyped.returns != function.returns).unwrap_or(function);
+        }
         let mut arguments = Vec::with_capacity(types.len());
         for (position, (argument, cql_type)) in call.arguments.iter().zip(&function.arguments).enumerate() {
             if let TermKind::Constant(constant) = &argument.kind {
@@ -185,7 +195,8 @@ impl Terms<'_> {
             .ok_or_else(|| arithmetic::unknown(operator, &left.to_string(), &right.to_string()))?;
         check_assignable(&result, receiver, &format!("operation {}", operator.as_str()))?;
         let (left, right) = (left_side, right_side);
-        Ok(Term::Arithmetic(Box::new(ArithmeticOperation { operator, left, right, result })))
+        let operation = ArithmeticOperation { operator, left, right, result: result.clone() };
+        Ok(validated(Term::Arithmetic(Box::new(operation)), &result, receiver))
     }
 }
 
@@ -288,14 +299,29 @@ pub(crate) fn parse_type(name: &ast::TypeName) -> Result<CqlType, CqlError> {
     CqlType::parse(&name.to_string()).map_err(|error| invalid(error.to_string()))
 }
 
-/// Whether a value of type `from` can be used where type `to` is expected.
+/// Whether a value of type `from` can be used where type `to` is expected. Its bytes are used unchanged.
 pub(crate) fn assignable(from: &CqlType, to: &CqlType) -> bool {
-    let (from, to) = (from.unfrozen(), to.unfrozen());
-    from.is_same_unfrozen(to)
-        || matches!(
-            (from, to),
-            (CqlType::Ascii, CqlType::Text) | (CqlType::TimeUuid, CqlType::Uuid) | (_, CqlType::Blob)
-        ) && !matches!(from, CqlType::List(_) | CqlType::Set(_) | CqlType::Map(_, _))
+    use CqlType as T;
+    match (from.unfrozen(), to.unfrozen()) {
+        (T::Ascii, T::Text)
+        | (T::TimeUuid, T::Uuid)
+        | (T::Timestamp, T::BigInt)
+        | (T::BigInt, T::Timestamp | T::Time)
+        | (T::Int, T::Date)
+        | (T::Int | T::BigInt | T::Timestamp, T::Varint) => true,
+        (from, T::Blob) => !from.is_collection(),
+        (from, to) => from.is_same_unfrozen(to),
+    }
+}
+
+/// Adds a check to a number that is used as a time or date, because not every number is a valid one.
+fn validated(term: Term, from: &CqlType, receiver: &Receiver) -> Term {
+    match (from, &receiver.cql_type) {
+        (CqlType::BigInt, to @ CqlType::Time) | (CqlType::Int, to @ CqlType::Date) => {
+            Term::Call(function::validation(to), vec![term])
+        }
+        _ => term,
+    }
 }
 
 fn check_assignable(from: &CqlType, receiver: &Receiver, what: &str) -> Result<(), CqlError> {

@@ -1,12 +1,12 @@
 //! `INSERT ... JSON`: the document's values are bound to internal markers that follow the statement's own.
 
-use serde_json::{Map, Value as Json};
 use starling_cql_lite::ast::{self, JsonDefault};
 use starling_cql_lite::protocol::error::CqlError;
 use starling_cql_lite::types::CqlType;
 
 use crate::plan::errors::invalid;
-use crate::plan::expressions::json_value::{check_length, excerpt, to_wire};
+use crate::plan::expressions::json_document::{Json, Members, check_length, excerpt};
+use crate::plan::expressions::json_value::to_wire;
 use crate::plan::expressions::term::{Term, Terms};
 use crate::plan::names::TableInfo;
 use crate::plan::values::{BoundValue, Environment, TermValue};
@@ -50,11 +50,10 @@ impl JsonInsert {
         };
         let text = String::from_utf8_lossy(&document);
         check_length(&text)?;
-        let parsed: Map<String, Json> = serde_json::from_str(&text).map_err(|error| {
+        let parsed: Members<'_> = serde_json::from_str(&text).map_err(|error| {
             invalid(format!("Could not decode JSON string as a map: {error}. (String was: {})", excerpt(&text)))
         })?;
-        let mut named: Vec<(String, Json)> =
-            parsed.into_iter().map(|(name, value)| (column_name(&name), value)).collect();
+        let mut named: Vec<_> = parsed.into_iter().map(|(name, value)| (column_name(&name), value)).collect();
         let mut values = Vec::with_capacity(self.columns.len());
         for (name, cql_type) in &self.columns {
             let at = named.iter().position(|(given, _)| given == name);
@@ -62,7 +61,8 @@ impl JsonInsert {
                 None if self.default == JsonDefault::Unset => BoundValue::Unset,
                 None => BoundValue::Null,
                 Some(json) => {
-                    let wire = to_wire(cql_type, &json, environment.now_us.div_euclid(1_000))
+                    let wire = Json::of(json)
+                        .and_then(|json| to_wire(cql_type, &json, environment.now_us.div_euclid(1_000)))
                         .map_err(|error| invalid(format!("Error decoding JSON value for {name}: {error}")))?;
                     wire.map_or(BoundValue::Null, BoundValue::Value)
                 }
@@ -88,5 +88,5 @@ fn column_name(name: &str) -> String {
 pub(crate) fn json_name(name: &str) -> String {
     let quoted =
         if name.bytes().any(|byte| byte.is_ascii_uppercase()) { format!("\"{name}\"") } else { name.to_owned() };
-    Json::String(quoted).to_string()
+    serde_json::Value::String(quoted).to_string()
 }

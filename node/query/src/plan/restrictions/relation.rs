@@ -56,9 +56,9 @@ pub(crate) struct Restriction {
 }
 
 impl Restriction {
-    /// Whether the condition is `=`.
+    /// Whether the condition is `=`, or `IN` with one value.
     pub fn is_equality(&self) -> bool {
-        matches!(self.demand, Condition::AcceptedValues(AcceptedValues::One(_)))
+        matches!(&self.demand, Condition::AcceptedValues(values) if values.is_single())
     }
 
     /// Whether the condition is about the elements of a collection.
@@ -223,6 +223,10 @@ fn check_operator(info: &TableInfo, index: usize, operator: Operator, relation: 
         _ if matches!(column.cql_type, CqlType::Duration) => {
             Err(invalid("Slice restrictions are not supported on duration columns"))
         }
+        _ if column.cql_type.contains_duration() => Err(invalid(format!(
+            "Slice restrictions are not supported on types containing durations ({name} is a {})",
+            column.cql_type
+        ))),
         _ => Ok(()),
     }
 }

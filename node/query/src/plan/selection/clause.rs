@@ -7,7 +7,7 @@ use starling_cql_lite::types::CqlType;
 use super::cell_metadata::{CellMetadata, MetadataKind};
 use super::element_selector::{CollectionSelection, element_types};
 use super::selector::{Aggregate, ArithmeticSelector, Selector};
-use super::selector_type::{element_type_list, literal_elements, natural_type, takes_type};
+use super::selector_type::{counts_rows, element_type_list, literal_elements, natural_type, takes_type};
 use crate::plan::errors::{invalid, unsupported};
 use crate::plan::expressions::aggregate::AggregateKind;
 use crate::plan::expressions::arithmetic;
@@ -134,10 +134,7 @@ impl SelectClause {
                 Ok(Typed { selector: Selector::Column(index), cql_type, name: column.name.clone() })
             }
             SelectorKind::Term(term) => self.term(terms, term, wanted),
-            SelectorKind::CountAll => {
-                let slot = self.aggregate(AggregateKind::Count, None, CqlType::Int, in_aggregate)?;
-                Ok(Typed { selector: slot, cql_type: CqlType::BigInt, name: "count".to_owned() })
-            }
+            SelectorKind::CountAll => self.count_rows(in_aggregate),
             SelectorKind::WriteTime(inner) => self.metadata(terms, inner, MetadataKind::WriteTime),
             SelectorKind::MaxWriteTime(inner) => self.metadata(terms, inner, MetadataKind::MaxWriteTime),
             SelectorKind::Ttl(inner) => self.metadata(terms, inner, MetadataKind::Ttl),
@@ -148,7 +145,7 @@ impl SelectClause {
             SelectorKind::TypeHint { type_name, selector } => {
                 let hinted = parse_type(type_name)?;
                 let inner = self.selector(terms, selector, Some(&hinted), in_aggregate)?;
-                hint(inner, hinted)
+                hint(inner, type_name, hinted)
             }
             SelectorKind::Function { name, arguments } => self.call(terms, name, arguments, wanted, in_aggregate),
             SelectorKind::Arithmetic { operator, left, right } => {
@@ -162,7 +159,7 @@ impl SelectClause {
                 if elements.len() == 1 && !wanted.is_some_and(|ty| matches!(ty.unfrozen(), CqlType::Tuple(_))) =>
             {
                 match elements.first() {
-                    Some(only) => self.selector(terms, only, wanted, in_aggregate),
+                    Some(only) => self.selector(terms, only, wanted, in_aggregate).map(parenthesized),
                     None => Err(unsupported("Selecting an empty tuple")),
                 }
             }
@@ -283,10 +280,10 @@ impl SelectClause {
 
     fn negate(&mut self, inner: Typed) -> Result<Typed, CqlError> {
         let cql_type = inner.cql_type;
-        let zero = self.constant(Term::Value(arithmetic::zero(&cql_type)?));
+        let minus_one = self.constant(Term::Value(arithmetic::minus_one(&cql_type)?));
         let operation = ArithmeticSelector {
-            operator: ArithmeticOperator::Subtract,
-            left: (zero, cql_type.clone()),
+            operator: ArithmeticOperator::Multiply,
+            left: (minus_one, cql_type.clone()),
             right: (inner.selector, cql_type.clone()),
             result: cql_type.clone(),
         };
@@ -305,7 +302,7 @@ impl SelectClause {
                 let name = if quoted { format!("'{}'", constant.text) } else { constant.text.clone() };
                 (Some(constant_type(constant)), name)
             }
-            TermKind::Null => (None, "null".to_owned()),
+            TermKind::Null => (None, "NULL".to_owned()),
             _ => (None, "?".to_owned()),
         };
         let cql_type = wanted.cloned().or(natural).ok_or_else(|| {
@@ -329,6 +326,11 @@ impl SelectClause {
         Ok(Selector::Aggregate(self.aggregates.len() - 1))
     }
 
+    fn count_rows(&mut self, in_aggregate: bool) -> Result<Typed, CqlError> {
+        let selector = self.aggregate(AggregateKind::Count, None, CqlType::Int, in_aggregate)?;
+        Ok(Typed { selector, cql_type: CqlType::BigInt, name: "count".to_owned() })
+    }
+
     fn call(
         &mut self,
         terms: &mut Terms<'_>,
@@ -339,6 +341,9 @@ impl SelectClause {
     ) -> Result<Typed, CqlError> {
         let plain = name.name.name.to_ascii_lowercase();
         let is_native = name.keyspace.as_ref().is_none_or(|keyspace| keyspace.name == "system");
+        if counts_rows(name, arguments) {
+            return self.count_rows(in_aggregate);
+        }
         if let Some(kind) = AggregateKind::named(&plain).filter(|_| is_native) {
             let [argument] = arguments else {
                 return Err(invalid(format!(
@@ -421,7 +426,14 @@ fn shown(selector: &ast::Selector) -> String {
     }
 }
 
+fn parenthesized(inner: Typed) -> Typed {
+    Typed { name: format!("({})", inner.name), ..inner }
+}
+
 fn cast(inner: Typed, to: CqlType) -> Result<Typed, CqlError> {
+    if inner.cql_type == to {
+        return Ok(inner);
+    }
     let function = function::cast_function(&inner.cql_type, &to)?;
     Ok(Typed {
         name: format!("cast({} as {to})", inner.name),
@@ -430,9 +442,9 @@ fn cast(inner: Typed, to: CqlType) -> Result<Typed, CqlError> {
     })
 }
 
-fn hint(inner: Typed, hinted: CqlType) -> Result<Typed, CqlError> {
-    if !inner.cql_type.is_same_unfrozen(&hinted) {
+fn hint(inner: Typed, written: &ast::TypeName, hinted: CqlType) -> Result<Typed, CqlError> {
+    if !assignable(&inner.cql_type, &hinted) {
         return Err(invalid(format!("Cannot assign value of type {} to {hinted}", inner.cql_type)));
     }
-    Ok(Typed { name: format!("({hinted}){}", inner.name), cql_type: hinted, ..inner })
+    Ok(Typed { name: format!("({written}){}", inner.name), cql_type: hinted, ..inner })
 }

@@ -97,7 +97,8 @@ impl Selector {
                 let mut document = String::from("{");
                 for (position, (name, cql_type, selector)) in members.iter().enumerate() {
                     let wire = selector.evaluate(row, around)?;
-                    let value = Value::decode(cql_type, wire.as_deref()).map_err(|error| invalid(error.to_string()))?;
+                    let value =
+                        Value::decode_shown(cql_type, wire.as_deref()).map_err(|error| invalid(error.to_string()))?;
                     document.push_str(if position == 0 { "" } else { ", " });
                     document.push_str(name);
                     document.push_str(": ");

@@ -29,8 +29,10 @@ pub(crate) fn natural_type(terms: &mut Terms<'_>, selector: &ast::Selector) -> R
             Some(cql_type.clone())
         }
         SelectorKind::Term(term) => terms.natural_type(term)?,
-        SelectorKind::CountAll | SelectorKind::WriteTime(_) | SelectorKind::MaxWriteTime(_) => Some(CqlType::BigInt),
-        SelectorKind::Ttl(_) => Some(CqlType::Int),
+        SelectorKind::CountAll | SelectorKind::MaxWriteTime(_) => Some(CqlType::BigInt),
+        SelectorKind::Function { name, arguments } if counts_rows(name, arguments) => Some(CqlType::BigInt),
+        SelectorKind::WriteTime(inner) => Some(per_cell(natural_type(terms, inner)?, CqlType::BigInt)),
+        SelectorKind::Ttl(inner) => Some(per_cell(natural_type(terms, inner)?, CqlType::Int)),
         SelectorKind::Cast { type_name, .. } | SelectorKind::TypeHint { type_name, .. } => Some(parse_type(type_name)?),
         SelectorKind::Function { name, arguments } => {
             let plain = name.name.name.to_ascii_lowercase();
@@ -61,6 +63,24 @@ pub(crate) fn natural_type(terms: &mut Terms<'_>, selector: &ast::Selector) -> R
         }
         SelectorKind::Field { .. } | SelectorKind::UserType(_) => None,
     })
+}
+
+/// Whether a call means `count(*)`: `count_rows()`, or `count` of a constant.
+pub(crate) fn counts_rows(name: &ast::QualifiedName, arguments: &[ast::Selector]) -> bool {
+    let is_native = name.keyspace.as_ref().is_none_or(|keyspace| keyspace.name == "system");
+    is_native
+        && match (name.name.name.as_str(), arguments) {
+            ("count_rows" | "countRows", []) => true,
+            ("count", [only]) => {
+                matches!(&only.kind, SelectorKind::Term(ast::Term { kind: TermKind::Constant(_), .. }))
+            }
+            _ => false,
+        }
+}
+
+/// Type of `writetime` or `ttl`: a list if each element of the argument is a cell of its own.
+fn per_cell(argument: Option<CqlType>, of_cell: CqlType) -> CqlType {
+    if argument.is_some_and(|argument| argument.is_multi_cell()) { CqlType::List(Box::new(of_cell)) } else { of_cell }
 }
 
 /// Type of a literal, inferred from its elements.
