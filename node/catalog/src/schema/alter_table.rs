@@ -11,7 +11,7 @@ use super::create_table::{add_column, set_mask};
 use super::error::{config, invalid, not_supported};
 use super::given_property::properties;
 use super::name::COLUMN_NAME_BYTES;
-use super::{ColumnKind, MaskFunctions, Schema, Table};
+use super::{ColumnKind, MaskFunctions, Schema, Table, table_options};
 
 pub(super) fn alter(
     schema: &Schema,
@@ -28,6 +28,7 @@ pub(super) fn alter(
         return Err(invalid(format!("Table '{keyspace}.{name}' doesn't exist")));
     };
     let mut table = Table::clone(before);
+    let mut warnings = Vec::new();
     match &alter.change {
         TableChange::Add { if_not_exists, columns } => add(&mut table, columns, *if_not_exists, masks)?,
         TableChange::Drop { timestamp: Some(_), .. } => return Err(not_supported("DROP ... USING TIMESTAMP")),
@@ -47,12 +48,12 @@ pub(super) fn alter(
         TableChange::DropCompactStorage => {
             return Err(invalid("Cannot DROP COMPACT STORAGE on table without COMPACT STORAGE"));
         }
-        TableChange::Properties(given) => set_options(&mut table, given)?,
+        TableChange::Properties(given) => warnings = set_options(&mut table, given)?,
     }
     if table == **before {
-        return Ok(SchemaOutcome::nothing(schema));
+        return Ok(SchemaOutcome::nothing(schema).with_warnings(warnings));
     }
-    Ok(SchemaOutcome::table(with_table(schema, table), ChangeType::Updated, keyspace, name))
+    Ok(SchemaOutcome::table(with_table(schema, table), ChangeType::Updated, keyspace, name).with_warnings(warnings))
 }
 
 fn add(
@@ -130,11 +131,12 @@ fn rename(table: &mut Table, names: &[(Identifier, Identifier)], if_exists: bool
     Ok(())
 }
 
-fn set_options(table: &mut Table, given: &[Property]) -> Result<(), CqlError> {
+/// Sets options, and returns the warnings for the client.
+fn set_options(table: &mut Table, given: &[Property]) -> Result<Vec<String>, CqlError> {
     let properties = properties(given)?;
     if properties.contains_key("id") {
         return Err(config("Cannot alter table id."));
     }
     table.options = table.options.with_properties(&properties)?;
-    Ok(())
+    Ok(table_options::warnings(&properties, &table.options))
 }

@@ -129,6 +129,9 @@ pub fn apply_with_masks(
     context: &ChangeContext<'_>,
     masks: &dyn MaskFunctions,
 ) -> Result<SchemaOutcome, CqlError> {
+    if let Some((kind, name, if_exists)) = absent_object(statement) {
+        return answer_absent(schema, current_keyspace, kind, name, if_exists);
+    }
     match statement {
         Statement::CreateKeyspace(create) => keyspace_change::create(schema, create, context),
         Statement::AlterKeyspace(alter) => keyspace_change::alter(schema, alter, context),
@@ -140,18 +143,21 @@ pub fn apply_with_masks(
             drop_table(schema, keyspace, &drop.name.name.name, drop.if_exists)
         }
         Statement::Truncate(name) => truncate(schema, target_keyspace(current_keyspace, name)?, &name.name.name),
-        other => match absent_object(other) {
-            Some((kind, name, if_exists)) => drop_absent(schema, current_keyspace, kind, name, if_exists),
-            None => Err(not_supported(other.name())),
-        },
+        other => Err(not_supported(other.name())),
     }
 }
 
-/// For DROP of a kind of object that cannot exist yet: the kind, the name, and whether there is IF EXISTS.
+/// Whether a statement drops or alters a kind of object that cannot exist yet. Such a statement never changes the schema.
+pub(crate) fn names_absent_object(statement: &Statement) -> bool {
+    absent_object(statement).is_some()
+}
+
+/// For DROP or ALTER of a kind of object that cannot exist yet: the kind, the name, and whether there is IF EXISTS.
 fn absent_object(statement: &Statement) -> Option<(&'static str, &QualifiedName, bool)> {
     Some(match statement {
         Statement::DropType(drop) => ("Type", &drop.name, drop.if_exists),
         Statement::DropIndex(drop) => ("Index", &drop.name, drop.if_exists),
+        Statement::AlterView(alter) => ("Materialized view", &alter.name, alter.if_exists),
         Statement::DropView(drop) => ("Materialized view", &drop.name, drop.if_exists),
         Statement::DropFunction(drop) => ("Function", &drop.name, drop.if_exists),
         Statement::DropAggregate(drop) => ("Aggregate", &drop.name, drop.if_exists),
@@ -161,7 +167,7 @@ fn absent_object(statement: &Statement) -> Option<(&'static str, &QualifiedName,
     })
 }
 
-fn drop_absent(
+fn answer_absent(
     schema: &Schema,
     current_keyspace: Option<&str>,
     kind: &str,

@@ -12,7 +12,7 @@ use super::column_type::{check_key_type, check_supported, resolve_type};
 use super::error::{config, invalid, not_supported, table_exists};
 use super::given_property::properties;
 use super::name::{COLUMN_NAME_BYTES, TABLE_NAME_LENGTH, is_valid_name};
-use super::{Column, ColumnKind, MaskFunctions, Schema, Table, TableOptions, mask};
+use super::{Column, ColumnKind, MaskFunctions, Schema, Table, TableOptions, mask, table_options};
 
 pub(super) fn create(
     schema: &Schema,
@@ -55,9 +55,10 @@ pub(super) fn create(
         .next_table_id
         .checked_add(1)
         .ok_or_else(|| invalid("Cannot create any more tables: all table numbers have been used"))?;
+    let warnings = table_options::warnings(&properties(&create.properties)?, &table.options);
     let mut next = with_table(schema, table);
     next.next_table_id = next_table_id;
-    Ok(SchemaOutcome::table(next, ChangeType::Created, keyspace, name))
+    Ok(SchemaOutcome::table(next, ChangeType::Created, keyspace, name).with_warnings(warnings))
 }
 
 /// Builds the table that a statement defines, without a numeric id, and with the nil UUID unless the statement has one.

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use starling_cql_lite::ast::{AlterKeyspace, CreateKeyspace, DropKeyspace, Property};
 use starling_cql_lite::protocol::error::CqlError;
+use starling_ring::placement::ReplicationStrategy;
 
 use super::change::{ChangeContext, ChangeType, SchemaOutcome, with_keyspace};
 use super::error::{config, invalid, keyspace_exists, not_modifiable, syntax};
@@ -14,6 +15,13 @@ use super::property::Properties;
 use super::replication::parse_replication;
 use super::{Keyspace, Schema};
 use crate::system::is_system_keyspace;
+
+/// System keyspaces whose replication users set in Cassandra, each with where its data is kept here.
+const REPLICATED_IN_CASSANDRA: [(&str, &str); 3] = [
+    ("system_auth", "every node has all roles and permissions"),
+    ("system_distributed", "it holds no replicated data"),
+    ("system_traces", "each node keeps the traces of the requests that it coordinated"),
+];
 
 /// CREATE KEYSPACE.
 pub(super) fn create(
@@ -45,7 +53,7 @@ pub(super) fn create(
     let keyspace = Keyspace {
         name: name.to_owned(),
         replication,
-        durable_writes: durable_writes(&properties)?.unwrap_or(true),
+        durable_writes: durable_writes(&properties, &mut warnings)?.unwrap_or(true),
         is_virtual: false,
         tables: BTreeMap::new(),
     };
@@ -61,6 +69,11 @@ pub(super) fn alter(
     context: &ChangeContext<'_>,
 ) -> Result<SchemaOutcome, CqlError> {
     let name = alter.name.name.as_str();
+    if let Some((_, reason)) = REPLICATED_IN_CASSANDRA.iter().find(|(system, _)| *system == name) {
+        check_properties(name, &alter.properties, context)?;
+        let warning = format!("ALTER KEYSPACE {name} is not needed and has no effect: {reason}");
+        return Ok(SchemaOutcome::nothing(schema).with_warnings(vec![warning]));
+    }
     if is_system_keyspace(name) {
         return Err(not_modifiable(name));
     }
@@ -74,19 +87,42 @@ pub(super) fn alter(
         let options = given.as_map("replication")?;
         let before = Some(&keyspace.replication);
         replication = parse_replication(name, options, before, context.datacenters, &mut warnings)?;
-        if replication.replication_factor() > keyspace.replication.replication_factor() {
+        if adds_replicas(&keyspace.replication, &replication) {
             warnings.push(
-                "When increasing replication factor you need to run a full (-full) repair to distribute the data."
+                "The existing data is streamed to the new replicas automatically, and reads use the old replicas until \
+                 then. `starling admin transfers` shows the progress."
                     .to_owned(),
             );
         }
     }
-    let durable_writes = durable_writes(&properties)?.unwrap_or(keyspace.durable_writes);
+    let durable_writes = durable_writes(&properties, &mut warnings)?.unwrap_or(keyspace.durable_writes);
     let next = with_keyspace(schema, name, |changed| {
         changed.replication = replication;
         changed.durable_writes = durable_writes;
     });
     Ok(SchemaOutcome::keyspace(next, ChangeType::Updated, name).with_warnings(warnings))
+}
+
+/// Whether the replication factor rises, in total or in a datacentre.
+fn adds_replicas(before: &ReplicationStrategy, after: &ReplicationStrategy) -> bool {
+    use ReplicationStrategy::NetworkTopology;
+    match (before, after) {
+        (NetworkTopology { datacenters: before }, NetworkTopology { datacenters: after }) => {
+            after.iter().any(|(name, factor)| before.get(name).is_none_or(|old| factor > old))
+        }
+        _ => after.replication_factor() > before.replication_factor(),
+    }
+}
+
+/// Validates the properties of a statement that will have no effect.
+fn check_properties(keyspace: &str, given: &[Property], context: &ChangeContext<'_>) -> Result<(), CqlError> {
+    let properties = keyspace_properties(given)?;
+    let mut unused_warnings = Vec::new();
+    if let Some(replication) = properties.get("replication") {
+        let options = replication.as_map("replication")?;
+        parse_replication(keyspace, options, None, context.datacenters, &mut unused_warnings)?;
+    }
+    durable_writes(&properties, &mut unused_warnings).map(|_| ())
 }
 
 /// DROP KEYSPACE, with all its tables.
@@ -126,6 +162,13 @@ fn keyspace_properties(given: &[Property]) -> Result<Properties, CqlError> {
     Ok(properties)
 }
 
-fn durable_writes(properties: &Properties) -> Result<Option<bool>, CqlError> {
-    properties.get("durable_writes").map(|value| value.as_bool("durable_writes")).transpose()
+fn durable_writes(properties: &Properties, warnings: &mut Vec<String>) -> Result<Option<bool>, CqlError> {
+    let given = properties.get("durable_writes").map(|value| value.as_bool("durable_writes")).transpose()?;
+    if given == Some(false) {
+        warnings.push(
+            "The keyspace option durable_writes is stored but has no effect: all writes go to the commit log"
+                .to_owned(),
+        );
+    }
+    Ok(given)
 }

@@ -33,7 +33,7 @@ pub enum ClientTimestamps {
 /// Name of the option for [`ClientTimestamps`]. Cassandra does not have it, so it is shown only if it is set.
 pub const CLIENT_TIMESTAMPS: &str = "client_timestamps";
 
-/// Cassandra's options that are stored as text, in order of name. Only `read_repair` and `speculative_retry` have an effect.
+/// Cassandra's options that are stored as text, in order of name. Most have no effect: see [`WITHOUT_EFFECT`].
 pub const TEXT_OPTIONS: [&str; 16] = [
     "additional_write_policy",
     "allow_auto_snapshot",
@@ -52,6 +52,37 @@ pub const TEXT_OPTIONS: [&str; 16] = [
     "read_repair",
     "speculative_retry",
 ];
+
+/// Options that are stored and shown but have no effect, each with what happens instead.
+const WITHOUT_EFFECT: &[(&str, &str)] = &[
+    ("additional_write_policy", "writes always go to all replicas"),
+    ("bloom_filter_fp_chance", SHARED_STORAGE),
+    ("caching", "all tables share the node's caches"),
+    ("cdc", "changes are not captured"),
+    ("compaction", SHARED_STORAGE),
+    ("compression", SHARED_STORAGE),
+    ("crc_check_chance", SHARED_STORAGE),
+    ("incremental_backups", "backups are made from snapshots"),
+    ("max_index_interval", SHARED_STORAGE),
+    ("memtable", SHARED_STORAGE),
+    ("memtable_flush_period_in_ms", SHARED_STORAGE),
+    ("min_index_interval", SHARED_STORAGE),
+];
+const SHARED_STORAGE: &str = "all tables share the node's storage settings";
+
+/// A warning for each option without effect that a statement sets. Default values get no warning, so that the output of
+/// DESCRIBE runs without any. `options`: the table's options after the statement.
+pub(super) fn warnings(given: &Properties, options: &TableOptions) -> Vec<String> {
+    let ignored =
+        WITHOUT_EFFECT.iter().filter(|(name, _)| given.contains_key(*name) && options.texts.contains_key(*name));
+    let mut warnings: Vec<String> = ignored
+        .map(|(name, instead)| format!("The table option {name} is stored but has no effect: {instead}"))
+        .collect();
+    if given.get("extensions").is_some_and(|value| *value != default_value("extensions")) {
+        warnings.push("The table option extensions is not stored and has no effect".to_owned());
+    }
+    warnings
+}
 
 impl Default for TableOptions {
     fn default() -> Self {

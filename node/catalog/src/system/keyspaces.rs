@@ -18,8 +18,8 @@ use crate::schema::{Keyspace, Schema, Table};
 /// `gc_grace_seconds` that clients see for system tables, as in Cassandra: seven days. These tables have no tombstones.
 const GC_GRACE_S: u32 = 7 * 24 * 60 * 60;
 
-/// Whether this is the name of a system keyspace, even of one that does not exist here. Users cannot create, alter or
-/// drop it.
+/// Whether this is the name of a system keyspace, even of one that does not exist here. Users cannot create, change
+/// or drop it.
 pub fn is_system_keyspace(name: &str) -> bool {
     SYSTEM_KEYSPACES.contains(&name) || VIRTUAL_ONLY_KEYSPACES.contains(&name)
 }

@@ -87,6 +87,25 @@ fn replication_and_its_warnings() {
     session.run("ALTER KEYSPACE c WITH replication = {'class': 'NetworkTopologyStrategy', 'replication_factor': 1}");
     assert_eq!(shown(&session, "c"), "{'class': 'NetworkTopologyStrategy', 'dc1': '3', 'dc2': '1'}");
     let outcome = session.run("ALTER KEYSPACE ks WITH replication = {'class': 'SimpleStrategy', 'replication_factor': 2} AND durable_writes = false");
-    assert!(outcome.warnings[0].contains("full (-full) repair"));
+    assert!(outcome.warnings[0].contains("streamed to the new replicas automatically"));
     assert!(!session.schema.keyspace("ks").unwrap().durable_writes);
+}
+
+#[test]
+fn replication_of_system_keyspaces_is_accepted_and_changes_nothing() {
+    let mut session = Session::new();
+    let before = session.schema.clone();
+    let replication = "replication = {'class': 'NetworkTopologyStrategy', 'dc1': 3}";
+    for keyspace in ["system_auth", "system_traces", "system_distributed"] {
+        let outcome = session.run(&format!("ALTER KEYSPACE {keyspace} WITH {replication}"));
+        assert!(outcome.warnings[0].contains("no effect") && outcome.change().is_none());
+        assert_eq!(session.schema, before);
+        let mistyped = format!("ALTER KEYSPACE {keyspace} WITH {}", replication.replace("dc1", "dc9"));
+        assert_refused(&mut session, &mistyped, CONFIG, "dc9");
+        assert_refused(&mut session, &format!("DROP KEYSPACE {keyspace}"), UNAUTHORIZED, "not user-modifiable");
+    }
+    for keyspace in ["system", "system_schema", "system_views"] {
+        let alter = format!("ALTER KEYSPACE {keyspace} WITH {replication}");
+        assert_refused(&mut session, &alter, UNAUTHORIZED, "not user-modifiable");
+    }
 }

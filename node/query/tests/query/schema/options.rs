@@ -79,3 +79,79 @@ fn options_are_kept_in_one_spelling() {
     );
     assert!(session.table("same").options.texts.is_empty());
 }
+
+#[test]
+fn compaction_options_are_checked_for_each_class() {
+    let mut session = Session::new();
+    session.run("CREATE TABLE t (a int PRIMARY KEY)");
+    for (class, option, valid, invalid) in [
+        ("SizeTiered", "tombstone_threshold", "0.5", &["-1", "x"][..]),
+        ("SizeTiered", "tombstone_compaction_interval", "0", &["-1", "1.5", "5s"]),
+        ("SizeTiered", "provide_overlapping_tombstones", "row", &["x"]),
+        ("SizeTiered", "min_sstable_size", "5", &["-1", "5MiB"]),
+        ("SizeTiered", "bucket_low", "0.1", &["2", "x"]),
+        ("SizeTiered", "max_threshold", "4", &["3", "+4", "3000000000"]),
+        ("Leveled", "bucket_high", "2", &["0.5"]),
+        ("Leveled", "sstable_size_in_mb", "160", &["0", "1.5", "5MB", "2000000000"]),
+        ("Leveled", "fanout_size", "20", &["0", "1000"]),
+        ("TimeWindow", "compaction_window_size", "1", &["-3", "0", "1.5"]),
+        ("TimeWindow", "compaction_window_unit", "HOURS", &["days"]),
+        ("TimeWindow", "timestamp_resolution", "SECONDS", &["DAYS", "seconds"]),
+        ("TimeWindow", "expired_sstable_check_frequency_seconds", "0", &["-1"]),
+        ("TimeWindow", "unsafe_aggressive_sstable_expiration", "false", &["x"]),
+        ("Unified", "expired_sstable_check_frequency_seconds", "1", &["0"]),
+        ("Unified", "scaling_parameters", "T4, L10,N,-3", &["T1", "t4", ""]),
+        ("Unified", "min_sstable_size", "100MiB", &["5", "900MiB"]),
+        ("Unified", "target_sstable_size", "1GB", &["1KiB", "100", "1e30B"]),
+        ("Unified", "flush_size_override", "2MiB", &["1KiB"]),
+        ("Unified", "base_shard_count", "2", &["0"]),
+        ("Unified", "sstable_growth", "50%", &["2", "x"]),
+        ("Unified", "max_sstables_to_compact", "-1", &["x"]),
+        ("Unified", "overlap_inclusion_method", "single", &["x"]),
+    ] {
+        let alter = |value| {
+            format!("ALTER TABLE t WITH compaction = {{'class': '{class}CompactionStrategy', '{option}': '{value}'}}")
+        };
+        for value in invalid {
+            assert_refused(&mut session, &alter(*value), CONFIG, "");
+        }
+        session.run(&alter(valid));
+    }
+}
+
+#[test]
+fn options_without_effect_are_accepted_with_a_warning() {
+    let mut session = Session::new();
+    for (number, option) in [
+        "cdc = true",
+        "additional_write_policy = 'NEVER'",
+        "bloom_filter_fp_chance = 0.1",
+        "caching = {'keys': 'NONE'}",
+        "compaction = {'class': 'LeveledCompactionStrategy'}",
+        "compression = {'enabled': false}",
+        "crc_check_chance = 0.5",
+        "extensions = {'a': 0x01}",
+        "incremental_backups = false",
+        "max_index_interval = 256",
+        "memtable = 'trie'",
+        "memtable_flush_period_in_ms = 10",
+        "min_index_interval = 64",
+    ]
+    .into_iter()
+    .enumerate()
+    {
+        let name = option.split(' ').next().unwrap();
+        for start in [format!("CREATE TABLE t{number} (a int PRIMARY KEY)"), format!("ALTER TABLE t{number}")] {
+            let warnings = session.run(&format!("{start} WITH {option}")).warnings;
+            assert!(
+                matches!(&warnings[..], [only] if only.contains(name) && only.contains("no effect")),
+                "{warnings:?}"
+            );
+        }
+    }
+    assert!(session.run("ALTER TABLE t0 WITH read_repair = 'NONE' AND gc_grace_seconds = 5").warnings.is_empty());
+    assert!(session.run("ALTER TABLE t0 WITH cdc = false").warnings.is_empty());
+    let described = session.describe("DESCRIBE TABLE t0").unwrap()[0][3].replace("t0", "copy");
+    assert!(session.run(&described).warnings.is_empty());
+    assert!(session.run("ALTER KEYSPACE ks WITH durable_writes = false").warnings[0].contains("no effect"));
+}
