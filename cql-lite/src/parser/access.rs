@@ -21,7 +21,7 @@ impl Parser<'_> {
         Ok(AlterRole { name: self.role_name()?, if_exists, options: self.role_options()? })
     }
 
-    /// Parses what follows DROP ROLE or DROP USER.
+    /// Parses what follows DROP ROLE.
     pub(super) fn drop_role(&mut self) -> Parsed<DropRole> {
         let if_exists = self.accept_if_exists()?;
         Ok(DropRole { name: self.role_name()?, if_exists })
@@ -79,7 +79,7 @@ impl Parser<'_> {
     /// Parses what follows CREATE USER.
     pub(super) fn create_user(&mut self) -> Parsed<CreateUser> {
         let if_not_exists = self.accept_if_not_exists()?;
-        let name = self.role_name()?;
+        let name = self.case_sensitive_role_name()?;
         let password = self.user_password()?;
         let superuser = self.superuser().unwrap_or(false);
         Ok(CreateUser { name, if_not_exists, password, superuser })
@@ -88,9 +88,15 @@ impl Parser<'_> {
     /// Parses what follows ALTER USER.
     pub(super) fn alter_user(&mut self) -> Parsed<AlterUser> {
         let if_exists = self.accept_if_exists()?;
-        let name = self.role_name()?;
+        let name = self.case_sensitive_role_name()?;
         let password = self.user_password()?;
         Ok(AlterUser { name, if_exists, password, superuser: self.superuser() })
+    }
+
+    /// Parses what follows DROP USER.
+    pub(super) fn drop_user(&mut self) -> Parsed<DropRole> {
+        let if_exists = self.accept_if_exists()?;
+        Ok(DropRole { name: self.case_sensitive_role_name()?, if_exists })
     }
 
     fn superuser(&mut self) -> Option<bool> {
@@ -116,15 +122,15 @@ impl Parser<'_> {
     /// Parses what follows ADD IDENTITY.
     pub(super) fn add_identity(&mut self) -> Parsed<AddIdentity> {
         let if_not_exists = self.accept_if_not_exists()?;
-        let identity = self.role_name()?.name;
+        let identity = self.case_sensitive_role_name()?.name;
         self.expect_word("to")?;
         self.expect_word("role")?;
-        Ok(AddIdentity { identity, if_not_exists, role: self.role_name()? })
+        Ok(AddIdentity { identity, if_not_exists, role: self.case_sensitive_role_name()? })
     }
 
     /// Parses what follows DROP IDENTITY.
     pub(super) fn drop_identity(&mut self) -> Parsed<DropIdentity> {
         let if_exists = self.accept_if_exists()?;
-        Ok(DropIdentity { identity: self.role_name()?.name, if_exists })
+        Ok(DropIdentity { identity: self.case_sensitive_role_name()?.name, if_exists })
     }
 }

@@ -70,6 +70,16 @@ impl Parser<'_> {
         }
     }
 
+    /// The name in a statement about a user or an identity. Unlike other names, it keeps its case without quotes too.
+    pub(super) fn case_sensitive_role_name(&mut self) -> Parsed<Identifier> {
+        let token = self.token();
+        let mut name = self.role_name()?;
+        if token.kind == TokenKind::Word && self.text_of(token) != name.name {
+            name = Identifier { name: self.text_of(token).to_owned(), quoted: true, position: token.position };
+        }
+        Ok(name)
+    }
+
     /// Whether the next tokens are a function's name and `(`.
     pub(super) fn at_function(&self) -> bool {
         let [second, third, fourth] = self.ahead();

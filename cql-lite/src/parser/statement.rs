@@ -133,7 +133,7 @@ impl Parser<'_> {
         } else if self.accept_word("role") {
             Ok(Statement::DropRole(self.drop_role()?))
         } else if self.accept_word("user") {
-            Ok(Statement::DropUser(self.drop_role()?))
+            Ok(Statement::DropUser(self.drop_user()?))
         } else if self.accept_word("identity") {
             Ok(Statement::DropIdentity(self.drop_identity()?))
         } else {

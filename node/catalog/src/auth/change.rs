@@ -130,7 +130,7 @@ pub fn apply(context: &RolesContext<'_>, statement: &Statement) -> Changed {
     let actor = Grants::of(context.roles, context.actor);
     let actor =
         actor.ok_or_else(|| CqlError::Unauthorized(format!("Role {} doesn't exist any more", context.actor)))?;
-    let outcome = match statement {
+    let mut outcome = match statement {
         Statement::CreateRole(create) => {
             context.create(&actor, &create.name.name, create.if_not_exists, &options(statement)?)
         }
@@ -151,6 +151,7 @@ pub fn apply(context: &RolesContext<'_>, statement: &Statement) -> Changed {
     if context.roles.has_superuser() && !outcome.roles.has_superuser() {
         return Err(CqlError::invalid("Nobody could log in as a superuser any more; create another one first"));
     }
+    outcome.warnings.extend(options(statement)?.hashed_password.and_then(password::unusable_hash_warning));
     Ok(outcome)
 }
 

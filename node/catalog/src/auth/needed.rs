@@ -5,6 +5,7 @@ use starling_cql_lite::protocol::error::CqlError;
 
 use super::resource::keyspace_of;
 use super::{Grants, Resource};
+use crate::schema::change::names_absent_object;
 
 /// Checks whether a role may run a statement that changes the schema. `keyspace`: the one set by USE.
 ///
@@ -14,38 +15,72 @@ pub fn check_schema_change(grants: &Grants, statement: &Statement, keyspace: Opt
     if grants.is_superuser {
         return Ok(());
     }
-    let table = |name: &QualifiedName| Ok(Resource::table(keyspace_of(name, keyspace)?, &name.name.name));
-    let tables = |name: &QualifiedName| Ok(Resource::AllTables(keyspace_of(name, keyspace)?.to_owned()));
-    let functions = |name: &QualifiedName| Ok(Resource::AllFunctionsIn(keyspace_of(name, keyspace)?.to_owned()));
-    let (permission, resource): (P, Result<Resource, CqlError>) = match statement {
-        Statement::CreateKeyspace(_) => (P::Create, Ok(Resource::AllKeyspaces)),
-        Statement::AlterKeyspace(alter) => (P::Alter, Ok(Resource::Keyspace(alter.name.name.clone()))),
-        Statement::DropKeyspace(drop) => (P::Drop, Ok(Resource::Keyspace(drop.name.name.clone()))),
-        Statement::CreateTable(create) => (P::Create, tables(&create.name)),
-        Statement::AlterTable(alter) => (P::Alter, table(&alter.name)),
-        Statement::DropTable(drop) => (P::Drop, table(&drop.name)),
-        Statement::Truncate(name) => (P::Modify, table(name)),
-        Statement::CreateType(create) => (P::Create, tables(&create.name)),
-        Statement::AlterType(alter) => (P::Alter, tables(&alter.name)),
-        Statement::DropType(drop) => (P::Drop, tables(&drop.name)),
-        Statement::CreateIndex(create) => (P::Alter, table(&create.table)),
-        Statement::CreateView(create) => (P::Alter, table(&create.table)),
-        Statement::CreateFunction(create) => (P::Create, functions(&create.name)),
-        Statement::CreateAggregate(create) => (P::Create, functions(&create.name)),
-        Statement::CreateTrigger(_) | Statement::DropTrigger(_) => {
-            let message = format!("Only superusers are allowed to perform {} queries", statement.name());
-            return Err(CqlError::Unauthorized(message));
-        }
-        // There are none of these yet, so that the statements only say so.
-        Statement::DropIndex(_)
-        | Statement::AlterView(_)
-        | Statement::DropView(_)
-        | Statement::DropFunction(_)
-        | Statement::DropAggregate(_) => return Ok(()),
-        other => {
-            let message = format!("{} is no change of the schema that {} may make", other.name(), grants.role);
-            return Err(CqlError::Unauthorized(message));
-        }
+    let table = |name: &QualifiedName| keyspace_of(name, keyspace).map(|of| Resource::table(of, &name.name.name));
+    let tables = |name| keyspace_of(name, keyspace).map(|of| Resource::AllTables(of.to_owned()));
+    let functions = |name| keyspace_of(name, keyspace).map(|of| Resource::AllFunctionsIn(of.to_owned()));
+    // Cassandra checks an index, view or function only if it exists, and otherwise answers that it does not. Once such
+    // objects can exist, the statement needs the permission on all of the keyspace's tables or functions.
+    let check_existing = |permission, resource: Resource| {
+        if names_absent_object(statement) { Ok(()) } else { grants.check(permission, &resource) }
     };
-    grants.check(permission, &resource?)
+    let create_function = |name, or_replace: bool| {
+        grants.check(P::Create, &functions(name)?)?;
+        if or_replace { grants.check(P::Alter, &functions(name)?) } else { Ok(()) }
+    };
+    // No catch-all: a new statement does not compile until it has a permission here.
+    match statement {
+        Statement::CreateKeyspace(_) => grants.check(P::Create, &Resource::AllKeyspaces),
+        Statement::AlterKeyspace(alter) => grants.check(P::Alter, &Resource::Keyspace(alter.name.name.clone())),
+        Statement::DropKeyspace(drop) => grants.check(P::Drop, &Resource::Keyspace(drop.name.name.clone())),
+        Statement::CreateTable(create) => grants.check(P::Create, &tables(&create.name)?),
+        Statement::AlterTable(alter) => grants.check(P::Alter, &table(&alter.name)?),
+        Statement::DropTable(drop) => grants.check(P::Drop, &table(&drop.name)?),
+        Statement::Truncate(name) => grants.check(P::Modify, &table(name)?),
+        Statement::CreateType(create) => grants.check(P::Create, &tables(&create.name)?),
+        Statement::AlterType(alter) => grants.check(P::Alter, &tables(&alter.name)?),
+        Statement::DropType(drop) => grants.check(P::Drop, &tables(&drop.name)?),
+        Statement::CreateIndex(create) => grants.check(P::Alter, &table(&create.table)?),
+        Statement::CreateView(create) => grants.check(P::Alter, &table(&create.table)?),
+        Statement::AlterView(alter) => check_existing(P::Alter, tables(&alter.name)?),
+        Statement::DropIndex(drop) | Statement::DropView(drop) => check_existing(P::Alter, tables(&drop.name)?),
+        Statement::CreateFunction(create) => create_function(&create.name, create.or_replace),
+        Statement::CreateAggregate(create) => {
+            create_function(&create.name, create.or_replace)?;
+            // An aggregate runs its state function and its final function.
+            grants.check(P::Execute, &functions(&create.name)?)
+        }
+        Statement::DropFunction(drop) | Statement::DropAggregate(drop) => {
+            check_existing(P::Drop, functions(&drop.name)?)
+        }
+        Statement::CreateTrigger(_) | Statement::DropTrigger(_) => {
+            Err(CqlError::Unauthorized(format!("Only superusers are allowed to perform {} queries", statement.name())))
+        }
+        // These statements are checked where they run: reads and writes by their tables, the others in `auth::change`
+        // and `auth::listing`. USE and DESCRIBE need no permission.
+        Statement::Select(_)
+        | Statement::Insert(_)
+        | Statement::Update(_)
+        | Statement::Delete(_)
+        | Statement::Batch(_)
+        | Statement::Use(_)
+        | Statement::Describe(_)
+        | Statement::CreateRole(_)
+        | Statement::AlterRole(_)
+        | Statement::DropRole(_)
+        | Statement::CreateUser(_)
+        | Statement::AlterUser(_)
+        | Statement::DropUser(_)
+        | Statement::GrantPermissions(_)
+        | Statement::RevokePermissions(_)
+        | Statement::GrantRole(_)
+        | Statement::RevokeRole(_)
+        | Statement::ListPermissions(_)
+        | Statement::ListRoles(_)
+        | Statement::ListUsers
+        | Statement::ListSuperusers
+        | Statement::AddIdentity(_)
+        | Statement::DropIdentity(_) => {
+            Err(CqlError::Unauthorized(format!("{} is not a schema change", statement.name())))
+        }
+    }
 }

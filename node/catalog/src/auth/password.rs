@@ -15,7 +15,11 @@ const PASSES: u32 = 2;
 /// The most work that a hash may want that a user brings, so that checking a password cannot stop a node.
 const MEMORY_KIB_MAX: u32 = 128 * 1_024;
 const PASSES_MAX: u32 = 10;
-const BCRYPT_COST_MAX: u32 = 14;
+/// The highest bcrypt cost that Cassandra accepts.
+const BCRYPT_COST_MAX: u32 = 30;
+/// The highest bcrypt cost that a password is checked against. Each step doubles the time: at 18 a check takes longer
+/// than drivers wait by default, and at 30 it would occupy a password thread for most of a day.
+const BCRYPT_CHECKED_COST_MAX: u32 = 18;
 /// A hash that no password has, which takes as long to check as another.
 pub const OF_NOBODY: &str =
     "$argon2id$v=19$m=19456,t=2,p=1$AAAAAAAAAAAAAAAAAAAAAA$AAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA";
@@ -45,7 +49,7 @@ pub fn verify(password: &str, hash: &str) -> bool {
 
 /// The same with memory that was used before.
 pub fn verify_within(password: &str, hash: &str, memory: &mut HashMemory) -> bool {
-    if password.len() > PASSWORD_BYTES_MAX || check_hash(hash).is_err() {
+    if password.len() > PASSWORD_BYTES_MAX || check_hash(hash).is_err() || unusable_hash_warning(hash).is_some() {
         return false;
     }
     match PasswordHash::new(hash) {
@@ -85,6 +89,17 @@ pub fn check_hash(hash: &str) -> Result<(), CqlError> {
     }
     let parts: bcrypt::HashParts = hash.parse().map_err(|_| unknown())?;
     if parts.get_cost() > BCRYPT_COST_MAX { Err(unknown()) } else { Ok(()) }
+}
+
+/// A warning for a hash that is accepted, as in Cassandra, but would take too long to check at a login.
+pub fn unusable_hash_warning(hash: &str) -> Option<String> {
+    let cost = hash.parse::<bcrypt::HashParts>().ok()?.get_cost();
+    (cost > BCRYPT_CHECKED_COST_MAX).then(|| {
+        format!(
+            "The role cannot log in with this password: a bcrypt hash of cost {cost} takes too long to check (the limit \
+             is {BCRYPT_CHECKED_COST_MAX}). Set a new password"
+        )
+    })
 }
 
 #[cfg(test)]

@@ -7,5 +7,6 @@ mod descriptions;
 mod generated;
 mod keyspaces;
 mod options;
+mod roles;
 mod session;
 mod tables;
