@@ -12,6 +12,7 @@ mod descriptors;
 mod disk_space;
 mod drain;
 mod encryption_at_rest;
+mod file_permissions;
 mod first_superuser;
 mod fresh_start;
 mod identity;
@@ -41,6 +42,7 @@ use starling_settings::Settings;
 /// on standard output.
 pub fn run_node(settings: Settings) -> Result<()> {
     init_logging();
+    starling_settings::environment_warnings().iter().for_each(|warning| tracing::warn!("{warning}"));
     descriptors::raise_limit();
     let runtime = runtime()?;
     let has_name = settings.node_name.is_some();

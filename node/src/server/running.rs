@@ -61,6 +61,7 @@ pub struct Running {
 pub async fn start_node(settings: Settings) -> Result<Running> {
     settings.validate()?;
     settings.open_doors().iter().for_each(|door| tracing::warn!("{door}"));
+    super::file_permissions::restrict(&settings);
     let (store, stored) = open(&settings).await?;
     tokio::time::sleep(stored.pause_before_start(clock::wall_us(), settings.max_clock_skew.ms * 1_000)).await;
     let identity = identity_of(&settings, &stored, seeds::look_up(&settings).await);
@@ -96,11 +97,11 @@ pub async fn start_node(settings: Settings) -> Result<Running> {
     let inbox: Arc<dyn Inbox> = node.clone();
     links.start(Arc::downgrade(&inbox));
     let native = NativeServer::new(node.clone(), world.clone(), &settings)?;
-    let admin_address = SocketAddr::new(settings.admin_address(), settings.admin_port);
+    let admin_address = settings.socket_address(settings.admin_address(), settings.admin_port);
     let source = Arc::new(metrics::Source::new(node.clone(), world.clone(), native.clone()));
-    let access = admin::Access::new(native.clone(), settings.admin_open_probes);
+    let access = admin::Access::new(native.clone(), &settings);
     admin::serve(admin_address, source, access).await?;
-    let cql = SocketAddr::new(settings.rpc_address, settings.native_transport_port);
+    let cql = settings.socket_address(settings.rpc_address, settings.native_transport_port);
     let ready_line = format!("ready host_id={} cql={cql} internode={internode} admin={admin_address}", node.host_id());
     let background = background_work(&node, &world, &settings)?;
     let (tasks, superuser) = (Vec::new(), settings.authenticator().needs_login().then(|| settings.clone()));

@@ -116,7 +116,7 @@ impl World {
             committers: parking_lot::RwLock::new(Some(committers)),
             commitlog_sync: settings.commitlog_sync,
             timers: (0..shards).map(|_| watch::Sender::new(NEVER_MS)).collect(),
-            passwords: Passwords::start()?,
+            passwords: Passwords::start(settings.memory_limit)?,
             audit,
             readers,
             disk_readers,
