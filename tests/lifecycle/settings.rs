@@ -66,6 +66,57 @@ fn mistakes_end_the_start_and_are_named() {
 }
 
 #[test]
+fn variables_of_kubernetes_and_of_other_programs_do_not_stop_a_node() {
+    let cluster = Cluster::new("other-variables");
+    let file = cluster.folder().join("starling.yaml");
+    fs::write(&file, "admin_port: 9181\n").unwrap();
+    let mut node = cluster.prepare(&["--config", file.to_str().unwrap()]);
+    // For the last three services, NAME_PORT is also the name of a setting.
+    for service in ["", "_NODES", "_0", "_ADMIN", "_STORAGE", "_NATIVE_TRANSPORT"] {
+        for (name, value) in [
+            ("SERVICE_HOST", "192.0.2.1"),
+            ("SERVICE_PORT", "9042"),
+            ("SERVICE_PORT_CQL_TLS", "9042"),
+            ("PORT", "tcp://192.0.2.1:9042"),
+            ("PORT_7000_UDP", "udp://192.0.2.1:7000"),
+            ("PORT_9042_TCP_PROTO", "tcp"),
+            ("PORT_9042_TCP_PORT", "9042"),
+            ("PORT_9042_TCP_ADDR", "192.0.2.1"),
+        ] {
+            node.set_environment(&format!("STARLING{service}_{name}"), value);
+        }
+    }
+    node.set_environment("STARLING_HOME", "/opt/starling");
+    node.set_environment("STARLING_READ_REQUEST_TIMEOUT_IN_MS", "5000");
+    node.start();
+    let address = node.address;
+    assert!(node.ready_line().ends_with(&format!("cql={address}:9042 internode={address}:7000 admin={address}:9181")));
+    let log = fs::read_to_string(&node.stderr_path).unwrap();
+    let warnings: Vec<&str> = log.lines().filter(|line| line.contains("WARN") && line.contains("STARLING_")).collect();
+    assert_eq!(warnings.len(), 2, "{log}");
+    assert!(
+        log.contains("STARLING_HOME is not") && log.contains("did you mean STARLING_READ_REQUEST_TIMEOUT "),
+        "{log}"
+    );
+}
+
+#[test]
+fn a_misspelt_variable_stops_a_node_and_names_the_setting() {
+    let cluster = Cluster::new("misspelt-variables");
+    for (name, value, advice) in [
+        ("STARLING_AUTHENTICATER", "PasswordAuthenticator", "STARLING_AUTHENTICATOR"),
+        ("STARLING_SEED", "192.0.2.1", "STARLING_SEEDS"),
+        ("STARLING_CLIENT_ENCRYPTION_OPTIONS_ENABLED", "true", "STARLING_CLIENT_ENCRYPTION_OPTIONS='{enabled: "),
+        ("STARLING_ADMIN_PORT", "many", "STARLING_ADMIN_PORT"),
+    ] {
+        let mut node = cluster.prepare(&[]);
+        node.set_environment(name, value);
+        let log = node.refused();
+        assert!(log.contains(name) && log.contains(advice), "{log}");
+    }
+}
+
+#[test]
 fn a_quarter_of_the_descriptors_is_for_data_files() {
     let cluster = Cluster::new("descriptors");
     let mut node = cluster.prepare(&[]);

@@ -4,6 +4,7 @@
 mod access;
 pub mod audit;
 mod descriptor;
+mod environment;
 mod list;
 mod listed;
 #[cfg(test)]
@@ -13,12 +14,13 @@ mod units;
 mod value;
 
 use std::ffi::OsString;
-use std::net::{IpAddr, Ipv4Addr};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 
 pub use access::{Authenticator, Authorizer, Secret};
 use anyhow::{Context, Result, bail};
 pub use descriptor::Setting;
+pub use environment::environment_warnings;
 pub use list::{
     AuditLoggingOptions, ClientEncryptionOptions, CommitlogSync, ServerEncryptionOptions, Settings,
     StorageEncryptionOptions,
@@ -26,12 +28,7 @@ pub use list::{
 pub use listed::Listed;
 use starling_catalog::system::Listing;
 pub use units::{Duration, Size, UnitError};
-use value::Group;
-
-/// Prefix of the environment variables that are settings.
-const ENVIRONMENT_PREFIX: &str = "STARLING_";
-/// Environment variables with this prefix that are not settings of a node.
-const ENVIRONMENT_OTHER: [&str; 3] = ["STARLING_DEV_CA", "STARLING_LOG", "STARLING_PASSWORD"];
+use value::{Group, from_yaml};
 
 /// Values of command-line flags by the name of the setting; lists may have several values.
 pub type Flags = Vec<(&'static str, Vec<OsString>)>;
@@ -43,17 +40,8 @@ impl Settings {
             Some(path) => std::fs::read_to_string(path).with_context(|| format!("settings file {}", path.display()))?,
             None => String::new(),
         };
-        let mut environment = Vec::new();
-        for (name, value) in std::env::vars_os() {
-            let Ok(name) = name.into_string() else { continue };
-            if name.starts_with(ENVIRONMENT_PREFIX) && !ENVIRONMENT_OTHER.contains(&name.as_str()) {
-                let value =
-                    value.into_string().ok().with_context(|| format!("environment variable {name}: no UTF-8"))?;
-                environment.push((name, value));
-            }
-        }
         let name = file.map_or_else(String::new, |f| f.display().to_string());
-        let mut settings = Self::read(&text, environment.into_iter()).with_context(|| format!("settings {name}"))?;
+        let mut settings = Self::read(&text, environment::of_process()).with_context(|| format!("settings {name}"))?;
         for (key, texts) in flags {
             settings.set(key, texts)?;
         }
@@ -63,17 +51,17 @@ impl Settings {
 
     /// Reads the settings from a file's text and environment variables, and validates them.
     pub fn from_parts(text: &str, environment: impl Iterator<Item = (String, String)>) -> Result<Self> {
-        let settings = Self::read(text, environment)?;
+        let settings = Self::read(text, environment.map(|(name, value)| (name, value.into())))?;
         settings.validate()?;
         Ok(settings)
     }
 
-    fn read(text: &str, environment: impl Iterator<Item = (String, String)>) -> Result<Self> {
+    fn read(text: &str, environment: impl Iterator<Item = (String, OsString)>) -> Result<Self> {
         let declared = Self::declared();
         let mut values: serde_json::Map<String, serde_json::Value> = if text.trim().is_empty() {
             serde_json::Map::new()
         } else {
-            serde_saphyr::from_str::<Option<_>>(text)?.unwrap_or_default()
+            from_yaml::<Option<_>>(text)?.unwrap_or_default()
         };
         for (alias, key) in declared.iter().filter_map(|setting| Some((setting.alias?, setting.key))) {
             if let Some(value) = values.remove(alias)
@@ -89,12 +77,11 @@ impl Settings {
             values.insert("seed_hosts".into(), seeds);
         }
         let mut over_file = Vec::new();
-        for (name, text) in environment {
-            let given = name[ENVIRONMENT_PREFIX.len()..].to_lowercase();
-            let setting = declared.iter().find(|setting| setting.key == given || setting.alias == Some(given.as_str()));
-            let key = setting.map_or(given.as_str(), |setting| setting.key).to_owned();
+        for environment::Variable { name, key, value } in environment::settings(environment)? {
+            let text = value.into_string().ok().with_context(|| format!("environment variable {name}: no UTF-8"))?;
+            let setting = declared.iter().find(|setting| setting.key == key);
             // An environment variable replaces the file's value, even an invalid one.
-            values.remove(&key);
+            values.remove(key);
             if key == "seeds" {
                 values.remove("seed_hosts");
             }
@@ -106,9 +93,9 @@ impl Settings {
         for (name, key, text, is_list) in over_file {
             let texts = if is_list { items(&text) } else { Ok(vec![text.into()]) };
             texts
-                .and_then(|texts| settings.set(&key, &texts))
+                .and_then(|texts| settings.set(key, &texts))
                 .with_context(|| format!("environment variable {name}"))?;
-            given.push(key);
+            given.push(key.to_owned());
         }
         settings.fit_memory(|key| given.iter().any(|given| given == key));
         Ok(settings)
@@ -209,6 +196,9 @@ impl Settings {
                 "client_encryption_options needs authority, enabled and a certificate for clients to log in with theirs"
             );
         }
+        if !self.admin_trust_loopback && !authenticator.needs_login() {
+            bail!("admin_trust_loopback: false needs roles to log in as: set authenticator: PasswordAuthenticator");
+        }
         if self.auth_superuser_name.is_empty() {
             bail!("auth_superuser_name cannot be empty");
         }
@@ -286,6 +276,13 @@ impl Settings {
     pub fn told_rpc_address(&self) -> IpAddr {
         let own = if self.rpc_address.is_unspecified() { self.told_address() } else { self.rpc_address };
         self.broadcast_rpc_address.unwrap_or(own)
+    }
+
+    /// The socket address to listen on for clients or the admin API. If clients are told an IPv6 address, 0.0.0.0 stands
+    /// for all addresses of both families: a listener for IPv4 alone could not be reached at that address.
+    pub fn socket_address(&self, address: IpAddr, port: u16) -> SocketAddr {
+        let needs_ipv6 = address.is_unspecified() && self.told_rpc_address().is_ipv6();
+        SocketAddr::new(if needs_ipv6 { Ipv6Addr::UNSPECIFIED.into() } else { address }, port)
     }
 
     /// The data directory.
@@ -375,6 +372,7 @@ mod tests {
             ("authorizer: CassandraAuthorizer", "PasswordAuthenticator"),
             ("storage_encryption_options: {keys_file: /k, keys_command: cat /k}", "one of"),
             ("storage_encryption_options: {keys_file: data/keys}", "data folder"),
+            ("admin_trust_loopback: false", "PasswordAuthenticator"),
             ("authenticator: Mine", "PasswordAuthenticator"),
             ("authenticator: MutualTlsAuthenticator", "authority"),
         ] {

@@ -106,6 +106,10 @@ settings! {
     /// in](security.md#the-admin-side) for them too.
     admin_open_probes: bool = false;
 
+    /// Requests to the admin API from 127.0.0.1 and ::1 need no login; set it to `false` if a proxy or another user of the
+    /// machine can send from there ([security](security.md#the-admin-side)).
+    admin_trust_loopback: bool = true;
+
     /// How clients log in: `PasswordAuthenticator`, `MutualTlsAuthenticator`, `MutualTlsWithPasswordFallbackAuthenticator`,
     /// or `AllowAllAuthenticator` for not at all. By default with passwords, except on loopback and with
     /// `allow_remote_clients`.

@@ -6,7 +6,7 @@ use std::net::IpAddr;
 use std::ops::RangeInclusive;
 use std::path::PathBuf;
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result, anyhow, bail};
 use serde::de::DeserializeOwned;
 use starling_catalog::system::Listing;
 
@@ -39,7 +39,7 @@ pub trait Value: DeserializeOwned {
 
     /// Parses the text of an environment variable or flag like a value in the file; a list may have several texts.
     fn read(texts: &[OsString]) -> Result<Self> {
-        Ok(serde_saphyr::from_str(text_of(texts)?)?)
+        from_yaml(text_of(texts)?)
     }
 
     /// Descriptions of the settings in a group; empty for single values.
@@ -51,6 +51,11 @@ pub trait Value: DeserializeOwned {
     fn shown_parts(&self) -> Listing {
         Listing::new()
     }
+}
+
+/// Parses YAML. An error has line and column, but does not quote the lines around them, which may contain a password.
+pub fn from_yaml<T: DeserializeOwned>(text: &str) -> Result<T> {
+    serde_saphyr::from_str(text).map_err(|error| anyhow!("{}", error.without_snippet()))
 }
 
 /// The one text of a value that has no list.
