@@ -11,6 +11,7 @@ use starling_cluster::LogPosition;
 use starling_cql_lite::parser::parse_statement;
 use starling_cql_lite::protocol::error::CqlError;
 use starling_query::plan::{self, Prepared};
+use starling_settings::audit::statement::syntax_error_message;
 use xxhash_rust::xxh3::xxh3_128;
 
 use super::super::View;
@@ -184,7 +185,7 @@ pub fn parse(view: &View, keyspace: Option<&str>, text: &str) -> Result<Prepared
             text.len()
         )));
     }
-    let parsed = parse_statement(text).map_err(|error| CqlError::Syntax(error.to_string()))?;
+    let parsed = parse_statement(text).map_err(|error| CqlError::Syntax(syntax_error_message(text, &error)))?;
     plan::prepare(view.schema(), keyspace, parsed)
 }
 

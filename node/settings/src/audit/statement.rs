@@ -3,7 +3,9 @@
 use std::borrow::Cow;
 use std::iter;
 
-use starling_cql_lite::lexer::{Lexer, TokenKind};
+use starling_cql_lite::ast::Position;
+use starling_cql_lite::lexer::{Lexer, Token, TokenKind};
+use starling_cql_lite::parser::{SyntaxError, parse_statement};
 
 use super::Category;
 
@@ -27,6 +29,8 @@ const OBJECTS: [&str; 13] = [
 const OF_ROLES: [&str; 3] = ["ROLE", "USER", "IDENTITY"];
 /// Number of words at most before the object, as in `CREATE OR REPLACE FUNCTION`.
 const WORDS_BEFORE_OBJECT_MAX: usize = 4;
+/// Maximum number of bytes of a statement that [`syntax_error_message`] quotes.
+const QUOTED_BYTES_MAX: usize = 100;
 
 /// Category and name of a statement, such as `CREATE_TABLE`, by its first words.
 pub fn kind(text: &str) -> (Category, String) {
@@ -44,7 +48,9 @@ pub fn kind(text: &str) -> (Category, String) {
         "INSERT" | "UPDATE" | "DELETE" => Category::Dml,
         "BEGIN" => return (Category::Dml, "BATCH".into()),
         "SELECT" => Category::Query,
-        _ => Category::Other,
+        "USE" | "DESCRIBE" | "DESC" | "" => Category::Other,
+        // Any other word may be a password that was typed in the wrong place.
+        _ => return (Category::Other, "UNKNOWN".into()),
     };
     (category, verb)
 }
@@ -58,54 +64,103 @@ fn words(text: &str) -> impl Iterator<Item = String> {
     })
 }
 
-/// The text with `?` in place of passwords.
+/// The text with `?` in place of passwords, and of everything from a syntax error on.
 pub fn without_passwords(text: &str) -> Cow<'_, str> {
-    if sets_password(&kind(text).1) { Cow::Owned(replaced(text, true)) } else { Cow::Borrowed(text) }
-}
-
-/// The text with `?` in place of users' data and passwords; that of schema and roles stays.
-pub fn without_values(text: &str) -> Cow<'_, str> {
-    let (category, name) = kind(text);
-    match category {
-        Category::Ddl | Category::Dcl if !sets_password(&name) => Cow::Borrowed(text),
-        _ => Cow::Owned(replaced(text, category == Category::Dcl)),
+    let error = parse_statement(text).err();
+    if error.is_none() && !may_have_password(text) {
+        return Cow::Borrowed(text);
     }
+    Cow::Owned(redacted(text, error.as_ref(), false))
 }
 
-fn sets_password(name: &str) -> bool {
-    ["CREATE_ROLE", "ALTER_ROLE", "CREATE_USER", "ALTER_USER"].contains(&name)
+/// As [`without_passwords`], and also with `?` in place of users' data. The literals of schema statements stay.
+pub fn without_values(text: &str) -> Cow<'_, str> {
+    let hides_values = !matches!(kind(text).0, Category::Ddl | Category::Dcl);
+    Cow::Owned(redacted(text, parse_statement(text).err().as_ref(), hides_values))
 }
 
-/// Puts `?` in place of all literals, or only of those after the word WITH. What does not end counts as one.
-fn replaced(text: &str, only_after_with: bool) -> String {
+/// The message of a syntax error for the client. The parser's message quotes the statement, and applications log
+/// errors, so the message is replaced if the statement may contain a password.
+pub fn syntax_error_message(text: &str, error: &SyntaxError) -> String {
+    if !may_have_password(text) {
+        return error.to_string();
+    }
+    let shown = redacted(text, Some(error), false);
+    let start = shown.floor_char_boundary(shown.len().saturating_sub(QUOTED_BYTES_MAX));
+    format!(
+        "line {}:{} syntax error at the end of ({}{}); the rest is hidden because it may contain a password, which has \
+         to be in single quotes",
+        error.line,
+        error.column,
+        if start > 0 { "..." } else { "" },
+        shown.get(start..).unwrap_or_default(),
+    )
+}
+
+/// The tokens of a text, each with its part of the text.
+fn tokens(text: &str) -> impl Iterator<Item = (Token, &str)> {
     let mut lexer = Lexer::new(text);
-    let (mut shown, mut end, mut replaces) = (String::new(), 0, !only_after_with);
-    loop {
+    iter::from_fn(move || {
         let token = lexer.next_token();
+        (token.kind != TokenKind::Eof).then(|| (token, text.get(token.start..token.end).unwrap_or_default()))
+    })
+}
+
+fn is_any(word: &str, words: &[&str]) -> bool {
+    words.iter().any(|other| word.eq_ignore_ascii_case(other))
+}
+
+/// Whether a text, valid or not, looks as if it sets a password anywhere.
+fn may_have_password(text: &str) -> bool {
+    let mut previous = "";
+    tokens(text).any(|(token, part)| {
+        let before = std::mem::replace(&mut previous, part);
+        let is_quoted = matches!(token.kind, TokenKind::String | TokenKind::DollarString | TokenKind::QuotedName);
+        is_any(before, &["create", "alter"]) && is_any(part, &["role", "user"])
+            || is_any(before, &["with", "hashed"]) && is_any(part, &["password"])
+            || is_any(before, &["password"]) && (is_quoted || token.kind == TokenKind::Eq)
+            || is_any(before, &["identified"]) && is_any(part, &["by"])
+    })
+}
+
+fn is_literal(kind: TokenKind) -> bool {
+    use TokenKind as T;
+    matches!(kind, T::String | T::DollarString | T::Integer | T::Float | T::Blob | T::Uuid | T::Duration)
+}
+
+/// The text without comments, which may say anything, and with `?` in place of passwords; with `hides_values`, in place
+/// of all literals. A single `?` stands for everything from the syntax error on: once a quote is missing or a keyword is
+/// misspelt, no rule can tell which of the remaining tokens are a password.
+fn redacted(text: &str, error: Option<&SyntaxError>, hides_values: bool) -> String {
+    let error_position = error.map(|error| Position { line: error.line, column: error.column });
+    let is_valid = |token: &Token| error_position.is_none_or(|position| token.position < position);
+    let sets_password = ["CREATE_ROLE", "ALTER_ROLE", "CREATE_USER", "ALTER_USER"].contains(&kind(text).1.as_str());
+    let (mut shown, mut end, mut in_role_options) = (String::new(), 0, false);
+    let (mut second_last, mut last) = ("", "");
+    let mut tokens = tokens(text).peekable();
+    while let Some((token, part)) = tokens.next() {
         if token.start > end && !shown.is_empty() {
-            // Comments may say anything, and are left out.
             shown.push(' ');
         }
-        end = token.end;
-        let part = text.get(token.start..token.end).unwrap_or_default();
-        match token.kind {
-            TokenKind::Eof => return shown.trim_end().to_owned(),
-            TokenKind::Unterminated | TokenKind::InvalidCharacter => return shown + "?",
-            TokenKind::String
-            | TokenKind::DollarString
-            | TokenKind::Integer
-            | TokenKind::Float
-            | TokenKind::Blob
-            | TokenKind::Uuid
-            | TokenKind::Duration
-                if replaces =>
-            {
-                shown.push('?');
-            }
-            _ => shown.push_str(part),
+        if !is_valid(&token) || matches!(token.kind, TokenKind::Unterminated | TokenKind::InvalidCharacter) {
+            return shown + "?";
         }
-        replaces |= part.eq_ignore_ascii_case("with");
+        let is_password = is_any(second_last, &["password"]) && last == "=";
+        let is_role_option = in_role_options && last == "=" && !is_any(part, &["true", "false"]);
+        // The parser takes a value without single quotes for a name, and fails only at the token after it.
+        let is_unquoted_value = matches!(token.kind, TokenKind::Word | TokenKind::QuotedName)
+            && ["=", ",", "("].contains(&last)
+            && error.is_some()
+            && tokens.peek().is_none_or(|(next, _)| !is_valid(next));
+        let is_hidden = is_password
+            || is_role_option
+            || is_literal(token.kind) && (hides_values || in_role_options)
+            || is_unquoted_value && hides_values;
+        shown.push_str(if is_hidden { "?" } else { part });
+        in_role_options |= sets_password && is_any(part, &["with"]);
+        (second_last, last, end) = (last, part, token.end);
     }
+    shown
 }
 
 #[cfg(test)]
@@ -145,8 +200,15 @@ mod tests {
                 "CREATE ROLE 'ann' WITH PASSWORD = ? AND LOGIN = true",
             ),
             ("alter user ann with hashed password 'x'", "alter user ann with hashed password ?"),
-            ("CREATE ROLE ann WITH PASWORD = 'x'", "CREATE ROLE ann WITH PASWORD = ?"),
-            ("CREAT ROLE ann WITH PASSWORD = 'x'", "CREAT ROLE ann WITH PASSWORD = ?"),
+            (
+                "CREATE ROLE ann WITH PASSWORD = x AND LOGIN = true",
+                "CREATE ROLE ann WITH PASSWORD = ? AND LOGIN = true",
+            ),
+            ("CREATE ROLE ann WITH PASSWORD = \"x\" AND LOGIN = true", "CREATE ROLE ann WITH PASSWORD = ?"),
+            ("CREATE ROLE ann WITH PASWORD = 'x'", "CREATE ROLE ann WITH ?"),
+            ("CREAT ROLE ann WITH PASSWORD = 'x'", "?"),
+            // The audit log keeps only the beginning of a long statement.
+            ("CREATE TABLE t (a int, password text, b", "CREATE TABLE t (a int, password text, b"),
         ] {
             assert_eq!(without_values(text), shown);
         }
