@@ -15,7 +15,8 @@ use starling_assembly::HashListener;
 use starling_catalog::auth::password::{self, HashMemory};
 use starling_catalog::auth::throttle::LoginThrottle;
 use starling_cql_lite::protocol::error::CqlError;
-use tokio::sync::oneshot;
+use starling_settings::Size;
+use tokio::sync::{Notify, oneshot};
 
 use super::background::{BackgroundThread, Stop};
 use super::clock;
@@ -28,6 +29,15 @@ const KNOWN_MAX: usize = 10_000;
 /// come at once, clients that are in come first, and the rest is hashed with a low priority, on half of the cores.
 const URGENT_MAX: usize = 4;
 const CORES_PER_THREAD: usize = 2;
+/// Memory that a thread uses at most for Starling's own hashes: 19 MiB that it keeps for checks, and 19 MiB for a new hash.
+const THREAD_BYTES: u64 = 38 << 20;
+/// All threads together use at most one part in this many of `memory_limit`, but there are always two threads.
+const MEMORY_PARTS: u64 = 16;
+/// The memory that is assumed if `memory_limit` is not set.
+const DEFAULT_MEMORY_BYTES: u64 = 4 << 30;
+/// A login that the throttle has held back for this long is refused. The limits on connections bound the number of logins
+/// that wait.
+const THROTTLE_TIMEOUT: Duration = Duration::from_secs(30);
 /// How often a thread looks whether it has to end.
 const STOP_CHECK: Duration = Duration::from_millis(100);
 
@@ -38,12 +48,12 @@ pub struct Passwords {
     urgent: SyncSender<Job>,
     others: SyncSender<Job>,
     known: Arc<Mutex<Known>>,
-    throttle: Mutex<LoginThrottle>,
+    throttle: Arc<Throttle>,
     /// Makes fingerprints of passwords useless to whoever reads them in memory or a core file.
     key: hmac::Key,
     waiting: Arc<AtomicUsize>,
     /// Number of failed logins.
-    pub failed: AtomicU64,
+    pub failed: Arc<AtomicU64>,
     _threads: Vec<BackgroundThread>,
 }
 
@@ -69,6 +79,62 @@ impl Known {
     }
 }
 
+/// Makes logins wait as [`LoginThrottle`] demands.
+#[derive(Default)]
+struct Throttle {
+    state: Mutex<LoginThrottle>,
+    check_ended: Notify,
+}
+
+impl Throttle {
+    /// Waits until a password from this address may be checked.
+    async fn wait_for_turn(self: &Arc<Self>, address: IpAddr) -> Turn {
+        loop {
+            // Created before the state is read, so that no notification is missed.
+            let check_ended = self.check_ended.notified();
+            let wait_ms = {
+                let mut state = self.state.lock();
+                let wait_ms = state.wait_ms(address, clock::monotonic_us() / 1_000);
+                if wait_ms == Some(0) {
+                    state.begin_check(address);
+                    return Turn { throttle: self.clone(), address, is_right: false };
+                }
+                wait_ms
+            };
+            match wait_ms {
+                Some(wait_ms) => tokio::time::sleep(Duration::from_millis(wait_ms)).await,
+                None => check_ended.await,
+            }
+        }
+    }
+}
+
+/// The permission to check one password. Unless the password is found right, it counts as a failure of the address: also
+/// if the client disconnects or the queue is full, because the client has learnt by then that the cache lacks its guess.
+struct Turn {
+    throttle: Arc<Throttle>,
+    address: IpAddr,
+    is_right: bool,
+}
+
+impl Turn {
+    fn end(mut self, is_right: bool) {
+        self.is_right = is_right;
+    }
+}
+
+impl Drop for Turn {
+    fn drop(&mut self) {
+        let mut state = self.throttle.state.lock();
+        state.end_check(self.address);
+        if !self.is_right {
+            state.on_failure(self.address, clock::monotonic_us() / 1_000);
+        }
+        drop(state);
+        self.throttle.check_ended.notify_waiters();
+    }
+}
+
 /// A password that is being checked.
 struct Candidate {
     password: String,
@@ -79,14 +145,15 @@ struct Candidate {
 
 impl Passwords {
     /// Starts the threads.
-    pub fn start() -> std::io::Result<Arc<Self>> {
+    pub fn start(memory_limit: Option<Size>) -> std::io::Result<Arc<Self>> {
         let (urgent, queue) = mpsc::sync_channel::<Job>(URGENT_MAX);
         let queue = Mutex::new(queue);
         let mut threads = vec![BackgroundThread::start_for_clients("passwords", move |stop| work(&queue, stop))?];
         let (others, queue) = mpsc::sync_channel::<Job>(WAITING_MAX);
         let queue = Arc::new(Mutex::new(queue));
+        // This respects the CPU affinity and the CPU quota of the process's cgroup.
         let cores = std::thread::available_parallelism().map_or(1, NonZeroUsize::get);
-        for _ in 0..cores.div_ceil(CORES_PER_THREAD) {
+        for _ in 0..low_priority_threads(cores, memory_limit) {
             let queue = queue.clone();
             threads.push(BackgroundThread::start("passwords", move |stop| work(&queue, stop))?);
         }
@@ -94,10 +161,10 @@ impl Passwords {
             urgent,
             others,
             known: Arc::default(),
-            throttle: Mutex::default(),
+            throttle: Arc::default(),
             key: hmac::Key::new(hmac::HMAC_SHA256, &random::<32>()?),
             waiting: Arc::default(),
-            failed: AtomicU64::new(0),
+            failed: Arc::default(),
             _threads: threads,
         }))
     }
@@ -128,7 +195,8 @@ impl Passwords {
         }
     }
 
-    /// Checks the password of a login from this address. After failed ones from there it waits first.
+    /// Checks the password of a login from this address. After failed logins from there it waits first, even if the
+    /// password is right.
     ///
     /// # Errors
     /// `Overloaded` if too many wait already.
@@ -138,27 +206,29 @@ impl Passwords {
         password: String,
         hash: Option<String>,
     ) -> Result<bool, CqlError> {
+        let turn = match address {
+            Some(address) => {
+                let turn = tokio::time::timeout(THROTTLE_TIMEOUT, self.throttle.wait_for_turn(address)).await;
+                let refusal = "Too many logins from this address have failed or are waiting: try again in some seconds";
+                Some(turn.map_err(|_| CqlError::Overloaded(refusal.into()))?)
+            }
+            None => None,
+        };
         let fingerprint = self.fingerprint(&password, hash.as_deref().unwrap_or_default());
         if hash.is_some() && self.known.lock().all.contains(&fingerprint) {
+            turn.into_iter().for_each(|turn| turn.end(true));
             return Ok(true);
         }
-        let now_ms = || clock::monotonic_us() / 1_000;
-        if let Some(address) = address {
-            let wait_ms = self.throttle.lock().wait_ms(address, now_ms());
-            let wait_ms = wait_ms.ok_or_else(|| {
-                CqlError::Overloaded("Too many logins from this address have failed: try again in some seconds".into())
-            })?;
-            tokio::time::sleep(Duration::from_millis(wait_ms)).await;
-        }
         let (tell, told) = oneshot::channel();
-        let (known, candidate) = (self.known.clone(), Candidate { password, hash, fingerprint });
-        self.submit(Box::new(move |memory| _ = tell.send(is_right(&known, &candidate, memory))))?;
-        let is_right = told.await.unwrap_or(false);
-        if !is_right {
-            self.failed.fetch_add(1, Ordering::Relaxed);
-            address.into_iter().for_each(|address| self.throttle.lock().on_failure(address, now_ms()));
-        }
-        Ok(is_right)
+        let (known, failed) = (self.known.clone(), self.failed.clone());
+        let candidate = Candidate { password, hash, fingerprint };
+        self.submit(Box::new(move |memory| {
+            let is_right = is_right(&known, &candidate, memory);
+            failed.fetch_add(u64::from(!is_right), Ordering::Relaxed);
+            turn.into_iter().for_each(|turn| turn.end(is_right));
+            _ = tell.send(is_right);
+        }))?;
+        Ok(told.await.unwrap_or(false))
     }
 
     fn submit(&self, job: Job) -> Result<(), CqlError> {
@@ -187,6 +257,13 @@ impl Passwords {
         fingerprint.copy_from_slice(context.sign().as_ref());
         fingerprint
     }
+}
+
+/// Number of threads that hash with a low priority, besides the one thread for urgent passwords.
+fn low_priority_threads(cores: usize, memory_limit: Option<Size>) -> usize {
+    let memory_bytes = memory_limit.map_or(DEFAULT_MEMORY_BYTES, |limit| limit.bytes);
+    let fit_in_memory = (memory_bytes / MEMORY_PARTS / THREAD_BYTES) as usize;
+    cores.div_ceil(CORES_PER_THREAD).min(fit_in_memory.saturating_sub(1)).max(1)
 }
 
 /// Takes one password after the other.
@@ -228,9 +305,35 @@ pub fn random<const N: usize>() -> std::io::Result<[u8; N]> {
 mod tests {
     use super::*;
 
+    #[test]
+    fn threads_follow_cores_and_memory() {
+        let threads = |cores, limit_mib: u64| low_priority_threads(cores, Some(Size { bytes: limit_mib << 20 }));
+        assert_eq!([512, 1_024, 4_096, 65_536].map(|limit_mib| threads(128, limit_mib)), [1, 1, 5, 64]);
+        assert_eq!([1, 2, 8].map(|cores| threads(cores, 65_536)), [1, 1, 4]);
+        assert_eq!(low_priority_threads(128, None), 5);
+    }
+
+    #[tokio::test]
+    async fn a_guess_counts_even_if_the_client_does_not_wait_for_the_answer() {
+        let passwords = Passwords::start(None).unwrap();
+        let address = IpAddr::from([192, 0, 2, 1]);
+        tokio::select! {
+            biased;
+            _ = passwords.check(Some(address), "guess".into(), None) => {}
+            () = std::future::ready(()) => {}
+        }
+        let counted = async {
+            while passwords.throttle.state.lock().is_empty() {
+                tokio::time::sleep(Duration::from_millis(5)).await;
+            }
+        };
+        tokio::time::timeout(Duration::from_secs(60), counted).await.unwrap();
+        assert_eq!(passwords.failed.load(Ordering::Relaxed), 1);
+    }
+
     #[tokio::test]
     async fn a_right_password_is_hashed_once() {
-        let passwords = Passwords::start().unwrap();
+        let passwords = Passwords::start(None).unwrap();
         let (tell, told) = oneshot::channel();
         passwords.hash("secret".into(), Box::new(|hash| _ = tell.send(hash)));
         let hash = told.await.unwrap().unwrap();

@@ -1,4 +1,8 @@
-//! Slows down whoever guesses passwords: after each failed login the next password from that address waits longer.
+//! Slows down password guessing: after each failed login, the next password from that address waits longer.
+//!
+//! Right and wrong passwords wait alike. If a right password were accepted early, the lack of a quick answer would tell
+//! a guesser that the guess was wrong. Only a wrong password starts another pause, so the clients that have waited
+//! with a right password all get in when the pause ends.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv6Addr};
@@ -11,13 +15,14 @@ const LONGEST_WAIT_MS: u64 = 10_000;
 const FORGET_AFTER_MS: u64 = 300_000;
 /// Maximum number of addresses that are remembered; beyond it the one that failed longest ago is forgotten.
 const ADDRESSES_MAX: usize = 10_000;
+/// Maximum number of passwords that are checked at once for an address without failures. A guesser gets this many
+/// guesses before the first pause.
+const CHECKS_AT_ONCE_MAX: usize = 8;
 
 #[derive(Clone, Copy, Debug)]
 struct Failures {
     count: u32,
     last_ms: u64,
-    /// When the next password from there may be checked.
-    next_ms: u64,
 }
 
 /// Failed logins by address. Times are monotonic, in milliseconds.
@@ -25,22 +30,35 @@ struct Failures {
 pub struct LoginThrottle {
     by_address: BTreeMap<IpAddr, Failures>,
     by_time: BTreeSet<(u64, IpAddr)>,
+    /// Number of checks in flight. The caller's queue of checks limits the number of entries.
+    checks: BTreeMap<IpAddr, usize>,
 }
 
 impl LoginThrottle {
-    /// How long the next password from this address has to wait, in milliseconds. The one after it waits for that one.
-    /// `None` if too many wait already.
-    pub fn wait_ms(&mut self, address: IpAddr, now_ms: u64) -> Option<u64> {
-        let Some(failures) = self.by_address.get_mut(&network(address)) else { return Some(0) };
-        if now_ms >= failures.last_ms + FORGET_AFTER_MS {
-            return Some(0);
+    /// How long a password from this address has to wait before it asks again, in milliseconds; 0 if it may be checked
+    /// now. `None` if it has to wait until another check ends.
+    pub fn wait_ms(&self, address: IpAddr, now_ms: u64) -> Option<u64> {
+        let address = network(address);
+        let checks = self.checks.get(&address).copied().unwrap_or(0);
+        match self.by_address.get(&address).filter(|failures| now_ms < failures.last_ms + FORGET_AFTER_MS) {
+            Some(failures) => {
+                (checks == 0).then(|| (failures.last_ms + pause_ms(failures.count)).saturating_sub(now_ms))
+            }
+            None => (checks < CHECKS_AT_ONCE_MAX).then_some(0),
         }
-        let at_ms = failures.next_ms.max(now_ms);
-        if at_ms > now_ms + LONGEST_WAIT_MS {
-            return None;
+    }
+
+    /// Notes that a check begins, which [`LoginThrottle::wait_ms`] has allowed.
+    pub fn begin_check(&mut self, address: IpAddr) {
+        *self.checks.entry(network(address)).or_default() += 1;
+    }
+
+    /// Notes that a check has ended.
+    pub fn end_check(&mut self, address: IpAddr) {
+        let address = network(address);
+        if let Some(checks) = self.checks.remove(&address).filter(|checks| *checks > 1) {
+            self.checks.insert(address, checks - 1);
         }
-        failures.next_ms = at_ms + pause_ms(failures.count);
-        Some(at_ms - now_ms)
     }
 
     /// Notes a failed login.
@@ -54,8 +72,7 @@ impl LoginThrottle {
         if let Some(failures) = before {
             self.by_time.remove(&(failures.last_ms, address));
         }
-        let next_ms = before.map_or(0, |failures| failures.next_ms).max(now_ms + pause_ms(count));
-        self.by_address.insert(address, Failures { count, last_ms: now_ms, next_ms });
+        self.by_address.insert(address, Failures { count, last_ms: now_ms });
         self.by_time.insert((now_ms, address));
         while self.by_address.len() > ADDRESSES_MAX {
             let Some((_, oldest)) = self.by_time.pop_first() else { return };
@@ -110,12 +127,22 @@ mod tests {
     fn passwords_that_come_at_once_wait_for_each_other() {
         let mut throttle = LoginThrottle::default();
         let address = "10.0.0.1".parse().unwrap();
+        for _ in 0..CHECKS_AT_ONCE_MAX {
+            assert_eq!(throttle.wait_ms(address, 0), Some(0));
+            throttle.begin_check(address);
+        }
+        assert_eq!(throttle.wait_ms(address, 0), None);
+        (0..CHECKS_AT_ONCE_MAX).for_each(|_| throttle.end_check(address));
         throttle.on_failure(address, 0);
-        let waits: Vec<_> = (0..4).map(|_| throttle.wait_ms(address, 50)).collect();
-        assert_eq!(waits, [50, 150, 250, 350].map(Some));
-        let more = (0..1_000).filter_map(|_| throttle.wait_ms(address, 50)).count();
-        assert!(more < 100, "{more} wait");
-        assert!(throttle.wait_ms(address, 2 * LONGEST_WAIT_MS).is_some(), "it ends");
+        assert_eq!(throttle.wait_ms(address, 40), Some(60));
+        // After the pause they are checked one by one, and a right password causes no further pause.
+        for _ in 0..1_000 {
+            assert_eq!(throttle.wait_ms(address, 100), Some(0));
+            throttle.begin_check(address);
+            assert_eq!(throttle.wait_ms(address, 100), None);
+            throttle.end_check(address);
+        }
+        assert!(throttle.checks.is_empty());
     }
 
     #[test]
