@@ -1,15 +1,17 @@
-//! Who may use the admin side: everybody on this machine, and from others roles that have the permission.
+//! Access control of the admin API: local clients are trusted by default, and all others log in as a role that has the
+//! permission.
 
-use std::net::IpAddr;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::sync::Arc;
 
 use axum::Extension;
 use axum::extract::{Request, State};
-use axum::http::{HeaderMap, HeaderValue, Method, StatusCode, header};
+use axum::http::{HeaderMap, HeaderValue, Method, StatusCode, Uri, header};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
+use percent_encoding::percent_decode_str;
 use serde_json::json;
 use starling_assembly::Platform;
 use starling_assembly::client::Session;
@@ -17,6 +19,7 @@ use starling_catalog::auth::Resource;
 use starling_catalog::auth::sasl::Credentials;
 use starling_cql_lite::ast::Permission;
 use starling_cql_lite::protocol::error::CqlError;
+use starling_settings::Settings;
 use starling_settings::audit::{AuditEvent, Category, Outcome};
 use tokio_rustls::TlsAcceptor;
 
@@ -31,22 +34,38 @@ const PROBES: [&str; 3] = ["/livez", "/readyz", "/metrics"];
 /// Who sends the requests of a connection.
 pub struct Requester {
     pub address: IpAddr,
+    /// The node's address that the client has connected to.
+    pub node_address: IpAddr,
     /// Identities of the client's certificate.
     pub identities: Vec<String>,
     pub is_encrypted: bool,
 }
 
-/// Decides who may use the admin side.
+impl Requester {
+    /// Whether the client has a source address that the system gives to local programs: 127.0.0.1, ::1, or the loopback
+    /// address that it connects to. Sidecar proxies forward other machines' traffic from the rest of 127.0.0.0/8, Istio
+    /// from 127.0.0.6.
+    fn is_local(&self) -> bool {
+        self.address == Ipv4Addr::LOCALHOST
+            || self.address == Ipv6Addr::LOCALHOST
+            || self.address.is_loopback() && self.address == self.node_address
+    }
+}
+
+/// Decides who may use the admin API.
 pub struct Access {
     native: Arc<NativeServer>,
     /// Whether everybody may ask for [`PROBES`].
     has_open_probes: bool,
+    /// Whether local clients need no login.
+    trusts_loopback: bool,
 }
 
 impl Access {
     /// Roles are those that clients of the native protocol log in as.
-    pub fn new(native: Arc<NativeServer>, has_open_probes: bool) -> Arc<Self> {
-        Arc::new(Access { native, has_open_probes })
+    pub fn new(native: Arc<NativeServer>, settings: &Settings) -> Arc<Self> {
+        let (has_open_probes, trusts_loopback) = (settings.admin_open_probes, settings.admin_trust_loopback);
+        Arc::new(Access { native, has_open_probes, trusts_loopback })
     }
 
     /// What accepts encrypted connections, if `client_encryption_options` has it.
@@ -54,7 +73,7 @@ impl Access {
         self.native.tls.read().as_ref().map(|tls| tls.acceptor.clone())
     }
 
-    /// Returns the role that has logged in, if it had to.
+    /// Returns the role that has logged in; `None` if the request is allowed without a login.
     ///
     /// # Errors
     /// If the request is not allowed, with the reason.
@@ -65,11 +84,16 @@ impl Access {
         headers: &HeaderMap,
     ) -> Result<Option<String>, Refused> {
         let (method, path) = request;
-        let is_open = requester.address.is_loopback() || self.has_open_probes && PROBES.contains(&path);
-        if is_open || !self.native.needs_login() {
+        let is_open_probe = PROBES.contains(&path) && (self.has_open_probes || requester.address.is_loopback());
+        if is_open_probe || !self.native.needs_login() {
             return Ok(None);
         }
-        if !requester.is_encrypted {
+        let is_trusted = self.trusts_loopback && requester.is_local();
+        // A trusted client's password is checked too, unless the node is still joining and knows no roles.
+        if is_trusted && (!headers.contains_key(header::AUTHORIZATION) || !self.native.knows_roles()) {
+            return Ok(None);
+        }
+        if !requester.is_encrypted && !requester.address.is_loopback() {
             let error = "from other machines the admin side is used over TLS: set client_encryption_options";
             return Err(Refused::new(StatusCode::FORBIDDEN, error));
         }
@@ -83,6 +107,9 @@ impl Access {
             }),
         }
         .map_err(|error| Refused::new(StatusCode::UNAUTHORIZED, error.to_string()))?;
+        if is_trusted {
+            return Ok(session.role());
+        }
         let needed = if *method == Method::GET { Permission::Select } else { Permission::Execute };
         let allowed = self.native.check_permission(&session, needed, &Resource::AllMbeans);
         allowed.map_err(|error| Refused::new(StatusCode::FORBIDDEN, error.to_string()))?;
@@ -117,7 +144,7 @@ pub async fn check(
         // Nothing can be said of a cluster that is not founded yet.
         access.native.wait_for_cluster_creation().await;
     }
-    let operation = format!("{} {}", request.method(), request.uri());
+    let operation = format!("{} {}", request.method(), without_passwords(request.uri()));
     let refusal = match access.admit(&requester, asked, request.headers()).await {
         Ok(_) if *request.method() == Method::GET => return next.run(request).await,
         Ok(role) => {
@@ -139,6 +166,22 @@ pub async fn check(
     response
 }
 
+/// Path and query of a request for the audit log. A parameter's value is hidden if it is a password, or a URL that has a
+/// password or a query, which may be a signature.
+fn without_passwords(uri: &Uri) -> String {
+    let Some(query) = uri.query() else { return uri.path().to_owned() };
+    let parameters = query.split('&').map(|parameter| {
+        let (name, value) = parameter.split_once('=').unwrap_or((parameter, ""));
+        let value = percent_decode_str(value).decode_utf8_lossy();
+        let is_secret_url = value.split_once("://").is_some_and(|(_, rest)| {
+            rest.contains('?') || rest.rsplit_once('@').is_some_and(|(user, _)| user.contains(':'))
+        });
+        let is_secret = is_secret_url || name.to_ascii_lowercase().contains("password");
+        if is_secret { format!("{name}=?") } else { parameter.to_owned() }
+    });
+    format!("{}?{}", uri.path(), parameters.collect::<Vec<_>>().join("&"))
+}
+
 /// Name and password of a request (RFC 7617), if it has them.
 fn credentials(headers: &HeaderMap) -> Result<Option<Credentials>, Refused> {
     let Some(value) = headers.get(header::AUTHORIZATION) else { return Ok(None) };
@@ -156,6 +199,18 @@ fn credentials(headers: &HeaderMap) -> Result<Option<Credentials>, Refused> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn passwords_in_a_request_line_are_hidden() {
+        for (given, shown) in [
+            ("http://ann:secret@node/v1/status", "/v1/status"),
+            ("/v1/status?user=ann&password=secret", "/v1/status?user=ann&password=?"),
+            ("/v1/snapshots?to=s3%3A%2F%2Fkey%3Asecret%40bucket&name=n", "/v1/snapshots?to=?&name=n"),
+            ("/v1/snapshots?to=abfss://container@account/x", "/v1/snapshots?to=abfss://container@account/x"),
+        ] {
+            assert_eq!(without_passwords(&given.parse().unwrap()), shown);
+        }
+    }
 
     #[test]
     fn credentials_of_a_header() {

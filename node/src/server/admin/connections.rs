@@ -50,7 +50,8 @@ pub async fn accept(listener: TcpListener, access: Arc<Access>, router: Router) 
 
 async fn serve(stream: TcpStream, access: &Access, router: Router) -> anyhow::Result<()> {
     let address = stream.peer_addr()?.ip().to_canonical();
-    let mut requester = Requester { address, identities: Vec::new(), is_encrypted: false };
+    let node_address = stream.local_addr()?.ip().to_canonical();
+    let mut requester = Requester { address, node_address, identities: Vec::new(), is_encrypted: false };
     let Some(tls) = access.tls() else { return serve_requests(stream, requester, router).await };
     let mut first = [0];
     let received = tokio::time::timeout(HEADER_TIMEOUT, stream.peek(&mut first)).await??;

@@ -87,6 +87,11 @@ impl NativeServer {
         self.authenticator.needs_login()
     }
 
+    /// Whether the node knows the cluster's roles, so that it can check a password.
+    pub(in crate::server) fn knows_roles(&self) -> bool {
+        self.node.view().is_some_and(|view| !view.metadata.roles.by_name.is_empty())
+    }
+
     /// Logs a client in as the role that an identity in its certificate maps to; `false` if there is no such role.
     ///
     /// # Errors
