@@ -1,13 +1,15 @@
 //! Reads certificates anew when their files change, for new connections; those that there are go on.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Result;
 use starling_links::Links;
-use starling_links::tls::Credentials;
+use starling_links::tls::{Credentials, read_certificates};
 use starling_settings::Settings;
+use x509_parser::certificate::X509Certificate;
+use x509_parser::prelude::FromDer;
 
 use super::native::NativeServer;
 
@@ -20,6 +22,12 @@ type Contents = Vec<Option<Vec<u8>>>;
 /// Watches the files of the settings for as long as the node runs.
 pub async fn watch(settings: Settings, links: Arc<Links>, native: Arc<NativeServer>) {
     let (nodes, clients) = (&settings.server_encryption_options, &settings.client_encryption_options);
+    if let Some(path) = nodes.certificate.as_deref().filter(|path| lacks_key_usage(path) == Some(true)) {
+        tracing::warn!(
+            "other nodes will refuse the certificate {}: its extended key usage needs both serverAuth and clientAuth",
+            path.display()
+        );
+    }
     let node_files = existing([&nodes.certificate, &nodes.private_key, &nodes.authority]);
     let client_files = existing([&clients.certificate, &clients.private_key, &clients.authority]);
     let mut known = [read(&node_files).await, read(&client_files).await];
@@ -53,6 +61,15 @@ pub async fn watch(settings: Settings, links: Arc<Links>, native: Arc<NativeServ
             }
         }
     }
+}
+
+/// Whether a certificate is restricted to one side of a connection. A node both accepts connections and opens them.
+/// `None` if the certificate is not restricted or cannot be read.
+fn lacks_key_usage(path: &Path) -> Option<bool> {
+    let chain = read_certificates(path).ok()?;
+    let (_, certificate) = X509Certificate::from_der(chain.first()?).ok()?;
+    let usage = certificate.extended_key_usage().ok()??.value;
+    Some(!usage.server_auth || !usage.client_auth)
 }
 
 fn existing(files: [&Option<PathBuf>; 3]) -> Vec<PathBuf> {

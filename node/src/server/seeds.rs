@@ -25,6 +25,11 @@ pub async fn look_up(settings: &Settings) -> Vec<SocketAddr> {
         }
         let found = tokio::time::timeout(TIMEOUT, tokio::net::lookup_host((host.as_str(), port))).await;
         let mut found: Vec<SocketAddr> = found.into_iter().flatten().flatten().collect();
+        // In a dual-stack network one node has an address of each family, and the cluster uses only one family.
+        let is_own_family = |address: &SocketAddr| address.is_ipv4() == settings.told_address().is_ipv4();
+        if found.iter().any(is_own_family) {
+            found.retain(is_own_family);
+        }
         // A name of several nodes says nothing about who is first.
         if found.len() != 1 {
             seeds.push(SocketAddr::new(Ipv4Addr::UNSPECIFIED.into(), port));

@@ -3,12 +3,18 @@
 use std::sync::Arc;
 
 use anyhow::{Context, Result, bail};
+use bytes::BytesMut;
 use rustls::RootCertStore;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::server::WebPkiClientVerifier;
+use starling_cql_lite::protocol::frame::{HEADER_BYTES, LOWEST_VERSION, SUPPORTED_VERSIONS};
+use starling_cql_lite::protocol::response::write_error;
+use starling_cql_lite::protocol::{CqlError, ResponseHead};
 use starling_links::tls::{expiry_s, read_certificates};
 use starling_settings::ClientEncryptionOptions;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::TcpStream;
 use tokio_rustls::TlsAcceptor;
 use x509_parser::certificate::X509Certificate;
 use x509_parser::extensions::GeneralName;
@@ -59,6 +65,23 @@ pub(in crate::server) fn acceptor(
     let certificate_expiry_s = expiry_s(&chain);
     let config = builder.with_single_cert(chain, key).context("client_encryption_options")?;
     Ok(Some(ClientTls { acceptor: TlsAcceptor::from(Arc::new(config)), certificate_expiry_s }))
+}
+
+/// Answers the first request of a client without TLS with a CQL error. Drivers would take a TLS alert for a frame of
+/// protocol version 21.
+pub(super) async fn refuse_plaintext(mut stream: TcpStream) -> std::io::Result<()> {
+    let mut header = [0; HEADER_BYTES];
+    stream.read_exact(&mut header).await?;
+    let [version, _, stream_high, stream_low, ..] = header;
+    let version = if SUPPORTED_VERSIONS.contains(&version) { version } else { LOWEST_VERSION };
+    let head = ResponseHead::new(version, i16::from_be_bytes([stream_high, stream_low]));
+    let message = "This port requires TLS, and the client has connected without it: enable TLS (SSL) in the client";
+    let mut response = BytesMut::new();
+    write_error(&mut response, &head, &CqlError::Protocol(message.to_owned()));
+    stream.write_all(&response).await?;
+    stream.shutdown().await?;
+    // Closing a socket with unread bytes resets the connection, which may discard the response.
+    tokio::io::copy(&mut stream, &mut tokio::io::sink()).await.map(drop)
 }
 
 /// The identities in a client's certificate: first the URIs among its subject alternative names (such as SPIFFE IDs),

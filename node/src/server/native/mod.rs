@@ -46,6 +46,8 @@ const CLUSTER_CREATION_POLL_INTERVAL: Duration = Duration::from_millis(10);
 const BACKLOG: u32 = 1_024;
 /// Time within which a client must complete the TLS handshake, or begin without TLS if that is allowed.
 const TLS_TIMEOUT: Duration = Duration::from_secs(10);
+/// Time that a client without TLS gets to read why it is refused.
+const REFUSAL_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Limits for clients, from the settings.
 pub(in crate::server) struct NativeLimits {
@@ -122,7 +124,7 @@ impl ListenAddress {
     fn all(settings: &Settings, tls: &Tls) -> Vec<ListenAddress> {
         let options = &settings.client_encryption_options;
         let tls = options.enabled.then(|| tls.clone());
-        let at = |port| SocketAddr::new(settings.rpc_address, port);
+        let at = |port| settings.socket_address(settings.rpc_address, port);
         let main = at(settings.native_transport_port);
         match settings.native_transport_port_ssl {
             Some(port) if tls.is_some() => {
@@ -281,6 +283,11 @@ impl NativeServer {
             Ok(Ok(Transport::Plain(stream))) => {
                 serve_stream(self, counted, peer, stream.into_split(), runtime).await;
             }
+            Ok(Ok(Transport::PlainRefused(stream))) => {
+                self.figures.tls_failures.fetch_add(1, Ordering::Relaxed);
+                // Errors concern only the client.
+                let _ = tokio::time::timeout(REFUSAL_TIMEOUT, encryption::refuse_plaintext(stream)).await;
+            }
             Ok(Err(_)) | Err(_) => {
                 self.figures.tls_failures.fetch_add(1, Ordering::Relaxed);
             }
@@ -341,12 +348,14 @@ enum Transport {
     Tls(Box<TlsStream<TcpStream>>),
     /// The client did not start a TLS handshake, and TLS is optional on this address.
     Plain(TcpStream),
+    /// The client did not start a TLS handshake, but this address requires TLS.
+    PlainRefused(TcpStream),
 }
 
 async fn negotiate_tls(stream: TcpStream, tls: &TlsAcceptor, accepts_plaintext: bool) -> std::io::Result<Transport> {
     let mut first = [0];
-    if accepts_plaintext && stream.peek(&mut first).await? > 0 && first != [encryption::TLS_HANDSHAKE] {
-        return Ok(Transport::Plain(stream));
+    if stream.peek(&mut first).await? > 0 && first != [encryption::TLS_HANDSHAKE] {
+        return Ok(if accepts_plaintext { Transport::Plain(stream) } else { Transport::PlainRefused(stream) });
     }
     Ok(Transport::Tls(Box::new(tls.accept(stream).await?)))
 }
