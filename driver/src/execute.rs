@@ -279,7 +279,7 @@ fn bind_item(item: &BatchItem) -> Result<(Option<Preparation>, Vec<Bound>), Driv
     }
 }
 
-fn parameters<'a>(settings: &'a Settings, values: &'a [Bound]) -> QueryParameters<'a> {
+pub(crate) fn parameters<'a>(settings: &'a Settings, values: &'a [Bound]) -> QueryParameters<'a> {
     QueryParameters {
         values: values.iter().map(Bound::as_wire).collect(),
         page_size: Some(i32::try_from(settings.page_size).unwrap_or(i32::MAX)),

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use tokio::sync::Mutex;
 
 use crate::connection::{Connection, OpenError};
-use crate::options::Credentials;
+use crate::options::{ContactPoint, Credentials, SessionOptions};
 use crate::tls::TlsOptions;
 
 /// Reconnection backoff: after the first failure a node is avoided for this long, and twice as long after each further
@@ -24,6 +24,17 @@ pub(crate) struct ConnectionSettings {
     pub timeout: Duration,
     pub credentials: Option<Credentials>,
     pub tls: Option<TlsOptions>,
+}
+
+impl ConnectionSettings {
+    pub fn new(options: &SessionOptions, contact_points: &[ContactPoint]) -> Self {
+        ConnectionSettings {
+            max_in_flight: options.max_in_flight,
+            timeout: Duration::from_millis(options.connect_timeout_ms),
+            credentials: options.credentials.clone(),
+            tls: options.tls.as_ref().map(|tls| tls.for_contact_points(contact_points)),
+        }
+    }
 }
 
 #[derive(Default)]

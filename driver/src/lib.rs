@@ -3,6 +3,7 @@
 //!
 //! A [`Session`] connects to the cluster, discovers its nodes and keeps one connection to each. Requests prefer nodes
 //! of the local datacentre, and a prepared statement goes straight to a replica of its partition (token-aware routing).
+//! A [`NodeSession`] talks to a single node instead, for tools that ask about that node.
 //!
 //! # Retries
 //!
@@ -40,6 +41,7 @@ mod error;
 mod execute;
 mod from_value;
 mod host;
+mod node_session;
 mod options;
 mod pages;
 mod query_plan;
@@ -56,6 +58,7 @@ mod wire;
 pub use cluster::ClusterMap;
 pub use error::DriverError;
 pub use from_value::FromValue;
+pub use node_session::NodeSession;
 pub use options::{ContactPoint, Credentials, DEFAULT_PORT, QueryOptions, SessionOptions};
 pub use pages::Pages;
 pub use result::{QueryResult, Row};

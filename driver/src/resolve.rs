@@ -1,7 +1,7 @@
 //! Name resolution of contact points.
 
 use std::io;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
 use crate::DriverError;
@@ -26,6 +26,14 @@ pub(crate) async fn resolve(
     };
     let lookup = async { Ok(tokio::net::lookup_host((host, port)).await?.collect()) };
     within(timeout, lookup).await.map_err(failed)
+}
+
+/// The host name of a contact point, without its port; `None` if the contact point is an IP address.
+pub(crate) fn host_name(contact_point: &ContactPoint) -> Option<&str> {
+    let text = contact_point.0.as_str();
+    let host = text.rsplit_once(':').map_or(text, |(host, _)| host);
+    let is_address = |text: &str| text.trim_matches(['[', ']']).parse::<IpAddr>().is_ok();
+    (!is_address(text) && !is_address(host)).then_some(host)
 }
 
 /// The result of a lookup, which may take this long: the system's resolver may try for much longer.

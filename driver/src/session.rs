@@ -3,7 +3,6 @@
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, PoisonError, RwLock};
-use std::time::Duration;
 
 use tokio::task::JoinHandle;
 
@@ -91,17 +90,13 @@ impl Session {
         contact_points: impl IntoIterator<Item = P>,
         options: SessionOptions,
     ) -> Result<Session, DriverError> {
-        let timeout = Duration::from_millis(options.connect_timeout_ms);
-        let connection_settings = ConnectionSettings {
-            max_in_flight: options.max_in_flight,
-            timeout,
-            credentials: options.credentials.clone(),
-            tls: options.tls.clone(),
-        };
+        let contact_points: Vec<ContactPoint> = contact_points.into_iter().map(Into::into).collect();
+        let connection_settings = ConnectionSettings::new(&options, &contact_points);
+        let timeout = connection_settings.timeout;
         let mut attempts = Vec::new();
         let mut unresolved: Option<DriverError> = None;
         for contact_point in contact_points {
-            let addresses = resolve(&contact_point.into(), options.port, timeout).await.unwrap_or_else(|error| {
+            let addresses = resolve(&contact_point, options.port, timeout).await.unwrap_or_else(|error| {
                 unresolved.get_or_insert(error);
                 Vec::new()
             });

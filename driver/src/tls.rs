@@ -7,16 +7,21 @@ use std::sync::Arc;
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
+use tokio_rustls::rustls::client::WebPkiServerVerifier;
+use tokio_rustls::rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use tokio_rustls::rustls::pki_types::pem::PemObject;
-use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
-use tokio_rustls::rustls::{ClientConfig, RootCertStore, crypto};
+use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
+use tokio_rustls::rustls::{self, ClientConfig, DigitallySignedStruct, RootCertStore, SignatureScheme, crypto};
 
 use crate::error::DriverError;
+use crate::options::ContactPoint;
+use crate::resolve::host_name;
 
 /// How connections are encrypted.
 #[derive(Clone)]
 pub struct TlsOptions {
     config: Arc<ClientConfig>,
+    verifier: Arc<WebPkiServerVerifier>,
     server_name: Option<ServerName<'static>>,
 }
 
@@ -27,7 +32,8 @@ impl fmt::Debug for TlsOptions {
 }
 
 impl TlsOptions {
-    /// Trusts nodes whose certificate is signed by an authority in this PEM file, and has their address as a name.
+    /// Trusts nodes whose certificate is signed by a certificate authority in this PEM file. The certificate has to be
+    /// valid for the node's address, or for the host name of one of the session's contact points.
     ///
     /// # Errors
     /// [`DriverError::Tls`] if the file cannot be read or has no certificate.
@@ -57,10 +63,13 @@ impl TlsOptions {
         for certificate in certificates(authority)? {
             roots.add(certificate).map_err(|error| wrong(&authority.display().to_string(), &error))?;
         }
-        let builder = ClientConfig::builder_with_provider(Arc::new(crypto::ring::default_provider()))
+        let provider = Arc::new(crypto::ring::default_provider());
+        let verifier = WebPkiServerVerifier::builder_with_provider(Arc::new(roots), provider.clone()).build();
+        let verifier = verifier.map_err(|error| wrong(&authority.display().to_string(), &error))?;
+        let builder = ClientConfig::builder_with_provider(provider)
             .with_safe_default_protocol_versions()
             .map_err(|error| wrong("TLS", &error))?
-            .with_root_certificates(roots);
+            .with_webpki_verifier(verifier.clone());
         let config = match identity {
             Some((certificate, key)) => {
                 let name = key.display().to_string();
@@ -70,7 +79,21 @@ impl TlsOptions {
             }
             None => builder.with_no_client_auth(),
         };
-        Ok(TlsOptions { config: Arc::new(config), server_name: None })
+        Ok(TlsOptions { config: Arc::new(config), verifier, server_name: None })
+    }
+
+    /// Also accepts certificates for the host names of these contact points, unless [`TlsOptions::server_name`] is set.
+    /// The names count for all nodes, because the driver knows the nodes that it discovers only by their addresses.
+    pub(crate) fn for_contact_points(&self, contact_points: &[ContactPoint]) -> TlsOptions {
+        let names = contact_points.iter().filter_map(host_name);
+        let names: Vec<_> = names.filter_map(|name| ServerName::try_from(name.to_owned()).ok()).collect();
+        if self.server_name.is_some() || names.is_empty() {
+            return self.clone();
+        }
+        let mut config = ClientConfig::clone(&self.config);
+        let verifier = NamesOrAddress { verifier: self.verifier.clone(), names };
+        config.dangerous().set_certificate_verifier(Arc::new(verifier));
+        TlsOptions { config: Arc::new(config), ..self.clone() }
     }
 
     /// Encrypts a connection to a node.
@@ -83,7 +106,66 @@ impl TlsOptions {
             Some(name) => name.clone(),
             None => ServerName::from(socket.peer_addr().map_err(failed)?.ip().to_canonical()),
         };
-        TlsConnector::from(self.config.clone()).connect(name, socket).await.map_err(failed)
+        TlsConnector::from(self.config.clone()).connect(name, socket).await.map_err(|error| {
+            match error.get_ref().and_then(|inner| inner.downcast_ref()) {
+                Some(rustls::Error::InvalidMessage(_)) => {
+                    wrong("the node does not answer with TLS on this port", &error)
+                }
+                _ => failed(error),
+            }
+        })
+    }
+}
+
+/// Runs all of rustls's checks on a certificate, and accepts it if they pass for one of the names or for the address.
+#[derive(Debug)]
+struct NamesOrAddress {
+    verifier: Arc<WebPkiServerVerifier>,
+    names: Vec<ServerName<'static>>,
+}
+
+impl ServerCertVerifier for NamesOrAddress {
+    fn verify_server_cert(
+        &self,
+        end_entity: &CertificateDer<'_>,
+        intermediates: &[CertificateDer<'_>],
+        address: &ServerName<'_>,
+        ocsp_response: &[u8],
+        now: UnixTime,
+    ) -> Result<ServerCertVerified, rustls::Error> {
+        let verify = |name: &ServerName<'_>| {
+            self.verifier.verify_server_cert(end_entity, intermediates, name, ocsp_response, now)
+        };
+        let mut first_error = None;
+        for name in &self.names {
+            match verify(name) {
+                Ok(verified) => return Ok(verified),
+                Err(error) => first_error = first_error.or(Some(error)),
+            }
+        }
+        verify(address).map_err(|error| first_error.unwrap_or(error))
+    }
+
+    fn verify_tls12_signature(
+        &self,
+        message: &[u8],
+        certificate: &CertificateDer<'_>,
+        signature: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, rustls::Error> {
+        self.verifier.verify_tls12_signature(message, certificate, signature)
+    }
+
+    fn verify_tls13_signature(
+        &self,
+        message: &[u8],
+        certificate: &CertificateDer<'_>,
+        signature: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, rustls::Error> {
+        self.verifier.verify_tls13_signature(message, certificate, signature)
+    }
+
+    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
+        self.verifier.supported_verify_schemes()
     }
 }
 

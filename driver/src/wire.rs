@@ -8,6 +8,9 @@ use starling_cql_lite::protocol::{Header, Request, decode_header};
 /// Version of the native protocol that the driver speaks.
 const VERSION: u8 = 4;
 
+/// First byte of a TLS alert, with which many servers answer a client without TLS. No response frame begins with it.
+const TLS_ALERT: u8 = 21;
+
 /// Longest frame body that is accepted, in bytes: the limit that the protocol sets.
 const BODY_MAX_BYTES: usize = 256 << 20;
 
@@ -31,6 +34,9 @@ pub(crate) fn encode(request: &Request<'_>, stream: i16, stamp: Option<u64>, out
 
 /// Takes the next complete frame off the buffer; `None` if more bytes are needed.
 pub(crate) fn take_reply(read: &mut BytesMut) -> Result<Option<RawReply>, String> {
+    if read.first() == Some(&TLS_ALERT) {
+        return Err("the server requires TLS, and this connection is not encrypted".to_owned());
+    }
     let header = decode_header(read, Direction::Response, BODY_MAX_BYTES).map_err(|error| error.to_string())?;
     let Some(header) = header else { return Ok(None) };
     let frame_bytes = HEADER_BYTES + header.body_length_bytes;
