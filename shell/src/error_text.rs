@@ -2,13 +2,15 @@
 
 use starling_driver::{CqlError, DriverError};
 
-/// The error message. If it refers to a position in the statement, that line follows, with a caret under the column.
+/// The error message. If it refers to a position in the statement, that line follows, with a caret under the column,
+/// unless the statement may contain a password.
 pub fn format_error(error: &DriverError, statement: &str) -> String {
     let DriverError::Server(server) = error else {
         return error.to_string();
     };
     let message = server.to_string();
-    let pointer = position(&message).and_then(|(line, column)| caret(statement, line, column)).unwrap_or_default();
+    let position = position(&message).filter(|_| !crate::password::may_be_in(statement));
+    let pointer = position.and_then(|(line, column)| caret(statement, line, column)).unwrap_or_default();
     format!("{}: {message}{pointer}", name(server))
 }
 

@@ -1,12 +1,11 @@
 //! The interactive prompt, which collects lines until a statement is complete.
 
-use std::path::PathBuf;
-
 use rustyline::error::ReadlineError;
 use rustyline::history::FileHistory;
 use rustyline::{Config, Editor};
 use tokio::runtime::Runtime;
 
+use crate::history;
 use crate::script::{Item, items};
 use crate::shell::{CommandResult, Shell};
 
@@ -17,20 +16,18 @@ pub fn run(runtime: &Runtime, shell: &mut Shell) -> i32 {
         Ok(editor) => editor,
         Err(error) => return crate::fail(&error.to_string()),
     };
-    let history = history_path();
-    if let Some(path) = &history {
+    let history_path = history::path();
+    if let Some(path) = &history_path {
         // There is no history file before the first use.
         let _ = editor.load_history(path);
     }
     shell.at_prompt = true;
     say!("{}", shell.greeting());
     let code = read_lines(runtime, shell, &mut editor);
-    if let Some(path) = &history {
-        let folder = path.parent().map_or(Ok(()), std::fs::create_dir_all);
-        let saved = folder.map_err(ReadlineError::Io).and_then(|()| editor.save_history(path));
-        if let Err(error) = saved {
-            eprintln!("the history is not kept: {error}");
-        }
+    if let Some(path) = &history_path
+        && let Err(error) = history::save(editor.history(), path)
+    {
+        eprintln!("cannot save the history: {error}");
     }
     code
 }
@@ -47,13 +44,17 @@ fn read_lines(runtime: &Runtime, shell: &mut Shell, editor: &mut Editor<(), File
                 pending.clear();
                 continue;
             }
-            Err(ReadlineError::Eof) => return 0,
+            Err(ReadlineError::Eof) if pending.is_empty() => return 0,
+            Err(ReadlineError::Eof) => {
+                eprintln!("starling shell: the last statement is incomplete and was not run");
+                return 1;
+            }
             Err(error) => return crate::fail(&error.to_string()),
         }
         let found = items(&pending);
+        let rest_offset = found.rest_offset;
         if !found.complete.is_empty() {
-            let end = found.rest.and_then(|rest| pending.rfind(rest)).unwrap_or(pending.len());
-            let complete = pending.get(..end).unwrap_or_default();
+            let complete = pending.get(..rest_offset).unwrap_or_default();
             // Failing to record the history must not end the shell.
             let _ = editor.add_history_entry(complete.trim());
         }
@@ -62,7 +63,7 @@ fn read_lines(runtime: &Runtime, shell: &mut Shell, editor: &mut Editor<(), File
                 return 0;
             }
         }
-        pending = found.rest.map(|rest| format!("{rest}\n")).unwrap_or_default();
+        pending.drain(..rest_offset);
     }
 }
 
@@ -83,10 +84,4 @@ fn prompt(shell: &Shell, first: bool) -> String {
     let keyspace = shell.keyspace().map(|keyspace| format!(":{keyspace}")).unwrap_or_default();
     let name = format!("starling{keyspace}");
     if first { format!("{name}> ") } else { format!("{}... ", " ".repeat(name.chars().count().saturating_sub(2))) }
-}
-
-fn history_path() -> Option<PathBuf> {
-    let data = std::env::var_os("XDG_DATA_HOME").filter(|folder| !folder.is_empty()).map(PathBuf::from);
-    let data = data.or_else(|| Some(PathBuf::from(std::env::var_os("HOME")?).join(".local/share")))?;
-    Some(data.join("starling/shell-history"))
 }

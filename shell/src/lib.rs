@@ -6,8 +6,10 @@ mod output;
 mod command;
 mod error_text;
 mod help;
+mod history;
 mod interactive;
 mod password;
+mod piped;
 mod script;
 mod shell;
 mod table;
@@ -16,7 +18,7 @@ use std::io::IsTerminal;
 use std::path::PathBuf;
 
 use shell::Shell;
-use starling_driver::{Credentials, DriverError, QueryOptions, Session, SessionOptions, TlsOptions};
+use starling_driver::{Credentials, DriverError, NodeSession, QueryOptions, SessionOptions, TlsOptions};
 use tokio::runtime::Runtime;
 
 /// Arguments of `starling shell`.
@@ -55,7 +57,7 @@ pub struct LoginArgs {
     /// Encrypt connections, and trust nodes with a certificate of the authority in this PEM file.
     #[arg(long, value_name = "FILE")]
     pub tls_authority: Option<PathBuf>,
-    /// Name that the nodes' certificates have, if it is not their address.
+    /// Name that the nodes' certificates have, if it is neither the host name given nor their address.
     #[arg(long, value_name = "NAME", requires = "tls_authority")]
     pub tls_name: Option<String>,
     /// PEM file with a certificate to show.
@@ -95,8 +97,8 @@ impl LoginArgs {
     }
 }
 
-/// Runs the shell until it ends and returns the exit code: 0 for success, 1 if a statement of a script failed, 2 if the
-/// node cannot be reached or the script file cannot be read.
+/// Runs the shell until it ends and returns the exit code: 0 for success, 1 if a statement of a script failed or the
+/// output cannot be written, 2 if the node cannot be reached or the script cannot be read.
 pub fn run(args: ShellArgs) -> i32 {
     // A thread of its own keeps the driver's background tasks running while the prompt waits for input.
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build();
@@ -130,15 +132,17 @@ fn run_on(runtime: &Runtime, args: ShellArgs) -> i32 {
         defaults: QueryOptions::default().timeout_ms(args.request_timeout.saturating_mul(1_000)),
         ..SessionOptions::default()
     };
-    let session = match runtime.block_on(Session::connect([&args.host], options)) {
+    let session = match runtime.block_on(NodeSession::connect(&args.host, options)) {
         Ok(session) => session,
         Err(error) => return fail(&format!("cannot connect to {}: {error}", args.host)),
     };
     let mut shell = Shell::new(session, args.host);
-    match text {
+    let code = match text {
         Some(text) => i32::from(!runtime.block_on(shell.run_script(&text))),
-        None => interactive::run(runtime, &mut shell),
-    }
+        None if std::io::stdin().is_terminal() => interactive::run(runtime, &mut shell),
+        None => piped::run(runtime, &mut shell),
+    };
+    code.max(i32::from(output::has_failed()))
 }
 
 fn fail(reason: &str) -> i32 {

@@ -1,14 +1,19 @@
-//! Printing to standard output without failing. If the reader is gone (`| head`), output is dropped and the remaining
-//! statements still run, whereas `println!` would panic.
+//! Printing to standard output. If the reader is gone (`| head`), output is dropped and the remaining statements still
+//! run. Any other error, such as a full disk, is reported and makes the shell fail.
 
-/// Like `print!`, but ignores errors.
+use std::fs::File;
+use std::io::{ErrorKind, Write};
+use std::os::fd::AsFd;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+/// Like `print!`, but does not panic; see [`has_failed`].
 macro_rules! put {
     ($($argument:tt)*) => {
         $crate::output::write(format_args!($($argument)*))
     };
 }
 
-/// Like `println!`, but ignores errors.
+/// Like `println!`, but does not panic; see [`has_failed`].
 macro_rules! say {
     () => { put!("\n") };
     ($($argument:tt)*) => {
@@ -16,7 +21,21 @@ macro_rules! say {
     };
 }
 
+static HAS_FAILED: AtomicBool = AtomicBool::new(false);
+
 pub(crate) fn write(text: std::fmt::Arguments<'_>) {
-    use std::io::Write;
-    let _ = std::io::stdout().write_fmt(text);
+    // `Stdout` would buffer an incomplete line, and would report success if the descriptor is not open for writing.
+    let stdout = std::io::stdout().as_fd().try_clone_to_owned();
+    let written = stdout.and_then(|stdout| File::from(stdout).write_all(text.to_string().as_bytes()));
+    if let Err(error) = written
+        && error.kind() != ErrorKind::BrokenPipe
+        && !HAS_FAILED.swap(true, Ordering::Relaxed)
+    {
+        eprintln!("starling shell: cannot write the output: {error}");
+    }
+}
+
+/// Whether output was lost that somebody wanted to read.
+pub(crate) fn has_failed() -> bool {
+    HAS_FAILED.load(Ordering::Relaxed)
 }

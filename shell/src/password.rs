@@ -1,5 +1,5 @@
-//! Asking for a password on a terminal. The terminal stops showing what is typed before the question appears: whoever
-//! answers at once, by hand or by a program, is not shown either.
+//! Keeps passwords off the screen and out of files. The terminal's echo is turned off before the password prompt
+//! appears, so that an immediate answer is hidden too.
 
 use std::fs::{File, OpenOptions};
 use std::io::{self, Read, Write};
@@ -46,6 +46,16 @@ impl Drop for HiddenInput {
         // Nobody is left to tell: the terminal is gone.
         let _ = self.show_again();
     }
+}
+
+/// Whether a statement or command may contain a password. This looks at plain words, not at CQL tokens, because the text
+/// may have typing errors and unbalanced quotes.
+pub fn may_be_in(text: &str) -> bool {
+    let text = text.to_ascii_lowercase();
+    let words: Vec<&str> = text.split(|c: char| !c.is_ascii_alphanumeric()).filter(|word| !word.is_empty()).collect();
+    words.iter().any(|word| word.contains("passw") || ["login", "identified"].contains(word))
+        || words.windows(2).any(|pair| matches!(pair, ["create" | "alter", "role" | "user"]))
+        || words.windows(3).any(|three| matches!(three, ["role" | "user", _, "with"]))
 }
 
 /// The answer to `question`.

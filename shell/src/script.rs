@@ -20,11 +20,13 @@ pub struct Items<'a> {
     pub complete: Vec<Item<'a>>,
     /// The last statement, if it lacks its semicolon.
     pub rest: Option<&'a str>,
+    /// Offset in bytes at which `rest` begins; the length of the text if there is no rest.
+    pub rest_offset: usize,
 }
 
 /// Splits a text into statements and commands.
 pub fn items(text: &str) -> Items<'_> {
-    let mut items = Items::default();
+    let mut items = Items { rest_offset: text.len(), ..Items::default() };
     let mut from = 0;
     // Commands have no semicolon, so `split_statements` joins them with the next statement. Splitting restarts after
     // each.
@@ -40,6 +42,7 @@ pub fn items(text: &str) -> Items<'_> {
                 }
             } else if script.rest.is_some_and(|rest| rest.offset == statement.offset) {
                 items.rest = Some(statement.text);
+                items.rest_offset = from + statement.offset;
             } else {
                 items.complete.push(Item::Statement(statement.text));
             }
@@ -68,9 +71,10 @@ mod tests {
                     Item::Command("DESCRIBE TABLES"),
                 ],
                 rest: Some("SELECT\n 2"),
+                rest_offset: text.len() - "SELECT\n 2".len(),
             }
         );
-        assert_eq!(items(" ;; -- nothing\n"), Items::default());
+        assert_eq!(items(" ;; -- nothing\n"), Items { rest_offset: 15, ..Items::default() });
         assert_eq!(items("exit").complete, [Item::Command("exit")]);
     }
 }

@@ -3,13 +3,13 @@
 use std::fs;
 
 use rustyline::DefaultEditor;
-use starling_driver::{ConsistencyLevel, QueryOptions, QueryResult, Session};
+use starling_driver::{ConsistencyLevel, NodeSession, QueryOptions, QueryResult};
 
 use crate::command::{self, Command, Paging};
 use crate::error_text::format_error;
 use crate::help::help;
 use crate::script::{Item, items};
-use crate::table;
+use crate::{output, table};
 
 /// Rows per page at the prompt, as in cqlsh.
 const PAGE_ROWS: u32 = 100;
@@ -33,7 +33,7 @@ pub enum CommandResult {
 
 /// A session with the settings that commands change.
 pub struct Shell {
-    session: Session,
+    session: NodeSession,
     host: String,
     consistency: ConsistencyLevel,
     serial_consistency: Option<ConsistencyLevel>,
@@ -45,7 +45,7 @@ pub struct Shell {
 
 impl Shell {
     /// Creates a shell for a connected session. `host` is the node's name as the user gave it.
-    pub fn new(session: Session, host: String) -> Shell {
+    pub fn new(session: NodeSession, host: String) -> Shell {
         Shell {
             session,
             host,
@@ -58,14 +58,18 @@ impl Shell {
     }
 
     /// The default keyspace, as set by USE.
-    pub fn keyspace(&self) -> Option<String> {
+    pub fn keyspace(&self) -> Option<&str> {
         self.session.keyspace()
+    }
+
+    /// Whether the node was reachable when the latest statement ended.
+    pub fn is_connected(&self) -> bool {
+        self.session.is_connected()
     }
 
     /// The text that the prompt begins with.
     pub fn greeting(&self) -> String {
-        let name = self.session.cluster().name().to_owned();
-        format!("Connected to {name} at {}\nUse HELP for help.", self.host)
+        format!("Connected to {} at {}\nUse HELP for help.", self.session.cluster_name(), self.host)
     }
 
     /// Runs all statements and commands of a text. Stops at the first failure and returns `false` then. The last
@@ -93,7 +97,7 @@ impl Shell {
     }
 
     async fn run_item(&mut self, item: Item<'_>, depth: usize) -> CommandResult {
-        match item {
+        let result = match item {
             Item::Statement(statement) => self.statement(statement).await,
             Item::Command(line) => match command::parse(line) {
                 Ok(command) => self.command(command, depth).await,
@@ -102,7 +106,8 @@ impl Shell {
                     CommandResult::Failed
                 }
             },
-        }
+        };
+        if result == CommandResult::Done && output::has_failed() { CommandResult::Failed } else { result }
     }
 
     async fn command(&mut self, command: Command, depth: usize) -> CommandResult {
@@ -132,7 +137,7 @@ impl Shell {
             }
             Command::ShowVersion => return self.show_version().await,
             Command::ShowHost => {
-                say!("Connected to {} at {}.", self.session.cluster().name(), self.host);
+                say!("Connected to {} at {}.", self.session.cluster_name(), self.host);
             }
             Command::Source(path) => return self.source(&path, depth).await,
             Command::Clear => put!("\x1b[2J\x1b[H"),
@@ -178,7 +183,7 @@ impl Shell {
         let mut options = self.options();
         let mut shown = 0;
         loop {
-            let page = match self.session.query(statement, &[], &options).await {
+            let page = match self.session.query(statement, &options).await {
                 Ok(page) => page,
                 Err(error) => return failed(&format_error(&error, statement)),
             };
@@ -194,7 +199,7 @@ impl Shell {
                 Some(state) => options = options.paging_state(state.clone()),
                 None => break,
             }
-            if self.page_rows.is_some() && self.at_prompt && !ask_for_next_page() {
+            if output::has_failed() || self.page_rows.is_some() && self.at_prompt && !ask_for_next_page() {
                 break;
             }
         }
@@ -215,7 +220,7 @@ impl Shell {
     async fn describe(&mut self, statement: &str) -> CommandResult {
         let mut options = self.options().page_size(FETCH_ROWS);
         loop {
-            let page = match self.session.query(statement, &[], &options).await {
+            let page = match self.session.query(statement, &options).await {
                 Ok(page) => page,
                 Err(error) => return failed(&format_error(&error, statement)),
             };
@@ -238,7 +243,8 @@ impl Shell {
 
     async fn show_version(&mut self) -> CommandResult {
         let statement = "SELECT release_version, cql_version, native_protocol_version FROM system.local";
-        let result = match self.session.query(statement, &[], &self.options()).await {
+        let options = self.options();
+        let result = match self.session.query(statement, &options).await {
             Ok(result) => result,
             Err(error) => return failed(&format_error(&error, statement)),
         };
@@ -275,7 +281,7 @@ mod tests {
     #[tokio::test]
     async fn a_cancelled_source_leaves_nothing_behind() {
         let stub = Stub::start(&[0], |_, _| Action::Void).await;
-        let session = Session::connect([stub.contact_point()], SessionOptions::default()).await.unwrap();
+        let session = NodeSession::connect(stub.contact_point(), SessionOptions::default()).await.unwrap();
         let mut shell = Shell::new(session, String::new());
         let file = tempfile::NamedTempFile::new().unwrap();
         let source = format!("SOURCE '{}'", file.path().display());
