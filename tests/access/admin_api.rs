@@ -1,0 +1,59 @@
+//! Which clients the admin API trusts without a login.
+
+use std::net::Ipv4Addr;
+
+use base64::Engine;
+use base64::prelude::BASE64_STANDARD;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::TcpSocket;
+
+use super::{PASSWORD, node_with_logins};
+use crate::harness::{Cluster, admin_ok, admin_refused};
+
+/// The status code of a GET request from this source address, with the superuser's name if there is a password.
+async fn status(from: Ipv4Addr, to: Ipv4Addr, path: &str, password: Option<&str>) -> u16 {
+    let socket = TcpSocket::new_v4().unwrap();
+    socket.bind((from, 0).into()).unwrap();
+    let mut stream = socket.connect((to, 9180).into()).await.unwrap();
+    let token = password.map(|password| BASE64_STANDARD.encode(format!("cassandra:{password}")));
+    let login = token.map(|token| format!("Authorization: Basic {token}\r\n")).unwrap_or_default();
+    stream.write_all(format!("GET {path} HTTP/1.0\r\n{login}\r\n").as_bytes()).await.unwrap();
+    let mut answer = String::new();
+    stream.read_to_string(&mut answer).await.unwrap();
+    answer.split(' ').nth(1).unwrap().parse().unwrap()
+}
+
+/// Checks the answers to no password, a wrong one and the right one. Probes need no login on any loopback address.
+async fn check(from: Ipv4Addr, to: Ipv4Addr, without_login: u16) {
+    assert_eq!(status(from, to, "/v1/status", None).await, without_login, "from {from}");
+    assert_eq!(status(from, to, "/v1/status", Some("wrong")).await, 401, "from {from}");
+    assert_eq!(status(from, to, "/v1/status", Some(PASSWORD)).await, 200, "from {from}");
+    for probe in ["/livez", "/readyz", "/metrics"] {
+        assert_eq!(status(from, to, probe, None).await, 200, "{probe} from {from}");
+    }
+}
+
+#[tokio::test]
+async fn only_local_addresses_are_trusted_and_never_with_a_wrong_password() {
+    let mut cluster = Cluster::new("admin-trust");
+    let node = cluster.add_prepared(node_with_logins(&cluster)).address;
+    let sidecar = cluster.address(5);
+    for (from, without_login) in [(Ipv4Addr::LOCALHOST, 200), (node, 200), (sidecar, 401)] {
+        check(from, node, without_login).await;
+    }
+    admin_ok(node, &["status"]);
+    assert!(admin_refused(node, &["-u", "cassandra", "-p", "wrong", "drain"]).contains("incorrect"));
+}
+
+#[tokio::test]
+async fn admin_trust_loopback_false_demands_a_login_from_everybody() {
+    let mut cluster = Cluster::new("admin-no-trust");
+    let mut node = node_with_logins(&cluster);
+    node.set_environment("STARLING_ADMIN_TRUST_LOOPBACK", "false");
+    let node = cluster.add_prepared(node).address;
+    for from in [Ipv4Addr::LOCALHOST, node] {
+        check(from, node, 401).await;
+    }
+    assert!(admin_refused(node, &["drain"]).contains("log in"));
+    admin_ok(node, &["-u", "cassandra", "-p", PASSWORD, "status"]);
+}
