@@ -8,6 +8,7 @@ mod hints;
 mod http;
 mod log;
 mod members;
+mod release;
 mod repair;
 mod restore;
 mod ring;
@@ -195,6 +196,12 @@ enum Format {
 
 /// Runs the command.
 pub fn run(arguments: &AdminArguments) -> Result<()> {
+    if let AdminCommand::ScaleDown { replicas, .. } = &arguments.command
+        && release::keeps_all_pods(*replicas)?
+    {
+        println!("No member has to leave: the installed release has at most {replicas} pods.");
+        return Ok(());
+    }
     let node = &Endpoint::new(&arguments.host, arguments.port, &arguments.login)?;
     match &arguments.command {
         AdminCommand::Status { format } => show(&node.get("/v1/status")?, *format, status::print)?,

@@ -11,6 +11,7 @@ mod manual;
 mod memory;
 mod units;
 mod value;
+mod wildcard;
 
 use std::ffi::OsString;
 use std::net::{IpAddr, Ipv4Addr};
@@ -57,6 +58,7 @@ impl Settings {
         for (key, texts) in flags {
             settings.set(key, texts)?;
         }
+        settings.match_wildcards_to_address_family();
         settings.validate()?;
         Ok(settings)
     }
