@@ -1,7 +1,7 @@
 # syntax=docker/dockerfile:1
 # docker build -f deploy/Dockerfile -t starling:0.1.0 .
 FROM rust:1.95-bookworm AS build
-RUN apt-get update && apt-get install -y --no-install-recommends libclang-dev && rm -rf /var/lib/apt/lists/*
+RUN apt-get update && apt-get install -y --no-install-recommends libclang-dev busybox-static && rm -rf /var/lib/apt/lists/*
 WORKDIR /src
 COPY . .
 # RocksDB takes most of the time; the caches keep it for the next build.
@@ -9,7 +9,7 @@ RUN --mount=type=cache,target=/usr/local/cargo/registry --mount=type=cache,targe
     CARGO_TARGET_DIR=/target cargo build --release --locked --bin starling \
     && install -D --strip /target/release/starling /image/starling && mkdir /image/folder
 
-# Without a shell; it has the C and C++ libraries and the authorities for TLS.
+# This base has only the C and C++ libraries and the CA certificates for TLS.
 FROM gcr.io/distroless/cc-debian12
 ARG VERSION=0.1.0
 ARG REVISION=unknown
@@ -19,6 +19,9 @@ LABEL org.opencontainers.image.title="Starling" \
       org.opencontainers.image.version="${VERSION}" \
       org.opencontainers.image.revision="${REVISION}"
 COPY --from=build /image/starling /usr/local/bin/starling
+# The shell that runs `keys_command`. Tools such as cat and wget are built into it.
+COPY --from=build /bin/busybox /bin/sh
+COPY --from=build /usr/share/doc/busybox-static/copyright /usr/share/doc/busybox-static/copyright
 COPY --from=build --chown=10001:10001 /image/folder /home/starling
 COPY --from=build --chown=10001:10001 /image/folder /var/lib/starling
 ENV HOME=/home/starling STARLING_DATA_FILE_DIRECTORIES=/var/lib/starling

@@ -7,7 +7,6 @@ name: starling
 
 x-node: &node
   image: starling:0.1.0
-  build: {context: .., dockerfile: deploy/Dockerfile}
   restart: unless-stopped
   read_only: true
   stop_grace_period: 2m
@@ -25,20 +24,26 @@ x-settings: &settings
   STARLING_MEMORY_LIMIT: 512MiB
 
 services:
+  # Only this service builds the image: Docker refuses several builds of one tag at the same time.
   node1:
     <<: *node
+    build: {context: .., dockerfile: deploy/Dockerfile}
     environment: {<<: *settings, STARLING_LISTEN_ADDRESS: 172.28.42.11, STARLING_NATIVE_TRANSPORT_PORT: 9042}
     networks: {nodes: {ipv4_address: 172.28.42.11}}
     ports: ["127.0.0.1:9042:9042"]
     volumes: ["data1:/var/lib/starling", "home:/home/starling"]
   node2:
     <<: *node
+    pull_policy: never
+    depends_on: [node1]
     environment: {<<: *settings, STARLING_LISTEN_ADDRESS: 172.28.42.12, STARLING_NATIVE_TRANSPORT_PORT: 9043}
     networks: {nodes: {ipv4_address: 172.28.42.12}}
     ports: ["127.0.0.1:9043:9043"]
     volumes: ["data2:/var/lib/starling", "home:/home/starling"]
   node3:
     <<: *node
+    pull_policy: never
+    depends_on: [node1]
     environment: {<<: *settings, STARLING_LISTEN_ADDRESS: 172.28.42.13, STARLING_NATIVE_TRANSPORT_PORT: 9044}
     networks: {nodes: {ipv4_address: 172.28.42.13}}
     ports: ["127.0.0.1:9044:9044"]
