@@ -23,6 +23,8 @@ pub struct Recording {
     scrapes: usize,
     /// Values by metric with labels; `None` where a node did not answer.
     series: BTreeMap<String, Vec<Option<f64>>>,
+    /// Series that a test has written down, in promtool's notation.
+    written: Vec<Value>,
     /// What is expected after which scrape.
     expected: Vec<Value>,
 }
@@ -36,6 +38,7 @@ impl Recording {
             began_s: began.as_secs_f64(),
             scrapes: 0,
             series: BTreeMap::new(),
+            written: Vec::new(),
             expected: Vec::new(),
         }
     }
@@ -65,10 +68,20 @@ impl Recording {
 
     /// These alerts are to be told now, and no others.
     pub fn expect(&mut self, alerts: &[&str]) {
+        self.expect_at(self.scrapes - 1, alerts);
+    }
+
+    /// Adds a series that was not scraped. `values` is in promtool's notation, such as `1+0x9 stale`.
+    pub fn add_series(&mut self, series: &str, values: &str) {
+        self.written.push(json!({ "series": series, "values": values }));
+    }
+
+    /// These alerts, and no others, must fire at this scrape, counted from 0.
+    pub fn expect_at(&mut self, scrape: usize, alerts: &[&str]) {
         let samples = alerts.iter().map(|alert| json!({ "labels": format!("{{alertname=\"{alert}\"}}"), "value": 1 }));
         self.expected.push(json!({
             "expr": "group by (alertname) (ALERTS{alertstate=\"firing\"})",
-            "eval_time": format!("{}m", (self.scrapes - 1) * self.minutes_between),
+            "eval_time": format!("{}m", scrape * self.minutes_between),
             "exp_samples": samples.collect::<Vec<_>>(),
         }));
     }
@@ -89,7 +102,7 @@ impl Recording {
             "evaluation_interval": interval,
             "tests": [{
                 "interval": interval,
-                "input_series": series.collect::<Vec<_>>(),
+                "input_series": series.chain(self.written).collect::<Vec<_>>(),
                 "promql_expr_test": self.expected,
             }],
         });

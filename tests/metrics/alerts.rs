@@ -45,6 +45,52 @@ async fn dead_members() {
 }
 
 #[test]
+fn the_whole_cluster_is_gone() {
+    let mut cluster = Cluster::of("alerts-gone", 1);
+    let mut recording = well(&cluster, 1);
+    cluster.node(0).kill();
+    recording.scrape(cluster.nodes(), 9, || ());
+    recording.expect(&["StarlingClusterDown"]);
+    recording.check("alerts::the_whole_cluster_is_gone");
+}
+
+/// Has promtool check which alerts fire after so many steps. Series are written in promtool's notation.
+fn check_rules(name: &str, minutes_per_step: usize, series: &[(String, &str)], expected: &[(usize, &[&str])]) {
+    let mut recording = Recording::new(minutes_per_step);
+    series.iter().for_each(|(series, values)| recording.add_series(series, values));
+    expected.iter().for_each(|(step, alerts)| recording.expect_at(*step, alerts));
+    recording.check(name);
+}
+
+fn of_node(metric: &str, node: usize) -> String {
+    format!("{metric}{{job=\"starling\",instance=\"node-{node}\"}}")
+}
+
+#[test]
+fn one_node_that_is_cut_off_has_not_lost_the_majority() {
+    // Node 0 is cut off after 10 minutes. After 20 minutes the others split into two pairs.
+    let mut series = Vec::new();
+    for node in 0..5 {
+        let alive = if node == 0 { "5+0x9 1+0x19" } else { "5+0x9 4+0x9 2+0x9" };
+        series.extend(["starling_deciders", "starling_members"].map(|all| (of_node(all, node), "5+0x29")));
+        series.extend(["starling_deciders_alive", "starling_members_alive"].map(|seen| (of_node(seen, node), alive)));
+    }
+    let expected: [(usize, &[&str]); 3] =
+        [(9, &[]), (19, &["StarlingMemberDown"]), (29, &["StarlingMajorityLost", "StarlingMemberDown"])];
+    check_rules("alerts::one_node_that_is_cut_off_has_not_lost_the_majority", 1, &series, &expected);
+}
+
+#[test]
+fn a_cluster_is_down_only_if_no_node_serves() {
+    let name = "alerts::a_cluster_is_down_only_if_no_node_serves";
+    let ready = [(of_node("starling_ready", 0), "1 stale"), (of_node("starling_ready", 1), "1+0x9 0+0x4 1+0x4")];
+    check_rules(name, 1, &ready, &[(9, &[]), (14, &["StarlingClusterDown"]), (19, &[])]);
+    // Failing scrapes keep the alert firing after the last sample has become too old, but not those of other jobs.
+    check_rules(name, 60, &[(of_node("up", 0), "0+0x72")], &[(72, &["StarlingClusterDown"])]);
+    check_rules(name, 60, &[("up{job=\"starling-shop\"}".to_owned(), "0+0x3")], &[(3, &[])]);
+}
+
+#[test]
 fn a_node_that_waits_for_its_cluster() {
     let mut cluster = Cluster::new("alerts-waiting");
     let mut node = cluster.prepare(&["--seed", "127.0.0.198"]);

@@ -2,13 +2,24 @@
 groups:
   - name: starling
     rules:
+      - alert: StarlingClusterDown
+        # A dead node reports nothing. So this looks for clusters that served clients within a day, or whose scrapes fail.
+        expr: |
+          group by (namespace, job) (max_over_time(starling_ready[1d]) == 1 or up{job=~"starling|.*starling.*-nodes"} == 0)
+            unless group by (namespace, job) (starling_ready == 1)
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: No node of {{ $labels.job }} serves clients
+          description: All nodes are down or not ready, or Prometheus cannot reach them.
       - alert: StarlingMajorityLost
-        expr: min by (namespace, job) (starling_deciders_alive / starling_deciders) <= 0.5
+        # The majority is lost only if no node sees it. A node that is cut off from the others sees only itself.
+        expr: max by (namespace, job) (starling_deciders_alive / starling_deciders) <= 0.5
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: Half of the members that decide on membership and schema are away
-          description: Requests at QUORUM fail too if they need those members. Bring them back first.
+          summary: Half or more of the voters are down, so membership and schema cannot change
+          description: Requests at QUORUM fail too if they need those nodes. Start the nodes again.
       - alert: StarlingMemberDown
         expr: max by (namespace, job) (starling_members) > min by (namespace, job) (starling_members_alive)
         for: 5m
