@@ -6,20 +6,20 @@ metadata:
   name: starling
   labels:
     app.kubernetes.io/name: starling
-    app.kubernetes.io/instance: starling
+    app.kubernetes.io/instance: "starling"
     app.kubernetes.io/version: "0.1.0"
 spec:
   podSelector:
     matchLabels:
       app.kubernetes.io/name: starling
-      app.kubernetes.io/instance: starling
+      app.kubernetes.io/instance: "starling"
   policyTypes: [Ingress]
   ingress:
     - from:
         - podSelector:
             matchLabels:
               app.kubernetes.io/name: starling
-              app.kubernetes.io/instance: starling
+              app.kubernetes.io/instance: "starling"
     - ports:
         - {port: cql, protocol: TCP}
         - {port: admin, protocol: TCP}
@@ -33,7 +33,7 @@ metadata:
   name: starling
   labels:
     app.kubernetes.io/name: starling
-    app.kubernetes.io/instance: starling
+    app.kubernetes.io/instance: "starling"
     app.kubernetes.io/version: "0.1.0"
 spec:
   maxUnavailable: 1
@@ -42,7 +42,7 @@ spec:
   selector:
     matchLabels:
       app.kubernetes.io/name: starling
-      app.kubernetes.io/instance: starling
+      app.kubernetes.io/instance: "starling"
 
 ---
 # Source: starling/templates/serviceaccount.yaml
@@ -53,7 +53,7 @@ metadata:
   name: starling
   labels:
     app.kubernetes.io/name: starling
-    app.kubernetes.io/instance: starling
+    app.kubernetes.io/instance: "starling"
     app.kubernetes.io/version: "0.1.0"
 automountServiceAccountToken: false
 
@@ -65,9 +65,12 @@ metadata:
   name: starling
   labels:
     app.kubernetes.io/name: starling
-    app.kubernetes.io/instance: starling
+    app.kubernetes.io/instance: "starling"
     app.kubernetes.io/version: "0.1.0"
 data:
+  # The next upgrade or rollback reads these two; nodes do not.
+  replicas: "3"
+  updateGuard: "true"
   starling.yaml: |
     admin_address: 0.0.0.0
     admin_open_probes: true
@@ -91,7 +94,7 @@ data:
       node_names:
       - starling-node
       private_key: /etc/starling/tls/tls.key
-    # An empty node asks these. The first one founds the cluster, once another one is there that is empty too.
+    # A node without data contacts these seeds. The first seed creates the cluster once a second empty seed answers.
     seeds:
       - starling-0
       - starling-1
@@ -107,12 +110,12 @@ metadata:
   name: starling
   labels:
     app.kubernetes.io/name: starling
-    app.kubernetes.io/instance: starling
+    app.kubernetes.io/instance: "starling"
     app.kubernetes.io/version: "0.1.0"
 spec:
   selector:
     app.kubernetes.io/name: starling
-    app.kubernetes.io/instance: starling
+    app.kubernetes.io/instance: "starling"
   ports:
     - {name: cql, port: 9042, targetPort: cql}
     - {name: admin, port: 9180, targetPort: admin}
@@ -125,7 +128,7 @@ metadata:
   name: starling-nodes
   labels:
     app.kubernetes.io/name: starling
-    app.kubernetes.io/instance: starling
+    app.kubernetes.io/instance: "starling"
     app.kubernetes.io/version: "0.1.0"
     starling/metrics: "true"
 spec:
@@ -133,7 +136,7 @@ spec:
   publishNotReadyAddresses: true
   selector:
     app.kubernetes.io/name: starling
-    app.kubernetes.io/instance: starling
+    app.kubernetes.io/instance: "starling"
   ports:
     - {name: cql, port: 9042, targetPort: cql}
     - {name: internode, port: 7000, targetPort: internode, protocol: UDP}
@@ -147,13 +150,13 @@ metadata:
   name: starling-0
   labels:
     app.kubernetes.io/name: starling
-    app.kubernetes.io/instance: starling
+    app.kubernetes.io/instance: "starling"
     app.kubernetes.io/version: "0.1.0"
 spec:
   publishNotReadyAddresses: true
   selector:
     app.kubernetes.io/name: starling
-    app.kubernetes.io/instance: starling
+    app.kubernetes.io/instance: "starling"
     statefulset.kubernetes.io/pod-name: starling-0
   ports:
     - {name: internode, port: 7000, targetPort: internode, protocol: UDP}
@@ -166,13 +169,13 @@ metadata:
   name: starling-1
   labels:
     app.kubernetes.io/name: starling
-    app.kubernetes.io/instance: starling
+    app.kubernetes.io/instance: "starling"
     app.kubernetes.io/version: "0.1.0"
 spec:
   publishNotReadyAddresses: true
   selector:
     app.kubernetes.io/name: starling
-    app.kubernetes.io/instance: starling
+    app.kubernetes.io/instance: "starling"
     statefulset.kubernetes.io/pod-name: starling-1
   ports:
     - {name: internode, port: 7000, targetPort: internode, protocol: UDP}
@@ -185,13 +188,13 @@ metadata:
   name: starling-2
   labels:
     app.kubernetes.io/name: starling
-    app.kubernetes.io/instance: starling
+    app.kubernetes.io/instance: "starling"
     app.kubernetes.io/version: "0.1.0"
 spec:
   publishNotReadyAddresses: true
   selector:
     app.kubernetes.io/name: starling
-    app.kubernetes.io/instance: starling
+    app.kubernetes.io/instance: "starling"
     statefulset.kubernetes.io/pod-name: starling-2
   ports:
     - {name: internode, port: 7000, targetPort: internode, protocol: UDP}
@@ -204,16 +207,18 @@ metadata:
   name: starling
   labels:
     app.kubernetes.io/name: starling
-    app.kubernetes.io/instance: starling
+    app.kubernetes.io/instance: "starling"
     app.kubernetes.io/version: "0.1.0"
 spec:
   serviceName: starling-nodes
   replicas: 3
-  # All start at once: after a power failure each needs the others.
+  # All pods start at once, because after a power failure no node becomes ready without the others.
   podManagementPolicy: Parallel
   updateStrategy:
     type: RollingUpdate
-  # The next one follows once drivers have learnt of this one's new address, which takes some of them ten seconds.
+    # Without this, a pod that is deleted while an update waits for it would come back with the old specification.
+    rollingUpdate: {partition: 0}
+  # Some drivers need ten seconds to learn a restarted pod's new address. The next pod restarts after that.
   minReadySeconds: 15
   # Data outlives its pods, also when there are fewer of them.
   persistentVolumeClaimRetentionPolicy:
@@ -222,12 +227,12 @@ spec:
   selector:
     matchLabels:
       app.kubernetes.io/name: starling
-      app.kubernetes.io/instance: starling
+      app.kubernetes.io/instance: "starling"
   template:
     metadata:
       labels:
         app.kubernetes.io/name: starling
-        app.kubernetes.io/instance: starling
+        app.kubernetes.io/instance: "starling"
         app.kubernetes.io/version: "0.1.0"
       annotations:
         checksum/settings: 6a70fe5da91fc9f7234120f41cafe0d166bb30d797e9bc73912da5af7398d128
@@ -252,7 +257,7 @@ spec:
           labelSelector:
             matchLabels:
               app.kubernetes.io/name: starling
-              app.kubernetes.io/instance: starling
+              app.kubernetes.io/instance: "starling"
       affinity:
         podAntiAffinity:
           preferredDuringSchedulingIgnoredDuringExecution:
@@ -262,7 +267,7 @@ spec:
                 labelSelector:
                   matchLabels:
                     app.kubernetes.io/name: starling
-                    app.kubernetes.io/instance: starling
+                    app.kubernetes.io/instance: "starling"
       containers:
         - name: starling
           image: "starling:0.1.0"
@@ -336,3 +341,111 @@ spec:
         resources:
           requests:
             storage: 20Gi
+
+---
+# Source: starling/templates/update-guard.yaml
+# A rolling update waits while another pod is down.
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicy
+metadata:
+  name: starling.default.pods-available
+  labels:
+    app.kubernetes.io/name: starling
+    app.kubernetes.io/instance: "starling"
+    app.kubernetes.io/version: "0.1.0"
+spec:
+  # An error in this policy must never make pods undeletable.
+  failurePolicy: Ignore
+  paramKind: {apiVersion: apps/v1, kind: StatefulSet}
+  matchConstraints:
+    resourceRules:
+      - {apiGroups: [""], apiVersions: [v1], operations: [DELETE], resources: [pods]}
+    objectSelector:
+      matchLabels:
+        app.kubernetes.io/name: starling
+        app.kubernetes.io/instance: "starling"
+  variables:
+    - name: isForUpdate
+      expression: >-
+        request.userInfo.username in
+        ['system:serviceaccount:kube-system:statefulset-controller', 'system:kube-controller-manager']
+        || !has(request.options.propagationPolicy)
+        && (params.status.?observedGeneration.orValue(0) < params.metadata.generation
+        || oldObject.metadata.labels['controller-revision-hash'] != params.status.updateRevision)
+    - name: isServing
+      expression: >-
+        !has(oldObject.metadata.deletionTimestamp)
+        && oldObject.status.?conditions.orValue([]).exists(c, c.type == 'Ready' && c.status == 'True')
+    - name: isScaledAway
+      expression: int(oldObject.metadata.labels['apps.kubernetes.io/pod-index']) >= params.spec.replicas
+  validations:
+    - expression: >-
+        !variables.isForUpdate || !variables.isServing || variables.isScaledAway
+        || params.status.?availableReplicas.orValue(0) >= params.spec.replicas
+      message: The update waits until all other Starling pods are ready, so that requests at QUORUM keep working.
+---
+# Source: starling/templates/update-guard.yaml
+# A rolling update waits while another pod is down.
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicy
+metadata:
+  name: starling.default.pods-healthy
+  labels:
+    app.kubernetes.io/name: starling
+    app.kubernetes.io/instance: "starling"
+    app.kubernetes.io/version: "0.1.0"
+spec:
+  # An error in this policy must never make pods undeletable.
+  failurePolicy: Ignore
+  paramKind: {apiVersion: policy/v1, kind: PodDisruptionBudget}
+  matchConstraints:
+    resourceRules:
+      - {apiGroups: [""], apiVersions: [v1], operations: [DELETE], resources: [pods]}
+    objectSelector:
+      matchLabels:
+        app.kubernetes.io/name: starling
+        app.kubernetes.io/instance: "starling"
+  variables:
+    - name: isForUpdate
+      expression: >-
+        request.userInfo.username in
+        ['system:serviceaccount:kube-system:statefulset-controller', 'system:kube-controller-manager']
+    - name: isServing
+      expression: >-
+        !has(oldObject.metadata.deletionTimestamp)
+        && oldObject.status.?conditions.orValue([]).exists(c, c.type == 'Ready' && c.status == 'True')
+    - name: isScaledAway
+      expression: int(oldObject.metadata.labels['apps.kubernetes.io/pod-index']) >= params.status.?expectedPods.orValue(0)
+  validations:
+    - expression: >-
+        !variables.isForUpdate || !variables.isServing || variables.isScaledAway
+        || params.status.?currentHealthy.orValue(0) >= params.status.?expectedPods.orValue(0)
+      message: The update waits until all other Starling pods are ready, so that requests at QUORUM keep working.
+---
+# Source: starling/templates/update-guard.yaml
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicyBinding
+metadata:
+  name: starling.default.pods-available
+  labels:
+    app.kubernetes.io/name: starling
+    app.kubernetes.io/instance: "starling"
+    app.kubernetes.io/version: "0.1.0"
+spec:
+  policyName: starling.default.pods-available
+  paramRef: {name: starling, parameterNotFoundAction: Allow}
+  validationActions: [Deny]
+---
+# Source: starling/templates/update-guard.yaml
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicyBinding
+metadata:
+  name: starling.default.pods-healthy
+  labels:
+    app.kubernetes.io/name: starling
+    app.kubernetes.io/instance: "starling"
+    app.kubernetes.io/version: "0.1.0"
+spec:
+  policyName: starling.default.pods-healthy
+  paramRef: {name: starling, parameterNotFoundAction: Allow}
+  validationActions: [Deny]

@@ -27,6 +27,11 @@ fn start(python: &Path) {
     let file = PathBuf::from(std::env::var_os("CARGO_MANIFEST_DIR").unwrap()).join("deploy/compose.yaml");
     let read = Command::new(python).args(["-c", READ_YAML]).arg(file).output().unwrap();
     let file: Value = serde_json::from_slice(&read.stdout).unwrap_or_else(|_| panic!("{read:?}"));
+    // Docker refuses several builds of one tag, and must not look for that tag in a registry.
+    let (built, others): (Vec<_>, Vec<_>) =
+        file["services"].as_object().unwrap().values().partition(|service| service.get("build").is_some());
+    assert_eq!(built.len(), 1);
+    assert!(others.iter().all(|other| other["image"] == built[0]["image"] && other["pull_policy"] == "never"));
     let folder = tempfile::tempdir().unwrap();
     let hosts = folder.path().join("hosts");
     std::fs::write(&hosts, "127.0.0.1 localhost\n").unwrap();
@@ -35,7 +40,7 @@ fn start(python: &Path) {
     let mut containers = Vec::new();
     for (name, service) in file["services"].as_object().unwrap() {
         let address = text(&service["networks"]["nodes"]["ipv4_address"]);
-        let mut container = Pod::new(address, folder.path().join(name));
+        let mut container = Pod::new(address.parse().unwrap(), None, folder.path().join(name));
         let mounts: Vec<(PathBuf, String)> = items(&service["volumes"])
             .iter()
             .map(|volume| {

@@ -2,15 +2,18 @@
 
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
+use std::process::{Child, Command, Output, Stdio};
 
 use serde_json::json;
 
 use super::api::Api;
+use super::network::Network;
 use crate::harness::wait_until;
 
 /// Who may do everything: this is a cluster of its own, in a network of its own.
 const TOKEN: &str = "rehearsal";
+/// The controllers have the user name that they have in real clusters; it is also their token.
+const CONTROLLERS: &str = "system:kube-controller-manager";
 const PROXY_PORT: u16 = 8001;
 /// Number of lines that are shown of each log after a failure.
 const LINES_SHOWN: usize = 30;
@@ -35,33 +38,43 @@ impl Drop for ControlPlane {
     }
 }
 
+/// Writes the API server's list of users, and a kubeconfig for each user.
+fn write_credentials(folder: &Path) {
+    let users = [(TOKEN, "config"), (CONTROLLERS, "controllers-config")];
+    let tokens = users.map(|(user, _)| format!("{user},{user},{user},system:masters\n"));
+    fs::write(folder.join("tokens.csv"), tokens.concat()).unwrap();
+    for (user, file) in users {
+        let cluster = json!({ "server": "https://127.0.0.1:6443", "insecure-skip-tls-verify": true });
+        let config = json!({
+            "apiVersion": "v1", "kind": "Config", "current-context": "it",
+            "clusters": [{ "name": "it", "cluster": cluster }],
+            "users": [{ "name": "it", "user": { "token": user } }],
+            "contexts": [{ "name": "it", "context": { "cluster": "it", "user": "it", "namespace": "db" } }],
+        });
+        fs::write(folder.join(file), config.to_string()).unwrap();
+    }
+}
+
 impl ControlPlane {
-    /// Starts it with the programs of a folder. Pods reach it at `address`.
-    pub fn start(programs: &Path, folder: &Path, address: &str) -> ControlPlane {
+    /// Starts it with the programs of a folder. It has the namespace `db`, which admits only restricted pods.
+    pub fn start(programs: &Path, folder: &Path, network: Network) -> ControlPlane {
         let api = Api { port: PROXY_PORT };
         let mut plane =
             ControlPlane { programs: programs.to_owned(), folder: folder.to_owned(), processes: Vec::new(), api };
         let path = |name: &str| folder.join(name).display().to_string();
-        fs::write(path("tokens.csv"), format!("{TOKEN},{TOKEN},{TOKEN},system:masters\n")).unwrap();
         let accounts = rcgen::KeyPair::generate().unwrap();
         fs::write(path("accounts.key"), accounts.serialize_pem()).unwrap();
         fs::write(path("accounts.pub"), accounts.public_key_pem()).unwrap();
-        let config = json!({
-            "apiVersion": "v1", "kind": "Config", "current-context": "it",
-            "clusters": [{ "name": "it", "cluster": { "server": "https://127.0.0.1:6443", "insecure-skip-tls-verify": true } }],
-            "users": [{ "name": "it", "user": { "token": TOKEN } }],
-            "contexts": [{ "name": "it", "context": { "cluster": "it", "user": "it", "namespace": "db" } }],
-        });
-        fs::write(path("config"), config.to_string()).unwrap();
+        write_credentials(folder);
         let (accounts, config) = (path("accounts.key"), format!("--kubeconfig={}", path("config")));
         plane.run("etcd", &[&format!("--data-dir={}", path("etcd")), "--unsafe-no-fsync"]);
         plane.run(
             "kube-apiserver",
             &[
                 "--etcd-servers=http://127.0.0.1:2379",
-                "--service-cluster-ip-range=10.96.0.0/16",
+                &format!("--service-cluster-ip-range={}", network.service_range()),
                 "--bind-address=127.0.0.1",
-                &format!("--advertise-address={address}"),
+                &format!("--advertise-address={}", network.gateway()),
                 &format!("--cert-dir={}", path("certificates")),
                 &format!("--token-auth-file={}", path("tokens.csv")),
                 "--authorization-mode=AlwaysAllow",
@@ -77,7 +90,7 @@ impl ControlPlane {
         plane.run(
             "kube-controller-manager",
             &[
-                &config,
+                &format!("--kubeconfig={}", path("controllers-config")),
                 "--leader-elect=false",
                 &format!("--service-account-private-key-file={accounts}"),
                 // Nobody sends heartbeats for the machines.
@@ -85,6 +98,9 @@ impl ControlPlane {
             ],
         );
         plane.run("kube-scheduler", &[&config, "--leader-elect=false"]);
+        let enforced = json!({ "pod-security.kubernetes.io/enforce": "restricted" });
+        let metadata = json!({ "name": "db", "labels": enforced });
+        api.create("/api/v1/namespaces", &json!({ "apiVersion": "v1", "kind": "Namespace", "metadata": metadata }));
         plane
     }
 
@@ -105,10 +121,14 @@ impl ControlPlane {
         }
     }
 
-    /// Runs `helm` or `kubectl` to its end, and has to succeed.
-    pub fn done(&self, program: &str, arguments: &[&str]) {
-        let mut command = Command::new(self.programs.join(program));
-        self.succeed(command.args(arguments));
+    /// Runs `helm` or `kubectl`, which has to succeed. Returns what it printed.
+    pub fn done(&self, program: &str, arguments: &[&str]) -> String {
+        self.succeed(Command::new(self.programs.join(program)).args(arguments))
+    }
+
+    /// Runs `helm` or `kubectl`, which may fail.
+    pub fn output(&self, program: &str, arguments: &[&str]) -> Output {
+        self.output_of(Command::new(self.programs.join(program)).args(arguments))
     }
 
     /// Runs a user's commands in a folder.
@@ -117,8 +137,13 @@ impl ControlPlane {
         self.succeed(Command::new("sh").args(["-ec", script]).current_dir(folder).env("PATH", path));
     }
 
-    fn succeed(&self, command: &mut Command) {
-        let output = command.env("KUBECONFIG", self.folder.join("config")).env("HOME", &self.folder).output().unwrap();
+    fn output_of(&self, command: &mut Command) -> Output {
+        command.env("KUBECONFIG", self.folder.join("config")).env("HOME", &self.folder).output().unwrap()
+    }
+
+    fn succeed(&self, command: &mut Command) -> String {
+        let output = self.output_of(command);
         assert!(output.status.success(), "{command:?}: {}", String::from_utf8_lossy(&output.stderr));
+        String::from_utf8(output.stdout).unwrap()
     }
 }

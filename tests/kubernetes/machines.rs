@@ -1,21 +1,21 @@
-//! The machines of a cluster, one in each zone: does for all of them what kubelets, the DNS and a provisioner of volumes do.
+//! The machines of a cluster, one in each zone: does for all of them what kubelets, kube-proxy, the DNS and a provisioner of volumes do.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write;
 use std::fs;
-use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
-use std::process::Command;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU16, AtomicU32, Ordering};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
 
 use super::api::Api;
+use super::balancer::{Balancer, belongs_to, cluster_ip, ready_endpoints};
+use super::network::Network;
+use super::now;
 use super::pod::{Pod, text};
-use crate::harness;
 
 pub const MACHINES: [&str; 3] = ["machine-a", "machine-b", "machine-c"];
 const ZONE_LABEL: &str = "topology.kubernetes.io/zone";
@@ -38,7 +38,9 @@ struct Shared {
     is_stopped: AtomicBool,
     /// Number of the machine that has lost its power; [`MACHINES`]`.len()` for none.
     gone: AtomicU32,
-    next_address: AtomicU32,
+    network: Network,
+    next_address: AtomicU16,
+    balancer: Balancer,
 }
 
 /// How a pod is ended.
@@ -80,7 +82,7 @@ impl Drop for Machines {
 
 impl Machines {
     /// Adds the machines to the cluster.
-    pub fn start(api: Api, folder: &Path) -> Machines {
+    pub fn start(api: Api, folder: &Path, network: Network) -> Machines {
         for name in MACHINES {
             let zone = name.replace("machine", "zone");
             let labels = json!({ "kubernetes.io/hostname": name, ZONE_LABEL: zone });
@@ -106,7 +108,9 @@ impl Machines {
             folder: folder.to_owned(),
             is_stopped: AtomicBool::new(false),
             gone: AtomicU32::new(MACHINES.len() as u32),
-            next_address: AtomicU32::new(Ipv4Addr::new(10, 244, 1, 1).into()),
+            network,
+            next_address: AtomicU16::new(0x101),
+            balancer: Balancer::new(),
         });
         fs::write(shared.hosts(), "").unwrap();
         let working = shared.clone();
@@ -130,6 +134,11 @@ impl Machines {
         self.shared.hosts()
     }
 
+    /// Whether the service for clients spreads connections over this many pods.
+    pub fn balances_over(&self, count: usize) -> bool {
+        self.shared.balancer.has_backends(count)
+    }
+
     /// Takes the power from a machine, with the zone that it is; or gives it back.
     pub fn set_gone(&self, machine: Option<usize>) {
         self.shared.gone.store(machine.unwrap_or(MACHINES.len()) as u32, Ordering::Relaxed);
@@ -147,14 +156,17 @@ impl Shared {
 
     fn new_pod(&self, name: &str) -> Pod {
         // No address is given twice.
-        let address = Ipv4Addr::from(self.next_address.fetch_add(1, Ordering::Relaxed)).to_string();
+        let address = self.network.address(self.next_address.fetch_add(1, Ordering::Relaxed));
         let folder = self.folder.join("pods").join(format!("{name}-{address}"));
-        Pod::new(&address, folder)
+        Pod::new(address, Some(self.network.gateway()), folder)
     }
 
     fn turn(&self, running: &mut BTreeMap<String, Running>) {
         self.provide_volumes();
-        self.write_hosts();
+        let services = self.api.list("/api/v1/services");
+        let slices = self.api.list("/apis/discovery.k8s.io/v1/endpointslices");
+        self.balancer.update(&services, &slices);
+        self.write_hosts(&services, &slices);
         let pods = self.api.list("/api/v1/pods");
         let there: BTreeSet<&str> = pods.iter().map(|pod| text(&pod["metadata"]["uid"])).collect();
         if !pods.is_empty() {
@@ -240,14 +252,11 @@ impl Shared {
             None if running.probed.elapsed() < PROBE_INTERVAL && !running.told.is_null() => return,
             None => {
                 running.probed = Instant::now();
-                let has_probe = pod["spec"]["containers"][0].get("readinessProbe").is_some();
-                let address = running.pod.address.parse().unwrap();
-                let is_ready = !has_probe || harness::http_get(address, "/readyz").is_some_and(|(code, _)| code == 200);
-                json!({ "phase": "Running", "ready": is_ready })
+                json!({ "phase": "Running", "ready": running.pod.is_ready(&pod["spec"]["containers"][0]) })
             }
         };
         if running.told != status {
-            self.tell(pod, Some(&running.pod.address), &status, running.restarts);
+            self.tell(pod, Some(&running.pod.address.to_string()), &status, running.restarts);
             running.told = status;
         }
     }
@@ -255,8 +264,7 @@ impl Shared {
     /// Reports how a pod is.
     fn tell(&self, pod: &Value, address: Option<&str>, status: &Value, restarts: u32) {
         let is = |yes: bool| if yes { "True" } else { "False" };
-        let now = Command::new("date").args(["-u", "+%FT%TZ"]).output().unwrap().stdout;
-        let now = String::from_utf8(now).unwrap().trim().to_owned();
+        let now = now("now");
         let is_ready = status["ready"] == true;
         let conditions =
             [("PodScheduled", true), ("Initialized", true), ("ContainersReady", is_ready), ("Ready", is_ready)];
@@ -307,22 +315,23 @@ impl Shared {
         }
     }
 
-    /// Writes the addresses of services and of the pods of headless ones, as the cluster's DNS tells them.
-    fn write_hosts(&self) {
+    /// Writes what the cluster's DNS answers. UDP is not balanced here, so the name of a seed's service stands for its pod.
+    fn write_hosts(&self, services: &[Value], slices: &[Value]) {
         let mut hosts = String::from("127.0.0.1 localhost\n");
-        for slice in self.api.list("/apis/discovery.k8s.io/v1/endpointslices") {
-            let (service, namespace) = (
-                text(&slice["metadata"]["labels"]["kubernetes.io/service-name"]),
-                text(&slice["metadata"]["namespace"]),
-            );
-            for endpoint in slice["endpoints"].as_array().into_iter().flatten() {
-                if endpoint["conditions"]["ready"] == false {
-                    continue;
-                }
+        for service in services {
+            let (name, namespace) = (text(&service["metadata"]["name"]), text(&service["metadata"]["namespace"]));
+            let mut add = |address: &str, name: &str| {
+                let _ = writeln!(hosts, "{address} {name} {name}.{namespace} {name}.{namespace}.svc");
+            };
+            if let Some(address) = cluster_ip(service) {
+                add(&address.to_string(), name);
+                continue;
+            }
+            for endpoint in slices.iter().filter(|slice| belongs_to(slice, service)).flat_map(ready_endpoints) {
                 let address = text(&endpoint["addresses"][0]);
-                let hostname = endpoint["hostname"].as_str().map(|host| format!("{host}.{service}"));
-                for name in [Some(service.to_owned()), hostname].into_iter().flatten() {
-                    let _ = writeln!(hosts, "{address} {name} {name}.{namespace} {name}.{namespace}.svc");
+                add(address, name);
+                if let Some(host) = endpoint["hostname"].as_str() {
+                    add(address, &format!("{host}.{name}"));
                 }
             }
         }

@@ -1,9 +1,10 @@
 //! The chart as text: what `helm` and others say of it, and whether the plain manifests are the same.
 
 use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::{Command, Output};
 
+use super::root;
 use crate::harness::installed;
 
 const CHART: &str = "deploy/kubernetes/starling";
@@ -26,17 +27,19 @@ const ALL_VALUES: &[&str] = &[
     "imagePullSecrets[0].name=registry",
     "extraEnv[0].name=STARLING_LOG",
     "extraEnv[0].value=debug",
+    "extraVolumes[0].name=tools",
+    "extraVolumeMounts[0].name=tools",
+    "extraVolumeMounts[0].mountPath=/tools",
+    "extraInitContainers[0].name=copy",
+    "serviceAccount.annotations.role=backup",
+    "settings.native_transport_port_ssl=9142",
 ];
 /// The oldest version that the chart is for.
-const OLDEST_MINOR: u32 = 29;
+const OLDEST_MINOR: u32 = 30;
 const YAML_RULES: &str = "{extends: default, rules: {line-length: disable, indentation: {indent-sequences: whatever}}}";
 
-fn root() -> PathBuf {
-    std::env::var_os("CARGO_MANIFEST_DIR").unwrap().into()
-}
-
 fn run(program: &Path, arguments: &[&str]) -> Output {
-    Command::new(program).args(arguments).current_dir(root()).output().unwrap()
+    Command::new(program).args(arguments).current_dir(root()).env("KUBECONFIG", "/dev/null").output().unwrap()
 }
 
 fn succeeded(output: &Output) -> String {
@@ -45,8 +48,8 @@ fn succeeded(output: &Output) -> String {
     said.into_owned()
 }
 
-fn rendered(helm: &Path, values: &[&str]) -> Output {
-    let mut arguments = vec!["template", "starling", CHART];
+fn rendered(helm: &Path, flags: &[&str], values: &[&str]) -> Output {
+    let mut arguments = [&["template", "starling", CHART], flags].concat();
     values.iter().for_each(|value| arguments.extend(["--set", value]));
     run(helm, &arguments)
 }
@@ -58,10 +61,10 @@ fn the_plain_manifests_are_those_of_the_chart() {
     else {
         return;
     };
-    let rendered = succeeded(&rendered(&Path::new(&programs).join("helm"), PLAIN_VALUES));
+    let rendered = succeeded(&rendered(&Path::new(&programs).join("helm"), &["--no-hooks"], PLAIN_VALUES));
     let plain = fs::read_to_string(root().join(PLAIN)).unwrap();
     let values = PLAIN_VALUES.join(" --set ");
-    assert!(plain == rendered, "write them anew: helm template starling {CHART} --set {values} > {PLAIN}");
+    assert!(plain == rendered, "write them anew: helm template starling {CHART} --no-hooks --set {values} > {PLAIN}");
 }
 
 #[test]
@@ -75,10 +78,12 @@ fn helm_finds_nothing_wrong_and_refuses_unknown_values() {
     succeeded(&run(&helm, &["lint", "--strict", CHART]));
     for (wrong, complaint) in [
         ("replica=4", "'replica' not allowed"),
+        ("updateGuard=off", "/updateGuard"),
+        ("image.digest=latest", "/image/digest"),
         ("replicas=0", "/replicas"),
         ("tls.certManager.enabled=true", "'name'"),
     ] {
-        let refused = rendered(&helm, &[wrong]);
+        let refused = rendered(&helm, &[], &[wrong]);
         let said = String::from_utf8_lossy(&refused.stderr);
         assert!(!refused.status.success() && said.contains(complaint), "{wrong}: {said}");
     }
@@ -94,7 +99,7 @@ fn every_version_of_kubernetes_takes_the_manifests() {
     let checkers = Path::new(&checkers);
     let folder = tempfile::tempdir().unwrap();
     let all = folder.path().join("all.yaml");
-    fs::write(&all, succeeded(&rendered(&Path::new(&programs).join("helm"), ALL_VALUES))).unwrap();
+    fs::write(&all, succeeded(&rendered(&Path::new(&programs).join("helm"), &["--namespace=db"], ALL_VALUES))).unwrap();
     let all = all.to_str().unwrap();
     succeeded(&run(&checkers.join("yamllint"), &["--strict", "-d", YAML_RULES, PLAIN, all]));
 

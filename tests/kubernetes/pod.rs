@@ -2,9 +2,12 @@
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
+use std::io::{Read, Write};
+use std::net::{IpAddr, SocketAddr, TcpStream};
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus};
+use std::time::Duration;
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
@@ -12,12 +15,16 @@ use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 
 use super::api::Api;
+use super::network::add_address;
 use crate::harness::program;
 use crate::harness::space::Space;
 
+/// Longer than the chart's, because other tests may run.
+const PROBE_TIMEOUT: Duration = Duration::from_secs(30);
+
 /// A pod with one container.
 pub struct Pod {
-    pub address: String,
+    pub address: IpAddr,
     space: Space,
     folder: PathBuf,
     process: Option<Child>,
@@ -49,16 +56,33 @@ pub fn items(value: &Value) -> &[Value] {
 
 impl Pod {
     /// Plugs a new network namespace with this address into the bridge `hub`. `folder` is the pod's own.
-    pub fn new(address: &str, folder: PathBuf) -> Pod {
+    pub fn new(address: IpAddr, gateway: Option<IpAddr>, folder: PathBuf) -> Pod {
         let space = Space::make();
         let [enter, network] = space.launcher();
-        let (path, port) = (network.trim_start_matches("--net="), address.replace('.', ""));
+        let (path, port) = (network.trim_start_matches("--net="), address.to_string().replace(['.', ':'], ""));
+        let route = gateway.map_or_else(String::new, |gateway| format!("ip route add default via {gateway}"));
         shell(&format!(
             "ip link add p{port} type veth peer name eth0 netns {path}; ip link set p{port} master hub up; \
-             {enter} {network} sh -ec 'ip address add {address}/16 dev eth0; ip link set eth0 up'"
+             {enter} {network} sh -ec '{}; ip link set eth0 up; {route}'",
+            add_address(address, "eth0")
         ));
         fs::create_dir_all(&folder).unwrap();
-        Pod { address: address.to_owned(), space, folder, process: None }
+        Pod { address, space, folder, process: None }
+    }
+
+    /// Whether the container passes its readiness probe, at the port and path that its specification names.
+    pub fn is_ready(&self, container: &Value) -> bool {
+        let Some(probe) = container.get("readinessProbe") else { return true };
+        let port = items(&container["ports"]).iter().find(|port| port["name"] == probe["httpGet"]["port"]).unwrap();
+        let address = SocketAddr::new(self.address, port["containerPort"].as_u64().unwrap().try_into().unwrap());
+        let ask = || {
+            let mut stream = TcpStream::connect_timeout(&address, PROBE_TIMEOUT)?;
+            stream.set_read_timeout(Some(PROBE_TIMEOUT))?;
+            write!(stream, "GET {} HTTP/1.0\r\n\r\n", text(&probe["httpGet"]["path"]))?;
+            let mut answer = String::new();
+            stream.read_to_string(&mut answer).map(|_| answer)
+        };
+        ask().is_ok_and(|answer| answer.split(' ').nth(1) == Some("200"))
     }
 
     /// A command in the pod's network, with these folders and files mounted, and names looked up in the file `hosts`.
@@ -145,7 +169,7 @@ impl Pod {
             let value = if let Some(field) = from.get("fieldRef") {
                 match text(&field["fieldPath"]) {
                     "metadata.name" => text(&pod["metadata"]["name"]).to_owned(),
-                    "status.podIP" => self.address.clone(),
+                    "status.podIP" => self.address.to_string(),
                     path => {
                         let label = path.strip_prefix("metadata.labels['").and_then(|rest| rest.strip_suffix("']"));
                         text(&pod["metadata"]["labels"][label.unwrap()]).to_owned()

@@ -7,6 +7,8 @@ image:
   repository: starling
   # Default: the chart's appVersion.
   tag: ""
+  # Pins the image, such as `sha256:...`.
+  digest: ""
   pullPolicy: IfNotPresent
 imagePullSecrets: []
 
@@ -15,8 +17,13 @@ clusterName: ""
 # It cannot be changed later.
 datacenter: datacenter1
 
-# Settings of docs/manual/node.md by their names, such as `max_hint_window: 6h`. A change restarts node by node.
+# Settings of docs/manual/node.md by their names, such as `max_hint_window: 6h`. A change causes a rolling restart.
+# Services, probes and the network policy follow the settings for ports.
 settings: {}
+
+# Makes a rolling update wait while a pod is down. Needs the right to create ValidatingAdmissionPolicies, which are cluster-wide.
+# `true`, `false`, or `auto`: on, unless the release is already installed without it.
+updateGuard: auto
 
 # Caches and buffers follow from the memory limit.
 resources:
@@ -54,7 +61,7 @@ encryption:
   existingSecret: ""
 
 networkPolicy:
-  # Lets only the nodes reach each other's port 7000.
+  # Lets only the nodes reach each other's `storage_port`.
   enabled: true
   # Who may reach the ports for clients and metrics, as `from` of a NetworkPolicy. Default: everybody.
   clients: []
@@ -73,6 +80,15 @@ antiAffinity: preferred
 # Time to end requests and write what is in memory. It usually takes some seconds.
 terminationGracePeriodSeconds: 120
 
+serviceAccount:
+  # Such as `eks.amazonaws.com/role-arn`, which lets nodes upload backups without stored keys.
+  annotations: {}
+
+# For the pod of the job that decommissions nodes before a scale-down.
+scaleDownJob:
+  podAnnotations: {}
+  podLabels: {}
+
 podAnnotations: {}
 podLabels: {}
 nodeSelector: {}
@@ -80,3 +96,7 @@ tolerations: []
 priorityClassName: ""
 # Further variables, such as STARLING_LOG.
 extraEnv: []
+# Further volumes, their mounts in the node's container, and init containers, each as in a pod's specification.
+extraVolumes: []
+extraVolumeMounts: []
+extraInitContainers: []

@@ -6,16 +6,63 @@
 
 {{- define "starling.selector" -}}
 app.kubernetes.io/name: starling
-app.kubernetes.io/instance: {{ .Release.Name }}
+app.kubernetes.io/instance: {{ .Release.Name | quote }}
 {{- end }}
 
+{{/* A label's value has at most 63 characters, and begins and ends with a letter or digit. An image's tag or digest need not. */}}
 {{- define "starling.labels" -}}
+{{- $image := include "starling.image" . | splitList "@" | first -}}
+{{- $tag := regexFind ":[^:/]+$" $image | default .Chart.AppVersion -}}
 {{ include "starling.selector" . }}
-app.kubernetes.io/version: {{ .Values.image.tag | default .Chart.AppVersion | quote }}
+app.kubernetes.io/version: {{ regexReplaceAll "[^-A-Za-z0-9_.]" $tag "_" | trimAll "-_." | trunc 63 | trimAll "-_." | quote }}
 {{- end }}
 
+{{/* The digest may be in `image.digest`, in the tag, or in the repository. */}}
 {{- define "starling.image" -}}
-{{ .Values.image.repository }}:{{ .Values.image.tag | default .Chart.AppVersion }}
+{{- $image := .Values.image.repository -}}
+{{- $tag := .Values.image.tag | default .Chart.AppVersion -}}
+{{- if regexMatch "^@?sha(256|512):" $tag -}}
+{{- $image = printf "%s@%s" $image (trimPrefix "@" $tag) -}}
+{{- else if not (regexMatch "@.+:" $image) -}}
+{{- $image = printf "%s:%s" $image $tag -}}
+{{- end -}}
+{{- with .Values.image.digest -}}
+{{- $image = printf "%s@%s" (splitList "@" $image | first) . -}}
+{{- end -}}
+{{- $image -}}
+{{- end }}
+
+{{/* The ports that nodes listen on, as JSON by the name of the setting. As in a node, a variable overrides the settings file. */}}
+{{- define "starling.ports" -}}
+{{- $ports := dict -}}
+{{- range $setting, $default := dict "native_transport_port" 9042 "native_transport_port_ssl" 0 "storage_port" 7000 "admin_port" 9180 -}}
+{{- $port := get ($.Values.settings | default dict) $setting | default $default -}}
+{{- range $.Values.extraEnv -}}
+{{- if eq .name (printf "STARLING_%s" (upper $setting)) -}}
+{{- $port = int .value | default $port -}}
+{{- end -}}
+{{- end -}}
+{{- $_ := set $ports $setting (int $port) -}}
+{{- end -}}
+{{- $ports | toJson -}}
+{{- end }}
+
+{{/* Not empty if `lookup` reaches the cluster. It does not under `helm template`, which Argo CD uses. Even an empty list has fields. */}}
+{{- define "starling.seesCluster" -}}
+{{- if lookup "v1" "Secret" .Release.Namespace "" }}true{{ end -}}
+{{- end }}
+
+{{/*
+Not empty if the update guard is installed. Its objects are cluster-wide, and whoever upgrades a release that was installed without
+them may lack the right to create them. So `auto` leaves such a release as it is.
+*/}}
+{{- define "starling.hasUpdateGuard" -}}
+{{- if kindIs "bool" .Values.updateGuard -}}
+{{- if .Values.updateGuard }}true{{ end -}}
+{{- else -}}
+{{- $installed := lookup "v1" "ConfigMap" .Release.Namespace (include "starling.name" .) -}}
+{{- if or (not $installed) (eq (($installed.data).updateGuard | toString) "true") }}true{{ end -}}
+{{- end -}}
 {{- end }}
 
 {{- define "starling.authSecret" -}}

@@ -5,10 +5,13 @@ metadata:
   name: {{ $name }}
   labels: {{- include "starling.labels" . | nindent 4 }}
 data:
+  # The next upgrade or rollback reads these two; nodes do not.
+  replicas: {{ .Values.replicas | quote }}
+  updateGuard: {{ include "starling.hasUpdateGuard" . | default "false" | quote }}
   starling.yaml: |
     {{- include "starling.settings" . | nindent 4 }}
     {{- if not .Values.settings.seeds }}
-    # An empty node asks these. The first one founds the cluster, once another one is there that is empty too.
+    # A node without data contacts these seeds. The first seed creates the cluster once a second empty seed answers.
     seeds:
     {{- range until 3 }}
       - {{ $name }}-{{ . }}

@@ -25,7 +25,16 @@ metadata:
   labels:
     {{- include "starling.labels" $ | nindent 4 }}
     {{- with .labels }}{{ toYaml . | nindent 4 }}{{ end }}
-spec: {{- $.Files.Get "files/alerts.yaml" | fromYaml | toYaml | nindent 2 }}
+{{- $alerts := $.Files.Get "files/alerts.yaml" | fromYaml }}
+{{- /* The chart knows its scrape job's name, so its alert keeps firing however long the pods are gone. */}}
+{{- if .serviceMonitor }}
+{{- range (first $alerts.groups).rules }}
+{{- if eq .alert "StarlingClusterDown" }}
+{{- $_ := set . "expr" (printf "%sor absent(starling_ready{namespace=%q, job=\"%s-nodes\"})\n" .expr $.Release.Namespace $name) }}
+{{- end }}
+{{- end }}
+{{- end }}
+spec: {{- toYaml $alerts | nindent 2 }}
 ---
 {{- end }}
 {{- if .dashboard }}

@@ -14,6 +14,9 @@ spec:
             matchLabels: {{- include "starling.selector" . | nindent 14 }}
     - ports:
         - {port: cql, protocol: TCP}
+        {{- if (include "starling.ports" . | fromJson).native_transport_port_ssl }}
+        - {port: cql-tls, protocol: TCP}
+        {{- end }}
         - {port: admin, protocol: TCP}
       {{- with .Values.networkPolicy.clients }}
       from:
@@ -21,7 +24,7 @@ spec:
         - podSelector:
             matchLabels:
               app.kubernetes.io/name: starling-scale-down
-              app.kubernetes.io/instance: {{ $.Release.Name }}
+              app.kubernetes.io/instance: {{ $.Release.Name | quote }}
         {{- toYaml . | nindent 8 }}
       {{- end }}
 {{- end }}

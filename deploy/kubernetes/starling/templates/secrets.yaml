@@ -1,20 +1,25 @@
 {{- $name := include "starling.name" . }}
+{{- $seesCluster := include "starling.seesCluster" . }}
 {{- if not .Values.auth.existingSecret }}
 {{- $there := lookup "v1" "Secret" .Release.Namespace (printf "%s-auth" $name) }}
-# The first superuser's password. What is there stays.
+# The first superuser's password. An upgrade keeps it.
 apiVersion: v1
 kind: Secret
 metadata:
   name: {{ $name }}-auth
   labels: {{- include "starling.labels" . | nindent 4 }}
   annotations: {helm.sh/resource-policy: keep}
+{{- if not $seesCluster }}
+# `helm template` generates another password each time, which must not replace the first. Prefer auth.existingSecret.
+immutable: true
+{{- end }}
 data:
   password: {{ ($there.data).password | default (randAlphaNum 24 | b64enc) }}
 ---
 {{- end }}
 {{- if not (or .Values.tls.existingSecret .Values.tls.certManager.enabled) }}
 {{- $there := lookup "v1" "Secret" .Release.Namespace (printf "%s-tls" $name) }}
-# The nodes' certificate, with an authority that signs nothing else: its key is thrown away.
+# The nodes' certificate. Its certificate authority (CA) signs nothing else, because the CA's key is discarded.
 apiVersion: v1
 kind: Secret
 type: kubernetes.io/tls
@@ -22,6 +27,10 @@ metadata:
   name: {{ $name }}-tls
   labels: {{- include "starling.labels" . | nindent 4 }}
   annotations: {helm.sh/resource-policy: keep}
+{{- if not $seesCluster }}
+# `helm template` generates another CA each time, which must not replace the first. Prefer tls.existingSecret or cert-manager.
+immutable: true
+{{- end }}
 data:
 {{- if $there.data }}
   {{- $there.data | toYaml | nindent 2 }}

@@ -1,4 +1,5 @@
 {{- $name := include "starling.name" . }}
+{{- $ports := include "starling.ports" . | fromJson }}
 # For clients, which learn of all nodes from the one that they reach.
 apiVersion: v1
 kind: Service
@@ -8,8 +9,11 @@ metadata:
 spec:
   selector: {{- include "starling.selector" . | nindent 4 }}
   ports:
-    - {name: cql, port: 9042, targetPort: cql}
-    - {name: admin, port: 9180, targetPort: admin}
+    - {name: cql, port: {{ $ports.native_transport_port }}, targetPort: cql}
+    {{- with $ports.native_transport_port_ssl }}
+    - {name: cql-tls, port: {{ . }}, targetPort: cql-tls}
+    {{- end }}
+    - {name: admin, port: {{ $ports.admin_port }}, targetPort: admin}
 ---
 # Names of the pods.
 apiVersion: v1
@@ -24,9 +28,12 @@ spec:
   publishNotReadyAddresses: true
   selector: {{- include "starling.selector" . | nindent 4 }}
   ports:
-    - {name: cql, port: 9042, targetPort: cql}
-    - {name: internode, port: 7000, targetPort: internode, protocol: UDP}
-    - {name: admin, port: 9180, targetPort: admin}
+    - {name: cql, port: {{ $ports.native_transport_port }}, targetPort: cql}
+    {{- with $ports.native_transport_port_ssl }}
+    - {name: cql-tls, port: {{ . }}, targetPort: cql-tls}
+    {{- end }}
+    - {name: internode, port: {{ $ports.storage_port }}, targetPort: internode, protocol: UDP}
+    - {name: admin, port: {{ $ports.admin_port }}, targetPort: admin}
 {{- range until 3 }}
 ---
 # A seed, whose name is known before its pod is there.
@@ -41,5 +48,5 @@ spec:
     {{- include "starling.selector" $ | nindent 4 }}
     statefulset.kubernetes.io/pod-name: {{ $name }}-{{ . }}
   ports:
-    - {name: internode, port: 7000, targetPort: internode, protocol: UDP}
+    - {name: internode, port: {{ $ports.storage_port }}, targetPort: internode, protocol: UDP}
 {{- end }}

@@ -1,4 +1,5 @@
 {{- $name := include "starling.name" . }}
+{{- $ports := include "starling.ports" . | fromJson }}
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
@@ -7,11 +8,13 @@ metadata:
 spec:
   serviceName: {{ $name }}-nodes
   replicas: {{ .Values.replicas }}
-  # All start at once: after a power failure each needs the others.
+  # All pods start at once, because after a power failure no node becomes ready without the others.
   podManagementPolicy: Parallel
   updateStrategy:
     type: RollingUpdate
-  # The next one follows once drivers have learnt of this one's new address, which takes some of them ten seconds.
+    # Without this, a pod that is deleted while an update waits for it would come back with the old specification.
+    rollingUpdate: {partition: 0}
+  # Some drivers need ten seconds to learn a restarted pod's new address. The next pod restarts after that.
   minReadySeconds: 15
   # Data outlives its pods, also when there are fewer of them.
   persistentVolumeClaimRetentionPolicy:
@@ -67,6 +70,9 @@ spec:
                 labelSelector:
                   matchLabels: {{- include "starling.selector" . | nindent 20 }}
         {{- end }}
+      {{- with .Values.extraInitContainers }}
+      initContainers: {{- toYaml . | nindent 8 }}
+      {{- end }}
       containers:
         - name: starling
           image: {{ include "starling.image" . | quote }}
@@ -89,9 +95,12 @@ spec:
             {{- end }}
             {{- with .Values.extraEnv }}{{ toYaml . | nindent 12 }}{{ end }}
           ports:
-            - {name: cql, containerPort: 9042}
-            - {name: internode, containerPort: 7000, protocol: UDP}
-            - {name: admin, containerPort: 9180}
+            - {name: cql, containerPort: {{ $ports.native_transport_port }}}
+            {{- with $ports.native_transport_port_ssl }}
+            - {name: cql-tls, containerPort: {{ . }}}
+            {{- end }}
+            - {name: internode, containerPort: {{ $ports.storage_port }}, protocol: UDP}
+            - {name: admin, containerPort: {{ $ports.admin_port }}}
           # It answers as soon as the commit log has been read, which may take minutes.
           startupProbe:
             httpGet: {path: /livez, port: admin}
@@ -122,6 +131,7 @@ spec:
             {{- if .Values.encryption.existingSecret }}
             - {name: encryption, mountPath: /etc/starling/encryption, readOnly: true}
             {{- end }}
+            {{- with .Values.extraVolumeMounts }}{{ toYaml . | nindent 12 }}{{ end }}
       volumes:
         - name: settings
           configMap: {name: {{ $name }}}
@@ -133,6 +143,7 @@ spec:
         - name: encryption
           secret: {secretName: {{ . }}, defaultMode: 0440}
         {{- end }}
+        {{- with .Values.extraVolumes }}{{ toYaml . | nindent 8 }}{{ end }}
   volumeClaimTemplates:
     - metadata:
         name: data
