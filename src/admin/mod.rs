@@ -10,6 +10,7 @@ mod http;
 mod log;
 mod members;
 mod operations;
+mod release;
 mod repair;
 mod restore;
 mod ring;
@@ -216,6 +217,12 @@ enum Format {
 
 /// Runs the command.
 pub fn run(arguments: &AdminArguments) -> Result<()> {
+    if let AdminCommand::ScaleDown { replicas, .. } = &arguments.command
+        && release::keeps_all_pods(*replicas)?
+    {
+        println!("No member has to leave: the installed release has at most {replicas} pods.");
+        return Ok(());
+    }
     let node = &Endpoint::new(&arguments.host, arguments.port, &arguments.login)?;
     if let Some(member) = &arguments.node {
         node.choose_node(members::host_id_of(node, member)?);
