@@ -199,7 +199,9 @@ pub fn run(arguments: &AdminArguments) -> Result<()> {
     match &arguments.command {
         AdminCommand::Status { format } => show(&node.get("/v1/status")?, *format, status::print)?,
         AdminCommand::Ready => {
-            node.get("/readyz")?;
+            if let Some(why) = node.get("/readyz")?["writes_refused"].as_str() {
+                anyhow::bail!("This node serves reads, TRUNCATE and DROP, but refuses writes: {why}");
+            }
             println!("This node serves clients.");
         }
         AdminCommand::Snapshot(arguments) => snapshots::take(node, arguments)?,

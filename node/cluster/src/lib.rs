@@ -181,6 +181,16 @@ impl Cluster {
         self.log.members.gossiped_level_at(host)
     }
 
+    /// Publishes whether this node refuses writes because its disk is full.
+    pub fn publish_disk_full(&mut self, is_full: bool) {
+        self.log.members.publish_disk_full(is_full);
+    }
+
+    /// Whether a node refuses writes because its disk is full, as gossip reports it.
+    pub fn gossiped_disk_full(&self, host: HostId) -> bool {
+        self.log.members.gossiped_disk_full(host)
+    }
+
     /// Publishes the last snapshot of which this node has its part.
     pub fn publish_snapshot(&mut self, position: LogPosition) {
         self.log.members.publish_snapshot(position);

@@ -118,6 +118,19 @@ impl Membership {
         LogPosition::from_bytes(self.gossiper.state(host)?.value(StateKey::SNAPSHOT)?)
     }
 
+    /// Publishes whether this node refuses writes because its disk is full.
+    pub fn publish_disk_full(&mut self, is_full: bool) {
+        if self.gossiped_disk_full(self.host_id()) != is_full {
+            let published = self.gossiper.set_local(StateKey::DISK_FULL, vec![u8::from(is_full)]);
+            debug_assert!(published.is_ok(), "one byte fits any gossip setting");
+        }
+    }
+
+    /// What a node has published by [`Membership::publish_disk_full`].
+    pub fn gossiped_disk_full(&self, host: HostId) -> bool {
+        self.gossiper.state(host).and_then(|state| state.value(StateKey::DISK_FULL)) == Some(&[1][..])
+    }
+
     /// The newest format version that a node supports; the oldest version while that is not known.
     pub fn gossiped_format_version(&self, host: HostId) -> FormatVersion {
         if host == self.host_id() {

@@ -43,10 +43,21 @@ pub(super) fn write_timeout(tally: &Tally, write_type: WriteType) -> CqlError {
     CqlError::write_timeout(tally.requirement().level(), tally.received(), tally.required(), write_type)
 }
 
-pub(super) fn write_failure(tally: &Tally, failures: &[FailedReplica], write_type: WriteType) -> CqlError {
+/// The protocol has no failure code for a full disk, so the message names the replicas that have one.
+pub(super) fn write_failure(
+    tally: &Tally,
+    failures: &[(FailedReplica, Option<ReplicaFailure>)],
+    write_type: WriteType,
+) -> CqlError {
     let level = tally.requirement().level();
-    CqlError::write_failure(level, tally.received(), tally.required(), tally.failures(), write_type)
-        .with_failures(failures.to_vec())
+    let mut error = CqlError::write_failure(level, tally.received(), tally.required(), tally.failures(), write_type)
+        .with_failures(failures.iter().map(|(replica, _)| *replica).collect());
+    if let CqlError::WriteFailure { message, .. } = &mut error {
+        for (replica, _) in failures.iter().filter(|(_, reason)| *reason == Some(ReplicaFailure::DiskFull)) {
+            message.push_str(&format!("; the disk of node {} is full", replica.address));
+        }
+    }
+    error
 }
 
 pub(super) fn read_timeout(tally: &Tally, data_present: bool) -> CqlError {

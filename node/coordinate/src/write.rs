@@ -90,8 +90,8 @@ struct Leg {
     /// One state per replica, in the same order.
     states: Vec<ReplicaState>,
     tally: JointTally,
-    /// The replicas that count as failed.
-    failures: Vec<FailedReplica>,
+    /// The replicas that count as failed, each with the reason that it gave.
+    failures: Vec<(FailedReplica, Option<ReplicaFailure>)>,
     behind: BehindRetries,
 }
 
@@ -424,7 +424,7 @@ impl Leg {
             *again_ms = now_ms;
         }
         if self.tally.failed(&replica) {
-            self.failures.push(errors::failed_replica(&replica, reason));
+            self.failures.push((errors::failed_replica(&replica, reason), reason));
         }
     }
 }

@@ -25,6 +25,8 @@ impl StateKey {
     pub const LEVEL_AT: StateKey = StateKey(5);
     /// The last snapshot of the cluster of which the member has its part.
     pub const SNAPSHOT: StateKey = StateKey(6);
+    /// One byte: 1 while the member refuses writes because its disk is full. Absent until that first happens.
+    pub const DISK_FULL: StateKey = StateKey(9);
 }
 
 /// A published value.

@@ -36,6 +36,10 @@ pub trait AdminSource: Send + Sync + 'static {
     fn is_ready(&self) -> bool;
     /// Why the node does not accept clients yet.
     fn waiting_for(&self) -> String;
+    /// Why a node that accepts clients refuses their writes; `None` if it does not.
+    fn why_writes_are_refused(&self) -> Option<String> {
+        None
+    }
     /// The members with their state, as JSON.
     fn status(&self) -> serde_json::Value;
     /// The members' tokens, as JSON.
@@ -116,7 +120,9 @@ pub async fn serve(address: SocketAddr, source: Source, access: Arc<Access>) -> 
 
 async fn readyz(State(source): State<Source>) -> (StatusCode, String) {
     if source.is_ready() {
-        (StatusCode::OK, "ok\n".into())
+        // A node with a full disk stays ready: load balancers must keep it reachable for reads, TRUNCATE and DROP.
+        let warning = source.why_writes_are_refused().map(|why| serde_json::json!({ "writes_refused": why }));
+        (StatusCode::OK, warning.map_or_else(|| "ok\n".into(), |warning| format!("{warning}\n")))
     } else {
         (StatusCode::SERVICE_UNAVAILABLE, format!("not ready: {}\n", source.waiting_for()))
     }
