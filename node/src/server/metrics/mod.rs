@@ -88,9 +88,16 @@ impl AdminSource for Source {
         }
     }
 
+    fn why_writes_are_refused(&self) -> Option<String> {
+        self.world.disk.why_low()
+    }
+
     fn status(&self) -> Value {
         match self.node.log.status() {
-            Some(log) => status::status_of(&log, self.node.view().as_deref(), self.node.resync.is_complete()),
+            Some(log) => {
+                let status = status::status_of(&log, self.node.view().as_deref(), self.node.resync.is_complete());
+                status::with_full_disks(status, &self.node, self.world.disk.is_low())
+            }
             None => json!({ "cluster": null, "nodes": [], "waiting_for": self.node.log.waiting_reason() }),
         }
     }
