@@ -7,7 +7,7 @@
 mod accept_loss;
 mod audit;
 mod door;
-mod draw;
+pub mod draw;
 mod flip;
 mod forgetful;
 mod freeze;
@@ -28,7 +28,7 @@ mod struck;
 mod wipe;
 
 /// How often to strike: as the environment says, or else more often in the long form.
-fn rounds(short: usize, full: usize) -> usize {
+pub fn rounds(short: usize, full: usize) -> usize {
     match std::env::var("STARLING_FAULT_ROUNDS") {
         Ok(rounds) => rounds.parse().expect("STARLING_FAULT_ROUNDS is a number"),
         Err(_) if std::env::var_os("STARLING_FULL_TESTS").is_some() => full,

@@ -258,8 +258,8 @@ settings! {
     /// Memory for writes that are not flushed yet, of all tables together.
     memtable_size: Size = mib(128), in mib(1)..=tib(1);
 
-    /// Free disk space below which clients' writes are refused while reads go on ([a full disk](#a-full-disk)); 0B to
-    /// refuse none.
+    /// Free disk space below which clients' writes are refused while reads go on. The node keeps more free if its
+    /// compactions need it ([disk space](disk-space.md)); with 0B, writes go on until the disk is full.
     min_free_space_per_drive: Size = mib(64);
 }
 
