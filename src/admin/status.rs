@@ -28,6 +28,12 @@ pub fn print(status: &Value) {
         }
         println!();
     }
+    for node in nodes.iter().filter(|node| node["disk_full"] == true) {
+        println!(
+            "The disk of {} is full: the node refuses writes. Enlarge its volume, drop snapshots, or TRUNCATE or DROP a table.",
+            node["address"].as_str().unwrap_or_default()
+        );
+    }
     if status["level"] == false {
         println!(
             "This node may have lost the end of its log: it answers no reads until it has caught up with its peers."

@@ -168,6 +168,33 @@ impl HintedHandoff {
         is_busy
     }
 
+    /// Removes the hints of dropped and truncated tables from the disk, for the targets that are down; delivery removes
+    /// those of the other targets. Reads all their hints, so it may take a while, and ends early if `must_stop` says so.
+    ///
+    /// # Errors
+    /// If the disk fails.
+    pub fn discard_obsolete(&self, must_stop: &dyn Fn() -> bool) -> Result<(), StoreError> {
+        let store = &self.context.store;
+        let is_gone = |mutation: Mutation| store.check_table(mutation.table) == Err(Refusal::Gone);
+        let is_obsolete = |hint: &StoredHint| Mutation::decode(&hint.mutation).is_ok_and(is_gone);
+        for (target, _) in store.hints().pending() {
+            let mut from = 0;
+            while !must_stop() {
+                // While the state is locked, no delivery begins.
+                let state = self.state.lock();
+                if state.deliveries.contains_key(&target) {
+                    break;
+                }
+                let Some(discarded) = store.hints().discard(target, from, is_obsolete)? else { break };
+                drop(state);
+                self.metrics.obsolete.fetch_add(discarded.count, Ordering::Relaxed);
+                store.hints().reclaim_discarded(target, &discarded)?;
+                from = discarded.numbers.end;
+            }
+        }
+        Ok(())
+    }
+
     /// Has a mutation kept for a replica: [`HintedHandoff::on_kept`] says how that ended. False: it is not kept.
     pub(super) fn keep(
         &self,

@@ -16,6 +16,7 @@ use starling_cluster::{
 };
 use starling_message::PeerMessage;
 use starling_ring::{HostId, Token};
+use starling_storage::engine::EngineError;
 use starling_storage::model::TableRef;
 use starling_storage::store::StoreError;
 use uuid::Uuid;
@@ -140,6 +141,16 @@ impl EpochLog {
     /// The last snapshot of which a node has its part, as gossip reports it.
     pub fn gossiped_snapshot(&self, host: HostId) -> Option<LogPosition> {
         self.cluster.lock().gossiped_snapshot(host)
+    }
+
+    /// Tells the other nodes whether this node refuses writes because its disk is full.
+    pub fn publish_disk_full(&self, is_full: bool) {
+        self.cluster.lock().publish_disk_full(is_full);
+    }
+
+    /// Whether a node refuses writes because its disk is full, as gossip reports it.
+    pub fn gossiped_disk_full(&self, host: HostId) -> bool {
+        self.cluster.lock().gossiped_disk_full(host)
     }
 
     /// Number of gossip rounds that this node has begun.
@@ -271,7 +282,13 @@ impl EpochLog {
                 tables.map(|table| (table.table, movement.start, movement.end))
             })
             .collect();
-        match self.context.store.clear_ranges(&ranges) {
+        let clear = || self.context.store.clear_ranges(&ranges);
+        let cleared = clear().or_else(|error| match error {
+            // Storing records, even none, makes room on a full disk and waits until the store accepts writes again.
+            StoreError::Engine(EngineError::Full(_)) if self.context.platform.persist(Vec::new()).is_ok() => clear(),
+            error => Err(error),
+        });
+        match cleared {
             Ok(()) => *self.prepared_to.lock() = metadata.position,
             Err(error) => {
                 self.is_halted.store(true, Ordering::Relaxed);

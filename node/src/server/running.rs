@@ -29,8 +29,8 @@ use super::drain::drain;
 use super::native::NativeServer;
 use super::world::{NEVER_MS, Progress, World};
 use super::{
-    admin, certificates, clock, encryption_at_rest, first_superuser, fresh_start, identity, lost_tail, maintenance,
-    metrics, seeds, time_slices,
+    admin, certificates, clock, disk_threads, encryption_at_rest, first_superuser, fresh_start, identity, lost_tail,
+    maintenance, metrics, seeds, time_slices,
 };
 
 /// Number of coordinator shards: more than the usual number of cores, so that two threads seldom need the same one.
@@ -78,6 +78,7 @@ pub async fn start_node(settings: Settings) -> Result<Running> {
     let committers =
         CommitterThreads::start_with(store.clone(), CommitterLimits::default(), mode, time_slices::shorten)?;
     let disk = DiskSpace::new(settings.data_dir().to_owned(), settings.min_free_space_per_drive.bytes);
+    disk.adjust(&**store.engine());
     let audit = settings.has_audit_log().then(|| AuditLog::start(&settings, store.clone()));
     let audit = audit.transpose().context("the audit log")?;
     let world = World::new(links.clone(), store.clone(), committers, usize::from(SHARDS), disk, audit, &settings)?;
@@ -173,7 +174,9 @@ fn open_engine(dir: &Path, settings: &Settings) -> Result<Arc<dyn Engine>> {
         ..RocksSettings::default()
     };
     let keys = encryption_at_rest::load(&settings.storage_encryption_options)?;
-    match RocksEngine::open_encrypted(dir, &rocks, &keys) {
+    // The recovery may need the ballast's space. A node that runs on this directory already creates its ballast anew.
+    super::ballast::Ballast::of(dir).release().context("deleting the ballast file")?;
+    match RocksEngine::open_on(super::disk_space::volume_of(dir), dir, &rocks, &keys) {
         Ok(engine) => Ok(Arc::new(engine)),
         Err(error) => {
             // Opening may fail because a newer release has written the data directory; then that is the error to
@@ -242,7 +245,7 @@ impl Running {
                 }
                 ticks = ticks.wrapping_add(1);
                 if ticks.is_multiple_of(2) {
-                    world.disk.look();
+                    node.log.publish_disk_full(world.disk.is_low());
                 }
                 if ticks.is_multiple_of(20) {
                     world.nudge_committers();
@@ -340,9 +343,14 @@ impl Running {
 }
 
 /// Starts the threads for background work that waits for the disk.
-fn background_work(node: &Arc<Node>, world: &World, settings: &Settings) -> std::io::Result<Vec<BackgroundThread>> {
+fn background_work(
+    node: &Arc<Node>,
+    world: &Arc<World>,
+    settings: &Settings,
+) -> std::io::Result<Vec<BackgroundThread>> {
     let (delivering, comparing, stamping) = (node.clone(), node.clone(), node.clone());
     let deliver = move || if delivering.handoff.tick() { HANDOFF_PAUSE } else { HANDOFF_IDLE_PAUSE };
+    let [reclaimer, watcher] = disk_threads::start(node, world)?;
     Ok(vec![
         maintenance::start(node.clone(), world.store.clone(), settings.purge_interval.ms / 1_000)?,
         encryption_at_rest::start(world.store.clone())?,
@@ -353,6 +361,8 @@ fn background_work(node: &Arc<Node>, world: &World, settings: &Settings) -> std:
         })?,
         BackgroundThread::repeat("handoff", deliver)?,
         BackgroundThread::repeat("anti-entropy", move || Duration::from_micros(comparing.anti_entropy.tick()))?,
+        reclaimer,
+        watcher,
     ])
 }
 

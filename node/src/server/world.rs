@@ -1,9 +1,10 @@
 //! The outside of a real node: clocks, links, committers and clients.
 
 use std::sync::{Arc, OnceLock, Weak};
+use std::time::{Duration, Instant};
 
 use starling_assembly::client::ClientEvent;
-use starling_assembly::{CommitTicket, HashListener, Node, PendingRead, Platform};
+use starling_assembly::{CEILING_KEY, CommitTicket, HashListener, Node, PendingRead, Platform};
 use starling_cluster::Records;
 use starling_links::Links;
 use starling_links::wakeups;
@@ -80,6 +81,11 @@ pub struct World {
     /// Writes files while ranges are copied to this node.
     writer: parking_lot::Mutex<Option<BackgroundThread>>,
 }
+
+/// How long a record of the epoch log waits for room on a full disk, and the pause between two attempts. RocksDB takes
+/// up to 5 seconds to notice that the ballast was released.
+const FULL_DISK_PATIENCE: Duration = Duration::from_secs(30);
+const FULL_DISK_PAUSE: Duration = Duration::from_millis(50);
 
 /// No timer is set.
 pub const NEVER_MS: u64 = u64::MAX;
@@ -251,14 +257,28 @@ impl Platform for World {
     fn persist(&self, records: Records) -> Result<(), String> {
         wakeups::wake_gathered();
         let entries: Vec<_> = records.iter().map(|(key, value)| (&key[..], value.as_deref())).collect();
-        let stored = match self.commitlog_sync {
+        let store = || match self.commitlog_sync {
             CommitlogSync::Batch => self.store.put_meta_all(&entries, Durability::Sync),
             // A write that syncs would hold up all others until the whole log is on the disk.
             CommitlogSync::Periodic => {
                 self.store.put_meta_all(&entries, Durability::NoSync).and_then(|()| self.store.sync())
             }
         };
-        stored.map_err(|error| error.to_string())
+        // The node ends if it cannot store the epoch log. Without a new clock ceiling it only refuses a client's write.
+        let can_fail = matches!(entries[..], [(key, _)] if key == CEILING_KEY);
+        let began = Instant::now();
+        loop {
+            match store() {
+                Err(StoreError::Engine(EngineError::Full(cause))) => {
+                    if can_fail || began.elapsed() > FULL_DISK_PATIENCE {
+                        return Err(format!("the disk is full ({cause})"));
+                    }
+                    self.disk.release_ballast(&**self.store.engine());
+                    std::thread::sleep(FULL_DISK_PAUSE);
+                }
+                stored => return stored.map_err(|error| error.to_string()),
+            }
+        }
     }
 
     fn publish(&self, event: ClientEvent) {

@@ -39,6 +39,8 @@ mod bridge {
         unsafe fn limit_deletions(options: *mut RawOptions, piece_bytes: u64) -> Result<SharedPtr<SstFileManager>>;
         fn set_deletion_limits(manager: &SharedPtr<SstFileManager>, bytes_per_s: i64, trash_bytes_max: u64);
         fn trash_bytes(manager: &SharedPtr<SstFileManager>) -> u64;
+        fn tracked_bytes(manager: &SharedPtr<SstFileManager>) -> u64;
+        fn limit_compactions(manager: &SharedPtr<SstFileManager>, capacity_bytes: u64, kept_bytes: u64);
     }
 }
 
@@ -118,6 +120,19 @@ impl DeletionLimiter {
     /// Size of what waits to be deleted, in bytes.
     pub fn trash_bytes(&self) -> u64 {
         bridge::trash_bytes(&self.manager)
+    }
+
+    /// Size of the sorted files that RocksDB has written, and of the trash, in bytes.
+    pub fn tracked_bytes(&self) -> u64 {
+        bridge::tracked_bytes(&self.manager)
+    }
+
+    /// Admits a compaction only if the tracked files, a copy of its inputs and `kept_bytes` fit into `capacity_bytes`;
+    /// RocksDB tries a refused one again every second. If the tracked files alone exceed the capacity, RocksDB behaves as
+    /// on a full disk.
+    pub fn limit_compactions(&self, capacity_bytes: u64, kept_bytes: u64) {
+        // A capacity of 0 would mean no limit.
+        bridge::limit_compactions(&self.manager, capacity_bytes.max(1), kept_bytes);
     }
 }
 

@@ -54,4 +54,12 @@ void set_deletion_limits(const std::shared_ptr<rocksdb::SstFileManager>& manager
 
 uint64_t trash_bytes(const std::shared_ptr<rocksdb::SstFileManager>& manager) { return manager->GetTotalTrashSize(); }
 
+uint64_t tracked_bytes(const std::shared_ptr<rocksdb::SstFileManager>& manager) { return manager->GetTotalSize(); }
+
+void limit_compactions(const std::shared_ptr<rocksdb::SstFileManager>& manager, uint64_t capacity_bytes,
+                       uint64_t kept_bytes) {
+  manager->SetCompactionBufferSize(kept_bytes);
+  manager->SetMaxAllowedSpaceUsage(capacity_bytes);
+}
+
 }  // namespace starling

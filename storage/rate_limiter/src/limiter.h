@@ -20,5 +20,8 @@ std::shared_ptr<rocksdb::SstFileManager> limit_deletions(rocksdb_options_t* opti
 void set_deletion_limits(const std::shared_ptr<rocksdb::SstFileManager>& manager, int64_t bytes_per_s,
                          uint64_t trash_bytes_max);
 uint64_t trash_bytes(const std::shared_ptr<rocksdb::SstFileManager>& manager);
+uint64_t tracked_bytes(const std::shared_ptr<rocksdb::SstFileManager>& manager);
+void limit_compactions(const std::shared_ptr<rocksdb::SstFileManager>& manager, uint64_t capacity_bytes,
+                       uint64_t kept_bytes);
 
 }  // namespace starling

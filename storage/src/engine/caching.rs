@@ -7,8 +7,8 @@ use bytes::Bytes;
 
 use super::row_cache::{RowCache, Write};
 use super::{
-    Batch, BatchOperation, Durability, Engine, EngineError, EngineSize, EngineStats, KeyUse, Snapshot, Space,
-    StagedEntries, StagedFile,
+    Batch, BatchOperation, Compacted, DiskLimit, DiskNeeds, Durability, Engine, EngineError, EngineSize, EngineStats,
+    KeyUse, Snapshot, Space, StagedEntries, StagedFile,
 };
 
 /// Keeps rows that are looked up again and again in memory. Snapshots and cursors read the engine.
@@ -116,6 +116,37 @@ impl Engine for CachingEngine {
     fn reclaim(&self, space: Space, start: &[u8], last: &[u8], is_thorough: bool) -> Result<(), EngineError> {
         let _write = (space == Space::Rows).then(|| self.cache.write_all());
         self.engine.reclaim(space, start, last, is_thorough)
+    }
+
+    fn has_files(&self) -> bool {
+        self.engine.has_files()
+    }
+
+    fn range_bytes(&self, space: Space, start: &[u8], end: &[u8]) -> u64 {
+        self.engine.range_bytes(space, start, end)
+    }
+
+    fn wait_for_snapshots(&self) -> bool {
+        self.engine.wait_for_snapshots()
+    }
+
+    fn compact_range(
+        &self,
+        space: Space,
+        start: &[u8],
+        end: &[u8],
+        deleted_bytes: u64,
+    ) -> Result<Compacted, EngineError> {
+        // A compaction changes no visible value, so the cache stays valid.
+        self.engine.compact_range(space, start, end, deleted_bytes)
+    }
+
+    fn disk_needs(&self) -> DiskNeeds {
+        self.engine.disk_needs()
+    }
+
+    fn limit_disk_use(&self, limit: DiskLimit, needs: &DiskNeeds) {
+        self.engine.limit_disk_use(limit, needs);
     }
 
     fn reencrypt_part(&self) -> Result<bool, EngineError> {

@@ -1,6 +1,7 @@
 //! The interface of the ordered key-value engine, implemented by RocksDB and by the simulation's engine.
 
 pub mod caching;
+mod disk;
 pub mod memory;
 #[cfg(feature = "rocksdb")]
 mod records;
@@ -13,6 +14,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use bytes::Bytes;
+pub use disk::{Compacted, DiskLimit, DiskNeeds, Volume};
 pub use stats::{EngineStats, KeyUse};
 use thiserror::Error;
 
@@ -320,7 +322,43 @@ pub trait Engine: Send + Sync {
         Ok(())
     }
 
-    /// Encrypts a part of the data with the newest key that is not. Returns whether there is more.
+    /// Whether the engine keeps its data in files, whose space has to be reclaimed after deletions.
+    fn has_files(&self) -> bool {
+        false
+    }
+
+    /// Estimated size of the keys `start..end` in files, deleted ones included, in bytes.
+    fn range_bytes(&self, _space: Space, _start: &[u8], _end: &[u8]) -> u64 {
+        0
+    }
+
+    /// Waits a few seconds at most until all snapshots that miss earlier writes are released. Returns whether they are.
+    fn wait_for_snapshots(&self) -> bool {
+        true
+    }
+
+    /// Compacts the keys `start..end`, or a first part of them, without blocking writes. If all of these keys are deleted,
+    /// `deleted_bytes` is the size of the deleted data in and around them, for which the compaction needs no free space.
+    /// Otherwise it is 0.
+    fn compact_range(
+        &self,
+        _space: Space,
+        _start: &[u8],
+        _end: &[u8],
+        _deleted_bytes: u64,
+    ) -> Result<Compacted, EngineError> {
+        Ok(Compacted::All)
+    }
+
+    /// The free space that the engine needs now.
+    fn disk_needs(&self) -> DiskNeeds {
+        DiskNeeds::default()
+    }
+
+    /// Limits the engine's use of the disk until the next call. `needs` is the last result of [`Engine::disk_needs`].
+    fn limit_disk_use(&self, _limit: DiskLimit, _needs: &DiskNeeds) {}
+
+    /// Re-encrypts one file that still uses an old key. Returns whether there are more.
     fn reencrypt_part(&self) -> Result<bool, EngineError> {
         Ok(false)
     }

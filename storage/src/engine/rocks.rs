@@ -6,11 +6,14 @@
 mod background;
 mod checkpoints;
 mod damaged_log;
+mod disk_use;
 mod encryption;
 mod errors;
 mod ingestion;
 mod options;
+mod range_compaction;
 mod reads;
+mod shape;
 mod trash;
 
 use std::path::{Path, PathBuf};
@@ -26,15 +29,16 @@ use rocksdb::{
 pub use starling_encryption::{KeyId, Keys, KeysError};
 
 use background::BackgroundWrites;
+use disk_use::DiskUse;
 use encryption::OldFiles;
 use errors::{engine_error, open_error};
 use ingestion::INGESTED;
-use options::{SMALL_WRITE_BUFFER_BYTES, database_options, environment, space_options};
+use options::{SMALL_WRITE_BUFFER_BYTES, database_options, environment, memtable_bytes, space_options};
 use reads::{copied, read_options};
 
 use super::{
-    Batch, BatchOperation, Durability, Engine, EngineError, EngineSize, EngineStats, KeyUse, Snapshot, Space,
-    StagedEntries, StagedFile,
+    Batch, BatchOperation, Compacted, DiskLimit, DiskNeeds, Durability, Engine, EngineError, EngineSize, EngineStats,
+    KeyUse, Snapshot, Space, StagedEntries, StagedFile, Volume,
 };
 
 /// Settings of the RocksDB engine.
@@ -110,8 +114,19 @@ impl RocksEngine {
     /// The same for files that are encrypted with these keys. What is encrypted otherwise is read, and
     /// [written anew](Engine::reencrypt_part) in time.
     pub fn open_encrypted(path: &Path, settings: &RocksSettings, keys: &Keys) -> Result<Self, EngineError> {
+        Self::open_on(None, path, settings, keys)
+    }
+
+    /// Like [`RocksEngine::open_encrypted`], for a store that must stay within `volume`. Memtables and files are scaled
+    /// down if the volume is small. The caller must call [`Engine::limit_disk_use`] regularly from then on.
+    pub fn open_on(
+        volume: Option<Volume>,
+        path: &Path,
+        settings: &RocksSettings,
+        keys: &Keys,
+    ) -> Result<Self, EngineError> {
         let checked = super::records::check(path, keys);
-        let recovery = match checked.and_then(|()| Self::open_with(path, settings, keys, WHOLE_LOG)) {
+        let recovery = match checked.and_then(|()| Self::open_with(volume, path, settings, keys, WHOLE_LOG)) {
             Err(EngineError::Corrupt(_))
                 if settings.may_lose_tail && super::records::is_only_end_damaged(path, keys)? =>
             {
@@ -120,10 +135,11 @@ impl RocksEngine {
             }
             opened => return opened,
         };
-        Self::open_with(path, settings, keys, recovery)
+        Self::open_with(volume, path, settings, keys, recovery)
     }
 
     fn open_with(
+        volume: Option<Volume>,
         path: &Path,
         settings: &RocksSettings,
         keys: &Keys,
@@ -131,15 +147,23 @@ impl RocksEngine {
     ) -> Result<Self, EngineError> {
         // Without a lock, unlike the LRU cache: each lookup asks it several times.
         let cache = Cache::new_hyper_clock_cache(settings.block_cache_bytes, 0);
-        let spaces =
-            Space::ALL.map(|space| ColumnFamilyDescriptor::new(space.name(), space_options(space, settings, &cache)));
         let mut options = database_options(settings, keys)?;
         options.set_wal_recovery_mode(recovery);
-        let background = BackgroundWrites::limit(&mut options)?;
+        let mut background = BackgroundWrites::limit(&mut options)?;
+        if let Some(volume) = volume {
+            background.disk = DiskUse::before_open(path, volume, &background.trash);
+        }
+        let shape = background.disk.shape;
+        shape.apply_to_database(&mut options, settings);
+        let spaces = Space::ALL.map(|space| {
+            let mut options = space_options(space, settings, &cache);
+            shape.apply_to_space(&mut options, memtable_bytes(space, settings));
+            ColumnFamilyDescriptor::new(space.name(), options)
+        });
         // The default column family must be opened, and is not used. Its buffer size counts when RocksDB checks for
         // free disk space.
         let mut unused = Options::default();
-        unused.set_write_buffer_size(SMALL_WRITE_BUFFER_BYTES);
+        unused.set_write_buffer_size(shape.memtable_bytes(SMALL_WRITE_BUFFER_BYTES));
         let families = spaces.into_iter().chain([ColumnFamilyDescriptor::new(DEFAULT_COLUMN_FAMILY_NAME, unused)]);
         let db = DB::open_cf_descriptors(&options, path, families);
         let db = db.map_err(|error| encryption::explain(open_error(path, &error), path, keys))?;
@@ -216,7 +240,10 @@ impl RocksEngine {
     /// space again, which it checks every 5 seconds, and then continues with a new log.
     fn stop_on<T>(&self, outcome: Result<T, rocksdb::Error>) -> Result<T, EngineError> {
         outcome.map_err(|error| match engine_error(&error) {
-            EngineError::Full(message) => EngineError::Full(message),
+            EngineError::Full(message) => {
+                self.background.disk.note_full();
+                EngineError::Full(message)
+            }
             error => self.stop(error),
         })
     }
@@ -280,6 +307,7 @@ fn remove_ingested(folder: &Path) {
 impl Engine for RocksEngine {
     fn write(&self, batch: Batch, durability: Durability) -> Result<(), EngineError> {
         self.check()?;
+        self.background.disk.check_batch(&batch)?;
         let native = self.native_batch(&batch)?;
         // Before it: RocksDB may hold up the write until compactions have caught up.
         self.pace_background(native.size_in_bytes());
@@ -327,9 +355,10 @@ impl Engine for RocksEngine {
 
     fn sync(&self) -> Result<(), EngineError> {
         self.check()?;
-        // After a failed sync another one may report success without having written the data, also if the disk was
-        // full.
-        self.db.flush_wal(true).map_err(|error| self.stop(engine_error(&error)))
+        // RocksDB treats the sync of a log whose last write has failed as a fatal error. It recovers from a full disk by
+        // flushing all memtables, which makes the log's content durable without a sync.
+        self.check_space()?;
+        self.stop_on(self.db.flush_wal(true))
     }
 
     fn flush(&self) -> Result<(), EngineError> {
@@ -354,6 +383,10 @@ impl Engine for RocksEngine {
 
     fn checkpoint(&self, name: &str) -> Result<(), EngineError> {
         self.check()?;
+        if self.background.disk.spare_bytes() < self.wal_bytes() {
+            // There is no room for the checkpoint's copy of the log.
+            self.flush()?;
+        }
         checkpoints::create(&self.db, &self.path, name)
     }
 
@@ -383,6 +416,36 @@ impl Engine for RocksEngine {
             self.db.compact_range_cf(family, Some(start), Some(last));
         }
         Ok(())
+    }
+
+    fn has_files(&self) -> bool {
+        true
+    }
+
+    fn range_bytes(&self, space: Space, start: &[u8], end: &[u8]) -> u64 {
+        self.file_bytes_in(space, start, end)
+    }
+
+    fn wait_for_snapshots(&self) -> bool {
+        self.wait_for_older_snapshots()
+    }
+
+    fn compact_range(
+        &self,
+        space: Space,
+        start: &[u8],
+        end: &[u8],
+        deleted_bytes: u64,
+    ) -> Result<Compacted, EngineError> {
+        self.compact_step(space, (start, end), deleted_bytes)
+    }
+
+    fn disk_needs(&self) -> DiskNeeds {
+        self.needs()
+    }
+
+    fn limit_disk_use(&self, limit: DiskLimit, needs: &DiskNeeds) {
+        self.limit(limit, needs);
     }
 
     fn reencrypt_part(&self) -> Result<bool, EngineError> {
@@ -426,8 +489,8 @@ impl Engine for RocksEngine {
             delayed_write_rate_bytes: self.shared(properties::ACTUAL_DELAYED_WRITE_RATE),
             stalled_us: ticker(Ticker::StallMicros),
             background_write_limit_bytes_per_s: self.background.limit_bytes_per_s(),
-            // RocksDB counts those of all families in the default one.
-            background_errors: self.db.property_int_value(properties::BACKGROUND_ERRORS).ok().flatten().unwrap_or(0),
+            background_errors: self.background_errors().saturating_sub(self.compactions_postponed()),
+            compactions_postponed: self.compactions_postponed(),
             block_cache_bytes: self.shared(properties::BLOCK_CACHE_USAGE),
             block_cache_limit_bytes: self.shared(properties::BLOCK_CACHE_CAPACITY),
             block_cache_pinned_bytes: self.shared(properties::BLOCK_CACHE_PINNED_USAGE),

@@ -27,6 +27,8 @@ pub struct EngineStats {
     pub trash_limit_bytes: u64,
     /// Background errors.
     pub background_errors: u64,
+    /// Attempts to start a compaction for which the disk had no room.
+    pub compactions_postponed: u64,
     /// Size of the blocks in the cache.
     pub block_cache_bytes: u64,
     /// Maximum size of the block cache.

@@ -3,6 +3,7 @@
 //!
 //! Hints are written in the committers' batches, and so share the sync of this node's own writes.
 
+mod discard;
 mod record;
 
 use std::collections::BTreeMap;
@@ -18,6 +19,7 @@ use crate::engine::{Batch, Direction, Durability, Engine, Space};
 use crate::format::FormatError;
 use crate::store::{Refusal, StoreError};
 
+pub use discard::Discarded;
 pub use record::Summary;
 use record::{SUMMARY_PREFIX, hint_key, hint_value, parse_hint, parse_hint_key, parse_summary_key, summary_key};
 

@@ -9,6 +9,7 @@ use crate::model::TableRef;
 use crate::trees::{Interval, mark_changed};
 
 use super::locked_shard::LockedShard;
+use super::reclaim_queue::{Kind, Request};
 use super::{Store, StoreError};
 
 impl Store {
@@ -28,7 +29,7 @@ impl Store {
     }
 
     /// Deletes everything in the tokens `start < token <= end` of tables, in one atomic batch. Its size does not depend on
-    /// how much data there is.
+    /// how much data there is. The disk space is queued to be [reclaimed](Store::reclaim_queued).
     ///
     /// # Errors
     /// If the disk fails.
@@ -36,8 +37,19 @@ impl Store {
         if ranges.is_empty() {
             return Ok(());
         }
+        // A joining node clears many ranges that are empty.
+        let used = ranges.iter().filter(|(table, start, end)| {
+            self.engine.has_files() && self.has_data_in(*table, *start, *end) != Ok(false)
+        });
+        let requests: Vec<_> =
+            used.map(|&(table, start, end)| Request { kind: Kind::Cleared, table, start, end }).collect();
         let mut guards = self.lock_shards(u64::MAX);
         guards.iter_mut().for_each(LockedShard::touch_all);
+        self.write_and_reclaim(self.range_deletion(ranges), &requests, Durability::Sync)
+    }
+
+    /// The batch that deletes token ranges. The caller must hold all shard locks until it is written.
+    pub(super) fn range_deletion(&self, ranges: &[(TableRef, Token, Token)]) -> Batch {
         let mut batch = Batch::new();
         for (table, start, end) in ranges {
             let (first, last) = key::token_range(*table, *start, *end);
@@ -46,6 +58,6 @@ impl Store {
             }
             mark_changed(&mut batch, &self.marks, *table, &Interval::of_tokens(*start, *end));
         }
-        Ok(self.engine.write(batch, Durability::Sync)?)
+        batch
     }
 }

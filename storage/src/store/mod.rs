@@ -17,6 +17,8 @@ mod meta;
 mod purge;
 pub(crate) mod read;
 mod recent;
+mod reclaim;
+mod reclaim_queue;
 mod stats;
 pub mod stream;
 pub mod stream_changes;
@@ -44,6 +46,7 @@ use crate::trees::{self, CommitMarks, DirtyMarks, SumCache};
 pub use error::{Refusal, StoreError};
 pub use memory_read::read_partitions;
 pub use purge::{PurgeCommand, PurgeProgress};
+pub use reclaim::ReclaimBacklog;
 pub use stats::StoreStats;
 
 use changed_keys::ChangedKeys;
@@ -53,6 +56,7 @@ use fold::FoldHint;
 use locked_shard::LockedShard;
 use read::EngineRead;
 use recent::RecentCommits;
+use reclaim_queue::{Kind, ReclaimQueue, Request};
 use tables::Tables;
 
 /// Settings of a store.
@@ -126,6 +130,8 @@ pub struct Store {
     changed_keys: ChangedKeys,
     /// Locked while a purge horizon is raised.
     pub(crate) raising: Mutex<()>,
+    /// Locked after the shards.
+    reclaims: Mutex<ReclaimQueue>,
     stats: StoreStats,
 }
 
@@ -195,7 +201,21 @@ impl Store {
         let marks = trees::open(&*engine, || stored_tables(&*engine), &settings)?;
         let (tables, raising) = (RwLock::default(), Mutex::default());
         let (sums, changed_keys) = (SumCache::default(), ChangedKeys::default());
-        Ok(Store { engine, settings, filter, tables, shards, hints, marks, sums, changed_keys, raising, stats })
+        let reclaims = Mutex::new(ReclaimQueue::load(&*engine)?);
+        Ok(Store {
+            engine,
+            settings,
+            filter,
+            tables,
+            shards,
+            hints,
+            marks,
+            sums,
+            changed_keys,
+            raising,
+            reclaims,
+            stats,
+        })
     }
 
     /// Sets the current tables and incarnations. Other ids below `next_table_id` were dropped; higher ones are not
@@ -417,7 +437,8 @@ impl Store {
         (self.shards.iter().map(|shard| shard.dead_runs.lock().size_bytes()).sum(), dead_runs::SIZE_MAX_BYTES)
     }
 
-    /// Deletes the data of a dropped table, or of its incarnations below `keep`.
+    /// Deletes the data of a dropped table, or of its incarnations below `keep`, and queues its disk space to be
+    /// [reclaimed](Store::reclaim_queued).
     pub fn drop_table(&self, id: TableId, keep: Option<u32>) -> Result<(), StoreError> {
         let (start, end) = keep.map_or_else(|| key::whole_table(id), |keep| key::older_incarnations(id, keep));
         if start >= end {
@@ -425,12 +446,19 @@ impl Store {
         }
         let mut guards = self.lock_shards(u64::MAX);
         guards.iter_mut().for_each(LockedShard::touch_all);
+        let last = TableRef { id, incarnation: keep.map_or(u32::MAX, |keep| keep.saturating_sub(1)) };
+        let batch = Store::table_deletion(&start, &end);
+        self.write_and_reclaim(batch, &[Request::whole(Kind::Dropped, last)], Durability::NoSync)
+    }
+
+    /// The batch that deletes the rows, headers and Merkle trees of the tables in the engine keys `start..end`.
+    fn table_deletion(start: &[u8], end: &[u8]) -> Batch {
         let mut batch = Batch::new();
         for space in [Space::Rows, Space::Headers] {
-            batch.delete_range(space, Bytes::from(start.clone()), Bytes::from(end.clone()));
+            batch.delete_range(space, start.to_vec(), end.to_vec());
         }
-        trees::delete_tables(&mut batch, &start, &end);
-        Ok(self.engine.write(batch, Durability::NoSync)?)
+        trees::delete_tables(&mut batch, start, end);
+        batch
     }
 
     /// Deletes the data of all tables and incarnations that are not current, found by a scan of the stored keys.

@@ -22,6 +22,8 @@ pub struct StoreStats {
     pub purge_damaged: AtomicU64,
     /// Tables or incarnations whose data was removed.
     pub tables_dropped: AtomicU64,
+    /// Key ranges whose disk space was reclaimed.
+    pub ranges_reclaimed: AtomicU64,
 }
 
 impl StoreStats {

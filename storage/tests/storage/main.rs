@@ -11,6 +11,7 @@ mod limits;
 mod live;
 mod memory_store;
 mod merge_laws;
+mod reclaim;
 mod rocks_processes;
 mod rocks_store;
 mod suite;

@@ -98,13 +98,13 @@ fn noise(seed: u64, length: usize) -> Bytes {
     (0..length).map(|_| next()).collect()
 }
 
-fn row_of(number: u64, expiry: Option<Expiry>) -> Row {
+pub fn row_of(number: u64, expiry: Option<Expiry>) -> Row {
     let content = CellContent::Live { value: noise(number, 1024), expiry };
     let cells = vec![Cell { path: None, timestamp_us: 1, content }];
     Row { marker: None, deletion: None, columns: vec![ColumnData { column: ColumnId(1), deletion: None, cells }] }
 }
 
-fn mutation_of(number: u64, change: impl FnOnce(&mut Partition)) -> Mutation {
+pub fn mutation_of(number: u64, change: impl FnOnce(&mut Partition)) -> Mutation {
     let (token, key) = (Token(number as i64), Bytes::copy_from_slice(&number.to_be_bytes()));
     let mut partition =
         Partition { token, key, deletion: None, range_tombstones: vec![], static_row: None, rows: vec![] };

@@ -1,8 +1,7 @@
 //! The members of the cluster as this node sees them, for `starling admin status`.
 
 use serde_json::{Value, json};
-use starling_assembly::View;
-use starling_assembly::{LogStatus, NodeStatus};
+use starling_assembly::{LogStatus, Node, NodeStatus, View};
 use starling_cluster::MemberState;
 use starling_cluster::movements::RangeMovement;
 use starling_ring::HostId;
@@ -41,6 +40,17 @@ pub(super) fn status_of(log: &LogStatus, view: Option<&View>, is_level: bool) ->
         "nodes": nodes,
         "level": is_level,
     })
+}
+
+/// Adds to each node of a status whether its disk is full. What a node last said is not shown while that node is down.
+pub(super) fn with_full_disks(mut status: Value, node: &Node, is_own_disk_full: bool) -> Value {
+    for shown in status["nodes"].as_array_mut().into_iter().flatten() {
+        let host = shown["host_id"].as_str().and_then(|id| id.parse().ok()).map(HostId);
+        let is_up = shown["state"].as_str().is_some_and(|state| state.starts_with('U'));
+        let is_full = |host| if host == node.host_id() { is_own_disk_full } else { node.log.gossiped_disk_full(host) };
+        shown["disk_full"] = (is_up && host.is_some_and(is_full)).into();
+    }
+    status
 }
 
 /// The members' tokens.

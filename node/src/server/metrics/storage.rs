@@ -42,6 +42,8 @@ pub(super) fn write(page: &mut Page<'_>, world: &World) -> fmt::Result {
         "1 while writes are refused because the disk is nearly full.",
         u64::from(world.disk.is_low()),
     )?;
+    page.gauge("disk_reserve_bytes", "Free space below which writes are refused.", world.disk.reserve_bytes())?;
+    page.gauge("disk_ballast_bytes", "The file that holds space for a full disk.", world.disk.ballast_bytes())?;
     page.counter("disk_low_writes_refused", "Writes refused for that.", world.disk.refused())?;
     match world.store.engine().stats() {
         Some(figures) => write_engine(page, &figures),
@@ -54,6 +56,9 @@ fn write_upkeep(page: &mut Page<'_>, store: &Store) -> fmt::Result {
     page.bounded("fold_queue", "Keys with many fragments that wait to be folded.", Depth::new(waiting, limit))?;
     let (bytes, limit) = store.dead_runs_bytes();
     page.bounded("dead_runs_bytes", "Runs of deleted rows that reads skip.", Depth::new(bytes, limit))?;
+    let backlog = store.reclaim_backlog();
+    let backlog = Depth::new(backlog.ranges, backlog.ranges_max);
+    page.bounded("reclaim_queue", "Key ranges whose deleted data is still on the disk.", backlog)?;
     let figures = store.stats();
     let counters = [
         ("folded_keys", "Keys whose fragments were written back as one value.", &figures.folded),
@@ -63,6 +68,7 @@ fn write_upkeep(page: &mut Page<'_>, store: &Store) -> fmt::Result {
         ("purge_postponed_partitions", "Partitions that were written meanwhile.", &figures.purge_postponed),
         ("purge_damaged_partitions", "Partitions with values that do not decode.", &figures.purge_damaged),
         ("dropped_tables", "Tables, or lives of truncated ones, whose data was removed.", &figures.tables_dropped),
+        ("reclaimed_ranges", "Key ranges whose disk space was reclaimed.", &figures.ranges_reclaimed),
     ];
     for (name, help, value) in counters {
         page.counter(name, help, value.load(Ordering::Relaxed))?;
@@ -116,6 +122,7 @@ fn write_engine(page: &mut Page<'_>, figures: &EngineStats) -> fmt::Result {
         ("engine_flush_written_bytes", "Written by flushes.", figures.flush_written_bytes),
         ("engine_compaction_read_bytes", "Read by compactions.", figures.compaction_read_bytes),
         ("engine_compaction_written_bytes", "Written by compactions.", figures.compaction_written_bytes),
+        ("engine_compactions_postponed", "Compactions for which the disk had no room.", figures.compactions_postponed),
     ];
     for (name, help, value) in counters {
         page.counter(name, help, value)?;

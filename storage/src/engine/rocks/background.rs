@@ -6,6 +6,7 @@ use rocksdb::{Options, properties};
 use starling_rate_limiter::RateLimiter;
 
 use super::RocksEngine;
+use super::disk_use::DiskUse;
 use super::trash::Trash;
 use crate::engine::EngineError;
 
@@ -45,6 +46,7 @@ impl Backlog {
 pub(super) struct BackgroundWrites {
     limiter: RateLimiter,
     pub(super) trash: Trash,
+    pub(super) disk: DiskUse,
     unseen_bytes: AtomicU64,
 }
 
@@ -55,6 +57,7 @@ impl BackgroundWrites {
         Ok(BackgroundWrites {
             limiter: limiter.map_err(EngineError::Open)?,
             trash: Trash::of(options)?,
+            disk: DiskUse::unlimited(),
             unseen_bytes: AtomicU64::new(0),
         })
     }
@@ -93,7 +96,9 @@ impl RocksEngine {
     pub(super) fn pace_background(&self, written_bytes: usize) {
         if self.background.is_due(written_bytes as u64) {
             self.background.follow(self.backlog());
-            self.background.trash.pace();
+            if !self.background.disk.is_tight() {
+                self.background.trash.pace();
+            }
         }
     }
 

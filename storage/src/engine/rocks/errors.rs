@@ -50,5 +50,5 @@ pub(super) fn engine_error(error: &rocksdb::Error) -> EngineError {
 
 fn is_full(error: &rocksdb::Error) -> bool {
     let message: &str = error.as_ref();
-    message.contains("No space left") || message.contains("Disk quota exceeded")
+    ["No space left", "Disk quota exceeded", "Max allowed space"].iter().any(|text| message.contains(text))
 }

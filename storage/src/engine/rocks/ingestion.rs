@@ -26,6 +26,7 @@ impl RocksEngine {
         synced_bytes: usize,
     ) -> Result<StagedEntries, EngineError> {
         let size_bytes: usize = entries.iter().map(|(key, value)| key.len() + value.len()).sum();
+        self.background.disk.check_fits(size_bytes)?;
         if size_bytes < INGESTED_BYTES_MIN {
             return Ok(StagedEntries::InMemory(space, entries));
         }

@@ -67,6 +67,15 @@ pub(super) fn environment(keys: &Keys) -> Result<Env, EngineError> {
     starling_encryption::environment(keys).map_err(EngineError::Open)
 }
 
+/// Size of a space's memtable on a large volume, in bytes.
+pub(super) fn memtable_bytes(space: Space, settings: &RocksSettings) -> usize {
+    match space {
+        Space::Rows => settings.write_buffer_bytes,
+        Space::Headers | Space::Meta | Space::Trees => SMALL_WRITE_BUFFER_BYTES,
+        Space::Hints => HINTS_WRITE_BUFFER_BYTES,
+    }
+}
+
 /// Options of one space.
 pub(super) fn space_options(space: Space, settings: &RocksSettings, cache: &Cache) -> Options {
     let mut blocks = BlockBasedOptions::default();
@@ -85,11 +94,7 @@ pub(super) fn space_options(space: Space, settings: &RocksSettings, cache: &Cach
     }
     options.set_block_based_table_factory(&blocks);
     options.set_compression_type(DBCompressionType::Lz4);
-    options.set_write_buffer_size(match space {
-        Space::Rows => settings.write_buffer_bytes,
-        Space::Headers | Space::Meta | Space::Trees => SMALL_WRITE_BUFFER_BYTES,
-        Space::Hints => HINTS_WRITE_BUFFER_BYTES,
-    });
+    options.set_write_buffer_size(memtable_bytes(space, settings));
     options.set_max_write_buffer_number(3);
     options.set_max_successive_merges(settings.successive_merges_max);
     if !matches!(space, Space::Meta | Space::Hints) {

@@ -32,6 +32,16 @@ impl Trash {
         self.0.trash_bytes()
     }
 
+    /// Size of the sorted files and of the trash, in bytes, including the finished outputs of running compactions.
+    pub(super) fn tracked_bytes(&self) -> u64 {
+        self.0.tracked_bytes()
+    }
+
+    /// See [`DeletionLimiter::limit_compactions`].
+    pub(super) fn limit_compactions(&self, capacity_bytes: u64, kept_bytes: u64) {
+        self.0.limit_compactions(capacity_bytes, kept_bytes);
+    }
+
     /// Deletes the faster, the more there is.
     pub(super) fn pace(&self) {
         self.0.set_limits((self.size_bytes() / EMPTIED_IN_S).max(BYTES_PER_S_MIN).cast_signed(), BYTES_MAX);

@@ -1,0 +1,62 @@
+//! Sizes of memtables, files and levels, scaled down on small volumes.
+//!
+//! A compaction needs free space for a copy of its inputs. With RocksDB's default sizes that can be 1.6 GiB, so below
+//! about 12 GiB the volume's size limits them.
+
+use rocksdb::Options;
+
+use super::RocksSettings;
+use crate::engine::Volume;
+
+/// A memtable or a file takes at most this fraction of the volume.
+const UNITS_PER_VOLUME: u64 = 64;
+const UNIT_BYTES_MIN: u64 = 1 << 20;
+/// Size of the log and of the first level below L0, in units. RocksDB compacts L0 once it has four files.
+const LEVEL_UNITS: u64 = 4;
+/// Maximum size of the inputs of a compaction below L0, in units.
+const COMPACTION_UNITS: u64 = 8;
+/// RocksDB's defaults, which apply on large volumes.
+const FILE_BYTES: u64 = 64 << 20;
+const COMPACTION_BYTES: u64 = 25 * FILE_BYTES;
+const MANIFEST_PREALLOCATION_BYTES: u64 = 4 << 20;
+
+/// The sizes for one volume.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Shape {
+    unit_bytes: u64,
+}
+
+impl Shape {
+    /// The sizes for this volume; without a volume, the defaults.
+    pub(super) fn of(volume: Option<Volume>) -> Shape {
+        let size_bytes = volume.map_or(u64::MAX, |volume| volume.size_bytes);
+        Shape { unit_bytes: (size_bytes / UNITS_PER_VOLUME).max(UNIT_BYTES_MIN) }
+    }
+
+    /// The size of a memtable that is configured to have `wanted_bytes`.
+    pub(super) fn memtable_bytes(self, wanted_bytes: usize) -> usize {
+        self.unit_bytes.min(wanted_bytes as u64) as usize
+    }
+
+    /// The size of the files that compactions write.
+    pub(super) fn file_bytes(self) -> u64 {
+        self.unit_bytes.min(FILE_BYTES)
+    }
+
+    /// The maximum size of the inputs of a compaction below L0.
+    pub(super) fn compaction_bytes(self) -> u64 {
+        (COMPACTION_UNITS * self.unit_bytes).min(COMPACTION_BYTES)
+    }
+
+    pub(super) fn apply_to_database(self, options: &mut Options, settings: &RocksSettings) {
+        options.set_max_total_wal_size(settings.wal_bytes_max.min(LEVEL_UNITS * self.unit_bytes));
+        options.set_manifest_preallocation_size(self.unit_bytes.min(MANIFEST_PREALLOCATION_BYTES) as usize);
+    }
+
+    pub(super) fn apply_to_space(self, options: &mut Options, memtable_bytes: usize) {
+        options.set_write_buffer_size(self.memtable_bytes(memtable_bytes));
+        options.set_target_file_size_base(self.file_bytes());
+        options.set_max_bytes_for_level_base(LEVEL_UNITS * self.file_bytes());
+        options.set_max_compaction_bytes(self.compaction_bytes());
+    }
+}

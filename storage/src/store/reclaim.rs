@@ -1,0 +1,230 @@
+//! Gives the disk space of deleted data back to the file system.
+//!
+//! A deletion only writes a tombstone. [`Store::reclaim_queued`] then deletes the files that lie wholly within the
+//! deleted range, which needs no free space; flushes, so that the log can go; and compacts the remaining files.
+
+use std::sync::atomic::Ordering;
+
+use starling_ring::Token;
+
+use super::locked_shard::LockedShard;
+use super::reclaim_queue::{Kind, Progress, REQUESTS_MAX, Request};
+use super::{Refusal, Store, StoreError};
+use crate::engine::{Batch, BatchOperation, Compacted, Direction, Durability, Space};
+use crate::model::TableRef;
+
+/// The spaces with the data of tables.
+const DATA: [Space; 2] = [Space::Rows, Space::Headers];
+/// Size of a deleted range from which its whole files are deleted, in bytes.
+const WHOLE_FILES_BYTES_MIN: u64 = 1 << 20;
+/// How often that is tried for one request. An attempt skips the files that are being compacted.
+const FILE_DELETIONS_MAX: u8 = 3;
+/// Deleted data is left to the ordinary compactions if it is less than this fraction of the store and less than
+/// [`NEGLIGIBLE_BYTES_MAX`], unless space is short: compacting even a tiny range rewrites a file on each level.
+const NEGLIGIBLE_SHARE: u64 = 1_000;
+const NEGLIGIBLE_BYTES_MAX: u64 = 16 << 20;
+
+/// The state of the queue of [`Store::reclaim_queued`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct ReclaimBacklog {
+    /// Number of queued key ranges.
+    pub ranges: usize,
+    /// The number of ranges from which further ones are merged into one for each table.
+    pub ranges_max: usize,
+    /// Whether a dropped table or a cleared token range is among them.
+    pub has_deleted_data: bool,
+    /// Grows whenever such a range is queued.
+    pub deletions: u64,
+}
+
+impl Store {
+    /// Queues a background compaction of the tokens `start < token <= end` of a table, which frees the space of the keys
+    /// that were deleted or overwritten there. Returns at once. The compaction rewrites the live data of the range, a few
+    /// files at a time, and is repeated after a crash.
+    ///
+    /// [`Store::drop_table`] and [`Store::clear_ranges`] queue their ranges themselves.
+    ///
+    /// # Errors
+    /// If the disk fails.
+    pub fn reclaim_space(&self, table: TableRef, start: Token, end: Token) -> Result<(), StoreError> {
+        self.write_and_reclaim(Batch::new(), &[Request { kind: Kind::Mixed, table, start, end }], Durability::NoSync)
+    }
+
+    /// The state of the queue.
+    pub fn reclaim_backlog(&self) -> ReclaimBacklog {
+        let queue = self.reclaims.lock();
+        let has_deleted_data = queue.requests.keys().next().is_some_and(|first| first.kind != Kind::Mixed);
+        let (ranges, deletions) = (queue.requests.len(), queue.deletions);
+        ReclaimBacklog { ranges, ranges_max: REQUESTS_MAX, has_deleted_data, deletions }
+    }
+
+    /// Works through the queue once, which may take minutes. Only one thread may call it. It returns early when
+    /// `must_stop` says so, or when more deleted data is queued, which goes first. With `is_short` of space, even small
+    /// amounts are reclaimed. Returns false if some range had to be postponed.
+    ///
+    /// # Errors
+    /// If the disk fails or is full. The ranges stay in the queue.
+    pub fn reclaim_queued(&self, is_short: bool, must_stop: &dyn Fn() -> bool) -> Result<bool, StoreError> {
+        let (requests, deletions) = self.begin_pass();
+        // A snapshot from before a deletion keeps compactions from dropping the data, and must not see files vanish.
+        if !self.engine.wait_for_snapshots() {
+            return Ok(false);
+        }
+        let mut deleted = Vec::new();
+        for (request, progress) in requests.iter().take_while(|_| !must_stop()) {
+            if self.is_deleted(request) {
+                if progress.file_deletions < FILE_DELETIONS_MAX {
+                    self.delete_whole_files(request)?;
+                }
+                deleted.push(*request);
+            }
+        }
+        if !deleted.is_empty() {
+            self.engine.flush()?;
+        }
+        if !self.engine.wait_for_snapshots() {
+            return Ok(false);
+        }
+        let mut deleted_bytes: u64 = deleted.iter().map(|request| self.file_bytes_of(request)).sum();
+        let negligible_bytes = (self.engine.size().disk_bytes / NEGLIGIBLE_SHARE).min(NEGLIGIBLE_BYTES_MAX);
+        let is_negligible = !is_short && deleted_bytes < negligible_bytes;
+        let is_interrupted = || must_stop() || self.reclaims.lock().deletions != deletions;
+        let mut is_all_served = true;
+        for (request, progress) in requests.into_iter().take_while(|_| !is_interrupted()) {
+            let is_deleted = deleted.binary_search(&request).is_ok();
+            let size_bytes = self.file_bytes_of(&request);
+            let (credit_bytes, is_skipped) =
+                if is_deleted { (deleted_bytes.max(1), is_negligible) } else { (0, false) };
+            if is_skipped || self.compact_request(&request, progress, credit_bytes, &is_interrupted)? {
+                self.finish(&request)?;
+                deleted_bytes = deleted_bytes.saturating_sub(if is_deleted { size_bytes } else { 0 });
+            } else if !is_interrupted() {
+                is_all_served = false;
+            }
+        }
+        Ok(is_all_served)
+    }
+
+    /// Writes a batch of deletions together with the requests to reclaim their space.
+    pub(super) fn write_and_reclaim(
+        &self,
+        batch: Batch,
+        requests: &[Request],
+        durability: Durability,
+    ) -> Result<(), StoreError> {
+        let requests = if self.engine.has_files() { requests } else { &[] };
+        let write = |batch: Batch| if batch.is_empty() { Ok(()) } else { Ok(self.engine.write(batch, durability)?) };
+        self.reclaims.lock().add(requests, batch, write)
+    }
+
+    /// The queued requests, and the number of deletions so far.
+    fn begin_pass(&self) -> (Vec<(Request, Progress)>, u64) {
+        let mut queue = self.reclaims.lock();
+        let unstarted = queue.requests.values_mut().filter(|progress| progress.resume.is_none());
+        unstarted.for_each(|progress| progress.is_repeated = false);
+        (queue.requests.iter().map(|(request, progress)| (*request, progress.clone())).collect(), queue.deletions)
+    }
+
+    /// Whether nothing in the request's range is alive.
+    fn is_deleted(&self, request: &Request) -> bool {
+        match request.kind {
+            Kind::Dropped => self.check_table(request.table) == Err(Refusal::Gone),
+            Kind::Cleared => self.has_data_in(request.table, request.start, request.end) == Ok(false),
+            Kind::Mixed => false,
+        }
+    }
+
+    /// The key ranges that a request compacts.
+    fn ranges_of(request: &Request) -> Vec<(Space, Vec<u8>, Vec<u8>)> {
+        let (start, end) = request.keys();
+        if request.kind != Kind::Dropped {
+            return DATA.map(|space| (space, start.clone(), end.clone())).into();
+        }
+        let range = |operation| match operation {
+            BatchOperation::DeleteRange(space, start, end) => Some((space, start.to_vec(), end.to_vec())),
+            _ => None,
+        };
+        Store::table_deletion(&start, &end).into_operations().into_iter().filter_map(range).collect()
+    }
+
+    fn file_bytes_of(&self, request: &Request) -> u64 {
+        Store::ranges_of(request).iter().map(|(space, start, end)| self.engine.range_bytes(*space, start, end)).sum()
+    }
+
+    /// Deletes the files that lie wholly within a deleted range.
+    fn delete_whole_files(&self, request: &Request) -> Result<(), StoreError> {
+        if self.file_bytes_of(request) < WHOLE_FILES_BYTES_MIN {
+            return Ok(());
+        }
+        let (start, end) = request.keys();
+        // These cursors keep the files in use, so that the slow unlinking happens after the shards are unlocked.
+        let snapshot = self.engine.snapshot()?;
+        let pins = DATA.map(|space| snapshot.cursor(space, &start, &end, Direction::Forward));
+        // Nothing may be written to a cleared range between the check and the deletion.
+        let mut guards = self.lock_shards(if request.kind == Kind::Cleared { u64::MAX } else { 0 });
+        if !self.is_deleted(request) {
+            return Ok(());
+        }
+        guards.iter_mut().for_each(LockedShard::touch_all);
+        let tombstones = || match request.kind {
+            Kind::Dropped => Store::table_deletion(&start, &end),
+            Kind::Cleared | Kind::Mixed => self.range_deletion(&[(request.table, request.start, request.end)]),
+        };
+        // The original tombstone may be in one of the deleted files, and the files at the range's edges still need it. It
+        // is written before, in case of a crash, and after, in case a compaction has moved that copy into such a file too.
+        self.engine.write(tombstones(), Durability::Sync)?;
+        // No row or header has a key as short as `end`, so it can serve as the last key.
+        let deleted = DATA.into_iter().try_for_each(|space| self.engine.reclaim(space, &start, &end, false));
+        self.engine.write(tombstones(), Durability::NoSync)?;
+        drop(guards);
+        drop(pins);
+        self.note_progress(request, |progress| progress.file_deletions += 1);
+        Ok(deleted?)
+    }
+
+    /// Compacts the ranges of a request. Returns false if that was postponed or interrupted.
+    fn compact_request(
+        &self,
+        request: &Request,
+        progress: Progress,
+        deleted_bytes: u64,
+        is_interrupted: &dyn Fn() -> bool,
+    ) -> Result<bool, StoreError> {
+        let (first, resume_key) = progress.resume.unwrap_or_default();
+        for (index, (space, start, end)) in Store::ranges_of(request).into_iter().enumerate().skip(first) {
+            let mut start = if index == first { start.max(resume_key.clone()) } else { start };
+            // The compaction of a neighbouring range has often dropped the deleted data of this range too.
+            while start < end && (deleted_bytes == 0 || self.engine.range_bytes(space, &start, &end) > 0) {
+                match self.engine.compact_range(space, &start, &end, deleted_bytes)? {
+                    Compacted::All => break,
+                    Compacted::Postponed => return Ok(false),
+                    Compacted::UpTo(next) => start = next,
+                }
+                self.note_progress(request, |progress| progress.resume = Some((index, start.clone())));
+                if is_interrupted() {
+                    return Ok(false);
+                }
+            }
+        }
+        Ok(true)
+    }
+
+    fn note_progress(&self, request: &Request, change: impl FnOnce(&mut Progress)) {
+        if let Some(progress) = self.reclaims.lock().requests.get_mut(request) {
+            change(progress);
+        }
+    }
+
+    /// Removes a request from the queue, or begins it anew if it was repeated meanwhile.
+    fn finish(&self, request: &Request) -> Result<(), StoreError> {
+        let mut queue = self.reclaims.lock();
+        if let Some(progress) = queue.requests.get_mut(request).filter(|progress| progress.is_repeated) {
+            *progress = Progress::default();
+            return Ok(());
+        }
+        self.put_meta_all(&[(&request.meta_key(), None)], Durability::NoSync)?;
+        queue.requests.remove(request);
+        self.stats.ranges_reclaimed.fetch_add(1, Ordering::Relaxed);
+        Ok(())
+    }
+}

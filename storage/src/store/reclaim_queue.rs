@@ -1,0 +1,123 @@
+//! The durable queue of key ranges whose disk space has yet to be reclaimed.
+//!
+//! A request is a metadata key. It is written in the same batch as the deletion that it belongs to, so a crash loses
+//! either both or neither.
+
+use std::collections::BTreeMap;
+
+use starling_ring::Token;
+
+use super::StoreError;
+use crate::engine::{Batch, Direction, Engine, Space};
+use crate::key;
+use crate::model::{TableId, TableRef};
+
+/// Prefix of the requests' metadata keys. Kind, table, incarnation and both tokens follow it.
+const PREFIX: &[u8] = b"reclaim/";
+/// Number of requests from which a request for a token range is widened to its whole table. Requests for whole tables are
+/// always accepted, so the queue exceeds this by at most the number of tables.
+pub(super) const REQUESTS_MAX: usize = 10_000;
+
+/// What has happened to the data of a request. Requests are served in this order.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Kind {
+    /// This incarnation of the table and all earlier ones are deleted, and are never written again.
+    Dropped = 0,
+    /// The token range is deleted. It is written again if this node becomes its replica again.
+    Cleared = 1,
+    /// The token range has live data among deleted data.
+    Mixed = 2,
+}
+
+/// A request to reclaim the tokens `start < token <= end` of a table.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Request {
+    pub kind: Kind,
+    pub table: TableRef,
+    pub start: Token,
+    pub end: Token,
+}
+
+impl Request {
+    pub fn whole(kind: Kind, table: TableRef) -> Request {
+        Request { kind, table, start: Token::MIN, end: Token(i64::MAX) }
+    }
+
+    /// The engine keys `start..end` of the request's rows and partition headers.
+    pub fn keys(&self) -> (Vec<u8>, Vec<u8>) {
+        match self.kind {
+            Kind::Dropped => (key::whole_table(self.table.id).0, key::incarnation_end(self.table)),
+            Kind::Cleared | Kind::Mixed => key::token_range(self.table, self.start, self.end),
+        }
+    }
+
+    pub fn meta_key(&self) -> Vec<u8> {
+        let (id, incarnation) = (self.table.id.0.to_be_bytes(), self.table.incarnation.to_be_bytes());
+        [PREFIX, &[self.kind as u8], &id, &incarnation, &self.start.0.to_be_bytes(), &self.end.0.to_be_bytes()].concat()
+    }
+
+    fn parse(meta_key: &[u8]) -> Option<Request> {
+        let (kind, rest) = meta_key.strip_prefix(PREFIX)?.split_first()?;
+        let kind = [Kind::Dropped, Kind::Cleared, Kind::Mixed].into_iter().find(|known| *known as u8 == *kind)?;
+        let (id, rest) = rest.split_first_chunk()?;
+        let (incarnation, rest) = rest.split_first_chunk()?;
+        let (start, end) = rest.split_first_chunk()?;
+        let table = TableRef { id: TableId(u32::from_be_bytes(*id)), incarnation: u32::from_be_bytes(*incarnation) };
+        let (start, end) = (Token(i64::from_be_bytes(*start)), Token(i64::from_be_bytes(end.try_into().ok()?)));
+        Some(Request { kind, table, start, end })
+    }
+}
+
+/// The requests, as they are stored.
+#[derive(Debug, Default)]
+pub(super) struct ReclaimQueue {
+    pub requests: BTreeMap<Request, Progress>,
+    /// Number of requests for deleted data since the store was opened.
+    pub deletions: u64,
+}
+
+/// How far a request has come. A restart begins each request anew.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Progress {
+    /// The request was repeated after the work on it had begun, so it must be served once more.
+    pub is_repeated: bool,
+    /// Number of times that its whole files were deleted.
+    pub file_deletions: u8,
+    /// Where its compaction goes on: the index of the key range, and the key. `None` before the first step.
+    pub resume: Option<(usize, Vec<u8>)>,
+}
+
+impl ReclaimQueue {
+    pub fn load(engine: &dyn Engine) -> Result<ReclaimQueue, StoreError> {
+        let snapshot = engine.snapshot()?;
+        let mut cursor = snapshot.cursor(Space::Meta, PREFIX, &[PREFIX, &[0xFF]].concat(), Direction::Forward)?;
+        let mut queue = ReclaimQueue::default();
+        while cursor.advance()? {
+            queue.requests.extend(Request::parse(cursor.key()).map(|request| (request, Progress::default())));
+        }
+        Ok(queue)
+    }
+
+    /// Writes `batch` together with `requests` by calling `write`, and queues the requests if that succeeds.
+    pub fn add(
+        &mut self,
+        requests: &[Request],
+        mut batch: Batch,
+        write: impl FnOnce(Batch) -> Result<(), StoreError>,
+    ) -> Result<(), StoreError> {
+        let room = REQUESTS_MAX.saturating_sub(self.requests.len());
+        let fit = |(index, request): (usize, &Request)| match request.kind {
+            Kind::Cleared | Kind::Mixed if index >= room => Request::whole(Kind::Mixed, request.table),
+            _ => *request,
+        };
+        let mut requests: Vec<Request> = requests.iter().enumerate().map(fit).collect();
+        requests.dedup();
+        requests.iter().for_each(|request| batch.put(Space::Meta, request.meta_key(), Vec::new()));
+        write(batch)?;
+        for request in requests {
+            self.deletions += u64::from(request.kind != Kind::Mixed);
+            self.requests.entry(request).and_modify(|progress| progress.is_repeated = true).or_default();
+        }
+        Ok(())
+    }
+}
