@@ -27,6 +27,8 @@ impl StateKey {
     pub const SNAPSHOT: StateKey = StateKey(6);
     /// Like [`StateKey::LEVEL_AT`], for each table.
     pub const TABLE_TIMES: StateKey = StateKey(12);
+    /// One byte: 1 while the member refuses writes because its disk is full. Absent until that first happens.
+    pub const DISK_FULL: StateKey = StateKey(9);
 }
 
 /// A published value.

@@ -17,6 +17,8 @@ mod meta;
 pub(crate) mod purge;
 pub(crate) mod read;
 mod recent;
+mod reclaim;
+mod reclaim_queue;
 mod stats;
 pub mod stream;
 pub mod stream_changes;
@@ -44,6 +46,7 @@ use crate::trees::{self, CommitMarks, DirtyMarks, SumCache};
 pub use error::{Refusal, StoreError};
 pub use memory_read::read_partitions;
 pub use purge::{PurgeCommand, PurgePass, PurgeProgress, PurgeRules};
+pub use reclaim::ReclaimBacklog;
 pub use stats::StoreStats;
 
 use changed_keys::ChangedKeys;
@@ -55,6 +58,7 @@ use purge::dropped_columns;
 use purge::index::Inboxes;
 use read::EngineRead;
 use recent::RecentCommits;
+use reclaim_queue::{Kind, ReclaimQueue, Request};
 use tables::Tables;
 
 /// Settings of a store.
@@ -129,6 +133,8 @@ pub struct Store {
     inboxes: Inboxes,
     /// Locked while a purge horizon is raised.
     pub(crate) raising: Mutex<()>,
+    /// Locked after the shards.
+    reclaims: Mutex<ReclaimQueue>,
     stats: StoreStats,
 }
 
@@ -198,6 +204,7 @@ impl Store {
         let marks = trees::open(&*engine, || stored_tables(&*engine), &settings)?;
         let (tables, raising) = (RwLock::default(), Mutex::default());
         let (sums, changed_keys, inboxes) = (SumCache::default(), ChangedKeys::default(), Inboxes::default());
+        let reclaims = Mutex::new(ReclaimQueue::load(&*engine)?);
         Ok(Store {
             engine,
             settings,
@@ -210,6 +217,7 @@ impl Store {
             changed_keys,
             inboxes,
             raising,
+            reclaims,
             stats,
         })
     }
@@ -444,7 +452,8 @@ impl Store {
         (self.shards.iter().map(|shard| shard.dead_runs.lock().size_bytes()).sum(), dead_runs::SIZE_MAX_BYTES)
     }
 
-    /// Deletes the data of a dropped table, or of its incarnations below `keep`.
+    /// Deletes the data of a dropped table, or of its incarnations below `keep`, and queues its disk space to be
+    /// [reclaimed](Store::reclaim_queued).
     pub fn drop_table(&self, id: TableId, keep: Option<u32>) -> Result<(), StoreError> {
         let (start, end) = keep.map_or_else(|| key::whole_table(id), |keep| key::older_incarnations(id, keep));
         if start >= end {
@@ -452,12 +461,19 @@ impl Store {
         }
         let mut guards = self.lock_shards(u64::MAX);
         guards.iter_mut().for_each(LockedShard::touch_all);
+        let last = TableRef { id, incarnation: keep.map_or(u32::MAX, |keep| keep.saturating_sub(1)) };
+        let batch = Store::table_deletion(&start, &end);
+        self.write_and_reclaim(batch, &[Request::whole(Kind::Dropped, last)], Durability::NoSync)
+    }
+
+    /// The batch that deletes the rows, headers and Merkle trees of the tables in the engine keys `start..end`.
+    fn table_deletion(start: &[u8], end: &[u8]) -> Batch {
         let mut batch = Batch::new();
         for space in [Space::Rows, Space::Headers] {
-            batch.delete_range(space, Bytes::from(start.clone()), Bytes::from(end.clone()));
+            batch.delete_range(space, start.to_vec(), end.to_vec());
         }
-        trees::delete_tables(&mut batch, &start, &end);
-        Ok(self.engine.write(batch, Durability::NoSync)?)
+        trees::delete_tables(&mut batch, start, end);
+        batch
     }
 
     /// Deletes the data of all tables and incarnations that are not current, found by a scan of the stored keys.

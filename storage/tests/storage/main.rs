@@ -12,6 +12,7 @@ mod live;
 mod memory_store;
 mod merge_laws;
 mod purge_index;
+mod reclaim;
 mod rocks_processes;
 mod rocks_store;
 mod suite;
