@@ -12,7 +12,6 @@ mod manual;
 mod memory;
 mod units;
 mod value;
-mod wildcard;
 
 use std::ffi::OsString;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
@@ -46,7 +45,6 @@ impl Settings {
         for (key, texts) in flags {
             settings.set(key, texts)?;
         }
-        settings.match_wildcards_to_address_family();
         settings.validate()?;
         Ok(settings)
     }
