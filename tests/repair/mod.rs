@@ -7,3 +7,4 @@ mod healing;
 mod large_row;
 mod purging;
 mod replicas;
+mod steady_size;

@@ -49,19 +49,3 @@ fn a_dead_node_holds_back_only_the_keyspaces_that_it_has_data_of() {
     wait_until("the tombstones of `wide` are purged", || purged() >= 3 * ROWS);
     assert_eq!(Client::connect(third).query("SELECT k FROM wide.t", ConsistencyLevel::All).unwrap().len(), 0);
 }
-
-#[test]
-fn the_values_of_a_dropped_column_are_purged_on_all_replicas() {
-    let cluster = Cluster::of("purge-column", 2);
-    let mut client = Client::connect(cluster.address(0));
-    let mut run = |cql: &str| client.query(cql, ConsistencyLevel::All).unwrap();
-    run("CREATE KEYSPACE ks WITH replication = {'class': 'SimpleStrategy', 'replication_factor': 2}");
-    run("CREATE TABLE ks.t (k int PRIMARY KEY, kept text, secret text)");
-    (0..ROWS).for_each(|key| _ = run(&format!("INSERT INTO ks.t (k, kept, secret) VALUES ({key}, 'a', 'b')")));
-    run("ALTER TABLE ks.t DROP secret");
-    for node in cluster.nodes() {
-        let purged = || Exposition::of(node.address).sum("starling_purged_keys_total", &[]) as usize;
-        wait_until("each row is rewritten", || purged() == ROWS);
-    }
-    assert_eq!(run("SELECT kept FROM ks.t WHERE kept = 'a' ALLOW FILTERING").len(), ROWS);
-}

@@ -7,10 +7,12 @@ use std::time::{Duration, Instant};
 
 use starling_assembly::Node;
 use starling_catalog::schema::Table;
+use starling_ring::Token;
 use starling_storage::model::TableRef;
-use starling_storage::store::{PurgePass, StoreError};
+use starling_storage::store::{PurgePass, Store, StoreError};
 
 use super::background::BackgroundThread;
+use super::world::World;
 
 /// Interval at which the thread looks for tables that are due.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -19,15 +21,25 @@ const INTERVAL_MIN: Duration = Duration::from_secs(5);
 /// The thread pauses this many times as long as it works, so it uses a fifth of a core. A pass that is still running when
 /// the next one is due gets no pauses: otherwise the garbage could grow without limit.
 const PAUSE_FACTOR: u32 = 4;
+/// A table is compacted once purging has removed this fraction of its size. So that compaction costs at most a few times as
+/// much as writing the removed data did.
+const COMPACTED_SHARE: u64 = 4;
+/// Compacting even a small table rewrites a file on each level. So the removed data must also be this fraction of the store,
+/// within these bounds in bytes.
+const STORE_SHARE: u64 = 50;
+const COMPACTED_BYTES_MIN: u64 = 4 << 20;
+const COMPACTED_BYTES_MAX: u64 = 512 << 20;
 
 /// Starts the thread. `interval` is the longest time between two passes over a table.
-pub fn start(node: Arc<Node>, interval: Duration) -> std::io::Result<BackgroundThread> {
-    let mut purger = Purger { node, interval, tables: BTreeMap::new(), passes: VecDeque::new(), polled_at: None };
+pub fn start(node: Arc<Node>, world: Arc<World>, interval: Duration) -> std::io::Result<BackgroundThread> {
+    let mut purger =
+        Purger { node, world, interval, tables: BTreeMap::new(), passes: VecDeque::new(), polled_at: None };
     BackgroundThread::repeat("purge", move || purger.turn())
 }
 
 struct Purger {
     node: Arc<Node>,
+    world: Arc<World>,
     interval: Duration,
     tables: BTreeMap<TableRef, TableState>,
     /// The passes in flight. The first one has the next step.
@@ -46,18 +58,48 @@ struct TableState {
     is_in_flight: bool,
     /// The number of damaged places that the pass in flight has found.
     damaged: usize,
+    /// Size of what was purged since the table was last compacted, in bytes.
+    freed_bytes: u64,
+    /// Whether the pass in flight removes a dropped column, whose values have to leave the disk however small they are.
+    drops_column: bool,
 }
 
 impl TableState {
     fn is_due(&self) -> bool {
         self.begun_at.is_none_or(|begun_at| begun_at.elapsed() >= self.interval)
     }
+
+    /// Reports on a pass that has ended, and has the table compacted if that is worth it.
+    fn end_pass(&mut self, pass: &PurgePass, store: &Store) {
+        self.is_in_flight = false;
+        let places = std::mem::take(&mut self.damaged);
+        if places > 0 {
+            tracing::error!(table = self.name, places, "purging skipped data that cannot be read");
+        }
+        self.freed_bytes += pass.freed_bytes();
+        if pass.freed_bytes() == 0 {
+            return;
+        }
+        let least_bytes = (store.size().disk_bytes / STORE_SHARE).clamp(COMPACTED_BYTES_MIN, COMPACTED_BYTES_MAX);
+        if self.drops_column
+            || self.freed_bytes >= least_bytes.max(store.table_file_bytes(pass.table()) / COMPACTED_SHARE)
+        {
+            match store.reclaim_space(pass.table(), Token::MIN, Token::MAX) {
+                Ok(()) => self.freed_bytes = 0,
+                Err(error) => log_failure(&self.name, &error),
+            }
+        }
+    }
 }
 
 impl Purger {
     /// Does one step. Returns the pause until the next one.
     fn turn(&mut self) -> Duration {
-        let began = Instant::now();
+        let (began, disk) = (Instant::now(), &self.world.disk);
+        // Purging frees a full disk, but first it writes. It may use half of the reserve.
+        if disk.is_low() && disk.free_bytes() <= disk.reserve_bytes() / 2 {
+            return POLL_INTERVAL;
+        }
         if self.polled_at.is_none_or(|polled_at| polled_at.elapsed() >= POLL_INTERVAL) {
             self.polled_at = Some(began);
             self.begin_due_passes();
@@ -71,11 +113,7 @@ impl Purger {
         }
         let is_late = state.is_due();
         if pass.is_done() {
-            state.is_in_flight = false;
-            if state.damaged > 0 {
-                let places = std::mem::take(&mut state.damaged);
-                tracing::error!(table = state.name, places, "purging skipped data that cannot be read");
-            }
+            state.end_pass(&pass, &self.world.store);
         } else {
             self.passes.push_back(pass);
         }
@@ -93,6 +131,7 @@ impl Purger {
                 continue;
             }
             state.name = format!("{}.{}", table.keyspace, table.name);
+            state.drops_column = dropped_columns != state.dropped_columns;
             (state.begun_at, state.dropped_columns) = (Some(Instant::now()), dropped_columns);
             match self.node.begin_purge(table) {
                 Ok(pass) => {

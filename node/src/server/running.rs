@@ -358,7 +358,7 @@ fn background_work(
     let [reclaimer, watcher] = disk_threads::start(node, world)?;
     Ok(vec![
         maintenance::start(node.clone(), world.store.clone(), purge_interval)?,
-        purging::start(node.clone(), purge_interval)?,
+        purging::start(node.clone(), world.clone(), purge_interval)?,
         encryption_at_rest::start(world.store.clone())?,
         BackgroundThread::start_for_clients("clock-ceiling", move |stop| {
             while !stop.comes_within(CLUSTER_TICK) {

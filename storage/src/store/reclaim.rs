@@ -50,6 +50,11 @@ impl Store {
         self.write_and_reclaim(Batch::new(), &[Request { kind: Kind::Mixed, table, start, end }], Durability::NoSync)
     }
 
+    /// Estimated size of a table in files, deleted data included, in bytes.
+    pub fn table_file_bytes(&self, table: TableRef) -> u64 {
+        self.file_bytes_of(&Request { kind: Kind::Mixed, table, start: Token::MIN, end: Token::MAX })
+    }
+
     /// The state of the queue.
     pub fn reclaim_backlog(&self) -> ReclaimBacklog {
         let queue = self.reclaims.lock();
