@@ -28,6 +28,8 @@ const FIRST_ROW: &str = "CREATE KEYSPACE first WITH replication = {'class': 'Sim
                          CREATE TABLE first.t (k int PRIMARY KEY); INSERT INTO first.t (k) VALUES (1)";
 /// Time after which a step counts as hung. Data moves slowly while clients are served, and other tests may run.
 const HANG_GUARD: Duration = Duration::from_secs(600);
+/// Time between two requests to the StatefulSet controller to retry an update.
+const RETRY_INTERVAL_S: u64 = 3;
 /// Number of lines of the driver's complaints that are shown.
 const LINES_SHOWN: usize = 30;
 
@@ -47,6 +49,7 @@ fn the_plain_manifests_make_a_cluster_that_goes_on() {
         rehearsal.plane.script(plain_commands(), &files);
         rehearsal.begin_load();
         rehearsal.check_balancing();
+        rehearsal.admin(&["repair", "first", "--verify"]);
         rehearsal.say("the service spreads connections over all nodes");
         rehearsal.update_while_a_pod_is_down(|| {
             rehearsal.plane.done("kubectl", &["rollout", "restart", "statefulset/starling"]);
@@ -74,7 +77,7 @@ fn a_rollback_decommissions_nodes_in_an_ipv6_cluster_with_other_ports() {
     rehearse(name, Network::Ipv6, |rehearsal| {
         let image = format!("image.tag=next@sha256:{}", "0".repeat(64));
         let ports = "settings.native_transport_port=9043,settings.storage_port=7001,settings.admin_port=9181";
-        rehearsal.helm("install", &["replicas=2", &image, ports]);
+        rehearsal.helm("install", &["replicas=2", &image, ports, "settings.admin_trust_loopback=false"]);
         rehearsal.settled(2);
         rehearsal.helm("upgrade", &["replicas=3"]);
         rehearsal.settled(3);
@@ -280,7 +283,16 @@ impl Rehearsal {
             refusals() >= earlier_refusals + 3
         });
         self.machines.set_gone(None);
-        for number in [2, 1, 0] {
+        // Each refusal has doubled the controller's pause. A change to the StatefulSet ends the pause, as the manual says.
+        wait_until("the update continues", || {
+            if self.is_ready(0) {
+                let retry = (self.began.elapsed().as_secs() / RETRY_INTERVAL_S).to_string();
+                let annotations = json!({ "metadata": { "annotations": { "retry": retry } } });
+                self.plane.api.patch("/apis/apps/v1/namespaces/db/statefulsets/starling", &annotations);
+            }
+            metadata(2)["uid"] != before[2]
+        });
+        for number in [1, 0] {
             wait_until("the next pod is updated", || metadata(number)["uid"] != before[number]);
             self.say(&format!("pod {number} has stopped for the update"));
         }
@@ -309,7 +321,7 @@ impl Rehearsal {
         let authority = self.folder.join("ca.crt");
         std::fs::write(&authority, self.secret("starling-tls", "ca.crt")).unwrap();
         let mut command = self.client(&crate::harness::program());
-        command.args([subcommand, "-u", "cassandra", "--tls-name", "starling-node"]);
+        command.args([subcommand, "-u", "cassandra"]);
         let output = command.arg("--tls-authority").arg(authority).args(arguments).output().unwrap();
         assert!(output.status.success(), "{arguments:?}: {}", String::from_utf8_lossy(&output.stderr));
         String::from_utf8(output.stdout).unwrap()
