@@ -1,1 +1,7 @@
 //! Disk space comes back after DROP, TRUNCATE, range movements and deletions.
+
+mod freed;
+mod full;
+mod reported;
+mod rows;
+mod volume;

@@ -10,6 +10,7 @@ use std::time::Instant;
 
 use starling_ring::ConsistencyLevel::One;
 
+use super::draw::Draw;
 use super::load::text_of;
 use crate::harness::namespace::within;
 use crate::harness::{Cluster, Recording, wait_until};
@@ -23,8 +24,10 @@ const VALUE_BYTES: usize = 32 << 10;
 /// Writes after which the disk must have been full.
 const WRITES_MAX: usize = 4 * DISK_BYTES / VALUE_BYTES;
 
+/// Random letters. Values that compress well would take too long to fill the disk.
 fn value(number: usize) -> String {
-    format!("{number:08}").repeat(VALUE_BYTES / 8)
+    let mut draw = Draw::of(number as u64);
+    (0..VALUE_BYTES).map(|_| char::from(b'0' + draw.below(64) as u8)).collect()
 }
 
 fn is_there(client: &mut Client, number: usize) -> Result<bool, Failure> {

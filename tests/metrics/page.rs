@@ -37,6 +37,7 @@ pub const BOUNDED: &[&str] = &[
     "prepared_statements_bytes",
     "process_open_fds",
     "read_queue",
+    "reclaim_queue",
     "read_threads_busy",
 ];
 /// Likewise, by peer and lane.

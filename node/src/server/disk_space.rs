@@ -120,7 +120,7 @@ impl DiskSpace {
         let mut keeping = self.keeping.lock();
         change(&mut keeping);
         let needs = engine.disk_needs();
-        let reserve_bytes = if self.min_free_bytes == 0 { 0 } else { self.min_free_bytes.max(needs.working_bytes) };
+        let reserve_bytes = if self.min_free_bytes == 0 { 1 } else { self.min_free_bytes.max(needs.working_bytes) };
         let wanted_bytes = keeping.follow(self.volume(), &needs, reserve_bytes);
         let ballast_bytes = keeping.ballast.size_bytes();
         // Writes must not take the space of a released ballast.

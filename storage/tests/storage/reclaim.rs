@@ -141,3 +141,21 @@ fn a_full_queue_merges_the_ranges_of_a_table() {
     }
     assert_eq!(store.reclaim_backlog().ranges, ranges_max + 1);
 }
+
+/// RocksDB stops all writes at 36 files in L0, until a compaction has run.
+#[test]
+fn writes_do_not_wait_for_a_compaction_that_has_no_room() {
+    let folder = tempfile::tempdir().unwrap();
+    let store = open(folder.path());
+    let flushed_files = || store.engine().stats().unwrap().level_files[0];
+    for _ in 0..40 {
+        limit(&store, 2 << 20);
+        write(&store, 0..10).unwrap();
+        store.flush().unwrap();
+    }
+    assert!(flushed_files() >= 40);
+    store.clear_ranges(&[(TABLE, Token::MIN, Token::MAX)]).unwrap();
+    limit(&store, 1 << 30);
+    assert!((0..5).any(|_| store.reclaim_queued(true, &|| false).unwrap()));
+    assert_eq!(store.engine().range_bytes(Space::Rows, &[], &[0xFF]), 0);
+}

@@ -1,0 +1,201 @@
+//! A node whose disk is full can always drop data and can always restart.
+
+use std::net::Ipv4Addr;
+use std::thread;
+use std::time::{Duration, Instant};
+
+use starling_ring::ConsistencyLevel::One;
+
+use super::rows::{ROW_BYTES, Rows};
+use super::volume::{Volume, stored_bytes, with_mounts};
+use crate::faults::draw::Draw;
+use crate::faults::rounds;
+use crate::harness::{Cluster, Exposition, Node, wait_until};
+
+const VOLUME_BYTES: u64 = 400_000_000;
+/// Rows of the table `kept`, which no test drops.
+const KEPT: std::ops::Range<usize> = 0..4;
+/// What may stay on the disk besides live rows, in bytes.
+const LEFT_BYTES: u64 = 10_000_000;
+
+/// One node on a small volume, with the tables `kept`, `a` and `b`.
+struct Setup {
+    node: Node,
+    rows: Rows,
+    volume: Volume,
+    _cluster: Cluster,
+}
+
+impl Setup {
+    fn start(name: &str, environment: &[(&str, &str)]) -> Setup {
+        let cluster = Cluster::new(name);
+        let volume = Volume::mount(&cluster, VOLUME_BYTES);
+        let mut node = cluster.prepare(&[]);
+        node.data_dir = volume.data_dir();
+        environment.iter().for_each(|(name, value)| node.set_environment(name, value));
+        node.start();
+        let mut rows = Rows::create(node.address, 1, &["kept", "a", "b"]);
+        rows.insert_all("kept", KEPT);
+        Setup { node, rows, volume, _cluster: cluster }
+    }
+
+    fn kill_and_restart(&mut self) {
+        self.node.kill_and_restart();
+        self.rows = Rows::at(self.node.address);
+    }
+
+    /// Fills the table `a` until writes are refused. Returns the megabytes that were written.
+    ///
+    /// The first refusal may only last until the compactions have caught up. So every fourth round goes on until no write
+    /// has been accepted for three seconds.
+    fn fill(&mut self, round: usize) -> usize {
+        let (mut count, mut accepted_at) = (self.rows.fill(&["a"], 0, One).0.end, Instant::now());
+        while round.is_multiple_of(4) && accepted_at.elapsed() < Duration::from_secs(3) {
+            thread::sleep(Duration::from_millis(200));
+            let (written, _) = self.rows.fill(&["a"], count, One);
+            if !written.is_empty() {
+                (count, accepted_at) = (written.end, Instant::now());
+            }
+        }
+        let megabytes = count * ROW_BYTES / 1_000_000;
+        assert!(megabytes > 100, "writes were refused after only {megabytes} MB");
+        megabytes
+    }
+
+    /// Empties the table `a`: by TRUNCATE in even rounds, and by DROP in odd rounds.
+    fn empty(&mut self, round: usize) {
+        self.rows.run(["TRUNCATE disk.a", "DROP TABLE disk.a"][round % 2]);
+        self.rows.create_table("a");
+    }
+
+    /// Checks that writes resume in time, that the space of the table `a` comes back, and that no other row is lost.
+    fn recover(&mut self, since: Instant) -> String {
+        self.rows.check_empty("a");
+        let resumed = self.rows.resume("a", since);
+        wait_until("the space is back", || stored_bytes(&self.node.data_dir) < LEFT_BYTES);
+        wait_until("writes go on", || metric(self.node.address, "disk_low") == 0.0);
+        self.rows.check("kept", KEPT);
+        format!("resumed after {resumed:.1?}, all space back after {:.1?}", since.elapsed())
+    }
+}
+
+fn metric(address: Ipv4Addr, name: &str) -> f64 {
+    Exposition::of(address).sum(&format!("starling_{name}"), &[])
+}
+
+#[test]
+fn truncate_and_drop_free_a_full_disk_again_and_again() {
+    with_mounts("full::truncate_and_drop_free_a_full_disk_again_and_again", || {
+        let mut setup = Setup::start("disk-again", &[]);
+        for round in 0..rounds(20, 20) {
+            let (megabytes, began) = (setup.fill(round), Instant::now());
+            setup.empty(round);
+            println!("round {round}: refused after {megabytes} MB, {}", setup.recover(began));
+        }
+        assert_eq!(metric(setup.node.address, "engine_background_errors"), 0.0);
+    });
+}
+
+#[test]
+fn a_kill_at_any_point_leaves_a_full_disk_recoverable() {
+    with_mounts("full::a_kill_at_any_point_leaves_a_full_disk_recoverable", || {
+        let (mut setup, mut draw) = (Setup::start("disk-kills", &[]), Draw::new());
+        for round in 0..rounds(4, 20) {
+            let megabytes = setup.fill(round);
+            if draw.below(2) == 0 {
+                setup.kill_and_restart();
+            }
+            let began = Instant::now();
+            setup.empty(round);
+            // Before the tombstone is written, before the files are deleted, or during the compaction.
+            let pause = Duration::from_millis(draw.below(1_400));
+            thread::sleep(pause);
+            setup.node.kill();
+            // Also during the start.
+            setup.node.begin();
+            thread::sleep(Duration::from_millis(draw.below(400)));
+            setup.kill_and_restart();
+            let resumed = setup.recover(began);
+            println!("round {round}: refused after {megabytes} MB, killed after {pause:?}, {resumed}");
+        }
+    });
+}
+
+/// The compaction has to write the other table's rows again, and many writes are queued when the disk runs low.
+#[test]
+fn one_of_two_tables_that_share_their_files_can_be_dropped() {
+    with_mounts("full::one_of_two_tables_that_share_their_files_can_be_dropped", || {
+        let mut setup = Setup::start("disk-shared", &[]);
+        let address = setup.node.address;
+        let fill =
+            move |writer: usize| thread::spawn(move || Rows::at(address).fill(&["a", "b"], writer * 10_000, One).0);
+        let writers: Vec<_> = (0..32).map(fill).collect();
+        let written: Vec<usize> = writers.into_iter().flat_map(|writer| writer.join().unwrap()).collect();
+        let began = Instant::now();
+        setup.rows.run("DROP TABLE disk.a");
+        let resumed = setup.rows.resume("b", began);
+        let left: Vec<usize> = written.iter().copied().filter(|key| key % 2 == 1).collect();
+        let left_bytes = (left.len() * ROW_BYTES) as u64;
+        wait_until("the space is back", || stored_bytes(&setup.node.data_dir) < left_bytes + LEFT_BYTES);
+        println!("refused after {} rows, resumed after {resumed:.1?}", written.len());
+        setup.rows.check("b", left);
+    });
+}
+
+#[test]
+fn a_node_starts_and_truncates_on_a_volume_that_another_program_has_filled() {
+    with_mounts("full::a_node_starts_and_truncates_on_a_volume_that_another_program_has_filled", || {
+        let mut setup = Setup::start("disk-filled", &[]);
+        setup.rows.insert_all("a", 0..300);
+        for _ in 0..2 {
+            setup.node.kill();
+            setup.volume.fill();
+            setup.kill_and_restart();
+            setup.rows.check("a", [0, 299]);
+        }
+        setup.volume.fill();
+        let began = Instant::now();
+        setup.empty(0);
+        println!("{}", setup.recover(began));
+    });
+}
+
+/// Without a reserve, writes run into the end of the disk, and RocksDB refuses even deletions.
+fn drop_after_a_failed_write(sync: &str) {
+    let environment = [("STARLING_MIN_FREE_SPACE_PER_DRIVE", "0B"), ("STARLING_COMMITLOG_SYNC", sync)];
+    let mut setup = Setup::start("disk-failed", &environment);
+    for round in 0..2 {
+        setup.rows.insert_all("a", 0..200);
+        let mut written = 200..200;
+        wait_until("a write has failed, and the node has released its ballast", || {
+            setup.volume.fill_but(20_000_000);
+            // Too little for a flush.
+            if setup.rows.insert("a", written.end, One).is_ok() {
+                setup.volume.fill_but(1_000_000);
+                written.end = setup.rows.fill(&["a"], written.end, One).0.end;
+                thread::sleep(Duration::from_secs(1));
+            }
+            metric(setup.node.address, "disk_ballast_bytes") == 0.0
+        });
+        if round == 1 {
+            setup.kill_and_restart();
+        }
+        setup.rows.check("a", written);
+        let began = Instant::now();
+        setup.empty(round);
+        println!("round {round}: {}", setup.recover(began));
+        setup.volume.resize(VOLUME_BYTES * (round as u64 + 2));
+    }
+}
+
+#[test]
+fn data_can_be_dropped_after_a_write_has_failed() {
+    with_mounts("full::data_can_be_dropped_after_a_write_has_failed", || drop_after_a_failed_write("batch"));
+}
+
+#[test]
+fn data_can_be_dropped_after_a_write_has_failed_with_periodic_syncs() {
+    with_mounts("full::data_can_be_dropped_after_a_write_has_failed_with_periodic_syncs", || {
+        drop_after_a_failed_write("periodic");
+    });
+}
