@@ -105,6 +105,19 @@ impl Engine for CachingEngine {
         self.engine.change_checkpoint(name, batch, reclaimed)
     }
 
+    fn erase_from_checkpoint(
+        &self,
+        name: &str,
+        batch: Batch,
+        erased: &[(Space, Vec<u8>, Vec<u8>)],
+    ) -> Result<(), EngineError> {
+        self.engine.erase_from_checkpoint(name, batch, erased)
+    }
+
+    fn open_copy_as(&self, directory: &Path, mode: super::CopyMode) -> Result<Arc<dyn Engine>, EngineError> {
+        self.engine.open_copy_as(directory, mode)
+    }
+
     fn remove_checkpoint(&self, name: &str) -> Result<(), EngineError> {
         self.engine.remove_checkpoint(name)
     }

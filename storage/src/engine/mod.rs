@@ -233,6 +233,26 @@ impl Drop for StagedFile {
     }
 }
 
+/// How strictly [`Engine::open_copy_as`] checks a copy of a checkpoint.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum CopyMode {
+    /// Like [`Engine::open_copy`], but an incomplete record at the end of the log is an error too.
+    Strict,
+    /// Sorted files may be missing; a read that needs a missing file fails. The caller must have verified the log.
+    Partial,
+}
+
+/// A sorted file of an engine.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct SortedFile {
+    /// The file's name within the engine's directory.
+    pub name: String,
+    /// The space that the file belongs to.
+    pub space: Space,
+    /// A forward scan opens the file only if it includes a key between these two. `None`: every scan opens the file.
+    pub opened_for: Option<(Vec<u8>, Vec<u8>)>,
+}
+
 /// An ordered key-value store with merge operators, snapshots and a write-ahead log.
 pub trait Engine: Send + Sync {
     /// Applies a batch atomically.
@@ -302,6 +322,27 @@ pub trait Engine: Send + Sync {
         _reclaimed: &[(Space, Vec<u8>, Vec<u8>)],
     ) -> Result<(), EngineError> {
         Err(EngineError::Open("this engine keeps no checkpoints".into()))
+    }
+
+    /// Writes `batch` to a checkpoint, deletes the key ranges `start..end`, and rewrites every file that held a deleted
+    /// key or an overwritten metadata value. A call that has failed can be repeated.
+    fn erase_from_checkpoint(
+        &self,
+        _name: &str,
+        _batch: Batch,
+        _erased: &[(Space, Vec<u8>, Vec<u8>)],
+    ) -> Result<(), EngineError> {
+        Err(EngineError::Open("this engine keeps no checkpoints".into()))
+    }
+
+    /// Like [`Engine::open_copy`], with other checks.
+    fn open_copy_as(&self, directory: &Path, _mode: CopyMode) -> Result<Arc<dyn Engine>, EngineError> {
+        self.open_copy(directory)
+    }
+
+    /// The sorted files of a copy that [`Engine::open_copy`] has opened.
+    fn sorted_files(&self) -> Result<Vec<SortedFile>, EngineError> {
+        Ok(Vec::new())
     }
 
     /// Forgets what is kept under a name, if there is any.

@@ -366,6 +366,23 @@ impl Engine for RocksEngine {
         checkpoints::change(&self.path, &self.keys, name, batch, reclaimed)
     }
 
+    fn erase_from_checkpoint(
+        &self,
+        name: &str,
+        batch: Batch,
+        erased: &[(Space, Vec<u8>, Vec<u8>)],
+    ) -> Result<(), EngineError> {
+        checkpoints::erase(&self.path, &self.keys, name, batch, erased)
+    }
+
+    fn open_copy_as(&self, directory: &Path, mode: super::CopyMode) -> Result<Arc<dyn Engine>, EngineError> {
+        Ok(Arc::new(RocksEngine::open_read_only(directory, &self.keys, Some(mode))?))
+    }
+
+    fn sorted_files(&self) -> Result<Vec<super::SortedFile>, EngineError> {
+        checkpoints::sorted_files(&self.db)
+    }
+
     fn remove_checkpoint(&self, name: &str) -> Result<(), EngineError> {
         checkpoints::remove(&self.path, name)
     }
