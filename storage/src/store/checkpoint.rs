@@ -12,6 +12,8 @@ use crate::model::TableId;
 const CHECKPOINT_KEY: &[u8] = b"checkpoint/";
 /// Metadata key inside a trimmed checkpoint. Its value lists the tables that the checkpoint contains.
 const TABLES_KEY: &[u8] = b"checkpoint-tables";
+/// A key after all stored keys.
+const KEYS_END: [u8; 64] = [0xFF; 64];
 /// Number of checkpoint names that one metadata scan reads.
 const NAMES_PER_SCAN: usize = 1_000;
 
@@ -85,6 +87,36 @@ impl Store {
         Ok(self.engine.change_checkpoint(name, batch, &reclaimed)?)
     }
 
+    /// Trims a checkpoint so that its files contain nothing but the rows of `tables` and some metadata: the keys that
+    /// begin with `kept_prefix`, and the entries in `meta`. Unlike [`Store::trim_checkpoint`], this rewrites files.
+    ///
+    /// # Errors
+    /// If the disk fails or is full. The call can be repeated.
+    pub fn strip_checkpoint(
+        &self,
+        name: &str,
+        tables: &[TableId],
+        kept_prefix: &[u8],
+        meta: &[(&[u8], &[u8])],
+    ) -> Result<(), StoreError> {
+        let (mut batch, encoded) = (Batch::new(), encode(tables));
+        let mut kept_meta = vec![(kept_prefix.to_vec(), [kept_prefix, &KEYS_END].concat())];
+        for (key, value) in meta.iter().copied().chain([(TABLES_KEY, &encoded[..])]) {
+            batch.put(Space::Meta, key.to_vec(), value.to_vec());
+            kept_meta.push((key.to_vec(), [key, &[0]].concat()));
+        }
+        let mut erased = Vec::new();
+        for space in Space::ALL {
+            let ranges = match space {
+                Space::Rows | Space::Headers => ranges_of_other_tables(tables),
+                Space::Meta => ranges_outside(kept_meta.clone(), KEYS_END.to_vec()),
+                Space::Hints | Space::Trees => vec![(Vec::new(), KEYS_END.to_vec())],
+            };
+            erased.extend(ranges.into_iter().map(|(start, end)| (space, start, end)));
+        }
+        Ok(self.engine.erase_from_checkpoint(name, batch, &erased)?)
+    }
+
     /// Former name of [`Store::trim_checkpoint`].
     #[doc(hidden)]
     pub fn narrow_checkpoint(&self, name: &str, tables: &[TableId]) -> Result<(), StoreError> {
@@ -135,9 +167,14 @@ fn decode(stored: &[u8]) -> Vec<TableId> {
 
 /// The engine key ranges that cover all tables except `tables`.
 fn ranges_of_other_tables(tables: &[TableId]) -> Vec<(Vec<u8>, Vec<u8>)> {
-    let mut kept: Vec<_> = tables.iter().map(|table| key::whole_table(*table)).collect();
+    let kept = tables.iter().map(|table| key::whole_table(*table)).collect();
+    ranges_outside(kept, key::whole_table(TableId(u32::MAX)).1)
+}
+
+/// The key ranges before `keys_end` that lie outside the disjoint ranges `kept`.
+fn ranges_outside(mut kept: Vec<(Vec<u8>, Vec<u8>)>, keys_end: Vec<u8>) -> Vec<(Vec<u8>, Vec<u8>)> {
     kept.sort_unstable();
     let starts = std::iter::once(Vec::new()).chain(kept.iter().map(|(_, end)| end.clone()));
-    let ends = kept.iter().map(|(start, _)| start.clone()).chain([key::whole_table(TableId(u32::MAX)).1]);
+    let ends = kept.iter().map(|(start, _)| start.clone()).chain([keys_end]);
     starts.zip(ends).filter(|(start, end)| start < end).collect()
 }
