@@ -123,6 +123,10 @@ pub fn check_location(location: &str) -> Result<(), String> {
     match location.split_once("://") {
         Some((scheme, rest)) if SCHEMES.contains(&scheme) => {
             // The location is stored in the epoch log, which every node keeps and operators can display.
+            // Azure writes `container@account`. Anything else before an `@` may be a user and a password.
+            let is_container = |name: &str| name.chars().all(|c| c.is_ascii_alphanumeric() || "-$".contains(c));
+            let is_azure = ["az", "abfs", "abfss"].contains(&scheme);
+            let rest = rest.split_once('@').filter(|(name, _)| is_azure && is_container(name)).map_or(rest, |at| at.1);
             if rest.contains(['@', '?', '#']) {
                 return Err("a location must not contain credentials: set them in each node's environment".into());
             }
@@ -174,6 +178,10 @@ mod tests {
         }
         let wrong = ["", "backup", "http://host/x", "s3:bucket", "s3://key:secret@bucket", "az://c/x?sig=1", "/a\nb"];
         for location in wrong {
+            assert!(check_location(location).is_err(), "{location}");
+        }
+        assert_eq!(check_location("abfss://container@account.dfs.core.windows.net/x"), Ok(()));
+        for location in ["abfss://user:secret@account.dfs.core.windows.net", "s3://key@bucket", "az://c@a@b"] {
             assert!(check_location(location).is_err(), "{location}");
         }
         assert_eq!(place_of("s3://bucket/", "nightly"), "s3://bucket/nightly");

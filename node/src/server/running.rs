@@ -173,6 +173,7 @@ fn open_engine(dir: &Path, settings: &Settings) -> Result<Arc<dyn Engine>> {
         ..RocksSettings::default()
     };
     let keys = encryption_at_rest::load(&settings.storage_encryption_options)?;
+    super::archive::check_before_start(dir, &keys)?;
     match RocksEngine::open_encrypted(dir, &rocks, &keys) {
         Ok(engine) => Ok(Arc::new(engine)),
         Err(error) => {
@@ -254,7 +255,7 @@ impl Running {
             }
         }));
         let (node, world) = (self.node.clone(), self.world.clone());
-        self.tasks.push(tokio::spawn(async move { world.uploads.run(node).await }));
+        self.tasks.push(tokio::spawn(async move { world.uploads.run(node, world.store.clone()).await }));
         for shard in 0..self.node.shard_count() {
             self.tasks.push(tokio::spawn(shard_timer(self.node.clone(), self.world.clone(), shard)));
         }
