@@ -70,8 +70,11 @@ enum AdminCommand {
     /// Delete a snapshot on all nodes.
     #[command(alias = "clearsnapshot")]
     DropSnapshot(snapshots::DropArguments),
-    /// Write a snapshot, or some tables of it, into this cluster, whatever its size. The tables must not be there yet.
+    /// Restore a snapshot, or some of its tables, into this cluster. The tables must not exist yet. Running the same command
+    /// again resumes an interrupted restore.
     Restore(restore::RestoreArguments),
+    /// Verify every file of a snapshot or backup, and that a restore would accept it. Nothing is restored.
+    VerifySnapshot(restore::SourceArguments),
     /// The members' tokens, in the order of the ring.
     Ring {
         /// How to print it.
@@ -237,6 +240,7 @@ fn carry_out(node: &Endpoint, command: &AdminCommand) -> Result<()> {
         AdminCommand::Snapshots { format } => show(&node.get("/v1/snapshots")?, *format, snapshots::print)?,
         AdminCommand::DropSnapshot(arguments) => snapshots::drop(node, arguments)?,
         AdminCommand::Restore(arguments) => restore::run(node, arguments)?,
+        AdminCommand::VerifySnapshot(arguments) => restore::verify(node, arguments)?,
         AdminCommand::Ring { format } => show(&node.get("/v1/ring")?, *format, ring::print)?,
         AdminCommand::Transfers { format } => show(&node.get("/v1/transfers")?, *format, transfers::print)?,
         AdminCommand::Drain => {

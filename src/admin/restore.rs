@@ -1,42 +1,46 @@
-//! `starling admin restore`: restores a snapshot into the cluster, and shows the progress.
-#![allow(clippy::print_stdout, reason = "the command's output")]
+//! `starling admin restore` and `verify-snapshot`.
+#![allow(clippy::print_stdout, clippy::print_stderr, reason = "the command's output")]
 
 use std::io::{IsTerminal, Write};
-use std::path::{PathBuf, absolute};
-use std::time::Duration;
+use std::path::{Path, PathBuf, absolute};
 
-use anyhow::{Result, bail};
+use anyhow::Result;
 use clap::Args;
 use serde_json::Value;
 
 use super::size::size;
-use super::{Endpoint, escaped, plain};
+use super::{Endpoint, escaped, operations, plain};
 
-/// Interval between checks of the progress.
-const POLL_INTERVAL: Duration = Duration::from_millis(500);
+#[derive(Args)]
+pub struct SourceArguments {
+    /// The name of a snapshot that this cluster keeps, the URL of a backup such as `s3://bucket/backup/nightly`, or a
+    /// directory on the node's machine: a copy of one node's `snapshots/NAME`, or a directory with one such copy per node.
+    #[arg(value_name = "NAME_URL_OR_DIRECTORY")]
+    folder: PathBuf,
+}
 
 #[derive(Args)]
 pub struct RestoreArguments {
-    /// A directory on the node's machine: a copy of one node's `snapshots/NAME`, or a directory with one such copy per
-    /// node. Alternatively, the URL of a snapshot in an object store, such as `s3://bucket/backup/nightly`.
-    #[arg(value_name = "FOLDER_OR_URL")]
-    folder: PathBuf,
+    #[command(flatten)]
+    source: SourceArguments,
     /// Restore only this keyspace or table. By default, all tables are restored.
     #[arg(value_name = "KEYSPACE[.TABLE]")]
     what: Option<String>,
     /// Restore the keyspace under this name.
     #[arg(long, value_name = "KEYSPACE")]
     into: Option<String>,
-    /// Restore even if so many nodes are missing from the backup that acknowledged writes could be lost.
+    /// Also restore the roles and their grants. Roles that exist keep their passwords and options.
+    #[arg(long)]
+    roles: bool,
+    /// Restore even if so many checkpoints are missing or damaged that acknowledged writes could be lost.
     #[arg(long)]
     force: bool,
 }
 
-/// Starts the restore, and waits until it has finished.
+/// Starts or resumes the restore, and waits until it has finished.
 pub fn run(node: &Endpoint, arguments: &RestoreArguments) -> Result<()> {
-    let is_url = arguments.folder.to_string_lossy().contains("://");
-    let folder = if is_url { arguments.folder.clone() } else { absolute(&arguments.folder)? };
-    let mut query = format!("folder={}&force={}", escaped(&folder.to_string_lossy()), arguments.force);
+    let source = source_argument(node, &arguments.source.folder)?;
+    let mut query = format!("{source}&force={}&roles={}", arguments.force, arguments.roles);
     let (keyspace, table) = match arguments.what.as_deref().map(|what| what.split_once('.').unwrap_or((what, ""))) {
         Some((keyspace, table)) => (Some(keyspace), Some(table).filter(|table| !table.is_empty())),
         None => (None, None),
@@ -46,33 +50,63 @@ pub fn run(node: &Endpoint, arguments: &RestoreArguments) -> Result<()> {
             query.push_str(&format!("&{name}={}", escaped(value)));
         }
     }
-    node.post(&format!("/v1/restore?{query}"))?;
-    let is_terminal = std::io::stdout().is_terminal();
-    loop {
-        let progress = node.get("/v1/restore")?;
-        match plain(&progress["state"]) {
-            "running" => show(&progress, is_terminal)?,
-            "done" => {
-                let end = if is_terminal { "\r" } else { "" };
-                println!(
-                    "{end}Restored {} tables, {} partitions, {}.",
-                    progress["tables"],
-                    progress["partitions"],
-                    size(&progress["bytes"])
-                );
-                return Ok(());
-            }
-            _ => bail!("the restore did not finish: {}", plain(&progress["error"])),
-        }
-        std::thread::sleep(POLL_INTERVAL);
-    }
+    let done = follow(node, &node.post(&format!("/v1/restore?{query}"))?)?;
+    println!("Restored {} tables, {} partitions, {}.", done["tables"], done["partitions"], size(&done["bytes"]));
+    Ok(())
 }
 
-fn show(progress: &Value, is_terminal: bool) -> Result<()> {
-    if is_terminal {
-        let (done, all) = (&progress["tables_done"], &progress["tables"]);
-        print!("\r{done} of {all} tables, {}: {}   ", plain(&progress["table"]), size(&progress["bytes"]));
-        std::io::stdout().flush()?;
-    }
+/// Verifies every file of a snapshot, and fails if any is damaged or too many checkpoints are missing.
+pub fn verify(node: &Endpoint, arguments: &SourceArguments) -> Result<()> {
+    let begun = node.post(&format!("/v1/snapshots/verify?{}", source_argument(node, &arguments.folder)?))?;
+    let done = follow(node, &begun)?;
+    let (checkpoints, tables, bytes) = (&done["checkpoints"], &done["tables"], size(&done["checked_bytes"]));
+    println!("The snapshot can be restored: {tables} tables in {checkpoints} checkpoints, {bytes} verified.");
     Ok(())
+}
+
+/// The query argument that names the snapshot. A directory that exists wins over a snapshot of the same name.
+fn source_argument(node: &Endpoint, source: &Path) -> Result<String> {
+    let text = source.to_string_lossy();
+    if text.contains("://") {
+        return Ok(format!("folder={}", escaped(&text)));
+    }
+    if !text.contains('/') && !source.is_dir() {
+        let listed = node.get("/v1/snapshots")?;
+        if listed["snapshots"].as_array().into_iter().flatten().any(|snapshot| plain(&snapshot["name"]) == text) {
+            return Ok(format!("name={}", escaped(&text)));
+        }
+        eprintln!("This cluster keeps no snapshot {text}, so the node looks for a directory of that name.");
+    }
+    Ok(format!("folder={}", escaped(&absolute(source)?.to_string_lossy())))
+}
+
+/// Waits for the operation, and prints its notes as they appear. On a terminal it also shows the progress.
+fn follow(node: &Endpoint, begun: &Value) -> Result<Value> {
+    let is_terminal = std::io::stdout().is_terminal();
+    let clear_line = || {
+        print!("{}", if is_terminal { "\r\x1b[K" } else { "" });
+        std::io::stdout().flush()
+    };
+    let (mut notes_shown, mut was_retrying) = (0, false);
+    let ended = operations::follow(node, begun, |progress| {
+        clear_line()?;
+        for note in progress["notes"].as_array().into_iter().flatten().skip(notes_shown) {
+            println!("{}", plain(note));
+            notes_shown += 1;
+        }
+        if let Some(error) = progress["retrying"].as_str().filter(|_| !was_retrying) {
+            eprintln!("The snapshot cannot be read at the moment, retrying: {error}");
+        }
+        was_retrying = progress["retrying"].is_string();
+        if is_terminal {
+            let (done, all, now) = (&progress["tables_done"], &progress["tables"], plain(&progress["table"]));
+            match all.as_u64() {
+                Some(0) => print!("{} verified", size(&progress["checked_bytes"])),
+                _ => print!("{done} of {all} tables, {}: {now}", size(&progress["bytes"])),
+            }
+        }
+        Ok(std::io::stdout().flush()?)
+    });
+    clear_line()?;
+    ended
 }

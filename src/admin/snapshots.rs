@@ -1,17 +1,21 @@
 //! `starling admin snapshot`, `snapshots` and `drop-snapshot`.
 #![allow(clippy::print_stdout, clippy::print_stderr, reason = "the command's output")]
 
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
-use anyhow::{Result, bail};
+use anyhow::{Context, Result, bail};
 use clap::Args;
 use serde_json::Value;
 use starling_node::cluster::snapshots::check_name;
 
+use super::size::size;
 use super::{Endpoint, escaped, plain};
 
-/// Interval between checks of the upload progress.
-const POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// Interval between checks of the nodes' progress.
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
+/// How long to wait for a node that cannot report its progress, as during a rolling upgrade.
+const UNKNOWN_PATIENCE: Duration = Duration::from_secs(3_600);
 
 #[derive(Args)]
 pub struct SnapshotArguments {
@@ -26,9 +30,12 @@ pub struct SnapshotArguments {
     /// share.
     #[arg(long, value_name = "URL_OR_FOLDER")]
     to: Option<String>,
-    /// Delete the snapshot from the nodes' disks once it is uploaded.
+    /// Delete the snapshot from the nodes' disks once it is uploaded, if a restore would accept the backup.
     #[arg(long, requires = "to")]
     drop: bool,
+    /// Fail if a node is down, or its upload keeps failing, for this many seconds. A slow upload is no failure.
+    #[arg(long, value_name = "SECONDS", default_value_t = 60)]
+    patience: u64,
 }
 
 #[derive(Args)]
@@ -41,7 +48,7 @@ pub struct DropArguments {
     tag: Option<String>,
 }
 
-/// Takes a snapshot, and prints which nodes have a checkpoint and which nodes are down.
+/// Takes a snapshot, and waits until it is complete. Fails unless a restore would accept the result.
 pub fn take(node: &Endpoint, arguments: &SnapshotArguments) -> Result<()> {
     let name = arguments.name.clone().unwrap_or_else(|| {
         let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
@@ -59,34 +66,66 @@ pub fn take(node: &Endpoint, arguments: &SnapshotArguments) -> Result<()> {
     if !missing.is_empty() {
         println!("These nodes are down and have no checkpoint yet: {}.", missing.join(", "));
     }
-    match &arguments.to {
-        Some(to) => wait_until_uploaded(node, &name, to, &addresses(&taken["nodes"]))?,
-        None => return Ok(()),
+    if taken["host_ids"].is_array() {
+        let kept = || format!("the snapshot {name} is not complete; it is kept, and the nodes continue with it");
+        wait_for_nodes(node, &name, &taken, Duration::from_secs(arguments.patience)).with_context(kept)?;
+        let checked = node.get(&format!("/v1/snapshots/check?name={name}")).with_context(kept)?;
+        check_same_snapshot(&checked, &taken)?;
+    } else if arguments.to.is_some() {
+        bail!(
+            "the node runs an older release, whose upload this command cannot check: use that release's `starling admin`"
+        );
+    }
+    if let Some(to) = &arguments.to {
+        println!("It is stored at {}/{name}.", to.trim_end_matches('/'));
     }
     if arguments.drop { drop_named(node, &name) } else { Ok(()) }
 }
 
-/// Waits until these nodes have uploaded their checkpoints. The uploads continue even if the command is interrupted.
-fn wait_until_uploaded(node: &Endpoint, name: &str, to: &str, nodes: &[String]) -> Result<()> {
-    let mut last_error = String::new();
+/// Waits until each node that has taken a checkpoint has sealed it and, if there is a location, uploaded it. The nodes
+/// continue even if the command is interrupted.
+fn wait_for_nodes(node: &Endpoint, name: &str, taken: &Value, patience: Duration) -> Result<()> {
+    let mut stuck_since = BTreeMap::<&str, Instant>::new();
     loop {
-        let answer = node.get("/v1/snapshots")?;
-        let snapshots = answer["snapshots"].as_array().into_iter().flatten();
-        let Some(snapshot) = snapshots.into_iter().find(|snapshot| plain(&snapshot["name"]) == name) else {
-            bail!("the snapshot {name} was dropped before its upload finished");
-        };
-        let stored: Vec<&str> = snapshot["stored"].as_array().into_iter().flatten().map(plain).collect();
-        if nodes.iter().all(|node| stored.contains(&node.as_str())) {
-            println!("It is stored at {}/{name}.", to.trim_end_matches('/'));
-            return Ok(());
+        let progress = node.poll_any_node(&format!("/v1/snapshots/progress?name={name}"))?;
+        check_same_snapshot(&progress, taken)?;
+        let mut is_complete = true;
+        for host in taken["host_ids"].as_array().into_iter().flatten().map(plain) {
+            // A node that has left the cluster is not listed. The final check shows whether it was needed.
+            let Some(one) = progress["nodes"].as_array().into_iter().flatten().find(|one| one["host_id"] == host)
+            else {
+                continue;
+            };
+            is_complete &= one["state"] == "done";
+            let (cause, patience) = match plain(&one["state"]) {
+                "failing" => (plain(&one["error"]), patience),
+                "unknown" => ("it cannot report its progress until the cluster is upgraded", UNKNOWN_PATIENCE),
+                _ => {
+                    stuck_since.remove(host);
+                    continue;
+                }
+            };
+            let address = plain(&one["address"]);
+            let since = stuck_since.entry(host).or_insert_with(|| {
+                eprintln!("Waiting for node {address}: {cause}");
+                Instant::now()
+            });
+            if since.elapsed() >= patience {
+                bail!("node {address} has made no progress for {} s: {cause}", patience.as_secs());
+            }
         }
-        let error = answer["upload_error"].as_str().unwrap_or_default();
-        if !error.is_empty() && error != last_error {
-            eprintln!("The upload failed and will be retried: {error}");
-            error.clone_into(&mut last_error);
+        if is_complete {
+            return Ok(());
         }
         std::thread::sleep(POLL_INTERVAL);
     }
+}
+
+fn check_same_snapshot(answer: &Value, taken: &Value) -> Result<()> {
+    if answer["position"] != taken["position"] {
+        bail!("the snapshot was dropped, and another snapshot has taken its name");
+    }
+    Ok(())
 }
 
 /// Drops a snapshot.
@@ -112,14 +151,21 @@ pub fn print(answer: &Value) {
     if snapshots.is_empty() {
         return println!("No snapshots are kept.");
     }
-    println!("{:<32}  {:<19}  {:<10}  {:<24}  Stored at", "Name", "Taken (UTC)", "Entry", "Tables");
+    let (name, at, entry, of) = ("Name", "Taken (UTC)", "Entry", "Tables");
+    println!("{name:<32}  {at:<19}  {entry:<10}  {:>10}  {:>10}  {of:<24}  Stored at", "Size", "True size");
     for one in snapshots {
         let at = plain(&one["at"]).get(..19).unwrap_or("-").replace('T', " ");
         let nodes = one["stored"].as_array().map_or(0, Vec::len);
         let to = one["to"].as_str().map(|to| format!("{to} ({nodes} nodes)")).unwrap_or_default();
         let of: Vec<&str> = one["of"].as_array().into_iter().flatten().map(plain).collect();
         let of = if of.is_empty() { "all".to_owned() } else { of.join(", ") };
-        let line = format!("{:<32}  {at:<19}  {:<10}  {of:<24}  {to}", plain(&one["name"]), plain(&one["position"]));
+        let (name, entry) = (plain(&one["name"]), plain(&one["position"]));
+        let (all, own) = (size(&one["bytes"]), size(&one["exclusive_bytes"]));
+        let line = format!("{name:<32}  {at:<19}  {entry:<10}  {all:>10}  {own:>10}  {of:<24}  {to}");
         println!("{}", line.trim_end());
+    }
+    let silent: Vec<&str> = answer["sizes_missing"].as_array().into_iter().flatten().map(plain).collect();
+    if !silent.is_empty() {
+        println!("The sizes leave out these nodes, which did not answer: {}.", silent.join(", "));
     }
 }

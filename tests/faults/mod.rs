@@ -7,7 +7,7 @@
 mod accept_loss;
 mod audit;
 mod door;
-mod draw;
+pub mod draw;
 mod flip;
 mod forgetful;
 mod freeze;

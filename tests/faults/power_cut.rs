@@ -18,7 +18,7 @@ use super::mount::Mounted;
 use super::rounds;
 use super::struck::{Audited, addresses, under_load};
 use crate::harness::namespace::within;
-use crate::harness::{Cluster, Exposition, wait_until};
+use crate::harness::{Cluster, Exposition, admin_ok, wait_until};
 use crate::log::client::Client;
 
 const WRITERS: usize = 6;
@@ -319,4 +319,27 @@ fn a_replica_that_lost_the_end_of_its_log_catches_up_before_it_counts() {
 fn periodic_loses_nothing_at_quorum_when_one_of_three_loses_power() {
     let name = "faults::power_cut::periodic_loses_nothing_at_quorum_when_one_of_three_loses_power";
     within(name, PROBE, cut_one_of_three_periodic);
+}
+
+fn cut_after_backup() {
+    let cluster = Cluster::of("faults-power-backup", 1);
+    let (address, location) = (cluster.address(0), cluster.folder().join("shared"));
+    let (disk, mut draw) = (Mounted::on(&location), Draw::new());
+    crate::backups::create(address, "ks", 1);
+    crate::backups::insert(address, "ks.t", 0..100);
+    for (name, to) in
+        [("by_path", location.display().to_string()), ("by_url", format!("file://{}", location.display()))]
+    {
+        admin_ok(address, &["snapshot", "--name", name, "--to", &to, "--drop"]);
+        let forgotten = disk.cut(&mut draw);
+        assert_eq!(forgotten, Forgotten::default(), "{name}: something was not synced");
+        admin_ok(address, &["restore", location.join(name).to_str().unwrap(), "--into", name]);
+        assert_eq!(crate::backups::keys(address, &format!("{name}.t")).len(), 100);
+        Client::connect(address).query(&format!("DROP KEYSPACE {name}"), One).unwrap();
+    }
+}
+
+#[test]
+fn a_backup_in_a_directory_survives_a_power_cut() {
+    within("faults::power_cut::a_backup_in_a_directory_survives_a_power_cut", PROBE, cut_after_backup);
 }

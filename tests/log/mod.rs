@@ -11,7 +11,7 @@ mod ddl;
 mod founding;
 mod majority;
 mod members;
-mod object_store;
+pub mod object_store;
 mod recovery;
 mod snapshots;
 mod statements;

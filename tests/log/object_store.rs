@@ -2,17 +2,29 @@
 //! in memory and does not check signatures.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::hash::{DefaultHasher, Hash, Hasher};
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream};
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, MutexGuard};
+use std::time::Duration;
 
 /// Complete objects by key, and the chunks of unfinished multipart uploads.
 #[derive(Default)]
-struct Objects {
-    whole: BTreeMap<String, Vec<u8>>,
+pub struct Objects {
+    pub whole: BTreeMap<String, Vec<u8>>,
     chunks: BTreeMap<String, BTreeMap<usize, Vec<u8>>>,
     /// Number of upcoming requests to refuse.
     failures: usize,
+    /// Requests whose path contains this text are refused.
+    pub refused_path: Option<String>,
+    /// Once this many bytes of objects have been downloaded, the store closes every connection without a response.
+    pub outage_after_bytes: Option<usize>,
+    /// Number of requests that the outage has hit.
+    pub unanswered: usize,
+    /// Limits the rate at which each request's body is received.
+    pub received_bytes_per_s: Option<usize>,
+    pub uploaded_bytes: usize,
+    pub downloaded_bytes: usize,
 }
 
 pub struct ObjectStore {
@@ -46,6 +58,10 @@ impl ObjectStore {
         ]
     }
 
+    pub fn objects(&self) -> MutexGuard<'_, Objects> {
+        self.objects.lock().unwrap()
+    }
+
     pub fn refuse(&self, count: usize) {
         self.objects.lock().unwrap().failures = count;
     }
@@ -66,7 +82,7 @@ fn answer(mut stream: &TcpStream, objects: &Mutex<Objects>) -> Option<()> {
     reader.read_line(&mut line).ok().filter(|length| *length > 0)?;
     let mut words = line.split(' ');
     let (method, target) = (words.next()?.to_owned(), words.next()?.to_owned());
-    let (mut length, mut range) = (0, None);
+    let (mut length, mut range, mut copied) = (0, None, None);
     loop {
         let mut header = String::new();
         reader.read_line(&mut header).ok()?;
@@ -74,15 +90,33 @@ fn answer(mut stream: &TcpStream, objects: &Mutex<Objects>) -> Option<()> {
         match name.to_ascii_lowercase().as_str() {
             "content-length" => length = value.trim().parse().ok()?,
             "range" => range = value.trim().strip_prefix("bytes=").and_then(|range| range.split_once('-')).map(parsed),
+            "x-amz-copy-source" => copied = Some(value.trim().replace("%2F", "/")),
             _ => {}
         }
     }
     let mut body = vec![0; length];
-    reader.read_exact(&mut body).ok()?;
+    let rate = objects.lock().unwrap().received_bytes_per_s;
+    for piece in body.chunks_mut(rate.map_or(usize::MAX, |rate| rate / 10)) {
+        reader.read_exact(piece).ok()?;
+        std::thread::sleep(
+            rate.map_or(Duration::ZERO, |rate| Duration::from_secs_f64(piece.len() as f64 / rate as f64)),
+        );
+    }
     let (path, query) = target.split_once('?').unwrap_or((&target, ""));
-    let (status, headers, content) = objects.lock().unwrap().handle(&method, path, query, body, range);
-    let size = content.len();
-    let head = format!("HTTP/1.1 {status}\r\nContent-Length: {size}\r\nETag: \"1\"\r\n{headers}\r\n");
+    let mut objects = objects.lock().unwrap();
+    if objects.outage_after_bytes.is_some_and(|limit| objects.downloaded_bytes >= limit) {
+        objects.unanswered += 1;
+        return None;
+    }
+    objects.uploaded_bytes += body.len();
+    let body = copied.map_or(body, |source| objects.whole[&source].clone());
+    let (status, headers, content) = objects.handle(&method, path, query, body, range);
+    objects.downloaded_bytes += if range.is_some() { content.len() } else { 0 };
+    let mut tag = DefaultHasher::new();
+    objects.whole.get(path.trim_start_matches('/')).hash(&mut tag);
+    drop(objects);
+    let (size, tag) = (content.len(), tag.finish());
+    let head = format!("HTTP/1.1 {status}\r\nContent-Length: {size}\r\nETag: \"{tag}\"\r\n{headers}\r\n");
     stream.write_all(head.as_bytes()).ok()?;
     stream.write_all(if method == "HEAD" { &[] } else { &content }).ok()
 }
@@ -107,8 +141,8 @@ impl Objects {
             found.map(|(_, value)| value.replace("%2F", "/"))
         };
         let plain = |status, text: String| (status, String::new(), text.into_bytes());
-        if self.failures > 0 {
-            self.failures -= 1;
+        if self.failures > 0 || self.refused_path.as_ref().is_some_and(|refused| path.contains(refused)) {
+            self.failures = self.failures.saturating_sub(1);
             return plain("403 Forbidden", "<Error><Code>AccessDenied</Code></Error>".into());
         }
         let key = path.trim_start_matches('/').to_owned();

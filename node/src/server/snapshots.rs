@@ -1,43 +1,110 @@
-//! The admin API's operations on cluster-wide snapshots: list, take and drop.
+//! The admin API's operations on cluster-wide snapshots: list, take, follow, check and drop.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use axum::http::StatusCode;
 use serde_json::{Value, json};
 use starling_assembly::{Node, NodeStatus};
-use starling_cluster::snapshots::{NewSnapshot, check_location, place_of};
-use starling_cluster::{ChangeRequest, MemberState};
+use starling_cluster::snapshots::{ClusterSnapshot, NewSnapshot, check_location, place_of};
+use starling_cluster::{ChangeRequest, MemberState, Metadata};
 use starling_ring::HostId;
 
-use super::archive::{Archive, Uploads};
+use super::archive::{Archive, status};
 use super::changes::{Refused, change};
 use super::metrics::moment;
+use super::world::World;
 
 /// Maximum time to wait until all live members have their checkpoints. Also the timeout for checking a backup location.
 const CHECKPOINTS_TIMEOUT: Duration = Duration::from_secs(30);
 /// Interval between checks whether all live members have their checkpoints.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
+/// Maximum time for which the request to take a snapshot also waits for the manifests.
+const MANIFESTS_PATIENCE: Duration = Duration::from_secs(5);
 
-/// Lists the existing snapshots, and the error of this node's last failed upload.
-pub fn list(node: &Node, uploads: &Uploads) -> Value {
+/// Lists the existing snapshots with their sizes, and the error of this node's last failed upload.
+pub async fn list(node: Arc<Node>, world: Arc<World>) -> Value {
+    let answers = status::of_all_nodes(&node, &world, None).await;
     let view = node.view();
     let address = |host: HostId| {
         let member = view.as_ref().and_then(|view| view.metadata.node(host));
         member.map_or_else(|| host.to_string(), |member| member.listen_address.to_string())
     };
     let snapshots = view.iter().flat_map(|view| &view.metadata.snapshots);
+    let upload_error = snapshots.clone().find_map(|snapshot| world.uploads.state(snapshot).error);
     let snapshots = snapshots.map(|snapshot| {
+        let position = snapshot.position.to_string();
+        let checkpoints = answers.iter().filter_map(|(_, answer)| answer.as_ref().ok()?.get(&position));
         json!({
             "name": snapshot.name,
-            "position": snapshot.position.to_string(),
+            "position": position,
+            "bytes": checkpoints.clone().map(|checkpoint| checkpoint.bytes).sum::<u64>(),
+            "exclusive_bytes": checkpoints.map(|checkpoint| checkpoint.exclusive_bytes).sum::<u64>(),
             "at": moment(snapshot.at_ms),
             "to": snapshot.to,
             "of": snapshot.of,
             "stored": snapshot.stored.iter().map(|host| address(*host)).collect::<Vec<_>>(),
         })
     });
-    json!({ "snapshots": snapshots.collect::<Vec<_>>(), "upload_error": *uploads.error.lock() })
+    let silent = answers.iter().filter(|(_, answer)| answer.is_err()).map(|(other, _)| other.address.to_string());
+    json!({
+        "snapshots": snapshots.collect::<Vec<_>>(),
+        "upload_error": upload_error,
+        "sizes_missing": silent.collect::<Vec<_>>(),
+    })
+}
+
+/// The state of each node's checkpoint of a snapshot. Any node can answer.
+///
+/// # Errors
+/// If there is no such snapshot.
+pub async fn progress(node: Arc<Node>, world: Arc<World>, name: String) -> Result<Value, Refused> {
+    let (metadata, snapshot) = find(&node, &name)?;
+    let nodes = status::progress(&node, &world, &metadata, &snapshot).await;
+    Ok(json!({ "name": name, "position": snapshot.position.to_string(), "nodes": nodes }))
+}
+
+/// Checks that a restore would find enough checkpoints: in the backup location if there is one, or else on the nodes.
+///
+/// # Errors
+/// If it would not, or there is no such snapshot.
+pub async fn check(node: Arc<Node>, world: Arc<World>, name: String) -> Result<Value, Refused> {
+    let (metadata, snapshot) = find(&node, &name)?;
+    let checked = status::check(&node, &world, &metadata, &snapshot).await;
+    world.uploads.backup_failures.fetch_add(u64::from(checked.is_err()), Ordering::Relaxed);
+    checked.map_err(|error| Refused::new(StatusCode::CONFLICT, error))?;
+    Ok(json!({ "name": name, "position": snapshot.position.to_string() }))
+}
+
+/// The snapshot with this name, and the current metadata.
+pub(super) fn find(node: &Node, name: &str) -> Result<(Arc<Metadata>, ClusterSnapshot), Refused> {
+    let found = node.view().and_then(|view| {
+        let snapshot = view.metadata.snapshots.iter().find(|snapshot| snapshot.name == name)?;
+        Some((view.metadata.clone(), snapshot.clone()))
+    });
+    found.ok_or_else(|| Refused::new(StatusCode::NOT_FOUND, format!("there is no snapshot {name}")))
+}
+
+/// Like [`take`]. A snapshot without a backup location is usually copied next, so this also waits briefly for its
+/// manifests.
+pub async fn take_and_seal(node: Arc<Node>, world: Arc<World>, new: NewSnapshot) -> Result<Value, Refused> {
+    let (name, has_location) = (new.name.clone(), new.to.is_some());
+    let taken = take(node.clone(), new).await;
+    if has_location || taken.is_err() {
+        world.uploads.backup_failures.fetch_add(u64::from(has_location && taken.is_err()), Ordering::Relaxed);
+        return taken;
+    }
+    let sealed = async {
+        while let Ok(all) = progress(node.clone(), world.clone(), name.clone()).await
+            && all["nodes"].as_array().is_some_and(|nodes| nodes.iter().any(|one| one["state"] == "working"))
+        {
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
+    };
+    // The caller follows a slower snapshot with `progress`.
+    let _ = tokio::time::timeout(MANIFESTS_PATIENCE, sealed).await;
+    taken
 }
 
 /// Takes a snapshot. When this returns, every live member has its checkpoint. If the request
@@ -45,7 +112,7 @@ pub fn list(node: &Node, uploads: &Uploads) -> Value {
 ///
 /// # Errors
 /// If the snapshot cannot be created, or a live member does not take its checkpoint in time.
-pub async fn take(node: Arc<Node>, new: NewSnapshot) -> Result<Value, Refused> {
+async fn take(node: Arc<Node>, new: NewSnapshot) -> Result<Value, Refused> {
     let name = new.name.clone();
     if let Some(to) = &new.to {
         check_location(to).map_err(|error| Refused::new(StatusCode::BAD_REQUEST, error))?;
@@ -75,6 +142,7 @@ pub async fn take(node: Arc<Node>, new: NewSnapshot) -> Result<Value, Refused> {
                 "position": position.to_string(),
                 "nodes": addresses(&kept),
                 "missing": addresses(&lacking),
+                "host_ids": kept.iter().map(|node| node.host_id.to_string()).collect::<Vec<_>>(),
             }));
         }
         if Instant::now() >= until {

@@ -1,6 +1,7 @@
 //! The admin interface: HTTP with health checks, metrics, and the requests of `starling admin`.
 
 mod access;
+mod backups;
 mod connections;
 mod operations;
 pub(super) mod relay;
@@ -23,11 +24,8 @@ use tokio::net::TcpListener;
 
 pub use access::Access;
 
-use starling_cluster::snapshots::NewSnapshot;
-
 use super::changes::{AdminChange, Refused};
 use super::repairs::RepairRequest;
-use super::restore::RestoreRequest;
 
 /// The future outcome of a change.
 pub type ChangeFuture = Pin<Box<dyn Future<Output = Result<Value, Refused>> + Send>>;
@@ -44,16 +42,6 @@ pub trait AdminSource: Send + Sync + 'static {
     fn ring(&self) -> Value;
     /// Ranges that are copied to this node, as JSON.
     fn transfers(&self) -> Value;
-    /// The snapshots of the cluster, as JSON.
-    fn snapshots(&self) -> Value;
-    /// Takes a snapshot of the whole cluster.
-    fn take_snapshot(&self, new: NewSnapshot) -> ChangeFuture;
-    /// Drops one.
-    fn drop_snapshot(&self, name: String) -> ChangeFuture;
-    /// Begins to restore one.
-    fn restore(&self, request: RestoreRequest) -> ChangeFuture;
-    /// How far that is, as JSON.
-    fn restored(&self) -> Value;
     /// Takes no more clients, and writes what is in memory to disk.
     fn drain(&self) -> ChangeFuture;
     /// Stored hints by replica, as JSON.
@@ -87,6 +75,7 @@ type Source = Arc<dyn AdminSource>;
 pub async fn serve(address: SocketAddr, source: Source, access: Arc<Access>) -> Result<()> {
     let listener = TcpListener::bind(address).await.with_context(|| format!("listening on TCP {address} (admin)"))?;
     let (node, world) = (&access.native.node, &access.native.world);
+    let (backup_routes, internal_routes) = backups::routes(node.clone(), world.clone());
     let router = Router::new()
         .route("/livez", get(|| async { "ok\n" }))
         .route("/readyz", get(readyz))
@@ -96,9 +85,6 @@ pub async fn serve(address: SocketAddr, source: Source, access: Arc<Access>) -> 
         .route("/v1/transfers", get(transfers))
         .route("/v1/hints", get(hints))
         .route("/v1/drain", post(drain))
-        .route("/v1/snapshots", get(snapshots).post(take_snapshot))
-        .route("/v1/snapshots/drop", post(drop_snapshot))
-        .route("/v1/restore", get(restored).post(restore))
         .route("/v1/repair", get(repair).post(begin_repair))
         .route("/v1/repair/progress", get(repair_progress))
         .route("/v1/level/accept_loss", post(accept_loss))
@@ -112,8 +98,9 @@ pub async fn serve(address: SocketAddr, source: Source, access: Arc<Access>) -> 
         .route("/v1/members/leave", post(leave))
         .route("/v1/members/stay", post(stay))
         .with_state(source)
+        .merge(backup_routes)
         .merge(operations::routes(node.clone(), world.clone()));
-    tokio::spawn(relay::serve_calls(world.relay.clone(), node.clone(), router.clone()));
+    tokio::spawn(relay::serve_calls(world.relay.clone(), node.clone(), router.clone().merge(internal_routes)));
     let router = router
         .layer(from_fn_with_state((world.relay.clone(), node.clone()), relay::pass_on))
         .layer(from_fn_with_state(access.clone(), access::check));
@@ -152,46 +139,9 @@ async fn drain(State(source): State<Source>, headers: HeaderMap) -> Response {
     unless_from_web_page(&headers, || source.drain()).await
 }
 
-async fn snapshots(State(source): State<Source>) -> axum::Json<Value> {
-    axum::Json(source.snapshots())
-}
-
-async fn take_snapshot(State(source): State<Source>, RawQuery(query): RawQuery, headers: HeaderMap) -> Response {
-    let (name, to, of) = (name(query.as_deref()), text(query.as_deref(), "to"), text(query.as_deref(), "of"));
-    let of = of.iter().flat_map(|of| of.split(',')).filter(|name| !name.is_empty()).map(str::to_owned).collect();
-    unless_from_web_page(&headers, || source.take_snapshot(NewSnapshot { name, to, of })).await
-}
-
-async fn drop_snapshot(State(source): State<Source>, RawQuery(query): RawQuery, headers: HeaderMap) -> Response {
-    unless_from_web_page(&headers, || source.drop_snapshot(name(query.as_deref()))).await
-}
-
-async fn restored(State(source): State<Source>) -> axum::Json<Value> {
-    axum::Json(source.restored())
-}
-
-async fn restore(State(source): State<Source>, RawQuery(query): RawQuery, headers: HeaderMap) -> Response {
-    let text = |name| text(query.as_deref(), name);
-    let Some(folder) = text("folder") else {
-        return refused(&Refused::new(
-            StatusCode::BAD_REQUEST,
-            "folder has to be the snapshot's folder on this node, or its URL",
-        ));
-    };
-    let (keyspace, table, into) = (text("keyspace"), text("table"), text("into"));
-    let is_forced = argument(query.as_deref(), "force") == Some("true");
-    let request = RestoreRequest { folder: folder.into(), keyspace, table, into, is_forced };
-    unless_from_web_page(&headers, || source.restore(request)).await
-}
-
 /// An argument that may have escapes.
 fn text(query: Option<&str>, name: &str) -> Option<String> {
     Some(percent_decode_str(argument(query, name)?).decode_utf8_lossy().into_owned())
-}
-
-/// The name of a snapshot, in which nothing has to be escaped.
-fn name(query: Option<&str>) -> String {
-    argument(query, "name").unwrap_or_default().to_owned()
 }
 
 async fn unless_from_web_page(headers: &HeaderMap, act: impl FnOnce() -> ChangeFuture) -> Response {

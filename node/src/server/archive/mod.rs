@@ -1,18 +1,44 @@
-//! Backups of snapshots outside the cluster: in an object store, or in a directory that all nodes share, such as a
-//! network disk.
+//! Backups of snapshots: their manifests, and their copies in an object store or in a directory that all nodes share.
 //!
-//! Each node uploads its own checkpoint to the directory `LOCATION/SNAPSHOT/HOST_ID`. It uploads the manifest
-//! `part.json`, which lists the checkpoint's files, last. Each node reads its credentials from its own environment;
-//! credentials are never written to the epoch log.
+//! After a node has taken a checkpoint, it seals the checkpoint: it adds the manifest `part.json`. If the snapshot has a
+//! backup location, the node then uploads the checkpoint to `LOCATION/SNAPSHOT/HOST_ID`, the manifest last. Each node
+//! reads its credentials from its own environment; credentials are never written to the epoch log.
 
+pub(super) mod checkpoint;
+pub(super) mod coverage;
+pub(super) mod manifest;
 #[cfg(not(feature = "rocksdb"))]
 mod no_store;
+mod seal;
+pub(super) mod source;
+#[cfg(feature = "rocksdb")]
+mod startup;
+pub(super) mod status;
 #[cfg(feature = "rocksdb")]
 mod store;
+mod upload;
 mod uploads;
 
 #[cfg(not(feature = "rocksdb"))]
 pub(super) use no_store::Archive;
 #[cfg(feature = "rocksdb")]
+pub(super) use startup::check_before_start;
+#[cfg(feature = "rocksdb")]
 pub(super) use store::Archive;
 pub(super) use uploads::Uploads;
+
+/// A file in a backup location.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct StoredFile {
+    pub bytes: u64,
+    /// The object store's tag for this content. It changes when the object is overwritten.
+    pub etag: Option<String>,
+}
+
+/// Runs long blocking work on its own thread. A node that stops would wait for `spawn_blocking`, but not for this thread.
+pub(super) async fn on_thread<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Result<T, String> {
+    let (sender, result) = tokio::sync::oneshot::channel();
+    let thread = std::thread::Builder::new().name("backup".into()).spawn(move || _ = sender.send(work()));
+    thread.map_err(|error| format!("cannot start a thread: {error}"))?;
+    result.await.map_err(|_| "internal error: a thread has panicked; see the node's log".into())
+}

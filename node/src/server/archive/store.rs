@@ -1,206 +1,199 @@
-//! Uploads and downloads one snapshot at its location outside the cluster.
+//! Reads and writes the files of one snapshot at its location outside the cluster. Each file is named by its checkpoint's
+//! directory and its own name.
 
 use std::fs::File;
+use std::future::poll_fn;
+use std::ops::Range;
 use std::os::unix::fs::FileExt;
-use std::path::Path;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::path::{Path, PathBuf};
+use std::time::Duration;
 
-use bytes::Bytes;
+use bytes::{Bytes, BytesMut};
 use object_store::local::LocalFileSystem;
 use object_store::path::Path as Key;
-use object_store::{Error, ObjectStore, ObjectStoreExt, PutPayload, WriteMultipart};
+use object_store::{Error, GetOptions, ObjectStore, ObjectStoreExt, WriteMultipart};
 use reqwest::Url;
-use serde::{Deserialize, Serialize};
-use starling_ring::HostId;
+use ring::digest::{Context, SHA256};
 
-/// The manifest of a checkpoint. It is uploaded last, so its presence means that the upload is complete.
-const MANIFEST_FILE: &str = "part.json";
-/// Size of the chunks in which files are read, uploaded and downloaded, in bytes. Object stores require chunks of at
-/// least 5 MiB, and accept at most 10,000 chunks per file. Sensible range: 8 to 64 MiB.
+use super::StoredFile;
+use super::manifest::{ManifestFile, hex};
+
+/// Size of the chunks in which files are uploaded, in bytes. Object stores require chunks of at least 5 MiB, and accept
+/// at most 10,000 chunks per file. Sensible range: 8 to 64 MiB.
 const CHUNK_BYTES: u64 = 8 << 20;
 /// Maximum number of chunks in flight during an upload.
 const CHUNKS_IN_FLIGHT_MAX: usize = 2;
-/// Maximum size of a manifest, in bytes.
-const MANIFEST_BYTES_MAX: u64 = 16 << 20;
+/// Time limit for a request without a body, and for the next bytes of a response.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
+/// The client does not report how far it has sent a request, so a request's time limit grows with its size, at this
+/// rate. The kernel ends a connection that makes no progress for 30 s, because reqwest sets `TCP_USER_TIMEOUT`.
+const SENT_BYTES_PER_S_MIN: u64 = 8 << 10;
+/// Replaces the client's default limit of 30 s for a whole request, which a chunk exceeds on a slow link.
+const CLIENT_TIMEOUT: (&str, &str) = ("timeout", "24h");
 /// Prefixes of the environment variables that configure the object stores.
 const ENV_PREFIXES: [&str; 3] = ["AWS_", "AZURE_", "GOOGLE_"];
 
-/// The list of files in one node's checkpoint.
-#[derive(Debug, Serialize, Deserialize)]
-struct Manifest {
-    files: Vec<ManifestFile>,
-}
-
-#[derive(Debug, Serialize, Deserialize)]
-struct ManifestFile {
-    name: String,
-    bytes: u64,
-}
-
 pub(in crate::server) struct Archive {
     store: Box<dyn ObjectStore>,
-    folder: Key,
+    root: Key,
+    place: String,
+    is_directory: bool,
 }
 
 impl Archive {
     /// Opens the snapshot at a URL or an absolute path.
-    pub fn open(location: &str) -> Result<Archive, String> {
-        if location.starts_with('/') {
-            let folder = Key::from_absolute_path(location).map_err(text)?;
-            return Ok(Archive { store: Box::new(LocalFileSystem::new()), folder });
-        }
-        // The HTTP client uses the process-wide TLS crypto provider. An error only means that a provider is already
-        // installed.
-        let _ = rustls::crypto::ring::default_provider().install_default();
-        let url = Url::parse(location).map_err(|error| format!("{location}: {error}"))?;
+    pub fn open(place: &str) -> Result<Archive, String> {
         let settings = std::env::vars_os().filter_map(|(name, value)| {
             let name = name.into_string().ok().filter(|name| ENV_PREFIXES.iter().any(|own| name.starts_with(own)))?;
             Some((name, value.into_string().ok()?))
         });
-        let (store, folder) = object_store::parse_url_opts(&url, settings).map_err(text)?;
-        Ok(Archive { store, folder })
+        Self::open_with(place, settings)
+    }
+
+    fn open_with(place: &str, settings: impl Iterator<Item = (String, String)>) -> Result<Archive, String> {
+        let (mut store, root): (Box<dyn ObjectStore>, Key) = if place.starts_with('/') {
+            (Box::new(LocalFileSystem::new()), Key::from_absolute_path(place).map_err(text)?)
+        } else {
+            // The HTTP client uses the process-wide TLS crypto provider. An error only means that a provider is already
+            // installed.
+            let _ = rustls::crypto::ring::default_provider().install_default();
+            let url = Url::parse(place).map_err(|error| format!("{place}: {error}"))?;
+            let timeout = (CLIENT_TIMEOUT.0.to_owned(), CLIENT_TIMEOUT.1.to_owned());
+            object_store::parse_url_opts(&url, [timeout].into_iter().chain(settings)).map_err(text)?
+        };
+        let is_directory = place.starts_with('/') || place.starts_with("file:");
+        if is_directory {
+            // By default it syncs neither files nor directories.
+            store = Box::new(LocalFileSystem::new().with_fsync(true));
+        }
+        Ok(Archive { store, root, place: place.trim_end_matches('/').to_owned(), is_directory })
+    }
+
+    /// The snapshot's URL or path.
+    pub fn place(&self) -> &str {
+        &self.place
+    }
+
+    /// Whether the location is in a file system, and not in an object store.
+    pub fn is_directory(&self) -> bool {
+        self.is_directory
     }
 
     /// Whether the snapshot's location holds no files.
     pub async fn is_empty(&self) -> Result<bool, String> {
-        let found = self.store.list_with_delimiter(Some(&self.folder)).await.map_err(text)?;
+        let found = request(0, self.store.list_with_delimiter(Some(&self.root))).await?;
         Ok(found.objects.is_empty() && found.common_prefixes.is_empty())
     }
 
-    /// Uploads a node's checkpoint. Files that an earlier attempt has uploaded are not sent again.
-    pub async fn upload(&self, host: HostId, from: &Path, sent_bytes: &AtomicU64) -> Result<(), String> {
-        let folder = self.folder.clone().join(host.to_string());
-        let manifest_key = folder.clone().join(MANIFEST_FILE);
-        if self.size_of(&manifest_key).await?.is_some() {
-            return Ok(());
-        }
-        let mut manifest = Manifest { files: Vec::new() };
-        for entry in std::fs::read_dir(from).map_err(text)? {
-            let entry = entry.map_err(text)?;
-            let name =
-                entry.file_name().into_string().map_err(|name| format!("{} is not valid UTF-8", name.display()))?;
-            manifest.files.push(ManifestFile { name, bytes: entry.metadata().map_err(text)?.len() });
-        }
-        manifest.files.sort_by(|a, b| a.name.cmp(&b.name));
-        for ManifestFile { name, bytes } in &manifest.files {
-            let key = folder.clone().join(name.as_str());
-            if self.size_of(&key).await? != Some(*bytes) {
-                let file = File::open(from.join(name)).map_err(text)?;
-                self.send(&key, Arc::new(file), *bytes).await.map_err(|error| format!("{name}: {error}"))?;
-                sent_bytes.fetch_add(*bytes, Ordering::Relaxed);
-            }
-        }
-        let manifest = serde_json::to_vec(&manifest).map_err(text)?;
-        self.store.put(&manifest_key, manifest.into()).await.map_err(text)?;
-        Ok(())
+    /// The names of the checkpoints' directories.
+    pub async fn list(&self) -> Result<Vec<String>, String> {
+        let found = request(0, self.store.list_with_delimiter(Some(&self.root))).await?;
+        Ok(found.common_prefixes.iter().filter_map(|directory| directory.filename().map(str::to_owned)).collect())
     }
 
-    async fn send(&self, key: &Key, file: Arc<File>, size_bytes: u64) -> Result<(), String> {
-        if size_bytes <= CHUNK_BYTES {
-            let all = read_chunk(file, 0, size_bytes).await?;
-            self.store.put(key, PutPayload::from_bytes(all)).await.map_err(text)?;
+    /// Looks a file up. Returns `None` if it does not exist.
+    pub async fn find(&self, directory: &str, name: &str) -> Result<Option<StoredFile>, String> {
+        let found = async {
+            match self.store.head(&self.key(directory, name)).await {
+                Err(Error::NotFound { .. }) => Ok(None),
+                found => found.map(|found| Some(StoredFile { bytes: found.size, etag: found.e_tag })),
+            }
+        };
+        request(0, found).await
+    }
+
+    /// Reads a range of a file that is not empty. If the transfer breaks off, returns the bytes that have arrived.
+    pub async fn read(&self, directory: &str, name: &str, range: Range<u64>) -> Result<Bytes, String> {
+        let options = GetOptions { range: Some(range.into()), ..GetOptions::default() };
+        let mut body = request(0, self.store.get_opts(&self.key(directory, name), options)).await?.into_stream();
+        let mut received = BytesMut::new();
+        loop {
+            let next = async { poll_fn(|context| body.as_mut().poll_next(context)).await.transpose() };
+            match request(0, next).await {
+                Ok(Some(bytes)) => received.extend_from_slice(&bytes),
+                _ if !received.is_empty() => return Ok(received.freeze()),
+                Ok(None) => return Err("the response is empty".into()),
+                Err(error) => return Err(error),
+            }
+        }
+    }
+
+    /// Writes a small file.
+    pub async fn write(&self, directory: &str, name: &str, content: Bytes) -> Result<(), String> {
+        request(content.len() as u64, self.store.put(&self.key(directory, name), content.into())).await.map(|_| ())
+    }
+
+    /// Copies a file from another snapshot in the same location, without sending its content. In a file system, the copy
+    /// is a hard link.
+    pub async fn copy(&self, directory: &str, name: &str, from: (&Archive, &str)) -> Result<(), String> {
+        request(CHUNK_BYTES, self.store.copy(&from.0.key(directory, from.1), &self.key(directory, name))).await
+    }
+
+    /// Uploads a file of the local checkpoint `from`, unless its content differs from the manifest. Calls `on_chunk` with
+    /// the size of each chunk.
+    pub async fn send(
+        &self,
+        directory: &str,
+        file: &ManifestFile,
+        from: &Path,
+        mut on_chunk: impl FnMut(u64),
+    ) -> Result<(), String> {
+        let (path, shown) = (from.join(&file.name), from.display().to_string());
+        if file.bytes <= CHUNK_BYTES {
+            let (content, sum) = read_chunk(path, 0..file.bytes, Context::new(&SHA256)).await?;
+            file.check_sum(&hex(sum.finish()), &shown)?;
+            self.write(directory, &file.name, content).await?;
+            on_chunk(file.bytes);
             return Ok(());
         }
-        let upload = self.store.put_multipart(key).await.map_err(text)?;
+        let upload = request(0, self.store.put_multipart(&self.key(directory, &file.name))).await?;
         let mut upload = WriteMultipart::new_with_chunk_size(upload, CHUNK_BYTES as usize);
+        let in_flight_bytes = CHUNKS_IN_FLIGHT_MAX as u64 * CHUNK_BYTES;
         let sent = async {
-            for start in (0..size_bytes).step_by(CHUNK_BYTES as usize) {
-                upload.wait_for_capacity(CHUNKS_IN_FLIGHT_MAX).await.map_err(text)?;
-                upload.put(read_chunk(file.clone(), start, CHUNK_BYTES.min(size_bytes - start)).await?);
+            let mut sum = Context::new(&SHA256);
+            for start in (0..file.bytes).step_by(CHUNK_BYTES as usize) {
+                request(in_flight_bytes, upload.wait_for_capacity(CHUNKS_IN_FLIGHT_MAX)).await?;
+                let chunk;
+                (chunk, sum) = read_chunk(path.clone(), start..file.bytes.min(start + CHUNK_BYTES), sum).await?;
+                on_chunk(chunk.len() as u64);
+                upload.put(chunk);
             }
-            Ok(())
+            file.check_sum(&hex(sum.finish()), &shown)
         };
         match sent.await {
-            Ok(()) => upload.finish().await.map(|_| ()).map_err(text),
+            Ok(()) => request(in_flight_bytes + CHUNK_BYTES, upload.finish()).await.map(|_| ()),
             Err(error) => {
                 // Without an abort, the object store keeps the uploaded chunks and charges for them.
-                let _ = upload.abort().await;
+                let _ = request(0, upload.abort()).await;
                 Err(error)
             }
         }
     }
 
-    async fn size_of(&self, key: &Key) -> Result<Option<u64>, String> {
-        match self.store.head(key).await {
-            Ok(found) => Ok(Some(found.size)),
-            Err(Error::NotFound { .. }) => Ok(None),
-            Err(error) => Err(text(error)),
-        }
-    }
-
-    /// Downloads every completely uploaded checkpoint into its own subdirectory of `into`, which must not exist yet.
-    /// Fails if the checkpoints together are larger than `bytes_max`.
-    pub async fn download(&self, into: &Path, bytes_max: u64) -> Result<(), String> {
-        let found = self.store.list_with_delimiter(Some(&self.folder)).await.map_err(text)?;
-        let mut checkpoints = Vec::new();
-        for folder in found.common_prefixes {
-            match self.manifest(&folder).await? {
-                Some(manifest) => checkpoints.push((folder, manifest)),
-                None => tracing::warn!(%folder, "skipping a checkpoint whose upload did not finish"),
-            }
-        }
-        let size_bytes: u64 = checkpoints.iter().flat_map(|(_, manifest)| &manifest.files).map(|file| file.bytes).sum();
-        if checkpoints.is_empty() {
-            return Err(format!("no snapshot in {}", self.folder));
-        }
-        if size_bytes > bytes_max {
-            return Err(format!(
-                "the snapshot needs {size_bytes} bytes, but this node's disk has room for only {bytes_max}: run the \
-                 restore on a node with more free space, or start each node from its own checkpoint"
-            ));
-        }
-        for (folder, manifest) in checkpoints {
-            let into = into.join(folder.filename().unwrap_or_default());
-            std::fs::create_dir_all(&into).map_err(text)?;
-            for file in manifest.files {
-                self.receive(&folder.clone().join(file.name.as_str()), &into.join(&file.name), file.bytes).await?;
-            }
-        }
-        Ok(())
-    }
-
-    /// Reads the manifest of a checkpoint. Returns `None` if the upload is incomplete.
-    async fn manifest(&self, folder: &Key) -> Result<Option<Manifest>, String> {
-        let manifest_key = folder.clone().join(MANIFEST_FILE);
-        let Some(size_bytes) = self.size_of(&manifest_key).await? else { return Ok(None) };
-        if size_bytes > MANIFEST_BYTES_MAX {
-            return Err(format!("{manifest_key} is too large to be a manifest"));
-        }
-        let json = self.store.get_range(&manifest_key, 0..size_bytes).await.map_err(text)?;
-        let manifest: Manifest = serde_json::from_slice(&json).map_err(|error| format!("{manifest_key}: {error}"))?;
-        // Prevent path traversal: write access to the object store must not allow writing files elsewhere on this
-        // machine.
-        let is_name =
-            |file: &ManifestFile| Path::new(&file.name).file_name().is_some_and(|name| name == file.name.as_str());
-        match manifest.files.iter().find(|file| !is_name(file)) {
-            Some(file) => Err(format!("{manifest_key}: {:?} is not a plain file name", file.name)),
-            None => Ok(Some(manifest)),
-        }
-    }
-
-    async fn receive(&self, key: &Key, into: &Path, size_bytes: u64) -> Result<(), String> {
-        let file = Arc::new(File::create(into).map_err(text)?);
-        for start in (0..size_bytes).step_by(CHUNK_BYTES as usize) {
-            let end = size_bytes.min(start + CHUNK_BYTES);
-            let chunk = self.store.get_range(key, start..end).await.map_err(text)?;
-            if chunk.len() as u64 != end - start {
-                return Err(format!("{key} is shorter than its manifest says"));
-            }
-            let file = file.clone();
-            let written = tokio::task::spawn_blocking(move || file.write_all_at(&chunk, start)).await;
-            written.map_err(text)?.map_err(text)?;
-        }
-        Ok(())
+    fn key(&self, directory: &str, name: &str) -> Key {
+        self.root.clone().join(directory).join(name)
     }
 }
 
-async fn read_chunk(file: Arc<File>, start: u64, length: u64) -> Result<Bytes, String> {
+/// Waits for a request that sends `size_bytes`.
+async fn request<T>(size_bytes: u64, response: impl Future<Output = Result<T, Error>>) -> Result<T, String> {
+    let limit = IDLE_TIMEOUT + Duration::from_secs(size_bytes / SENT_BYTES_PER_S_MIN);
+    match tokio::time::timeout(limit, response).await {
+        Ok(response) => response.map_err(text),
+        Err(_) => Err(format!("the backup location did not respond within {} s", limit.as_secs())),
+    }
+}
+
+/// Reads a range of a local file, and adds it to the checksum.
+async fn read_chunk(path: PathBuf, range: Range<u64>, mut sum: Context) -> Result<(Bytes, Context), String> {
     let read = move || {
-        let mut chunk = vec![0; length as usize];
-        file.read_exact_at(&mut chunk, start).map(|()| Bytes::from(chunk))
+        let mut chunk = vec![0; (range.end - range.start) as usize];
+        let read = File::open(&path).and_then(|file| file.read_exact_at(&mut chunk, range.start));
+        read.map_err(|error| format!("{}: {error}", path.display()))?;
+        sum.update(&chunk);
+        Ok((Bytes::from(chunk), sum))
     };
-    tokio::task::spawn_blocking(read).await.map_err(text)?.map_err(text)
+    tokio::task::spawn_blocking(read).await.map_err(text)?
 }
 
 /// Formats an error with its chain of causes, because the outermost error often says little.
@@ -215,4 +208,23 @@ fn text(error: impl std::error::Error) -> String {
         source = cause.source();
     }
     text
+}
+
+#[cfg(test)]
+mod tests {
+    use starling_cluster::snapshots::check_location;
+
+    use super::*;
+
+    /// Only parses the URL: opening an archive sends no request.
+    #[test]
+    fn an_azure_url_can_name_the_container_and_the_account() {
+        let place = "abfss://backups@company.dfs.core.windows.net/starling/nightly";
+        assert_eq!(check_location(place), Ok(()));
+        let settings = [("AZURE_STORAGE_ACCOUNT_KEY".to_owned(), "a2V5".to_owned())];
+        let archive = Archive::open_with(place, settings.into_iter()).expect("the URL is valid");
+        assert_eq!(archive.root.as_ref(), "starling/nightly");
+        let store = archive.store.to_string();
+        assert!(store.contains("company") && store.contains("backups"), "{store}");
+    }
 }

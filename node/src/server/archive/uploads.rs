@@ -1,78 +1,233 @@
-//! Uploads this node's checkpoints for the snapshots that were taken with a backup location (`--to`).
+//! Seals this node's checkpoints in the background, and uploads those whose snapshot has a backup location (`--to`).
 
+use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
+use serde::{Deserialize, Serialize};
 use starling_assembly::Node;
-use starling_cluster::snapshots::ClusterSnapshot;
-use starling_cluster::{ChangeRequest, Metadata};
+use starling_cluster::snapshots::{ClusterSnapshot, place_of};
+use starling_cluster::{ChangeRequest, LogPosition};
+use starling_storage::store::Store;
 
+use super::super::background::lower_priority;
 use super::super::changes::change;
-use super::Archive;
+use super::super::clock;
+use super::manifest::SnapshotId;
+use super::on_thread;
+use super::seal::{KnownSums, seal};
+use super::upload::{Step, StoredFiles, upload};
 
-/// Interval between checks for snapshots to upload, and the longest backoff after failures.
-const POLL_INTERVAL: Duration = Duration::from_secs(1);
-const BACKOFF_MAX: Duration = Duration::from_secs(60);
+/// Interval between checks for new snapshots.
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+/// The shortest and the longest pause after a failure.
+const BACKOFF_MIN: Duration = Duration::from_secs(1);
+const BACKOFF_MAX: Duration = Duration::from_secs(20);
+/// Metadata key of the [`History`], as JSON.
+const HISTORY_KEY: &[u8] = b"backup/history";
+/// Number of uploads that a node remembers, and whose files later uploads can reuse.
+const HISTORY_MAX: usize = 8;
 
-/// The uploader of this node's checkpoints, with its progress.
+/// This node's last completed uploads.
+#[derive(Debug, Default, Serialize, Deserialize)]
+struct History {
+    /// When the last upload was completed, in seconds since 1970.
+    last_success_s: u64,
+    /// The location and the snapshot's name of each upload, oldest first.
+    uploads: Vec<(String, String)>,
+}
+
+/// How far this node is with its checkpoint of one snapshot.
+#[derive(Clone, Debug, Default)]
+pub(in crate::server) struct CheckpointState {
+    /// The node has no checkpoint, for example because it joined after the snapshot.
+    pub is_absent: bool,
+    pub is_sealed: bool,
+    /// The last error. It is cleared as soon as an attempt gets further than all attempts before it.
+    pub error: Option<String>,
+    reached_bytes: u64,
+    backoff: Duration,
+    retry_at: Option<Instant>,
+}
+
+/// Seals and uploads this node's checkpoints, and keeps the figures about that.
 #[derive(Debug)]
 pub(in crate::server) struct Uploads {
     directory: PathBuf,
     pub sent_bytes: AtomicU64,
+    /// Failed attempts to upload a checkpoint.
     pub failures: AtomicU64,
-    /// The error of the last failed upload. It is cleared once all pending uploads succeed.
-    pub error: Mutex<Option<String>>,
+    /// Failures of any step of a backup: taking the snapshot, sealing, uploading, and checking the result.
+    pub backup_failures: AtomicU64,
+    /// By the position of each snapshot that the cluster keeps.
+    states: Mutex<BTreeMap<LogPosition, CheckpointState>>,
 }
 
 impl Uploads {
     /// `directory` is the directory that holds this node's checkpoints.
     pub fn new(directory: PathBuf) -> Self {
-        Uploads { directory, sent_bytes: AtomicU64::new(0), failures: AtomicU64::new(0), error: Mutex::new(None) }
+        let [sent_bytes, failures, backup_failures] = [0; 3].map(AtomicU64::new);
+        Uploads { directory, sent_bytes, failures, backup_failures, states: Mutex::default() }
     }
 
-    /// Uploads checkpoints as snapshots are taken. Never returns.
-    pub async fn run(&self, node: Arc<Node>) {
-        let mut pause = POLL_INTERVAL;
+    /// The directory of this node's checkpoint of a snapshot.
+    pub fn checkpoint(&self, name: &str) -> PathBuf {
+        self.directory.join(name)
+    }
+
+    pub fn state(&self, snapshot: &ClusterSnapshot) -> CheckpointState {
+        self.states.lock().get(&snapshot.position).cloned().unwrap_or_default()
+    }
+
+    /// When this node last completed an upload, in seconds since 1970; 0 if it never has.
+    pub fn last_success_s(store: &Store) -> u64 {
+        History::load(store).last_success_s
+    }
+
+    /// Seals and uploads checkpoints as snapshots are taken. Never returns.
+    pub async fn run(&self, node: Arc<Node>, store: Arc<Store>) {
+        // A long upload must not delay the sealing of a later snapshot.
+        tokio::join!(self.keep_sealing(&node, &store), self.keep_uploading(&node, &store));
+    }
+
+    async fn keep_sealing(&self, node: &Node, store: &Arc<Store>) {
+        let sums = Arc::new(Mutex::new(KnownSums::new()));
         loop {
-            tokio::time::sleep(pause).await;
-            // Wait until all checkpoints are trimmed, because files must not change during their upload.
+            tokio::time::sleep(POLL_INTERVAL).await;
+            // A checkpoint has another name while it is being trimmed.
             let Some(view) = node.view().filter(|_| !node.log.has_untrimmed_checkpoints()) else { continue };
-            let mut has_failed = false;
-            for (snapshot, to) in pending_uploads(&node, &view.metadata) {
-                let checkpoint = self.directory.join(&snapshot.name);
-                // A node that was not a member when the snapshot was taken has no checkpoint of it.
-                if !checkpoint.is_dir() {
-                    continue;
+            let snapshots = &view.metadata.snapshots;
+            self.states.lock().retain(|at, _| snapshots.binary_search_by_key(at, |one| one.position).is_ok());
+            let Some(snapshot) = self.next_due(snapshots, |_, state| !state.is_sealed) else { continue };
+            let (directory, id) = (self.checkpoint(&snapshot.name), SnapshotId::of(&view.metadata, snapshot));
+            let (store, sums, of) = (store.clone(), sums.clone(), snapshot.of.clone());
+            let sealed = on_thread(move || {
+                lower_priority();
+                if !directory.is_dir() {
+                    return Ok(false);
                 }
-                let stored = async {
-                    Archive::open(&snapshot.place(to))?.upload(node.host_id(), &checkpoint, &self.sent_bytes).await?;
-                    let noted = ChangeRequest::snapshot_stored(snapshot.name.clone(), node.host_id());
-                    change(&node, noted).await.map_err(|refused| refused.error)
-                };
-                match stored.await {
-                    Ok(_) => tracing::info!(name = snapshot.name, to, "uploaded this node's checkpoint"),
-                    Err(error) => {
-                        tracing::warn!(name = snapshot.name, to, "checkpoint upload failed, will retry: {error}");
-                        self.failures.fetch_add(1, Ordering::Relaxed);
-                        (*self.error.lock(), has_failed) = (Some(error), true);
-                    }
-                }
-            }
-            if has_failed {
-                pause = (pause * 2).min(BACKOFF_MAX);
-            } else {
-                (pause, *self.error.lock()) = (POLL_INTERVAL, None);
+                seal(&store, &directory, &id, &of, &mut sums.lock()).map(|()| true)
+            });
+            match sealed.await.flatten() {
+                Ok(exists) => self.update(snapshot, |state| {
+                    *state = CheckpointState { is_sealed: exists, is_absent: !exists, ..CheckpointState::default() };
+                }),
+                Err(error) => _ = self.note_failure(node, snapshot, format!("cannot write the manifest: {error}")),
             }
         }
     }
+
+    async fn keep_uploading(&self, node: &Arc<Node>, store: &Arc<Store>) {
+        let mut stored = BTreeMap::<LogPosition, StoredFiles>::new();
+        loop {
+            tokio::time::sleep(POLL_INTERVAL).await;
+            let Some(view) = node.view() else { continue };
+            let is_pending = |one: &ClusterSnapshot| one.to.is_some() && !one.stored.contains(&node.host_id());
+            let snapshots = &view.metadata.snapshots;
+            stored.retain(|at, _| snapshots.iter().any(|one| one.position == *at && is_pending(one)));
+            let next = self.next_due(snapshots, |one, state| state.is_sealed && is_pending(one));
+            let Some((snapshot, to)) = next.and_then(|one| Some((one, one.to.as_deref()?))) else { continue };
+            match self.upload_one(node, store, snapshot, to, stored.entry(snapshot.position).or_default()).await {
+                Ok(()) => {
+                    tracing::info!(name = snapshot.name, to, "uploaded this node's checkpoint");
+                    self.update(snapshot, |state| state.error = None);
+                }
+                Err(error) => {
+                    let is_counted = self.note_failure(node, snapshot, error);
+                    self.failures.fetch_add(u64::from(is_counted), Ordering::Relaxed);
+                }
+            }
+        }
+    }
+
+    async fn upload_one(
+        &self,
+        node: &Arc<Node>,
+        store: &Arc<Store>,
+        snapshot: &ClusterSnapshot,
+        to: &str,
+        stored: &mut StoredFiles,
+    ) -> Result<(), String> {
+        let this = (to.trim_end_matches('/').to_owned(), snapshot.name.clone());
+        let loading = store.clone();
+        let mut history = on_thread(move || History::load(&loading)).await?;
+        history.uploads.retain(|earlier| *earlier != this);
+        let earlier = history.uploads.iter().filter(|(location, _)| *location == this.0);
+        let earlier: Vec<String> = earlier.map(|(location, name)| place_of(location, name)).collect();
+        let on_step = |step: Step| {
+            self.sent_bytes.fetch_add(step.sent_bytes, Ordering::Relaxed);
+            self.update(snapshot, |state| {
+                if step.reached_bytes > state.reached_bytes {
+                    (state.reached_bytes, state.error, state.backoff) = (step.reached_bytes, None, Duration::ZERO);
+                }
+            });
+        };
+        upload(&self.checkpoint(&snapshot.name), &snapshot.place(to), &earlier, stored, on_step).await?;
+        let store = store.clone();
+        on_thread(move || history.add(this, &store)).await?;
+        // The entry names the snapshot only by its name, which a later snapshot may have taken meanwhile.
+        if !is_kept(node, snapshot) {
+            return Err("the snapshot was dropped".into());
+        }
+        let noted = change(node, ChangeRequest::snapshot_stored(snapshot.name.clone(), node.host_id())).await;
+        noted.map(|_| ()).map_err(|refused| refused.error)
+    }
+
+    /// The newest snapshot that `is_wanted` accepts, and that is not waiting for a retry.
+    fn next_due<'a>(
+        &self,
+        snapshots: &'a [ClusterSnapshot],
+        is_wanted: impl Fn(&ClusterSnapshot, &CheckpointState) -> bool,
+    ) -> Option<&'a ClusterSnapshot> {
+        let (mut states, now) = (self.states.lock(), Instant::now());
+        snapshots.iter().rfind(|snapshot| {
+            let state = states.entry(snapshot.position).or_default();
+            !state.is_absent && state.retry_at.is_none_or(|at| at <= now) && is_wanted(snapshot, state)
+        })
+    }
+
+    fn update(&self, snapshot: &ClusterSnapshot, change: impl FnOnce(&mut CheckpointState)) {
+        change(self.states.lock().entry(snapshot.position).or_default());
+    }
+
+    /// Schedules a retry. Returns false if the cause is only that the snapshot was dropped.
+    fn note_failure(&self, node: &Node, snapshot: &ClusterSnapshot, error: String) -> bool {
+        if !is_kept(node, snapshot) {
+            return false;
+        }
+        tracing::warn!(name = snapshot.name, to = snapshot.to, "the backup has failed, and will be retried: {error}");
+        self.backup_failures.fetch_add(1, Ordering::Relaxed);
+        self.update(snapshot, |state| {
+            state.backoff = (state.backoff * 2).clamp(BACKOFF_MIN, BACKOFF_MAX);
+            (state.error, state.retry_at) = (Some(error), Some(Instant::now() + state.backoff));
+        });
+        true
+    }
 }
 
-/// The snapshots for which this node has yet to upload its checkpoint, each with its backup location.
-fn pending_uploads<'a>(node: &Node, metadata: &'a Metadata) -> impl Iterator<Item = (&'a ClusterSnapshot, &'a str)> {
-    let local = node.host_id();
-    let pending = metadata.snapshots.iter().filter(move |snapshot| !snapshot.stored.contains(&local));
-    pending.filter_map(|snapshot| Some((snapshot, snapshot.to.as_deref()?)))
+fn is_kept(node: &Node, snapshot: &ClusterSnapshot) -> bool {
+    node.view().is_some_and(|view| view.metadata.snapshots.iter().any(|kept| kept.position == snapshot.position))
+}
+
+impl History {
+    /// An unreadable history counts as empty: the next upload then sends all files, and the metric shows no success.
+    fn load(store: &Store) -> History {
+        let stored = store.get_meta(HISTORY_KEY).ok().flatten();
+        stored.and_then(|json| serde_json::from_slice(&json).ok()).unwrap_or_default()
+    }
+
+    fn add(mut self, upload: (String, String), store: &Store) {
+        self.last_success_s = (clock::wall_us() / 1_000_000).unsigned_abs();
+        self.uploads.push(upload);
+        self.uploads.drain(..self.uploads.len().saturating_sub(HISTORY_MAX));
+        let json = serde_json::to_vec(&self).map_err(|error| error.to_string());
+        // The backup itself is complete, and matters most when the disk is full.
+        if let Err(error) = json.and_then(|json| store.put_meta(HISTORY_KEY, &json).map_err(|error| error.to_string()))
+        {
+            tracing::warn!("cannot record the time of the last backup: {error}");
+        }
+    }
 }

@@ -4,6 +4,7 @@
 
 mod access;
 mod admin;
+mod backups;
 mod clock;
 mod cluster;
 mod hints;
@@ -27,7 +28,6 @@ use prometheus_client::encoding::{DescriptorEncoder, text};
 use prometheus_client::registry::Registry;
 use serde_json::{Value, json};
 use starling_assembly::Node;
-use starling_cluster::snapshots::NewSnapshot;
 use starling_storage::store::Store;
 
 use super::admin::{AdminSource, ChangeFuture};
@@ -37,8 +37,6 @@ use super::drain::drain;
 use super::encryption_at_rest;
 use super::native::NativeServer;
 use super::repairs::{self, RepairRequest};
-use super::restore::{RestoreRequest, Restores};
-use super::snapshots;
 use super::world::World;
 pub(super) use log::moment;
 use page::Page;
@@ -53,7 +51,6 @@ pub struct Source {
     world: Arc<World>,
     store: Arc<Store>,
     native: Arc<NativeServer>,
-    restores: Restores,
     registry: Registry,
 }
 
@@ -69,8 +66,7 @@ impl Source {
             process: Process::started_now(),
         };
         registry.register_collector(Box::new(figures));
-        let restores = Restores::new(store.engine().clone());
-        Source { node, world, store, native, restores, registry }
+        Source { node, world, store, native, registry }
     }
 }
 
@@ -106,30 +102,6 @@ impl AdminSource for Source {
 
     fn transfers(&self) -> Value {
         repair::transfers_of(&self.node)
-    }
-
-    fn snapshots(&self) -> Value {
-        snapshots::list(&self.node, &self.world.uploads)
-    }
-
-    fn take_snapshot(&self, new: NewSnapshot) -> ChangeFuture {
-        tracing::info!(name = new.name, to = new.to, of = ?new.of, "asked on the admin side for a snapshot");
-        Box::pin(snapshots::take(self.node.clone(), new))
-    }
-
-    fn drop_snapshot(&self, name: String) -> ChangeFuture {
-        tracing::info!(name, "asked on the admin side to drop a snapshot");
-        Box::pin(snapshots::drop(self.node.clone(), name))
-    }
-
-    fn restore(&self, request: RestoreRequest) -> ChangeFuture {
-        tracing::info!("asked on the admin side: {request:?}");
-        let (restores, node, world) = (self.restores.clone(), self.node.clone(), self.world.clone());
-        Box::pin(async move { restores.begin(node, &world.disk, request).await })
-    }
-
-    fn restored(&self) -> Value {
-        self.restores.progress()
     }
 
     fn drain(&self) -> ChangeFuture {
@@ -223,6 +195,7 @@ impl Collector for NodeFigures {
         internode::write(&mut page, &self.world.links)?;
         cluster::write(&mut page, &self.node)?;
         clock::write(&mut page, &self.node)?;
+        backups::write(&mut page, &self.world)?;
         hints::write(&mut page, &self.node, &self.world.store)?;
         repair::write(&mut page, &self.node, &self.world.store)?;
         reads::write(&mut page, &self.node, &self.world.readers)?;

@@ -1,40 +1,54 @@
-//! Restores a snapshot into a running cluster of any size, through the normal write path.
+//! Restores a snapshot into a running cluster of any size, through the normal write path, or only verifies it.
 //!
-//! A snapshot consists of one checkpoint per node, and all checkpoints lie in one directory. The restore reads them in
-//! step and merges them. A write that was acknowledged at QUORUM is in a quorum of its replicas' checkpoints, so the
-//! merged data contains all such writes.
+//! A snapshot consists of one checkpoint per node. The restore verifies the checkpoints, skips the damaged ones, and checks
+//! that the others are a majority of each range's replicas. It then reads them in step and merges them. A write that a
+//! quorum had acknowledged is in at least one checkpoint of any majority, so the merged data contains all such writes.
 
-mod checkpoints;
+mod backup;
+mod job;
+mod progress;
+mod reader;
+mod resume;
+mod roles;
 mod schema;
+mod split;
 mod writer;
 
-use std::io::ErrorKind;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::Arc;
+use std::time::Duration;
 
-use axum::http::StatusCode;
+use axum::http::{Method, StatusCode};
 use parking_lot::Mutex;
 use serde_json::{Value, json};
 use starling_assembly::Node;
-use starling_cluster::ChangeRequest;
 use starling_cluster::snapshots::check_location;
 use starling_ring::HostId;
-use starling_storage::engine::Engine;
-use uuid::Uuid;
 
-use super::archive::Archive;
-use super::changes::{Refused, change};
-use super::disk_space::DiskSpace;
-use checkpoints::Checkpoints;
-use schema::Selection;
-use writer::Writer;
+use super::archive::source::Source;
+use super::archive::status::ASKING_SINCE_VERSION;
+use super::archive::{Archive, on_thread};
+use super::changes::Refused;
+use super::operations::OperationId;
+use super::snapshots;
+use super::world::World;
+use job::Job;
+use progress::Tracker;
+use resume::Unfinished;
 
-/// An operator's request to restore a snapshot.
+/// Maximum time for which the request to restore a directory waits until the tables are created.
+const TABLES_PATIENCE: Duration = Duration::from_secs(20);
+/// Time limit for asking another node for its unfinished restores.
+const ASK_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// An operator's request to restore or verify a snapshot.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct RestoreRequest {
     /// A directory on this node that holds the snapshot's checkpoints or is itself one checkpoint, or the snapshot's
     /// URL in an object store.
     pub folder: PathBuf,
+    /// The name of a snapshot that this cluster keeps. It takes the place of `folder`.
+    pub snapshot: Option<String>,
     /// Restore only this keyspace.
     pub keyspace: Option<String>,
     /// Restore only this table of the keyspace.
@@ -43,190 +57,144 @@ pub struct RestoreRequest {
     pub into: Option<String>,
     /// Restore even if so many checkpoints are missing that acknowledged writes could be lost.
     pub is_forced: bool,
+    /// Also restore the roles and their grants.
+    pub has_roles: bool,
 }
 
-/// The local copy of a snapshot that was downloaded from an object store. The copy is deleted on drop.
-struct DownloadedSnapshot(PathBuf);
-
-impl DownloadedSnapshot {
-    fn within(data_dir: &Path) -> Self {
-        DownloadedSnapshot(data_dir.join("restoring"))
-    }
-
-    /// Deletes the directory if it exists. An earlier run of the node may have left it behind.
-    fn clear(&self) -> Result<(), String> {
-        match std::fs::remove_dir_all(&self.0) {
-            Err(error) if error.kind() != ErrorKind::NotFound => Err(format!("{}: {error}", self.0.display())),
-            _ => Ok(()),
-        }
+impl RestoreRequest {
+    /// Requests with the same key write the same tables from the same source, so one can continue the other.
+    fn key(&self) -> String {
+        let source = self.folder.to_string_lossy();
+        json!([source.trim_end_matches('/'), self.snapshot, self.keyspace, self.table, self.into]).to_string()
     }
 }
 
-impl Drop for DownloadedSnapshot {
-    fn drop(&mut self) {
-        if let Err(error) = self.clear() {
-            tracing::warn!("cannot delete the downloaded copy of a snapshot: {error}");
-        }
-    }
-}
-
-/// Progress of the current or most recent restore.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct Progress {
-    is_running: bool,
-    /// The table that is being written.
-    table: String,
-    tables_done: usize,
-    tables: usize,
-    partitions: u64,
-    bytes: u64,
-    error: Option<String>,
-}
-
-/// Restores snapshots, one at a time.
+/// A restore or verification that this node has begun.
 #[derive(Clone)]
+struct Begun {
+    request: RestoreRequest,
+    id: OperationId,
+    tracker: Tracker,
+}
+
+/// Runs one restore and one verification at a time.
 pub struct Restores {
-    engine: Arc<dyn Engine>,
-    progress: Arc<Mutex<Option<Progress>>>,
+    node: Arc<Node>,
+    world: Arc<World>,
+    last_restore: Mutex<Option<Begun>>,
+    last_verification: Mutex<Option<Begun>>,
 }
 
 impl Restores {
-    /// `engine` is the node's own engine. Checkpoints are opened through it, and so with its encryption keys.
-    pub fn new(engine: Arc<dyn Engine>) -> Self {
-        Restores { engine, progress: Arc::default() }
+    pub fn new(node: Arc<Node>, world: Arc<World>) -> Self {
+        Restores { node, world, last_restore: Mutex::default(), last_verification: Mutex::default() }
     }
 
-    /// Progress of the current or most recent restore, as JSON for the admin API.
+    /// Progress of this node's current or most recent restore, as JSON for the admin API.
     pub fn progress(&self) -> Value {
-        let Some(progress) = self.progress.lock().clone() else { return json!({ "state": "none" }) };
-        let state = match &progress.error {
-            _ if progress.is_running => "running",
-            Some(_) => "failed",
-            None => "done",
-        };
-        json!({
-            "state": state,
-            "table": progress.table,
-            "tables_done": progress.tables_done,
-            "tables": progress.tables,
-            "partitions": progress.partitions,
-            "bytes": progress.bytes,
-            "error": progress.error,
-        })
+        let Some(begun) = self.last_restore.lock().clone() else { return json!({ "state": "none" }) };
+        let mut json = begun.tracker.to_json();
+        json["operation"] = begun.id.to_string().into();
+        json
     }
 
-    /// Creates the tables and starts to fill them in the background. A snapshot in an object store is downloaded to
-    /// this node first. In that case this method returns at once, and [`Restores::progress`] reports any error.
+    /// Starts a restore in the background, or resumes one. For a directory, waits a while for the tables to be created.
     ///
     /// # Errors
-    /// If another restore is running, the snapshot cannot be read, or a table already exists.
-    pub async fn begin(
-        &self,
-        node: Arc<Node>,
-        disk: &DiskSpace,
-        mut request: RestoreRequest,
-    ) -> Result<Value, Refused> {
-        {
-            let mut progress = self.progress.lock();
-            if progress.as_ref().is_some_and(|progress| progress.is_running) {
-                return Err(Refused::new(StatusCode::CONFLICT, "another restore is running on this node"));
-            }
-            *progress = Some(Progress { is_running: true, ..Progress::default() });
+    /// If another restore is running, or this restore has already failed.
+    pub async fn begin(&self, request: RestoreRequest) -> Result<Value, Refused> {
+        let source = self.source(&request)?;
+        let is_directory = matches!(source, Source::Directory(_));
+        let Begun { id, tracker, .. } =
+            self.start(&self.last_restore, "restore", request, |job| job.restore(source))?;
+        if is_directory {
+            // The caller follows a slower restore by its id.
+            let _ = tokio::time::timeout(TABLES_PATIENCE, tracker.wait_for_tables()).await;
         }
-        let location = request.folder.to_string_lossy().into_owned();
+        let progress = tracker.get();
+        match progress.outcome {
+            Some(Err(error)) if progress.names.is_empty() => Err(Refused::new(StatusCode::CONFLICT, error)),
+            _ => Ok(json!({ "operation": id.to_string(), "tables": progress.names, "missing": progress.missing })),
+        }
+    }
+
+    /// Starts to verify a snapshot in the background.
+    ///
+    /// # Errors
+    /// If another verification is running.
+    pub fn verify(&self, request: RestoreRequest) -> Result<Value, Refused> {
+        let source = self.source(&request)?;
+        let begun = self.start(&self.last_verification, "verify-snapshot", request, |job| job.verify(source))?;
+        Ok(json!({ "operation": begun.id.to_string() }))
+    }
+
+    /// The keys of the requests that this node can resume.
+    ///
+    /// # Errors
+    /// If the disk fails.
+    pub async fn unfinished(&self) -> Result<Vec<String>, String> {
+        let (store, view) = (self.world.store.clone(), self.node.view());
+        let all = on_thread(move || Unfinished::all(&store)).await??.into_iter();
+        let resumable = all.filter(|one| view.as_ref().is_some_and(|view| one.has_tables_in(&view.metadata.schema)));
+        Ok(resumable.map(|one| one.request).collect())
+    }
+
+    /// The other live node that has begun this request, and has not finished it. Behind a load balancer, a repeated
+    /// request may reach any node.
+    pub async fn begun_elsewhere(&self, request: &RestoreRequest) -> Option<HostId> {
+        let (key, nodes) = (Value::from(request.key()), self.node.log.status()?.nodes);
+        for other in nodes.iter().filter(|other| other.alive && other.host_id != self.node.host_id()) {
+            let reply =
+                self.world.relay.call(&self.node, other.host_id, &Method::GET, "/internal/restore", ASK_TIMEOUT);
+            // If the node does not answer, the restore is refused because its tables exist.
+            let Ok(answer) = reply.await.and_then(|reply| reply.json()) else { continue };
+            if answer["unfinished"].as_array().is_some_and(|keys| keys.contains(&key)) {
+                return Some(other.host_id);
+            }
+        }
+        None
+    }
+
+    fn source(&self, request: &RestoreRequest) -> Result<Source, Refused> {
+        if let Some(name) = &request.snapshot {
+            let (metadata, _) = snapshots::find(&self.node, name)?;
+            if metadata.format_version.number() < ASKING_SINCE_VERSION {
+                let error =
+                    "a snapshot can be read by name only when all nodes are upgraded: give a directory or a URL";
+                return Err(Refused::new(StatusCode::CONFLICT, error));
+            }
+            return Ok(Source::Cluster { node: self.node.clone(), world: self.world.clone(), snapshot: name.clone() });
+        }
+        let location = request.folder.to_string_lossy();
         if !location.contains("://") {
-            return self.prepare(&node, request, None).await;
+            return Ok(Source::Directory(request.folder.clone()));
         }
-        let (restores, downloaded, bytes_max) =
-            (self.clone(), DownloadedSnapshot::within(disk.folder()), disk.spare_bytes());
-        tokio::spawn(async move {
-            restores.update(|progress| progress.table = format!("copying {location}"));
-            let copied = async {
-                check_location(&location)?;
-                downloaded.clear()?;
-                Archive::open(&location)?.download(&downloaded.0, bytes_max).await
-            };
-            match copied.await {
-                Ok(()) => {
-                    request.folder.clone_from(&downloaded.0);
-                    // `prepare` records any error in the progress.
-                    let _ = restores.prepare(&node, request, Some(downloaded)).await;
-                }
-                Err(error) => restores.end(Some(error)),
+        let archive = check_location(&location).and_then(|()| Archive::open(&location));
+        archive.map(Source::Archive).map_err(|error| Refused::new(StatusCode::BAD_REQUEST, error))
+    }
+
+    /// Starts `work`, unless the same request is running already: a command that was interrupted can follow it again.
+    fn start<F: Future<Output = Result<(), String>> + Send + 'static>(
+        &self,
+        last: &Mutex<Option<Begun>>,
+        kind: &'static str,
+        request: RestoreRequest,
+        work: impl FnOnce(Job) -> F,
+    ) -> Result<Begun, Refused> {
+        let mut last = last.lock();
+        match last.as_ref().filter(|begun| begun.tracker.is_running()) {
+            Some(running) if running.request == request => return Ok(running.clone()),
+            Some(running) => {
+                let error = format!("another {kind} is running on this node: operation {}", running.id);
+                return Err(Refused::new(StatusCode::CONFLICT, error));
             }
-        });
-        Ok(json!({ "tables": [], "missing": [] }))
-    }
-
-    async fn prepare(
-        &self,
-        node: &Arc<Node>,
-        request: RestoreRequest,
-        downloaded: Option<DownloadedSnapshot>,
-    ) -> Result<Value, Refused> {
-        let begun = self.create_tables(node, request, downloaded).await;
-        if let Err(refused) = &begun {
-            self.end(Some(refused.error.clone()));
+            None => {}
         }
-        begun
-    }
-
-    async fn create_tables(
-        &self,
-        node: &Arc<Node>,
-        request: RestoreRequest,
-        downloaded: Option<DownloadedSnapshot>,
-    ) -> Result<Value, Refused> {
-        let conflict = |error: String| Refused::new(StatusCode::CONFLICT, error);
-        let (folder, engine) = (request.folder.clone(), self.engine.clone());
-        let checkpoints = tokio::task::spawn_blocking(move || Checkpoints::open(&folder, &*engine)).await;
-        let checkpoints = checkpoints.map_err(|error| error.to_string()).flatten().map_err(conflict)?;
-        let selection = Selection::of(&checkpoints.metadata.schema, &request).map_err(conflict)?;
-        let missing = checkpoints.missing();
-        if !request.is_forced && checkpoints.may_lack_acknowledged_writes(&selection) {
-            let missing: Vec<String> = missing.iter().map(ToString::to_string).collect();
-            return Err(conflict(format!(
-                "the checkpoints of nodes {} are missing, so writes that were acknowledged at QUORUM could be lost: \
-                 add the checkpoints, or use --force",
-                missing.join(", ")
-            )));
-        }
-        let uuid = Uuid::new_v4();
-        let to_add = selection.clone();
-        let made = change(
-            node,
-            ChangeRequest::schema(&format!("restore {}", selection.summary()), move |metadata| {
-                to_add.add_to(metadata, uuid).map(Some)
-            }),
-        );
-        let schema = made.await?.schema.clone();
-        let tables = selection.tables(&schema);
-        let names: Vec<String> = tables.iter().map(|(_, table)| format!("{}.{}", table.keyspace, table.name)).collect();
-        if let Some(progress) = &mut *self.progress.lock() {
-            progress.tables = tables.len();
-        }
-        let (restores, node) = (self.clone(), node.clone());
-        let work = move || {
-            let outcome = Writer::new(&node, &restores).write_all(&checkpoints, &tables);
-            drop((checkpoints, downloaded));
-            restores.end(outcome.err());
-        };
-        let thread = std::thread::Builder::new().name("restore".into()).spawn(work);
-        thread.map_err(|error| conflict(format!("cannot start the restore thread: {error}")))?;
-        Ok(json!({ "tables": names, "missing": missing.iter().map(HostId::to_string).collect::<Vec<_>>() }))
-    }
-
-    fn update(&self, change: impl FnOnce(&mut Progress)) {
-        if let Some(progress) = &mut *self.progress.lock() {
-            change(progress);
-        }
-    }
-
-    fn end(&self, error: Option<String>) {
-        match &error {
-            Some(error) => tracing::error!("the restore failed: {error}"),
-            None => tracing::info!("the snapshot is restored"),
-        }
-        self.update(|progress| (progress.is_running, progress.error) = (false, error));
+        let tracker = Tracker::default();
+        let reported = tracker.clone();
+        let id = self.world.operations.begin(self.node.host_id(), kind, move |_| reported.report());
+        let (node, world) = (self.node.clone(), self.world.clone());
+        tracker.run(kind, work(Job { node, world, tracker: tracker.clone(), request: request.clone() }));
+        Ok(last.insert(Begun { request, id, tracker }).clone())
     }
 }

@@ -17,6 +17,7 @@ use super::RestoreRequest;
 pub(super) struct Selection {
     /// Each keyspace, reduced to the selected tables, with the name that it is restored under.
     keyspaces: Vec<(Arc<Keyspace>, String)>,
+    has_whole_keyspaces: bool,
 }
 
 impl Selection {
@@ -31,7 +32,7 @@ impl Selection {
             }
         }
         keyspaces.retain(|keyspace| !keyspace.tables.is_empty());
-        if keyspaces.is_empty() {
+        if keyspaces.is_empty() && request.keyspace.is_some() {
             let names = schema.tables().map(|table| format!("{}.{}", table.keyspace, table.name));
             return Err(format!("the snapshot has no such table; it has {}", names.collect::<Vec<_>>().join(", ")));
         }
@@ -39,7 +40,24 @@ impl Selection {
             return Err("--into needs a single keyspace: name the keyspace to restore".into());
         }
         let name = |keyspace: &Keyspace| request.into.clone().unwrap_or_else(|| keyspace.name.clone());
-        Ok(Selection { keyspaces: keyspaces.into_iter().map(|keyspace| (keyspace.clone(), name(&keyspace))).collect() })
+        let keyspaces = keyspaces.into_iter().map(|keyspace| (keyspace.clone(), name(&keyspace))).collect();
+        Ok(Selection { keyspaces, has_whole_keyspaces: request.table.is_none() })
+    }
+
+    /// The ids that the selected tables have in the snapshot.
+    pub fn table_ids(&self) -> Vec<TableId> {
+        self.keyspaces().flat_map(|keyspace| keyspace.tables.values()).map(|table| table.table.id).collect()
+    }
+
+    /// Whether the request names no single table.
+    pub fn has_whole_keyspaces(&self) -> bool {
+        self.has_whole_keyspaces
+    }
+
+    /// A selected keyspace by its name in the snapshot, with the name that it is restored under.
+    pub fn target_of(&self, name: &str) -> Option<(&Keyspace, &str)> {
+        let (keyspace, target) = self.keyspaces.iter().find(|(keyspace, _)| keyspace.name == name)?;
+        Some((keyspace, target))
     }
 
     /// The selected keyspaces as they are defined in the snapshot.
@@ -53,7 +71,7 @@ impl Selection {
     }
 
     /// Returns the cluster's schema with the selected tables added. The tables keep their column ids, because stored
-    /// data refers to columns by id.
+    /// data refers to columns by id. Tables that an earlier call with the same `uuid` has added stay as they are.
     pub fn add_to(&self, metadata: &Metadata, uuid: Uuid) -> Result<Schema, CqlError> {
         let topology = metadata.topology().map_err(|error| CqlError::Invalid(error.to_string()))?;
         let datacenters = metadata.members.iter().map(|member| member.datacenter.clone()).collect();
@@ -66,14 +84,17 @@ impl Selection {
             let mut target = Keyspace::clone(&target);
             check_quorum(&target, &topology)?;
             for table in keyspace.tables.values() {
-                if target.tables.contains_key(&table.name) {
+                if let Some(existing) = target.tables.get(&table.name) {
+                    if is_created_by(existing, uuid) {
+                        continue;
+                    }
                     return Err(CqlError::Invalid(format!(
                         "{name}.{} already exists: drop it first, or restore into another keyspace (--into NAME)",
                         table.name
                     )));
                 }
                 let id = TableRef { id: TableId(next.next_table_id), incarnation: 0 };
-                let uuid = Uuid::from_u128(uuid.as_u128() ^ u128::from(next.next_table_id));
+                let uuid = table_uuid(uuid, id.id);
                 next.next_table_id += 1;
                 let table = Table { keyspace: name.clone(), table: id, uuid, ..Table::clone(table) };
                 target.tables.insert(table.name.clone(), Arc::new(table));
@@ -92,6 +113,15 @@ impl Selection {
         });
         all.collect()
     }
+}
+
+/// Whether [`Selection::add_to`] has created this table with this `uuid`.
+pub(super) fn is_created_by(table: &Table, uuid: Uuid) -> bool {
+    table.uuid == table_uuid(uuid, table.table.id)
+}
+
+fn table_uuid(uuid: Uuid, id: TableId) -> Uuid {
+    Uuid::from_u128(uuid.as_u128() ^ u128::from(id.0))
 }
 
 /// Refuses a keyspace for which the cluster cannot place a quorum of replicas, because every write of the restore would

@@ -1,8 +1,8 @@
 //! Writes the data in a snapshot's checkpoints to the replicas that own it now.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use parking_lot::{Condvar, Mutex};
 use starling_assembly::Node;
@@ -14,14 +14,19 @@ use starling_ring::Token;
 use starling_storage::model::{Partition, ReadCommand, ReadResult, ReadTarget, TableRef};
 use starling_storage::store::{Store, StoreError};
 
-use super::Restores;
-use super::checkpoints::Checkpoints;
+use super::progress::Tracker;
+use super::resume::{TableProgress, Unfinished};
+use super::split::{split, split_off_half};
 
 /// Maximum number of writes in flight. A higher value restores faster, but leaves less capacity for clients. Sensible
 /// range: 16 to 1,024.
 const IN_FLIGHT_MAX: usize = 128;
 /// Size of a page that is read from the checkpoints, in bytes.
 const PAGE_BYTES: u32 = 1 << 20;
+/// Larger partitions and rows are split into mutations of this size, in bytes.
+const MUTATION_BYTES_MAX: usize = 512 << 10;
+/// Interval at which the progress is recorded. A resumed restore repeats the writes since then.
+const RECORD_INTERVAL: Duration = Duration::from_secs(2);
 /// Maximum number of attempts per write, and the delay before a retry.
 const ATTEMPTS_MAX: u32 = 40;
 const RETRY_DELAY: Duration = Duration::from_millis(500);
@@ -37,7 +42,7 @@ struct PendingWrites {
 struct State {
     /// In-flight writes by request number, each with its number of attempts so far.
     waiting: BTreeMap<u64, (Partition, u32)>,
-    failed: VecDeque<(Partition, u32, CqlError)>,
+    failed: Vec<(Partition, u32, CqlError)>,
 }
 
 impl ClientSink for PendingWrites {
@@ -45,7 +50,7 @@ impl ClientSink for PendingWrites {
         let mut state = self.state.lock();
         if let (Some((partition, attempts)), ClientResponse::Error(error)) = (state.waiting.remove(&request), response)
         {
-            state.failed.push_back((partition, attempts, error));
+            state.failed.push((partition, attempts, error));
         }
         self.changed.notify_one();
     }
@@ -53,42 +58,79 @@ impl ClientSink for PendingWrites {
 
 /// Writes tables, one after the other.
 pub(super) struct Writer<'a> {
-    node: &'a Arc<Node>,
-    restores: &'a Restores,
+    node: &'a Node,
+    /// This node's store, in which the progress is recorded.
+    store: &'a Store,
+    tracker: &'a Tracker,
+    record: Unfinished,
     pending: Arc<PendingWrites>,
     next_number: u64,
 }
 
 impl<'a> Writer<'a> {
-    pub fn new(node: &'a Arc<Node>, restores: &'a Restores) -> Self {
-        Writer { node, restores, pending: Arc::default(), next_number: 0 }
+    pub fn new(node: &'a Node, store: &'a Store, tracker: &'a Tracker, record: Unfinished) -> Self {
+        Writer { node, store, tracker, record, pending: Arc::default(), next_number: 0 }
     }
 
-    /// Writes these tables. Each pair is a table of the snapshot and the new table that receives its data.
-    pub fn write_all(mut self, checkpoints: &Checkpoints, tables: &[(Arc<Table>, Arc<Table>)]) -> Result<(), String> {
+    /// Writes these tables. Each pair is a table of the snapshot and the new table that receives its data. If a table
+    /// fails, the later tables are still written, and the error names every table that is incomplete.
+    pub fn write_all(mut self, checkpoints: &[Store], tables: &[(Arc<Table>, Arc<Table>)]) -> Result<(), String> {
+        let mut failures = Vec::new();
         for (source, target) in tables {
-            self.restores.update(|progress| progress.table = format!("{}.{}", target.keyspace, target.name));
-            self.write_table(&checkpoints.stores, source, target)?;
-            self.wait_for(0, target)?;
-            self.restores.update(|progress| progress.tables_done += 1);
+            let name = format!("{}.{}", target.keyspace, target.name);
+            self.tracker.update(|progress| progress.table.clone_from(&name));
+            // Late responses to the writes of a failed table must not count for this table.
+            self.pending = Arc::default();
+            match self.write_table(checkpoints, source, target) {
+                Ok(()) => self.tracker.update(|progress| progress.tables_done += 1),
+                Err(error) => failures.push(format!("{name}: {error}")),
+            }
+        }
+        if failures.is_empty() {
+            return Ok(());
+        }
+        let (done, all) = (tables.len() - failures.len(), tables.len());
+        Err(format!("{done} of {all} tables are restored, and these are incomplete: {}", failures.join("; ")))
+    }
+
+    fn write_table(&mut self, checkpoints: &[Store], source: &Table, target: &Arc<Table>) -> Result<(), String> {
+        let TableRef { id, incarnation } = target.table;
+        let recorded = self.record.tables.get(&id.0).filter(|table| table.incarnation == incarnation);
+        let mut table = recorded.cloned().unwrap_or_else(|| TableProgress::new(incarnation));
+        self.count(table.partitions, table.bytes);
+        let mut command = ReadCommand { resume: table.position(), ..full_scan(source.table, source.has_clustering()) };
+        let mut recorded_at = None::<Instant>;
+        while !table.is_done {
+            let page =
+                read_merged(checkpoints, &command).map_err(|error| format!("the snapshot cannot be read: {error}"))?;
+            for partition in page.partitions {
+                let is_new = command.resume.as_ref().is_none_or(|previous| previous.key != partition.key);
+                let mut size_bytes = 0;
+                for piece in split(partition, MUTATION_BYTES_MAX) {
+                    self.wait_for(IN_FLIGHT_MAX - 1, target)?;
+                    size_bytes += self.write(piece, 1, target);
+                }
+                table.partitions += u64::from(is_new);
+                table.bytes += size_bytes;
+                self.count(u64::from(is_new), size_bytes);
+            }
+            command.resume = page.truncated_at;
+            table.advance_to(command.resume.as_ref());
+            if table.is_done || recorded_at.is_none_or(|at| at.elapsed() >= RECORD_INTERVAL) {
+                self.wait_for(0, target)?;
+                self.record.tables.insert(id.0, table.clone());
+                self.record.save(self.store)?;
+                recorded_at = Some(Instant::now());
+            }
         }
         Ok(())
     }
 
-    fn write_table(&mut self, checkpoints: &[Store], source: &Table, target: &Arc<Table>) -> Result<(), String> {
-        let mut command = full_scan(source.table, source.has_clustering());
-        loop {
-            let page =
-                read_merged(checkpoints, &command).map_err(|error| format!("the snapshot cannot be read: {error}"))?;
-            for partition in page.partitions {
-                self.wait_for(IN_FLIGHT_MAX - 1, target)?;
-                self.write(partition, 1, target);
-            }
-            command.resume = page.truncated_at;
-            if command.resume.is_none() {
-                return Ok(());
-            }
-        }
+    fn count(&self, partitions: u64, bytes: u64) {
+        self.tracker.update(|progress| {
+            progress.partitions += partitions;
+            progress.bytes += bytes;
+        });
     }
 
     /// Waits until at most `in_flight_max` writes are in flight, and retries the writes that have failed.
@@ -99,28 +141,43 @@ impl<'a> Writer<'a> {
                 while state.waiting.len() > in_flight_max && state.failed.is_empty() {
                     self.pending.changed.wait(&mut state);
                 }
-                state.failed.pop_front()
+                std::mem::take(&mut state.failed)
             };
-            let Some((partition, attempts, error)) = failed else { return Ok(()) };
-            if attempts >= ATTEMPTS_MAX || matches!(error, CqlError::Invalid(_)) {
-                return Err(format!("{}.{}: {error}", table.keyspace, table.name));
+            if failed.is_empty() {
+                return Ok(());
             }
-            tracing::debug!("retrying a write of the restore: {error}");
-            std::thread::sleep(RETRY_DELAY);
-            self.write(partition, attempts + 1, table);
+            if failed.iter().any(|(.., error)| !is_too_large(error)) {
+                std::thread::sleep(RETRY_DELAY);
+            }
+            for (mut partition, attempts, error) in failed {
+                if is_too_large(&error) {
+                    // `max_mutation_size` is below the size that the partition was split to.
+                    let half =
+                        split_off_half(&mut partition).ok_or_else(|| format!("{error}: raise max_mutation_size"))?;
+                    self.write(half, attempts, table);
+                    self.write(partition, attempts, table);
+                } else if attempts >= ATTEMPTS_MAX || matches!(error, CqlError::Invalid(_)) {
+                    return Err(error.to_string());
+                } else {
+                    tracing::debug!("retrying a write of the restore: {error}");
+                    self.write(partition, attempts + 1, table);
+                }
+            }
         }
     }
 
-    fn write(&mut self, partition: Partition, attempts: u32, table: &Arc<Table>) {
+    /// Sends a write, and returns its size in bytes.
+    fn write(&mut self, partition: Partition, attempts: u32, table: &Arc<Table>) -> u64 {
         self.next_number += 1;
         self.pending.state.lock().waiting.insert(self.next_number, (partition.clone(), attempts));
         let ticket = ClientTicket { sink: self.pending.clone(), request: self.next_number };
-        let size_bytes = self.node.write_stored(ticket, table, partition) as u64;
-        self.restores.update(|progress| {
-            progress.partitions += u64::from(attempts == 1);
-            progress.bytes += if attempts == 1 { size_bytes } else { 0 };
-        });
+        self.node.write_stored(ticket, table, partition) as u64
     }
+}
+
+/// Whether the coordinator has refused a write because of `max_mutation_size`. The protocol has no error code for that.
+fn is_too_large(error: &CqlError) -> bool {
+    matches!(error, CqlError::Invalid(message) if message.contains("too large for the maximum size"))
 }
 
 /// The command that reads the first page of a full table scan.

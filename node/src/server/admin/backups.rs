@@ -1,0 +1,170 @@
+//! The routes for snapshots, restores and verifications.
+
+use std::fs::File;
+use std::os::unix::fs::FileExt;
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::Router;
+use axum::extract::{RawQuery, State};
+use axum::http::{HeaderMap, Method, StatusCode};
+use axum::response::{IntoResponse, Response};
+use axum::routing::{get, post};
+use serde_json::{Value, json};
+use starling_assembly::Node;
+use starling_cluster::snapshots::NewSnapshot;
+
+use super::{answer, argument, refused, text, unless_from_web_page};
+use crate::server::archive::manifest::is_plain_name;
+use crate::server::archive::source::NODE_READ_BYTES;
+use crate::server::archive::status;
+use crate::server::changes::Refused;
+use crate::server::restore::{RestoreRequest, Restores};
+use crate::server::snapshots;
+use crate::server::world::World;
+
+/// Time limit for passing a restore on to the node that has begun it.
+const RESUME_TIMEOUT: Duration = Duration::from_secs(40);
+
+struct Backups {
+    node: Arc<Node>,
+    world: Arc<World>,
+    restores: Restores,
+}
+
+type Shared = State<Arc<Backups>>;
+
+/// Returns the routes for HTTP clients, and the routes that only other nodes may call.
+pub(super) fn routes(node: Arc<Node>, world: Arc<World>) -> (Router, Router) {
+    let backups = Arc::new(Backups { restores: Restores::new(node.clone(), world.clone()), node, world });
+    let public = Router::new()
+        .route("/v1/snapshots", get(list).post(take))
+        .route("/v1/snapshots/progress", get(progress))
+        .route("/v1/snapshots/check", get(check))
+        .route("/v1/snapshots/verify", post(verify))
+        .route("/v1/snapshots/drop", post(drop_snapshot))
+        .route("/v1/restore", get(restore_progress).post(restore));
+    let internal = Router::new()
+        .route("/internal/snapshots", get(own_checkpoints))
+        .route("/internal/snapshots/file", get(file))
+        .route("/internal/restore", get(unfinished_restores).post(resume));
+    (public.with_state(backups.clone()), internal.with_state(backups))
+}
+
+/// The name of a snapshot, in which nothing has to be escaped.
+fn name(query: Option<&str>) -> String {
+    argument(query, "name").unwrap_or_default().to_owned()
+}
+
+fn failed(error: String) -> Refused {
+    Refused::new(StatusCode::INTERNAL_SERVER_ERROR, error)
+}
+
+async fn list(State(backups): Shared) -> axum::Json<Value> {
+    axum::Json(snapshots::list(backups.node.clone(), backups.world.clone()).await)
+}
+
+async fn take(State(backups): Shared, RawQuery(query): RawQuery, headers: HeaderMap) -> Response {
+    let (name, to, of) = (name(query.as_deref()), text(query.as_deref(), "to"), text(query.as_deref(), "of"));
+    let of = of.iter().flat_map(|of| of.split(',')).filter(|name| !name.is_empty()).map(str::to_owned).collect();
+    unless_from_web_page(&headers, || {
+        tracing::info!(name, to, ?of, "an operator asks for a snapshot");
+        Box::pin(snapshots::take_and_seal(backups.node.clone(), backups.world.clone(), NewSnapshot { name, to, of }))
+    })
+    .await
+}
+
+async fn progress(State(backups): Shared, RawQuery(query): RawQuery) -> Response {
+    answer::<()>(Ok(snapshots::progress(backups.node.clone(), backups.world.clone(), name(query.as_deref())).await))
+}
+
+async fn check(State(backups): Shared, RawQuery(query): RawQuery) -> Response {
+    answer::<()>(Ok(snapshots::check(backups.node.clone(), backups.world.clone(), name(query.as_deref())).await))
+}
+
+async fn drop_snapshot(State(backups): Shared, RawQuery(query): RawQuery, headers: HeaderMap) -> Response {
+    let name = name(query.as_deref());
+    unless_from_web_page(&headers, || {
+        tracing::info!(name, "an operator asks to drop a snapshot");
+        Box::pin(snapshots::drop(backups.node.clone(), name))
+    })
+    .await
+}
+
+async fn restore_progress(State(backups): Shared) -> axum::Json<Value> {
+    axum::Json(backups.restores.progress())
+}
+
+async fn restore(State(backups): Shared, RawQuery(query): RawQuery, headers: HeaderMap) -> Response {
+    let begin = async move {
+        let request = restore_request(query.as_deref())?;
+        tracing::info!("an operator asks for {request:?}");
+        let Some(host) = backups.restores.begun_elsewhere(&request).await else {
+            return backups.restores.begin(request).await;
+        };
+        let path = format!("/internal/restore?{}", query.unwrap_or_default());
+        backups.world.relay.call(&backups.node, host, &Method::POST, &path, RESUME_TIMEOUT).await?.json()
+    };
+    unless_from_web_page(&headers, || Box::pin(begin)).await
+}
+
+async fn resume(State(backups): Shared, RawQuery(query): RawQuery) -> Response {
+    answer::<()>(Ok(async { backups.restores.begin(restore_request(query.as_deref())?).await }.await))
+}
+
+async fn verify(State(backups): Shared, RawQuery(query): RawQuery, headers: HeaderMap) -> Response {
+    let begin = async move { backups.restores.verify(restore_request(query.as_deref())?) };
+    unless_from_web_page(&headers, || Box::pin(begin)).await
+}
+
+fn restore_request(query: Option<&str>) -> Result<RestoreRequest, Refused> {
+    let (folder, snapshot) = (text(query, "folder"), text(query, "name"));
+    if folder.is_some() == snapshot.is_some() {
+        let error =
+            "give either folder, the snapshot's directory on this node or its URL, or name, the snapshot's name";
+        return Err(Refused::new(StatusCode::BAD_REQUEST, error));
+    }
+    Ok(RestoreRequest {
+        folder: folder.unwrap_or_default().into(),
+        snapshot,
+        keyspace: text(query, "keyspace"),
+        table: text(query, "table"),
+        into: text(query, "into"),
+        is_forced: argument(query, "force") == Some("true"),
+        has_roles: argument(query, "roles") == Some("true"),
+    })
+}
+
+async fn unfinished_restores(State(backups): Shared) -> Response {
+    answer::<()>(Ok(backups.restores.unfinished().await.map(|keys| json!({ "unfinished": keys })).map_err(failed)))
+}
+
+async fn own_checkpoints(State(backups): Shared, RawQuery(query): RawQuery) -> Response {
+    let checkpoints = status::of_this_node(&backups.node, &backups.world, text(query.as_deref(), "name")).await;
+    answer::<()>(Ok(checkpoints.map(|checkpoints| json!(checkpoints)).map_err(failed)))
+}
+
+/// Responds with the size of a file in this node's checkpoint or, given `start` and `end`, with the first of those bytes.
+async fn file(State(backups): Shared, RawQuery(query): RawQuery) -> Response {
+    let (snapshot, file) = (name(query.as_deref()), text(query.as_deref(), "file").unwrap_or_default());
+    if let Err(refusal) = snapshots::find(&backups.node, &snapshot) {
+        return refused(&refusal);
+    }
+    if !is_plain_name(&file) {
+        return refused(&Refused::new(StatusCode::BAD_REQUEST, "file has to be a plain file name"));
+    }
+    let number = |name| argument(query.as_deref(), name).and_then(|number| number.parse::<u64>().ok());
+    let (path, range) = (backups.world.uploads.checkpoint(&snapshot).join(file), number("start").zip(number("end")));
+    let read = move || {
+        let Some((start, end)) = range else {
+            let bytes = std::fs::metadata(&path).ok().map(|found| found.len());
+            return axum::Json(json!({ "bytes": bytes })).into_response();
+        };
+        let mut chunk = vec![0; end.saturating_sub(start).min(NODE_READ_BYTES) as usize];
+        match File::open(&path).and_then(|file| file.read_exact_at(&mut chunk, start)) {
+            Ok(()) => chunk.into_response(),
+            Err(error) => refused(&failed(format!("{}: {error}", path.display()))),
+        }
+    };
+    tokio::task::spawn_blocking(read).await.unwrap_or_else(|error| refused(&failed(error.to_string())))
+}

@@ -1,0 +1,187 @@
+//! The steps of one restore, and of one verification.
+
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use starling_assembly::Node;
+use starling_cluster::{ChangeRequest, Metadata};
+use starling_storage::store::Store;
+use uuid::Uuid;
+
+use super::backup::Backup;
+use super::progress::Tracker;
+use super::reader::{Wanted, delete_downloads};
+use super::resume::Unfinished;
+use super::schema::Selection;
+use super::writer::Writer;
+use super::{RestoreRequest, roles};
+use crate::server::archive::on_thread;
+use crate::server::archive::source::Source;
+use crate::server::changes::change;
+use crate::server::world::World;
+
+/// Subdirectories of the data directory for the downloads of restores and of verifications.
+const RESTORING_DIRECTORY: &str = "restoring";
+const VERIFYING_DIRECTORY: &str = "verifying";
+
+pub(super) struct Job {
+    pub node: Arc<Node>,
+    pub world: Arc<World>,
+    pub tracker: Tracker,
+    pub request: RestoreRequest,
+}
+
+impl Job {
+    /// Verifies every file of a snapshot. Fails if any file is damaged, even if the other checkpoints are enough.
+    pub async fn verify(self, source: Source) -> Result<(), String> {
+        let staging = self.world.disk.folder().join(VERIFYING_DIRECTORY);
+        let backup =
+            Backup::open(source, staging, self.world.clone(), self.tracker.clone(), &Wanted::Everything, false);
+        let backup = backup.await?;
+        let selection = Selection::of(&backup.metadata.schema, &self.request)?;
+        self.tracker.update(|progress| {
+            (progress.checkpoints, progress.tables) = (backup.checkpoints(), selection.table_ids().len());
+            progress.notes = backup.notes();
+        });
+        backup.check_coverage(&selection).map_err(|error| format!("{error}. A restore would refuse this snapshot"))?;
+        if backup.damage.is_empty() {
+            return Ok(());
+        }
+        Err(format!(
+            "{}. A restore would skip the damaged checkpoints, and use the other replicas",
+            backup.damage.join("; ")
+        ))
+    }
+
+    /// Restores a snapshot. After a failure the downloaded files stay, so that the next attempt need not fetch them again.
+    pub async fn restore(self, source: Source) -> Result<(), String> {
+        let staging = self.world.disk.folder().join(RESTORING_DIRECTORY);
+        let restored = self.restore_from(source, staging.clone()).await;
+        if restored.is_ok() {
+            delete_downloads(staging.clone()).await;
+        }
+        restored.map_err(|error| match staging.exists() {
+            true => format!("{error}. The downloaded files stay in {} until the next restore", staging.display()),
+            false => error,
+        })
+    }
+
+    async fn restore_from(&self, source: Source, staging: PathBuf) -> Result<(), String> {
+        let (metadata_only, is_forced) = (Wanted::Tables(Vec::new()), self.request.is_forced);
+        let backup = Backup::open(source, staging, self.world.clone(), self.tracker.clone(), &metadata_only, is_forced);
+        let mut backup = backup.await?;
+        let selection = Selection::of(&backup.metadata.schema, &self.request)?;
+        if selection.table_ids().is_empty() && !self.request.has_roles {
+            return Err("the snapshot has no tables".into());
+        }
+        if self.request.has_roles && backup.is_partial() {
+            return Err("--roles needs a snapshot of all tables: a snapshot of some tables has no roles".into());
+        }
+        // Refuse as early as possible: the rows are not downloaded yet.
+        self.check_coverage(&backup, &selection)?;
+        let now = self.node.view().ok_or("this node belongs to no cluster yet")?.metadata.clone();
+        let (record, is_resumed) = self.record(&backup, &now).await?;
+        selection.add_to(&now, record.uuid).map_err(|error| error.to_string())?;
+        let stores = backup.load(selection.table_ids()).await?;
+        self.check_coverage(&backup, &selection)?;
+        let notes = self.notes(&backup, &selection, is_resumed);
+        self.tracker.update(|progress| {
+            (progress.notes, progress.checkpoints) = (notes, backup.checkpoints());
+            progress.missing = backup.missing().iter().map(ToString::to_string).collect();
+        });
+        let (store, saved) = (self.world.store.clone(), record.clone());
+        on_thread(move || saved.save(&store)).await??;
+        let written = self.write(stores, &selection, &backup.metadata, record).await;
+        written.map_err(|error| format!("{error}. Run the same command again to resume the restore"))
+    }
+
+    fn check_coverage(&self, backup: &Backup, selection: &Selection) -> Result<(), String> {
+        match backup.check_coverage(selection) {
+            Err(error) if !self.request.is_forced => Err(format!(
+                "{error}. Nothing was written: add intact checkpoints, or use --force to restore what is there"
+            )),
+            _ => Ok(()),
+        }
+    }
+
+    /// The record of the unfinished restore that this request continues, or else a new record. Also returns which it is.
+    async fn record(&self, backup: &Backup, now: &Metadata) -> Result<(Unfinished, bool), String> {
+        let saved = &backup.metadata;
+        let snapshot =
+            backup.id().map_or_else(|| format!("{} {}", saved.cluster_id, saved.position), ToString::to_string);
+        let (store, request) = (self.world.store.clone(), self.request.key());
+        let is_same =
+            |one: &Unfinished| one.request == request && one.snapshot == snapshot && one.has_tables_in(&now.schema);
+        match on_thread(move || Unfinished::all(&store)).await??.into_iter().rfind(is_same) {
+            Some(record) => Ok((record, true)),
+            None => Ok((Unfinished { request, snapshot, uuid: Uuid::new_v4(), tables: Default::default() }, false)),
+        }
+    }
+
+    fn notes(&self, backup: &Backup, selection: &Selection, is_resumed: bool) -> Vec<String> {
+        let mut notes: Vec<String> =
+            backup.damage.iter().map(|what| format!("Skipping a checkpoint: {what}.")).collect();
+        notes.extend(backup.notes());
+        if backup.check_coverage(selection).is_err() {
+            notes.push("Because of --force, writes that a quorum had acknowledged may be missing.".into());
+        }
+        if is_resumed {
+            notes.push("Resuming an interrupted restore.".into());
+        }
+        let roles = backup.metadata.roles.by_name.len();
+        if roles > 0 && !self.request.has_roles {
+            notes.push(format!("The snapshot's {roles} roles and their grants are left out: --roles restores them."));
+        }
+        notes
+    }
+
+    /// Creates the tables, fills them, and adds the roles.
+    async fn write(
+        &self,
+        stores: Vec<Store>,
+        selection: &Selection,
+        saved: &Metadata,
+        record: Unfinished,
+    ) -> Result<(), String> {
+        let (to_add, uuid) = (selection.clone(), record.uuid);
+        let create = ChangeRequest::schema(&format!("restore {}", selection.summary()), move |metadata| {
+            to_add.add_to(metadata, uuid).map(|schema| (schema != metadata.schema).then_some(schema))
+        });
+        let tables = selection.tables(&change(&self.node, create).await.map_err(|refused| refused.error)?.schema);
+        if tables.len() != selection.table_ids().len() {
+            return Err("a table was dropped right after the restore had created it".into());
+        }
+        self.tracker.update(|progress| {
+            progress.tables = tables.len();
+            progress.names = tables.iter().map(|(_, table)| format!("{}.{}", table.keyspace, table.name)).collect();
+        });
+        let (node, store, tracker) = (self.node.clone(), self.world.store.clone(), self.tracker.clone());
+        let recorded = record.clone();
+        on_thread(move || Writer::new(&node, &store, &tracker, recorded).write_all(&stores, &tables)).await??;
+        if self.request.has_roles {
+            self.add_roles(selection, saved).await?;
+        }
+        let store = self.world.store.clone();
+        on_thread(move || record.forget(&store)).await?
+    }
+
+    async fn add_roles(&self, selection: &Selection, saved: &Metadata) -> Result<(), String> {
+        let now = self.node.view().map(|view| view.metadata.roles.clone()).unwrap_or_default();
+        let (kept, new): (Vec<&str>, Vec<&str>) =
+            saved.roles.by_name.keys().map(String::as_str).partition(|name| now.get(name).is_some());
+        let (selection, roles) = (selection.clone(), saved.roles.clone());
+        let add = ChangeRequest::roles("restore roles", false, move |metadata| {
+            Ok(roles::add_to(metadata, &roles, &selection))
+        });
+        change(&self.node, add).await.map_err(|refused| format!("the roles were not restored: {}", refused.error))?;
+        let mut note = format!("Created {} roles with their grants.", new.len());
+        if !kept.is_empty() {
+            note += &format!(
+                " These roles existed, and got only their grants on the restored tables: {}.",
+                kept.join(", ")
+            );
+        }
+        self.tracker.update(|progress| progress.notes.push(note));
+        Ok(())
+    }
+}

@@ -1,0 +1,90 @@
+//! Records how far each restore has come, so that the same request can continue it after a failure or a restart.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+use starling_catalog::schema::Schema;
+use starling_ring::Token;
+use starling_storage::model::Position;
+use starling_storage::store::Store;
+use uuid::Uuid;
+
+use super::schema::is_created_by;
+
+/// Metadata key of the unfinished restores, as JSON, oldest first.
+const UNFINISHED_KEY: &[u8] = b"restore/unfinished";
+/// Number of unfinished restores that a node remembers. The tables of a forgotten restore have to be dropped.
+const UNFINISHED_MAX: usize = 16;
+
+/// A restore that has begun on this node, and has not succeeded yet.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(super) struct Unfinished {
+    /// The source and the tables that the operator has asked for.
+    pub request: String,
+    /// Identifies the snapshot, because another snapshot may be put into the same source.
+    pub snapshot: String,
+    /// The UUIDs of the tables that this restore creates are derived from it.
+    pub uuid: Uuid,
+    /// By the id of the created table.
+    pub tables: BTreeMap<u32, TableProgress>,
+}
+
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub(super) struct TableProgress {
+    /// The progress is void if the table was truncated since.
+    pub incarnation: u32,
+    pub is_done: bool,
+    pub partitions: u64,
+    pub bytes: u64,
+    /// Token, partition key and clustering key up to which all writes are acknowledged.
+    position: Option<(Token, Vec<u8>, Option<Vec<u8>>)>,
+}
+
+impl TableProgress {
+    pub fn new(incarnation: u32) -> Self {
+        TableProgress { incarnation, ..TableProgress::default() }
+    }
+
+    pub fn position(&self) -> Option<Position> {
+        let (token, key, clustering) = self.position.clone()?;
+        Some(Position { token, key: key.into(), clustering: clustering.map(Bytes::from) })
+    }
+
+    /// `None` means the end of the table.
+    pub fn advance_to(&mut self, position: Option<&Position>) {
+        self.is_done = position.is_none();
+        self.position = position.map(|at| (at.token, at.key.to_vec(), at.clustering.as_ref().map(|key| key.to_vec())));
+    }
+}
+
+impl Unfinished {
+    pub fn all(store: &Store) -> Result<Vec<Unfinished>, String> {
+        let Some(json) = store.get_meta(UNFINISHED_KEY).map_err(|error| error.to_string())? else {
+            return Ok(Vec::new());
+        };
+        serde_json::from_slice(&json).map_err(|error| format!("the record of unfinished restores is damaged: {error}"))
+    }
+
+    /// Whether any table that this restore has created still exists.
+    pub fn has_tables_in(&self, schema: &Schema) -> bool {
+        schema.tables().any(|table| is_created_by(table, self.uuid))
+    }
+
+    pub fn save(&self, store: &Store) -> Result<(), String> {
+        self.replace_with(Some(self.clone()), store)
+    }
+
+    pub fn forget(&self, store: &Store) -> Result<(), String> {
+        self.replace_with(None, store)
+    }
+
+    fn replace_with(&self, next: Option<Unfinished>, store: &Store) -> Result<(), String> {
+        let mut all = Unfinished::all(store)?;
+        all.retain(|other| other.uuid != self.uuid);
+        all.extend(next);
+        all.drain(..all.len().saturating_sub(UNFINISHED_MAX));
+        let json = serde_json::to_vec(&all).map_err(|error| error.to_string())?;
+        store.put_meta(UNFINISHED_KEY, &json).map_err(|error| format!("cannot record the restore's progress: {error}"))
+    }
+}

@@ -1,0 +1,228 @@
+//! Restores: by name, with roles, of large rows, and after interruptions.
+
+use std::fs;
+use std::net::Ipv4Addr;
+
+use starling_driver::{Credentials, QueryOptions, Session, SessionOptions};
+use starling_ring::ConsistencyLevel::Quorum;
+
+use super::{
+    add_nodes, create, files, insert, insert_large, keys, run, start_admin, text, wait_until_alive, with_store,
+};
+use crate::harness::balancer::Balancer;
+use crate::harness::{Cluster, admin_ok, admin_refused, http_get, wait_until};
+use crate::log::client::Client;
+
+fn get(address: Ipv4Addr, path: &str) -> serde_json::Value {
+    serde_json::from_str(&http_get(address, path).unwrap().1).unwrap()
+}
+
+#[test]
+fn a_snapshot_is_restored_by_name_also_through_a_load_balancer() {
+    let cluster = Cluster::of("restore-by-name", 3);
+    let address = cluster.address(0);
+    create(address, "ks", 1);
+    insert(address, "ks.t", 0..100);
+    insert_large(address, "ks.t", 100..140);
+    let balancer = Balancer::start(&cluster, 9180);
+    admin_ok(balancer.address, &["snapshot", "--name", "nightly"]);
+    let listed = &get(address, "/v1/snapshots")["snapshots"][0];
+    assert!(listed["bytes"].as_u64() > Some(4_000_000), "{listed}");
+    assert!(admin_ok(address, &["snapshots"]).contains(" MiB"));
+    assert!(admin_ok(balancer.address, &["verify-snapshot", "nightly"]).contains("in 3 checkpoints"));
+    for _ in 0..3 {
+        run(address, ["DROP TABLE ks.t"]);
+        let said = admin_ok(balancer.address, &["restore", "nightly"]);
+        assert!(said.contains("Restored 1 tables, 140 partitions"), "{said}");
+        assert_eq!(keys(address, "ks.t").len(), 140);
+        // The success of the earlier restore must not be shown for this one.
+        assert!(admin_refused(balancer.address, &["restore", "nightly"]).contains("already exists"));
+    }
+    assert!(admin_refused(address, &["restore", "weekly"]).contains("keeps no snapshot weekly"));
+    assert_eq!(http_get(address, "/internal/snapshots/file?name=nightly&file=CURRENT").unwrap().0, 404);
+}
+
+#[test]
+fn a_row_larger_than_a_mutation_is_restored_and_a_failed_table_does_not_stop_the_others() {
+    let mut cluster = Cluster::of("restore-large-row", 1);
+    let address = cluster.address(0);
+    create(address, "ks", 1);
+    insert(address, "ks.t", 0..10);
+    run(address, ["CREATE TABLE ks.a (k int PRIMARY KEY, v text)"]);
+    insert_large(address, "ks.a", 0..1);
+    run(address, ["CREATE TABLE ks.b (k int, c int, s list<text> static, l list<text>, PRIMARY KEY (k, c))"]);
+    let element = |number: usize| format!("'{number}{}'", "x".repeat(20_000));
+    let append = |column: &str, first: usize| {
+        let elements: Vec<String> = (first..first + 50).map(element).collect();
+        format!("UPDATE ks.b SET {column} = {column} + [{}] WHERE k = 1", elements.join(", "))
+    };
+    run(address, (0..18).map(|number| append("l", number * 50) + " AND c = 1").chain([append("s", 0)]));
+    let read = |keyspace: &str| Client::connect(address).query(&format!("SELECT * FROM {keyspace}.b"), Quorum).unwrap();
+    admin_ok(address, &["snapshot", "--name", "nightly"]);
+    let checkpoint = cluster.nodes()[0].data_dir.join("snapshots/nightly");
+    let said = admin_ok(address, &["restore", text(&checkpoint), "--into", "copy"]);
+    assert!(said.contains("Restored 3 tables, 12 partitions"), "{said}");
+    assert!(read("copy") == read("ks"));
+
+    // No split helps the single cell of 100 kB in table `a`.
+    cluster.node(0).set_environment("STARLING_MAX_MUTATION_SIZE", "90KiB");
+    cluster.node(0).kill_and_restart();
+    let restore = ["restore", "nightly", "--into", "small"];
+    let said = admin_refused(address, &restore);
+    assert!(said.contains("2 of 3 tables are restored") && said.contains("small.a: Mutation of"), "{said}");
+    assert_eq!(keys(address, "small.t").len(), 10);
+    assert!(read("small") == read("ks"));
+
+    cluster.node(0).remove_environment("STARLING_MAX_MUTATION_SIZE");
+    cluster.node(0).kill_and_restart();
+    assert!(admin_ok(address, &restore).contains("Restored 3 tables, 12 partitions"));
+    assert_eq!(keys(address, "small.a").len(), 1);
+}
+
+#[test]
+fn an_interrupted_restore_is_resumed_through_any_node() {
+    let mut cluster = Cluster::of("restore-resumed", 2);
+    let (all, location) = ([0, 1].map(|index| cluster.address(index)), cluster.folder().join("location"));
+    create(all[0], "ks", 2);
+    insert_large(all[0], "ks.t", 0..200);
+    admin_ok(all[0], &["snapshot", "--name", "nightly", "--to", text(&location)]);
+    let backup = location.join("nightly");
+    let restore = ["restore", text(&backup), "--into", "copy"];
+    // A restore that is too fast to be interrupted is tried again.
+    wait_until("a restore is interrupted", || {
+        run(all[0], ["DROP KEYSPACE IF EXISTS copy"]);
+        let earlier = get(all[0], "/v1/restore")["operation"].clone();
+        let command = start_admin(&cluster, all[0], &restore);
+        wait_until("some rows are restored", || {
+            let progress = get(all[0], "/v1/restore");
+            progress["operation"] != earlier && progress["partitions"].as_u64() > Some(30)
+        });
+        cluster.node(1).pause();
+        let is_interrupted = get(all[0], "/v1/restore")["partitions"].as_u64() < Some(200);
+        if is_interrupted {
+            cluster.node(0).kill();
+        }
+        cluster.node(1).resume();
+        is_interrupted || !command.end().success
+    });
+    cluster.node(0).start();
+    wait_until_alive(&all);
+    let said = admin_ok(all[1], &restore);
+    assert!(said.contains("Resuming") && said.contains("Restored 1 tables, 200 partitions"), "{said}");
+    assert_eq!(keys(all[0], "copy.t").len(), 200);
+    assert!(admin_refused(all[1], &restore).contains("already exists"));
+}
+
+#[test]
+fn a_download_outlasts_an_outage_and_a_restart() {
+    let (mut cluster, store) = with_store("restore-outage", 1, &[]);
+    let address = cluster.address(0);
+    create(address, "ks", 1);
+    insert_large(address, "ks.t", 0..100);
+    admin_ok(address, &["snapshot", "--name", "nightly", "--to", "s3://bucket/backup"]);
+    let begin = |cluster: &Cluster, into: &str| {
+        let mut objects = store.objects();
+        (objects.downloaded_bytes, objects.unanswered, objects.outage_after_bytes) = (0, 0, Some(8_000_000));
+        drop(objects);
+        start_admin(cluster, address, &["restore", "s3://bucket/backup/nightly", "ks", "--into", into])
+    };
+    let command = begin(&cluster, "first");
+    // The object store's client gives up after 11 attempts.
+    wait_until("the client has given up once", || {
+        store.objects().unanswered > 11 || get(address, "/v1/restore")["state"] == "failed"
+    });
+    store.objects().outage_after_bytes = None;
+    let ended = command.end();
+    assert!(ended.success, "{}", ended.stderr);
+    assert_eq!(keys(address, "first.t").len(), 100);
+
+    let command = begin(&cluster, "second");
+    wait_until("the outage has begun", || store.objects().unanswered > 0);
+    cluster.node(0).kill_and_restart();
+    assert!(!command.end().success);
+    store.objects().outage_after_bytes = None;
+    admin_ok(address, &["restore", "s3://bucket/backup/nightly", "--into", "second"]);
+    assert_eq!(keys(address, "second.t").len(), 100);
+    assert!(store.objects().downloaded_bytes < 11_000_000, "the download began again");
+    assert!(!cluster.nodes()[0].data_dir.join("restoring").exists());
+}
+
+#[test]
+fn a_restore_of_one_table_does_not_download_all_files() {
+    let (mut cluster, store) = with_store("restore-one-table", 1, &[]);
+    let (address, data) = (cluster.address(0), cluster.nodes()[0].data_dir.clone());
+    create(address, "large", 1);
+    create(address, "small", 1);
+    // Each table gets a file of its own below level 0, as in a store that is large enough to be compacted.
+    for table in ["large.t", "small.t"] {
+        insert_large(address, table, 0..if table == "large.t" { 40 } else { 1 });
+        cluster.node(0).kill();
+        move_to_last_level(&data, table == "large.t");
+        cluster.node(0).start();
+    }
+    admin_ok(address, &["snapshot", "--name", "nightly", "--to", "s3://bucket/backup"]);
+    admin_ok(address, &["restore", "s3://bucket/backup/nightly", "small.t", "--into", "small_copy"]);
+    assert!(store.objects().downloaded_bytes < 1_000_000, "{}", store.objects().downloaded_bytes);
+    admin_ok(address, &["restore", "s3://bucket/backup/nightly", "large.t", "--into", "large_copy"]);
+    assert_eq!([keys(address, "small_copy.t").len(), keys(address, "large_copy.t").len()], [1, 40]);
+}
+
+/// Compacts the rows of the first or the second table that users have created.
+fn move_to_last_level(data: &std::path::Path, is_first_table: bool) {
+    use starling_storage::engine::rocks::{RocksEngine, RocksSettings};
+    use starling_storage::engine::{Engine, Space};
+    let id = if is_first_table { 1_024u32 } else { 1_025 };
+    let engine = RocksEngine::open(data, &RocksSettings::default()).unwrap();
+    // The rows are in level 0, where `reclaim` deletes no file.
+    engine.reclaim(Space::Rows, &id.to_be_bytes(), &(id + 1).to_be_bytes(), true).unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn roles_are_restored_on_request_and_are_not_in_a_snapshot_of_one_table() {
+    let start = |name: &str, password: &str| {
+        let mut cluster = Cluster::new(name);
+        let login =
+            [("STARLING_AUTHENTICATOR", "PasswordAuthenticator"), ("STARLING_AUTH_SUPERUSER_PASSWORD", password)];
+        add_nodes(&mut cluster, 1, &login);
+        cluster
+    };
+    let log_in = async |cluster: &Cluster, role: &str, password: &str| {
+        let options = SessionOptions { credentials: Some(Credentials::new(role, password)), ..Default::default() };
+        Session::connect(cluster.contact_points(), options).await
+    };
+    let query =
+        async |session: &Session, cql: &str| session.query(cql, &[], &QueryOptions::default()).await.map(|_| ());
+    let source = start("restore-roles", "old-password");
+    let session = log_in(&source, "cassandra", "old-password").await.unwrap();
+    for statement in [
+        "CREATE KEYSPACE ks WITH replication = {'class': 'SimpleStrategy', 'replication_factor': 1}",
+        "CREATE TABLE ks.t (k int PRIMARY KEY)",
+        "CREATE ROLE readers",
+        "CREATE ROLE clerk WITH LOGIN = true AND PASSWORD = 'clerk-password'",
+        "GRANT SELECT ON ks.t TO readers",
+        "GRANT readers TO clerk",
+    ] {
+        query(&session, statement).await.unwrap();
+    }
+    let location = source.folder().join("location");
+    admin_ok(source.address(0), &["snapshot", "--name", "all", "--to", text(&location)]);
+    admin_ok(source.address(0), &["snapshot", "--name", "one", "--to", text(&location), "ks.t"]);
+    let has_hashes = |name: &str| {
+        let mut contents = files(&location.join(name)).into_iter().map(|file| fs::read(file).unwrap());
+        contents.any(|content| content.windows(7).any(|bytes| bytes == b"$argon2"))
+    };
+    assert_eq!([has_hashes("all"), has_hashes("one")], [true, false]);
+
+    let target = start("restore-roles-target", "new-password");
+    let (address, all) = (target.address(0), location.join("all"));
+    let said = admin_ok(address, &["restore", text(&all), "--into", "plain"]);
+    assert!(said.contains("3 roles and their grants are left out"), "{said}");
+    assert!(log_in(&target, "clerk", "clerk-password").await.is_err());
+    assert!(admin_refused(address, &["restore", text(&location.join("one")), "--roles"]).contains("has no roles"));
+    let said = admin_ok(address, &["restore", text(&all), "--into", "copy", "--roles"]);
+    assert!(said.contains("Created 2 roles") && said.contains("cassandra"), "{said}");
+    let clerk = log_in(&target, "clerk", "clerk-password").await.unwrap();
+    query(&clerk, "SELECT * FROM copy.t").await.unwrap();
+    assert!(query(&clerk, "SELECT * FROM plain.t").await.is_err());
+    log_in(&target, "cassandra", "new-password").await.unwrap();
+}

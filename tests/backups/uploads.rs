@@ -1,0 +1,173 @@
+//! Uploads of snapshots: what they send, and what the command reports when they fail.
+
+use std::fs;
+use std::os::unix::fs::MetadataExt;
+
+use super::{
+    add_nodes, change, create, files, flip_middle, insert, insert_large, keys, largest, metric, run, start_admin, text,
+    wait_until_alive, with_store,
+};
+use crate::harness::{Cluster, admin_ok, admin_refused, wait_until};
+
+const LOCATION: &str = "s3://bucket/backup";
+const LAST_SUCCESS: &str = "starling_backup_last_success_timestamp_seconds";
+
+#[test]
+fn a_backup_that_a_restore_would_refuse_fails_and_is_not_dropped() {
+    let mut cluster = Cluster::of("backup-node-down", 3);
+    let (all, location) = ([0, 1, 2].map(|index| cluster.address(index)), cluster.folder().join("location"));
+    for (keyspace, replicas) in [("two", 2), ("three", 3)] {
+        create(all[0], keyspace, replicas);
+        insert(all[0], &format!("{keyspace}.t"), 0..50);
+    }
+    cluster.node(2).kill();
+    wait_until_alive(&all[..2]);
+    let said = admin_refused(all[0], &["snapshot", "--name", "all", "--to", text(&location), "--drop"]);
+    assert!(said.contains(&all[2].to_string()) && said.contains("writes to two "), "{said}");
+    assert!(admin_ok(all[0], &["snapshots"]).contains("(2 nodes)"));
+    assert!(metric(all[0], "starling_backup_failures_total") > 0.0);
+    // Two of three replicas are enough.
+    admin_ok(all[0], &["snapshot", "--name", "three", "--to", text(&location), "--drop", "three"]);
+
+    cluster.node(2).start();
+    wait_until("the third node has uploaded too", || admin_ok(all[0], &["snapshots"]).contains("(3 nodes)"));
+    wait_until_alive(&all);
+    admin_ok(all[0], &["restore", text(&location.join("all")), "two", "--into", "two_copy"]);
+    admin_ok(all[0], &["restore", text(&location.join("three")), "--into", "three_copy"]);
+    assert_eq!([keys(all[0], "two_copy.t").len(), keys(all[0], "three_copy.t").len()], [50, 50]);
+}
+
+#[test]
+fn the_command_fails_if_another_nodes_upload_keeps_failing() {
+    let (mut cluster, store) = with_store("backup-upload-fails", 2, &[]);
+    let (first, second) = (cluster.address(0), cluster.address(1));
+    create(first, "ks", 1);
+    store.objects().refused_path = Some(cluster.nodes()[1].ready("host_id"));
+    let said = admin_refused(first, &["snapshot", "--name", "nightly", "--to", LOCATION, "--drop", "--patience", "2"]);
+    assert!(said.contains(&format!("node {second} has made no progress")) && said.contains("403"), "{said}");
+    assert!(metric(second, "starling_backup_failures_total") > 0.0);
+    assert_eq!(metric(second, LAST_SUCCESS), 0.0);
+
+    store.objects().refused_path = None;
+    wait_until("the upload is retried", || metric(second, LAST_SUCCESS) > 1e9);
+    wait_until("the upload is recorded", || admin_ok(first, &["snapshots"]).contains("(2 nodes)"));
+    let uploaded_at = metric(second, LAST_SUCCESS);
+    cluster.node(1).kill_and_restart();
+    assert_eq!(metric(second, LAST_SUCCESS), uploaded_at);
+}
+
+#[test]
+fn the_command_follows_a_node_that_comes_back_under_another_address() {
+    let (mut cluster, store) = with_store("backup-new-address", 3, &[]);
+    let (first, new_address) = (cluster.address(0), cluster.address(5));
+    create(first, "ks", 1);
+    store.objects().refused_path = Some(cluster.nodes()[2].ready("host_id"));
+    let command = start_admin(&cluster, first, &["snapshot", "--name", "nightly", "--to", LOCATION]);
+    wait_until("two nodes have uploaded", || admin_ok(first, &["snapshots"]).contains("(2 nodes)"));
+    wait_until("the command waits for the uploads", || {
+        fs::read_to_string(cluster.folder().join("admin.out")).unwrap().contains("is kept by")
+    });
+    let moved = cluster.node(2);
+    moved.kill();
+    store.objects().refused_path = None;
+    moved.address = new_address;
+    moved.start();
+    let ended = command.end();
+    assert!(ended.success, "{}", ended.stderr);
+    admin_ok(first, &["verify-snapshot", "s3://bucket/backup/nightly"]);
+}
+
+/// One chunk takes longer than the 30 s that the object store's client allows a request by default.
+#[test]
+fn an_upload_over_a_slow_link_finishes() {
+    let (cluster, store) = with_store("backup-slow", 1, &[]);
+    let address = cluster.address(0);
+    create(address, "ks", 1);
+    insert_large(address, "ks.t", 0..10);
+    store.objects().received_bytes_per_s = Some(30_000);
+    let command = start_admin(&cluster, address, &["snapshot", "--name", "nightly", "--to", LOCATION]);
+    wait_until("the manifest is uploaded", || {
+        assert_eq!(metric(address, "starling_snapshot_store_failures_total"), 0.0);
+        std::thread::sleep(std::time::Duration::from_millis(500));
+        store.keys().iter().any(|key| key.ends_with("part.json"))
+    });
+    assert!(command.end().success);
+}
+
+#[test]
+fn a_repeated_backup_sends_only_new_files_and_never_reuses_a_damaged_file() {
+    let (mut cluster, store) = with_store("backup-repeated", 1, &[]);
+    let (address, directory) = (cluster.address(0), cluster.folder().join("location"));
+    create(address, "ks", 1);
+    insert_large(address, "ks.t", 0..20);
+    // The restart writes the rows to a sorted file.
+    cluster.node(0).kill_and_restart();
+    let sent_bytes = |name: &str, to: &str| {
+        let before = metric(address, "starling_snapshot_stored_bytes_total");
+        admin_ok(address, &["snapshot", "--name", name, "--to", to, "--drop"]);
+        metric(address, "starling_snapshot_stored_bytes_total") - before
+    };
+    for to in [LOCATION, text(&directory)] {
+        assert!(sent_bytes("first", to) > 2e6);
+        insert(address, "ks.t", 20..21);
+        assert!(sent_bytes("second", to) < 0.5e6);
+    }
+    assert!(store.objects().uploaded_bytes < 3_000_000);
+    assert_eq!(largest(&directory.join("second"), "sst").metadata().unwrap().nlink(), 2);
+
+    // Each backup is complete by itself.
+    store.objects().whole.retain(|key, _| !key.contains("/first/"));
+    fs::remove_dir_all(directory.join("first")).unwrap();
+    for to in [LOCATION, text(&directory)] {
+        admin_ok(address, &["verify-snapshot", &format!("{to}/second")]);
+    }
+
+    flip_middle(store.objects().whole.values_mut().max_by_key(|content| content.len()).unwrap());
+    change(&largest(&directory, "sst"), |content| flip_middle(content));
+    for (to, into) in [(LOCATION, "from_store"), (text(&directory), "from_directory")] {
+        assert!(admin_refused(address, &["verify-snapshot", &format!("{to}/second")]).contains(".sst is damaged"));
+        assert!(sent_bytes("third", to) > 2e6);
+        admin_ok(address, &["restore", &format!("{to}/third"), "ks", "--into", into]);
+        assert_eq!(keys(address, &format!("{into}.t")).len(), 21);
+        run(address, [format!("DROP KEYSPACE {into}")]);
+    }
+}
+
+#[test]
+fn a_backup_of_one_table_has_no_rows_or_hints_of_other_tables() {
+    let mut cluster = Cluster::new("backup-one-table");
+    add_nodes(&mut cluster, 3, &[]);
+    let (all, location) = ([0, 1, 2].map(|index| cluster.address(index)), cluster.folder().join("location"));
+    create(all[0], "shop", 3);
+    // The tables before and after the wanted one share its files.
+    let tables = ["wanted", "later"].map(|name| format!("CREATE TABLE shop.{name} (k text PRIMARY KEY, v text)"));
+    run(all[0], tables);
+    // Texts without repetition stay readable in compressed blocks.
+    let write = |key: u32, secrets: [&str; 2]| {
+        let statements = [
+            format!("INSERT INTO shop.t (k, v) VALUES ({key}, '{}')", secrets[0]),
+            format!("INSERT INTO shop.wanted (k) VALUES ('{key}')"),
+            format!("INSERT INTO shop.later (k) VALUES ('{}')", secrets[1]),
+        ];
+        run(all[0], statements);
+    };
+    let secrets = ["QzWxEcRvTb1", "YnUmIkOlPa2", "SdFgHjZqXw3", "CeVrBtNyMu4"];
+    write(0, [secrets[0], secrets[1]]);
+    cluster.node(0).kill_and_restart();
+    wait_until_alive(&all);
+    cluster.node(2).kill();
+    wait_until_alive(&all[..2]);
+    write(1, [secrets[2], secrets[3]]);
+    let found = |name: &str| -> Vec<&str> {
+        let contents: Vec<Vec<u8>> = files(&location.join(name)).iter().map(|file| fs::read(file).unwrap()).collect();
+        let has =
+            |secret: &&str| contents.iter().any(|all| all.windows(secret.len()).any(|one| one == secret.as_bytes()));
+        secrets.into_iter().filter(has).collect()
+    };
+    admin_ok(all[0], &["snapshot", "--name", "whole", "--to", text(&location)]);
+    assert_eq!(found("whole"), secrets, "the search does not work");
+    admin_ok(all[0], &["snapshot", "--name", "one", "--to", text(&location), "shop.wanted"]);
+    assert_eq!(found("one"), [""; 0]);
+    let said = admin_ok(all[0], &["restore", text(&location.join("one")), "--into", "copy"]);
+    assert!(said.contains("Restored 1 tables, 2 partitions"), "{said}");
+}
