@@ -177,6 +177,7 @@ fn open_engine(dir: &Path, settings: &Settings) -> Result<Arc<dyn Engine>> {
     let keys = encryption_at_rest::load(&settings.storage_encryption_options)?;
     // The recovery may need the ballast's space. A node that runs on this directory already creates its ballast anew.
     super::ballast::Ballast::of(dir).release().context("deleting the ballast file")?;
+    super::archive::check_before_start(dir, &keys)?;
     match RocksEngine::open_on(super::disk_space::volume_of(dir), dir, &rocks, &keys) {
         Ok(engine) => Ok(Arc::new(engine)),
         Err(error) => {
@@ -258,7 +259,7 @@ impl Running {
             }
         }));
         let (node, world) = (self.node.clone(), self.world.clone());
-        self.tasks.push(tokio::spawn(async move { world.uploads.run(node).await }));
+        self.tasks.push(tokio::spawn(async move { world.uploads.run(node, world.store.clone()).await }));
         for shard in 0..self.node.shard_count() {
             self.tasks.push(tokio::spawn(shard_timer(self.node.clone(), self.world.clone(), shard)));
         }
