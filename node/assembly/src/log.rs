@@ -21,6 +21,7 @@ use starling_storage::store::StoreError;
 use uuid::Uuid;
 
 use super::context::Context;
+use super::log_actions::{ActionQueue, HaltOnPanic};
 use super::{Depth, View};
 
 /// Called with the outcome of a change of schema or membership.
@@ -68,7 +69,10 @@ pub struct EpochLog {
     /// Set when the log could not be stored: this node then sends and changes nothing any more.
     is_halted: AtomicBool,
     /// The last entry for which this node's data was prepared.
-    prepared_to: Mutex<LogPosition>,
+    pub(super) prepared_to: Mutex<LogPosition>,
+    pub(super) actions: Mutex<ActionQueue>,
+    /// Counts the times that checkpoints were taken or deleted, and is locked meanwhile. Lock it before `cluster`.
+    pub(super) checkpoint_changes: Mutex<u64>,
     /// Set while parts of snapshots may have tables that they are not to have.
     pub(super) has_untrimmed_checkpoints: AtomicBool,
 }
@@ -82,6 +86,8 @@ impl EpochLog {
         let log = EpochLog {
             context,
             prepared_to,
+            actions: Mutex::default(),
+            checkpoint_changes: Mutex::new(0),
             cluster: Mutex::new(cluster),
             addresses: RwLock::default(),
             listeners: Mutex::new(HashMap::new()),
@@ -90,7 +96,7 @@ impl EpochLog {
             has_untrimmed_checkpoints,
         };
         // Builds the first view from the stored log.
-        log.update(|_, _| ());
+        log.update(|cluster, _| log.announce_checkpoints(cluster));
         log
     }
 
@@ -236,28 +242,20 @@ impl EpochLog {
         let now_ms = self.context.platform.monotonic_us() / 1_000;
         let mut cluster = self.cluster.lock();
         cluster.note_wall_ms(self.context.platform.wall_us() / 1_000);
+        let _halt_on_panic = HaltOnPanic(self);
         let result = act(&mut cluster, now_ms);
-        self.prepare_data(&mut cluster);
-        for action in cluster.take_actions() {
-            // After a failed write to disk, further actions would promise what a restart forgets.
-            if !self.is_halted.load(Ordering::Relaxed) {
-                self.perform(&cluster, action);
-            }
-        }
+        self.carry_out_actions(&mut cluster);
         result
     }
 
-    /// Applies the effects of new entries to the stored data. This happens before other nodes learn that the entries
-    /// are adopted, so that no write that follows from an entry arrives earlier.
-    fn prepare_data(&self, cluster: &mut Cluster) {
-        let Some(metadata) = cluster.metadata().cloned() else { return };
-        let known = *self.prepared_to.lock();
-        if metadata.position == known {
-            return;
-        }
-        debug_assert!(metadata.position > known, "data is prepared for entries in the order of the log");
-        self.keep_snapshots(cluster, &metadata, known);
-        self.clear_new_ranges(cluster.host_id(), &metadata, known);
+    pub(super) fn is_halted(&self) -> bool {
+        self.is_halted.load(Ordering::Relaxed)
+    }
+
+    /// Stops the node. It sends and changes nothing any more.
+    pub(super) fn halt(&self, reason: String) {
+        self.is_halted.store(true, Ordering::Relaxed);
+        self.context.platform.on_fatal(reason);
     }
 
     /// Before this node becomes a replica of a range, deletes what it has of it from earlier: others may have purged
@@ -305,10 +303,15 @@ impl EpochLog {
         Ok(())
     }
 
-    fn perform(&self, cluster: &Cluster, action: ClusterAction) {
+    pub(super) fn perform(&self, cluster: &Cluster, action: ClusterAction) {
         let platform = &self.context.platform;
         match action {
             ClusterAction::Send(to, message) => self.context.send(to, message.into()),
+            // Before other nodes learn that the entry is adopted, so that no write that follows from it arrives earlier.
+            ClusterAction::Adopting { before, after } => {
+                let known = before.map_or(LogPosition::ZERO, |before| before.position);
+                self.clear_new_ranges(cluster.host_id(), &after, known);
+            }
             ClusterAction::Persist(records) => {
                 if let Err(reason) = platform.persist(records) {
                     self.is_halted.store(true, Ordering::Relaxed);
@@ -324,6 +327,7 @@ impl EpochLog {
                 }
             }
             ClusterAction::Waiting(reason) => tracing::warn!(reason, "not let in yet; asking again"),
+            ClusterAction::Fatal(reason) if cluster.has_left() => platform.on_left(reason),
             ClusterAction::Fatal(reason) => platform.on_fatal(reason),
         }
     }

@@ -48,6 +48,12 @@ settings! {
     /// Address of a dead member whose place and tokens this new node takes.
     replace_address: Option<IpAddr> = None, flag "replace-address" IP, fixed "when the node joins";
 
+    /// Lets this new node replace a dead member even if that member held the only copy of some data; `--force` sets it.
+    accept_data_loss: bool = false, fixed "when the node joins";
+
+    /// How long a joining node may be down before it is forgotten, unless it is a replica of some range already.
+    joining_node_timeout: Duration = hours(1), in seconds(1)..=days(30);
+
     /// Seeds by host name, looked up again at each attempt; names among `seeds` count as these. The one that begins with
     /// `node_name` is this node.
     seed_hosts: Vec<String> = Vec::new();

@@ -25,11 +25,15 @@ mod read_pool;
 pub mod repairs;
 mod restore;
 mod running;
+mod seed_warnings;
 mod seeds;
 mod snapshots;
+mod supervision;
 mod time_slices;
 mod world;
 
+#[doc(hidden)]
+pub use background::BackgroundThread;
 pub use logging::init_logging;
 pub use running::{Running, StopSignals, start_node};
 pub use starling_links as links;
@@ -49,6 +53,7 @@ pub fn run_node(settings: Settings) -> Result<()> {
         let node = start_node(settings).await?;
         let ended = tokio::select! {
             ended = until_fatal(&node, has_name) => ended,
+            reason = supervision::failure() => Err(anyhow::anyhow!(reason)),
             () = signals.wait() => Ok(()),
         };
         node.stop().await;

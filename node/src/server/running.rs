@@ -27,10 +27,11 @@ use super::background::BackgroundThread;
 use super::disk_space::DiskSpace;
 use super::drain::drain;
 use super::native::NativeServer;
+use super::supervision::{self, spawn_essential};
 use super::world::{NEVER_MS, Progress, World};
 use super::{
     admin, certificates, clock, encryption_at_rest, first_superuser, fresh_start, identity, lost_tail, maintenance,
-    metrics, seeds, time_slices,
+    metrics, seed_warnings, seeds, time_slices,
 };
 
 /// Number of coordinator shards: more than the usual number of cores, so that two threads seldom need the same one.
@@ -84,6 +85,8 @@ pub async fn start_node(settings: Settings) -> Result<Running> {
     let mut config = ClusterConfig { format_version_max, ..ClusterConfig::default() };
     config.gossip.phi_convict_threshold = settings.phi_convict_threshold;
     config.founding_seeds = settings.founding_seeds.into();
+    config.join_with_tables_expires_ms = settings.joining_node_timeout.ms;
+    config.accepts_data_loss = settings.accept_data_loss;
     let cluster = Cluster::new(config, identity, stored.log, clock::monotonic_us() / 1_000);
     let platform: Arc<dyn Platform> = world.clone();
     // Operation numbers are above those of all earlier starts.
@@ -228,12 +231,13 @@ fn identity_of(settings: &Settings, stored: &identity::Stored, seeds: Vec<Socket
 impl Running {
     fn spawn_timers(&mut self) {
         let (node, world, native) = (self.node.clone(), self.world.clone(), self.native.clone());
-        self.tasks.push(tokio::spawn(async move {
+        self.tasks.push(spawn_essential("gossip", async move {
             let mut interval = tokio::time::interval(CLUSTER_TICK);
             let mut ticks = 0u32;
             loop {
                 interval.tick().await;
                 node.on_cluster_time();
+                supervision::note_heartbeat();
                 tell_cluster(&node, &world.links);
                 if !native.is_closed() && node.is_handed_over() {
                     // It leaves the cluster once the requests of its clients have ended.
@@ -254,19 +258,21 @@ impl Running {
             }
         }));
         let (node, world) = (self.node.clone(), self.world.clone());
-        self.tasks.push(tokio::spawn(async move { world.uploads.run(node).await }));
+        self.tasks.push(spawn_essential("uploads", async move { world.uploads.run(node).await }));
         for shard in 0..self.node.shard_count() {
-            self.tasks.push(tokio::spawn(shard_timer(self.node.clone(), self.world.clone(), shard)));
+            self.tasks.push(spawn_essential("timeouts", shard_timer(self.node.clone(), self.world.clone(), shard)));
         }
     }
 
     /// Follows what the settings name outside of this process.
     fn watch_files_and_names(&mut self, settings: Settings) {
         if !settings.seed_hosts.is_empty() {
-            self.tasks.push(tokio::spawn(seeds::keep_looking_up(self.node.clone(), settings.clone())));
+            self.tasks.push(spawn_essential("seeds", seeds::keep_looking_up(self.node.clone(), settings.clone())));
         }
         let watching = certificates::watch(settings, self.world.links.clone(), self.native.clone());
-        self.tasks.push(tokio::spawn(watching));
+        self.tasks.push(spawn_essential("certificates", watching));
+        let warning = seed_warnings::warn_regularly(self.node.clone(), self.world.links.clone());
+        self.tasks.push(spawn_essential("seed warnings", warning));
     }
 
     /// Waits until the node accepts clients; returns the ready line.

@@ -5,9 +5,9 @@ use std::time::{Duration, Instant};
 
 use axum::http::StatusCode;
 use serde_json::{Value, json};
-use starling_assembly::{Node, NodeStatus};
+use starling_assembly::{CheckpointProgress, Node, NodeStatus};
+use starling_cluster::ChangeRequest;
 use starling_cluster::snapshots::{NewSnapshot, check_location, place_of};
-use starling_cluster::{ChangeRequest, MemberState};
 use starling_ring::HostId;
 
 use super::archive::{Archive, Uploads};
@@ -61,13 +61,9 @@ pub async fn take(node: Arc<Node>, new: NewSnapshot) -> Result<Value, Refused> {
     };
     let until = Instant::now() + CHECKPOINTS_TIMEOUT;
     loop {
-        let nodes = node.log.status().map(|log| log.nodes).unwrap_or_default();
-        let members = nodes
-            .into_iter()
-            .filter(|node| matches!(node.standing, MemberState::Normal | MemberState::Leaving | MemberState::Lost));
-        let has_checkpoint = |host: HostId| node.log.gossiped_snapshot(host) >= Some(position);
-        let (kept, lacking): (Vec<NodeStatus>, Vec<NodeStatus>) =
-            members.partition(|node| has_checkpoint(node.host_id));
+        let dropped = || Refused::new(StatusCode::CONFLICT, format!("the snapshot {name} was dropped meanwhile"));
+        let CheckpointProgress { taken: kept, missing: lacking } =
+            node.log.checkpoint_progress(position).ok_or_else(dropped)?;
         let addresses = |nodes: &[NodeStatus]| nodes.iter().map(|node| node.address.to_string()).collect::<Vec<_>>();
         if !lacking.iter().any(|node| node.alive) {
             return Ok(json!({

@@ -238,6 +238,11 @@ impl Platform for World {
         *writer = started.inspect_err(|error| tracing::warn!("no thread for a file: {error}")).ok();
     }
 
+    fn wait_for_disk(&self, work: &mut dyn FnMut()) {
+        wakeups::wake_gathered();
+        super::background::leave_runtime(work);
+    }
+
     fn hash_password(&self, password: String, then: HashListener) {
         self.passwords.hash(password, then);
     }
@@ -283,6 +288,11 @@ impl Platform for World {
 
     fn on_fatal(&self, reason: String) {
         tracing::error!("{reason}");
+        self.advance(Progress::Fatal(reason));
+    }
+
+    fn on_left(&self, reason: String) {
+        tracing::info!("{reason}");
         self.advance(Progress::Fatal(reason));
     }
 }

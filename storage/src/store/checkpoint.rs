@@ -43,6 +43,23 @@ impl Store {
         Ok(self.all_checkpoints()?.iter().any(|(_, tables)| !tables.is_empty()))
     }
 
+    /// The name of a checkpoint that has yet to be trimmed, and the tables to keep. The checkpoint stays marked until
+    /// [`Store::mark_checkpoint_trimmed`] is called.
+    ///
+    /// # Errors
+    /// If the disk fails.
+    pub fn untrimmed_checkpoint(&self) -> Result<Option<(String, Vec<TableId>)>, StoreError> {
+        Ok(self.all_checkpoints()?.into_iter().find(|(_, tables)| !tables.is_empty()))
+    }
+
+    /// Records that an existing checkpoint has been trimmed.
+    ///
+    /// # Errors
+    /// If the disk fails.
+    pub fn mark_checkpoint_trimmed(&self, name: &str) -> Result<(), StoreError> {
+        self.put_meta_all(&[(&checkpoint_key(name), Some(&[]))], Durability::Sync)
+    }
+
     /// Former name of [`Store::has_untrimmed_checkpoint`].
     #[doc(hidden)]
     pub fn has_wide_checkpoint(&self) -> Result<bool, StoreError> {

@@ -85,7 +85,7 @@ type Source = Arc<dyn AdminSource>;
 pub async fn serve(address: SocketAddr, source: Source, access: Arc<Access>) -> Result<()> {
     let listener = TcpListener::bind(address).await.with_context(|| format!("listening on TCP {address} (admin)"))?;
     let router = Router::new()
-        .route("/livez", get(|| async { "ok\n" }))
+        .route("/livez", get(|| async { super::supervision::liveness() }))
         .route("/readyz", get(readyz))
         .route("/metrics", get(metrics))
         .route("/v1/status", get(status))
@@ -110,7 +110,7 @@ pub async fn serve(address: SocketAddr, source: Source, access: Arc<Access>) -> 
         .route("/v1/members/stay", post(stay))
         .with_state(source)
         .layer(from_fn_with_state(access.clone(), access::check));
-    tokio::spawn(connections::accept(listener, access, router));
+    super::supervision::spawn_essential("admin API", connections::accept(listener, access, router));
     Ok(())
 }
 
@@ -290,7 +290,9 @@ async fn readmit(State(source): State<Source>, RawQuery(query): RawQuery, header
 }
 
 async fn remove(State(source): State<Source>, RawQuery(query): RawQuery, headers: HeaderMap) -> Response {
-    change(&source, &headers, host_id(query.as_deref()).map(AdminChange::Remove)).await
+    let is_forced = argument(query.as_deref(), "force") == Some("true");
+    let remove = if is_forced { AdminChange::ForceRemove } else { AdminChange::Remove };
+    change(&source, &headers, host_id(query.as_deref()).map(remove)).await
 }
 
 async fn leave(State(source): State<Source>, RawQuery(query): RawQuery, headers: HeaderMap) -> Response {

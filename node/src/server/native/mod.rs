@@ -211,7 +211,8 @@ impl NativeServer {
         for listen_address in &self.listen_addresses {
             let address = listen_address.address;
             let listener = listen(address).with_context(|| format!("listening on TCP {address} (CQL)"))?;
-            self.logins.handle.spawn(self.clone().accept(listener, listen_address.clone(), Handle::current()));
+            let accepting = self.clone().accept(listener, listen_address.clone(), Handle::current());
+            self.logins.handle.spawn(crate::server::supervision::essential("client connections", accepting));
         }
         Ok(())
     }
