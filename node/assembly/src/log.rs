@@ -242,9 +242,10 @@ impl EpochLog {
         let now_ms = self.context.platform.monotonic_us() / 1_000;
         let mut cluster = self.cluster.lock();
         cluster.note_wall_ms(self.context.platform.wall_us() / 1_000);
-        let _halt_on_panic = HaltOnPanic(self);
+        let halt_on_panic = HaltOnPanic(self);
         let result = act(&mut cluster, now_ms);
         self.carry_out_actions(&mut cluster);
+        std::mem::forget(halt_on_panic);
         result
     }
 
