@@ -25,8 +25,10 @@ impl Args for NodeArguments {
     fn augment_args(command: Command) -> Command {
         let config = Arg::new("config").long("config").value_name("FILE").value_parser(value_parser!(PathBuf));
         let config = config.help("Settings file (YAML, cassandra.yaml's names); any subset of keys");
+        let force = Arg::new("force").long("force").action(ArgAction::SetTrue);
+        let force = force.help("Replace a dead member even if it held the only copy of some data");
         let settings = Settings::declared();
-        settings.iter().fold(command.arg(config), |command, setting| match setting.flag {
+        settings.iter().fold(command.arg(config).arg(force), |command, setting| match setting.flag {
             // A flag may stand for several settings.
             Some((flag, _)) if command.get_arguments().any(|argument| argument.get_id() == flag) => {
                 command.mut_arg(flag, |argument| {
@@ -65,7 +67,8 @@ impl FromArgMatches for NodeArguments {
             let texts = matches.get_many::<OsString>(setting.flag?.0)?;
             Some((setting.key, texts.cloned().collect()))
         };
-        let flags = Settings::declared().iter().filter_map(given).collect();
+        let force = matches.get_flag("force").then(|| ("accept_data_loss", vec![OsString::from("true")]));
+        let flags = Settings::declared().iter().filter_map(given).chain(force).collect();
         Ok(NodeArguments { config: matches.get_one("config").cloned(), flags })
     }
 

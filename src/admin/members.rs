@@ -22,7 +22,7 @@ pub struct LeaveOptions {
     /// Let a member stay that is leaving. It gets back what it has handed over.
     #[arg(long, conflicts_with = "no_wait")]
     abort: bool,
-    /// Also if some keyspace has more replicas than there are members left.
+    /// Also if data is lost, or if some keyspace has more replicas than there are members left.
     #[arg(long, conflicts_with = "abort")]
     force: bool,
 }
@@ -78,6 +78,9 @@ pub fn remove(node: &Endpoint, host_id: Option<Uuid>, options: &LeaveOptions) ->
     }
     let force = if argument.is_empty() { "?force=" } else { "&force=" };
     let begun = node.post(&format!("/v1/members/leave{argument}{force}{}", options.force))?;
+    if let Some(loss) = begun["data_loss"].as_str() {
+        eprintln!("Warning: data is lost: {loss}.");
+    }
     let host = plain(&begun["host_id"]);
     if options.no_wait {
         println!("{host} is leaving (the log is at {}).", plain(&begun["position"]));

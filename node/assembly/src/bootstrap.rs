@@ -129,6 +129,9 @@ impl Bootstrap {
         if is_planted(Bug::ReadFromPending) {
             return true;
         }
+        if view.metadata.waits_for_lost_member(movement) {
+            return false;
+        }
         let Some(keyspace) = view.metadata.schema.keyspaces.get(name) else { return false };
         // This node may have lost data of the range with the tail of its commit log.
         let has_caught_up =

@@ -2,6 +2,10 @@
 //!
 //! The two may have different positions in the epoch log and still agree: what counts is that neither lacks the last
 //! change of the range's replicas.
+//!
+//! A snapshot counts as such a change, so that a node that was away takes its checkpoint before it gets later writes by
+//! hints, repair or read repair. Requests of clients are fenced by a snapshot only from the view after the snapshot's
+//! first, so that they do not wait while the live replicas take their checkpoints. A node that comes back causes a new view.
 
 use starling_cluster::LogPosition;
 use starling_message::{Fence, ReplicaAnswer, ReplicaFailure};
@@ -19,12 +23,15 @@ type Check = Result<(), ReplicaAnswer>;
 impl View {
     /// The fence for a write: what this node knows about the replicas of `token` in a keyspace.
     pub(super) fn fence(&self, ranges: &Ranges, token: Token) -> Fence {
-        Fence { position: self.metadata.position, changed_at: ranges.history.changed_at(token) }
+        Fence {
+            position: self.metadata.position,
+            changed_at: ranges.history.changed_at(token).max(self.fenced_snapshot),
+        }
     }
 
     /// The fence for a read of a partition or a token range.
     pub(super) fn read_fence(&self, ranges: &Ranges, target: &ReadTarget) -> Fence {
-        Fence { position: self.metadata.position, changed_at: changed_at(ranges, target) }
+        Fence { position: self.metadata.position, changed_at: changed_at(ranges, target).max(self.fenced_snapshot) }
     }
 
     /// Checks whether this node may apply a mutation as a replica.
@@ -41,7 +48,7 @@ impl View {
     pub(super) fn check_read(&self, fence: Fence, coordinator: HostId, command: &ReadCommand) -> Check {
         self.check_coordinator(fence, coordinator)?;
         let Some(ranges) = self.table_ranges(command.table.id) else { return Ok(()) };
-        self.check_changes(fence, changed_at(ranges, &command.target))?;
+        self.check_changes(fence, changed_at(ranges, &command.target).max(self.fenced_snapshot))?;
         match &command.target {
             ReadTarget::Partition { token, .. } => self.check_owner(ranges.read(), *token),
             ReadTarget::TokenRange { start, end } => {
@@ -88,7 +95,7 @@ impl View {
     pub(super) fn check_table_fence(&self, fence: Fence, other: HostId, table: TableId) -> Check {
         self.check_coordinator(fence, other)?;
         let Some(ranges) = self.table_ranges(table) else { return Ok(()) };
-        self.check_changes(fence, ranges.history.last_change())
+        self.check_changes(fence, ranges.history.last_change().max(self.metadata.last_snapshot()))
     }
 
     /// Refuses coordinators that are not members any more, whatever they know of the log.
@@ -140,6 +147,7 @@ pub(super) mod tests {
 
     use bytes::Bytes;
     use starling_catalog::schema::{ChangeContext, SchemaDelta};
+    use starling_cluster::snapshots::NewSnapshot;
     use starling_cluster::{
         Change, Cluster, ClusterConfig, Entry, EntryId, Generation, Identity, Metadata, StoredLog, journal,
     };
@@ -260,6 +268,19 @@ pub(super) mod tests {
         let behind = view_of(2, &metadata).check_write(newer, coordinator, &write);
         assert_eq!(behind, Err(ReplicaFailure::Behind.into()));
         assert_eq!(view_of(3, &later).check_write(newer, coordinator, &write), Ok(()), "it owns it now");
+    }
+
+    #[test]
+    fn a_replica_that_missed_a_snapshot_takes_no_later_write() {
+        let metadata = cluster();
+        let later = after(&metadata, Change::SnapshotTaken(NewSnapshot { name: "s".into(), ..NewSnapshot::default() }));
+        let (write, coordinator) = (write(&metadata, 1_500), member(1).host_id);
+        let fence = fence_of(&view_of(1, &later));
+        assert_eq!(view_of(2, &metadata).check_write(fence, coordinator, &write), Err(ReplicaFailure::Behind.into()));
+        assert_eq!(view_of(2, &later).check_write(fence, coordinator, &write), Ok(()));
+        let repair =
+            view_of(1, &later).check_table_fence(fence_of(&view_of(2, &metadata)), coordinator, write.table.id);
+        assert_eq!(repair, Err(ReplicaAnswer::Stale(later.position)));
     }
 
     #[test]

@@ -24,6 +24,7 @@ mod fence;
 mod handoff;
 mod inbox;
 mod log;
+mod log_actions;
 mod platform;
 mod purging;
 mod request;
@@ -57,6 +58,7 @@ pub use request::processor::QueryProcessor;
 pub use request::replica::storage_failure;
 pub use request::{client, metrics};
 pub use resync::{LOST_TAIL_KEY, Resync};
+pub use snapshot_checkpoints::CheckpointProgress;
 pub use view::View;
 
 use bootstrap::Bootstrap;

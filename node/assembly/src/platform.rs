@@ -105,6 +105,11 @@ pub trait Platform: Send + Sync {
     fn in_background(&self, work: Box<dyn FnOnce() + Send>) {
         work();
     }
+    /// Runs work that may wait for the disk for a second or longer, on the calling thread. Other tasks of that thread should
+    /// go on elsewhere meanwhile.
+    fn wait_for_disk(&self, work: &mut dyn FnMut()) {
+        work();
+    }
     /// Hashes a new password, if possible on another thread, and passes the hash on.
     fn hash_password(&self, password: String, then: HashListener) {
         let [low, high] = [self.random(), self.random()].map(u64::to_be_bytes);
@@ -124,4 +129,8 @@ pub trait Platform: Send + Sync {
     fn on_ready(&self);
     /// The node has failed in a way that it cannot recover from, and must be stopped.
     fn on_fatal(&self, reason: String);
+    /// The node has handed over its data and left the cluster, and must be stopped.
+    fn on_left(&self, reason: String) {
+        self.on_fatal(reason);
+    }
 }

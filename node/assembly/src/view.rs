@@ -78,6 +78,8 @@ pub struct View {
     pub metadata: Arc<Metadata>,
     /// Whether the cluster is [expected](Cluster::expected), and not founded yet.
     pub is_expected: bool,
+    /// The snapshot that replicas must know of before they serve this node's requests: see [`super::fence`].
+    pub(super) fenced_snapshot: LogPosition,
     layout: Arc<Layout>,
     alive: Vec<bool>,
 }
@@ -123,8 +125,9 @@ impl View {
             return Ok(None);
         };
         let local_datacenter = member.datacenter.clone();
-        let alive = topology.members().iter().map(|m| cluster.is_alive(m.host_id)).collect();
-        Ok(Some(View { local, local_index, local_datacenter, metadata, is_expected, layout, alive }))
+        let alive = topology.members().iter().map(|m| cluster.is_presumed_alive(m.host_id)).collect();
+        let fenced_snapshot = previous.map_or(&metadata, |previous| &previous.metadata).last_snapshot();
+        Ok(Some(View { local, local_index, local_datacenter, metadata, is_expected, fenced_snapshot, layout, alive }))
     }
 
     /// What a role may do; `None` if there is no such role.

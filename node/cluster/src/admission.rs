@@ -24,6 +24,8 @@ pub(super) struct Application {
     pub num_tokens: u16,
     /// Address of the dead member that the node replaces.
     pub replaces: Option<IpAddr>,
+    /// Whether the node replaces a dead member even if data is lost with that member.
+    pub accepts_data_loss: bool,
 }
 
 enum Verdict {
@@ -42,21 +44,34 @@ pub(super) fn answer(
     from: HostId,
     application: Application,
 ) {
-    match judge(log, from, &application) {
-        Verdict::Answer(answer) => log.members.send(from, ClusterMessage::JoinAnswer(answer)),
+    let (change, given_up) = match judge(log, from, &application) {
+        Verdict::Answer(answer) => return log.members.send(from, ClusterMessage::JoinAnswer(answer)),
         Verdict::LetIn(replaced) => {
-            if !proposals.has(Requester::Applicant(from)) {
-                let num_tokens = usize::from(application.num_tokens);
-                let change = ChangeRequest::begin_join(application.member, num_tokens, replaced);
-                proposals.request(log, now_ms, Requester::Applicant(from), change);
-            }
+            (ChangeRequest::begin_join(application.member, usize::from(application.num_tokens), replaced), replaced)
         }
-        Verdict::Forget(joiner) => {
-            if !proposals.has(Requester::Applicant(from)) {
-                proposals.request(log, now_ms, Requester::Applicant(from), ChangeRequest::expire_join(joiner));
+        Verdict::Forget(joiner) => (ChangeRequest::forget_joiner(joiner), Some(joiner)),
+    };
+    let change = match given_up.filter(|_| !application.accepts_data_loss) {
+        Some(host) => {
+            if let Some(reason) = loss_refusal(&log.members, host) {
+                let answer = JoinAnswer::Refused { reason, is_final: false };
+                return log.members.send(from, ClusterMessage::JoinAnswer(answer));
             }
+            // Checked again when the entry is made: another replica may be given up in between.
+            log.members.unless_data_is_lost(change, "replacing", host)
         }
+        None => change,
+    };
+    if !proposals.has(Requester::Applicant(from)) {
+        proposals.request(log, now_ms, Requester::Applicant(from), change);
     }
+}
+
+/// Why a dead node is replaced only with the operator's consent; `None` if no data is lost with it.
+fn loss_refusal(members: &Membership, host: HostId) -> Option<String> {
+    let metadata = members.metadata()?;
+    let (address, loss) = (metadata.node(host)?.listen_address, members.loss_without(metadata, host));
+    (!loss.is_empty()).then(|| loss.refusal(&format!("replacing {address}")))
 }
 
 fn judge(log: &LocalLog, from: HostId, application: &Application) -> Verdict {

@@ -2,11 +2,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use starling_ring::HostId;
+use starling_ring::{HostId, Member};
 
+use super::change::same_addresses;
 use super::membership::Membership;
 use super::message::ClusterMessage;
-use super::{ClusterAction, LogPosition};
+use super::{ClusterAction, LogPosition, Metadata};
 
 /// Interval between the messages to members that do not know this node yet, in milliseconds.
 const ROUND_MS: u64 = 100;
@@ -49,18 +50,19 @@ impl Readiness {
         }
         let since_ms = *self.since_ms.get_or_insert(now_ms);
         let patient = now_ms < since_ms + members.config.announce_patience_ms;
+        // Requests also need the joining nodes that are replicas already.
+        let is_needed = |host: &HostId| metadata.member(*host).is_some() || metadata.has_user_tables();
         let missing: Vec<HostId> = metadata
-            .members
-            .iter()
-            .filter(|m| !metadata.is_gone(m.host_id))
+            .admitted()
             .map(|m| m.host_id)
-            .filter(|h| *h != own && !(self.known_by.contains(h) && members.is_alive(*h)))
+            .filter(|h| *h != own && is_needed(h) && !(self.known_by.contains(h) && members.is_alive(*h)))
             .collect();
         // A member that does not answer delays readiness for a while only; one that answers without knowing this node
         // delays it until it does.
         let patience_ms = members.config.announce_patience_ms;
         let answers = |h: &HostId| self.heard_ms.get(h).is_some_and(|at| now_ms < at + patience_ms);
-        let waits = missing.iter().any(|h| patient || answers(h));
+        let waits = missing.iter().any(|h| patient || answers(h))
+            || patient && has_outdated_addresses(&metadata, &members.identity.member);
         if !waits {
             self.is_ready = true;
             members.act(ClusterAction::Ready);
@@ -91,6 +93,15 @@ impl Readiness {
         members.fetch_if_newer(now_ms, from, position);
         self.tick(members, now_ms);
     }
+}
+
+/// Whether the log records other addresses for this node, or this node's address for another member. Drivers that connect
+/// meanwhile would get a wrong list of nodes.
+fn has_outdated_addresses(metadata: &Metadata, own: &Member) -> bool {
+    metadata.admitted().any(|recorded| match recorded.host_id == own.host_id {
+        true => !same_addresses(recorded, own),
+        false => (recorded.listen_address, recorded.storage_port) == (own.listen_address, own.storage_port),
+    })
 }
 
 /// Answers a node that announces itself: whether it is known as a member and seen alive.

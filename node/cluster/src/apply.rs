@@ -13,7 +13,7 @@ use super::entry::{Change, Entry, NotApplicable};
 use super::metadata::{FORMER_MAX, Former, Joiner, Metadata};
 use super::movements::MovedRanges;
 use super::ownership::RangeHistory;
-use super::snapshots::{ClusterSnapshot, NewSnapshot};
+use super::snapshots::ClusterSnapshot;
 use super::{LogPosition, deciders};
 
 type Applied = Result<(), NotApplicable>;
@@ -86,10 +86,8 @@ impl Metadata {
             Change::RangesFilled(filled) => next.fill_ranges(filled),
             // `plan_movements` ends them.
             Change::RangesMoved(_) => {}
-            Change::SnapshotTaken(NewSnapshot { name, to, of }) => {
-                let (name, to, stored) = (name.clone(), to.clone(), BTreeSet::new());
-                next.snapshots.push(ClusterSnapshot { name, position, at_ms: 0, to, of: of.clone(), stored });
-            }
+            Change::RangesReset(ranges) => next.reset_ranges(ranges),
+            Change::SnapshotTaken(new) => next.snapshots.push(ClusterSnapshot::new(new, position, self)),
             Change::SnapshotStored(part) => {
                 let of = next.snapshots.iter_mut().find(|snapshot| snapshot.name == part.name);
                 of.into_iter().for_each(|snapshot| _ = snapshot.stored.insert(part.host));

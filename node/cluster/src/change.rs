@@ -12,6 +12,7 @@ use starling_format::FormatVersion;
 use starling_planted::{Bug, is_planted};
 use starling_ring::{HostId, Member, ReplicationStrategy};
 
+use super::data_loss::DataLoss;
 use super::entry::{Change, Departure, RolesChange, shortened};
 use super::movements::{FilledRanges, MovedRanges, RangeMovement};
 use super::snapshots::{ClusterSnapshot, NewSnapshot, SNAPSHOTS_MAX, StoredPart};
@@ -198,9 +199,28 @@ impl ChangeRequest {
         })
     }
 
-    /// Forgets a joining node that is down.
+    /// Forgets a joining node that is down, unless it is a replica of some range. The old replicas have deleted such a
+    /// range, so the node may have the only copy of acknowledged writes.
     pub(super) fn expire_join(host: HostId) -> Self {
+        ChangeRequest::new(host.to_string(), move |m| {
+            Ok(m.joiner(host).filter(|_| may_expire(m, host)).map(|_| Change::JoinExpired(host)))
+        })
+    }
+
+    /// Forgets a joining node, even if it is a replica of some range.
+    pub(super) fn forget_joiner(host: HostId) -> Self {
         ChangeRequest::new(host.to_string(), move |m| Ok(m.joiner(host).map(|_| Change::JoinExpired(host))))
+    }
+
+    /// Refuses the change if `loss` finds that it loses data. `step` names the change in the refusal.
+    pub fn unless_it_loses_data(self, step: String, loss: impl Fn(&Metadata) -> DataLoss + Send + 'static) -> Self {
+        let unchecked = self.make;
+        let make = move |m: &Metadata| {
+            let Some(change) = unchecked(m)? else { return Ok(None) };
+            let loss = loss(m);
+            if loss.is_empty() { Ok(Some(change)) } else { Err(invalid(loss.refusal(&step))) }
+        };
+        ChangeRequest { make: Box::new(make), ..self }
     }
 
     /// Lets a member begin to leave. It hands its data to others first.
@@ -264,6 +284,14 @@ impl ChangeRequest {
         ChangeRequest::new(format!("{count} ranges"), move |m| {
             let ranges = m.movements_among(&ranges, RangeMovement::is_complete);
             Ok((!ranges.is_empty()).then_some(Change::RangesMoved(ranges)))
+        })
+    }
+
+    /// Takes the movements of these ranges back to their first step, because the new replica `host` does not answer.
+    pub(super) fn reset_movements(host: HostId, ranges: MovedRanges) -> Self {
+        ChangeRequest::new(format!("{host} does not answer"), move |m| {
+            let ranges = m.movements_among(&ranges, |movement| movement.is_joint);
+            Ok((!ranges.is_empty()).then_some(Change::RangesReset(ranges)))
         })
     }
 
@@ -394,6 +422,11 @@ fn departure(metadata: &Metadata, host: HostId, is_gone: bool) -> Change {
     }
     let heirs = if metadata.leaving.contains(&host) { BTreeMap::new() } else { metadata.heirs_for(host) };
     Change::Departing(Departure { host, is_gone, heirs })
+}
+
+/// Whether a joining node may be forgotten without the operator's consent.
+pub(super) fn may_expire(metadata: &Metadata, joiner: HostId) -> bool {
+    !metadata.holds_data(joiner) || is_planted(Bug::ExpireJoinerWithData)
 }
 
 fn invalid(message: String) -> Refusal {

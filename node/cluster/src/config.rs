@@ -68,8 +68,13 @@ pub struct ClusterConfig {
     pub announce_patience_ms: u64,
     /// How long a decider may be down before a live node replaces it. 10,000 to 3,600,000.
     pub decider_replaced_after_ms: u64,
-    /// How long a joining node may be down before it is forgotten. 10,000 to 3,600,000.
+    /// How long a joining node may be down before it is forgotten, in a cluster without tables. 10,000 to 3,600,000.
     pub join_expires_ms: u64,
+    /// The same in a cluster with tables, where the node would have to copy its data again. A joining node that is a
+    /// replica of some range is never forgotten. 10,000 to 86,400,000.
+    pub join_with_tables_expires_ms: u64,
+    /// Whether this node replaces a dead member even if data is lost with that member.
+    pub accepts_data_loss: bool,
     /// The newest format version that this node may use. Set lower than the program's newest version, it keeps a
     /// downgrade to an older release possible.
     pub format_version_max: FormatVersion,
@@ -94,6 +99,8 @@ impl Default for ClusterConfig {
             announce_patience_ms: 3_000,
             decider_replaced_after_ms: 60_000,
             join_expires_ms: 60_000,
+            join_with_tables_expires_ms: 3_600_000,
+            accepts_data_loss: false,
             format_version_max: FormatVersion::NEWEST,
         }
     }

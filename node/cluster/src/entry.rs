@@ -58,7 +58,7 @@ pub enum Change {
     },
     /// Makes a joining node a member, and removes the member that it replaces.
     Joined(HostId),
-    /// Forgets a joining node that was down for too long.
+    /// Forgets a joining node that was down for too long, or that the operator has removed.
     JoinExpired(HostId),
     /// A member begins to leave.
     Leaving(HostId),
@@ -106,6 +106,9 @@ pub enum Change {
     /// Changes roles, and with them the schema if both change together.
     #[serde(with = "VariantSince::<4>")]
     Roles(RolesChange),
+    /// The movements of these ranges go back to their first step, because a new replica has stopped answering.
+    #[serde(with = "VariantSince::<6>")]
+    RangesReset(MovedRanges),
 }
 
 /// A change of roles: by itself, or because tables and keyspaces have come or gone on which there are permissions.
@@ -147,6 +150,7 @@ impl Change {
             Change::Staying(_) => "staying",
             Change::RangesFilled(_) => "ranges-filled",
             Change::RangesMoved(_) => "ranges-moved",
+            Change::RangesReset(_) => "ranges-reset",
             Change::SnapshotTaken(_) => "snapshot",
             Change::SnapshotDropped(_) => "snapshot-dropped",
             Change::SnapshotStored(_) => "snapshot-stored",

@@ -42,12 +42,13 @@ impl Metadata {
         invariants.into_iter().find(|(holds, _)| !holds).map(|(_, invariant)| invariant)
     }
 
-    /// Whether `change` has taken each movement of `before` at most one step forward, and has begun new movements with
-    /// step 1.
+    /// Whether `change` has taken each movement of `before` at most one step forward or back, and has begun new movements
+    /// with step 1.
     pub(super) fn has_steps_in_order(&self, before: &Metadata, change: &Change) -> bool {
         self.all_movements().all(|(keyspace, now)| match before.same_movement(keyspace, now) {
             Some(was) if was.is_joint == now.is_joint => was.since == now.since,
-            Some(_) => now.is_joint && now.since == self.position && matches!(change, Change::RangesFilled(_)),
+            Some(_) if now.is_joint => now.since == self.position && matches!(change, Change::RangesFilled(_)),
+            Some(_) => now.since == self.position && matches!(change, Change::RangesReset(_)),
             None => !now.is_joint && now.since == self.position,
         })
     }

@@ -10,6 +10,7 @@ use starling_ring::allocation::allocate_tokens;
 use uuid::Uuid;
 
 use super::change::{ChangeRequest, same_addresses};
+use super::data_loss::FORCE_ADVICE;
 use super::log::LocalLog;
 use super::membership::Membership;
 use super::message::{ClusterMessage, Destination};
@@ -17,11 +18,18 @@ use super::metadata::MemberState;
 use super::proposals::{Proposals, Requester};
 use super::{ClusterAction, Identity, Metadata};
 
+/// Interval between a member's calls to seeds that are not nodes of its cluster, in milliseconds.
+const CALL_UNKNOWN_SEEDS_EVERY_MS: u64 = 3_000;
+
 /// State of a node that founds or joins a cluster.
 pub(super) struct Joining {
     started_ms: u64,
     next_attempt_ms: u64,
     next_call_ms: u64,
+    next_unknown_call_ms: u64,
+    /// Set once a member has said what data is lost if this node replaces a dead member, and the operator accepts that.
+    /// Only then does the request say so, because older releases cannot decode such a request.
+    accepts_data_loss: bool,
     /// Why the node is not admitted yet, according to the last answer.
     reason: Option<String>,
     /// Since when members have refused this node, in monotonic milliseconds.
@@ -42,6 +50,8 @@ impl Joining {
             started_ms: now_ms,
             next_attempt_ms: now_ms,
             next_call_ms: now_ms,
+            next_unknown_call_ms: now_ms,
+            accepts_data_loss: false,
             reason: None,
             refused_since_ms: None,
             cluster_found: false,
@@ -76,7 +86,7 @@ impl Joining {
         if now_ms >= self.next_attempt_ms {
             self.next_attempt_ms = now_ms + config.join_retry_ms;
             for seed in others.into_iter().filter(is_known) {
-                let message = join_request(&members.identity);
+                let message = join_request(&members.identity, self.accepts_data_loss);
                 members.send_to(Destination::Address(seed), message);
             }
             // The seed that has admitted this node may be gone before it could say so.
@@ -126,13 +136,20 @@ impl Joining {
         // Without a majority of its known deciders alive, this node may have missed members that joined, or its own
         // removal. The nodes at the seeds' addresses know.
         let is_alone = !log.has_majority();
+        let calls_unknown = now_ms >= self.next_unknown_call_ms;
+        if calls_unknown {
+            self.next_unknown_call_ms = now_ms + CALL_UNKNOWN_SEEDS_EVERY_MS;
+        }
         for seed in other_seeds(&log.members.identity).into_iter().filter(is_known) {
             if is_alone {
                 log.members.send_to(Destination::Address(seed), ClusterMessage::Fetch);
             }
             let holder = metadata.admitted().find(|m| SocketAddr::new(m.listen_address, m.storage_port) == seed);
-            if let Some(holder) = holder {
-                log.members.send(holder.host_id, ClusterMessage::Call);
+            match holder {
+                Some(holder) => log.members.send(holder.host_id, ClusterMessage::Call),
+                // If the seed belongs to another cluster, the connection is refused and both nodes log a warning.
+                None if calls_unknown => log.members.send_to(Destination::Address(seed), ClusterMessage::Call),
+                None => {}
             }
         }
     }
@@ -153,6 +170,12 @@ impl Joining {
     /// refusal `is_final`.
     pub fn on_refused(&mut self, members: &mut Membership, now_ms: u64, reason: String, is_final: bool) {
         self.cluster_found = true;
+        if let Some((loss, _)) = reason.split_once("): ").filter(|_| reason.contains(FORCE_ADVICE))
+            && members.config.accepts_data_loss
+        {
+            self.accepts_data_loss = true;
+            return self.on_later(members, format!("{loss}), which --force accepts"));
+        }
         let since_ms = *self.refused_since_ms.get_or_insert(now_ms);
         if is_final || now_ms >= since_ms + members.config.refused_after_ms {
             return members.end(reason);
@@ -197,7 +220,7 @@ impl Joining {
         let own = &log.members.identity.member;
         let Some(recorded) = log.members.metadata().and_then(|m| m.member(own.host_id)) else { return };
         let is_due = now_ms >= self.next_attempt_ms && !proposals.is_busy();
-        if same_addresses(recorded, own) || !is_due {
+        if same_addresses(recorded, own) || !is_due || !log.has_majority() {
             return;
         }
         self.next_attempt_ms = now_ms + 4 * log.members.config.join_retry_ms;
@@ -207,7 +230,7 @@ impl Joining {
 }
 
 /// The seed nodes other than this node.
-fn other_seeds(identity: &Identity) -> Vec<SocketAddr> {
+pub(super) fn other_seeds(identity: &Identity) -> Vec<SocketAddr> {
     let own = SocketAddr::new(identity.member.listen_address, identity.member.storage_port);
     identity.seeds.iter().copied().filter(|seed| *seed != own).collect()
 }
@@ -218,12 +241,13 @@ fn is_known(seed: &SocketAddr) -> bool {
     !seed.ip().is_unspecified()
 }
 
-fn join_request(identity: &Identity) -> ClusterMessage {
+fn join_request(identity: &Identity, accepts_data_loss: bool) -> ClusterMessage {
     ClusterMessage::Join {
         cluster_name: identity.cluster_name.clone(),
         applicant: identity.member.clone(),
         num_tokens: identity.num_tokens,
         replaces: identity.replaces,
+        accepts_data_loss,
     }
 }
 

@@ -12,8 +12,10 @@ mod announce;
 mod apply;
 mod change;
 mod config;
+mod data_loss;
 mod deciders;
 mod entry;
+mod handover;
 mod invariants;
 mod join;
 pub mod journal;
@@ -23,6 +25,7 @@ pub mod message;
 mod metadata;
 pub mod movements;
 pub mod ownership;
+mod probes;
 mod proposals;
 mod recover;
 mod senders;
@@ -34,12 +37,13 @@ use std::collections::VecDeque;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use starling_ring::HostId;
+use starling_ring::{HostId, Member};
 use uuid::Uuid;
 
 use acceptor::Acceptor;
 use admission::Application;
 use announce::Readiness;
+use handover::Handovers;
 use join::Joining;
 use log::LocalLog;
 use membership::Membership;
@@ -49,6 +53,7 @@ use upkeep::Upkeep;
 
 pub use change::{ChangeError, ChangeRequest};
 pub use config::{ClusterConfig, Identity};
+pub use data_loss::DataLoss;
 pub use deciders::{DECIDERS_MAX, majority};
 pub use entry::{Change, Departure, Entry, EntryId, NotApplicable, RolesChange};
 pub use journal::{Records, StoredLog, StoredLogError};
@@ -65,6 +70,14 @@ pub type Random<'a> = &'a mut dyn FnMut() -> u64;
 pub enum ClusterAction {
     /// Send a message to another node.
     Send(Destination, ClusterTraffic),
+    /// Prepare the stored data for new metadata: take checkpoints for its snapshots, and clear the ranges that this node
+    /// begins to receive. The `Persist` action for that metadata follows.
+    Adopting {
+        /// The metadata until now; `None` if the node belonged to no cluster.
+        before: Option<Arc<Metadata>>,
+        /// The new metadata: one entry later, or more if this node was far behind.
+        after: Arc<Metadata>,
+    },
     /// Store these records durably and atomically before any later action.
     Persist(Records),
     /// Membership, schema or liveness has changed: build a new view for requests.
@@ -86,6 +99,7 @@ pub struct Cluster {
     joining: Joining,
     readiness: Readiness,
     upkeep: Upkeep,
+    handovers: Handovers,
     /// The last position at which this node checked whether it is still a member.
     state_checked_at: LogPosition,
     /// Whether this node still has something that it must hand over before it leaves.
@@ -109,6 +123,7 @@ impl Cluster {
             joining: Joining::new(now_ms),
             readiness: Readiness::new(now_ms),
             upkeep: Upkeep::new(now_ms),
+            handovers: Handovers::default(),
             state_checked_at: LogPosition::ZERO,
             has_duties: false,
         }
@@ -143,6 +158,21 @@ impl Cluster {
     /// Whether failure detection sees `host` alive; this node always counts as alive.
     pub fn is_alive(&self, host: HostId) -> bool {
         self.log.members.is_alive(host)
+    }
+
+    /// Like [`Cluster::is_alive`], and also true for a node that was admitted so recently that gossip cannot know yet.
+    pub fn is_presumed_alive(&self, host: HostId) -> bool {
+        self.log.members.is_presumed_alive(host)
+    }
+
+    /// This node as it is configured. The log may still record earlier addresses.
+    pub fn own_member(&self) -> &Member {
+        &self.log.members.identity.member
+    }
+
+    /// The addresses of the seeds, without this node's own. A name that could not be looked up has the address 0.0.0.0.
+    pub fn other_seeds(&self) -> Vec<SocketAddr> {
+        join::other_seeds(&self.log.members.identity)
     }
 
     /// Whether the node was ready for clients: all live members knew it.
@@ -181,12 +211,23 @@ impl Cluster {
         self.log.members.gossiped_level_at(host)
     }
 
-    /// Publishes the last snapshot of which this node has its part.
+    /// Publishes the snapshots for which this node has no checkpoint, oldest first. Must be called before
+    /// [`Cluster::publish_snapshot`], because gossip delivers a node's values in order.
+    pub fn publish_missing_checkpoints(&mut self, missing: &[LogPosition]) {
+        self.log.members.publish_missing_checkpoints(missing);
+    }
+
+    /// Whether gossip reports that a node has its checkpoint for the snapshot at `position`.
+    pub fn has_checkpoint(&self, host: HostId, position: LogPosition) -> bool {
+        self.log.members.has_checkpoint(host, position)
+    }
+
+    /// Publishes the newest snapshot for which this node has a checkpoint.
     pub fn publish_snapshot(&mut self, position: LogPosition) {
         self.log.members.publish_snapshot(position);
     }
 
-    /// The last snapshot of which a node has its part, as gossip reports it.
+    /// The newest snapshot for which a node has a checkpoint, as gossip reports it. It may lack older checkpoints.
     pub fn gossiped_snapshot(&self, host: HostId) -> Option<LogPosition> {
         self.log.members.gossiped_snapshot(host)
     }
@@ -278,6 +319,7 @@ impl Cluster {
         self.joining.tick_calls(now_ms, log);
         self.readiness.tick(&mut log.members, now_ms);
         proposals.tick(log, now_ms, random);
+        self.handovers.tick(log, proposals, now_ms);
         self.upkeep.tick(log, proposals, now_ms, random);
         self.check_own_state();
     }
@@ -319,11 +361,11 @@ impl Cluster {
     ) {
         let (log, proposals) = (&mut self.log, &mut self.proposals);
         match message {
-            ClusterMessage::Join { cluster_name, applicant: member, num_tokens, replaces } => {
+            ClusterMessage::Join { cluster_name, applicant: member, num_tokens, replaces, accepts_data_loss } => {
                 if log.members.metadata().is_none() {
                     self.joining.on_not_member(from);
                 }
-                let application = Application { cluster_name, member, num_tokens, replaces };
+                let application = Application { cluster_name, member, num_tokens, replaces, accepts_data_loss };
                 admission::answer(log, proposals, now_ms, from, application);
             }
             ClusterMessage::JoinAnswer(answer) => self.on_join_answer(now_ms, from, answer),
@@ -342,6 +384,7 @@ impl Cluster {
             }
             ClusterMessage::Announce => announce::answer(&mut log.members, now_ms, from, stance.position),
             ClusterMessage::AnnounceAnswer { known } => {
+                log.members.probes.on_answer(from);
                 self.readiness.on_answer(&mut log.members, now_ms, from, known, stance.position);
             }
             ClusterMessage::Call | ClusterMessage::Refused { .. } => {}
@@ -364,10 +407,10 @@ impl Cluster {
         if snapshot.cluster_id == current.cluster_id && snapshot.position > current.position {
             let own = members.host_id();
             if !snapshot.member_state(own).is_admitted() {
-                return members.end(senders::refusal(&snapshot, own));
+                return members.end_as_outsider(senders::refusal(&snapshot, own));
             }
             if !snapshot.continues(current.position) {
-                return members.end(format!(
+                return members.end_as_outsider(format!(
                     "this node's log of membership and schema ends with entry {}, and the cluster has gone on from an \
                      earlier one after a forced recovery (it is at {} now): empty its data directory and let it join as \
                      a new node",

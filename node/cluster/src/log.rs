@@ -64,6 +64,8 @@ impl LocalLog {
     pub fn adopt(&mut self, now_ms: u64, metadata: Arc<Metadata>, records: Result<Records, FormatError>) -> bool {
         match records {
             Ok(records) => {
+                let before = self.members.metadata().cloned();
+                self.members.act(ClusterAction::Adopting { before, after: metadata.clone() });
                 self.members.act(ClusterAction::Persist(records));
                 if let Some(previous) = self.members.install(now_ms, metadata) {
                     self.previous_deciders = previous.deciders.clone();

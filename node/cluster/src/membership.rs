@@ -1,6 +1,6 @@
 //! Members of the cluster, their liveness and log positions as this node knows them, and the messages sent to them.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use starling_format::FormatVersion;
@@ -8,13 +8,22 @@ use starling_ring::gossip::{Gossiper, LivenessEvent, StateKey};
 use starling_ring::{HostId, Member};
 use uuid::Uuid;
 
+use super::change::ChangeRequest;
+use super::data_loss::DataLoss;
 use super::deciders::{choose, majority};
 use super::message::{ClusterMessage, ClusterTraffic, Destination, SenderState};
+use super::movements::RangeMovement;
+use super::probes::Probes;
 use super::{ClusterAction, ClusterConfig, Identity, LogPosition, Metadata, Random};
 
 /// Interval between requests for missing entries, in milliseconds. A shorter one recovers faster from lost messages and
 /// sends more of them.
 const FETCH_PAUSE_MS: u64 = 100;
+/// How long requests treat a newly admitted node as alive although gossip has not heard of it, in milliseconds. Gossip
+/// takes as long to notice that a known node is down.
+const NEWCOMER_GRACE_MS: u64 = 5_000;
+/// Number of missing checkpoints that a node publishes, the newest first. Only recent snapshots are waited for.
+const MISSING_CHECKPOINTS_MAX: usize = 32;
 
 /// The newest metadata, gossip about its members, and the actions that the caller has to carry out.
 pub(super) struct Membership {
@@ -24,6 +33,9 @@ pub(super) struct Membership {
     pub wall_ms: i64,
     /// Whether this node was told to stop; it then ignores everything.
     pub is_stopped: bool,
+    pub probes: Probes,
+    /// Newly admitted nodes that gossip has not heard of yet, each with the end of its grace period in milliseconds.
+    newcomers: BTreeMap<HostId, u64>,
     metadata: Option<Arc<Metadata>>,
     gossiper: Gossiper,
     gossip_rounds: u64,
@@ -45,6 +57,8 @@ impl Membership {
             identity,
             wall_ms: 0,
             is_stopped: false,
+            probes: Probes::default(),
+            newcomers: BTreeMap::new(),
             metadata: None,
             gossiper,
             gossip_rounds: 0,
@@ -78,6 +92,34 @@ impl Membership {
         host == self.host_id() || self.gossiper.is_alive(host)
     }
 
+    /// Whether `host` is alive, or was admitted so recently that gossip cannot know yet.
+    pub fn is_presumed_alive(&self, host: HostId) -> bool {
+        self.is_alive(host) || self.newcomers.contains_key(&host)
+    }
+
+    /// Whether `host` is alive and, if it is being probed, answers.
+    pub fn is_responsive(&self, host: HostId) -> bool {
+        self.is_alive(host) && !self.probes.is_silent(host)
+    }
+
+    /// Whether the new replica `receiver` could copy a moving range again.
+    pub fn has_live_sources(&self, metadata: &Metadata, movement: &RangeMovement, receiver: HostId) -> bool {
+        let sources = movement.sources(receiver, |host| metadata.is_gone(host));
+        !sources.is_empty() && sources.into_iter().all(|source| self.is_alive(source))
+    }
+
+    /// The data that is lost if `host` never comes back.
+    pub fn loss_without(&self, metadata: &Metadata, host: HostId) -> DataLoss {
+        metadata.loss_without(host, |other| self.is_alive(other))
+    }
+
+    /// Makes a change that gives up `host` fail if it loses data. `verb` names the change in the refusal.
+    pub fn unless_data_is_lost(&self, change: ChangeRequest, verb: &str, host: HostId) -> ChangeRequest {
+        let alive: BTreeSet<HostId> = self.gossiper.members().filter(|other| self.is_alive(*other)).collect();
+        let loss = move |metadata: &Metadata| metadata.loss_without(host, |other| alive.contains(&other));
+        change.unless_it_loses_data(format!("{verb} {host}"), loss)
+    }
+
     pub fn gossip_rounds(&self) -> u64 {
         self.gossip_rounds
     }
@@ -107,7 +149,23 @@ impl Membership {
         Some(u64::from_be_bytes(value.try_into().ok()?))
     }
 
-    /// Publishes the last snapshot of which this node has its part.
+    /// Publishes the snapshots for which this node has no checkpoint, oldest first.
+    pub fn publish_missing_checkpoints(&mut self, missing: &[LogPosition]) {
+        let newest = missing.iter().rev().take(MISSING_CHECKPOINTS_MAX);
+        let value = newest.flat_map(|position| position.to_bytes()).collect();
+        let published = self.gossiper.set_local(StateKey::MISSING_CHECKPOINTS, value);
+        debug_assert!(published.is_ok(), "512 bytes fit the default gossip settings");
+    }
+
+    /// Whether gossip reports that a node has its checkpoint for the snapshot at `position`.
+    pub fn has_checkpoint(&self, host: HostId, position: LogPosition) -> bool {
+        let missing = self.gossiper.state(host).and_then(|state| state.value(StateKey::MISSING_CHECKPOINTS));
+        let wanted = position.to_bytes();
+        let is_missing = missing.unwrap_or_default().chunks(wanted.len()).any(|listed| listed == wanted);
+        self.gossiped_snapshot(host) >= Some(position) && !is_missing
+    }
+
+    /// Publishes the newest snapshot for which this node has a checkpoint.
     pub fn publish_snapshot(&mut self, position: LogPosition) {
         let published = self.gossiper.set_local(StateKey::SNAPSHOT, position.to_bytes().to_vec());
         debug_assert!(published.is_ok(), "sixteen bytes fit any gossip setting");
@@ -129,7 +187,7 @@ impl Membership {
 
     /// Chooses the deciders for the entry after `draft`, if possible so that a majority of them is alive.
     pub fn choose_deciders(&self, draft: &Metadata) -> Vec<HostId> {
-        let is_alive = |host: HostId| self.is_alive(host);
+        let is_alive = |host: HostId| self.is_responsive(host);
         let eligible = draft.eligible();
         let chosen = choose(&eligible, &draft.deciders, is_alive);
         if chosen.iter().filter(|host| is_alive(**host)).count() >= majority(chosen.len()) {
@@ -145,6 +203,9 @@ impl Membership {
             debug_assert!(metadata.position > before.position, "a node's position in the log only advances");
             debug_assert!(metadata.continues(before.position), "new metadata continues this node's log");
             debug_assert_eq!(metadata.cluster_id, before.cluster_id, "a node never changes its cluster");
+            let joining = metadata.joining.iter().map(|joiner| joiner.member.host_id);
+            let admitted_now = joining.filter(|host| before.node(*host).is_none());
+            self.newcomers.extend(admitted_now.map(|host| (host, now_ms + NEWCOMER_GRACE_MS)));
         }
         let admitted: Vec<HostId> = metadata.admitted().map(|member| member.host_id).collect();
         self.gossiper.set_members(now_ms, &admitted);
@@ -168,6 +229,14 @@ impl Membership {
             self.catch_up(now_ms);
         }
         self.note_liveness(now_ms);
+        for host in self.probes.due(now_ms) {
+            self.send(host, ClusterMessage::Announce);
+        }
+        let count = self.newcomers.len();
+        self.newcomers.retain(|host, until_ms| now_ms < *until_ms && !self.gossiper.is_alive(*host));
+        if self.newcomers.len() < count {
+            self.act(ClusterAction::ViewChanged);
+        }
     }
 
     /// Takes a gossip message from a member.
@@ -245,6 +314,22 @@ impl Membership {
 
     pub fn take_actions(&mut self) -> VecDeque<ClusterAction> {
         std::mem::take(&mut self.actions)
+    }
+
+    /// Stops this node because the cluster does not want it any more. `reason` may advise the operator to empty the data
+    /// directory. That advice is withdrawn or qualified if this node's own log says that the directory holds needed data.
+    pub fn end_as_outsider(&mut self, reason: String) {
+        let own = self.host_id();
+        let Some(metadata) = self.metadata().filter(|m| reason.contains("empty") && m.holds_data(own)) else {
+            return self.end(reason);
+        };
+        let loss = metadata.loss_without(own, |_| true);
+        let fact = reason.split_once(": ").map_or(&reason[..], |(fact, _)| fact);
+        self.end(if loss.is_empty() {
+            format!("{reason}. If other replicas of its data were lost too, keep a copy of the directory first")
+        } else {
+            format!("{fact}: keep its data directory, which may hold the only copy of some data ({loss})")
+        });
     }
 
     /// Stops this node's part in the cluster, with the reason for the operator.

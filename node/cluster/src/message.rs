@@ -3,6 +3,7 @@
 use std::net::{IpAddr, SocketAddr};
 
 use serde::{Deserialize, Serialize};
+use starling_format::Since;
 use starling_ordering::paxos::{self, Ballot};
 use starling_ring::gossip::GossipMessage;
 use starling_ring::{HostId, Member};
@@ -41,6 +42,9 @@ pub enum ClusterMessage {
         num_tokens: u16,
         /// Address of the dead member that the node replaces.
         replaces: Option<IpAddr>,
+        /// Whether the node replaces a dead member even if data is lost with that member.
+        #[serde(with = "Since::<6>")]
+        accepts_data_loss: bool,
     },
     /// The answer to `Join`.
     JoinAnswer(JoinAnswer),
@@ -75,7 +79,7 @@ pub enum ClusterMessage {
     Adopted,
     /// Asks for the entries after the sender's position.
     Fetch,
-    /// A starting node asks whether the receiver knows it as a live member.
+    /// A starting node asks whether the receiver knows it as a live member. Also used to check that the receiver answers.
     Announce,
     /// The answer to `Announce`.
     AnnounceAnswer {

@@ -32,7 +32,7 @@ pub struct Metadata {
     pub deciders: Vec<HostId>,
     /// Members, which own token ranges, in order of host id.
     pub members: Vec<Member>,
-    /// Joining nodes, which do not own any range yet.
+    /// Joining nodes. A joining node is a replica of each range whose movement to it has ended.
     pub joining: Vec<Joiner>,
     /// Members that are leaving.
     pub leaving: BTreeSet<HostId>,
@@ -97,7 +97,7 @@ pub struct Former {
 /// State of a node in the cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum MemberState {
-    /// The node is joining and owns nothing yet.
+    /// The node is joining, and serves no clients yet.
     Joining,
     /// The node is a member.
     Normal,

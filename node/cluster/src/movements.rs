@@ -3,10 +3,11 @@
 //! The ring and a keyspace's replication say which replicas a range is to have. Where other nodes hold its data, a
 //! movement leads there. Each step is an entry of the log:
 //!
-//! 1. It begins: writes need their consistency level among the old replicas and among the new ones; reads ask the old
-//!    ones. The new replicas get the data that they lack.
-//! 2. All new replicas have reported that they are complete: reads need both too. The new replicas get what has come
-//!    since to the old ones alone: a write that nobody acknowledged may have been read there.
+//! 1. It begins: the new replicas copy the data, and writes are sent to them too. Unless the replication was altered,
+//!    consistency levels count the old replicas only, so a new replica that is down makes no request fail.
+//! 2. All new replicas have reported that they are complete: reads and writes need their consistency level among the old
+//!    replicas and among the new ones. The new replicas get what has reached only the old ones since the copy began. If a
+//!    new replica stops answering, the movement goes back to step 1 (`handover.rs`).
 //! 3. They have reported that again, and no quorum of the old replicas can answer a read by itself any more, because enough
 //!    of them know of step 2: the movement ends, and only the new replicas count.
 //!
@@ -61,7 +62,7 @@ pub struct RangeMovement {
     pub from: ReplicaSet,
     /// The new replicas.
     pub to: ReplicaSet,
-    /// Whether reads ask the old and the new replicas: step 2.
+    /// Whether requests need the old and the new replicas: step 2.
     pub is_joint: bool,
     /// New replicas that have not reported in this step that they hold all data of the range.
     pub incomplete: Vec<HostId>,
@@ -85,6 +86,11 @@ impl RangeMovement {
     fn awaited(&self) -> Vec<HostId> {
         let (outgoing, incoming) = (self.from.without(&self.to), self.to.without(&self.from));
         if outgoing.len() > incoming.len() { self.to.hosts.clone() } else { incoming }
+    }
+
+    /// The nodes that get the range and did not have it before.
+    pub fn incoming(&self) -> Vec<HostId> {
+        self.to.without(&self.from)
     }
 
     /// The replicas that writes go to: the old and the new ones.
@@ -203,6 +209,11 @@ impl Metadata {
         self.format_version >= RANGES_MOVE_SINCE
     }
 
+    /// Whether a movement can go back from its second step to its first. All nodes have to know that kind of entry.
+    pub fn can_reset_movements(&self) -> bool {
+        Some(self.format_version) >= FormatVersion::new(6)
+    }
+
     /// Whether a joining node takes the place of this member.
     pub fn is_being_replaced(&self, host: HostId) -> bool {
         self.can_move_ranges() && self.joining.iter().any(|joiner| joiner.replaces == Some(host))
@@ -268,6 +279,18 @@ impl Metadata {
                     (movement.is_joint, movement.since) = (true, position);
                     movement.incomplete = movement.awaited();
                 }
+            }
+        }
+    }
+
+    /// Takes the movements of these ranges back from the second step to the first.
+    pub(super) fn reset_ranges(&mut self, reset: &MovedRanges) {
+        let position = self.position;
+        for (keyspace, ranges) in reset {
+            let Some(movements) = self.movements.get_mut(keyspace) else { continue };
+            for movement in movements.iter_mut().filter(|movement| movement.is_joint && movement.is_in(ranges)) {
+                (movement.is_joint, movement.since) = (false, position);
+                movement.incomplete = movement.awaited();
             }
         }
     }

@@ -155,7 +155,7 @@ impl Proposals {
         debug_assert!(self.open.is_none(), "a node proposes one change at a time");
         if pending.entry.is_none() {
             debug_assert!(!pending.is_exposed, "an entry that may still be decided is not computed again");
-            match self.make_entry(&log.members, &metadata, &pending.request) {
+            match self.make_entry(&mut log.members, now_ms, &metadata, &pending.request) {
                 Ok(Some(entry)) => pending.entry = Some(entry),
                 Ok(None) => return report(&mut log.members, pending.requester, Ok(metadata)),
                 Err(Refusal::Invalid(error)) => {
@@ -202,7 +202,8 @@ impl Proposals {
     /// Computes the entry that makes a change; `None` if there is nothing to change.
     fn make_entry(
         &mut self,
-        members: &Membership,
+        members: &mut Membership,
+        now_ms: u64,
         metadata: &Metadata,
         request: &ChangeRequest,
     ) -> Result<Option<Entry>, Refusal> {
@@ -219,6 +220,11 @@ impl Proposals {
         };
         if matches!(change, Change::Deciders) && deciders == metadata.deciders && !request.is_forced {
             return Ok(None);
+        }
+        let removes_decider = metadata.deciders.iter().any(|host| !deciders.contains(host));
+        let is_departure = matches!(change, Change::Departing(_) | Change::Leaving(_) | Change::Joining { .. });
+        if removes_decider && is_departure && !have_answered(members, now_ms, &deciders) {
+            return Err(Refusal::Later("the members that would vote from now on have not answered yet".into()));
         }
         self.entries += 1;
         let id = EntryId { proposer: members.host_id(), life: members.identity.generation, number: self.entries };
@@ -320,9 +326,11 @@ impl Proposals {
         }
         if pending.entry.as_ref().is_some_and(|own| own.id == entry.id) {
             let own = log.members.host_id();
-            let admitted = log.members.metadata().into_iter().flat_map(|m| m.admitted()).map(|member| member.host_id);
+            let metadata = log.members.metadata().cloned().expect("a node that has adopted an entry has metadata");
+            let admitted = || metadata.admitted().map(|member| member.host_id).collect();
+            let asked: Vec<HostId> = if pending.needs_all() { needed_nodes(&metadata) } else { admitted() };
             let waits = |host: &HostId| pending.concerns_all() || log.members.is_alive(*host);
-            let missing = admitted.filter(|host| *host != own && waits(host)).collect();
+            let missing = asked.into_iter().filter(|host| *host != own && waits(host)).collect();
             let until_ms = now_ms + log.members.config.publish_timeout_ms;
             self.open = Some((pending, ProposalState::Published { position: entry.position, missing, until_ms }));
             return self.finish_if_adopted(log, now_ms);
@@ -361,7 +369,7 @@ impl Proposals {
         let Some((pending, ProposalState::Published { position, missing, .. })) = &mut self.open else { return };
         let concerns_all = pending.concerns_all();
         missing.retain(|host| {
-            (concerns_all || members.is_alive(*host)) && members.gossiped_position(*host) < Some(*position)
+            (concerns_all || members.is_responsive(*host)) && members.gossiped_position(*host) < Some(*position)
         });
     }
 
@@ -448,7 +456,7 @@ impl PendingChange {
         if !self.needs_all() || self.is_exposed {
             return Ok(());
         }
-        let all: Vec<HostId> = metadata.admitted().map(|member| member.host_id).collect();
+        let all = needed_nodes(metadata);
         let away: Vec<HostId> = all.iter().copied().filter(|host| !members.is_alive(*host)).collect();
         if away.is_empty() {
             return Ok(());
@@ -466,6 +474,23 @@ impl PendingChange {
             _ => ChangeError::Conflict,
         }
     }
+}
+
+/// The nodes that must adopt a change that needs all. A joining node that is not a replica yet serves no clients and
+/// answers no read alone, and it adopts the change before it does either.
+fn needed_nodes(metadata: &Metadata) -> Vec<HostId> {
+    let admitted = metadata.admitted().map(|member| member.host_id);
+    admitted.filter(|host| metadata.member(*host).is_some() || metadata.holds_data(*host)).collect()
+}
+
+/// Probes the future deciders. Returns whether a majority of them has just answered, or no further answer can be expected.
+/// Gossip calls a dead member alive for some seconds, and a log whose majority depends on that member would be stuck.
+fn have_answered(members: &mut Membership, now_ms: u64, deciders: &[HostId]) -> bool {
+    let own = members.host_id();
+    deciders.iter().filter(|host| **host != own).for_each(|host| members.probes.watch(now_ms, *host));
+    let has_answered = |host: &&HostId| **host == own || members.probes.has_answered(**host);
+    deciders.iter().filter(has_answered).count() >= majority(deciders.len())
+        || deciders.iter().all(|host| has_answered(&host) || !members.is_responsive(*host))
 }
 
 fn report(members: &mut Membership, requester: Requester, outcome: Result<Arc<Metadata>, ChangeError>) {
@@ -489,6 +514,6 @@ fn no_majority(metadata: &Metadata, deciders: usize, away: &[HostId]) -> ChangeE
 }
 
 fn addresses<'a>(metadata: &Metadata, hosts: impl Iterator<Item = &'a HostId>) -> String {
-    let members = hosts.filter_map(|host| metadata.member(*host));
+    let members = hosts.filter_map(|host| metadata.node(*host));
     members.map(|member| member.listen_address.to_string()).collect::<Vec<_>>().join(", ")
 }

@@ -80,7 +80,10 @@ impl LocalLog {
         let generation = own.generation.next(random()).ok_or_else(|| failed(&"there are no generations left"))?;
         let epoch = own.epoch.checked_add(1).ok_or_else(|| failed(&"there are no epochs left"))?;
         let position = LogPosition { generation, epoch };
-        let change = Change::Recovered { lost };
+        // The entry forgets the joining nodes that it names. A joining node that is a replica stays, because it may have the
+        // only copy of some data.
+        let lost = lost.into_iter().filter(|host| metadata.member(*host).is_some() || !metadata.holds_data(*host));
+        let change = Change::Recovered { lost: lost.collect() };
         let draft = metadata.draft(position, &change).map_err(|error| failed(&error))?;
         let entry = Entry {
             position,

@@ -35,7 +35,7 @@ impl Cluster {
         if let ClusterMessage::Refused { reason } = message {
             // Only a node with later entries may send this one away.
             if stance.position > metadata.position {
-                self.log.members.end(reason.clone());
+                self.log.members.end_as_outsider(reason.clone());
             }
             return false;
         }
@@ -88,7 +88,7 @@ impl Cluster {
         let own = self.host_id();
         if !metadata.member_state(own).is_admitted() {
             let reason = refusal(&metadata, own);
-            self.log.members.end(reason);
+            self.log.members.end_as_outsider(reason);
         }
     }
 }

@@ -1,7 +1,8 @@
 //! Snapshots of the whole cluster.
 //!
-//! A snapshot is an entry of the epoch log. Each node takes a checkpoint of its data before it adopts that entry, and
-//! the snapshot is complete when all live nodes have their checkpoints. A write that was acknowledged before the
+//! A snapshot is an entry of the epoch log. Each member, and each joining node that is a replica already, takes a
+//! checkpoint of its data before it adopts that entry. The snapshot is complete when all of them that are alive have their
+//! checkpoints. A write that was acknowledged before the
 //! snapshot was requested is in as many checkpoints as its consistency level requires. A write that starts after the
 //! snapshot is complete is in no checkpoint.
 
@@ -9,10 +10,12 @@ use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
 use starling_catalog::schema::{Schema, Table};
+use starling_format::{FormatVersion, Since};
+use starling_planted::{Bug, is_planted};
 use starling_ring::HostId;
 use starling_storage::model::TableId;
 
-use super::LogPosition;
+use super::{LogPosition, Metadata};
 
 /// Maximum number of snapshots that are kept at a time.
 pub const SNAPSHOTS_MAX: usize = 1_000;
@@ -43,9 +46,53 @@ pub struct ClusterSnapshot {
     pub of: Vec<String>,
     /// The members that have finished uploading their checkpoints.
     pub stored: BTreeSet<HostId>,
+    /// The nodes that take a checkpoint; empty before format version 6. Read it with [`Metadata::snapshot_nodes`].
+    #[serde(with = "Since::<6>")]
+    pub nodes: BTreeSet<HostId>,
+}
+
+impl Metadata {
+    /// The nodes whose checkpoints make up a snapshot. If the snapshot does not list them, these are the nodes that would
+    /// take a checkpoint now, without the nodes that began to join after it.
+    pub fn snapshot_nodes(&self, snapshot: &ClusterSnapshot) -> BTreeSet<HostId> {
+        if !snapshot.nodes.is_empty() {
+            return snapshot.nodes.clone();
+        }
+        let is_later = |host: &HostId| self.joiner(*host).is_some_and(|joiner| joiner.since > snapshot.position);
+        self.checkpoint_nodes().into_iter().filter(|host| !is_later(host)).collect()
+    }
+
+    /// All members, and the joining nodes that answer reads of some range.
+    fn checkpoint_nodes(&self) -> BTreeSet<HostId> {
+        let is_read = |host: &HostId| {
+            let in_second_step = self.all_movements().any(|(_, m)| m.is_joint && m.is_new_at(*host));
+            (in_second_step || self.holds_data(*host)) && !is_planted(Bug::SnapshotWithoutJoiners)
+        };
+        let joining = self.joining.iter().map(|joiner| joiner.member.host_id).filter(is_read);
+        self.members.iter().map(|member| member.host_id).chain(joining).collect()
+    }
+
+    /// Position of the newest snapshot's entry; [`LogPosition::ZERO`] if there is no snapshot.
+    pub fn last_snapshot(&self) -> LogPosition {
+        self.snapshots.last().map_or(LogPosition::ZERO, |snapshot| snapshot.position)
+    }
 }
 
 impl ClusterSnapshot {
+    /// The snapshot that the entry at `position` takes. `before` is the metadata before that entry.
+    pub(super) fn new(new: &NewSnapshot, position: LogPosition, before: &Metadata) -> Self {
+        let lists_nodes = Some(before.format_version) >= FormatVersion::new(6);
+        ClusterSnapshot {
+            name: new.name.clone(),
+            position,
+            at_ms: 0,
+            to: new.to.clone(),
+            of: new.of.clone(),
+            stored: BTreeSet::new(),
+            nodes: if lists_nodes { before.checkpoint_nodes() } else { BTreeSet::new() },
+        }
+    }
+
     /// The URL or path of this snapshot under a backup location.
     pub fn place(&self, location: &str) -> String {
         place_of(location, &self.name)

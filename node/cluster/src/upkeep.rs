@@ -7,7 +7,7 @@ use std::net::SocketAddr;
 use starling_planted::{Bug, is_planted};
 use starling_ring::{HostId, Member};
 
-use super::change::ChangeRequest;
+use super::change::{ChangeRequest, may_expire};
 use super::deciders::{choose, majority};
 use super::log::LocalLog;
 use super::membership::Membership;
@@ -27,9 +27,6 @@ const CHECKS_PER_CALL: usize = 3;
 /// Number of former members that are contacted, one after the other, the latest first. More of them reach nodes that were away
 /// for longer, but each one less often.
 const FORMER_CALLED_MAX: usize = 32;
-
-/// How many times longer a joining node may be down that has got data.
-const JOIN_EXPIRES_WITH_DATA: u64 = 60;
 
 pub(super) struct Upkeep {
     next_look_ms: u64,
@@ -124,17 +121,13 @@ impl Upkeep {
         if !finished.is_empty() {
             return Some(ChangeRequest::end_movements(finished));
         }
-        // With tables a joining node has got data already, which would have to be moved again.
-        let patience = if metadata.has_user_tables() { JOIN_EXPIRES_WITH_DATA } else { 1 };
-        let expires_ms = patience * members.config.join_expires_ms;
-        let mut joining = metadata.joining.iter().map(|joiner| joiner.member.host_id);
-        let is_late = |host: &HostId| down_for_ms(*host) >= expires_ms && !is_planted(Bug::JoinNeverExpires);
-        if let Some(host) = joining.find(is_late) {
+        if let Some(host) = expired_joiner(members, metadata, down_for_ms) {
             return Some(ChangeRequest::expire_join(host));
         }
         let is_gone = |host: HostId| down_for_ms(host) >= members.config.decider_replaced_after_ms;
-        if let Some(host) = outlived_member(metadata, is_gone) {
-            return Some(ChangeRequest::begin_removal(host));
+        let is_dispensable = |host: &HostId| members.loss_without(metadata, *host).is_empty();
+        if let Some(host) = outlived_members(metadata, is_gone).into_iter().find(is_dispensable) {
+            return Some(members.unless_data_is_lost(ChangeRequest::begin_removal(host), "removing", host));
         }
         if metadata.deciders.iter().any(|host| is_gone(*host)) {
             let better = choose(&metadata.eligible(), &metadata.deciders, |host| members.is_alive(host));
@@ -147,12 +140,26 @@ impl Upkeep {
     }
 }
 
-/// A member that is gone, and whose name another one has now: it had lost its disk and came back in another rack.
-fn outlived_member(metadata: &Metadata, is_gone: impl Fn(HostId) -> bool) -> Option<HostId> {
+/// A joining node that has been down for too long, and all of whose data the cluster has elsewhere.
+fn expired_joiner(members: &Membership, metadata: &Metadata, down_for_ms: impl Fn(HostId) -> u64) -> Option<HostId> {
+    let config = &members.config;
+    let limit_ms = if metadata.has_user_tables() { config.join_with_tables_expires_ms } else { config.join_expires_ms };
+    let is_late = |host: &HostId| down_for_ms(*host) >= limit_ms && !is_planted(Bug::JoinNeverExpires);
+    // If the source of a range is down too, the joining node's unfinished copy may be the last one.
+    let has_sources = |host: &HostId| {
+        let mut received = metadata.all_movements().filter(|(_, movement)| movement.is_new_at(*host));
+        received.all(|(_, movement)| members.has_live_sources(metadata, movement, *host))
+    };
+    let joining = metadata.joining.iter().map(|joiner| joiner.member.host_id);
+    joining.filter(is_late).filter(has_sources).find(|host| may_expire(metadata, *host))
+}
+
+/// Members that are down for long and whose name a live member has: the node lost its disk and came back in another rack.
+fn outlived_members(metadata: &Metadata, is_gone: impl Fn(HostId) -> bool) -> Vec<HostId> {
     let hosts = || metadata.members.iter().map(|member| member.host_id);
     let stays = |host: HostId| !metadata.leaving.contains(&host);
     let has_heir = |host: HostId| hosts().any(|other| other != host && other.is_namesake_of(host) && !is_gone(other));
-    hosts().find(|host| stays(*host) && is_gone(*host) && has_heir(*host))
+    hosts().filter(|host| stays(*host) && is_gone(*host) && has_heir(*host)).collect()
 }
 
 /// The movements that can end: no quorum of the old replicas can answer a read any more.
@@ -163,7 +170,9 @@ fn finished_movements(members: &Membership, metadata: &Metadata) -> MovedRanges 
             let own = (host == members.host_id()).then_some(metadata.position);
             own.or_else(|| members.gossiped_position(host)) >= Some(movement.since)
         };
-        if is_finished(metadata, movement, knows) {
+        // The old replicas delete the range afterwards, so it is not handed to a node that is down.
+        let can_take_over = |new: &HostId| members.is_responsive(*new) || metadata.is_gone(*new);
+        if movement.incoming().iter().all(can_take_over) && is_finished(metadata, movement, knows) {
             finished.entry(keyspace.to_owned()).or_default().push(movement.range());
         }
     }

@@ -1,5 +1,5 @@
-//! Counts the answers of replicas. While a range is moving, a request needs its consistency level among the old replicas
-//! and among the new ones (a joint quorum, as in Raft's membership changes).
+//! Counts the answers of replicas. In the second step of a range movement, a request needs its consistency level among the
+//! old replicas and among the new ones (a joint quorum, as in Raft's membership changes).
 
 use starling_planted::{Bug, is_planted};
 use starling_ring::{ConsistencyLevel, Requirement, Tally};
@@ -63,9 +63,12 @@ impl JointTally {
         self.old.failures() + self.new.as_ref().map_or(0, |new| new.failures())
     }
 
-    /// A hint was stored, which is sufficient for ANY only.
-    pub fn hinted(&mut self) {
-        self.old.hinted();
+    /// A hint for this replica was stored, which is sufficient for ANY only. A hint for a new replica does not count for
+    /// the old replicas, because the movement may be taken back.
+    pub fn hinted(&mut self, replica: &Replica) {
+        if replica.part != ReplicaPart::Comes {
+            self.old.hinted();
+        }
         self.new.iter_mut().for_each(|new| new.hinted());
     }
 

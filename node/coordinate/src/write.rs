@@ -7,6 +7,7 @@
 //! replica is known to be down; otherwise when it has failed or not answered, which may be after the client's answer.
 
 use bytes::Bytes;
+use starling_cluster::LogPosition;
 use starling_cql_lite::protocol::error::{CqlError, FailedReplica, WriteType};
 use starling_message::{Fence, ReplicaFailure};
 use starling_planted::{Bug, is_planted};
@@ -14,7 +15,7 @@ use starling_ring::{ConsistencyLevel, HostId, Requirement, Token};
 use starling_storage::model::Mutation;
 
 use super::joint_tally::JointTally;
-use super::replicas::{Replica, check_joint};
+use super::replicas::{Replica, ReplicaPart, check_joint};
 use super::{BehindRetries, Order, ReplicaResponse, Work, errors};
 
 /// One mutation of a write, with its replicas.
@@ -29,12 +30,20 @@ pub struct WriteLeg {
     pub replicas: Vec<Replica>,
     /// How many acknowledgements the consistency level needs; of the old replicas, if the range is moving.
     pub requirement: Requirement,
-    /// How many it needs of the new replicas, if the range is moving.
+    /// How many it needs of the new replicas of a moving range. With `None` they get the mutation, but their
+    /// acknowledgements do not count.
     pub new_requirement: Option<Requirement>,
     /// What the coordinator knows about the owners of the data.
     pub fence: Fence,
     /// Whether to store hints for replicas that miss the write.
     pub is_hinted: bool,
+}
+
+impl WriteLeg {
+    /// Whether the replica is new to the range, and the write needs the new replicas.
+    fn is_taking_over(&self, replica: &Replica) -> bool {
+        self.new_requirement.is_some() && replica.part == ReplicaPart::Comes
+    }
 }
 
 /// A write under way.
@@ -67,6 +76,9 @@ const ANY_PATIENCE_MS: u64 = 500;
 /// How long to wait for a replica that is reached through another one before it is contacted directly, in milliseconds.
 /// Longer than a round trip between continents.
 const FORWARD_PATIENCE_MS: u64 = 400;
+/// How long to wait for a new replica in the second step of a range movement before the write is sent again, in
+/// milliseconds. The replica may have been restarted too quickly for the movement to be taken back.
+const NEW_REPLICA_PATIENCE_MS: u64 = 1_000;
 
 /// State of one replica of a leg.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -112,14 +124,15 @@ impl WriteCoordination {
         orders: &mut Vec<Order>,
     ) -> Result<Self, CqlError> {
         for leg in &legs {
+            let live = || leg.replicas.iter().filter(|r| r.alive && r.part != ReplicaPart::Comes);
             let checked = match &leg.new_requirement {
                 Some(new) => check_joint(&leg.replicas, &leg.requirement, new),
-                None => leg.requirement.check_available(leg.replicas.iter().filter(|r| r.alive).map(|r| r.datacenter)),
+                None => leg.requirement.check_available(live().map(|r| r.datacenter)),
             };
             checked.map_err(errors::unavailable)?;
             // ANY may be met by a hint.
             let has_hints = leg.is_hinted && leg.requirement.level() == ConsistencyLevel::Any;
-            if !leg.replicas.iter().any(|r| r.alive || has_hints) {
+            if live().next().is_none() && (!has_hints || leg.replicas.is_empty()) {
                 return Err(errors::nobody_alive(&leg.requirement));
             }
         }
@@ -175,6 +188,10 @@ impl WriteCoordination {
             }
             *state = ReplicaState::Asked;
             leg.tally.contacted(replica);
+            if leg.parts.is_taking_over(replica) {
+                *state = ReplicaState::AgainAt(now_ms + NEW_REPLICA_PATIENCE_MS);
+                self.again_ms = self.again_ms.min(now_ms + NEW_REPLICA_PATIENCE_MS);
+            }
             if replica.datacenter == local_datacenter {
                 let mutation = leg.parts.mutation.take_if(|_| replica.host == local);
                 orders.push(order(&leg.parts, mutation, index, replica.host, Vec::new()));
@@ -214,7 +231,7 @@ impl WriteCoordination {
                 leg.states[place] = ReplicaState::Answered;
                 self.unkept -= 1;
                 if matches!(answer, ReplicaResponse::Hinted) {
-                    leg.tally.hinted();
+                    leg.tally.hinted(&leg.parts.replicas[place]);
                 }
             }
             (ReplicaState::Asked | ReplicaState::AgainAt(_), _) => leg.note(place, now_ms, answer, &mut self.again_ms),
@@ -260,6 +277,11 @@ impl WriteCoordination {
     /// mutation twice, which has no further effect.
     pub fn into_legs(self) -> (Vec<WriteLeg>, WriteType, u64) {
         (self.legs.into_iter().map(|leg| leg.parts).collect(), self.kind, self.deadline_ms)
+    }
+
+    /// Whether the write needs the new replicas of a moving range, and began before the log entry at `position`.
+    pub fn is_joint_before(&self, position: LogPosition) -> bool {
+        self.legs.iter().any(|leg| leg.parts.new_requirement.is_some() && leg.parts.fence.position < position)
     }
 
     /// Time at which the write ends with a timeout, in monotonic milliseconds.
@@ -388,6 +410,12 @@ impl Leg {
             || is_planted(Bug::QuorumOfNewOnly)
     }
 
+    /// Whether a replica that refused the write is asked again. A new replica that is shutting down refuses writes as
+    /// overloaded; the write then waits until the movement is taken back.
+    fn is_worth_retrying(&self, replica: &Replica, reason: ReplicaFailure) -> bool {
+        reason == ReplicaFailure::Behind || reason == ReplicaFailure::Overloaded && self.parts.is_taking_over(replica)
+    }
+
     /// Records the answer of a replica that was asked.
     fn note(&mut self, place: usize, now_ms: u64, answer: &ReplicaResponse, again_ms: &mut u64) {
         debug_assert!(
@@ -402,13 +430,11 @@ impl Leg {
                 self.states[place] = ReplicaState::Answered;
                 return self.tally.succeeded(&replica);
             }
-            // The same answer again.
-            ReplicaResponse::Failed(ReplicaFailure::Behind)
-                if matches!(self.states[place], ReplicaState::AgainAt(_)) =>
-            {
-                return;
-            }
-            ReplicaResponse::Failed(ReplicaFailure::Behind) => {
+            ReplicaResponse::Failed(reason) if self.is_worth_retrying(&replica, *reason) => {
+                // A retry that is due soon stays as it is: this may be the same answer again.
+                if matches!(self.states[place], ReplicaState::AgainAt(_)) && !self.parts.is_taking_over(&replica) {
+                    return;
+                }
                 let at_ms = now_ms + self.behind.next_ms();
                 self.states[place] = ReplicaState::AgainAt(at_ms);
                 *again_ms = (*again_ms).min(at_ms);

@@ -1,5 +1,6 @@
 //! Changes of the epoch log and the members that an operator requests.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -25,19 +26,29 @@ pub enum AdminChange {
     Recover,
     /// Accept a member again that was given up when the log was recovered.
     Readmit(HostId),
-    /// Remove a member from the cluster, and wait for a while until it has left.
+    /// Remove a member from the cluster, and wait for a while until it has left. Refused if data would be lost.
     Remove(HostId),
+    /// Like [`AdminChange::Remove`], even if data is lost.
+    ForceRemove(HostId),
     /// Let a member begin to leave: this node, if none is named.
     Leave {
         /// The member.
         host: Option<HostId>,
-        /// Also if fewer members than replicas are left.
+        /// Also if data is lost, or fewer members than replicas are left.
         is_forced: bool,
     },
     /// Let a member stay that is leaving: this node, if none is named.
     Stay(Option<HostId>),
     /// Let this node answer reads although it may lack writes that it had acknowledged.
     AcceptLoss,
+}
+
+/// The worst consequence of a member's leaving that the operator accepts.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Accepted {
+    Nothing,
+    FewerReplicas,
+    DataLoss,
 }
 
 /// Why a request failed, or is not known to have succeeded.
@@ -64,7 +75,8 @@ pub async fn carry_out(node: Arc<Node>, change: AdminChange) -> Result<Value, Re
     match change {
         AdminChange::Recover => recover(node).await,
         AdminChange::Readmit(host) => readmit(&node, host).await,
-        AdminChange::Remove(host) => remove(&node, host).await,
+        AdminChange::Remove(host) => remove(&node, host, Accepted::FewerReplicas).await,
+        AdminChange::ForceRemove(host) => remove(&node, host, Accepted::DataLoss).await,
         AdminChange::Leave { host, is_forced } => leave(&node, host.unwrap_or(node.host_id()), is_forced).await,
         AdminChange::Stay(host) => stay(&node, host.unwrap_or(node.host_id())).await,
         AdminChange::AcceptLoss => accept_loss(node).await,
@@ -110,9 +122,17 @@ async fn readmit(node: &Arc<Node>, host: HostId) -> Result<Value, Refused> {
 }
 
 /// Lets a member begin to leave. One that is down is removed: the others restore what it had from their own replicas.
-async fn begin_leave(node: &Arc<Node>, host: HostId, is_forced: bool) -> Result<Arc<Metadata>, Refused> {
-    let state = standing(node, host)?;
-    let is_alive = node.log.status().is_some_and(|log| log.nodes.iter().any(|n| n.host_id == host && n.alive));
+/// Returns the new metadata, and a description of the data that is lost, if any.
+async fn begin_leave(
+    node: &Arc<Node>,
+    host: HostId,
+    accepted: Accepted,
+) -> Result<(Arc<Metadata>, Option<String>), Refused> {
+    let log =
+        node.log.status().ok_or_else(|| Refused::new(StatusCode::CONFLICT, RecoverError::NoMember.to_string()))?;
+    let state = log.metadata.member_state(host);
+    let alive: BTreeSet<HostId> = log.nodes.iter().filter(|node| node.alive).map(|node| node.host_id).collect();
+    let is_alive = alive.contains(&host);
     match state {
         MemberState::Normal | MemberState::Leaving | MemberState::Lost => {}
         MemberState::Joining if !is_alive => {}
@@ -123,19 +143,44 @@ async fn begin_leave(node: &Arc<Node>, host: HostId, is_forced: bool) -> Result<
         other => return Err(no_member(host, other)),
     }
     let request = match is_alive {
-        true if is_forced => ChangeRequest::begin_leave(host),
-        true => ChangeRequest::begin_leave_if_enough_stay(host),
+        true if accepted == Accepted::Nothing => ChangeRequest::begin_leave_if_enough_stay(host),
+        true => ChangeRequest::begin_leave(host),
         false => ChangeRequest::begin_removal(host),
     };
-    change(node, request).await
+    let loss_in = move |metadata: &Metadata| match is_alive {
+        true => metadata.loss_by_leaving(host),
+        false => metadata.loss_without(host, |other| alive.contains(&other)),
+    };
+    let address = log.metadata.node(host).map_or_else(|| host.to_string(), |member| member.listen_address.to_string());
+    let (step, loss) = (format!("removing {address}"), loss_in(&log.metadata));
+    if accepted != Accepted::DataLoss {
+        // A live member that is the last of a keyspace's replicas would otherwise be refused without a word of the loss.
+        let request = if is_alive && !loss.is_empty() { ChangeRequest::begin_leave(host) } else { request };
+        return Ok((change(node, request.unless_it_loses_data(step, loss_in)).await?, None));
+    }
+    let metadata = change(node, request).await?;
+    let loss = (!loss.is_empty()).then(|| loss.to_string());
+    if let Some(loss) = &loss {
+        tracing::warn!("{step} loses data, which the operator has accepted: {loss}");
+    }
+    Ok((metadata, loss))
+}
+
+/// Adds the description of lost data to a response.
+fn with_loss(mut response: Value, loss: Option<String>) -> Value {
+    if let Some(loss) = loss {
+        response["data_loss"] = loss.into();
+    }
+    response
 }
 
 async fn leave(node: &Arc<Node>, host: HostId, is_forced: bool) -> Result<Value, Refused> {
-    let metadata = begin_leave(node, host, is_forced).await?;
+    let accepted = if is_forced { Accepted::DataLoss } else { Accepted::Nothing };
+    let (metadata, loss) = begin_leave(node, host, accepted).await?;
     let state = metadata.member_state(host);
     let state = if metadata.leaving.contains(&host) { MemberState::Leaving } else { state };
     let position = metadata.position.to_string();
-    Ok(json!({ "position": position, "host_id": host.to_string(), "state": state.name() }))
+    Ok(with_loss(json!({ "position": position, "host_id": host.to_string(), "state": state.name() }), loss))
 }
 
 async fn stay(node: &Arc<Node>, host: HostId) -> Result<Value, Refused> {
@@ -143,18 +188,19 @@ async fn stay(node: &Arc<Node>, host: HostId) -> Result<Value, Refused> {
     Ok(json!({ "position": metadata.position.to_string(), "host_id": host.to_string(), "state": "normal" }))
 }
 
-async fn remove(node: &Arc<Node>, host: HostId) -> Result<Value, Refused> {
+async fn remove(node: &Arc<Node>, host: HostId, accepted: Accepted) -> Result<Value, Refused> {
     if host == node.host_id() {
         let error = "a node that has left ends: ask another member to remove this one, or use `starling admin \
                      decommission`";
         return Err(Refused::new(StatusCode::CONFLICT, error));
     }
-    begin_leave(node, host, true).await?;
+    let (_, loss) = begin_leave(node, host, accepted).await?;
     let until = Instant::now() + LEAVE_TIMEOUT;
     loop {
-        if standing(node, host)? == MemberState::Left {
+        // A joining node that is removed is forgotten.
+        if matches!(standing(node, host)?, MemberState::Left | MemberState::Unknown) {
             let position = node.log.status().map(|log| log.metadata.position.to_string());
-            return Ok(json!({ "position": position, "host_id": host.to_string(), "state": "left" }));
+            return Ok(with_loss(json!({ "position": position, "host_id": host.to_string(), "state": "left" }), loss));
         }
         if Instant::now() >= until {
             let error = format!(

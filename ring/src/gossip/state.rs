@@ -23,7 +23,9 @@ impl StateKey {
     pub const FORMAT_VERSION: StateKey = StateKey(4);
     /// Up to when the member has what its other replicas have.
     pub const LEVEL_AT: StateKey = StateKey(5);
-    /// The last snapshot of the cluster of which the member has its part.
+    /// The recent snapshots for which the member has no checkpoint.
+    pub const MISSING_CHECKPOINTS: StateKey = StateKey(12);
+    /// The newest snapshot for which the member has a checkpoint.
     pub const SNAPSHOT: StateKey = StateKey(6);
 }
 

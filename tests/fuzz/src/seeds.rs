@@ -179,6 +179,13 @@ fn internode() -> Vec<(String, Vec<u8>)> {
     let result = payload(include_bytes!("../seeds/storage/read_result").split_at(1).1);
     let answer = |answer| PeerMessage::Answer { reply_to: ReplyTo { operation: OperationId(7), leg: 1 }, answer };
     let cluster_name = "Starling".to_owned();
+    let join = ClusterMessage::Join {
+        cluster_name,
+        applicant: member,
+        num_tokens: 16,
+        replaces: None,
+        accepts_data_loss: false,
+    };
     let refused = JoinAnswer::Refused { reason: "no".to_owned(), is_final: true };
     let messages = [
         request(ReplicaRequest::Mutate { mutation, forward_to: vec![host(3)] }),
@@ -186,10 +193,7 @@ fn internode() -> Vec<(String, Vec<u8>)> {
         answer(ReplicaAnswer::Data(result)),
         answer(ReplicaAnswer::Digest(9)),
         answer(ReplicaAnswer::Failed(ReplicaFailure::Behind)),
-        PeerMessage::Cluster(
-            stance,
-            ClusterMessage::Join { cluster_name, applicant: member, num_tokens: 16, replaces: None },
-        ),
+        PeerMessage::Cluster(stance, join),
         PeerMessage::Cluster(stance, ClusterMessage::JoinAnswer(refused)),
         PeerMessage::Cluster(stance, ClusterMessage::Prepare { position, ballot }),
         PeerMessage::Cluster(stance, ClusterMessage::Accept { ballot, entry: Box::new(entry.clone()) }),
@@ -236,6 +240,7 @@ fn decrees() -> Vec<u8> {
         applicant: crate::log::member(4),
         num_tokens: 4,
         replaces: Some(IpAddr::from([10, 0, 0, 2])),
+        accepts_data_loss: false,
     };
     let accept = ClusterMessage::Accept { ballot, entry: Box::new(entry.clone()) };
     let said = [

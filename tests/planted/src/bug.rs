@@ -163,6 +163,10 @@ bugs! {
     QuorumOfNewOnly = "quorum-of-new-only", Data, Interleaving, "the effective level falls while a replica is pending";
     /// A write from before a TRUNCATE goes into the table after it.
     LateWriteAfterTruncate = "late-write-after-truncate", Data, Interleaving, "TRUNCATE races with writes";
+    /// A joining node that is down for long is forgotten although it is a replica of some ranges.
+    ExpireJoinerWithData = "expire-joiner-with-data", Data, Crash, "a joiner dies half-way";
+    /// A snapshot leaves out the joining nodes, even those that are replicas of some ranges.
+    SnapshotWithoutJoiners = "snapshot-without-joiners", Data, Interleaving, "a backup that lacks a range";
 }
 
 impl Bug {

@@ -47,7 +47,9 @@ pub(super) fn shared_ranges(view: &View, placement: &Placement, peer: u16) -> Ve
     shared.map(|(start, end, _)| Interval::of_tokens(start, end)).collect()
 }
 
-/// The fence for a request about a table with these ranges. The receiver checks that it knows the same replicas.
+/// The fence for a request about a table with these ranges. The receiver checks that it knows the same replicas
+/// and snapshots.
 pub(super) fn table_fence(view: &View, ranges: &Ranges) -> Fence {
-    Fence { position: view.metadata.position, changed_at: ranges.history.last_change() }
+    let changed_at = ranges.history.last_change().max(view.metadata.last_snapshot());
+    Fence { position: view.metadata.position, changed_at }
 }

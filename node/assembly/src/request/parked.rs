@@ -19,15 +19,32 @@ use super::write::{WriteRun, write_leg};
 
 /// Maximum number of operations that wait for the log. Further ones end with a timeout.
 const PARKED_MAX: usize = 16_384;
+/// How long after a change of replicas the shards are searched for operations that wait for a new replica, in
+/// milliseconds. One search is not enough: a request may have taken its view just before the change.
+const SEARCH_MS: u64 = 300;
 
-/// The waiting operations, each with the log position that it needs.
+/// The operations that wait for the log.
 #[derive(Default)]
-pub(super) struct Parked(Mutex<Vec<(LogPosition, InFlight)>>);
+pub(super) struct Parked {
+    /// Each operation with the log position that it needs.
+    waiting: Mutex<Vec<(LogPosition, InFlight)>>,
+    /// The last log entry that changed the replicas of any range, and when it was noticed, in monotonic milliseconds.
+    last_change: Mutex<(LogPosition, u64)>,
+}
 
 impl Parked {
     /// Number of waiting operations, and its limit.
     pub fn depth(&self) -> Depth {
-        Depth::new(self.0.lock().len(), PARKED_MAX)
+        Depth::new(self.waiting.lock().len(), PARKED_MAX)
+    }
+
+    /// Whether the change of replicas at `position` was first seen only a moment ago.
+    fn is_recent(&self, position: LogPosition, now_ms: u64) -> bool {
+        let mut last = self.last_change.lock();
+        if position > last.0 {
+            *last = (position, now_ms);
+        }
+        now_ms < last.1 + SEARCH_MS
     }
 }
 
@@ -35,12 +52,21 @@ impl Coordinator {
     /// Restarts the operations whose log position this node has reached, and ends those that have timed out.
     pub fn resume_parked(&self) {
         let now_ms = self.context.now().us / 1_000;
-        let position = self.context.view().map_or(LogPosition::ZERO, |view| view.metadata.position);
-        let mut waiting = self.parked.0.lock();
-        let due: Vec<(LogPosition, InFlight)> = waiting
+        let positions = self.context.view().map(|view| (view.metadata.position, view.ranges_changed_at()));
+        let (position, changed_at) = positions.unwrap_or_default();
+        let mut waiting = self.parked.waiting.lock();
+        let mut due: Vec<(LogPosition, InFlight)> = waiting
             .extract_if(.., |(wanted, operation)| *wanted <= position || operation.deadline_ms() <= now_ms)
             .collect();
         drop(waiting);
+        if self.parked.is_recent(changed_at, now_ms) {
+            // The change may have taken a movement back because its new replica is down. No replica would tell an
+            // operation that waits for that replica alone.
+            for shard in &self.shards {
+                let taken = shard.lock().take_joint_operations(changed_at);
+                due.extend(taken.into_iter().map(|operation| (changed_at, operation)));
+            }
+        }
         for (_, operation) in due {
             if operation.deadline_ms() <= now_ms {
                 self.give_up(operation);
@@ -59,7 +85,7 @@ impl Coordinator {
     /// Keeps an operation until this node has the log up to `position`, and fetches that from `from`.
     pub(super) fn park(&self, from: HostId, position: LogPosition, operation: InFlight) {
         self.log.fetch_if_newer(from, position);
-        let mut waiting = self.parked.0.lock();
+        let mut waiting = self.parked.waiting.lock();
         if waiting.len() < PARKED_MAX {
             waiting.push((position, operation));
             return;

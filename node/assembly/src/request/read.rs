@@ -39,6 +39,8 @@ pub struct ReadRun {
     /// A table whose replicas returned different data.
     differing: Option<TableRef>,
     is_arrival_counted: bool,
+    /// Whether the present command needs the old and the new replicas of a moving range.
+    is_joint: bool,
 }
 
 /// What a read is for.
@@ -64,6 +66,11 @@ impl ReadRun {
         Ok(())
     }
 
+    /// Whether the present command needs the new replicas of a moving range, and began before the log entry at `position`.
+    pub fn is_joint_before(&self, position: LogPosition) -> bool {
+        self.is_joint && self.view.metadata.position < position
+    }
+
     /// The next command, limited to a token range with one set of replicas; `None` if the page is complete.
     fn next_command(&mut self, context: &Context) -> Option<ReadCommand> {
         let mut command = match &self.purpose {
@@ -83,8 +90,10 @@ impl ReadRun {
     /// Adapts the requirement to the range of the next command, if its replicas are being changed: where those that a changed
     /// replication wants are not complete, the old one counts.
     fn follow_movement(&mut self, ranges: &Ranges, token: Token) -> Result<(), CqlError> {
+        self.is_joint = false;
         if ranges.is_moving() {
             let level = self.requirement.level();
+            self.is_joint = ranges.movement(token).is_some_and(|movement| movement.is_joint);
             self.requirement = match ranges.movement(token) {
                 Some(movement) => requirement_for(&self.view, &movement.from.replication, level)?,
                 None => requirement(&self.view, &self.keyspace, level)?,
@@ -249,6 +258,7 @@ impl Coordinator {
             covered_to: None,
             speculated: 0,
             differing: None,
+            is_joint: false,
         };
         let mut turn = WorkBatch::default();
         self.next_read(Box::new(run), &mut turn);

@@ -244,6 +244,16 @@ impl Shard {
         }
     }
 
+    /// Removes the operations that need the new replicas of a moving range and began before the log entry at `position`.
+    pub fn take_joint_operations(&mut self, position: LogPosition) -> Vec<InFlight> {
+        let taken = self.operations.extract_if(|_, slot| match &slot.operation {
+            InFlight::Write(write, _) => write.is_joint_before(position),
+            InFlight::Read(_, run) => run.is_joint_before(position),
+            InFlight::Settling(_) => false,
+        });
+        taken.map(|(_, slot)| slot.operation).collect()
+    }
+
     /// Handles the deadlines that have passed. Returns the ended operations, the orders to send, and when to call this
     /// again, in monotonic milliseconds.
     pub fn on_time(&mut self, now: Instant) -> (Vec<Ended>, Vec<Orders>, Option<u64>) {

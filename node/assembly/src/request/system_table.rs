@@ -3,12 +3,26 @@
 use starling_cql_lite::protocol::error::CqlError;
 use starling_query::plan::{ReadOperation, ReadProgress};
 use starling_query::system::{self, ClusterView};
+use starling_ring::Member;
 use starling_storage::store::read_partitions;
 
 use super::super::View;
 use super::client::{ClientResponse, ColumnMetadata, Session};
 use super::processor::QueryProcessor;
 use super::read::rows;
+
+/// The members as `system.local` and `system.peers` list them. After a restart under another address the log is outdated for
+/// a moment: this node is listed with the addresses that it has now, and a member that is still recorded there is left out.
+fn members_for_clients(recorded: &[Member], own: &Member) -> Vec<Member> {
+    let has_own_address =
+        |member: &Member| (member.listen_address, member.storage_port) == (own.listen_address, own.storage_port);
+    let listed = recorded.iter().filter(|member| member.host_id == own.host_id || !has_own_address(member));
+    let corrected = |member: &Member| match member.host_id == own.host_id {
+        true => Member { tokens: member.tokens.clone(), ..own.clone() },
+        false => member.clone(),
+    };
+    listed.map(corrected).collect()
+}
 
 impl QueryProcessor {
     /// Computes the table's rows, then runs the SELECT on them.
@@ -32,6 +46,7 @@ impl QueryProcessor {
         let transfers = if is_of_transfers { self.anti_entropy.transfers() } else { Vec::new() };
         let is_of_settings = operation.table().name == "settings";
         let settings = if is_of_settings { self.context.config.settings.listing() } else { Vec::new() };
+        let members = members_for_clients(&view.metadata.members, &self.log.own_member());
         let cluster = ClusterView {
             traces: &traces,
             roles: &view.metadata.roles,
@@ -40,7 +55,7 @@ impl QueryProcessor {
             transfers: &transfers,
             cluster_name: &view.metadata.cluster_name,
             local: view.local,
-            members: &view.metadata.members,
+            members: &members,
             schema: view.schema(),
             schema_version: view.schema_version(),
             lagging: &self.log.older_schema_versions(view),

@@ -107,7 +107,8 @@ pub(super) fn write_leg(
     let token = mutation.partition.token;
     let movement = ranges.movement(token);
     let requirement = for_replication(movement.map_or(&keyspace.replication, |m| &m.from.replication))?;
-    let new_requirement = movement.map(|movement| for_replication(&movement.to.replication)).transpose()?;
+    let joint = movement.filter(|movement| needs_new_replicas(view, movement));
+    let new_requirement = joint.map(|movement| for_replication(&movement.to.replication)).transpose()?;
     let encoded = mutation.encode();
     let (size, max) = (encoded.len(), context.config.settings.max_mutation_size.bytes as usize);
     if size > max {
@@ -121,6 +122,16 @@ pub(super) fn write_leg(
     let is_hinted = context.config.settings.hinted_handoff_enabled && table.options.gc_grace_s > 0;
     let mutation = Some(mutation);
     Ok(WriteLeg { mutation, encoded, token, replicas, requirement, new_requirement, fence, is_hinted })
+}
+
+/// Whether writes need their level among the new replicas of a moving range too. In the first step the old replicas are
+/// enough, because the new ones get what they miss in the second step. A changed replication factor counts at once, unless
+/// writes would then depend on a joining node.
+fn needs_new_replicas(view: &View, movement: &RangeMovement) -> bool {
+    let is_joiner = |host: &HostId| view.metadata.joiner(*host).is_some();
+    let is_altered =
+        || movement.from.replication != movement.to.replication && !movement.to.hosts.iter().any(is_joiner);
+    movement.is_joint || is_altered() || is_planted(Bug::QuorumOfNewOnly)
 }
 
 /// The replicas that writes of a token go to; while its range moves, the old and the new ones.

@@ -1,6 +1,6 @@
 //! The source's side of streaming: reads the blocks that new replicas request, in their stored form.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::atomic::Ordering;
 
 use starling_cluster::LogPosition;
@@ -36,6 +36,9 @@ struct ReadAhead {
 #[derive(Default)]
 pub(crate) struct StreamSender {
     upcoming: VecDeque<ReadAhead>,
+    /// The ranges whose changes are no longer tracked, by table and last token, each with the log entry that began the
+    /// second step in which tracking ended.
+    closed_in: BTreeMap<(TableRef, Token), LogPosition>,
 }
 
 impl StreamSender {
@@ -62,6 +65,7 @@ impl StreamSender {
             StreamWanted::All => {
                 if after == StreamPosition::default() && is_source(view, table, range.1) {
                     store.track_changes(table, range);
+                    self.closed_in.remove(&(table, range.1));
                 }
                 self.next_block(tick, (table, range), &after, block_bytes)?
             }
@@ -73,7 +77,12 @@ impl StreamSender {
                     return Ok(SyncAnswer::NotYet);
                 }
                 let movement = view.table_ranges(table.id).and_then(|ranges| ranges.movement(range.1));
-                if movement.is_some_and(|movement| movement.is_joint) {
+                if let Some(movement) = movement.filter(|movement| movement.is_joint) {
+                    // If the movement was taken back since tracking ended, the tracked keys are incomplete.
+                    self.closed_in.retain(|(table, end), _| is_source(view, *table, *end));
+                    if self.closed_in.insert((table, range.1), movement.since).is_some_and(|at| at != movement.since) {
+                        store.forget_changes(|of, _, end| (of, end) != (table, range.1));
+                    }
                     // From the second step on, a write must reach its consistency level among the new replicas too, so
                     // later changes need not be tracked.
                     store.close_changes(table, range);

@@ -6,6 +6,7 @@ mod changes;
 mod forgetful;
 mod heard;
 mod joining;
+mod last_copy;
 mod leaving;
 mod named;
 mod network;

@@ -274,7 +274,7 @@ impl Network {
                 ClusterAction::ChangeDone(ticket, outcome) => {
                     assert!(self.done.insert(ticket, outcome).is_none(), "answered twice");
                 }
-                ClusterAction::Waiting(_) => {}
+                ClusterAction::Waiting(_) | ClusterAction::Adopting { .. } => {}
                 ClusterAction::Fatal(reason) => {
                     self.machines[place].fatal = Some(reason);
                     return self.stop(place);

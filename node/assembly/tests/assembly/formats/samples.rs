@@ -97,6 +97,7 @@ pub fn metadata(version: FormatVersion) -> Metadata {
             to: Some("s3://bucket/backup".into()),
             of: vec!["shop.orders".into()],
             stored: [host(2)].into(),
+            nodes: (1..=2).filter(|_| version.number() >= 6).map(host).collect(),
         }];
         metadata.heirs = BTreeMap::from([(Token(2_000_000_014), host(1))]);
         metadata.weights = BTreeMap::from([(host(1), 2)]);
@@ -201,6 +202,9 @@ fn changes(version: FormatVersion) -> Vec<Change> {
         let schema = Some(SchemaDelta::between(&schema(), &masked()));
         changes.push(Change::Roles(RolesChange { roles: RolesDelta::between(&Roles::default(), &roles()), schema }));
     }
+    if metadata(version).can_reset_movements() {
+        changes.push(Change::RangesReset(BTreeMap::from([("shop".to_owned(), vec![movement().range()])])));
+    }
     changes
 }
 
@@ -292,6 +296,7 @@ fn log_messages(version: FormatVersion) -> Vec<PeerMessage> {
         applicant: member(4),
         num_tokens: 16,
         replaces: Some(IpAddr::from([10, 0, 0, 2])),
+        accepts_data_loss: version.number() >= 6,
     };
     let messages = vec![
         join,
