@@ -277,6 +277,11 @@ impl Links {
         self.peers.lock().all().iter().map(|link| link.queued_bytes()).sum()
     }
 
+    /// Whether a connection that was made to this address, such as a seed's, is open.
+    pub fn is_connected_to(&self, address: SocketAddr) -> bool {
+        self.peers.lock().is_linked(Destination::Address(address))
+    }
+
     /// Number of open connections.
     pub fn open_links(&self) -> usize {
         self.peers.lock().all().len()

@@ -111,6 +111,11 @@ impl Peers {
         peer.take_kept()
     }
 
+    /// Whether a connection to `to` is open.
+    pub fn is_linked(&self, to: Destination) -> bool {
+        self.0.get(&to).is_some_and(|peer| peer.links.iter().any(|link| link.is_open()))
+    }
+
     /// Removes a connection that has ended.
     pub fn remove(&mut self, link: &Arc<Link>) {
         self.0.retain(|_, peer| {

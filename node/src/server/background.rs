@@ -4,11 +4,15 @@ use std::sync::mpsc::{self, Receiver, RecvTimeoutError, Sender};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
+use tokio::runtime::{Handle, RuntimeFlavor};
+
+use super::supervision::EndOnPanic;
+
 /// Value added to the threads' nice value. With a higher one, requests wait less for cores that background work uses,
 /// but longer for locks if it is interrupted while it holds one. 0 to 19.
 const NICE: i32 = 10;
 
-/// A background thread. Dropping this stops the thread and waits for its end.
+/// A background thread. Dropping this stops the thread and waits for its end. If the thread panics, the process ends.
 pub struct BackgroundThread {
     stop: Option<Sender<()>>,
     thread: Option<JoinHandle<()>>,
@@ -36,7 +40,11 @@ impl BackgroundThread {
     /// The same for work that clients wait for: with the priority of requests.
     pub fn start_for_clients(name: &str, work: impl FnOnce(&Stop) + Send + 'static) -> std::io::Result<Self> {
         let (stop, stopped) = mpsc::channel();
-        let run = move || work(&Stop(stopped));
+        let description = format!("the background thread \"{name}\"");
+        let run = move || {
+            let _guard = EndOnPanic(description);
+            work(&Stop(stopped));
+        };
         let thread = std::thread::Builder::new().name(name.into()).spawn(run)?;
         Ok(BackgroundThread { stop: Some(stop), thread: Some(thread) })
     }
@@ -59,6 +67,14 @@ impl Drop for BackgroundThread {
             // If the thread panicked, it has ended already.
             let _ = thread.join();
         }
+    }
+}
+
+/// Runs blocking work on the calling thread. If that is a worker of the runtime, another thread takes over its tasks.
+pub(super) fn leave_runtime(work: impl FnOnce()) {
+    match Handle::try_current().map(|runtime| runtime.runtime_flavor()) {
+        Ok(RuntimeFlavor::MultiThread) => tokio::task::block_in_place(work),
+        _ => work(),
     }
 }
 

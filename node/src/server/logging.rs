@@ -10,7 +10,9 @@ const MOVED_MODULES: [(&str, &str); 2] =
 pub fn init_logging() {
     let directives = std::env::var("STARLING_LOG").ok().map(|text| with_moved_modules(&text));
     let filter = directives.and_then(|text| EnvFilter::try_new(text).ok()).unwrap_or_else(|| EnvFilter::new("info"));
-    let _ = tracing_subscriber::fmt().with_env_filter(filter).with_writer(std::io::stderr).try_init();
+    // A failed write would be reported on standard error too, with a panic if that fails: a full disk would end the node.
+    let logger = tracing_subscriber::fmt().log_internal_errors(false);
+    let _ = logger.with_env_filter(filter).with_writer(std::io::stderr).try_init();
 }
 
 /// Adds directives for the crates that a directive such as `starling_node=debug` covered when they were modules.
