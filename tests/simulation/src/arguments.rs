@@ -151,6 +151,7 @@ impl Arguments {
             skipped_faults: numbers(&self.skip_faults),
             skipped_operations: numbers(&self.skip_operations),
             strike: None,
+            replicas: None,
         }
     }
 

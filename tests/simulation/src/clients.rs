@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 use starling_assembly::client::{ClientRequest, ClientResponse, Parameters, Session};
+use starling_cluster::LogPosition;
 use starling_cql_lite::protocol::error::CqlError;
 use starling_query::plan::{BoundValue, BoundValues};
 use starling_ring::ConsistencyLevel;
@@ -80,6 +81,8 @@ pub struct Client {
     pub model_client: Option<ModelClient>,
     /// When the request reached the coordinator, in microseconds, and the number of the node's life then.
     pub arrived: Option<(u64, u32)>,
+    /// The coordinator's position in the epoch log when the request arrived.
+    pub position: LogPosition,
     /// The highest clock stamp of all responses.
     pub stamp: u64,
 }
@@ -95,6 +98,7 @@ impl Client {
             think_us: (think / 4, think * 2),
             model_client: None,
             arrived: None,
+            position: LogPosition::ZERO,
             stamp: 0,
         }
     }
@@ -106,7 +110,7 @@ pub const GC_GRACE_S: u32 = 30;
 /// The statement of a setup step; `None` after the last one.
 pub fn setup(shape: &Shape, step: usize) -> Option<String> {
     match step {
-        0 => Some(format!("CREATE KEYSPACE sim WITH replication = {}", shape.replication(3))),
+        0 => Some(format!("CREATE KEYSPACE sim WITH replication = {}", shape.replication(shape.replicas))),
         1 => Some("CREATE TABLE sim.registers (k int PRIMARY KEY, v bigint)".into()),
         2 => Some("CREATE TABLE sim.scratch (k int PRIMARY KEY, v bigint)".into()),
         3 | 4 => Some(format!("{} AND gc_grace_seconds = {GC_GRACE_S}", wide::SETUP[step - 3])),

@@ -49,7 +49,7 @@ impl World {
             }
             if rounds == 2 {
                 self.phase = Phase::Final;
-                self.check_snapshot();
+                self.check_snapshots();
                 return;
             }
             nodes.iter().for_each(|node| _ = node.anti_entropy.compare_now(|_| true));

@@ -11,6 +11,7 @@ mod convergence;
 mod ddl;
 mod faults;
 pub mod hot_path;
+mod joiners;
 mod load;
 pub mod log;
 mod machine;

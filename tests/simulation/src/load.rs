@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use starling_assembly::client::{ClientRequest, ClientResponse, ClientSink, ClientTicket};
+use starling_cluster::LogPosition;
 use starling_ring::ConsistencyLevel;
 
 use crate::clients::{self, ClientOperation};
@@ -212,6 +213,7 @@ impl World {
         let sink: Arc<dyn ClientSink> = life.platform.clone();
         let running = life.node.clone();
         self.clients[client].arrived = Some((self.now(), self.machines[node].lives));
+        self.clients[client].position = running.view().map_or(LogPosition::ZERO, |view| view.metadata.position);
         let before = running.clock().last_stamp();
         running.on_client_request(ClientTicket { sink, request }, &self.clients[client].session, body);
         self.check_clock(node, before);
@@ -251,6 +253,7 @@ impl World {
         if let ClientOperation::Setup { step } = operation {
             return self.setup_answered(client, step, response);
         }
+        self.check_not_failed_by_joiner(&operation, response);
         if let Some(problem) = self.check_response(client, operation, response) {
             self.violation(problem);
         }
@@ -276,7 +279,8 @@ impl World {
                 let outcome = self.write_outcome(5, key as u64, response, clients::write_outcome);
                 let deletes = self.oracle.registers.write_ends(key, timestamp, outcome);
                 if outcome == Outcome::Acknowledged && !deletes && self.random.one_in(8) {
-                    self.after(LEVEL_CHECK_DELAY_US, Event::CheckLevel { key, timestamp });
+                    let began_at = self.clients[client].position;
+                    self.after(LEVEL_CHECK_DELAY_US, Event::CheckLevel { key, timestamp, began_at });
                 }
                 None
             }
@@ -363,18 +367,20 @@ impl World {
     }
 
     /// Checks on the replicas' disks that an acknowledged write is on as many as its consistency level requires.
-    pub(crate) fn check_level(&mut self, key: i32, timestamp: i64) {
+    /// `began_at` is the coordinator's position in the epoch log when the write began.
+    pub(crate) fn check_level(&mut self, key: i32, timestamp: i64, began_at: LogPosition) {
         if self.shape.gets_replicas && matches!(self.phase, Phase::Convergence | Phase::Final) {
             // The replication factor has been raised since.
             return;
         }
         let bytes = key.to_be_bytes();
-        let Some(replicas) = levels::replicas(&self.machines, "sim", &bytes) else { return };
+        let Some(sets) = levels::replica_sets(&self.machines, "sim", &bytes, began_at) else { return };
         let level = self.shape.levels(key).write;
         // A replica that has not recovered the end of its commit log yet may lack it.
         let holds =
             |machine: &Machine| !machine.is_resynced() || levels::holds(machine, "sim", "registers", &bytes, timestamp);
-        if let Some(problem) = levels::problem(&self.shape, &self.machines, &replicas, level, holds) {
+        let problem = sets.iter().find_map(|set| levels::problem(&self.shape, &self.machines, set, level, holds));
+        if let Some(problem) = problem {
             self.violation(format!("register {key}, {timestamp}: {problem}"));
         }
     }

@@ -25,6 +25,8 @@ use crate::shape::{Clocks, Shape};
 
 const GENERATION_KEY: &[u8] = b"node/generation";
 const SHARDS: u8 = 2;
+/// How long a joining node may be down before it is forgotten, in clusters whose members change, in milliseconds.
+const JOIN_EXPIRES_MS: u64 = 12_000;
 
 /// A node process, from start to crash.
 pub struct Life {
@@ -53,6 +55,11 @@ fn node_config(shape: &Shape) -> NodeConfig {
     NodeConfig { anti_entropy_rows_per_step, stream_part_bytes, ..settings.into() }
 }
 
+fn cluster_config(shape: &Shape) -> ClusterConfig {
+    let usual = ClusterConfig::default();
+    if shape.changes_members { ClusterConfig { join_with_tables_expires_ms: JOIN_EXPIRES_MS, ..usual } } else { usual }
+}
+
 /// A machine with its disk and clock.
 pub struct Machine {
     pub host_id: HostId,
@@ -65,6 +72,7 @@ pub struct Machine {
     pub clock: Arc<Clock>,
     datacenter: String,
     config: NodeConfig,
+    cluster_config: ClusterConfig,
     seed: u64,
     /// End of a pause: events of the node are delayed until then.
     pub paused_until_us: u64,
@@ -113,6 +121,7 @@ impl Machine {
             clock: Arc::new(clock),
             datacenter: shape.datacenter(number),
             config: node_config(shape),
+            cluster_config: cluster_config(shape),
             seed: random.bits(),
             paused_until_us: 0,
             disk_delay_us: 0,
@@ -168,7 +177,7 @@ impl Machine {
         let platform = SimulatedPlatform::new(now_us.clone(), life_seed, self.clock.clone(), store.clone());
         let identity = self.identity(generation, seed_node);
         let now_ms = now_us.load(std::sync::atomic::Ordering::Relaxed) / 1_000;
-        let config = ClusterConfig { format_version_max: self.newest_format(), ..ClusterConfig::default() };
+        let config = ClusterConfig { format_version_max: self.newest_format(), ..self.cluster_config.clone() };
         let cluster = Cluster::new(config, identity, stored, now_ms);
         let first_sequence = generation << 36;
         let config = self.config.clone();

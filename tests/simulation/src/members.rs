@@ -25,6 +25,7 @@ impl World {
             return;
         }
         if self.machines.len() < self.shape.nodes + ADDED_MAX && self.random.one_in(2) {
+            self.plan_join(self.machines.len());
             self.add_machine();
         } else {
             self.let_leave();
@@ -47,7 +48,7 @@ impl World {
         let leaves = staying[self.random.below(staying.len() as u64) as usize];
         let left = staying.iter().filter(|member| member.datacenter == leaves.datacenter).count() - 1;
         let open: Vec<usize> = (0..self.machines.len()).filter(|node| self.machines[*node].is_ready()).collect();
-        let replicas = if self.shape.gets_replicas { 4 } else { 3 };
+        let replicas = if self.shape.gets_replicas { 4 } else { self.shape.replicas.max(2) };
         if left < replicas || open.is_empty() {
             return;
         }

@@ -52,6 +52,8 @@ impl World {
         if self.moved_ranges.seen.insert((node, machine.lives), position) == Some(position) {
             return;
         }
+        self.fire_join_triggers(node, &view.metadata);
+        let machine = &self.machines[node];
         let local = machine.host_id;
         let new = view.metadata.all_movements().filter(|(_, movement)| movement.is_new_at(local) && !movement.is_joint);
         for range in new.map(|(_, movement)| movement.range()) {

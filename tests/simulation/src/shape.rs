@@ -21,6 +21,8 @@ pub struct Shape {
     pub nodes: usize,
     /// One, or two of equal size.
     pub datacenters: usize,
+    /// The replication factor in each datacentre, 1 to 3.
+    pub replicas: usize,
     pub clocks: Clocks,
     /// Number of registers, less one.
     pub keys: i32,
@@ -57,8 +59,9 @@ impl Shape {
         let two = random.one_in(5);
         let may_lose_disk = random.one_in(5);
         let nodes = if two { 6 } else { random.between(3, 5) as usize };
-        Shape {
+        let shape = Shape {
             nodes,
+            replicas: 3,
             datacenters: if two { 2 } else { 1 },
             clocks: match random.below(10) {
                 _ if is_calm => Clocks::Good,
@@ -81,6 +84,24 @@ impl Shape {
             replaces_lost: may_lose_disk && random.clone().below(8) % 4 < 3,
             stays_away: !is_calm && random.clone().below(12) % 4 == 2,
             changes_members: !is_calm && !may_lose_disk && random.clone().below(9) % 3 == 1,
+        };
+        shape.with_fewer_replicas(&mut Random::new(random.clone().bits()))
+    }
+
+    /// Lowers the replication factor of every second cluster that keeps all its disks and syncs them: with fewer replicas,
+    /// those faults lose acknowledged writes by design. Most of these clusters change their members.
+    fn with_fewer_replicas(self, random: &mut Random) -> Self {
+        if self.is_calm || self.may_lose_disk || self.is_periodic || random.one_in(2) {
+            return self;
+        }
+        Shape { replicas: random.between(1, 2) as usize, changes_members: !random.one_in(4), ..self }
+    }
+
+    /// The number of replicas that have each write of a register that was acknowledged, or returned by a steady read.
+    pub fn copies_of(&self, key: i32) -> usize {
+        match self.levels(key).write {
+            ConsistencyLevel::One => 1,
+            _ => self.replicas * self.datacenters / 2 + 1,
         }
     }
 

@@ -1,112 +1,107 @@
-//! Takes a snapshot while faults are injected, and checks it at the end of the run. Together, the nodes' checkpoints
-//! must contain every write that was acknowledged or read before the snapshot was requested. They must contain no write
-//! that started after the snapshot was complete.
+//! Takes snapshots while faults are injected and ranges move. Together, the nodes' checkpoints must contain every write
+//! that was acknowledged or read before the snapshot was requested. They must contain no write that started after the
+//! snapshot was complete.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
+use starling_assembly::CheckpointProgress;
 use starling_cluster::snapshots::NewSnapshot;
-use starling_cluster::{ChangeRequest, LogPosition, MemberState};
+use starling_cluster::{ChangeRequest, LogPosition, Metadata};
 
-use crate::oracle::snapshots;
+use crate::oracle::snapshots::{self, Held};
 use crate::world::{Event, Phase, World};
 
-const NAME: &str = "simulated";
 /// Interval between checks whether all nodes have their checkpoints, in microseconds.
 const POLL_INTERVAL_US: u64 = 50_000;
 
-/// Progress of the snapshot. `floors` holds, for each key, the oldest timestamp that the snapshot may have: the newest
-/// write that was acknowledged or read before the request.
-#[derive(Debug, Default)]
+/// Progress of a snapshot.
+#[derive(Debug)]
 pub(crate) enum SnapshotRun {
-    /// Not requested yet.
-    #[default]
-    None,
-    /// Requested at `node`. `life` counts that node's starts, so that a restart is noticed.
-    Requested { node: usize, life: u32, floors: BTreeMap<i32, i64>, position: Arc<Mutex<Option<LogPosition>>> },
+    /// Requested at `node`. `life` counts that node's starts, so that a restart is noticed. `floors` holds, for each key, the
+    /// oldest timestamp that the snapshot may have: the newest write that was acknowledged or read before the request.
+    Requested { node: usize, life: u32, floors: BTreeMap<i32, i64>, outcome: Arc<Mutex<Option<Option<LogPosition>>>> },
     /// Complete: these machines have their checkpoints. Later writes have timestamps after `last_timestamp`.
-    Taken { machines: Vec<usize>, floors: BTreeMap<i32, i64>, last_timestamp: i64 },
-    /// The node that was asked has stopped since, so it is unknown whether the snapshot was taken.
+    Taken { machines: Vec<usize>, last_timestamp: i64 },
+    /// The request has failed, or the node that was asked has stopped since.
     Unknown,
 }
 
-impl World {
-    /// Requests the snapshot, or checks whether it is complete.
-    pub(crate) fn snapshot_step(&mut self) {
-        match std::mem::take(&mut self.snapshot) {
-            SnapshotRun::None if self.phase == Phase::Faults => self.request_snapshot(),
-            SnapshotRun::Requested { node, life, floors, position } => {
-                self.snapshot = if !self.is_life(node, life) {
-                    SnapshotRun::Unknown
-                } else if let Some(machines) =
-                    position.lock().and_then(|position| self.machines_with_checkpoint(node, position))
-                {
-                    SnapshotRun::Taken { machines, floors, last_timestamp: self.last_timestamp }
-                } else {
-                    self.after(POLL_INTERVAL_US, Event::Snapshot);
-                    SnapshotRun::Requested { node, life, floors, position: position.clone() }
-                };
-            }
-            other => self.snapshot = other,
-        }
-    }
+fn name_of(number: usize) -> String {
+    format!("simulated-{number}")
+}
 
-    fn request_snapshot(&mut self) {
-        self.after(POLL_INTERVAL_US, Event::Snapshot);
-        let can_be_taken = self.newest_metadata().is_some_and(|metadata| metadata.can_move_ranges());
-        let Some(node) = (0..self.machines.len()).find(|node| can_be_taken && self.machines[*node].is_ready()) else {
+impl World {
+    /// Requests a snapshot at `node`, or else at the first node that serves clients.
+    pub(crate) fn request_snapshot(&mut self, node: Option<usize>) {
+        if self.phase != Phase::Faults {
             return;
+        }
+        let can_be_taken = self.newest_metadata().is_some_and(|metadata| metadata.can_move_ranges());
+        let mut candidates = node.into_iter().chain(0..self.machines.len());
+        let Some(node) = candidates.find(|node| can_be_taken && self.machines[*node].is_ready()) else {
+            return self.after(POLL_INTERVAL_US, Event::Snapshot { node: None });
         };
-        let position: Arc<Mutex<Option<LogPosition>>> = Arc::default();
+        let (number, outcome) = (self.snapshots.len(), Arc::<Mutex<Option<Option<LogPosition>>>>::default());
         let floors = (0..=self.shape.keys).map(|key| (key, self.oracle.registers.floor(key))).collect();
-        let reported = position.clone();
+        let reported = outcome.clone();
         if let Some(life) = &self.machines[node].life {
-            let done = move |outcome: Result<_, _>| {
-                let metadata: Option<Arc<starling_cluster::Metadata>> = outcome.ok();
-                *reported.lock() = metadata.and_then(|metadata| Some(metadata.snapshots.last()?.position));
+            let done = move |outcome: Result<Arc<Metadata>, _>| {
+                let position =
+                    |m: Arc<Metadata>| Some(m.snapshots.iter().find(|s| s.name == name_of(number))?.position);
+                *reported.lock() = Some(outcome.ok().and_then(position));
             };
-            let new = NewSnapshot { name: NAME.into(), ..NewSnapshot::default() };
+            let new = NewSnapshot { name: name_of(number), ..NewSnapshot::default() };
             life.node.clone().log.change(ChangeRequest::take_snapshot(new), Box::new(done));
         }
-        self.snapshot = SnapshotRun::Requested { node, life: self.machines[node].lives, floors, position };
+        self.snapshots.push(SnapshotRun::Requested { node, life: self.machines[node].lives, floors, outcome });
+        self.after(POLL_INTERVAL_US, Event::PollSnapshot { number });
         self.carry_out(node);
     }
 
-    /// The machines that have their checkpoints. `None` until every member that `node` sees as alive has its
-    /// checkpoint.
-    fn machines_with_checkpoint(&self, node: usize, position: LogPosition) -> Option<Vec<usize>> {
-        let log = &self.machines[node].life.as_ref()?.node.log;
-        let nodes = log.status()?.nodes;
-        let members = nodes
-            .iter()
-            .filter(|node| matches!(node.standing, MemberState::Normal | MemberState::Leaving | MemberState::Lost));
-        let has_checkpoint = |host| log.gossiped_snapshot(host) >= Some(position);
-        if members.clone().any(|member| member.alive && !has_checkpoint(member.host_id)) {
-            return None;
-        }
-        Some(
-            members
-                .filter(|member| has_checkpoint(member.host_id))
-                .filter_map(|m| self.by_host.get(&m.host_id).copied())
-                .collect(),
-        )
-    }
-
-    /// Checks the combined contents of all checkpoints.
-    pub(crate) fn check_snapshot(&mut self) {
-        let SnapshotRun::Taken { machines, floors, last_timestamp } = std::mem::take(&mut self.snapshot) else {
+    /// Checks whether a snapshot is complete, as the admin API does, and if so what it contains.
+    pub(crate) fn poll_snapshot(&mut self, number: usize) {
+        let SnapshotRun::Requested { node, life, floors, outcome } = &self.snapshots[number] else { return };
+        let outcome = *outcome.lock();
+        let running = self.machines[*node].life.as_ref().filter(|_| self.is_life(*node, *life));
+        let Some(running) = running.filter(|_| outcome != Some(None)) else {
+            self.snapshots[number] = SnapshotRun::Unknown;
             return;
         };
-        // A lost disk takes its checkpoint with it, and a missing checkpoint may have held the only copy of a write.
-        let has_all_checkpoints = machines.len() == self.machines.len() && !self.has_lost_disk();
-        for (key, floor) in floors {
-            let newest = snapshots::newest_us(&self.machines, &machines, NAME, key);
-            let is_late = newest > Some(last_timestamp);
-            if is_late || has_all_checkpoints && floor > 0 && newest < Some(floor) {
-                self.violation(format!(
-                    "the snapshot has timestamp {newest:?} for key {key}, expected {floor} to {last_timestamp}"
-                ));
+        let progress = outcome.flatten().and_then(|position| running.node.log.checkpoint_progress(position));
+        let Some(progress) = progress.filter(|progress| !progress.missing.iter().any(|node| node.alive)) else {
+            return self.after(POLL_INTERVAL_US, Event::PollSnapshot { number });
+        };
+        let CheckpointProgress { taken, missing } = progress;
+        let machine_of = |host| self.machines.iter().position(|machine| machine.host_id == host);
+        let machines: Vec<usize> = taken.iter().filter_map(|node| machine_of(node.host_id)).collect();
+        // A lost disk takes its checkpoint with it, and a commit log that is synced periodically may have lost its end.
+        let lost_copies = missing.len() + (taken.len() - machines.len()) + usize::from(self.shape.is_periodic);
+        let needed = floors.iter().filter(|(key, floor)| **floor > 0 && lost_copies < self.shape.copies_of(**key));
+        let problem = needed.into_iter().find_map(|(key, floor)| {
+            let held = snapshots::held(&self.machines, &machines, &name_of(number), *key);
+            let Held { newest_us, is_damaged } = held;
+            let problem =
+                format!("snapshot {number} has timestamp {newest_us:?} for key {key}, expected at least {floor}");
+            (newest_us < Some(*floor) && !is_damaged).then_some(problem)
+        });
+        problem.into_iter().for_each(|problem| self.violation(problem));
+        self.snapshots[number] = SnapshotRun::Taken { machines, last_timestamp: self.last_timestamp };
+    }
+
+    /// Checks that no checkpoint has got a write that began after its snapshot was complete.
+    pub(crate) fn check_snapshots(&mut self) {
+        for (number, run) in std::mem::take(&mut self.snapshots).iter().enumerate() {
+            self.snapshots.push(SnapshotRun::Unknown);
+            let SnapshotRun::Taken { machines, last_timestamp } = run else { continue };
+            for key in 0..=self.shape.keys {
+                let newest_us = snapshots::held(&self.machines, machines, &name_of(number), key).newest_us;
+                if newest_us > Some(*last_timestamp) {
+                    self.violation(format!(
+                        "snapshot {number} has timestamp {newest_us:?} for key {key}, expected at most {last_timestamp}"
+                    ));
+                }
             }
         }
     }

@@ -1,7 +1,9 @@
 //! One crash at a chosen step of a join, in a cluster that is calm otherwise.
 
+use starling_assembly::client::ClientResponse;
 use starling_message::{ClusterMessage, PeerMessage, SyncAnswer, SyncAsk, SyncMessage};
 
+use crate::clients::ClientOperation;
 use crate::world::{Phase, World};
 
 /// How long the machine is away, in microseconds.
@@ -42,6 +44,22 @@ impl Role {
 }
 
 impl World {
+    /// Checks that the crash of a joining node that is no replica yet makes no request fail.
+    pub(crate) fn check_not_failed_by_joiner(
+        &mut self,
+        operation: &ClientOperation,
+        response: Option<&ClientResponse>,
+    ) {
+        use ClientOperation::{Reading, Truncating, Writing};
+        let is_struck = self.shape.is_calm && self.options.strike.is_some_and(|strike| strike.role == Role::Joiner);
+        let Some(ClientResponse::Error(error)) = response.filter(|_| is_struck) else { return };
+        let Some(joiner) = self.machines.get(self.shape.nodes).map(|machine| machine.host_id) else { return };
+        let is_replica = self.newest_metadata().is_some_and(|metadata| metadata.holds_data(joiner));
+        if !is_replica && matches!(operation, Reading { .. } | Writing { .. } | Truncating { .. }) {
+            self.violation(format!("{operation:?} has failed because a joining node is down: {error}"));
+        }
+    }
+
     /// Crashes a machine that has just taken this message, if it is the one to be struck.
     pub(crate) fn strike(&mut self, node: usize, message: &PeerMessage) {
         let Some(Strike { role, step }) = self.options.strike.filter(|_| self.phase == Phase::Faults) else { return };

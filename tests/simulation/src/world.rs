@@ -7,12 +7,14 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use starling_assembly::client::{ClientRequest, ClientResponse};
 use starling_assembly::{Node, PendingRead};
+use starling_cluster::LogPosition;
 use starling_format::FormatVersion;
 use starling_planted::{Bug, plant};
 use starling_ring::HostId;
 
 use crate::clients::Client;
 use crate::ddl::SideSchema;
+use crate::joiners::JoinTrigger;
 use crate::machine::Machine;
 use crate::model_clients::with_model_clients;
 use crate::moved_ranges::MovedRanges;
@@ -100,6 +102,8 @@ pub struct RunOptions {
     pub skipped_operations: BTreeSet<u64>,
     /// A node joins, and this machine crashes meanwhile.
     pub strike: Option<Strike>,
+    /// The replication factor, instead of the one that the seed draws.
+    pub replicas: Option<usize>,
 }
 
 pub(crate) enum Event {
@@ -114,7 +118,7 @@ pub(crate) enum Event {
     Restart { node: usize, life: u32 },
     SpaceAgain { node: usize },
     DiskFast { node: usize },
-    CheckLevel { key: i32, timestamp: i64 },
+    CheckLevel { key: i32, timestamp: i64, began_at: LogPosition },
     ClientStep { client: usize },
     ClientArrives { client: usize, request: u64, life: u32, body: Box<ClientRequest> },
     ClientAnswered { client: usize, request: u64, stamp: u64, response: Box<ClientResponse> },
@@ -122,7 +126,9 @@ pub(crate) enum Event {
     CompareReplicas,
     Nemesis,
     Operator,
-    Snapshot,
+    CrashJoiner { node: usize },
+    Snapshot { node: Option<usize> },
+    PollSnapshot { number: usize },
 }
 
 impl Event {
@@ -177,7 +183,8 @@ pub struct World {
     pub(crate) end_us: u64,
     seconds: u64,
     pub(crate) last_timestamp: i64,
-    pub(crate) snapshot: SnapshotRun,
+    pub(crate) snapshots: Vec<SnapshotRun>,
+    pub(crate) join_triggers: Vec<JoinTrigger>,
     pub(crate) moved_ranges: MovedRanges,
     pub(crate) next_request: u64,
     pub(crate) next_final_key: i32,
@@ -198,6 +205,7 @@ impl World {
         // No upgrades with a planted bug: they change what a seed does, and the rarest bugs show in few seeds. Nor where a node
         // has to join at once.
         shape.is_upgraded &= options.plant.is_none() && options.strike.is_none();
+        shape.replicas = options.replicas.unwrap_or(shape.replicas);
         let machines: Vec<Machine> = (0..shape.nodes).map(|n| Machine::new(n, &mut random, &shape)).collect();
         machines.iter().step_by(2).for_each(|machine| machine.engine.set_uncached_one_in(4));
         let by_host = machines.iter().enumerate().map(|(n, m)| (m.host_id, n)).collect();
@@ -231,7 +239,8 @@ impl World {
             end_us: u64::MAX,
             seconds: 0,
             last_timestamp: 0,
-            snapshot: SnapshotRun::None,
+            snapshots: Vec::new(),
+            join_triggers: Vec::new(),
             moved_ranges: MovedRanges::default(),
             next_request: 0,
             next_final_key: 0,
@@ -339,7 +348,7 @@ impl World {
         }
         if !self.shape.is_calm {
             // Drawn from the seed, so that later draws do not change.
-            self.after(self.seed % 9 * 10_000_000, Event::Snapshot);
+            self.after(self.seed % 9 * 10_000_000, Event::Snapshot { node: None });
         }
     }
 
@@ -388,6 +397,16 @@ impl World {
         self.carry_out(node);
     }
 
+    fn acknowledge_commits(&mut self, node: usize) {
+        if let Some(life) = &mut self.machines[node].life {
+            life.commit_is_due = false;
+        }
+        self.machines[node].acknowledge();
+        // For writes that arrived while the batch was written.
+        self.commit_soon(node);
+        self.carry_out(node);
+    }
+
     fn handle(&mut self, event: Event) {
         if let Some(until_us) = event.node().map(|node| self.machines[node].paused_until_us)
             && until_us > self.now()
@@ -411,15 +430,7 @@ impl World {
                     self.carry_out(node);
                 }
             }
-            Event::CommitAcknowledge { node, life } if self.is_life(node, life) => {
-                if let Some(life) = &mut self.machines[node].life {
-                    life.commit_is_due = false;
-                }
-                self.machines[node].acknowledge();
-                // For writes that arrived while the batch was written.
-                self.commit_soon(node);
-                self.carry_out(node);
-            }
+            Event::CommitAcknowledge { node, life } if self.is_life(node, life) => self.acknowledge_commits(node),
             Event::Purge { node, life } if self.is_life(node, life) => self.purge(node, life),
             Event::Start { node } => self.start(node),
             Event::ClientStep { client } => self.client_step(client),
@@ -440,11 +451,13 @@ impl World {
                 self.machines[node].set_full(false);
             }
             Event::DiskFast { node } => self.machines[node].disk_delay_us = 0,
-            Event::CheckLevel { key, timestamp } => self.check_level(key, timestamp),
+            Event::CheckLevel { key, timestamp, began_at } => self.check_level(key, timestamp, began_at),
             Event::CompareReplicas => self.compare_replicas(),
             Event::Nemesis => self.nemesis(),
             Event::Operator => self.operator_step(),
-            Event::Snapshot => self.snapshot_step(),
+            Event::CrashJoiner { node } => self.crash_joiner(node),
+            Event::Snapshot { node } => self.request_snapshot(node),
+            Event::PollSnapshot { number } => self.poll_snapshot(number),
             Event::ClusterTick { .. }
             | Event::ShardTime { .. }
             | Event::CommitWrite { .. }

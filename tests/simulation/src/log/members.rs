@@ -108,6 +108,7 @@ pub fn problem_of_change(before: &Metadata, entry: &Entry, after: &Metadata) -> 
         | Change::Deciders
         | Change::RangesFilled(_)
         | Change::RangesMoved(_)
+        | Change::RangesReset(_)
         | Change::SnapshotTaken(_)
         | Change::SnapshotDropped(_)
         | Change::SnapshotStored(_) => {}

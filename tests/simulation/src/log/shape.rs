@@ -89,6 +89,7 @@ impl Shape {
             config: ClusterConfig {
                 decider_replaced_after_ms: random.between(2_000, 12_000),
                 join_expires_ms: random.between(4_000, 12_000),
+                join_with_tables_expires_ms: 15_000,
                 ..ClusterConfig::default()
             },
         }

@@ -449,7 +449,7 @@ impl LogWorld {
         match action {
             ClusterAction::Send(to, message) => self.send(node, to, &message.into()),
             ClusterAction::Persist(records) => self.machines[node].persist(records),
-            ClusterAction::ViewChanged | ClusterAction::Waiting(_) => {}
+            ClusterAction::ViewChanged | ClusterAction::Waiting(_) | ClusterAction::Adopting { .. } => {}
             ClusterAction::Ready => self.machines[node].is_ready = true,
             ClusterAction::ChangeDone(ticket, outcome) => {
                 self.observe(node);

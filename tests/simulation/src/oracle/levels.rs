@@ -1,8 +1,9 @@
 //! An acknowledged write is on as many replicas as its consistency level requires. Their disks are checked, not their responses.
 
 use bytes::Bytes;
+use starling_cluster::LogPosition;
 use starling_cluster::movements::RangeMovement;
-use starling_ring::{ConsistencyLevel, Token};
+use starling_ring::{ConsistencyLevel, HostId, Token};
 use starling_storage::model::{Deletion, Partition, ReadResult};
 
 use super::whole_partition;
@@ -39,22 +40,33 @@ pub fn problem(
     }
 }
 
-/// The machines that are replicas of a key.
-pub fn replicas(machines: &[Machine], keyspace: &str, key: &[u8]) -> Option<Vec<usize>> {
+/// The sets of machines among which a write of a key must have its level. The write began at the log position `began_at`.
+pub fn replica_sets(
+    machines: &[Machine],
+    keyspace: &str,
+    key: &[u8],
+    began_at: LogPosition,
+) -> Option<Vec<Vec<usize>>> {
     let views = machines.iter().filter_map(|machine| machine.life.as_ref()?.node.view());
     let view = views.max_by_key(|view| view.metadata.position)?;
     let (token, movements) = (Token::from_key(key), view.metadata.movements.get(keyspace));
-    // While reads ask the old and the new replicas, both have it.
     let is_here = |movement: &&RangeMovement| movement.start < token && token <= movement.end && movement.is_joint;
-    let hosts = match movements.into_iter().flatten().find(is_here) {
-        Some(movement) => movement.to.hosts.clone(),
+    let sets = match movements.into_iter().flatten().find(is_here) {
+        Some(movement) if movement.since <= began_at => vec![movement.from.hosts.clone(), movement.to.hosts.clone()],
+        // The new replicas get a write of the first step before the second step ends.
+        Some(movement) => vec![movement.from.hosts.clone()],
         None => {
             let replicas = view.placement(keyspace)?.replicas(token);
-            replicas.iter().filter_map(|index| Some(view.topology().member(*index)?.host_id)).collect()
+            vec![replicas.iter().filter_map(|index| Some(view.topology().member(*index)?.host_id)).collect()]
         }
     };
-    let hosts = hosts.into_iter().filter_map(|host| view.topology().member_by_host(host));
-    hosts.map(|member| machines.iter().position(|machine| machine.address.ip() == member.listen_address)).collect()
+    let machines_of = |hosts: Vec<HostId>| -> Option<Vec<usize>> {
+        let members = hosts.into_iter().filter_map(|host| view.topology().member_by_host(host));
+        members
+            .map(|member| machines.iter().position(|machine| machine.address.ip() == member.listen_address))
+            .collect()
+    };
+    sets.into_iter().map(machines_of).collect()
 }
 
 /// Whether a running machine has data with this timestamp or a higher one under a key. If the read fails, the answer is yes.

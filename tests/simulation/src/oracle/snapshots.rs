@@ -3,24 +3,50 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use starling_cluster::{StoredLog, journal};
+use starling_ring::Token;
 use starling_storage::engine::Engine;
-use starling_storage::store::{Store, StoreSettings};
+use starling_storage::model::ReadResult;
+use starling_storage::store::{Store, StoreError, StoreSettings};
 
 use super::levels::newest_of;
 use super::whole_partition;
 use crate::machine::Machine;
 
-/// The newest timestamp of the register `key` in a snapshot's checkpoints. `holders` are the indices of the machines to
-/// read.
-pub fn newest_us(machines: &[Machine], holders: &[usize], name: &str, key: i32) -> Option<i64> {
-    let log = machines.iter().find_map(|machine| machine.life.as_ref()?.node.log.status())?;
-    let table = log.metadata.schema.keyspaces.get("sim")?.tables.get("registers")?.table;
-    let command = whole_partition(table, false, Bytes::copy_from_slice(&key.to_be_bytes()));
-    let read = |machine: &Machine| {
-        let engine: Arc<dyn Engine> = Arc::new(machine.engine.open_checkpoint(name)?);
-        let store = Store::open(engine, StoreSettings::default()).ok()?;
-        store.set_tables(&[table], log.metadata.schema.next_table_id);
-        Some(newest_of(&store.read(&command).ok()?))
-    };
-    holders.iter().filter_map(|holder| read(&machines[*holder])).max().flatten()
+/// What the checkpoints of a snapshot hold of a register.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Held {
+    /// The newest timestamp.
+    pub newest_us: Option<i64>,
+    /// Whether a disk fault had damaged the value in some checkpoint.
+    pub is_damaged: bool,
+}
+
+/// Reads the register `key` from the checkpoints `name` of the machines with the indices `holders`.
+pub fn held(machines: &[Machine], holders: &[usize], name: &str, key: i32) -> Held {
+    let mut held = Held::default();
+    for result in holders.iter().filter_map(|holder| read(&machines[*holder], name, key)) {
+        match result {
+            Ok(result) => held.newest_us = held.newest_us.max(newest_of(&result)),
+            Err(_) => held.is_damaged = true,
+        }
+    }
+    held
+}
+
+/// `None` if the machine has no such checkpoint, or is no replica of the key according to the checkpoint's own metadata. A
+/// former replica deletes a range at some later time, so a snapshot must not depend on its copy.
+fn read(machine: &Machine, name: &str, key: i32) -> Option<Result<ReadResult, StoreError>> {
+    let engine: Arc<dyn Engine> = Arc::new(machine.engine.open_checkpoint(name)?);
+    let store = Store::open(engine, StoreSettings::default()).ok()?;
+    let metadata = StoredLog::load(store.scan_meta(journal::PREFIX, None, usize::MAX).ok()?).ok()?.metadata?;
+    let (keyspace, topology) = (metadata.schema.keyspaces.get("sim")?, metadata.topology().ok()?);
+    let key = Bytes::copy_from_slice(&key.to_be_bytes());
+    let placement = metadata.range_replicas(&topology, "sim", &keyspace.replication).read;
+    if !placement.replicas(Token::from_key(&key)).contains(&topology.index_of(machine.host_id)?) {
+        return None;
+    }
+    let table = keyspace.tables.get("registers")?.table;
+    store.set_tables(&[table], metadata.schema.next_table_id);
+    Some(store.read(&whole_partition(table, false, key)))
 }

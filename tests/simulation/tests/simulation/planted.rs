@@ -46,6 +46,8 @@ const KNOWN_SEEDS: &[(Bug, u64)] = &[
     (Bug::ReadFromPending, 3),
     (Bug::QuorumOfNewOnly, 25),
     (Bug::LateWriteAfterTruncate, 50),
+    (Bug::ExpireJoinerWithData, 15),
+    (Bug::SnapshotWithoutJoiners, 15),
 ];
 
 fn run(seed: u64, bug: Bug, is_calm: bool) -> Report {
