@@ -1,1 +1,55 @@
 //! Membership changes that could lose data or make requests fail.
+
+mod addresses;
+mod data_loss;
+mod joiners;
+mod seeds;
+mod snapshots;
+mod supervision;
+
+use std::fs;
+use std::net::Ipv4Addr;
+
+use serde_json::Value;
+use starling_ring::ConsistencyLevel;
+
+use crate::harness::{Node, http_get, wait_until};
+use crate::log::client::Client;
+
+/// Creates a keyspace with the table `t`, and writes `rows` rows whose values have `value_bytes` bytes.
+fn fill(address: Ipv4Addr, keyspace: &str, replicas: usize, rows: usize, value_bytes: usize) {
+    let mut client = Client::connect(address);
+    let replication = format!("{{'class': 'SimpleStrategy', 'replication_factor': {replicas}}}");
+    let schema = [
+        format!("CREATE KEYSPACE {keyspace} WITH replication = {replication}"),
+        format!("CREATE TABLE {keyspace}.t (k int PRIMARY KEY, v text)"),
+    ];
+    let value = "x".repeat(value_bytes);
+    let inserts = (0..rows).map(|key| format!("INSERT INTO {keyspace}.t (k, v) VALUES ({key}, '{value}')"));
+    for statement in schema.into_iter().chain(inserts) {
+        client.query(&statement, ConsistencyLevel::All).unwrap();
+    }
+}
+
+fn count_rows(address: Ipv4Addr, keyspace: &str) -> usize {
+    Client::connect(address).query(&format!("SELECT k FROM {keyspace}.t"), ConsistencyLevel::One).unwrap().len()
+}
+
+fn get(address: Ipv4Addr, path: &str) -> Value {
+    serde_json::from_str(&http_get(address, path).unwrap().1).unwrap()
+}
+
+/// The state of the node at `seen` in the status of `observer`, such as `UN`; empty if it is not listed.
+fn state(observer: Ipv4Addr, seen: Ipv4Addr) -> String {
+    let status = get(observer, "/v1/status");
+    let node = status["nodes"].as_array().unwrap().iter().find(|node| node["address"] == seen.to_string());
+    node.and_then(|node| node["state"].as_str()).unwrap_or_default().to_owned()
+}
+
+fn wait_for_state(observer: Ipv4Addr, seen: Ipv4Addr, wanted: &str) {
+    wait_until(&format!("{observer} lists {seen} as {wanted:?}"), || state(observer, seen) == wanted);
+}
+
+fn log_text(node: &Node) -> String {
+    fs::read_to_string(&node.stderr_path).unwrap_or_default()
+}
