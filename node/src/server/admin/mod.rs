@@ -81,7 +81,7 @@ pub async fn serve(address: SocketAddr, source: Source, access: Arc<Access>) -> 
     let (node, world) = (&access.native.node, &access.native.world);
     let (backup_routes, internal_routes) = backups::routes(node.clone(), world.clone());
     let router = Router::new()
-        .route("/livez", get(|| async { "ok\n" }))
+        .route("/livez", get(|| async { super::supervision::liveness() }))
         .route("/readyz", get(readyz))
         .route("/metrics", get(metrics))
         .route("/v1/status", get(status))
@@ -108,7 +108,7 @@ pub async fn serve(address: SocketAddr, source: Source, access: Arc<Access>) -> 
     let router = router
         .layer(from_fn_with_state((world.relay.clone(), node.clone()), relay::pass_on))
         .layer(from_fn_with_state(access.clone(), access::check));
-    tokio::spawn(connections::accept(listener, access, router));
+    super::supervision::spawn_essential("admin API", connections::accept(listener, access, router));
     Ok(())
 }
 
@@ -253,7 +253,9 @@ async fn readmit(State(source): State<Source>, RawQuery(query): RawQuery, header
 }
 
 async fn remove(State(source): State<Source>, RawQuery(query): RawQuery, headers: HeaderMap) -> Response {
-    change(&source, &headers, host_id(query.as_deref()).map(AdminChange::Remove)).await
+    let is_forced = argument(query.as_deref(), "force") == Some("true");
+    let remove = if is_forced { AdminChange::ForceRemove } else { AdminChange::Remove };
+    change(&source, &headers, host_id(query.as_deref()).map(remove)).await
 }
 
 async fn leave(State(source): State<Source>, RawQuery(query): RawQuery, headers: HeaderMap) -> Response {
