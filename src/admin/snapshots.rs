@@ -157,6 +157,8 @@ pub fn print(answer: &Value) {
         let at = plain(&one["at"]).get(..19).unwrap_or("-").replace('T', " ");
         let nodes = one["stored"].as_array().map_or(0, Vec::len);
         let to = one["to"].as_str().map(|to| format!("{to} ({nodes} nodes)")).unwrap_or_default();
+        let expiry = one["expires_at"].as_str().and_then(|at| at.get(..19));
+        let to = expiry.map_or(to, |at| format!("(automatic, until {})", at.replace('T', " ")));
         let of: Vec<&str> = one["of"].as_array().into_iter().flatten().map(plain).collect();
         let of = if of.is_empty() { "all".to_owned() } else { of.join(", ") };
         let (name, entry) = (plain(&one["name"]), plain(&one["position"]));

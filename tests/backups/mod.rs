@@ -1,5 +1,6 @@
 //! Backups: their manifests, damage to their files, uploads and restores.
 
+mod automatic;
 mod damage;
 mod released;
 mod restores;

@@ -5,7 +5,7 @@ mod cases;
 mod closed_cluster;
 mod commands;
 mod driver;
-mod http;
+pub mod http;
 mod lists;
 mod metrics;
 mod node_paths;

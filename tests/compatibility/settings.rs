@@ -1,5 +1,6 @@
 //! Keys of the settings file with their defaults and the values that they take, in the file and in the environment.
 
+use starling_format::FormatVersion;
 use starling_node::settings::Settings;
 
 use super::lists::{Entries, assert_none, broken};
@@ -99,7 +100,10 @@ fn settings_keep_their_names_defaults_and_values() {
     let keeps = |given: &str, promised: &str, now: &str| {
         let name = SECOND_NAMES.iter().find(|(second, _)| *second == given).map_or(given, |(_, first)| first);
         let mut promised = promised.split(" | ");
-        promised.next() == now.split(" | ").next() && promised.all(|value| takes(given, name, value))
+        // The promised default of this setting is the newest version, whatever its number.
+        let newest = (name == "format_version_max").then(|| FormatVersion::NEWEST.to_string());
+        let default = promised.next().map(|default| newest.as_deref().unwrap_or(default));
+        default == now.split(" | ").next() && promised.all(|value| takes(given, name, value))
     };
     assert_none(&broken("settings", &offered(), keeps));
 }

@@ -14,6 +14,7 @@
 //!   end of the commit log): bring replicas up to date that have missed writes.
 
 mod anti_entropy;
+mod automatic_snapshots;
 mod bootstrap;
 mod clock;
 mod config;

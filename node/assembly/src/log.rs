@@ -339,6 +339,7 @@ impl EpochLog {
             ClusterAction::Send(to, message) => self.context.send(to, message.into()),
             // Before other nodes learn that the entry is adopted, so that no write that follows from it arrives earlier.
             ClusterAction::Adopting { before, after } => {
+                before.iter().for_each(|before| self.record_automatic_snapshots(before, &after));
                 let known = before.map_or(LogPosition::ZERO, |before| before.position);
                 self.clear_new_ranges(cluster.host_id(), &after, known);
             }
@@ -375,6 +376,9 @@ impl EpochLog {
                     "a view is never replaced by a view of an earlier entry"
                 );
                 let tables: Vec<TableRef> = view.user_tables().map(|t| t.table).collect();
+                context
+                    .store
+                    .set_kept_tables(view.metadata.snapshots.iter().flat_map(|one| one.kept_tables()).collect());
                 context.store.set_tables(&tables, view.metadata.schema.next_table_id);
                 context.store.set_dropped_columns(purging::dropped_columns(&view));
                 let view = Arc::new(view);

@@ -42,7 +42,7 @@ impl EpochLog {
         let store = &self.context.store;
         let mut changes = self.checkpoint_changes.lock();
         *changes += 1;
-        for snapshot in after.snapshots.iter().filter(|snapshot| snapshot.position > before.position) {
+        for snapshot in after.requested_snapshots().filter(|snapshot| snapshot.position > before.position) {
             // A dropped snapshot of the same name may have left a checkpoint, which must not pass for this one.
             let taken = store.remove_checkpoint(&snapshot.name).and_then(|()| {
                 if !after.snapshot_nodes(snapshot).contains(&self.context.local) {
@@ -94,7 +94,7 @@ impl EpochLog {
         };
         // The state machine may be ahead of the data while a checkpoint is being taken.
         let prepared_to = *self.prepared_to.lock();
-        let snapshots = metadata.snapshots.iter().filter(|snapshot| snapshot.position <= prepared_to);
+        let snapshots = metadata.requested_snapshots().filter(|snapshot| snapshot.position <= prepared_to);
         let (taken, missing): (Vec<_>, Vec<_>) = snapshots.partition(|snapshot| kept.contains(&snapshot.name));
         let Some(newest) = taken.last() else { return };
         let missing: Vec<LogPosition> = missing.iter().map(|snapshot| snapshot.position).collect();
@@ -181,6 +181,6 @@ impl EpochLog {
                 tracing::info!(name, "deleted a snapshot");
             }
         }
-        Ok(())
+        self.forget_automatic_snapshots(&metadata)
     }
 }

@@ -59,6 +59,7 @@ impl Metadata {
             Change::Roles(change) => {
                 change.schema.iter().try_for_each(|delta| next.change_schema(delta))?;
                 next.roles = Arc::new(change.roles.apply(&next.roles));
+                change.snapshot.iter().for_each(|new| next.add_automatic_snapshot(new, position));
             }
             Change::Joining { member, replaces } => next.begin_join(member, *replaces)?,
             Change::Joined(host) => next.end_join(*host)?,

@@ -139,7 +139,7 @@ impl ChangeRequest {
             let roles = RolesDelta::between(&metadata.roles, &roles);
             Ok(Some(match roles.is_empty() {
                 true => Change::Schema(delta),
-                false => Change::Roles(RolesChange { roles, schema: Some(delta) }),
+                false => Change::Roles(RolesChange { roles, schema: Some(delta), snapshot: None }),
             }))
         })
     }
@@ -158,7 +158,7 @@ impl ChangeRequest {
             let roles = make(metadata).map_err(Refusal::Invalid)?;
             let roles = RolesDelta::between(&metadata.roles, &roles);
             let is_idle = roles.is_empty() && !takes_away;
-            Ok((!is_idle).then_some(Change::Roles(RolesChange { roles, schema: None })))
+            Ok((!is_idle).then_some(Change::Roles(RolesChange { roles, schema: None, snapshot: None })))
         });
         ChangeRequest { adoption: if takes_away { Adoption::Reported } else { Adoption::ByLive }, ..request }
     }
@@ -167,6 +167,14 @@ impl ChangeRequest {
     /// the deleted data, and acknowledge writes that are dropped later.
     pub fn with_all(self) -> Self {
         ChangeRequest { adoption: Adoption::ByAll, ..self }
+    }
+
+    /// Keeps the data of the tables that this schema change drops or truncates as an automatic snapshot, for `ttl_ms`
+    /// milliseconds. A cluster that is not fully upgraded keeps none.
+    pub fn with_automatic_snapshot(self, ttl_ms: u64) -> Self {
+        let make = self.make;
+        let make = move |m: &Metadata| Ok(make(m)?.map(|change| m.with_automatic_snapshot(change, ttl_ms)));
+        ChangeRequest { make: Box::new(make), ..self }
     }
 
     /// Admits a node, with tokens chosen for balance or taken over from the member that it replaces.
@@ -336,7 +344,7 @@ impl ChangeRequest {
             if m.snapshots.iter().any(|snapshot| snapshot.name == new.name) {
                 return Err(invalid(format!("there is a snapshot {} already", new.name)));
             }
-            if m.snapshots.len() >= SNAPSHOTS_MAX {
+            if m.requested_snapshots().count() >= SNAPSHOTS_MAX {
                 return Err(invalid(format!("{SNAPSHOTS_MAX} snapshots are kept already: drop some first")));
             }
             Ok(Some(Change::SnapshotTaken(new.clone())))

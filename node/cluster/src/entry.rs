@@ -6,10 +6,11 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 use starling_catalog::auth::RolesDelta;
 use starling_catalog::schema::SchemaDelta;
-use starling_format::{FormatVersion, VariantSince};
+use starling_format::{FormatVersion, Since, VariantSince};
 use starling_ring::{HostId, Member, Token};
 
 use super::LogPosition;
+use super::automatic_snapshots::NewAutomaticSnapshot;
 use super::movements::{FilledRanges, MovedRanges};
 use super::snapshots::{NewSnapshot, StoredPart};
 
@@ -111,13 +112,16 @@ pub enum Change {
     RangesReset(MovedRanges),
 }
 
-/// A change of roles: by itself, or because tables and keyspaces have come or gone on which there are permissions.
+/// A change of roles, or a change of the schema that also changes permissions or takes an automatic snapshot.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct RolesChange {
     /// What changes about roles.
     pub roles: RolesDelta,
     /// What changes about the schema.
     pub schema: Option<SchemaDelta>,
+    /// The automatic snapshot of the tables that the change of the schema drops or truncates.
+    #[serde(with = "Since::<6>")]
+    pub snapshot: Option<NewAutomaticSnapshot>,
 }
 
 /// How a member leaves.

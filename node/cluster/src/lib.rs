@@ -10,6 +10,7 @@ mod acceptor;
 mod admission;
 mod announce;
 mod apply;
+pub mod automatic_snapshots;
 mod change;
 mod config;
 mod data_loss;

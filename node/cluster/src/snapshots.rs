@@ -15,9 +15,10 @@ use starling_planted::{Bug, is_planted};
 use starling_ring::HostId;
 use starling_storage::model::TableId;
 
+use super::automatic_snapshots::Automatic;
 use super::{LogPosition, Metadata};
 
-/// Maximum number of snapshots that are kept at a time.
+/// Maximum number of snapshots that are kept at a time, without the automatic ones.
 pub const SNAPSHOTS_MAX: usize = 1_000;
 /// Maximum length of a snapshot's name.
 const NAME_LENGTH_MAX: usize = 100;
@@ -49,6 +50,9 @@ pub struct ClusterSnapshot {
     /// The nodes that take a checkpoint; empty before format version 6. Read it with [`Metadata::snapshot_nodes`].
     #[serde(with = "Since::<6>")]
     pub nodes: BTreeSet<HostId>,
+    /// Set if DROP or TRUNCATE has taken the snapshot.
+    #[serde(with = "Since::<6>")]
+    pub automatic: Option<Automatic>,
 }
 
 impl Metadata {
@@ -72,9 +76,9 @@ impl Metadata {
         self.members.iter().map(|member| member.host_id).chain(joining).collect()
     }
 
-    /// Position of the newest snapshot's entry; [`LogPosition::ZERO`] if there is no snapshot.
+    /// Position of the entry of the newest snapshot that an operator has taken; [`LogPosition::ZERO`] if there is no snapshot.
     pub fn last_snapshot(&self) -> LogPosition {
-        self.snapshots.last().map_or(LogPosition::ZERO, |snapshot| snapshot.position)
+        self.requested_snapshots().next_back().map_or(LogPosition::ZERO, |snapshot| snapshot.position)
     }
 }
 
@@ -90,6 +94,7 @@ impl ClusterSnapshot {
             of: new.of.clone(),
             stored: BTreeSet::new(),
             nodes: if lists_nodes { before.checkpoint_nodes() } else { BTreeSet::new() },
+            automatic: None,
         }
     }
 

@@ -1,5 +1,5 @@
 //! Upkeep of the log: replaces dead deciders, gets accepted entries decided, forgets joining nodes that are down,
-//! removes leaving members, and raises the format version.
+//! removes leaving members, drops expired snapshots, and raises the format version.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -14,6 +14,7 @@ use super::membership::Membership;
 use super::message::{ClusterMessage, Destination};
 use super::movements::{MovedRanges, RangeMovement};
 use super::proposals::Proposals;
+use super::snapshots::ClusterSnapshot;
 use super::{Metadata, Random};
 
 /// Interval between the checks, in milliseconds.
@@ -136,7 +137,12 @@ impl Upkeep {
                 return Some(ChangeRequest::choose_deciders());
             }
         }
-        due_format_version(members, metadata)
+        let is_expired =
+            |snapshot: &&ClusterSnapshot| snapshot.expires_at_ms().is_some_and(|at_ms| at_ms <= members.wall_ms);
+        let expired = metadata.snapshots.iter().find(is_expired);
+        expired
+            .map(|one| ChangeRequest::drop_snapshot(one.name.clone()))
+            .or_else(|| due_format_version(members, metadata))
     }
 }
 

@@ -267,6 +267,13 @@ settings! {
     /// Memory for writes that are not flushed yet, of all tables together.
     memtable_size: Size = mib(128), in mib(1)..=tib(1);
 
+    /// Keep the data of a table as an [automatic snapshot](snapshots.md#automatic-snapshots) when it is dropped or truncated
+    /// through this node.
+    auto_snapshot: bool = true;
+
+    /// Time after which such a snapshot is dropped. It is dropped earlier if a node's disk runs low.
+    auto_snapshot_ttl: Duration = days(1), in seconds(1)..=days(3_650);
+
     /// Free disk space below which clients' writes are refused while reads go on. The node keeps more free if its
     /// compactions need it ([disk space](disk-space.md)); with 0B, writes go on until the disk is full.
     min_free_space_per_drive: Size = mib(64);

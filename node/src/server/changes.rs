@@ -183,7 +183,10 @@ async fn leave(node: &Arc<Node>, host: HostId, is_forced: bool) -> Result<Value,
     let state = if metadata.leaving.contains(&host) { MemberState::Leaving } else { state };
     let position = metadata.position.to_string();
     let operation = OperationId::Leave { host, epoch: metadata.epoch() }.to_string();
-    Ok(with_loss(json!({ "position": position, "host_id": host.to_string(), "state": state.name(), "operation": operation }), loss))
+    Ok(with_loss(
+        json!({ "position": position, "host_id": host.to_string(), "state": state.name(), "operation": operation }),
+        loss,
+    ))
 }
 
 async fn stay(node: &Arc<Node>, host: HostId) -> Result<Value, Refused> {

@@ -2,15 +2,17 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use starling_assembly::{Node, View};
-use starling_cluster::LogPosition;
+use starling_cluster::{ChangeError, ChangeRequest, LogPosition};
 use starling_storage::engine::EngineError;
 use starling_storage::model::TableRef;
 use starling_storage::store::StoreError;
 
 use super::background::{BackgroundThread, Stop};
+use super::disk_space::volume_of;
 use super::world::World;
 
 /// Pause between two checks of the free space: usually, and while writes are about to reach the reserve.
@@ -22,23 +24,66 @@ const RECLAIM_PAUSE: Duration = Duration::from_millis(200);
 const RETRY_PAUSE_MIN: Duration = Duration::from_secs(1);
 const RETRY_PAUSE_MAX: Duration = Duration::from_secs(30);
 
+/// Automatic snapshots are dropped when less than this fraction of the volume is left for writes, or less than this many bytes
+/// if that is smaller.
+const SNAPSHOTS_SPARE_SHARE: u64 = 10;
+const SNAPSHOTS_SPARE_BYTES_MAX: u64 = 2 << 30;
+
 /// Starts both threads. They have the priority of requests, because they hold locks that requests wait for, and leave
 /// the heavy work to RocksDB's threads.
 pub fn start(node: &Arc<Node>, world: &Arc<World>) -> std::io::Result<[BackgroundThread; 2]> {
-    let (node, watched, reclaimed) = (node.clone(), world.clone(), world.clone());
+    let (node, watcher, watched, reclaimed) = (node.clone(), node.clone(), world.clone(), world.clone());
     Ok([
         // Threads are stopped in this order, and a running compaction still needs the watcher.
         BackgroundThread::start_for_clients("disk-reclaimer", move |stop| reclaim(&node, &reclaimed, stop))?,
-        BackgroundThread::start_for_clients("disk-watcher", move |stop| watch(&watched, stop))?,
+        BackgroundThread::start_for_clients("disk-watcher", move |stop| watch(&watcher, &watched, stop))?,
     ])
 }
 
-/// This is where the node learns that its disk runs low: [`super::disk_space::DiskSpace::spare_bytes`] is up to date after
-/// each turn. Whatever the node can give up to make room belongs here.
-fn watch(world: &World, stop: &Stop) {
-    let disk = &world.disk;
+/// Follows the free space, and gives up automatic snapshots before writes have to be refused.
+fn watch(node: &Arc<Node>, world: &World, stop: &Stop) {
+    let (disk, is_dropping) = (&world.disk, Arc::new(AtomicBool::new(false)));
+    let volume_bytes = volume_of(disk.folder()).map_or(u64::MAX, |volume| volume.size_bytes);
+    let least_spare_bytes = (volume_bytes / SNAPSHOTS_SPARE_SHARE).min(SNAPSHOTS_SPARE_BYTES_MAX);
     while !stop.comes_within(if disk.is_near() && !disk.is_low() { NEAR_WATCH_PAUSE } else { WATCH_PAUSE }) {
         disk.adjust(&**world.store.engine());
+        if disk.spare_bytes() < least_spare_bytes {
+            give_up_automatic_snapshots(node, &is_dropping);
+        }
+    }
+}
+
+/// Drops all automatic snapshots, oldest first, unless that is in progress. It happens on a thread of its own, because storing an
+/// entry of the epoch log may have to wait for the watcher to make room.
+fn give_up_automatic_snapshots(node: &Arc<Node>, is_dropping: &Arc<AtomicBool>) {
+    let Some(view) = node.view().filter(|view| view.metadata.automatic_snapshots().next().is_some()) else { return };
+    if is_dropping.swap(true, Ordering::Relaxed) {
+        return;
+    }
+    let (node, flag) = (Arc::downgrade(node), is_dropping.clone());
+    let drop_all = move || {
+        for name in view.metadata.automatic_snapshots().map(|snapshot| &snapshot.name) {
+            let (tell, told) = std::sync::mpsc::channel();
+            let Some(node) = node.upgrade() else { return };
+            node.log
+                .change(ChangeRequest::drop_snapshot(name.clone()), Box::new(move |outcome| _ = tell.send(outcome)));
+            // A node that stops drops its listeners, which ends the wait.
+            drop(node);
+            match told.recv() {
+                Ok(Ok(_)) => tracing::warn!(name, "dropped an automatic snapshot, because the disk is nearly full"),
+                // Another node has dropped it.
+                Ok(Err(ChangeError::Invalid(_))) => {}
+                _ => {
+                    std::thread::sleep(RETRY_PAUSE_MIN);
+                    break;
+                }
+            }
+        }
+        flag.store(false, Ordering::Relaxed);
+    };
+    if let Err(error) = std::thread::Builder::new().name("snapshot-dropper".into()).spawn(drop_all) {
+        tracing::warn!("cannot start the thread that drops automatic snapshots: {error}");
+        is_dropping.store(false, Ordering::Relaxed);
     }
 }
 

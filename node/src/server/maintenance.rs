@@ -52,6 +52,7 @@ impl Work<'_> {
         if view.metadata.position == self.known {
             return;
         }
+        // First the snapshots, so that no checkpoint is made of an automatic snapshot whose rows are gone.
         if let Err(error) = self.node.log.drop_old_snapshots() {
             tracing::warn!("dropped snapshots cannot be deleted: {error}");
         }

@@ -42,6 +42,7 @@ pub async fn list(node: Arc<Node>, world: Arc<World>) -> Value {
             "bytes": checkpoints.clone().map(|checkpoint| checkpoint.bytes).sum::<u64>(),
             "exclusive_bytes": checkpoints.map(|checkpoint| checkpoint.exclusive_bytes).sum::<u64>(),
             "at": moment(snapshot.at_ms),
+            "expires_at": snapshot.expires_at_ms().map(moment),
             "to": snapshot.to,
             "of": snapshot.of,
             "stored": snapshot.stored.iter().map(|host| address(*host)).collect::<Vec<_>>(),
@@ -95,16 +96,21 @@ pub async fn take_and_seal(node: Arc<Node>, world: Arc<World>, new: NewSnapshot)
         world.uploads.backup_failures.fetch_add(u64::from(has_location && taken.is_err()), Ordering::Relaxed);
         return taken;
     }
-    let sealed = async {
-        while let Ok(all) = progress(node.clone(), world.clone(), name.clone()).await
-            && all["nodes"].as_array().is_some_and(|nodes| nodes.iter().any(|one| one["state"] == "working"))
-        {
-            tokio::time::sleep(POLL_INTERVAL).await;
-        }
-    };
     // The caller follows a slower snapshot with `progress`.
-    let _ = tokio::time::timeout(MANIFESTS_PATIENCE, sealed).await;
+    let _ = tokio::time::timeout(MANIFESTS_PATIENCE, wait_until_sealed(&node, &world, &name)).await;
     taken
+}
+
+/// Waits until no node is still working on its checkpoint of a snapshot. Nodes that are down or have failed are not waited for.
+pub(super) async fn wait_until_sealed(node: &Arc<Node>, world: &Arc<World>, name: &str) {
+    while let Ok((metadata, snapshot)) = find(node, name) {
+        // An upload in progress does not matter here.
+        let on_nodes = ClusterSnapshot { to: None, ..snapshot };
+        if status::progress(node, world, &metadata, &on_nodes).await.iter().all(|one| one["state"] != "working") {
+            return;
+        }
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
 }
 
 /// Takes a snapshot. When this returns, every live member has its checkpoint. If the request

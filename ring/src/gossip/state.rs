@@ -23,12 +23,12 @@ impl StateKey {
     pub const FORMAT_VERSION: StateKey = StateKey(4);
     /// Up to when the member has what its other replicas have.
     pub const LEVEL_AT: StateKey = StateKey(5);
-    /// The recent snapshots for which the member has no checkpoint.
-    pub const MISSING_CHECKPOINTS: StateKey = StateKey(12);
     /// The newest snapshot for which the member has a checkpoint.
     pub const SNAPSHOT: StateKey = StateKey(6);
+    /// The recent snapshots for which the member has no checkpoint.
+    pub const MISSING_CHECKPOINTS: StateKey = StateKey(7);
     /// Like [`StateKey::LEVEL_AT`], for each table.
-    pub const TABLE_TIMES: StateKey = StateKey(12);
+    pub const TABLE_TIMES: StateKey = StateKey(8);
     /// One byte: 1 while the member refuses writes because its disk is full. Absent until that first happens.
     pub const DISK_FULL: StateKey = StateKey(9);
 }

@@ -30,6 +30,17 @@ impl Store {
         Ok(self.engine.get(Space::Meta, key)?)
     }
 
+    /// All keys that start with `prefix`, ascending.
+    pub fn meta_keys(&self, prefix: &[u8]) -> Result<Vec<Bytes>, StoreError> {
+        let snapshot = self.engine.snapshot()?;
+        let mut cursor = snapshot.cursor(Space::Meta, prefix, &prefix_end(prefix), Direction::Forward)?;
+        let mut keys = Vec::new();
+        while cursor.advance()? {
+            keys.push(Bytes::copy_from_slice(cursor.key()));
+        }
+        Ok(keys)
+    }
+
     /// Up to `count_max` entries whose keys start with `prefix`, ascending, strictly after the key `after`.
     pub fn scan_meta(
         &self,

@@ -228,6 +228,12 @@ impl Store {
         self.tables.write().set(tables, next_table_id);
     }
 
+    /// Sets the tables and incarnations whose data [`Store::drop_gone_tables`] leaves alone. Call it before
+    /// [`Store::set_tables`] takes them away.
+    pub fn set_kept_tables(&self, kept: BTreeSet<TableRef>) {
+        self.tables.write().kept = kept;
+    }
+
     /// Sets the dropped columns of the tables that have any, in ascending order. Their values are no longer written, and the
     /// next purge removes the stored ones.
     pub fn set_dropped_columns(&self, dropped: HashMap<TableId, Vec<ColumnId>>) {
@@ -476,7 +482,7 @@ impl Store {
         batch
     }
 
-    /// Deletes the data of all tables and incarnations that are not current, found by a scan of the stored keys.
+    /// Deletes the data of all tables and incarnations that are neither current nor kept, found by a scan of the stored keys.
     /// Returns their number.
     pub fn drop_gone_tables(&self) -> Result<usize, StoreError> {
         let mut gone = 0;
@@ -485,7 +491,7 @@ impl Store {
         self.marks.retain(|table| self.check_table(table) != Err(Refusal::Gone));
         self.sums.retain(|table| self.check_table(table) != Err(Refusal::Gone));
         for table in stored {
-            if self.check_table(table) == Err(Refusal::Gone) {
+            if self.tables.read().is_deletable(table) {
                 self.drop_table(table.id, table.incarnation.checked_add(1))?;
                 self.inboxes.forget(table);
                 gone += 1;

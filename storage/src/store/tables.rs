@@ -1,6 +1,6 @@
 //! The current tables and incarnations, according to the schema.
 
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 
 use crate::model::{ColumnId, TableId, TableRef};
 
@@ -10,6 +10,8 @@ use super::Refusal;
 #[derive(Debug, Default)]
 pub(crate) struct Tables {
     known: Option<Known>,
+    /// Tables and incarnations that are gone, but whose data must stay.
+    pub(crate) kept: BTreeSet<TableRef>,
     /// The dropped columns of the tables that have any, in ascending order.
     pub(crate) dropped_columns: HashMap<TableId, Vec<ColumnId>>,
 }
@@ -30,6 +32,12 @@ impl Tables {
     /// The dropped columns of a table, in ascending order.
     pub(crate) fn dropped_columns(&self, id: TableId) -> &[ColumnId] {
         self.dropped_columns.get(&id).map_or(&[], Vec::as_slice)
+    }
+
+    /// Whether the data of a table's incarnation may be deleted. That deletes all earlier incarnations too.
+    pub(crate) fn is_deletable(&self, table: TableRef) -> bool {
+        let first = TableRef { incarnation: 0, ..table };
+        self.check(table) == Err(Refusal::Gone) && self.kept.range(first..=table).next().is_none()
     }
 
     /// The current incarnation of a table.

@@ -38,6 +38,8 @@ impl QueryProcessor {
             view.topology().datacenters().iter().map(|d| (d.name.clone(), d.members.len())).collect();
         let summary = summary(&statement, keyspace.as_deref());
         let is_truncation = matches!(*statement, Statement::Truncate(_));
+        let may_lose_tables =
+            is_truncation || matches!(*statement, Statement::DropTable(_) | Statement::DropKeyspace(_));
         let creator = actor.clone();
         let request = ChangeRequest::schema_by(&summary, creator, move |metadata: &Metadata| {
             // The permission may have been taken away since.
@@ -56,6 +58,10 @@ impl QueryProcessor {
             Ok(changed.then_some(outcome.schema))
         });
         let request = if is_truncation { request.with_all() } else { request };
+        let settings = &self.context.config.settings;
+        let has_snapshot = may_lose_tables && settings.auto_snapshot;
+        let request =
+            if has_snapshot { request.with_automatic_snapshot(settings.auto_snapshot_ttl.ms) } else { request };
         let context = self.context.clone();
         let listener = move |outcome: Result<Arc<Metadata>, ChangeError>| {
             let (effect, warnings) = std::mem::replace(&mut *effect.lock(), (SchemaEffect::Nothing, Vec::new()));

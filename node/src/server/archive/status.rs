@@ -42,14 +42,22 @@ pub struct CheckpointStatus {
 pub type NodeCheckpoints = BTreeMap<String, CheckpointStatus>;
 
 /// This node's checkpoints: all of them with their sizes, or only the one of the snapshot `name`, without its size.
+/// Asking for an automatic snapshot by name has its checkpoint made.
 pub async fn of_this_node(node: &Node, world: &Arc<World>, name: Option<String>) -> Result<NodeCheckpoints, String> {
     let (view, world) = (node.view(), world.clone());
     let look = move || {
         let snapshots = view.iter().flat_map(|view| &view.metadata.snapshots);
         let status = |snapshot: &ClusterSnapshot| {
             let state = world.uploads.state(snapshot);
-            let (bytes, exclusive_bytes) =
-                if name.is_none() { sizes(&world.uploads.checkpoint(&snapshot.name)) } else { (0, 0) };
+            let (bytes, exclusive_bytes) = if name.is_some() {
+                world.uploads.want(snapshot);
+                (0, 0)
+            } else if snapshot.automatic.is_some() {
+                let bytes = snapshot.kept_tables().map(|table| world.store.table_file_bytes(table)).sum();
+                (bytes, bytes)
+            } else {
+                sizes(&world.uploads.checkpoint(&snapshot.name))
+            };
             let (is_absent, is_sealed, error) = (state.is_absent, state.is_sealed, state.error);
             (snapshot.position.to_string(), CheckpointStatus { is_absent, is_sealed, error, bytes, exclusive_bytes })
         };

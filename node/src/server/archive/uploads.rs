@@ -16,7 +16,7 @@ use starling_storage::store::Store;
 use super::super::background::lower_priority;
 use super::super::changes::change;
 use super::super::clock;
-use super::manifest::SnapshotId;
+use super::manifest::{MANIFEST_FILE, SnapshotId};
 use super::on_thread;
 use super::seal::{KnownSums, seal};
 use super::upload::{Step, StoredFiles, upload};
@@ -46,6 +46,8 @@ pub(in crate::server) struct CheckpointState {
     /// The node has no checkpoint, for example because it joined after the snapshot.
     pub is_absent: bool,
     pub is_sealed: bool,
+    /// Somebody wants to read the snapshot. An automatic snapshot gets a checkpoint only then.
+    is_wanted: bool,
     /// The last error. It is cleared as soon as an attempt gets further than all attempts before it.
     pub error: Option<String>,
     reached_bytes: u64,
@@ -82,6 +84,11 @@ impl Uploads {
         self.states.lock().get(&snapshot.position).cloned().unwrap_or_default()
     }
 
+    /// Has the checkpoint of a snapshot made and sealed, even if it is an automatic snapshot.
+    pub fn want(&self, snapshot: &ClusterSnapshot) {
+        self.update(snapshot, |state| state.is_wanted = true);
+    }
+
     /// When this node last completed an upload, in seconds since 1970; 0 if it never has.
     pub fn last_success_s(store: &Store) -> u64 {
         History::load(store).last_success_s
@@ -93,7 +100,7 @@ impl Uploads {
         tokio::join!(self.keep_sealing(&node, &store), self.keep_uploading(&node, &store));
     }
 
-    async fn keep_sealing(&self, node: &Node, store: &Arc<Store>) {
+    async fn keep_sealing(&self, node: &Arc<Node>, store: &Arc<Store>) {
         let sums = Arc::new(Mutex::new(KnownSums::new()));
         loop {
             tokio::time::sleep(POLL_INTERVAL).await;
@@ -101,15 +108,23 @@ impl Uploads {
             let Some(view) = node.view().filter(|_| !node.log.has_untrimmed_checkpoints()) else { continue };
             let snapshots = &view.metadata.snapshots;
             self.states.lock().retain(|at, _| snapshots.binary_search_by_key(at, |one| one.position).is_ok());
-            let Some(snapshot) = self.next_due(snapshots, |_, state| !state.is_sealed) else { continue };
+            let is_due = |one: &ClusterSnapshot, state: &CheckpointState| {
+                !state.is_sealed && (one.automatic.is_none() || state.is_wanted)
+            };
+            let Some(snapshot) = self.next_due(snapshots, is_due) else { continue };
             let (directory, id) = (self.checkpoint(&snapshot.name), SnapshotId::of(&view.metadata, snapshot));
-            let (store, sums, of) = (store.clone(), sums.clone(), snapshot.of.clone());
+            let (sealer, store, sums, taken) = (node.clone(), store.clone(), sums.clone(), snapshot.clone());
             let sealed = on_thread(move || {
                 lower_priority();
-                if !directory.is_dir() {
+                let needs_checkpoint = taken.automatic.is_some() && !directory.join(MANIFEST_FILE).exists();
+                let exists = match needs_checkpoint {
+                    true => sealer.log.checkpoint_automatic_snapshot(&taken).map_err(|error| error.to_string())?,
+                    false => directory.is_dir(),
+                };
+                if !exists {
                     return Ok(false);
                 }
-                seal(&store, &directory, &id, &of, &mut sums.lock()).map(|()| true)
+                seal(&store, &directory, &id, &taken.of, &mut sums.lock()).map(|()| true)
             });
             match sealed.await.flatten() {
                 Ok(exists) => self.update(snapshot, |state| {

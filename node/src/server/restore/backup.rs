@@ -16,6 +16,7 @@ use crate::server::archive::checkpoint::Contents;
 use crate::server::archive::coverage;
 use crate::server::archive::manifest::{MANIFEST_FILE, SnapshotId};
 use crate::server::archive::source::Source;
+use crate::server::snapshots::wait_until_sealed;
 use crate::server::world::World;
 
 /// The checkpoints of one snapshot.
@@ -40,6 +41,9 @@ impl Backup {
         wanted: &Wanted,
         is_forced: bool,
     ) -> Result<Backup, String> {
+        if let Source::Cluster { node, world, snapshot } = &source {
+            wait_until_sealed(node, world, snapshot).await;
+        }
         let reader = Reader { source, staging, world, tracker, is_forced };
         let (checkpoints, mut damage) = reader.list().await?;
         check_manifests_agree(&checkpoints)?;

@@ -8,6 +8,7 @@ use bytes::Bytes;
 use starling_catalog::auth::{PermissionSet, Resource, Role, Roles, RolesDelta};
 use starling_catalog::schema::change::ChangeContext;
 use starling_catalog::schema::{Schema, SchemaDelta};
+use starling_cluster::automatic_snapshots::{Automatic, NewAutomaticSnapshot};
 use starling_cluster::movements::{FilledRanges, RANGES_MOVE_SINCE, RangeMovement, ReplicaSet};
 use starling_cluster::snapshots::{ClusterSnapshot, NewSnapshot, StoredPart};
 use starling_cluster::{Change, Departure, Entry, EntryId, Former, Joiner, LogPosition, Metadata, RolesChange};
@@ -98,6 +99,7 @@ pub fn metadata(version: FormatVersion) -> Metadata {
             of: vec!["shop.orders".into()],
             stored: [host(2)].into(),
             nodes: (1..=2).filter(|_| version.number() >= 6).map(host).collect(),
+            automatic: automatic(version),
         }];
         metadata.heirs = BTreeMap::from([(Token(2_000_000_014), host(1))]);
         metadata.weights = BTreeMap::from([(host(1), 2)]);
@@ -200,12 +202,18 @@ fn changes(version: FormatVersion) -> Vec<Change> {
     }
     if metadata(version).can_have_roles() {
         let schema = Some(SchemaDelta::between(&schema(), &masked()));
-        changes.push(Change::Roles(RolesChange { roles: RolesDelta::between(&Roles::default(), &roles()), schema }));
+        let new = |automatic| NewAutomaticSnapshot { name: "dropped-9-shop".into(), of: "shop".into(), automatic };
+        let (roles, snapshot) = (RolesDelta::between(&Roles::default(), &roles()), automatic(version).map(new));
+        changes.push(Change::Roles(RolesChange { roles, schema, snapshot }));
     }
     if metadata(version).can_reset_movements() {
         changes.push(Change::RangesReset(BTreeMap::from([("shop".to_owned(), vec![movement().range()])])));
     }
     changes
+}
+
+fn automatic(version: FormatVersion) -> Option<Automatic> {
+    (version.number() >= 6).then(|| Automatic { tables: vec![(1_024, 3)], ttl_ms: 86_400_000 })
 }
 
 /// Entries of the log, one of each kind of change.

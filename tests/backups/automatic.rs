@@ -1,0 +1,91 @@
+//! The automatic snapshots of DROP and TRUNCATE.
+
+use std::net::Ipv4Addr;
+use std::ops::Range;
+
+use starling_ring::ConsistencyLevel;
+
+use crate::compatibility::http::get;
+use crate::harness::{Cluster, Exposition, admin_ok, admin_refused, wait_until};
+use crate::log::client::Client;
+
+fn run(address: Ipv4Addr, statements: &[&str]) {
+    let mut client = Client::connect(address);
+    statements.iter().for_each(|statement| _ = client.query(statement, ConsistencyLevel::All).unwrap());
+}
+
+fn create(address: Ipv4Addr, replicas: usize) {
+    let replication = format!("{{'class': 'SimpleStrategy', 'replication_factor': {replicas}}}");
+    let tables = ["CREATE TABLE ks.t (k int PRIMARY KEY)", "CREATE TABLE ks.other (k int PRIMARY KEY)"];
+    run(address, &[&format!("CREATE KEYSPACE ks WITH replication = {replication}"), tables[0], tables[1]]);
+}
+
+fn write(address: Ipv4Addr, table: &str, keys: Range<i32>) {
+    let statements: Vec<String> = keys.map(|key| format!("INSERT INTO {table} (k) VALUES ({key})")).collect();
+    run(address, &statements.iter().map(String::as_str).collect::<Vec<&str>>());
+}
+
+fn assert_keys(address: Ipv4Addr, table: &str, expected: Range<i32>) {
+    let rows = Client::connect(address).query(&format!("SELECT k FROM {table}"), ConsistencyLevel::All).unwrap();
+    let mut keys: Vec<i32> =
+        rows.iter().map(|row| i32::from_be_bytes(row[0].as_deref().unwrap().try_into().unwrap())).collect();
+    keys.sort_unstable();
+    assert_eq!(keys, expected.collect::<Vec<i32>>(), "{table}");
+}
+
+fn names(address: Ipv4Addr) -> Vec<String> {
+    let listed = get(address, "/v1/snapshots");
+    listed["snapshots"].as_array().unwrap().iter().map(|one| one["name"].as_str().unwrap().to_owned()).collect()
+}
+
+#[test]
+fn truncated_and_dropped_tables_are_restored_after_a_restart_and_a_join() {
+    let mut cluster = Cluster::of("automatic-restore", 2);
+    let [first, second, third] = [0, 1, 2].map(|index| cluster.address(index));
+    create(first, 1);
+    write(first, "ks.other", 0..20);
+    write(first, "ks.t", 0..50);
+    run(first, &["TRUNCATE ks.t"]);
+    write(first, "ks.t", 50..90);
+    run(second, &["DROP KEYSPACE ks"]);
+    cluster.node(1).kill_and_restart();
+    cluster.add(&[]);
+
+    let [truncated, dropped] = &names(third)[..] else { panic!("{:?}", names(third)) };
+    assert!(truncated.starts_with("truncated-") && truncated.ends_with("-ks.t"), "{truncated}");
+    assert!(dropped.starts_with("dropped-") && dropped.ends_with("-ks"), "{dropped}");
+    assert!(admin_ok(first, &["snapshots"]).contains("(automatic, until 20"));
+    assert!(!cluster.nodes()[0].data_dir.join("snapshots").join(truncated).exists(), "no checkpoint is needed yet");
+    admin_ok(third, &["restore", truncated, "--into", "rescue"]);
+    assert_keys(third, "rescue.t", 0..50);
+    admin_ok(first, &["verify-snapshot", dropped]);
+    admin_ok(first, &["restore", dropped]);
+    assert_keys(first, "ks.t", 50..90);
+    assert_keys(first, "ks.other", 0..20);
+}
+
+#[test]
+fn an_automatic_snapshot_expires_and_can_be_switched_off() {
+    let mut cluster = Cluster::new("automatic-expiry");
+    for (name, value) in [("STARLING_AUTO_SNAPSHOT_TTL", "2s"), ("STARLING_AUTO_SNAPSHOT", "false")] {
+        let mut node = cluster.prepare(&[]);
+        node.set_environment(name, value);
+        cluster.add_prepared(node);
+    }
+    let [first, second] = [0, 1].map(|index| cluster.address(index));
+    let tables_deleted = || Exposition::of(first).sum("starling_dropped_tables_total", &[]);
+    create(first, 2);
+    write(first, "ks.t", 0..5);
+    write(first, "ks.other", 0..5);
+    run(second, &["DROP TABLE ks.other"]);
+    assert_eq!(names(first), Vec::<String>::new());
+    wait_until("the dropped table is deleted", || tables_deleted() == 1.0);
+
+    run(first, &["TRUNCATE ks.t"]);
+    wait_until("the truncated table is deleted", || tables_deleted() == 2.0);
+    assert_eq!(names(first), Vec::<String>::new());
+    let log = admin_ok(first, &["log"]);
+    let name = log.split_whitespace().find(|word| word.starts_with("truncated-")).unwrap_or_else(|| panic!("{log}"));
+    assert!(log.contains("snapshot-dropped"), "{log}");
+    assert!(admin_refused(first, &["restore", name]).contains(name));
+}
