@@ -12,9 +12,10 @@ use crate::schema::change::names_absent_object;
 /// # Errors
 /// `Unauthorized`, worded as Cassandra does; `Invalid` if the statement lacks a keyspace.
 pub fn check_schema_change(grants: &Grants, statement: &Statement, keyspace: Option<&str>) -> Result<(), CqlError> {
-    if grants.is_superuser {
-        return Ok(());
-    }
+    if grants.is_superuser { Ok(()) } else { check_permissions(grants, statement, keyspace) }
+}
+
+fn check_permissions(grants: &Grants, statement: &Statement, keyspace: Option<&str>) -> Result<(), CqlError> {
     let table = |name: &QualifiedName| keyspace_of(name, keyspace).map(|of| Resource::table(of, &name.name.name));
     let tables = |name| keyspace_of(name, keyspace).map(|of| Resource::AllTables(of.to_owned()));
     let functions = |name| keyspace_of(name, keyspace).map(|of| Resource::AllFunctionsIn(of.to_owned()));
@@ -22,10 +23,6 @@ pub fn check_schema_change(grants: &Grants, statement: &Statement, keyspace: Opt
     // objects can exist, the statement needs the permission on all of the keyspace's tables or functions.
     let check_existing = |permission, resource: Resource| {
         if names_absent_object(statement) { Ok(()) } else { grants.check(permission, &resource) }
-    };
-    let create_function = |name, or_replace: bool| {
-        grants.check(P::Create, &functions(name)?)?;
-        if or_replace { grants.check(P::Alter, &functions(name)?) } else { Ok(()) }
     };
     // No catch-all: a new statement does not compile until it has a permission here.
     match statement {
@@ -43,9 +40,9 @@ pub fn check_schema_change(grants: &Grants, statement: &Statement, keyspace: Opt
         Statement::CreateView(create) => grants.check(P::Alter, &table(&create.table)?),
         Statement::AlterView(alter) => check_existing(P::Alter, tables(&alter.name)?),
         Statement::DropIndex(drop) | Statement::DropView(drop) => check_existing(P::Alter, tables(&drop.name)?),
-        Statement::CreateFunction(create) => create_function(&create.name, create.or_replace),
+        Statement::CreateFunction(create) => check_new_function(grants, &functions(&create.name)?, create.or_replace),
         Statement::CreateAggregate(create) => {
-            create_function(&create.name, create.or_replace)?;
+            check_new_function(grants, &functions(&create.name)?, create.or_replace)?;
             // An aggregate runs its state function and its final function.
             grants.check(P::Execute, &functions(&create.name)?)
         }
@@ -83,4 +80,10 @@ pub fn check_schema_change(grants: &Grants, statement: &Statement, keyspace: Opt
             Err(CqlError::Unauthorized(format!("{} is not a schema change", statement.name())))
         }
     }
+}
+
+/// Checks the permissions to create a function or aggregate among `functions`. OR REPLACE may alter an existing one.
+fn check_new_function(grants: &Grants, functions: &Resource, or_replace: bool) -> Result<(), CqlError> {
+    grants.check(P::Create, functions)?;
+    if or_replace { grants.check(P::Alter, functions) } else { Ok(()) }
 }

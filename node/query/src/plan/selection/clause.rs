@@ -302,7 +302,7 @@ impl SelectClause {
                 let name = if quoted { format!("'{}'", constant.text) } else { constant.text.clone() };
                 (Some(constant_type(constant)), name)
             }
-            TermKind::Null => (None, "NULL".to_owned()),
+            TermKind::Null => (None, "null".to_owned()),
             _ => (None, "?".to_owned()),
         };
         let cql_type = wanted.cloned().or(natural).ok_or_else(|| {
@@ -431,7 +431,8 @@ fn parenthesized(inner: Typed) -> Typed {
 }
 
 fn cast(inner: Typed, to: CqlType) -> Result<Typed, CqlError> {
-    if inner.cql_type == to {
+    // A cast to the same type does not appear in the name. The cast of a literal does, because it gives the type.
+    if inner.cql_type == to && !matches!(inner.selector, Selector::Constant(_)) {
         return Ok(inner);
     }
     let function = function::cast_function(&inner.cql_type, &to)?;

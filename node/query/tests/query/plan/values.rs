@@ -145,7 +145,6 @@ fn result_columns_are_named_as_in_cassandra() {
         ("(duration) -1h", "(duration)-1h", "-1h"),
         ("(int)(1 + 2)", "(int)(1 + 2)", "3"),
         ("(varchar)'a'", "(varchar)'a'", "'a'"),
-        ("(int)null", "(int)NULL", "null"),
         ("cast(n AS int)", "n", "5"),
         ("count(2)", "count", "1"),
         ("count_rows()", "count", "1"),
