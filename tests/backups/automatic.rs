@@ -78,11 +78,14 @@ fn an_automatic_snapshot_expires_and_can_be_switched_off() {
     write(first, "ks.t", 0..5);
     write(first, "ks.other", 0..5);
     run(second, &["DROP TABLE ks.other"]);
+    run(first, &["CREATE TABLE ks.scratch (k int PRIMARY KEY) WITH allow_auto_snapshot = false"]);
+    write(first, "ks.scratch", 0..5);
+    run(first, &["DROP TABLE ks.scratch"]);
     assert_eq!(names(first), Vec::<String>::new());
-    wait_until("the dropped table is deleted", || tables_deleted() == 1.0);
+    wait_until("the dropped tables are deleted", || tables_deleted() == 2.0);
 
     run(first, &["TRUNCATE ks.t"]);
-    wait_until("the truncated table is deleted", || tables_deleted() == 2.0);
+    wait_until("the truncated table is deleted", || tables_deleted() == 3.0);
     assert_eq!(names(first), Vec::<String>::new());
     let log = admin_ok(first, &["log"]);
     let name = log.split_whitespace().find(|word| word.starts_with("truncated-")).unwrap_or_else(|| panic!("{log}"));

@@ -10,7 +10,7 @@ use super::rows::{ROW_BYTES, Rows};
 use super::volume::{Volume, stored_bytes, with_mounts};
 use crate::faults::draw::Draw;
 use crate::faults::rounds;
-use crate::harness::{Cluster, Exposition, Node, wait_until};
+use crate::harness::{Cluster, Exposition, Node, admin_ok, wait_until};
 
 const VOLUME_BYTES: u64 = 400_000_000;
 /// Rows of the table `kept`, which no test drops.
@@ -118,6 +118,25 @@ fn a_kill_at_any_point_leaves_a_full_disk_recoverable() {
             let resumed = setup.recover(began);
             println!("round {round}: refused after {megabytes} MB, killed after {pause:?}, {resumed}");
         }
+    });
+}
+
+#[test]
+fn an_automatic_snapshot_is_given_up_when_the_disk_runs_low() {
+    with_mounts("full::an_automatic_snapshot_is_given_up_when_the_disk_runs_low", || {
+        let mut setup = Setup::start("disk-snapshot", &[]);
+        setup.rows.insert_all("b", 0..120);
+        setup.rows.run("DROP TABLE disk.b");
+        assert!(admin_ok(setup.node.address, &["snapshots"]).contains("-disk.b"));
+        let megabytes = setup.fill(0);
+        assert!(admin_ok(setup.node.address, &["snapshots"]).contains("No snapshots"));
+        assert!(
+            std::fs::read_to_string(&setup.node.stderr_path)
+                .unwrap()
+                .contains("dropped an automatic snapshot, because the disk is nearly full")
+        );
+        let live_bytes = megabytes as u64 * 1_000_000;
+        wait_until("the snapshot's space is back", || stored_bytes(&setup.node.data_dir) < live_bytes + 3 * LEFT_BYTES);
     });
 }
 

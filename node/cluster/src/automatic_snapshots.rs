@@ -80,10 +80,10 @@ impl Metadata {
         }
     }
 
-    /// The snapshot of the tables that the schema `after` no longer has; `None` if there are no such tables.
+    /// The snapshot of the tables that the schema `after` no longer has, and that allow one; `None` if there are no such tables.
     fn snapshot_before(&self, after: &Schema, ttl_ms: u64) -> Option<NewAutomaticSnapshot> {
         let remaining: BTreeSet<TableRef> = after.tables().map(|table| table.table).collect();
-        let lost = self.schema.tables().filter(|table| !remaining.contains(&table.table));
+        let lost = self.schema.tables().filter(|table| !remaining.contains(&table.table) && allows_snapshot(table));
         let lost: Vec<&Table> = lost.map(|table| -> &Table { table }).collect();
         let first = lost.first()?;
         let is_truncated = remaining.iter().any(|table| table.id == first.table.id);
@@ -99,7 +99,8 @@ impl Metadata {
 
     /// Records the automatic snapshot of the entry at `position`.
     pub(super) fn add_automatic_snapshot(&mut self, new: &NewAutomaticSnapshot, position: LogPosition) {
-        if let Some(oldest) = self.automatic_snapshots().nth_back(AUTOMATIC_SNAPSHOTS_MAX - 1).map(|one| one.position) {
+        let oldest = self.automatic_snapshots().nth_back(AUTOMATIC_SNAPSHOTS_MAX - 1).map(|one| one.position);
+        if let Some(oldest) = oldest {
             self.snapshots.retain(|snapshot| snapshot.position != oldest);
         }
         self.snapshots.push(ClusterSnapshot {
@@ -113,4 +114,8 @@ impl Metadata {
             automatic: Some(new.automatic.clone()),
         });
     }
+}
+
+fn allows_snapshot(table: &Table) -> bool {
+    table.options.texts.get("allow_auto_snapshot").is_none_or(|value| value != "false")
 }

@@ -1,4 +1,5 @@
 //! Purging by the index: it finds everything that a scan finds, and reads nothing else.
+#![allow(clippy::unwrap_used, reason = "a test panics where it fails")]
 
 use std::collections::HashMap;
 use std::sync::Arc;

@@ -56,7 +56,6 @@ pub const TEXT_OPTIONS: [&str; 16] = [
 /// Options that are stored and shown but have no effect, each with what happens instead.
 const WITHOUT_EFFECT: &[(&str, &str)] = &[
     ("additional_write_policy", "writes always go to all replicas"),
-    ("allow_auto_snapshot", "snapshots are not configured per table"),
     ("bloom_filter_fp_chance", SHARED_STORAGE),
     ("caching", "all tables share the node's caches"),
     ("cdc", "changes are not captured"),

@@ -124,7 +124,6 @@ fn options_without_effect_are_accepted_with_a_warning() {
     let mut session = Session::new();
     for (number, option) in [
         "cdc = true",
-        "allow_auto_snapshot = false",
         "additional_write_policy = 'NEVER'",
         "bloom_filter_fp_chance = 0.1",
         "caching = {'keys': 'NONE'}",
