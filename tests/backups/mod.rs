@@ -13,10 +13,12 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use starling_ring::ConsistencyLevel::Quorum;
+use starling_storage::engine::Engine;
+use starling_storage::engine::rocks::{RocksEngine, RocksSettings};
 
 use crate::faults::draw::Draw;
 use crate::harness::process::{self, Running};
-use crate::harness::{Cluster, Exposition, program, wait_until};
+use crate::harness::{Cluster, Exposition, Node, program, wait_until};
 use crate::log::client::Client;
 use crate::log::object_store::ObjectStore;
 
@@ -66,6 +68,13 @@ fn insert_large(address: Ipv4Addr, table: &str, keys: Range<u32>) {
     let mut draw = Draw::of(keys.start.into());
     let mut text = || (0..100_000).map(|_| char::from(b'0' + draw.below(75) as u8)).collect::<String>();
     run(address, keys.map(|key| format!("INSERT INTO {table} (k, v) VALUES ({key}, '{}')", text())));
+}
+
+/// Restarts the node with all its rows in one sorted file of the last level, which no compaction will rewrite.
+fn compact(node: &mut Node) {
+    node.kill();
+    RocksEngine::open(&node.data_dir, &RocksSettings::default()).unwrap().compact().unwrap();
+    node.start();
 }
 
 pub fn keys(address: Ipv4Addr, table: &str) -> BTreeSet<u32> {

@@ -22,7 +22,8 @@ fn a_backup_of_version_5_is_checked_as_far_as_possible_and_restored() {
     let keys_option = format!("{{keys_command: 'echo {}'}}", "5a".repeat(32));
     add_nodes(&mut cluster, 1, &[("STARLING_STORAGE_ENCRYPTION_OPTIONS", &keys_option)]);
     let (address, directory) = (cluster.address(0), cluster.folder());
-    let packed = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/upgrade/released/version-5.tar.gz");
+    let packed =
+        Path::new(&std::env::var_os("CARGO_MANIFEST_DIR").unwrap()).join("tests/upgrade/released/version-5.tar.gz");
     assert!(Command::new("tar").arg("-xzf").arg(packed).arg("-C").arg(directory).status().unwrap().success());
     create_keyspace(address, "secured", 1);
     let backup = directory.join("backup");

@@ -7,7 +7,7 @@ use starling_driver::{Credentials, QueryOptions, Session, SessionOptions};
 use starling_ring::ConsistencyLevel::Quorum;
 
 use super::{
-    add_nodes, create, files, insert, insert_large, keys, run, start_admin, text, wait_until_alive, with_store,
+    add_nodes, compact, create, files, insert, insert_large, keys, run, start_admin, text, wait_until_alive, with_store,
 };
 use crate::harness::balancer::Balancer;
 use crate::harness::{Cluster, admin_ok, admin_refused, http_get, wait_until};
@@ -50,14 +50,22 @@ fn a_row_larger_than_a_mutation_is_restored_and_a_failed_table_does_not_stop_the
     insert(address, "ks.t", 0..10);
     run(address, ["CREATE TABLE ks.a (k int PRIMARY KEY, v text)"]);
     insert_large(address, "ks.a", 0..1);
-    run(address, ["CREATE TABLE ks.b (k int, c int, s list<text> static, l list<text>, PRIMARY KEY (k, c))"]);
+    run(
+        address,
+        ["CREATE TABLE ks.b (k int, c int, s list<text> static, l list<text>, m list<text>, PRIMARY KEY (k, c))"],
+    );
     let element = |number: usize| format!("'{number}{}'", "x".repeat(20_000));
     let append = |column: &str, first: usize| {
         let elements: Vec<String> = (first..first + 50).map(element).collect();
         format!("UPDATE ks.b SET {column} = {column} + [{}] WHERE k = 1", elements.join(", "))
     };
-    run(address, (0..18).map(|number| append("l", number * 50) + " AND c = 1").chain([append("s", 0)]));
-    let read = |keyspace: &str| Client::connect(address).query(&format!("SELECT * FROM {keyspace}.b"), Quorum).unwrap();
+    // The row has 18 MB. A result may have only 16 MiB, so the row is read one column at a time.
+    let appends = (0..18).map(|number| append(["l", "m"][number % 2], number * 50) + " AND c = 1");
+    run(address, appends.chain([append("s", 0)]));
+    let read = |keyspace: &str| {
+        let select = |column: &str| format!("SELECT {column} FROM {keyspace}.b");
+        ["s", "l", "m"].map(|column| Client::connect(address).query(&select(column), Quorum).unwrap())
+    };
     admin_ok(address, &["snapshot", "--name", "nightly"]);
     let checkpoint = cluster.nodes()[0].data_dir.join("snapshots/nightly");
     let said = admin_ok(address, &["restore", text(&checkpoint), "--into", "copy"]);
@@ -150,31 +158,17 @@ fn a_download_outlasts_an_outage_and_a_restart() {
 #[test]
 fn a_restore_of_one_table_does_not_download_all_files() {
     let (mut cluster, store) = with_store("restore-one-table", 1, &[]);
-    let (address, data) = (cluster.address(0), cluster.nodes()[0].data_dir.clone());
+    let address = cluster.address(0);
     create(address, "large", 1);
     create(address, "small", 1);
-    // Each table gets a file of its own below level 0, as in a store that is large enough to be compacted.
-    for table in ["large.t", "small.t"] {
-        insert_large(address, table, 0..if table == "large.t" { 40 } else { 1 });
-        cluster.node(0).kill();
-        move_to_last_level(&data, table == "large.t");
-        cluster.node(0).start();
-    }
+    insert_large(address, "large.t", 0..40);
+    compact(cluster.node(0));
+    insert_large(address, "small.t", 0..1);
     admin_ok(address, &["snapshot", "--name", "nightly", "--to", "s3://bucket/backup"]);
     admin_ok(address, &["restore", "s3://bucket/backup/nightly", "small.t", "--into", "small_copy"]);
     assert!(store.objects().downloaded_bytes < 1_000_000, "{}", store.objects().downloaded_bytes);
     admin_ok(address, &["restore", "s3://bucket/backup/nightly", "large.t", "--into", "large_copy"]);
     assert_eq!([keys(address, "small_copy.t").len(), keys(address, "large_copy.t").len()], [1, 40]);
-}
-
-/// Compacts the rows of the first or the second table that users have created.
-fn move_to_last_level(data: &std::path::Path, is_first_table: bool) {
-    use starling_storage::engine::rocks::{RocksEngine, RocksSettings};
-    use starling_storage::engine::{Engine, Space};
-    let id = if is_first_table { 1_024u32 } else { 1_025 };
-    let engine = RocksEngine::open(data, &RocksSettings::default()).unwrap();
-    // The rows are in level 0, where `reclaim` deletes no file.
-    engine.reclaim(Space::Rows, &id.to_be_bytes(), &(id + 1).to_be_bytes(), true).unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

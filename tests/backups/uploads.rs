@@ -4,8 +4,8 @@ use std::fs;
 use std::os::unix::fs::MetadataExt;
 
 use super::{
-    add_nodes, change, create, files, flip_middle, insert, insert_large, keys, largest, metric, run, start_admin, text,
-    wait_until_alive, with_store,
+    add_nodes, change, compact, create, files, flip_middle, insert, insert_large, keys, largest, metric, run,
+    start_admin, text, wait_until_alive, with_store,
 };
 use crate::harness::{Cluster, admin_ok, admin_refused, wait_until};
 
@@ -100,8 +100,7 @@ fn a_repeated_backup_sends_only_new_files_and_never_reuses_a_damaged_file() {
     let (address, directory) = (cluster.address(0), cluster.folder().join("location"));
     create(address, "ks", 1);
     insert_large(address, "ks.t", 0..20);
-    // The restart writes the rows to a sorted file.
-    cluster.node(0).kill_and_restart();
+    compact(cluster.node(0));
     let sent_bytes = |name: &str, to: &str| {
         let before = metric(address, "starling_snapshot_stored_bytes_total");
         admin_ok(address, &["snapshot", "--name", name, "--to", to, "--drop"]);
