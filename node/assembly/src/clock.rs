@@ -148,7 +148,10 @@ impl NodeClock {
     /// Notes that members have come or gone, or that their liveness has changed: the clock is judged again before the
     /// next request.
     pub(super) fn members_changed(&self, view: &View) {
-        let is_live_other = |index: u16| index != view.local_index && view.is_alive(index);
+        // A joining node may die before it has told its time, and must not make this node refuse requests.
+        let is_member =
+            |index| view.topology().member(index).is_some_and(|m| view.metadata.member(m.host_id).is_some());
+        let is_live_other = |index: u16| index != view.local_index && view.is_alive(index) && is_member(index);
         let mut peers = self.peers.lock();
         peers.has_company = (0..view.topology().members().len() as u16).any(is_live_other);
         self.trusted_lead_us.store(DISTRUSTED, Ordering::Relaxed);
