@@ -178,9 +178,8 @@ fn internode() -> Vec<(String, Vec<u8>)> {
     let command = payload(include_bytes!("../seeds/storage/read_command_range").split_at(1).1);
     let result = payload(include_bytes!("../seeds/storage/read_result").split_at(1).1);
     let answer = |answer| PeerMessage::Answer { reply_to: ReplyTo { operation: OperationId(7), leg: 1 }, answer };
-    let cluster_name = "Starling".to_owned();
     let join = ClusterMessage::Join {
-        cluster_name,
+        cluster_name: "Starling".to_owned(),
         applicant: member,
         num_tokens: 16,
         replaces: None,
