@@ -327,8 +327,10 @@ impl Proposals {
         if pending.entry.as_ref().is_some_and(|own| own.id == entry.id) {
             let own = log.members.host_id();
             let metadata = log.members.metadata().cloned().expect("a node that has adopted an entry has metadata");
-            let admitted = || metadata.admitted().map(|member| member.host_id).collect();
-            let asked: Vec<HostId> = if pending.needs_all() { needed_nodes(&metadata) } else { admitted() };
+            // Members that were given up count too: they may still serve clients behind a network partition.
+            let nodes = metadata.members.iter().chain(metadata.joining.iter().map(|joiner| &joiner.member));
+            let nodes = nodes.map(|member| member.host_id);
+            let asked: Vec<HostId> = if pending.needs_all() { needed_nodes(&metadata) } else { nodes.collect() };
             let waits = |host: &HostId| pending.concerns_all() || log.members.is_alive(*host);
             let missing = asked.into_iter().filter(|host| *host != own && waits(host)).collect();
             let until_ms = now_ms + log.members.config.publish_timeout_ms;

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use starling_cluster::movements::MovedRanges;
-use starling_cluster::{ChangeRequest, Identity, MemberState, Metadata};
+use starling_cluster::{ChangeError, ChangeRequest, Identity, MemberState, Metadata};
 use starling_ring::{HostId, ReplicationStrategy};
 use uuid::Uuid;
 
@@ -177,6 +177,17 @@ fn a_leaving_member_does_not_make_the_log_depend_on_a_member_that_has_just_died(
     let ticket = network.create_keyspace(0, "k");
     network.run_until(15_000, |n| n.done.contains_key(&ticket));
     network.done[&ticket].as_ref().unwrap();
+}
+
+#[test]
+fn a_revocation_names_the_members_that_were_given_up() {
+    let mut network = Network::formed(1, 3);
+    [1, 2].into_iter().for_each(|place| network.stop(place));
+    network.run_for(15_000);
+    network.recover(0);
+    network.request(0, 1, ChangeRequest::roles("REVOKE", true, |metadata| Ok((*metadata.roles).clone())));
+    network.run_until(15_000, |n| n.done.contains_key(&1));
+    assert_eq!(network.done[&1], Err(ChangeError::Unconfirmed { away: "10.0.0.2, 10.0.0.3".into() }));
 }
 
 #[test]
