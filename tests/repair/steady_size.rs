@@ -70,7 +70,7 @@ fn a_queue_stays_within_three_times_its_live_size() {
     let replicas = replicas_with("steady-queue", "");
     // The consumer deletes single rows, and now and then all rows so far.
     let consume = |row: u64| {
-        let operator = if row % 100 == 0 { "<=" } else { "=" };
+        let operator = if row.is_multiple_of(100) { "<=" } else { "=" };
         row.checked_sub(LIFE_S * ROWS_PER_S).map(|old| format!("DELETE FROM sync.t WHERE k = 0 AND n {operator} {old}"))
     };
     let (sizes, rows) = sizes_under_load(&replicas, "INSERT INTO sync.t (k, n, v) VALUES (0, ?, ?)", consume);

@@ -139,7 +139,7 @@ impl Reader {
             let absent = checkpoint.unverified(wanted).filter(|file| !checkpoint.directory.join(&file.name).exists());
             needed_bytes = absent.fold(needed_bytes, |sum, file| sum.saturating_add(file.bytes));
         }
-        self.world.disk.look();
+        self.world.disk.adjust(&**self.world.store.engine());
         let spare_bytes = self.world.disk.spare_bytes();
         if needed_bytes <= spare_bytes {
             return Ok(());

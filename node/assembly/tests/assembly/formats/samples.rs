@@ -483,7 +483,7 @@ fn name(message: &PeerMessage) -> String {
         PeerMessage::Clock(ClockMessage::Ask { .. }) => "clock ask",
         PeerMessage::Clock(ClockMessage::Answer { .. }) => "clock answer",
         PeerMessage::Sync(message) => comparison_name(message),
-        PeerMessage::Admin(message) => super::admin::name(message).into(),
+        PeerMessage::Admin(message) => super::admin::name(message),
     }
     .into()
 }
