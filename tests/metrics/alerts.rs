@@ -91,6 +91,26 @@ fn a_cluster_is_down_only_if_no_node_serves() {
 }
 
 #[test]
+fn a_backup_that_has_failed() {
+    let failures = [(of_node("starling_backup_failures_total", 0), "0+0x9 1+0x79")];
+    let expected: [(usize, &[&str]); 3] = [(9, &[]), (11, &["StarlingBackupFailed"]), (80, &[])];
+    check_rules("alerts::a_backup_that_has_failed", 1, &failures, &expected);
+}
+
+#[test]
+fn a_backup_that_is_overdue() {
+    let name = "alerts::a_backup_that_is_overdue";
+    let last = |node| of_node("starling_backup_last_success_timestamp_seconds", node);
+    // A step is an hour. Node 0 uploads after 1, 25, 49 and 73 hours, and node 1 misses the third backup. Node 2 is new.
+    let series = [
+        (last(0), "0 3600+0x23 90000+0x23 176400+0x23 262800+0x3"),
+        (last(1), "0 3600+0x23 90000+0x47 262800+0x3"),
+        (last(2), "0+0x76"),
+    ];
+    check_rules(name, 60, &series, &[(48, &[]), (60, &[]), (62, &["StarlingBackupOverdue"]), (74, &[])]);
+}
+
+#[test]
 fn a_node_that_waits_for_its_cluster() {
     let mut cluster = Cluster::new("alerts-waiting");
     let mut node = cluster.prepare(&["--seed", "127.0.0.198"]);
@@ -200,7 +220,7 @@ fn a_snapshot_that_cannot_be_stored() {
     let failures = || Exposition::of(first(&cluster)).value("starling_snapshot_store_failures_total");
     wait_until("it has failed", || failures() > Some(0.0));
     recording.scrape(cluster.nodes(), 1, || ());
-    recording.expect(&["StarlingSnapshotNotStored"]);
+    recording.expect(&["StarlingBackupFailed", "StarlingSnapshotNotStored"]);
     storing.kill().unwrap();
     storing.wait().unwrap();
     recording.check("alerts::a_snapshot_that_cannot_be_stored");

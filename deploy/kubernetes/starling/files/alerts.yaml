@@ -94,6 +94,19 @@ groups:
         annotations:
           summary: "{{ or $labels.pod $labels.instance }} cannot store a snapshot"
           description: It tries again. Its log names the error.
+      - alert: StarlingBackupFailed
+        expr: increase(starling_backup_failures_total[1h]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: A backup has failed on {{ or $labels.pod $labels.instance }}
+          description: The node's log, or the output of `starling admin snapshot`, names the error.
+      - alert: StarlingBackupOverdue
+        # For daily backups. A node that has never uploaded a backup reports 0: it is new, or the cluster has no backups.
+        expr: time() - min by (namespace, job) (starling_backup_last_success_timestamp_seconds > 0) > 36 * 3600
+        labels: {severity: warning}
+        annotations:
+          summary: A node of {{ $labels.job }} has uploaded no backup for {{ $value | humanizeDuration }}
+          description: Check the job that starts backups. `starling_backup_last_success_timestamp_seconds` shows the node.
       - alert: StarlingCertificateExpires
         expr: starling_certificate_expiry_seconds - time() < 14 * 86400
         labels: {severity: warning}
