@@ -7,7 +7,7 @@ use base64::prelude::BASE64_STANDARD;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpSocket;
 
-use super::{PASSWORD, node_with_logins};
+use super::{PASSWORD, node_with_logins, printed, shell_command};
 use crate::harness::{Cluster, admin_ok, admin_refused};
 
 /// The status code of a GET request from this source address, with the superuser's name if there is a password.
@@ -56,4 +56,21 @@ async fn admin_trust_loopback_false_demands_a_login_from_everybody() {
     }
     assert!(admin_refused(node, &["drain"]).contains("log in"));
     admin_ok(node, &["-u", "cassandra", "-p", PASSWORD, "status"]);
+}
+
+#[test]
+fn only_a_superuser_may_restore_roles() {
+    let mut cluster = Cluster::new("admin-roles");
+    let mut node = node_with_logins(&cluster);
+    node.set_environment("STARLING_ADMIN_TRUST_LOOPBACK", "false");
+    let node = cluster.add_prepared(node).address;
+    let statements = "CREATE ROLE ops WITH LOGIN = true AND PASSWORD = 'of ops'; GRANT ALL ON ALL MBEANS TO ops;";
+    let output =
+        shell_command(&node.to_string()).args(["-u", "cassandra", "-p", PASSWORD, "-e", statements]).output().unwrap();
+    assert!(output.status.success(), "{}", printed(&output));
+    admin_ok(node, &["-u", "ops", "-p", "of ops", "snapshot", "--name", "all"]);
+    assert!(
+        admin_refused(node, &["-u", "ops", "-p", "of ops", "restore", "all", "--roles"]).contains("only a superuser")
+    );
+    admin_ok(node, &["-u", "cassandra", "-p", PASSWORD, "restore", "all", "--roles"]);
 }

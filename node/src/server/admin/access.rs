@@ -80,10 +80,10 @@ impl Access {
     async fn admit(
         &self,
         requester: &Requester,
-        request: (&Method, &str),
+        (method, uri): (&Method, &Uri),
         headers: &HeaderMap,
     ) -> Result<Option<String>, Refused> {
-        let (method, path) = request;
+        let path = uri.path();
         let is_open_probe = PROBES.contains(&path) && (self.has_open_probes || requester.address.is_loopback());
         if is_open_probe || !self.native.needs_login() {
             return Ok(None);
@@ -113,7 +113,18 @@ impl Access {
         let needed = if *method == Method::GET { Permission::Select } else { Permission::Execute };
         let allowed = self.native.check_permission(&session, needed, &Resource::AllMbeans);
         allowed.map_err(|error| Refused::new(StatusCode::FORBIDDEN, error.to_string()))?;
+        if super::argument(uri.query(), "roles") == Some("true") && !self.is_superuser(&session) {
+            return Err(Refused::new(
+                StatusCode::FORBIDDEN,
+                "only a superuser may restore roles: they may be superusers",
+            ));
+        }
         Ok(session.role())
+    }
+
+    fn is_superuser(&self, session: &Session) -> bool {
+        let grants = session.role().zip(self.native.node.view()).and_then(|(role, view)| view.grants(&role));
+        grants.is_some_and(|grants| grants.is_superuser)
     }
 
     /// Notes a change for the audit log, or a refusal.
@@ -139,8 +150,8 @@ pub async fn check(
     request: Request,
     next: Next,
 ) -> Response {
-    let asked = (request.method(), request.uri().path());
-    if !HEALTH_CHECKS.contains(&asked.1) {
+    let asked = (request.method(), request.uri());
+    if !HEALTH_CHECKS.contains(&asked.1.path()) {
         // Nothing can be said of a cluster that is not founded yet.
         access.native.wait_for_cluster_creation().await;
     }
