@@ -1,7 +1,6 @@
 //! Who may connect and log in, and what the node keeps secret.
 
 mod admin_api;
-mod balancer;
 mod files;
 mod ipv6;
 mod logins;

@@ -4,8 +4,8 @@ use std::fs::{self, File};
 use std::io::{BufRead, BufReader, Write};
 use std::process::{Child, Command};
 
-use super::balancer::Balancer;
 use super::{printed, run_with_input, shell_command};
+use crate::harness::balancer::Balancer;
 use crate::harness::{Cluster, Node};
 
 const SCHEMA: &str = "CREATE KEYSPACE ks WITH replication = {'class': 'SimpleStrategy', 'replication_factor': 1};
@@ -106,7 +106,7 @@ fn one_node_answers_a_whole_session_or_the_shell_fails() {
         let peers = run_ok(host, &"SELECT host_id FROM system.peers;".repeat(3));
         assert_eq!(named_in(&peers, cluster.nodes()), (0..3).filter(|peer| *peer != index).collect::<Vec<_>>());
     }
-    let balancer = Balancer::start(cluster.address(9), cluster.nodes().iter().map(|node| node.address).collect());
+    let balancer = Balancer::start(&cluster, 9042);
     for _ in 0..3 {
         assert_eq!(named_in(&run_ok(&balancer.address.to_string(), &script), cluster.nodes()).len(), 1);
     }
