@@ -7,8 +7,8 @@ use std::time::Duration;
 use starling_driver::{QueryOptions, Session, SessionOptions, TlsOptions};
 use uuid::Uuid;
 
-use super::balancer::Balancer;
 use super::{printed, run_with_input, shell_command};
+use crate::harness::balancer::Balancer;
 use crate::harness::certificates::{Authority, For};
 use crate::harness::{Cluster, Node, namespace};
 use crate::log::client::Client;
@@ -36,14 +36,15 @@ fn check_names() {
     for name in ["localhost", "localhost", "127.0.0.1"] {
         cluster.add_prepared(encrypted_node(&cluster, &authority, name));
     }
-    let [named, by_address] = [0, 2].map(|node| Balancer::start(Ipv4Addr::LOCALHOST, vec![cluster.address(node)]));
-    let name_of = |balancer: &Balancer| format!("localhost:{}", balancer.address.port());
+    let [named, by_address] =
+        [0, 2].map(|node| Balancer::at((Ipv4Addr::LOCALHOST, 0), vec![(cluster.address(node), 9042)]));
+    let name_of = |balancer: &Balancer| format!("localhost:{}", balancer.port);
     for (host, authority, more, is_accepted) in [
         (name_of(&named), &authority, &[][..], true),
         (name_of(&by_address), &authority, &[], true),
-        (by_address.address.to_string(), &authority, &[], true),
-        (named.address.to_string(), &authority, &["--tls-name", "localhost"], true),
-        (named.address.to_string(), &authority, &[], false),
+        (format!("{}:{}", by_address.address, by_address.port), &authority, &[], true),
+        (format!("{}:{}", named.address, named.port), &authority, &["--tls-name", "localhost"], true),
+        (format!("{}:{}", named.address, named.port), &authority, &[], false),
         (name_of(&named), &authority, &["--tls-name", "other"], false),
         (name_of(&named), &stranger, &[], false),
     ] {

@@ -15,7 +15,8 @@ const ADDRESS_INDEX: usize = 240;
 pub struct Balancer {
     /// The address that clients connect to.
     pub address: Ipv4Addr,
-    port: u16,
+    /// The port that clients connect to.
+    pub port: u16,
     is_stopping: Arc<AtomicBool>,
     thread: Option<JoinHandle<()>>,
 }
@@ -23,15 +24,20 @@ pub struct Balancer {
 impl Balancer {
     /// Balances `port` over the nodes that the cluster has now.
     pub fn start(cluster: &Cluster, port: u16) -> Balancer {
-        let address = cluster.address(ADDRESS_INDEX);
+        let nodes = cluster.nodes().iter().map(|node| (node.address, port)).collect();
+        Balancer::at((cluster.address(ADDRESS_INDEX), port), nodes)
+    }
+
+    /// Listens on an address and a port, which may be 0 for any free port, in front of these nodes.
+    pub fn at((address, port): (Ipv4Addr, u16), nodes: Vec<(Ipv4Addr, u16)>) -> Balancer {
         let listener = TcpListener::bind((address, port)).unwrap();
-        let nodes: Vec<Ipv4Addr> = cluster.nodes().iter().map(|node| node.address).collect();
+        let port = listener.local_addr().unwrap().port();
         let is_stopping = Arc::new(AtomicBool::new(false));
         let stop = is_stopping.clone();
         let thread = std::thread::spawn(move || {
             let clients = listener.incoming().take_while(|_| !stop.load(Ordering::SeqCst)).flatten();
             for (client, node) in clients.zip(nodes.iter().cycle()) {
-                if let Ok(server) = TcpStream::connect((*node, port)) {
+                if let Ok(server) = TcpStream::connect(node) {
                     forward(client.try_clone().unwrap(), server.try_clone().unwrap());
                     forward(server, client);
                 }
