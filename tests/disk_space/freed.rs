@@ -1,17 +1,11 @@
 //! Space comes back by itself on a disk that is not full, without further writes.
 
-use std::net::Ipv4Addr;
-
 use starling_ring::ConsistencyLevel::All;
 
+use super::drop_snapshots;
 use super::rows::{ROW_BYTES, Rows};
 use super::volume::stored_bytes;
 use crate::harness::{Cluster, Exposition, admin_ok, wait_until};
-
-fn drop_automatic_snapshot(address: Ipv4Addr) {
-    let listed = crate::compatibility::http::get(address, "/v1/snapshots");
-    admin_ok(address, &["drop-snapshot", listed["snapshots"][0]["name"].as_str().unwrap()]);
-}
 
 #[test]
 fn drop_and_truncate_free_their_space() {
@@ -24,7 +18,7 @@ fn drop_and_truncate_free_their_space() {
         rows.insert_all(table, 0..120);
         assert!(stored_bytes(&node.data_dir) > 60_000_000);
         rows.run(statement);
-        drop_automatic_snapshot(node.address);
+        drop_snapshots(node.address);
         wait_until("the space is back", || stored_bytes(&node.data_dir) < 3_000_000);
     }
     rows.check("kept", 0..4);
@@ -60,7 +54,7 @@ fn the_hints_of_a_dropped_table_are_freed_while_their_target_is_down() {
     }
     assert!(stored_bytes(&cluster.nodes()[0].data_dir) > 60_000_000);
     rows.run("DROP TABLE disk.a");
-    drop_automatic_snapshot(first);
+    drop_snapshots(first);
     wait_until("the space is back", || stored_bytes(&cluster.nodes()[0].data_dir) < 6_000_000);
     cluster.node(2).start();
     let delivered = || Exposition::of(first).sum("starling_hints_delivered_total", &[]);

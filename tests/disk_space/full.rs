@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 
 use starling_ring::ConsistencyLevel::One;
 
+use super::drop_snapshots;
 use super::rows::{ROW_BYTES, Rows};
 use super::volume::{Volume, stored_bytes, with_mounts};
 use crate::faults::draw::Draw;
@@ -72,6 +73,8 @@ impl Setup {
     fn recover(&mut self, since: Instant) -> String {
         self.rows.check_empty("a");
         let resumed = self.rows.resume("a", since);
+        // After a restart the node does not remember that its disk was full, and may have had room for a snapshot.
+        drop_snapshots(self.node.address);
         wait_until("the space is back", || stored_bytes(&self.node.data_dir) < LEFT_BYTES);
         wait_until("writes go on", || metric(self.node.address, "disk_low") == 0.0);
         self.rows.check("kept", KEPT);

@@ -3,7 +3,7 @@
 use starling_ring::ConsistencyLevel;
 
 use super::{fill, wait_for_state};
-use crate::harness::{Cluster, admin, admin_ok};
+use crate::harness::{Cluster, admin, admin_ok, wait_until};
 use crate::log::client::Client;
 
 const ROWS: usize = 50;
@@ -25,10 +25,10 @@ fn a_member_that_was_away_keeps_the_tables_and_rows_of_the_snapshot() {
         client.query(&statement, ConsistencyLevel::Quorum).unwrap();
     }
     cluster.node(2).start();
-    // A node announces a checkpoint only after it has trimmed the earlier ones.
-    admin_ok(first, &["snapshot", "-t", "later"]);
 
     let checkpoint = cluster.node(2).data_dir.join("snapshots/earlier");
+    wait_until("the checkpoint has its manifest", || checkpoint.join("part.json").exists());
+    wait_for_state(first, away, "UN");
     for keyspace in ["deleted", "recreated"] {
         let (table, into) = (format!("{keyspace}.t"), format!("{keyspace}_copy"));
         admin_ok(away, &["restore", checkpoint.to_str().unwrap(), &table, "--into", &into, "--force"]);

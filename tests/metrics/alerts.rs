@@ -261,7 +261,7 @@ fn a_clock_that_is_set_wrong() {
     recording.check("alerts::a_clock_that_is_set_wrong");
 }
 
-/// The alert for limits names everything that has one, but for caches, workers and the trash, which may be fully used.
+/// The alert for limits names everything that has one, except what refuses nothing when it is full, such as a cache.
 #[test]
 fn every_limit_is_watched() {
     let rules = include_str!("../../deploy/kubernetes/starling/files/alerts.yaml");
@@ -278,6 +278,7 @@ fn every_limit_is_watched() {
         "prepared_statements",
         "prepared_statements_bytes",
         "read_threads_busy",
+        "reclaim_queue",
     ];
     assert_eq!(others, may_be_full);
 }

@@ -59,7 +59,7 @@ pub use request::processor::QueryProcessor;
 pub use request::replica::storage_failure;
 pub use request::{client, metrics};
 pub use resync::{LOST_TAIL_KEY, Resync};
-pub use snapshot_checkpoints::CheckpointProgress;
+pub use snapshot_checkpoints::{CheckpointProgress, LAST_COPY_PREFIX};
 pub use view::View;
 
 use bootstrap::Bootstrap;

@@ -16,6 +16,10 @@ use super::log::{EpochLog, NodeStatus};
 /// A table id that no table has. A checkpoint that is trimmed to it keeps no rows.
 const NO_TABLE: TableId = TableId(u32::MAX - 1);
 
+/// How the name of a checkpoint begins in which a node keeps its only copy of data that the cluster has given up. Such a
+/// checkpoint gets no manifest, because a node that has been removed stops right after taking it.
+pub const LAST_COPY_PREFIX: &str = "last-copy@";
+
 /// The nodes whose checkpoints make up a snapshot.
 #[derive(Clone, Debug, Default)]
 pub struct CheckpointProgress {
@@ -75,7 +79,7 @@ impl EpochLog {
         if loss.is_empty() {
             return;
         }
-        let name = format!("last-copy@{}", before.position);
+        let name = format!("{LAST_COPY_PREFIX}{}", before.position);
         match self.context.store.engine().checkpoint(&name) {
             Ok(()) => tracing::warn!(
                 "this node may have the only copy of data that the cluster has given up ({loss}). The copy is kept in \

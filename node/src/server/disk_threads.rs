@@ -28,6 +28,8 @@ const RETRY_PAUSE_MAX: Duration = Duration::from_secs(30);
 /// if that is smaller.
 const SNAPSHOTS_SPARE_SHARE: u64 = 10;
 const SNAPSHOTS_SPARE_BYTES_MAX: u64 = 2 << 30;
+/// They are also dropped for this long after writes were refused: a table that is dropped then is dropped to make room.
+const SNAPSHOTS_AFTER_LOW: Duration = Duration::from_secs(60);
 
 /// Starts both threads. They have the priority of requests, because they hold locks that requests wait for, and leave
 /// the heavy work to RocksDB's threads.
@@ -45,9 +47,13 @@ fn watch(node: &Arc<Node>, world: &World, stop: &Stop) {
     let (disk, is_dropping) = (&world.disk, Arc::new(AtomicBool::new(false)));
     let volume_bytes = volume_of(disk.folder()).map_or(u64::MAX, |volume| volume.size_bytes);
     let least_spare_bytes = (volume_bytes / SNAPSHOTS_SPARE_SHARE).min(SNAPSHOTS_SPARE_BYTES_MAX);
+    let mut low_at: Option<Instant> = None;
     while !stop.comes_within(if disk.is_near() && !disk.is_low() { NEAR_WATCH_PAUSE } else { WATCH_PAUSE }) {
         disk.adjust(&**world.store.engine());
-        if disk.spare_bytes() < least_spare_bytes {
+        if disk.is_low() {
+            low_at = Some(Instant::now());
+        }
+        if disk.spare_bytes() < least_spare_bytes || low_at.is_some_and(|at| at.elapsed() < SNAPSHOTS_AFTER_LOW) {
             give_up_automatic_snapshots(node, &is_dropping);
         }
     }

@@ -31,9 +31,12 @@ pub async fn list(node: Arc<Node>, world: Arc<World>) -> Value {
         let member = view.as_ref().and_then(|view| view.metadata.node(host));
         member.map_or_else(|| host.to_string(), |member| member.listen_address.to_string())
     };
-    let snapshots = view.iter().flat_map(|view| &view.metadata.snapshots);
-    let upload_error = snapshots.clone().find_map(|snapshot| world.uploads.state(snapshot).error);
-    let snapshots = snapshots.map(|snapshot| {
+    // The automatic snapshots come last, so that they do not shift the others for scripts that go by position.
+    let snapshots =
+        view.iter().flat_map(|view| view.metadata.requested_snapshots().chain(view.metadata.automatic_snapshots()));
+    let snapshots: Vec<&ClusterSnapshot> = snapshots.collect();
+    let upload_error = snapshots.iter().find_map(|snapshot| world.uploads.state(snapshot).error);
+    let snapshots = snapshots.into_iter().map(|snapshot| {
         let position = snapshot.position.to_string();
         let checkpoints = answers.iter().filter_map(|(_, answer)| answer.as_ref().ok()?.get(&position));
         json!({

@@ -181,7 +181,12 @@ fn deleted_and_expired_data_leaves_the_disk() {
             })
             .collect();
         store.commit(&deletions, Durability::Sync).unwrap();
-        assert_eq!(purge_all(&store, NOW_S + 100, 10).postponed, 0);
+        let (purge_before_s, now_s) = (NOW_S + 90, NOW_S + 100);
+        let rules = PurgeRules { table: TABLE, purge_before_s, now_s, gc_grace_s: 10, may_be_downgraded: false };
+        let mut pass = store.begin_purge(rules).unwrap();
+        while !pass.is_done() {
+            assert_eq!(store.purge_some(&mut pass, purge_before_s).unwrap().postponed, 0);
+        }
         engine.compact().unwrap();
         let left = engine.size().live_bytes;
         assert!(left < full / 50, "{left} of {full} bytes are left");

@@ -142,8 +142,8 @@ impl Backup {
         for (checkpoint, _) in self.intact.iter().filter(|(checkpoint, _)| checkpoint.snapshot().is_none()) {
             let checked = if checkpoint.manifest.is_some() { "the sizes of its files and " } else { "" };
             notes.push(format!(
-                "{} was written by an earlier release and has no checksums: only {checked}the storage engine's own \
-                 checksums were verified.",
+                "{} was written by an earlier release, or is a node's last copy, and has no checksums: only \
+                 {checked}the storage engine's own checksums were verified.",
                 checkpoint.label
             ));
         }

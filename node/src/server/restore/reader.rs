@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use starling_assembly::LAST_COPY_PREFIX;
 use starling_storage::engine::{CopyMode, Engine, EngineError, Space};
 use starling_storage::key;
 use starling_storage::model::TableId;
@@ -58,7 +59,7 @@ pub(super) struct Checkpoint {
     name: String,
     /// The checkpoint's path or URL, for messages.
     pub label: String,
-    /// `None` for a plain copy of an earlier release's checkpoint.
+    /// `None` for a plain copy of an earlier release's checkpoint, and for a node's last copy.
     pub manifest: Option<Manifest>,
     /// The local directory that has the files, or that they are downloaded into.
     directory: PathBuf,
@@ -100,7 +101,7 @@ impl Reader {
                     continue;
                 }
             };
-            if manifest.as_ref().and_then(Manifest::snapshot).is_none() {
+            if manifest.as_ref().and_then(Manifest::snapshot).is_none() && !local.as_deref().is_some_and(is_last_copy) {
                 let is_new = self.retry(PATIENCE, || self.source.size(&name, MARKER_FILE)).await?.is_some();
                 let has_data = self.retry(PATIENCE, || self.source.size(&name, CURRENT_FILE)).await?.is_some();
                 if manifest.is_some() && is_new {
@@ -247,6 +248,10 @@ impl Reader {
     pub async fn delete_downloads(&self) {
         delete_downloads(self.staging.clone()).await;
     }
+}
+
+fn is_last_copy(directory: &Path) -> bool {
+    directory.file_name().is_some_and(|name| name.to_string_lossy().starts_with(LAST_COPY_PREFIX))
 }
 
 pub(super) async fn delete_downloads(staging: PathBuf) {
