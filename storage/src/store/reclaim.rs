@@ -84,7 +84,8 @@ impl Store {
                 deleted.push(*request);
             }
         }
-        if !deleted.is_empty() {
+        // The log has the deleted data too, and is deleted only when all spaces are flushed.
+        if !requests.is_empty() && !must_stop() {
             self.engine.flush()?;
         }
         if !self.engine.wait_for_snapshots() {

@@ -140,10 +140,10 @@ impl Backup {
     pub fn notes(&self) -> Vec<String> {
         let mut notes = Vec::new();
         for (checkpoint, _) in self.intact.iter().filter(|(checkpoint, _)| checkpoint.snapshot().is_none()) {
+            let origin = if checkpoint.is_last_copy() { "is a last copy" } else { "was written by an earlier release" };
             let checked = if checkpoint.manifest.is_some() { "the sizes of its files and " } else { "" };
             notes.push(format!(
-                "{} was written by an earlier release, or is a node's last copy, and has no checksums: only \
-                 {checked}the storage engine's own checksums were verified.",
+                "{} {origin} and has no checksums: only {checked}the storage engine's own checksums were verified.",
                 checkpoint.label
             ));
         }

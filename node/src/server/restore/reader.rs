@@ -72,6 +72,10 @@ impl Checkpoint {
         self.manifest.as_ref()?.snapshot()
     }
 
+    pub fn is_last_copy(&self) -> bool {
+        is_last_copy(&self.directory)
+    }
+
     fn unverified<'a>(&'a self, wanted: &'a Wanted) -> impl Iterator<Item = &'a ManifestFile> {
         let files = self.manifest.iter().flat_map(|manifest| &manifest.files);
         files.filter(|file| wanted.includes(file) && !self.verified.contains(&file.name))
