@@ -277,8 +277,8 @@ fn every_limit_is_watched() {
         "native_large_requests",
         "prepared_statements",
         "prepared_statements_bytes",
-        "read_threads_busy",
         "reclaim_queue",
+        "read_threads_busy",
     ];
     assert_eq!(others, may_be_full);
 }

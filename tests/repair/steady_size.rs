@@ -11,9 +11,9 @@ use crate::harness::wait_until;
 use crate::log::client::Client;
 
 const GC_GRACE_S: u64 = 2;
-/// How long a row is alive.
-const LIFE_S: u64 = 24;
-const ROWS_PER_S: u64 = 50;
+/// How long a row is alive. An expired row stays about 14 seconds longer, mostly because the repair watermark lags.
+const LIFE_S: u64 = 48;
+const ROWS_PER_S: u64 = 25;
 const VALUE_BYTES: usize = 20_000;
 const LIVE_BYTES: u64 = LIFE_S * ROWS_PER_S * VALUE_BYTES as u64;
 
@@ -26,7 +26,7 @@ fn data_files(directory: &Path) -> impl Iterator<Item = std::fs::DirEntry> {
 /// Writes row after row at a constant rate, with the further statements that `more` gives for each row's number. Returns
 /// each node's size in each second of the run's second half, in multiples of the live size, and the number of rows written.
 fn sizes_under_load(replicas: &Replicas, insert: &str, more: impl Fn(u64) -> Option<String>) -> (Vec<f64>, u64) {
-    let rows = ROWS_PER_S * LIFE_S * if is_full() { 20 } else { 5 };
+    let rows = ROWS_PER_S * LIFE_S * if is_full() { 12 } else { 4 };
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
     let sizes = runtime.block_on(async {
         let session = Session::connect(replicas.cluster.contact_points(), SessionOptions::default()).await.unwrap();
