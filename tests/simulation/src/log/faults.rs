@@ -50,8 +50,11 @@ impl LogWorld {
 
     fn power_cycle(&mut self, node: usize) {
         if self.machines[node].life.is_some() {
+            let position = self.machines[node].life.as_ref().map(|life| life.position());
             self.crash(node);
-            self.damage_log(node);
+            if self.damage_log(node) {
+                self.cut_off_nodes_from(position);
+            }
             // Some stay away for so long that other members become deciders in their place.
             let long = if self.random.one_in(4) { 30_000_000 } else { 4_000_000 };
             let delay_us = self.random.between(50_000, long);
@@ -60,16 +63,32 @@ impl LogWorld {
     }
 
     /// Removes the end of one machine's log, once per seed, and only in seeds where members do not change otherwise.
-    fn damage_log(&mut self, node: usize) {
+    /// Returns whether it has.
+    fn damage_log(&mut self, node: usize) -> bool {
         let may_be =
             !self.has_damaged && self.shape.member_fault == MemberFault::None && self.machines[node].has_writes();
         // With fewer members the log could not reach a majority without it.
         let is_many = self.machines.iter().filter(|machine| machine.is_member).count() >= 3;
-        if may_be && is_many && self.machines[node].is_member && self.random.one_in(3) {
+        let is_damaged = may_be && is_many && self.machines[node].is_member && self.random.one_in(3);
+        if is_damaged {
             self.has_damaged = true;
             let writes = self.random.between(1, DAMAGED_MAX as u64) as usize;
             self.trace_line(format_args!("node {node} has lost its last {writes} writes"));
             self.machines[node].crash_and_damage(writes);
+        }
+        is_damaged
+    }
+
+    /// Leaves a node that has lost entries alone with the nodes that never had them, if there are any. Together they may be
+    /// a majority of the deciders, and must still not decide these entries again.
+    fn cut_off_nodes_from(&mut self, position: Option<LogPosition>) {
+        let position_of = |node: &usize| self.machines[*node].life.as_ref().map(|life| life.position());
+        let (ahead, others): (Vec<usize>, Vec<usize>) =
+            (0..self.machines.len()).partition(|node| position_of(node) >= position);
+        if others.len() > 1 {
+            self.trace_line(format_args!("the nodes {ahead:?} are cut off"));
+            self.network.heal();
+            self.network.partition(&ahead, &others, false);
         }
     }
 
