@@ -92,6 +92,21 @@ impl LogWorld {
         }
     }
 
+    /// Sometimes turns a node off for good that the log has admitted, before the node hears of that.
+    pub(super) fn maybe_lose_joiner(&mut self, node: usize) {
+        let machine = &self.machines[node];
+        let may_be = self.phase == Phase::Faults && self.shape.member_fault == MemberFault::Leaves;
+        if !may_be || node < self.shape.first || machine.life.is_none() || machine.shown != LogPosition::ZERO {
+            return;
+        }
+        let is_joining = |newest: &Arc<Metadata>| newest.joining.iter().any(|one| one.member.host_id == machine.host());
+        if self.oracle.history.newest().is_some_and(is_joining) && self.random.one_in(4) && !self.skips_fault() {
+            self.trace_line(format_args!("node {node} stays off for good"));
+            self.crash(node);
+            self.machines[node].is_held = true;
+        }
+    }
+
     /// Ends all faults and starts all machines that can start.
     pub(super) fn begin_healing(&mut self) {
         self.phase = Phase::Healing;

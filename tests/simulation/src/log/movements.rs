@@ -48,6 +48,7 @@ impl LogWorld {
         if is_early || !newest.can_move_ranges() || !newest.has_user_tables() {
             return;
         }
+        self.remove_lost_joiners(&newest);
         let mut lost: BTreeSet<HostId> =
             self.lost_members().into_iter().map(|node| self.machines[node].host()).collect();
         lost.extend(&newest.lost);
@@ -58,6 +59,26 @@ impl LogWorld {
             if let Some(node) = self.some_open_node().filter(|_| is_needed && !newest.leaving.contains(&host)) {
                 self.request_member_change(node, host, "removing", ChangeRequest::begin_removal(host));
             }
+        }
+    }
+
+    /// Removes the joining nodes that are off for good and do not expire: they are replicas already, or one of their
+    /// sources is off for good too.
+    fn remove_lost_joiners(&mut self, newest: &Metadata) {
+        for host in newest.joining.iter().map(|joiner| joiner.member.host_id) {
+            let is_lost = |host: HostId| self.machine_of(host).is_some_and(|node| self.machines[node].is_held);
+            let received = newest.all_movements().filter(|(_, movement)| movement.is_new_at(host));
+            let mut sources = received.flat_map(|(_, movement)| movement.sources(host, |old| newest.is_gone(old)));
+            let needs_removal = is_lost(host) && (newest.holds_data(host) || sources.any(is_lost));
+            drop(sources);
+            if !needs_removal {
+                continue;
+            }
+            let (Some(node), now_ms) = (self.some_open_node(), self.now_ms()) else { return };
+            if let Some(life) = &mut self.machines[node].life {
+                life.request_change(now_ms, REPORT_TICKET, ChangeRequest::begin_removal(host));
+            }
+            self.carry_out(node);
         }
     }
 }

@@ -384,6 +384,7 @@ impl LogWorld {
     }
 
     fn deliver(&mut self, from: usize, to: usize, format: FormatVersion, bytes: &[u8]) {
+        self.maybe_lose_joiner(to);
         if self.machines[to].life.is_none() {
             return;
         }
