@@ -109,7 +109,9 @@ fn reclaim(node: &Node, world: &World, stop: &Stop) {
         if (backlog.ranges == 0 && !has_obsolete_hints) || Instant::now() < retry_at {
             continue;
         }
-        let needs_ballast = (backlog.has_deleted_data || has_obsolete_hints) && world.disk.is_low();
+        // A disk that takes writes again may still have too little room for the compaction.
+        let lacks_room = world.disk.is_low() || retry_pause > RETRY_PAUSE_MIN;
+        let needs_ballast = (backlog.has_deleted_data || has_obsolete_hints) && lacks_room;
         let mut pass = || {
             let is_all_served = world.store.reclaim_queued(world.disk.is_near(), &must_stop)?;
             if has_obsolete_hints {
