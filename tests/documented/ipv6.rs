@@ -36,7 +36,9 @@ fn follow() {
     }
     let replication = "{'class': 'SimpleStrategy', 'replication_factor': 3}";
     log_in(&first, "fd00::3", &format!("CREATE KEYSPACE ks WITH replication = {replication}")).unwrap();
-    log_in(&first, "fd00::3", "CREATE TABLE ks.t (k int PRIMARY KEY); INSERT INTO ks.t (k) VALUES (7)").unwrap();
+    log_in(&first, "fd00::3", "CREATE TABLE ks.t (k int PRIMARY KEY)").unwrap();
+    // The reads below are at ONE.
+    log_in(&first, "fd00::3", "CONSISTENCY ALL; INSERT INTO ks.t (k) VALUES (7)").unwrap();
 
     let has_moved = AtomicBool::new(false);
     std::thread::scope(|scope| {
