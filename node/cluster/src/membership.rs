@@ -197,7 +197,7 @@ impl Membership {
         }
     }
 
-    /// What a node has published by [`Membership::publish_disk_full`].
+    /// Whether a node's disk is full, as published by [`Membership::publish_disk_full`].
     pub fn gossiped_disk_full(&self, host: HostId) -> bool {
         self.gossiper.state(host).and_then(|state| state.value(StateKey::DISK_FULL)) == Some(&[1][..])
     }

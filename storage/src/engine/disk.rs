@@ -1,4 +1,4 @@
-//! What an engine needs of its disk, and how much of the disk it may use.
+//! The free disk space that an engine needs, and the limit on its disk use.
 
 /// The file system that holds an engine's files. Sizes are in bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -136,7 +136,7 @@ impl Backup {
         self.intact.len()
     }
 
-    /// What the operator has to know about checkpoints that are missing, or that could not be verified completely.
+    /// Warnings for the operator about checkpoints that are missing or could not be verified completely.
     pub fn notes(&self) -> Vec<String> {
         let mut notes = Vec::new();
         for (checkpoint, _) in self.intact.iter().filter(|(checkpoint, _)| checkpoint.snapshot().is_none()) {
