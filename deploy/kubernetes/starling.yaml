@@ -376,12 +376,14 @@ spec:
       expression: >-
         !has(oldObject.metadata.deletionTimestamp)
         && oldObject.status.?conditions.orValue([]).exists(c, c.type == 'Ready' && c.status == 'True')
-    - name: isScaledAway
-      expression: int(oldObject.metadata.labels['apps.kubernetes.io/pod-index']) >= params.spec.replicas
+    - name: number
+      expression: int(oldObject.metadata.labels['apps.kubernetes.io/pod-index'])
+    - name: mustWait
+      expression: >-
+        variables.number < params.spec.replicas
+        && params.status.?availableReplicas.orValue(0) < params.spec.replicas
   validations:
-    - expression: >-
-        !variables.isForUpdate || !variables.isServing || variables.isScaledAway
-        || params.status.?availableReplicas.orValue(0) >= params.spec.replicas
+    - expression: "!variables.isForUpdate || !variables.isServing || !variables.mustWait"
       message: The update waits until all other Starling pods are ready, so that requests at QUORUM keep working.
 ---
 # Source: starling/templates/update-guard.yaml
@@ -389,7 +391,7 @@ spec:
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:
-  name: starling.default.pods-healthy
+  name: starling.default.pods-terminating
   labels:
     app.kubernetes.io/name: starling
     app.kubernetes.io/instance: "starling"
@@ -397,7 +399,7 @@ metadata:
 spec:
   # An error in this policy must never make pods undeletable.
   failurePolicy: Ignore
-  paramKind: {apiVersion: policy/v1, kind: PodDisruptionBudget}
+  paramKind: {apiVersion: v1, kind: Pod}
   matchConstraints:
     resourceRules:
       - {apiGroups: [""], apiVersions: [v1], operations: [DELETE], resources: [pods]}
@@ -414,12 +416,15 @@ spec:
       expression: >-
         !has(oldObject.metadata.deletionTimestamp)
         && oldObject.status.?conditions.orValue([]).exists(c, c.type == 'Ready' && c.status == 'True')
-    - name: isScaledAway
-      expression: int(oldObject.metadata.labels['apps.kubernetes.io/pod-index']) >= params.status.?expectedPods.orValue(0)
+    - name: number
+      expression: int(oldObject.metadata.labels['apps.kubernetes.io/pod-index'])
+    - name: mustWait
+      expression: >-
+        has(params.metadata.deletionTimestamp)
+        && params.status.?conditions.orValue([]).exists(c, c.type == 'Ready' && c.status == 'True')
+        && int(params.metadata.labels['apps.kubernetes.io/pod-index']) < variables.number
   validations:
-    - expression: >-
-        !variables.isForUpdate || !variables.isServing || variables.isScaledAway
-        || params.status.?currentHealthy.orValue(0) >= params.status.?expectedPods.orValue(0)
+    - expression: "!variables.isForUpdate || !variables.isServing || !variables.mustWait"
       message: The update waits until all other Starling pods are ready, so that requests at QUORUM keep working.
 ---
 # Source: starling/templates/update-guard.yaml
@@ -433,19 +438,26 @@ metadata:
     app.kubernetes.io/version: "0.1.0"
 spec:
   policyName: starling.default.pods-available
-  paramRef: {name: starling, parameterNotFoundAction: Allow}
+  paramRef:
+    name: starling
+    parameterNotFoundAction: Allow
   validationActions: [Deny]
 ---
 # Source: starling/templates/update-guard.yaml
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicyBinding
 metadata:
-  name: starling.default.pods-healthy
+  name: starling.default.pods-terminating
   labels:
     app.kubernetes.io/name: starling
     app.kubernetes.io/instance: "starling"
     app.kubernetes.io/version: "0.1.0"
 spec:
-  policyName: starling.default.pods-healthy
-  paramRef: {name: starling, parameterNotFoundAction: Allow}
+  policyName: starling.default.pods-terminating
+  paramRef:
+    selector:
+      matchLabels:
+        app.kubernetes.io/name: starling
+        app.kubernetes.io/instance: "starling"
+    parameterNotFoundAction: Allow
   validationActions: [Deny]

@@ -1,6 +1,7 @@
 //! What the API server accepts and refuses once the chart is installed. No node runs: the tests write the pods' status themselves.
 
 use std::path::Path;
+use std::time::Duration;
 
 use serde_json::{Value, json};
 
@@ -103,6 +104,9 @@ fn the_guard_lets_other_deletions_pass(plane: &ControlPlane) {
     wait_until("pod 0 has the new specification", || revision(0).is_some() && revision(0) != old);
     assert_eq!([revision(1), revision(2)], [old.clone(), old]);
 
+    // Scaling down must work although no pod changes any more, and so no controller updates a status.
+    wait_until("the scheduler has given pod 0 up", || !pod(plane, 0).unwrap()["status"]["conditions"].is_null());
+    std::thread::sleep(Duration::from_secs(1));
     plane.done("kubectl", &["scale", "statefulset", "starling", "--replicas=0"]);
     wait_until("all pods are stopped", || plane.api.list(PODS).is_empty());
 }

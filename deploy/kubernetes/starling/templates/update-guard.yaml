@@ -5,15 +5,13 @@ With `podManagementPolicy: Parallel`, the StatefulSet controller restarts a pod 
 down. `OrderedReady` is no way out: the field is immutable, and after a power failure the first pod would wait for the others forever.
 So the API server refuses the controller's deletion, and the controller retries.
 
-A policy reads one object. The StatefulSet's status honours minReadySeconds but counts a terminating pod as available, and the
-disruption budget's status does the opposite, so there is a policy for each.
+A policy reads one object at a time. The first policy reads the StatefulSet, whose status honours minReadySeconds but counts a
+terminating pod as available. So the second policy reads each pod. The disruption budget cannot stand in for the pods: its status does
+not follow a change of `replicas` until a pod changes, so it would block scaling down.
 */}}
-{{- $available := dict "suffix" "available" "apiVersion" "apps/v1" "kind" "StatefulSet"
-  "wanted" "params.spec.replicas" "up" "params.status.?availableReplicas.orValue(0)" }}
-{{- $healthy := dict "suffix" "healthy" "apiVersion" "policy/v1" "kind" "PodDisruptionBudget"
-  "wanted" "params.status.?expectedPods.orValue(0)" "up" "params.status.?currentHealthy.orValue(0)" }}
-{{- range list $available $healthy }}
-{{- $policy := printf "%s.%s.pods-%s" $name $.Release.Namespace .suffix }}
+{{- range $suffix, $param := dict "available" (list "apps/v1" "StatefulSet") "terminating" (list "v1" "Pod") }}
+{{- $policy := printf "%s.%s.pods-%s" $name $.Release.Namespace $suffix }}
+{{- $readsSet := eq $suffix "available" }}
 ---
 # A rolling update waits while another pod is down.
 apiVersion: admissionregistration.k8s.io/v1
@@ -24,7 +22,7 @@ metadata:
 spec:
   # An error in this policy must never make pods undeletable.
   failurePolicy: Ignore
-  paramKind: {apiVersion: {{ .apiVersion }}, kind: {{ .kind }}}
+  paramKind: {apiVersion: {{ first $param }}, kind: {{ last $param }}}
   matchConstraints:
     resourceRules:
       - {apiGroups: [""], apiVersions: [v1], operations: [DELETE], resources: [pods]}
@@ -41,7 +39,7 @@ spec:
       expression: >-
         request.userInfo.username in
         ['system:serviceaccount:kube-system:statefulset-controller', 'system:kube-controller-manager']
-        {{- if eq .kind "StatefulSet" }}
+        {{- if $readsSet }}
         {{- /*
         A controller with another user name is recognised by what it does: it deletes an outdated pod, and unlike kubectl, the
         garbage collector and the namespace controller it sends no propagation policy.
@@ -54,12 +52,21 @@ spec:
       expression: >-
         !has(oldObject.metadata.deletionTimestamp)
         && oldObject.status.?conditions.orValue([]).exists(c, c.type == 'Ready' && c.status == 'True')
-    - name: isScaledAway
-      expression: int(oldObject.metadata.labels['apps.kubernetes.io/pod-index']) >= {{ .wanted }}
+    - name: number
+      expression: int(oldObject.metadata.labels['apps.kubernetes.io/pod-index'])
+    - name: mustWait
+      expression: >-
+        {{- if $readsSet }}
+        variables.number < params.spec.replicas
+        && params.status.?availableReplicas.orValue(0) < params.spec.replicas
+        {{- else }}
+        {{- /* The controller itself waits for pods with higher numbers. Scaling down removes those first. */}}
+        has(params.metadata.deletionTimestamp)
+        && params.status.?conditions.orValue([]).exists(c, c.type == 'Ready' && c.status == 'True')
+        && int(params.metadata.labels['apps.kubernetes.io/pod-index']) < variables.number
+        {{- end }}
   validations:
-    - expression: >-
-        !variables.isForUpdate || !variables.isServing || variables.isScaledAway
-        || {{ .up }} >= {{ .wanted }}
+    - expression: "!variables.isForUpdate || !variables.isServing || !variables.mustWait"
       message: The update waits until all other Starling pods are ready, so that requests at QUORUM keep working.
 ---
 apiVersion: admissionregistration.k8s.io/v1
@@ -69,7 +76,14 @@ metadata:
   labels: {{- include "starling.labels" $ | nindent 4 }}
 spec:
   policyName: {{ $policy }}
-  paramRef: {name: {{ $name }}, parameterNotFoundAction: Allow}
+  paramRef:
+    {{- if $readsSet }}
+    name: {{ $name }}
+    {{- else }}
+    selector:
+      matchLabels: {{- include "starling.selector" $ | nindent 8 }}
+    {{- end }}
+    parameterNotFoundAction: Allow
   validationActions: [Deny]
 {{- end }}
 {{- end }}
