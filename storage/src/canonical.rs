@@ -6,8 +6,9 @@
 
 use xxhash_rust::xxh3::xxh3_128;
 
-use crate::model::{CellContent, ColumnData, Deletion, Expiry, LiveRead, Partition, ReadResult, Row};
+use crate::model::{CellContent, ColumnData, DeadRows, Deletion, Expiry, LiveRead, Partition, ReadResult, Row};
 use crate::ranges;
+use crate::stub::HashForm;
 
 /// The times that decide about expiry and purging: Cassandra's `nowInSec` and `gcBefore`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -170,11 +171,14 @@ pub fn digest(result: &ReadResult) -> u128 {
 
 /// Digest of a response that lists only rows with something alive. Without dead rows it is [`digest`].
 pub fn digest_live(read: &LiveRead) -> u128 {
-    let listed = digest(&read.result);
-    if read.dead_rows.count == 0 {
+    digest_in(HashForm::Values, &read.result, read.dead_rows)
+}
+
+/// Digest of a response and of the dead rows that it does not list, with expiring cells hashed in the given form.
+pub fn digest_in(form: HashForm, result: &ReadResult, dead_rows: DeadRows) -> u128 {
+    let listed = digest(&form.result(result));
+    if dead_rows.count == 0 {
         return listed;
     }
-    let parts =
-        [listed.to_be_bytes(), u128::from(read.dead_rows.count).to_be_bytes(), read.dead_rows.sum.to_be_bytes()];
-    xxh3_128(&parts.concat())
+    xxh3_128(&[listed, u128::from(dead_rows.count), dead_rows.sum].map(u128::to_be_bytes).concat())
 }

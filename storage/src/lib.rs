@@ -14,5 +14,6 @@ pub mod merge;
 pub mod model;
 pub mod ranges;
 pub mod store;
+pub mod stub;
 pub mod threads;
 pub mod trees;

@@ -3,6 +3,7 @@
 use bytes::Bytes;
 
 use crate::model::{Cell, CellContent, ColumnData, ColumnId, Expiry, Partition, Row};
+use crate::stub::is_stub;
 
 /// A cell that is alive.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -29,7 +30,7 @@ pub struct LiveRow<'a> {
 }
 
 fn is_unexpired(expiry: &Option<Expiry>, now_s: i64) -> bool {
-    expiry.is_none_or(|expiry| now_s < expiry.expires_at_s)
+    expiry.is_none_or(|expiry| now_s < expiry.expires_at_s && !is_stub(&expiry))
 }
 
 fn live_cell(column: ColumnId, cell: &Cell, now_s: i64) -> Option<LiveCell<'_>> {

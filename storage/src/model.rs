@@ -38,7 +38,7 @@ pub struct Deletion {
 /// Expiry of a cell or row marker (TTL).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Expiry {
-    /// The TTL that was written, in seconds, at least 1.
+    /// The TTL that was written, in seconds, at least 1. It is 0 in a [stub](crate::stub).
     pub ttl_s: u32,
     /// Seconds since 1970 from which it counts as a tombstone.
     pub expires_at_s: i64,

@@ -11,7 +11,9 @@ use crate::harness::wait_until;
 use crate::log::client::Client;
 
 const GC_GRACE_S: u64 = 2;
-/// How long a row is alive. An expired row stays about 14 seconds longer, mostly because the repair watermark lags.
+/// Cassandra's default.
+const LONG_GC_GRACE_S: u64 = 864_000;
+/// How long a row is alive. An expired value stays about 12 seconds longer, mostly because the repair watermark lags.
 const LIFE_S: u64 = 48;
 const ROWS_PER_S: u64 = 25;
 const VALUE_BYTES: usize = 20_000;
@@ -50,10 +52,10 @@ fn sizes_under_load(replicas: &Replicas, insert: &str, more: impl Fn(u64) -> Opt
     (sizes, rows)
 }
 
-fn replicas_with(name: &str, options: &str) -> Replicas {
+fn replicas_with(name: &str, gc_grace_s: u64, options: &str) -> Replicas {
     let replicas = Replicas::new(name, &[("STARLING_ANTI_ENTROPY_INTERVAL", "3s")]);
     let columns = "(k int, n bigint, v blob, PRIMARY KEY (k, n))";
-    replicas.change(&[&format!("CREATE TABLE sync.t {columns} WITH gc_grace_seconds = {GC_GRACE_S} {options}")]);
+    replicas.change(&[&format!("CREATE TABLE sync.t {columns} WITH gc_grace_seconds = {gc_grace_s} {options}")]);
     replicas
 }
 
@@ -67,7 +69,7 @@ fn assert_within_three_times(mut sizes: Vec<f64>) {
 
 #[test]
 fn a_queue_stays_within_three_times_its_live_size() {
-    let replicas = replicas_with("steady-queue", "");
+    let replicas = replicas_with("steady-queue", GC_GRACE_S, "");
     // The consumer deletes single rows, and now and then all rows so far.
     let consume = |row: u64| {
         let operator = if row.is_multiple_of(100) { "<=" } else { "=" };
@@ -83,11 +85,20 @@ fn a_queue_stays_within_three_times_its_live_size() {
     assert_eq!(numbers.collect::<Vec<u64>>(), expected);
 }
 
+fn check_time_series(name: &str, gc_grace_s: u64) {
+    let options = format!("AND default_time_to_live = {LIFE_S} AND CLUSTERING ORDER BY (n DESC)");
+    let replicas = replicas_with(name, gc_grace_s, &options);
+    assert_within_three_times(sizes_under_load(&replicas, "INSERT INTO sync.t (k, n, v) VALUES (0, ?, ?)", |_| None).0);
+}
+
 #[test]
 fn a_time_series_stays_within_three_times_its_live_size() {
-    let options = format!("AND default_time_to_live = {LIFE_S} AND CLUSTERING ORDER BY (n DESC)");
-    let replicas = replicas_with("steady-series", &options);
-    assert_within_three_times(sizes_under_load(&replicas, "INSERT INTO sync.t (k, n, v) VALUES (0, ?, ?)", |_| None).0);
+    check_time_series("steady-series", GC_GRACE_S);
+}
+
+#[test]
+fn a_time_series_with_a_long_grace_stays_within_three_times_its_live_size() {
+    check_time_series("steady-grace", LONG_GC_GRACE_S);
 }
 
 #[test]

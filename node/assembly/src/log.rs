@@ -380,7 +380,7 @@ impl EpochLog {
                     .store
                     .set_kept_tables(view.metadata.snapshots.iter().flat_map(|one| one.kept_tables()).collect());
                 context.store.set_tables(&tables, view.metadata.schema.next_table_id);
-                context.store.set_dropped_columns(purging::dropped_columns(&view));
+                purging::configure_store(&context.store, &view);
                 let view = Arc::new(view);
                 let events = previous.map(|p| view.events_since(&p)).unwrap_or_default();
                 context.set_view(view.clone());

@@ -6,11 +6,11 @@ use std::sync::Arc;
 use starling_catalog::schema::Table;
 use starling_ring::Token;
 use starling_storage::model::{ColumnId, Position, TableId};
-use starling_storage::store::{PurgeCommand, PurgePass, PurgeProgress, PurgeRules, Refusal, StoreError};
+use starling_storage::store::{PurgeCommand, PurgePass, PurgeProgress, PurgeRules, Refusal, Store, StoreError};
 
 use crate::{Node, View};
 
-/// The first format version whose nodes keep a purge index and remove the values of dropped columns.
+/// The first format version whose nodes keep a purge index, remove the values of dropped columns and understand stubs.
 const INDEX_SINCE: u8 = 6;
 
 /// The purge horizon (the second before which tombstones may be dropped) moves in steps of an eighth of
@@ -50,10 +50,13 @@ impl Node {
 
     fn purge_rules(&self, table: &Table) -> PurgeRules {
         let PurgeCommand { table, gc_grace_s, now_s: grace_ends_s, .. } = self.purge_command(table, 1);
+        let now_s = self.context.platform.wall_us().div_euclid(1_000_000);
         PurgeRules {
             table,
             purge_before_s: grace_ends_s.saturating_sub(gc_grace_s.into()),
-            now_s: self.context.platform.wall_us().div_euclid(1_000_000),
+            // The watermark is behind the clocks of all replicas, so one wrong clock cannot destroy live values.
+            stub_before_s: self.context.watermark.of_table_s(table.id).min(now_s),
+            now_s,
             gc_grace_s,
             may_be_downgraded: self.view().is_none_or(|view| view.metadata.format_version.number() < INDEX_SINCE),
         }
@@ -86,9 +89,17 @@ impl Node {
     }
 }
 
+/// Tells the store what it may remove, according to a new view.
+pub(super) fn configure_store(store: &Store, view: &View) {
+    store.set_dropped_columns(dropped_columns(view));
+    if view.metadata.format_version.number() >= INDEX_SINCE {
+        store.enable_stubs();
+    }
+}
+
 /// The dropped columns of the tables that have any. There are none while the cluster may have nodes of an older release: they
 /// keep the values, and every repair would send them again.
-pub(super) fn dropped_columns(view: &View) -> HashMap<TableId, Vec<ColumnId>> {
+fn dropped_columns(view: &View) -> HashMap<TableId, Vec<ColumnId>> {
     let tables = view.user_tables().filter(|_| view.metadata.format_version.number() >= INDEX_SINCE);
     let dropped = |table: &Arc<Table>| {
         let mut kept: Vec<ColumnId> = table.columns.iter().map(|column| column.id).collect();

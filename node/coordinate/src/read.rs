@@ -12,8 +12,9 @@ use starling_planted::{Bug, is_planted};
 use starling_repair::reconcile::reconcile;
 use starling_ring::requirement::Scope;
 use starling_ring::{HostId, Requirement};
-use starling_storage::canonical::{digest, digest_live};
-use starling_storage::model::{LiveRead, Mutation, Partition, ReadCommand, ReadResult, ReadTarget, TableRef};
+use starling_storage::canonical::digest_in;
+use starling_storage::model::{DeadRows, LiveRead, Mutation, Partition, ReadCommand, ReadResult, ReadTarget, TableRef};
+use starling_storage::stub::HashForm;
 
 use super::joint_tally::JointTally;
 use super::latency::{BUSY_MS, Latencies};
@@ -101,10 +102,10 @@ impl Contact {
 }
 
 impl Received {
-    fn digest(&self) -> u128 {
+    fn digest(&self, form: HashForm) -> u128 {
         match self {
-            Received::Data(result) => digest(result),
-            Received::LiveData(live) => digest_live(live),
+            Received::Data(result) => digest_in(form, result, DeadRows::default()),
+            Received::LiveData(live) => digest_in(form, &live.result, live.dead_rows),
             Received::Digest(digest) => *digest,
         }
     }
@@ -407,13 +408,18 @@ impl ReadCoordination {
     /// The answer, if the data and digests of all replicas are equal.
     fn agreed(&mut self) -> Option<ReadResult> {
         let place = self.contacts.iter().position(Contact::has_sent_data)?;
-        let mut received = self.contacts.iter().filter_map(|contact| match &contact.state {
+        let received = self.contacts.iter().filter_map(|contact| match &contact.state {
             ContactState::Replied(received) => Some(received),
             _ => None,
         });
         if received.clone().count() > 1 {
-            let first = received.next()?.digest();
-            if !received.all(|other| other.digest() == first) && !is_planted(Bug::IgnoreDigests) {
+            let agree_in = |form| {
+                let mut digests = received.clone().map(|received| received.digest(form));
+                let first = digests.next();
+                digests.all(|other| Some(other) == first)
+            };
+            // Replicas use the second form until the cluster is upgraded to format version 6.
+            if !agree_in(HashForm::Stubs) && !agree_in(HashForm::Values) && !is_planted(Bug::IgnoreDigests) {
                 return None;
             }
         }

@@ -236,7 +236,8 @@ settings! {
     /// Number of short reads that wait for the disk at once, each on a thread; more for disks that are fast only with many requests.
     concurrent_reads: u16 = 32, in 1..=1024;
 
-    /// Longest time between two [purges](healing.md#deletions) of a table. A table is also purged twice per `gc_grace_seconds`.
+    /// Longest time between two [purges](healing.md#deletions) of a table. A table is also purged twice per `gc_grace_seconds`,
+    /// and four times per `default_time_to_live`.
     purge_interval: Duration = hours(1), in seconds(10)..=days(30);
 
     /// Memory limit of the prepared-statement cache; clients prepare again what had to leave it.

@@ -16,7 +16,7 @@ use super::world::World;
 
 /// Interval at which the thread looks for tables that are due.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
-/// A table with a short `gc_grace_seconds` is purged twice in that time, but at most this often.
+/// A table is purged twice per `gc_grace_seconds` and four times per `default_time_to_live`, but at most this often.
 const INTERVAL_MIN: Duration = Duration::from_secs(5);
 /// The thread pauses this many times as long as it works, so it uses a fifth of a core. A pass that is still running when
 /// the next one is due gets no pauses: otherwise the garbage could grow without limit.
@@ -145,7 +145,8 @@ impl Purger {
 }
 
 fn pass_interval(table: &Table, longest: Duration) -> Duration {
-    (Duration::from_secs(table.options.gc_grace_s.into()) / 2).max(INTERVAL_MIN).min(longest)
+    let ttl_s = Some(table.options.default_ttl_s).filter(|ttl_s| *ttl_s > 0).unwrap_or(u32::MAX);
+    Duration::from_secs((table.options.gc_grace_s / 2).min(ttl_s / 4).into()).max(INTERVAL_MIN).min(longest)
 }
 
 fn log_failure(table: &str, error: &StoreError) {

@@ -1,6 +1,7 @@
 //! Rows, columns, cells and deletions.
 
 use crate::model::{Cell, CellContent, ColumnData, ColumnId, Deletion, Expiry, Marker, Row};
+use crate::stub;
 
 use super::FormatError;
 use super::wire::{Reader, check_ascending, put_bytes, put_signed, put_varint};
@@ -38,11 +39,7 @@ fn put_expiry(out: &mut Vec<u8>, expiry: &Expiry) {
 }
 
 fn expiry(reader: &mut Reader<'_>) -> Result<Expiry, FormatError> {
-    let ttl_s = reader.varint_u32()?;
-    if ttl_s == 0 {
-        return Err(FormatError::Malformed("expiry without a TTL"));
-    }
-    Ok(Expiry { ttl_s, expires_at_s: reader.signed()? })
+    Ok(Expiry { ttl_s: reader.varint_u32()?, expires_at_s: reader.signed()? })
 }
 
 /// Timestamps are encoded relative to this one: the marker's, or else the first cell's.
@@ -103,6 +100,9 @@ pub(crate) fn row(reader: &mut Reader<'_>) -> Result<Row, FormatError> {
     }
     let base = if has(ROW_BASE) { reader.signed()? } else { 0 };
     let marker_expiry = if has(ROW_MARKER_EXPIRES) { Some(expiry(reader)?) } else { None };
+    if marker_expiry.as_ref().is_some_and(stub::is_stub) {
+        return Err(FormatError::Malformed("expiry without a TTL"));
+    }
     let marker = has(ROW_MARKER).then_some(Marker { timestamp_us: base, expiry: marker_expiry });
     let deletion = if has(ROW_DELETION) { Some(deletion(reader)?) } else { None };
     let count = reader.count(2)?;
@@ -185,8 +185,11 @@ fn cell(reader: &mut Reader<'_>, base: i64) -> Result<Cell, FormatError> {
     let content = match flags & CELL_KIND {
         CELL_LIVE => CellContent::Live { value: reader.bytes()?, expiry: None },
         CELL_EXPIRING => {
-            let expiry = Some(expiry(reader)?);
-            CellContent::Live { value: reader.bytes()?, expiry }
+            let (expiry, value) = (expiry(reader)?, reader.bytes()?);
+            if stub::is_stub(&expiry) && value.len() != stub::VALUE_BYTES {
+                return Err(FormatError::Malformed("expiry without a TTL"));
+            }
+            CellContent::Live { value, expiry: Some(expiry) }
         }
         CELL_TOMBSTONE => {
             CellContent::Tombstone { local_deletion_time_s: reader.signed()?, issue_stamp: reader.varint()? }

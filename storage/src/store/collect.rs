@@ -13,6 +13,7 @@ use crate::model::{
     CellContent, LiveRead, Partition, PartitionCut, Position, ReadCommand, ReadResult, ReadTarget, Row, Slice,
 };
 use crate::ranges;
+use crate::stub::HashForm;
 
 use super::dead_runs::{DeadRun, everything};
 use super::dead_tally::DeadTally;
@@ -126,8 +127,8 @@ impl<'a> Collector<'a> {
 
     /// Lists only rows with something alive, and adds up the others. `run_rows_min`: number of neighbouring dead rows that
     /// are worth to be skipped by later reads.
-    pub(crate) fn summing_dead_rows(self, run_rows_min: u32) -> Self {
-        let tally = DeadTally::new(self.times, self.command.reversed, run_rows_min);
+    pub(crate) fn summing_dead_rows(self, run_rows_min: u32, form: HashForm) -> Self {
+        let tally = DeadTally::new(self.times, form, self.command.reversed, run_rows_min);
         Collector { dead_rows: Some(tally), ..self }
     }
 

@@ -14,6 +14,7 @@ use bytes::Bytes;
 use crate::canonical::PurgeTimes;
 use crate::key;
 use crate::model::{DeadRows, Partition, Slice};
+use crate::stub::HashForm;
 
 /// Memory for the runs of a store, in bytes: some 10,000 runs, and so up to 40 million deleted rows.
 pub(super) const SIZE_MAX_BYTES: usize = 8 << 20;
@@ -29,8 +30,10 @@ pub(super) struct DeadRun {
     pub slice: Slice,
     /// Number of stored rows.
     pub rows: u32,
-    /// What an answer says of them.
+    /// Their count and the sum of their hashes, as a response reports them.
     pub dead: DeadRows,
+    /// The form in which they were hashed.
+    pub form: HashForm,
     /// The newest write timestamp in them, in microseconds.
     pub newest_us: i64,
     /// Seconds since 1970 as of which nothing in them is alive.
@@ -351,6 +354,7 @@ mod tests {
 
     fn run(start: &'static [u8], end: &'static [u8]) -> DeadRun {
         DeadRun {
+            form: HashForm::Values,
             slice: slice(start, end),
             rows: 9,
             dead: DeadRows { count: 9, sum: 9 },

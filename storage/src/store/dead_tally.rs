@@ -8,6 +8,7 @@ use crate::format::put_row;
 use crate::format::wire::put_bytes;
 use crate::key;
 use crate::model::{DeadRows, Row, Slice};
+use crate::stub::HashForm;
 
 use super::dead_runs::DeadRun;
 
@@ -21,6 +22,7 @@ const RUN_ROWS_MAX: u32 = 4096;
 pub(super) struct DeadTally {
     total: DeadRows,
     times: PurgeTimes,
+    form: HashForm,
     reversed: bool,
     run: Option<OpenRun>,
     found: Vec<DeadRun>,
@@ -46,9 +48,9 @@ impl OpenRun {
 }
 
 impl DeadTally {
-    pub fn new(times: PurgeTimes, reversed: bool, run_rows_min: u32) -> Self {
+    pub fn new(times: PurgeTimes, form: HashForm, reversed: bool, run_rows_min: u32) -> Self {
         let (total, buffer) = (DeadRows::default(), Vec::new());
-        DeadTally { total, times, reversed, run: None, found: Vec::new(), run_rows_min, buffer }
+        DeadTally { total, times, form, reversed, run: None, found: Vec::new(), run_rows_min, buffer }
     }
 
     /// Whether the read has to stop.
@@ -68,7 +70,7 @@ impl DeadTally {
         let horizons_s = if was_purged { self.times.purge_before_s } else { i64::MIN }..=stays_until_s;
         let (newest_us, dead_from_s) = (times.newest_us, times.expires_s);
         let slice = Slice { start: clustering.clone(), end: Bytes::new() };
-        let single = DeadRun { slice, rows: 1, dead, newest_us, dead_from_s, horizons_s };
+        let single = DeadRun { slice, rows: 1, dead, form: self.form, newest_us, dead_from_s, horizons_s };
         match &mut self.run {
             Some(open) if open.run.rows < RUN_ROWS_MAX || open.is_too_short(self.run_rows_min) => {
                 open.run.join(&single);
@@ -91,7 +93,8 @@ impl DeadTally {
 
     /// Takes a run that is known from an earlier read and comes next. `false`: its rows have to be read.
     pub fn skip(&mut self, run: &DeadRun) -> bool {
-        if !run.holds_at(&self.times) || self.total.count.saturating_add(run.dead.count) > DEAD_ROWS_MAX {
+        let is_valid = run.form == self.form && run.holds_at(&self.times);
+        if !is_valid || self.total.count.saturating_add(run.dead.count) > DEAD_ROWS_MAX {
             return false;
         }
         self.total.add(run.dead);
@@ -143,7 +146,7 @@ impl DeadTally {
     fn hash(&mut self, clustering: &Bytes, row: &Row) -> DeadRows {
         self.buffer.clear();
         put_bytes(&mut self.buffer, clustering);
-        put_row(&mut self.buffer, row);
+        put_row(&mut self.buffer, &self.form.row(row));
         DeadRows { count: 1, sum: xxh3_128(&self.buffer) }
     }
 }

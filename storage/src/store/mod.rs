@@ -26,7 +26,7 @@ mod tables;
 
 use std::collections::{BTreeSet, HashMap, VecDeque};
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use bytes::Bytes;
 use parking_lot::{Mutex, RwLock};
@@ -41,6 +41,7 @@ use crate::header::Header;
 use crate::hints::{Hint, HintLimits, HintLog};
 use crate::key;
 use crate::model::{ColumnId, LiveRead, Mutation, ReadCommand, ReadResult, ReadTarget, TableId, TableRef};
+use crate::stub::HashForm;
 use crate::trees::{self, CommitMarks, DirtyMarks, SumCache};
 
 pub use error::{Refusal, StoreError};
@@ -131,6 +132,7 @@ pub struct Store {
     pub(crate) sums: SumCache,
     changed_keys: ChangedKeys,
     inboxes: Inboxes,
+    has_stubs: AtomicBool,
     /// Locked while a purge horizon is raised.
     pub(crate) raising: Mutex<()>,
     /// Locked after the shards.
@@ -216,6 +218,7 @@ impl Store {
             sums,
             changed_keys,
             inboxes,
+            has_stubs: AtomicBool::new(false),
             raising,
             reclaims,
             stats,
@@ -238,6 +241,16 @@ impl Store {
     /// next purge removes the stored ones.
     pub fn set_dropped_columns(&self, dropped: HashMap<TableId, Vec<ColumnId>>) {
         self.tables.write().dropped_columns = dropped;
+    }
+
+    /// Lets purging make [stubs](crate::stub), and hashes expiring cells accordingly. All replicas must understand stubs.
+    pub fn enable_stubs(&self) {
+        self.has_stubs.store(true, Ordering::Relaxed);
+    }
+
+    /// How this store hashes expiring cells.
+    pub fn hash_form(&self) -> HashForm {
+        if self.has_stubs.load(Ordering::Relaxed) { HashForm::Stubs } else { HashForm::Values }
     }
 
     /// Whether mutations and reads of this table are accepted now.
@@ -431,7 +444,7 @@ impl Store {
         let (found, is_whole) = match &command.target {
             ReadTarget::Partition { token, .. } if live_only => {
                 read.dead_runs = self.shards.get(self.shard_of(*token)).map(|shard| &shard.dead_runs);
-                read.run_live(self.settings.dead_run_rows_min.max(1))?
+                read.run_live(self.settings.dead_run_rows_min.max(1), self.hash_form())?
             }
             _ => read.run().map(|(result, is_whole)| (result.into(), is_whole))?,
         };

@@ -12,6 +12,7 @@ use crate::format::Stored;
 use crate::header::Header;
 use crate::key;
 use crate::model::{LiveRead, ReadCommand, ReadResult, ReadTarget, Slice};
+use crate::stub::HashForm;
 
 use super::StoreError;
 use super::arena::Arena;
@@ -52,9 +53,9 @@ impl<'a> EngineRead<'a> {
 
     /// As [`EngineRead::run`], but lists only rows with something alive. `run_rows_min`: number of neighbouring dead rows that
     /// are worth to be skipped by the next read.
-    pub(super) fn run_live(&mut self, run_rows_min: u32) -> Result<(LiveRead, bool), StoreError> {
+    pub(super) fn run_live(&mut self, run_rows_min: u32, form: HashForm) -> Result<(LiveRead, bool), StoreError> {
         let command = self.command;
-        let mut collector = Collector::new(command).within(self.rows_max).summing_dead_rows(run_rows_min);
+        let mut collector = Collector::new(command).within(self.rows_max).summing_dead_rows(run_rows_min, form);
         self.collect(&mut collector)?;
         let is_whole = !collector.is_aborted();
         let (read, found) = collector.finish_summed();

@@ -8,6 +8,7 @@ use crate::format::FormatError;
 use crate::format::wire::{Reader, put_signed};
 use crate::model::TableRef;
 use crate::store::StoreError;
+use crate::stub::HashForm;
 
 use super::MerkleTrees;
 use super::leaf::{TABLES, tree_key};
@@ -19,9 +20,14 @@ pub(super) struct Horizons {
     pub purge_before_s: i64,
     /// All leaves with purgeable data from before this time have been marked as dirty. It follows the purge horizon.
     pub leaves_s: i64,
+    /// All leaves that were hashed in another form have been marked as dirty.
+    pub form: HashForm,
 }
 
-const NONE: Horizons = Horizons { purge_before_s: i64::MIN, leaves_s: i64::MIN };
+/// The last byte of the stored horizons, if the leaves are hashed with stubs.
+const HAS_STUBS: u8 = 1;
+
+const NONE: Horizons = Horizons { purge_before_s: i64::MIN, leaves_s: i64::MIN, form: HashForm::Values };
 
 impl MerkleTrees<'_> {
     /// The purge horizon of a table, in seconds since 1970. No leaf counts older tombstones and expired cells.
@@ -49,10 +55,15 @@ impl MerkleTrees<'_> {
         Ok(())
     }
 
-    pub(super) fn raise_leaves_horizon(&self, table: TableRef, leaves_s: i64) -> Result<(), StoreError> {
+    pub(super) fn raise_leaves_horizon(
+        &self,
+        table: TableRef,
+        leaves_s: i64,
+        form: HashForm,
+    ) -> Result<(), StoreError> {
         let _raising = self.store.raising.lock();
         let known = self.horizons(table)?;
-        self.put_horizons(table, Horizons { leaves_s: known.leaves_s.max(leaves_s), ..known })
+        self.put_horizons(table, Horizons { leaves_s: known.leaves_s.max(leaves_s), form, ..known })
     }
 
     pub(super) fn horizons(&self, table: TableRef) -> Result<Horizons, StoreError> {
@@ -64,6 +75,7 @@ impl MerkleTrees<'_> {
         let mut value = Vec::new();
         put_signed(&mut value, horizons.purge_before_s);
         put_signed(&mut value, horizons.leaves_s);
+        value.extend((horizons.form == HashForm::Stubs).then_some(HAS_STUBS));
         let mut batch = Batch::new();
         batch.put(Space::Trees, tree_key(TABLES, table, &[]), value);
         Ok(self.store.engine().write(batch, Durability::NoSync)?)
@@ -72,7 +84,8 @@ impl MerkleTrees<'_> {
 
 fn decode(stored: &Bytes) -> Result<Horizons, FormatError> {
     let mut reader = Reader::new(stored);
-    let horizons = Horizons { purge_before_s: reader.signed()?, leaves_s: reader.signed()? };
+    let (purge_before_s, leaves_s) = (reader.signed()?, reader.signed()?);
+    let has_stubs = reader.remaining() > 0 && reader.flags(HAS_STUBS)? != 0;
     reader.finish()?;
-    Ok(horizons)
+    Ok(Horizons { purge_before_s, leaves_s, form: if has_stubs { HashForm::Stubs } else { HashForm::Values } })
 }

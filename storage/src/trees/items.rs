@@ -1,6 +1,8 @@
 //! Reads the rows and partition headers of a table in order and in canonical form, for hashing and for comparing
 //! replicas.
 
+use std::borrow::Cow;
+
 use bytes::Bytes;
 use xxhash_rust::xxh3::{xxh3_64, xxh3_128};
 
@@ -12,6 +14,7 @@ use crate::key;
 use crate::model::{Partition, Row, TableRef};
 use crate::store::StoreError;
 use crate::store::read::PositionedCursor;
+use crate::stub::{HashForm, make_stubs};
 
 use super::interval::{Interval, TABLE_LENGTH};
 
@@ -24,6 +27,7 @@ pub struct Item {
     prefix_length: usize,
     header: Option<Header>,
     row: Option<Row>,
+    form: HashForm,
 }
 
 /// Digest of an item.
@@ -48,9 +52,20 @@ impl Item {
         buffer.clear();
         buffer.extend_from_slice(self.position());
         buffer.push(u8::from(self.header.is_some()) | u8::from(self.row.is_some()) << 1);
-        self.header.iter().for_each(|header| put_header(buffer, header));
-        self.row.iter().for_each(|row| put_row(buffer, row));
+        if let Some(header) = &self.header {
+            match header.static_row.as_ref().map(|row| self.form.row(row)) {
+                Some(Cow::Owned(row)) => put_header(buffer, &Header { static_row: Some(row), ..header.clone() }),
+                _ => put_header(buffer, header),
+            }
+        }
+        self.row.iter().for_each(|row| put_row(buffer, &self.form.row(row)));
         xxh3_128(buffer)
+    }
+
+    /// Turns the cells that expired before this time into [stubs](crate::stub), as purging does.
+    pub fn make_stubs(&mut self, before_s: i64) {
+        let static_rows = self.header.iter_mut().flat_map(|header| &mut header.static_row);
+        static_rows.chain(&mut self.row).for_each(|row| make_stubs(row, before_s));
     }
 
     /// The digest by which replicas compare rows.
@@ -101,6 +116,7 @@ struct OpenPartition {
 pub(crate) struct Items<'a> {
     snapshot: &'a dyn Snapshot,
     times: PurgeTimes,
+    form: HashForm,
     rows: PositionedCursor<'a>,
     headers: PositionedCursor<'a>,
     open: Option<OpenPartition>,
@@ -117,6 +133,7 @@ impl<'a> Items<'a> {
         table: TableRef,
         interval: &Interval,
         purge_before_s: i64,
+        form: HashForm,
     ) -> Result<Self, StoreError> {
         let (start, end) = interval.engine_keys(table);
         let walk = |space| PositionedCursor::new(snapshot.cursor_uncached(space, &start, &end)?);
@@ -124,6 +141,7 @@ impl<'a> Items<'a> {
         Ok(Items {
             snapshot,
             times,
+            form,
             rows: walk(Space::Rows)?,
             headers: walk(Space::Headers)?,
             open: None,
@@ -147,7 +165,7 @@ impl<'a> Items<'a> {
             let row = if has_row { self.row(&key)? } else { None };
             if header.is_some() || row.is_some() {
                 let prefix_length = self.open.as_ref().map_or(key.len(), |open| open.prefix.len());
-                return Ok(Some(Item { key, prefix_length, header, row }));
+                return Ok(Some(Item { key, prefix_length, header, row, form: self.form }));
             }
         }
     }

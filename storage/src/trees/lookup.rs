@@ -161,7 +161,7 @@ impl MerkleTrees<'_> {
     ) -> Result<(), StoreError> {
         self.store.check_table(table)?;
         let snapshot = self.store.engine().snapshot()?;
-        let mut items = Items::new(&*snapshot, table, interval, purge_before_s)?;
+        let mut items = Items::new(&*snapshot, table, interval, purge_before_s, self.store.hash_form())?;
         while let Some(item) = items.next()? {
             if !visit(item) {
                 break;

@@ -6,6 +6,7 @@ use starling_planted::{Bug, is_planted};
 use crate::engine::{Batch, Direction, Durability, Snapshot, Space};
 use crate::model::TableRef;
 use crate::store::StoreError;
+use crate::stub::HashForm;
 
 use super::MerkleTrees;
 use super::interval::{Interval, is_before_end};
@@ -23,6 +24,9 @@ const LEAVES_LOOKED_AT: usize = 4_096;
 pub struct TreeRehash {
     table: TableRef,
     purge_before_s: i64,
+    form: HashForm,
+    /// Leaves with data that is purgeable before this time are hashed again.
+    stale_before_s: i64,
     /// Fixed leaf boundaries, in ascending order: the bounds of the token ranges, where the set of replicas changes.
     cuts: Vec<Bytes>,
     /// Only marks of earlier cycles are processed.
@@ -122,7 +126,9 @@ impl MerkleTrees<'_> {
             }
             next_leaf(&*snapshot, table, &[])?.is_none()
         };
-        let has_expired = horizons.leaves_s < horizons.purge_before_s;
+        // The form changes once, when the cluster is upgraded. That affects only the leaves with expiring cells.
+        let changes_form = horizons.form == HashForm::Values && self.store.hash_form() == HashForm::Stubs;
+        let has_expired = changes_form || horizons.leaves_s < horizons.purge_before_s;
         if batch.is_empty() && !has_expired && !self.is_dirty(table)? {
             return Ok(None);
         }
@@ -147,6 +153,8 @@ impl MerkleTrees<'_> {
         Ok(Some(TreeRehash {
             table,
             purge_before_s: horizons.purge_before_s,
+            form: if changes_form { HashForm::Stubs } else { horizons.form },
+            stale_before_s: if changes_form { i64::MAX } else { horizons.purge_before_s },
             cuts,
             below_cycle,
             expired_from: has_expired.then(Bytes::new),
@@ -267,7 +275,7 @@ impl MerkleTrees<'_> {
         progress: &mut RehashProgress,
     ) -> Result<Vec<(Interval, Leaf)>, StoreError> {
         let mut builder = LeafBuilder::new(run.start.clone(), rehash.is_cut(&run.start));
-        let mut items = match Items::new(snapshot, rehash.table, run, rehash.purge_before_s) {
+        let mut items = match Items::new(snapshot, rehash.table, run, rehash.purge_before_s, rehash.form) {
             Err(error) if error.is_damage() => {
                 (progress.damaged, progress.rows) = (progress.damaged + 1, progress.rows + 1);
                 return Ok(builder.skip_unreadable(&run.end, rehash.below_cycle));
@@ -324,7 +332,7 @@ impl MerkleTrees<'_> {
         Ok(())
     }
 
-    /// Checks the next leaves, and marks those as dirty that hold purgeable data from before the purge horizon.
+    /// Checks the next leaves, and marks a leaf as dirty if its sum is out of date although it was not written.
     fn mark_expired(&self, rehash: &mut TreeRehash) -> Result<(), StoreError> {
         let from = rehash.expired_from.take().unwrap_or_default();
         let snapshot = self.store.engine().snapshot()?;
@@ -339,13 +347,13 @@ impl MerkleTrees<'_> {
                 }
                 self.store.engine().write(batch, Durability::NoSync)?;
                 rehash.expired_from = None;
-                return self.raise_leaves_horizon(rehash.table, rehash.purge_before_s);
+                return self.raise_leaves_horizon(rehash.table, rehash.purge_before_s, rehash.form);
             }
             let start = position_of(leaves.key());
             if let Some(expired) = expired.take() {
                 put_mark(&mut batch, rehash.table, 0, &expired, Some(start.as_ref()));
             }
-            if Leaf::decode(leaves.value())?.purge_from_s < rehash.purge_before_s {
+            if Leaf::decode(leaves.value())?.purge_from_s < rehash.stale_before_s {
                 expired = Some(start.clone());
             }
             rehash.expired_from = Some(start);

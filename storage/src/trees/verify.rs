@@ -5,6 +5,7 @@ use bytes::Bytes;
 use crate::engine::{Direction, Snapshot, Space};
 use crate::model::TableRef;
 use crate::store::StoreError;
+use crate::stub::HashForm;
 
 use super::MerkleTrees;
 use super::interval::{Interval, is_before_end};
@@ -38,13 +39,16 @@ impl MerkleTrees<'_> {
         let mut progress = VerifyProgress::default();
         let mut at = from.clone();
         while progress.rows < rows_max {
+            let form = self.horizons(table)?.form;
             let snapshot = self.store.engine().snapshot()?;
             // Read after the snapshot is taken, because the snapshot's data may have been purged up to this horizon.
             let purge_before_s = self.purge_horizon_s(table)?;
             let (interval, leaf) = leaf_at(&*snapshot, table, &at)?;
             progress.rows += 1 + leaf.rows as usize;
-            if leaf.is_hashed && leaf.purge_from_s >= purge_before_s {
-                match is_as_hashed(&*snapshot, table, &interval, &leaf, purge_before_s) {
+            // Until the leaves with expiring cells are marked for the store's form, they may hold stubs that they do not expect.
+            let has_valid_form = form == self.store.hash_form() || leaf.purge_from_s == i64::MAX;
+            if leaf.is_hashed && leaf.purge_from_s >= purge_before_s && has_valid_form {
+                match is_as_hashed(&*snapshot, table, &interval, &leaf, purge_before_s, form) {
                     Ok(true) => {}
                     Ok(false) if is_dirty(&*snapshot, table, &interval)? => {}
                     Ok(false) => {
@@ -72,8 +76,9 @@ fn is_as_hashed(
     interval: &Interval,
     leaf: &Leaf,
     purge_before_s: i64,
+    form: HashForm,
 ) -> Result<bool, StoreError> {
-    let mut items = Items::new(snapshot, table, interval, purge_before_s)?;
+    let mut items = Items::new(snapshot, table, interval, purge_before_s, form)?;
     let (mut sum, mut rows, mut buffer) = (0_u128, 0, Vec::new());
     while let Some(item) = items.next()? {
         rows += 1;

@@ -15,5 +15,6 @@ mod purge_index;
 mod reclaim;
 mod rocks_processes;
 mod rocks_store;
+mod stubs;
 mod suite;
 mod trees;

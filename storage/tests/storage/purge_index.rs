@@ -22,7 +22,14 @@ fn memory(seed: u64) -> Arc<dyn Engine> {
 }
 
 fn rules(purge_before_s: i64) -> PurgeRules {
-    PurgeRules { table: TABLE, purge_before_s, now_s: NOW_S, gc_grace_s: 0, may_be_downgraded: false }
+    PurgeRules {
+        table: TABLE,
+        purge_before_s,
+        stub_before_s: purge_before_s,
+        now_s: NOW_S,
+        gc_grace_s: 0,
+        may_be_downgraded: false,
+    }
 }
 
 /// Runs at most `steps_max` steps of a pass, and adds up their results.

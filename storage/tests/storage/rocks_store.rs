@@ -182,7 +182,14 @@ fn deleted_and_expired_data_leaves_the_disk() {
             .collect();
         store.commit(&deletions, Durability::Sync).unwrap();
         let (purge_before_s, now_s) = (NOW_S + 90, NOW_S + 100);
-        let rules = PurgeRules { table: TABLE, purge_before_s, now_s, gc_grace_s: 10, may_be_downgraded: false };
+        let rules = PurgeRules {
+            table: TABLE,
+            purge_before_s,
+            stub_before_s: now_s,
+            now_s,
+            gc_grace_s: 10,
+            may_be_downgraded: false,
+        };
         let mut pass = store.begin_purge(rules).unwrap();
         while !pass.is_done() {
             assert_eq!(store.purge_some(&mut pass, purge_before_s).unwrap().postponed, 0);

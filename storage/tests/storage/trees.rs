@@ -24,7 +24,7 @@ fn ranges() -> Vec<Interval> {
 }
 
 /// Hashes all dirty leaves, in small steps. Returns their number.
-fn hash_all(store: &Store, ranges: &[Interval]) -> usize {
+pub fn hash_all(store: &Store, ranges: &[Interval]) -> usize {
     let mut leaves = 0;
     let Some(mut pass) = store.trees().begin_rehash(TABLE, ranges).expect("begins") else { return 0 };
     for _ in 0..100_000 {
@@ -44,7 +44,7 @@ fn leaves(store: &Store, interval: &Interval) -> Vec<(Vec<u8>, Leaf)> {
     leaves
 }
 
-fn sum(store: &Store, interval: &Interval) -> (u128, usize) {
+pub fn sum(store: &Store, interval: &Interval) -> (u128, usize) {
     let leaves = leaves(store, interval);
     let sum = leaves.iter().fold(0u128, |sum, (_, leaf)| sum.wrapping_add(leaf.sum));
     assert_eq!(
@@ -67,7 +67,7 @@ fn items(store: &Store, interval: &Interval) -> usize {
 }
 
 /// Checks that each leaf matches its data.
-fn verify(store: &Store) {
+pub fn verify(store: &Store) {
     let mut at = Some(Bytes::new());
     while let Some(from) = at {
         let progress = store.trees().verify_some(TABLE, &from, 10).expect("verifies");

@@ -11,7 +11,7 @@ use starling_message::{
 };
 use starling_planted::{Bug, is_planted};
 use starling_ring::HostId;
-use starling_storage::canonical::digest_live;
+use starling_storage::canonical::digest_in;
 use starling_storage::engine::EngineError;
 use starling_storage::model::{DeadRows, LiveRead, Mutation, ReadCommand, ReadResult};
 use starling_storage::store::{Refusal, StoreError};
@@ -116,7 +116,9 @@ impl Replica {
     ) -> Option<ReplicaResponse> {
         let read = deferral.map_or_else(|| self.attempt(&command, reply.live_only), |why| Ok(Attempt::Deferred(why)));
         match read {
-            Ok(Attempt::Found(found)) => Some(self.checked(&command, position, answer_of(found, reply.digest_only))),
+            Ok(Attempt::Found(found)) => {
+                Some(self.checked(&command, position, self.answer_of(found, reply.digest_only)))
+            }
             Ok(Attempt::Deferred(why)) => self.defer(why, reply, command, position).err().map(ReplicaResponse::Failed),
             Err(failure) => Some(ReplicaResponse::Failed(failure)),
         }
@@ -131,10 +133,33 @@ impl Replica {
         }
     }
 
+    fn digest(&self, found: &LiveRead) -> u128 {
+        digest_in(self.context.store.hash_form(), &found.result, found.dead_rows)
+    }
+
+    fn answer_of(&self, found: LiveRead, digest_only: bool) -> ReplicaResponse {
+        match digest_only {
+            true => ReplicaResponse::Digest(self.digest(&found)),
+            false if found.dead_rows.count == 0 => ReplicaResponse::Data(found.result),
+            false => ReplicaResponse::LiveData(found),
+        }
+    }
+
+    fn encoded(&self, found: &LiveRead, digest_only: bool) -> ReplicaAnswer {
+        if digest_only {
+            return ReplicaAnswer::Digest(self.digest(found));
+        }
+        let (data, DeadRows { count, sum }) = (Payload(found.result.encode()), found.dead_rows);
+        match count {
+            0 => ReplicaAnswer::Data(data),
+            _ => ReplicaAnswer::LiveData(LiveData { data, dead_rows: count, dead_rows_sum: sum }),
+        }
+    }
+
     /// Carries out a deferred read for a request that this node coordinates. `None`: it was deferred again.
     pub fn read(&self, read: &PendingRead, deferral: Deferral) -> Option<ReplicaResponse> {
         let found = self.read_deferred(read, deferral).transpose()?;
-        let answer = found.map_or_else(ReplicaResponse::Failed, |found| answer_of(found, read.digest_only));
+        let answer = found.map_or_else(ReplicaResponse::Failed, |found| self.answer_of(found, read.digest_only));
         Some(self.checked(&read.command, read.position, answer))
     }
 
@@ -153,7 +178,7 @@ impl Replica {
             return;
         }
         let Some(found) = self.read_deferred(read, deferral).transpose() else { return };
-        let answer = found.map_or_else(ReplicaAnswer::Failed, |found| encoded(&found, read.digest_only));
+        let answer = found.map_or_else(ReplicaAnswer::Failed, |found| self.encoded(&found, read.digest_only));
         let answer = self.context.check_answered(&read.command, read.position).err().unwrap_or(answer);
         self.answer(read.coordinator, read.reply_to, answer);
     }
@@ -199,7 +224,7 @@ impl Replica {
             match self.attempt(&command, reply.live_only)? {
                 Attempt::Found(found) => {
                     self.context.check_answered(&command, position)?;
-                    self.answer(reply.coordinator, reply.reply_to, encoded(&found, reply.digest_only));
+                    self.answer(reply.coordinator, reply.reply_to, self.encoded(&found, reply.digest_only));
                 }
                 Attempt::Deferred(why) => self.defer(why, reply, Arc::new(command), position)?,
             }
@@ -293,24 +318,5 @@ pub fn refused(refusal: Refusal) -> ReplicaFailure {
         Refusal::Behind => ReplicaFailure::Behind,
         Refusal::Gone => ReplicaFailure::Gone,
         Refusal::NotKept => ReplicaFailure::Overloaded,
-    }
-}
-
-fn answer_of(found: LiveRead, digest_only: bool) -> ReplicaResponse {
-    match digest_only {
-        true => ReplicaResponse::Digest(digest_live(&found)),
-        false if found.dead_rows.count == 0 => ReplicaResponse::Data(found.result),
-        false => ReplicaResponse::LiveData(found),
-    }
-}
-
-fn encoded(found: &LiveRead, digest_only: bool) -> ReplicaAnswer {
-    if digest_only {
-        return ReplicaAnswer::Digest(digest_live(found));
-    }
-    let (data, DeadRows { count, sum }) = (Payload(found.result.encode()), found.dead_rows);
-    match count {
-        0 => ReplicaAnswer::Data(data),
-        _ => ReplicaAnswer::LiveData(LiveData { data, dead_rows: count, dead_rows_sum: sum }),
     }
 }

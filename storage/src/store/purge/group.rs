@@ -21,6 +21,7 @@ use crate::model::{ColumnId, Deletion, Row, Slice};
 use crate::store::locked_shard::LockedShard;
 use crate::store::read::PositionedCursor;
 use crate::store::{Store, StoreError};
+use crate::stub::{HashForm, first_stub_s, make_stubs};
 use crate::trees::CommitMarks;
 
 /// Maximum number of partitions in a group.
@@ -58,6 +59,9 @@ struct Job {
     /// The rows that this step has found to change.
     changes: Vec<RowChange>,
 }
+
+/// The sections of the index in which a row or header is filed.
+type Visits = [Option<Section>; 2];
 
 /// A row that is rewritten or deleted.
 struct RowChange {
@@ -131,7 +135,12 @@ impl Group {
     }
 
     fn try_step(&mut self, store: &Store, progress: &mut PurgeProgress) -> Result<u64, StoreError> {
-        let purger = Purger { store, rules: self.rules, dropped: &self.dropped };
+        let purger = Purger {
+            store,
+            rules: self.rules,
+            dropped: &self.dropped,
+            makes_stubs: store.hash_form() == HashForm::Stubs,
+        };
         let (mut step, mut finished) = (Step::default(), 0);
         let snapshot = store.engine.snapshot()?;
         for job in &mut self.jobs {
@@ -171,6 +180,7 @@ struct Purger<'a> {
     store: &'a Store,
     rules: PurgeRules,
     dropped: &'a [ColumnId],
+    makes_stubs: bool,
 }
 
 /// The changes to one shard, which is locked meanwhile.
@@ -196,7 +206,7 @@ impl Purger<'_> {
         }
         let Job { prefix, begun, changes, is_damaged, .. } = job;
         let (header, slices) = begun.as_mut().expect("the header was read above");
-        let mut later: BTreeMap<i64, Slice> = BTreeMap::new();
+        let mut later: BTreeMap<Section, Slice> = BTreeMap::new();
         let mut read_slice = |slice: &mut Slice, step: &mut Step| -> Result<bool, StoreError> {
             let (start, end) = ([prefix, &slice.start[..]].concat(), [prefix, &slice.end[..]].concat());
             let mut rows = snapshot.cursor_uncached(Space::Rows, &start, &end)?;
@@ -207,15 +217,15 @@ impl Purger<'_> {
                     return Ok(false);
                 }
                 (step.rows_read, step.bytes_read) = (step.rows_read + 1, step.bytes_read + rows.value().len());
-                let Ok((change, purge_from_s)) = self.purge_row(rows.key(), rows.value(), header.covering(&clustering))
+                let Ok((change, visits)) = self.purge_row(rows.key(), rows.value(), header.covering(&clustering))
                 else {
                     // One corrupt value must not keep the other rows from being purged.
                     *is_damaged = true;
                     continue;
                 };
                 changes.extend(change);
-                if let Some(due_s) = self.due_s(purge_from_s) {
-                    widen(later.entry(due_s).or_insert(NO_ROWS), Slice::of_row(clustering));
+                for section in visits.into_iter().flatten() {
+                    widen(later.entry(section).or_insert(NO_ROWS), Slice::of_row(clustering.clone()));
                 }
             }
             step.rows_read += 1;
@@ -226,8 +236,8 @@ impl Purger<'_> {
             outcome = read_slice(slice, step);
             slices.pop_front_if(|_| outcome == Ok(true));
         }
-        for (due_s, rows) in later {
-            Section::Due(due_s).add_rows(&mut step.later, self.rules.table, prefix, &rows);
+        for (section, rows) in later {
+            section.add_rows(&mut step.later, self.rules.table, prefix, &rows);
         }
         outcome
     }
@@ -259,17 +269,18 @@ impl Purger<'_> {
         Ok(())
     }
 
-    /// The change to a stored row, if any, and the time at which more of it becomes purgeable.
+    /// The change to a stored row, if any, and when to visit the row again.
     fn purge_row(
         &self,
         key: &[u8],
         value: &[u8],
         covering: Option<Deletion>,
-    ) -> Result<(Option<RowChange>, i64), StoreError> {
+    ) -> Result<(Option<RowChange>, Visits), StoreError> {
         let (mut row, _) = Row::from_stored(&Bytes::copy_from_slice(value))?;
         let before = row.clone();
         let had_dropped_columns = strip(&mut row, self.dropped);
         reduce_row(&mut row, covering, &self.times());
+        let stub_from_s = self.make_stubs(&mut row);
         let is_empty = row_is_empty(&row);
         let change = (is_empty || row != before).then(|| {
             let kept = (!is_empty).then(|| row.to_stored(0));
@@ -277,14 +288,30 @@ impl Purger<'_> {
                 kept.as_ref().map_or(key.len() + value.len(), |kept| value.len().saturating_sub(kept.len()));
             RowChange { key: key.to_vec(), value: kept, freed_bytes, had_dropped_columns }
         });
-        Ok((change, RowTimes::of(&row).purge_from_s))
+        Ok((change, self.visits(RowTimes::of(&row).purge_from_s, stub_from_s)))
     }
 
-    /// The horizon at which data that is purgeable from `purge_from_s` on is visited again; `None` if it never is purgeable.
-    fn due_s(&self, purge_from_s: i64) -> Option<i64> {
-        let wait_s = purge_from_s.saturating_sub(self.rules.now_s).max(0).saturating_add(self.rules.gc_grace_s.into());
+    /// Makes the stubs that are due. Returns when the row's next stub can be made.
+    fn make_stubs(&self, row: &mut Row) -> Option<i64> {
+        self.makes_stubs.then(|| make_stubs(row, self.rules.stub_before_s))?;
+        first_stub_s(row)
+    }
+
+    /// The next visits to data that is purgeable from `purge_from_s` on, and can get a stub from `stub_from_s` on.
+    fn visits(&self, purge_from_s: i64, stub_from_s: Option<i64>) -> Visits {
+        // The visit that makes a stub files that stub for purging.
+        let needs_own_visit = purge_from_s < stub_from_s.unwrap_or(i64::MAX);
+        [
+            needs_own_visit.then(|| Section::Due(self.due_s(purge_from_s, self.rules.gc_grace_s))),
+            stub_from_s.map(|from_s| Section::Expired(self.due_s(from_s, 0))),
+        ]
+    }
+
+    /// Rounds a time up, the further the longer it takes until that time is `grace_s` in the past.
+    fn due_s(&self, from_s: i64, grace_s: u32) -> i64 {
+        let wait_s = from_s.saturating_sub(self.rules.now_s).max(0).saturating_add(grace_s.into());
         let step_s = 1 << (wait_s / DUE_STEPS).max(1).ilog2();
-        (purge_from_s != i64::MAX).then(|| (purge_from_s.div_euclid(step_s) + 1).saturating_mul(step_s))
+        (from_s.div_euclid(step_s) + 1).saturating_mul(step_s)
     }
 
     /// Writes the changes of some jobs of one shard. The flag says whether all rows of the job are read.
@@ -376,6 +403,7 @@ impl Purger<'_> {
         let (before, times) = (header.clone(), self.times());
         let had_dropped_columns = header.static_row.as_mut().is_some_and(|row| strip(row, self.dropped));
         header.reduce(&times);
+        let stub_from_s = header.static_row.as_mut().and_then(|row| self.make_stubs(row));
         let may_drop = |deletion: &Deletion| {
             times.may_purge_deletion(deletion)
                 && oldest_write_us.is_none_or(|write_us| deletion.timestamp_us < write_us)
@@ -387,9 +415,14 @@ impl Purger<'_> {
         let purge_from_s = left.map(|times| times.purge_from_s).min().unwrap_or(i64::MAX);
         let is_postponed = purge_from_s < self.rules.purge_before_s;
         progress.postponed += usize::from(is_postponed);
-        let section =
-            if is_postponed { Some(self.rules.retry_section()) } else { self.due_s(purge_from_s).map(Section::Due) };
-        section.inspect(|section| section.add_rows(&mut step.later, self.rules.table, &job.prefix, &NO_ROWS));
+        let visits = if is_postponed {
+            [Some(self.rules.retry_section()), None]
+        } else {
+            self.visits(purge_from_s, stub_from_s)
+        };
+        for section in visits.into_iter().flatten() {
+            section.add_rows(&mut step.later, self.rules.table, &job.prefix, &NO_ROWS);
+        }
         if header != before {
             let kept = (!header.is_empty()).then(|| header.to_stored(0));
             step.freed_bytes += stored.len().saturating_sub(kept.as_ref().map_or(0, Vec::len));

@@ -28,7 +28,7 @@ const ROWS: u8 = 2;
 const HEAD_LENGTH: usize = 1 + TABLE_LENGTH + 1 + 8;
 
 /// A part of a table's index.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Section {
     /// One of the two inboxes.
     Inbox(bool),
@@ -36,6 +36,8 @@ pub(super) enum Section {
     Due(i64),
     /// A single record, which says for which schema the whole table was last queued.
     LastSweep,
+    /// The entries for values that can become stubs once the repair watermark has reached this time, in seconds since 1970.
+    Expired(i64),
 }
 
 impl Section {
@@ -45,6 +47,7 @@ impl Section {
             Section::Inbox(second) => (u8::from(second), i64::MIN),
             Section::Due(due_s) => (2, due_s),
             Section::LastSweep => (3, i64::MIN),
+            Section::Expired(due_s) => (4, due_s),
         };
         let mut key = Vec::with_capacity(HEAD_LENGTH + position.len());
         key.push(KIND);

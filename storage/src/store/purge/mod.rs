@@ -1,5 +1,5 @@
-//! Purging removes shadowed data and the values of dropped columns, and after `gc_grace_seconds` the tombstones and expired
-//! cells. docs/ANTI-ENTROPY.md describes the design. Compaction frees the disk space later.
+//! Purging removes shadowed data, expired values and the values of dropped columns. After `gc_grace_seconds` it removes the
+//! tombstones and expired cells. docs/ANTI-ENTROPY.md describes the design. Compaction frees the disk space later.
 //!
 //! - [`index`] records where there is something to purge, and when.
 //! - [`pass`] works through a table's due entries of that index.
@@ -70,7 +70,8 @@ impl Store {
             from = from.max(key::partition_end(&key::partition_prefix(table, resume.token, &resume.key)));
         }
         let purge_before_s = PurgeTimes::new(now_s, gc_grace_s).purge_before_s;
-        let rules = PurgeRules { table, purge_before_s, now_s, gc_grace_s, may_be_downgraded: false };
+        let rules =
+            PurgeRules { table, purge_before_s, stub_before_s: now_s, now_s, gc_grace_s, may_be_downgraded: false };
         // Raise the horizon first, so that the Merkle trees do not count the data that is about to be purged.
         self.trees().raise_purge_horizon(table, purge_before_s)?;
         let mut progress = PurgeProgress::default();

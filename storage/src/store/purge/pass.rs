@@ -21,6 +21,8 @@ pub struct PurgeRules {
     pub table: TableRef,
     /// The purge horizon: tombstones made and cells expired before this time may be purged.
     pub purge_before_s: i64,
+    /// The repair watermark. Cells that expired before this time become [stubs](crate::stub), if the store makes stubs.
+    pub stub_before_s: i64,
     /// The current time.
     pub now_s: i64,
     /// The table's `gc_grace_seconds`.
@@ -45,6 +47,7 @@ enum Stage {
     /// The inbox that writes used until the pass switched them to the other one.
     Inbox,
     Due,
+    Expired,
     Done,
 }
 
@@ -93,7 +96,10 @@ impl PurgePass {
                 self.enter_idle_inbox(store, Stage::Inbox);
             }
             Stage::Inbox => self.enter(Stage::Due, Section::Due(i64::MIN), Section::Due(self.rules.purge_before_s)),
-            Stage::Due | Stage::Done => self.stage = Stage::Done,
+            Stage::Due => {
+                self.enter(Stage::Expired, Section::Expired(i64::MIN), Section::Expired(self.rules.stub_before_s));
+            }
+            Stage::Expired | Stage::Done => self.stage = Stage::Done,
         }
     }
 

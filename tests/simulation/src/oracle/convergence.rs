@@ -16,11 +16,15 @@ pub fn problem(machines: &[Machine]) -> Option<String> {
     };
     view.user_tables().find_map(|table| {
         let purge_horizon_s = machines.iter().filter_map(|machine| machine.purge_horizon_s(table.table)).max()?;
+        let watermarks_s =
+            machines.iter().filter_map(|machine| Some(machine.life.as_ref()?.node.table_watermark_s(table.table.id)));
+        let stub_before_s = watermarks_s.max()?.cast_signed();
         let ranges = view.placement(&table.keyspace)?.scan_ranges();
         ranges.into_iter().find_map(|(start, end, replicas)| {
             let replicas = replicas.iter().filter_map(|index| machine_of(*index)).filter(|n| !machines[*n].is_wiped);
-            let held =
-                |number: usize| held(&machines[number], table.table, &Interval::of_tokens(start, end), purge_horizon_s);
+            let held = |number: usize| {
+                held(&machines[number], table.table, &Interval::of_tokens(start, end), (purge_horizon_s, stub_before_s))
+            };
             let mut held = replicas.map(|number| (number, held(number)));
             let (first, of_first) = held.next()?;
             let (other, of_other) = held.find(|(_, of_other)| *of_other != of_first)?;
@@ -39,10 +43,17 @@ pub fn problem(machines: &[Machine]) -> Option<String> {
     })
 }
 
-fn held(machine: &Machine, table: TableRef, range: &Interval, purge_horizon_s: i64) -> Option<Vec<Partition>> {
+/// A replica's data as it is once the replica has purged as much as any other has.
+fn held(
+    machine: &Machine,
+    table: TableRef,
+    range: &Interval,
+    (purge_horizon_s, stub_before_s): (i64, i64),
+) -> Option<Vec<Partition>> {
     let store = &machine.life.as_ref()?.store;
     let mut held = Vec::new();
-    let visited = store.trees().visit_items(table, range, purge_horizon_s, |item| {
+    let visited = store.trees().visit_items(table, range, purge_horizon_s, |mut item| {
+        item.make_stubs(stub_before_s);
         held.extend(item.into_fragment());
         true
     });

@@ -1,0 +1,84 @@
+//! Stubs free the space of expired values long before the cells may be purged.
+//!
+//! An expired cell has to stay for `gc_grace_seconds`, because it shadows older versions. It does not need its value for that.
+//! So purging replaces the value by a hash of it, and sets the TTL to 0. Such a cell is a *stub*. A stub is never alive, and in
+//! a merge it wins over the cell that it was made from.
+//!
+//! Replicas make stubs at different times. Their digests and Merkle trees still agree, because they hash every cell that
+//! could become a stub as if it were one.
+
+use std::borrow::Cow;
+
+use bytes::Bytes;
+use xxhash_rust::xxh3::xxh3_64_with_seed;
+
+use crate::model::{CellContent, Expiry, Partition, ReadResult, Row};
+
+/// Length of a stub's value. Values that are no longer than this are kept.
+pub(crate) const VALUE_BYTES: usize = 8;
+
+/// How expiring cells are hashed. Replicas must use the same form to get the same hashes.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum HashForm {
+    /// With their values, as up to format version 5. No stubs may be made.
+    #[default]
+    Values,
+    /// As stubs.
+    Stubs,
+}
+
+impl HashForm {
+    /// A row in the form in which it is hashed.
+    pub fn row(self, row: &Row) -> Cow<'_, Row> {
+        let mut hashed = Cow::Borrowed(row);
+        if self == HashForm::Stubs && first_stub_s(row).is_some() {
+            make_stubs(hashed.to_mut(), i64::MAX);
+        }
+        hashed
+    }
+
+    /// A response in the form in which it is hashed.
+    pub fn result(self, result: &ReadResult) -> Cow<'_, ReadResult> {
+        let changes = |partition: &Partition| {
+            let mut rows = partition.static_row.iter().chain(partition.rows.iter().map(|(_, row)| row));
+            rows.any(|row| first_stub_s(row).is_some())
+        };
+        let mut hashed = Cow::Borrowed(result);
+        if self == HashForm::Stubs && result.partitions.iter().any(changes) {
+            for Partition { static_row, rows, .. } in &mut hashed.to_mut().partitions {
+                let rows = static_row.iter_mut().chain(rows.iter_mut().map(|(_, row)| row));
+                rows.for_each(|row| make_stubs(row, i64::MAX));
+            }
+        }
+        hashed
+    }
+}
+
+/// Whether a cell with this expiry is a stub.
+pub(crate) fn is_stub(expiry: &Expiry) -> bool {
+    expiry.ttl_s == 0
+}
+
+/// The expiry and the value of a cell that can become a stub.
+fn replaceable(content: &CellContent) -> Option<(Expiry, &Bytes)> {
+    match content {
+        CellContent::Live { value, expiry: Some(expiry) } if value.len() > VALUE_BYTES => Some((*expiry, value)),
+        _ => None,
+    }
+}
+
+/// When the first cell of a row can become a stub, in seconds since 1970; `None` if no cell can.
+pub(crate) fn first_stub_s(row: &Row) -> Option<i64> {
+    let cells = row.columns.iter().flat_map(|column| &column.cells);
+    cells.filter_map(|cell| replaceable(&cell.content)).map(|(expiry, _)| expiry.expires_at_s).min()
+}
+
+/// Turns the cells that expire before this time into stubs.
+pub(crate) fn make_stubs(row: &mut Row, before_s: i64) {
+    for cell in row.columns.iter_mut().flat_map(|column| &mut column.cells) {
+        if let Some((expiry, value)) = replaceable(&cell.content).filter(|(expiry, _)| expiry.expires_at_s < before_s) {
+            let value = Bytes::copy_from_slice(&xxh3_64_with_seed(value, expiry.ttl_s.into()).to_be_bytes());
+            cell.content = CellContent::Live { value, expiry: Some(Expiry { ttl_s: 0, ..expiry }) };
+        }
+    }
+}
