@@ -143,6 +143,21 @@ fn an_automatic_snapshot_is_given_up_when_the_disk_runs_low() {
     });
 }
 
+/// Whoever drops a table right after writes were refused does so to make room.
+#[test]
+fn a_table_dropped_just_after_the_disk_was_full_keeps_no_snapshot() {
+    with_mounts("full::a_table_dropped_just_after_the_disk_was_full_keeps_no_snapshot", || {
+        let mut setup = Setup::start("disk-just-full", &[]);
+        let address = setup.node.address;
+        setup.volume.fill();
+        wait_until("writes are refused", || metric(address, "disk_low") == 1.0);
+        setup.volume.fill_but(VOLUME_BYTES);
+        wait_until("the volume is nearly empty again", || metric(address, "disk_low") == 0.0);
+        setup.rows.run("DROP TABLE disk.kept");
+        wait_until("the snapshot is dropped", || admin_ok(address, &["snapshots"]).contains("No snapshots"));
+    });
+}
+
 /// The compaction has to write the other table's rows again, and many writes are queued when the disk runs low.
 #[test]
 fn one_of_two_tables_that_share_their_files_can_be_dropped() {

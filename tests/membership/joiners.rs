@@ -111,6 +111,24 @@ fn a_joiner_with_the_only_copy_neither_expires_nor_is_removed_without_force() {
 }
 
 #[test]
+fn a_keyspace_created_while_a_joiner_is_down_works_and_moves_to_it_later() {
+    let mut cluster = Cluster::new("joiner-first-table");
+    let first = cluster.add_prepared(slow_node(&cluster, &[])).address;
+    fill(first, "large", 1, 200, 80_000);
+    let client = SteadyClient::start(first, &["large"]);
+    let joiner = begin_join(&mut cluster, &[]);
+    cluster.node(1).kill();
+    client.stop();
+    wait_for_state(first, joiner, "DJ");
+    fill(first, "small", 1, SMALL_ROWS, 1);
+    assert_eq!(count_rows(first, "small"), SMALL_ROWS);
+
+    cluster.node(1).start();
+    wait_for_state(first, joiner, "UN");
+    assert_eq!(count_rows(joiner, "small"), SMALL_ROWS);
+}
+
+#[test]
 fn a_member_whose_removal_is_aborted_keeps_its_only_copy() {
     let mut cluster = Cluster::new("removal-aborted");
     (0..3).for_each(|_| _ = cluster.add_prepared(slow_node(&cluster, &[])));

@@ -16,6 +16,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
+use starling_catalog::schema::Keyspace;
 use starling_format::FormatVersion;
 use starling_ring::placement::Placement;
 use starling_ring::topology::TopologyError;
@@ -312,7 +313,8 @@ impl Metadata {
                     is_ring_same && was.replication == keyspace.replication && !ended.contains_key(name)
                 });
                 let is_emptied = keyspace.tables.is_empty() && self.movements.contains_key(name);
-                (!is_same || is_emptied) && keyspace.replication != ReplicationStrategy::Local
+                let has_changed = !is_same || is_emptied || self.begins_without_joiners(before, keyspace);
+                has_changed && keyspace.replication != ReplicationStrategy::Local
             })
             .map(|keyspace| keyspace.name.clone())
             .collect();
@@ -321,7 +323,16 @@ impl Metadata {
         }
         let (old, new) = (before.topology()?, self.topology()?);
         for name in changed {
-            let planned = self.plan_keyspace(&name, before, (&old, &new), ended.get(&name).map_or(&[], Vec::as_slice));
+            let keyspace = &self.schema.keyspaces[&name];
+            let ended = ended.get(&name).map_or(&[][..], Vec::as_slice);
+            let planned = match before.schema.keyspaces.get(&name) {
+                _ if self.begins_without_joiners(before, keyspace) => {
+                    self.plan_keyspace((keyspace, keyspace), (&self.topology_without_joiners()?, &new), ended)
+                }
+                Some(was) if !keyspace.tables.is_empty() => self.plan_keyspace((was, keyspace), (&old, &new), ended),
+                // There is no data to move.
+                _ => Vec::new(),
+            };
             if planned.is_empty() {
                 self.movements.remove(&name);
             } else {
@@ -331,20 +342,28 @@ impl Metadata {
         Ok(())
     }
 
+    /// Whether a keyspace has just got its first table while nodes are joining. Its ranges then begin on the members, and move
+    /// to the joining nodes like any others. Otherwise a joining node that is down would become a replica.
+    fn begins_without_joiners(&self, before: &Metadata, keyspace: &Keyspace) -> bool {
+        let had_tables = before.schema.keyspaces.get(&keyspace.name).is_some_and(|was| !was.tables.is_empty());
+        // Older versions compute other movements from the same entry.
+        self.can_reset_movements() && !self.joining.is_empty() && !keyspace.tables.is_empty() && !had_tables
+    }
+
+    /// The topology without the joining nodes, except those that take the place of a dead member.
+    fn topology_without_joiners(&self) -> Result<Topology, TopologyError> {
+        let joining = self.joining.iter().filter(|joiner| joiner.replaces.is_some()).cloned().collect();
+        Metadata { joining, ..self.clone() }.topology()
+    }
+
     /// The movements of a keyspace after a change of the ring, of its replication, or of the movements themselves.
     fn plan_keyspace(
         &self,
-        name: &str,
-        before: &Metadata,
+        (was, keyspace): (&Keyspace, &Keyspace),
         (old, new): (&Topology, &Topology),
         ended: &[MovedRange],
     ) -> Vec<RangeMovement> {
-        let known = self.schema.keyspaces.get(name).zip(before.schema.keyspaces.get(name));
-        let Some((keyspace, was)) = known.filter(|(keyspace, _)| !keyspace.tables.is_empty()) else {
-            // Without tables there is no data to move.
-            return Vec::new();
-        };
-        let movements = self.movements.get(name).map_or(&[][..], Vec::as_slice);
+        let movements = self.movements.get(&keyspace.name).map_or(&[][..], Vec::as_slice);
         let (settled, wanted) = (Placement::new(old, &was.replication), Placement::new(new, &keyspace.replication));
         let mut ends: BTreeSet<Token> = settled.ranges().chain(wanted.ranges()).map(|(_, end, _)| end).collect();
         ends.extend(movements.iter().flat_map(|m| [m.start, m.end]).filter(|token| *token > Token::MIN));

@@ -88,6 +88,24 @@ fn only_a_joiner_that_is_no_replica_expires() {
 }
 
 #[test]
+fn a_joiner_that_is_down_gets_no_range_of_a_first_table() {
+    let mut network = with_table(1);
+    network.create_keyspace(0, "early");
+    let joiner = admit(&mut network, identity(4));
+    network.stop(joiner);
+    let created = network.create_keyspace(0, "late");
+    network.run_until(15_000, |n| n.done.contains_key(&created));
+    for keyspace in ["early", "late"] {
+        let created = network.create_table(0, keyspace);
+        network.run_until(15_000, |n| n.done.contains_key(&created));
+        assert!(network.metadata(0).movements.contains_key(keyspace));
+        assert!(!network.metadata(0).holds_data(host(&network, joiner)), "{keyspace}");
+    }
+    network.run_until(30_000, |n| state(n, joiner) == MemberState::Unknown);
+    assert!(network.metadata(0).movements.is_empty());
+}
+
+#[test]
 fn a_joiner_does_not_expire_while_its_source_is_down() {
     let mut network = with_table(1);
     let joiner = admit(&mut network, identity(4));
