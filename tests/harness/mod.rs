@@ -28,6 +28,8 @@ use tempfile::TempDir;
 
 /// Time limit after which a test counts as hung. Generous, as it is not meant to measure anything.
 pub const HANG_GUARD: Duration = Duration::from_secs(120);
+/// The same for a step that streams data, which is slow while clients are served and other tests run.
+pub const STREAMING_GUARD: Duration = Duration::from_secs(600);
 
 /// A cluster of processes. Dropping it kills them and removes their data.
 pub struct Cluster {
@@ -170,10 +172,15 @@ pub fn installed(name: &str, variable: &str) -> Option<OsString> {
 }
 
 /// Repeats a check until it succeeds. Panics with `what` after [`HANG_GUARD`].
-pub fn wait_until(what: &str, mut answer: impl FnMut() -> bool) {
+pub fn wait_until(what: &str, answer: impl FnMut() -> bool) {
+    wait_at_most(HANG_GUARD, what, answer);
+}
+
+/// As [`wait_until`], with another time limit.
+pub fn wait_at_most(limit: Duration, what: &str, mut answer: impl FnMut() -> bool) {
     let started = Instant::now();
     while !answer() {
-        assert!(started.elapsed() < HANG_GUARD, "hung waiting until {what}");
+        assert!(started.elapsed() < limit, "hung waiting until {what}");
         std::thread::sleep(Duration::from_millis(20));
     }
 }

@@ -107,7 +107,7 @@ impl Node {
     pub fn ready_or_ended(&mut self) -> Option<ExitStatus> {
         let address = self.address;
         let (mut ready, mut ended) = (None, None);
-        wait_until(&format!("{address} is ready"), || {
+        super::wait_at_most(super::STREAMING_GUARD, &format!("{address} is ready"), || {
             ended = self.exit_status();
             let printed = fs::read_to_string(&self.stdout_path).unwrap_or_default();
             // Looks only at complete lines that the current run has printed.

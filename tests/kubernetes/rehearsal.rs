@@ -16,7 +16,7 @@ use super::pod::{Pod, items, text};
 use super::{chart, root};
 use crate::harness::namespace;
 use crate::harness::process::{self, Running};
-use crate::harness::{installed, skip};
+use crate::harness::{STREAMING_GUARD, installed, skip, wait_at_most};
 
 const POD: &str = "/api/v1/namespaces/db/pods/starling";
 
@@ -26,8 +26,6 @@ const DRIVER: &str = "TEST_CLIENTS_PYTHON";
 
 const FIRST_ROW: &str = "CREATE KEYSPACE first WITH replication = {'class': 'SimpleStrategy', 'replication_factor': 3}; \
                          CREATE TABLE first.t (k int PRIMARY KEY); INSERT INTO first.t (k) VALUES (1)";
-/// Time after which a step counts as hung. Data moves slowly while clients are served, and other tests may run.
-const HANG_GUARD: Duration = Duration::from_secs(600);
 /// Time between two requests to the StatefulSet controller to retry an update.
 const RETRY_INTERVAL_S: u64 = 3;
 /// Number of lines of the driver's complaints that are shown.
@@ -152,11 +150,11 @@ fn rehearse(name: &str, network: Network, treat: impl FnOnce(&mut Rehearsal)) {
 }
 
 fn wait_until(what: &str, mut answer: impl FnMut() -> bool) {
-    let began = Instant::now();
-    while !answer() {
-        assert!(began.elapsed() < HANG_GUARD, "hung waiting until {what}");
-        std::thread::sleep(Duration::from_millis(100));
-    }
+    wait_at_most(STREAMING_GUARD, what, || {
+        // Each look is a request to the API server.
+        std::thread::sleep(Duration::from_millis(80));
+        answer()
+    });
 }
 
 struct Rehearsal {
