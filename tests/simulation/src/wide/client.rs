@@ -37,6 +37,11 @@ const RECENT_MAX: usize = 8;
 /// Maximum age of these timestamps, in microseconds: far below `gc_grace_seconds`, after which tombstones are purged.
 const RECENT_US: i64 = 20_000_000;
 
+/// The latest second that a repair watermark can have reached. It lags every clock at least by the write timeout.
+fn stubs_before_s(now_us: i64) -> i64 {
+    now_us.div_euclid(1_000_000) - 2
+}
+
 /// Maximum error of the servers' wall clocks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ClockError {
@@ -382,7 +387,7 @@ impl ModelClient {
                     self.paging_state = None;
                     return Ok(false);
                 };
-                self.several_were_read(read, level, now_s, page).map(|()| true)
+                self.several_were_read(read, level, (now_s, now_us), page).map(|()| true)
             }
             ModelOperation::Reading { partition, read, progress, level, dated_s } => {
                 let Some(page) = response.and_then(decode::page) else {
@@ -432,6 +437,7 @@ impl ModelClient {
         page: &starling_query::plan::Page,
     ) -> Result<(), String> {
         let (earliest_s, latest_s) = dated_s.map_or_else(|| self.seconds_until(now_us), |s| (s, s));
+        let now = TimeWindow { earliest_s, latest_s, stubs_before_s: stubs_before_s(now_us) };
         let asked = &mut self.partitions[partition];
         let wrong = |problem: String, progress: &Progress| {
             let page = progress.pages;
@@ -439,7 +445,6 @@ impl ModelClient {
         };
         let answer = decode::answer(&read.query, page).map_err(|problem| wrong(problem, &progress))?;
         let has_more = page.paging_state.is_some();
-        let now = TimeWindow { earliest_s, latest_s };
         let page_read = Page { answer: &answer, has_more, now, settles: asked.levels.settles(level) };
         let checked = asked.model.check(&read, &mut progress, &page_read);
         checked.map_err(|problem| wrong(problem, &progress))?;
@@ -458,10 +463,10 @@ impl ModelClient {
         &mut self,
         mut read: MultiRead,
         level: ConsistencyLevel,
-        now_s: i64,
+        (now_s, now_us): (i64, i64),
         page: &starling_query::plan::Page,
     ) -> Result<(), String> {
-        let now = TimeWindow { earliest_s: now_s, latest_s: now_s };
+        let now = TimeWindow { earliest_s: now_s, latest_s: now_s, stubs_before_s: stubs_before_s(now_us) };
         let partitions = &mut self.partitions;
         let checked = read.check(page, now, |place, check| {
             let partition = &mut partitions[place];

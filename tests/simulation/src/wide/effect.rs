@@ -113,11 +113,11 @@ pub fn add(effects: &mut Vec<Effect>, effect: Effect) {
     effects.push(effect);
 }
 
-/// The visible content after these effects. `is_alive` tells which expiring ones have not expired.
-pub fn content(effects: &[Effect], is_alive: impl Fn(&ExpiryWindow) -> bool) -> Content {
+/// The visible content after these effects. `is_alive` tells which effects have not expired.
+pub fn content(effects: &[Effect], is_alive: impl Fn(&Effect) -> bool) -> Content {
     let mut content = Content::default();
     for effect in effects {
-        if effect.expiry().is_some_and(|expiry| !is_alive(expiry)) {
+        if !is_alive(effect) {
             continue;
         }
         match *effect {

@@ -9,7 +9,7 @@ use std::fmt::Write as _;
 
 use super::effect::{self, Content, Effect, ExpiryWindow};
 use super::restriction::{PartitionSize, Restriction};
-use super::table::{Key, Table};
+use super::table::{Column, Key, Table};
 use crate::oracle::Outcome;
 
 /// With more open questions about a row than this, any content is accepted.
@@ -33,6 +33,8 @@ pub enum Target {
 pub struct TimeWindow {
     pub earliest_s: i64,
     pub latest_s: i64,
+    /// Blobs that expired before this second may have become stubs. That matters to a read that is dated in the past.
+    pub stubs_before_s: i64,
 }
 
 /// The effects of an open write on one row.
@@ -54,11 +56,12 @@ struct PastWrite {
     targets: Vec<Target>,
 }
 
-/// Something unknown: whether a write took effect in a row, or whether a cell has expired.
+/// Something unknown: whether a write took effect in a row, whether a cell has expired, or whether its blob has become a stub.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Question {
     Counts(u32),
     Expired { write: u32, ttl_s: i64 },
+    Stub { write: u32, ttl_s: i64 },
 }
 
 /// One combination of answers to the questions about a row, as bits, and the content that the row then has.
@@ -89,6 +92,19 @@ impl TimeWindow {
         } else {
             (self.earliest_s >= expiry.latest_s).then_some(true)
         }
+    }
+
+    /// What is unknown about the expiry of an effect at that time.
+    fn questions(&self, effect: &Effect) -> [Option<Question>; 2] {
+        let Some(expiry @ &ExpiryWindow { write, ttl_s, .. }) = effect.expiry() else { return [None; 2] };
+        let has_expired = self.is_after(expiry);
+        let may_be_stub = matches!(effect, Effect::Cell { column: Column::B, .. })
+            && has_expired != Some(true)
+            && expiry.earliest_s < self.stubs_before_s;
+        [
+            has_expired.is_none().then_some(Question::Expired { write, ttl_s }),
+            may_be_stub.then_some(Question::Stub { write, ttl_s }),
+        ]
     }
 }
 
@@ -123,8 +139,7 @@ impl Spot {
     fn questions(&self, now: TimeWindow) -> Vec<Question> {
         let mut questions: Vec<Question> = self.open.iter().map(|f| Question::Counts(f.write)).collect();
         let effects = self.certain.iter().chain(self.open.iter().flat_map(|f| &f.effects));
-        for expiry in effects.filter_map(Effect::expiry).filter(|expiry| now.is_after(expiry).is_none()) {
-            let question = Question::Expired { write: expiry.write, ttl_s: expiry.ttl_s };
+        for question in effects.flat_map(|effect| now.questions(effect)).flatten() {
             if !questions.contains(&question) {
                 questions.push(question);
             }
@@ -137,8 +152,9 @@ impl Spot {
             let place = questions.iter().position(|q| *q == question);
             place.is_some_and(|place| answers >> place & 1 == 1)
         };
-        let is_alive = |e: &ExpiryWindow| {
-            !now.is_after(e).unwrap_or_else(|| yes(Question::Expired { write: e.write, ttl_s: e.ttl_s }))
+        let is_alive = |effect: &Effect| {
+            effect.expiry().is_none_or(|expiry| now.is_after(expiry) != Some(true))
+                && !now.questions(effect).into_iter().flatten().any(yes)
         };
         if self.open.is_empty() {
             return effect::content(&self.certain, is_alive);

@@ -147,7 +147,7 @@ mod tests {
     use super::*;
     use crate::oracle::Outcome;
 
-    const NOW: TimeWindow = TimeWindow { earliest_s: 1_000, latest_s: 1_000 };
+    const NOW: TimeWindow = TimeWindow { earliest_s: 1_000, latest_s: 1_000, stubs_before_s: 0 };
 
     /// Whether these pages pass, given as partition numbers of their rows. Partitions 1 and 2 have two rows each.
     fn passes(pages: &[&[i32]]) -> bool {

@@ -10,7 +10,7 @@ use super::table::{Column, Key, Table};
 use crate::oracle::Outcome;
 use crate::oracle::Outcome::{Acknowledged, Refused, Unknown};
 
-const NOW: TimeWindow = TimeWindow { earliest_s: 1_000, latest_s: 1_000 };
+const NOW: TimeWindow = TimeWindow { earliest_s: 1_000, latest_s: 1_000, stubs_before_s: 0 };
 
 fn model() -> Model {
     Model::new(Table::Ascending, PartitionSize { c: 3, d: 2 })
