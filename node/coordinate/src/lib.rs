@@ -5,6 +5,7 @@ pub mod errors;
 mod joint_tally;
 mod latency;
 mod read;
+mod received;
 mod replicas;
 mod write;
 

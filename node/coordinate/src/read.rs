@@ -12,12 +12,11 @@ use starling_planted::{Bug, is_planted};
 use starling_repair::reconcile::reconcile;
 use starling_ring::requirement::Scope;
 use starling_ring::{HostId, Requirement};
-use starling_storage::canonical::digest_in;
-use starling_storage::model::{DeadRows, LiveRead, Mutation, Partition, ReadCommand, ReadResult, ReadTarget, TableRef};
-use starling_storage::stub::HashForm;
+use starling_storage::model::{Mutation, Partition, ReadCommand, ReadResult, ReadTarget, TableRef};
 
 use super::joint_tally::JointTally;
 use super::latency::{BUSY_MS, Latencies};
+use super::received::{Received, all_agree};
 use super::replicas::{ReadPlan, Replica};
 use super::{BehindRetries, Order, ReplicaResponse, Work, errors};
 
@@ -70,15 +69,6 @@ pub struct ReadCoordination {
     pub mismatched: bool,
 }
 
-/// The answer of a replica.
-#[derive(Debug)]
-enum Received {
-    Data(ReadResult),
-    /// Data without rows of which nothing is alive: it can be an answer, but not be merged.
-    LiveData(LiveRead),
-    Digest(u128),
-}
-
 /// State of a replica that was asked.
 #[derive(Debug)]
 enum ContactState {
@@ -98,16 +88,6 @@ struct Contact {
 impl Contact {
     fn has_sent_data(&self) -> bool {
         matches!(self.state, ContactState::Replied(Received::Data(_) | Received::LiveData(_)))
-    }
-}
-
-impl Received {
-    fn digest(&self, form: HashForm) -> u128 {
-        match self {
-            Received::Data(result) => digest_in(form, result, DeadRows::default()),
-            Received::LiveData(live) => digest_in(form, &live.result, live.dead_rows),
-            Received::Digest(digest) => *digest,
-        }
     }
 }
 
@@ -412,16 +392,8 @@ impl ReadCoordination {
             ContactState::Replied(received) => Some(received),
             _ => None,
         });
-        if received.clone().count() > 1 {
-            let agree_in = |form| {
-                let mut digests = received.clone().map(|received| received.digest(form));
-                let first = digests.next();
-                digests.all(|other| Some(other) == first)
-            };
-            // Replicas use the second form until the cluster is upgraded to format version 6.
-            if !agree_in(HashForm::Stubs) && !agree_in(HashForm::Values) && !is_planted(Bug::IgnoreDigests) {
-                return None;
-            }
+        if !all_agree(received) && !is_planted(Bug::IgnoreDigests) {
+            return None;
         }
         match std::mem::replace(&mut self.contacts[place].state, ContactState::Failed) {
             ContactState::Replied(Received::Data(result)) => Some(result),

@@ -1,0 +1,35 @@
+//! The responses of replicas to a read, and whether they agree.
+
+use starling_storage::canonical::digest_in;
+use starling_storage::model::{DeadRows, LiveRead, ReadResult};
+use starling_storage::stub::HashForm;
+
+/// The response of a replica.
+#[derive(Debug)]
+pub(super) enum Received {
+    Data(ReadResult),
+    /// Data without the dead rows. It can be returned to the client, but not be merged with other responses.
+    LiveData(LiveRead),
+    Digest(u128),
+}
+
+impl Received {
+    fn digest(&self, form: HashForm) -> u128 {
+        match self {
+            Received::Data(result) => digest_in(form, result, DeadRows::default()),
+            Received::LiveData(live) => digest_in(form, &live.result, live.dead_rows),
+            Received::Digest(digest) => *digest,
+        }
+    }
+}
+
+/// Whether all responses have the same digest.
+pub(super) fn all_agree<'a>(responses: impl Iterator<Item = &'a Received> + Clone) -> bool {
+    let agree_in = |form: HashForm| {
+        let mut digests = responses.clone().map(|response| response.digest(form));
+        let first = digests.next();
+        digests.all(|other| Some(other) == first)
+    };
+    // Replicas use the second form until the cluster is upgraded to format version 6.
+    responses.clone().count() <= 1 || agree_in(HashForm::Stubs) || agree_in(HashForm::Values)
+}
