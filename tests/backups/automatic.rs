@@ -92,3 +92,31 @@ fn an_automatic_snapshot_expires_and_can_be_switched_off() {
     assert!(log.contains("snapshot-dropped"), "{log}");
     assert!(admin_refused(first, &["restore", name]).contains(name));
 }
+
+#[test]
+fn a_restore_brings_types_along_and_refuses_a_type_that_has_become_another() {
+    let cluster = Cluster::of("automatic-types", 1);
+    let address = cluster.address(0);
+    create(address, 1);
+    run(
+        address,
+        &[
+            "CREATE TYPE ks.point (x int)",
+            "CREATE TYPE ks.shape (corner frozen<point>)",
+            "CREATE TABLE ks.shapes (k int PRIMARY KEY, s shape)",
+            "INSERT INTO ks.shapes (k, s) VALUES (1, {corner: {x: 7}})",
+            "DROP TABLE ks.shapes",
+            "ALTER TYPE ks.point ADD y int",
+            "CREATE KEYSPACE clash WITH replication = {'class': 'SimpleStrategy', 'replication_factor': 1}",
+            "CREATE TYPE clash.point (x text)",
+        ],
+    );
+    let (name, mut client) = (&names(address)[0], Client::connect(address));
+    for (keyspace, expected) in [("ks", r#"{"corner": {"x": 7, "y": null}}"#), ("rescue", r#"{"corner": {"x": 7}}"#)] {
+        admin_ok(address, &["restore", name, "--into", keyspace]);
+        let rows = client.query(&format!("SELECT to_json(s) FROM {keyspace}.shapes"), ConsistencyLevel::All).unwrap();
+        assert_eq!(rows[0][0].as_deref(), Some(expected.as_bytes()), "{keyspace}");
+    }
+    let refusal = admin_refused(address, &["restore", name, "--into", "clash"]);
+    assert!(refusal.contains("the type shape, which keyspace clash defines differently"), "{refusal}");
+}

@@ -63,7 +63,7 @@ fn python_cassandra_driver_beyond_the_script() {
     let cluster = Cluster::of(name, 3);
     let mut command = in_folder(&python);
     command
-        .args(["-m", "unittest", "-v", "test_connect", "test_statements", "test_types"])
+        .args(["-m", "unittest", "-v", "test_connect", "test_statements", "test_types", "test_user_types"])
         .env("TEST_CONTACT_POINTS", cluster.contact_points().join(","));
     let ended = process::run(command, cluster.folder(), name);
     assert!(ended.success, "{}", ended.stderr);

@@ -112,8 +112,11 @@ async fn nodes_are_upgraded_one_by_one_without_a_failed_request() {
         session.query(statement, &[], &QueryOptions::default()).await.unwrap();
     }
     let load = Load::start(&session);
+    let create_type = async || session.query("CREATE TYPE upgraded.later (a int)", &[], &QueryOptions::default()).await;
     for index in 0..3 {
         load.serve_some().await;
+        let refusal = create_type().await.unwrap_err().to_string();
+        assert!(refusal.contains("Upgrade all nodes first") || refusal.contains("not supported yet"), "{refusal}");
         assert!(!is_raised(&cluster, index), "an older release is still there");
         assert!(cluster.node(index).stop().success());
         load.serve_some().await;
@@ -124,6 +127,7 @@ async fn nodes_are_upgraded_one_by_one_without_a_failed_request() {
     if has_newer_format {
         wait_until("the newer format is written", || (0..3).all(|index| is_raised(&cluster, index)));
     }
+    create_type().await.unwrap();
     session.query("ALTER TABLE upgraded.rows ADD later text", &[], &QueryOptions::default()).await.unwrap();
     load.serve_some().await;
     let (failures, written) = load.finish().await;

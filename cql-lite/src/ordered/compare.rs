@@ -16,11 +16,8 @@ pub fn compare(ty: &CqlType, a: &[u8], b: &[u8]) -> Ordering {
         CqlType::Map(key, value) => {
             compare_elements(a, b, 2, |i, x, y| compare(if i % 2 == 0 { key } else { value }, x, y))
         }
-        CqlType::Tuple(types) => compare_fields(types, a, b),
-        CqlType::Udt { fields, .. } => {
-            let types: Vec<CqlType> = fields.iter().map(|(_, ty)| ty.clone()).collect();
-            compare_fields(&types, a, b)
-        }
+        CqlType::Tuple(types) => compare_fields(types.iter(), a, b),
+        CqlType::Udt { fields, .. } => compare_fields(fields.iter().map(|(_, ty)| ty), a, b),
         CqlType::Vector(element, dimension) => {
             match (vector_elements(element, *dimension, a), vector_elements(element, *dimension, b)) {
                 (Ok(left), Ok(right)) => {
@@ -80,7 +77,7 @@ fn all_elements(wire: &[u8], per_entry: usize) -> Option<Vec<&[u8]>> {
 
 /// Compares tuples field by field. The empty value is lowest, and null is lower than any other field. Missing fields
 /// are null.
-fn compare_fields(types: &[CqlType], a: &[u8], b: &[u8]) -> Ordering {
+fn compare_fields<'t>(types: impl ExactSizeIterator<Item = &'t CqlType>, a: &[u8], b: &[u8]) -> Ordering {
     if a.is_empty() || b.is_empty() {
         return b.is_empty().cmp(&a.is_empty());
     }
@@ -88,7 +85,7 @@ fn compare_fields(types: &[CqlType], a: &[u8], b: &[u8]) -> Ordering {
         let readable = |wire| tuple_fields(wire, types.len()).is_ok();
         return readable(a).cmp(&readable(b)).then_with(|| a.cmp(b));
     };
-    for (at, ty) in types.iter().enumerate().take(left.len().max(right.len())) {
+    for (at, ty) in types.enumerate().take(left.len().max(right.len())) {
         let order = match (left.get(at).copied().flatten(), right.get(at).copied().flatten()) {
             (Some(x), Some(y)) => compare(ty, x, y),
             (x, y) => x.is_some().cmp(&y.is_some()),

@@ -3,7 +3,8 @@
 //! Each element starts with a lead byte: 1 for null (only in tuples), 2 for the empty value, 3 for any other. In an
 //! element without a fixed length, zero bytes are escaped as 00 FF, and 00 00 ends it. A lead byte 0 ends a collection,
 //! so that the shorter of two with a common start is lower. It also ends a tuple, whose last fields are left out if
-//! they are null.
+//! they are null. A tuple with all its fields has no such byte. A user-defined type always has it, so that its values keep
+//! their encoding when a field is added to the type.
 
 use super::{decode, encode};
 use crate::collection::{Elements, encode_list, encode_tuple, encode_vector, tuple_fields, vector_elements};
@@ -61,7 +62,7 @@ pub(super) fn encode_composite(ty: &CqlType, wire: &[u8], out: &mut Vec<u8>) -> 
         for (ty, field) in types.iter().zip(fields) {
             put(ty, field, out)?;
         }
-        if given < types.len() {
+        if given < types.len() || ty.fields().is_some() {
             out.push(END);
         }
         return Ok(true);
@@ -131,6 +132,12 @@ pub(super) fn decode_composite(ty: &CqlType, ordered: &[u8]) -> Result<Option<Ve
                 Taken::End if fields.last().is_some_and(Option::is_none) => return Err(damaged()),
                 Taken::End => break,
             }
+        }
+        if ty.fields().is_some() {
+            if fields.len() == types.len() {
+                rest = rest.strip_prefix(&[END]).ok_or_else(damaged)?;
+            }
+            fields.resize(types.len(), None);
         }
         // A tuple of nulls only must not decode to the empty value.
         if fields.is_empty() {

@@ -2,7 +2,9 @@
 
 use std::fmt;
 
+use super::parse::is_built_in;
 use super::{CqlType, native};
+use crate::lexer::keyword::needs_quotes;
 
 impl fmt::Display for CqlType {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -13,7 +15,10 @@ impl fmt::Display for CqlType {
             CqlType::Vector(element, dimension) => write!(f, "vector<{element}, {dimension}>"),
             CqlType::Frozen(inner) => write!(f, "frozen<{inner}>"),
             CqlType::Custom(class) => write!(f, "'{}'", class.replace('\'', "''")),
-            CqlType::Udt { name, .. } => write_identifier(f, name),
+            CqlType::Udt { name, .. } if is_built_in(name) || needs_quotes(name) => {
+                write!(f, "\"{}\"", name.replace('"', "\"\""))
+            }
+            CqlType::Udt { name, .. } => f.write_str(name),
             CqlType::Tuple(elements) => {
                 f.write_str("tuple<")?;
                 for (i, element) in elements.iter().enumerate() {

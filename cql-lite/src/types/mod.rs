@@ -110,16 +110,58 @@ impl CqlType {
         }
     }
 
-    /// Number of types that this one consists of, itself included. The memory that the type takes is proportional to it.
-    pub fn part_count(&self) -> usize {
+    /// The types directly inside this one.
+    pub fn inner_types(&self) -> Vec<&CqlType> {
         use CqlType as T;
-        1 + match self {
-            T::List(inner) | T::Set(inner) | T::Vector(inner, _) | T::Frozen(inner) => inner.part_count(),
-            T::Map(key, value) => key.part_count() + value.part_count(),
-            T::Tuple(types) => types.iter().map(T::part_count).sum(),
-            T::Udt { fields, .. } => fields.iter().map(|(_, ty)| ty.part_count()).sum(),
-            _ => 0,
+        match self {
+            T::List(inner) | T::Set(inner) | T::Vector(inner, _) | T::Frozen(inner) => vec![inner],
+            T::Map(key, value) => vec![key, value],
+            T::Tuple(types) => types.iter().collect(),
+            T::Udt { fields, .. } => fields.iter().map(|(_, ty)| ty).collect(),
+            _ => Vec::new(),
         }
+    }
+
+    /// The fields of a user-defined type, frozen or not; `None` for other types.
+    pub fn fields(&self) -> Option<&[(String, CqlType)]> {
+        match self.unfrozen() {
+            CqlType::Udt { fields, .. } => Some(fields),
+            _ => None,
+        }
+    }
+
+    /// The position and the type of a field of a user-defined type.
+    pub fn field(&self, name: &str) -> Option<(usize, &CqlType)> {
+        self.fields()?.iter().enumerate().find(|(_, (own, _))| own == name).map(|(position, (_, ty))| (position, ty))
+    }
+
+    /// Whether this is the user-defined type with this name, or has that type anywhere inside.
+    pub fn uses_type(&self, wanted: &str) -> bool {
+        matches!(self, CqlType::Udt { name, .. } if name == wanted)
+            || self.inner_types().into_iter().any(|inner| inner.uses_type(wanted))
+    }
+
+    /// Number of levels of the type; 1 for a native type.
+    pub fn depth(&self) -> usize {
+        1 + self.inner_types().into_iter().map(CqlType::depth).max().unwrap_or(0)
+    }
+
+    /// Number of types that this one consists of, itself included.
+    pub fn part_count(&self) -> usize {
+        1 + self.inner_types().into_iter().map(CqlType::part_count).sum::<usize>()
+    }
+
+    /// Approximate memory of the type, in bytes. Each mention of a user-defined type is a whole copy of that type.
+    pub fn memory_bytes(&self) -> usize {
+        let names = match self {
+            CqlType::Udt { keyspace, name, fields } => {
+                keyspace.len()
+                    + name.len()
+                    + fields.iter().map(|(name, _)| size_of::<String>() + name.len()).sum::<usize>()
+            }
+            _ => 0,
+        };
+        size_of::<CqlType>() + names + self.inner_types().into_iter().map(CqlType::memory_bytes).sum::<usize>()
     }
 
     /// Whether values contain sets or maps. Clients may send their elements in any order, so these have to be sorted.

@@ -24,19 +24,35 @@ impl CqlType {
     /// Parses a type in CQL. Upper and lower case are the same; a quoted string is the class name of a custom type.
     ///
     /// # Errors
-    /// The syntax is invalid, or a name is unknown. User-defined types are unknown too, since finding them takes a
-    /// schema.
+    /// The syntax is invalid, or a name is unknown. User-defined types need [`CqlType::parse_with`].
     pub fn parse(text: &str) -> Result<CqlType, TypeParseError> {
-        let mut parser = Parser { text, rest: text };
+        CqlType::parse_with(text, &mut |_| None)
+    }
+
+    /// Parses a type that may contain user-defined types. `user_type` looks one up by its name.
+    ///
+    /// # Errors
+    /// The syntax is invalid, or a name is unknown.
+    pub fn parse_with(
+        text: &str,
+        user_type: &mut dyn FnMut(&str) -> Option<CqlType>,
+    ) -> Result<CqlType, TypeParseError> {
+        let mut parser = Parser { text, rest: text, user_type };
         let ty = parser.parse_type(0)?;
         parser.skip_space();
         if parser.rest.is_empty() { Ok(ty) } else { Err(parser.error("text after the type")) }
     }
 }
 
+/// Whether an unquoted name is that of a built-in type.
+pub(super) fn is_built_in(name: &str) -> bool {
+    native::by_name(name).is_some() || matches!(name, "list" | "set" | "map" | "tuple" | "vector" | "frozen")
+}
+
 struct Parser<'a> {
     text: &'a str,
     rest: &'a str,
+    user_type: &'a mut dyn FnMut(&str) -> Option<CqlType>,
 }
 
 impl<'a> Parser<'a> {
@@ -72,6 +88,20 @@ impl<'a> Parser<'a> {
         word
     }
 
+    /// The rest of a name in double quotes.
+    fn quoted_name(&mut self) -> Result<String, TypeParseError> {
+        let mut name = String::new();
+        loop {
+            let (part, rest) = self.rest.split_once('"').ok_or_else(|| self.error("unterminated quote"))?;
+            name.push_str(part);
+            self.rest = rest.strip_prefix('"').unwrap_or(rest);
+            if self.rest.len() == rest.len() {
+                return Ok(name);
+            }
+            name.push('"');
+        }
+    }
+
     fn parse_type(&mut self, depth: usize) -> Result<CqlType, TypeParseError> {
         if depth >= MAX_TYPE_DEPTH {
             return Err(self.error("nested too deeply"));
@@ -81,6 +111,10 @@ impl<'a> Parser<'a> {
             self.rest = rest;
             return Ok(super::class::parse(class).unwrap_or_else(|| CqlType::Custom(class.to_owned())));
         }
+        if self.accept('"') {
+            let name = self.quoted_name()?;
+            return (self.user_type)(&name).ok_or(TypeParseError::Unknown(name));
+        }
         let name = self.word();
         if name.is_empty() {
             return Err(self.error("a type's name is missing"));
@@ -89,8 +123,8 @@ impl<'a> Parser<'a> {
             return Ok(ty);
         }
         let name = name.to_ascii_lowercase();
-        if !matches!(name.as_str(), "list" | "set" | "map" | "tuple" | "vector" | "frozen") {
-            return Err(TypeParseError::Unknown(name));
+        if !is_built_in(&name) {
+            return (self.user_type)(&name).ok_or(TypeParseError::Unknown(name));
         }
         self.expect('<', "expected '<'")?;
         let first = self.parse_type(depth + 1)?;

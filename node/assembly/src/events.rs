@@ -60,6 +60,10 @@ fn schema_changes(before: &Keyspaces, after: &Keyspaces, tell: &mut dyn FnMut(Sc
         keyspace: keyspace.to_owned(),
         name: table.map(str::to_owned),
     };
+    let type_change = |change_type, keyspace: &str, name: &str| SchemaChange {
+        target: ChangeTarget::Type,
+        ..change(change_type, keyspace, Some(name))
+    };
     for (name, keyspace) in after {
         let old = before.get(name);
         match old {
@@ -68,6 +72,15 @@ fn schema_changes(before: &Keyspaces, after: &Keyspaces, tell: &mut dyn FnMut(Sc
                 tell(change(ChangeType::Updated, name, None));
             }
             Some(_) => {}
+        }
+        // Drivers need a type before the types and tables that contain it.
+        let has_same_types = old.is_some_and(|old| old.types == keyspace.types);
+        for (type_name, definition) in if has_same_types { Vec::new() } else { keyspace.types.in_creation_order() } {
+            match old.and_then(|old| old.types.get(type_name)) {
+                None => tell(type_change(ChangeType::Created, name, type_name)),
+                Some(old) if old != definition => tell(type_change(ChangeType::Updated, name, type_name)),
+                Some(_) => {}
+            }
         }
         for (table, definition) in &keyspace.tables {
             match old.and_then(|old| old.tables.get(table)) {
@@ -88,6 +101,9 @@ fn schema_changes(before: &Keyspaces, after: &Keyspaces, tell: &mut dyn FnMut(Sc
         let kept = after.get(name);
         for table in keyspace.tables.keys().filter(|table| kept.is_none_or(|k| !k.tables.contains_key(*table))) {
             tell(change(ChangeType::Dropped, name, Some(table)));
+        }
+        for (gone, _) in keyspace.types.iter().filter(|(other, _)| kept.is_none_or(|k| k.types.get(other).is_none())) {
+            tell(type_change(ChangeType::Dropped, name, gone));
         }
         if kept.is_none() {
             tell(change(ChangeType::Dropped, name, None));

@@ -134,6 +134,9 @@ impl ChangeRequest {
             if has_masks && !metadata.can_have_roles() {
                 return Err(invalid(TOO_OLD_FOR_ROLES.into()));
             }
+            if let Some(feature) = schema.feature_newer_than(metadata.format_version) {
+                return Err(invalid(format!("{feature} cannot be used yet: {TOO_OLD}")));
+            }
             let delta = SchemaDelta::between(&metadata.schema, &schema);
             let roles = roles_after(metadata, &schema, creator.as_deref());
             let roles = RolesDelta::between(&metadata.roles, &roles);
@@ -485,6 +488,8 @@ pub(super) const TOO_OLD_REFUSAL: &str = "the cluster has tables, and some of it
                                           move data, or format_version_max keeps it in an older format: upgrade all \
                                           nodes first";
 
+const TOO_OLD: &str = "some nodes run an older release, or format_version_max keeps the cluster in an older format. Upgrade all \
+                       nodes first";
 const TOO_OLD_FOR_ROLES: &str = "some nodes run an older release that knows neither roles nor masks, or format_version_max keeps the cluster \
                                  in an older format: upgrade all nodes first";
 

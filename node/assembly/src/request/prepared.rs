@@ -10,6 +10,7 @@ use parking_lot::RwLock;
 use starling_cluster::LogPosition;
 use starling_cql_lite::parser::parse_statement;
 use starling_cql_lite::protocol::error::CqlError;
+use starling_cql_lite::types::CqlType;
 use starling_query::plan::{self, Prepared};
 use starling_settings::audit::statement::syntax_error_message;
 use xxhash_rust::xxh3::xxh3_128;
@@ -220,8 +221,16 @@ fn metadata_id(prepared: &Prepared) -> StatementId {
     for column in &prepared.columns {
         add(&column.name);
         add(&column.cql_type.to_string());
+        // The text of a user-defined type is only its name, which stays the same when its fields change.
+        if has_user_type(&column.cql_type) {
+            add(&column.cql_type.class_name());
+        }
     }
     xxh3_128(&bytes).to_be_bytes()
+}
+
+fn has_user_type(of: &CqlType) -> bool {
+    of.fields().is_some() || of.inner_types().into_iter().any(has_user_type)
 }
 
 /// The id of a prepared statement.

@@ -91,7 +91,9 @@ fn summary(statement: &Statement, keyspace: Option<&str>) -> String {
         Statement::DropKeyspace(statement) => statement.name.name.clone(),
         Statement::CreateTable(statement) => table(&statement.name),
         Statement::AlterTable(statement) => table(&statement.name),
-        Statement::DropTable(statement) => table(&statement.name),
+        Statement::DropTable(statement) | Statement::DropType(statement) => table(&statement.name),
+        Statement::CreateType(statement) => table(&statement.name),
+        Statement::AlterType(statement) => table(&statement.name),
         Statement::Truncate(name) => table(name),
         _ => String::new(),
     };

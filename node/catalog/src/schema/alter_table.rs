@@ -11,7 +11,8 @@ use super::create_table::{add_column, set_mask};
 use super::error::{config, invalid, not_supported};
 use super::given_property::properties;
 use super::name::COLUMN_NAME_BYTES;
-use super::{ColumnKind, MaskFunctions, Schema, Table, table_options};
+use super::user_types::TableBudget;
+use super::{ColumnKind, MaskFunctions, Schema, Table, UserTypes, table_options};
 
 pub(super) fn alter(
     schema: &Schema,
@@ -21,7 +22,7 @@ pub(super) fn alter(
 ) -> Result<SchemaOutcome, CqlError> {
     let keyspace = target_keyspace(current_keyspace, &alter.name)?;
     let name = alter.name.name.name.as_str();
-    let Some(before) = schema.table(keyspace, name) else {
+    let Some((owner, before)) = schema.keyspace(keyspace).zip(schema.table(keyspace, name)) else {
         if alter.if_exists {
             return Ok(SchemaOutcome::nothing(schema));
         }
@@ -30,7 +31,7 @@ pub(super) fn alter(
     let mut table = Table::clone(before);
     let mut warnings = Vec::new();
     match &alter.change {
-        TableChange::Add { if_not_exists, columns } => add(&mut table, columns, *if_not_exists, masks)?,
+        TableChange::Add { if_not_exists, columns } => add(&mut table, &owner.types, columns, *if_not_exists, masks)?,
         TableChange::Drop { timestamp: Some(_), .. } => return Err(not_supported("DROP ... USING TIMESTAMP")),
         TableChange::Drop { if_exists, columns, timestamp: None } => drop(&mut table, columns, *if_exists)?,
         TableChange::Rename { if_exists, names } => rename(&mut table, names, *if_exists)?,
@@ -58,10 +59,12 @@ pub(super) fn alter(
 
 fn add(
     table: &mut Table,
+    types: &UserTypes,
     columns: &[ColumnDefinition],
     if_not_exists: bool,
     masks: &dyn MaskFunctions,
 ) -> Result<(), CqlError> {
+    let mut budget = TableBudget::left_in(table);
     for definition in columns {
         if table.column(&definition.name.name).is_some() {
             if if_not_exists {
@@ -75,7 +78,7 @@ fn add(
             ));
         }
         let kind = if definition.is_static { ColumnKind::Static } else { ColumnKind::Regular };
-        add_column(table, definition, kind)?;
+        add_column(table, (types, &mut budget), definition, kind)?;
         table.sort_columns();
         check_supported(&definition.name.name, &definition.type_name)?;
         set_mask(table, &definition.name.name, definition.mask.as_ref(), masks)?;

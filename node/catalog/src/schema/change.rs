@@ -9,7 +9,7 @@ use starling_cql_lite::protocol::error::CqlError;
 use uuid::Uuid;
 
 use super::error::{invalid, not_modifiable, not_supported};
-use super::{Keyspace, MaskFunctions, Schema, Table, alter_table, create_table, keyspace_change};
+use super::{Keyspace, MaskFunctions, Schema, Table, alter_table, create_table, keyspace_change, type_change};
 use crate::system::is_system_keyspace;
 
 /// What a schema change depends on besides the statement and the schema.
@@ -24,11 +24,11 @@ pub struct ChangeContext<'a> {
 /// The kind of a schema change, as in SCHEMA_CHANGE events.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ChangeType {
-    /// The keyspace or table was created.
+    /// The keyspace, table or type was created.
     Created,
-    /// The keyspace or table was altered.
+    /// The keyspace, table or type was altered.
     Updated,
-    /// The keyspace or table was dropped.
+    /// The keyspace, table or type was dropped.
     Dropped,
 }
 
@@ -39,18 +39,20 @@ pub enum ChangeTarget {
     Keyspace,
     /// A table.
     Table,
+    /// A user-defined type.
+    Type,
 }
 
 /// A schema change as it is reported to the client that requested it, and to clients that registered for events.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SchemaChange {
-    /// Whether the keyspace or table was created, altered or dropped.
+    /// Whether the target was created, altered or dropped.
     pub change_type: ChangeType,
-    /// Whether it is a keyspace or a table.
+    /// The kind of the target.
     pub target: ChangeTarget,
     /// Name of the keyspace.
     pub keyspace: String,
-    /// Name of the table; `None` for a keyspace.
+    /// Name of the table or type; `None` for a keyspace.
     pub name: Option<String>,
 }
 
@@ -110,6 +112,12 @@ impl SchemaOutcome {
         SchemaOutcome { schema, effect: SchemaEffect::Changed(change), warnings: Vec::new() }
     }
 
+    pub(super) fn user_type(schema: Schema, change_type: ChangeType, keyspace: &str, name: &str) -> Self {
+        let (keyspace, name) = (keyspace.to_owned(), Some(name.to_owned()));
+        let change = SchemaChange { change_type, target: ChangeTarget::Type, keyspace, name };
+        SchemaOutcome { schema, effect: SchemaEffect::Changed(change), warnings: Vec::new() }
+    }
+
     pub(super) fn with_warnings(mut self, warnings: Vec<String>) -> Self {
         self.warnings = warnings;
         self
@@ -142,6 +150,9 @@ pub fn apply_with_masks(
             let keyspace = target_keyspace(current_keyspace, &drop.name)?;
             drop_table(schema, keyspace, &drop.name.name.name, drop.if_exists)
         }
+        Statement::CreateType(create) => type_change::create(schema, current_keyspace, create),
+        Statement::AlterType(alter) => type_change::alter(schema, current_keyspace, alter),
+        Statement::DropType(drop) => type_change::drop(schema, current_keyspace, drop),
         Statement::Truncate(name) => truncate(schema, target_keyspace(current_keyspace, name)?, &name.name.name),
         other => Err(not_supported(other.name())),
     }
@@ -155,7 +166,6 @@ pub(crate) fn names_absent_object(statement: &Statement) -> bool {
 /// For DROP or ALTER of a kind of object that cannot exist yet: the kind, the name, and whether there is IF EXISTS.
 fn absent_object(statement: &Statement) -> Option<(&'static str, &QualifiedName, bool)> {
     Some(match statement {
-        Statement::DropType(drop) => ("Type", &drop.name, drop.if_exists),
         Statement::DropIndex(drop) => ("Index", &drop.name, drop.if_exists),
         Statement::AlterView(alter) => ("Materialized view", &alter.name, alter.if_exists),
         Statement::DropView(drop) => ("Materialized view", &drop.name, drop.if_exists),

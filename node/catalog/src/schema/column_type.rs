@@ -1,30 +1,31 @@
 //! Column types: resolves type names, and checks which types a column can have.
 
-use starling_cql_lite::ast::{TypeName, TypeNameKind};
+use starling_cql_lite::ast::{QualifiedName, TypeName, TypeNameKind};
 use starling_cql_lite::protocol::error::CqlError;
 use starling_cql_lite::types::CqlType;
 
+use super::UserTypes;
 use super::error::invalid;
 
-/// Resolves a type name in a statement; `keyspace` is for error messages. Collections inside a frozen type are frozen
-/// too, and tuples and vector elements always are.
+/// Resolves a type name in a statement about `keyspace`, whose types are `types`.
 ///
 /// # Errors
 /// `Invalid` for unknown types, for `frozen` around types that cannot be frozen, and for types that collections cannot
 /// contain.
-pub fn resolve_type(keyspace: &str, type_name: &TypeName) -> Result<CqlType, CqlError> {
-    if let Some(name) = unknown_name(type_name) {
-        let shown = if name.contains('.') { name } else { format!("{keyspace}.{name}") };
-        return Err(invalid(format!("Unknown type {shown}")));
-    }
+pub fn resolve_type(keyspace: &str, types: &UserTypes, type_name: &TypeName) -> Result<CqlType, CqlError> {
+    types.parse(&normalised(keyspace, types, type_name)?.to_string()).map_err(invalid)
+}
+
+/// Checks a type name, and adds the `frozen` that it implies: everything inside a frozen type, a tuple or a vector is frozen.
+/// User-defined types in the result have no fields yet.
+pub(super) fn normalised(keyspace: &str, types: &UserTypes, type_name: &TypeName) -> Result<CqlType, CqlError> {
+    check_names(keyspace, types, type_name)?;
     if let Some(inner) = needlessly_frozen(type_name) {
         return Err(invalid(format!(
             "frozen<> is only allowed on collections, tuples, and user-defined types (got {inner})"
         )));
     }
-    let found = resolve(type_name, false)?;
-    // The schema is stored and sent as text, so the type must be readable from its text.
-    CqlType::parse(&found.to_string()).map_err(|error| invalid(error.to_string()))
+    resolve(type_name, false)
 }
 
 fn resolve(type_name: &TypeName, frozen: bool) -> Result<CqlType, CqlError> {
@@ -32,6 +33,9 @@ fn resolve(type_name: &TypeName, frozen: bool) -> Result<CqlType, CqlError> {
         let is_open = matches!(inner.kind, TypeNameKind::List(_) | TypeNameKind::Set(_) | TypeNameKind::Map(..));
         if is_open && !frozen {
             return Err(invalid(format!("Non-frozen collections are not allowed inside collections: {type_name}")));
+        }
+        if user_type_name(inner).is_some() && !frozen {
+            return Err(invalid(format!("Non-frozen UDTs are not allowed inside collections: {type_name}")));
         }
         if is_native(inner, "counter") {
             return Err(invalid(format!("Counters are not allowed inside collections: {type_name}")));
@@ -64,6 +68,9 @@ fn resolve(type_name: &TypeName, frozen: bool) -> Result<CqlType, CqlError> {
                 .map_err(|_| invalid(format!("vectors may have at most {} dimensions; given {dimension}", u16::MAX)))?;
             return Ok(CqlType::Vector(Box::new(resolve(inner, true)?), dimension));
         }
+        TypeNameKind::Named(name) if user_type_name(type_name).is_some() => {
+            CqlType::Udt { keyspace: String::new(), name: name.name.name.clone(), fields: Vec::new() }
+        }
         TypeNameKind::Named(_) | TypeNameKind::Custom(_) => {
             return CqlType::parse(&type_name.to_string()).map_err(|_| invalid(format!("Unknown type {type_name}")));
         }
@@ -72,7 +79,25 @@ fn resolve(type_name: &TypeName, frozen: bool) -> Result<CqlType, CqlError> {
 }
 
 fn is_native(type_name: &TypeName, native: &str) -> bool {
-    matches!(&type_name.kind, TypeNameKind::Named(name) if name.keyspace.is_none() && name.name.name == native)
+    matches!(&type_name.kind, TypeNameKind::Named(name) if name.name.name == native)
+        && user_type_name(type_name).is_none()
+}
+
+/// The name, if it is not that of a built-in type.
+fn user_type_name(type_name: &TypeName) -> Option<&QualifiedName> {
+    let TypeNameKind::Named(name) = &type_name.kind else { return None };
+    let is_native = name.keyspace.is_none() && CqlType::parse(&name.to_string()).is_ok_and(|found| found.is_native());
+    (!is_native).then_some(name)
+}
+
+/// Refuses a type whose values cannot be stored in a column.
+pub(super) fn check_column_type(cql_type: &CqlType) -> Result<(), CqlError> {
+    match cql_type {
+        CqlType::Udt { fields, .. } if fields.iter().any(|(_, field)| field.is_multi_cell()) => {
+            Err(invalid("Non-frozen UDTs with nested non-frozen collections are not supported"))
+        }
+        _ => Ok(()),
+    }
 }
 
 /// Refuses column types that are not supported yet.
@@ -93,15 +118,16 @@ pub fn check_supported(column: &str, type_name: &TypeName) -> Result<(), CqlErro
 ///
 /// # Errors
 /// `Invalid`, which names the type.
-pub fn check_key_type(column: &str, type_name: &TypeName) -> Result<(), CqlError> {
-    match &type_name.kind {
-        TypeNameKind::List(_) | TypeNameKind::Set(_) | TypeNameKind::Map(..) => {
-            Err(invalid(format!("Invalid non-frozen collection type {type_name} for PRIMARY KEY column '{column}'")))
+pub fn check_key_type(column: &str, cql_type: &CqlType) -> Result<(), CqlError> {
+    match cql_type {
+        CqlType::List(_) | CqlType::Set(_) | CqlType::Map(..) => {
+            Err(invalid(format!("Invalid non-frozen collection type {cql_type} for PRIMARY KEY column '{column}'")))
         }
-        TypeNameKind::Named(name) if name.name.name == "counter" => {
-            Err(invalid(format!("counter type is not supported for PRIMARY KEY column '{column}'")))
+        CqlType::Udt { .. } => {
+            Err(invalid(format!("Invalid non-frozen user-defined type {cql_type} for PRIMARY KEY column '{column}'")))
         }
-        _ if mentions(type_name, "duration") => {
+        CqlType::Counter => Err(invalid(format!("counter type is not supported for PRIMARY KEY column '{column}'"))),
+        _ if cql_type.contains_duration() => {
             Err(invalid(format!("duration type is not supported for PRIMARY KEY column '{column}'")))
         }
         _ => Ok(()),
@@ -120,28 +146,25 @@ fn inner_types(type_name: &TypeName) -> Vec<&TypeName> {
     }
 }
 
-fn mentions(type_name: &TypeName, native: &str) -> bool {
-    match &type_name.kind {
-        TypeNameKind::Named(name) => name.keyspace.is_none() && name.name.name == native,
-        _ => inner_types(type_name).into_iter().any(|inner| mentions(inner, native)),
+/// Refuses names that are neither native types nor types of the keyspace.
+fn check_names(keyspace: &str, types: &UserTypes, type_name: &TypeName) -> Result<(), CqlError> {
+    let Some(name) = user_type_name(type_name) else {
+        return inner_types(type_name).into_iter().try_for_each(|inner| check_names(keyspace, types, inner));
+    };
+    if let Some(other) = name.keyspace.as_ref().filter(|other| other.name != keyspace) {
+        return Err(invalid(format!(
+            "Statement on keyspace {keyspace} cannot refer to a user type in keyspace {other}; user types can only be used \
+             in the keyspace they are defined in"
+        )));
     }
-}
-
-/// The first name in `type_name` that is not a native type; there are no user-defined types yet.
-fn unknown_name(type_name: &TypeName) -> Option<String> {
-    match &type_name.kind {
-        TypeNameKind::Named(name) => {
-            let is_native = name.keyspace.is_none() && CqlType::parse(&name.to_string()).is_ok();
-            (!is_native).then(|| name.to_string())
-        }
-        _ => inner_types(type_name).into_iter().find_map(unknown_name),
-    }
+    types.get(&name.name.name).map(|_| ()).ok_or_else(|| invalid(format!("Unknown type {keyspace}.{}", name.name)))
 }
 
 /// The first type inside `frozen<>` that cannot be frozen.
 fn needlessly_frozen(type_name: &TypeName) -> Option<&TypeName> {
     if let TypeNameKind::Frozen(inner) = &type_name.kind
         && matches!(inner.kind, TypeNameKind::Named(_))
+        && user_type_name(inner).is_none()
     {
         return Some(&**inner);
     }

@@ -1,6 +1,8 @@
-//! Writes the CREATE statements of keyspaces and tables, for DESCRIBE.
+//! Writes the CREATE statements of keyspaces, types and tables, for DESCRIBE.
 
 use std::fmt::Write;
+
+use starling_cql_lite::types::CqlType;
 
 use super::name::quote_name;
 use super::property::PropertyValue;
@@ -20,6 +22,13 @@ pub fn create_keyspace(keyspace: &Keyspace) -> String {
         "CREATE KEYSPACE {name} WITH replication = {} AND durable_writes = {};",
         keyspace.replication, keyspace.durable_writes
     )
+}
+
+/// The CREATE TYPE statement of a user-defined type.
+pub fn create_type(keyspace: &str, user_type: &CqlType) -> String {
+    let fields = user_type.fields().unwrap_or_default().iter();
+    let fields: Vec<String> = fields.map(|(name, ty)| format!("    {} {ty}", quote_name(name))).collect();
+    format!("CREATE TYPE {}.{user_type} (\n{}\n);", quote_name(keyspace), fields.join(",\n"))
 }
 
 /// The CREATE TABLE statement of a table, which includes the table's id if `internals`; a CQL comment for system

@@ -8,11 +8,12 @@ use starling_storage::model::{ColumnId, TableId, TableRef};
 use uuid::Uuid;
 
 use super::change::{ChangeContext, ChangeType, SchemaOutcome, target_keyspace, with_table};
-use super::column_type::{check_key_type, check_supported, resolve_type};
+use super::column_type::{check_column_type, check_key_type, check_supported, normalised};
 use super::error::{config, invalid, not_supported, table_exists};
 use super::given_property::properties;
 use super::name::{COLUMN_NAME_BYTES, TABLE_NAME_LENGTH, is_valid_name};
-use super::{Column, ColumnKind, MaskFunctions, Schema, Table, TableOptions, mask, table_options};
+use super::user_types::TableBudget;
+use super::{Column, ColumnKind, MaskFunctions, Schema, Table, TableOptions, UserTypes, mask, table_options};
 
 pub(super) fn create(
     schema: &Schema,
@@ -25,9 +26,9 @@ pub(super) fn create(
     let name = create.name.name.name.as_str();
     check_primary_key_count(create)?;
     check_duplicate_columns(name, &create.columns)?;
-    if schema.keyspace(keyspace).is_none() {
+    let Some(owner) = schema.keyspace(keyspace) else {
         return Err(invalid(format!("Keyspace '{keyspace}' doesn't exist")));
-    }
+    };
     if schema.table(keyspace, name).is_some() {
         if create.if_not_exists {
             return Ok(SchemaOutcome::nothing(schema));
@@ -40,7 +41,7 @@ pub(super) fn create(
              non-alphanumeric-underscore characters (got \"{name}\")"
         )));
     }
-    let mut table = build(keyspace, create)?;
+    let mut table = build(keyspace, &owner.types, create)?;
     for column in &create.columns {
         check_supported(&column.name.name, &column.type_name)?;
         set_mask(&mut table, &column.name.name, column.mask.as_ref(), masks)?;
@@ -63,7 +64,7 @@ pub(super) fn create(
 
 /// Builds the table that a statement defines, without a numeric id, and with the nil UUID unless the statement has one.
 /// Also accepts column types that user tables cannot have yet.
-pub(crate) fn build(keyspace: &str, create: &CreateTable) -> Result<Table, CqlError> {
+pub(crate) fn build(keyspace: &str, types: &UserTypes, create: &CreateTable) -> Result<Table, CqlError> {
     let name = create.name.name.name.as_str();
     let mut properties = properties(&create.properties)?;
     let uuid = match properties.remove("id") {
@@ -98,9 +99,10 @@ pub(crate) fn build(keyspace: &str, create: &CreateTable) -> Result<Table, CqlEr
         columns: Vec::with_capacity(create.columns.len()),
         options,
     };
+    let mut budget = TableBudget::default();
     for definition in &create.columns {
         let kind = column_kind(definition, primary_key, &reversed);
-        add_column(&mut table, definition, kind)?;
+        add_column(&mut table, (types, &mut budget), definition, kind)?;
     }
     table.sort_columns();
     // Ids follow the column order, so that rows of a new table are written in ascending order of column ids.
@@ -111,7 +113,12 @@ pub(crate) fn build(keyspace: &str, create: &CreateTable) -> Result<Table, CqlEr
 }
 
 /// Adds a column with a new id; the caller sorts the columns.
-pub(super) fn add_column(table: &mut Table, definition: &ColumnDefinition, kind: ColumnKind) -> Result<(), CqlError> {
+pub(super) fn add_column(
+    table: &mut Table,
+    (types, budget): (&UserTypes, &mut TableBudget),
+    definition: &ColumnDefinition,
+    kind: ColumnKind,
+) -> Result<(), CqlError> {
     let name = definition.name.name.clone();
     if name.is_empty() {
         return Err(invalid("Column names must not be empty"));
@@ -127,7 +134,12 @@ pub(super) fn add_column(table: &mut Table, definition: &ColumnDefinition, kind:
         .next_column_id
         .checked_add(1)
         .ok_or_else(|| invalid(format!("Table '{}' cannot have any more columns", table.name)))?;
-    let cql_type = resolve_type(&table.keyspace, &definition.type_name)?;
+    let text = normalised(&table.keyspace, types, &definition.type_name)?.to_string();
+    let cql_type = budget.parse(types, &table.name, &text).map_err(invalid)?;
+    if kind.is_primary_key() {
+        check_key_type(&definition.name.to_string(), &cql_type)?;
+    }
+    check_column_type(&cql_type)?;
     table.columns.push(Column { id, name, cql_type, kind, mask: None });
     Ok(())
 }
@@ -189,7 +201,6 @@ fn check_primary_key(
         if !seen.insert(column.name.as_str()) {
             return Err(invalid(format!("Duplicate column '{column}' in PRIMARY KEY clause for table '{table}'")));
         }
-        check_key_type(&column.to_string(), &definition.type_name)?;
         if definition.is_static {
             return Err(invalid(format!("Static column '{column}' cannot be part of the PRIMARY KEY")));
         }

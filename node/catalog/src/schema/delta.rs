@@ -11,7 +11,7 @@ use super::{Keyspace, Schema, Table};
 /// The difference between a schema and the next one.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct SchemaDelta {
-    /// New and changed keyspaces, with only their new and changed tables, and the next table id.
+    /// New and changed keyspaces, with all their types but only their new and changed tables, and the next table id.
     put: Schema,
     dropped_keyspaces: Vec<String>,
     /// Names of keyspace and table.
@@ -46,9 +46,12 @@ impl SchemaDelta {
                 durable_writes: after.durable_writes,
                 is_virtual: false,
                 tables: tables.map(|(name, table)| (name.clone(), table.clone())).collect(),
+                types: after.types.clone(),
             };
             let is_head_same = before.is_some_and(|before| {
-                before.replication == changed.replication && before.durable_writes == changed.durable_writes
+                before.replication == changed.replication
+                    && before.durable_writes == changed.durable_writes
+                    && before.types == changed.types
             });
             if !is_head_same || !changed.tables.is_empty() {
                 delta.put.keyspaces.insert(after.name.clone(), Arc::new(changed));
@@ -84,6 +87,7 @@ impl SchemaDelta {
             let held = Arc::make_mut(held);
             held.replication = put.replication.clone();
             held.durable_writes = put.durable_writes;
+            held.types = put.types.clone();
             for (name, table) in &put.tables {
                 match held.tables.get(name) {
                     Some(before) => check_follows(before, table)?,

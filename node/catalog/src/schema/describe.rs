@@ -1,9 +1,10 @@
-//! Server-side DESCRIBE: CREATE statements, and lists of keyspaces and tables.
+//! Server-side DESCRIBE: CREATE statements, and lists of keyspaces, types and tables.
 
 use starling_cql_lite::ast::{Describe, DescribeTarget, QualifiedName};
 use starling_cql_lite::protocol::error::CqlError;
+use starling_cql_lite::types::CqlType;
 
-use super::create_statement::{create_keyspace, create_table};
+use super::create_statement::{create_keyspace, create_table, create_type};
 use super::error::invalid;
 use super::name::quote_name;
 use super::{Keyspace, Schema, Table};
@@ -56,7 +57,7 @@ pub fn describe(
     Ok(Description { columns, rows })
 }
 
-/// The names of keyspaces or tables; those of tables only from the current keyspace, if one is set.
+/// The names of keyspaces, types or tables. If there is a current keyspace, only its types and tables are listed.
 fn list_rows(
     schema: &Schema,
     current_keyspace: Option<&str>,
@@ -67,8 +68,16 @@ fn list_rows(
         return Ok(names.map(|name| row(name, "keyspace", name, None)).collect());
     }
     let keyspaces = listed_keyspaces(schema, current_keyspace)?;
+    if *target == DescribeTarget::Types {
+        let rows = |of: &Keyspace| {
+            let mut names: Vec<&str> = of.types.iter().map(|(name, _)| name).collect();
+            names.sort_by_cached_key(|name| name.to_lowercase());
+            names.into_iter().map(|name| row(&of.name, "type", name, None)).collect::<Vec<_>>()
+        };
+        return Ok(keyspaces.into_iter().flat_map(rows).collect());
+    }
     if *target != DescribeTarget::Tables {
-        // User-defined types, functions and aggregates are not supported yet.
+        // User-defined functions and aggregates are not supported yet.
         return Ok(Vec::new());
     }
     let tables = keyspaces.into_iter().flat_map(|keyspace| keyspace.tables.values());
@@ -100,11 +109,12 @@ fn element_rows(
             Ok(vec![table_row(table, internals)])
         }
         Target::Any(name) => any_rows(schema, current_keyspace, name, internals),
-        Target::Index(name)
-        | Target::View(name)
-        | Target::Type(name)
-        | Target::Function(name)
-        | Target::Aggregate(name) => {
+        Target::Type(name) => {
+            let keyspace = find_keyspace(schema, named_keyspace(current_keyspace, name)?)?;
+            let found = keyspace.types.get(&name.name.name).ok_or_else(|| not_found(name, keyspace))?;
+            Ok(vec![type_row(keyspace, &name.name.name, found)])
+        }
+        Target::Index(name) | Target::View(name) | Target::Function(name) | Target::Aggregate(name) => {
             let keyspace = find_keyspace(schema, named_keyspace(current_keyspace, name)?)?;
             Err(not_found(name, keyspace))
         }
@@ -175,11 +185,16 @@ fn keyspace_row(keyspace: &Keyspace) -> Vec<String> {
     row(&keyspace.name, "keyspace", &keyspace.name, Some(create_keyspace(keyspace)))
 }
 
+fn type_row(keyspace: &Keyspace, name: &str, user_type: &CqlType) -> Vec<String> {
+    row(&keyspace.name, "type", name, Some(create_type(&keyspace.name, user_type)))
+}
+
 fn table_row(table: &Table, internals: bool) -> Vec<String> {
     row(&table.keyspace, "table", &table.name, Some(create_table(table, internals)))
 }
 
 fn keyspace_rows(keyspace: &Keyspace, internals: bool) -> Vec<Vec<String>> {
     let tables = keyspace.tables.values().map(|table| table_row(table, internals));
-    std::iter::once(keyspace_row(keyspace)).chain(tables).collect()
+    let types = keyspace.types.in_creation_order().into_iter().map(|(name, ty)| type_row(keyspace, name, ty));
+    std::iter::once(keyspace_row(keyspace)).chain(types).chain(tables).collect()
 }

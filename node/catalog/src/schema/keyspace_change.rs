@@ -13,7 +13,7 @@ use super::given_property::properties;
 use super::name::{KEYSPACE_NAME_LENGTH, is_valid_name};
 use super::property::Properties;
 use super::replication::parse_replication;
-use super::{Keyspace, Schema};
+use super::{Keyspace, Schema, UserTypes};
 use crate::system::is_system_keyspace;
 
 /// System keyspaces whose replication users set in Cassandra, each with where its data is kept here.
@@ -56,6 +56,7 @@ pub(super) fn create(
         durable_writes: durable_writes(&properties, &mut warnings)?.unwrap_or(true),
         is_virtual: false,
         tables: BTreeMap::new(),
+        types: UserTypes::default(),
     };
     let mut next = schema.clone();
     next.keyspaces.insert(name.to_owned(), Arc::new(keyspace));

@@ -1,4 +1,4 @@
-//! Schema: keyspaces, tables and columns, as immutable snapshots that a request keeps from start to end. Pure.
+//! Schema: keyspaces, types, tables and columns, as immutable snapshots that a request keeps from start to end. Pure.
 
 pub mod change;
 pub mod describe;
@@ -21,6 +21,8 @@ mod replication;
 mod speculative_retry;
 mod storage_options;
 mod table_options;
+mod type_change;
+mod user_types;
 mod version;
 
 use std::collections::BTreeMap;
@@ -31,10 +33,12 @@ use starling_ring::placement::ReplicationStrategy;
 use starling_storage::model::{ColumnId, TableId, TableRef};
 use uuid::Uuid;
 
+pub use column_type::resolve_type;
 pub use delta::SchemaDelta;
 pub use mask::{ColumnMask, MaskFunctions};
 pub use speculative_retry::SpeculativeRetry;
 pub use table_options::{CLIENT_TIMESTAMPS, ClientTimestamps};
+pub use user_types::UserTypes;
 
 pub use change::{
     ChangeContext, ChangeTarget, ChangeType, SchemaChange, SchemaEffect, SchemaOutcome, apply_with_masks,
@@ -62,6 +66,8 @@ pub struct Keyspace {
     pub is_virtual: bool,
     /// Tables by name.
     pub tables: BTreeMap<String, Arc<Table>>,
+    /// User-defined types.
+    pub types: UserTypes,
 }
 
 /// The role of a column in its table.

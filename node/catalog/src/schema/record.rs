@@ -6,12 +6,13 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de::Error};
 use starling_cql_lite::types::CqlType;
-use starling_format::Since;
+use starling_format::{FormatVersion, Since};
 use starling_ring::placement::ReplicationStrategy;
 use starling_storage::model::{ColumnId, TableId, TableRef};
 use uuid::Uuid;
 
-use super::{Column, ColumnKind, ColumnMask, Keyspace, Schema, Table, TableOptions};
+use super::user_types::{Definition, TableBudget, definition};
+use super::{Column, ColumnKind, ColumnMask, Keyspace, Schema, Table, TableOptions, UserTypes};
 
 #[derive(Serialize, Deserialize)]
 struct SchemaRecord {
@@ -25,6 +26,9 @@ struct KeyspaceRecord {
     replication: ReplicationStrategy,
     durable_writes: bool,
     tables: Vec<TableRecord>,
+    /// Each type comes after the types that it contains.
+    #[serde(with = "Since::<6>")]
+    types: Vec<Definition>,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -57,6 +61,14 @@ enum KindRecord {
     Clustering { position: u32, reversed: bool },
     Static,
     Regular,
+}
+
+impl Schema {
+    /// A feature of this schema that cannot be stored in a format version; `None` if there is none.
+    pub fn feature_newer_than(&self, version: FormatVersion) -> Option<&'static str> {
+        let has_types = || self.keyspaces.values().any(|keyspace| !keyspace.types.is_empty());
+        (version.number() < 6 && has_types()).then_some("User-defined types")
+    }
 }
 
 impl Serialize for Schema {
@@ -95,6 +107,7 @@ fn keyspace_record(keyspace: &Keyspace) -> KeyspaceRecord {
         replication: keyspace.replication.clone(),
         durable_writes: keyspace.durable_writes,
         tables: keyspace.tables.values().map(|table| table_record(table)).collect(),
+        types: keyspace.types.in_creation_order().into_iter().map(|(name, ty)| definition(name, ty)).collect(),
     }
 }
 
@@ -131,12 +144,18 @@ fn column_record(column: &Column) -> ColumnRecord {
 }
 
 fn keyspace_of(record: KeyspaceRecord, next_table_id: u32, ids: &mut BTreeSet<u32>) -> Result<Keyspace, String> {
-    let mut tables = BTreeMap::new();
+    let (mut types, mut tables) = (UserTypes::default(), BTreeMap::new());
+    for definition in record.types {
+        if types.get(&definition.0).is_some() {
+            return Err(format!("type {}.{} occurs twice", record.name, definition.0));
+        }
+        types.define(&record.name, definition)?;
+    }
     for table in record.tables {
         if table.id >= next_table_id || !ids.insert(table.id) {
             return Err(format!("table {}.{} has an id that is taken or not handed out", record.name, table.name));
         }
-        let table = table_of(&record.name, table)?;
+        let table = table_of(&record.name, &types, table)?;
         if let Some(twice) = tables.insert(table.name.clone(), Arc::new(table)) {
             return Err(format!("table {}.{} occurs twice", record.name, twice.name));
         }
@@ -147,14 +166,16 @@ fn keyspace_of(record: KeyspaceRecord, next_table_id: u32, ids: &mut BTreeSet<u3
         durable_writes: record.durable_writes,
         is_virtual: false,
         tables,
+        types,
     })
 }
 
-fn table_of(keyspace: &str, record: TableRecord) -> Result<Table, String> {
+fn table_of(keyspace: &str, types: &UserTypes, record: TableRecord) -> Result<Table, String> {
     let at = |what: &str| format!("table {keyspace}.{}: {what}", record.name);
     let mut ids = BTreeSet::new();
     let mut names = BTreeSet::new();
     let mut columns = Vec::with_capacity(record.columns.len());
+    let mut budget = TableBudget::default();
     for column in record.columns {
         if column.id >= record.next_column_id || !ids.insert(column.id) {
             return Err(at("a column id is taken or not handed out"));
@@ -162,7 +183,8 @@ fn table_of(keyspace: &str, record: TableRecord) -> Result<Table, String> {
         if !names.insert(column.name.clone()) {
             return Err(at("a column occurs twice"));
         }
-        columns.push(column_of(column).map_err(|error| at(&error))?);
+        let cql_type = budget.parse(types, &record.name, &column.cql_type).map_err(|error| at(&error))?;
+        columns.push(column_of(column, cql_type));
     }
     let mut table = Table {
         keyspace: keyspace.to_owned(),
@@ -191,9 +213,8 @@ fn table_of(keyspace: &str, record: TableRecord) -> Result<Table, String> {
     Ok(table)
 }
 
-fn column_of(record: ColumnRecord) -> Result<Column, String> {
-    let cql_type = CqlType::parse(&record.cql_type).map_err(|error| error.to_string())?;
-    Ok(Column {
+fn column_of(record: ColumnRecord, cql_type: CqlType) -> Column {
+    Column {
         id: ColumnId(record.id),
         name: record.name,
         cql_type,
@@ -206,5 +227,5 @@ fn column_of(record: ColumnRecord) -> Result<Column, String> {
             KindRecord::Regular => ColumnKind::Regular,
         },
         mask: record.mask,
-    })
+    }
 }

@@ -3,6 +3,7 @@
 use uuid::Uuid;
 use xxhash_rust::xxh3::Xxh3;
 
+use super::user_types::definition;
 use super::{ColumnKind, Keyspace, Schema, Table};
 
 impl Schema {
@@ -42,6 +43,15 @@ impl Fingerprint {
         self.number(keyspace.tables.len() as u64);
         for table in keyspace.tables.values() {
             self.table(table);
+        }
+        // The types have no count before them, so that a schema without types keeps its fingerprint.
+        for (name, fields) in keyspace.types.iter().map(|(name, ty)| definition(name, ty)) {
+            self.text(&name);
+            self.number(fields.len() as u64);
+            for (field, text) in &fields {
+                self.text(field);
+                self.text(text);
+            }
         }
     }
 

@@ -13,7 +13,7 @@ use xxhash_rust::xxh3::xxh3_128;
 use super::definition::{DEFINITIONS, Definition, SYSTEM_KEYSPACES, VIRTUAL_ONLY_KEYSPACES};
 use crate::schema::create_table;
 use crate::schema::error::{invalid, syntax};
-use crate::schema::{Keyspace, Schema, Table};
+use crate::schema::{Keyspace, Schema, Table, UserTypes};
 
 /// `gc_grace_seconds` that clients see for system tables, as in Cassandra: seven days. These tables have no tombstones.
 const GC_GRACE_S: u32 = 7 * 24 * 60 * 60;
@@ -69,6 +69,7 @@ fn empty(name: &str) -> Keyspace {
         durable_writes: true,
         is_virtual: true,
         tables: BTreeMap::new(),
+        types: UserTypes::default(),
     }
 }
 
@@ -77,7 +78,7 @@ fn table(definition: &Definition) -> Result<Table, CqlError> {
     let Statement::CreateTable(create) = parsed.statement else {
         return Err(invalid("a definition is not CREATE TABLE"));
     };
-    let mut table = create_table::build(definition.keyspace, &create)?;
+    let mut table = create_table::build(definition.keyspace, &UserTypes::default(), &create)?;
     let full_name = format!("{}.{}", definition.keyspace, table.name);
     table.uuid = uuid::Builder::from_custom_bytes(xxh3_128(full_name.as_bytes()).to_be_bytes()).into_uuid();
     table.table.id = TableId(definition.id);

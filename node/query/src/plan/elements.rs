@@ -1,11 +1,12 @@
-//! Non-frozen collections: each element is a cell of its own, whose path determines its order.
+//! Collections and user-defined types that are not frozen: each element or field is a cell of its own, whose path determines
+//! its order.
 //!
 //! The path of a set's element or a map's key is its order-preserving encoding. The path of a list's element is a
 //! position that contains the time: it ascends for appended elements and descends for prepended ones, so that
-//! independent coordinators agree on one order.
+//! independent coordinators agree on one order. The path of a field is its position in the type, in two bytes.
 
 use bytes::Bytes;
-use starling_cql_lite::collection::{all_elements, encode_list, encode_map, encode_set};
+use starling_cql_lite::collection::{all_elements, encode_list, encode_map, encode_set, encode_tuple};
 use starling_cql_lite::ordered;
 use starling_cql_lite::protocol::error::CqlError;
 use starling_cql_lite::types::CqlType;
@@ -17,12 +18,12 @@ use super::errors::invalid;
 use super::keys::KEY_BYTES_MAX;
 use super::values::Environment;
 
-/// A live element of a collection.
+/// A live element of a collection, or a live field.
 #[derive(Clone, Debug)]
 pub(crate) struct Part {
-    /// Element of a set or key of a map, in wire format; for a list, the path of the element's cell.
+    /// Element of a set or key of a map, in wire format; for a list or a field, the path of the cell.
     pub key: Bytes,
-    /// Value of a map or list element.
+    /// Value of a field, or of an element of a map or list.
     pub value: Bytes,
     /// Write timestamp in microseconds.
     pub timestamp_us: i64,
@@ -44,6 +45,24 @@ pub(crate) fn path(cql_type: &CqlType, key: &[u8], what: &str) -> Result<Bytes, 
         ordered::encode(cql_type, key, &mut ordered).map_err(|error| invalid(error.to_string()))?;
     }
     Ok(Bytes::from(ordered))
+}
+
+/// Cell path of the field at this position. The limit on a type's size keeps positions below 2^16.
+pub(crate) fn field_path(position: usize) -> Bytes {
+    Bytes::copy_from_slice(&(position as u16).to_be_bytes())
+}
+
+/// The live fields of a type with `count` fields, by position. Fields that were added after the statement was planned are left
+/// out.
+pub(crate) fn by_position(count: usize, parts: &[Part]) -> Vec<Option<&Part>> {
+    let mut fields = vec![None; count];
+    for part in parts {
+        let position = <[u8; 2]>::try_from(&part.key[..]).map(u16::from_be_bytes);
+        if let Some(field) = position.ok().and_then(|position| fields.get_mut(usize::from(position))) {
+            *field = Some(part);
+        }
+    }
+    fields
 }
 
 fn key_of(cql_type: &CqlType, path: &[u8]) -> Result<Bytes, CqlError> {
@@ -91,11 +110,15 @@ pub(crate) fn virtual_table_cells(cql_type: &CqlType, wire: &Bytes, timestamp_us
     Ok(cells)
 }
 
-/// Encodes a collection of these elements in wire format.
+/// Encodes a value from its elements or fields, in wire format.
 pub(crate) fn assemble(cql_type: &CqlType, parts: &[Part]) -> Result<Bytes, CqlError> {
     match cql_type {
         CqlType::Set(element) => encode_set(element, parts.iter().map(|part| &part.key).collect()),
         CqlType::Map(key, _) => encode_map(key, parts.iter().map(|part| (&part.key, &part.value)).collect()),
+        CqlType::Udt { fields, .. } => {
+            let values = by_position(fields.len(), parts).into_iter().map(|part| part.map(|part| &part.value));
+            encode_tuple(&values.collect::<Vec<_>>())
+        }
         _ => encode_list(&parts.iter().map(|part| &part.value).collect::<Vec<_>>()),
     }
     .map_err(|error| invalid(error.to_string()))

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use starling_catalog::schema::{Column, ColumnKind, Schema, Table};
+use starling_catalog::schema::{Column, ColumnKind, Schema, Table, UserTypes};
 use starling_cql_lite::ast::{Identifier, QualifiedName};
 use starling_cql_lite::protocol::error::CqlError;
 
@@ -21,6 +21,8 @@ pub struct TableInfo {
     pub clustering: Vec<usize>,
     /// Indices of all columns, in the order of `SELECT *`.
     pub select_order: Vec<usize>,
+    /// The user-defined types of the table's keyspace, which type hints can name.
+    pub types: UserTypes,
 }
 
 impl TableInfo {
@@ -35,6 +37,7 @@ impl TableInfo {
             clustering: of_rank(1),
             select_order: ranked.iter().map(|entry| entry.3).collect(),
             is_virtual,
+            types: UserTypes::default(),
             table: Arc::clone(&table),
         }
     }
@@ -99,5 +102,5 @@ pub(crate) fn table(schema: &Schema, session: Option<&str>, name: &QualifiedName
         .tables
         .get(&name.name.name)
         .ok_or_else(|| invalid(format!("table {} does not exist", name.name.name)))?;
-    Ok(TableInfo::new(Arc::clone(table), keyspace.is_virtual))
+    Ok(TableInfo { types: keyspace.types.clone(), ..TableInfo::new(Arc::clone(table), keyspace.is_virtual) })
 }

@@ -72,7 +72,7 @@ impl Variables {
     /// # Errors
     /// `Invalid` if the types take too much memory.
     pub fn count_type_memory(&mut self, cql_type: &CqlType) -> Result<(), CqlError> {
-        self.type_bytes += cql_type.part_count() * size_of::<CqlType>();
+        self.type_bytes += cql_type.memory_bytes();
         if self.type_bytes > TYPE_BYTES_MAX {
             return Err(invalid(format!("The types of the statement take more than {TYPE_BYTES_MAX} bytes")));
         }

@@ -37,6 +37,21 @@ pub fn columns(schema: &Schema, builder: &mut PartitionsBuilder<'_>) {
     }
 }
 
+/// `system_schema.types`.
+pub fn types(schema: &Schema, builder: &mut PartitionsBuilder<'_>) {
+    for keyspace in listed(schema) {
+        for (name, user_type) in keyspace.types.iter() {
+            let fields = user_type.fields().unwrap_or_default();
+            builder.row([
+                ("keyspace_name", text(&keyspace.name)),
+                ("type_name", text(name)),
+                ("field_names", list(fields.iter().map(|(field, _)| text(field)))),
+                ("field_types", list(fields.iter().map(|(_, cql_type)| text(&cql_type.to_string())))),
+            ]);
+        }
+    }
+}
+
 /// `system_schema.column_masks`.
 pub fn column_masks(schema: &Schema, builder: &mut PartitionsBuilder<'_>) {
     for table in listed(schema).flat_map(|keyspace| keyspace.tables.values()) {

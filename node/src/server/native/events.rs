@@ -76,6 +76,7 @@ pub(super) fn schema_change(change: &change::SchemaChange) -> SchemaChange {
     };
     let target = match (change.target, &change.name) {
         (change::ChangeTarget::Table, Some(name)) => ChangeTarget::Table(name.clone()),
+        (change::ChangeTarget::Type, Some(name)) => ChangeTarget::Type(name.clone()),
         _ => ChangeTarget::Keyspace,
     };
     SchemaChange { kind, keyspace: change.keyspace.clone(), target }

@@ -12,6 +12,7 @@ mod resume;
 mod roles;
 mod schema;
 mod split;
+mod user_types;
 mod writer;
 
 use std::path::PathBuf;

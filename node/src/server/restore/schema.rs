@@ -11,6 +11,7 @@ use starling_storage::model::{TableId, TableRef};
 use uuid::Uuid;
 
 use super::RestoreRequest;
+use super::user_types::{add_types, with_types_of};
 
 /// The keyspaces and tables of a snapshot that a restore request selects.
 #[derive(Clone, Debug)]
@@ -83,6 +84,7 @@ impl Selection {
             };
             let mut target = Keyspace::clone(&target);
             check_quorum(&target, &topology)?;
+            add_types(&mut target, keyspace, self.has_whole_keyspaces)?;
             for table in keyspace.tables.values() {
                 if let Some(existing) = target.tables.get(&table.name) {
                     if is_created_by(existing, uuid) {
@@ -96,7 +98,7 @@ impl Selection {
                 let id = TableRef { id: TableId(next.next_table_id), incarnation: 0 };
                 let uuid = table_uuid(uuid, id.id);
                 next.next_table_id += 1;
-                let table = Table { keyspace: name.clone(), table: id, uuid, ..Table::clone(table) };
+                let table = Table { keyspace: name.clone(), table: id, uuid, ..with_types_of(&target, table)? };
                 target.tables.insert(table.name.clone(), Arc::new(table));
             }
             next.keyspaces.insert(name.clone(), Arc::new(target));
@@ -149,5 +151,5 @@ fn new_keyspace(before: &Keyspace, name: &str, datacenters: &BTreeSet<String>) -
             before.name
         )));
     }
-    Ok(Keyspace { name: name.to_owned(), tables: Default::default(), ..before.clone() })
+    Ok(Keyspace { name: name.to_owned(), tables: Default::default(), types: Default::default(), ..before.clone() })
 }

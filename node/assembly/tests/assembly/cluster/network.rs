@@ -176,6 +176,7 @@ impl Network {
                 durable_writes: true,
                 is_virtual: false,
                 tables: BTreeMap::new(),
+                types: Default::default(),
             };
             let is_new = schema.keyspaces.insert(name.clone(), Arc::new(keyspace)).is_none();
             Ok(is_new.then_some(schema))

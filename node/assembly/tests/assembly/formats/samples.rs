@@ -54,6 +54,12 @@ const STATEMENTS: [&str; 5] = [
 
 const MASK: &str = "ALTER TABLE shop.orders ALTER region MASKED WITH mask_inner(1, null)";
 
+const USER_TYPES: [&str; 3] = [
+    "CREATE TYPE shop.\"Zone\" (code int)",
+    "CREATE TYPE shop.address (street text, zone frozen<\"Zone\">)",
+    "ALTER TABLE shop.orders ADD ship_to address",
+];
+
 pub fn schema() -> Schema {
     schema_after(&STATEMENTS)
 }
@@ -107,6 +113,9 @@ pub fn metadata(version: FormatVersion) -> Metadata {
     if metadata.can_have_roles() {
         metadata.schema = masked();
         metadata.roles = roles().into();
+    }
+    if version.number() >= 6 {
+        metadata.schema = schema_after(&[&STATEMENTS[..], &[MASK], &USER_TYPES].concat());
     }
     metadata
 }

@@ -1,4 +1,4 @@
-//! Literals of collections, tuples and vectors.
+//! Literals of collections, tuples, vectors and user-defined types.
 
 use bytes::Bytes;
 use starling_cql_lite::ast::{self, TermKind};
@@ -23,11 +23,18 @@ pub(crate) struct Composite {
     pub cql_type: CqlType,
     /// The elements; for a map, keys and values alternate.
     pub elements: Vec<Term>,
+    /// Whether the value is stored as one cell.
+    pub is_frozen: bool,
 }
 
 /// Name and type by which an element of a collection is checked.
 pub(crate) fn element_receiver(role: &str, receiver: &str, cql_type: &CqlType) -> Receiver {
     Receiver::new(format!("{role}({receiver})"), cql_type.clone())
+}
+
+/// The error for a literal with a field that its type does not have.
+pub(crate) fn unknown_field(field: &ast::Identifier, user_type: &CqlType) -> CqlError {
+    invalid(format!("Unknown field '{field}' in value of user defined type {}", user_type.unfrozen()))
 }
 
 impl Terms<'_> {
@@ -51,6 +58,7 @@ impl Terms<'_> {
             (TermKind::Set(items), CqlType::Map(..)) if items.is_empty() => Vec::new(),
             (TermKind::Map(entries), CqlType::Map(key, value)) => self.entries(entries, key, value, receiver)?,
             (TermKind::Tuple(fields), CqlType::Tuple(types)) => self.fields(fields, types, receiver)?,
+            (TermKind::UserType(given), CqlType::Udt { .. }) => self.named_fields(given, receiver)?,
             (TermKind::Tuple(_), _) => {
                 return Err(invalid(format!(
                     "Invalid tuple type literal for {} of type {}",
@@ -70,7 +78,7 @@ impl Terms<'_> {
                 )));
             }
         };
-        let composite = Composite { cql_type, elements };
+        let composite = Composite { cql_type, elements, is_frozen: !receiver.cql_type.is_multi_cell() };
         match composite.constant()? {
             Some(value) => Ok(Term::Value(value)),
             None => Ok(Term::Composite(Box::new(composite))),
@@ -146,6 +154,27 @@ impl Terms<'_> {
         Ok(prepared)
     }
 
+    /// The terms of all fields of a user-defined type, in the type's order. A field that is not given is null.
+    fn named_fields(
+        &mut self,
+        given: &[(ast::Identifier, ast::Term)],
+        receiver: &Receiver,
+    ) -> Result<Vec<Term>, CqlError> {
+        let (name, user_type) = (&receiver.name, receiver.cql_type.unfrozen());
+        let mut prepared = vec![Term::Null; user_type.fields().map_or(0, <[_]>::len)];
+        for (field, term) in given {
+            let (position, wanted) = user_type.field(&field.name).ok_or_else(|| unknown_field(field, user_type))?;
+            if !self.fits(term, wanted)? {
+                return Err(invalid(format!(
+                    "Invalid user type literal for {name}: field {field} is not of type {wanted}"
+                )));
+            }
+            prepared[position] =
+                self.prepare(term, &Receiver::new(format!("{name}.{}", field.name), wanted.clone()))?;
+        }
+        Ok(prepared)
+    }
+
     /// Whether the syntactic form of a term can be a value of this type.
     fn fits(&mut self, term: &ast::Term, wanted: &CqlType) -> Result<bool, CqlError> {
         let inner = wanted.unfrozen();
@@ -181,18 +210,27 @@ impl Composite {
 
     /// The literal's value with the bind markers bound.
     pub fn evaluate(&self, environment: &Environment<'_>) -> Result<Bytes, CqlError> {
-        let is_tuple = matches!(self.cql_type, CqlType::Tuple(_));
         let evaluated = self.elements.iter().enumerate().map(|(number, element)| {
             Ok(match element.evaluate(environment)? {
                 TermValue::Value(value) => Some(value),
                 TermValue::Null => None,
-                TermValue::Unset if is_tuple => {
-                    return Err(invalid(format!("Invalid unset value for tuple field number {number}")));
-                }
-                TermValue::Unset => return Err(invalid("unset value is not supported inside collections")),
+                TermValue::Unset => self.unset_element(number).map(|()| None)?,
             })
         });
         assemble(&self.cql_type, gather(evaluated)?)
+    }
+
+    /// Refuses an unset element, unless it counts as null.
+    fn unset_element(&self, number: usize) -> Result<(), CqlError> {
+        Err(invalid(match &self.cql_type {
+            CqlType::Tuple(_) => format!("Invalid unset value for tuple field number {number}"),
+            CqlType::Udt { .. } if !self.is_frozen => return Ok(()),
+            CqlType::Udt { name, fields, .. } => {
+                let field = fields.get(number).map_or("", |(field, _)| field);
+                format!("Invalid unset value for field '{field}' of user defined type {name}")
+            }
+            _ => "unset value is not supported inside collections".to_owned(),
+        }))
     }
 }
 
@@ -215,7 +253,7 @@ pub(crate) fn gather(
 /// Encodes a value from its elements.
 pub(crate) fn assemble(cql_type: &CqlType, values: Vec<Option<Bytes>>) -> Result<Bytes, CqlError> {
     let failed = |error: ValueError| invalid(error.to_string());
-    if matches!(cql_type, CqlType::Tuple(_)) {
+    if matches!(cql_type, CqlType::Tuple(_) | CqlType::Udt { .. }) {
         return encode_tuple(&values).map_err(failed);
     }
     let values: Option<Vec<Bytes>> = values.into_iter().collect();

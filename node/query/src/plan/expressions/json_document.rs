@@ -98,3 +98,11 @@ pub(crate) fn excerpt(text: &str) -> &str {
     let end = text.char_indices().nth(200).map_or(text.len(), |(at, _)| at);
     text.get(..end).unwrap_or(text)
 }
+
+/// The name of a column or field for a JSON key: case-insensitive unless the key contains quotes.
+pub(crate) fn column_name(name: &str) -> String {
+    match name.strip_prefix('"').and_then(|rest| rest.strip_suffix('"')) {
+        Some(exact) => exact.replace("\"\"", "\""),
+        None => name.to_ascii_lowercase(),
+    }
+}

@@ -8,7 +8,7 @@ use starling_cql_lite::types::CqlType;
 use starling_cql_lite::value::ValueError;
 
 use super::composite::assemble;
-use super::json_document::{Json, excerpt};
+use super::json_document::{Json, Members, column_name, excerpt};
 use crate::plan::errors::invalid;
 
 /// Evaluates `from_json` for a document.
@@ -16,8 +16,8 @@ pub(crate) fn from_json(cql_type: &CqlType, document: &str, now_ms: i64) -> Resu
     to_wire(cql_type, &Json::parse(document)?, now_ms)
 }
 
-/// Converts a JSON value to wire format. Collections, tuples and vectors may also be given as a string that contains
-/// their JSON.
+/// Converts a JSON value to wire format. A value that is made of other values may also be given as a string that contains
+/// its JSON.
 pub(crate) fn to_wire(cql_type: &CqlType, json: &Json<'_>, now_ms: i64) -> Result<Option<Bytes>, CqlError> {
     if matches!(json, Json::Null) {
         return Ok(None);
@@ -33,11 +33,9 @@ pub(crate) fn to_wire(cql_type: &CqlType, json: &Json<'_>, now_ms: i64) -> Resul
             })
             .collect()
     };
-    let is_composite = matches!(
-        cql_type,
-        CqlType::List(_) | CqlType::Set(_) | CqlType::Map(..) | CqlType::Tuple(_) | CqlType::Vector(..)
-    );
-    if let (true, Json::String(text)) = (is_composite, json) {
+    if let Json::String(text) = json
+        && !cql_type.inner_types().is_empty()
+    {
         return match Json::parse(text)? {
             Json::String(_) => {
                 Err(invalid(format!("Expected a document of type {cql_type}, but got {}", excerpt(text))))
@@ -77,15 +75,28 @@ pub(crate) fn to_wire(cql_type: &CqlType, json: &Json<'_>, now_ms: i64) -> Resul
             }
             assemble(cql_type, parts).map(Some)
         }
+        (CqlType::Udt { .. }, Json::Object(members)) => user_type(cql_type, members, now_ms).map(Some),
         (CqlType::List(_) | CqlType::Vector(..), _) => Err(expected("a list")),
         (CqlType::Set(_), _) => Err(expected("a list (representing a set)")),
         (CqlType::Tuple(_), _) => Err(expected("a list representation of a tuple")),
-        (CqlType::Map(..), _) => Err(expected("a map")),
+        (CqlType::Map(..) | CqlType::Udt { .. }, _) => Err(expected("a map")),
         (CqlType::Timestamp, Json::String(text)) if is_now(text) => {
             Ok(Some(Bytes::copy_from_slice(&now_ms.to_be_bytes())))
         }
         _ => scalar(cql_type, json).map(Some),
     }
+}
+
+/// Converts an object to a user-defined type. A field that the object lacks is null.
+fn user_type(cql_type: &CqlType, members: &Members<'_>, now_ms: i64) -> Result<Bytes, CqlError> {
+    let mut values = vec![None; cql_type.fields().map_or(0, <[_]>::len)];
+    for (key, item) in members {
+        let name = column_name(key);
+        let unknown = || invalid(format!("Unknown field '{name}' in value of user defined type {cql_type}"));
+        let (position, field_type) = cql_type.field(&name).ok_or_else(unknown)?;
+        values[position] = to_wire(field_type, &Json::of(item)?, now_ms)?;
+    }
+    assemble(cql_type, values)
 }
 
 /// Whether a timestamp is that of its use.

@@ -159,7 +159,9 @@ fn masked(cql_type: &CqlType) -> Result<Bytes, CqlError> {
         T::Inet => Bytes::from_static(&[0; 4]),
         T::Duration => Bytes::from_static(&[0; 3]),
         T::List(_) | T::Set(_) | T::Map(..) => encode_list::<&[u8]>(&[]).map_err(failed)?,
-        T::Tuple(types) => encode_tuple(&gather(types.iter().map(|ty| masked(ty).map(Some)))?).map_err(failed)?,
+        whole @ (T::Tuple(_) | T::Udt { .. }) => {
+            encode_tuple(&gather(whole.inner_types().into_iter().map(|ty| masked(ty).map(Some)))?).map_err(failed)?
+        }
         T::Vector(element, dimension) => {
             let one = masked(element)?;
             let all = gather((0..*dimension).map(|_| Ok(Some(one.clone()))))?;

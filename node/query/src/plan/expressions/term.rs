@@ -1,6 +1,7 @@
 //! Terms (values in statements) with their types resolved, to be evaluated when the bind markers have values.
 
 use bytes::Bytes;
+use starling_catalog::schema::resolve_type;
 use starling_cql_lite::ast::{self, ArithmeticOperator, Constant, ConstantKind, TermKind};
 use starling_cql_lite::collection::sort_parts;
 use starling_cql_lite::literal::{self, LiteralKind};
@@ -30,7 +31,7 @@ pub(crate) enum Term {
     Call(Function, Vec<Term>),
     /// An arithmetic operation.
     Arithmetic(Box<ArithmeticOperation>),
-    /// A literal of a collection, tuple or vector that contains bind markers or calls.
+    /// A literal of a collection, tuple, vector or user-defined type that contains bind markers or calls.
     Composite(Box<Composite>),
 }
 
@@ -75,7 +76,7 @@ impl Terms<'_> {
                 Ok(validated(Term::Call(function, arguments), &returns, receiver))
             }
             TermKind::TypeHint { type_name, term } => {
-                let hinted = parse_type(type_name)?;
+                let hinted = self.named_type(type_name)?;
                 if !assignable(&hinted, &receiver.cql_type) {
                     let Receiver { name, cql_type } = receiver;
                     return Err(invalid(format!("Cannot assign value ({hinted}){term} to {name} of type {cql_type}")));
@@ -84,7 +85,7 @@ impl Terms<'_> {
                 Ok(validated(term, &hinted, receiver))
             }
             TermKind::Cast { term, type_name } => {
-                let to = parse_type(type_name)?;
+                let to = self.named_type(type_name)?;
                 check_assignable(&to, receiver, &format!("function system.cast_as_{to}"))?;
                 let from = self.natural_type(term)?.ok_or_else(|| {
                     invalid(format!("Ambiguous call to function system.cast_as_{to}: use type casts to disambiguate"))
@@ -117,6 +118,17 @@ impl Terms<'_> {
                 self.composite(term, receiver)
             }
         }
+    }
+
+    /// Resolves the type name of a cast or type hint.
+    pub fn named_type(&mut self, name: &ast::TypeName) -> Result<CqlType, CqlError> {
+        // Unlike a column's type, a hint may have collections inside collections that are not frozen.
+        let found = match self.info.types.parse(&name.to_string()) {
+            Ok(found) => found,
+            Err(_) => resolve_type(&self.info.table.keyspace, &self.info.types, name)?,
+        };
+        self.variables.count_type_memory(&found)?;
+        Ok(found)
     }
 
     /// Prepares a function call. `wanted` is the expected result type, for functions that can return several.
@@ -153,7 +165,9 @@ impl Terms<'_> {
     pub fn natural_type(&mut self, term: &ast::Term) -> Result<Option<CqlType>, CqlError> {
         Ok(match &term.kind {
             TermKind::Constant(constant) => Some(constant_type(constant)),
-            TermKind::TypeHint { type_name, .. } | TermKind::Cast { type_name, .. } => Some(parse_type(type_name)?),
+            TermKind::TypeHint { type_name, .. } | TermKind::Cast { type_name, .. } => {
+                Some(self.named_type(type_name)?)
+            }
             TermKind::Function(call) => {
                 let types: Result<Vec<_>, _> = call.arguments.iter().map(|a| self.natural_type(a)).collect();
                 Some(function::resolve(&call.name, &types?, None, self.info)?.returns)
@@ -292,11 +306,6 @@ pub(crate) fn check_argument(constant: &Constant, function: &Function, position:
 /// Type of a literal if the context does not determine it.
 pub(crate) fn constant_type(constant: &Constant) -> CqlType {
     literal_kind(constant.kind).preferred_type(&constant.text)
-}
-
-/// Parses the type name of a cast or type hint.
-pub(crate) fn parse_type(name: &ast::TypeName) -> Result<CqlType, CqlError> {
-    CqlType::parse(&name.to_string()).map_err(|error| invalid(error.to_string()))
 }
 
 /// Whether a value of type `from` can be used where type `to` is expected. Its bytes are used unchanged.

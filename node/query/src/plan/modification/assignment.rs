@@ -41,6 +41,8 @@ pub(crate) enum Change {
     },
     /// Deletes an entry of a map, an element of a set, or the element of a list at an index.
     DeleteElement(Term),
+    /// Sets the field of a user-defined type at this position. Null deletes the field.
+    SetField(usize, Term),
 }
 
 impl Assignment {
@@ -99,7 +101,11 @@ impl Assignment {
                 Change::SetElement { key: terms.prepare(key, &keys)?, value: terms.prepare(value, &values)? }
             }
             AssignmentOperation::SetField { field, value } => {
-                return Err(invalid(format!("Invalid operation ({name}.{field} = {value}) for non-UDT column {name}")));
+                let refused = |why: &str| {
+                    invalid(format!("Invalid operation ({name}.{field} = {value}) for {why} column {name}"))
+                };
+                let (position, receiver) = field_receiver(&own, field, refused)?;
+                Change::SetField(position, terms.prepare(value, &receiver)?)
             }
         };
         Ok(Assignment { column, change })
@@ -112,6 +118,35 @@ impl Assignment {
         let (keys, _) =
             element_receivers(&own, |why| invalid(format!("Invalid deletion operation for {why} column {name}")))?;
         Ok(Assignment { column, change: Change::DeleteElement(terms.prepare(key, &keys)?) })
+    }
+
+    /// Prepares `DELETE c.f`.
+    pub fn prepare_field_deletion(
+        info: &TableInfo,
+        column: usize,
+        field: &ast::Identifier,
+    ) -> Result<Assignment, CqlError> {
+        let own = Receiver::column(info, column);
+        let refused = |why: &str| invalid(format!("Invalid field deletion operation for {why} column {}", own.name));
+        Ok(Assignment { column, change: Change::SetField(field_receiver(&own, field, refused)?.0, Term::Null) })
+    }
+}
+
+/// The position of a field that is changed by itself, and the type and name by which its value is checked.
+fn field_receiver(
+    column: &Receiver,
+    field: &ast::Identifier,
+    refused: impl Fn(&str) -> CqlError,
+) -> Result<(usize, Receiver), CqlError> {
+    let Receiver { name, cql_type } = column;
+    match cql_type {
+        CqlType::Udt { .. } => {
+            let unknown = || invalid(format!("UDT column {name} does not have a field named {field}"));
+            let (position, field_type) = cql_type.field(&field.name).ok_or_else(unknown)?;
+            Ok((position, Receiver::new(format!("{name}.{}", field.name), field_type.clone())))
+        }
+        _ if cql_type.fields().is_some() => Err(refused("frozen UDT")),
+        _ => Err(refused("non-UDT")),
     }
 }
 

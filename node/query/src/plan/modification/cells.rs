@@ -1,7 +1,7 @@
 //! Computes the cells that a modification writes.
 
 use bytes::Bytes;
-use starling_cql_lite::collection::all_elements;
+use starling_cql_lite::collection::{all_elements, tuple_fields};
 use starling_cql_lite::protocol::error::CqlError;
 use starling_cql_lite::types::CqlType;
 use starling_cql_lite::value::ValueError;
@@ -11,7 +11,7 @@ use starling_storage::model::{Cell, CellContent, ColumnData, Deletion, Expiry};
 
 use super::assignment::{Assignment, Change};
 use super::working_list::WorkingList;
-use crate::plan::elements::{Part, path, positions_after, positions_before};
+use crate::plan::elements::{Part, field_path, path, positions_after, positions_before};
 use crate::plan::errors::invalid;
 use crate::plan::expressions::term::Term;
 use crate::plan::names::TableInfo;
@@ -57,6 +57,14 @@ impl Writer {
 
     fn tombstone(&self, path: Option<Bytes>) -> Cell {
         self.cell(path, CellContent::Tombstone { local_deletion_time_s: self.now_s, issue_stamp: self.stamp })
+    }
+
+    fn field(&self, position: usize, value: Option<Bytes>) -> Cell {
+        let path = Some(field_path(position));
+        match value {
+            Some(value) => self.live(path, value),
+            None => self.tombstone(path),
+        }
     }
 
     /// The cells of all columns that a modification assigns to, in ascending order of column ids. Unset values are left
@@ -114,7 +122,7 @@ impl Writer {
         Ok(Some(Changed { deletion: None, cells: vec![cell] }))
     }
 
-    /// The changes of a collection column; `None` if nothing is written.
+    /// The changes of a column with a cell per element or field; `None` if nothing is written.
     fn collection(
         &self,
         cql_type: &CqlType,
@@ -150,6 +158,11 @@ impl Writer {
                     (path, TermValue::Value(value)) => (None, vec![self.live(path, value)]),
                 }
             }
+            Change::SetField(position, term) => match value(term)? {
+                TermValue::Unset => return Ok(None),
+                TermValue::Null => (None, vec![self.field(*position, None)]),
+                TermValue::Value(value) => (None, vec![self.field(*position, Some(value))]),
+            },
             Change::DeleteElement(key) => match value(key)? {
                 TermValue::Unset if matches!(cql_type, CqlType::List(_)) => return Ok(None),
                 key => match self.element_path(cql_type, key, list, "delete")? {
@@ -168,6 +181,10 @@ impl Writer {
     fn added(&self, cql_type: &CqlType, wire: &Bytes, environment: &Environment<'_>) -> Result<Vec<Cell>, CqlError> {
         let shared = |bytes: &[u8]| wire.slice_ref(bytes);
         match cql_type {
+            CqlType::Udt { fields, .. } => {
+                let values = tuple_fields(wire, fields.len()).map_err(failed)?.into_iter().enumerate();
+                Ok(values.map(|(position, value)| self.field(position, value.map(shared))).collect())
+            }
             CqlType::Set(element) => all_elements(wire, 1)
                 .map_err(failed)?
                 .into_iter()

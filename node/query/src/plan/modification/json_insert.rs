@@ -5,7 +5,7 @@ use starling_cql_lite::protocol::error::CqlError;
 use starling_cql_lite::types::CqlType;
 
 use crate::plan::errors::invalid;
-use crate::plan::expressions::json_document::{Json, Members, check_length, excerpt};
+use crate::plan::expressions::json_document::{Json, Members, check_length, column_name, excerpt};
 use crate::plan::expressions::json_value::to_wire;
 use crate::plan::expressions::term::{Term, Terms};
 use crate::plan::names::TableInfo;
@@ -73,14 +73,6 @@ impl JsonInsert {
             Some((name, _)) => Err(invalid(format!("JSON values map contains unrecognized column: {name}"))),
             None => Ok(values),
         }
-    }
-}
-
-/// Column name for a JSON key: case-insensitive unless the key contains quotes.
-fn column_name(name: &str) -> String {
-    match name.strip_prefix('"').and_then(|rest| rest.strip_suffix('"')) {
-        Some(exact) => exact.replace("\"\"", "\""),
-        None => name.to_ascii_lowercase(),
     }
 }
 

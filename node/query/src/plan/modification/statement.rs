@@ -155,8 +155,8 @@ pub(crate) fn delete(
             DeleteTarget::Element { key, .. } => {
                 assignments.push(Assignment::prepare_deletion(&mut terms, index, key)?);
             }
-            DeleteTarget::Field { .. } => {
-                return Err(invalid(format!("Invalid field deletion operation for non-UDT column {name}")));
+            DeleteTarget::Field { field, .. } => {
+                assignments.push(Assignment::prepare_field_deletion(info, index, field)?)
             }
         }
     }

@@ -236,6 +236,12 @@ fn check_open_collection(info: &TableInfo, index: usize, operator: &str) -> Resu
     if !column.cql_type.is_multi_cell() {
         return Ok(());
     }
+    if column.cql_type.fields().is_some() {
+        return Err(invalid(format!(
+            "Non-frozen UDT column '{}' ({}) cannot be restricted by any relation",
+            column.name, column.cql_type
+        )));
+    }
     Err(invalid(format!(
         "Collection column '{}' ({}) cannot be restricted by a '{operator}' relation",
         column.name, column.cql_type

@@ -1,4 +1,4 @@
-//! The functions `writetime`, `maxwritetime` and `ttl`, of a column, or of an element or slice of a collection.
+//! The functions `writetime`, `maxwritetime` and `ttl`, of a column, a field, or an element or slice of a collection.
 
 use bytes::Bytes;
 use starling_catalog::schema::ColumnKind;
@@ -8,8 +8,9 @@ use starling_cql_lite::ordered;
 use starling_cql_lite::protocol::error::CqlError;
 use starling_cql_lite::types::CqlType;
 
-use super::row::RowValues;
-use crate::plan::elements::Part;
+use super::element_selector::{field, field_type};
+use super::row::{RawCell, RowValues};
+use crate::plan::elements::{Part, by_position, field_path};
 use crate::plan::errors::invalid;
 use crate::plan::expressions::composite::element_receiver;
 use crate::plan::expressions::term::{Term, Terms};
@@ -59,6 +60,8 @@ pub(crate) enum Extent {
     Element(usize),
     /// The elements between two keys, inclusive.
     Slice(Option<usize>, Option<usize>),
+    /// The field at the first position. Further positions lead to a field inside that field.
+    Field(Vec<usize>),
 }
 
 /// One call of these functions in a select clause.
@@ -70,6 +73,8 @@ pub(crate) struct CellMetadata {
     extent: Extent,
     /// Type of the elements' keys; `None` if the column is stored as one cell.
     key_type: Option<CqlType>,
+    /// Number of fields, if the column has a user-defined type.
+    field_count: Option<usize>,
 }
 
 /// The prepared call, the type of its result, and its column title.
@@ -83,10 +88,14 @@ impl CellMetadata {
         inner: &ast::Selector,
         mut constant: impl FnMut(Term) -> usize,
     ) -> Result<Resolved, CqlError> {
-        let base = match &inner.kind {
-            SelectorKind::Element { base, .. } | SelectorKind::Slice { base, .. } => base,
-            _ => inner,
-        };
+        let (mut base, mut fields) = (inner, Vec::new());
+        while let SelectorKind::Field { base: outer, field } = &base.kind {
+            fields.push(field);
+            base = outer;
+        }
+        if let SelectorKind::Element { base: outer, .. } | SelectorKind::Slice { base: outer, .. } = &inner.kind {
+            base = outer;
+        }
         let (function, SelectorKind::Column(name)) = (kind.name(), &base.kind) else {
             return Err(invalid(format!("Cannot use selection function {} on nested elements", kind.name())));
         };
@@ -124,12 +133,23 @@ impl CellMetadata {
                 };
                 Extent::Slice(bound(terms, from)?, bound(terms, to)?)
             }
+            SelectorKind::Field { .. } => {
+                let (mut cql_type, mut positions) = (column.cql_type.clone(), Vec::new());
+                for field in fields.into_iter().rev() {
+                    let (position, inner) = field_type(&title, &cql_type, field)?;
+                    positions.push(position);
+                    (cql_type, title) = (inner, format!("{title}.{}", field.name));
+                }
+                Extent::Field(positions)
+            }
             _ => Extent::Whole,
         };
-        let several = is_open && kind != MetadataKind::MaxWriteTime && !matches!(extent, Extent::Element(_));
+        let several =
+            is_open && kind != MetadataKind::MaxWriteTime && !matches!(extent, Extent::Element(_) | Extent::Field(_));
         let scalar = kind.scalar_type();
         let cql_type = if several { CqlType::List(Box::new(scalar)) } else { scalar };
-        let metadata = CellMetadata { kind, column: index, extent, key_type: key_type.filter(|_| is_open) };
+        let (key_type, field_count) = (key_type.filter(|_| is_open), column.cql_type.fields().map(<[_]>::len));
+        let metadata = CellMetadata { kind, column: index, extent, key_type, field_count };
         Ok((metadata, cql_type, format!("{function}({title})")))
     }
 
@@ -138,6 +158,9 @@ impl CellMetadata {
         let Some(cell) = row.cell(self.column) else {
             return Ok(None);
         };
+        if let Extent::Field(positions) = &self.extent {
+            return self.of_field(cell, positions);
+        }
         let Some(parts) = &cell.parts else {
             return Ok(self.kind.value(cell.timestamp_us, cell.ttl_s).filter(|_| self.has_any(constants)));
         };
@@ -151,9 +174,26 @@ impl CellMetadata {
         if chosen.is_empty() {
             return Ok(None);
         }
-        let values: Vec<Option<Bytes>> =
-            chosen.iter().map(|part| self.kind.value(part.timestamp_us, part.ttl_s)).collect();
+        let listed = match self.field_count {
+            Some(count) => by_position(count, parts),
+            None => chosen.into_iter().map(Some).collect(),
+        };
+        let value = |part: Option<&Part>| part.and_then(|part| self.kind.value(part.timestamp_us, part.ttl_s));
+        let values: Vec<Option<Bytes>> = listed.into_iter().map(value).collect();
         encode_list_with_nulls(&values).map(Some).map_err(|error| invalid(error.to_string()))
+    }
+
+    /// The result for a field: that of the cell which holds the field, or null if the field is null.
+    fn of_field(&self, cell: &RawCell, positions: &[usize]) -> Result<Option<Bytes>, CqlError> {
+        let mut value = cell.value.clone();
+        for position in positions {
+            let Some(inner) = field(&value, *position)? else { return Ok(None) };
+            value = inner;
+        }
+        let Some(parts) = &cell.parts else { return Ok(self.kind.value(cell.timestamp_us, cell.ttl_s)) };
+        let path = positions.first().map(|position| field_path(*position));
+        let part = parts.iter().find(|part| Some(&part.key) == path.as_ref());
+        Ok(part.and_then(|part| self.kind.value(part.timestamp_us, part.ttl_s)))
     }
 
     /// Whether the requested element is given; a frozen collection is one cell, whichever element is requested.
@@ -171,7 +211,7 @@ impl CellMetadata {
         let constant = |slot: usize| constants.get(slot).and_then(Option::as_ref);
         let compare = |key: &Bytes| ordered::compare(key_type, &part.key, key);
         match &self.extent {
-            Extent::Whole => true,
+            Extent::Whole | Extent::Field(_) => true,
             Extent::Element(slot) => constant(*slot).is_some_and(|key| compare(key).is_eq()),
             Extent::Slice(from, to) => {
                 from.is_none_or(|slot| constant(slot).is_some_and(|key| compare(key).is_ge()))

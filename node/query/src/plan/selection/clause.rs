@@ -5,15 +5,15 @@ use starling_cql_lite::protocol::error::CqlError;
 use starling_cql_lite::types::CqlType;
 
 use super::cell_metadata::{CellMetadata, MetadataKind};
-use super::element_selector::{CollectionSelection, element_types};
+use super::element_selector::{CollectionSelection, element_types, field_type};
 use super::selector::{Aggregate, ArithmeticSelector, Selector};
 use super::selector_type::{counts_rows, element_type_list, literal_elements, natural_type, takes_type};
 use crate::plan::errors::{invalid, unsupported};
 use crate::plan::expressions::aggregate::AggregateKind;
 use crate::plan::expressions::arithmetic;
-use crate::plan::expressions::composite::element_receiver;
+use crate::plan::expressions::composite::{element_receiver, unknown_field};
 use crate::plan::expressions::function;
-use crate::plan::expressions::term::{Term, Terms, assignable, check_argument, constant_type, parse_type};
+use crate::plan::expressions::term::{Term, Terms, assignable, check_argument, constant_type};
 use crate::plan::modification::json_insert::json_name;
 use crate::plan::variables::Receiver;
 
@@ -140,10 +140,10 @@ impl SelectClause {
             SelectorKind::Ttl(inner) => self.metadata(terms, inner, MetadataKind::Ttl),
             SelectorKind::Cast { selector, type_name } => {
                 let inner = self.selector(terms, selector, None, in_aggregate)?;
-                cast(inner, parse_type(type_name)?)
+                cast(inner, terms.named_type(type_name)?)
             }
             SelectorKind::TypeHint { type_name, selector } => {
-                let hinted = parse_type(type_name)?;
+                let hinted = terms.named_type(type_name)?;
                 let inner = self.selector(terms, selector, Some(&hinted), in_aggregate)?;
                 hint(inner, type_name, hinted)
             }
@@ -163,7 +163,12 @@ impl SelectClause {
                     None => Err(unsupported("Selecting an empty tuple")),
                 }
             }
-            SelectorKind::Field { .. } => Err(unsupported("Selecting a field of a user-defined type")),
+            SelectorKind::Field { base, field } => {
+                let base = self.selector(terms, base, None, in_aggregate)?;
+                let (position, cql_type) = field_type(&base.name, &base.cql_type, field)?;
+                let name = format!("{}.{}", base.name, field.name);
+                Ok(Typed { selector: Selector::Field(Box::new(base.selector), position), cql_type, name })
+            }
             SelectorKind::Element { base, key } => {
                 let base = self.selector(terms, base, None, in_aggregate)?;
                 self.element(terms, base, key)
@@ -175,7 +180,7 @@ impl SelectClause {
             SelectorKind::List(_) | SelectorKind::Set(_) | SelectorKind::Map(_) | SelectorKind::Tuple(_) => {
                 self.literal(terms, selector, wanted, in_aggregate)
             }
-            SelectorKind::UserType(_) => Err(unsupported("Selecting a literal of a user-defined type")),
+            SelectorKind::UserType(given) => self.user_type_literal(terms, given, wanted, in_aggregate),
         }
     }
 
@@ -276,6 +281,30 @@ impl SelectClause {
         name.push(close);
         let selector = Selector::Composite(cql_type.unfrozen().clone(), selectors);
         Ok(Typed { selector, cql_type, name })
+    }
+
+    fn user_type_literal(
+        &mut self,
+        terms: &mut Terms<'_>,
+        given: &[(ast::Identifier, ast::Selector)],
+        wanted: Option<&CqlType>,
+        in_aggregate: bool,
+    ) -> Result<Typed, CqlError> {
+        let Some((cql_type, fields)) = wanted.zip(wanted.and_then(CqlType::fields)) else {
+            return Err(invalid("Cannot infer type for term in selection clause (try using a cast to force a type)"));
+        };
+        let (mut selectors, mut names) = (vec![self.constant(Term::Null); fields.len()], Vec::new());
+        for (field, selector) in given {
+            let (position, field_type) = cql_type.field(&field.name).ok_or_else(|| unknown_field(field, cql_type))?;
+            let inner = self.selector(terms, selector, Some(field_type), in_aggregate)?;
+            if !assignable(&inner.cql_type, field_type) {
+                return Err(invalid(format!("Invalid user type literal: field {field} is not of type {field_type}")));
+            }
+            names.push(format!("{}: {}", field.name, inner.name));
+            selectors[position] = inner.selector;
+        }
+        let selector = Selector::Composite(cql_type.unfrozen().clone(), selectors);
+        Ok(Typed { selector, cql_type: cql_type.clone(), name: format!("{{{}}}", names.join(", ")) })
     }
 
     fn negate(&mut self, inner: Typed) -> Result<Typed, CqlError> {

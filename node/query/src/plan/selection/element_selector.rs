@@ -1,7 +1,8 @@
-//! Elements and slices of collections in select clauses.
+//! Elements and slices of collections, and fields of user-defined types, in select clauses.
 
 use bytes::Bytes;
-use starling_cql_lite::collection::{all_elements, encode_list, encode_map};
+use starling_cql_lite::ast::Identifier;
+use starling_cql_lite::collection::{all_elements, encode_list, encode_map, tuple_fields};
 use starling_cql_lite::ordered;
 use starling_cql_lite::protocol::error::CqlError;
 use starling_cql_lite::types::CqlType;
@@ -28,6 +29,23 @@ pub(crate) fn element_types(title: &str, cql_type: &CqlType) -> Result<(CqlType,
         }
         _ => Err(invalid(format!("Invalid element selection: {title} is of type {cql_type} is not a collection"))),
     }
+}
+
+/// Position and type of a selected field. `title` names the value that the field is selected from.
+pub(crate) fn field_type(title: &str, cql_type: &CqlType, name: &Identifier) -> Result<(usize, CqlType), CqlError> {
+    if cql_type.fields().is_none() {
+        return Err(invalid(format!("Invalid field selection: {title} of type {cql_type} is not a user type")));
+    }
+    let unknown = || invalid(format!("{title} of type {cql_type} has no field {name}"));
+    let (position, field) = cql_type.field(&name.name).ok_or_else(unknown)?;
+    // A collection in a field is always one value.
+    Ok((position, if field.is_multi_cell() { field.clone().freeze() } else { field.clone() }))
+}
+
+/// Selects a field from a value in wire format. A value that was written before the field was added lacks it.
+pub(crate) fn field(wire: &Bytes, position: usize) -> Result<Option<Bytes>, CqlError> {
+    let fields = tuple_fields(wire, usize::MAX).map_err(|error| invalid(error.to_string()))?;
+    Ok(fields.get(position).copied().flatten().map(|value| wire.slice_ref(value)))
 }
 
 /// Selects from a collection in wire format. An empty slice of a non-frozen collection is null, like the empty

@@ -20,7 +20,7 @@ pub(crate) struct RawCell {
     pub timestamp_us: i64,
     /// Remaining time to live in seconds; `None` if it does not expire.
     pub ttl_s: Option<u32>,
-    /// The elements of a non-frozen collection.
+    /// The elements or fields of a value that is not frozen.
     pub parts: Option<Box<[Part]>>,
 }
 
@@ -178,7 +178,7 @@ fn raw_cell(row: &LiveRow<'_>, column: ColumnId) -> Option<RawCell> {
     Some(RawCell { value: cell.value.clone(), timestamp_us: cell.timestamp_us, ttl_s: cell.ttl_s, parts: None })
 }
 
-/// Assembles a non-frozen collection; without live cells it is null.
+/// Assembles a collection or user-defined type that is not frozen; without live cells it is null.
 fn collection_cell(cql_type: &CqlType, row: &LiveRow<'_>, column: ColumnId) -> Result<Option<RawCell>, CqlError> {
     let parts = elements::parts(cql_type, row.cells_of(column))?;
     let Some(timestamp_us) = parts.iter().map(|part| part.timestamp_us).max() else {

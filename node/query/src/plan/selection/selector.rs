@@ -25,9 +25,11 @@ pub(crate) enum Selector {
     Metadata(CellMetadata),
     /// An element or slice of a collection; with the collection's type.
     CollectionSelection(Box<(Selector, CqlType)>, CollectionSelection),
+    /// The field of a user-defined type at this position.
+    Field(Box<Selector>, usize),
     /// A JSON object; each member has its name (as JSON), type and value.
     Json(Vec<(String, CqlType, Selector)>),
-    /// A literal of a collection, tuple or vector.
+    /// A literal of a collection, tuple, vector or user-defined type.
     Composite(CqlType, Vec<Selector>),
     /// A constant, by index. Constants are evaluated once per execution.
     Constant(usize),
@@ -93,6 +95,10 @@ impl Selector {
                 Some(wire) => element_selector::pick(&base.1, &wire, pick, around.constants)?,
                 None => None,
             },
+            Selector::Field(base, position) => match base.evaluate(row, around)? {
+                Some(wire) => element_selector::field(&wire, *position)?,
+                None => None,
+            },
             Selector::Json(members) => {
                 let mut document = String::from("{");
                 for (position, (name, cql_type, selector)) in members.iter().enumerate() {
@@ -141,6 +147,7 @@ impl Selector {
             Selector::Column(column) => columns.push(*column),
             Selector::Metadata(metadata) => columns.push(metadata.column),
             Selector::CollectionSelection(base, _) => base.0.collect_columns(columns),
+            Selector::Field(base, _) => base.collect_columns(columns),
             Selector::Json(members) => members.iter().for_each(|(_, _, member)| member.collect_columns(columns)),
             Selector::Constant(_) | Selector::Aggregate(_) => {}
             Selector::Call(_, arguments) | Selector::Composite(_, arguments) => {

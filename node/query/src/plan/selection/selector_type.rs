@@ -4,10 +4,11 @@ use starling_cql_lite::ast::{self, ConstantKind, SelectorKind, TermKind};
 use starling_cql_lite::protocol::error::CqlError;
 use starling_cql_lite::types::CqlType;
 
+use super::element_selector::field_type;
 use crate::plan::expressions::aggregate::AggregateKind;
 use crate::plan::expressions::arithmetic;
 use crate::plan::expressions::function;
-use crate::plan::expressions::term::{Terms, parse_type};
+use crate::plan::expressions::term::Terms;
 
 /// Whether an operand adopts the type of the other one. Bind markers do, and ASCII strings next to an ascii value.
 /// Numbers keep their own types, so that `tinyint + 1` is an int.
@@ -33,7 +34,9 @@ pub(crate) fn natural_type(terms: &mut Terms<'_>, selector: &ast::Selector) -> R
         SelectorKind::Function { name, arguments } if counts_rows(name, arguments) => Some(CqlType::BigInt),
         SelectorKind::WriteTime(inner) => Some(per_cell(natural_type(terms, inner)?, CqlType::BigInt)),
         SelectorKind::Ttl(inner) => Some(per_cell(natural_type(terms, inner)?, CqlType::Int)),
-        SelectorKind::Cast { type_name, .. } | SelectorKind::TypeHint { type_name, .. } => Some(parse_type(type_name)?),
+        SelectorKind::Cast { type_name, .. } | SelectorKind::TypeHint { type_name, .. } => {
+            Some(terms.named_type(type_name)?)
+        }
         SelectorKind::Function { name, arguments } => {
             let plain = name.name.name.to_ascii_lowercase();
             let mut types = Vec::with_capacity(arguments.len());
@@ -61,7 +64,10 @@ pub(crate) fn natural_type(terms: &mut Terms<'_>, selector: &ast::Selector) -> R
         SelectorKind::List(_) | SelectorKind::Set(_) | SelectorKind::Map(_) | SelectorKind::Tuple(_) => {
             literal_type(terms, selector)?
         }
-        SelectorKind::Field { .. } | SelectorKind::UserType(_) => None,
+        SelectorKind::Field { base, field } => {
+            natural_type(terms, base)?.and_then(|base| field_type("", &base, field).ok()).map(|(_, found)| found)
+        }
+        SelectorKind::UserType(_) => None,
     })
 }
 
@@ -104,9 +110,9 @@ fn literal_type(terms: &mut Terms<'_>, selector: &ast::Selector) -> Result<Optio
     })
 }
 
-/// A type as the element of another one, which has to be frozen if it is a collection.
+/// A type as the element of another one, which has to be frozen if it has elements or fields.
 fn nested(cql_type: CqlType) -> CqlType {
-    if cql_type.is_collection() { cql_type.freeze() } else { cql_type }
+    if cql_type.is_multi_cell() { cql_type.freeze() } else { cql_type }
 }
 
 /// The elements of a literal (for a map, alternating keys and values), and its brackets.

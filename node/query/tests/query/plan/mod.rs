@@ -19,5 +19,6 @@ mod random;
 mod reads;
 mod sorting;
 mod support;
+mod user_types;
 mod values;
 mod writes;

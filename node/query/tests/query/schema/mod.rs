@@ -10,3 +10,4 @@ mod options;
 mod roles;
 mod session;
 mod tables;
+mod user_types;

@@ -94,7 +94,6 @@ fn column_names_are_as_long_as_clients_can_be_told() {
 fn what_is_not_there_yet_is_named() {
     let mut session = Session::new();
     for (cql, what) in [
-        ("CREATE TYPE t (a int)", "CREATE TYPE"),
         ("CREATE INDEX ON t (a)", "CREATE INDEX"),
         ("DROP TRIGGER f ON t", "DROP TRIGGER"),
         ("CREATE ROLE r", "CREATE ROLE"),
