@@ -90,7 +90,11 @@ fn schema_changes(before: &Keyspaces, after: &Keyspaces, tell: &mut dyn FnMut(Sc
                     tell(change(ChangeType::Created, name, Some(table)));
                 }
                 // TRUNCATE changes the table's incarnation only, which is no schema change for clients.
-                Some(old) if old.columns != definition.columns || old.options != definition.options => {
+                Some(old)
+                    if old.columns != definition.columns
+                        || old.options != definition.options
+                        || old.is_compact != definition.is_compact =>
+                {
                     tell(change(ChangeType::Updated, name, Some(table)));
                 }
                 Some(_) => {}

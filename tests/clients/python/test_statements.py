@@ -10,6 +10,17 @@ from cases import ClusterCase
 
 
 class Statements(ClusterCase):
+    def test_metadata_shows_compact_tables_without_their_hidden_columns(self) -> None:
+        tables = {
+            "flat": ("k int PRIMARY KEY, value int", ["k", "value"]),
+            "dense": ("k int, c int, v int, PRIMARY KEY (k, c)", ["k", "c", "v"]),
+            "bare": ("k int, c int, e int, PRIMARY KEY (k, c, e)", ["k", "c", "e"]),
+        }
+        for name, (definition, columns) in tables.items():
+            self.session.execute(f"CREATE TABLE {name} ({definition}) WITH COMPACT STORAGE")
+            table = self.cluster.metadata.keyspaces[self.keyspace].tables[name]
+            self.assertEqual((table.is_compact_storage, list(table.columns)), (True, columns))
+
     def test_a_prepared_statement_knows_its_partition_key(self):
         self.session.execute("CREATE TABLE routed (a int, b text, c int, d int, PRIMARY KEY ((a, b), c))")
         insert = self.session.prepare("INSERT INTO routed (c, b, d, a) VALUES (?, ?, ?, ?)")

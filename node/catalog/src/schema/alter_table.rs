@@ -8,11 +8,11 @@ use starling_cql_lite::protocol::error::CqlError;
 use super::change::{ChangeType, SchemaOutcome, target_keyspace, with_table};
 use super::column_type::check_supported;
 use super::create_table::{add_column, set_mask};
-use super::error::{config, invalid, not_supported};
+use super::error::{config, invalid};
 use super::given_property::properties;
 use super::name::COLUMN_NAME_BYTES;
 use super::user_types::TableBudget;
-use super::{ColumnKind, MaskFunctions, Schema, Table, UserTypes, table_options};
+use super::{ColumnKind, MaskFunctions, Schema, Table, UserTypes, compact_storage, table_options};
 
 pub(super) fn alter(
     schema: &Schema,
@@ -32,8 +32,11 @@ pub(super) fn alter(
     let mut warnings = Vec::new();
     match &alter.change {
         TableChange::Add { if_not_exists, columns } => add(&mut table, &owner.types, columns, *if_not_exists, masks)?,
-        TableChange::Drop { timestamp: Some(_), .. } => return Err(not_supported("DROP ... USING TIMESTAMP")),
-        TableChange::Drop { if_exists, columns, timestamp: None } => drop(&mut table, columns, *if_exists)?,
+        // USING TIMESTAMP is in schemas that are dumped from Cassandra. All values of the column are dropped regardless.
+        TableChange::Drop { if_exists, columns, timestamp: _ } => {
+            drop(&mut table, columns, *if_exists)?;
+            compact_storage::check_after_drop(before, &table)?;
+        }
         TableChange::Rename { if_exists, names } => rename(&mut table, names, *if_exists)?,
         TableChange::AlterType { .. } => {
             return Err(invalid("Altering column types is no longer supported"));
@@ -46,6 +49,7 @@ pub(super) fn alter(
                 return Err(invalid(format!("Column with name '{name}' doesn't exist on table '{}'", table.name)));
             }
         }
+        TableChange::DropCompactStorage if table.is_compact => table.is_compact = false,
         TableChange::DropCompactStorage => {
             return Err(invalid("Cannot DROP COMPACT STORAGE on table without COMPACT STORAGE"));
         }
@@ -71,6 +75,9 @@ fn add(
                 continue;
             }
             return Err(invalid(format!("Column with name '{}' already exists", definition.name)));
+        }
+        if table.is_compact {
+            return Err(invalid("Cannot add new column to a COMPACT STORAGE table"));
         }
         if definition.is_static && !table.has_clustering() {
             return Err(invalid(

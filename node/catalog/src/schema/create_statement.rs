@@ -88,6 +88,9 @@ fn options(table: &Table, internals: bool, is_virtual: bool) -> String {
     if internals {
         parts.push(format!("ID = {}", table.uuid));
     }
+    if table.is_compact {
+        parts.push("COMPACT STORAGE".to_owned());
+    }
     let order: Vec<String> = table.clustering().iter().map(clustering_order).collect();
     if !order.is_empty() {
         parts.push(format!("CLUSTERING ORDER BY ({})", order.join(", ")));

@@ -9,11 +9,13 @@ use uuid::Uuid;
 
 use super::change::{ChangeContext, ChangeType, SchemaOutcome, target_keyspace, with_table};
 use super::column_type::{check_column_type, check_key_type, check_supported, normalised};
-use super::error::{config, invalid, not_supported, table_exists};
+use super::error::{config, invalid, table_exists};
 use super::given_property::properties;
 use super::name::{COLUMN_NAME_BYTES, TABLE_NAME_LENGTH, is_valid_name};
 use super::user_types::TableBudget;
-use super::{Column, ColumnKind, MaskFunctions, Schema, Table, TableOptions, UserTypes, mask, table_options};
+use super::{
+    Column, ColumnKind, MaskFunctions, Schema, Table, TableOptions, UserTypes, compact_storage, mask, table_options,
+};
 
 pub(super) fn create(
     schema: &Schema,
@@ -75,9 +77,6 @@ pub(crate) fn build(keyspace: &str, types: &UserTypes, create: &CreateTable) -> 
         None => Uuid::nil(),
     };
     let options = TableOptions::default().with_properties(&properties)?;
-    if create.compact_storage {
-        return Err(not_supported("COMPACT STORAGE"));
-    }
     let primary_key = check_primary_key_count(create)?;
     check_duplicate_columns(name, &create.columns)?;
     let definitions: BTreeMap<&str, &ColumnDefinition> =
@@ -98,6 +97,7 @@ pub(crate) fn build(keyspace: &str, types: &UserTypes, create: &CreateTable) -> 
         next_column_id: 0,
         columns: Vec::with_capacity(create.columns.len()),
         options,
+        is_compact: create.compact_storage,
     };
     let mut budget = TableBudget::default();
     for definition in &create.columns {
@@ -105,6 +105,9 @@ pub(crate) fn build(keyspace: &str, types: &UserTypes, create: &CreateTable) -> 
         add_column(&mut table, (types, &mut budget), definition, kind)?;
     }
     table.sort_columns();
+    if table.is_compact {
+        compact_storage::check_columns(&table)?;
+    }
     // Ids follow the column order, so that rows of a new table are written in ascending order of column ids.
     for (number, column) in table.columns.iter_mut().enumerate() {
         column.id = ColumnId(number as u32);

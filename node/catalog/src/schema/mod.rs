@@ -6,6 +6,7 @@ pub mod name;
 
 mod alter_table;
 mod column_type;
+mod compact_storage;
 mod compaction;
 pub mod create_statement;
 pub(crate) mod create_table;
@@ -34,6 +35,7 @@ use starling_storage::model::{ColumnId, TableId, TableRef};
 use uuid::Uuid;
 
 pub use column_type::resolve_type;
+pub use compact_storage::EMPTY_TYPE;
 pub use delta::SchemaDelta;
 pub use mask::{ColumnMask, MaskFunctions};
 pub use speculative_retry::SpeculativeRetry;
@@ -134,6 +136,8 @@ pub struct Table {
     pub columns: Vec<Column>,
     /// The table's options.
     pub options: TableOptions,
+    /// Whether the table was created WITH COMPACT STORAGE, and that was not dropped since.
+    pub is_compact: bool,
 }
 
 /// The first id for user tables; lower ones are for system tables.

@@ -43,6 +43,8 @@ struct TableRecord {
     gc_grace_s: u32,
     default_ttl_s: u32,
     texts: BTreeMap<String, String>,
+    #[serde(with = "Since::<6>")]
+    is_compact: bool,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -66,8 +68,13 @@ enum KindRecord {
 impl Schema {
     /// A feature of this schema that cannot be stored in a format version; `None` if there is none.
     pub fn feature_newer_than(&self, version: FormatVersion) -> Option<&'static str> {
-        let has_types = || self.keyspaces.values().any(|keyspace| !keyspace.types.is_empty());
-        (version.number() < 6 && has_types()).then_some("User-defined types")
+        if version.number() >= 6 {
+            None
+        } else if self.keyspaces.values().any(|keyspace| !keyspace.types.is_empty()) {
+            Some("User-defined types")
+        } else {
+            self.tables().any(|table| table.is_compact).then_some("COMPACT STORAGE")
+        }
     }
 }
 
@@ -123,6 +130,7 @@ fn table_record(table: &Table) -> TableRecord {
         gc_grace_s: table.options.gc_grace_s,
         default_ttl_s: table.options.default_ttl_s,
         texts: table.options.texts.clone(),
+        is_compact: table.is_compact,
     }
 }
 
@@ -199,6 +207,7 @@ fn table_of(keyspace: &str, types: &UserTypes, record: TableRecord) -> Result<Ta
             default_ttl_s: record.default_ttl_s,
             texts: record.texts.clone(),
         },
+        is_compact: record.is_compact,
     };
     table.sort_columns();
     let key_positions = table.partition_key().iter().enumerate().all(|(at, c)| c.kind == ColumnKind::PartitionKey(at));

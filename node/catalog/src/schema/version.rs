@@ -74,6 +74,9 @@ impl Fingerprint {
             self.number(kind);
             self.number(position as u64);
         }
+        if table.is_compact {
+            self.text("COMPACT STORAGE");
+        }
         self.text(&table.options.comment);
         self.number(u64::from(table.options.gc_grace_s));
         self.number(u64::from(table.options.default_ttl_s));

@@ -122,10 +122,14 @@ impl ClusteringLayout {
         Ok(key::compose(&[KeyComponent { bytes: &bytes, fixed_length, reversed: *reversed }]))
     }
 
-    /// Decodes an encoded clustering key into values in wire format.
+    /// Decodes an encoded clustering key into values in wire format. A row that was written to a compact table may lack the
+    /// last components.
     pub fn decode(&self, composed: &[u8]) -> Result<Vec<Bytes>, CqlError> {
         let damaged = |error: &dyn std::fmt::Display| CqlError::Server(format!("damaged clustering key: {error}"));
-        let components = key::decompose(&self.specs, composed).map_err(|error| damaged(&error))?;
+        let components = key::decompose(&self.specs, composed).or_else(|error| {
+            let mut shorter = (1..self.specs.len()).map(|count| key::decompose(&self.specs[..count], composed));
+            shorter.find_map(Result::ok).ok_or_else(|| damaged(&error))
+        })?;
         components
             .iter()
             .zip(&self.columns)

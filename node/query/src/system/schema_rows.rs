@@ -3,9 +3,10 @@
 use bytes::Bytes;
 use starling_catalog::schema::property::PropertyValue;
 use starling_catalog::schema::{
-    CLIENT_TIMESTAMPS, ClientTimestamps, Column, ColumnKind, Keyspace, Schema, Table, TableOptions,
+    CLIENT_TIMESTAMPS, ClientTimestamps, Column, ColumnKind, EMPTY_TYPE, Keyspace, Schema, Table, TableOptions,
 };
 use starling_catalog::system::is_virtual_only;
+use starling_cql_lite::types::CqlType;
 
 use super::partitions::PartitionsBuilder;
 use super::wire::{boolean, double, int, list, position, text, text_map, text_set, uuid};
@@ -31,7 +32,7 @@ pub fn tables(schema: &Schema, builder: &mut PartitionsBuilder<'_>) {
 /// `system_schema.columns`.
 pub fn columns(schema: &Schema, builder: &mut PartitionsBuilder<'_>) {
     for table in listed(schema).flat_map(|keyspace| keyspace.tables.values()) {
-        for column in &table.columns {
+        for column in &table.listed_columns() {
             builder.row(column_row(table, column));
         }
     }
@@ -95,8 +96,7 @@ fn table_row(table: &Table) -> Vec<(&'static str, Bytes)> {
         ("read_repair_chance", double(0.0)),
         ("default_time_to_live", int(options.default_ttl_s)),
         ("extensions", extensions(options)),
-        // Without this flag, drivers believe that the table has COMPACT STORAGE.
-        ("flags", text_set(std::iter::once("compound".to_owned()))),
+        ("flags", text_set(table.flags().iter().map(|flag| (*flag).to_owned()))),
         ("gc_grace_seconds", int(options.gc_grace_s)),
         ("id", uuid(table.uuid)),
     ];
@@ -153,6 +153,10 @@ pub fn column_row(table: &Table, column: &Column) -> [(&'static str, Bytes); 8] 
         ColumnKind::Clustering { position, reversed: true } => ("desc", Some(position)),
         ColumnKind::Static | ColumnKind::Regular => ("none", None),
     };
+    let type_name = match &column.cql_type {
+        CqlType::Custom(class) if class == EMPTY_TYPE => "empty".to_owned(),
+        other => other.to_string(),
+    };
     [
         ("keyspace_name", text(&table.keyspace)),
         ("table_name", text(&table.name)),
@@ -161,6 +165,6 @@ pub fn column_row(table: &Table, column: &Column) -> [(&'static str, Bytes); 8] 
         ("column_name_bytes", text(&column.name)),
         ("kind", text(column.kind.name())),
         ("position", position(at)),
-        ("type", text(&column.cql_type.to_string())),
+        ("type", text(&type_name)),
     ]
 }

@@ -54,7 +54,8 @@ const STATEMENTS: [&str; 5] = [
 
 const MASK: &str = "ALTER TABLE shop.orders ALTER region MASKED WITH mask_inner(1, null)";
 
-const USER_TYPES: [&str; 3] = [
+const SINCE_VERSION_6: [&str; 4] = [
+    "CREATE TABLE shop.old (k int PRIMARY KEY, v int) WITH COMPACT STORAGE",
     "CREATE TYPE shop.\"Zone\" (code int)",
     "CREATE TYPE shop.address (street text, zone frozen<\"Zone\">)",
     "ALTER TABLE shop.orders ADD ship_to address",
@@ -115,7 +116,7 @@ pub fn metadata(version: FormatVersion) -> Metadata {
         metadata.roles = roles().into();
     }
     if version.number() >= 6 {
-        metadata.schema = schema_after(&[&STATEMENTS[..], &[MASK], &USER_TYPES].concat());
+        metadata.schema = schema_after(&[&STATEMENTS[..], &[MASK], &SINCE_VERSION_6].concat());
     }
     metadata
 }

@@ -187,11 +187,16 @@ fn build(
     regular.sort_by_key(|assignment: &Assignment| info.column(assignment.column).id);
     let only_static = !statics.is_empty() && regular.is_empty();
     if action != Action::Delete {
-        let skipped = only_static && restrictions.clustering_depth == 0;
-        let missing = info.clustering.get(restrictions.clustering_depth..).unwrap_or_default();
+        let depth = restrictions.clustering_depth;
+        let skipped = if depth == 0 { only_static } else { info.table.is_compact };
+        let missing = info.clustering.get(depth..).unwrap_or_default();
         if !skipped && !missing.is_empty() {
             return Err(invalid(format!("Some clustering keys are missing: {}", info.names(missing))));
         }
+    }
+    if action == Action::Insert && regular.is_empty() && !info.table.has_row_markers() {
+        let names: Vec<&str> = info.table.regular_columns().map(|column| column.name.as_str()).collect();
+        return Err(invalid(format!("Column {} is mandatory for this COMPACT STORAGE table", names.join(" or "))));
     }
     let layout = ClusteringLayout::new(info);
     Ok(Modification { info: Arc::clone(info), layout, restrictions, action, regular, statics, attributes, json: None })

@@ -156,7 +156,7 @@ fn rows(modification: &Modification, environment: &Environment<'_>, writer: &Wri
     if modification.is_static_only() {
         return Ok(fragment);
     }
-    let marker = (modification.action == Action::Insert)
+    let marker = (modification.action == Action::Insert && info.table.has_row_markers())
         .then_some(Marker { timestamp_us: writer.timestamp_us, expiry: writer.expiry });
     let columns = writer.columns(info, &modification.regular, environment, unread)?;
     let prefixes =

@@ -226,7 +226,8 @@ fn check_clustering_use(
         let missing: Vec<usize> =
             info.clustering.iter().skip(found.depth).filter(|column| !restricted(column)).copied().collect();
         // Statements on static columns only need no clustering key; the caller checks that.
-        if !missing.is_empty() && (found.depth > 0 || !left.is_empty()) {
+        let may_be_short = found.depth == 0 || (info.table.is_compact && purpose == Purpose::Update);
+        if !missing.is_empty() && (!may_be_short || !left.is_empty()) {
             return Err(invalid(format!("Some clustering keys are missing: {}", info.names(&missing))));
         }
     }

@@ -188,7 +188,10 @@ fn check_distinct_relations(info: &TableInfo, relations: &Relations) -> Result<(
 fn check_distinct(info: &TableInfo, clause: &SelectClause, restrictions: &Restrictions) -> Result<(), CqlError> {
     let requested = clause.read_columns();
     for &column in &requested {
-        if matches!(info.column(column).kind, ColumnKind::Clustering { .. } | ColumnKind::Regular) {
+        // To Cassandra, the columns of a compact table without clustering columns are static.
+        let counts_as_static = info.table.is_compact && info.clustering.is_empty();
+        if matches!(info.column(column).kind, ColumnKind::Clustering { .. } | ColumnKind::Regular) && !counts_as_static
+        {
             return Err(invalid(format!(
                 "SELECT DISTINCT queries must only request partition key columns and/or static columns (not {})",
                 info.column(column).name

@@ -4,6 +4,7 @@
 
 mod bindings;
 mod collections;
+mod compact_storage;
 mod converging;
 mod dropped_columns;
 mod errors;

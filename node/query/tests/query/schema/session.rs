@@ -74,6 +74,7 @@ pub fn assert_refused(session: &mut Session, cql: &str, code: i32, message: &str
 
 /// Statements that between them use all that tables may have.
 pub const TABLES: &[&str] = &[
+    "CREATE TABLE t0 (a int, b int, c blob, PRIMARY KEY (a, b)) WITH COMPACT STORAGE AND CLUSTERING ORDER BY (b DESC)",
     "CREATE TABLE t1 (a int PRIMARY KEY)",
     "CREATE TABLE t2 (a int PRIMARY KEY, b text, c duration) WITH comment = 'it''s a table'",
     "CREATE TABLE \"T3\" (\"A b\" int, \"select\" text, \"q\"\"q\" blob, PRIMARY KEY ((\"A b\", \"select\")))",

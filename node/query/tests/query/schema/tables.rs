@@ -57,7 +57,14 @@ fn refused_tables() {
             "Non-frozen collections are not allowed inside collections: list<set<int>>",
         ),
         ("t (a int PRIMARY KEY, b vector<float, 0>)", INVALID, "vectors may only have positive dimensions; given 0"),
-        ("t (a int PRIMARY KEY, b int) WITH COMPACT STORAGE", INVALID, "COMPACT STORAGE is not supported yet"),
+        (
+            "t (a int PRIMARY KEY) WITH COMPACT STORAGE",
+            INVALID,
+            "No definition found that is not part of the PRIMARY KEY",
+        ),
+        ("t (a int PRIMARY KEY, b list<int>) WITH COMPACT STORAGE", INVALID, "Non-frozen collections and UDTs are not"),
+        ("t (a int, b int, c int static, PRIMARY KEY (a, b)) WITH COMPACT STORAGE", INVALID, "Static columns are not"),
+        ("t (a int, b int, c int, d int, PRIMARY KEY (a, b)) WITH COMPACT STORAGE", INVALID, "no more than one column"),
     ] {
         assert_refused(&mut session, &format!("CREATE TABLE {body}"), code, message);
     }
@@ -226,4 +233,33 @@ fn altered_tables() {
     assert_refused(&mut session, "ALTER TABLE nothing ADD a int", INVALID, "Table 'ks.nothing' doesn't exist");
     session.run("CREATE TABLE u (a int PRIMARY KEY)");
     assert_refused(&mut session, "ALTER TABLE u ADD s int static", INVALID, "Static columns are only useful");
+}
+
+#[test]
+fn the_columns_of_a_compact_table_are_fixed() {
+    let mut session = Session::new();
+    session.run("CREATE TABLE t (k int PRIMARY KEY, a int, b int) WITH COMPACT STORAGE");
+    assert_refused(
+        &mut session,
+        "ALTER TABLE t ADD c int",
+        INVALID,
+        "Cannot add new column to a COMPACT STORAGE table",
+    );
+    session.run("ALTER TABLE t DROP a");
+    assert_refused(&mut session, "ALTER TABLE t DROP b", INVALID, "Cannot drop the last regular column");
+    let before = session.schema.fingerprint();
+    session.run("ALTER TABLE t DROP COMPACT STORAGE");
+    assert_ne!(session.schema.fingerprint(), before);
+    session.run("ALTER TABLE t DROP b");
+}
+
+/// DESCRIBE WITH INTERNALS of Cassandra lists dropped columns in the table, and then drops them.
+#[test]
+fn a_schema_dump_with_dropped_columns_loads() {
+    let mut session = Session::new();
+    session.run("CREATE TABLE t (k int PRIMARY KEY, a int, b int) WITH ID = 5e65ab50-0141-11f2-8146-0f387451557e");
+    for change in ["DROP a USING TIMESTAMP 200", "ADD a int", "DROP b USING TIMESTAMP 1798299066173000"] {
+        session.run(&format!("ALTER TABLE t {change}"));
+    }
+    assert_eq!(session.table("t").columns.iter().map(|column| &column.name).collect::<Vec<_>>(), ["k", "a"]);
 }
