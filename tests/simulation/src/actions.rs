@@ -8,8 +8,8 @@ use starling_storage::engine::EngineError;
 use starling_storage::store::StoreError;
 
 use crate::machine::Machine;
-use crate::oracle::{clocks, quiescence};
-use crate::platform::NodeAction;
+use crate::oracle::{clocks, derived_state, quiescence};
+use crate::platform::{EPOCH_US, NodeAction};
 use crate::trace::MessageSummary;
 use crate::world::{Event, PURGE_US, SYNC_STEPS, World, run_anti_entropy};
 
@@ -54,6 +54,10 @@ impl World {
         }
         if self.shape.changes_members {
             self.machines[node].drop_moved_data();
+        }
+        if let Some(problem) = derived_state::problem(&self.machines[node], (EPOCH_US + self.now() as i64) / 1_000_000)
+        {
+            self.violation(format!("node {node}, {problem}"));
         }
         if let Some(problem) = quiescence::overflow(&self.machines[node]) {
             self.violation(format!("node {node} has too much under way: {problem}"));

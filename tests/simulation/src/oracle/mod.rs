@@ -2,6 +2,7 @@
 
 pub mod clocks;
 pub mod convergence;
+pub mod derived_state;
 pub mod hints;
 pub mod levels;
 mod lists;
