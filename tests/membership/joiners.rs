@@ -129,6 +129,23 @@ fn a_keyspace_created_while_a_joiner_is_down_works_and_moves_to_it_later() {
 }
 
 #[test]
+fn a_node_that_lost_its_disk_joins_under_its_name_in_another_rack() {
+    let mut cluster = Cluster::new("joiner-other-rack");
+    let add = |cluster: &mut Cluster, name: &str, rack: &str| {
+        let mut node = cluster.prepare(&["--rack", rack]);
+        node.set_environment("STARLING_NODE_NAME", name);
+        cluster.add_prepared(node).address
+    };
+    let [first, _, lost] = ["a", "b", "c"].map(|name| add(&mut cluster, name, "old"));
+    fill(first, "small", 3, SMALL_ROWS, 1);
+    cluster.node(2).kill();
+    wait_for_state(first, lost, "DN");
+    let back = add(&mut cluster, "c", "new");
+    wait_until("the dead member is removed", || get(back, "/v1/status")["nodes"].as_array().unwrap().len() == 3);
+    assert_eq!(count_rows(back, "small"), SMALL_ROWS);
+}
+
+#[test]
 fn a_member_whose_removal_is_aborted_keeps_its_only_copy() {
     let mut cluster = Cluster::new("removal-aborted");
     (0..3).for_each(|_| _ = cluster.add_prepared(slow_node(&cluster, &[])));

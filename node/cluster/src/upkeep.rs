@@ -127,7 +127,9 @@ impl Upkeep {
         }
         let is_gone = |host: HostId| down_for_ms(host) >= members.config.decider_replaced_after_ms;
         let is_dispensable = |host: &HostId| members.loss_without(metadata, *host).is_empty();
-        if let Some(host) = outlived_members(metadata, is_gone).into_iter().find(is_dispensable) {
+        if let Some(host) =
+            outlived_members(metadata, is_gone, |host| members.is_alive(host)).into_iter().find(is_dispensable)
+        {
             return Some(members.unless_data_is_lost(ChangeRequest::begin_removal(host), "removing", host));
         }
         if metadata.deciders.iter().any(|host| is_gone(*host)) {
@@ -160,11 +162,19 @@ fn expired_joiner(members: &Membership, metadata: &Metadata, down_for_ms: impl F
     joining.filter(is_late).filter(has_sources).find(|host| may_expire(metadata, *host))
 }
 
-/// Members that are down for long and whose name a live member has: the node lost its disk and came back in another rack.
-fn outlived_members(metadata: &Metadata, is_gone: impl Fn(HostId) -> bool) -> Vec<HostId> {
+/// Members that are down for long and whose name a live node has: the node lost its disk and came back in another rack. A
+/// joining node counts, because it may be waiting for data from the dead member.
+fn outlived_members(
+    metadata: &Metadata,
+    is_gone: impl Fn(HostId) -> bool,
+    is_alive: impl Fn(HostId) -> bool,
+) -> Vec<HostId> {
     let hosts = || metadata.members.iter().map(|member| member.host_id);
-    let stays = |host: HostId| !metadata.leaving.contains(&host);
-    let has_heir = |host: HostId| hosts().any(|other| other != host && other.is_namesake_of(host) && !is_gone(other));
+    let stays = |host: HostId| !metadata.leaving.contains(&host) && !metadata.is_being_replaced(host);
+    let has_heir = |host: HostId| {
+        let mut others = metadata.admitted().map(|node| node.host_id).filter(|other| *other != host);
+        others.any(|other| other.is_namesake_of(host) && is_alive(other))
+    };
     hosts().filter(|host| stays(*host) && is_gone(*host) && has_heir(*host)).collect()
 }
 

@@ -150,6 +150,22 @@ fn an_empty_namesake_does_not_replace_the_only_copy() {
     }
 }
 
+/// The joining node cannot finish before that, because the dead member is the source of some of its ranges.
+#[test]
+fn a_dead_member_is_removed_while_its_namesake_joins_in_another_rack_unless_data_is_lost() {
+    for (replicas, is_removed) in [(3, true), (1, false)] {
+        let mut network = with_table(replicas);
+        network.stop(2);
+        network.run_for(10_000);
+        let mut elsewhere = named(9, 3);
+        elsewhere.member.rack = "r2".into();
+        let joiner = admit(&mut network, elsewhere);
+        network.run_for(90_000);
+        assert_eq!(state(&network, joiner), MemberState::Joining);
+        assert_eq!(network.metadata(0).is_gone(host(&network, 2)), is_removed, "{replicas} replicas");
+    }
+}
+
 #[test]
 fn replacing_a_second_replica_of_three_needs_consent() {
     let mut network = with_table(3);
