@@ -12,6 +12,11 @@ pub use parse::TypeParseError;
 /// Maximum nesting depth of types from clients or statements; deeper ones are refused, which bounds the stack.
 pub const MAX_TYPE_DEPTH: usize = 32;
 
+/// The memory that a part of a type and a field count for, without their names. These do not follow the real sizes, because a
+/// stored schema must stay within the limits on its types in later releases.
+const PART_BYTES: usize = 72;
+const FIELD_BYTES: usize = 24;
+
 /// A CQL type.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum CqlType {
@@ -155,13 +160,11 @@ impl CqlType {
     pub fn memory_bytes(&self) -> usize {
         let names = match self {
             CqlType::Udt { keyspace, name, fields } => {
-                keyspace.len()
-                    + name.len()
-                    + fields.iter().map(|(name, _)| size_of::<String>() + name.len()).sum::<usize>()
+                keyspace.len() + name.len() + fields.iter().map(|(name, _)| FIELD_BYTES + name.len()).sum::<usize>()
             }
             _ => 0,
         };
-        size_of::<CqlType>() + names + self.inner_types().into_iter().map(CqlType::memory_bytes).sum::<usize>()
+        PART_BYTES + names + self.inner_types().into_iter().map(CqlType::memory_bytes).sum::<usize>()
     }
 
     /// Whether values contain sets or maps. Clients may send their elements in any order, so these have to be sorted.

@@ -2,10 +2,10 @@
 
 from dataclasses import dataclass
 
+from cases import ClusterCase
 from cassandra.cqlengine import columns, connection, management
 from cassandra.cqlengine.models import Model
 from cassandra.cqlengine.usertype import UserType
-from cases import ClusterCase
 from session import CONTACT_POINTS, connect
 
 
