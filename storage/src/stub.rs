@@ -82,3 +82,15 @@ pub(crate) fn make_stubs(row: &mut Row, before_s: i64) {
         }
     }
 }
+
+/// Replaces the stubs in a partition by tombstones, which every format version has.
+pub fn replace_by_tombstones(partition: &mut Partition) {
+    let rows = partition.static_row.iter_mut().chain(partition.rows.iter_mut().map(|(_, row)| row));
+    for cell in rows.flat_map(|row| &mut row.columns).flat_map(|column| &mut column.cells) {
+        if let CellContent::Live { expiry: Some(expiry), .. } = cell.content
+            && is_stub(&expiry)
+        {
+            cell.content = CellContent::Tombstone { local_deletion_time_s: expiry.expires_at_s, issue_stamp: 0 };
+        }
+    }
+}

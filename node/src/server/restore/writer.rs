@@ -13,6 +13,7 @@ use starling_repair::reconcile;
 use starling_ring::Token;
 use starling_storage::model::{Partition, ReadCommand, ReadResult, ReadTarget, TableRef};
 use starling_storage::store::{Store, StoreError};
+use starling_storage::stub;
 
 use super::progress::Tracker;
 use super::resume::{TableProgress, Unfinished};
@@ -203,7 +204,10 @@ fn full_scan(table: TableRef, has_clustering: bool) -> ReadCommand {
 /// checkpoint would then come back.
 fn read_merged(checkpoints: &[Store], command: &ReadCommand) -> Result<ReadResult, StoreError> {
     let pages = checkpoints.iter().map(|checkpoint| checkpoint.read(command)).collect::<Result<Vec<_>, _>>()?;
-    Ok(reconcile(command, pages.into_iter().enumerate().collect()).result)
+    let mut merged = reconcile(command, pages.into_iter().enumerate().collect()).result;
+    // This cluster may write an older format version than the cluster that took the snapshot.
+    merged.partitions.iter_mut().for_each(stub::replace_by_tombstones);
+    Ok(merged)
 }
 
 #[cfg(test)]
@@ -211,7 +215,9 @@ mod tests {
     use bytes::Bytes;
     use starling_storage::engine::Durability;
     use starling_storage::engine::memory::{MemoryEngine, MemorySettings};
-    use starling_storage::model::{Deletion, Marker, Mutation, Row, TableId};
+    use starling_storage::model::{
+        Cell, CellContent, ColumnData, ColumnId, Deletion, Expiry, Marker, Mutation, Row, TableId,
+    };
     use starling_storage::store::StoreSettings;
 
     use super::*;
@@ -227,6 +233,20 @@ mod tests {
         let partition = Partition { token: Token::from_key(&key), key, deletion, range_tombstones, static_row, rows };
         store.commit(&[Mutation { table: TABLE, issue_stamp: 0, partition }], Durability::Sync).expect("it is open");
         store
+    }
+
+    #[test]
+    fn a_stub_is_restored_as_a_tombstone() {
+        let row = |content: CellContent| {
+            let cells = vec![Cell { path: None, timestamp_us: 1, content }];
+            Row { columns: vec![ColumnData { column: ColumnId(1), deletion: None, cells }], ..Row::default() }
+        };
+        let stub = CellContent::Live { value: vec![7; 8].into(), expiry: Some(Expiry { ttl_s: 0, expires_at_s: 9 }) };
+        let page = read_merged(&[checkpoint(row(stub))], &full_scan(TABLE, false)).expect("the checkpoint is readable");
+        assert_eq!(
+            page.partitions[0].rows[0].1,
+            row(CellContent::Tombstone { local_deletion_time_s: 9, issue_stamp: 0 })
+        );
     }
 
     #[test]
