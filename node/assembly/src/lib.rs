@@ -196,11 +196,11 @@ impl Node {
     }
 
     /// Deletes the data of ranges that this node is no replica of any more. To be called now and then, on a thread that may
-    /// wait for the disk.
+    /// wait for the disk. Returns false if a new entry of the epoch log came in between; call it again then.
     ///
     /// # Errors
     /// If the disk fails.
-    pub fn drop_moved_data(&self) -> Result<(), StoreError> {
+    pub fn drop_moved_data(&self) -> Result<bool, StoreError> {
         self.log.drop_moved_data()
     }
 

@@ -310,9 +310,9 @@ impl EpochLog {
         }
     }
 
-    /// Deletes the data of ranges that this node is no replica of any more.
-    pub(super) fn drop_moved_data(&self) -> Result<(), StoreError> {
-        let Some(view) = self.context.view() else { return Ok(()) };
+    /// See [`Node::drop_moved_data`](crate::Node::drop_moved_data).
+    pub(super) fn drop_moved_data(&self) -> Result<bool, StoreError> {
+        let Some(view) = self.context.view() else { return Ok(true) };
         for table in view.user_tables() {
             let Some(placement) = view.written_placement(&table.keyspace) else { continue };
             // Ranges without any replica are those of a keyspace that has none at present: the data may be wanted again.
@@ -323,14 +323,18 @@ impl EpochLog {
                     found.push((table.table, start, end));
                 }
             }
-            // With the log locked this node does not become a replica again meanwhile.
-            let cluster = self.cluster.lock();
-            if !found.is_empty() && cluster.position() == view.metadata.position {
-                tracing::info!(table = %table.name, ranges = found.len(), "deleting data that others have now");
-                self.context.store.clear_ranges(&found)?;
+            if found.is_empty() {
+                continue;
             }
+            // While the log is locked, this node cannot become a replica of these ranges again.
+            let cluster = self.cluster.lock();
+            if cluster.position() != view.metadata.position {
+                return Ok(false);
+            }
+            tracing::info!(table = %table.name, ranges = found.len(), "deleting data that others have now");
+            self.context.store.clear_ranges(&found)?;
         }
-        Ok(())
+        Ok(true)
     }
 
     pub(super) fn perform(&self, cluster: &Cluster, action: ClusterAction) {

@@ -70,7 +70,9 @@ impl Work<'_> {
             return;
         }
         match self.node.drop_moved_data() {
-            Ok(()) => (self.moved, self.moved_at) = (changed_at, Instant::now()),
+            Ok(true) => (self.moved, self.moved_at) = (changed_at, Instant::now()),
+            // The next turn tries again.
+            Ok(false) => {}
             Err(error) => tracing::warn!("data that others have now cannot be removed: {error}"),
         }
     }

@@ -1,6 +1,7 @@
 //! The routes that report on long operations, and that finish the deletion of moved ranges.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use axum::Router;
 use axum::extract::{Path, State};
@@ -13,6 +14,10 @@ use starling_assembly::Node;
 use super::{answer, from_web_page, refused};
 use crate::server::changes::Refused;
 use crate::server::world::World;
+
+/// How often a cleanup begins again because the epoch log has a new entry, and the pause before it does.
+const CLEANUP_ATTEMPTS: usize = 50;
+const CLEANUP_PAUSE: Duration = Duration::from_millis(100);
 
 pub(super) fn routes(node: Arc<Node>, world: Arc<World>) -> Router {
     Router::new()
@@ -34,9 +39,16 @@ async fn cleanup(State((node, _)): State<(Arc<Node>, Arc<World>)>, headers: Head
     if let Some(refusal) = from_web_page(&headers) {
         return refused(&refusal);
     }
-    let delete = move || match node.drop_moved_data() {
-        Ok(()) => Ok(json!({ "cleaned": true })),
-        Err(error) => Err(Refused::new(StatusCode::INTERNAL_SERVER_ERROR, error.to_string())),
+    let delete = move || {
+        for _ in 0..CLEANUP_ATTEMPTS {
+            match node.drop_moved_data() {
+                Ok(true) => return Ok(json!({ "cleaned": true })),
+                Ok(false) => std::thread::sleep(CLEANUP_PAUSE),
+                Err(error) => return Err(Refused::new(StatusCode::INTERNAL_SERVER_ERROR, error.to_string())),
+            }
+        }
+        let reason = "membership or schema keeps changing, so some data is left: repeat the command later";
+        Err(Refused::new(StatusCode::CONFLICT, reason.to_owned()))
     };
     answer(tokio::task::spawn_blocking(delete).await)
 }
