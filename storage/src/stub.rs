@@ -45,13 +45,15 @@ impl HashForm {
         };
         let mut hashed = Cow::Borrowed(result);
         if self == HashForm::Stubs && result.partitions.iter().any(changes) {
-            for Partition { static_row, rows, .. } in &mut hashed.to_mut().partitions {
-                let rows = static_row.iter_mut().chain(rows.iter_mut().map(|(_, row)| row));
-                rows.for_each(|row| make_stubs(row, i64::MAX));
-            }
+            hashed.to_mut().partitions.iter_mut().flat_map(rows_mut).for_each(|row| make_stubs(row, i64::MAX));
         }
         hashed
     }
+}
+
+/// The static row and the other rows of a partition.
+fn rows_mut(partition: &mut Partition) -> impl Iterator<Item = &mut Row> {
+    partition.static_row.iter_mut().chain(partition.rows.iter_mut().map(|(_, row)| row))
 }
 
 /// Whether a cell with this expiry is a stub.
@@ -85,8 +87,7 @@ pub(crate) fn make_stubs(row: &mut Row, before_s: i64) {
 
 /// Replaces the stubs in a partition by tombstones, which every format version has.
 pub fn replace_by_tombstones(partition: &mut Partition) {
-    let rows = partition.static_row.iter_mut().chain(partition.rows.iter_mut().map(|(_, row)| row));
-    for cell in rows.flat_map(|row| &mut row.columns).flat_map(|column| &mut column.cells) {
+    for cell in rows_mut(partition).flat_map(|row| &mut row.columns).flat_map(|column| &mut column.cells) {
         if let CellContent::Live { expiry: Some(expiry), .. } = cell.content
             && is_stub(&expiry)
         {

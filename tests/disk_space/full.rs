@@ -143,7 +143,7 @@ fn an_automatic_snapshot_is_given_up_when_the_disk_runs_low() {
     });
 }
 
-/// Whoever drops a table right after writes were refused does so to make room.
+/// An operator who drops a table right after writes were refused wants its space back.
 #[test]
 fn a_table_dropped_just_after_the_disk_was_full_keeps_no_snapshot() {
     with_mounts("full::a_table_dropped_just_after_the_disk_was_full_keeps_no_snapshot", || {

@@ -115,7 +115,7 @@ impl CqlType {
         }
     }
 
-    /// The types directly inside this one.
+    /// The types of the elements or fields, or the type inside `frozen<>`.
     pub fn inner_types(&self) -> Vec<&CqlType> {
         use CqlType as T;
         match self {
@@ -151,7 +151,7 @@ impl CqlType {
         1 + self.inner_types().into_iter().map(CqlType::depth).max().unwrap_or(0)
     }
 
-    /// Number of types that this one consists of, itself included.
+    /// Number of nodes in the type's tree; 1 for a native type.
     pub fn part_count(&self) -> usize {
         1 + self.inner_types().into_iter().map(CqlType::part_count).sum::<usize>()
     }

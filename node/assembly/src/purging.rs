@@ -89,7 +89,7 @@ impl Node {
     }
 }
 
-/// Tells the store what it may remove, according to a new view.
+/// Tells the store which columns are dropped and whether it may make stubs, according to a new view.
 pub(super) fn configure_store(store: &Store, view: &View) {
     store.set_dropped_columns(dropped_columns(view));
     if view.metadata.format_version.number() >= INDEX_SINCE {

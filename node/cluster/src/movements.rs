@@ -350,7 +350,7 @@ impl Metadata {
         self.can_reset_movements() && !self.joining.is_empty() && !keyspace.tables.is_empty() && !had_tables
     }
 
-    /// The topology without the joining nodes, except those that take the place of a dead member.
+    /// The topology without the joining nodes. A node that replaces a dead member stays in it.
     fn topology_without_joiners(&self) -> Result<Topology, TopologyError> {
         let joining = self.joining.iter().filter(|joiner| joiner.replaces.is_some()).cloned().collect();
         Metadata { joining, ..self.clone() }.topology()

@@ -1,7 +1,7 @@
 //! The rules for tables WITH COMPACT STORAGE.
 //!
-//! Such a table is stored like any other. It differs in what statements may do: its columns are fixed, a row exists only while
-//! it has a value, and a write may leave out the last clustering columns.
+//! Such a table is stored like any other. Only its rules differ: no columns can be added, a row exists only while it has a
+//! value, and a write may leave out the last clustering columns.
 
 use starling_cql_lite::protocol::error::CqlError;
 use starling_cql_lite::types::CqlType;
@@ -29,7 +29,7 @@ pub(super) fn check_columns(table: &Table) -> Result<(), CqlError> {
     }
 }
 
-/// Refuses what dropping columns has left of a compact table, if the table then could hold no values.
+/// Refuses to drop the last regular column of a compact table.
 pub(super) fn check_after_drop(before: &Table, after: &Table) -> Result<(), CqlError> {
     if before.is_compact && after.regular_columns().next().is_none() && before.regular_columns().next().is_some() {
         return Err(invalid("Cannot drop the last regular column of a COMPACT STORAGE table"));

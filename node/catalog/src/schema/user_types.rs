@@ -133,7 +133,7 @@ impl TableBudget {
         types.parse_within(text, &mut self.0)?.ok_or_else(|| too_large(&format!("Table {table}"), TABLE_BYTES_MAX))
     }
 
-    /// What is left for further columns of a table.
+    /// The budget that remains for new columns of a table.
     pub fn left_in(table: &Table) -> Self {
         fn used_bytes(of: &CqlType) -> usize {
             match of {

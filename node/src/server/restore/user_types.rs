@@ -4,7 +4,7 @@ use starling_catalog::schema::{ColumnKind, Keyspace, Table};
 use starling_cql_lite::protocol::error::CqlError;
 use starling_cql_lite::types::CqlType;
 
-/// Adds the types of the snapshot's keyspace that `target` lacks: all of them, or those that the selected tables use.
+/// Adds the snapshot's types that `target` lacks. Unless `adds_all`, only the types that the selected tables use are added.
 pub(super) fn add_types(target: &mut Keyspace, selected: &Keyspace, adds_all: bool) -> Result<(), CqlError> {
     let columns = || selected.tables.values().flat_map(|table| &table.columns);
     for (name, user_type) in selected.types.in_creation_order() {

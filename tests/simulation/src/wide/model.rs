@@ -94,7 +94,7 @@ impl TimeWindow {
         }
     }
 
-    /// What is unknown about the expiry of an effect at that time.
+    /// The open questions about an effect's expiry during this window.
     fn questions(&self, effect: &Effect) -> [Option<Question>; 2] {
         let Some(expiry @ &ExpiryWindow { write, ttl_s, .. }) = effect.expiry() else { return [None; 2] };
         let has_expired = self.is_after(expiry);

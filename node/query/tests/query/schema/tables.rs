@@ -245,6 +245,8 @@ fn the_columns_of_a_compact_table_are_fixed() {
         INVALID,
         "Cannot add new column to a COMPACT STORAGE table",
     );
+    let released = starling_format::FormatVersion::new(5).unwrap();
+    assert_eq!(session.schema.feature_newer_than(released), Some("COMPACT STORAGE"));
     session.run("ALTER TABLE t DROP a");
     assert_refused(&mut session, "ALTER TABLE t DROP b", INVALID, "Cannot drop the last regular column");
     let before = session.schema.fingerprint();
