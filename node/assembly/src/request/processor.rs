@@ -168,6 +168,10 @@ impl QueryProcessor {
         match bound {
             Operation::Write(write) => self.coordinator.write(view, call, write, level),
             Operation::ReadThenWrite(pending) => self.coordinator.read_then_write(view, call, pending, level),
+            Operation::Conditional(_) | Operation::Count(_) => {
+                let error = CqlError::invalid("Conditional writes and counters are not supported yet");
+                call.respond(&self.context, ClientResponse::Error(error));
+            }
             Operation::Read(mut read) => {
                 if !sees_all {
                     read.mask();

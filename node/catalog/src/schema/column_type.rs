@@ -4,6 +4,7 @@ use starling_cql_lite::ast::{QualifiedName, TypeName, TypeNameKind};
 use starling_cql_lite::protocol::error::CqlError;
 use starling_cql_lite::types::CqlType;
 
+use super::Table;
 use super::UserTypes;
 use super::error::invalid;
 
@@ -61,6 +62,9 @@ fn resolve(type_name: &TypeName, frozen: bool) -> Result<CqlType, CqlError> {
             return Ok(CqlType::Tuple(fields?).freeze());
         }
         TypeNameKind::Vector(inner, dimension) => {
+            if is_native(inner, "counter") {
+                return Err(invalid(format!("Counters are not allowed inside vectors: {type_name}")));
+            }
             if *dimension == 0 {
                 return Err(invalid(format!("vectors may only have positive dimensions; given {dimension}")));
             }
@@ -106,7 +110,6 @@ pub(super) fn check_column_type(cql_type: &CqlType) -> Result<(), CqlError> {
 /// `Invalid`, which names the type.
 pub fn check_supported(column: &str, type_name: &TypeName) -> Result<(), CqlError> {
     let what = match &type_name.kind {
-        TypeNameKind::Named(_) if is_native(type_name, "counter") => "counter",
         TypeNameKind::Named(_) if is_native(type_name, "empty") => "empty",
         TypeNameKind::Custom(_) => "custom",
         _ => return inner_types(type_name).into_iter().try_for_each(|inner| check_supported(column, inner)),
@@ -131,6 +134,13 @@ pub fn check_key_type(column: &str, cql_type: &CqlType) -> Result<(), CqlError> 
             Err(invalid(format!("duration type is not supported for PRIMARY KEY column '{column}'")))
         }
         _ => Ok(()),
+    }
+}
+
+impl Table {
+    /// Whether this is a counter table: all its static and regular columns are counters.
+    pub fn is_counter(&self) -> bool {
+        self.columns.last().is_some_and(|column| matches!(column.cql_type, CqlType::Counter))
     }
 }
 

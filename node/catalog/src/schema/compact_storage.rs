@@ -43,14 +43,15 @@ impl Table {
         !self.is_compact || self.regular_columns().next().is_none()
     }
 
-    /// The column `flags` of `system_schema.tables`, by which drivers recognise compact tables.
-    pub fn flags(&self) -> &'static [&'static str] {
-        match (self.is_compact, self.clustering().len()) {
-            (false, _) => &["compound"],
-            (true, 0) => &[],
-            (true, 1) => &["dense"],
-            (true, _) => &["compound", "dense"],
-        }
+    /// The column `flags` of `system_schema.tables`, by which drivers recognise compact tables and counter tables.
+    pub fn flags(&self) -> Vec<&'static str> {
+        let clustering = self.clustering().len();
+        let flags = [
+            ("compound", !self.is_compact || clustering > 1),
+            ("counter", self.is_counter()),
+            ("dense", self.is_compact && clustering > 0),
+        ];
+        flags.into_iter().filter_map(|(flag, is_set)| is_set.then_some(flag)).collect()
     }
 
     /// The columns as `system_schema.columns` lists them. Cassandra gives compact tables hidden columns, and calls the regular
@@ -62,7 +63,7 @@ impl Table {
             regular.for_each(|column| column.kind = ColumnKind::Static);
             let clustering = ColumnKind::Clustering { position: 0, reversed: false };
             columns.push(self.hidden_column((1..).map(|n: u32| format!("column{n}")), CqlType::Text, clustering));
-            columns.push(self.hidden_value(CqlType::Blob));
+            columns.push(self.hidden_value(if self.is_counter() { CqlType::Counter } else { CqlType::Blob }));
         } else if self.is_compact && self.has_row_markers() {
             columns.push(self.hidden_value(CqlType::Custom(EMPTY_TYPE.to_owned())));
         }

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use starling_cql_lite::ast::{self, ColumnDefinition, CreateTable, Identifier, PrimaryKey};
 use starling_cql_lite::protocol::error::CqlError;
+use starling_cql_lite::types::CqlType;
 use starling_storage::model::{ColumnId, TableId, TableRef};
 use uuid::Uuid;
 
@@ -105,6 +106,7 @@ pub(crate) fn build(keyspace: &str, types: &UserTypes, create: &CreateTable) -> 
         add_column(&mut table, (types, &mut budget), definition, kind)?;
     }
     table.sort_columns();
+    check_counters(&table)?;
     if table.is_compact {
         compact_storage::check_columns(&table)?;
     }
@@ -113,6 +115,17 @@ pub(crate) fn build(keyspace: &str, types: &UserTypes, create: &CreateTable) -> 
         column.id = ColumnId(number as u32);
     }
     Ok(table)
+}
+
+fn check_counters(table: &Table) -> Result<(), CqlError> {
+    let mut values = table.columns.iter().filter(|column| !column.kind.is_primary_key());
+    if values.any(|column| (column.cql_type == CqlType::Counter) != table.is_counter()) {
+        return Err(invalid("Cannot mix counter and non counter columns in the same table"));
+    }
+    if table.is_counter() && table.options.default_ttl_s > 0 {
+        return Err(invalid("Cannot set default_time_to_live on a table with counters"));
+    }
+    Ok(())
 }
 
 /// Adds a column with a new id; the caller sorts the columns.

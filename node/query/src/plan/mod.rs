@@ -20,6 +20,7 @@ mod variables;
 
 pub(crate) use elements::virtual_table_cells;
 pub use expressions::timeuuid;
+pub use modification::conditional::{ConditionalWrite, Verdict};
 pub use modification::pending::PendingWrite;
 pub use names::TableInfo;
 pub use operation::{Operation, TableMutation, WriteOperation};

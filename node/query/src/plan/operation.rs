@@ -7,6 +7,7 @@ use starling_cql_lite::ast::Statement;
 use starling_cql_lite::protocol::error::WriteType;
 use starling_storage::model::Mutation;
 
+use super::modification::conditional::ConditionalWrite;
 use super::modification::pending::PendingWrite;
 use super::selection::read::ReadOperation;
 
@@ -24,7 +25,7 @@ pub struct TableMutation {
 pub struct WriteOperation {
     /// One mutation per partition and table; empty if there is nothing to write.
     pub mutations: Vec<TableMutation>,
-    /// Type of the write in timeout and failure errors.
+    /// Type of the write in timeout and failure errors. `Batch` means that the write needs the batch log.
     pub kind: WriteType,
     /// Whether the write is a batch.
     pub is_batch: bool,
@@ -37,6 +38,11 @@ pub enum Operation {
     Write(WriteOperation),
     /// A write that depends on the contents of lists, which must be read first.
     ReadThenWrite(Box<PendingWrite>),
+    /// A statement or batch with an IF clause.
+    Conditional(Box<ConditionalWrite>),
+    /// A write with at least one increment of a counter. Each increment is a live cell with a path that is unique within the
+    /// request, and with the amount as a big-endian integer of 8 bytes.
+    Count(WriteOperation),
     /// A SELECT.
     Read(Box<ReadOperation>),
     /// USE of an existing keyspace.

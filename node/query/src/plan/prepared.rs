@@ -1,5 +1,6 @@
 //! Prepared statements: names and types are resolved once, values are bound for each execution.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use starling_catalog::schema::{Schema, Table};
@@ -8,6 +9,9 @@ use starling_cql_lite::protocol::error::CqlError;
 
 use super::errors::invalid;
 use super::modification::batch::{self, BatchPlan};
+use super::modification::condition::Precondition;
+use super::modification::conditional::ConditionalWrite;
+use super::modification::counter;
 use super::modification::list_state::ListStates;
 use super::modification::pending::{self, BoundWrite, PendingWrite};
 use super::modification::statement::{self, Modification, check_writable, key_markers};
@@ -28,8 +32,8 @@ pub struct Prepared {
     /// Indices of the variables that form the partition key, one per component, for token-aware drivers. Empty if not
     /// all components are plain bind markers.
     pub partition_key_indices: Vec<u16>,
-    /// Columns of the result; empty for statements without rows, and for DESCRIBE, whose columns are determined when it
-    /// runs.
+    /// Columns of the result; empty for statements without rows, and for DESCRIBE and conditional writes, whose columns
+    /// are determined when they run.
     pub columns: Vec<ResultColumn>,
     /// The table of the variables and result columns; `None` for a BATCH over several tables, USE and schema
     /// statements.
@@ -39,6 +43,9 @@ pub struct Prepared {
     /// Approximate memory of the plan, in bytes.
     pub size_bytes: usize,
     plan: Plan,
+    is_conditional: bool,
+    /// Names of the masked columns in IF clauses.
+    masked_conditions: Vec<String>,
 }
 
 /// Measured upper bounds of a plan's memory, in bytes, per token of the statement and per bind variable or result
@@ -50,12 +57,34 @@ const PLAN_BYTES_MIN: usize = 1 << 10;
 
 #[derive(Clone, Debug)]
 enum Plan {
-    Modification(Box<Modification>),
+    Modification(Arc<Modification>),
     Batch(Box<BatchPlan>),
     Select(Arc<SelectPlan>),
     Use(String),
     Truncate(Arc<Table>, Arc<Statement>),
     Other(Arc<Statement>),
+}
+
+impl Plan {
+    /// The INSERT, UPDATE and DELETE statements.
+    fn modifications(&self) -> &[Arc<Modification>] {
+        match self {
+            Plan::Modification(modification) => std::slice::from_ref(modification),
+            Plan::Batch(batch) => &batch.modifications,
+            _ => &[],
+        }
+    }
+
+    /// Names of the masked columns in IF clauses, each once.
+    fn masked_conditions(&self) -> Vec<String> {
+        let mut names = BTreeSet::new();
+        for modification in self.modifications() {
+            let conditions = modification.precondition.iter().flat_map(Precondition::conditions);
+            let columns = conditions.map(|condition| modification.info.column(condition.column));
+            names.extend(columns.filter(|column| column.mask.is_some()).map(|column| &column.name));
+        }
+        names.into_iter().cloned().collect()
+    }
 }
 
 /// Prepares a statement. `session`: the keyspace set by USE, if any.
@@ -107,7 +136,7 @@ pub fn prepare(schema: &Schema, session: Option<&str>, parsed: ParsedStatement) 
         Plan::Modification(modification) => (modification.partition_key_markers(), Vec::new()),
         Plan::Batch(batch) if table.is_some() => {
             let first = batch.modifications.first();
-            (first.map(Modification::partition_key_markers).unwrap_or_default(), Vec::new())
+            (first.map(|first| first.partition_key_markers()).unwrap_or_default(), Vec::new())
         }
         Plan::Select(select) => (key_markers(&select.restrictions), select.clause.columns.clone()),
         _ => (Vec::new(), Vec::new()),
@@ -119,12 +148,24 @@ pub fn prepare(schema: &Schema, session: Option<&str>, parsed: ParsedStatement) 
     let partition_key_indices = if are_markers { partition_key_indices } else { Vec::new() };
     let shown = (variables.len() + columns.len()) * COLUMN_BYTES;
     let size_bytes = PLAN_BYTES_MIN + parsed.tokens * TOKEN_BYTES + shown + type_bytes;
-    Ok(Prepared { variables, partition_key_indices, columns, table, selects_all, size_bytes, plan })
+    let is_conditional = plan.modifications().iter().any(|modification| modification.precondition.is_some());
+    let masked_conditions = plan.masked_conditions();
+    Ok(Prepared {
+        variables,
+        partition_key_indices,
+        columns,
+        table,
+        selects_all,
+        size_bytes,
+        plan,
+        is_conditional,
+        masked_conditions,
+    })
 }
 
 fn modification_plan(modification: Modification) -> (Plan, Option<Arc<Table>>) {
     let table = Arc::clone(&modification.info.table);
-    (Plan::Modification(Box::new(modification)), Some(table))
+    (Plan::Modification(Arc::new(modification)), Some(table))
 }
 
 fn existing_keyspace(schema: &Schema, name: &Identifier) -> Result<String, CqlError> {
@@ -153,6 +194,11 @@ impl Prepared {
         matches!(self.plan, Plan::Batch(_))
     }
 
+    /// Whether the statement, or one in the batch, has an IF clause.
+    pub fn is_conditional(&self) -> bool {
+        self.is_conditional
+    }
+
     /// Calls `check` for each table that the statement reads or writes, with the permission that this needs.
     ///
     /// # Errors
@@ -163,20 +209,25 @@ impl Prepared {
     ) -> Result<(), CqlError> {
         match &self.plan {
             Plan::Select(select) => check(Permission::Select, &select.info.table),
-            Plan::Modification(modification) => check(Permission::Modify, &modification.info.table),
-            Plan::Batch(batch) => {
-                batch.modifications.iter().try_for_each(|part| check(Permission::Modify, &part.info.table))
-            }
+            Plan::Modification(_) | Plan::Batch(_) => self.plan.modifications().iter().try_for_each(|part| {
+                check(Permission::Modify, &part.info.table)?;
+                // The result of a condition tells about the data.
+                part.precondition.iter().try_for_each(|_| check(Permission::Select, &part.info.table))
+            }),
             Plan::Truncate(table, _) => check(Permission::Modify, table),
             Plan::Use(_) | Plan::Other(_) => Ok(()),
         }
     }
 
-    /// The table and the restricted columns of a SELECT that shows or restricts masked columns.
+    /// The table and the restricted columns of a SELECT or conditional write that may show or test masked columns.
     pub fn masked(&self) -> Option<(&Table, &[String])> {
         match &self.plan {
             Plan::Select(select) if !select.masks.is_empty() || !select.masked_restrictions.is_empty() => {
                 Some((&select.info.table, &select.masked_restrictions))
+            }
+            _ if self.is_conditional => {
+                let table = &*self.plan.modifications().first()?.info.table;
+                table.columns.iter().any(|column| column.mask.is_some()).then_some((table, &self.masked_conditions))
             }
             _ => None,
         }
@@ -198,10 +249,11 @@ impl Prepared {
     /// `Invalid` for wrong values; `Protocol` for a paging state of another statement.
     pub fn bind(&self, values: BoundValues, context: &BindContext) -> Result<Operation, CqlError> {
         let mut values = values.resolve(&self.variables)?;
-        match &self.plan {
-            Plan::Modification(modification) => expand_json(std::iter::once(&**modification), &mut values, context)?,
-            Plan::Batch(batch) => expand_json(batch.modifications.iter(), &mut values, context)?,
-            _ => {}
+        expand_json(self.plan.modifications(), &mut values, context)?;
+        if self.is_conditional {
+            let values: Arc<[BoundValue]> = values.into();
+            let statements = self.plan.modifications().iter().map(|own| (Arc::clone(own), Arc::clone(&values)));
+            return Ok(Operation::Conditional(Box::new(ConditionalWrite::bind(statements, self.is_batch(), context)?)));
         }
         let entropy = Entropy::new(context.entropy);
         let environment = context.environment(&values, &entropy);
@@ -211,15 +263,15 @@ impl Prepared {
                 Operation::ReadThenWrite(Box::new(PendingWrite::new(write, context)?))
             }
             Plan::Modification(modification) => {
-                Operation::Write(pending::single(modification, &environment, context, &ListStates::default())?)
+                counter::operation(pending::single(modification, &environment, context, &ListStates::default())?)
             }
-            Plan::Batch(batch) if batch.modifications.iter().any(Modification::reads_lists) => {
+            Plan::Batch(batch) if batch.modifications.iter().any(|modification| modification.reads_lists()) => {
                 let write = BoundWrite::Batch(batch.clone(), values);
                 Operation::ReadThenWrite(Box::new(PendingWrite::new(write, context)?))
             }
             Plan::Batch(batch) => {
                 let times = WriteTimes::of(context);
-                Operation::Write(batch.bind(&environment, times, &ListStates::default())?)
+                counter::operation(batch.bind(&environment, times, &ListStates::default())?)
             }
             Plan::Select(select) => Operation::Read(Box::new(ReadOperation::bind(select, &environment, context)?)),
             Plan::Use(keyspace) => Operation::Use(keyspace.clone()),
@@ -232,12 +284,12 @@ impl Prepared {
 }
 
 /// Appends the values from the documents of INSERT JSON.
-fn expand_json<'a>(
-    modifications: impl Iterator<Item = &'a Modification>,
+fn expand_json(
+    modifications: &[Arc<Modification>],
     values: &mut Vec<BoundValue>,
     context: &BindContext,
 ) -> Result<(), CqlError> {
-    for json in modifications.filter_map(|modification| modification.json.as_ref()) {
+    for json in modifications.iter().filter_map(|modification| modification.json.as_ref()) {
         let entropy = Entropy::new(context.entropy);
         let more = json.expand(&context.environment(values, &entropy))?;
         values.extend(more);
@@ -248,27 +300,30 @@ fn expand_json<'a>(
 /// Binds a BATCH message of the protocol: prepared statements, each with its values.
 ///
 /// # Errors
-/// As [`Prepared::bind`]; also `Invalid` for statements that a batch cannot contain, and for a logged batch over more
-/// than one partition.
+/// As [`Prepared::bind`]; also `Invalid` for statements that a batch cannot contain.
 pub fn bind_batch(
     kind: BatchKind,
     statements: Vec<(&Prepared, Vec<BoundValue>)>,
     context: &BindContext,
 ) -> Result<Operation, CqlError> {
-    batch::check_kind(kind)?;
     let mut parts = Vec::with_capacity(statements.len());
     for (prepared, values) in statements {
         let Plan::Modification(modification) = &prepared.plan else {
             return Err(invalid("Invalid statement in batch: only UPDATE, INSERT and DELETE statements are allowed."));
         };
         let mut values = BoundValues::Positional(values).resolve(&prepared.variables)?;
-        expand_json(std::iter::once(&**modification), &mut values, context)?;
-        parts.push((&**modification, values));
+        expand_json(prepared.plan.modifications(), &mut values, context)?;
+        parts.push((modification, values));
+    }
+    batch::check_statements(kind, false, parts.iter().map(|(modification, _)| &***modification))?;
+    if parts.iter().any(|(modification, _)| modification.precondition.is_some()) {
+        let statements = parts.into_iter().map(|(modification, values)| (Arc::clone(modification), values.into()));
+        return Ok(Operation::Conditional(Box::new(ConditionalWrite::bind(statements, true, context)?)));
     }
     if parts.iter().any(|(modification, _)| modification.reads_lists()) {
-        let parts = parts.into_iter().map(|(modification, values)| (modification.clone(), values)).collect();
+        let parts = parts.into_iter().map(|(modification, values)| (Arc::clone(modification), values)).collect();
         return Ok(Operation::ReadThenWrite(Box::new(PendingWrite::new(BoundWrite::Message(kind, parts), context)?)));
     }
-    let parts = parts.iter().map(|(modification, values)| (*modification, values.as_slice()));
-    pending::message(kind, parts, context, &ListStates::default()).map(Operation::Write)
+    let parts = parts.iter().map(|(modification, values)| (&***modification, values.as_slice()));
+    pending::message(kind, parts, context, &ListStates::default()).map(counter::operation)
 }

@@ -82,6 +82,7 @@ impl OperationKind {
         match planned {
             Planned::Write(_) | Planned::ReadThenWrite(_) if is_batch => OperationKind::Batch,
             Planned::Write(_) | Planned::ReadThenWrite(_) => OperationKind::Write,
+            Planned::Conditional(_) | Planned::Count(_) => OperationKind::Write,
             Planned::Read(read) if read.is_virtual() => OperationKind::System,
             Planned::Read(read) if read.is_scan() => OperationKind::Scan,
             Planned::Read(_) => OperationKind::Read,

@@ -39,6 +39,8 @@ fn number_type(left: &CqlType, right: &CqlType) -> Option<CqlType> {
     } else if floating {
         let wide = |cql_type| integer_bytes(cql_type) == Some(8);
         if either(&CqlType::Double) || wide(left) || wide(right) { CqlType::Double } else { CqlType::Float }
+    } else if either(&CqlType::Counter) {
+        CqlType::BigInt
     } else if integer_bytes(left) >= integer_bytes(right) {
         left.clone()
     } else {

@@ -130,12 +130,13 @@ fn scalar(cql_type: &CqlType, json: &Json<'_>) -> Result<Bytes, CqlError> {
         (T::Ascii, _) => Err(expected("an ascii string".to_owned())),
         (T::Boolean, Json::Bool(value)) => literal(LiteralKind::Boolean, &value.to_string()),
         (T::Boolean, Json::String(text)) => literal(LiteralKind::Boolean, text),
-        (T::TinyInt | T::SmallInt | T::Int | T::BigInt | T::Varint, Json::String(text)) => {
+        (T::TinyInt | T::SmallInt | T::Int | T::BigInt | T::Counter | T::Varint, Json::String(text)) => {
             literal(LiteralKind::Integer, text)
         }
-        (T::TinyInt | T::SmallInt | T::Int | T::BigInt | T::Varint | T::Timestamp, Json::Integer(text)) => {
-            literal(LiteralKind::Integer, text)
-        }
+        (
+            T::TinyInt | T::SmallInt | T::Int | T::BigInt | T::Counter | T::Varint | T::Timestamp,
+            Json::Integer(text),
+        ) => literal(LiteralKind::Integer, text),
         (T::Float | T::Double | T::Decimal, Json::Integer(text) | Json::Fraction(text)) => {
             literal(LiteralKind::Float, text)
         }

@@ -43,6 +43,13 @@ pub(crate) enum Change {
     DeleteElement(Term),
     /// Sets the field of a user-defined type at this position. Null deletes the field.
     SetField(usize, Term),
+    /// Adds to a counter, or subtracts from it.
+    Count {
+        /// The amount.
+        amount: Term,
+        /// Whether the amount is subtracted.
+        subtracts: bool,
+    },
 }
 
 impl Assignment {
@@ -66,7 +73,18 @@ impl Assignment {
         let info = terms.info;
         let own = Receiver::column(info, column);
         let name = own.name.clone();
+        let is_counter = own.cql_type == CqlType::Counter;
         let change = match operation {
+            AssignmentOperation::Set(value) if is_counter => {
+                terms.prepare(value, &own)?;
+                return Err(invalid(format!(
+                    "Cannot set the value of counter column {name} (counters can only be incremented/decremented, not set)"
+                )));
+            }
+            AssignmentOperation::Add(value) | AssignmentOperation::Subtract(value) if is_counter => {
+                let subtracts = matches!(operation, AssignmentOperation::Subtract(_));
+                Change::Count { amount: terms.prepare(value, &own)?, subtracts }
+            }
             AssignmentOperation::Set(value) => Change::Set(terms.prepare(value, &own)?),
             AssignmentOperation::Add(value) => {
                 check_open_collection(&own, &format!("{name} = {name} + {value}"))?;

@@ -15,7 +15,7 @@ use super::cells::check_cells;
 use super::list_state::ListStates;
 use super::statement::{self, Modification};
 use super::write::{self, RequestTimestamp, WriteTimes};
-use crate::plan::errors::{invalid, unsupported};
+use crate::plan::errors::invalid;
 use crate::plan::expressions::term::Terms;
 use crate::plan::names;
 use crate::plan::operation::{TableMutation, WriteOperation};
@@ -27,7 +27,7 @@ use crate::plan::variables::Variables;
 pub(crate) struct BatchPlan {
     pub kind: BatchKind,
     pub attributes: Attributes,
-    pub modifications: Vec<Modification>,
+    pub modifications: Vec<Arc<Modification>>,
 }
 
 /// Prepares a BATCH statement.
@@ -37,7 +37,6 @@ pub(crate) fn prepare(
     variables: &mut Variables,
     batch: &ast::Batch,
 ) -> Result<BatchPlan, CqlError> {
-    check_kind(batch.kind)?;
     if batch.using.ttl.is_some() {
         return Err(invalid("Global TTL on the BATCH statement is not supported."));
     }
@@ -57,12 +56,13 @@ pub(crate) fn prepare(
             BatchStatementKind::Delete(delete) => &delete.table,
         };
         let info = Arc::new(names::table(schema, session, table)?);
-        modifications.push(match &statement.kind {
+        modifications.push(Arc::new(match &statement.kind {
             BatchStatementKind::Insert(insert) => statement::insert(&info, variables, insert)?,
             BatchStatementKind::Update(update) => statement::update(&info, variables, update)?,
             BatchStatementKind::Delete(delete) => statement::delete(&info, variables, delete)?,
-        });
+        }));
     }
+    check_statements(batch.kind, batch.using.timestamp.is_some(), modifications.iter().map(|own| &**own))?;
     let attributes = match (modifications.first(), &batch.using.timestamp) {
         (Some(first), Some(_)) => {
             let info = Arc::clone(&first.info);
@@ -74,12 +74,35 @@ pub(crate) fn prepare(
     Ok(BatchPlan { kind: batch.kind, attributes, modifications })
 }
 
-/// Refuses kinds of batches that are not supported.
-pub(crate) fn check_kind(kind: BatchKind) -> Result<(), CqlError> {
-    match kind {
-        BatchKind::Counter => Err(unsupported("COUNTER BATCH")),
-        BatchKind::Logged | BatchKind::Unlogged => Ok(()),
-    }
+/// Refuses statements that cannot be in a batch of this kind, or with each other. `has_timestamp`: whether the batch has
+/// `USING TIMESTAMP`.
+pub(crate) fn check_statements<'a>(
+    kind: BatchKind,
+    has_timestamp: bool,
+    statements: impl Iterator<Item = &'a Modification> + Clone,
+) -> Result<(), CqlError> {
+    let mut tables = statements.clone().map(|statement| &statement.info.table);
+    let has_conditions = statements.clone().any(|statement| statement.precondition.is_some());
+    let has_counters = tables.clone().any(|table| table.is_counter());
+    let has_others = tables.clone().any(|table| !table.is_counter());
+    let first = tables.next();
+    Err(invalid(if has_timestamp && has_conditions {
+        "Cannot provide custom timestamp for conditional BATCH"
+    } else if has_timestamp && kind == BatchKind::Counter {
+        "Cannot provide custom timestamp for counter BATCH"
+    } else if has_timestamp && has_counters {
+        "Cannot provide custom timestamp for a BATCH containing counters"
+    } else if kind == BatchKind::Counter && has_others {
+        "Cannot include non-counter statement in a counter batch"
+    } else if has_counters && has_others {
+        "Counter and non-counter mutations cannot exist in the same batch"
+    } else if kind == BatchKind::Logged && has_counters {
+        "Cannot include a counter statement in a logged batch"
+    } else if has_conditions && tables.any(|table| Some(table.table) != first.map(|first| first.table)) {
+        "Batch with conditions cannot span multiple tables"
+    } else {
+        return Ok(());
+    }))
 }
 
 impl BatchPlan {
@@ -98,7 +121,7 @@ impl BatchPlan {
                 merged.add(&modification.info.table, mutation)?;
             }
         }
-        merged.finish(self.kind)
+        Ok(merged.finish(self.kind))
     }
 }
 
@@ -156,22 +179,25 @@ impl Merged {
         Ok(())
     }
 
-    /// The resulting write. A logged batch of one partition is atomic without a batch log; over several partitions it
-    /// would need one.
-    pub fn finish(self, kind: BatchKind) -> Result<WriteOperation, CqlError> {
-        if kind == BatchKind::Logged && self.parts.len() > 1 {
-            return Err(invalid(
-                "Logged batches over more than one partition are not supported yet; use BEGIN UNLOGGED BATCH",
-            ));
-        }
-        let kind = if self.parts.len() > 1 { WriteType::UnloggedBatch } else { WriteType::Simple };
+    /// The resulting write. A logged batch of one partition is atomic without the batch log.
+    pub fn finish(self, kind: BatchKind) -> WriteOperation {
+        let kind = match (self.parts.len(), kind) {
+            (0 | 1, _) => WriteType::Simple,
+            (_, BatchKind::Logged) => WriteType::Batch,
+            (_, BatchKind::Unlogged | BatchKind::Counter) => WriteType::UnloggedBatch,
+        };
+        WriteOperation { mutations: self.into_mutations(), kind, is_batch: true }
+    }
+
+    /// One mutation for each table and partition.
+    pub fn into_mutations(self) -> Vec<TableMutation> {
         let joined = |Part { table, mut mutation, more }: Part| {
             if let Some(more) = join(more) {
                 merge_partition(&mut mutation.partition, more);
             }
             TableMutation { table, mutation }
         };
-        Ok(WriteOperation { mutations: self.parts.into_iter().map(joined).collect(), kind, is_batch: true })
+        self.parts.into_iter().map(joined).collect()
     }
 }
 

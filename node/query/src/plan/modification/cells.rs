@@ -10,6 +10,7 @@ use starling_storage::merge::merge_column;
 use starling_storage::model::{Cell, CellContent, ColumnData, Deletion, Expiry};
 
 use super::assignment::{Assignment, Change};
+use super::counter;
 use super::working_list::WorkingList;
 use crate::plan::elements::{Part, field_path, path, positions_after, positions_before};
 use crate::plan::errors::invalid;
@@ -27,6 +28,8 @@ pub(crate) struct Writer {
     pub expiry: Option<Expiry>,
     /// The stamp that the coordinator's clock issued for the write.
     pub stamp: Stamp,
+    /// Whether the lists were not read, because the statement is only being checked. Changes by index are then left out.
+    pub is_trial: bool,
 }
 
 /// Looks up the contents of a list that was read before, by assignment.
@@ -116,13 +119,13 @@ impl Writer {
                 TermValue::Null => self.tombstone(None),
                 TermValue::Value(value) => self.live(None, value),
             },
-            Change::Clear if !cql_type.is_multi_cell() => self.tombstone(None),
+            Change::Clear if !cql_type.is_multi_cell() && !matches!(cql_type, CqlType::Counter) => self.tombstone(None),
             _ => return self.collection(cql_type, assignment, environment, list),
         };
         Ok(Some(Changed { deletion: None, cells: vec![cell] }))
     }
 
-    /// The changes of a column with a cell per element or field; `None` if nothing is written.
+    /// The changes of a column with a cell per element, field or increment; `None` if nothing is written.
     fn collection(
         &self,
         cql_type: &CqlType,
@@ -162,6 +165,10 @@ impl Writer {
                 TermValue::Unset => return Ok(None),
                 TermValue::Null => (None, vec![self.field(*position, None)]),
                 TermValue::Value(value) => (None, vec![self.field(*position, Some(value))]),
+            },
+            Change::Count { amount, subtracts } => match counter::delta(value(amount)?, *subtracts)? {
+                Some(delta) => (None, vec![self.live(positions_after(environment, 1).pop(), delta)]),
+                None => return Ok(None),
             },
             Change::DeleteElement(key) => match value(key)? {
                 TermValue::Unset if matches!(cql_type, CqlType::List(_)) => return Ok(None),
@@ -250,6 +257,7 @@ impl Writer {
         match cql_type {
             CqlType::Set(element) => path(element, &key, "Set value").map(Some),
             CqlType::Map(element, _) => path(element, &key, "Map key").map(Some),
+            _ if self.is_trial => Ok(None),
             _ => {
                 let article = if verb == "set" { "on" } else { "from" };
                 if list.is_empty() {

@@ -8,7 +8,7 @@ use starling_catalog::schema::{ColumnKind, Table};
 use starling_cql_lite::protocol::error::CqlError;
 use starling_cql_lite::types::CqlType;
 use starling_storage::live::{LiveRow, live_rows, live_static_row};
-use starling_storage::model::{ColumnId, ReadCommand, ReadResult, ReadTarget, Slice, TableRef};
+use starling_storage::model::{ColumnId, Partition, ReadCommand, ReadResult, ReadTarget, Slice, TableRef};
 
 use super::statement::Modification;
 use crate::plan::elements::{Part, parts};
@@ -30,9 +30,60 @@ const ELEMENT_OVERHEAD_BYTES: usize = std::mem::size_of::<Part>() + 16;
 #[derive(Debug, Default)]
 pub(crate) struct ListStates {
     lists: HashMap<(TableRef, Bytes, Option<Bytes>, ColumnId), Vec<Part>>,
+    size_bytes: usize,
+    is_unread: bool,
 }
 
 impl ListStates {
+    /// Stands for lists that were not read yet, to check a statement for the errors that do not depend on them.
+    pub fn unread() -> ListStates {
+        ListStates { is_unread: true, ..ListStates::default() }
+    }
+
+    /// See [`ListStates::unread`].
+    pub fn is_unread(&self) -> bool {
+        self.is_unread
+    }
+
+    /// Adds the lists of a partition's rows and static row.
+    pub fn add_partition(&mut self, table: &Table, partition: &Partition, now_s: i64) -> Result<(), CqlError> {
+        if let Some(row) = live_static_row(partition, now_s) {
+            self.add_row(table, &partition.key, None, &row)?;
+        }
+        live_rows(partition, now_s)
+            .try_for_each(|row| self.add_row(table, &partition.key, Some(Bytes::copy_from_slice(row.clustering)), &row))
+    }
+
+    fn add_row(
+        &mut self,
+        table: &Table,
+        key: &Bytes,
+        clustering: Option<Bytes>,
+        row: &LiveRow<'_>,
+    ) -> Result<(), CqlError> {
+        for column in &table.columns {
+            let here = (column.kind == ColumnKind::Static) == clustering.is_none();
+            if column.kind.is_primary_key() || !here || !matches!(column.cql_type, CqlType::List(_)) {
+                continue;
+            }
+            let found = parts(&column.cql_type, row.cells_of(column.id))?;
+            self.size_bytes += found.iter().map(|part| ELEMENT_OVERHEAD_BYTES + part.value.len()).sum::<usize>();
+            if self.size_bytes > LISTS_BYTES_MAX {
+                return Err(invalid(format!(
+                    "The write depends on lists of more than {LISTS_BYTES_MAX} bytes, which would have to be read"
+                )));
+            }
+            if !found.is_empty() {
+                // Copies, as these share their memory with the whole answer, which is not counted.
+                let copy = Bytes::copy_from_slice;
+                let found =
+                    found.into_iter().map(|part| Part { key: copy(&part.key), value: copy(&part.value), ..part });
+                self.lists.insert((table.table, copy(key), clustering.clone(), column.id), found.collect());
+            }
+        }
+        Ok(())
+    }
+
     /// The elements of a list in order; empty if the list is null.
     pub fn of(&self, table: TableRef, key: &Bytes, clustering: Option<&Bytes>, column: ColumnId) -> &[Part] {
         let place = (table, key.clone(), clustering.cloned(), column);
@@ -57,7 +108,6 @@ pub struct ListRead {
     resume: Option<starling_storage::model::Position>,
     now_s: i64,
     states: ListStates,
-    size_bytes: usize,
 }
 
 impl ListRead {
@@ -133,47 +183,17 @@ impl ListRead {
         for partition in &result.partitions {
             if is_static {
                 if let Some(row) = live_static_row(partition, self.now_s) {
-                    self.note(&table, &partition.key, None, &row)?;
+                    self.states.add_row(&table, &partition.key, None, &row)?;
                 }
                 continue;
             }
             for row in live_rows(partition, self.now_s) {
-                self.note(&table, &partition.key, Some(Bytes::copy_from_slice(row.clustering)), &row)?;
+                self.states.add_row(&table, &partition.key, Some(Bytes::copy_from_slice(row.clustering)), &row)?;
             }
         }
         self.resume = result.truncated_at.clone().filter(|position| !is_static && position.clustering.is_some());
         if self.resume.is_none() {
             self.wanted.pop_front();
-        }
-        Ok(())
-    }
-
-    fn note(
-        &mut self,
-        table: &Table,
-        key: &Bytes,
-        clustering: Option<Bytes>,
-        row: &LiveRow<'_>,
-    ) -> Result<(), CqlError> {
-        for column in &table.columns {
-            let here = (column.kind == ColumnKind::Static) == clustering.is_none();
-            if column.kind.is_primary_key() || !here || !matches!(column.cql_type, CqlType::List(_)) {
-                continue;
-            }
-            let found = parts(&column.cql_type, row.cells_of(column.id))?;
-            self.size_bytes += found.iter().map(|part| ELEMENT_OVERHEAD_BYTES + part.value.len()).sum::<usize>();
-            if self.size_bytes > LISTS_BYTES_MAX {
-                return Err(invalid(format!(
-                    "The write depends on lists of more than {LISTS_BYTES_MAX} bytes, which would have to be read"
-                )));
-            }
-            if !found.is_empty() {
-                // Copies, as these share their memory with the whole answer, which is not counted.
-                let copy = Bytes::copy_from_slice;
-                let found =
-                    found.into_iter().map(|part| Part { key: copy(&part.key), value: copy(&part.value), ..part });
-                self.states.lists.insert((table.table, copy(key), clustering.clone(), column.id), found.collect());
-            }
         }
         Ok(())
     }

@@ -19,11 +19,11 @@ use crate::plan::values::{BindContext, BoundValue, Entropy, Environment};
 #[derive(Debug)]
 pub(crate) enum BoundWrite {
     /// One INSERT, UPDATE or DELETE.
-    Single(Box<Modification>, Vec<BoundValue>),
+    Single(Arc<Modification>, Vec<BoundValue>),
     /// A BATCH statement in CQL.
     Batch(Box<BatchPlan>, Vec<BoundValue>),
     /// A BATCH message of the protocol.
-    Message(BatchKind, Vec<(Modification, Vec<BoundValue>)>),
+    Message(BatchKind, Vec<(Arc<Modification>, Vec<BoundValue>)>),
 }
 
 /// A write that depends on the contents of lists. The caller runs each read command, passes the result to
@@ -85,7 +85,7 @@ impl PendingWrite {
             BoundWrite::Single(modification, values) => single(modification, &environment(values), context, &lists),
             BoundWrite::Batch(batch, values) => batch.bind(&environment(values), WriteTimes::of(context), &lists),
             BoundWrite::Message(kind, parts) => {
-                let parts = parts.iter().map(|(modification, values)| (modification, values.as_slice()));
+                let parts = parts.iter().map(|(modification, values)| (&**modification, values.as_slice()));
                 message(*kind, parts, context, &lists)
             }
         }
@@ -122,5 +122,5 @@ pub(crate) fn message<'a>(
             merged.add(&modification.info.table, mutation)?;
         }
     }
-    merged.finish(kind)
+    Ok(merged.finish(kind))
 }

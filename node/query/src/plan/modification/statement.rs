@@ -8,8 +8,9 @@ use starling_cql_lite::protocol::error::CqlError;
 
 use super::assignment::{Assignment, Change};
 use super::attributes::Attributes;
+use super::condition::Precondition;
 use super::json_insert::JsonInsert;
-use crate::plan::errors::{invalid, unsupported};
+use crate::plan::errors::invalid;
 use crate::plan::expressions::term::{Term, Terms};
 use crate::plan::keys::ClusteringLayout;
 use crate::plan::names::TableInfo;
@@ -48,6 +49,31 @@ pub(crate) struct Modification {
     pub attributes: Attributes,
     /// The document of INSERT JSON.
     pub json: Option<JsonInsert>,
+    /// The IF clause.
+    pub precondition: Option<Precondition>,
+    /// Whether the statement is a DELETE, of rows or of columns.
+    is_deletion: bool,
+}
+
+/// The clauses of a statement, each prepared by itself.
+struct Clauses {
+    relations: Relations,
+    assignments: Vec<Assignment>,
+    attributes: Attributes,
+    precondition: Option<Precondition>,
+}
+
+impl Clauses {
+    fn writes_only_statics(&self, info: &TableInfo) -> bool {
+        let is_static = |assignment: &Assignment| info.column(assignment.column).kind == ColumnKind::Static;
+        !self.assignments.is_empty() && self.assignments.iter().all(is_static)
+    }
+
+    /// Whether the statement writes and tests only static columns.
+    fn has_only_statics(&self, info: &TableInfo) -> bool {
+        let mut conditions = self.precondition.iter().flat_map(Precondition::conditions);
+        self.writes_only_statics(info) && conditions.all(|condition| condition.is_static(info))
+    }
 }
 
 /// Prepares an INSERT.
@@ -57,8 +83,8 @@ pub(crate) fn insert(
     insert: &ast::Insert,
 ) -> Result<Modification, CqlError> {
     check_writable(info)?;
-    if insert.if_not_exists {
-        return Err(unsupported("IF NOT EXISTS on INSERT (lightweight transaction)"));
+    if info.table.is_counter() {
+        return Err(invalid("INSERT statements are not allowed on counter tables, use UPDATE instead"));
     }
     let mut terms = Terms { info, variables };
     let (json, values) = match &insert.source {
@@ -80,7 +106,9 @@ pub(crate) fn insert(
         }
     }
     let attributes = Attributes::prepare(&mut terms, insert.using.timestamp.as_ref(), insert.using.ttl.as_ref())?;
-    let modification = build(info, Action::Insert, Purpose::Update, relations, assignments, attributes)?;
+    let precondition = insert.if_not_exists.then_some(Precondition::NotExists);
+    let clauses = Clauses { relations, assignments, attributes, precondition };
+    let modification = build(info, Action::Insert, Purpose::Update, clauses)?;
     Ok(Modification { json, ..modification })
 }
 
@@ -112,10 +140,8 @@ pub(crate) fn update(
     update: &ast::Update,
 ) -> Result<Modification, CqlError> {
     check_writable(info)?;
-    if update.condition.is_some() {
-        return Err(unsupported("IF on UPDATE (lightweight transaction)"));
-    }
     let mut terms = Terms { info, variables };
+    let precondition = update.condition.as_ref().map(|clause| Precondition::prepare(&mut terms, clause)).transpose()?;
     let attributes = Attributes::prepare(&mut terms, update.using.timestamp.as_ref(), update.using.ttl.as_ref())?;
     let mut assignments: Vec<Assignment> = Vec::with_capacity(update.assignments.len());
     for assignment in &update.assignments {
@@ -127,7 +153,7 @@ pub(crate) fn update(
         assignments.push(Assignment::prepare(&mut terms, index, &assignment.operation)?);
     }
     let relations = Relations::prepare(&mut terms, &update.relations)?;
-    build(info, Action::Set, Purpose::Update, relations, assignments, attributes)
+    build(info, Action::Set, Purpose::Update, Clauses { relations, assignments, attributes, precondition })
 }
 
 /// Prepares a DELETE.
@@ -137,10 +163,8 @@ pub(crate) fn delete(
     delete: &ast::Delete,
 ) -> Result<Modification, CqlError> {
     check_writable(info)?;
-    if delete.condition.is_some() {
-        return Err(unsupported("IF on DELETE (lightweight transaction)"));
-    }
     let mut terms = Terms { info, variables };
+    let precondition = delete.condition.as_ref().map(|clause| Precondition::prepare(&mut terms, clause)).transpose()?;
     let mut assignments: Vec<Assignment> = Vec::with_capacity(delete.targets.len());
     for target in &delete.targets {
         let (DeleteTarget::Column(name)
@@ -166,26 +190,40 @@ pub(crate) fn delete(
         true => (Action::Delete, Purpose::Delete),
         false => (Action::Set, Purpose::DeleteColumns),
     };
-    build(info, action, purpose, relations, assignments, attributes)
+    let clauses = Clauses { relations, assignments, attributes, precondition };
+    if clauses.precondition.is_some() {
+        check_attributes(info, &clauses)?;
+        check_conditional_deletion(info, &clauses)?;
+    }
+    build(info, action, purpose, clauses)
 }
 
-fn build(
-    info: &Arc<TableInfo>,
-    action: Action,
-    purpose: Purpose,
-    relations: Relations,
-    assignments: Vec<Assignment>,
-    attributes: Attributes,
-) -> Result<Modification, CqlError> {
-    if action == Action::Set {
-        check_static_relations(info, purpose, &relations, &assignments)?;
+/// Refuses a conditional DELETE that is about rows but lacks a part of their clustering key.
+fn check_conditional_deletion(info: &TableInfo, clauses: &Clauses) -> Result<(), CqlError> {
+    let exact = clauses.relations.columns.iter().filter(|own| matches!(own.demand, Condition::AcceptedValues(_)));
+    let is_given = |column| exact.clone().any(|restriction| restriction.columns.contains(column));
+    if info.clustering.iter().all(is_given) || clauses.has_only_statics(info) {
+        return Ok(());
+    }
+    let purpose = if clauses.writes_only_statics(info) { "use IF condition on" } else { "delete" };
+    Err(invalid(format!(
+        "DELETE statements must restrict all PRIMARY KEY columns with equality relations in order to {purpose} non static \
+         columns"
+    )))
+}
+
+fn build(info: &Arc<TableInfo>, action: Action, purpose: Purpose, clauses: Clauses) -> Result<Modification, CqlError> {
+    check_attributes(info, &clauses)?;
+    let only_static = clauses.has_only_statics(info);
+    let Clauses { relations, assignments, attributes, precondition } = clauses;
+    if action == Action::Set && only_static {
+        check_static_relations(info, purpose, &relations)?;
     }
     let restrictions = Restrictions::new(info, relations, purpose)?;
     let (mut statics, mut regular): (Vec<_>, Vec<_>) =
         assignments.into_iter().partition(|assignment| info.column(assignment.column).kind == ColumnKind::Static);
     statics.sort_by_key(|assignment: &Assignment| info.column(assignment.column).id);
     regular.sort_by_key(|assignment: &Assignment| info.column(assignment.column).id);
-    let only_static = !statics.is_empty() && regular.is_empty();
     if action != Action::Delete {
         let depth = restrictions.clustering_depth;
         let skipped = if depth == 0 { only_static } else { info.table.is_compact };
@@ -199,19 +237,42 @@ fn build(
         return Err(invalid(format!("Column {} is mandatory for this COMPACT STORAGE table", names.join(" or "))));
     }
     let layout = ClusteringLayout::new(info);
-    Ok(Modification { info: Arc::clone(info), layout, restrictions, action, regular, statics, attributes, json: None })
+    let (info, is_deletion) = (Arc::clone(info), matches!(purpose, Purpose::Delete | Purpose::DeleteColumns));
+    Ok(Modification {
+        info,
+        layout,
+        restrictions,
+        action,
+        regular,
+        statics,
+        attributes,
+        json: None,
+        precondition,
+        is_deletion,
+    })
 }
 
-/// Refuses restrictions on clustering columns if only static columns are written.
-fn check_static_relations(
-    info: &TableInfo,
-    purpose: Purpose,
-    relations: &Relations,
-    assignments: &[Assignment],
-) -> Result<(), CqlError> {
-    let is_static = |assignment: &Assignment| info.column(assignment.column).kind == ColumnKind::Static;
+/// Refuses USING and IF clauses that do not go with each other or with counters.
+fn check_attributes(info: &TableInfo, clauses: &Clauses) -> Result<(), CqlError> {
+    let (is_counter, is_conditional) = (info.table.is_counter(), clauses.precondition.is_some());
+    let Attributes { timestamp, ttl } = &clauses.attributes;
+    Err(invalid(if is_counter && is_conditional {
+        "Conditional updates are not supported on counter tables"
+    } else if is_conditional && timestamp.is_some() {
+        "Cannot provide custom timestamp for conditional updates"
+    } else if is_counter && timestamp.is_some() {
+        "Cannot provide custom timestamp for counter updates"
+    } else if is_counter && ttl.is_some() {
+        "Cannot provide custom TTL for counter updates"
+    } else {
+        return Ok(());
+    }))
+}
+
+/// Refuses restrictions on clustering columns, for a statement that writes and tests only static columns.
+fn check_static_relations(info: &TableInfo, purpose: Purpose, relations: &Relations) -> Result<(), CqlError> {
     let mut restricted = relations.columns.iter().flat_map(|restriction| &restriction.columns);
-    if assignments.iter().all(is_static) && restricted.any(|column| info.clustering.contains(column)) {
+    if restricted.any(|column| info.clustering.contains(column)) {
         let statement = if purpose == Purpose::DeleteColumns { "DELETE" } else { "UPDATE" };
         return Err(invalid(format!(
             "Invalid restrictions on clustering columns since the {statement} statement modifies only static columns"
@@ -236,6 +297,26 @@ impl Modification {
     /// Whether the statement writes static columns but no rows.
     pub fn is_static_only(&self) -> bool {
         self.action != Action::Delete && self.restrictions.clustering_depth == 0 && self.layout.len() > 0
+    }
+
+    /// Whether the statement is about rows that it names by their keys, instead of ranges, partitions or static columns.
+    pub fn names_rows(&self) -> bool {
+        match self.action {
+            Action::Delete => {
+                self.restrictions.clustering_depth == self.layout.len() && self.restrictions.range.is_none()
+            }
+            Action::Insert | Action::Set => !self.is_static_only(),
+        }
+    }
+
+    /// What error messages call statements of this kind.
+    pub fn plural(&self) -> &'static str {
+        if self.is_deletion { "deletions" } else { "updates" }
+    }
+
+    /// Whether the statement depends on the contents of lists in regular columns.
+    pub fn reads_lists_of_rows(&self) -> bool {
+        self.regular.iter().any(|assignment| assignment.reads_list(&self.info))
     }
 
     /// Whether the statement depends on the contents of lists, which must then be read first.

@@ -3,7 +3,7 @@
 use std::iter::repeat_n;
 
 use bytes::Bytes;
-use starling_catalog::schema::{ClientTimestamps, TableOptions};
+use starling_catalog::schema::{ClientTimestamps, Table};
 use starling_cql_lite::protocol::error::CqlError;
 use starling_ordering::time::Stamp;
 use starling_ring::Token;
@@ -42,15 +42,19 @@ pub(crate) enum RequestTimestamp {
     ByClient(i64),
     /// The batch has `USING TIMESTAMP`, which is always used.
     ByBatch(i64),
+    /// The write is conditional. Its stamp is the ballot, which also overrides `USING TIMESTAMP`.
+    Ballot,
 }
 
 impl WriteTimes {
-    /// The write timestamp of a statement without `USING TIMESTAMP`, for a table with these options.
-    fn default_us(&self, options: &TableOptions) -> i64 {
-        match self.given {
-            RequestTimestamp::ByBatch(given_us) => given_us,
-            RequestTimestamp::ByClient(given_us) if options.client_timestamps() == ClientTimestamps::Honour => given_us,
-            RequestTimestamp::ByClient(_) | RequestTimestamp::Nothing => micros(self.stamp),
+    /// The write timestamp of a statement on this table. `own_us` is the statement's `USING TIMESTAMP`.
+    fn timestamp_us(&self, own_us: Option<i64>, table: &Table) -> i64 {
+        let honours_client = || table.options.client_timestamps() == ClientTimestamps::Honour && !table.is_counter();
+        match (self.given, own_us) {
+            (RequestTimestamp::Ballot, _) => micros(self.stamp),
+            (_, Some(given_us)) | (RequestTimestamp::ByBatch(given_us), None) => given_us,
+            (RequestTimestamp::ByClient(given_us), None) if honours_client() => given_us,
+            (RequestTimestamp::ByClient(_) | RequestTimestamp::Nothing, None) => micros(self.stamp),
         }
     }
 
@@ -77,11 +81,10 @@ pub(crate) fn mutations(
         return Err(invalid("A modification must name its partitions"));
     };
     let keys = locate::partition_keys(&modification.info, choices, environment)?;
-    let given_us = modification.attributes.timestamp_us(environment)?;
-    let timestamp_us = given_us.unwrap_or_else(|| times.default_us(&table.options));
+    let timestamp_us = times.timestamp_us(modification.attributes.timestamp_us(environment)?, table);
     let default_ttl_s = table.options.default_ttl_s;
     let expiry = modification.attributes.expiry(environment, default_ttl_s, times.now_s, table)?;
-    let writer = Writer { timestamp_us, now_s: times.clock_s, expiry, stamp: times.stamp };
+    let writer = Writer { timestamp_us, now_s: times.clock_s, expiry, stamp: times.stamp, is_trial: lists.is_unread() };
     let mutation = |key: Bytes, fragment: Partition| Mutation {
         table: table.table,
         issue_stamp: times.stamp,

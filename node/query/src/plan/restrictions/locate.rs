@@ -183,6 +183,7 @@ pub(crate) fn order_bytes(cql_type: &CqlType, wire: &[u8]) -> Result<Vec<u8>, Cq
     if wire.is_empty() || matches!(cql_type, CqlType::Duration) {
         return Ok(wire.to_vec());
     }
+    let cql_type = if matches!(cql_type, CqlType::Counter) { &CqlType::BigInt } else { cql_type };
     let mut bytes = Vec::with_capacity(wire.len());
     match ordered::encode(cql_type, wire, &mut bytes) {
         Ok(()) => Ok(bytes),

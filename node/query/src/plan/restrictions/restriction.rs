@@ -107,6 +107,11 @@ impl Restrictions {
         }
     }
 
+    /// Whether a clustering column is restricted by an IN that can have several values.
+    pub fn has_clustering_in(&self) -> bool {
+        self.prefix.iter().any(|(_, choice)| !choice.is_single())
+    }
+
     /// Whether the partitions are given by their keys.
     pub fn names_partitions(&self) -> bool {
         matches!(self.partition, PartitionRestriction::Keys(_))

@@ -22,6 +22,11 @@ impl DroppedColumns {
         )
     }
 
+    /// Whether no column was dropped.
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
     /// Removes the cells of dropped columns. Returns whether a live row had no other live data.
     pub fn remove_from(&self, partitions: &mut [Partition], now_s: i64) -> bool {
         if self.0.is_empty() {

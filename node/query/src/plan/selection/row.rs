@@ -1,7 +1,7 @@
 //! The column values of one row, from which result columns are computed.
 
 use bytes::Bytes;
-use starling_catalog::schema::ColumnKind;
+use starling_catalog::schema::{Column, ColumnKind};
 use starling_cql_lite::protocol::error::CqlError;
 use starling_cql_lite::types::CqlType;
 use starling_storage::live::LiveRow;
@@ -9,6 +9,7 @@ use starling_storage::model::{ColumnId, Partition};
 
 use crate::plan::elements::{self, Part};
 use crate::plan::keys::{self, ClusteringLayout};
+use crate::plan::modification::counter;
 use crate::plan::names::TableInfo;
 
 /// A column's value, with its timestamp and TTL.
@@ -37,8 +38,8 @@ enum Source {
 #[derive(Clone, Debug)]
 pub(crate) struct RowShape {
     sources: Vec<(usize, Source)>,
-    /// Indices and types of the non-frozen collections among them.
-    collections: Vec<(usize, CqlType)>,
+    /// Indices and types of the columns among them that have several cells.
+    assembled: Vec<(usize, CqlType)>,
     columns: usize,
     key_components: usize,
     wants_clustering: bool,
@@ -63,14 +64,14 @@ impl RowShape {
         sources.sort_unstable_by_key(|(index, _)| *index);
         sources.dedup_by_key(|(index, _)| *index);
         let wants_clustering = sources.iter().any(|(_, source)| matches!(source, Source::Clustering(_)));
-        let collections = sources
+        let assembled = sources
             .iter()
             .map(|(index, _)| (*index, info.column(*index).cql_type.clone()))
-            .filter(|(_, cql_type)| cql_type.is_multi_cell())
+            .filter(|(_, cql_type)| has_several_cells(cql_type))
             .collect();
         RowShape {
             sources,
-            collections,
+            assembled,
             columns: info.table.columns.len(),
             key_components: info.partition_key.len(),
             wants_clustering,
@@ -78,8 +79,8 @@ impl RowShape {
     }
 
     fn raw_cell(&self, index: usize, row: &LiveRow<'_>, column: ColumnId) -> Result<Option<RawCell>, CqlError> {
-        match self.collections.iter().find(|(other, _)| *other == index) {
-            Some((_, cql_type)) => collection_cell(cql_type, row, column),
+        match self.assembled.iter().find(|(other, _)| *other == index) {
+            Some((_, cql_type)) => assembled_cell(cql_type, row, column),
             None => Ok(raw_cell(row, column)),
         }
     }
@@ -178,8 +179,25 @@ fn raw_cell(row: &LiveRow<'_>, column: ColumnId) -> Option<RawCell> {
     Some(RawCell { value: cell.value.clone(), timestamp_us: cell.timestamp_us, ttl_s: cell.ttl_s, parts: None })
 }
 
-/// Assembles a collection or user-defined type that is not frozen; without live cells it is null.
-fn collection_cell(cql_type: &CqlType, row: &LiveRow<'_>, column: ColumnId) -> Result<Option<RawCell>, CqlError> {
+/// The value of a static or regular column in wire format; `None` if it is null.
+pub(crate) fn column_value(column: &Column, row: &LiveRow<'_>) -> Result<Option<Bytes>, CqlError> {
+    let cell = match has_several_cells(&column.cql_type) {
+        true => assembled_cell(&column.cql_type, row, column.id)?,
+        false => raw_cell(row, column.id),
+    };
+    Ok(cell.map(|cell| cell.value))
+}
+
+fn has_several_cells(cql_type: &CqlType) -> bool {
+    cql_type.is_multi_cell() || matches!(cql_type, CqlType::Counter)
+}
+
+/// Assembles a counter, or a collection or user-defined type that is not frozen; without live cells it is null.
+fn assembled_cell(cql_type: &CqlType, row: &LiveRow<'_>, column: ColumnId) -> Result<Option<RawCell>, CqlError> {
+    if matches!(cql_type, CqlType::Counter) {
+        let total = counter::total(row.cells_of(column))?;
+        return Ok(total.map(|(value, timestamp_us)| RawCell { value, timestamp_us, ttl_s: None, parts: None }));
+    }
     let parts = elements::parts(cql_type, row.cells_of(column))?;
     let Some(timestamp_us) = parts.iter().map(|part| part.timestamp_us).max() else {
         return Ok(None);

@@ -239,9 +239,6 @@ fn modifications() {
 fn what_is_not_there_is_named() {
     let mut db = db();
     for (cql, name) in [
-        ("INSERT INTO t (k) VALUES (1) IF NOT EXISTS", "lightweight transaction"),
-        ("UPDATE t SET v = 'a' WHERE k = 1 IF v = 'b'", "lightweight transaction"),
-        ("DELETE FROM t WHERE k = 1 IF EXISTS", "lightweight transaction"),
         ("UPDATE w SET v = v + 1 WHERE k = 1 AND j = 1 AND c1 = 1 AND c2 = 1 AND c3 = 1", "non counter column v"),
         ("UPDATE t SET v['a'] = 'b' WHERE k = 1", "non collection column v"),
         ("DELETE v['a'] FROM t WHERE k = 1", "non collection column v"),

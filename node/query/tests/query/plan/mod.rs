@@ -5,7 +5,10 @@
 mod bindings;
 mod collections;
 mod compact_storage;
+mod conditional_writes;
+mod conditions;
 mod converging;
+mod counters;
 mod dropped_columns;
 mod errors;
 mod functions;

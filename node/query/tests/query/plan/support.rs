@@ -13,7 +13,8 @@ use starling_cql_lite::types::CqlType;
 use starling_cql_lite::value::Value;
 use starling_query::ddl::apply;
 use starling_query::plan::{
-    BindContext, BoundValue, BoundValues, Operation, Page, Prepared, ReadOperation, ReadProgress, ResultColumn, prepare,
+    BindContext, BoundValue, BoundValues, ConditionalWrite, Operation, Page, Prepared, ReadOperation, ReadProgress,
+    ResultColumn, Verdict, prepare,
 };
 use starling_ring::Token;
 use starling_storage::engine::Durability;
@@ -95,15 +96,48 @@ impl Db {
     }
 
     pub fn commit(&self, operation: &Operation) {
-        let Operation::Write(write) = operation else { panic!("not a write: {operation:?}") };
+        let (Operation::Write(write) | Operation::Count(write)) = operation else {
+            panic!("not a write: {operation:?}")
+        };
         let mutations: Vec<_> = write.mutations.iter().map(|mutation| mutation.mutation.clone()).collect();
         let committed = self.store.commit(&mutations, Durability::NoSync).unwrap();
         assert!(committed.refused.is_empty());
     }
 
+    pub fn bind(&self, cql: &str, values: &[BoundValue]) -> Result<Operation, CqlError> {
+        self.prepare(cql)?.bind(BoundValues::Positional(values.to_vec()), &self.context())
+    }
+
+    pub fn bind_conditional(&self, cql: &str, values: &[BoundValue]) -> Result<ConditionalWrite, CqlError> {
+        match self.bind(cql, values)? {
+            Operation::Conditional(write) => Ok(*write),
+            other => panic!("not conditional: {other:?}"),
+        }
+    }
+
+    /// Runs a conditional write as a coordinator does.
+    pub fn decide(&mut self, write: &ConditionalWrite) -> Result<Rows, CqlError> {
+        self.writes += 1;
+        let current = self.store.read(&write.read_command(self.now_s)).unwrap();
+        let verdict = write.evaluate(&current, self.context().stamp, self.now_s)?;
+        let (columns, page) = write.result((verdict == Verdict::Reject).then_some(&current), self.now_s)?;
+        if let Verdict::Apply(Some(mutation)) = verdict {
+            assert!(self.store.commit(&[mutation], Durability::NoSync).unwrap().refused.is_empty());
+        }
+        Ok(Rows { columns, rows: page.rows().map(<[_]>::to_vec).collect(), pages: 1 })
+    }
+
+    /// The result of a conditional write as text: the columns after `[applied]`, then the rows.
+    pub fn attempt(&mut self, cql: &str, values: &[BoundValue]) -> Result<String, CqlError> {
+        let result = self.decide(&self.bind_conditional(cql, values)?)?;
+        let names = result.names();
+        assert_eq!(names[0], "[applied]");
+        Ok(format!("{} {}", names[1..].join("|"), result.text().join(" ")).trim_start().to_owned())
+    }
+
     pub fn write(&mut self, cql: &str, values: &[BoundValue]) -> Result<(), CqlError> {
         self.writes += 1;
-        let operation = self.prepare(cql)?.bind(BoundValues::Positional(values.to_vec()), &self.context())?;
+        let operation = self.bind(cql, values)?;
         let operation = self.read_lists(operation)?;
         self.commit(&operation);
         Ok(())

@@ -1,4 +1,5 @@
 use starling_cql_lite::ast::BatchKind;
+use starling_cql_lite::protocol::error::WriteType;
 use starling_query::plan::{BindContext, BoundValue, BoundValues, Operation, bind_batch};
 use starling_storage::model::CellContent;
 
@@ -157,10 +158,15 @@ fn batches() {
     assert_eq!(db.rows("SELECT c1, c2, s, v, writetime(v) FROM w WHERE k = 1"), ["1|'a'|'x'|1|5"]);
     let logged = "BEGIN BATCH INSERT INTO w (k, c1, c2) VALUES (1, 1, 'a'); \
                   INSERT INTO w (k, c1, c2) VALUES (2, 1, 'a') APPLY BATCH";
-    assert!(db.error(logged).starts_with("Logged batches over more than one partition are not supported"));
-    db.run(&logged.replace("BEGIN BATCH", "BEGIN UNLOGGED BATCH"));
+    for (cql, kind) in [
+        (logged.to_owned(), WriteType::Batch),
+        (logged.replace("BEGIN BATCH", "BEGIN UNLOGGED BATCH"), WriteType::UnloggedBatch),
+        (logged.replace("(2, 1,", "(1, 2,"), WriteType::Simple),
+    ] {
+        assert!(matches!(db.bind(&cql, &[]), Ok(Operation::Write(write)) if write.kind == kind), "{cql}");
+    }
+    db.run(logged);
     assert_eq!(db.rows("SELECT k FROM w WHERE k IN (1, 2) AND c1 = 1"), ["1", "2"]);
-    assert!(db.error("BEGIN COUNTER BATCH APPLY BATCH").starts_with("COUNTER BATCH is not supported"));
 }
 
 #[test]
@@ -174,7 +180,8 @@ fn a_batch_message_merges_by_partition() {
     let write = bind_batch(BatchKind::Unlogged, statements.clone(), &context).unwrap();
     let Operation::Write(inner) = &write else { panic!("not a write") };
     assert_eq!(inner.mutations.len(), 2);
-    assert!(bind_batch(BatchKind::Logged, statements, &context).is_err());
+    let logged = bind_batch(BatchKind::Logged, statements, &context);
+    assert!(matches!(logged, Ok(Operation::Write(write)) if write.kind == WriteType::Batch));
     db.commit(&write);
     assert_eq!(db.rows("SELECT k, v FROM t WHERE k IN (1, 2)"), ["1|'a'", "2|'b'"]);
     db.run("INSERT INTO t (k, v) VALUES (7, 'x')");

@@ -39,7 +39,7 @@ fn refused_tables() {
         ("t (a int PRIMARY KEY, b int static)", INVALID, "Static columns are only useful"),
         ("t (a int PRIMARY KEY, b nosuchtype)", INVALID, "Unknown type ks.nosuchtype"),
         ("t (a int PRIMARY KEY, b frozen<int>)", INVALID, "frozen<> is only allowed on collections"),
-        ("t (a int PRIMARY KEY, b counter)", INVALID, "Column 'b': the counter type is not supported yet"),
+        ("t (a int PRIMARY KEY, b vector<counter, 2>)", INVALID, "Counters are not allowed inside vectors"),
         (
             "t (a int PRIMARY KEY, b list<counter>)",
             INVALID,
@@ -213,7 +213,6 @@ fn altered_tables() {
     assert_eq!((options.comment.as_str(), options.default_ttl_s, options.gc_grace_s), ("x", 10, 0));
     for (change, message) in [
         ("ADD a int", "Column with name 'a' already exists"),
-        ("ADD n counter", "the counter type is not supported yet"),
         ("ADD n nosuch", "Unknown type ks.nosuch"),
         ("DROP a", "Cannot drop PRIMARY KEY column a"),
         ("DROP nothing", "Column nothing was not found in table 'ks.t'"),

@@ -1,0 +1,148 @@
+//! The rows that a conditional write returns.
+
+use bytes::Bytes;
+use starling_catalog::schema::ColumnKind;
+use starling_cql_lite::protocol::error::CqlError;
+use starling_cql_lite::types::CqlType;
+use starling_storage::live::{is_live, live_rows, live_static_row};
+use starling_storage::model::{Partition, Row};
+
+use super::condition::Precondition;
+use super::statement::Modification;
+use crate::plan::expressions::term::Terms;
+use crate::plan::keys::ClusteringLayout;
+use crate::plan::names::TableInfo;
+use crate::plan::selection::clause::{ResultColumn, SelectClause};
+use crate::plan::selection::column_mask::masks;
+use crate::plan::selection::page::Page;
+use crate::plan::selection::row::{RowShape, RowValues};
+use crate::plan::selection::selector::{EvaluationContext, Selector};
+use crate::plan::values::{Entropy, Environment};
+use crate::plan::variables::Variables;
+
+fn boolean(value: bool) -> Option<Bytes> {
+    Some(Bytes::from_static(if value { &[1] } else { &[0] }))
+}
+
+fn applied_column() -> ResultColumn {
+    ResultColumn { name: "[applied]".to_owned(), cql_type: CqlType::Boolean }
+}
+
+/// The result of a write that was applied, or that found no data.
+pub(crate) fn only_applied(is_applied: bool) -> (Vec<ResultColumn>, Page) {
+    (vec![applied_column()], Page { width: 1, cells: vec![boolean(is_applied)], paging_state: None })
+}
+
+/// A conditional write that was not applied.
+pub(crate) struct Rejection<'a> {
+    /// Its table.
+    pub info: &'a TableInfo,
+    /// Its statements.
+    pub statements: Vec<&'a Modification>,
+    /// Clustering keys of the rows with conditions, ascending; empty if only static columns have conditions.
+    pub rows: Vec<&'a [u8]>,
+    /// Whether it is a batch, whose result names the primary key of each row.
+    pub is_batch: bool,
+    /// Whether masked columns show the results of their masks.
+    pub is_masked: bool,
+    /// The coordinator's time in microseconds since 1970.
+    pub now_us: i64,
+}
+
+impl Rejection<'_> {
+    /// The result: one row for each row with conditions that exists, or else one for the static columns if they exist.
+    pub fn result(&self, partition: &Partition, now_s: i64) -> Result<(Vec<ResultColumn>, Page), CqlError> {
+        let info = self.info;
+        let (shown, fetched) = (self.shown_columns(), self.fetched_columns());
+        let statics = live_static_row(partition, now_s)
+            .filter(|row| fetched.iter().any(|&index| row.cells_of(info.column(index).id).next().is_some()));
+        // Without its regular columns, a row exists only if an INSERT has written it.
+        let has_marker = |(_, row): &(Bytes, Row)| is_live(&Row { marker: row.marker, ..Row::default() }, now_s);
+        let shows_rows = self.writes_rows() || partition.rows.iter().any(has_marker);
+        let mut rows: Vec<_> = live_rows(partition, now_s)
+            .filter(|_| shows_rows)
+            .filter(|row| self.rows.is_empty() || self.rows.binary_search(&row.clustering).is_ok())
+            .take(self.rows.len().max(1))
+            .map(Some)
+            .collect();
+        match (rows.is_empty(), statics) {
+            (true, None) => return Ok(only_applied(false)),
+            (true, Some(_)) => rows.push(None),
+            (false, _) => {}
+        }
+        let (shape, layout) = (RowShape::new(info, &fetched), ClusteringLayout::new(info));
+        let entropy = Entropy::default();
+        let (masks, constants) = self.masks(&shown, &entropy)?;
+        let around =
+            EvaluationContext { constants: &constants, aggregates: &[], now_us: self.now_us, entropy: &entropy };
+        let (mut values, mut cells) = (RowValues::default(), Vec::new());
+        values.set_partition(&shape, partition, statics.as_ref())?;
+        for row in rows {
+            values.set_row(&shape, &layout, row.as_ref())?;
+            cells.push(boolean(false));
+            for index in &shown {
+                cells.push(match masks.iter().find(|(masked, _)| masked == index) {
+                    Some((_, mask)) => mask.evaluate(&values, &around)?,
+                    None => values.value(*index).cloned(),
+                });
+            }
+        }
+        let described = shown.iter().map(|&index| info.column(index));
+        let described = described.map(|own| ResultColumn { name: own.name.clone(), cql_type: own.cql_type.clone() });
+        let columns: Vec<ResultColumn> = std::iter::once(applied_column()).chain(described).collect();
+        let page = Page { width: columns.len(), cells, paging_state: None };
+        Ok((columns, page))
+    }
+
+    fn preconditions(&self) -> impl Iterator<Item = &Precondition> {
+        self.statements.iter().filter_map(|statement| statement.precondition.as_ref())
+    }
+
+    fn condition_columns(&self) -> impl Iterator<Item = usize> {
+        self.preconditions().flat_map(Precondition::conditions).map(|condition| condition.column)
+    }
+
+    /// The columns of the result after `[applied]`: all if existence is tested, otherwise those with conditions.
+    fn shown_columns(&self) -> Vec<usize> {
+        let info = self.info;
+        if self.preconditions().any(|precondition| !matches!(precondition, Precondition::Columns(_))) {
+            return info.select_order.clone();
+        }
+        let key = info.partition_key.iter().chain(&info.clustering).copied().filter(|_| self.is_batch);
+        let mut is_shown = vec![false; info.table.columns.len()];
+        key.chain(self.condition_columns()).filter(|&index| !std::mem::replace(&mut is_shown[index], true)).collect()
+    }
+
+    /// Whether a statement is about certain rows, instead of static columns or the whole partition.
+    fn writes_rows(&self) -> bool {
+        self.info.clustering.is_empty() || self.statements.iter().any(|own| own.restrictions.clustering_depth > 0)
+    }
+
+    /// The columns that show their values. As in Cassandra, the others are null: static columns without a condition if no
+    /// statement writes static columns, and likewise for regular columns.
+    fn fetched_columns(&self) -> Vec<usize> {
+        let writes_statics = self.statements.iter().any(|statement| !statement.statics.is_empty());
+        let writes_rows = self.writes_rows();
+        let is_written = |index: &usize| match self.info.column(*index).kind {
+            ColumnKind::PartitionKey(_) | ColumnKind::Clustering { .. } => true,
+            ColumnKind::Static => writes_statics,
+            ColumnKind::Regular => writes_rows,
+        };
+        (0..self.info.table.columns.len()).filter(is_written).chain(self.condition_columns()).collect()
+    }
+
+    /// The masks to apply by index of the column, and the values of their constants.
+    fn masks(&self, shown: &[usize], entropy: &Entropy) -> Result<(Vec<(usize, Selector)>, Constants), CqlError> {
+        if !self.is_masked {
+            return Ok((Vec::new(), Vec::new()));
+        }
+        let selectors = shown.iter().copied().map(Selector::Column).collect();
+        let mut clause = SelectClause { selectors, ..SelectClause::default() };
+        let masks = masks(&mut Terms { info: self.info, variables: &mut Variables::new(0) }, &mut clause)?;
+        let environment = Environment { values: &[], now_us: self.now_us, position_us: 0, entropy };
+        let constants = clause.constants.iter().map(|term| term.evaluate_optional(&environment));
+        Ok((masks, constants.collect::<Result<_, _>>()?))
+    }
+}
+
+type Constants = Vec<Option<Bytes>>;
