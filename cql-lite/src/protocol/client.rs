@@ -11,7 +11,7 @@ use super::frame::{
     BodyOverflow, FLAG_COMPRESSION, FLAG_CUSTOM_PAYLOAD, FLAG_TRACING, FLAG_WARNING, Header, Opcode, OpenFrame,
 };
 use super::metadata::{ColumnSpec, ResultMetadata, read_columns, read_result_metadata};
-use super::payload::{put_stamp, read_stamp};
+use super::payload::Payload;
 use super::request::{self, Batch, BatchKind, BatchQuery, BoundValue, QueryParameters, Request};
 use super::response::{RESULT_PREPARED, RESULT_ROWS, RESULT_SCHEMA_CHANGE, RESULT_SET_KEYSPACE, RESULT_VOID};
 use super::wire::{
@@ -33,9 +33,8 @@ pub fn encode_request(
     encode_stamped_request(out, version, stream, tracing, None, request)
 }
 
-/// Appends a request as a frame. `stamp` is the highest clock value that the client has received, for causal
-/// consistency (see [`super::payload`]). Lists and ids that exceed the protocol's 16-bit lengths are cut, so callers
-/// have to check them: a statement has at most 65,535 values.
+/// Appends a request without a request id, see [`encode_request_with_payload`]. `stamp` is the highest clock value that
+/// the client has received, for causal consistency (see [`super::payload`]).
 ///
 /// # Errors
 /// The body would be 2 GiB or longer; the buffer is unchanged.
@@ -45,6 +44,22 @@ pub fn encode_stamped_request(
     stream: i16,
     tracing: bool,
     stamp: Option<u64>,
+    request: &Request<'_>,
+) -> Result<(), BodyOverflow> {
+    encode_request_with_payload(out, version, stream, tracing, Payload { stamp, request_id: None }, request)
+}
+
+/// Appends a request as a frame. Lists and ids that exceed the protocol's 16-bit lengths are cut, so callers have to
+/// check them: a statement has at most 65,535 values.
+///
+/// # Errors
+/// The body would be 2 GiB or longer; the buffer is unchanged.
+pub fn encode_request_with_payload(
+    out: &mut BytesMut,
+    version: u8,
+    stream: i16,
+    tracing: bool,
+    payload: Payload,
     request: &Request<'_>,
 ) -> Result<(), BodyOverflow> {
     let opcode = match request {
@@ -58,10 +73,10 @@ pub fn encode_stamped_request(
         Request::AuthResponse(_) => Opcode::AuthResponse,
     };
     let tracing = if tracing { FLAG_TRACING } else { 0 };
-    let payload = if stamp.is_some() { FLAG_CUSTOM_PAYLOAD } else { 0 };
-    let frame = OpenFrame::begin(out, version & 0x7F, tracing | payload, stream, opcode);
-    if let Some(stamp) = stamp {
-        put_stamp(out, stamp);
+    let payload_flag = if payload.is_empty() { 0 } else { FLAG_CUSTOM_PAYLOAD };
+    let frame = OpenFrame::begin(out, version & 0x7F, tracing | payload_flag, stream, opcode);
+    if !payload.is_empty() {
+        payload.put(out);
     }
     match request {
         Request::Startup(options) => put_string_map(out, options),
@@ -274,7 +289,7 @@ pub fn decode_response(header: &Header, body: &Bytes) -> Result<ResponseFrame, D
     if header.flags & FLAG_WARNING != 0 {
         warnings = reader.string_list()?.into_iter().map(str::to_owned).collect();
     }
-    let stamp = if header.flags & FLAG_CUSTOM_PAYLOAD != 0 { read_stamp(&mut reader)? } else { None };
+    let stamp = if header.flags & FLAG_CUSTOM_PAYLOAD != 0 { Payload::read(&mut reader)?.stamp } else { None };
     let response = match header.opcode {
         Opcode::Ready => Response::Ready,
         Opcode::Authenticate => Response::Authenticate(reader.string()?.to_owned()),

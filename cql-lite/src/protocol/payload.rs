@@ -1,9 +1,11 @@
-//! Custom payloads. The only supported one is the stamp: a value of the cluster's hybrid logical clock, which clients
-//! carry from one request to the next for causal consistency.
+//! Custom payloads. Starling understands two entries, and ignores all others, as Cassandra does.
 //!
-//! A request carries the highest stamp that the client has received, and the coordinator gives later timestamps to the
-//! request's writes. The response carries the clock value of the answering node. Other payloads are ignored, as
-//! Cassandra does.
+//! The stamp is a value of the cluster's hybrid logical clock, which clients carry from one request to the next for
+//! causal consistency. A request carries the highest stamp that the client has received, and the coordinator gives later
+//! timestamps to the request's writes. The response carries the clock value of the answering node.
+//!
+//! The request id makes a conditional write or a counter update safe to retry: a request with an id that the cluster has
+//! already executed returns the first outcome.
 
 use bytes::{BufMut, BytesMut};
 
@@ -16,30 +18,69 @@ pub const STAMP_OPTION: &str = "STARLING_STAMP";
 /// Version of the stamp as described here, for [`STAMP_OPTION`].
 pub const STAMP_VERSION: &str = "1";
 
-/// Appends a custom payload that contains only a stamp.
-pub(crate) fn put_stamp(out: &mut BytesMut, stamp: u64) {
-    out.put_u16(1);
-    put_string(out, STAMP_KEY);
-    put_bytes(out, Some(&stamp.to_be_bytes()));
+/// Key of the request id in a custom payload. The value has 16 bytes, which the client draws at random.
+pub const REQUEST_ID_KEY: &str = "starling-request-id";
+/// Option in SUPPORTED that lists the supported versions of request ids.
+pub const REQUEST_ID_OPTION: &str = "STARLING_REQUEST_ID";
+/// Version of request ids as described here, for [`REQUEST_ID_OPTION`].
+pub const REQUEST_ID_VERSION: &str = "1";
+
+/// The entries of a custom payload that Starling understands.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Payload {
+    /// The value of [`STAMP_KEY`].
+    pub stamp: Option<u64>,
+    /// The value of [`REQUEST_ID_KEY`], read as a big-endian integer.
+    pub request_id: Option<u128>,
 }
 
-/// Reads a custom payload and returns its stamp, if it has one. If the key is repeated, the last entry counts.
-pub(crate) fn read_stamp(reader: &mut Reader<'_>) -> Result<Option<u64>, DecodeError> {
-    let whole_bytes = reader.rest().len();
-    let mut stamp = None;
-    for number in 1..=reader.short()? {
-        let at = whole_bytes - reader.rest().len();
-        let (key, value) = (reader.string()?, reader.bytes()?);
-        if key != STAMP_KEY {
-            continue;
-        }
-        let Some(bytes) = value.and_then(|value| <[u8; 8]>::try_from(value).ok()) else {
-            let held = value.map_or_else(|| "is null".to_owned(), |value| format!("has {} bytes", value.len()));
-            return Err(DecodeError::invalid(format!(
-                "Invalid custom payload: entry {number} at byte {at}, '{STAMP_KEY}', {held} where 8 are wanted"
-            )));
-        };
-        stamp = Some(u64::from_be_bytes(bytes));
+impl Payload {
+    /// Whether the payload has no entries. A frame then needs no custom payload.
+    pub(crate) fn is_empty(&self) -> bool {
+        self.stamp.is_none() && self.request_id.is_none()
     }
-    Ok(stamp)
+
+    /// Appends the payload.
+    pub(crate) fn put(&self, out: &mut BytesMut) {
+        out.put_u16(u16::from(self.stamp.is_some()) + u16::from(self.request_id.is_some()));
+        if let Some(stamp) = self.stamp {
+            put_string(out, STAMP_KEY);
+            put_bytes(out, Some(&stamp.to_be_bytes()));
+        }
+        if let Some(id) = self.request_id {
+            put_string(out, REQUEST_ID_KEY);
+            put_bytes(out, Some(&id.to_be_bytes()));
+        }
+    }
+
+    /// Reads a custom payload. If a key is repeated, the last entry counts.
+    pub(crate) fn read(reader: &mut Reader<'_>) -> Result<Payload, DecodeError> {
+        let whole_bytes = reader.rest().len();
+        let mut payload = Payload::default();
+        for number in 1..=reader.short()? {
+            let at = whole_bytes - reader.rest().len();
+            let (key, value) = (reader.string()?, reader.bytes()?);
+            match key {
+                STAMP_KEY => payload.stamp = Some(u64::from_be_bytes(sized(value, key, number, at)?)),
+                REQUEST_ID_KEY => payload.request_id = Some(u128::from_be_bytes(sized(value, key, number, at)?)),
+                _ => {}
+            }
+        }
+        Ok(payload)
+    }
+}
+
+/// Checks that an entry's value has `BYTES` bytes. The key, the entry's number and its offset are for the error message.
+fn sized<const BYTES: usize>(
+    value: Option<&[u8]>,
+    key: &str,
+    number: u16,
+    at: usize,
+) -> Result<[u8; BYTES], DecodeError> {
+    value.and_then(|value| value.try_into().ok()).ok_or_else(|| {
+        let held = value.map_or_else(|| "is null".to_owned(), |value| format!("has {} bytes", value.len()));
+        DecodeError::invalid(format!(
+            "Invalid custom payload: entry {number} at byte {at}, '{key}', {held} where {BYTES} are wanted"
+        ))
+    })
 }

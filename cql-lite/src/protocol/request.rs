@@ -4,7 +4,7 @@ use starling_ring::ConsistencyLevel;
 
 use super::error::CqlError;
 use super::frame::{FLAG_COMPRESSION, FLAG_CUSTOM_PAYLOAD, FLAG_TRACING, Header, Opcode};
-use super::payload::read_stamp;
+use super::payload::Payload;
 use super::wire::{DecodeError, Reader};
 
 pub(crate) const VALUES: u32 = 0x01;
@@ -185,6 +185,8 @@ pub struct RequestFrame<'a> {
     pub tracing: bool,
     /// Highest clock value that the client has received, for causal consistency; see [`super::payload`].
     pub stamp: Option<u64>,
+    /// The id that makes the request safe to retry; see [`super::payload`].
+    pub request_id: Option<u128>,
     /// The message itself.
     pub request: Request<'a>,
 }
@@ -199,9 +201,10 @@ pub fn decode_request<'a>(header: &Header, body: &'a [u8]) -> Result<RequestFram
         return Err(CqlError::Protocol("Compressed frame, but no compression was agreed on".to_owned()));
     }
     let mut reader = Reader::new(body);
-    let stamp = if header.flags & FLAG_CUSTOM_PAYLOAD != 0 { read_stamp(&mut reader)? } else { None };
+    let Payload { stamp, request_id } =
+        if header.flags & FLAG_CUSTOM_PAYLOAD != 0 { Payload::read(&mut reader)? } else { Payload::default() };
     let request = decode_body(header, &mut reader)?;
-    Ok(RequestFrame { tracing: header.flags & FLAG_TRACING != 0, stamp, request })
+    Ok(RequestFrame { tracing: header.flags & FLAG_TRACING != 0, stamp, request_id, request })
 }
 
 fn decode_body<'a>(header: &Header, reader: &mut Reader<'a>) -> Result<Request<'a>, DecodeError> {

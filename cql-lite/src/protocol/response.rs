@@ -8,7 +8,7 @@ use super::error_wire::put_error;
 use super::event::{Event, SchemaChange};
 use super::frame::{FLAG_CUSTOM_PAYLOAD, FLAG_TRACING, FLAG_WARNING, FrameError, HIGHEST_VERSION, Opcode, OpenFrame};
 use super::metadata::{ColumnSpec, put_columns, put_result_metadata, table_flag};
-use super::payload::put_stamp;
+use super::payload::Payload;
 use super::wire::{put_bytes, put_count, put_short_bytes, put_string, put_string_list};
 
 pub(crate) const RESULT_VOID: u32 = 1;
@@ -52,8 +52,8 @@ impl ResponseHead<'_> {
         if !self.warnings.is_empty() {
             put_string_list(out, self.warnings);
         }
-        if let Some(stamp) = self.stamp {
-            put_stamp(out, stamp);
+        if self.stamp.is_some() {
+            Payload { stamp: self.stamp, request_id: None }.put(out);
         }
         frame
     }

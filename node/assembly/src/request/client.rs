@@ -4,6 +4,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use starling_catalog::schema::Table;
 use starling_catalog::schema::change::SchemaChange;
 use starling_cql_lite::ast::BatchKind;
 use starling_cql_lite::protocol::error::CqlError;
@@ -22,6 +23,8 @@ pub type StatementId = [u8; 16];
 pub struct Parameters {
     /// The request's consistency level.
     pub consistency: ConsistencyLevel,
+    /// SERIAL or LOCAL_SERIAL: the consistency level of a conditional write's Paxos round.
+    pub serial_consistency: ConsistencyLevel,
     /// Values for the statement's bind markers.
     pub values: BoundValues,
     /// Rows per page; `None` turns paging off.
@@ -38,6 +41,8 @@ pub struct Parameters {
     pub now_s: Option<i64>,
     /// The latest timestamp that the client has seen from the cluster; the request is ordered after it.
     pub stamp: Option<Stamp>,
+    /// The client's id for a conditional write or counter update. A retry with the same id returns the first outcome.
+    pub request_id: Option<u128>,
 }
 
 impl Parameters {
@@ -45,6 +50,7 @@ impl Parameters {
     pub fn new(consistency: ConsistencyLevel, values: BoundValues) -> Self {
         Parameters {
             consistency,
+            serial_consistency: ConsistencyLevel::Serial,
             values,
             page_size: None,
             paging_state: None,
@@ -53,6 +59,7 @@ impl Parameters {
             keyspace: None,
             now_s: None,
             stamp: None,
+            request_id: None,
         }
     }
 }
@@ -141,6 +148,9 @@ pub enum RowsMetadata {
     Text(&'static [&'static str]),
     /// The columns of LIST, which are attributed to this table of `system_auth`.
     List(&'static str, Vec<ResultColumn>),
+    /// The columns of the result of a conditional write to this table, starting with `[applied]`. Their names and types
+    /// are always sent.
+    Conditional(Arc<Table>, Vec<ResultColumn>),
 }
 
 impl RowsMetadata {
@@ -150,6 +160,7 @@ impl RowsMetadata {
             RowsMetadata::Select(plan) => (&plan.table().keyspace, &plan.table().name),
             RowsMetadata::Text(_) => ("system", "describe"),
             RowsMetadata::List(table, _) => ("system_auth", table),
+            RowsMetadata::Conditional(table, _) => (&table.keyspace, &table.name),
         }
     }
 
@@ -157,7 +168,7 @@ impl RowsMetadata {
     pub fn warnings(&self) -> Vec<String> {
         match self {
             RowsMetadata::Select(plan) => plan.warnings(),
-            RowsMetadata::Text(_) | RowsMetadata::List(..) => Vec::new(),
+            RowsMetadata::Text(_) | RowsMetadata::List(..) | RowsMetadata::Conditional(..) => Vec::new(),
         }
     }
 
@@ -169,7 +180,7 @@ impl RowsMetadata {
                 let column = |name: &&str| ResultColumn { name: (*name).to_owned(), cql_type: CqlType::Text };
                 names.iter().map(column).collect()
             }
-            RowsMetadata::List(_, columns) => columns.clone(),
+            RowsMetadata::List(_, columns) | RowsMetadata::Conditional(_, columns) => columns.clone(),
         }
     }
 }
@@ -210,6 +221,7 @@ impl ClientResponse {
     /// Whether the request has changed nothing, so that a client may repeat it if it does not get this response.
     pub fn is_of_a_read(&self) -> bool {
         match self {
+            ClientResponse::Rows { metadata: RowsMetadata::Conditional(..), .. } => false,
             ClientResponse::Rows { .. } | ClientResponse::Prepared { .. } => true,
             ClientResponse::Warned(response, _) => response.is_of_a_read(),
             _ => false,

@@ -1,20 +1,21 @@
 //! The start of a client connection: the messages OPTIONS and STARTUP.
 
 use starling_cql_lite::protocol::compression::Compression;
-use starling_cql_lite::protocol::payload::{STAMP_OPTION, STAMP_VERSION};
+use starling_cql_lite::protocol::payload::{REQUEST_ID_OPTION, REQUEST_ID_VERSION, STAMP_OPTION, STAMP_VERSION};
 use starling_cql_lite::protocol::segment::SegmentFormat;
 
 use super::outgoing::Framing;
 
-/// The options of the SUPPORTED message. The protocol has no Snappy compression from version 5 on. `STAMP_OPTION`
-/// announces Starling's extension for exchanging timestamps; clients that do not know the extension ignore it.
-pub(super) fn supported(version: u8) -> [(&'static str, &'static [&'static str]); 4] {
+/// The options of the SUPPORTED message. The protocol has no Snappy compression from version 5 on. The last two
+/// options announce Starling's extensions, timestamps and request ids; clients that do not know them ignore them.
+pub(super) fn supported(version: u8) -> [(&'static str, &'static [&'static str]); 5] {
     let compression: &[&str] = if version >= 5 { &["lz4"] } else { &["lz4", "snappy"] };
     [
         ("CQL_VERSION", &["3.4.7"]),
         ("COMPRESSION", compression),
         ("PROTOCOL_VERSIONS", &["4/v4", "5/v5"]),
         (STAMP_OPTION, &[STAMP_VERSION]),
+        (REQUEST_ID_OPTION, &[REQUEST_ID_VERSION]),
     ]
 }
 

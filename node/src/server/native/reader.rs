@@ -10,6 +10,7 @@ use starling_cql_lite::protocol::compression::{Compression, announced_length, de
 use starling_cql_lite::protocol::error::CqlError;
 use starling_cql_lite::protocol::event::Event;
 use starling_cql_lite::protocol::frame::{FLAG_COMPRESSION, FrameError, Header, LOWEST_VERSION};
+use starling_cql_lite::protocol::payload::Payload;
 use starling_cql_lite::protocol::request::{Request, decode_request};
 use starling_cql_lite::protocol::response::{
     ResponseHead, write_auth_success, write_authenticate, write_error, write_frame_error, write_ready, write_supported,
@@ -422,7 +423,7 @@ impl Reader {
                 return Ok(());
             }
         };
-        let (is_traced, stamp) = (frame.tracing, frame.stamp);
+        let (is_traced, payload) = (frame.tracing, Payload { stamp: frame.stamp, request_id: frame.request_id });
         let outcome = match frame.request {
             request if requests::is_for_node(&request) && self.server.is_closed() => {
                 let message = "This node is being stopped or drained and accepts no more requests; nothing was done";
@@ -445,10 +446,10 @@ impl Reader {
             }
             request if self.version.is_some() && requests::is_for_node(&request) => {
                 let sink: Arc<dyn ClientSink> = self.connection.clone();
-                let number = request_number(header.stream, is_traced, stamp.is_some(), size_bytes);
+                let number = request_number(header.stream, is_traced, payload.stamp.is_some(), size_bytes);
                 let ticket = ClientTicket { sink, request: number };
                 self.turn_frames = self.turn_frames.saturating_sub(REQUEST_IN_FRAMES).max(1);
-                let request = requests::to_client_request(header.version, body, stamp, request);
+                let request = requests::to_client_request(header.version, body, payload, request);
                 if let Some(request) = request {
                     if is_traced {
                         self.connection.begin_trace(header.stream, &self.session, &request);

@@ -34,6 +34,9 @@ fn write_rows(
     page: &Page,
     descriptions: ColumnMetadata,
 ) {
+    // The columns of a conditional write's result depend on its outcome, so the client never knows them from PREPARE.
+    let is_conditional = matches!(metadata, client::RowsMetadata::Conditional(..));
+    let descriptions = if is_conditional { ColumnMetadata::Full } else { descriptions };
     let skip_metadata = descriptions == ColumnMetadata::Omitted;
     let columns = if skip_metadata { unnamed(page.width) } else { described(metadata) };
     let warnings = [head.warnings, &metadata.warnings()].concat();
