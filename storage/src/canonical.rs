@@ -127,6 +127,14 @@ impl RowTimes {
     }
 }
 
+/// The latest write timestamp of anything in a partition, in microseconds; `i64::MIN` if it is empty.
+pub fn newest_timestamp_us(partition: &Partition) -> i64 {
+    let rows = partition.rows.iter().map(|(_, row)| row).chain(&partition.static_row);
+    let deletions = partition.deletion.iter().chain(partition.range_tombstones.iter().map(|range| &range.deletion));
+    let timestamps = rows.map(|row| RowTimes::of(row).newest_us).chain(deletions.map(|deletion| deletion.timestamp_us));
+    timestamps.max().unwrap_or(i64::MIN)
+}
+
 /// Whether a row has no data at all.
 pub fn row_is_empty(row: &Row) -> bool {
     row.marker.is_none() && row.deletion.is_none() && row.columns.is_empty()

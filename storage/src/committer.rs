@@ -2,6 +2,7 @@
 
 use std::collections::VecDeque;
 
+use bytes::Bytes;
 use starling_ring::Token;
 
 use crate::hints::Hint;
@@ -34,6 +35,33 @@ pub enum Write {
     Apply(Mutation),
     /// A hint for another replica.
     Hint(Hint),
+    /// Mutations that are applied together or not at all.
+    Group(Group),
+    /// A change of the node's own metadata.
+    Record(Record),
+}
+
+/// Mutations of one token, in a table and its companions. They are applied together or not at all, and always synced.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Group {
+    /// The token of all mutations.
+    pub token: Token,
+    /// The mutations.
+    pub mutations: Vec<Mutation>,
+    /// The epoch in which this node was found to be a replica of the token. The group is refused if replicas have changed
+    /// since: see [`Store::fence_groups`](crate::store::Store::fence_groups).
+    pub epoch: u64,
+}
+
+/// Stores or removes a value of the node's own metadata. Storing is always synced.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Record {
+    /// Chooses the committer. Records with the same token are written in order.
+    pub token: Token,
+    /// The key.
+    pub key: Bytes,
+    /// The value; `None` removes the key.
+    pub value: Option<Bytes>,
 }
 
 impl From<Mutation> for Write {
@@ -48,6 +76,8 @@ impl Write {
         match self {
             Write::Apply(mutation) => mutation.partition.token,
             Write::Hint(hint) => hint.token,
+            Write::Group(group) => group.token,
+            Write::Record(record) => record.token,
         }
     }
 
@@ -55,6 +85,8 @@ impl Write {
         match self {
             Write::Apply(mutation) => size_bytes(mutation),
             Write::Hint(hint) => 128 + hint.mutation.len(),
+            Write::Group(group) => group.mutations.iter().map(size_bytes).sum(),
+            Write::Record(record) => 128 + record.value.as_ref().map_or(0, Bytes::len),
         }
     }
 }
@@ -147,7 +179,7 @@ fn size_bytes(mutation: &Mutation) -> usize {
                 crate::model::CellContent::Counter { shards } => shards.len(),
                 crate::model::CellContent::Tombstone { .. } => 0,
             };
-            96 + content + cell.path.as_ref().map_or(0, bytes::Bytes::len)
+            96 + content + cell.path.as_ref().map_or(0, Bytes::len)
         };
         128 + row.columns.len() * 80 + cells.map(cell).sum::<usize>()
     };

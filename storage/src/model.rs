@@ -139,6 +139,13 @@ pub struct Partition {
     pub rows: Vec<(Bytes, Row)>,
 }
 
+impl Partition {
+    /// A partition without any data.
+    pub fn empty(token: Token, key: Bytes) -> Self {
+        Partition { token, key, deletion: None, range_tombstones: Vec::new(), static_row: None, rows: Vec::new() }
+    }
+}
+
 /// The unit of replication: idempotent, commutative, and the only way into a replica's data.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Mutation {
@@ -220,6 +227,23 @@ pub struct ReadCommand {
 }
 
 impl ReadCommand {
+    /// Reads all that is stored of a target, without limits, including everything that has expired or may be purged.
+    pub fn of_stored(table: TableRef, has_clustering: bool, target: ReadTarget) -> Self {
+        ReadCommand {
+            table,
+            has_clustering,
+            gc_grace_s: u32::MAX,
+            target,
+            slices: Vec::new(),
+            reversed: false,
+            row_limit: u32::MAX,
+            per_partition_limit: u32::MAX,
+            size_limit_bytes: u32::MAX,
+            now_s: 0,
+            resume: None,
+        }
+    }
+
     /// Whether it walks a range of tokens.
     pub fn is_scan(&self) -> bool {
         matches!(self.target, ReadTarget::TokenRange { .. })

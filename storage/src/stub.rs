@@ -57,7 +57,7 @@ fn rows_mut(partition: &mut Partition) -> impl Iterator<Item = &mut Row> {
 }
 
 /// Whether a cell with this expiry is a stub.
-pub(crate) fn is_stub(expiry: &Expiry) -> bool {
+pub fn is_stub(expiry: &Expiry) -> bool {
     expiry.ttl_s == 0
 }
 

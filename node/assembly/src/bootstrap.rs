@@ -9,7 +9,6 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use parking_lot::Mutex;
-use starling_catalog::schema::Table;
 use starling_cluster::movements::{MovedRanges, RANGES_PER_ENTRY_MAX, RangeMovement};
 use starling_cluster::{ChangeRequest, LogPosition};
 use starling_planted::{Bug, is_planted};
@@ -134,18 +133,16 @@ impl Bootstrap {
         }
         let Some(keyspace) = view.metadata.schema.keyspaces.get(name) else { return false };
         // This node may have lost data of the range with the tail of its commit log.
-        let has_caught_up =
-            |table: &Arc<Table>| self.anti_entropy.has_caught_up(view, table.table, movement.start, movement.end);
-        if !keyspace.tables.values().all(has_caught_up) {
+        let has_caught_up = |table| self.anti_entropy.has_caught_up(view, table, movement.start, movement.end);
+        if !keyspace.stored_tables().all(has_caught_up) {
             return false;
         }
         let sources = movement.sources(view.local, |host| view.metadata.is_gone(host));
         if movement.is_new_at(view.local) {
-            let is_streamed =
-                |table: &Arc<Table>| self.anti_entropy.is_streamed(&StreamedRange::of(table.table, movement));
-            return sources.is_empty() || keyspace.tables.values().all(is_streamed);
+            let is_streamed = |table| self.anti_entropy.is_streamed(&StreamedRange::of(table, movement));
+            return sources.is_empty() || keyspace.stored_tables().all(is_streamed);
         }
-        let is_in_sync = |peer| keyspace.tables.values().all(|t| self.anti_entropy.is_in_sync(view, t.table, peer));
+        let is_in_sync = |peer| keyspace.stored_tables().all(|t| self.anti_entropy.is_in_sync(view, t, peer));
         sources.into_iter().all(|peer| *in_sync.entry((name, peer)).or_insert_with(|| is_in_sync(peer)))
     }
 }

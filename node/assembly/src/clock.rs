@@ -198,6 +198,24 @@ impl NodeClock {
         self.hybrid.beyond_us(wall_us).map_or(Ok(()), |by_us| Err(self.refuse_beyond(by_us)))
     }
 
+    /// The wall clock's time in microseconds since 1970, if it agrees with the other nodes' clocks.
+    pub(super) fn trusted_wall_us(&self) -> Option<i64> {
+        let (now_us, wall_us) = (self.platform.monotonic_us(), self.platform.wall_us());
+        (self.is_as_judged(now_us, wall_us) || self.judge(now_us, wall_us) == Verdict::Trusted).then_some(wall_us)
+    }
+
+    /// The timestamp that would be issued next, without issuing it.
+    pub(super) fn peek(&self) -> Stamp {
+        self.hybrid.last().saturating_add(1).max(u64::try_from(self.platform.wall_us()).unwrap_or(0))
+    }
+
+    /// Adopts the write timestamp of stored data, unless it is more than half of the allowed skew ahead: clients choose it, and
+    /// must not push the clock to where other nodes reject it. Returns whether later timestamps are greater.
+    pub(super) fn follow_data(&self, timestamp: Stamp) -> bool {
+        let wall_us = u64::try_from(self.platform.wall_us()).unwrap_or(0);
+        timestamp <= self.hybrid.last().max(wall_us + self.max_skew_us / 2) && self.observe(timestamp).is_ok()
+    }
+
     /// Issues the timestamp of a client's write.
     pub(super) fn issue(&self) -> Result<Stamp, CqlError> {
         self.check()?;

@@ -110,6 +110,13 @@ impl Context {
         *self.view.write() = Some(view);
     }
 
+    /// Raises the [floor](RepairWatermark::floor) of ballots. Returns the time in seconds since 1970; `None` if the clock is wrong.
+    pub fn raise_floor(&self) -> Option<i64> {
+        let now_s = self.clock.trusted_wall_us()?.div_euclid(1_000_000);
+        self.watermark.raise_floor(now_s);
+        Some(now_s)
+    }
+
     /// The monotonic time.
     pub fn now(&self) -> Instant {
         Instant { us: self.platform.monotonic_us() }

@@ -33,4 +33,10 @@ pub struct Depths {
     pub changes: Depth,
     /// Operations that wait until this node has newer entries of the epoch log.
     pub parked: Depth,
+    /// Conditional writes, serial reads and counter updates with a request id that this node coordinates.
+    pub transactions: Depth,
+    /// Requests that hold a partition's lock at this replica, or wait for it.
+    pub partition_requests: Depth,
+    /// Size of this node's batch log, in bytes.
+    pub batch_log_bytes: Depth,
 }

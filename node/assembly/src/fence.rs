@@ -36,10 +36,14 @@ impl View {
 
     /// Checks whether this node may apply a mutation as a replica.
     pub(super) fn check_write(&self, fence: Fence, coordinator: HostId, mutation: &Mutation) -> Check {
+        self.check_token(fence, coordinator, mutation.table.id, mutation.partition.token)
+    }
+
+    /// Checks whether this node may write to a token of a table as a replica.
+    pub(super) fn check_token(&self, fence: Fence, coordinator: HostId, table: TableId, token: Token) -> Check {
         self.check_coordinator(fence, coordinator)?;
         // For tables that this node does not know the store decides.
-        let Some(ranges) = self.table_ranges(mutation.table.id) else { return Ok(()) };
-        let token = mutation.partition.token;
+        let Some(ranges) = self.table_ranges(table) else { return Ok(()) };
         self.check_changes(fence, ranges.history.changed_at(token))?;
         self.check_owner(ranges.written(), token)
     }

@@ -7,6 +7,7 @@
 //! - [`log`]: membership and schema, from the epoch log. [`view`] is the snapshot of them that requests use, [`fence`]
 //!   compares it with the coordinator's.
 //! - [`request`]: clients' requests, at the coordinator and at the replicas.
+//! - [`batch_log`]: copies of logged batches, until they are written.
 //! - [`clock`]: timestamps (hybrid logical clock), and whether this node's clock is good enough to coordinate.
 //! - [`bootstrap`]: reports the ranges that this node has become a complete replica of.
 //! - [`watermark`]: the repair watermark, which decides when tombstones may be purged.
@@ -15,6 +16,7 @@
 
 mod anti_entropy;
 mod automatic_snapshots;
+mod batch_log;
 mod bootstrap;
 mod clock;
 mod config;
@@ -41,7 +43,9 @@ use starling_catalog::schema::Table;
 use starling_cluster::Cluster;
 use starling_coordinate::ReplicaResponse;
 use starling_cql_lite::protocol::error::{CqlError, WriteType};
-use starling_message::{AdminMessage, Destination, PeerMessage, ReplicaAnswer, ReplicaFailure, ReplyTo, Stamped};
+use starling_message::{
+    AdminMessage, Destination, PeerMessage, ReplicaAnswer, ReplicaFailure, ReplicaRequest, ReplyTo, Stamped,
+};
 use starling_ordering::time::Stamp;
 use starling_query::plan::{TableMutation, WriteOperation};
 use starling_ring::{ConsistencyLevel, HostId};
@@ -49,6 +53,7 @@ use starling_storage::model::{Mutation, Partition};
 use starling_storage::store::{Store, StoreError};
 
 pub use anti_entropy::{AntiEntropy, AntiEntropyMetrics, AntiEntropyStatus, Effort, PairStatus, RepairProgress};
+pub use batch_log::for_each_logged_batch;
 pub use clock::{CEILING_KEY, ClockMetrics, NodeClock};
 pub use config::NodeConfig;
 pub use depths::{Depth, Depths};
@@ -62,13 +67,16 @@ pub use resync::{LOST_TAIL_KEY, Resync};
 pub use snapshot_checkpoints::{CheckpointProgress, LAST_COPY_PREFIX};
 pub use view::View;
 
+use batch_log::BatchLog;
 use bootstrap::Bootstrap;
 use client::{ClientRequest, ClientTicket, Session};
 use context::Context;
-use metrics::RequestMetrics;
+use metrics::{RequestMetrics, TransactionMetrics};
 use request::call::ClientCall;
 use request::coordinator::{Coordinator, Parts};
+use request::partition;
 use request::replica::Replica;
+use request::transaction::Sweeper;
 
 /// One database node: coordinates clients' requests, holds replicas of data, and takes part in the epoch log.
 pub struct Node {
@@ -87,6 +95,7 @@ pub struct Node {
     pub queries: QueryProcessor,
     coordinator: Arc<Coordinator>,
     replica: Arc<Replica>,
+    sweeper: Sweeper,
     has_clients: AtomicBool,
 }
 
@@ -107,8 +116,15 @@ impl Node {
         let log = Arc::new(EpochLog::new(context.clone(), cluster));
         let handoff = Arc::new(HintedHandoff::new(context.clone(), log.clone(), first_sequence));
         let resync = Arc::new(Resync::new(context.clone()));
-        let anti_entropy =
-            AntiEntropy::new(context.clone(), log.clone(), handoff.clone(), resync.clone(), first_sequence);
+        let batch_log = Arc::new(BatchLog::open(context.clone()));
+        let anti_entropy = AntiEntropy::new(
+            context.clone(),
+            log.clone(),
+            handoff.clone(),
+            resync.clone(),
+            batch_log.clone(),
+            first_sequence,
+        );
         let anti_entropy = Arc::new(anti_entropy);
         let bootstrap = Bootstrap::new(context.clone(), log.clone(), anti_entropy.clone());
         let replica = Arc::new(Replica::new(context.clone(), log.clone(), anti_entropy.clone()));
@@ -117,11 +133,24 @@ impl Node {
             handoff: handoff.clone(),
             anti_entropy: anti_entropy.clone(),
             replica: replica.clone(),
+            batch_log,
         };
         let coordinator = Arc::new(Coordinator::new(context.clone(), parts, shard_count, first_sequence));
         let queries = QueryProcessor::new(context.clone(), log.clone(), anti_entropy.clone(), coordinator.clone());
-        let has_clients = AtomicBool::new(false);
-        Node { context, log, handoff, anti_entropy, resync, bootstrap, queries, coordinator, replica, has_clients }
+        let (sweeper, has_clients) = (Sweeper::default(), AtomicBool::new(false));
+        Node {
+            context,
+            log,
+            handoff,
+            anti_entropy,
+            resync,
+            bootstrap,
+            queries,
+            coordinator,
+            replica,
+            sweeper,
+            has_clients,
+        }
     }
 
     /// Notes whether this node accepts clients. It is a member for as long as it does, so that their requests can end.
@@ -133,7 +162,31 @@ impl Node {
     pub fn is_handed_over(&self) -> bool {
         let Some(view) = self.view().filter(|view| view.is_leaving()) else { return false };
         let is_moving = view.metadata.all_movements().any(|(_, movement)| movement.involves(view.local));
-        !is_moving && self.handoff.pending().is_empty()
+        !is_moving && !self.keeps_writes()
+    }
+
+    /// Whether this node has hints or logged batches that it must deliver before it leaves.
+    fn keeps_writes(&self) -> bool {
+        !self.handoff.pending().is_empty() || self.logged_batches() > 0
+    }
+
+    /// Number of batches in this node's batch log.
+    pub fn logged_batches(&self) -> usize {
+        self.coordinator.batch_log.count()
+    }
+
+    /// Counters of lightweight transactions, counter updates and logged batches.
+    pub fn transaction_metrics(&self) -> &TransactionMetrics {
+        &self.context.metrics.transactions
+    }
+
+    /// Finishes proposals and logged batches that their coordinators have left behind. To be called about every 100 ms, on a thread
+    /// that may wait for the disk.
+    pub fn tick_transactions(&self) {
+        if let Some(view) = self.view() {
+            self.coordinator.replay_batches(&view);
+            self.sweeper.tick(&self.coordinator, &view);
+        }
     }
 
     /// This node's host id.
@@ -241,9 +294,12 @@ impl Node {
         // A stamp beyond the allowed clock skew is counted and not adopted.
         let _ = self.context.clock.observe(stamp);
         match message {
-            PeerMessage::Request { coordinator, reply_to, fence, request } => {
-                self.replica.on_request(from, coordinator, reply_to, fence, request);
-            }
+            PeerMessage::Request { coordinator, reply_to, fence, request } => match request {
+                ReplicaRequest::Partition(_) | ReplicaRequest::BatchLog(_) => {
+                    self.coordinator.on_request(coordinator, reply_to, fence, request)
+                }
+                request => self.replica.on_request(from, coordinator, reply_to, fence, request),
+            },
             PeerMessage::Answer { reply_to, answer } => self.on_answer(reply_to, from, answer.into()),
             PeerMessage::Clock(message) => self.context.clock.on_message(from, message),
             PeerMessage::Sync(message) => self.anti_entropy.on_message(from, message),
@@ -260,6 +316,17 @@ impl Node {
     /// promises, or failed.
     pub fn on_committed(&self, ticket: CommitTicket, outcome: Result<(), ReplicaFailure>) {
         let CommitTicket { coordinator, reply_to, hint_for, place } = ticket;
+        match (reply_to.operation.shard(), place) {
+            (partition::SHARD, Some(place)) if coordinator == self.context.local => {
+                return self.coordinator.send_replies(self.coordinator.locks.on_committed(place, outcome));
+            }
+            (batch_log::SHARD, None) if coordinator == self.context.local => {
+                return self
+                    .coordinator
+                    .send_replies(self.coordinator.batch_log.on_committed(reply_to.operation, outcome));
+            }
+            _ => {}
+        }
         let moved = place.filter(|_| outcome.is_ok()).and_then(|place| self.context.check_committed(place).err());
         if let Some(target) = hint_for {
             self.on_answer(reply_to, target, self.handoff.on_kept(outcome.is_ok()));
@@ -292,10 +359,12 @@ impl Node {
     }
 
     fn read_deferred(&self, read: &PendingRead, deferral: platform::Deferral) {
-        if read.coordinator == self.context.local {
-            self.coordinator.on_pending_read(read, deferral);
-        } else {
+        if read.coordinator != self.context.local {
             self.replica.on_pending_read(read, deferral);
+        } else if read.reply_to.operation.shard() == partition::SHARD {
+            self.coordinator.send_replies(self.coordinator.locks.on_pending_read(read));
+        } else {
+            self.coordinator.on_pending_read(read, deferral);
         }
     }
 
@@ -303,10 +372,12 @@ impl Node {
     /// called every 50 to 200 ms.
     pub fn on_cluster_time(&self) {
         let is_leaving = self.view().is_some_and(|view| view.is_leaving());
-        let has_duties = is_leaving && (self.has_clients.load(Ordering::Relaxed) || !self.handoff.pending().is_empty());
+        let has_duties = is_leaving && (self.has_clients.load(Ordering::Relaxed) || self.keeps_writes());
         self.log.tick(has_duties);
         self.bootstrap.tick();
         self.context.clock.tick(self.view().as_deref());
+        self.context.raise_floor();
+        self.coordinator.send_replies(self.coordinator.locks.tick());
         self.coordinator.resume_parked();
     }
 

@@ -289,8 +289,8 @@ impl EpochLog {
         let new = metadata.all_movements().filter(|(_, movement)| is_new(movement));
         let ranges: Vec<(TableRef, Token, Token)> = new
             .flat_map(|(keyspace, movement)| {
-                let tables = metadata.schema.keyspaces.get(keyspace).into_iter().flat_map(|k| k.tables.values());
-                tables.map(|table| (table.table, movement.start, movement.end))
+                let tables = metadata.schema.keyspaces.get(keyspace).into_iter().flat_map(|k| k.stored_tables());
+                tables.map(|table| (table, movement.start, movement.end))
             })
             .collect();
         let clear = || self.context.store.clear_ranges(&ranges);
@@ -313,7 +313,7 @@ impl EpochLog {
     /// See [`Node::drop_moved_data`](crate::Node::drop_moved_data).
     pub(super) fn drop_moved_data(&self) -> Result<bool, StoreError> {
         let Some(view) = self.context.view() else { return Ok(true) };
-        for table in view.user_tables() {
+        for table in view.stored_tables() {
             let Some(placement) = view.written_placement(&table.keyspace) else { continue };
             // Ranges without any replica are those of a keyspace that has none at present: the data may be wanted again.
             let is_others = |replicas: &[u16]| !replicas.is_empty() && !replicas.contains(&view.local_index);
@@ -379,12 +379,13 @@ impl EpochLog {
                         .is_none_or(|old| old.is_expected || old.metadata.position <= view.metadata.position),
                     "a view is never replaced by a view of an earlier entry"
                 );
-                let tables: Vec<TableRef> = view.user_tables().map(|t| t.table).collect();
+                let tables: Vec<TableRef> = view.stored_tables().map(|t| t.table).collect();
                 context
                     .store
                     .set_kept_tables(view.metadata.snapshots.iter().flat_map(|one| one.kept_tables()).collect());
                 context.store.set_tables(&tables, view.metadata.schema.next_table_id);
                 purging::configure_store(&context.store, &view);
+                context.store.fence_groups(view.ranges_changed_at().epoch);
                 let view = Arc::new(view);
                 let events = previous.map(|p| view.events_since(&p)).unwrap_or_default();
                 context.set_view(view.clone());

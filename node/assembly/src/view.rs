@@ -1,11 +1,11 @@
 //! An immutable snapshot of the cluster for requests: members, placement, schema, and which members are alive.
 
-use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, OnceLock};
 
 use parking_lot::RwLock;
 use starling_catalog::auth::Grants;
-use starling_catalog::schema::{Keyspace, Schema, Table};
+use starling_catalog::schema::{Companion, Keyspace, Schema, Table};
 use starling_cluster::movements::{RangeMovement, RangeReplicas};
 use starling_cluster::ownership::RangeHistory;
 use starling_cluster::{Cluster, LogPosition, Metadata};
@@ -23,7 +23,10 @@ struct Layout {
     ranges: BTreeMap<String, Arc<Ranges>>,
     /// The same [`Ranges`], by table.
     table_ranges: BTreeMap<TableId, Arc<Ranges>>,
+    /// All tables, including system tables and companions.
     tables: BTreeMap<TableId, Arc<Table>>,
+    companions: Vec<Arc<Table>>,
+    paxos_tables: BTreeSet<TableId>,
     ranges_changed_at: LogPosition,
     /// What roles may do, of those that have asked.
     grants: Arc<RwLock<BTreeMap<String, Arc<Grants>>>>,
@@ -35,6 +38,8 @@ pub(super) struct Ranges {
     pub history: RangeHistory,
     /// The ranges whose replicas are being changed, in token order.
     movements: Vec<RangeMovement>,
+    /// The indexes of the members that are replicas of some range, once somebody has asked.
+    holders: OnceLock<BTreeSet<u16>>,
 }
 
 impl Ranges {
@@ -46,6 +51,11 @@ impl Ranges {
     /// The replicas that writes go to: while a range moves, the old and the new ones.
     pub fn written(&self) -> &Placement {
         self.replicas.written()
+    }
+
+    /// The indexes of the members that are replicas of some range, or are becoming replicas.
+    pub fn holders(&self) -> &BTreeSet<u16> {
+        self.holders.get_or_init(|| self.written().ranges().flat_map(|(.., replicas)| replicas).copied().collect())
     }
 
     /// Whether the replicas of some range are being changed.
@@ -92,18 +102,32 @@ impl Layout {
             replicas: metadata.range_replicas(&topology, &keyspace.name, &keyspace.replication),
             history: metadata.ownership.get(&keyspace.name).cloned().unwrap_or_default(),
             movements: metadata.movements.get(&keyspace.name).cloned().unwrap_or_default(),
+            holders: OnceLock::new(),
         };
         let ranges: BTreeMap<String, Arc<Ranges>> =
             schema.keyspaces.values().map(|k| (k.name.clone(), Arc::new(ranges_of(k)))).collect();
         let of_table = |table: &Arc<Table>| Some((table.table.id, ranges.get(&table.keyspace)?.clone()));
-        let table_ranges = schema.keyspaces.values().flat_map(|k| k.tables.values()).filter_map(of_table).collect();
-        let tables =
-            schema.keyspaces.values().flat_map(|k| k.tables.values()).map(|t| (t.table.id, t.clone())).collect();
+        let companions: Vec<Arc<Table>> =
+            schema.tables().flat_map(|table| table.companion_tables()).map(Arc::new).collect();
+        let table_ranges = schema.tables().chain(&companions).filter_map(of_table).collect();
+        let tables = schema.tables().chain(&companions).map(|table| (table.table.id, table.clone())).collect();
+        let paxos_tables = schema.tables().filter_map(|table| Some(table.companion(Companion::Paxos)?.id)).collect();
         let ranges_changed_at = ranges.values().map(|ranges| ranges.history.last_change()).max().unwrap_or_default();
         let schema_version = metadata.schema_version();
         let same_roles = previous.filter(|previous| Arc::ptr_eq(&previous.metadata.roles, &metadata.roles));
         let grants = same_roles.map(|previous| previous.layout.grants.clone()).unwrap_or_default();
-        Ok(Layout { grants, schema_version, topology, schema, ranges, table_ranges, tables, ranges_changed_at })
+        Ok(Layout {
+            grants,
+            schema_version,
+            topology,
+            schema,
+            ranges,
+            table_ranges,
+            tables,
+            companions,
+            paxos_tables,
+            ranges_changed_at,
+        })
     }
 }
 
@@ -191,6 +215,21 @@ impl View {
     /// The tables of user keyspaces.
     pub fn user_tables(&self) -> impl Iterator<Item = &Arc<Table>> {
         self.metadata.schema.keyspaces.values().filter(|k| !k.is_virtual).flat_map(|k| k.tables.values())
+    }
+
+    /// All tables that have data on disk: the user tables, then their companions.
+    pub fn stored_tables(&self) -> impl Iterator<Item = &Arc<Table>> {
+        self.user_tables().chain(&self.layout.companions)
+    }
+
+    /// Whether this is a companion with Paxos state.
+    pub(super) fn is_paxos_table(&self, id: TableId) -> bool {
+        self.layout.paxos_tables.contains(&id)
+    }
+
+    /// Index of this node's datacentre in the topology.
+    pub(super) fn local_datacenter_index(&self) -> u16 {
+        self.topology().datacenter_of(self.local_index).expect("a view has its own node")
     }
 
     /// Whether failure detection sees the member with this index alive.

@@ -488,7 +488,8 @@ pub(super) const TOO_OLD_REFUSAL: &str = "the cluster has tables, and some of it
                                           move data, or format_version_max keeps it in an older format: upgrade all \
                                           nodes first";
 
-const TOO_OLD: &str = "some nodes run an older release, or format_version_max keeps the cluster in an older format. Upgrade all \
+/// Why a feature of the newest format version cannot be used.
+pub const TOO_OLD: &str = "some nodes run an older release, or format_version_max keeps the cluster in an older format. Upgrade all \
                        nodes first";
 const TOO_OLD_FOR_ROLES: &str = "some nodes run an older release that knows neither roles nor masks, or format_version_max keeps the cluster \
                                  in an older format: upgrade all nodes first";

@@ -52,7 +52,7 @@ use message::{ClusterMessage, ClusterTraffic, Destination, JoinAnswer, SenderSta
 use proposals::{Proposals, Requester};
 use upkeep::Upkeep;
 
-pub use change::{ChangeError, ChangeRequest};
+pub use change::{ChangeError, ChangeRequest, TOO_OLD};
 pub use config::{ClusterConfig, Identity};
 pub use data_loss::DataLoss;
 pub use deciders::{DECIDERS_MAX, majority};

@@ -1,9 +1,12 @@
 //! Coordination of one read or write over its replicas: pure state machines that take answers and the time, and return
 //! the messages to send and the outcome.
 
+pub mod counter;
 pub mod errors;
+mod gather;
 mod joint_tally;
 mod latency;
+pub mod paxos;
 mod read;
 mod received;
 mod replicas;
@@ -13,10 +16,11 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use starling_cluster::LogPosition;
-use starling_message::{Fence, LiveData, ReplicaAnswer, ReplicaFailure};
+use starling_message::{Fence, LiveData, PartitionAnswer, ReplicaAnswer, ReplicaFailure, ReplicaRequest};
 use starling_ring::{HostId, Token};
 use starling_storage::model::{DeadRows, LiveRead, Mutation, ReadCommand, ReadResult};
 
+pub use gather::{Gather, Voters};
 pub use latency::{Latencies, SpeculationConfig};
 pub use read::{Instant, ReadCoordination};
 pub use replicas::{ReadPlan, Replica, ReplicaPart, plan_joint_read, plan_read, replicas_of};
@@ -53,6 +57,8 @@ pub enum Work {
         /// Sync the hint to disk before it counts, because the client's write depends on it (consistency level ANY).
         must_sync: bool,
     },
+    /// Serve a request for a partition's lock or for the batch log.
+    Serve(ReplicaRequest),
 }
 
 /// A request for one replica.
@@ -79,6 +85,8 @@ pub enum ReplicaResponse {
     LiveData(LiveRead),
     /// Digest of the data that the replica has.
     Digest(u128),
+    /// The answer to a step of Paxos or to a counter update.
+    Partition(Box<PartitionAnswer>),
     /// This node has stored the hint, as durable as the commit mode promises.
     Hinted,
     /// This node could not store the hint.
@@ -97,6 +105,7 @@ impl From<ReplicaAnswer> for ReplicaResponse {
             ReplicaAnswer::Digest(digest) => ReplicaResponse::Digest(digest),
             ReplicaAnswer::Failed(failure) => ReplicaResponse::Failed(failure),
             ReplicaAnswer::Stale(position) => ReplicaResponse::Stale(position),
+            ReplicaAnswer::Partition(answer) => ReplicaResponse::Partition(answer),
             ReplicaAnswer::Data(payload) => ReadResult::decode(&payload.0)
                 .map_or(ReplicaResponse::Failed(ReplicaFailure::Malformed), ReplicaResponse::Data),
             ReplicaAnswer::LiveData(LiveData { data, dead_rows: count, dead_rows_sum: sum }) => {

@@ -9,7 +9,7 @@
 use bytes::Bytes;
 use starling_cluster::LogPosition;
 use starling_cql_lite::protocol::error::{CqlError, FailedReplica, WriteType};
-use starling_message::{Fence, ReplicaFailure};
+use starling_message::{BatchLogRequest, Fence, ReplicaFailure, ReplicaRequest};
 use starling_planted::{Bug, is_planted};
 use starling_ring::{ConsistencyLevel, HostId, Requirement, Token};
 use starling_storage::model::Mutation;
@@ -40,6 +40,22 @@ pub struct WriteLeg {
 }
 
 impl WriteLeg {
+    /// Fails with Unavailable if too few replicas are alive for the consistency level.
+    pub fn check_available(&self) -> Result<(), CqlError> {
+        let live = || self.replicas.iter().filter(|r| r.alive && r.part != ReplicaPart::Comes);
+        let checked = match &self.new_requirement {
+            Some(new) => check_joint(&self.replicas, &self.requirement, new),
+            None => self.requirement.check_available(live().map(|r| r.datacenter)),
+        };
+        checked.map_err(errors::unavailable)?;
+        // ANY may be met by a hint.
+        let has_hints = self.is_hinted && self.requirement.level() == ConsistencyLevel::Any;
+        if live().next().is_none() && (!has_hints || self.replicas.is_empty()) {
+            return Err(errors::nobody_alive(&self.requirement));
+        }
+        Ok(())
+    }
+
     /// Whether the replica is new to the range, and the write needs the new replicas.
     fn is_taking_over(&self, replica: &Replica) -> bool {
         self.new_requirement.is_some() && replica.part == ReplicaPart::Comes
@@ -63,6 +79,8 @@ pub struct WriteCoordination {
     deadline_ms: u64,
     local: HostId,
     local_datacenter: u16,
+    /// For a logged batch: its id, and the nodes that have it in their batch log.
+    logged: Option<Box<(u128, Vec<HostId>)>>,
 }
 
 /// How long a write that has met its consistency level waits for its hints to be stored, in milliseconds: this node's
@@ -105,6 +123,8 @@ struct Leg {
     /// The replicas that count as failed, each with the reason that it gave.
     failures: Vec<(FailedReplica, Option<ReplicaFailure>)>,
     behind: BehindRetries,
+    /// Number of replicas that have applied the mutation.
+    applied: u16,
 }
 
 const NEVER_MS: u64 = u64::MAX;
@@ -124,17 +144,7 @@ impl WriteCoordination {
         orders: &mut Vec<Order>,
     ) -> Result<Self, CqlError> {
         for leg in &legs {
-            let live = || leg.replicas.iter().filter(|r| r.alive && r.part != ReplicaPart::Comes);
-            let checked = match &leg.new_requirement {
-                Some(new) => check_joint(&leg.replicas, &leg.requirement, new),
-                None => leg.requirement.check_available(live().map(|r| r.datacenter)),
-            };
-            checked.map_err(errors::unavailable)?;
-            // ANY may be met by a hint.
-            let has_hints = leg.is_hinted && leg.requirement.level() == ConsistencyLevel::Any;
-            if live().next().is_none() && (!has_hints || leg.replicas.is_empty()) {
-                return Err(errors::nobody_alive(&leg.requirement));
-            }
+            leg.check_available()?;
         }
         let legs: Vec<Leg> = legs
             .into_iter()
@@ -143,6 +153,7 @@ impl WriteCoordination {
                 tally: JointTally::new(parts.requirement.clone(), parts.new_requirement.clone()),
                 failures: Vec::new(),
                 behind: BehindRetries::default(),
+                applied: 0,
                 parts,
             })
             .collect();
@@ -160,6 +171,7 @@ impl WriteCoordination {
             deadline_ms,
             local,
             local_datacenter,
+            logged: None,
         };
         for index in 0..write.legs.len() {
             write.send(index, now_ms, orders);
@@ -354,10 +366,10 @@ impl WriteCoordination {
 
 /// After the client's answer: collects the remaining acknowledgements, to store hints for replicas that miss the write.
 impl WriteCoordination {
-    /// Whether replicas that may need a hint have yet to answer.
+    /// Whether replicas have yet to answer that may need a hint, or that the batch log waits for.
     pub fn awaits_others(&self) -> bool {
         let is_open = |state: &ReplicaState| matches!(state, ReplicaState::Asked | ReplicaState::AgainAt(_));
-        self.legs.iter().any(|leg| leg.parts.is_hinted && leg.states.iter().any(is_open))
+        self.legs.iter().any(|leg| (leg.parts.is_hinted || self.logged.is_some()) && leg.states.iter().any(is_open))
     }
 
     /// Approximate memory of the write, in bytes.
@@ -384,6 +396,7 @@ impl WriteCoordination {
     /// Orders hints for all replicas that have failed or not answered. This node itself may be one that refused the
     /// write, as when its queue was full; but if it has only not answered, the write is still in its queue.
     pub fn keep_missed(&mut self, orders: &mut Vec<Order>) {
+        self.unlog(orders);
         for (index, leg) in self.legs.iter_mut().enumerate().filter(|(_, leg)| leg.parts.is_hinted) {
             for (replica, state) in leg.parts.replicas.iter().zip(&mut leg.states) {
                 let is_missing = matches!(state, ReplicaState::Asked | ReplicaState::AgainAt(_) | ReplicaState::Missed);
@@ -396,7 +409,31 @@ impl WriteCoordination {
     }
 }
 
+/// Logged batches: the entry in the batch log is removed once the write is safe without it.
+impl WriteCoordination {
+    /// Notes that these nodes have the write in their batch log, under this id.
+    pub fn set_logged(&mut self, id: u128, hosts: Vec<HostId>) {
+        self.logged = Some(Box::new((id, hosts)));
+    }
+
+    fn unlog(&mut self, orders: &mut Vec<Order>) {
+        let Some(logged) = self.logged.take() else { return };
+        if self.legs.iter().all(Leg::is_safe) || is_planted(Bug::UnlogFailedBatch) {
+            let (id, hosts) = *logged;
+            let work = || Work::Serve(ReplicaRequest::BatchLog(Box::new(BatchLogRequest::Remove(id))));
+            orders.extend(hosts.into_iter().map(|to| Order { to, leg: 0, fence: Fence::default(), work: work() }));
+        }
+    }
+}
+
 impl Leg {
+    /// Whether the mutation would survive the loss of a replica, or has reached all replicas that are alive.
+    fn is_safe(&self) -> bool {
+        let (applied, replicas) = (usize::from(self.applied), &self.parts.replicas);
+        let alive = replicas.iter().filter(|replica| replica.alive).count();
+        self.tally.is_met() && (applied > replicas.len() / 2 || applied >= alive.max(1))
+    }
+
     fn is_met_by_hints(&self) -> bool {
         self.parts.is_hinted && self.parts.requirement.level() == ConsistencyLevel::Any
     }
@@ -428,6 +465,7 @@ impl Leg {
         let reason = match answer {
             ReplicaResponse::Applied => {
                 self.states[place] = ReplicaState::Answered;
+                self.applied = self.applied.saturating_add(1);
                 return self.tally.succeeded(&replica);
             }
             ReplicaResponse::Failed(reason) if self.is_worth_retrying(&replica, *reason) => {

@@ -2,6 +2,7 @@
 
 mod admin;
 mod inbox;
+mod transaction;
 
 use serde::{Deserialize, Serialize};
 use starling_format::VariantSince;
@@ -17,6 +18,10 @@ pub use starling_cluster::message::{ClusterMessage, Destination, JoinAnswer, Sen
 use starling_ordering::time::Stamp;
 pub use starling_repair::Payload;
 use starling_repair::sync::{CompareRequest, CompareResponse};
+pub use transaction::{
+    Accepted, Ballot, BatchLogRequest, LoggedBatch, PartitionAnswer, PartitionRequest, PartitionStep, PaxosState,
+    Prepare, Promise, Proposal, TRANSACTIONS_SINCE,
+};
 
 /// Identifies an operation at its coordinator: the number of the coordinating shard in the top byte, then a sequence
 /// number.
@@ -42,6 +47,11 @@ pub struct ReplyTo {
     pub operation: OperationId,
     /// Part of the operation: one mutation of a batch, one round of a read, or a repair.
     pub leg: u32,
+}
+
+impl ReplyTo {
+    /// For a request that needs no answer.
+    pub const NOBODY: ReplyTo = ReplyTo { operation: OperationId(0), leg: u32::MAX };
 }
 
 /// Why a replica did not carry out a request.
@@ -103,6 +113,12 @@ pub enum ReplicaRequest {
     /// Read data, and list only rows with something alive.
     #[serde(with = "VariantSince::<5>")]
     ReadLive(LiveReadRequest),
+    /// A step of Paxos, or an update of counters.
+    #[serde(with = "VariantSince::<6>")]
+    Partition(Box<PartitionRequest>),
+    /// Store or remove a logged batch.
+    #[serde(with = "VariantSince::<6>")]
+    BatchLog(Box<BatchLogRequest>),
 }
 
 /// A read that needs only rows with something alive.
@@ -131,6 +147,9 @@ pub enum ReplicaAnswer {
     /// Data without rows of which nothing is alive. If there are none, the answer is `Data`.
     #[serde(with = "VariantSince::<5>")]
     LiveData(LiveData),
+    /// The answer to a [`PartitionRequest`].
+    #[serde(with = "VariantSince::<6>")]
+    Partition(Box<PartitionAnswer>),
 }
 
 /// Data of a replica that has more rows there, of which nothing is alive.
@@ -375,8 +394,8 @@ impl Lane {
 const DATA_LANE_BYTES_MAX: usize = 24 << 20;
 
 /// Labels of the kinds of messages on the metrics page, indexed by [`PeerMessage::kind`].
-pub const MESSAGE_KINDS: [&str; 9] =
-    ["mutate", "read", "answer", "gossip", "cluster", "clock", "hint", "sync", "admin"];
+pub const MESSAGE_KINDS: [&str; 11] =
+    ["mutate", "read", "answer", "gossip", "cluster", "clock", "hint", "sync", "admin", "partition", "batch_log"];
 
 impl PeerMessage {
     /// Index of the message's kind in [`MESSAGE_KINDS`].
@@ -391,6 +410,8 @@ impl PeerMessage {
             PeerMessage::Clock(_) => 5,
             PeerMessage::Sync(_) => 7,
             PeerMessage::Admin(_) => 8,
+            PeerMessage::Request { request: ReplicaRequest::Partition(_), .. } => 9,
+            PeerMessage::Request { request: ReplicaRequest::BatchLog(_), .. } => 10,
         }
     }
 

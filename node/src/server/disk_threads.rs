@@ -147,7 +147,7 @@ impl Tables {
         if std::mem::replace(&mut self.position, view.metadata.position) == view.metadata.position {
             return false;
         }
-        let before = std::mem::replace(&mut self.tables, view.user_tables().map(|table| table.table).collect());
+        let before = std::mem::replace(&mut self.tables, view.stored_tables().map(|table| table.table).collect());
         !before.is_subset(&self.tables)
     }
 }

@@ -123,7 +123,7 @@ impl Purger {
     fn begin_due_passes(&mut self) {
         let Some(view) = self.node.view() else { return };
         self.tables.retain(|known, _| view.table(known.id).is_some_and(|table| table.table == *known));
-        for table in view.user_tables() {
+        for table in view.stored_tables() {
             let state = self.tables.entry(table.table).or_default();
             state.interval = pass_interval(table, self.interval);
             let dropped_columns = (table.next_column_id as usize).saturating_sub(table.columns.len());

@@ -39,7 +39,7 @@ impl RepairRequest {
         }
         let tables = view.user_tables();
         let tables = tables.filter(|t| is_meant(&t.keyspace, &self.keyspace) && is_meant(&t.name, &self.table));
-        let tables: Vec<TableRef> = tables.map(|table| table.table).collect();
+        let tables: Vec<TableRef> = tables.flat_map(|table| table.with_companions()).collect();
         match (&self.keyspace, &self.table) {
             (Some(keyspace), Some(table)) if tables.is_empty() => missing(format!("table '{keyspace}.{table}'")),
             _ => Ok(tables),

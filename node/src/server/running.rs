@@ -360,6 +360,7 @@ fn background_work(
     settings: &Settings,
 ) -> std::io::Result<Vec<BackgroundThread>> {
     let (delivering, comparing, stamping) = (node.clone(), node.clone(), node.clone());
+    let finishing = node.clone();
     let deliver = move || if delivering.handoff.tick() { HANDOFF_PAUSE } else { HANDOFF_IDLE_PAUSE };
     let purge_interval = Duration::from_millis(settings.purge_interval.ms);
     let [reclaimer, watcher] = disk_threads::start(node, world)?;
@@ -373,6 +374,10 @@ fn background_work(
             }
         })?,
         BackgroundThread::repeat("handoff", deliver)?,
+        BackgroundThread::repeat("transactions", move || {
+            finishing.tick_transactions();
+            CLUSTER_TICK
+        })?,
         BackgroundThread::repeat("anti-entropy", move || Duration::from_micros(comparing.anti_entropy.tick()))?,
         reclaimer,
         watcher,

@@ -5,6 +5,7 @@ mod changed_keys;
 mod checkpoint;
 mod clear;
 mod collect;
+mod commit;
 mod dead_runs;
 mod dead_tally;
 mod error;
@@ -26,24 +27,20 @@ mod tables;
 
 use std::collections::{BTreeSet, HashMap, VecDeque};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
-use bytes::Bytes;
 use parking_lot::{Mutex, RwLock};
-use starling_planted::{Bug, is_planted};
 use starling_ring::Token;
 
-use crate::committer::Write;
 use crate::engine::caching::CachingEngine;
-use crate::engine::{Batch, Direction, Durability, Engine, EngineError, EngineSize, Space};
-use crate::format::fragment;
-use crate::header::Header;
-use crate::hints::{Hint, HintLimits, HintLog};
+use crate::engine::{Batch, Direction, Durability, Engine, EngineSize, Space};
+use crate::hints::{HintLimits, HintLog};
 use crate::key;
-use crate::model::{ColumnId, LiveRead, Mutation, ReadCommand, ReadResult, ReadTarget, TableId, TableRef};
+use crate::model::{ColumnId, LiveRead, ReadCommand, ReadResult, ReadTarget, TableId, TableRef};
 use crate::stub::HashForm;
-use crate::trees::{self, CommitMarks, DirtyMarks, SumCache};
+use crate::trees::{self, DirtyMarks, SumCache};
 
+pub use commit::{Committed, WriteRef};
 pub use error::{Refusal, StoreError};
 pub use memory_read::read_partitions;
 pub use purge::{PurgeCommand, PurgePass, PurgeProgress, PurgeRules};
@@ -55,7 +52,6 @@ use dead_runs::DeadRuns;
 use filter::HeaderFilter;
 use fold::FoldHint;
 use locked_shard::LockedShard;
-use purge::dropped_columns;
 use purge::index::Inboxes;
 use read::EngineRead;
 use recent::RecentCommits;
@@ -113,13 +109,6 @@ impl Default for StoreSettings {
     }
 }
 
-/// The outcome of a batch: all mutations not listed here were applied.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Committed {
-    /// Indexes of refused mutations, ascending, each with the reason.
-    pub refused: Vec<(usize, Refusal)>,
-}
-
 /// The data of a node.
 pub struct Store {
     engine: Arc<dyn Engine>,
@@ -133,42 +122,13 @@ pub struct Store {
     changed_keys: ChangedKeys,
     inboxes: Inboxes,
     has_stubs: AtomicBool,
+    /// The last epoch in which the replicas of any range changed.
+    fenced_epoch: AtomicU64,
     /// Locked while a purge horizon is raised.
     pub(crate) raising: Mutex<()>,
     /// Locked after the shards.
     reclaims: Mutex<ReclaimQueue>,
     stats: StoreStats,
-}
-
-/// A borrowed [`Write`].
-#[derive(Clone, Copy, Debug)]
-pub enum WriteRef<'a> {
-    /// A mutation of this node's own data.
-    Apply(&'a Mutation),
-    /// A hint for another replica.
-    Hint(&'a Hint),
-}
-
-impl<'a> From<&'a Mutation> for WriteRef<'a> {
-    fn from(mutation: &'a Mutation) -> Self {
-        WriteRef::Apply(mutation)
-    }
-}
-
-impl<'a> From<&'a Write> for WriteRef<'a> {
-    fn from(write: &'a Write) -> Self {
-        match write {
-            Write::Apply(mutation) => WriteRef::Apply(mutation),
-            Write::Hint(hint) => WriteRef::Hint(hint),
-        }
-    }
-}
-
-/// Work that follows the commit of a batch.
-struct Gathered<'a> {
-    commit_marks: CommitMarks<'a>,
-    /// Keys with many fragments, to be folded.
-    hot_keys: Vec<(Space, Bytes)>,
 }
 
 struct Shard {
@@ -219,6 +179,7 @@ impl Store {
             changed_keys,
             inboxes,
             has_stubs: AtomicBool::new(false),
+            fenced_epoch: AtomicU64::new(0),
             raising,
             reclaims,
             stats,
@@ -284,125 +245,6 @@ impl Store {
         self.engine.size()
     }
 
-    /// Applies mutations in one atomic batch. Fragments are written without a read, and merged by the engine later.
-    /// Mutations of outdated tables are refused, the others applied.
-    pub fn commit(&self, mutations: &[Mutation], durability: Durability) -> Result<Committed, StoreError> {
-        self.commit_each(mutations.iter(), durability)
-    }
-
-    /// Like [`Store::commit`], for an iterator of mutations and hints.
-    pub fn commit_each<'m, W: Into<WriteRef<'m>>>(
-        &self,
-        writes: impl Iterator<Item = W> + Clone,
-        durability: Durability,
-    ) -> Result<Committed, StoreError> {
-        let mut committed = Committed::default();
-        let mut hints = Vec::new();
-        let mut guards = self.lock_shards_of(writes.clone().filter_map(|write| match write.into() {
-            WriteRef::Apply(mutation) => Some(mutation.partition.token),
-            WriteRef::Hint(_) => None,
-        }));
-        let mut batch = Batch::new();
-        let mut gathered = Gathered { commit_marks: self.marks.commit_marks(), hot_keys: Vec::new() };
-        {
-            let tables = self.tables.read();
-            for (index, write) in writes.enumerate() {
-                let mutation = match write.into() {
-                    WriteRef::Apply(mutation) => mutation,
-                    WriteRef::Hint(hint) => {
-                        hints.push((index, hint));
-                        continue;
-                    }
-                };
-                match tables.check(mutation.table) {
-                    Err(Refusal::Gone) if is_planted(Bug::LateWriteAfterTruncate) => {
-                        let Some(table) = tables.current(mutation.table.id) else { continue };
-                        self.add(&Mutation { table, ..mutation.clone() }, None, &mut batch, &mut gathered);
-                    }
-                    Ok(()) => {
-                        let shard = self.shard_of(mutation.partition.token);
-                        let locked = guards.iter_mut().find(|locked| locked.number == shard);
-                        let stripped = match tables.dropped_columns(mutation.table.id) {
-                            [] => None,
-                            dropped => dropped_columns::stripped(mutation, dropped),
-                        };
-                        self.add(stripped.as_ref().unwrap_or(mutation), locked, &mut batch, &mut gathered);
-                    }
-                    Err(refusal) => committed.refused.push((index, refusal)),
-                }
-            }
-        }
-        let must_sync = hints.iter().any(|(_, hint)| hint.must_sync);
-        let kept = (!hints.is_empty()).then(|| self.hints.add(&hints, &mut batch, &mut committed.refused));
-        if !batch.is_empty() {
-            let durability = if must_sync { Durability::Sync } else { durability };
-            let is_synced = !is_planted(Bug::LoseUnsyncedTail);
-            let written = self.engine.write(batch, if is_synced { durability } else { Durability::NoSync });
-            if written.is_err() {
-                guards.iter_mut().for_each(LockedShard::touch_all);
-            }
-            match written {
-                Err(EngineError::Io(_)) if is_planted(Bug::IgnoreDiskError) => {}
-                Err(EngineError::Full(_)) if is_planted(Bug::IgnoreFullDisk) => {}
-                written => written?,
-            }
-        }
-        if let Some(kept) = kept {
-            kept.written();
-            committed.refused.sort_unstable_by_key(|(index, _)| *index);
-        }
-        gathered.commit_marks.written();
-        drop(guards);
-        self.queue_folds(gathered.hot_keys);
-        Ok(committed)
-    }
-
-    /// Adds the fragments of a mutation to the batch, with their dirty marks and their entry in the purge index.
-    fn add(
-        &self,
-        mutation: &Mutation,
-        mut locked: Option<&mut LockedShard<'_>>,
-        batch: &mut Batch,
-        Gathered { commit_marks, hot_keys }: &mut Gathered<'_>,
-    ) {
-        let partition = &mutation.partition;
-        let mut merge =
-            |batch: &mut Batch, locked: Option<&mut &mut LockedShard<'_>>, space, key: Vec<u8>, value: Vec<u8>| {
-                let is_hot = locked.is_some_and(|locked| locked.recent.heavy_hitters.add(&key));
-                let key = Bytes::from(key);
-                self.changed_keys.note(mutation.table, partition.token, space, &key);
-                if is_hot {
-                    hot_keys.push((space, key.clone()));
-                }
-                batch.merge(space, key, value);
-            };
-        let mut prefix = key::partition_prefix(mutation.table, partition.token, &partition.key);
-        if let Some(locked) = locked.as_mut() {
-            locked.touch(&prefix, mutation);
-        }
-        self.inboxes.note_write(batch, mutation.table, &prefix, partition);
-        if let Some(header) = Header::of(partition) {
-            // Before the write, so that reads that follow it look up the header.
-            self.filter.insert(&prefix);
-            commit_marks.touch_header(mutation.table, &prefix, partition, batch);
-            merge(batch, locked.as_mut(), Space::Headers, prefix.clone(), fragment(&header));
-        }
-        for (clustering, row) in &partition.rows {
-            let key = match partition.rows.len() {
-                // The only use that is left of it.
-                1 if clustering.is_empty() => std::mem::take(&mut prefix),
-                _ => [&prefix, clustering.as_ref()].concat(),
-            };
-            commit_marks.touch(mutation.table, &key, batch);
-            merge(batch, locked.as_mut(), Space::Rows, key, fragment(row));
-        }
-    }
-
-    /// Locks the shards of these tokens, in order, and starts a commit in each.
-    fn lock_shards_of(&self, tokens: impl Iterator<Item = Token>) -> Vec<LockedShard<'_>> {
-        self.lock_shards(tokens.fold(0u64, |wanted, token| wanted | 1 << self.shard_of(token)))
-    }
-
     /// Executes a read. The response has live rows and tombstones, in canonical form.
     pub fn read(&self, command: &ReadCommand) -> Result<ReadResult, StoreError> {
         self.check_table(command.table)?;
@@ -424,7 +266,7 @@ impl Store {
         self.run_read(self.engine_read(command, rows_max), true)
     }
 
-    /// As [`Store::read_live`] if `live_only`, else as [`Store::read_within`], but fails with [`EngineError::NotCached`] instead of
+    /// As [`Store::read_live`] if `live_only`, else as [`Store::read_within`], but fails with `EngineError::NotCached` instead of
     /// reading a file: for callers that must not wait for the disk.
     pub fn read_cached(
         &self,
@@ -512,11 +354,6 @@ impl Store {
             }
         }
         Ok(gone)
-    }
-
-    /// Waits until all commits under way have ended.
-    pub(crate) fn wait_for_commits(&self) {
-        self.shards.iter().for_each(|shard| drop(shard.recent.lock()));
     }
 
     /// Writes what is in memory to files, so that the next start has no log to replay.

@@ -7,6 +7,8 @@ pub enum Scenario {
     Data,
     /// The epoch log alone: `log`.
     Log,
+    /// Conditional writes, counters and logged batches: `transactions`.
+    Transactions,
 }
 
 /// What has to happen for it to show.
@@ -167,6 +169,28 @@ bugs! {
     ExpireJoinerWithData = "expire-joiner-with-data", Data, Crash, "a joiner dies half-way";
     /// A snapshot leaves out the joining nodes, even those that are replicas of some ranges.
     SnapshotWithoutJoiners = "snapshot-without-joiners", Data, Interleaving, "a backup that lacks a range";
+    /// A replica promises a ballot that is lower than one that it has promised.
+    PromiseLowerBallot = "promise-lower-ballot", Transactions, Interleaving, "Paxos: prepare";
+    /// A proposer ignores a proposal that was accepted and is not known to be decided.
+    IgnoreUnfinished = "ignore-unfinished", Transactions, Interleaving, "Paxos: prepare";
+    /// A replica accepts a proposal although it has promised a higher ballot.
+    AcceptBelowPromise = "accept-below-promise", Transactions, Interleaving, "Paxos: accept";
+    /// A proposer goes on although the last decided write has not reached a quorum.
+    SkipRefresh = "skip-refresh", Transactions, Interleaving, "Paxos: commit";
+    /// A serial read or a false condition leaves an unfinished round alone, whose write may show later.
+    LeaveRoundOpen = "leave-round-open", Transactions, Interleaving, "Paxos: serial reads";
+    /// A proposer does not notice that a rival has completed its proposal, and evaluates its condition again.
+    ForgetOwnProposal = "forget-own-proposal", Transactions, Interleaving, "Paxos: a rival completes a proposal";
+    /// Promises, proposals and counters are acknowledged before they are synced.
+    GroupNotSynced = "group-not-synced", Transactions, Crash, "Paxos: promises lost with the power";
+    /// A retry runs again although its request id has an outcome.
+    IgnoreRequestId = "ignore-request-id", Transactions, Interleaving, "a retry applies twice";
+    /// All leaders of a counter write the same cell.
+    SharedCounterCell = "shared-counter-cell", Transactions, Interleaving, "increments are lost";
+    /// A batch is removed from the batch log although its write has failed.
+    UnlogFailedBatch = "unlog-failed-batch", Transactions, Interleaving, "half of a logged batch";
+    /// A node forgets its batch log when it restarts.
+    ForgetBatchLog = "forget-batch-log", Transactions, Crash, "half of a logged batch";
 }
 
 impl Bug {

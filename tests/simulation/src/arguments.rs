@@ -93,7 +93,7 @@ fn parse_bug(name: &str) -> Result<Bug, String> {
 /// The scenario in which a bug shows.
 pub fn scenario_of(bug: Bug) -> Scenario {
     match bug.scenario() {
-        Ground::Data => Scenario::Data,
+        Ground::Data | Ground::Transactions => Scenario::Data,
         Ground::Log => Scenario::Log,
     }
 }

@@ -334,6 +334,8 @@ impl Machine {
                 match pending.write {
                     Write::Hint(hint) => self.kept_hints.push((hint, position)),
                     Write::Apply(mutation) => self.applied.push(mutation),
+                    Write::Group(group) => self.applied.extend(group.mutations),
+                    Write::Record(_) => {}
                 }
             }
             life.written.push((pending.ticket, outcome));

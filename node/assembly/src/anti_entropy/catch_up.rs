@@ -98,7 +98,7 @@ impl CatchUp {
         for keyspace in view.metadata.schema.keyspaces.values().filter(|keyspace| !keyspace.is_virtual) {
             let own = own_ranges(view, &keyspace.name);
             let peers: BTreeSet<HostId> = own.iter().flat_map(|(.., peers)| peers.iter().copied()).collect();
-            for table in keyspace.tables.values().map(|table| table.table) {
+            for table in keyspace.stored_tables() {
                 let (in_sync, pending): (Vec<HostId>, Vec<HostId>) =
                     peers.iter().partition(|peer| repairs.is_in_sync(view, table, **peer));
                 if !pending.is_empty() {

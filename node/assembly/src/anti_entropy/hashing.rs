@@ -52,7 +52,7 @@ impl Hasher {
     /// Forgets dropped tables, and records when the replicas of tables with moving ranges changed.
     pub fn follow_view(&mut self, tick: &Tick) {
         self.hashed_us.retain(|table, _| tick.context.store.check_table(*table).is_ok());
-        let moving = tick.view.user_tables().filter_map(|table| {
+        let moving = tick.view.stored_tables().filter_map(|table| {
             let ranges = tick.view.table_ranges(table.table.id).filter(|ranges| ranges.is_moving())?;
             Some((table.table, ranges.history.last_change()))
         });

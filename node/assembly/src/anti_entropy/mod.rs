@@ -47,6 +47,7 @@ use starling_ring::{HostId, Token};
 use starling_storage::model::{ReadCommand, ReadTarget, TableId, TableRef};
 
 use super::View;
+use super::batch_log::BatchLog;
 use super::context::Context;
 use super::handoff::HintedHandoff;
 use super::log::EpochLog;
@@ -79,6 +80,7 @@ impl AntiEntropy {
         log: Arc<EpochLog>,
         handoff: Arc<HintedHandoff>,
         resync: Arc<Resync>,
+        batch_log: Arc<BatchLog>,
         first_sequence: u64,
     ) -> Self {
         let worker = Mutex::new(Worker::new(context.platform.cores() as u64, first_sequence));
@@ -94,6 +96,7 @@ impl AntiEntropy {
             log,
             handoff,
             resync,
+            batch_log,
         };
         AntiEntropy { shared, worker, metrics: AntiEntropyMetrics::default() }
     }

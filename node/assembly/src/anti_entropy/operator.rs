@@ -90,6 +90,6 @@ impl AntiEntropy {
     /// Queues these tables for verification: this node hashes all their rows again and checks the Merkle trees.
     pub fn verify_now(&self, which: impl Fn(TableRef) -> bool) {
         let Some(view) = self.shared.context.view() else { return };
-        self.shared.verify_queue.extend(view.user_tables().map(|table| table.table).filter(|table| which(*table)));
+        self.shared.verify_queue.extend(view.stored_tables().map(|table| table.table).filter(|table| which(*table)));
     }
 }

@@ -140,7 +140,7 @@ impl Scrubber {
         if interval_ms == 0 || self.scrub_cursor.is_some() {
             return;
         }
-        let tables = || view.user_tables().map(|table| table.table).collect::<BTreeSet<TableRef>>();
+        let tables = || view.stored_tables().map(|table| table.table).collect::<BTreeSet<TableRef>>();
         let now_ms = context.wall_ms();
         // A failed write only shifts the time of the next scrub.
         let save_start =

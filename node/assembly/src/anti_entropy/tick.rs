@@ -15,6 +15,7 @@ use super::scrub::VerifyQueue;
 use super::streaming::StreamProgress;
 use super::throttle::Throttle;
 use crate::View;
+use crate::batch_log::BatchLog;
 use crate::context::Context;
 use crate::handoff::HintedHandoff;
 use crate::log::EpochLog;
@@ -29,6 +30,7 @@ pub(crate) struct Shared {
     pub log: Arc<EpochLog>,
     pub handoff: Arc<HintedHandoff>,
     pub resync: Arc<Resync>,
+    pub batch_log: Arc<BatchLog>,
     pub inbox: SyncInbox,
     pub repairs: SharedRepairState,
     pub applier: RowApplier,

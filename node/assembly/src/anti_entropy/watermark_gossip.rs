@@ -4,12 +4,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use starling_cluster::LogPosition;
+use starling_message::TRANSACTIONS_SINCE;
 use starling_ring::HostId;
 use starling_storage::model::TableId;
 
 use super::tick::Tick;
 use crate::View;
-use crate::watermark::{CATCHING_UP, NEVER_IN_SYNC, NO_PEERS, REPAIR_DISABLED, TableTimes};
+use crate::watermark::{CATCHING_UP, HoldBack, NEVER_IN_SYNC, NO_PEERS, REPAIR_DISABLED, TableTimes};
 
 /// Time between two updates, in microseconds.
 const UPDATE_INTERVAL_US: u64 = 1_000_000;
@@ -21,6 +22,8 @@ pub(crate) struct WatermarkGossip {
     next_update_us: u64,
     /// The holders of each keyspace, and the log entry that they were looked up for.
     holders: (LogPosition, Vec<Holders>),
+    /// What has been unfinished in each table.
+    holds: BTreeMap<TableId, HoldBack>,
 }
 
 /// The nodes that hold data of a keyspace.
@@ -50,29 +53,61 @@ impl WatermarkGossip {
         if context.clock.check().is_err() {
             return;
         }
+        let Some(now_s) = context.raise_floor() else { return };
+        let is_enabled = context.config.settings.anti_entropy_enabled;
         // The pairs are empty or outdated until they are built for this view; do not report that as "no peers".
-        let has_pairs = pairs_built_for == metadata.position || !context.config.settings.anti_entropy_enabled;
-        let own = has_pairs.then(|| in_sync_times(tick, &gossiped));
-        let no_peers_s = if context.config.settings.anti_entropy_enabled { NO_PEERS } else { REPAIR_DISABLED };
-        let own_s = own.as_ref().map_or(NEVER_IN_SYNC, |own| own.values().copied().min().unwrap_or(no_peers_s));
+        let has_pairs = pairs_built_for == metadata.position || !is_enabled;
+        let no_peers_s = if is_enabled { NO_PEERS } else { REPAIR_DISABLED };
+        let own = has_pairs.then(|| self.held_back(tick, &in_sync_times(tick, &gossiped), no_peers_s, now_s));
+        let earliest_s = own.as_ref().map_or(NEVER_IN_SYNC, |own| own.values().copied().min().unwrap_or(no_peers_s));
+        let own_s = if is_enabled { earliest_s } else { REPAIR_DISABLED };
         shared.log.publish_level_at(own_s);
         if let Some(own) = own {
-            let tables: BTreeSet<TableId> = view.user_tables().map(|table| table.table.id).collect();
-            let times = tables.into_iter().map(|table| (table, own.get(&table).copied().unwrap_or(no_peers_s)));
-            shared
-                .log
-                .publish_table_times(TableTimes::new(metadata.position, times, metadata.schema.next_table_id).encode());
+            let times = TableTimes::new(metadata.position, own.into_iter(), metadata.schema.next_table_id);
+            shared.log.publish_table_times(times.encode());
         }
-        let now_s = context.platform.wall_us().div_euclid(1_000_000);
         let table_times = shared.log.published_table_times(gossiped.keys().copied());
         if self.holders.0 != metadata.position {
             self.holders = (metadata.position, holders(view));
         }
         let earliest =
-            self.holders.1.iter().flat_map(|holders| holders.earliest_times(&table_times, metadata.position));
-        context.watermark.advance_tables(&context.store, earliest, now_s);
+            || self.holders.1.iter().flat_map(|holders| holders.earliest_times(&table_times, metadata.position));
+        context.watermark.advance_tables(&context.store, earliest(), now_s);
         gossiped.insert(context.local, Some(own_s));
-        context.watermark.advance(&context.store, gossiped.into_values(), now_s);
+        let all_repair = !gossiped.values().any(|at_s| *at_s == Some(REPAIR_DISABLED));
+        context.watermark.note_change(all_repair.then(|| view.ranges_changed_at()), now_s);
+        // A node that does not repair tells of its unfinished writes only in the times of the tables.
+        let held = earliest().filter(|_| !all_repair && metadata.format_version >= TRANSACTIONS_SINCE);
+        context.watermark.advance(
+            &context.store,
+            gossiped.into_values().chain(held.map(|(_, at_s)| Some(at_s))),
+            now_s,
+        );
+    }
+
+    /// The time to gossip for each stored table. A table and its companions have the same, because Paxos writes to them together.
+    fn held_back(
+        &mut self,
+        tick: &Tick,
+        in_sync: &BTreeMap<TableId, u64>,
+        no_peers_s: u64,
+        now_s: i64,
+    ) -> BTreeMap<TableId, u64> {
+        let Tick { view, context, shared, .. } = *tick;
+        let batches = shared.batch_log.oldest_by_table();
+        self.holds.retain(|table, _| view.table(*table).is_some());
+        let mut times = BTreeMap::new();
+        for table in view.user_tables() {
+            let (id, ids) = (table.table.id, || table.with_companions().map(|stored| stored.id));
+            let in_sync_s = ids().filter_map(|id| in_sync.get(&id).copied()).min().unwrap_or(no_peers_s);
+            let ranges = view.table_ranges(id).filter(|_| table.first_companion.is_some());
+            let proposals_s =
+                ranges.map(|ranges| context.watermark.unfinished_since_s(id, ranges.history.last_change()));
+            let unfinished_s = proposals_s.into_iter().chain(batches.get(&id).map(|at_s| at_s.unsigned_abs())).min();
+            let at_s = self.holds.entry(id).or_default().limit(in_sync_s, unfinished_s, now_s.unsigned_abs());
+            times.extend(ids().map(|id| (id, at_s)));
+        }
+        times
     }
 }
 
@@ -97,11 +132,12 @@ fn holders(view: &View) -> Vec<Holders> {
     let keyspaces = view.metadata.schema.keyspaces.values().filter(|keyspace| !keyspace.is_virtual);
     let holders = keyspaces.filter_map(|keyspace| {
         let ranges = view.ranges(&keyspace.name)?;
-        let indexes: BTreeSet<u16> =
-            ranges.written().ranges().flat_map(|(.., replicas)| replicas.iter().copied()).collect();
-        let hosts =
-            indexes.into_iter().map(|index| Some(view.topology().member(index)?.host_id)).collect::<Option<_>>()?;
-        let tables = keyspace.tables.values().map(|table| table.table.id).collect();
+        let hosts = ranges
+            .holders()
+            .iter()
+            .map(|index| Some(view.topology().member(*index)?.host_id))
+            .collect::<Option<_>>()?;
+        let tables = keyspace.stored_tables().map(|table| table.id).collect();
         Some(Holders { tables, hosts, since: ranges.history.last_change() })
     });
     holders.collect()

@@ -1,7 +1,6 @@
 //! The coordinator: sends each replica its part of a request, and advances operations on answers and timeouts until the
 //! client can be answered.
 
-use std::mem::take;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -17,14 +16,17 @@ use starling_ring::HostId;
 use starling_storage::model::Mutation;
 
 use super::super::anti_entropy::AntiEntropy;
+use super::super::batch_log::BatchLog;
 use super::super::context::Context;
 use super::super::handoff::HintedHandoff;
 use super::super::log::EpochLog;
 use super::super::platform::{CommitTicket, Deferral, PendingRead};
 use super::super::{Depth, Depths};
 use super::parked::Parked;
+use super::partition::PartitionLocks;
 use super::replica::{ReadReply, Replica};
 use super::shard::{Ended, InFlight, Shard};
+use super::transaction::{CompanionRequests, Queues};
 use super::turn::WorkBatch;
 
 /// Coordinates the requests of this node's clients.
@@ -38,6 +40,10 @@ pub struct Coordinator {
     pub(super) shards: Vec<Mutex<Shard>>,
     next_shard: AtomicU64,
     pub(super) parked: Parked,
+    pub(crate) locks: PartitionLocks,
+    pub(crate) batch_log: Arc<BatchLog>,
+    pub(super) transactions: Queues,
+    pub(super) companion_requests: CompanionRequests,
 }
 
 /// The other parts of the node that a coordinator uses.
@@ -46,15 +52,31 @@ pub struct Parts {
     pub handoff: Arc<HintedHandoff>,
     pub anti_entropy: Arc<AntiEntropy>,
     pub replica: Arc<Replica>,
+    pub(crate) batch_log: Arc<BatchLog>,
 }
 
 impl Coordinator {
     /// `first_sequence` must be above every operation number that this node gave out before it was restarted.
     pub fn new(context: Arc<Context>, parts: Parts, shard_count: u8, first_sequence: u64) -> Self {
-        let Parts { log, handoff, anti_entropy, replica } = parts;
+        let Parts { log, handoff, anti_entropy, replica, batch_log } = parts;
         let shards = (0..shard_count.max(1)).map(|i| Mutex::new(Shard::new(i, first_sequence))).collect();
         let (next_shard, parked) = (AtomicU64::new(0), Parked::default());
-        Coordinator { context, log, anti_entropy, handoff, replica, shards, next_shard, parked }
+        let locks = PartitionLocks::new(context.clone(), anti_entropy.clone());
+        let (transactions, companion_requests) = Default::default();
+        Coordinator {
+            context,
+            log,
+            anti_entropy,
+            handoff,
+            replica,
+            shards,
+            next_shard,
+            parked,
+            locks,
+            batch_log,
+            transactions,
+            companion_requests,
+        }
     }
 
     /// Number of shards that operations are divided among.
@@ -86,7 +108,15 @@ impl Coordinator {
         }
         let limit = self.shards.len() * self.context.config.operations_per_shard_max;
         let (operations, parked) = (Depth::new(operations, limit), self.parked.depth());
-        Depths { operations, timers: timers as u64, parked, ..Depths::default() }
+        Depths {
+            operations,
+            timers: timers as u64,
+            parked,
+            transactions: self.transactions.depth(),
+            partition_requests: self.locks.depth(),
+            batch_log_bytes: self.batch_log.depth(),
+            ..Depths::default()
+        }
     }
 
     /// Registers an operation and sends its orders to the replicas. Returns the operation if its shard is full.
@@ -105,6 +135,20 @@ impl Coordinator {
         self.carry_out(id, orders, &mut turn);
         self.finish(turn);
         Ok(())
+    }
+
+    /// Registers a further step of a request. There is no limit here: the request was admitted when it arrived.
+    pub(super) fn register(&self, operation: InFlight) -> OperationId {
+        let shard = self.pick_shard();
+        let (id, at_ms) = self.shards[shard].lock().insert(operation);
+        self.context.platform.wake_at(shard, at_ms);
+        id
+    }
+
+    /// Fails if a request of several steps must not begin, because too many operations are in flight.
+    pub(super) fn admit(&self) -> Result<(), CqlError> {
+        let count = self.shards[self.pick_shard()].lock().operation_count();
+        if count < self.context.config.operations_per_shard_max { Ok(()) } else { Err(self.overloaded()) }
     }
 
     pub(super) fn pick_shard(&self) -> usize {
@@ -153,7 +197,7 @@ impl Coordinator {
         next_ms
     }
 
-    fn deliver(&self, reply_to: ReplyTo, from: HostId, answer: ReplicaResponse, turn: &mut WorkBatch) {
+    pub(super) fn deliver(&self, reply_to: ReplyTo, from: HostId, answer: ReplicaResponse, turn: &mut WorkBatch) {
         let Some(shard) = self.shards.get(reply_to.operation.shard()) else {
             return;
         };
@@ -174,25 +218,25 @@ impl Coordinator {
     /// deferred. Operations that end by that are added to `turn`.
     pub(super) fn carry_out(&self, operation: OperationId, mut orders: Vec<Order>, turn: &mut WorkBatch) {
         let coordinator = self.context.local;
-        orders.retain_mut(|order| {
-            let request = match &mut order.work {
-                Work::Mutate { encoded, forward_to, .. } if order.to != coordinator => {
-                    ReplicaRequest::Mutate { mutation: Payload(take(encoded)), forward_to: take(forward_to) }
+        let is_remote = |order: &mut Order| order.to != coordinator && !matches!(order.work, Work::Hint { .. });
+        for Order { to, leg, fence, work } in orders.extract_if(.., is_remote) {
+            let request = match work {
+                Work::Mutate { encoded, forward_to, .. } => {
+                    ReplicaRequest::Mutate { mutation: Payload(encoded), forward_to }
                 }
-                Work::Read { command, digest_only, live_only } if order.to != coordinator => {
-                    let (command, digest_only) = (Payload(command.encode()), *digest_only);
-                    match *live_only {
+                Work::Read { command, digest_only, live_only } => {
+                    let command = Payload(command.encode());
+                    match live_only {
                         true => ReplicaRequest::ReadLive(LiveReadRequest { command, digest_only }),
                         false => ReplicaRequest::Read { command, digest_only, is_resync: false },
                     }
                 }
-                Work::Mutate { .. } | Work::Read { .. } | Work::Hint { .. } => return true,
+                Work::Serve(request) => request,
+                Work::Hint { .. } => continue,
             };
-            let reply_to = ReplyTo { operation, leg: order.leg };
-            let message = PeerMessage::Request { coordinator, reply_to, fence: order.fence, request };
-            self.context.send(Destination::Host(order.to), message);
-            false
-        });
+            let reply_to = ReplyTo { operation, leg };
+            self.context.send(Destination::Host(to), PeerMessage::Request { coordinator, reply_to, fence, request });
+        }
         if !orders.is_empty() {
             self.anti_entropy.note_foreground();
         }
@@ -222,6 +266,7 @@ impl Coordinator {
                     self.deliver(reply_to, local, answer.into(), turn);
                 }
             }
+            Work::Serve(request) => self.reply(self.serve(local, reply_to, order.fence, request), turn),
             Work::Hint { encoded, token, must_sync } => {
                 if !self.handoff.keep(order.to, reply_to, token, must_sync, encoded) {
                     self.deliver(reply_to, order.to, ReplicaResponse::NotHinted, turn);
@@ -252,7 +297,8 @@ impl Coordinator {
     pub(super) fn finish(&self, mut turn: WorkBatch) {
         while let Some(over) = turn.ended.pop() {
             match over {
-                Ended::Write(run, outcome) => run.finish(&self.context, outcome),
+                Ended::Write(run, outcome) => run.finish(self, outcome, &mut turn),
+                Ended::Step(gather, then) => then(self, *gather, &mut turn),
                 Ended::Read(run, outcome) => self.on_command_read(run, outcome, &mut turn),
                 Ended::Stale(from, position, operation) => self.park(from, position, operation),
             }

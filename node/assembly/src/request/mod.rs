@@ -9,15 +9,21 @@
 //! 4. [`replica`], on this node or on another, applies mutations and reads data.
 //! 5. [`call`] answers the client, counts the request in [`metrics`], and notes it for the [`audit`] log.
 //!
+//! Conditional writes and serial reads ([`transaction`]), [`counter`] updates and a [`logged_batch`] take several [`step`]s. Replicas
+//! serve the steps that read and then write under the [`partition`] lock.
+//!
 //! [`session`] knows who the client is; what it may do is checked for each request, before values are bound.
 
 mod audit;
 pub mod call;
 pub mod client;
 pub mod coordinator;
+mod counter;
 pub mod file_latency;
+mod logged_batch;
 pub mod metrics;
 mod parked;
+pub mod partition;
 pub mod prepared;
 pub mod processor;
 pub mod read;
@@ -26,8 +32,10 @@ mod roles;
 mod schema_change;
 pub mod session;
 pub mod shard;
+mod step;
 mod system_table;
 mod timers;
 mod traces;
+pub mod transaction;
 mod turn;
 pub mod write;

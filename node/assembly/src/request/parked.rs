@@ -75,8 +75,8 @@ impl Coordinator {
             self.context.metrics.begun_anew.fetch_add(1, Ordering::Relaxed);
             match operation {
                 InFlight::Write(write, run) => self.write_anew(write, run),
-                // The client has its answer already.
-                InFlight::Settling(_) => {}
+                // Neither is ever parked.
+                InFlight::Settling(_) | InFlight::Step(..) => {}
                 InFlight::Read(_, run) => self.read_anew(run),
             }
         }
@@ -96,8 +96,8 @@ impl Coordinator {
 
     fn give_up(&self, operation: InFlight) {
         match operation {
-            InFlight::Write(write, run) => run.finish(&self.context, Err(write.timed_out())),
-            InFlight::Settling(_) => {}
+            InFlight::Write(write, run) => run.fail(self, write.timed_out()),
+            InFlight::Settling(_) | InFlight::Step(..) => {}
             InFlight::Read(read, run) => {
                 let mut turn = WorkBatch::default();
                 self.on_command_read(run, Err(read.timed_out()), &mut turn);
@@ -109,32 +109,32 @@ impl Coordinator {
     fn write_anew(&self, write: WriteCoordination, run: WriteRun) {
         let context = &*self.context;
         let unknown = write.timed_out();
-        let Some(view) = context.view() else { return run.finish(context, Err(unknown)) };
+        let Some(view) = context.view() else { return run.fail(self, unknown) };
         let (legs, kind, deadline_ms) = write.into_legs();
         let mut anew = Vec::new();
         for leg in legs {
             let level = leg.requirement.level();
-            let Ok(mutation) = Mutation::decode(&leg.encoded) else { return run.finish(context, Err(unknown)) };
+            let Ok(mutation) = Mutation::decode(&leg.encoded) else { return run.fail(self, unknown) };
             // The table was dropped, so that nobody can see what was written.
-            let Some(table) = view.table(mutation.table.id) else { return run.finish(context, Err(unknown)) };
+            let Some(table) = view.table(mutation.table.id) else { return run.fail(self, unknown) };
             match write_leg(context, &view, TableMutation { table: table.clone(), mutation }, level) {
                 Ok(leg) => anew.push(leg),
-                Err(_) => return run.finish(context, Err(unknown)),
+                Err(_) => return run.fail(self, unknown),
             }
         }
         let now_ms = context.now().us / 1_000;
-        let local_datacenter = view.topology().datacenter_of(view.local_index).expect("a view has its own node");
+        let local_datacenter = view.local_datacenter_index();
         let mut orders = Vec::new();
         let started =
             WriteCoordination::start(anew, kind, context.local, local_datacenter, now_ms, deadline_ms, &mut orders);
         match started {
             Ok(write) => {
                 if let Err(InFlight::Write(_, run)) = self.start(InFlight::Write(write, run), orders) {
-                    run.finish(context, Err(unknown));
+                    run.fail(self, unknown);
                 }
             }
             // Replicas may have applied the first attempt, so that Unavailable would be a false promise.
-            Err(_) => run.finish(context, Err(unknown)),
+            Err(_) => run.fail(self, unknown),
         }
     }
 

@@ -166,12 +166,6 @@ impl QueryProcessor {
         };
         let (call, level) = (call.take(), parameters.consistency);
         match bound {
-            Operation::Write(write) => self.coordinator.write(view, call, write, level),
-            Operation::ReadThenWrite(pending) => self.coordinator.read_then_write(view, call, pending, level),
-            Operation::Conditional(_) | Operation::Count(_) => {
-                let error = CqlError::invalid("Conditional writes and counters are not supported yet");
-                call.respond(&self.context, ClientResponse::Error(error));
-            }
             Operation::Read(mut read) => {
                 if !sees_all {
                     read.mask();
@@ -182,9 +176,26 @@ impl QueryProcessor {
                 session.set_keyspace(&keyspace);
                 call.respond(&self.context, ClientResponse::SetKeyspace(keyspace));
             }
-            Operation::Truncate { .. } | Operation::Other(_) => {}
+            write => self.write(view, call, write, sees_all, &parameters),
         }
         Ok(())
+    }
+
+    /// Executes a statement or batch that writes. If the client `sees_all`, no values are masked in its result.
+    fn write(&self, view: &Arc<View>, call: ClientCall, operation: Operation, sees_all: bool, parameters: &Parameters) {
+        let level = parameters.consistency;
+        match operation {
+            Operation::Write(write) => self.coordinator.write(view, call, write, level),
+            Operation::ReadThenWrite(pending) => self.coordinator.read_then_write(view, call, pending, level),
+            Operation::Count(write) => self.coordinator.count(view, call, write, level, parameters.request_id),
+            Operation::Conditional(mut write) => {
+                if !sees_all {
+                    write.mask();
+                }
+                self.coordinator.write_if(view, call, write, parameters);
+            }
+            other => call.fail(&self.context, CqlError::Server(format!("a write came to {other:?}"))),
+        }
     }
 
     /// Runs a statement that is about no data: DESCRIBE, LIST, and changes of schema and roles.
@@ -238,7 +249,7 @@ impl QueryProcessor {
         }
         let keyspace = parameters.keyspace.clone().or_else(|| session.keyspace());
         let mut parts = Vec::with_capacity(statements.len());
-        let mut text_bytes = 0;
+        let (mut text_bytes, mut sees_all) = (0, true);
         for (statement, values) in statements {
             let prepared = match statement {
                 BatchStatement::Text(text) if text_bytes + text.len() > STATEMENT_BYTES_MAX => {
@@ -257,17 +268,13 @@ impl QueryProcessor {
                     entry.prepared
                 }
             };
-            authorize(view, session, &prepared)?;
+            sees_all &= authorize(view, session, &prepared)?;
             parts.push((prepared, values));
         }
         let context = self.bind_context(parameters, true)?;
         let parts = parts.iter().map(|(prepared, values)| (&**prepared, values.clone())).collect();
-        let level = parameters.consistency;
-        match plan::bind_batch(kind, parts, &context)? {
-            Operation::Write(write) => self.coordinator.write(view, call.take(), write, level),
-            Operation::ReadThenWrite(pending) => self.coordinator.read_then_write(view, call.take(), pending, level),
-            other => return Err(CqlError::Server(format!("a batch came to {other:?}"))),
-        }
+        let operation = plan::bind_batch(kind, parts, &context)?;
+        self.write(view, call.take(), operation, sees_all, parameters);
         Ok(())
     }
 }

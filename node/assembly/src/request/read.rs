@@ -10,7 +10,7 @@ use starling_cql_lite::protocol::error::CqlError;
 use starling_message::Fence;
 use starling_query::plan::{PendingWrite, ReadOperation, ReadProgress};
 use starling_ring::placement::Placement;
-use starling_ring::requirement::Scope;
+use starling_ring::requirement::{RequirementError, Scope};
 use starling_ring::{ConsistencyLevel, ReplicationStrategy, Requirement, Token, Unavailable};
 use starling_storage::model::{ReadCommand, ReadResult, ReadTarget, TableRef};
 
@@ -22,6 +22,7 @@ use super::client::{ClientResponse, ColumnMetadata, RowsMetadata};
 use super::coordinator::Coordinator;
 use super::metrics::Locality;
 use super::shard::{Ended, InFlight, Shard};
+use super::transaction::check_format;
 use super::turn::WorkBatch;
 use super::write::{with_planted_bug, written_replicas};
 
@@ -32,7 +33,7 @@ pub struct ReadRun {
     keyspace: String,
     requirement: Requirement,
     purpose: Purpose,
-    deadline_ms: u64,
+    pub(super) deadline_ms: u64,
     /// End of the token range that the present command covers, if it is a scan.
     covered_to: Option<Token>,
     speculated: u32,
@@ -57,6 +58,11 @@ impl ReadRun {
     pub fn note(&mut self, read: &ReadCoordination) {
         self.speculated += read.speculated;
         self.differing = read.mismatched.then_some(read.table()).or(self.differing);
+    }
+
+    /// The read's consistency level.
+    pub fn level(&self) -> ConsistencyLevel {
+        self.requirement.level()
     }
 
     /// Moves the read to the newest view, to restart its present command.
@@ -190,10 +196,15 @@ impl Coordinator {
             return call.fail(&self.context, error);
         }
         if level.is_serial() {
-            // A quorum read would return the same rows, but promise less.
-            let message =
-                format!("Consistency level {level} is not supported yet: there are no lightweight transactions");
-            return call.fail(&self.context, CqlError::Invalid(message));
+            let is_single = !operation.has_several_partitions();
+            let several = || {
+                CqlError::invalid("SERIAL/LOCAL_SERIAL consistency may only be requested for one partition at a time")
+            };
+            if let Err(error) =
+                check_format(view, "Serial reads").and_then(|()| is_single.then_some(()).ok_or_else(several))
+            {
+                return call.fail(&self.context, error);
+            }
         }
         let keyspace = operation.table().keyspace.clone();
         let purpose = Purpose::Rows(ReadProgress::new(operation), descriptions);
@@ -208,6 +219,9 @@ impl Coordinator {
         pending: Box<PendingWrite>,
         level: ConsistencyLevel,
     ) {
+        if level.is_serial() {
+            return call.fail(&self.context, CqlError::Invalid(RequirementError::SerialForWrite.to_string()));
+        }
         if level == ConsistencyLevel::Any {
             let message =
                 format!("A write that depends on what a list holds reads it, and consistency {level} has no reads");
@@ -302,6 +316,9 @@ impl Coordinator {
         }
         let replicas = ranges.read().replicas(token);
         run.count_arrival(&self.context, replicas.contains(&view.local_index));
+        if run.level().is_serial() {
+            return self.read_serial(&view, run, command, turn);
+        }
         // Uses the liveness of the newest view: the read may have waited for its earlier commands.
         let current = self.context.view();
         let liveness = current.as_ref().filter(|c| c.metadata.position == view.metadata.position).unwrap_or(&view);

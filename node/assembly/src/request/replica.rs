@@ -26,7 +26,7 @@ use super::file_latency::FileLatency;
 /// Maximum number of rows that a read may scan on the thread on which it arrived. Longer reads start again on other
 /// threads: one just above the limit costs twice its work, one of 1,000 rows a quarter more. 256 rows take about 0.2
 /// ms. A lower limit makes gossip and other requests wait less, a higher one moves fewer reads. Sensible: 16 to 4,096.
-const BRIEF_ROWS_MAX: u32 = 256;
+pub(super) const BRIEF_ROWS_MAX: u32 = 256;
 
 /// Where the answer to a read goes, and what it has.
 #[derive(Clone, Copy)]
@@ -85,6 +85,9 @@ impl Replica {
             ReplicaRequest::ReadLive(LiveReadRequest { command, digest_only }) => {
                 let reply = ReadReply { coordinator: from, reply_to, digest_only, live_only: true };
                 self.read_for(&view, fence, reply, &command, false);
+            }
+            ReplicaRequest::Partition(_) | ReplicaRequest::BatchLog(_) => {
+                unreachable!("the node passes these to their owners")
             }
         }
     }

@@ -8,7 +8,7 @@ use std::hash::{BuildHasherDefault, Hasher};
 
 use starling_cluster::LogPosition;
 use starling_coordinate::{
-    Instant, Latencies, Order, ReadCoordination, ReplicaResponse, SpeculationConfig, WriteCoordination,
+    Gather, Instant, Latencies, Order, ReadCoordination, ReplicaResponse, SpeculationConfig, WriteCoordination,
 };
 use starling_cql_lite::protocol::error::CqlError;
 use starling_message::{OperationId, ReplyTo};
@@ -16,6 +16,7 @@ use starling_ring::HostId;
 use starling_storage::model::ReadResult;
 
 use super::read::ReadRun;
+use super::step::AfterStep;
 use super::timers::Timers;
 use super::write::WriteRun;
 
@@ -32,6 +33,8 @@ pub enum InFlight {
     Settling(WriteCoordination),
     /// One command of a read, and the read that it is part of.
     Read(Box<ReadCoordination>, Box<ReadRun>),
+    /// One step of a longer operation, and what follows it.
+    Step(Box<Gather>, AfterStep),
 }
 
 /// An operation that has ended, or has to be restarted.
@@ -40,6 +43,8 @@ pub enum Ended {
     Write(WriteRun, Result<(), CqlError>),
     /// One command of a read has ended; the read may continue with another one.
     Read(Box<ReadRun>, Result<ReadResult, CqlError>),
+    /// One step of a longer operation has ended.
+    Step(Box<Gather>, AfterStep),
     /// This replica reports that the owners of the data have changed, no later than at this position of the epoch log.
     /// The operation has to be restarted with the new replicas.
     Stale(HostId, LogPosition, InFlight),
@@ -174,7 +179,7 @@ impl Shard {
             return Answered::default();
         };
         if let ReplicaResponse::Stale(position) = answer
-            && !matches!(slot.operation, InFlight::Settling(_))
+            && !matches!(slot.operation, InFlight::Settling(_) | InFlight::Step(..))
         {
             let stale = self.operations.remove(&id).map(|slot| Ended::Stale(from, position, slot.operation));
             return Answered { ended: stale, wake_ms: None };
@@ -194,6 +199,9 @@ impl Shard {
             InFlight::Read(read, _) => {
                 let outcome = read.on_answer(now, reply_to.leg, from, answer, &mut self.latencies, orders);
                 outcome.and_then(|outcome| self.end_read(id, outcome))
+            }
+            InFlight::Step(gather, _) => {
+                gather.on_answer(now.us / 1_000, from, answer).then(|| self.end_step(id)).flatten()
             }
         };
         // Any answer may bring the next deadline forward: to ask again, or to send a repair to a spare replica.
@@ -240,7 +248,14 @@ impl Shard {
                 run.note(&read);
                 Some(Ended::Read(run, outcome))
             }
-            InFlight::Write(..) | InFlight::Settling(_) => unreachable!("only a read ends with the outcome of a read"),
+            _ => unreachable!("only a read ends with the outcome of a read"),
+        }
+    }
+
+    fn end_step(&mut self, id: u64) -> Option<Ended> {
+        match self.operations.remove(&id)?.operation {
+            InFlight::Step(gather, then) => Some(Ended::Step(gather, then)),
+            _ => unreachable!("only a step ends as a step"),
         }
     }
 
@@ -249,7 +264,7 @@ impl Shard {
         let taken = self.operations.extract_if(|_, slot| match &slot.operation {
             InFlight::Write(write, _) => write.is_joint_before(position),
             InFlight::Read(_, run) => run.is_joint_before(position),
-            InFlight::Settling(_) => false,
+            InFlight::Settling(_) | InFlight::Step(..) => false,
         });
         taken.map(|(_, slot)| slot.operation).collect()
     }
@@ -282,6 +297,7 @@ impl Shard {
                     let outcome = read.on_time(now, &mut self.latencies, &mut sends);
                     outcome.and_then(|outcome| self.end_read(id, outcome))
                 }
+                InFlight::Step(gather, _) => (now_ms >= gather.until_ms()).then(|| self.end_step(id)).flatten(),
             };
             match over {
                 Some(over) => ended.push(over),
@@ -305,6 +321,7 @@ impl InFlight {
         match self {
             InFlight::Write(write, _) | InFlight::Settling(write) => write.deadline_ms(),
             InFlight::Read(read, _) => read.deadline_ms(),
+            InFlight::Step(gather, _) => gather.until_ms(),
         }
     }
 
@@ -312,6 +329,7 @@ impl InFlight {
         match self {
             InFlight::Write(write, _) | InFlight::Settling(write) => write.next_deadline_ms(),
             InFlight::Read(read, _) => read.next_deadline_ms(),
+            InFlight::Step(gather, _) => gather.until_ms(),
         }
     }
 }

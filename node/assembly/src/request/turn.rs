@@ -12,7 +12,7 @@ const PATIENCE_US: u64 = 2_000;
 
 /// One thread's work on operations without a pause.
 #[derive(Default)]
-pub(super) struct WorkBatch {
+pub(crate) struct WorkBatch {
     /// Operations that have ended and are to be continued. They are handled in a loop instead of recursively, so that a
     /// read of many local partitions does not exhaust the stack.
     pub ended: Vec<Ended>,

@@ -2,9 +2,10 @@
 
 use std::collections::BTreeSet;
 
+use starling_catalog::schema::Keyspace;
 use starling_cluster::movements::RangeMovement;
 use starling_coordinate::{Replica, ReplicaPart, WriteCoordination, WriteLeg, replicas_of};
-use starling_cql_lite::protocol::error::CqlError;
+use starling_cql_lite::protocol::error::{CqlError, WriteType};
 use starling_planted::{Bug, is_planted};
 use starling_query::plan::{TableMutation, WriteOperation};
 use starling_ring::{ConsistencyLevel, HostId, ReplicationStrategy, Requirement, Token};
@@ -18,18 +19,36 @@ use super::client::ClientResponse;
 use super::coordinator::Coordinator;
 use super::metrics::Locality;
 use super::shard::InFlight;
+use super::turn::WorkBatch;
 
-/// The client's call that waits for a write, with the warnings for it.
-pub struct WriteRun {
-    call: ClientCall,
-    warnings: Vec<String>,
+/// Continues a longer operation after its write.
+pub type AfterWrite = Box<dyn FnOnce(&Coordinator, Result<(), CqlError>, &mut WorkBatch) + Send>;
+
+/// Who waits for a write.
+pub enum WriteRun {
+    /// A client, which gets these warnings.
+    Client(ClientCall, Vec<String>),
+    /// A longer operation.
+    Step(AfterWrite),
 }
 
 impl WriteRun {
-    /// Answers the client.
-    pub fn finish(self, context: &Context, outcome: Result<(), CqlError>) {
-        let done = |()| ClientResponse::Void.with_warnings(self.warnings);
-        self.call.respond(context, outcome.map_or_else(ClientResponse::Error, done));
+    /// Passes on the outcome of the write.
+    pub(super) fn finish(self, coordinator: &Coordinator, outcome: Result<(), CqlError>, turn: &mut WorkBatch) {
+        match self {
+            WriteRun::Client(call, warnings) => {
+                let done = |()| ClientResponse::Void.with_warnings(warnings);
+                call.respond(&coordinator.context, outcome.map_or_else(ClientResponse::Error, done));
+            }
+            WriteRun::Step(then) => then(coordinator, outcome, turn),
+        }
+    }
+
+    /// Passes on an error, in a turn of its own.
+    pub(super) fn fail(self, coordinator: &Coordinator, error: CqlError) {
+        let mut turn = WorkBatch::default();
+        self.finish(coordinator, Err(error), &mut turn);
+        coordinator.finish(turn);
     }
 }
 
@@ -51,42 +70,67 @@ impl Coordinator {
         now_us: u64,
     ) {
         let context = &*self.context;
-        let tables = if write.is_batch && write.mutations.len() > 1 { table_names(&write) } else { String::new() };
-        // One leg for each partition and table that is written.
-        let legs: Result<Vec<WriteLeg>, CqlError> =
-            write.mutations.into_iter().map(|mutation| write_leg(context, view, mutation, level)).collect();
-        let (kind, is_batch) = (write.kind, write.is_batch);
-        let legs = match legs {
-            Ok(legs) if legs.is_empty() => return call.respond(context, ClientResponse::Void),
-            Ok(legs) => legs,
+        let kind = write.kind;
+        let (legs, run) = match checked_legs(context, view, &call, write, level) {
+            Ok((legs, _)) if legs.is_empty() => return call.respond(context, ClientResponse::Void),
+            Ok((legs, warnings)) => (legs, WriteRun::Client(call, warnings)),
             Err(error) => return call.fail(context, error),
         };
-        let warnings = match check_batch(&context.config.settings, &legs, is_batch, &tables) {
-            Ok(warnings) => warnings,
-            Err(error) => return call.fail(context, error),
-        };
-        call.count_arrival(context, locality(context.local, &legs));
         let now_ms = now_us / 1_000;
         let deadline_ms = now_ms + context.config.settings.write_request_timeout.ms;
-        let local_datacenter = view.topology().datacenter_of(view.local_index).expect("a view has its own node");
-        let mut orders = Vec::new();
-        let write = match WriteCoordination::start(
-            legs,
-            kind,
-            context.local,
-            local_datacenter,
-            now_ms,
-            deadline_ms,
-            &mut orders,
-        ) {
-            Ok(write) => write,
-            Err(error) => return WriteRun { call, warnings }.finish(context, Err(error)),
-        };
-        let run = WriteRun { call, warnings };
-        if let Err(InFlight::Write(_, run)) = self.start(InFlight::Write(write, run), orders) {
-            run.finish(context, Err(self.overloaded()));
+        if kind == WriteType::Batch {
+            return self.write_logged(view, legs, run, deadline_ms);
+        }
+        let (datacenter, mut orders) = (view.local_datacenter_index(), Vec::new());
+        match WriteCoordination::start(legs, kind, context.local, datacenter, now_ms, deadline_ms, &mut orders) {
+            Ok(write) => {
+                if let Err(InFlight::Write(_, run)) = self.start(InFlight::Write(write, run), orders) {
+                    run.fail(self, self.overloaded());
+                }
+            }
+            Err(error) => run.fail(self, error),
         }
     }
+}
+
+/// The legs of a client's write, one for each partition and table, and the warnings for the client. Counts the request's arrival.
+pub(super) fn checked_legs(
+    context: &Context,
+    view: &View,
+    call: &ClientCall,
+    write: WriteOperation,
+    level: ConsistencyLevel,
+) -> Result<(Vec<WriteLeg>, Vec<String>), CqlError> {
+    let tables = (write.is_batch && write.mutations.len() > 1).then(|| table_names(&write));
+    let legs = write.mutations.into_iter().map(|mutation| write_leg(context, view, mutation, level));
+    let legs = legs.collect::<Result<Vec<WriteLeg>, CqlError>>()?;
+    let warnings =
+        tables.map_or(Ok(Vec::new()), |tables| check_batch(&context.config.settings, &legs, write.kind, &tables))?;
+    if !legs.is_empty() {
+        call.count_arrival(context, locality(context.local, &legs));
+    }
+    Ok((legs, warnings))
+}
+
+/// The acknowledgements that a write needs of the replicas, and of the new replicas of a moving range.
+pub(super) fn requirements(
+    view: &View,
+    keyspace: &Keyspace,
+    movement: Option<&RangeMovement>,
+    level: ConsistencyLevel,
+) -> Result<(Requirement, Option<Requirement>), CqlError> {
+    let for_replication = |replication: &ReplicationStrategy| {
+        Requirement::for_write(level, replication, view.topology(), &view.local_datacenter)
+            .map_err(|e| CqlError::Invalid(e.to_string()))
+    };
+    let requirement = for_replication(movement.map_or(&keyspace.replication, |m| &m.from.replication))?;
+    let joint = movement.filter(|movement| needs_new_replicas(view, movement));
+    Ok((requirement, joint.map(|movement| for_replication(&movement.to.replication)).transpose()?))
+}
+
+/// The error for a mutation above `max_mutation_size`.
+pub(super) fn too_large(size: usize, max: usize) -> CqlError {
+    CqlError::Invalid(format!("Mutation of {size} bytes is too large for the maximum size of {max}"))
 }
 
 /// Builds the leg of a write for one mutation: its replicas, and the acknowledgements that the consistency level needs.
@@ -100,19 +144,12 @@ pub(super) fn write_leg(
     let name = &table.keyspace;
     let known = view.schema().keyspaces.get(name).zip(view.ranges(name));
     let (keyspace, ranges) = known.ok_or_else(|| CqlError::invalid("the table was dropped meanwhile"))?;
-    let for_replication = |replication: &ReplicationStrategy| {
-        Requirement::for_write(level, replication, view.topology(), &view.local_datacenter)
-            .map_err(|e| CqlError::Invalid(e.to_string()))
-    };
     let token = mutation.partition.token;
-    let movement = ranges.movement(token);
-    let requirement = for_replication(movement.map_or(&keyspace.replication, |m| &m.from.replication))?;
-    let joint = movement.filter(|movement| needs_new_replicas(view, movement));
-    let new_requirement = joint.map(|movement| for_replication(&movement.to.replication)).transpose()?;
+    let (requirement, new_requirement) = requirements(view, keyspace, ranges.movement(token), level)?;
     let encoded = mutation.encode();
     let (size, max) = (encoded.len(), context.config.settings.max_mutation_size.bytes as usize);
     if size > max {
-        return Err(CqlError::Invalid(format!("Mutation of {size} bytes is too large for the maximum size of {max}")));
+        return Err(too_large(size, max));
     }
     let replicas = written_replicas(view, ranges, token);
     let requirement = with_planted_bug(requirement, view);
@@ -161,12 +198,9 @@ pub(super) fn with_planted_bug(requirement: Requirement, view: &View) -> Require
     requirement
 }
 
-/// Refuses a batch that is too large, and returns the warnings for the client. A batch of one partition is limited by
+/// Refuses a batch of several partitions that is too large, and returns the warnings for the client. A batch of one partition is limited by
 /// the size of a mutation instead.
-fn check_batch(settings: &Settings, legs: &[WriteLeg], is_batch: bool, tables: &str) -> Result<Vec<String>, CqlError> {
-    if !is_batch || legs.len() < 2 {
-        return Ok(Vec::new());
-    }
+fn check_batch(settings: &Settings, legs: &[WriteLeg], kind: WriteType, tables: &str) -> Result<Vec<String>, CqlError> {
     let size: usize = legs.iter().map(|leg| leg.encoded.len()).sum();
     let warn = settings.batch_size_warn_threshold.bytes as usize;
     let max = settings.batch_size_fail_threshold.bytes as usize;
@@ -180,7 +214,9 @@ fn check_batch(settings: &Settings, legs: &[WriteLeg], is_batch: bool, tables: &
             size - warn
         ));
     }
-    if legs.len() > settings.unlogged_batch_across_partitions_warn_threshold as usize {
+    if kind == WriteType::UnloggedBatch
+        && legs.len() > settings.unlogged_batch_across_partitions_warn_threshold as usize
+    {
         warnings.push(format!(
             "Unlogged batch covering {} partitions detected against {tables}. You should use a logged batch for \
              atomicity, or asynchronous writes for performance.",

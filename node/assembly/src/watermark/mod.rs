@@ -9,18 +9,22 @@
 //! (`anti_entropy/watermark_gossip.rs`). A table's watermark is the earliest time of the nodes that hold its data. Releases 1
 //! and 2 gossip only one time for all tables. The earliest of those is the cluster's watermark, which holds for every table.
 
+mod hold_back;
 mod table_times;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicI64, Ordering};
 
 use parking_lot::RwLock;
+use starling_cluster::LogPosition;
+use starling_ordering::time::Stamp;
 use starling_planted::{Bug, is_planted};
 use starling_settings::Settings;
 use starling_storage::engine::Durability;
 use starling_storage::model::TableId;
 use starling_storage::store::Store;
 
+pub(crate) use hold_back::HoldBack;
 pub(crate) use table_times::TableTimes;
 
 /// Key of the last watermark that this node stored.
@@ -52,6 +56,14 @@ pub(super) struct RepairWatermark {
     /// A deletion may reach its first replica this many seconds after its timestamp, because clocks differ and requests
     /// take time.
     margin_s: i64,
+    /// This node refuses older ballots and logged batches, in seconds since 1970. No time that it gossips lets a watermark pass
+    /// this. `i64::MIN` until its clock is trusted.
+    floor_s: AtomicI64,
+    /// The result of the last sweep of each table's Paxos state: the last change of its replicas by then, and the earliest origin
+    /// that an unfinished proposal may have, in seconds since 1970.
+    swept: RwLock<BTreeMap<TableId, (LogPosition, i64)>>,
+    /// The last change of any range's replicas, and a time after it, in seconds since 1970. `None` while a node does not repair.
+    last_change: RwLock<Option<(LogPosition, i64)>>,
 }
 
 impl RepairWatermark {
@@ -68,7 +80,55 @@ impl RepairWatermark {
             Some((TableId(u32::from_be_bytes(*id)), i64::from_be_bytes(at_s.try_into().ok()?)))
         });
         let (tables, tables_stored_s) = (RwLock::new(tables.collect()), AtomicI64::new(i64::MIN));
-        RepairWatermark { at_s: stored_s.into(), stored_s: stored_s.into(), tables, tables_stored_s, margin_s }
+        RepairWatermark {
+            at_s: stored_s.into(),
+            stored_s: stored_s.into(),
+            tables,
+            tables_stored_s,
+            margin_s,
+            floor_s: AtomicI64::new(i64::MIN),
+            swept: RwLock::default(),
+            last_change: RwLock::default(),
+        }
+    }
+
+    /// Raises the floor, given the time of a trusted clock in seconds since 1970.
+    pub fn raise_floor(&self, now_s: i64) {
+        self.floor_s.fetch_max(now_s.saturating_sub(self.margin_s), Ordering::SeqCst);
+    }
+
+    /// The stamp up to which ballots and logged batches of a table are too old. `None` until this node's clock has been trusted:
+    /// it does not know what it has gossiped before its restart.
+    pub fn floor(&self, table: TableId) -> Option<Stamp> {
+        let floor_s = u64::try_from(self.floor_s.load(Ordering::SeqCst)).ok()?;
+        let watermark_s = self.tables.read().get(&table).map_or(0, |at_s| u64::try_from(*at_s).unwrap_or(0));
+        Some(floor_s.max(watermark_s).saturating_mul(1_000_000))
+    }
+
+    /// Takes the result of a sweep of a table's Paxos state.
+    pub fn set_swept(&self, table: TableId, replicas_since: LogPosition, oldest_s: i64) {
+        self.swept.write().insert(table, (replicas_since, oldest_s));
+    }
+
+    /// The earliest origin that an unfinished proposal of a table may have here, in seconds since 1970. Streaming may have brought
+    /// any proposal, so a sweep from before the last change of the replicas does not count.
+    pub fn unfinished_since_s(&self, table: TableId, replicas_since: LogPosition) -> u64 {
+        let swept = self.swept.read().get(&table).copied().filter(|(since, _)| *since == replicas_since);
+        swept.and_then(|(_, oldest_s)| u64::try_from(oldest_s).ok()).unwrap_or(NEVER_IN_SYNC)
+    }
+
+    /// Notes the last change of any range's replicas; `None` if the watermarks do not prove that replicas are in sync.
+    pub fn note_change(&self, position: Option<LogPosition>, now_s: i64) {
+        let mut last = self.last_change.write();
+        if last.map(|(known, _)| known) != position {
+            *last = position.map(|position| (position, now_s));
+        }
+    }
+
+    /// Whether all replicas of a table have all that was written before the change of replicas at this position.
+    pub fn has_passed_change(&self, table: TableId, position: LogPosition) -> bool {
+        let last = *self.last_change.read();
+        last.is_some_and(|(known, at_s)| known == position && self.of_table_s(table) > at_s)
     }
 
     /// The cluster's watermark, in seconds since 1970; `i64::MIN` while it is not known.
@@ -84,7 +144,9 @@ impl RepairWatermark {
     /// Advances the watermarks of all current tables, given for each the earliest time that its replicas have gossiped.
     pub fn advance_tables(&self, store: &Store, earliest: impl Iterator<Item = (TableId, u64)>, now_s: i64) {
         let before = self.tables.read().clone();
+        let mut current = BTreeSet::new();
         let advanced = earliest.filter_map(|(table, earliest_s)| {
+            current.insert(table);
             let at_s = watermark_s([Some(earliest_s)].into_iter(), now_s, self.margin_s);
             Some((table, at_s.max(before.get(&table).copied())?))
         });
@@ -95,6 +157,7 @@ impl RepairWatermark {
             // If the write fails, tombstones are only kept longer after a restart.
             let _ = store.put_meta_all(&[(TABLES_KEY, Some(&encoded.collect::<Vec<u8>>()))], Durability::NoSync);
         }
+        self.swept.write().retain(|table, _| current.contains(table));
         *self.tables.write() = tables;
     }
 

@@ -99,6 +99,7 @@ pub(crate) fn build(keyspace: &str, types: &UserTypes, create: &CreateTable) -> 
         columns: Vec::with_capacity(create.columns.len()),
         options,
         is_compact: create.compact_storage,
+        first_companion: None,
     };
     let mut budget = TableBudget::default();
     for definition in &create.columns {

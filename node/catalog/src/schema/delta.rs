@@ -116,13 +116,14 @@ fn check_new_tables<'a>(tables: impl IntoIterator<Item = &'a Arc<Table>>, next_t
     Ok(())
 }
 
-/// Checks that a changed table keeps its id, that its incarnation does not decrease, and that new columns have unused
+/// Checks that a changed table keeps its id and its companions, that its incarnation does not decrease, and that new columns have unused
 /// ids.
 fn check_follows(before: &Table, after: &Table) -> Result<(), String> {
     let held: BTreeSet<_> = before.columns.iter().map(|column| column.id).collect();
     let is_fresh = |id: starling_storage::model::ColumnId| held.contains(&id) || id.0 >= before.next_column_id;
     let follows = after.table.id == before.table.id
         && after.uuid == before.uuid
+        && before.first_companion.is_none_or(|id| after.first_companion == Some(id))
         && after.table.incarnation >= before.table.incarnation
         && after.next_column_id >= before.next_column_id
         && after.columns.iter().all(|column| is_fresh(column.id));

@@ -8,6 +8,7 @@ mod alter_table;
 mod column_type;
 mod compact_storage;
 mod compaction;
+mod companion;
 pub mod create_statement;
 pub(crate) mod create_table;
 mod delta;
@@ -36,6 +37,7 @@ use uuid::Uuid;
 
 pub use column_type::resolve_type;
 pub use compact_storage::EMPTY_TYPE;
+pub use companion::Companion;
 pub use delta::SchemaDelta;
 pub use mask::{ColumnMask, MaskFunctions};
 pub use speculative_retry::SpeculativeRetry;
@@ -138,6 +140,8 @@ pub struct Table {
     pub options: TableOptions,
     /// Whether the table was created WITH COMPACT STORAGE, and that was not dropped since.
     pub is_compact: bool,
+    /// Id of the first of its [companion tables](Companion), if it has them.
+    pub first_companion: Option<TableId>,
 }
 
 /// The first id for user tables; lower ones are for system tables.

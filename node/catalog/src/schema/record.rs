@@ -12,7 +12,7 @@ use starling_storage::model::{ColumnId, TableId, TableRef};
 use uuid::Uuid;
 
 use super::user_types::{Definition, TableBudget, definition};
-use super::{Column, ColumnKind, ColumnMask, Keyspace, Schema, Table, TableOptions, UserTypes};
+use super::{Column, ColumnKind, ColumnMask, Companion, Keyspace, Schema, Table, TableOptions, UserTypes};
 
 #[derive(Serialize, Deserialize)]
 struct SchemaRecord {
@@ -45,6 +45,8 @@ struct TableRecord {
     texts: BTreeMap<String, String>,
     #[serde(with = "Since::<6>")]
     is_compact: bool,
+    #[serde(with = "Since::<6>")]
+    first_companion: Option<u32>,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -72,6 +74,8 @@ impl Schema {
             None
         } else if self.keyspaces.values().any(|keyspace| !keyspace.types.is_empty()) {
             Some("User-defined types")
+        } else if self.tables().flat_map(|table| &table.columns).any(|column| column.cql_type == CqlType::Counter) {
+            Some("Counters")
         } else {
             self.tables().any(|table| table.is_compact).then_some("COMPACT STORAGE")
         }
@@ -131,6 +135,7 @@ fn table_record(table: &Table) -> TableRecord {
         default_ttl_s: table.options.default_ttl_s,
         texts: table.options.texts.clone(),
         is_compact: table.is_compact,
+        first_companion: table.first_companion.map(|id| id.0),
     }
 }
 
@@ -160,7 +165,11 @@ fn keyspace_of(record: KeyspaceRecord, next_table_id: u32, ids: &mut BTreeSet<u3
         types.define(&record.name, definition)?;
     }
     for table in record.tables {
-        if table.id >= next_table_id || !ids.insert(table.id) {
+        let companions = table.first_companion.map(|first| first..first.saturating_add(Companion::ALL.len() as u32));
+        if std::iter::once(table.id)
+            .chain(companions.unwrap_or_default())
+            .any(|id| id >= next_table_id || !ids.insert(id))
+        {
             return Err(format!("table {}.{} has an id that is taken or not handed out", record.name, table.name));
         }
         let table = table_of(&record.name, &types, table)?;
@@ -208,6 +217,7 @@ fn table_of(keyspace: &str, types: &UserTypes, record: TableRecord) -> Result<Ta
             texts: record.texts.clone(),
         },
         is_compact: record.is_compact,
+        first_companion: record.first_companion.map(TableId),
     };
     table.sort_columns();
     let key_positions = table.partition_key().iter().enumerate().all(|(at, c)| c.kind == ColumnKind::PartitionKey(at));

@@ -5,6 +5,7 @@
 
 mod busy;
 mod bytes;
+mod counters;
 mod hints;
 mod latencies;
 mod layout;
@@ -12,4 +13,5 @@ mod random_reads;
 mod random_writes;
 mod reads;
 mod repairs;
+mod turns;
 mod writes;

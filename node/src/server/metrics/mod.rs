@@ -18,6 +18,7 @@ mod repair;
 mod requests;
 mod status;
 mod storage;
+mod transactions;
 
 use std::fmt;
 use std::sync::Arc;
@@ -204,6 +205,7 @@ impl Collector for NodeFigures {
         clock::write(&mut page, &self.node)?;
         backups::write(&mut page, &self.world)?;
         hints::write(&mut page, &self.node, &self.world.store)?;
+        transactions::write(&mut page, &self.node)?;
         repair::write(&mut page, &self.node, &self.world.store)?;
         reads::write(&mut page, &self.node, &self.world.readers)?;
         reads::write_of_disk(&mut page, &self.world.disk_readers)?;

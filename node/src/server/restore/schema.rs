@@ -98,7 +98,13 @@ impl Selection {
                 let id = TableRef { id: TableId(next.next_table_id), incarnation: 0 };
                 let uuid = table_uuid(uuid, id.id);
                 next.next_table_id += 1;
-                let table = Table { keyspace: name.clone(), table: id, uuid, ..with_types_of(&target, table)? };
+                let table = Table {
+                    keyspace: name.clone(),
+                    table: id,
+                    uuid,
+                    first_companion: None,
+                    ..with_types_of(&target, table)?
+                };
                 target.tables.insert(table.name.clone(), Arc::new(table));
             }
             next.keyspaces.insert(name.clone(), Arc::new(target));

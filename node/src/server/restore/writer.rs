@@ -5,13 +5,14 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use parking_lot::{Condvar, Mutex};
-use starling_assembly::Node;
 use starling_assembly::client::{ClientResponse, ClientSink, ClientTicket};
+use starling_assembly::{Node, for_each_logged_batch};
 use starling_catalog::schema::Table;
+use starling_coordinate::counter::combine_shards;
 use starling_cql_lite::protocol::error::CqlError;
 use starling_repair::reconcile;
 use starling_ring::Token;
-use starling_storage::model::{Partition, ReadCommand, ReadResult, ReadTarget, TableRef};
+use starling_storage::model::{Mutation, Partition, ReadCommand, ReadResult, ReadTarget, TableRef};
 use starling_storage::store::{Store, StoreError};
 use starling_storage::stub;
 
@@ -104,7 +105,10 @@ impl<'a> Writer<'a> {
         while !table.is_done {
             let page =
                 read_merged(checkpoints, &command).map_err(|error| format!("the snapshot cannot be read: {error}"))?;
-            for partition in page.partitions {
+            for mut partition in page.partitions {
+                if source.is_counter() {
+                    combine_shards(&mut partition);
+                }
                 let is_new = command.resume.as_ref().is_none_or(|previous| previous.key != partition.key);
                 let mut size_bytes = 0;
                 for piece in split(partition, MUTATION_BYTES_MAX) {
@@ -124,7 +128,22 @@ impl<'a> Writer<'a> {
                 recorded_at = Some(Instant::now());
             }
         }
-        Ok(())
+        checkpoints.iter().try_for_each(|checkpoint| self.replay_batches(checkpoint, source, target))
+    }
+
+    /// Writes a table's part of the batches that were in a node's batch log when the snapshot was taken.
+    fn replay_batches(&mut self, checkpoint: &Store, source: &Table, target: &Arc<Table>) -> Result<(), String> {
+        let mut partitions = Vec::new();
+        for_each_logged_batch(checkpoint, |batch, _| {
+            let mutations = batch.mutations.iter().filter_map(|mutation| Mutation::decode(&mutation.0).ok());
+            partitions
+                .extend(mutations.filter(|mutation| mutation.table == source.table).map(|mutation| mutation.partition));
+        })?;
+        for piece in partitions.into_iter().flat_map(|partition| split(partition, MUTATION_BYTES_MAX)) {
+            self.wait_for(IN_FLIGHT_MAX - 1, target)?;
+            self.write(piece, 1, target);
+        }
+        self.wait_for(0, target)
     }
 
     fn count(&self, partitions: u64, bytes: u64) {

@@ -6,11 +6,14 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use parking_lot::Mutex;
 use starling_coordinate::ReplicaResponse;
-use starling_message::{OperationId, ReplicaFailure, ReplyTo, SyncAnswer};
+use starling_coordinate::paxos::acceptor;
+use starling_message::{Accepted, OperationId, ReplicaFailure, ReplyTo, SyncAnswer};
 use starling_ring::HostId;
+use starling_storage::committer::{Group, Write};
 use starling_storage::model::Mutation;
 
 use super::super::inbox::send_answer;
+use crate::View;
 use crate::context::Context;
 use crate::platform::CommitTicket;
 
@@ -59,15 +62,35 @@ impl RowApplier {
         // The extra count keeps the batch from ending before all its rows are queued.
         let batch = Batch { pending: rows.len() + 1, failure: None, waiter };
         self.batches.lock().insert(operation, batch);
+        let view = self.context.view();
         for (leg, mutation) in (0..).zip(rows) {
             let (coordinator, reply_to) = (self.context.local, ReplyTo { operation, leg });
             let ticket = CommitTicket { coordinator, reply_to, hint_for: None, place: None };
-            if let Err(failure) = self.context.platform.commit(mutation.into(), ticket) {
+            if let Err(failure) =
+                self.write_of(view.as_deref(), mutation).and_then(|write| self.context.platform.commit(write, ticket))
+            {
                 self.on_committed(operation, &ReplicaResponse::Failed(failure));
             }
         }
         self.on_committed(operation, &ReplicaResponse::Applied);
         operation
+    }
+
+    /// The write of a received row. Paxos state that calls a proposal applied is written together with that proposal's mutations.
+    fn write_of(&self, view: Option<&View>, mutation: Mutation) -> Result<Write, ReplicaFailure> {
+        let view = view.filter(|view| view.table(mutation.table.id).is_some()).ok_or(ReplicaFailure::Behind)?;
+        if !view.is_paxos_table(mutation.table.id) {
+            return Ok(mutation.into());
+        }
+        let accepted = acceptor::decode(&mutation.partition)?.accepted;
+        let Some(Accepted { is_decided: true, proposal: Some(proposal), .. }) = accepted else {
+            return Ok(mutation.into());
+        };
+        let mut mutations =
+            acceptor::mutations_to_apply(&proposal, self.context.watermark.of_table_s(mutation.table.id))?;
+        let token = mutation.partition.token;
+        mutations.push(mutation);
+        Ok(Write::Group(Group { token, mutations, epoch: u64::MAX }))
     }
 
     /// Takes the outcome of one commit.

@@ -35,7 +35,7 @@ impl SharedRepairState {
             let alive = records.pairs.iter().filter(|(pair, _)| is_alive(&view, pair.peer));
             alive.filter(|(_, status)| status.level_us < Some(as_of_us)).map(|(pair, _)| pair.table).collect()
         };
-        let tables = view.user_tables().map(|table| table.table).filter(|table| which(*table));
+        let tables = view.stored_tables().map(|table| table.table).filter(|table| which(*table));
         let age_ms = (now_us - as_of_us) / 1_000;
         for table in tables.filter(|table| asked_us.is_none() || unfinished.contains(table)) {
             notify_all(&self.context, &view, table, &SyncAsk::Hurry { age_ms });

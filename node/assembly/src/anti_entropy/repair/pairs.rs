@@ -30,7 +30,7 @@ impl SharedRepairState {
                 view.written_placement(&keyspace.name).map(|placement| peers(view, placement)).unwrap_or_default();
             let Some(ranges) = view.ranges(&keyspace.name) else { continue };
             let peers: Vec<_> = peers.into_iter().map(|peer| (peer, shared_since(view, ranges, peer))).collect();
-            for table in keyspace.tables.values().map(|table| table.table) {
+            for table in keyspace.stored_tables() {
                 for (pair, owners) in peers.iter().map(|(peer, owners)| (Pair { table, peer: *peer }, *owners)) {
                     let known = before.get(&pair).filter(|status| status.owners == owners).cloned();
                     pairs.insert(pair, known.unwrap_or_else(|| load_status(store, pair, owners)));

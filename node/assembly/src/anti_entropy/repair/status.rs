@@ -67,7 +67,7 @@ impl SharedRepairState {
         for keyspace in view.metadata.schema.keyspaces.values().filter(|keyspace| !keyspace.is_virtual) {
             let Some(placement) = view.written_placement(&keyspace.name) else { continue };
             let peers = peers(&view, placement);
-            let tables = keyspace.tables.values().map(|table| table.table).filter(|table| which(*table));
+            let tables = keyspace.stored_tables().filter(|table| which(*table));
             for pair in tables.flat_map(|table| peers.iter().map(move |peer| Pair { table, peer: *peer })) {
                 let is_in_sync = records.pairs.get(&pair).and_then(|status| status.level_us) >= Some(asked_us);
                 if is_in_sync || is_alive(&view, pair.peer) {

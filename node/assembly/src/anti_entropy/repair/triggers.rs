@@ -60,7 +60,7 @@ impl RepairTriggers {
         let counters = [&hints.dropped_full, &hints.dropped_window, &shared.handoff.metrics.dropped];
         let dropped = counters.iter().map(|counter| counter.load(Ordering::Relaxed)).sum();
         if std::mem::replace(&mut self.hints_dropped, dropped) != dropped {
-            tables.extend(view.user_tables().map(|table| table.table));
+            tables.extend(view.stored_tables().map(|table| table.table));
         }
         // A table that was announced recently stays in the set for a later call.
         let pause_us = context.config.settings.anti_entropy_interval.ms * 1_000 / SOON_DIVISOR;

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 use std::sync::atomic::Ordering;
 
+use starling_catalog::schema::Companion;
 use starling_format::record;
 use starling_message::{Destination, Payload, PeerMessage, StreamRequest, SyncAnswer, SyncAsk, SyncMessage};
 use starling_ring::HostId;
@@ -15,6 +16,7 @@ use super::super::replicas::{is_alive, table_fence};
 use super::super::tick::{Tick, delete_stale_keys};
 use super::ingest::IngestBuffer;
 use super::range::{CHECKPOINT_PREFIX, Checkpoint, Stream, StreamedRange};
+use crate::View;
 
 /// After this many consecutive failures a range is streamed from another source, if it has one.
 const FAILURES_MAX: u32 = 10;
@@ -53,6 +55,8 @@ pub(crate) struct StreamReceiver {
     pub(super) buffer: IngestBuffer,
     /// Number of consecutive failures.
     pub(super) failures: u32,
+    /// For the tables that Paxos writes to: the companion with their Paxos state.
+    paxos_tables: BTreeMap<TableRef, TableRef>,
     in_flight: Option<BlockRequest>,
     prefetch: Option<Prefetch>,
     /// Monotonic time before which no request is sent, in microseconds.
@@ -67,10 +71,9 @@ impl StreamReceiver {
         let new = view.metadata.all_movements().filter(|(_, movement)| movement.is_new_at(view.local));
         let wanted: BTreeMap<StreamedRange, (Vec<HostId>, bool)> = new
             .flat_map(|(keyspace, movement)| {
-                let tables = view.metadata.schema.keyspaces.get(keyspace).into_iter().flat_map(|k| k.tables.values());
+                let tables = view.metadata.schema.keyspaces.get(keyspace).into_iter().flat_map(|k| k.stored_tables());
                 let sources = movement.sources(view.local, is_gone);
-                tables
-                    .map(move |table| (StreamedRange::of(table.table, movement), (sources.clone(), movement.is_joint)))
+                tables.map(move |table| (StreamedRange::of(table, movement), (sources.clone(), movement.is_joint)))
             })
             .collect();
         let steps: BTreeSet<_> = self.streams.keys().map(StreamedRange::step).collect();
@@ -90,6 +93,7 @@ impl StreamReceiver {
             });
             self.streams.insert(range, stream);
         }
+        self.paxos_tables = paxos_tables(view);
         delete_stale_keys(&context.store, CHECKPOINT_PREFIX, &self.streams.keys().map(StreamedRange::key).collect());
         shared.stream_progress.set_plan(self, context.now().us);
         shared.stream_progress.set_complete(self.complete_ranges());
@@ -217,9 +221,21 @@ impl StreamReceiver {
 
     /// The next range to stream. Changes go before full copies, because the source has to track them until then.
     pub(super) fn next_range(&self, now_us: u64) -> Option<(&StreamedRange, &Stream)> {
-        let is_ready = |(_, stream): &(&StreamedRange, &Stream)| !stream.is_done() && now_us >= stream.paused_until_us;
+        let is_ready = |(range, stream): &(&StreamedRange, &Stream)| {
+            !stream.is_done() && now_us >= stream.paused_until_us && !(stream.is_joint && self.lacks_paxos_state(range))
+        };
         let mut ready = self.streams.iter().filter(is_ready);
         ready.clone().find(|(_, stream)| stream.only_changed).or_else(|| ready.next())
+    }
+
+    /// Whether the Paxos state of a range has yet to arrive. That state tells which write a replica has applied, so it must not
+    /// be newer than the data: in the last step it is streamed first.
+    fn lacks_paxos_state(&self, range: &StreamedRange) -> bool {
+        let Some(state) = self.paxos_tables.get(&range.table).map(|table| StreamedRange { table: *table, ..*range })
+        else {
+            return false;
+        };
+        self.streams.get(&state).is_some_and(|stream| !stream.is_done()) || self.buffer.ranges.contains(&state)
     }
 
     /// The next range to stream and its source; `None` if nothing can be requested now.
@@ -296,6 +312,12 @@ impl StreamReceiver {
 
 fn load_checkpoint(store: &Store, range: &StreamedRange) -> Option<Checkpoint> {
     record::decode(&store.get_meta(&range.key()).ok()??).ok()
+}
+
+fn paxos_tables(view: &View) -> BTreeMap<TableRef, TableRef> {
+    let owners = view.user_tables().filter_map(|table| Some((table, table.companion(Companion::Paxos)?)));
+    let written = owners.flat_map(|(table, paxos)| table.with_companions().map(move |table| (table, paxos)));
+    written.filter(|(table, paxos)| table != paxos).collect()
 }
 
 #[cfg(test)]

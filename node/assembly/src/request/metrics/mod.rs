@@ -2,6 +2,7 @@
 //! as arguments.
 
 mod histogram;
+mod transactions;
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -10,6 +11,7 @@ use starling_cql_lite::protocol::error::CqlError;
 use starling_ring::ConsistencyLevel;
 
 pub use histogram::{BOUNDS_US, Histogram, HistogramValues};
+pub use transactions::TransactionMetrics;
 
 use starling_query::plan::{Operation as Planned, Prepared};
 
@@ -80,9 +82,13 @@ impl OperationKind {
     /// Kind of a bound statement.
     pub(super) fn of(planned: &Planned, is_batch: bool) -> Self {
         match planned {
-            Planned::Write(_) | Planned::ReadThenWrite(_) if is_batch => OperationKind::Batch,
-            Planned::Write(_) | Planned::ReadThenWrite(_) => OperationKind::Write,
-            Planned::Conditional(_) | Planned::Count(_) => OperationKind::Write,
+            Planned::Write(_) | Planned::ReadThenWrite(_) | Planned::Conditional(_) | Planned::Count(_) => {
+                if is_batch {
+                    OperationKind::Batch
+                } else {
+                    OperationKind::Write
+                }
+            }
             Planned::Read(read) if read.is_virtual() => OperationKind::System,
             Planned::Read(read) if read.is_scan() => OperationKind::Scan,
             Planned::Read(_) => OperationKind::Read,
@@ -195,6 +201,8 @@ struct OperationMetrics {
 /// Counters of the requests that this node coordinates.
 #[derive(Debug, Default)]
 pub struct RequestMetrics {
+    /// Lightweight transactions, counter updates and logged batches.
+    pub transactions: TransactionMetrics,
     operations: [OperationMetrics; OperationKind::ALL.len()],
     /// Number of speculative reads: sent to another replica because the first was slow.
     pub speculative_reads: AtomicU64,

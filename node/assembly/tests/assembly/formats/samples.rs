@@ -283,6 +283,10 @@ fn requests(version: FormatVersion) -> Vec<PeerMessage> {
         let live = LiveData { data: payload("a result"), dead_rows: 300, dead_rows_sum: u128::MAX / 5 };
         all.push(answer(ReplicaAnswer::LiveData(live)));
     }
+    if version >= starling_message::TRANSACTIONS_SINCE {
+        all.extend(super::transactions::requests().into_iter().map(request));
+        all.extend(super::transactions::answers().into_iter().map(answer));
+    }
     all
 }
 
@@ -413,6 +417,7 @@ pub const NAMES: &[&str] = &[
     "answer digest",
     "answer failed",
     "answer live-data",
+    "answer partition",
     "answer stale",
     "clock answer",
     "clock ask",
@@ -441,8 +446,10 @@ pub const NAMES: &[&str] = &[
     "log prepare",
     "log refused",
     "log snapshot",
+    "request batch-log",
     "request hint",
     "request mutate",
+    "request partition",
     "request read",
     "request read-live",
     "sync answer compared rows",
@@ -471,6 +478,8 @@ fn name(message: &PeerMessage) -> String {
             ReplicaRequest::Read { .. } => "request read",
             ReplicaRequest::Hint { .. } => "request hint",
             ReplicaRequest::ReadLive(_) => "request read-live",
+            ReplicaRequest::Partition(_) => "request partition",
+            ReplicaRequest::BatchLog(_) => "request batch-log",
         },
         PeerMessage::Answer { answer, .. } => match answer {
             ReplicaAnswer::Applied => "answer applied",
@@ -479,6 +488,7 @@ fn name(message: &PeerMessage) -> String {
             ReplicaAnswer::Failed(_) => "answer failed",
             ReplicaAnswer::Stale(_) => "answer stale",
             ReplicaAnswer::LiveData(_) => "answer live-data",
+            ReplicaAnswer::Partition(_) => "answer partition",
         },
         PeerMessage::Gossip { message, .. } => match message {
             GossipMessage::Syn { .. } => "gossip syn",

@@ -98,6 +98,11 @@ impl ReadOperation {
         matches!(self.targets[..], [ReadTarget::Partition { .. }])
     }
 
+    /// Whether the read concerns more than one partition.
+    pub fn has_several_partitions(&self) -> bool {
+        self.is_scan() || self.targets.len() > 1
+    }
+
     /// Binds a prepared SELECT.
     pub(crate) fn bind(
         plan: &Arc<SelectPlan>,

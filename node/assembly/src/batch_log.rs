@@ -1,0 +1,211 @@
+//! The batch log: copies of the logged batches that are being written, kept on disk until the batches are safe.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use bytes::Bytes;
+use parking_lot::Mutex;
+use starling_coordinate::paxos::time_s;
+use starling_message::{BatchLogRequest, LoggedBatch, OperationId, ReplicaAnswer, ReplicaFailure, ReplyTo};
+use starling_planted::{Bug, is_planted};
+use starling_ring::{HostId, Token};
+use starling_storage::committer::{Record, Write};
+use starling_storage::model::TableId;
+use starling_storage::store::{Store, StoreError};
+
+use crate::Depth;
+use crate::context::Context;
+use crate::platform::CommitTicket;
+use crate::request::partition::Reply;
+
+/// The shard number in the operation ids of the log's commits. It routes their outcomes here.
+pub(crate) const SHARD: usize = u8::MAX as usize - 3;
+/// Prefix of the keys of the entries. The batch's id follows.
+const PREFIX: &[u8] = b"batch/";
+/// Maximum size of the log, in bytes. An entry counts as at least [`ENTRY_BYTES_MIN`], which bounds the index in memory.
+const BYTES_MAX: usize = 256 << 20;
+const ENTRY_BYTES_MIN: usize = 1 << 10;
+/// Number of entries that are read at a time.
+const PAGE_ENTRIES: usize = 256;
+
+/// This node's batch log.
+pub(crate) struct BatchLog {
+    context: Arc<Context>,
+    state: Mutex<State>,
+}
+
+#[derive(Default)]
+struct State {
+    entries: BTreeMap<u128, Entry>,
+    size_bytes: usize,
+    /// The commits in flight, each with its batch and the coordinator that waits.
+    storing: BTreeMap<OperationId, (u128, HostId, ReplyTo)>,
+    last_sequence: u64,
+}
+
+struct Entry {
+    /// When the batch was issued, in seconds since 1970.
+    issued_s: i64,
+    tables: Vec<u32>,
+    size_bytes: usize,
+    /// Monotonic time of the next replay, in milliseconds; `None` until the entry is on disk.
+    due_ms: Option<u64>,
+}
+
+/// Calls `visit` with each batch in the batch log of a store, and its size in bytes.
+///
+/// # Errors
+/// If the log cannot be read, or an entry is damaged. The other entries are visited all the same.
+pub fn for_each_logged_batch(store: &Store, mut visit: impl FnMut(LoggedBatch, usize)) -> Result<(), String> {
+    let (mut after, mut result) = (None, Ok(()));
+    loop {
+        let page = store.scan_meta(PREFIX, after.as_deref(), PAGE_ENTRIES).map_err(|error| error.to_string())?;
+        for (_, value) in &page {
+            match LoggedBatch::decode(value) {
+                Ok(batch) => visit(batch, value.len()),
+                Err(error) => result = Err(format!("an entry of the batch log is damaged: {error}")),
+            }
+        }
+        let Some((last, _)) = page.last() else { return result };
+        after = Some(last.to_vec());
+    }
+}
+
+fn key(id: u128) -> Bytes {
+    [PREFIX, &id.to_be_bytes()].concat().into()
+}
+
+impl State {
+    fn insert(&mut self, batch: &LoggedBatch, size_bytes: usize, due_ms: Option<u64>) {
+        let size_bytes = size_bytes.max(ENTRY_BYTES_MIN);
+        self.entries.entry(batch.id).or_insert_with(|| {
+            self.size_bytes += size_bytes;
+            Entry { issued_s: time_s(batch.stamp), tables: batch.tables.clone(), size_bytes, due_ms }
+        });
+    }
+
+    fn remove(&mut self, id: u128) -> bool {
+        self.entries.remove(&id).inspect(|entry| self.size_bytes -= entry.size_bytes).is_some()
+    }
+}
+
+impl BatchLog {
+    /// Loads the log. Its entries are due for replay.
+    pub fn open(context: Arc<Context>) -> Self {
+        let mut state = State::default();
+        if !is_planted(Bug::ForgetBatchLog)
+            && let Err(error) = for_each_logged_batch(&context.store, |batch, size| state.insert(&batch, size, Some(0)))
+        {
+            tracing::error!("{error}; other nodes have to replay those batches");
+        }
+        BatchLog { context, state: Mutex::new(state) }
+    }
+
+    /// Number of batches in the log.
+    pub fn count(&self) -> usize {
+        self.state.lock().entries.len()
+    }
+
+    /// Size of the log in bytes, and its limit.
+    pub fn depth(&self) -> Depth {
+        Depth::new(self.state.lock().size_bytes, BYTES_MAX)
+    }
+
+    /// For each table with batches in the log: when the oldest was issued, in seconds since 1970.
+    pub fn oldest_by_table(&self) -> BTreeMap<TableId, i64> {
+        let mut oldest = BTreeMap::new();
+        for entry in self.state.lock().entries.values() {
+            for table in &entry.tables {
+                let oldest_s = oldest.entry(TableId(*table)).or_insert(entry.issued_s);
+                *oldest_s = entry.issued_s.min(*oldest_s);
+            }
+        }
+        oldest
+    }
+
+    /// Takes a coordinator's request. Returns the reply if it is known at once.
+    pub fn on_request(&self, coordinator: HostId, reply_to: ReplyTo, request: BatchLogRequest) -> Option<Reply> {
+        match request {
+            BatchLogRequest::Store(batch) => {
+                let failure = self.store(&batch, coordinator, reply_to).err()?;
+                self.context.metrics.transactions.batches_refused.fetch_add(1, Ordering::Relaxed);
+                Some(Reply { coordinator, reply_to, answer: failure.into() })
+            }
+            BatchLogRequest::Remove(id) => {
+                // An entry that stays on disk is replayed after a restart, which has no further effect.
+                if self.state.lock().remove(id) {
+                    let _ = self.write(id, None, OperationId::new(SHARD as u8, 0));
+                }
+                None
+            }
+        }
+    }
+
+    fn store(&self, batch: &LoggedBatch, coordinator: HostId, reply_to: ReplyTo) -> Result<(), ReplicaFailure> {
+        let value = Bytes::from(batch.encode().map_err(|_| ReplicaFailure::Malformed)?);
+        let mut state = self.state.lock();
+        // The repair watermark may have passed an older batch. Replaying it could then bring back deleted data.
+        if batch.tables.iter().any(|table| self.context.watermark.floor(TableId(*table)) > Some(batch.stamp)) {
+            return Err(ReplicaFailure::Gone);
+        }
+        if !state.entries.is_empty() && state.size_bytes + value.len() > BYTES_MAX {
+            return Err(ReplicaFailure::Overloaded);
+        }
+        state.insert(batch, value.len(), None);
+        state.last_sequence += 1;
+        let operation = OperationId::new(SHARD as u8, state.last_sequence);
+        state.storing.insert(operation, (batch.id, coordinator, reply_to));
+        drop(state);
+        self.write(batch.id, Some(value), operation)
+            .inspect_err(|failure| _ = self.on_committed(operation, Err(*failure)))
+    }
+
+    fn write(&self, id: u128, value: Option<Bytes>, operation: OperationId) -> Result<(), ReplicaFailure> {
+        let (coordinator, reply_to) = (self.context.local, ReplyTo { operation, leg: 0 });
+        let record = Record { token: Token(id as i64), key: key(id), value };
+        self.context
+            .platform
+            .commit(Write::Record(record), CommitTicket { coordinator, reply_to, hint_for: None, place: None })
+    }
+
+    /// Takes the outcome of a commit of this log.
+    pub fn on_committed(&self, operation: OperationId, outcome: Result<(), ReplicaFailure>) -> Option<Reply> {
+        let due_ms = self.context.now().us / 1_000 + self.replay_after_ms();
+        let mut state = self.state.lock();
+        let (id, coordinator, reply_to) = state.storing.remove(&operation)?;
+        let is_stored_again = outcome.is_err() && state.storing.values().any(|(other, ..)| *other == id);
+        match state.entries.get_mut(&id) {
+            Some(entry) if outcome.is_ok() => entry.due_ms = Some(due_ms),
+            Some(Entry { due_ms: None, .. }) if !is_stored_again => _ = state.remove(id),
+            _ => {}
+        }
+        Some(Reply {
+            coordinator,
+            reply_to,
+            answer: outcome.map_or_else(ReplicaAnswer::Failed, |()| ReplicaAnswer::Applied),
+        })
+    }
+
+    /// Time from storing a batch to its replay, and between two replays, in milliseconds.
+    fn replay_after_ms(&self) -> u64 {
+        2 * self.context.config.settings.write_request_timeout.ms
+    }
+
+    /// The ids of up to `count_max` batches that are due for replay, those that have waited longest first. They are due again later.
+    pub fn take_due(&self, count_max: usize) -> Vec<u128> {
+        let now_ms = self.context.now().us / 1_000;
+        let mut state = self.state.lock();
+        let mut due: Vec<_> =
+            state.entries.iter_mut().filter(|(_, entry)| entry.due_ms.is_some_and(|due_ms| due_ms <= now_ms)).collect();
+        due.sort_by_key(|(_, entry)| entry.due_ms);
+        due.truncate(count_max);
+        due.iter_mut().for_each(|(_, entry)| entry.due_ms = Some(now_ms + self.replay_after_ms()));
+        due.into_iter().map(|(id, _)| *id).collect()
+    }
+
+    /// Reads a batch from the disk; `None` if it is removed or damaged.
+    pub fn read(&self, id: u128) -> Result<Option<LoggedBatch>, StoreError> {
+        Ok(self.context.store.get_meta(&key(id))?.and_then(|value| LoggedBatch::decode(&value).ok()))
+    }
+}

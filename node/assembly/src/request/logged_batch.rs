@@ -1,0 +1,225 @@
+//! Logged batches at the coordinator: two nodes store the batch before it is written, and replay it if it does not get through.
+
+use std::collections::BTreeSet;
+use std::sync::atomic::Ordering;
+
+use starling_coordinate::paxos::time_s;
+use starling_coordinate::{Gather, Replica, ReplicaPart, WriteCoordination, WriteLeg};
+use starling_cql_lite::protocol::error::{CqlError, WriteType};
+use starling_message::{BatchLogRequest, Fence, LoggedBatch, Payload, ReplicaFailure, ReplicaRequest, ReplyTo};
+use starling_query::plan::TableMutation;
+use starling_ring::{ConsistencyLevel, HostId};
+use starling_storage::model::{Mutation, TableId};
+use starling_storage::store::Refusal;
+
+use super::coordinator::Coordinator;
+use super::shard::InFlight;
+use super::transaction::check_format;
+use super::turn::WorkBatch;
+use super::write::{WriteRun, write_leg};
+use crate::View;
+
+/// Number of nodes that store a batch, if so many are alive.
+const COPIES: usize = 2;
+/// How long to wait for a node before the batch is sent to another one too, in milliseconds.
+const PATIENCE_MS: u64 = 300;
+/// Pause after all nodes have refused the batch, in milliseconds.
+const PAUSE_MS: u64 = 50;
+/// Maximum number of batches that one tick replays.
+const REPLAYS_PER_TICK: usize = 128;
+
+/// A batch that is being stored.
+struct Logging {
+    id: u128,
+    request: ReplicaRequest,
+    legs: Vec<WriteLeg>,
+    run: WriteRun,
+    datacenter: u16,
+    deadline_ms: u64,
+    /// The nodes that may store it, the best first.
+    candidates: Vec<Replica>,
+    /// How many requests were sent. They go round the candidates.
+    asked: usize,
+    stored_by: Vec<HostId>,
+    /// Whether every node that was asked has said that its log is full.
+    is_refused: bool,
+}
+
+impl Coordinator {
+    /// Executes a logged batch of several partitions.
+    pub(super) fn write_logged(&self, view: &View, legs: Vec<WriteLeg>, run: WriteRun, deadline_ms: u64) {
+        let mut turn = WorkBatch::default();
+        let checked = check_format(view, "Logged batches over more than one partition");
+        if let Err(error) =
+            checked.and_then(|()| self.admit()).and_then(|()| legs.iter().try_for_each(WriteLeg::check_available))
+        {
+            return run.finish(self, Err(error), &mut turn);
+        }
+        let platform = &self.context.platform;
+        let id = (u128::from(platform.random()) << 64) | u128::from(platform.random());
+        let mutations = || legs.iter().filter_map(|leg| leg.mutation.as_ref());
+        let tables: BTreeSet<TableId> = mutations().map(|mutation| mutation.table.id).collect();
+        let batch = LoggedBatch {
+            id,
+            stamp: mutations().map(|mutation| mutation.issue_stamp).min().unwrap_or(0),
+            tables: tables.iter().map(|table| table.0).collect(),
+            mutations: legs.iter().map(|leg| Payload(leg.encoded.clone())).collect(),
+        };
+        let logging = Logging {
+            id,
+            request: ReplicaRequest::BatchLog(Box::new(BatchLogRequest::Store(batch))),
+            legs,
+            run,
+            datacenter: view.local_datacenter_index(),
+            deadline_ms,
+            candidates: candidates(view, &tables, id as usize),
+            asked: 0,
+            stored_by: Vec::new(),
+            is_refused: true,
+        };
+        self.store_batch(Box::new(logging), &mut turn);
+        self.finish(turn);
+    }
+
+    fn store_batch(&self, mut logging: Box<Logging>, turn: &mut WorkBatch) {
+        let (now_ms, count) = (self.now_ms(), logging.candidates.len());
+        let missing = COPIES.min(count).saturating_sub(logging.stored_by.len());
+        if missing == 0 {
+            return self.write_stored_batch(*logging, turn);
+        }
+        if logging.is_refused && logging.asked >= count {
+            let error = CqlError::Overloaded("The batch log is full; nothing was written".into());
+            return logging.run.finish(self, Err(error), turn);
+        }
+        if now_ms >= logging.deadline_ms {
+            let (level, stored) = (logging.legs[0].requirement.level(), logging.stored_by.len());
+            let error = CqlError::write_timeout(level, stored as u32, (stored + missing) as u32, WriteType::BatchLog);
+            return logging.run.finish(self, Err(error), turn);
+        }
+        // A node that is only slow gets more time when it is asked again.
+        let until_ms = logging.deadline_ms.min(now_ms + PATIENCE_MS * (1 + logging.asked / count) as u64);
+        let mut next = Vec::new();
+        while next.len() < missing {
+            let candidate = logging.candidates[logging.asked % count];
+            logging.asked += 1;
+            next.extend((!logging.stored_by.contains(&candidate.host)).then_some(candidate));
+        }
+        let request = logging.request.clone();
+        self.step(Gather::all(next, until_ms), Fence::default(), &request, turn, move |this, gather, turn| {
+            logging.stored_by.extend(gather.succeeded.iter().map(|(host, _)| *host));
+            let full = gather.failures.iter().filter(|(_, reason)| *reason == Some(ReplicaFailure::Overloaded));
+            logging.is_refused &= full.count() == missing;
+            let must_pause = !gather.failures.is_empty() && logging.asked >= count && !logging.is_refused;
+            this.pause(if must_pause { PAUSE_MS } else { 0 }, turn, |this, turn| this.store_batch(logging, turn));
+        });
+    }
+
+    fn write_stored_batch(&self, logging: Logging, turn: &mut WorkBatch) {
+        self.context.metrics.transactions.batches_logged.fetch_add(1, Ordering::Relaxed);
+        let Logging { id, legs, run, datacenter, deadline_ms, candidates, asked, .. } = logging;
+        let hosts = candidates.iter().take(asked).map(|candidate| candidate.host).collect();
+        self.write_batch(legs, (id, hosts), run, (datacenter, deadline_ms), turn);
+    }
+
+    /// Writes a batch that these nodes have in their logs under this id.
+    fn write_batch(
+        &self,
+        legs: Vec<WriteLeg>,
+        (id, hosts): (u128, Vec<HostId>),
+        run: WriteRun,
+        (datacenter, deadline_ms): (u16, u64),
+        turn: &mut WorkBatch,
+    ) {
+        let (local, mut orders) = (self.context.local, Vec::new());
+        match WriteCoordination::start(
+            legs,
+            WriteType::Batch,
+            local,
+            datacenter,
+            self.now_ms(),
+            deadline_ms,
+            &mut orders,
+        ) {
+            Ok(mut write) => {
+                write.set_logged(id, hosts);
+                self.carry_out(self.register(InFlight::Write(write, run)), orders, turn);
+            }
+            // Only a replay gets here: a client's batch is checked before it is stored.
+            Err(error) => run.finish(self, Err(error), turn),
+        }
+    }
+
+    /// Replays the batches that have been in this node's log for too long. Call it on a thread that may wait for the disk.
+    pub fn replay_batches(&self, view: &View) {
+        let mut turn = WorkBatch::default();
+        for id in self.batch_log.take_due(REPLAYS_PER_TICK) {
+            let Ok(batch) = self.batch_log.read(id) else { continue };
+            let mutations = batch.iter().flat_map(|batch| &batch.mutations);
+            let legs = mutations.filter_map(|mutation| self.replayed_leg(view, &mutation.0).transpose());
+            let Ok(legs) = legs.collect::<Result<Vec<WriteLeg>, Refusal>>() else { continue };
+            if legs.is_empty() {
+                self.batch_log.on_request(view.local, ReplyTo::NOBODY, BatchLogRequest::Remove(id));
+                continue;
+            }
+            self.context.metrics.transactions.batches_replayed.fetch_add(1, Ordering::Relaxed);
+            let deadline_ms = self.now_ms() + self.context.config.settings.write_request_timeout.ms;
+            let run = WriteRun::Step(Box::new(|_, _, _| {}));
+            self.write_batch(
+                legs,
+                (id, vec![view.local]),
+                run,
+                (view.local_datacenter_index(), deadline_ms),
+                &mut turn,
+            );
+        }
+        self.finish(turn);
+    }
+
+    /// The leg that replays a mutation; `None` if nobody wants it any more. An error if that is not known yet.
+    fn replayed_leg(&self, view: &View, encoded: &bytes::Bytes) -> Result<Option<WriteLeg>, Refusal> {
+        let Ok(mutation) = Mutation::decode(encoded) else { return Ok(None) };
+        match self.context.store.check_table(mutation.table) {
+            Err(Refusal::Gone) => return Ok(None),
+            checked => checked?,
+        }
+        let table = view.table(mutation.table.id).ok_or(Refusal::Behind)?.clone();
+        // A batch holds back the watermark only from nodes that hold data of its tables. Elsewhere, it expires like a hint.
+        let horizon_s =
+            self.context.watermark.of_table_s(table.table.id).saturating_sub(table.options.gc_grace_s.into());
+        if time_s(mutation.issue_stamp) < horizon_s {
+            self.context.metrics.transactions.batch_parts_expired.fetch_add(1, Ordering::Relaxed);
+            return Ok(None);
+        }
+        let leg = write_leg(&self.context, view, TableMutation { table, mutation }, ConsistencyLevel::One);
+        Ok(Some(leg.map_err(|_| Refusal::Behind)?).filter(|leg| !leg.replicas.is_empty()))
+    }
+}
+
+/// The nodes that may store a batch: this node, then those in other racks, in the same rack, and in other datacentres. Nodes that
+/// hold data of all its tables are preferred, because their logs hold back the repair watermarks. `spread` is a random number.
+fn candidates(view: &View, tables: &BTreeSet<TableId>, spread: usize) -> Vec<Replica> {
+    let (topology, members) = (view.topology(), view.topology().members());
+    let own = &members[usize::from(view.local_index)];
+    let holds_all = |index: u16| {
+        tables.iter().filter_map(|table| view.table_ranges(*table)).all(|ranges| ranges.holders().contains(&index))
+    };
+    let stays = |host: HostId| view.metadata.member(host).is_some() && !view.metadata.leaving.contains(&host);
+    let rotated = (0..members.len()).map(|offset| (offset + spread % members.len()) % members.len());
+    let mut live: Vec<(u16, _)> = rotated.map(|index| (index as u16, &members[index])).collect();
+    live.retain(|(index, _)| view.is_alive(*index) || *index == view.local_index);
+    live.sort_by_cached_key(|(index, member)| {
+        let (is_remote, is_other) = (member.datacenter != own.datacenter, member.host_id != own.host_id);
+        (!stays(member.host_id), !holds_all(*index), is_remote, is_other, member.rack == own.rack)
+    });
+    let replica = |(index, member): (u16, &starling_ring::Member)| {
+        let (host, address) = (member.host_id, member.listen_address);
+        Some(Replica {
+            host,
+            address,
+            datacenter: topology.datacenter_of(index)?,
+            alive: true,
+            part: ReplicaPart::Stays,
+        })
+    };
+    live.into_iter().filter_map(replica).collect()
+}

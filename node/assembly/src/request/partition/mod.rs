@@ -1,0 +1,309 @@
+//! The partition lock: a replica serves the Paxos steps and counter updates of one partition one at a time.
+//!
+//! The lock is held from a request's read until its write is synced. No thread waits for it: requests are queued, and the thread
+//! that ends one request starts the next. Reads that need the disk move to the read pool, so the committer never waits for one.
+
+mod steps;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use parking_lot::Mutex;
+use starling_coordinate::paxos::{Claim, Turns};
+use starling_message::{
+    Ballot, Fence, OperationId, PartitionRequest, PartitionStep, ReplicaAnswer, ReplicaFailure, ReplyTo,
+};
+use starling_ring::{HostId, Token};
+use starling_storage::committer::{Group, Write};
+use starling_storage::model::{ReadCommand, ReadTarget, TableId, TableRef};
+
+use crate::Depth;
+use crate::anti_entropy::AntiEntropy;
+use crate::context::Context;
+use crate::platform::{CommitTicket, PendingRead, WritePlace};
+use steps::{Effect, Stop};
+
+/// The shard number in the operation ids of the lock's own reads and commits. It routes their results here.
+pub(crate) const SHARD: usize = u8::MAX as usize - 2;
+const OWN: ReplyTo = ReplyTo { operation: OperationId((SHARD as u64) << 56), leg: 0 };
+
+/// Number of independent maps of locks, so that threads rarely meet.
+pub(super) const STRIPES: usize = 16;
+/// Maximum number of requests in one stripe. Further ones are refused as overloaded.
+const STRIPE_REQUESTS_MAX: usize = 4_096;
+/// Maximum number of counter updates that share one read and one write.
+const COUNTS_MAX: usize = 256;
+
+/// What is locked. Partitions with the same token share a lock.
+pub(super) type LockKey = (TableId, Token);
+
+/// A coordinator's request.
+pub(super) struct Job {
+    pub coordinator: HostId,
+    pub reply_to: ReplyTo,
+    pub fence: Fence,
+    pub request: PartitionRequest,
+}
+
+/// An answer that is to be sent to a coordinator, which may be this node.
+pub(crate) struct Reply {
+    pub coordinator: HostId,
+    pub reply_to: ReplyTo,
+    pub answer: ReplicaAnswer,
+}
+
+/// What the holder of a lock is doing.
+#[derive(Default)]
+enum Holder {
+    #[default]
+    Nobody,
+    Running,
+    /// Waits for the read pool.
+    Reading(Vec<Job>),
+    /// Waits for the committer. Has the replies for a success, and the ballot that is being promised.
+    Writing(Vec<Reply>, Option<Ballot>),
+}
+
+#[derive(Default)]
+struct Lock {
+    holder: Holder,
+    /// The origin of the proposal that the holder accepts or commits.
+    origin: Option<Ballot>,
+    turns: Turns<Job>,
+}
+
+#[derive(Default)]
+struct Stripe {
+    locks: BTreeMap<LockKey, Lock>,
+    /// Number of requests that wait for a lock.
+    waiting: usize,
+}
+
+/// Serves the requests that need a partition's lock. All methods return the replies that are due.
+pub(crate) struct PartitionLocks {
+    context: Arc<Context>,
+    anti_entropy: Arc<AntiEntropy>,
+    stripes: [Mutex<Stripe>; STRIPES],
+}
+
+/// The stripe of a token.
+pub(super) fn stripe_of(token: Token) -> usize {
+    (token.0.cast_unsigned() >> 8) as usize % STRIPES
+}
+
+impl Job {
+    fn table(&self) -> TableRef {
+        TableRef { id: TableId(self.request.table.0), incarnation: self.request.table.1 }
+    }
+
+    fn claim(&self) -> Claim {
+        match &self.request.step {
+            PartitionStep::Prepare(prepare) if prepare.promises => Claim::Promise(prepare.ballot),
+            PartitionStep::Prepare(prepare) => Claim::Read(prepare.ballot),
+            PartitionStep::Accept { ballot, decides: false, .. } => Claim::Continue(*ballot),
+            PartitionStep::Accept { ballot, .. }
+            | PartitionStep::Commit { ballot, .. }
+            | PartitionStep::Release { ballot, .. } => Claim::End(*ballot),
+            PartitionStep::Count { .. } => Claim::Other,
+        }
+    }
+
+    fn origin(&self) -> Option<Ballot> {
+        match &self.request.step {
+            PartitionStep::Accept { proposal, .. } | PartitionStep::Commit { proposal, .. } => Some(proposal.origin),
+            _ => None,
+        }
+    }
+
+    fn reply(&self, answer: ReplicaAnswer) -> Reply {
+        Reply { coordinator: self.coordinator, reply_to: self.reply_to, answer }
+    }
+}
+
+impl PartitionLocks {
+    pub fn new(context: Arc<Context>, anti_entropy: Arc<AntiEntropy>) -> Self {
+        PartitionLocks { context, anti_entropy, stripes: Default::default() }
+    }
+
+    /// Number of requests that hold a lock or wait for one, and its limit.
+    pub fn depth(&self) -> Depth {
+        let requests = self.stripes.iter().map(|stripe| stripe.lock().requests());
+        Depth::new(requests.sum(), STRIPES * STRIPE_REQUESTS_MAX)
+    }
+
+    /// The oldest origin of the proposals of a table that are being written.
+    pub fn oldest_origin(&self, table: TableId) -> Option<Ballot> {
+        let oldest = |stripe: &Mutex<Stripe>| {
+            stripe
+                .lock()
+                .locks
+                .range((table, Token::MIN)..=(table, Token::MAX))
+                .filter_map(|(_, lock)| lock.origin)
+                .min()
+        };
+        self.stripes.iter().filter_map(oldest).min()
+    }
+
+    /// Queues a request, and serves it if the partition is free.
+    pub(super) fn submit(&self, job: Job) -> Vec<Reply> {
+        let key = (job.table().id, job.request.token);
+        let mut stripe = self.stripes[stripe_of(key.1)].lock();
+        if stripe.requests() >= STRIPE_REQUESTS_MAX {
+            return vec![job.reply(ReplicaFailure::Overloaded.into())];
+        }
+        stripe.change(key, |lock| lock.turns.push(job.coordinator, job.claim(), job));
+        drop(stripe);
+        self.serve_waiting(key, Vec::new())
+    }
+
+    /// Takes the outcome of the holder's write.
+    pub fn on_committed(&self, place: WritePlace, outcome: Result<(), ReplicaFailure>) -> Vec<Reply> {
+        let key = (place.table, place.token);
+        self.serve_waiting(key, self.end_write(key, outcome))
+    }
+
+    /// Continues with a holder whose read has to wait for the disk, on a thread of the read pool.
+    pub fn on_pending_read(&self, read: &PendingRead) -> Vec<Reply> {
+        let ReadTarget::Partition { token, .. } = read.command.target else { return Vec::new() };
+        let key = (read.command.table.id, token);
+        let Holder::Reading(jobs) = self.set_holder(key, Holder::Running) else { return Vec::new() };
+        self.serve_waiting(key, self.serve(key, jobs, true))
+    }
+
+    /// Ends the turns that have lasted too long. To be called every 50 to 200 ms.
+    pub fn tick(&self) -> Vec<Reply> {
+        let mut replies = Vec::new();
+        for stripe in &self.stripes {
+            let is_free = |(_, lock): &(&LockKey, &Lock)| matches!(lock.holder, Holder::Nobody);
+            let free: Vec<LockKey> = stripe.lock().locks.iter().filter(is_free).map(|(key, _)| *key).collect();
+            replies = free.into_iter().fold(replies, |replies, key| self.serve_waiting(key, replies));
+        }
+        replies
+    }
+
+    /// Serves the waiting requests of a partition until one has to wait for the disk.
+    fn serve_waiting(&self, key: LockKey, mut replies: Vec<Reply>) -> Vec<Reply> {
+        loop {
+            let now_ms = self.context.now().us / 1_000;
+            let jobs = self.stripes[stripe_of(key.1)].lock().change(key, |lock| lock.acquire(now_ms));
+            if jobs.is_empty() {
+                return replies;
+            }
+            replies.extend(self.serve(key, jobs, false));
+        }
+    }
+
+    /// Serves the holder's requests. The lock is free afterwards, unless a read or write is in flight.
+    fn serve(&self, key: LockKey, jobs: Vec<Job>, may_wait: bool) -> Vec<Reply> {
+        let executed = self
+            .context
+            .view()
+            .ok_or(ReplicaFailure::Behind.into())
+            .and_then(|view| Ok((self.execute(&view, &jobs, may_wait)?, view.metadata.position)));
+        let (Effect { mutations, answers, promised }, position) = match executed {
+            Ok(executed) => executed,
+            Err(Stop::Refused(answer)) => return self.refuse(key, &jobs, &answer),
+            Err(Stop::NeedsDisk) => return self.defer(key, jobs),
+        };
+        let replies = jobs.iter().zip(answers).map(|(job, answer)| job.reply(answer)).collect();
+        if mutations.is_empty() {
+            self.set_holder(key, Holder::Nobody);
+            return replies;
+        }
+        self.set_holder(key, Holder::Writing(replies, promised));
+        let place = Some(WritePlace { table: key.0, token: key.1, position });
+        let ticket = CommitTicket { coordinator: self.context.local, reply_to: OWN, hint_for: None, place };
+        match self
+            .context
+            .platform
+            .commit(Write::Group(Group { token: key.1, mutations, epoch: position.epoch }), ticket)
+        {
+            Ok(()) => Vec::new(),
+            // The coordinator of a counter update asks another leader only if it is sure that nothing was written.
+            Err(_) if jobs[0].claim() == Claim::Other => self.end_write(key, Err(ReplicaFailure::Overloaded)),
+            Err(failure) => self.end_write(key, Err(failure)),
+        }
+    }
+
+    fn refuse(&self, key: LockKey, jobs: &[Job], answer: &ReplicaAnswer) -> Vec<Reply> {
+        self.set_holder(key, Holder::Nobody);
+        jobs.iter().map(|job| job.reply(answer.clone())).collect()
+    }
+
+    fn defer(&self, key: LockKey, jobs: Vec<Job>) -> Vec<Reply> {
+        let target = ReadTarget::Partition { token: key.1, key: jobs[0].request.key.0.clone() };
+        let read = PendingRead {
+            coordinator: self.context.local,
+            reply_to: OWN,
+            command: Arc::new(ReadCommand::of_stored(jobs[0].table(), false, target)),
+            digest_only: false,
+            live_only: false,
+            came_us: self.context.now().us,
+            position: jobs[0].fence.position,
+        };
+        self.set_holder(key, Holder::Reading(jobs));
+        let Err(failure) = self.context.platform.read_from_disk(read) else { return Vec::new() };
+        let Holder::Reading(jobs) = self.set_holder(key, Holder::Running) else { return Vec::new() };
+        self.refuse(key, &jobs, &failure.into())
+    }
+
+    /// Frees the lock after its holder's write.
+    fn end_write(&self, key: LockKey, outcome: Result<(), ReplicaFailure>) -> Vec<Reply> {
+        let now_ms = self.context.now().us / 1_000;
+        self.stripes[stripe_of(key.1)].lock().change(key, |lock| {
+            let Holder::Writing(mut replies, promised) = lock.set_holder(Holder::Nobody) else { return Vec::new() };
+            match (outcome, promised.zip(replies.first())) {
+                (Ok(()), Some((ballot, reply))) => lock.turns.grant(reply.coordinator, ballot, now_ms),
+                (Ok(()), None) => {}
+                (Err(failure), _) => replies.iter_mut().for_each(|reply| reply.answer = failure.into()),
+            }
+            replies
+        })
+    }
+
+    fn set_holder(&self, key: LockKey, holder: Holder) -> Holder {
+        self.stripes[stripe_of(key.1)].lock().change(key, |lock| lock.set_holder(holder))
+    }
+}
+
+impl Stripe {
+    fn requests(&self) -> usize {
+        self.locks.len() + self.waiting
+    }
+
+    /// Changes a lock, which exists only while it is in use.
+    fn change<T>(&mut self, key: LockKey, change: impl FnOnce(&mut Lock) -> T) -> T {
+        let lock = self.locks.entry(key).or_default();
+        self.waiting -= lock.turns.waiting();
+        let result = change(lock);
+        self.waiting += lock.turns.waiting();
+        if matches!(lock.holder, Holder::Nobody) && lock.turns.is_idle() {
+            self.locks.remove(&key);
+        }
+        result
+    }
+}
+
+impl Lock {
+    fn set_holder(&mut self, holder: Holder) -> Holder {
+        self.origin.take_if(|_| matches!(holder, Holder::Nobody));
+        std::mem::replace(&mut self.holder, holder)
+    }
+
+    /// Takes the lock for the next request, or for several counter updates. Returns none if the lock is held or all must wait.
+    fn acquire(&mut self, now_ms: u64) -> Vec<Job> {
+        let next = if matches!(self.holder, Holder::Nobody) { self.turns.pop(now_ms) } else { None };
+        let Some(first) = next else { return Vec::new() };
+        (self.holder, self.origin) = (Holder::Running, first.origin());
+        let mut jobs = Vec::new();
+        if first.claim() == Claim::Other && self.turns.waiting() > 0 {
+            let mut room = 1..COUNTS_MAX;
+            jobs = self.turns.take_others(|job| {
+                let is_alike = job.fence == first.fence && job.table() == first.table();
+                is_alike && job.request.key == first.request.key && room.next().is_some()
+            });
+        }
+        jobs.insert(0, first);
+        jobs
+    }
+}

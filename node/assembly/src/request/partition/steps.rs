@@ -1,0 +1,204 @@
+//! What a replica reads, writes and answers for each request, while it holds the partition's lock.
+
+use std::sync::atomic::Ordering;
+
+use starling_catalog::schema::{Companion, Table};
+use starling_coordinate::counter::{Folding, Increments, leader_shard};
+use starling_coordinate::paxos::{Slot, acceptor, outcome, timestamp_us};
+use starling_message::{
+    Ballot, PartitionAnswer, PartitionStep, PaxosState, Payload, Prepare, Promise, ReplicaAnswer, ReplicaFailure,
+};
+use starling_storage::canonical::newest_timestamp_us;
+use starling_storage::engine::EngineError;
+use starling_storage::model::{Mutation, Partition, ReadCommand, ReadResult, ReadTarget, TableRef};
+use starling_storage::store::StoreError;
+
+use super::{Job, PartitionLocks};
+use crate::View;
+use crate::request::replica::{BRIEF_ROWS_MAX, refused, storage_failure};
+
+/// The result of serving the holder's requests.
+pub(super) struct Effect {
+    /// What has to be synced before the answers are sent.
+    pub mutations: Vec<Mutation>,
+    /// One answer for each request.
+    pub answers: Vec<ReplicaAnswer>,
+    /// The ballot that the mutations promise.
+    pub promised: Option<Ballot>,
+}
+
+/// Why the requests were not served.
+pub(super) enum Stop {
+    /// All get this answer.
+    Refused(ReplicaAnswer),
+    /// A read would have to wait.
+    NeedsDisk,
+}
+
+impl From<ReplicaAnswer> for Stop {
+    fn from(answer: ReplicaAnswer) -> Self {
+        Stop::Refused(answer)
+    }
+}
+
+impl From<ReplicaFailure> for Stop {
+    fn from(failure: ReplicaFailure) -> Self {
+        Stop::Refused(failure.into())
+    }
+}
+
+fn answer(answer: PartitionAnswer) -> ReplicaAnswer {
+    ReplicaAnswer::Partition(Box::new(answer))
+}
+
+fn rejected(highest: Ballot) -> Stop {
+    Stop::Refused(answer(PartitionAnswer::Rejected(highest)))
+}
+
+/// One execution, with what all steps need.
+struct Execution<'a> {
+    locks: &'a PartitionLocks,
+    view: &'a View,
+    table: &'a Table,
+    job: &'a Job,
+    may_wait: bool,
+}
+
+impl PartitionLocks {
+    /// Serves one request, or several counter updates of one partition. It reads files only if it `may_wait`.
+    pub(super) fn execute(&self, view: &View, jobs: &[Job], may_wait: bool) -> Result<Effect, Stop> {
+        let job = &jobs[0];
+        for job in jobs {
+            view.check_token(job.fence, job.coordinator, job.table().id, job.request.token)?;
+        }
+        self.context.store.check_table(job.table()).map_err(refused)?;
+        let table = view.table(job.table().id).ok_or(ReplicaFailure::Behind)?;
+        let execution = Execution { locks: self, view, table, job, may_wait };
+        let watermark_s = || self.context.watermark.of_table_s(table.table.id);
+        let mutations = match &job.request.step {
+            PartitionStep::Prepare(prepare) => return execution.prepare(prepare),
+            PartitionStep::Count { .. } => return execution.count(jobs),
+            PartitionStep::Accept { ballot, proposal, decides } => {
+                let slot = execution.slot()?;
+                acceptor::check_accept(&execution.state(&slot)?, execution.floor()?, *ballot).map_err(rejected)?;
+                match decides {
+                    true => acceptor::commit(&slot, *ballot, proposal, watermark_s())?,
+                    false => vec![acceptor::accept(&slot, *ballot, proposal)?],
+                }
+            }
+            PartitionStep::Commit { ballot, proposal } => {
+                acceptor::commit(&execution.slot()?, *ballot, proposal, watermark_s())?
+            }
+            PartitionStep::Release { ballot, is_clean: true } => vec![acceptor::release(&execution.slot()?, *ballot)],
+            PartitionStep::Release { .. } => Vec::new(),
+        };
+        Ok(Effect { mutations, answers: vec![ReplicaAnswer::Applied], promised: None })
+    }
+}
+
+impl Execution<'_> {
+    fn companion(&self, kind: Companion) -> Result<TableRef, Stop> {
+        let companion = self.table.companion(kind).ok_or(ReplicaFailure::Behind)?;
+        Ok(TableRef { id: companion.id, ..self.job.table() })
+    }
+
+    fn slot(&self) -> Result<Slot, Stop> {
+        let request = &self.job.request;
+        Ok(Slot { table: self.companion(Companion::Paxos)?, token: request.token, key: request.key.0.clone() })
+    }
+
+    fn floor(&self) -> Result<Ballot, Stop> {
+        Ok(self.locks.context.watermark.floor(self.table.table.id).ok_or(ReplicaFailure::CatchingUp)?)
+    }
+
+    /// Reads, unless this node may have lost writes of the partition.
+    fn read(&self, command: &ReadCommand) -> Result<ReadResult, Stop> {
+        self.locks.anti_entropy.check_read(false, command)?;
+        let store = &self.locks.context.store;
+        let found = match self.may_wait {
+            true => store.read(command).map(Some),
+            false => store.read_cached(command, BRIEF_ROWS_MAX, false).map(|found| found.map(|found| found.result)),
+        };
+        match found {
+            Ok(Some(result)) => Ok(result),
+            Ok(None) | Err(StoreError::Engine(EngineError::NotCached)) if !self.may_wait => Err(Stop::NeedsDisk),
+            Ok(None) => Err(ReplicaFailure::Storage.into()),
+            Err(error) => Err(storage_failure(&error).into()),
+        }
+    }
+
+    fn state(&self, slot: &Slot) -> Result<PaxosState, Stop> {
+        let stored = self.read(&slot.read_command())?;
+        Ok(stored.partitions.first().map(acceptor::decode).transpose()?.unwrap_or_default())
+    }
+
+    fn prepare(&self, prepare: &Prepare) -> Result<Effect, Stop> {
+        // The state is read first: the data then has every write that the state calls applied.
+        let slot = self.slot()?;
+        let (state, floor) = (self.state(&slot)?, self.floor()?);
+        let promised = prepare.promises.then_some(prepare.ballot);
+        let promise =
+            promised.map(|ballot| acceptor::promise(&slot, &state, floor, ballot)).transpose().map_err(rejected)?;
+        let mut data = None;
+        if let Some(command) = &prepare.command {
+            let command = ReadCommand::decode(&command.0).map_err(|_| ReplicaFailure::Malformed)?;
+            data = Some(Payload(self.read(&command)?.encode()));
+            self.locks.context.check_answered(&command, self.view.metadata.position)?;
+        }
+        let mut outcomes = Vec::new();
+        for id in &prepare.request_ids {
+            let slot = outcome::slot(self.companion(Companion::Requests)?, slot.token, &slot.key, *id);
+            let stored = self.read(&slot.read_command())?.partitions.first().and_then(outcome::stored);
+            outcomes.extend(stored.map(|stored| (*id, Payload(stored))));
+        }
+        let answers = vec![answer(PartitionAnswer::Promise(Promise { state, data, outcomes }))];
+        Ok(Effect { mutations: promise.into_iter().collect(), answers, promised })
+    }
+
+    /// Adds the increments of several requests to this node's shards.
+    fn count(&self, jobs: &[Job]) -> Result<Effect, Stop> {
+        let (context, table, request) = (&self.locks.context, self.job.table(), &self.job.request);
+        let decode = |job: &Job| match &job.request.step {
+            PartitionStep::Count { increments } => Mutation::decode(&increments.0).ok(),
+            _ => None,
+        };
+        let updates: Vec<Mutation> = jobs.iter().map(decode).collect::<Option<_>>().ok_or(ReplicaFailure::Malformed)?;
+        let mut increments = Increments::new(&Partition::empty(request.token, request.key.0.clone()));
+        updates.iter().for_each(|update| increments.add(update.partition.clone()));
+        let target = ReadTarget::Partition { token: request.token, key: request.key.0.clone() };
+        let mut command = ReadCommand::of_stored(table, self.table.has_clustering(), target);
+        if command.has_clustering {
+            command.slices = increments.slices();
+        }
+        let current = self.read(&command)?.partitions.pop();
+        let issue_stamp = updates.iter().map(|update| update.issue_stamp).max().unwrap_or(0);
+        let after_us = current.as_ref().map_or(0, |current| newest_timestamp_us(current).saturating_add(1));
+        let ranges = self.view.table_ranges(table.id).ok_or(ReplicaFailure::Behind)?;
+        let epoch = ranges.history.changed_at(request.token).epoch;
+        let may_fold = context.watermark.has_passed_change(table.id, self.view.ranges_changed_at());
+        let folding = may_fold.then(|| Folding { epoch, now_s: context.platform.wall_us().div_euclid(1_000_000) });
+        let shard = leader_shard(epoch, context.local);
+        let (partition, folded) = increments.apply(current, &shard, timestamp_us(issue_stamp).max(after_us), folding);
+        context.metrics.transactions.shards_folded.fetch_add(folded as u64, Ordering::Relaxed);
+        let totals = Mutation { table, issue_stamp, partition };
+        let answers =
+            updates.iter().map(|update| answer(PartitionAnswer::Counted(Payload(rows_of(&totals, update).encode()))));
+        Ok(Effect { answers: answers.collect(), mutations: vec![totals], promised: None })
+    }
+}
+
+/// The new totals without the rows that only other updates have changed.
+fn rows_of(totals: &Mutation, update: &Mutation) -> Mutation {
+    let Partition { token, key, deletion, range_tombstones, static_row, rows } = &totals.partition;
+    let find = |(clustering, _): &(bytes::Bytes, _)| {
+        rows.get(rows.binary_search_by(|(key, _)| key.cmp(clustering)).ok()?).cloned()
+    };
+    let partition = Partition {
+        deletion: *deletion,
+        range_tombstones: range_tombstones.clone(),
+        static_row: static_row.clone(),
+        rows: update.partition.rows.iter().filter_map(find).collect(),
+        ..Partition::empty(*token, key.clone())
+    };
+    Mutation { partition, ..*totals }
+}

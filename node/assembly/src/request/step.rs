@@ -1,0 +1,169 @@
+//! Operations that are made of several steps: Paxos rounds, counter updates and logged batches. Each step is registered like any
+//! operation, with the code that continues after it.
+
+use starling_coordinate::{Gather, Order, ReplicaResponse, Work, WriteCoordination, WriteLeg};
+use starling_cql_lite::protocol::error::{CqlError, WriteType};
+use starling_message::{Destination, Fence, PeerMessage, ReplicaRequest, ReplyTo};
+use starling_ring::HostId;
+
+use super::coordinator::Coordinator;
+use super::partition::{Job, Reply};
+use super::shard::{Ended, InFlight};
+use super::turn::WorkBatch;
+use super::write::WriteRun;
+use crate::View;
+
+/// Continues an operation after a step.
+pub type AfterStep = Box<dyn FnOnce(&Coordinator, Gather, &mut WorkBatch) + Send>;
+
+/// A write that some replicas have applied already.
+pub(super) struct Replication {
+    pub leg: WriteLeg,
+    pub kind: WriteType,
+    /// The replicas that have applied it, under the fence of the leg.
+    pub applied_by: Vec<HostId>,
+    /// What the other replicas are sent first, instead of the mutation. Retries and hints have the mutation.
+    pub request: Option<ReplicaRequest>,
+}
+
+impl Coordinator {
+    /// The monotonic time, in milliseconds.
+    pub(super) fn now_ms(&self) -> u64 {
+        self.context.now().us / 1_000
+    }
+
+    /// Sends a request to the replicas that `gather` awaits, and continues with `then` when the step has ended.
+    pub(super) fn step(
+        &self,
+        gather: Gather,
+        fence: Fence,
+        request: &ReplicaRequest,
+        turn: &mut WorkBatch,
+        then: impl FnOnce(&Coordinator, Gather, &mut WorkBatch) + Send + 'static,
+    ) {
+        let orders: Vec<Order> =
+            gather.awaited().map(|to| Order { to, leg: 0, fence, work: Work::Serve(request.clone()) }).collect();
+        if orders.is_empty() {
+            return turn.ended.push(Ended::Step(Box::new(gather), Box::new(then)));
+        }
+        let operation = self.register(InFlight::Step(Box::new(gather), Box::new(then)));
+        self.carry_out(operation, orders, turn);
+    }
+
+    /// Continues with `then` after some milliseconds; after 0 in the present turn, without recursion.
+    pub(super) fn pause(
+        &self,
+        pause_ms: u64,
+        turn: &mut WorkBatch,
+        then: impl FnOnce(&Coordinator, &mut WorkBatch) + Send + 'static,
+    ) {
+        let gather = Box::new(Gather::pause(self.now_ms() + pause_ms));
+        let then: AfterStep = Box::new(|coordinator, _, turn| then(coordinator, turn));
+        match pause_ms {
+            0 => turn.ended.push(Ended::Step(gather, then)),
+            _ => _ = self.register(InFlight::Step(gather, then)),
+        }
+    }
+
+    /// Sends a request that needs no answer.
+    pub(super) fn tell(
+        &self,
+        hosts: impl Iterator<Item = HostId>,
+        fence: Fence,
+        request: &ReplicaRequest,
+        turn: &mut WorkBatch,
+    ) {
+        let ReplyTo { operation, leg } = ReplyTo::NOBODY;
+        self.carry_out(
+            operation,
+            hosts.map(|to| Order { to, leg, fence, work: Work::Serve(request.clone()) }).collect(),
+            turn,
+        );
+    }
+
+    /// Brings a write to its other replicas, with hints for those that miss it. Continues with `then` once it has its consistency
+    /// level, or has failed. No error says that nothing was written.
+    pub(super) fn replicate(
+        &self,
+        view: &View,
+        Replication { leg, kind, applied_by, request }: Replication,
+        turn: &mut WorkBatch,
+        then: impl FnOnce(&Coordinator, Result<(), CqlError>, &mut WorkBatch) + Send + 'static,
+    ) {
+        let unknown = (leg.requirement.level(), leg.requirement.required());
+        let (now_ms, mut orders) = (self.now_ms(), Vec::new());
+        let deadline_ms = now_ms + self.context.config.settings.write_request_timeout.ms;
+        let (local, datacenter) = (self.context.local, view.local_datacenter_index());
+        let Ok(write) = WriteCoordination::start(vec![leg], kind, local, datacenter, now_ms, deadline_ms, &mut orders)
+        else {
+            return then(self, Err(CqlError::write_timeout(unknown.0, 0, unknown.1, kind)), turn);
+        };
+        let mut direct = Vec::with_capacity(orders.len());
+        for mut order in orders {
+            // A replica that has the write, or gets another request, cannot forward it.
+            if let Work::Mutate { forward_to, .. } = &mut order.work {
+                let is_direct = request.is_some() || applied_by.contains(&order.to);
+                let others = if is_direct { std::mem::take(forward_to) } else { Vec::new() };
+                direct.extend(others.into_iter().map(|to| Order { to, ..order.clone() }));
+            }
+            direct.push(order);
+        }
+        direct.retain(|order| !applied_by.contains(&order.to));
+        for order in direct.iter_mut().filter(|order| matches!(order.work, Work::Mutate { .. })) {
+            if let Some(request) = &request {
+                order.work = Work::Serve(request.clone());
+            }
+        }
+        let operation = self.register(InFlight::Write(write, WriteRun::Step(Box::new(then))));
+        self.carry_out(operation, direct, turn);
+        for host in applied_by {
+            self.deliver(ReplyTo { operation, leg: 0 }, host, ReplicaResponse::Applied, turn);
+        }
+    }
+
+    /// Takes another node's request for a partition's lock or for the batch log.
+    pub fn on_request(&self, coordinator: HostId, reply_to: ReplyTo, fence: Fence, request: ReplicaRequest) {
+        if self.context.view().is_some_and(|view| fence.position > view.metadata.position) {
+            self.log.fetch_if_newer(coordinator, fence.position);
+        }
+        self.anti_entropy.note_foreground();
+        self.send_replies(self.serve(coordinator, reply_to, fence, request));
+    }
+
+    /// Passes a request on to a partition's lock or to the batch log.
+    pub(super) fn serve(
+        &self,
+        coordinator: HostId,
+        reply_to: ReplyTo,
+        fence: Fence,
+        request: ReplicaRequest,
+    ) -> Vec<Reply> {
+        match request {
+            ReplicaRequest::Partition(request) => {
+                self.locks.submit(Job { coordinator, reply_to, fence, request: *request })
+            }
+            ReplicaRequest::BatchLog(request) => {
+                self.batch_log.on_request(coordinator, reply_to, *request).into_iter().collect()
+            }
+            _ => Vec::new(),
+        }
+    }
+
+    /// Sends this node's answers, and continues with its own operations that they end.
+    pub(crate) fn send_replies(&self, replies: impl IntoIterator<Item = Reply>) {
+        let mut turn = WorkBatch::default();
+        self.reply(replies, &mut turn);
+        self.finish(turn);
+    }
+
+    pub(super) fn reply(&self, replies: impl IntoIterator<Item = Reply>, turn: &mut WorkBatch) {
+        for Reply { coordinator, reply_to, answer } in
+            replies.into_iter().filter(|reply| reply.reply_to != ReplyTo::NOBODY)
+        {
+            match coordinator == self.context.local {
+                true => self.deliver(reply_to, coordinator, answer.into(), turn),
+                false => self.context.send(Destination::Host(coordinator), PeerMessage::Answer { reply_to, answer }),
+            }
+        }
+    }
+}

@@ -1,0 +1,112 @@
+//! Commits a decided proposal, and waits for the consistency level that the client has asked for.
+
+use std::sync::atomic::Ordering;
+
+use starling_coordinate::Gather;
+use starling_coordinate::paxos::outcome::Outcome;
+use starling_coordinate::paxos::time_s;
+use starling_cql_lite::protocol::error::WriteType;
+use starling_message::{PartitionStep, Proposal, ReplicaRequest};
+use starling_query::plan::TableMutation;
+use starling_ring::{ConsistencyLevel, HostId};
+use starling_storage::model::Mutation;
+
+use super::purpose::Purpose;
+use super::round::{Round, Setting};
+use crate::request::coordinator::Coordinator;
+use crate::request::step::Replication;
+use crate::request::turn::WorkBatch;
+use crate::request::write::write_leg;
+
+impl Coordinator {
+    /// Commits a proposal that a quorum has accepted. `deciding` has the answers of the replicas that commit as they accept.
+    pub(super) fn commit(
+        &self,
+        mut round: Box<Round>,
+        proposal: Proposal,
+        outcome: Option<Outcome>,
+        deciding: Option<&Gather>,
+        turn: &mut WorkBatch,
+    ) {
+        let applied_by: Vec<HostId> =
+            deciding.iter().flat_map(|gather| &gather.succeeded).map(|(host, _)| *host).collect();
+        let is_informed = |host: HostId| {
+            applied_by.contains(&host) || deciding.is_some_and(|gather| gather.awaited().any(|other| other == host))
+        };
+        let Setting { voters, live_replicas, fence, ballot, all_vote, covers_level, .. } = &round.setting;
+        // Another datacentre may have its own rounds, which an empty proposal would disturb.
+        let is_for_all = !proposal.mutations.is_empty() || matches!(round.transaction.purpose, Purpose::Finish);
+        let is_voter = |host: HostId| voters.replicas.iter().any(|replica| replica.host == host);
+        let others: Vec<HostId> = live_replicas
+            .iter()
+            .copied()
+            .filter(|host| !is_informed(*host) && (is_for_all || is_voter(*host)))
+            .collect();
+        let request = round.request(PartitionStep::Commit { ballot: *ballot, proposal });
+        let Some(Outcome::Applied(Some(mutation))) = outcome else {
+            self.tell(others.into_iter(), *fence, &request, turn);
+            return match outcome {
+                Some(outcome) => self.end(round.transaction, Ok(outcome), turn),
+                None => self.pause(0, turn, |this, turn| this.prepare(round.transaction, turn)),
+            };
+        };
+        if deciding.is_none() || !all_vote || !covers_level || others.iter().any(|host| *host != self.context.local) {
+            return self.write_at_level(round, mutation, applied_by, Some(request), turn);
+        }
+        // Only this node is left to commit, if it is a replica.
+        let own = voters.replicas.iter().filter(|replica| others.contains(&replica.host)).copied().collect();
+        let gather = Gather::all(own, self.now_ms() + self.context.config.settings.write_request_timeout.ms);
+        let fence = *fence;
+        self.leave_queue(&mut round.transaction, turn);
+        self.step(gather, fence, &request, turn, move |this, gather, turn| match gather.is_met() {
+            true => this.end(round.transaction, Ok(Outcome::Applied(None)), turn),
+            false => this.write_at_level(round, mutation, applied_by, None, turn),
+        });
+    }
+
+    /// Ends a transaction with the outcome of an earlier attempt, whose write a quorum has applied.
+    pub(super) fn repeat(&self, round: Box<Round>, outcome: Outcome, turn: &mut WorkBatch) {
+        if matches!(round.transaction.purpose, Purpose::Write { request_id: Some(_), .. })
+            && round.transaction.proposed.is_empty()
+        {
+            self.context.metrics.transactions.repeated.fetch_add(1, Ordering::Relaxed);
+        }
+        let is_everywhere =
+            |mutation: &Mutation| time_s(mutation.issue_stamp) < self.context.watermark.of_table_s(mutation.table.id);
+        match outcome {
+            Outcome::Applied(Some(mutation)) if !round.setting.covers_level && !is_everywhere(&mutation) => {
+                self.write_at_level(round, mutation, Vec::new(), None, turn);
+            }
+            outcome => self.end(round.transaction, Ok(outcome), turn),
+        }
+    }
+
+    /// Brings a decided write to all replicas, and ends its transaction when it has met the consistency level.
+    fn write_at_level(
+        &self,
+        round: Box<Round>,
+        mutation: Mutation,
+        applied_by: Vec<HostId>,
+        request: Option<ReplicaRequest>,
+        turn: &mut WorkBatch,
+    ) {
+        let Round { mut transaction, setting: Setting { view, .. } } = *round;
+        let mutation = TableMutation { table: transaction.table.clone(), mutation };
+        let leg = match write_leg(&self.context, &view, mutation, transaction.level) {
+            Ok(leg) => leg,
+            Err(error) => return self.fail(transaction, error, turn),
+        };
+        // As in Cassandra, the type SIMPLE tells the client that the write is decided.
+        let kind =
+            if matches!(transaction.purpose, Purpose::Count(_)) { WriteType::Counter } else { WriteType::Simple };
+        let replication = Replication { leg, kind, applied_by, request };
+        if transaction.level == ConsistencyLevel::Any {
+            self.replicate(&view, replication, turn, |_, _, _| {});
+            return self.end(transaction, Ok(Outcome::Applied(None)), turn);
+        }
+        self.leave_queue(&mut transaction, turn);
+        self.replicate(&view, replication, turn, |this, result, turn| {
+            this.end(transaction, result.map(|()| Outcome::Applied(None)), turn)
+        });
+    }
+}

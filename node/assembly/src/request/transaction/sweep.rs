@@ -1,0 +1,137 @@
+//! Scans this node's Paxos state for proposals that were accepted and never committed, and finishes them.
+//!
+//! Such a proposal may be decided, so it cannot expire. Until it is finished, it holds back the repair watermark of its table.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use parking_lot::Mutex;
+use starling_catalog::schema::{Companion, Table};
+use starling_cluster::LogPosition;
+use starling_coordinate::paxos::{acceptor, time_s};
+use starling_message::Accepted;
+use starling_ring::Token;
+use starling_storage::model::{Partition, Position, ReadCommand, ReadTarget, TableRef};
+
+use super::Transaction;
+use super::purpose::Purpose;
+use crate::View;
+use crate::request::coordinator::Coordinator;
+use crate::request::turn::WorkBatch;
+use crate::request::write::written_replicas;
+
+/// The shortest pause between two sweeps of a table, in microseconds.
+const PAUSE_US_MIN: u64 = 3_000_000;
+/// The pause is this many times as long as the sweep has worked, which bounds its share of a core.
+const PAUSE_FACTOR: u64 = 50;
+/// How long one tick may work, in microseconds.
+const TICK_US: u64 = 20_000;
+const PAGE_BYTES: u32 = 256 << 10;
+/// Maximum number of proposals that one sweep begins to finish. The next sweep takes the others.
+const FINISHED_MAX: usize = 1_024;
+
+/// Sweeps the tables that have Paxos state.
+#[derive(Default)]
+pub(crate) struct Sweeper(Mutex<BTreeMap<TableRef, State>>);
+
+enum State {
+    /// Until this monotonic time, in microseconds.
+    Pausing(u64),
+    Running(Sweep),
+}
+
+struct Sweep {
+    /// The last change of the table's replicas when the sweep began.
+    replicas_since: LogPosition,
+    /// The earliest origin that an unfinished proposal may have, in seconds since 1970.
+    oldest_s: i64,
+    resume: Option<Position>,
+    busy_us: u64,
+    finished: usize,
+}
+
+impl Sweeper {
+    /// Does the work that is due. Call it on a thread that may wait for the disk.
+    pub fn tick(&self, coordinator: &Coordinator, view: &View) {
+        let context = &coordinator.context;
+        let mut states = self.0.lock();
+        states.retain(|table, _| context.store.check_table(*table).is_ok());
+        let began_us = context.now().us;
+        for table in view.user_tables().filter(|table| table.first_companion.is_some()) {
+            let state = states.entry(table.table).or_insert(State::Pausing(0));
+            if matches!(state, State::Pausing(until_us) if began_us >= *until_us) {
+                let Some(sweep) = Sweep::begin(coordinator, view, table) else { return };
+                *state = State::Running(sweep);
+            }
+            while let State::Running(sweep) = state {
+                let page_us = context.now().us;
+                if page_us >= began_us + TICK_US {
+                    return;
+                }
+                let is_readable = sweep.next_page(coordinator, view, table).is_some();
+                sweep.busy_us += context.now().us.saturating_sub(page_us);
+                if is_readable && sweep.resume.is_none() {
+                    context.watermark.set_swept(table.table.id, sweep.replicas_since, sweep.oldest_s);
+                }
+                if !is_readable || sweep.resume.is_none() {
+                    *state = State::Pausing(page_us + (sweep.busy_us * PAUSE_FACTOR).max(PAUSE_US_MIN));
+                }
+            }
+        }
+    }
+}
+
+impl Sweep {
+    /// `None` while this node's clock is wrong.
+    fn begin(coordinator: &Coordinator, view: &View, table: &Table) -> Option<Sweep> {
+        // No older proposal is accepted from now on, but one may be on its way to the disk.
+        let now_s = coordinator.context.raise_floor()?;
+        let oldest_s = coordinator.locks.oldest_origin(table.table.id).map_or(now_s, time_s).min(now_s);
+        let replicas_since = view.table_ranges(table.table.id)?.history.last_change();
+        Some(Sweep { replicas_since, oldest_s, resume: None, busy_us: 0, finished: 0 })
+    }
+
+    /// `None` if the state cannot be read.
+    fn next_page(&mut self, coordinator: &Coordinator, view: &View, table: &Arc<Table>) -> Option<()> {
+        let all = ReadTarget::TokenRange { start: Token::MIN, end: Token::MAX };
+        let command = ReadCommand::of_stored(table.companion(Companion::Paxos)?, false, all);
+        let command = ReadCommand { size_limit_bytes: PAGE_BYTES, resume: self.resume.take(), ..command };
+        let page = coordinator.context.store.read(&command).ok()?;
+        self.resume = page.truncated_at;
+        let timeout_ms = coordinator.context.config.settings.write_request_timeout.ms;
+        let abandoned_before = coordinator.context.wall_ms().saturating_sub(timeout_ms) * 1_000;
+        let unfinished = |partition: &Partition| {
+            acceptor::is_unfinished(partition) && view.is_owner(table.table.id, partition.token)
+        };
+        for partition in page.partitions.into_iter().filter(unfinished) {
+            let Accepted { ballot, proposal, .. } = acceptor::decode(&partition).ok()?.accepted?;
+            let proposal = proposal?;
+            self.oldest_s = self.oldest_s.min(time_s(proposal.origin));
+            if ballot < abandoned_before && self.finished < FINISHED_MAX {
+                self.finished += 1;
+                coordinator.finish_proposal(view, table, partition, proposal.datacenter);
+            }
+        }
+        Some(())
+    }
+}
+
+impl Coordinator {
+    /// Runs a round among the voters of the proposal. If its datacentre has no replicas any more, all replicas vote.
+    fn finish_proposal(&self, view: &View, table: &Arc<Table>, partition: Partition, datacenter: Option<String>) {
+        let Some(ranges) = view.table_ranges(table.table.id) else { return };
+        let replicas = written_replicas(view, ranges, partition.token);
+        let has_replicas = |name: &String| {
+            replicas.iter().any(|replica| view.topology().datacenter_index(name) == Some(replica.datacenter))
+        };
+        let deadline_ms = self.now_ms() + self.context.config.settings.write_request_timeout.ms;
+        let mut transaction =
+            Transaction::new(table.clone(), partition.token, partition.key, Purpose::Finish, deadline_ms);
+        transaction.datacenter = datacenter.filter(has_replicas);
+        self.context.metrics.transactions.abandoned.fetch_add(1, Ordering::Relaxed);
+        let mut turn = WorkBatch::default();
+        self.enqueue(transaction, &mut turn);
+        self.finish(turn);
+    }
+}

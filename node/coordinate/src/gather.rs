@@ -1,0 +1,170 @@
+//! Collects the answers to one step of Paxos, of a counter update or of the batch log.
+
+use starling_cluster::LogPosition;
+use starling_cql_lite::protocol::error::{CqlError, FailedReplica, WriteType};
+use starling_message::{Ballot, PartitionAnswer, ReplicaFailure};
+use starling_ring::{HostId, Requirement};
+
+use super::joint_tally::JointTally;
+use super::replicas::{Replica, check_joint};
+use super::{ReplicaPart, ReplicaResponse, errors};
+
+/// How long the other replicas may take to answer once one has rejected the ballot, in milliseconds.
+const AFTER_REJECTION_MS: u64 = 20;
+
+/// The replicas that vote on a partition, and how many of them are a quorum.
+#[derive(Clone, Debug)]
+pub struct Voters {
+    /// The replicas whose answers count, including dead ones.
+    pub replicas: Vec<Replica>,
+    /// The quorum; of the old replicas, if the range is moving.
+    pub requirement: Requirement,
+    /// The quorum of the new replicas, in the second step of a movement.
+    pub new_requirement: Option<Requirement>,
+}
+
+impl Voters {
+    /// The voters among all replicas of a partition.
+    pub fn new(mut replicas: Vec<Replica>, requirement: Requirement, new_requirement: Option<Requirement>) -> Self {
+        let is_joint = new_requirement.is_some();
+        replicas.retain(|replica| {
+            requirement.counts(replica.datacenter) && (is_joint || replica.part != ReplicaPart::Comes)
+        });
+        Voters { replicas, requirement, new_requirement }
+    }
+
+    /// Fails with Unavailable if too few voters are alive.
+    pub fn check_available(&self) -> Result<(), CqlError> {
+        let checked = match &self.new_requirement {
+            Some(new) => check_joint(&self.replicas, &self.requirement, new),
+            None => self.requirement.check_available(self.alive().map(|replica| replica.datacenter)),
+        };
+        checked.map_err(errors::unavailable)?;
+        self.alive().next().map(|_| ()).ok_or_else(|| errors::nobody_alive(&self.requirement))
+    }
+
+    /// The voters that are alive.
+    pub fn alive(&self) -> impl Iterator<Item = &Replica> + Clone {
+        self.replicas.iter().filter(|replica| replica.alive)
+    }
+}
+
+/// One step in flight.
+pub struct Gather {
+    /// The replicas that were asked and have not answered.
+    awaited: Vec<Replica>,
+    /// `None`: all replicas have to succeed.
+    tally: Option<JointTally>,
+    until_ms: u64,
+    /// The replicas that have succeeded, with their answers if those have content.
+    pub succeeded: Vec<(HostId, Option<PartitionAnswer>)>,
+    /// The replicas that have failed. A replica whose range has changed has no reason.
+    pub failures: Vec<(Replica, Option<ReplicaFailure>)>,
+    /// The highest ballot that a replica wants exceeded.
+    pub rejected: Option<Ballot>,
+    /// A replica that has a newer change of the range, and its position in the epoch log.
+    pub stale: Option<(HostId, LogPosition)>,
+    /// Whether one rejection ends the step.
+    yields: bool,
+}
+
+impl Gather {
+    /// Waits for all of these replicas, until a monotonic time in milliseconds.
+    pub fn all(awaited: Vec<Replica>, until_ms: u64) -> Self {
+        let (succeeded, failures) = (Vec::new(), Vec::new());
+        Gather { awaited, tally: None, until_ms, succeeded, failures, rejected: None, stale: None, yields: false }
+    }
+
+    /// Waits until a monotonic time in milliseconds.
+    pub fn pause(until_ms: u64) -> Self {
+        Gather::all(Vec::new(), until_ms)
+    }
+
+    /// Waits for a quorum of the voters. Those in `done` have succeeded already; the others that are alive are awaited.
+    pub fn quorum(voters: &Voters, done: &[HostId], until_ms: u64) -> Self {
+        let mut tally = JointTally::new(voters.requirement.clone(), voters.new_requirement.clone());
+        let mut awaited = Vec::new();
+        for replica in voters.replicas.iter().filter(|replica| replica.alive || done.contains(&replica.host)) {
+            tally.contacted(replica);
+            if done.contains(&replica.host) { tally.succeeded(replica) } else { awaited.push(*replica) }
+        }
+        Gather { tally: Some(tally), ..Gather::all(awaited, until_ms) }
+    }
+
+    /// Lets the first rejection end the step. A proposer that went on would keep its turn at some replicas from a higher ballot.
+    pub fn yielding(self) -> Self {
+        Gather { yields: true, ..self }
+    }
+
+    /// The replicas that have yet to answer.
+    pub fn awaited(&self) -> impl Iterator<Item = HostId> {
+        self.awaited.iter().map(|replica| replica.host)
+    }
+
+    /// Whether enough replicas have succeeded.
+    pub fn is_met(&self) -> bool {
+        let has_all = || self.awaited.is_empty() && self.failures.is_empty() && self.rejected.is_none();
+        self.tally.as_ref().map_or_else(has_all, JointTally::is_met)
+    }
+
+    /// Takes a replica's answer. Returns whether the step has ended.
+    pub fn on_answer(&mut self, now_ms: u64, from: HostId, answer: ReplicaResponse) -> bool {
+        let Some(index) = self.awaited.iter().position(|replica| replica.host == from) else { return false };
+        let replica = self.awaited.swap_remove(index);
+        let before = self.succeeded.len();
+        match answer {
+            ReplicaResponse::Applied => self.succeeded.push((from, None)),
+            ReplicaResponse::Partition(answer) => match *answer {
+                PartitionAnswer::Rejected(ballot) => {
+                    self.rejected = self.rejected.max(Some(ballot));
+                    self.until_ms = self.until_ms.min(now_ms + if self.yields { 0 } else { AFTER_REJECTION_MS });
+                }
+                answer => self.succeeded.push((from, Some(answer))),
+            },
+            ReplicaResponse::Failed(reason) => self.failures.push((replica, Some(reason))),
+            ReplicaResponse::Stale(position) => {
+                self.stale = Some((from, position));
+                self.failures.push((replica, None));
+                self.until_ms = now_ms;
+            }
+            _ => self.failures.push((replica, Some(ReplicaFailure::Malformed))),
+        }
+        match &mut self.tally {
+            Some(tally) if self.succeeded.len() > before => tally.succeeded(&replica),
+            Some(tally) => _ = tally.failed(&replica),
+            None => {}
+        }
+        let is_hopeless = self.tally.as_ref().is_some_and(|tally| !tally.can_still_be_met());
+        self.is_met() || is_hopeless || self.awaited.is_empty() || now_ms >= self.until_ms
+    }
+
+    /// The monotonic time at which the step ends without further answers, in milliseconds.
+    pub fn until_ms(&self) -> u64 {
+        self.until_ms
+    }
+
+    /// Whether the step has failed in a way that asking again would not change.
+    fn has_failed_for_good(&self) -> bool {
+        use ReplicaFailure::{DiskFull, Gone, Malformed, Storage};
+        let is_lasting =
+            |reason: &Option<ReplicaFailure>| matches!(reason, Some(Gone | Storage | DiskFull | Malformed));
+        let is_hopeless = self.tally.as_ref().is_some_and(|tally| !tally.can_still_be_met());
+        is_hopeless
+            && self.rejected.is_none()
+            && !self.failures.is_empty()
+            && self.failures.iter().all(|(_, reason)| is_lasting(reason))
+    }
+
+    /// The error for the client, if asking again would not bring a quorum: that of a write of this kind, or that of a read.
+    pub fn failure(&self, kind: Option<WriteType>) -> Option<CqlError> {
+        let tally = self.tally.as_ref().filter(|_| self.has_failed_for_good())?.unmet();
+        let failures =
+            self.failures.iter().map(|(replica, reason)| (errors::failed_replica(replica, *reason), *reason));
+        Some(match kind {
+            Some(kind) => errors::write_failure(tally, &failures.collect::<Vec<_>>(), kind),
+            None => {
+                errors::read_failure(tally, &failures.map(|(failed, _)| failed).collect::<Vec<FailedReplica>>(), false)
+            }
+        })
+    }
+}

@@ -1,0 +1,97 @@
+//! The acceptor's rules, and its state as a row of the Paxos companion.
+//!
+//! Each cell has a ballot as its timestamp, so last-write-wins keeps the highest ballot, and repair and streaming can merge the
+//! states of several replicas. An accepted proposal does not expire. All other cells expire at once: they still count, but are
+//! purged when the repair watermark has passed them. An expiring cell wins a tie, so a commit replaces the accept of its ballot.
+
+use bytes::Bytes;
+use starling_message::{Accepted, Ballot, PaxosState, Proposal, ReplicaFailure};
+use starling_planted::{Bug, is_planted};
+use starling_storage::model::{Cell, CellContent, ColumnId, Expiry, Mutation, Partition};
+use starling_storage::stub::is_stub;
+
+use super::{Slot, cell_of, time_s, timestamp_us};
+
+const PROPOSAL: ColumnId = ColumnId(0);
+const PROMISED: ColumnId = ColumnId(1);
+const RELEASED: ColumnId = ColumnId(2);
+
+/// The state that a stored partition of the companion holds.
+pub fn decode(partition: &Partition) -> Result<PaxosState, ReplicaFailure> {
+    let ballot = |column| cell_of(partition, column).map_or(0, |cell| cell.timestamp_us.unsigned_abs());
+    let accepted = match cell_of(partition, PROPOSAL).map(|cell| &cell.content) {
+        None => None,
+        Some(CellContent::Live { value, expiry }) => {
+            let stored = (!expiry.as_ref().is_some_and(is_stub)).then(|| Proposal::decode(value));
+            let proposal = stored.transpose().map_err(|_| ReplicaFailure::Storage)?;
+            Some(Accepted { ballot: ballot(PROPOSAL), is_decided: expiry.is_some(), proposal })
+        }
+        Some(_) => return Err(ReplicaFailure::Storage),
+    };
+    Ok(PaxosState { promised: ballot(PROMISED), released: ballot(RELEASED), accepted })
+}
+
+/// Whether a stored partition of the companion has a proposal that is not known to be decided.
+pub fn is_unfinished(partition: &Partition) -> bool {
+    matches!(cell_of(partition, PROPOSAL).map(|cell| &cell.content), Some(CellContent::Live { expiry: None, .. }))
+}
+
+fn highest(state: &PaxosState) -> Ballot {
+    state.promised.max(state.released).max(state.accepted.as_ref().map_or(0, |accepted| accepted.ballot))
+}
+
+/// Promises a ballot. Ballots up to `floor` are refused, because their state may be purged. `Err` has the ballot to exceed.
+pub fn promise(slot: &Slot, state: &PaxosState, floor: Ballot, ballot: Ballot) -> Result<Mutation, Ballot> {
+    let highest = highest(state).max(floor);
+    if ballot <= highest && !is_planted(Bug::PromiseLowerBallot) {
+        return Err(highest);
+    }
+    Ok(slot.write(PROMISED, cell(ballot, Bytes::new(), true)))
+}
+
+/// Checks whether a proposal with this ballot may be accepted. `Err` has the ballot to exceed.
+pub fn check_accept(state: &PaxosState, floor: Ballot, ballot: Ballot) -> Result<(), Ballot> {
+    let highest = highest(state).max(floor);
+    if ballot < highest && !is_planted(Bug::AcceptBelowPromise) { Err(highest) } else { Ok(()) }
+}
+
+/// Stores a proposal that is not known to be decided.
+pub fn accept(slot: &Slot, ballot: Ballot, proposal: &Proposal) -> Result<Mutation, ReplicaFailure> {
+    Ok(slot.write(PROPOSAL, cell(ballot, encoded(proposal)?, false)))
+}
+
+/// The group that applies a decided proposal, and records that.
+pub fn commit(
+    slot: &Slot,
+    ballot: Ballot,
+    proposal: &Proposal,
+    watermark_s: i64,
+) -> Result<Vec<Mutation>, ReplicaFailure> {
+    let mut mutations = mutations_to_apply(proposal, watermark_s)?;
+    if mutations.iter().any(|mutation| mutation.partition.token != slot.token) {
+        return Err(ReplicaFailure::Malformed);
+    }
+    mutations.push(slot.write(PROPOSAL, cell(ballot, encoded(proposal)?, true)));
+    Ok(mutations)
+}
+
+/// The mutations of a decided proposal. There are none if the repair watermark has passed it: all replicas have them, and
+/// writing them again could bring back data whose tombstones are purged.
+pub fn mutations_to_apply(proposal: &Proposal, watermark_s: i64) -> Result<Vec<Mutation>, ReplicaFailure> {
+    let mutations = proposal.mutations.iter().filter(|_| time_s(proposal.origin) >= watermark_s);
+    mutations.map(|mutation| Mutation::decode(&mutation.0).map_err(|_| ReplicaFailure::Malformed)).collect()
+}
+
+/// Records that the round with this ballot has proposed nothing, and has found all earlier rounds finished.
+pub fn release(slot: &Slot, ballot: Ballot) -> Mutation {
+    slot.write(RELEASED, cell(ballot, Bytes::new(), true))
+}
+
+fn encoded(proposal: &Proposal) -> Result<Bytes, ReplicaFailure> {
+    proposal.encode().map(Bytes::from).map_err(|_| ReplicaFailure::Malformed)
+}
+
+fn cell(ballot: Ballot, value: Bytes, expires: bool) -> Cell {
+    let expiry = expires.then_some(Expiry { ttl_s: 1, expires_at_s: time_s(ballot) + 1 });
+    Cell { path: None, timestamp_us: timestamp_us(ballot), content: CellContent::Live { value, expiry } }
+}

@@ -1,0 +1,145 @@
+//! What a proposer concludes from the promises of a quorum.
+
+use bytes::Bytes;
+use starling_message::{Accepted, Ballot, Payload, Promise, Proposal};
+use starling_planted::{Bug, is_planted};
+use starling_repair::reconcile::reconcile;
+use starling_ring::HostId;
+use starling_storage::model::{Mutation, ReadCommand, ReadResult};
+
+/// Maximum number of origins in a proposal's history. A proposer that was overtaken by more writes than this cannot learn what
+/// became of its own proposal.
+const HISTORY_MAX: usize = 16;
+/// Origins leave the history after this many microseconds, when their proposers have long timed out.
+const HISTORY_US: u64 = 30_000_000;
+
+/// The promises of a quorum.
+#[derive(Debug)]
+pub struct Findings {
+    promises: Vec<(HostId, Promise)>,
+}
+
+/// What is left to do for the proposal with the highest ballot.
+#[derive(Debug, PartialEq)]
+pub enum Previous<'a> {
+    /// Nothing: there is none, it writes nothing, or all replicas have applied it.
+    Settled,
+    /// It may or may not be decided, and has to be proposed again.
+    Unfinished(&'a Proposal),
+    /// It is decided at this ballot, and these replicas have applied it. A quorum must have, before a new proposal replaces it.
+    Decided(Ballot, &'a Proposal, Vec<HostId>),
+}
+
+/// What has become of an earlier proposal.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Fate {
+    /// It is decided.
+    Decided,
+    /// It is not decided, and cannot be once the present round has had a proposal accepted.
+    NotDecided,
+    /// The history does not reach back far enough.
+    Unknown,
+}
+
+impl Findings {
+    /// The promises of a quorum, each with the replica that gave it.
+    pub fn new(promises: Vec<(HostId, Promise)>) -> Self {
+        Findings { promises }
+    }
+
+    fn latest(&self) -> Option<&Accepted> {
+        let accepted = self.promises.iter().filter_map(|(_, promise)| promise.state.accepted.as_ref());
+        let counted = accepted.filter(|accepted| accepted.is_decided || !is_planted(Bug::IgnoreUnfinished));
+        counted.max_by_key(|accepted| (accepted.ballot, accepted.is_decided, accepted.proposal.is_none()))
+    }
+
+    /// What is left to do for the proposal with the highest ballot.
+    pub fn previous(&self) -> Previous<'_> {
+        let Some(Accepted { ballot, is_decided, proposal: Some(proposal) }) = self.latest() else {
+            return Previous::Settled;
+        };
+        if proposal.mutations.is_empty() {
+            return Previous::Settled;
+        }
+        if !is_decided {
+            return Previous::Unfinished(proposal);
+        }
+        let has_applied = |accepted: &Accepted| {
+            accepted.is_decided && accepted.proposal.as_ref().is_some_and(|other| other.origin == proposal.origin)
+        };
+        let applied =
+            self.promises.iter().filter(|(_, promise)| promise.state.accepted.as_ref().is_some_and(has_applied));
+        Previous::Decided(*ballot, proposal, applied.map(|(host, _)| *host).collect())
+    }
+
+    /// Whether an answer may be given without a proposal: no earlier round can still take effect, and the replicas have the
+    /// same data. Data that differs may be a part of a later write.
+    pub fn is_clean(&self) -> bool {
+        if is_planted(Bug::LeaveRoundOpen) {
+            return true;
+        }
+        let states = || self.promises.iter().map(|(_, promise)| &promise.state);
+        let latest = self.latest();
+        let finished = states().map(|state| state.released).chain(latest.map(|accepted| accepted.ballot)).max();
+        latest.is_none_or(|accepted| accepted.is_decided)
+            && states().all(|state| Some(state.promised) <= finished)
+            && self.has_same_data()
+    }
+
+    /// Whether all replicas have answered with the same data.
+    pub fn has_same_data(&self) -> bool {
+        self.promises.windows(2).all(|pair| pair[0].1.data == pair[1].1.data)
+    }
+
+    /// The merged data of the replicas; `None` if an answer has none or is damaged.
+    pub fn data(&self, command: &ReadCommand) -> Option<ReadResult> {
+        let mut answers = self.promises.iter().map(|(_, promise)| ReadResult::decode(&promise.data.as_ref()?.0).ok());
+        if self.has_same_data() {
+            return answers.next()?;
+        }
+        let answers = answers.enumerate().map(|(index, answer)| Some((index, answer?))).collect::<Option<_>>()?;
+        Some(reconcile(command, answers).result)
+    }
+
+    /// The stored outcome of a request id.
+    pub fn outcome(&self, request_id: u128) -> Option<&Bytes> {
+        let mut outcomes = self.promises.iter().flat_map(|(_, promise)| &promise.outcomes);
+        let found = outcomes.find(|(id, _)| *id == request_id && !is_planted(Bug::IgnoreRequestId));
+        found.map(|(_, outcome)| &outcome.0)
+    }
+
+    /// The history of the decided proposals, and the origin up to which it is forgotten.
+    fn history(&self) -> (&[Ballot], Ballot) {
+        match self.latest() {
+            None => (&[], 0),
+            Some(Accepted { ballot, proposal: None, .. }) => (&[], *ballot),
+            Some(Accepted { proposal: Some(proposal), .. }) => (&proposal.history, proposal.forgotten),
+        }
+    }
+
+    /// What has become of the proposal with this origin. The previous proposal must not be unfinished.
+    pub fn fate(&self, origin: Ballot) -> Fate {
+        let (history, forgotten) = self.history();
+        if history.contains(&origin) && !is_planted(Bug::ForgetOwnProposal) {
+            Fate::Decided
+        } else if origin <= forgotten {
+            Fate::Unknown
+        } else {
+            Fate::NotDecided
+        }
+    }
+
+    /// The next proposal. The previous proposal must be applied at a quorum.
+    pub fn propose(&self, ballot: Ballot, datacenter: Option<String>, mutations: &[Mutation]) -> Proposal {
+        let (history, forgotten) = self.history();
+        let old = history.partition_point(|origin| origin.saturating_add(HISTORY_US) < ballot);
+        let (dropped, kept) = history.split_at(old.max((history.len() + 1).saturating_sub(HISTORY_MAX)));
+        Proposal {
+            origin: ballot,
+            datacenter,
+            mutations: mutations.iter().map(|mutation| Payload(mutation.encode())).collect(),
+            history: kept.iter().copied().chain((!mutations.is_empty()).then_some(ballot)).collect(),
+            forgotten: dropped.last().copied().unwrap_or(forgotten),
+        }
+    }
+}

@@ -1,0 +1,127 @@
+//! The order in which a replica serves the requests for one partition.
+//!
+//! Proposers that prepare at the same time would outbid each other for ever. So a promise gives its proposer a turn, and later
+//! prepares wait until that round has ended. A prepare waits only for a lower ballot, so there is no deadlock. The lowest ballot
+//! goes next, which is the oldest request, so no proposer starves. Safety does not depend on any of this.
+
+use std::collections::VecDeque;
+
+use starling_message::Ballot;
+use starling_ring::HostId;
+
+/// How long a turn lasts if its round does not end, in milliseconds. It is the delay that a dead coordinator causes.
+const TURN_MS: u64 = 250;
+
+/// What a request means for the order.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Claim {
+    /// A prepare that asks for a promise.
+    Promise(Ballot),
+    /// A prepare that only reads.
+    Read(Ballot),
+    /// An accept that a commit will follow.
+    Continue(Ballot),
+    /// The last message of a round.
+    End(Ballot),
+    /// A request that is no part of Paxos.
+    Other,
+}
+
+impl Claim {
+    fn ballot(self) -> Option<Ballot> {
+        match self {
+            Claim::Promise(ballot) | Claim::Read(ballot) | Claim::Continue(ballot) | Claim::End(ballot) => Some(ballot),
+            Claim::Other => None,
+        }
+    }
+
+    fn prepared(self) -> Option<Ballot> {
+        self.ballot().filter(|_| matches!(self, Claim::Promise(_) | Claim::Read(_)))
+    }
+}
+
+#[derive(Debug)]
+struct Waiting<T> {
+    coordinator: HostId,
+    claim: Claim,
+    request: T,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Turn {
+    coordinator: HostId,
+    ballot: Ballot,
+    until_ms: u64,
+}
+
+/// The requests that wait for one partition.
+#[derive(Debug)]
+pub struct Turns<T> {
+    waiting: VecDeque<Waiting<T>>,
+    turn: Option<Turn>,
+}
+
+impl<T> Default for Turns<T> {
+    fn default() -> Self {
+        Turns { waiting: VecDeque::new(), turn: None }
+    }
+}
+
+impl<T> Turns<T> {
+    /// Number of requests that wait.
+    pub fn waiting(&self) -> usize {
+        self.waiting.len()
+    }
+
+    /// Whether nothing waits, and nobody has a turn.
+    pub fn is_idle(&self) -> bool {
+        self.waiting.is_empty() && self.turn.is_none()
+    }
+
+    /// Queues a request. Earlier prepares of its coordinator are dropped, because it no longer waits for their answers.
+    pub fn push(&mut self, coordinator: HostId, claim: Claim, request: T) {
+        if let Some(ballot) = claim.ballot() {
+            let is_outdated = |other: &Waiting<T>| other.claim.prepared().is_some_and(|prepared| prepared <= ballot);
+            self.waiting.retain(|other| other.coordinator != coordinator || !is_outdated(other));
+        }
+        self.waiting.push_back(Waiting { coordinator, claim, request });
+    }
+
+    /// Gives a turn to the coordinator whose ballot was just promised.
+    pub fn grant(&mut self, coordinator: HostId, ballot: Ballot, now_ms: u64) {
+        self.turn = Some(Turn { coordinator, ballot, until_ms: now_ms + TURN_MS });
+    }
+
+    /// The request to serve next; `None` if all have to wait.
+    pub fn pop(&mut self, now_ms: u64) -> Option<T> {
+        let waiting = &self.waiting;
+        let has_restarted = |turn: &Turn| {
+            waiting
+                .iter()
+                .any(|other| other.coordinator == turn.coordinator && other.claim.prepared() > Some(turn.ballot))
+        };
+        self.turn.take_if(|turn| now_ms >= turn.until_ms || has_restarted(turn));
+        let in_round = waiting.iter().position(|next| matches!(next.claim, Claim::Continue(_) | Claim::End(_)));
+        let other = || waiting.iter().position(|next| next.claim == Claim::Other);
+        let index = in_round.or_else(|| self.next_prepare().into_iter().chain(other()).min())?;
+        let Waiting { claim, request, .. } = self.waiting.remove(index)?;
+        self.turn.take_if(|turn| matches!(claim, Claim::End(ballot) if ballot >= turn.ballot));
+        Some(request)
+    }
+
+    /// Removes the waiting requests that are no part of Paxos and that `is_wanted`, to serve them together.
+    pub fn take_others(&mut self, mut is_wanted: impl FnMut(&T) -> bool) -> Vec<T> {
+        let is_taken = |next: &Waiting<T>| next.claim == Claim::Other && is_wanted(&next.request);
+        let (taken, kept): (VecDeque<_>, _) = self.waiting.drain(..).partition(is_taken);
+        self.waiting = kept;
+        taken.into_iter().map(|next| next.request).collect()
+    }
+
+    fn next_prepare(&self) -> Option<usize> {
+        // A ballot that is too low is rejected at once.
+        let may_run =
+            |claim| self.turn.is_none_or(|turn| matches!(claim, Claim::Promise(ballot) if ballot <= turn.ballot));
+        let ready = self.waiting.iter().enumerate().filter(|(_, next)| may_run(next.claim));
+        ready.filter_map(|(index, next)| Some((next.claim.prepared()?, index))).min().map(|(_, index)| index)
+    }
+}

@@ -1,0 +1,238 @@
+//! Commits a batch of writes to the engine.
+
+use std::sync::atomic::Ordering;
+
+use bytes::Bytes;
+use starling_planted::{Bug, is_planted};
+use starling_ring::Token;
+
+use super::locked_shard::LockedShard;
+use super::purge::dropped_columns;
+use super::tables::Tables;
+use super::{Refusal, Store, StoreError};
+use crate::committer::{Group, Record, Write};
+use crate::engine::{Batch, Durability, EngineError, Space};
+use crate::format::fragment;
+use crate::header::Header;
+use crate::hints::Hint;
+use crate::key;
+use crate::model::Mutation;
+use crate::trees::CommitMarks;
+
+/// The outcome of a batch: all mutations not listed here were applied.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Committed {
+    /// Indexes of refused mutations, ascending, each with the reason.
+    pub refused: Vec<(usize, Refusal)>,
+}
+
+/// A borrowed [`Write`].
+#[derive(Clone, Copy, Debug)]
+pub enum WriteRef<'a> {
+    /// A mutation of this node's own data.
+    Apply(&'a Mutation),
+    /// A hint for another replica.
+    Hint(&'a Hint),
+    /// Mutations that are applied together or not at all.
+    Group(&'a Group),
+    /// A change of the node's own metadata.
+    Record(&'a Record),
+}
+
+impl<'a> From<&'a Mutation> for WriteRef<'a> {
+    fn from(mutation: &'a Mutation) -> Self {
+        WriteRef::Apply(mutation)
+    }
+}
+
+impl<'a> From<&'a Write> for WriteRef<'a> {
+    fn from(write: &'a Write) -> Self {
+        match write {
+            Write::Apply(mutation) => WriteRef::Apply(mutation),
+            Write::Hint(hint) => WriteRef::Hint(hint),
+            Write::Group(group) => WriteRef::Group(group),
+            Write::Record(record) => WriteRef::Record(record),
+        }
+    }
+}
+
+/// Work that follows the commit of a batch.
+struct Gathered<'a> {
+    commit_marks: CommitMarks<'a>,
+    /// Keys with many fragments, to be folded.
+    hot_keys: Vec<(Space, Bytes)>,
+}
+
+impl Store {
+    /// Applies mutations in one atomic batch. Fragments are written without a read, and merged by the engine later.
+    /// Mutations of outdated tables are refused, the others applied.
+    pub fn commit(&self, mutations: &[Mutation], durability: Durability) -> Result<Committed, StoreError> {
+        self.commit_each(mutations.iter(), durability)
+    }
+
+    /// Like [`Store::commit`], for an iterator of any writes.
+    pub fn commit_each<'m, W: Into<WriteRef<'m>>>(
+        &self,
+        writes: impl Iterator<Item = W> + Clone,
+        durability: Durability,
+    ) -> Result<Committed, StoreError> {
+        let mut committed = Committed::default();
+        let (mut hints, mut must_sync) = (Vec::new(), false);
+        let mut guards = self.lock_shards_of(writes.clone().filter_map(|write| match write.into() {
+            WriteRef::Apply(mutation) => Some(mutation.partition.token),
+            WriteRef::Group(group) => Some(group.token),
+            WriteRef::Hint(_) | WriteRef::Record(_) => None,
+        }));
+        let mut batch = Batch::new();
+        let mut gathered = Gathered { commit_marks: self.marks.commit_marks(), hot_keys: Vec::new() };
+        {
+            let tables = self.tables.read();
+            for (index, write) in writes.enumerate() {
+                let added = match write.into() {
+                    WriteRef::Apply(mutation) => {
+                        self.add_if_current(&tables, mutation, &mut guards, &mut batch, &mut gathered)
+                    }
+                    WriteRef::Group(group) => self.check_group(&tables, group).and_then(|()| {
+                        must_sync |= !is_planted(Bug::GroupNotSynced);
+                        let add =
+                            |mutation| self.add_if_current(&tables, mutation, &mut guards, &mut batch, &mut gathered);
+                        group.mutations.iter().try_for_each(add)
+                    }),
+                    WriteRef::Hint(hint) => {
+                        must_sync |= hint.must_sync;
+                        hints.push((index, hint));
+                        Ok(())
+                    }
+                    WriteRef::Record(Record { key, value, .. }) => {
+                        must_sync |= value.is_some();
+                        match value {
+                            Some(value) => batch.put(Space::Meta, key.clone(), value.clone()),
+                            None => batch.delete(Space::Meta, key.clone()),
+                        }
+                        Ok(())
+                    }
+                };
+                if let Err(refusal) = added {
+                    committed.refused.push((index, refusal));
+                }
+            }
+        }
+        let kept = (!hints.is_empty()).then(|| self.hints.add(&hints, &mut batch, &mut committed.refused));
+        if !batch.is_empty() {
+            let durability = if must_sync { Durability::Sync } else { durability };
+            let is_synced = !is_planted(Bug::LoseUnsyncedTail);
+            let written = self.engine.write(batch, if is_synced { durability } else { Durability::NoSync });
+            if written.is_err() {
+                guards.iter_mut().for_each(LockedShard::touch_all);
+            }
+            match written {
+                Err(EngineError::Io(_)) if is_planted(Bug::IgnoreDiskError) => {}
+                Err(EngineError::Full(_)) if is_planted(Bug::IgnoreFullDisk) => {}
+                written => written?,
+            }
+        }
+        if let Some(kept) = kept {
+            kept.written();
+            committed.refused.sort_unstable_by_key(|(index, _)| *index);
+        }
+        gathered.commit_marks.written();
+        drop(guards);
+        self.queue_folds(gathered.hot_keys);
+        Ok(committed)
+    }
+
+    /// Refuses all groups from before this epoch, in which the replicas of a range have changed. When this returns, no such
+    /// group is being written any more, so a new replica that copies the range afterwards misses none.
+    pub fn fence_groups(&self, epoch: u64) {
+        if self.fenced_epoch.swap(epoch, Ordering::SeqCst) < epoch {
+            self.wait_for_commits();
+        }
+    }
+
+    fn check_group(&self, tables: &Tables, group: &Group) -> Result<(), Refusal> {
+        debug_assert!(group.mutations.iter().all(|mutation| mutation.partition.token == group.token));
+        if self.fenced_epoch.load(Ordering::SeqCst) > group.epoch {
+            return Err(Refusal::Behind);
+        }
+        group.mutations.iter().try_for_each(|mutation| tables.check(mutation.table))
+    }
+
+    /// Adds a mutation to the batch without its dropped columns, unless its table is outdated.
+    fn add_if_current(
+        &self,
+        tables: &Tables,
+        mutation: &Mutation,
+        guards: &mut [LockedShard<'_>],
+        batch: &mut Batch,
+        gathered: &mut Gathered<'_>,
+    ) -> Result<(), Refusal> {
+        match tables.check(mutation.table) {
+            Err(Refusal::Gone) if is_planted(Bug::LateWriteAfterTruncate) => {
+                if let Some(table) = tables.current(mutation.table.id) {
+                    self.add(&Mutation { table, ..mutation.clone() }, None, batch, gathered);
+                }
+                return Ok(());
+            }
+            checked => checked?,
+        }
+        let shard = self.shard_of(mutation.partition.token);
+        let locked = guards.iter_mut().find(|locked| locked.number == shard);
+        let stripped = match tables.dropped_columns(mutation.table.id) {
+            [] => None,
+            dropped => dropped_columns::stripped(mutation, dropped),
+        };
+        self.add(stripped.as_ref().unwrap_or(mutation), locked, batch, gathered);
+        Ok(())
+    }
+
+    /// Adds the fragments of a mutation to the batch, with their dirty marks and their entry in the purge index.
+    fn add(
+        &self,
+        mutation: &Mutation,
+        mut locked: Option<&mut LockedShard<'_>>,
+        batch: &mut Batch,
+        Gathered { commit_marks, hot_keys }: &mut Gathered<'_>,
+    ) {
+        let partition = &mutation.partition;
+        let mut merge =
+            |batch: &mut Batch, locked: Option<&mut &mut LockedShard<'_>>, space, key: Vec<u8>, value: Vec<u8>| {
+                let is_hot = locked.is_some_and(|locked| locked.recent.heavy_hitters.add(&key));
+                let key = Bytes::from(key);
+                self.changed_keys.note(mutation.table, partition.token, space, &key);
+                if is_hot {
+                    hot_keys.push((space, key.clone()));
+                }
+                batch.merge(space, key, value);
+            };
+        let mut prefix = key::partition_prefix(mutation.table, partition.token, &partition.key);
+        if let Some(locked) = locked.as_mut() {
+            locked.touch(&prefix, mutation);
+        }
+        self.inboxes.note_write(batch, mutation.table, &prefix, partition);
+        if let Some(header) = Header::of(partition) {
+            // Before the write, so that reads that follow it look up the header.
+            self.filter.insert(&prefix);
+            commit_marks.touch_header(mutation.table, &prefix, partition, batch);
+            merge(batch, locked.as_mut(), Space::Headers, prefix.clone(), fragment(&header));
+        }
+        for (clustering, row) in &partition.rows {
+            let key = match partition.rows.len() {
+                // The only use that is left of it.
+                1 if clustering.is_empty() => std::mem::take(&mut prefix),
+                _ => [&prefix, clustering.as_ref()].concat(),
+            };
+            commit_marks.touch(mutation.table, &key, batch);
+            merge(batch, locked.as_mut(), Space::Rows, key, fragment(row));
+        }
+    }
+
+    /// Locks the shards of these tokens, in order, and starts a commit in each.
+    fn lock_shards_of(&self, tokens: impl Iterator<Item = Token>) -> Vec<LockedShard<'_>> {
+        self.lock_shards(tokens.fold(0u64, |wanted, token| wanted | 1 << self.shard_of(token)))
+    }
+
+    /// Waits until all commits in flight have ended.
+    pub(crate) fn wait_for_commits(&self) {
+        self.shards.iter().for_each(|shard| drop(shard.recent.lock()));
+    }
+}
