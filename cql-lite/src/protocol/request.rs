@@ -191,6 +191,13 @@ pub struct RequestFrame<'a> {
     pub request: Request<'a>,
 }
 
+impl RequestFrame<'_> {
+    /// The entries of the frame's custom payload.
+    pub fn payload(&self) -> Payload {
+        Payload { stamp: self.stamp, request_id: self.request_id }
+    }
+}
+
 /// Decodes a request from its header and body.
 ///
 /// # Errors

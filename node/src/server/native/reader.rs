@@ -10,7 +10,6 @@ use starling_cql_lite::protocol::compression::{Compression, announced_length, de
 use starling_cql_lite::protocol::error::CqlError;
 use starling_cql_lite::protocol::event::Event;
 use starling_cql_lite::protocol::frame::{FLAG_COMPRESSION, FrameError, Header, LOWEST_VERSION};
-use starling_cql_lite::protocol::payload::Payload;
 use starling_cql_lite::protocol::request::{Request, decode_request};
 use starling_cql_lite::protocol::response::{
     ResponseHead, write_auth_success, write_authenticate, write_error, write_frame_error, write_ready, write_supported,
@@ -423,7 +422,7 @@ impl Reader {
                 return Ok(());
             }
         };
-        let (is_traced, payload) = (frame.tracing, Payload { stamp: frame.stamp, request_id: frame.request_id });
+        let (is_traced, payload) = (frame.tracing, frame.payload());
         let outcome = match frame.request {
             request if requests::is_for_node(&request) && self.server.is_closed() => {
                 let message = "This node is being stopped or drained and accepts no more requests; nothing was done";

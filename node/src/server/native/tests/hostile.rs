@@ -87,7 +87,7 @@ fn feed(served: &TestNode, answers: &Arc<Answers>, session: &Session, frame: &[u
     };
     let body = Bytes::copy_from_slice(body);
     let Ok(decoded) = decode_request(&header, &body) else { return false };
-    let Some(request) = requests::to_client_request(header.version, &body, decoded.stamp, decoded.request) else {
+    let Some(request) = requests::to_client_request(header.version, &body, decoded.payload(), decoded.request) else {
         return false;
     };
     let ticket = ClientTicket { sink: answers.clone(), request: number };

@@ -10,6 +10,7 @@ mod gated_engine;
 mod hostile;
 mod overload;
 mod permissions;
+mod request_ids;
 mod scans;
 mod stamps;
 mod statements;
