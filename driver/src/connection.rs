@@ -6,6 +6,7 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 
 use bytes::BytesMut;
 use starling_cql_lite::protocol::client::{Response, ResponseFrame};
+use starling_cql_lite::protocol::payload::Payload;
 use starling_cql_lite::protocol::request::QueryParameters;
 use starling_cql_lite::protocol::{CqlError, Request};
 use starling_ring::ConsistencyLevel;
@@ -16,6 +17,7 @@ use tokio::task::JoinHandle;
 
 use crate::host::ConnectionSettings;
 use crate::options::Credentials;
+use crate::request_id::{RequestId, takes_request_ids};
 use crate::stamp::{HighestStamp, is_stamped, takes_stamps};
 use crate::streams::Streams;
 use crate::wire;
@@ -74,6 +76,8 @@ pub(crate) struct Connection {
     keyspace: OnceLock<String>,
     /// Whether the server supports stamps (clock values for causal consistency), as it says in SUPPORTED.
     takes_stamps: AtomicBool,
+    /// Whether the server supports request ids, as it says in SUPPORTED.
+    takes_request_ids: AtomicBool,
 }
 
 /// The statement that makes a keyspace the default one.
@@ -132,7 +136,13 @@ impl Connection {
         });
         let reader = tokio::spawn(read_answers(read, shared.clone(), events));
         let writer = tokio::spawn(write_frames(write, shared.clone()));
-        Connection { shared, tasks: [reader, writer], keyspace: OnceLock::new(), takes_stamps: AtomicBool::new(false) }
+        Connection {
+            shared,
+            tasks: [reader, writer],
+            keyspace: OnceLock::new(),
+            takes_stamps: AtomicBool::new(false),
+            takes_request_ids: AtomicBool::new(false),
+        }
     }
 
     async fn start_protocol(&self, credentials: Option<&Credentials>) -> Result<(), String> {
@@ -140,6 +150,7 @@ impl Connection {
             match self.request(&request).await.map(|frame| frame.response) {
                 Ok(Response::Supported(options)) => {
                     self.takes_stamps.store(takes_stamps(&options), Ordering::Relaxed);
+                    self.takes_request_ids.store(takes_request_ids(&options), Ordering::Relaxed);
                 }
                 Ok(Response::Ready) => {}
                 Ok(Response::Error(error)) => return Err(error.to_string()),
@@ -183,24 +194,34 @@ impl Connection {
 
     /// Sends a request and waits for the answer, without a time limit.
     pub async fn request(&self, request: &Request<'_>) -> Result<ResponseFrame, Failure> {
-        self.exchange(request, None).await
+        self.exchange(request, None, None).await
     }
 
     /// As [`Connection::request`], for causal consistency: sends the session's highest stamp along, if the server
-    /// supports stamps, and raises it to the stamp in the answer.
-    pub async fn request_after(&self, request: &Request<'_>, highest: &HighestStamp) -> Result<ResponseFrame, Failure> {
+    /// supports stamps, and raises it to the stamp in the answer. The request also carries `id`, if there is one.
+    pub async fn request_after(
+        &self,
+        request: &Request<'_>,
+        highest: &HighestStamp,
+        id: Option<RequestId>,
+    ) -> Result<ResponseFrame, Failure> {
         let carries = self.takes_stamps.load(Ordering::Relaxed) && is_stamped(request);
-        let frame = self.exchange(request, Some(highest).filter(|_| carries)).await?;
+        let frame = self.exchange(request, Some(highest).filter(|_| carries), id).await?;
         highest.follow(&frame);
         Ok(frame)
     }
 
-    async fn exchange(&self, request: &Request<'_>, highest: Option<&HighestStamp>) -> Result<ResponseFrame, Failure> {
+    async fn exchange(
+        &self,
+        request: &Request<'_>,
+        highest: Option<&HighestStamp>,
+        id: Option<RequestId>,
+    ) -> Result<ResponseFrame, Failure> {
         let permit = self.shared.permits.clone().acquire_owned().await;
         let permit = permit.map_err(|_| Failure::NotSent("the connection is closed".to_owned()))?;
         let (stream, answer) = lock(&self.shared.streams).take(permit).map_err(Failure::NotSent)?;
-        let stamp = highest.map(HighestStamp::get);
-        let encoded = wire::encode(request, stream, stamp, &mut lock(&self.shared.outgoing));
+        let payload = Payload { stamp: highest.map(HighestStamp::get), request_id: id.map(|id| id.0) };
+        let encoded = wire::encode(request, stream, payload, &mut lock(&self.shared.outgoing));
         if let Err(reason) = encoded {
             lock(&self.shared.streams).give_back(stream);
             return Err(Failure::NotSent(reason));
@@ -211,6 +232,11 @@ impl Connection {
             Ok(Err(reason)) => Err(Failure::Broken(reason)),
             Err(_) => Err(Failure::Broken("the connection was dropped".to_owned())),
         }
+    }
+
+    /// Whether the server executes a conditional write or counter update at most once for each request id.
+    pub fn takes_request_ids(&self) -> bool {
+        self.takes_request_ids.load(Ordering::Relaxed)
     }
 
     /// The connection's default keyspace.

@@ -22,11 +22,14 @@ pub enum DriverError {
     /// The connection broke after the request was sent: it may or may not have been executed. Idempotent requests are
     /// sent to another node instead, so for them it means that no other node took the request either. Not returned for
     /// reads.
-    #[error("the connection to {host} broke after the request was sent, its outcome is unknown: {reason}")]
+    ///
+    /// For a conditional write or counter update with a request id, it means that an attempt may have taken effect, and
+    /// that no retry has found out whether it did.
+    #[error("the request was sent to {host}, and its outcome is unknown: {reason}")]
     OutcomeUnknown {
         /// The node at the other end of the connection.
         host: SocketAddr,
-        /// The error of the connection; of an idempotent request, the failures of all nodes that were tried.
+        /// The error of the connection; of a request that was retried, the failures of all nodes that were tried.
         reason: String,
     },
     /// The request's time limit passed without an answer: it may or may not have been executed.
@@ -68,6 +71,11 @@ pub enum DriverError {
 }
 
 impl DriverError {
+    /// The error of a write whose connection broke, and which is not sent again.
+    pub(crate) fn broken(host: SocketAddr, reason: &str) -> DriverError {
+        DriverError::OutcomeUnknown { host, reason: format!("the connection broke: {reason}") }
+    }
+
     /// The error that the server answered with; `None` for errors that arose in the driver.
     pub fn server(&self) -> Option<&CqlError> {
         match self {

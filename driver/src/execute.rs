@@ -8,6 +8,7 @@ use starling_cql_lite::protocol::{CqlError, Request};
 use starling_cql_lite::value::Value;
 
 use crate::control::read_cluster;
+use crate::deduplicated::is_deduplicated;
 use crate::host::Host;
 use crate::options::{QueryOptions, Settings};
 use crate::pages::Pages;
@@ -66,8 +67,10 @@ impl Session {
         let kind = RequestKind::new(is_read(cql), settings.idempotent);
         let request = Request::Query { query: cql, parameters: parameters(&settings, &[]) };
         let to = Destination { keyspace, ..Destination::default() };
-        let (node, frame) = Sender::new(&self.inner, settings.timeout_ms, kind).send(&request, to).await?;
-        self.finish(&node, frame).await
+        let id = self.id_source.attach(|| is_deduplicated(cql, &[]))?;
+        let mut sender = Sender::new(&self.inner, settings.timeout_ms, kind).with_id(id);
+        let (node, frame) = sender.send(&request, to).await.map_err(|error| sender.conclude(error))?;
+        self.finish(&node, frame).await.map_err(|error| sender.conclude(error))
     }
 
     /// Runs a statement given as text and fetches its result page by page. Nothing is sent before the first page or row
@@ -124,13 +127,25 @@ impl Session {
         }
         let settings = options.with_defaults(&self.inner.defaults);
         let kind = RequestKind::new(statement.is_read(), settings.idempotent);
-        let mut sender = Sender::new(&self.inner, settings.timeout_ms, kind);
+        let id = self.id_source.attach(|| statement.is_deduplicated())?;
+        let mut sender = Sender::new(&self.inner, settings.timeout_ms, kind).with_id(id);
+        self.send_prepared(&mut sender, statement, values, &settings).await.map_err(|error| sender.conclude(error))
+    }
+
+    /// Sends a prepared statement, and prepares it again on nodes that do not know it.
+    async fn send_prepared(
+        &self,
+        sender: &mut Sender<'_>,
+        statement: &PreparedStatement,
+        values: &[Value],
+        settings: &Settings,
+    ) -> Result<QueryResult, DriverError> {
         let keyspace = self.inner.keyspace();
         let mut prepared = statement.preparation();
         let mut first: Option<Arc<Host>> = None;
         for _ in 0..PREPARE_TRIES {
             let bound = prepared.bind(values)?;
-            let parameters = parameters(&settings, &bound);
+            let parameters = parameters(settings, &bound);
             let request = Request::Execute { id: &prepared.id, result_metadata_id: &[], parameters };
             let partition = prepared.route(&bound);
             let to = Destination { first: first.as_ref(), partition, keyspace: keyspace.as_deref() };
@@ -138,11 +153,11 @@ impl Session {
             if !is_unprepared(&frame) {
                 return self.finish(&node, frame).await;
             }
-            prepared = prepare_again(&mut sender, &node.host, statement).await?;
+            prepared = prepare_again(sender, &node.host, statement).await?;
             first = Some(node.host);
         }
         let bound = prepared.bind(values)?;
-        let request = Request::Query { query: statement.cql(), parameters: parameters(&settings, &bound) };
+        let request = Request::Query { query: statement.cql(), parameters: parameters(settings, &bound) };
         let partition = prepared.route(&bound);
         let to = Destination { first: first.as_ref(), partition, keyspace: statement.keyspace() };
         let (node, frame) = sender.send(&request, to).await?;
@@ -167,7 +182,18 @@ impl Session {
             let message = format!("a batch has at most {BATCH_STATEMENTS_MAX} statements, not {}", batch.len());
             return Err(CqlError::invalid(message).into());
         }
-        let mut sender = Sender::new(&self.inner, settings.timeout_ms, kind);
+        let id = self.id_source.attach(|| batch.is_deduplicated())?;
+        let mut sender = Sender::new(&self.inner, settings.timeout_ms, kind).with_id(id);
+        self.send_batch(&mut sender, batch, &settings).await.map_err(|error| sender.conclude(error))
+    }
+
+    /// Sends a batch, and prepares its statements again on nodes that do not know them.
+    async fn send_batch(
+        &self,
+        sender: &mut Sender<'_>,
+        batch: &Batch,
+        settings: &Settings,
+    ) -> Result<QueryResult, DriverError> {
         let current = self.inner.keyspace();
         let mut first: Option<Arc<Host>> = None;
         let mut tries_left = PREPARE_TRIES;
@@ -204,7 +230,7 @@ impl Session {
             }
             for item in &batch.items {
                 if let BatchItem::Prepared(statement, _) = item {
-                    prepare_again(&mut sender, &node.host, statement).await?;
+                    prepare_again(sender, &node.host, statement).await?;
                 }
             }
             first = Some(node.host);

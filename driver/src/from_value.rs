@@ -9,9 +9,10 @@ use uuid::Uuid;
 
 /// A Rust type that CQL values can be converted to, for [`Row::get`](crate::Row::get).
 ///
-/// Implemented for integers (from any CQL integer type but `varint`, if the number fits), `f32`, `f64` (also from
-/// `float`), `bool`, `String`, [`Bytes`], [`Uuid`], [`IpAddr`], [`Decimal`], [`Duration`], `Vec` (lists, sets, tuples
-/// and vectors), [`BTreeMap`] (maps), `Option` (null becomes `None`) and [`Value`] itself, which takes any type.
+/// Implemented for integers (from counters and any CQL integer type but `varint`, if the number fits), `f32`, `f64`
+/// (also from `float`), `bool`, `String`, [`Bytes`], [`Uuid`], [`IpAddr`], [`Decimal`], [`Duration`], `Vec`
+/// (lists, sets, tuples and vectors), [`BTreeMap`] (maps), `Option` (null becomes `None`) and [`Value`] itself, which
+/// takes any type.
 pub trait FromValue: Sized {
     /// Converts the value; `None` if it does not fit this type.
     fn from_value(value: &Value) -> Option<Self>;

@@ -11,6 +11,23 @@
 //! only reads and requests marked as idempotent ([`QueryOptions::idempotent()`]) are sent again. After a timeout nothing
 //! is sent again. Errors that the server answers with are returned to the caller.
 //!
+//! # Conditional writes and counters
+//!
+//! These are the exception. If the server supports it, the driver gives each conditional write and counter update a
+//! random [`RequestId`], also in a batch. The cluster executes a request at most once for each id, and answers a retry
+//! with the first outcome. So the driver retries through any node after timeouts, overload and lost connections, until
+//! the request's time limit ([`QueryOptions::timeout_ms()`]) has passed.
+//!
+//! | result | meaning |
+//! | --- | --- |
+//! | `Ok` | The request was executed exactly once. [`QueryResult::was_applied`] tells whether its condition held. |
+//! | [`DriverError::OutcomeUnknown`] | An attempt may have taken effect, and no retry has found out whether it did. |
+//! | `Unavailable`, `Overloaded`, `Invalid`, [`DriverError::NoHostAvailable`] | Nothing was written. |
+//!
+//! A counter update with an id needs a quorum of all replicas, whatever its consistency level.
+//! [`Session::without_request_ids`] turns ids off, and [`Session::with_request_id`] sets one by hand. The driver does not
+//! recognise a counter update whose amount is a function call, unless it is in a counter batch.
+//!
 //! # Causal consistency
 //!
 //! The coordinator gives each write a timestamp from its hybrid logical clock, unless the request brings its own. A
@@ -37,6 +54,7 @@ mod agreement;
 mod cluster;
 mod connection;
 mod control;
+mod deduplicated;
 mod error;
 mod execute;
 mod from_value;
@@ -46,8 +64,10 @@ mod options;
 mod pages;
 mod query_plan;
 mod request;
+mod request_id;
 mod resolve;
 mod result;
+mod retry;
 mod session;
 mod stamp;
 mod statement;
@@ -61,6 +81,7 @@ pub use from_value::FromValue;
 pub use node_session::NodeSession;
 pub use options::{ContactPoint, Credentials, DEFAULT_PORT, QueryOptions, SessionOptions};
 pub use pages::Pages;
+pub use request_id::{RequestId, RequestWithId};
 pub use result::{QueryResult, Row};
 pub use session::Session;
 pub use starling_cql_lite::protocol::request::BatchKind;

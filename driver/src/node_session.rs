@@ -22,8 +22,8 @@ use crate::statement::is_read;
 /// Applications should use a [`Session`](crate::Session), which balances the load and survives the loss of a node.
 ///
 /// All statements share one connection, so they reach the same node even through a load balancer. No statement is sent
-/// twice. After the connection is lost, the next statement connects to the contact point again; if another node answers
-/// there, the next result has a warning that says so.
+/// twice, and none carries a request id. After the connection is lost, the next statement connects to the contact point
+/// again; if another node answers there, the next result has a warning that says so.
 pub struct NodeSession {
     contact_point: ContactPoint,
     port: u16,
@@ -101,11 +101,11 @@ impl NodeSession {
         let (host, connection) = &*self.connection.insert(open);
         let (host, settings) = (*host, options.with_defaults(&self.defaults));
         let request = Request::Query { query: cql, parameters: parameters(&settings, &[]) };
-        let answer = connection.request_after(&request, &self.stamp);
+        let answer = connection.request_after(&request, &self.stamp, None);
         let mut frame = match tokio::time::timeout(Duration::from_millis(settings.timeout_ms), answer).await {
             Ok(Ok(frame)) => frame,
             Ok(Err(Failure::Broken(reason))) if !is_read(cql) => {
-                return Err(DriverError::OutcomeUnknown { host, reason });
+                return Err(DriverError::broken(host, &reason));
             }
             Ok(Err(Failure::Broken(reason) | Failure::NotSent(reason))) => {
                 return Err(DriverError::NoHostAvailable { attempts: vec![(host, reason)] });

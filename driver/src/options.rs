@@ -115,7 +115,7 @@ pub struct QueryOptions {
     /// Consistency level; LOCAL_QUORUM by default.
     pub consistency: Option<ConsistencyLevel>,
     /// Consistency level of the Paxos phase of conditional writes, SERIAL or LOCAL_SERIAL; the server's choice by
-    /// default. Starling itself has no conditional writes.
+    /// default, which is SERIAL.
     pub serial_consistency: Option<ConsistencyLevel>,
     /// Rows per page of a result; 5000 by default.
     pub page_size: Option<u32>,
@@ -129,7 +129,8 @@ pub struct QueryOptions {
     pub idempotent: Option<bool>,
     /// Time limit of the whole request, including attempts on further nodes, in milliseconds; 12000 by default. Not
     /// included: preparing a statement that [`Session::query`](crate::Session::query) runs with values, and waiting for
-    /// schema agreement after a schema change.
+    /// schema agreement after a schema change. A request with a request id is retried for this long, but for at most 5
+    /// minutes.
     pub timeout_ms: Option<u64>,
 }
 
@@ -138,6 +139,13 @@ impl QueryOptions {
     #[must_use]
     pub fn consistency(mut self, level: ConsistencyLevel) -> Self {
         self.consistency = Some(level);
+        self
+    }
+
+    /// Sets the consistency level of the Paxos phase of a conditional write or batch: SERIAL or LOCAL_SERIAL.
+    #[must_use]
+    pub fn serial_consistency(mut self, level: ConsistencyLevel) -> Self {
+        self.serial_consistency = Some(level);
         self
     }
 

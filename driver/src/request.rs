@@ -13,6 +13,9 @@ use crate::DriverError;
 use crate::connection::{Connection, Failure, OpenError};
 use crate::error::reasons;
 use crate::host::Host;
+use crate::query_plan::ClusterState;
+use crate::request_id::AttachedId;
+use crate::retry::{Retries, Sent};
 use crate::session::Inner;
 use crate::statement::is_use;
 
@@ -48,6 +51,14 @@ pub(crate) struct Destination<'a> {
     pub keyspace: Option<&'a str>,
 }
 
+impl<'a> Destination<'a> {
+    /// The nodes to try, each once: `first`, and then those of the query plan.
+    pub fn hosts(self, state: &'a ClusterState, rotation: usize) -> impl Iterator<Item = Arc<Host>> + 'a {
+        let is_other = move |host: &Arc<Host>| self.first.is_none_or(|first| first.address != host.address);
+        self.first.cloned().into_iter().chain(state.plan(self.partition, rotation).filter(is_other))
+    }
+}
+
 /// A node and the connection to it that a request was sent on.
 pub(crate) struct NodeConnection {
     pub host: Arc<Host>,
@@ -71,25 +82,55 @@ pub(crate) struct Sender<'a> {
     timeout_ms: u64,
     /// The first node that may have executed the request although it gave no answer.
     may_have_run: Option<SocketAddr>,
+    /// Present while the request carries a request id. Boxed, to keep the futures of other requests small.
+    retries: Option<Box<Retries>>,
 }
 
 impl<'a> Sender<'a> {
     pub fn new(inner: &'a Inner, timeout_ms: u64, kind: RequestKind) -> Sender<'a> {
         let deadline = Instant::now() + Duration::from_millis(timeout_ms);
-        Sender { inner, kind, deadline, timeout_ms, may_have_run: None }
+        Sender { inner, kind, deadline, timeout_ms, may_have_run: None, retries: None }
+    }
+
+    /// Gives the request an id, with which it is retried until its outcome is known.
+    pub fn with_id(self, id: Option<AttachedId>) -> Sender<'a> {
+        Sender { retries: id.map(|id| Box::new(Retries::new(id, self.deadline))), ..self }
+    }
+
+    /// The error to report for the whole request, if its last step has failed with this one.
+    pub fn conclude(&self, error: DriverError) -> DriverError {
+        match &self.retries {
+            Some(retries) => retries.conclude(error),
+            None => error,
+        }
+    }
+
+    /// Sends a message until a node answers, as far as the message may be repeated.
+    pub async fn send(
+        &mut self,
+        message: &Request<'_>,
+        to: Destination<'_>,
+    ) -> Result<(NodeConnection, ResponseFrame), DriverError> {
+        let mut unsupported = None;
+        if let Some(retries) = &mut self.retries {
+            match Box::pin(retries.send(self.inner, message, to)).await? {
+                Sent::Answered(node, frame) => return Ok((node, *frame)),
+                Sent::Unsupported(host) => unsupported = Some(host),
+            }
+            self.retries = None;
+        }
+        self.send_without_id(message, Destination { first: unsupported.as_ref().or(to.first), ..to }).await
     }
 
     /// Sends a message to the nodes of the query plan, one after the other, until one answers.
-    pub async fn send(
+    async fn send_without_id(
         &mut self,
         message: &Request<'_>,
         to: Destination<'_>,
     ) -> Result<(NodeConnection, ResponseFrame), DriverError> {
         let mut attempts: Vec<(SocketAddr, String)> = Vec::new();
         let state = self.inner.cluster_state();
-        let is_first = |host: &Arc<Host>| to.first.is_some_and(|first| first.address == host.address);
-        let others = state.plan(to.partition, self.inner.next_rotation()).filter(|host| !is_first(host));
-        for host in to.first.cloned().into_iter().chain(others) {
+        for host in to.hosts(&state, self.inner.next_rotation()) {
             let address = host.address;
             let opened =
                 tokio::time::timeout_at(self.deadline, connection(self.inner, &host, message, to.keyspace)).await;
@@ -121,7 +162,7 @@ impl<'a> Sender<'a> {
     /// Sends a message to one node.
     async fn send_to(&mut self, node: &NodeConnection, message: &Request<'_>) -> Result<ResponseFrame, Failed> {
         let host = node.host.address;
-        let answer = node.connection.request_after(message, &self.inner.stamp);
+        let answer = node.connection.request_after(message, &self.inner.stamp, None);
         match tokio::time::timeout_at(self.deadline, answer).await {
             Ok(Ok(frame)) => match frame.response {
                 // The node has not executed the request: it is joining, or its clock is wrong or behind the session's
@@ -135,7 +176,7 @@ impl<'a> Sender<'a> {
                     RequestKind::Read => {}
                     _ if matches!(message, Request::Prepare { .. }) => {}
                     RequestKind::IdempotentWrite => self.may_have_run = self.may_have_run.or(Some(host)),
-                    RequestKind::Write => return Err(Failed::GiveUp(DriverError::OutcomeUnknown { host, reason })),
+                    RequestKind::Write => return Err(Failed::GiveUp(DriverError::broken(host, &reason))),
                 }
                 Err(Failed::TryNext(reason))
             }
@@ -149,7 +190,7 @@ impl<'a> Sender<'a> {
 
 /// A connection for a request. Connections never change their keyspace, so `USE` gets a new one. So does what is meant
 /// for another keyspace than the session's of now, which is rare.
-async fn connection(
+pub(crate) async fn connection(
     inner: &Inner,
     host: &Host,
     request: &Request<'_>,

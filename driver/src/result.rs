@@ -10,6 +10,9 @@ use starling_cql_lite::value::Value;
 use crate::DriverError;
 use crate::from_value::FromValue;
 
+/// Name of the first column in the result of a conditional write.
+const APPLIED: &str = "[applied]";
+
 /// One row of a result. Read a column with [`Row::get`].
 #[derive(Clone, Debug, PartialEq)]
 pub struct Row {
@@ -88,6 +91,14 @@ impl QueryResult {
     /// The first row of this page; `None` if it has no rows.
     pub fn first(&self) -> Option<&Row> {
         self.rows.first()
+    }
+
+    /// Whether a conditional write was applied. If it was not, the rows hold the values that the condition has found.
+    ///
+    /// # Errors
+    /// [`DriverError::Column`] if this is not the result of a conditional write.
+    pub fn was_applied(&self) -> Result<bool, DriverError> {
+        self.first().ok_or_else(|| DriverError::Column(format!("{APPLIED} is not in the result")))?.get(APPLIED)
     }
 
     /// The position of the next page, for [`QueryOptions::paging_state()`](crate::QueryOptions::paging_state()); `None`

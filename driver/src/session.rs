@@ -13,6 +13,7 @@ use crate::control::{Control, follow};
 use crate::host::ConnectionSettings;
 use crate::options::{ContactPoint, QueryOptions, SessionOptions};
 use crate::query_plan::ClusterState;
+use crate::request_id::IdSource;
 use crate::resolve::resolve;
 use crate::stamp::HighestStamp;
 use crate::statement::PreparedStatement;
@@ -23,6 +24,8 @@ use crate::statement::PreparedStatement;
 #[derive(Clone)]
 pub struct Session {
     pub(crate) inner: Arc<Inner>,
+    /// Unlike the rest, this differs between clones.
+    pub(crate) id_source: IdSource,
     _follower: Arc<Follower>,
 }
 
@@ -137,11 +140,16 @@ impl Session {
             stamp: HighestStamp::default(),
         });
         let follower = Follower(tokio::spawn(follow(Arc::downgrade(&inner), control)));
-        let session = Session { inner, _follower: Arc::new(follower) };
+        let session = Session { inner, id_source: IdSource::Random, _follower: Arc::new(follower) };
         if let Some(keyspace) = options.keyspace {
             session.use_keyspace(&keyspace).await?;
         }
         Ok(session)
+    }
+
+    /// A clone whose requests get their ids from this source.
+    pub(crate) fn with_id_source(&self, id_source: IdSource) -> Session {
+        Session { id_source, ..self.clone() }
     }
 
     /// The highest clock value (stamp) that a node has told this session, in microseconds since 1970: all that the

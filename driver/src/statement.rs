@@ -11,6 +11,7 @@ use starling_cql_lite::value::Value;
 use starling_ring::Token;
 
 use crate::DriverError;
+use crate::deduplicated::{is_deduplicated, is_update};
 
 /// The server's answer to PREPARE. Replaced when the statement is prepared again, for instance after its table was
 /// altered.
@@ -29,6 +30,7 @@ struct Inner {
     /// The default keyspace in which the statement was first prepared.
     keyspace: Option<String>,
     is_read: bool,
+    is_deduplicated: bool,
     preparation: RwLock<Preparation>,
 }
 
@@ -49,6 +51,7 @@ impl PreparedStatement {
             cql: cql.to_owned(),
             keyspace: keyspace.map(str::to_owned),
             is_read: is_read(cql),
+            is_deduplicated: is_deduplicated(cql, &preparation.variables),
             preparation: RwLock::new(preparation),
         };
         PreparedStatement { inner: Arc::new(inner) }
@@ -84,6 +87,11 @@ impl PreparedStatement {
         self.inner.is_read
     }
 
+    /// Whether it is a conditional write or a counter update.
+    pub(crate) fn is_deduplicated(&self) -> bool {
+        self.inner.is_deduplicated
+    }
+
     pub(crate) fn preparation(&self) -> Preparation {
         self.inner.preparation.read().unwrap_or_else(PoisonError::into_inner).clone()
     }
@@ -104,7 +112,7 @@ pub(crate) fn is_use(cql: &str) -> bool {
 }
 
 /// The first word after white space and comments; empty if something else comes first.
-fn first_word(cql: &str) -> &str {
+pub(crate) fn first_word(cql: &str) -> &str {
     let token = Lexer::new(cql).next_token();
     if token.kind == TokenKind::Word { cql.get(token.start..token.end).unwrap_or_default() } else { "" }
 }
@@ -223,6 +231,15 @@ impl Batch {
             }
         }
         own
+    }
+
+    /// Whether the batch contains a conditional write or a counter update.
+    pub(crate) fn is_deduplicated(&self) -> bool {
+        let is_counter_update = |cql: &str| self.kind == BatchKind::Counter && is_update(cql);
+        self.items.iter().any(|item| match item {
+            BatchItem::Text(cql) => is_counter_update(cql) || is_deduplicated(cql, &[]),
+            BatchItem::Prepared(statement, _) => statement.is_deduplicated() || is_counter_update(statement.cql()),
+        })
     }
 
     /// Number of statements.

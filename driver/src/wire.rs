@@ -1,8 +1,9 @@
 //! Encoding and decoding of native protocol frames, with the server's own codec.
 
 use bytes::{Bytes, BytesMut};
-use starling_cql_lite::protocol::client::{ResponseFrame, decode_response, encode_stamped_request};
+use starling_cql_lite::protocol::client::{ResponseFrame, decode_response, encode_request_with_payload};
 use starling_cql_lite::protocol::frame::{Direction, HEADER_BYTES};
+use starling_cql_lite::protocol::payload::Payload;
 use starling_cql_lite::protocol::{Header, Request, decode_header};
 
 /// Version of the native protocol that the driver speaks.
@@ -28,8 +29,8 @@ pub(crate) fn startup() -> Request<'static> {
 }
 
 /// Appends an encoded request to the buffer. On error the buffer is unchanged.
-pub(crate) fn encode(request: &Request<'_>, stream: i16, stamp: Option<u64>, out: &mut BytesMut) -> Result<(), String> {
-    encode_stamped_request(out, VERSION, stream, false, stamp, request).map_err(|error| error.to_string())
+pub(crate) fn encode(request: &Request<'_>, stream: i16, payload: Payload, out: &mut BytesMut) -> Result<(), String> {
+    encode_request_with_payload(out, VERSION, stream, false, payload, request).map_err(|error| error.to_string())
 }
 
 /// Takes the next complete frame off the buffer; `None` if more bytes are needed.

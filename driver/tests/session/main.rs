@@ -1,9 +1,10 @@
-//! Tests of sessions with scripted servers: routing, retries, paging, prepared statements, stamps, timeouts and
-//! malformed responses.
+//! Tests of sessions with scripted servers: routing, retries, paging, prepared statements, stamps, request ids,
+//! timeouts and malformed responses.
 
 #![allow(clippy::unwrap_used)]
 
 mod keyspaces;
+mod request_ids;
 mod stamps;
 mod stub;
 

@@ -14,8 +14,10 @@ use starling_cql_lite::protocol::response::{
     self, Prepared, ResponseHead, write_error, write_prepared, write_ready, write_schema_change, write_set_keyspace,
     write_supported,
 };
-use starling_cql_lite::protocol::{Header, Request, RowsMetadata, RowsWriter, decode_header, decode_request};
-use starling_driver::{Column, CqlError, CqlType, Value};
+use starling_cql_lite::protocol::{
+    Header, Request, RequestFrame, RowsMetadata, RowsWriter, decode_header, decode_request,
+};
+use starling_driver::{Column, ConsistencyLevel, CqlError, CqlType, Value};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use uuid::Uuid;
@@ -60,6 +62,19 @@ struct Shared {
     is_silent: AtomicBool,
     /// All requests with their stamps, including those for system tables.
     carried: Mutex<Vec<(String, Option<u64>)>>,
+    /// The nodes that announce support for request ids.
+    id_takers: Mutex<Vec<usize>>,
+    /// The application's requests in the order of arrival.
+    received: Mutex<Vec<Received>>,
+}
+
+/// A request of the application, as a server has received it.
+#[derive(Clone, Debug)]
+pub struct Received {
+    pub node: usize,
+    pub text: String,
+    pub request_id: Option<u128>,
+    pub serial_consistency: Option<ConsistencyLevel>,
 }
 
 /// The running servers, which stop with the test's runtime.
@@ -96,6 +111,8 @@ impl Stub {
             keyspaces: Mutex::default(),
             told: told.map(Mutex::new),
             carried: Mutex::default(),
+            id_takers: Mutex::default(),
+            received: Mutex::default(),
             is_silent: AtomicBool::new(false),
         });
         for (index, listener) in listeners.into_iter().enumerate() {
@@ -107,6 +124,17 @@ impl Stub {
             });
         }
         Stub { shared }
+    }
+
+    /// Makes these nodes announce support for request ids on new connections. They have to support stamps.
+    pub fn take_request_ids(&self, nodes: &[usize]) {
+        *self.shared.id_takers.lock().unwrap() = nodes.to_vec();
+    }
+
+    /// The application's requests on all nodes, except PREPARE, since the last call.
+    pub fn take_received(&self) -> Vec<Received> {
+        let received = std::mem::take(&mut *self.shared.received.lock().unwrap());
+        received.into_iter().filter(|request| !request.text.starts_with("PREPARE")).collect()
     }
 
     /// Contact point of the first server.
@@ -185,8 +213,7 @@ fn answer(
     let text = match &frame.request {
         Request::Options => {
             note("OPTIONS");
-            let options: [(&str, &[&str]); 2] = [("CQL_VERSION", &["3.4.7"]), ("STARLING_STAMP", &["1"])];
-            write_supported(out, &head, &options[..if shared.told.is_some() { 2 } else { 1 }]);
+            write_supported(out, &head, &supported(index, shared));
             return true;
         }
         Request::Startup(_) | Request::Register(_) => {
@@ -206,9 +233,41 @@ fn answer(
         request => text_of(request),
     };
     note(&text);
+    shared.received.lock().unwrap().push(received(index, &text, &frame));
     let action = (shared.script)(index, &text);
     shared.keyspaces.lock().unwrap().push((text.clone(), keyspace.clone()));
     shared.asked.lock().unwrap().entry(index).or_default().push(text);
+    act(action, head, shared, keyspace, out)
+}
+
+fn supported(index: usize, shared: &Shared) -> Vec<(&'static str, &'static [&'static str])> {
+    let mut options: Vec<(&str, &[&str])> = vec![("CQL_VERSION", &["3.4.7"])];
+    if shared.told.is_some() {
+        options.push(("STARLING_STAMP", &["1"]));
+    }
+    if shared.id_takers.lock().unwrap().contains(&index) {
+        options.push(("STARLING_REQUEST_ID", &["1"]));
+    }
+    options
+}
+
+fn received(node: usize, text: &str, frame: &RequestFrame<'_>) -> Received {
+    let serial_consistency = match &frame.request {
+        Request::Query { parameters, .. } | Request::Execute { parameters, .. } => parameters.serial_consistency,
+        Request::Batch(batch) => batch.serial_consistency,
+        _ => None,
+    };
+    Received { node, text: text.to_owned(), request_id: frame.request_id, serial_consistency }
+}
+
+/// Appends the answer that a script has chosen. Returns `false` if the connection is to be closed.
+fn act(
+    action: Action,
+    head: ResponseHead<'_>,
+    shared: &Shared,
+    keyspace: &mut Option<String>,
+    out: &mut BytesMut,
+) -> bool {
     match action {
         Action::Void => response::write_void(out, &head),
         Action::Rows(columns, rows, state) => write_rows(out, &head, &columns, &rows, state.as_deref()),
