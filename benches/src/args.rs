@@ -139,6 +139,12 @@ pub enum Workload {
     YcsbE,
     /// YCSB's workload F: half reads, half read-modify-writes.
     YcsbF,
+    /// Conditional updates, each on another partition than those in flight.
+    Conditional,
+    /// Conditional updates, all on one partition. Each request in flight stands for one client.
+    ConditionalContended,
+    /// Increments of counters.
+    Counter,
 }
 
 /// How long a phase is.
@@ -278,6 +284,13 @@ impl BenchArgs {
         }
         if self.requests.is_some() && crate::workload::ycsb::definition(self.workload).is_none() {
             bail!("--ycsb-requests is for YCSB's workloads");
+        }
+        if self.workload == Workload::Conditional && self.keys < u64::from(self.in_flight) {
+            bail!("--workload conditional needs at least as many --keys as --in-flight, or its updates contend");
+        }
+        let is_conditional = matches!(self.workload, Workload::Conditional | Workload::ConditionalContended);
+        if is_conditional && self.distribution != Distribution::Uniform {
+            bail!("--distribution does not apply to conditional updates, which take their keys in turn");
         }
         if self.threads == Some(0) {
             bail!("--threads must be above 0");

@@ -11,7 +11,7 @@ use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 
 use crate::args::{BenchArgs, Length};
-use crate::outcome::{PhaseResult, Tally};
+use crate::outcome::{PhaseResult, Tally, slowest_share};
 use crate::pace::{self, BEHIND_MAX, Pace};
 use crate::processes::Processes;
 use crate::progress::Progress;
@@ -148,7 +148,9 @@ impl Shared {
         }
     }
 
-    async fn work<W: Workload>(&self, workload: &W, source: Source, worker: usize) {
+    /// Runs one operation after the other until the phase ends. Returns the number of successful operations.
+    async fn work<W: Workload>(&self, workload: &W, source: Source, worker: usize) -> u64 {
+        let mut successes = 0;
         while let Some(Start { index, intended, is_late }) = self.next().await {
             let outcome = match source {
                 Source::Table(table) => workload.write_row(table, index).await,
@@ -159,12 +161,14 @@ impl Shared {
             tally.late += u64::from(is_late);
             match outcome.result {
                 Ok(found) => {
+                    successes += 1;
                     tally.success(outcome.kind, latency);
                     tally.missing += u64::from(found == Found::RowsMissing);
                 }
                 Err(message) => tally.failure(message, latency),
             }
         }
+        successes
     }
 
     /// Adds to `total` what was counted since the last time, and returns it.
@@ -204,10 +208,11 @@ pub async fn run<W: Workload>(
     let mut progress = Progress::new(name, phase.operations);
     let mut interval = tokio::time::interval_at((shared.start + INTERVAL).into(), INTERVAL);
     let mut shown = Duration::ZERO;
+    let mut client_successes = Vec::new();
     loop {
         tokio::select! {
             ended = workers.join_next() => match ended {
-                Some(ended) => ended?,
+                Some(ended) => client_successes.push(ended?),
                 None => break,
             },
             _ = interval.tick() => {
@@ -224,5 +229,7 @@ pub async fn run<W: Workload>(
     progress.end();
     let planned = phase.operations.unwrap_or(0);
     let given_up = planned.saturating_sub(total.successes() + total.failures());
-    Ok(PhaseResult { tally: total, elapsed, given_up, samples: timeline.into_samples() })
+    // In an open loop, the schedule decides which worker runs an operation.
+    let slowest_client_share = slowest_share(&client_successes).filter(|_| matches!(phase.pace, Pace::Closed));
+    Ok(PhaseResult { tally: total, elapsed, given_up, slowest_client_share, samples: timeline.into_samples() })
 }

@@ -39,7 +39,8 @@ use compare::CompareArgs;
 ///
 /// # Errors
 /// The servers cannot be reached, the schema cannot be created, the data cannot be loaded, or a file cannot be read or
-/// written. Operations that fail during the measurement are counted and are no errors.
+/// written. Operations that fail during the measurement are counted and are no errors, except for a conditional update
+/// that is not applied.
 pub fn run(command: BenchCommand) -> Result<()> {
     if let [before, after] = &command.compare[..] {
         return compare::run(&CompareArgs::between(before, after));

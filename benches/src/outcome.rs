@@ -114,8 +114,16 @@ pub struct PhaseResult {
     pub elapsed: Duration,
     /// Number of operations of an open loop that were not started, because the servers were too far behind.
     pub given_up: u64,
+    /// The successful operations of a closed loop's slowest client, as a fraction of an equal share.
+    pub slowest_client_share: Option<f64>,
     /// How it went, second by second.
     pub samples: Vec<Sample>,
+}
+
+/// The lowest of these counts as a fraction of their mean; `None` if all are zero.
+pub fn slowest_share(successes: &[u64]) -> Option<f64> {
+    let (lowest, total) = (*successes.iter().min()?, successes.iter().sum::<u64>());
+    (total > 0).then(|| lowest as f64 * successes.len() as f64 / total as f64)
 }
 
 impl PhaseResult {
@@ -152,6 +160,14 @@ mod tests {
         assert_eq!(total.latency_us[1].max(), 150);
         assert_eq!((total.together_us().len(), total.together_us().min()), (2, 150));
         assert_eq!(part.successes() + part.failures() + part.missing, 0);
+    }
+
+    #[test]
+    fn the_slowest_client_is_compared_with_an_equal_share() {
+        assert_eq!(slowest_share(&[5, 5]), Some(1.0));
+        assert_eq!(slowest_share(&[7, 1, 4]), Some(0.25));
+        assert_eq!(slowest_share(&[9, 0]), Some(0.0));
+        assert_eq!(slowest_share(&[0, 0]), None);
     }
 
     #[test]

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, bail};
 
 use crate::args::{BenchArgs, Workload as Kind};
 use crate::connection;
@@ -15,6 +15,8 @@ use crate::report::{Loaded, Report};
 use crate::stages::{Search, Stage, Stages};
 use crate::summary::LatencySummary;
 use crate::workload::Workload;
+use crate::workload::conditional::{Conditional, NOT_APPLIED};
+use crate::workload::increments::Increments;
 use crate::workload::own::{self, Own};
 use crate::workload::points::Points;
 use crate::workload::time_series::TimeSeries;
@@ -23,7 +25,8 @@ use crate::workload::ycsb::{self, Ycsb};
 /// Runs the load that the arguments describe, and reports its results.
 ///
 /// # Errors
-/// The servers cannot be reached, the schema cannot be made, the data cannot be loaded, or a file cannot be written.
+/// The servers cannot be reached, the schema cannot be made, the data cannot be loaded, a conditional update is not
+/// applied, or a file cannot be written.
 pub async fn run(args: BenchArgs) -> Result<()> {
     let file = args.workload_file.as_deref().map(own::File::read).transpose()?;
     let session = connection::connect(&args).await?;
@@ -35,6 +38,10 @@ pub async fn run(args: BenchArgs) -> Result<()> {
     }
     match args.workload {
         Kind::TimeSeries => run_workload(&args, TimeSeries::open(session, &args).await?).await,
+        Kind::Conditional | Kind::ConditionalContended => {
+            run_workload(&args, Conditional::open(session, &args).await?).await
+        }
+        Kind::Counter => run_workload(&args, Increments::open(session, &args).await?).await,
         _ => run_workload(&args, Points::open(session, &args).await?).await,
     }
 }
@@ -90,7 +97,11 @@ impl<W: Workload> Run<W> {
     }
 
     async fn drive(&self, source: Source, phase: &Phase, name: &'static str) -> Result<PhaseResult> {
-        drive::run(&self.workload, source, phase, &self.processes, name).await
+        let outcome = drive::run(&self.workload, source, phase, &self.processes, name).await?;
+        if let Some(count) = outcome.tally.errors.get(NOT_APPLIED) {
+            bail!("{count} operations failed: {NOT_APPLIED}. With --skip-load, the rows may be missing");
+        }
+        Ok(outcome)
     }
 
     /// Warms up and measures, once.

@@ -78,6 +78,8 @@ fn every_workload_finds_what_it_wrote() {
         ("ycsb-d", &["insert", "read"]),
         ("ycsb-e", &["insert", "scan"]),
         ("ycsb-f", &["read", "read-modify-write"]),
+        ("conditional", &["conditional"]),
+        ("counter", &["increment"]),
     ] {
         let figures = figures(&cluster, &["--workload", workload, "--server-pid", &pid]);
         assert_clean(&figures, workload);
@@ -87,6 +89,19 @@ fn every_workload_finds_what_it_wrote() {
         }
         assert!(figures["server_cpu_us_per_operation"].as_f64().unwrap() > 0.0, "{workload}");
     }
+}
+
+#[test]
+fn contended_updates_report_the_slowest_client_and_must_be_applied() {
+    let cluster = Cluster::of("bench-contended", 1);
+    let contended = ["--workload", "conditional-contended", "--in-flight", "8"];
+    let without_rows = bench(&cluster, &[&contended[..], &["--skip-load"]].concat());
+    let error = String::from_utf8_lossy(&without_rows.stderr);
+    assert!(without_rows.status.code() == Some(1) && error.contains("was not applied"), "{error}");
+    let figures = figures(&cluster, &contended);
+    assert_clean(&figures, "contended");
+    let share = figures["slowest_client_share"].as_f64().unwrap();
+    assert!(share > 0.0 && share <= 1.0, "{share}");
 }
 
 #[test]

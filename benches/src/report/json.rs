@@ -38,6 +38,7 @@ impl Report<'_> {
             "failure_latency_us": (!tally.failure_us.is_empty()).then(|| latency_json(&LatencySummary::new(&tally.failure_us))),
             "missing": tally.missing,
             "given_up": self.outcome.given_up,
+            "slowest_client_share": self.outcome.slowest_client_share,
             "started_late": tally.late,
             "server_cpu_us_per_operation": (!servers.is_empty()).then(|| self.per_operation_us(user + system)),
             "server_instructions_per_operation": self.counted_per_operation(self.counters.instructions),

@@ -145,7 +145,8 @@ mod tests {
             tally.add(&counted);
         }
         tally.late = 20;
-        let outcome = PhaseResult { tally, elapsed: Duration::from_secs(10), given_up: 3, samples };
+        let outcome =
+            PhaseResult { tally, elapsed: Duration::from_secs(10), given_up: 3, slowest_client_share: None, samples };
         let limit = args.stages.until;
         let client = ClientUse { cores: 0.95, threads: 1 };
         let stages = limit.map(|limit| Stages {

@@ -4,6 +4,7 @@ use std::fmt::Write;
 use std::time::Duration;
 
 use super::{Loaded, Report};
+use crate::args::Workload;
 use crate::processes::{ClientUse, Usage};
 use crate::stages::Stages;
 use crate::summary::{LatencySummary, QUANTILES};
@@ -29,6 +30,12 @@ impl Report<'_> {
         let _ = writeln!(out, "{:>9}", "max");
         for (kind, latency) in self.latencies() {
             self.latency_line(&mut out, kind, &latency);
+        }
+        if let Some(share) = self.outcome.slowest_client_share
+            && self.args.workload == Workload::ConditionalContended
+        {
+            let (clients, percent) = (self.args.in_flight, 100.0 * share);
+            let _ = writeln!(out, "the slowest of {clients} clients completed {percent:.0}% of an equal share");
         }
         if !self.usage.0.is_empty() {
             self.usage_lines(&mut out);

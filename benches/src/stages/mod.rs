@@ -172,7 +172,13 @@ mod tests {
             (0..90).for_each(|_| tally.success(0, Duration::from_millis(1)));
             (0..10).for_each(|_| tally.success(0, Duration::from_millis(20)));
             (0..failures).for_each(|_| tally.failure("x".into(), Duration::ZERO));
-            let outcome = PhaseResult { tally, elapsed: Duration::from_secs(1), given_up, samples: vec![] };
+            let outcome = PhaseResult {
+                tally,
+                elapsed: Duration::from_secs(1),
+                given_up,
+                slowest_client_share: None,
+                samples: vec![],
+            };
             Stage::new(100, &outcome, IDLE, &limit.parse().unwrap()).is_kept
         };
         assert!(judge("p90=2", 0, 0) && judge("max=21", 0, 0));

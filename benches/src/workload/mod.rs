@@ -1,5 +1,7 @@
 //! What a load does: the kinds of operations, the tables that they need, and how each operation is chosen and run.
 
+pub mod conditional;
+pub mod increments;
 mod insertions;
 pub mod own;
 pub mod points;
