@@ -20,4 +20,5 @@ mod log;
 mod membership;
 mod metrics;
 mod repair;
+mod transactions;
 mod upgrade;

@@ -7,6 +7,7 @@ pub mod machine;
 #[allow(dead_code, reason = "whoever runs the example begins in its `main`")]
 mod orders;
 mod procedures;
+mod recipes;
 
 use std::process::Command;
 

@@ -6,7 +6,8 @@ use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use starling_cql_lite::protocol::CqlError;
-use starling_cql_lite::protocol::client::{Response, encode_request};
+use starling_cql_lite::protocol::client::{Response, encode_request_with_payload};
+use starling_cql_lite::protocol::payload::Payload;
 use starling_cql_lite::protocol::request::{QueryParameters, Request};
 use starling_ring::ConsistencyLevel;
 
@@ -28,6 +29,7 @@ pub enum Failure {
 pub struct Client {
     stream: TcpStream,
     read: BytesMut,
+    payload: Payload,
 }
 
 impl Client {
@@ -41,11 +43,17 @@ impl Client {
         let stream = TcpStream::connect((address, 9042))?;
         stream.set_nodelay(true)?;
         stream.set_read_timeout(Some(timeout))?;
-        let mut client = Client { stream, read: BytesMut::new() };
+        let mut client = Client { stream, read: BytesMut::new(), payload: Payload::default() };
         match client.ask(&Request::Startup(vec![("CQL_VERSION", "3.0.0")]))? {
             Response::Ready => Ok(client),
             other => Err(std::io::Error::other(format!("{other:?}"))),
         }
+    }
+
+    /// Makes all further statements carry this request id.
+    pub fn with_request_id(mut self, id: u128) -> Client {
+        self.payload.request_id = Some(id);
+        self
     }
 
     /// Runs a statement.
@@ -67,7 +75,7 @@ impl Client {
 
     fn ask(&mut self, request: &Request<'_>) -> std::io::Result<Response> {
         let mut frame = BytesMut::new();
-        encode_request(&mut frame, 4, 1, false, request).expect("it is short");
+        encode_request_with_payload(&mut frame, 4, 1, false, self.payload, request).expect("it is short");
         self.stream.write_all(&frame)?;
         let mut chunk = [0; 16 << 10];
         loop {

@@ -9,6 +9,7 @@ mod packed;
 mod released_data;
 mod rolling;
 mod secured;
+mod transactions;
 
 use std::path::PathBuf;
 
