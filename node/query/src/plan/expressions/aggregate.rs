@@ -44,7 +44,9 @@ impl AggregateKind {
     pub fn result_type(self, name: &str, argument: &CqlType) -> Result<CqlType, CqlError> {
         match self {
             AggregateKind::Count => Ok(CqlType::BigInt),
-            AggregateKind::Min | AggregateKind::Max if argument.is_comparable() => Ok(argument.clone()),
+            AggregateKind::Min | AggregateKind::Max if argument.is_comparable() || *argument == CqlType::Counter => {
+                Ok(argument.clone())
+            }
             AggregateKind::Sum | AggregateKind::Avg if is_numeric(argument) => Ok(argument.clone()),
             _ => Err(invalid(format!(
                 "Invalid call to function {name}, none of its type signatures match (known type signatures: none for \
