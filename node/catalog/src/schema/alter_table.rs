@@ -12,7 +12,7 @@ use super::error::{config, invalid};
 use super::given_property::properties;
 use super::name::COLUMN_NAME_BYTES;
 use super::user_types::TableBudget;
-use super::{ColumnKind, MaskFunctions, Schema, Table, UserTypes, compact_storage, table_options};
+use super::{ColumnKind, MaskFunctions, Schema, Table, UserTypes, compact_storage, counters, table_options};
 
 pub(super) fn alter(
     schema: &Schema,
@@ -68,7 +68,7 @@ fn add(
     if_not_exists: bool,
     masks: &dyn MaskFunctions,
 ) -> Result<(), CqlError> {
-    let mut budget = TableBudget::left_in(table);
+    let (mut budget, is_counter) = (TableBudget::left_in(table), table.is_counter());
     for definition in columns {
         if table.column(&definition.name.name).is_some() {
             if if_not_exists {
@@ -87,6 +87,7 @@ fn add(
         let kind = if definition.is_static { ColumnKind::Static } else { ColumnKind::Regular };
         add_column(table, (types, &mut budget), definition, kind)?;
         table.sort_columns();
+        counters::check_added(table, is_counter, &definition.name.name)?;
         check_supported(&definition.name.name, &definition.type_name)?;
         set_mask(table, &definition.name.name, definition.mask.as_ref(), masks)?;
     }
@@ -102,7 +103,12 @@ fn drop(table: &mut Table, columns: &[Identifier], if_exists: bool) -> Result<()
             Some(column) if column.kind.is_primary_key() => {
                 return Err(invalid(format!("Cannot drop PRIMARY KEY column {name}")));
             }
-            Some(_) => table.columns.retain(|column| column.name != name),
+            Some(_) => {
+                if table.is_counter() {
+                    table.dropped_counters.insert(name.to_owned());
+                }
+                table.columns.retain(|column| column.name != name);
+            }
             None if if_exists => {}
             None => {
                 return Err(invalid(format!(
@@ -148,5 +154,6 @@ fn set_options(table: &mut Table, given: &[Property]) -> Result<Vec<String>, Cql
         return Err(config("Cannot alter table id."));
     }
     table.options = table.options.with_properties(&properties)?;
+    counters::check_options(table)?;
     Ok(table_options::warnings(&properties, &table.options))
 }

@@ -4,7 +4,6 @@ use starling_cql_lite::ast::{QualifiedName, TypeName, TypeNameKind};
 use starling_cql_lite::protocol::error::CqlError;
 use starling_cql_lite::types::CqlType;
 
-use super::Table;
 use super::UserTypes;
 use super::error::invalid;
 
@@ -134,13 +133,6 @@ pub fn check_key_type(column: &str, cql_type: &CqlType) -> Result<(), CqlError> 
             Err(invalid(format!("duration type is not supported for PRIMARY KEY column '{column}'")))
         }
         _ => Ok(()),
-    }
-}
-
-impl Table {
-    /// Whether this is a counter table: all its static and regular columns are counters.
-    pub fn is_counter(&self) -> bool {
-        self.columns.last().is_some_and(|column| matches!(column.cql_type, CqlType::Counter))
     }
 }
 

@@ -4,7 +4,6 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use starling_cql_lite::ast::{self, ColumnDefinition, CreateTable, Identifier, PrimaryKey};
 use starling_cql_lite::protocol::error::CqlError;
-use starling_cql_lite::types::CqlType;
 use starling_storage::model::{ColumnId, TableId, TableRef};
 use uuid::Uuid;
 
@@ -15,7 +14,8 @@ use super::given_property::properties;
 use super::name::{COLUMN_NAME_BYTES, TABLE_NAME_LENGTH, is_valid_name};
 use super::user_types::TableBudget;
 use super::{
-    Column, ColumnKind, MaskFunctions, Schema, Table, TableOptions, UserTypes, compact_storage, mask, table_options,
+    Column, ColumnKind, MaskFunctions, Schema, Table, TableOptions, UserTypes, compact_storage, counters, mask,
+    table_options,
 };
 
 pub(super) fn create(
@@ -99,6 +99,7 @@ pub(crate) fn build(keyspace: &str, types: &UserTypes, create: &CreateTable) -> 
         columns: Vec::with_capacity(create.columns.len()),
         options,
         is_compact: create.compact_storage,
+        dropped_counters: BTreeSet::new(),
     };
     let mut budget = TableBudget::default();
     for definition in &create.columns {
@@ -106,7 +107,7 @@ pub(crate) fn build(keyspace: &str, types: &UserTypes, create: &CreateTable) -> 
         add_column(&mut table, (types, &mut budget), definition, kind)?;
     }
     table.sort_columns();
-    check_counters(&table)?;
+    counters::check_new_table(&table)?;
     if table.is_compact {
         compact_storage::check_columns(&table)?;
     }
@@ -115,17 +116,6 @@ pub(crate) fn build(keyspace: &str, types: &UserTypes, create: &CreateTable) -> 
         column.id = ColumnId(number as u32);
     }
     Ok(table)
-}
-
-fn check_counters(table: &Table) -> Result<(), CqlError> {
-    let mut values = table.columns.iter().filter(|column| !column.kind.is_primary_key());
-    if values.any(|column| (column.cql_type == CqlType::Counter) != table.is_counter()) {
-        return Err(invalid("Cannot mix counter and non counter columns in the same table"));
-    }
-    if table.is_counter() && table.options.default_ttl_s > 0 {
-        return Err(invalid("Cannot set default_time_to_live on a table with counters"));
-    }
-    Ok(())
 }
 
 /// Adds a column with a new id; the caller sorts the columns.

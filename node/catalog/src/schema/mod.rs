@@ -8,6 +8,7 @@ mod alter_table;
 mod column_type;
 mod compact_storage;
 mod compaction;
+mod counters;
 pub mod create_statement;
 pub(crate) mod create_table;
 mod delta;
@@ -26,7 +27,7 @@ mod type_change;
 mod user_types;
 mod version;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use starling_cql_lite::types::CqlType;
@@ -138,6 +139,8 @@ pub struct Table {
     pub options: TableOptions,
     /// Whether the table was created WITH COMPACT STORAGE, and that was not dropped since.
     pub is_compact: bool,
+    /// Names of the counter columns that were dropped. They cannot be added again.
+    pub dropped_counters: BTreeSet<String>,
 }
 
 /// The first id for user tables; lower ones are for system tables.

@@ -45,6 +45,8 @@ struct TableRecord {
     texts: BTreeMap<String, String>,
     #[serde(with = "Since::<6>")]
     is_compact: bool,
+    #[serde(with = "Since::<6>")]
+    dropped_counters: BTreeSet<String>,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -131,6 +133,7 @@ fn table_record(table: &Table) -> TableRecord {
         default_ttl_s: table.options.default_ttl_s,
         texts: table.options.texts.clone(),
         is_compact: table.is_compact,
+        dropped_counters: table.dropped_counters.clone(),
     }
 }
 
@@ -208,6 +211,7 @@ fn table_of(keyspace: &str, types: &UserTypes, record: TableRecord) -> Result<Ta
             texts: record.texts.clone(),
         },
         is_compact: record.is_compact,
+        dropped_counters: record.dropped_counters.clone(),
     };
     table.sort_columns();
     let key_positions = table.partition_key().iter().enumerate().all(|(at, c)| c.kind == ColumnKind::PartitionKey(at));

@@ -77,6 +77,7 @@ impl Fingerprint {
         if table.is_compact {
             self.text("COMPACT STORAGE");
         }
+        table.dropped_counters.iter().for_each(|name| self.text(name));
         self.text(&table.options.comment);
         self.number(u64::from(table.options.gc_grace_s));
         self.number(u64::from(table.options.default_ttl_s));
