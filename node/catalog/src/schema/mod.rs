@@ -9,6 +9,7 @@ mod column_type;
 mod compact_storage;
 mod compaction;
 mod companion;
+mod counters;
 pub mod create_statement;
 pub(crate) mod create_table;
 mod delta;
@@ -27,7 +28,7 @@ mod type_change;
 mod user_types;
 mod version;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use starling_cql_lite::types::CqlType;
@@ -142,6 +143,8 @@ pub struct Table {
     pub is_compact: bool,
     /// Id of the first of its [companion tables](Companion), if it has them.
     pub first_companion: Option<TableId>,
+    /// Names of the counter columns that were dropped. They cannot be added again.
+    pub dropped_counters: BTreeSet<String>,
 }
 
 /// The first id for user tables; lower ones are for system tables.

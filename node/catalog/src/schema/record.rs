@@ -47,6 +47,8 @@ struct TableRecord {
     is_compact: bool,
     #[serde(with = "Since::<6>")]
     first_companion: Option<u32>,
+    #[serde(with = "Since::<6>")]
+    dropped_counters: BTreeSet<String>,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -136,6 +138,7 @@ fn table_record(table: &Table) -> TableRecord {
         texts: table.options.texts.clone(),
         is_compact: table.is_compact,
         first_companion: table.first_companion.map(|id| id.0),
+        dropped_counters: table.dropped_counters.clone(),
     }
 }
 
@@ -218,6 +221,7 @@ fn table_of(keyspace: &str, types: &UserTypes, record: TableRecord) -> Result<Ta
         },
         is_compact: record.is_compact,
         first_companion: record.first_companion.map(TableId),
+        dropped_counters: record.dropped_counters.clone(),
     };
     table.sort_columns();
     let key_positions = table.partition_key().iter().enumerate().all(|(at, c)| c.kind == ColumnKind::PartitionKey(at));
