@@ -204,6 +204,16 @@ impl NodeClock {
         (self.is_as_judged(now_us, wall_us) || self.judge(now_us, wall_us) == Verdict::Trusted).then_some(wall_us)
     }
 
+    /// The highest timestamp that this clock would adopt now.
+    pub(super) fn reachable(&self) -> Stamp {
+        u64::try_from(self.platform.wall_us()).unwrap_or(0) + self.max_skew_us
+    }
+
+    /// Whether a node with a good clock may have issued this timestamp by now.
+    pub(super) fn is_plausible(&self, stamp: Stamp) -> bool {
+        stamp <= self.reachable() + self.max_skew_us
+    }
+
     /// The timestamp that would be issued next, without issuing it.
     pub(super) fn peek(&self) -> Stamp {
         self.hybrid.last().saturating_add(1).max(u64::try_from(self.platform.wall_us()).unwrap_or(0))

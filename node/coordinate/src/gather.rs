@@ -9,9 +9,6 @@ use super::joint_tally::JointTally;
 use super::replicas::{Replica, check_joint};
 use super::{ReplicaPart, ReplicaResponse, errors};
 
-/// How long the other replicas may take to answer once one has rejected the ballot, in milliseconds.
-const AFTER_REJECTION_MS: u64 = 20;
-
 /// The replicas that vote on a partition, and how many of them are a quorum.
 #[derive(Clone, Debug)]
 pub struct Voters {
@@ -64,15 +61,15 @@ pub struct Gather {
     pub rejected: Option<Ballot>,
     /// A replica that has a newer change of the range, and its position in the epoch log.
     pub stale: Option<(HostId, LogPosition)>,
-    /// Whether one rejection ends the step.
-    yields: bool,
+    /// A rejection that asks for no more than this ballot ends the step.
+    yields_up_to: Ballot,
 }
 
 impl Gather {
     /// Waits for all of these replicas, until a monotonic time in milliseconds.
     pub fn all(awaited: Vec<Replica>, until_ms: u64) -> Self {
         let (succeeded, failures) = (Vec::new(), Vec::new());
-        Gather { awaited, tally: None, until_ms, succeeded, failures, rejected: None, stale: None, yields: false }
+        Gather { awaited, tally: None, until_ms, succeeded, failures, rejected: None, stale: None, yields_up_to: 0 }
     }
 
     /// Waits until a monotonic time in milliseconds.
@@ -91,9 +88,11 @@ impl Gather {
         Gather { tally: Some(tally), ..Gather::all(awaited, until_ms) }
     }
 
-    /// Lets the first rejection end the step. A proposer that went on would keep its turn at some replicas from a higher ballot.
-    pub fn yielding(self) -> Self {
-        Gather { yields: true, ..self }
+    /// Lets the first rejection end the step: a proposer that went on would keep its turn at some replicas from a higher ballot.
+    /// That does not hold for a rejection beyond `reachable`, the highest ballot that the proposer's clock can adopt. It comes from
+    /// a wrong clock, and the other replicas may still be a quorum.
+    pub fn yielding(self, reachable: Ballot) -> Self {
+        Gather { yields_up_to: reachable, ..self }
     }
 
     /// The replicas that have yet to answer.
@@ -117,7 +116,7 @@ impl Gather {
             ReplicaResponse::Partition(answer) => match *answer {
                 PartitionAnswer::Rejected(ballot) => {
                     self.rejected = self.rejected.max(Some(ballot));
-                    self.until_ms = self.until_ms.min(now_ms + if self.yields { 0 } else { AFTER_REJECTION_MS });
+                    self.until_ms = if ballot <= self.yields_up_to { now_ms } else { self.until_ms };
                 }
                 answer => self.succeeded.push((from, Some(answer))),
             },

@@ -95,9 +95,7 @@ impl Coordinator {
     ) {
         let context = &*self.context;
         let tables: Vec<Arc<Table>> = write.mutations.iter().map(|part| part.table.clone()).collect();
-        let checked = check_level(level, &tables)
-            .and_then(|()| self.admit())
-            .and_then(|()| checked_legs(context, view, &call, write, level));
+        let checked = self.admit().and_then(|()| checked_legs(context, view, &call, write, level));
         let available = checked.and_then(|(legs, warnings)| {
             legs.iter().try_for_each(WriteLeg::check_available)?;
             Ok((legs, warnings))
@@ -191,16 +189,5 @@ impl Coordinator {
         };
         let replication = Replication { leg, kind: WriteType::Counter, applied_by: vec![leader], request: None };
         self.replicate(view, replication, turn, move |this, result, _| update.call.end_part(&this.context, result));
-    }
-}
-
-fn check_level(level: ConsistencyLevel, tables: &[Arc<Table>]) -> Result<(), CqlError> {
-    match tables.first() {
-        Some(table) if level == ConsistencyLevel::Any => Err(CqlError::Invalid(format!(
-            "Consistency level ANY is not yet supported for counter table {}",
-            table.name
-        ))),
-        _ if level.is_serial() => Err(CqlError::invalid("Counter operations are inherently non-serializable")),
-        _ => Ok(()),
     }
 }

@@ -26,6 +26,10 @@ use super::transaction::check_format;
 use super::turn::WorkBatch;
 use super::write::{with_planted_bug, written_replicas};
 
+/// The warning for a scan at SERIAL or LOCAL_SERIAL, which Cassandra answers too.
+const SERIAL_SCAN: &str =
+    "Only reads of single partitions are linearizable; this scan was answered by a quorum of replicas";
+
 /// A read under way, between and during its commands.
 pub struct ReadRun {
     call: ClientCall,
@@ -196,7 +200,8 @@ impl Coordinator {
             return call.fail(&self.context, error);
         }
         if level.is_serial() {
-            let is_single = !operation.has_several_partitions();
+            // As in Cassandra, a paged read is answered partition by partition.
+            let is_single = !operation.names_several_unpaged();
             let several = || {
                 CqlError::invalid("SERIAL/LOCAL_SERIAL consistency may only be requested for one partition at a time")
             };
@@ -316,7 +321,7 @@ impl Coordinator {
         }
         let replicas = ranges.read().replicas(token);
         run.count_arrival(&self.context, replicas.contains(&view.local_index));
-        if run.level().is_serial() {
+        if run.level().is_serial() && !command.is_scan() {
             return self.read_serial(&view, run, command, turn);
         }
         // Uses the liveness of the newest view: the read may have waited for its earlier commands.
@@ -385,7 +390,11 @@ impl Coordinator {
         }
         match run.purpose {
             Purpose::Rows(progress, descriptions) => {
-                let response = outcome.and_then(|()| rows(progress, descriptions));
+                let is_weakened = run.requirement.level().is_serial() && progress.operation().is_scan();
+                let mut response = outcome.and_then(|()| rows(progress, descriptions));
+                if is_weakened {
+                    response = response.map(|rows| rows.with_warnings(vec![SERIAL_SCAN.into()]));
+                }
                 run.call.respond(context, response.unwrap_or_else(ClientResponse::Error));
             }
             Purpose::Lists(pending, level) => match outcome {

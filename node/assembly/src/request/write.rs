@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use starling_catalog::schema::Keyspace;
+use starling_catalog::schema::{Keyspace, Table};
 use starling_cluster::movements::RangeMovement;
 use starling_coordinate::{Replica, ReplicaPart, WriteCoordination, WriteLeg, replicas_of};
 use starling_cql_lite::protocol::error::{CqlError, WriteType};
@@ -102,6 +102,9 @@ pub(super) fn checked_legs(
     level: ConsistencyLevel,
 ) -> Result<(Vec<WriteLeg>, Vec<String>), CqlError> {
     let tables = (write.is_batch && write.mutations.len() > 1).then(|| table_names(&write));
+    if level == ConsistencyLevel::Any || level.is_serial() {
+        write.mutations.iter().try_for_each(|part| check_counter_level(level, &part.table))?;
+    }
     let legs = write.mutations.into_iter().map(|mutation| write_leg(context, view, mutation, level));
     let legs = legs.collect::<Result<Vec<WriteLeg>, CqlError>>()?;
     let warnings =
@@ -110,6 +113,18 @@ pub(super) fn checked_legs(
         call.count_arrival(context, locality(context.local, &legs));
     }
     Ok((legs, warnings))
+}
+
+/// Refuses level ANY and the serial levels for a table of counters.
+fn check_counter_level(level: ConsistencyLevel, table: &Table) -> Result<(), CqlError> {
+    match level {
+        _ if !table.is_counter() => Ok(()),
+        ConsistencyLevel::Any => Err(CqlError::Invalid(format!(
+            "Consistency level ANY is not yet supported for counter table {}",
+            table.name
+        ))),
+        _ => Err(CqlError::invalid("Counter operations are inherently non-serializable")),
+    }
 }
 
 /// The acknowledgements that a write needs of the replicas, and of the new replicas of a moving range.

@@ -92,9 +92,11 @@ impl RepairWatermark {
         }
     }
 
-    /// Raises the floor, given the time of a trusted clock in seconds since 1970.
+    /// Moves the floor, given the time of a trusted clock in seconds since 1970. It goes back only if the clock has been far ahead.
     pub fn raise_floor(&self, now_s: i64) {
-        self.floor_s.fetch_max(now_s.saturating_sub(self.margin_s), Ordering::SeqCst);
+        let floor_s = now_s.saturating_sub(self.margin_s);
+        let moved = |before_s: i64| (before_s < floor_s || before_s > now_s).then_some(floor_s);
+        let _ = self.floor_s.fetch_update(Ordering::SeqCst, Ordering::SeqCst, moved);
     }
 
     /// The stamp up to which ballots and logged batches of a table are too old. `None` until this node's clock has been trusted:

@@ -80,7 +80,8 @@ impl PartitionLocks {
             PartitionStep::Count { .. } => return execution.count(jobs),
             PartitionStep::Accept { ballot, proposal, decides } => {
                 let slot = execution.slot()?;
-                acceptor::check_accept(&execution.state(&slot)?, execution.floor()?, *ballot).map_err(rejected)?;
+                acceptor::check_accept(&execution.state(&slot)?, execution.floor(*ballot)?, *ballot)
+                    .map_err(rejected)?;
                 match decides {
                     true => acceptor::commit(&slot, *ballot, proposal, watermark_s())?,
                     false => vec![acceptor::accept(&slot, *ballot, proposal)?],
@@ -107,8 +108,11 @@ impl Execution<'_> {
         Ok(Slot { table: self.companion(Companion::Paxos)?, token: request.token, key: request.key.0.clone() })
     }
 
-    fn floor(&self) -> Result<Ballot, Stop> {
-        Ok(self.locks.context.watermark.floor(self.table.table.id).ok_or(ReplicaFailure::CatchingUp)?)
+    /// The ballot that all others must exceed. Does not vote on a ballot from the future, which would block the partition until then.
+    fn floor(&self, ballot: Ballot) -> Result<Ballot, Stop> {
+        let context = &self.locks.context;
+        let floor = context.watermark.floor(self.table.table.id).filter(|_| context.clock.is_plausible(ballot));
+        Ok(floor.ok_or(ReplicaFailure::CatchingUp)?)
     }
 
     /// Reads, unless this node may have lost writes of the partition.
@@ -135,7 +139,7 @@ impl Execution<'_> {
     fn prepare(&self, prepare: &Prepare) -> Result<Effect, Stop> {
         // The state is read first: the data then has every write that the state calls applied.
         let slot = self.slot()?;
-        let (state, floor) = (self.state(&slot)?, self.floor()?);
+        let (state, floor) = (self.state(&slot)?, self.floor(prepare.ballot)?);
         let promised = prepare.promises.then_some(prepare.ballot);
         let promise =
             promised.map(|ballot| acceptor::promise(&slot, &state, floor, ballot)).transpose().map_err(rejected)?;

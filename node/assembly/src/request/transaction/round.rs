@@ -85,7 +85,8 @@ impl Coordinator {
             request_ids: transaction.purpose.request_ids(),
         };
         let round = Box::new(Round { transaction, setting });
-        let gather = Gather::quorum(&round.setting.voters, &[], round.until_ms(self.now_ms())).yielding();
+        let gather = Gather::quorum(&round.setting.voters, &[], round.until_ms(self.now_ms()))
+            .yielding(self.context.clock.reachable());
         let (fence, request) = (round.setting.fence, round.request(PartitionStep::Prepare(prepare)));
         self.step(gather, fence, &request, turn, |this, gather, turn| this.on_promises(round, gather, turn));
     }

@@ -98,9 +98,9 @@ impl ReadOperation {
         matches!(self.targets[..], [ReadTarget::Partition { .. }])
     }
 
-    /// Whether the read concerns more than one partition.
-    pub fn has_several_partitions(&self) -> bool {
-        self.is_scan() || self.targets.len() > 1
+    /// Whether the read names several partitions by their keys, and is not paged.
+    pub fn names_several_unpaged(&self) -> bool {
+        self.targets.len() > 1 && self.page_size.is_none()
     }
 
     /// Binds a prepared SELECT.
