@@ -5,6 +5,7 @@ mod common;
 mod dead_runs;
 mod encryption;
 mod formats;
+mod groups;
 mod hints;
 mod keys;
 mod limits;

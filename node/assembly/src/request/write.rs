@@ -229,7 +229,7 @@ fn check_batch(settings: &Settings, legs: &[WriteLeg], kind: WriteType, tables: 
             size - warn
         ));
     }
-    if kind == WriteType::UnloggedBatch
+    if kind != WriteType::Batch
         && legs.len() > settings.unlogged_batch_across_partitions_warn_threshold as usize
     {
         warnings.push(format!(
