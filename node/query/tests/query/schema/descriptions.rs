@@ -61,7 +61,7 @@ fn descriptions() {
     assert!(statement(&session, "DESCRIBE \"T3\"").contains("PRIMARY KEY ((\"A b\", \"select\"))"));
     let list =
         |cql: &str| -> Vec<String> { session.describe(cql).unwrap().into_iter().map(|row| row[2].clone()).collect() };
-    assert_eq!(list("DESCRIBE TABLES"), ["\"T3\"", "t0", "t1", "t2", "t4", "t5"]);
+    assert_eq!(list("DESCRIBE TABLES"), ["\"T3\"", "t0", "t1", "t2", "t4", "t5", "t6"]);
     assert!(list("DESCRIBE KEYSPACES").contains(&"system_schema".to_owned()));
     assert!(list("DESCRIBE TYPES").is_empty());
     assert_eq!(session.describe("DESCRIBE KEYSPACE").unwrap().len(), 1 + TABLES.len());

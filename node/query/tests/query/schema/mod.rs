@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used)]
 
 mod contents;
+mod counters;
 mod descriptions;
 mod generated;
 mod keyspaces;

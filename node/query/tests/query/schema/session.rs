@@ -86,4 +86,5 @@ pub const TABLES: &[&str] = &[
      AND additional_write_policy = 'NEVER' AND read_repair = 'none' AND memtable = 'trie' \
      AND min_index_interval = 64 AND max_index_interval = 64 AND memtable_flush_period_in_ms = 10 \
      AND allow_auto_snapshot = false AND incremental_backups = false AND extensions = {'a': 0x01}",
+    "CREATE TABLE t6 (a int, b int, s counter static, v counter, PRIMARY KEY (a, b))",
 ];
