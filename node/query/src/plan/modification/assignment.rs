@@ -4,6 +4,7 @@ use starling_cql_lite::ast::{self, AssignmentOperation};
 use starling_cql_lite::protocol::error::CqlError;
 use starling_cql_lite::types::CqlType;
 
+use super::counter;
 use crate::plan::errors::invalid;
 use crate::plan::expressions::composite::element_receiver;
 use crate::plan::expressions::term::{Term, Terms};
@@ -81,10 +82,10 @@ impl Assignment {
                     "Cannot set the value of counter column {name} (counters can only be incremented/decremented, not set)"
                 )));
             }
-            AssignmentOperation::Add(value) | AssignmentOperation::Subtract(value) if is_counter => {
-                let subtracts = matches!(operation, AssignmentOperation::Subtract(_));
-                Change::Count { amount: terms.prepare(value, &own)?, subtracts }
+            AssignmentOperation::Add(value) if is_counter => {
+                Change::Count { amount: terms.prepare(value, &own)?, subtracts: false }
             }
+            AssignmentOperation::Subtract(value) if is_counter => counter::subtraction(terms, value, &own)?,
             AssignmentOperation::Set(value) => Change::Set(terms.prepare(value, &own)?),
             AssignmentOperation::Add(value) => {
                 check_open_collection(&own, &format!("{name} = {name} + {value}"))?;

@@ -119,9 +119,9 @@ impl Rejection<'_> {
     }
 
     /// The columns that show their values. As in Cassandra, the others are null: static columns without a condition if no
-    /// statement writes static columns, and likewise for regular columns.
+    /// conditional statement writes static columns, and regular columns if no statement is about a row.
     fn fetched_columns(&self) -> Vec<usize> {
-        let writes_statics = self.statements.iter().any(|statement| !statement.statics.is_empty());
+        let writes_statics = self.statements.iter().any(|own| own.precondition.is_some() && !own.statics.is_empty());
         let writes_rows = self.writes_rows();
         let is_written = |index: &usize| match self.info.column(*index).kind {
             ColumnKind::PartitionKey(_) | ColumnKind::Clustering { .. } => true,

@@ -1,14 +1,30 @@
 //! Counter columns. An increment is a cell with a path of its own, and the value of a counter is the sum of its live cells.
 
 use bytes::Bytes;
+use starling_cql_lite::ast::{self, Constant, ConstantKind, TermKind};
 use starling_cql_lite::protocol::error::{CqlError, WriteType};
 use starling_storage::live::LiveCell;
 use starling_storage::model::Mutation;
 
+use super::assignment::Change;
 use super::write::cells_in;
 use crate::plan::errors::invalid;
+use crate::plan::expressions::term::{Term, Terms};
 use crate::plan::operation::{Operation, WriteOperation};
 use crate::plan::values::TermValue;
+use crate::plan::variables::Receiver;
+
+/// Prepares `c = c - amount`.
+pub(crate) fn subtraction(terms: &mut Terms<'_>, amount: &ast::Term, column: &Receiver) -> Result<Change, CqlError> {
+    // `c = c -9223372036854775808` adds the lowest number. Without its sign, that number is out of range.
+    if let TermKind::Constant(Constant { kind: ConstantKind::Integer, text }) = &amount.kind
+        && text.parse() == Ok(i64::MIN.unsigned_abs())
+    {
+        let amount = Term::Value(Bytes::copy_from_slice(&i64::MIN.to_be_bytes()));
+        return Ok(Change::Count { amount, subtracts: false });
+    }
+    Ok(Change::Count { amount: terms.prepare(amount, column)?, subtracts: true })
+}
 
 /// The cell value for `c = c + amount`, or for `c = c - amount`; `None` if the amount is unset.
 pub(crate) fn delta(amount: TermValue, subtracts: bool) -> Result<Option<Bytes>, CqlError> {

@@ -78,7 +78,7 @@ fn a_batch_tests_the_state_before_it_and_returns_each_row() {
     let mut db = db();
     let [first, second, missing] = [1, 2, 9].map(|c| format!("UPDATE w SET v = 7 WHERE k = 3 AND c = {c} IF"));
     let wrong = batch(&[&format!("{second} x = 7"), &format!("{first} s = 30 AND v = 1"), &format!("{missing} v = 1")]);
-    let exists = batch(&[&format!("{first} v = 1"), &format!("{missing} EXISTS")]);
+    let exists = batch(&[&format!("{first} v = 1"), &format!("{missing} EXISTS"), "UPDATE w SET s = 0 WHERE k = 3"]);
     let right = batch(&[&format!("{first} v = 1"), &format!("{first} v < 2"), "INSERT INTO w (k, c) VALUES (3, 3)"]);
     check(
         &mut db,

@@ -35,6 +35,8 @@ fn reads_add_up_the_cells() {
     assert_eq!(computed.columns[0].cql_type, CqlType::BigInt);
     db.write("UPDATE n SET a = a + ? WHERE k = 1 AND c = 2", &[amount(i64::MAX)]).unwrap();
     assert_eq!(db.rows("SELECT a FROM n WHERE k = 1 AND c = 2"), [(i64::MIN + 9).to_string()]);
+    db.run("UPDATE n SET a = a -9223372036854775808 WHERE k = 1 AND c = 2");
+    assert_eq!(db.rows("SELECT a FROM n WHERE k = 1 AND c = 2"), ["9"]);
 }
 
 #[test]
