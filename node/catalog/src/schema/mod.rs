@@ -8,6 +8,7 @@ mod alter_table;
 mod column_type;
 mod compact_storage;
 mod compaction;
+mod companion;
 mod counters;
 pub mod create_statement;
 pub(crate) mod create_table;
@@ -37,6 +38,7 @@ use uuid::Uuid;
 
 pub use column_type::resolve_type;
 pub use compact_storage::EMPTY_TYPE;
+pub use companion::Companion;
 pub use delta::SchemaDelta;
 pub use mask::{ColumnMask, MaskFunctions};
 pub use speculative_retry::SpeculativeRetry;
@@ -139,6 +141,8 @@ pub struct Table {
     pub options: TableOptions,
     /// Whether the table was created WITH COMPACT STORAGE, and that was not dropped since.
     pub is_compact: bool,
+    /// Id of the first of its [companion tables](Companion), if it has them.
+    pub first_companion: Option<TableId>,
     /// Names of the counter columns that were dropped. They cannot be added again.
     pub dropped_counters: BTreeSet<String>,
 }
