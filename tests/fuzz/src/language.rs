@@ -16,19 +16,22 @@ use starling_cql_lite::protocol::CqlError;
 use starling_cql_lite::types::CqlType;
 use starling_cql_lite::value::Value;
 use starling_query::ddl::apply;
-use starling_query::plan::{BindContext, BoundValue, BoundValues, Operation, ReadProgress, WriteOperation, prepare};
+use starling_query::plan::{
+    BindContext, BoundValue, BoundValues, ConditionalWrite, Operation, ReadProgress, Verdict, WriteOperation, prepare,
+};
 use starling_storage::model::{Mutation, ReadResult};
 use uuid::Uuid;
 
 /// Longest text that is looked at: quadratic work would show long before.
 const TEXT_BYTES_MAX: usize = 64 << 10;
 
-const TABLES: [&str; 5] = [
+const TABLES: [&str; 6] = [
     "CREATE KEYSPACE ks WITH replication = {'class': 'SimpleStrategy', 'replication_factor': 1}",
     "CREATE TABLE ks.t (k int, c text, s text static, v blob, d decimal, vi varint, du duration, i inet, \
      ts timestamp, da date, ti time, tid timeuuid, b boolean, x double, y float, PRIMARY KEY (k, c)) \
      WITH CLUSTERING ORDER BY (c DESC)",
     "CREATE TABLE ks.p (a int, b text, c int, d int, v int, PRIMARY KEY ((a, b), c, d))",
+    "CREATE TABLE ks.n (k int, c int, s counter static, v counter, PRIMARY KEY (k, c))",
     "CREATE TABLE ks.u (k uuid PRIMARY KEY, v text) WITH default_time_to_live = 100",
     "CREATE TABLE ks.co (k frozen<list<int>>, c tuple<int, text>, l list<text>, s set<int>, m map<text, int>, \
      f frozen<map<int, frozen<set<text>>>>, v vector<float, 2>, w list<frozen<tuple<int, text, blob>>>, \
@@ -79,7 +82,8 @@ pub(crate) fn run(bytes: &[u8]) {
             let progress = ReadProgress::new(*read);
             let _ = progress.next_command();
         }
-        Ok(Operation::Write(write)) => check(&write),
+        Ok(Operation::Write(write) | Operation::Count(write)) => check(&write),
+        Ok(Operation::Conditional(write)) => decide(&write),
         Ok(Operation::ReadThenWrite(mut pending)) => {
             while pending.next_command().is_some() {
                 if pending.feed(&ReadResult::default()).is_err() {
@@ -92,6 +96,17 @@ pub(crate) fn run(bytes: &[u8]) {
         }
         _ => {}
     }
+}
+
+/// Evaluates a conditional write on an empty partition, and then on the data that it has written.
+fn decide(write: &ConditionalWrite) {
+    let (ballot, now_s) = (1_700_000_000_000_001, 1_700_000_000);
+    let _ = write.read_command(now_s);
+    let Ok(Verdict::Apply(Some(mutation))) = write.evaluate(&ReadResult::default(), ballot, now_s) else { return };
+    assert_eq!(Mutation::decode(&mutation.encode()).as_ref(), Ok(&mutation));
+    let written = ReadResult { partitions: vec![mutation.partition], ..ReadResult::default() };
+    let _ = write.evaluate(&written, ballot + 1, now_s);
+    let _ = write.result(Some(&written), now_s);
 }
 
 fn check(write: &WriteOperation) {
