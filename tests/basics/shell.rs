@@ -62,6 +62,34 @@ fn scripts_run_and_results_are_tables() {
 }
 
 #[test]
+fn conditional_results_and_counters_are_tables() {
+    let cluster = Cluster::of("shell-conditions", 1);
+    let script = format!(
+        "{SCHEMA}
+        SERIAL CONSISTENCY LOCAL_SERIAL
+        UPDATE orders SET note = 'second' WHERE customer = 'ada' AND number = 20 IF note = null;
+        UPDATE orders SET note = 'third' WHERE customer = 'ada' AND number = 20 IF note = null;
+        CREATE TABLE visits (customer text PRIMARY KEY, total counter);
+        UPDATE visits SET total = total - 7 WHERE customer = 'ada';
+        SELECT total FROM visits;
+        CONSISTENCY SERIAL
+        SELECT note FROM orders WHERE customer = 'ada' AND number = 20;"
+    );
+    let output = shell(&cluster, &["-e", &script]);
+    assert!(output.status.success(), "{}", stderr(&output));
+    let printed = stdout(&output);
+    for expected in [
+        "Serial consistency level set to LOCAL_SERIAL.\n",
+        " [applied]\n-----------\n      True\n",
+        " [applied] | note\n-----------+--------\n     False | second\n",
+        " total\n-------\n    -7\n",
+        " note\n--------\n second\n",
+    ] {
+        assert!(printed.contains(expected), "{printed}");
+    }
+}
+
+#[test]
 fn whoever_stops_reading_does_not_stop_the_script() {
     let cluster = Cluster::of("shell-unread", 1);
     let mut shell_unread = Command::new(program());
