@@ -10,7 +10,7 @@ use super::{numbers, three_nodes, wait_until_all_are_up};
 use crate::harness::{Cluster, wait_until};
 use crate::log::client::{Client, Failure};
 
-const TABLES: [&str; 2] = ["a (k bigint PRIMARY KEY, batch bigint)", "b (k bigint PRIMARY KEY, batch bigint)"];
+const TABLES: [&str; 2] = ["a (k bigint PRIMARY KEY, v bigint)", "b (k bigint PRIMARY KEY, v bigint)"];
 
 /// For each node, a key that only this node stores.
 async fn key_of_each_node(cluster: &Cluster) -> Vec<i64> {
@@ -22,7 +22,7 @@ async fn key_of_each_node(cluster: &Cluster) -> Vec<i64> {
 
 /// Sends a batch through node 0 that writes `number` to all keys of both tables. Returns whether it was logged.
 fn send_batch(cluster: &Cluster, keys: &[i64], number: i64) -> bool {
-    let insert = |table, key| format!("INSERT INTO ks.{table} (k, batch) VALUES ({key}, {number});");
+    let insert = |table, key| format!("INSERT INTO ks.{table} (k, v) VALUES ({key}, {number});");
     let inserts: String = keys.iter().flat_map(|key| [insert("a", key), insert("b", key)]).collect();
     match Client::connect(cluster.address(0)).query(&format!("BEGIN BATCH {inserts} APPLY BATCH"), One) {
         Err(Failure::Error(CqlError::WriteTimeout { write_type: WriteType::Batch, .. })) => true,
@@ -34,7 +34,7 @@ fn send_batch(cluster: &Cluster, keys: &[i64], number: i64) -> bool {
 }
 
 fn has_batch(cluster: &Cluster, node: usize, key: i64, number: i64) -> bool {
-    let read = |table| numbers(cluster.address(node), &format!("SELECT batch FROM ks.{table} WHERE k = {key}"), One);
+    let read = |table| numbers(cluster.address(node), &format!("SELECT v FROM ks.{table} WHERE k = {key}"), One);
     ["a", "b"].into_iter().all(|table| read(table) == [[number]])
 }
 
