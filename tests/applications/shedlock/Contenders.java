@@ -1,5 +1,6 @@
 import com.datastax.oss.driver.api.core.CqlSession;
 import com.datastax.oss.driver.api.core.DriverException;
+import com.datastax.oss.driver.api.core.servererrors.QueryValidationException;
 import java.net.InetSocketAddress;
 import java.nio.file.Files;
 import java.nio.file.Path;
@@ -26,6 +27,7 @@ import net.javacrumbs.shedlock.provider.cassandra.CassandraLockProvider;
 final class Contenders {
   private static final int CONTENDERS = 8;
   private static final int ACQUISITIONS_PER_PHASE = 200;
+  private static final int ERRORS_PRINTED_PER_PHASE = 10;
   private static final int NOBODY = -1;
 
   /** If a request fails, the lock may stay taken for this long. */
@@ -83,9 +85,13 @@ final class Contenders {
           while (true) {
             try {
               tryOnce(number, provider);
+            } catch (QueryValidationException error) {
+              throw error;
             } catch (DriverException error) {
-              errors.incrementAndGet();
-              System.err.println(error);
+              // Requests that are in flight fail when a node is killed.
+              if (errors.incrementAndGet() <= ERRORS_PRINTED_PER_PHASE) {
+                System.err.println(error);
+              }
             }
             pause(ThreadLocalRandom.current().nextInt(20));
           }

@@ -70,6 +70,7 @@ type step struct {
 	Filled            *filled         `json:"filled"`
 	Resume            bool            `json:"resume"`
 	Kind              string          `json:"kind"`
+	Applied           *bool           `json:"applied"`
 	Timestamp         string          `json:"timestamp"`
 	Statements        []statement     `json:"statements"`
 	Column            string          `json:"column"`
@@ -437,11 +438,10 @@ func (s *steps) concurrently(cql string, all [][]any) error {
 }
 
 func (s *steps) batch(one step) error {
-	kind := gocql.UnloggedBatch
-	if one.Kind == "logged" {
-		kind = gocql.LoggedBatch
+	kinds := map[string]gocql.BatchType{
+		"logged": gocql.LoggedBatch, "unlogged": gocql.UnloggedBatch, "counter": gocql.CounterBatch,
 	}
-	batch := s.session.Batch(kind)
+	batch := s.session.Batch(kinds[one.Kind])
 	if one.Timestamp != "" {
 		micros, err := strconv.ParseInt(one.Timestamp, 10, 64)
 		if err != nil {
@@ -456,5 +456,15 @@ func (s *steps) batch(one step) error {
 		}
 		batch = batch.Query(statement.CQL, bindings...)
 	}
-	return batch.Exec()
+	if one.Applied == nil {
+		return batch.Exec()
+	}
+	applied, iter, err := batch.MapExecCAS(map[string]any{})
+	if err != nil {
+		return err
+	}
+	if applied != *one.Applied {
+		return fmt.Errorf("applied is not %t", *one.Applied)
+	}
+	return iter.Close()
 }

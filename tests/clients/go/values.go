@@ -45,6 +45,15 @@ func split(typeName string) (string, []string) {
 	return outer, parameters
 }
 
+// fieldsOf gives the names and types of the fields of `udt<keyspace.name, field: type, ...>`.
+func fieldsOf(parameters []string) (names, types []string) {
+	for _, parameter := range parameters[1:] {
+		name, typeName, _ := strings.Cut(parameter, ": ")
+		names, types = append(names, name), append(types, typeName)
+	}
+	return names, types
+}
+
 var nativeTypes = map[string]reflect.Type{
 	"ascii":     reflect.TypeFor[string](),
 	"text":      reflect.TypeFor[string](),
@@ -54,6 +63,7 @@ var nativeTypes = map[string]reflect.Type{
 	"smallint":  reflect.TypeFor[int16](),
 	"int":       reflect.TypeFor[int32](),
 	"bigint":    reflect.TypeFor[int64](),
+	"counter":   reflect.TypeFor[int64](),
 	"varint":    reflect.TypeFor[*big.Int](),
 	"decimal":   reflect.TypeFor[*inf.Dec](),
 	"float":     reflect.TypeFor[float32](),
@@ -83,6 +93,14 @@ func goType(typeName string) reflect.Type {
 			fields[at] = reflect.StructField{Name: fmt.Sprintf("F%d", at), Type: reflect.PointerTo(goType(parameter))}
 		}
 		return reflect.StructOf(fields)
+	case "udt":
+		names, types := fieldsOf(parameters)
+		fields := make([]reflect.StructField, len(names))
+		for at, name := range names {
+			tag := reflect.StructTag(fmt.Sprintf("cql:%q", name))
+			fields[at] = reflect.StructField{Name: fmt.Sprintf("F%d", at), Type: reflect.PointerTo(goType(types[at])), Tag: tag}
+		}
+		return reflect.StructOf(fields)
 	default:
 		return nativeTypes[name]
 	}
@@ -90,6 +108,10 @@ func goType(typeName string) reflect.Type {
 
 // bound is the value to bind for this form.
 func bound(typeName string, form any) (any, error) {
+	if name, _ := split(typeName); form == nil && name == "udt" {
+		// For a user-defined type, the driver takes a nil pointer as null, but not an untyped nil.
+		return reflect.Zero(reflect.PointerTo(goType(typeName))).Interface(), nil
+	}
 	if form == nil {
 		return nil, nil
 	}
@@ -135,6 +157,9 @@ func makeValue(typeName string, form any) (reflect.Value, error) {
 			entries.SetMapIndex(key, value)
 		}
 		return entries, nil
+	case "udt":
+		_, parameters = fieldsOf(parameters)
+		fallthrough
 	case "tuple":
 		tuple := reflect.New(kind).Elem()
 		for at, one := range form.([]any) {
@@ -174,7 +199,7 @@ func makeNative(name string, form any) (any, error) {
 	case "int":
 		n, err := strconv.ParseInt(text, 10, 32)
 		return int32(n), err
-	case "bigint":
+	case "bigint", "counter":
 		return strconv.ParseInt(text, 10, 64)
 	case "float":
 		x, err := strconv.ParseFloat(text, 32)
@@ -316,6 +341,9 @@ func equalValue(typeName string, form any, value reflect.Value) bool {
 			}
 		}
 		return true
+	case "udt":
+		_, parameters = fieldsOf(parameters)
+		fallthrough
 	case "tuple":
 		for at, one := range form.([]any) {
 			if !equalPointer(parameters[at], one, value.Field(at)) {

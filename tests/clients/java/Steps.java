@@ -93,7 +93,9 @@ final class Steps implements AutoCloseable {
         Paging.page(this, step);
         break;
       case "batch":
-        attempt(step, () -> session.execute(batch(step)));
+        ResultSet result = attempt(step, () -> session.execute(batch(step)));
+        JsonNode applied = step.get("applied");
+        Failed.unless(applied == null || result.wasApplied() == applied.asBoolean(), "applied is not " + applied);
         break;
       case "event":
         metadata.event(step);

@@ -6,7 +6,9 @@ import com.datastax.oss.driver.api.core.type.ListType;
 import com.datastax.oss.driver.api.core.type.MapType;
 import com.datastax.oss.driver.api.core.type.SetType;
 import com.datastax.oss.driver.api.core.type.TupleType;
+import com.datastax.oss.driver.api.core.type.UserDefinedType;
 import com.datastax.oss.driver.api.core.type.VectorType;
+import com.datastax.oss.driver.internal.core.type.UserDefinedTypeBuilder;
 import com.datastax.oss.protocol.internal.util.Bytes;
 import com.fasterxml.jackson.databind.JsonNode;
 import java.math.BigDecimal;
@@ -36,6 +38,7 @@ final class Values {
           Map.entry("smallint", DataTypes.SMALLINT),
           Map.entry("int", DataTypes.INT),
           Map.entry("bigint", DataTypes.BIGINT),
+          Map.entry("counter", DataTypes.COUNTER),
           Map.entry("varint", DataTypes.VARINT),
           Map.entry("decimal", DataTypes.DECIMAL),
           Map.entry("float", DataTypes.FLOAT),
@@ -69,11 +72,24 @@ final class Values {
         return DataTypes.mapOf(type(parameters.get(0)), type(parameters.get(1)));
       case "tuple":
         return DataTypes.tupleOf(parameters.stream().map(Values::type).toArray(DataType[]::new));
+      case "udt":
+        return userType(parameters);
       case "vector":
         return DataTypes.vectorOf(type(parameters.get(0)), Integer.parseInt(parameters.get(1)));
       default:
         throw new IllegalArgumentException(name);
     }
+  }
+
+  /** The type {@code udt<keyspace.name, field: type, ...>}. */
+  private static DataType userType(List<String> parameters) {
+    String[] name = parameters.get(0).split("\\.");
+    UserDefinedTypeBuilder builder = new UserDefinedTypeBuilder(name[0], name[1]);
+    for (String parameter : parameters.subList(1, parameters.size())) {
+      String[] field = parameter.split(": ", 2);
+      builder.withField(field[0], type(field[1]));
+    }
+    return builder.build();
   }
 
   private static DataType frozen(DataType type) {
@@ -133,14 +149,20 @@ final class Values {
       return map;
     }
     if (type instanceof TupleType) {
-      List<DataType> parts = ((TupleType) type).getComponentTypes();
-      Object[] values = new Object[parts.size()];
-      for (int at = 0; at < values.length; at++) {
-        values[at] = make(parts.get(at), form.get(at));
-      }
-      return ((TupleType) type).newValue(values);
+      return ((TupleType) type).newValue(makeFields(((TupleType) type).getComponentTypes(), form));
+    }
+    if (type instanceof UserDefinedType) {
+      return ((UserDefinedType) type).newValue(makeFields(((UserDefinedType) type).getFieldTypes(), form));
     }
     return makeNative(type.asCql(false, false), form);
+  }
+
+  private static Object[] makeFields(List<DataType> types, JsonNode forms) throws UnknownHostException {
+    Object[] values = new Object[types.size()];
+    for (int at = 0; at < values.length; at++) {
+      values[at] = make(types.get(at), forms.get(at));
+    }
+    return values;
   }
 
   private static List<Object> makeAll(DataType type, JsonNode forms) throws UnknownHostException {
@@ -166,6 +188,7 @@ final class Values {
       case "int":
         return Integer.valueOf(text);
       case "bigint":
+      case "counter":
         return Long.valueOf(text);
       case "varint":
         return new BigInteger(text);

@@ -292,11 +292,12 @@ class Steps {
     const statements = step.statements.map(({ cql, bind }) =>
       ({ query: cql, params: (bind ?? []).map(([kind, form]) => make(kind, form)) }));
     const prepare = step.statements.some(({ bind }) => bind);
-    const options = this.with(step, { logged: step.kind === 'logged', prepare });
+    const options = this.with(step, { logged: step.kind === 'logged', counter: step.kind === 'counter', prepare });
     if (step.timestamp) {
       options.timestamp = types.Long.fromString(step.timestamp);
     }
-    await this.attempt(step, () => this.client.batch(statements, options));
+    const result = await this.attempt(step, () => this.client.batch(statements, options));
+    need(!('applied' in step) || result.wasApplied() === step.applied, `applied is not ${step.applied}`);
   }
 
   async event(step) {

@@ -34,6 +34,9 @@ function split(typeName) {
   return outer === 'frozen' ? split(parameters[0]) : [outer, parameters];
 }
 
+// The `[name, type]` of each field of `udt<keyspace.name, field: type, ...>`.
+const fieldsOf = parameters => parameters.slice(1).map(parameter => parameter.match(/^(\w+): (.*)$/).slice(1));
+
 const NATIVE = {
   ascii: String,
   text: String,
@@ -43,6 +46,7 @@ const NATIVE = {
   smallint: Number,
   int: Number,
   bigint: form => types.Long.fromString(form),
+  counter: form => types.Long.fromString(form),
   varint: form => types.Integer.fromString(form),
   decimal: form => types.BigDecimal.fromString(form),
   float: form => Math.fround(Number(form)),
@@ -77,6 +81,8 @@ function make(typeName, form) {
       return new PropertyMap(form.map(([key, value]) => [make(parameters[0], key), make(parameters[1], value)]));
     case 'tuple':
       return new types.Tuple(...form.map((element, at) => make(parameters[at], element)));
+    case 'udt':
+      return Object.fromEntries(fieldsOf(parameters).map(([field, kind], at) => [field, make(kind, form[at])]));
     default:
       return NATIVE[name](form);
   }
@@ -103,6 +109,8 @@ function equal(typeName, form, value) {
         && equalAll(at => parameters[at % 2], form.flat(1), [...value.entries()].flat(1));
     case 'tuple':
       return value instanceof types.Tuple && equalAll(at => parameters[at], form, value.values());
+    case 'udt':
+      return fieldsOf(parameters).every(([field, kind], at) => equal(kind, form[at], value[field]));
     default:
       return equalNative(name, NATIVE[name](form), value);
   }

@@ -217,9 +217,11 @@ class Steps:
             # The driver has no timestamp per batch; it asks its generator.
             self.cluster.timestamp_generator = lambda: int(step["timestamp"])
         try:
-            self.session.execute(batch)
+            result = self.session.execute(batch)
         finally:
             self.cluster.timestamp_generator = usual
+        if "applied" in step:
+            need(result.was_applied == step["applied"], f"applied is not {step['applied']}")
 
     def event(self, step):
         if self.observer is None:

@@ -11,7 +11,7 @@ from cassandra.util import Date, Duration, OrderedMap, SortedSet, Time
 
 EPOCH = datetime.datetime(1970, 1, 1)
 MILLISECOND = datetime.timedelta(milliseconds=1)
-INTEGERS = {"tinyint", "smallint", "int", "bigint", "varint"}
+INTEGERS = {"tinyint", "smallint", "int", "bigint", "counter", "varint"}
 TEXTS = {"ascii", "text", "varchar"}
 
 
@@ -30,6 +30,11 @@ def split(type_name):
     return (outer, parameters) if outer != "frozen" else split(parameters[0])
 
 
+def fields(parameters):
+    """The names and the types of the fields of `udt<keyspace.name, field: type, ...>`."""
+    return zip(*(parameter.split(": ", 1) for parameter in parameters[1:]))
+
+
 def make(type_name, form):
     """The driver's value of this form."""
     if form is None:
@@ -43,6 +48,9 @@ def make(type_name, form):
         return [make(parameters[0], element) for element in form]
     if name == "set":
         return SortedSet([make(parameters[0], element) for element in form])
+    if name == "udt":
+        _, kinds = fields(parameters)
+        return tuple(map(make, kinds, form))
     if name == "tuple":
         return tuple(make(parameter, element) for parameter, element in zip(parameters, form))
     return make_native(name, form)
@@ -82,6 +90,9 @@ def equal(type_name, form, value):
             equal(kinds[0], wanted[0], pair[0]) and equal(kinds[1], wanted[1], pair[1])
             for wanted, pair in zip(form, pairs)
         )
+    if name == "udt":
+        names, kinds = fields(parameters)
+        return value._fields == names and all(map(equal, kinds, form, value))
     if name in ("list", "vector", "set", "tuple"):
         kinds = parameters if name == "tuple" else parameters[:1] * len(form)
         return len(value) == len(form) and all(map(equal, kinds, form, value))

@@ -173,13 +173,13 @@ pub trait Driver: Sized {
         statement: Statement<'_, Self>,
         page_size: i32,
     ) -> Result<Vec<Vec<Option<Self::Read>>>, Failure>;
-    /// A batch, with its own timestamp if one is given.
+    /// A batch of the kind `logged`, `unlogged` or `counter`, with its own timestamp if one is given.
     async fn batch(
         &self,
-        is_logged: bool,
+        kind: &str,
         timestamp_us: Option<i64>,
         statements: Vec<Statement<'_, Self>>,
-    ) -> Result<(), Failure>;
+    ) -> Result<QueryRows<Self::Read>, Failure>;
 
     /// The nodes of the metadata.
     fn nodes(&self) -> Vec<NodeSeen>;

@@ -122,6 +122,7 @@ pub fn comparable(kind: &Kind, form: &Value) -> Result<Value> {
     match kind {
         Kind::List(element) | Kind::Set(element) | Kind::Vector(element, _) => all(&mut std::iter::repeat(&**element)),
         Kind::Tuple(kinds) => all(&mut kinds.iter()),
+        Kind::Udt { fields, .. } => all(&mut fields.iter().map(|(_, kind)| kind)),
         Kind::Map(kinds) => {
             let pairs = elements(form)?.iter().map(|entry| {
                 let (key, value) = pair(entry)?;

@@ -15,6 +15,15 @@ pub enum Kind {
     Map(Box<(Kind, Kind)>),
     /// `tuple<...>`.
     Tuple(Vec<Kind>),
+    /// `udt<keyspace.name, field: type, ...>`.
+    Udt {
+        /// The type's keyspace.
+        keyspace: String,
+        /// The type's name.
+        name: String,
+        /// The names and types of its fields.
+        fields: Vec<(String, Kind)>,
+    },
     /// `vector<..., n>`.
     Vector(Box<Kind>, u16),
 }
@@ -31,13 +40,25 @@ impl Kind {
         let kind = |at: usize| parts.get(at).copied().with_context(|| format!("`{text}` lacks a parameter"));
         let one = || Kind::parse(kind(0)?).map(Box::new);
         let count = if matches!(outer, "map" | "vector") { 2 } else { 1 };
-        ensure!(outer == "tuple" || parts.len() == count, "`{text}` has {} parameters", parts.len());
+        ensure!(matches!(outer, "tuple" | "udt") || parts.len() == count, "`{text}` has {} parameters", parts.len());
         Ok(match outer {
             "frozen" => Kind::parse(kind(0)?)?,
             "list" => Kind::List(one()?),
             "set" => Kind::Set(one()?),
             "map" => Kind::Map(Box::new((Kind::parse(kind(0)?)?, Kind::parse(kind(1)?)?))),
             "tuple" => Kind::Tuple(parts.iter().map(|part| Kind::parse(part)).collect::<Result<_>>()?),
+            "udt" => {
+                let (keyspace, name) = kind(0)?.split_once('.').with_context(|| format!("`{text}` has no keyspace"))?;
+                let fields = parts[1..].iter().map(|part| {
+                    let (name, kind) = part.split_once(':').with_context(|| format!("`{part}` has no type"))?;
+                    Ok((name.trim().to_owned(), Kind::parse(kind)?))
+                });
+                Kind::Udt {
+                    keyspace: keyspace.to_owned(),
+                    name: name.to_owned(),
+                    fields: fields.collect::<Result<_>>()?,
+                }
+            }
             "vector" => Kind::Vector(one()?, kind(1)?.trim().parse()?),
             _ => bail!("`{outer}` is not a type with parameters"),
         })

@@ -147,11 +147,16 @@ impl Driver for Cdrs {
 
     async fn batch(
         &self,
-        is_logged: bool,
+        kind: &str,
         timestamp_us: Option<i64>,
         statements: Vec<Statement<'_, Self>>,
-    ) -> Result<(), Failure> {
-        let kind = if is_logged { BatchType::Logged } else { BatchType::Unlogged };
+    ) -> Result<QueryRows<CassandraType>, Failure> {
+        let kind = match kind {
+            "logged" => BatchType::Logged,
+            "unlogged" => BatchType::Unlogged,
+            "counter" => BatchType::Counter,
+            _ => return Err(anyhow!("the kind of batch {kind} is not known").into()),
+        };
         let mut batch = BatchQueryBuilder::new().with_batch_type(kind).with_consistency(Consistency::Quorum);
         if let Some(timestamp_us) = timestamp_us {
             batch = batch.with_timestamp(timestamp_us);
@@ -165,7 +170,8 @@ impl Driver for Cdrs {
             };
         }
         let batch = batch.build().map_err(failure)?;
-        in_time(self.session.batch(batch)).await.map(drop)
+        let (answer, _) = page_of(body(&in_time(self.session.batch(batch)).await?)?)?;
+        Ok(answer)
     }
 
     fn nodes(&self) -> Vec<NodeSeen> {
@@ -221,6 +227,7 @@ fn consistency(name: &str) -> Result<Consistency> {
         "TWO" => Consistency::Two,
         "THREE" => Consistency::Three,
         "QUORUM" => Consistency::Quorum,
+        "SERIAL" => Consistency::Serial,
         "ALL" => Consistency::All,
         "LOCAL_ONE" => Consistency::LocalOne,
         "LOCAL_QUORUM" => Consistency::LocalQuorum,

@@ -43,6 +43,8 @@ pub fn make(kind: &Kind, form: &Value) -> Result<Bytes> {
             }
             Ok(Bytes::new(bytes))
         }
+        // On the wire, a user-defined type is a tuple of its fields.
+        Kind::Udt { fields, .. } => make(&Kind::Tuple(fields.iter().map(|(_, kind)| kind.clone()).collect()), form),
         Kind::Vector(element, _) if element.native() == Some("float") => {
             let numbers = form::elements(form)?.iter().map(|form| make(element, form).map(Bytes::into_inner));
             Ok(Bytes::new(numbers.collect::<Result<Vec<_>>>()?.concat()))
@@ -60,7 +62,7 @@ fn native(name: &str, form: &Value) -> Result<Bytes> {
         "tinyint" => form::parse::<i8>(form)?.into(),
         "smallint" => form::parse::<i16>(form)?.into(),
         "int" => form::parse::<i32>(form)?.into(),
-        "bigint" | "time" | "timestamp" => form::parse::<i64>(form)?.into(),
+        "bigint" | "counter" | "time" | "timestamp" => form::parse::<i64>(form)?.into(),
         "varint" => form::parse::<BigInt>(form)?.into(),
         "decimal" => {
             let (unscaled, scale) = form::decimal(form)?;
@@ -118,6 +120,12 @@ pub fn form(kind: &Kind, value: &CassandraType) -> Result<Value> {
             let parts = kinds.iter().zip(parts).map(|(kind, value)| form(kind, value));
             parts.collect::<Result<Vec<Value>>>().map(Value::Array)
         }
+        (Kind::Udt { fields, .. }, CassandraType::Udt(values)) => {
+            let field = |(name, kind): &(String, Kind)| {
+                form(kind, values.get(name).with_context(|| format!("no field {name}"))?)
+            };
+            fields.iter().map(field).collect::<Result<Vec<Value>>>().map(Value::Array)
+        }
         (Kind::Native(name), value) => form_of_native(name, value),
         _ => bail!("{value:?} is not of type {kind:?}"),
     }
@@ -132,6 +140,7 @@ fn form_of_native(name: &str, value: &CassandraType) -> Result<Value> {
         ("smallint", CassandraType::Smallint(number)) => form::of(number),
         ("int", CassandraType::Int(number)) => form::of(number),
         ("bigint", CassandraType::Bigint(number))
+        | ("counter", CassandraType::Counter(number))
         | ("time", CassandraType::Time(number))
         | ("timestamp", CassandraType::Timestamp(number)) => form::of(number),
         ("varint", CassandraType::Varint(number)) => form::of(number),

@@ -155,11 +155,17 @@ impl Driver for Scylla {
 
     async fn batch(
         &self,
-        is_logged: bool,
+        kind: &str,
         timestamp_us: Option<i64>,
         statements: Vec<Statement<'_, Self>>,
-    ) -> Result<(), Failure> {
-        let mut batch = Batch::new(if is_logged { BatchType::Logged } else { BatchType::Unlogged });
+    ) -> Result<QueryRows<CqlValue>, Failure> {
+        let kind = match kind {
+            "logged" => BatchType::Logged,
+            "unlogged" => BatchType::Unlogged,
+            "counter" => BatchType::Counter,
+            _ => return Err(anyhow!("the kind of batch {kind} is not known").into()),
+        };
+        let mut batch = Batch::new(kind);
         batch.set_timestamp(timestamp_us);
         let mut all_values = Vec::new();
         for statement in statements {
@@ -174,8 +180,7 @@ impl Driver for Scylla {
                 }
             }
         }
-        self.session.batch(&batch, all_values).await?;
-        Ok(())
+        Ok(answer(self.session.batch(&batch, all_values).await?)?)
     }
 
     fn nodes(&self) -> Vec<NodeSeen> {
@@ -209,6 +214,7 @@ fn consistency(name: &str) -> Result<Consistency> {
         "TWO" => Consistency::Two,
         "THREE" => Consistency::Three,
         "QUORUM" => Consistency::Quorum,
+        "SERIAL" => Consistency::Serial,
         "ALL" => Consistency::All,
         "LOCAL_ONE" => Consistency::LocalOne,
         "LOCAL_QUORUM" => Consistency::LocalQuorum,

@@ -2,7 +2,9 @@
 
 use anyhow::{Context, Result, bail};
 use bigdecimal::num_bigint::BigInt;
-use scylla::value::{CqlDate, CqlDecimal, CqlDuration, CqlTime, CqlTimestamp, CqlTimeuuid, CqlValue, CqlVarint};
+use scylla::value::{
+    Counter, CqlDate, CqlDecimal, CqlDuration, CqlTime, CqlTimestamp, CqlTimeuuid, CqlValue, CqlVarint,
+};
 use serde_json::{Value, json};
 use uuid::Uuid;
 
@@ -31,6 +33,13 @@ pub fn make(kind: &Kind, form: &Value) -> Result<CqlValue> {
             let part = |(form, kind): (&Value, &Kind)| (!form.is_null()).then(|| make(kind, form)).transpose();
             parts.map(part).collect::<Result<_>>().map(CqlValue::Tuple)
         }
+        Kind::Udt { keyspace, name, fields } => {
+            let fields = form::elements(form)?.iter().zip(fields).map(|(form, (name, kind))| {
+                Ok((name.clone(), (!form.is_null()).then(|| make(kind, form)).transpose()?))
+            });
+            let fields = fields.collect::<Result<_>>()?;
+            Ok(CqlValue::UserDefinedType { keyspace: keyspace.clone(), name: name.clone(), fields })
+        }
         Kind::Native(name) => native(name, form),
     }
 }
@@ -46,6 +55,7 @@ fn native(name: &str, form: &Value) -> Result<CqlValue> {
         "smallint" => CqlValue::SmallInt(form::parse(form)?),
         "int" => CqlValue::Int(form::parse(form)?),
         "bigint" => CqlValue::BigInt(form::parse(form)?),
+        "counter" => CqlValue::Counter(Counter(form::parse(form)?)),
         "varint" => {
             CqlValue::Varint(CqlVarint::from_signed_bytes_be(form::parse::<BigInt>(form)?.to_signed_bytes_be()))
         }
@@ -89,6 +99,14 @@ pub fn form(kind: &Kind, value: &CqlValue) -> Result<Value> {
             };
             kinds.iter().zip(parts).map(part).collect::<Result<Vec<Value>>>().map(Value::Array)
         }
+        (Kind::Udt { fields, .. }, CqlValue::UserDefinedType { fields: values, .. }) => {
+            let field = |(name, kind): &(String, Kind)| {
+                let (_, value) =
+                    values.iter().find(|(field, _)| field == name).with_context(|| format!("no field {name}"))?;
+                value.as_ref().map_or(Ok(Value::Null), |value| form(kind, value))
+            };
+            fields.iter().map(field).collect::<Result<Vec<Value>>>().map(Value::Array)
+        }
         (Kind::Native(name), value) => form_of_native(name, value),
         _ => bail!("{value:?} is not of type {kind:?}"),
     }
@@ -103,6 +121,7 @@ fn form_of_native(name: &str, value: &CqlValue) -> Result<Value> {
         ("smallint", CqlValue::SmallInt(number)) => form::of(number),
         ("int", CqlValue::Int(number)) => form::of(number),
         ("bigint", CqlValue::BigInt(number)) => form::of(number),
+        ("counter", CqlValue::Counter(counter)) => form::of(counter.0),
         ("varint", CqlValue::Varint(number)) => {
             form::of(BigInt::from_signed_bytes_be(number.as_signed_bytes_be_slice()))
         }

@@ -128,8 +128,17 @@ impl<'a, D: Driver> Steps<'a, D> {
             None => Statement::Simple(cql),
         });
         let timestamp_us = step["timestamp"].as_str().map(str::parse).transpose().context("timestamp")?;
-        let is_logged = script::text(step, "kind")? == "logged";
-        self.driver.batch(is_logged, timestamp_us, statements.collect()).await
+        let answer = self.driver.batch(script::text(step, "kind")?, timestamp_us, statements.collect()).await?;
+        if step["applied"].is_null() {
+            return Ok(());
+        }
+        // Neither driver interprets the result of a conditional statement.
+        need(answer.columns.first().is_some_and(|name| name == "[applied]"), || {
+            format!("columns {:?}", answer.columns)
+        })?;
+        let applied = answer.rows.first().and_then(|row| row.first()?.as_ref()).context("no value of [applied]")?;
+        let applied = D::form(&Kind::Native("boolean".into()), applied)?;
+        need(applied == step["applied"], || format!("applied is {applied}"))
     }
 
     async fn fill(&mut self, step: &Value) -> Result<(), Failure> {
