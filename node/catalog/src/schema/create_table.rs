@@ -14,7 +14,8 @@ use super::given_property::properties;
 use super::name::{COLUMN_NAME_BYTES, TABLE_NAME_LENGTH, is_valid_name};
 use super::user_types::TableBudget;
 use super::{
-    Column, ColumnKind, MaskFunctions, Schema, Table, TableOptions, UserTypes, compact_storage, mask, table_options,
+    Column, ColumnKind, MaskFunctions, Schema, Table, TableOptions, UserTypes, compact_storage, counters, mask,
+    table_options,
 };
 
 pub(super) fn create(
@@ -98,6 +99,8 @@ pub(crate) fn build(keyspace: &str, types: &UserTypes, create: &CreateTable) -> 
         columns: Vec::with_capacity(create.columns.len()),
         options,
         is_compact: create.compact_storage,
+        first_companion: None,
+        dropped_counters: BTreeSet::new(),
     };
     let mut budget = TableBudget::default();
     for definition in &create.columns {
@@ -105,6 +108,7 @@ pub(crate) fn build(keyspace: &str, types: &UserTypes, create: &CreateTable) -> 
         add_column(&mut table, (types, &mut budget), definition, kind)?;
     }
     table.sort_columns();
+    counters::check_new_table(&table)?;
     if table.is_compact {
         compact_storage::check_columns(&table)?;
     }

@@ -8,6 +8,8 @@ mod alter_table;
 mod column_type;
 mod compact_storage;
 mod compaction;
+mod companion;
+mod counters;
 pub mod create_statement;
 pub(crate) mod create_table;
 mod delta;
@@ -26,7 +28,7 @@ mod type_change;
 mod user_types;
 mod version;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use starling_cql_lite::types::CqlType;
@@ -36,6 +38,7 @@ use uuid::Uuid;
 
 pub use column_type::resolve_type;
 pub use compact_storage::EMPTY_TYPE;
+pub use companion::Companion;
 pub use delta::SchemaDelta;
 pub use mask::{ColumnMask, MaskFunctions};
 pub use speculative_retry::SpeculativeRetry;
@@ -138,6 +141,10 @@ pub struct Table {
     pub options: TableOptions,
     /// Whether the table was created WITH COMPACT STORAGE, and that was not dropped since.
     pub is_compact: bool,
+    /// Id of the first of its [companion tables](Companion), if it has them.
+    pub first_companion: Option<TableId>,
+    /// Names of the counter columns that were dropped. They cannot be added again.
+    pub dropped_counters: BTreeSet<String>,
 }
 
 /// The first id for user tables; lower ones are for system tables.
