@@ -82,7 +82,7 @@ class Types(unittest.TestCase):
         Customer.create(name="ada", home=home, past=[old])
         ada = Customer.get(name="ada")
         self.assertEqual((ada.home, ada.past), (home, [old]))
-        ada.home.zip = 54321
+        ada.home = Address(street="Side Street", zip=54321, position=home.position)
         ada.past.append(home)
         ada.save()
         ada = Customer.get(name="ada")
