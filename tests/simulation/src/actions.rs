@@ -40,7 +40,7 @@ impl World {
         }
         let life = self.machines[node].lives;
         self.after(0, Event::ClusterTick { node, life });
-        self.after(PURGE_US, Event::Purge { node, life });
+        self.after(PURGE_US / self.shape.pace, Event::Purge { node, life });
         self.carry_out(node);
     }
 
@@ -52,7 +52,7 @@ impl World {
             Err(_) if is_faulty => {}
             Err(error) => self.violation(format!("node {node} cannot purge: {error}")),
         }
-        if self.shape.changes_members {
+        if self.shape.changes_members || self.shape.transactions.is_some() {
             self.machines[node].drop_moved_data();
         }
         if let Some(problem) = derived_state::problem(&self.machines[node], (EPOCH_US + self.now() as i64) / 1_000_000)
@@ -62,7 +62,7 @@ impl World {
         if let Some(problem) = quiescence::overflow(&self.machines[node]) {
             self.violation(format!("node {node} has too much under way: {problem}"));
         }
-        self.after(PURGE_US, Event::Purge { node, life });
+        self.after(PURGE_US / self.shape.pace, Event::Purge { node, life });
     }
 
     pub(crate) fn crash(&mut self, node: usize) {
@@ -79,7 +79,7 @@ impl World {
         }
     }
 
-    pub(crate) fn deliver(&mut self, from: usize, to: usize, format: FormatVersion, bytes: &[u8]) {
+    pub(crate) fn deliver(&mut self, from: usize, to: usize, format: FormatVersion, bytes: &[u8], is_fatal: bool) {
         let host = self.machines[from].host_id;
         let Some(life) = &self.machines[to].life else { return };
         let node = life.node.clone();
@@ -92,6 +92,9 @@ impl World {
                 let is_sync = matches!(message.message, PeerMessage::Sync(_));
                 let taken = self.options.strike.is_some().then(|| message.message.clone());
                 node.on_peer_message(host, message);
+                if is_fatal {
+                    return self.kill(to);
+                }
                 if is_sync {
                     run_anti_entropy(&node, SYNC_STEPS);
                 }
@@ -151,6 +154,10 @@ impl World {
             }
             for action in actions {
                 self.action(node, action);
+                // The node may have been killed at a message.
+                if self.wiretap.is_some() && self.machines[node].life.is_none() {
+                    return;
+                }
             }
         }
     }
@@ -227,8 +234,12 @@ impl World {
         self.messages += 1;
         self.trace_event(3, ((from as u64) << 8) | to as u64, xxhash_rust::xxh3::xxh3_64(&bytes));
         let bytes: Arc<[u8]> = bytes.into();
+        let deliver = |is_fatal| Event::Deliver { from, to, format, bytes: bytes.clone(), is_fatal };
+        if self.wiretap.is_some() {
+            return self.send_tapped(from, to, &message.message, deliver);
+        }
         for delay_us in self.network.fate(&mut self.random, from, to) {
-            self.after(delay_us, Event::Deliver { from, to, format, bytes: bytes.clone() });
+            self.after(delay_us, deliver(false));
         }
     }
 }

@@ -20,7 +20,7 @@ pub struct Arguments {
     /// What is simulated.
     #[arg(long, value_name = "NAME", value_enum, default_value_t = Scenario::Data)]
     pub scenario: Scenario,
-    /// Simulated seconds of faults and load per seed; 100 of them, or 40 in the scenario `log`.
+    /// Simulated seconds of faults and load per seed; 100 of them, 40 in the scenario `log`, 30 in `transactions`.
     #[arg(long, value_name = "S")]
     seconds: Option<u64>,
     /// No faults, and one client: what is planted must not show.
@@ -59,6 +59,18 @@ pub enum Scenario {
     Data,
     /// The epoch log alone; schema and members change.
     Log,
+    /// Whole nodes; conditional writes, serial reads, counters and logged batches.
+    Transactions,
+}
+
+impl Scenario {
+    fn name(self) -> &'static str {
+        match self {
+            Scenario::Data => "data",
+            Scenario::Log => "log",
+            Scenario::Transactions => "transactions",
+        }
+    }
 }
 
 /// Numbers in a list.
@@ -93,8 +105,9 @@ fn parse_bug(name: &str) -> Result<Bug, String> {
 /// The scenario in which a bug shows.
 pub fn scenario_of(bug: Bug) -> Scenario {
     match bug.scenario() {
-        Ground::Data | Ground::Transactions => Scenario::Data,
+        Ground::Data => Scenario::Data,
         Ground::Log => Scenario::Log,
+        Ground::Transactions => Scenario::Transactions,
     }
 }
 
@@ -121,20 +134,22 @@ impl Arguments {
 
     /// Simulated seconds of a seed.
     pub fn seconds(&self, scenario: Scenario) -> u64 {
-        self.seconds.unwrap_or(if scenario == Scenario::Log { 40 } else { 100 })
+        self.seconds.unwrap_or(match scenario {
+            Scenario::Data => 100,
+            Scenario::Log => 40,
+            Scenario::Transactions => 30,
+        })
     }
 
     /// The error message if these arguments contradict each other.
     pub fn problem(&self) -> Option<String> {
-        let is_log = self.scenario == Scenario::Log;
         match self.plant {
             Some(_) if !CAN_BE_PLANTED => Some("this build cannot plant bugs: build it with --features planted".into()),
             None if self.planted && !CAN_BE_PLANTED => {
                 Some("this build cannot plant bugs: build it with --features planted".into())
             }
             Some(bug) if scenario_of(bug) != self.scenario => {
-                let scenario = if is_log { "data" } else { "log" };
-                Some(format!("{} is a bug of the scenario `{scenario}`", bug.name()))
+                Some(format!("{} is a bug of the scenario `{}`", bug.name(), scenario_of(bug).name()))
             }
             Some(bug) => why_left_out(bug).map(|why| format!("{} cannot be planted: {why}", bug.name())),
             None => None,
@@ -161,12 +176,16 @@ impl Arguments {
         match scenario {
             Scenario::Data => World::new(seed, options).run(seconds),
             Scenario::Log => LogWorld::new(seed, &options).run(seconds),
+            Scenario::Transactions => World::with_transactions(seed, options).run(seconds),
         }
     }
 
     /// The command line that reproduces a seed.
     pub fn reproduction(&self, seed: u64) -> String {
-        let scenario = if self.scenario == Scenario::Log { " --scenario log" } else { "" };
+        let scenario = match self.scenario {
+            Scenario::Data => String::new(),
+            other => format!(" --scenario {}", other.name()),
+        };
         let calm = if self.calm { " --calm" } else { "" };
         let plant = self.plant.map_or(String::new(), |bug| format!(" --plant {}", bug.name()));
         format!("starling-simulation{scenario} --seed {seed} --seconds {}{calm}{plant}", self.seconds(self.scenario))

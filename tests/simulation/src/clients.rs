@@ -46,6 +46,10 @@ pub enum ClientOperation {
     Recalling { key: i32 },
     /// A request whose clock stamp is minutes ahead of all clocks.
     Misleading,
+    /// An attempt of a request of the scenario `transactions`.
+    Transacting,
+    /// A schema change in that scenario.
+    Administering,
 }
 
 impl ClientOperation {
@@ -63,6 +67,7 @@ impl ClientOperation {
                 | ClientOperation::Noting { .. }
                 | ClientOperation::Recalling { .. }
                 | ClientOperation::Misleading
+                | ClientOperation::Transacting
         )
     }
 }
@@ -109,6 +114,9 @@ pub const GC_GRACE_S: u32 = 30;
 
 /// The statement of a setup step; `None` after the last one.
 pub fn setup(shape: &Shape, step: usize) -> Option<String> {
+    if let Some(profile) = &shape.transactions {
+        return profile.setup(shape, step);
+    }
     match step {
         0 => Some(format!("CREATE KEYSPACE sim WITH replication = {}", shape.replication(shape.replicas))),
         1 => Some("CREATE TABLE sim.registers (k int PRIMARY KEY, v bigint)".into()),

@@ -15,9 +15,9 @@ impl World {
             return;
         }
         let (least_us, most_us) = self.shape.fault_pause_us;
-        let pause_us = self.random.between(least_us, most_us);
+        let pause_us = self.random.between(least_us, most_us) / self.shape.pace;
         self.after(pause_us, Event::Nemesis);
-        let fault = nemesis::draw(&mut self.random, &self.shape, self.machines.len());
+        let fault = nemesis::draw(&mut self.random, &self.shape, self.machines.len()).at_pace(self.shape.pace);
         self.faults += 1;
         if self.options.skipped_faults.contains(&self.faults) {
             return;
@@ -91,7 +91,7 @@ impl World {
             if self.machines[node].life.is_some() {
                 self.crash(node);
                 let longer_us = if std::mem::take(&mut self.shape.stays_away) { LONG_AWAY_US } else { 0 };
-                self.after(back_after_us + longer_us, Event::Start { node });
+                self.after(back_after_us + longer_us / self.shape.pace, Event::Start { node });
             }
         }
     }

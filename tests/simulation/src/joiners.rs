@@ -67,7 +67,7 @@ impl World {
     }
 
     pub(crate) fn crash_joiner(&mut self, node: usize) {
-        let away_us = self.random.between(AWAY_US.0, AWAY_US.1);
+        let away_us = self.random.between(AWAY_US.0, AWAY_US.1) / self.shape.pace;
         self.faults += 1;
         if !self.options.skipped_faults.contains(&self.faults) {
             let (now, number) = (self.now(), self.faults);

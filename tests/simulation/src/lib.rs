@@ -4,6 +4,7 @@
 //! The nodes run the server's own code (`starling_assembly`). `world` is the event loop, `machine` a disk and the
 //! node process on it, `network` and `nemesis` inject faults, `clients` and `load` generate the workload, and `oracle`
 //! checks the invariants. `hot_path` counts what requests cost, and `log` simulates the epoch log alone: membership and schema without data.
+//! `transactions` has the clients and oracles for conditional writes, counters and logged batches.
 
 mod actions;
 mod clients;
@@ -29,6 +30,7 @@ mod shape;
 mod snapshots;
 mod strike;
 mod trace;
+pub mod transactions;
 mod violations;
 mod wide;
 mod world;

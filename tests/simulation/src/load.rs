@@ -18,10 +18,13 @@ const LEVEL_CHECK_DELAY_US: u64 = 30_000;
 
 impl World {
     pub(crate) fn client_step(&mut self, client: usize) {
-        if self.phase == Phase::Healing && self.all_ready() && self.hints_are_delivered() && self.is_settled() {
+        if self.phase == Phase::Healing && self.has_healed() {
             self.begin_convergence();
             let missing = hints::missing(&self.machines, &self.by_host, &self.moved_ranges);
             missing.into_iter().for_each(|missing| self.violation(missing));
+        }
+        if self.shape.transactions.is_some() && !matches!(self.phase, Phase::Setup | Phase::Convergence) {
+            return self.transaction_step(client);
         }
         // A read at ONE may be answered by a new replica that has no data yet.
         let is_asked = self.clients.iter().any(|client| client.request != 0);
@@ -57,6 +60,16 @@ impl World {
             node = only;
         }
         self.note_begin(&operation, &body);
+        self.send_request(client, node, operation, body);
+    }
+
+    /// Whether all nodes are back, and have finished the work that the faults have left them.
+    fn has_healed(&self) -> bool {
+        self.all_ready() && self.hints_are_delivered() && self.is_settled() && self.unfinished_transactions().is_none()
+    }
+
+    /// Sends a client's request to its coordinator.
+    pub(crate) fn send_request(&mut self, client: usize, node: usize, operation: ClientOperation, body: ClientRequest) {
         self.next_request += 1;
         let request = self.next_request;
         let life = self.machines[node].lives;
@@ -77,7 +90,7 @@ impl World {
 
     /// Whether clients use a node. After the faults they avoid those that refuse requests because their hybrid clock is ahead
     /// of the true time.
-    fn is_open(&self, node: usize) -> bool {
+    pub(crate) fn is_open(&self, node: usize) -> bool {
         let is_end = matches!(self.phase, Phase::Healing | Phase::Convergence | Phase::Final);
         let life = self.machines[node].life.as_ref().filter(|life| life.ready);
         life.is_some_and(|life| !is_end || life.node.clock().metrics().is_trusted)
@@ -114,6 +127,9 @@ impl World {
 
     /// Whether every register and every list has been read in the end.
     pub(crate) fn is_all_read(&self) -> bool {
+        if self.shape.transactions.is_some() {
+            return self.transactions_are_done();
+        }
         self.phase == Phase::Final && self.next_final_key > self.shape.keys + 1 + self.oracle.lists.current()
     }
 
@@ -247,6 +263,9 @@ impl World {
         let think_us = asking.think_us;
         let operation = std::mem::replace(&mut asking.operation, ClientOperation::Thinking);
         self.operations += u64::from(!matches!(operation, ClientOperation::Thinking | ClientOperation::Setup { .. }));
+        if matches!(operation, ClientOperation::Transacting | ClientOperation::Administering) {
+            return self.transaction_answered(client, response);
+        }
         let now = self.now();
         let answer = response.map_or_else(|| "nothing".to_owned(), clients::response_summary);
         self.trace.add_line(now, format_args!("client {client} is answered: {answer}"));
@@ -269,7 +288,10 @@ impl World {
         response: Option<&ClientResponse>,
     ) -> Option<String> {
         match operation {
-            ClientOperation::Thinking | ClientOperation::Setup { .. } => None,
+            ClientOperation::Thinking
+            | ClientOperation::Setup { .. }
+            | ClientOperation::Transacting
+            | ClientOperation::Administering => None,
             ClientOperation::Replicating => {
                 self.has_replicas |= self.write_outcome(15, 0, response, ddl::outcome) == Outcome::Acknowledged;
                 None

@@ -44,11 +44,15 @@ pub struct Life {
 }
 
 fn node_config(shape: &Shape) -> NodeConfig {
-    let settings = Settings {
+    let mut settings = Settings {
         hinted_handoff_enabled: shape.has_hints,
         anti_entropy_interval: Duration { ms: shape.compare_interval_ms },
         ..Settings::default()
     };
+    if let Some(profile) = &shape.transactions {
+        settings.write_request_timeout = Duration { ms: profile.timeout_ms };
+        settings.read_request_timeout = Duration { ms: profile.timeout_ms };
+    }
     let anti_entropy_rows_per_step = shape.hashed_rows;
     // From one row to all of a range.
     let stream_part_bytes = 64 * shape.hashed_rows;
@@ -87,7 +91,7 @@ pub struct Machine {
     /// Its node has left the cluster for good.
     pub has_left: bool,
     /// Its commit log is synced periodically, not with each batch (`commitlog_sync: periodic`).
-    is_periodic: bool,
+    pub is_periodic: bool,
     /// Size of its node's row cache. Only the first machine has one: what is cached hides what happens to the disk below.
     row_cache_bytes: usize,
     /// How many of its first starts run the previous release.
@@ -99,6 +103,13 @@ pub struct Machine {
 }
 
 impl Machine {
+    /// The machines that a cluster begins with.
+    pub fn all(random: &mut Random, shape: &Shape) -> Vec<Self> {
+        let machines: Vec<Machine> = (0..shape.nodes).map(|number| Machine::new(number, random, shape)).collect();
+        machines.iter().step_by(2).for_each(|machine| machine.engine.set_uncached_one_in(4));
+        machines
+    }
+
     pub fn new(number: usize, random: &mut Random, shape: &Shape) -> Self {
         let address = SocketAddr::new(IpAddr::V4(Ipv4Addr::new(10, 0, 0, number as u8 + 1)), 7000);
         let settings = MemorySettings {
@@ -151,6 +162,12 @@ impl Machine {
     pub fn newest_format(&self) -> FormatVersion {
         let is_old = self.lives <= self.old_lives && !self.has_lost_disk;
         if is_old { FormatVersion::OLDEST } else { FormatVersion::NEWEST }
+    }
+
+    /// Makes all later starts run the newest release. Returns whether the last start ran the previous release.
+    pub fn install_new_release(&mut self) -> bool {
+        self.old_lives = self.old_lives.min(self.lives);
+        self.newest_format() < FormatVersion::NEWEST
     }
 
     /// Starts a node with what is on the disk.
@@ -271,7 +288,7 @@ impl Machine {
     pub fn purge(&self) -> Result<(), StoreError> {
         let Some(life) = &self.life else { return Ok(()) };
         let Some(view) = life.node.view() else { return Ok(()) };
-        for table in view.user_tables() {
+        for table in view.stored_tables() {
             let purged = life.node.begin_purge(table).and_then(|mut pass| {
                 while !pass.is_done() {
                     life.node.purge_some(&mut pass)?;

@@ -16,7 +16,7 @@ impl World {
         if self.phase != Phase::Faults {
             return;
         }
-        let pause_us = self.random.between(PAUSE_US.0, PAUSE_US.1);
+        let pause_us = self.random.between(PAUSE_US.0, PAUSE_US.1) / self.shape.pace;
         self.after(pause_us, Event::Operator);
         self.operations_begun += 1;
         // Before all nodes are upgraded, a cluster with tables cannot change its members.

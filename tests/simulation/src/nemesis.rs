@@ -37,6 +37,23 @@ pub enum Fault {
     Clock { node: usize, ahead_us: i64 },
 }
 
+impl Fault {
+    /// The same fault, with its duration divided by `pace`.
+    pub fn at_pace(mut self, pace: u64) -> Self {
+        if let Fault::Pause { for_us, .. }
+        | Fault::DiskFull { for_us, .. }
+        | Fault::DiskSlow { for_us, .. }
+        | Fault::Crash { back_after_us: for_us, .. }
+        | Fault::CrashMany { back_after_us: for_us, .. }
+        | Fault::DiskError { back_after_us: for_us, .. }
+        | Fault::Wipe { back_after_us: for_us, .. } = &mut self
+        {
+            *for_us /= pace;
+        }
+        self
+    }
+}
+
 /// Draws the next fault of a cluster that has so many machines by now.
 pub fn draw(random: &mut Random, shape: &Shape, nodes: usize) -> Fault {
     let node = random.below(nodes as u64) as usize;

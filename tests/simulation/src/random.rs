@@ -29,6 +29,11 @@ impl Random {
         low + self.below(high - low + 1)
     }
 
+    /// One of these choices, which must not be empty.
+    pub fn pick<T: Copy>(&mut self, choices: &[T]) -> T {
+        choices[self.below(choices.len() as u64) as usize]
+    }
+
     /// True once in `n` times.
     pub fn one_in(&mut self, n: u64) -> bool {
         self.below(n) == 0

@@ -3,6 +3,7 @@
 use std::process::ExitCode;
 
 use starling_simulation::Report;
+use starling_simulation::transactions::Totals;
 use xxhash_rust::xxh3::xxh3_64;
 
 use crate::arguments::Arguments;
@@ -13,7 +14,7 @@ pub fn print_seed(arguments: &Arguments, report: &Report) {
         line!("{line}");
     }
     if arguments.json {
-        let line = serde_json::json!({
+        let mut line = serde_json::json!({
             "seed": report.seed,
             "violations": report.violations,
             "panic": report.panic,
@@ -25,11 +26,30 @@ pub fn print_seed(arguments: &Arguments, report: &Report) {
             "messages": report.messages,
             "trace": format!("{:016x}", report.trace),
         });
+        for (name, count) in transaction_counts(std::slice::from_ref(report)) {
+            line[name.replace(' ', "_")] = count.into();
+        }
         line!("{line}");
     }
     for violation in &report.violations {
         line!("violation: {violation}; reproduce: {}", arguments.reproduction(report.seed));
     }
+}
+
+/// The sums of what the clients of the scenario `transactions` have completed, with their names. Empty for other scenarios.
+fn transaction_counts(reports: &[Report]) -> Vec<(&'static str, u64)> {
+    let totals: Vec<Totals> = reports.iter().filter_map(|report| report.transactions).collect();
+    let sum = |of: fn(&Totals) -> u64| totals.iter().map(of).sum::<u64>();
+    let counts = [
+        ("conditional operations", sum(|totals| totals.conditional_writes + totals.serial_reads)),
+        ("serial reads", sum(|totals| totals.serial_reads)),
+        ("applied", sum(|totals| totals.applied)),
+        ("unknown", sum(|totals| totals.unknown)),
+        ("counter updates", sum(|totals| totals.counter_updates)),
+        ("batches", sum(|totals| totals.batches)),
+        ("retries", sum(|totals| totals.retries)),
+    ];
+    counts.into_iter().filter(|_| !totals.is_empty()).collect()
 }
 
 /// Prints the summary of all seeds.
@@ -41,15 +61,19 @@ pub fn print_end(arguments: &Arguments, reports: &[Report]) -> ExitCode {
     let traces: Vec<u8> = reports.iter().flat_map(|r| r.trace.to_be_bytes()).collect();
     let trace = xxh3_64(&traces);
     if arguments.json {
-        let line = serde_json::json!({
+        let mut line = serde_json::json!({
             "seeds": reports.len(), "violations": violations, "cluster_hours": hours,
             "operations": operations, "faults": faults, "trace": format!("{trace:016x}"),
         });
+        for (name, count) in transaction_counts(reports) {
+            line[name.replace(' ', "_")] = count.into();
+        }
         line!("{line}");
     }
+    let counts: String = transaction_counts(reports).iter().map(|(name, count)| format!("{name}: {count}, ")).collect();
     line!(
         "seeds: {}, violations: {violations}, cluster-hours: {hours:.2}, operations: {operations}, \
-         faults: {faults}, trace: {trace:016x}",
+         {counts}faults: {faults}, trace: {trace:016x}",
         reports.len()
     );
     if violations == 0 { ExitCode::SUCCESS } else { ExitCode::FAILURE }

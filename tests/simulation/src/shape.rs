@@ -3,6 +3,7 @@
 use starling_ring::ConsistencyLevel;
 
 use crate::random::Random;
+use crate::transactions::Profile;
 
 /// Errors of the wall clocks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -21,7 +22,7 @@ pub struct Shape {
     pub nodes: usize,
     /// One, or two of equal size.
     pub datacenters: usize,
-    /// The replication factor in each datacentre, 1 to 3.
+    /// The replication factor in each datacentre: 1 to 3, or 5.
     pub replicas: usize,
     pub clocks: Clocks,
     /// Number of registers, less one.
@@ -51,6 +52,10 @@ pub struct Shape {
     /// A machine that has lost its disk is started again to replace the member that it was. Otherwise it is started as if
     /// nothing had happened, and must be refused.
     pub replaces_lost: bool,
+    /// The durations of faults, and the times between faults, membership changes and purges, are divided by this number.
+    pub pace: u64,
+    /// Set in the scenario `transactions`.
+    pub transactions: Option<Profile>,
 }
 
 impl Shape {
@@ -84,6 +89,8 @@ impl Shape {
             replaces_lost: may_lose_disk && random.clone().below(8) % 4 < 3,
             stays_away: !is_calm && random.clone().below(12) % 4 == 2,
             changes_members: !is_calm && !may_lose_disk && random.clone().below(9) % 3 == 1,
+            pace: 1,
+            transactions: None,
         };
         shape.with_fewer_replicas(&mut Random::new(random.clone().bits()))
     }
@@ -95,6 +102,12 @@ impl Shape {
             return self;
         }
         Shape { replicas: random.between(1, 2) as usize, changes_members: !random.one_in(4), ..self }
+    }
+
+    /// Whether the replication factor goes up and down during the faults. That needs four members that stay.
+    pub fn changes_replication(&self) -> bool {
+        let has_stable_members = !self.changes_members && !self.may_lose_disk && !self.is_upgraded;
+        self.transactions.is_some() && self.gets_replicas && has_stable_members
     }
 
     /// The number of replicas that have each write of a register that was acknowledged, or returned by a steady read.

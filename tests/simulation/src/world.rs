@@ -26,6 +26,7 @@ use crate::shape::Shape;
 use crate::snapshots::SnapshotRun;
 use crate::strike::Strike;
 use crate::trace::Trace;
+use crate::transactions::{Totals, Transactions, Wiretap};
 
 /// Interval of a node's cluster tick, in microseconds.
 pub(crate) const CLUSTER_TICK_US: u64 = 100_000;
@@ -65,6 +66,8 @@ pub struct Report {
     pub steps: u64,
     /// Messages sent between nodes.
     pub messages: u64,
+    /// What the clients have completed, in the scenario `transactions`.
+    pub transactions: Option<Totals>,
     /// Hash over every event: equal traces are equal runs.
     pub trace: u64,
     /// The trace as text, if [`RunOptions::with_lines`] is set.
@@ -107,7 +110,7 @@ pub struct RunOptions {
 }
 
 pub(crate) enum Event {
-    Deliver { from: usize, to: usize, format: FormatVersion, bytes: Arc<[u8]> },
+    Deliver { from: usize, to: usize, format: FormatVersion, bytes: Arc<[u8]>, is_fatal: bool },
     ClusterTick { node: usize, life: u32 },
     ShardTime { node: usize, life: u32, shard: usize },
     CommitWrite { node: usize, life: u32 },
@@ -126,6 +129,7 @@ pub(crate) enum Event {
     CompareReplicas,
     Nemesis,
     Operator,
+    Upgrade { node: usize },
     CrashJoiner { node: usize },
     Snapshot { node: Option<usize> },
     PollSnapshot { number: usize },
@@ -173,6 +177,9 @@ pub struct World {
     pub(crate) clients: Vec<Client>,
     pub(crate) oracle: Oracle,
     pub(crate) side: SideSchema,
+    pub(crate) transactions: Transactions,
+    /// Set in the scenario `transactions`.
+    pub(crate) wiretap: Option<Wiretap>,
     pub(crate) trace: Trace,
     pub(crate) phase: Phase,
     /// The replication factor has its final value.
@@ -206,9 +213,7 @@ impl World {
         // has to join at once.
         shape.is_upgraded &= options.plant.is_none() && options.strike.is_none();
         shape.replicas = options.replicas.unwrap_or(shape.replicas);
-        let machines: Vec<Machine> = (0..shape.nodes).map(|n| Machine::new(n, &mut random, &shape)).collect();
-        machines.iter().step_by(2).for_each(|machine| machine.engine.set_uncached_one_in(4));
-        let by_host = machines.iter().enumerate().map(|(n, m)| (m.host_id, n)).collect();
+        let machines = Machine::all(&mut random, &shape);
         let count = random.between(3, 6);
         let count = if shape.is_calm { 2 } else { count };
         let mut clients: Vec<Client> = (0..count).map(|_| Client::new(&mut random)).collect();
@@ -217,8 +222,22 @@ impl World {
             clients.iter_mut().for_each(|client| client.think_us = (30_000, 90_000));
         }
         let clients = with_model_clients(clients, &shape, &mut random);
+        World::assemble(seed, options, shape, machines, clients, random)
+    }
+
+    pub(crate) fn assemble(
+        seed: u64,
+        options: RunOptions,
+        shape: Shape,
+        machines: Vec<Machine>,
+        clients: Vec<Client>,
+        random: Random,
+    ) -> Self {
+        let by_host = machines.iter().enumerate().map(|(n, m)| (m.host_id, n)).collect();
         World {
             seed,
+            transactions: Transactions::new(&shape),
+            wiretap: None,
             has_replicas: !shape.gets_replicas,
             shape,
             trace: Trace::new(options.with_lines),
@@ -271,9 +290,9 @@ impl World {
 
     /// Runs the seed: `seconds` of load and faults, then recovery and the final checks.
     pub fn run(mut self, seconds: u64) -> Report {
-        self.seconds = seconds;
-        plant(self.options.plant);
-        let panic = panics::catch(|| self.run_events());
+        self.begin(seconds);
+        let panic =
+            panics::catch(|| while self.oracle.violations.all().is_empty() && self.step() && !self.is_over() {});
         if let Some(panic) = &panic {
             self.violation(panic.clone());
         }
@@ -289,30 +308,36 @@ impl World {
             faults: self.faults,
             steps: self.steps,
             messages: self.messages,
+            transactions: self.transaction_totals(),
             trace: self.trace.digest(),
             lines: self.trace.into_lines(),
         }
     }
 
-    /// Starts the nodes, and handles events until the first violation or the end of the final checks.
-    fn run_events(&mut self) {
+    /// Schedules the start of the nodes and the setup. Load and faults will last for `seconds`.
+    pub(crate) fn begin(&mut self, seconds: u64) {
+        self.seconds = seconds;
+        plant(self.options.plant);
         for node in 0..self.machines.len() {
             self.after(node as u64 * 5_000, Event::Start { node });
         }
         self.after(1_000_000, Event::ClientStep { client: 0 });
-        while self.oracle.violations.all().is_empty() {
-            let Some(Reverse((at_us, number))) = self.queue.pop() else {
-                break;
-            };
-            self.now_us.store(at_us, Ordering::Relaxed);
-            self.check_progress(at_us);
-            if let Some(event) = self.events.remove(&number) {
-                self.handle(event);
-            }
-            if self.is_all_read() && self.model_clients_are_done() && self.is_healthy() {
-                break;
-            }
+    }
+
+    /// Handles the next event. Returns false if there is none.
+    pub(crate) fn step(&mut self) -> bool {
+        let Some(Reverse((at_us, number))) = self.queue.pop() else { return false };
+        self.now_us.store(at_us, Ordering::Relaxed);
+        self.check_progress(at_us);
+        if let Some(event) = self.events.remove(&number) {
+            self.handle(event);
         }
+        true
+    }
+
+    /// Whether the final checks have ended.
+    pub(crate) fn is_over(&mut self) -> bool {
+        self.is_all_read() && self.model_clients_are_done() && self.is_healthy()
     }
 
     /// Checks the time limits of setup and recovery.
@@ -321,12 +346,14 @@ impl World {
             self.violation("the cluster did not form, or its table was not made, in time".into());
         } else if self.phase == Phase::Faults && at_us >= self.end_us {
             self.begin_healing();
-        } else if at_us >= self.end_us.saturating_add(HEALING_US) {
+        } else if at_us >= self.end_us.saturating_add(HEALING_US + self.purge_wait_us()) {
             let kept = || crate::oracle::hints::undelivered(&self.machines, &self.by_host);
             let problem = self
                 .health_problem()
                 .or_else(kept)
                 .or_else(|| self.movement_problem())
+                .or_else(|| self.unfinished_transactions())
+                .or_else(|| self.unpurged_companion())
                 .or_else(|| self.convergence_problem())
                 .unwrap_or_else(|| "reads at ALL are not answered".into());
             self.violation(format!("after all faults had ended, it did not come good: {problem}"));
@@ -342,6 +369,13 @@ impl World {
         }
         if self.shape.changes_members {
             self.after(3_000_000, Event::Operator);
+        }
+        if self.shape.is_upgraded && self.shape.transactions.is_some() {
+            // The rolling upgrade takes the first quarter of the run.
+            let nodes = self.shape.nodes;
+            (0..nodes).for_each(|node| {
+                self.after((node + 1) as u64 * self.seconds * 250_000 / nodes as u64, Event::Upgrade { node })
+            });
         }
         if self.options.strike.is_some() {
             self.add_machine();
@@ -387,6 +421,7 @@ impl World {
             running.on_cluster_time();
             running.clock().keep_ceiling_ahead();
             running.handoff.tick();
+            running.tick_transactions();
             let steps = if self.random.one_in(2) { 1 } else { SYNC_STEPS };
             run_anti_entropy(&running, steps);
         }
@@ -414,7 +449,7 @@ impl World {
             return self.at(until_us, event);
         }
         match event {
-            Event::Deliver { from, to, format, bytes } => self.deliver(from, to, format, &bytes),
+            Event::Deliver { from, to, format, bytes, is_fatal } => self.deliver(from, to, format, &bytes, is_fatal),
             Event::ClusterTick { node, life } if self.is_life(node, life) => self.cluster_tick(node, life),
             Event::ShardTime { node, life, shard } if self.is_life(node, life) => self.shard_time(node, shard),
             Event::CommitWrite { node, life } if self.is_life(node, life) => {
@@ -455,6 +490,7 @@ impl World {
             Event::CompareReplicas => self.compare_replicas(),
             Event::Nemesis => self.nemesis(),
             Event::Operator => self.operator_step(),
+            Event::Upgrade { node } => self.upgrade(node),
             Event::CrashJoiner { node } => self.crash_joiner(node),
             Event::Snapshot { node } => self.request_snapshot(node),
             Event::PollSnapshot { number } => self.poll_snapshot(number),

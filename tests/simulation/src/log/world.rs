@@ -207,6 +207,7 @@ impl LogWorld {
             faults: self.faults,
             steps: 0,
             messages: self.messages,
+            transactions: None,
             trace: self.trace.digest(),
             lines: self.trace.into_lines(),
         }

@@ -14,7 +14,7 @@ pub fn problem(machines: &[Machine]) -> Option<String> {
         let member = view.topology().member(index)?;
         machines.iter().position(|machine| machine.address.ip() == member.listen_address)
     };
-    view.user_tables().find_map(|table| {
+    view.stored_tables().find_map(|table| {
         let purge_horizon_s = machines.iter().filter_map(|machine| machine.purge_horizon_s(table.table)).max()?;
         let watermarks_s =
             machines.iter().filter_map(|machine| Some(machine.life.as_ref()?.node.table_watermark_s(table.table.id)));

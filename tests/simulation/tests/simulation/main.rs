@@ -5,3 +5,4 @@ mod log;
 mod planted;
 mod seeds;
 mod strikes;
+mod transactions;

@@ -53,8 +53,9 @@ const KNOWN_SEEDS: &[(Bug, u64)] = &[
 fn run(seed: u64, bug: Bug, is_calm: bool) -> Report {
     let options = RunOptions { plant: Some(bug), is_calm, ..RunOptions::default() };
     match bug.scenario() {
-        Scenario::Data | Scenario::Transactions => World::new(seed, options).run(100),
+        Scenario::Data => World::new(seed, options).run(100),
         Scenario::Log => LogWorld::new(seed, &options).run(40),
+        Scenario::Transactions => World::with_transactions(seed, options).run(30),
     }
 }
 
@@ -121,6 +122,11 @@ fn bugs_in_data_are_found() {
 #[test]
 fn bugs_in_the_log_are_found() {
     check(Scenario::Log);
+}
+
+#[test]
+fn bugs_in_transactions_are_found() {
+    check(Scenario::Transactions);
 }
 
 #[test]

@@ -1,0 +1,121 @@
+//! The configuration that a seed of this scenario draws, on top of the cluster's [`Shape`].
+
+use super::request::CREATE_COUNTERS;
+use crate::random::Random;
+use crate::shape::Shape;
+use crate::world::RunOptions;
+
+/// Faults and the operator's steps take a third of their usual time, because a run is short.
+const PACE: u64 = 3;
+/// `gc_grace_seconds` of clusters that purge during a run. With the margin of the repair watermark, it is longer than any
+/// message is delayed.
+pub(super) const SHORT_GC_GRACE_S: u32 = 5;
+pub(super) const DEFAULT_GC_GRACE_S: u32 = 864_000;
+
+/// The load, the settings and the faults of single messages.
+#[derive(Clone, Debug)]
+pub struct Profile {
+    /// Number of clients.
+    pub clients: usize,
+    /// Whether clients draw requests. Otherwise a script sends them.
+    pub has_load: bool,
+    /// Whether clients repeat requests with an id although no attempt has failed.
+    pub repeats: bool,
+    /// Number of partitions that clients use at a time.
+    pub hot_keys: u64,
+    /// Time between two bursts, in microseconds. All clients begin a burst together, so that they contend.
+    pub beat_us: u64,
+    pub gc_grace_s: u32,
+    /// The settings `write_request_timeout` and `read_request_timeout`, in milliseconds.
+    pub timeout_ms: u64,
+    /// Per mille of the messages of requests that are lost, in addition to the network's faults.
+    pub loss: u64,
+    /// Per mille of those messages that are delayed.
+    pub straggling: u64,
+    /// A node is killed at one in so many of those messages; 0 for never.
+    pub kill_one_in: u64,
+    /// Whether the run goes on until the companion tables are empty. That takes more than ten simulated minutes.
+    pub awaits_purge: bool,
+}
+
+impl Profile {
+    /// One client without load or faults, and the default timeout.
+    pub(super) fn quiet(gc_grace_s: u32) -> Self {
+        Profile {
+            clients: 1,
+            has_load: false,
+            repeats: false,
+            hot_keys: 2,
+            beat_us: 400_000,
+            gc_grace_s,
+            timeout_ms: 2_000,
+            loss: 0,
+            straggling: 0,
+            kill_one_in: 0,
+            awaits_purge: false,
+        }
+    }
+
+    fn drawn(random: &mut Random, options: &RunOptions) -> Self {
+        let gc_grace_s = if random.one_in(2) { SHORT_GC_GRACE_S } else { DEFAULT_GC_GRACE_S };
+        let sequential = Profile { has_load: true, ..Profile::quiet(gc_grace_s) };
+        let clients = random.between(4, 8);
+        let contended = Profile {
+            clients: clients as usize,
+            repeats: true,
+            hot_keys: random.between(1, 4),
+            beat_us: clients * 55_000,
+            awaits_purge: options.is_calm || random.one_in(100),
+            ..sequential
+        };
+        match (options.is_calm, options.plant) {
+            // Contention and repeated requests alone expose some planted bugs.
+            (true, Some(_)) => sequential,
+            (true, None) => contended,
+            (false, _) => Profile {
+                timeout_ms: random.pick(&[300, 300, 700, 2_000]),
+                loss: random.pick(&[0, 5, 20, 60]),
+                straggling: random.pick(&[0, 10, 40, 120]),
+                kill_one_in: random.pick(&[0, 3_000, 1_000, 400]),
+                ..contended
+            },
+        }
+    }
+
+    /// The statement of a setup step; `None` after the last one.
+    pub fn setup(&self, shape: &Shape, step: usize) -> Option<String> {
+        let table = match step {
+            0 => return Some(format!("CREATE KEYSPACE sim WITH replication = {}", shape.replication(shape.replicas))),
+            1 => "sim.ledger (k int, c int, version bigint static, v bigint, l list<bigint>, PRIMARY KEY (k, c))",
+            2 => "sim.parts (k int, c int, v bigint, PRIMARY KEY (k, c))",
+            3 if !shape.is_upgraded => return Some(self.create_counters()),
+            _ => return None,
+        };
+        Some(format!("CREATE TABLE {table} WITH gc_grace_seconds = {}", self.gc_grace_s))
+    }
+
+    pub(super) fn create_counters(&self) -> String {
+        format!("{CREATE_COUNTERS} WITH gc_grace_seconds = {}", self.gc_grace_s)
+    }
+}
+
+/// Draws the cluster of a seed.
+pub(super) fn draw_shape(random: &mut Random, options: &RunOptions) -> (Shape, Profile) {
+    let mut shape = Shape::drawn(random, options.is_calm);
+    let profile = Profile::drawn(random, options);
+    if shape.datacenters == 1 && shape.replicas == 3 && random.one_in(5) {
+        shape = Shape { nodes: random.between(5, 6) as usize, replicas: 5, gets_replicas: false, ..shape };
+    } else if shape.is_calm {
+        shape.replicas = random.pick(&[1, 2, 3, 3]);
+    }
+    // A member that has lost its disk may never report the new release, and the upgrade would not end.
+    shape.is_upgraded &= !shape.is_calm && !shape.may_lose_disk && options.plant.is_none() && random.one_in(2);
+    shape.replicas = options.replicas.unwrap_or(shape.replicas);
+    if profile.gc_grace_s == SHORT_GC_GRACE_S {
+        // The repair watermark advances only as fast as the replicas are repaired.
+        shape.compare_interval_ms = 6_000;
+    } else if profile.awaits_purge {
+        shape.compare_interval_ms = 60_000;
+    }
+    (Shape { pace: PACE, transactions: Some(profile.clone()), ..shape }, profile)
+}
