@@ -6,6 +6,7 @@ mod batches;
 mod counters;
 mod request_ids;
 mod seats;
+mod stored_state;
 
 use std::net::Ipv4Addr;
 

@@ -11,7 +11,9 @@ use crate::log::client::Client;
 const TABLE: &str = "CREATE TABLE ks.t (k bigint PRIMARY KEY, v bigint)";
 
 fn create_schema(client: &mut Client) {
-    client.query("CREATE KEYSPACE ks WITH replication = {'class': 'SimpleStrategy', 'replication_factor': 1}", Quorum).unwrap();
+    client
+        .query("CREATE KEYSPACE ks WITH replication = {'class': 'SimpleStrategy', 'replication_factor': 1}", Quorum)
+        .unwrap();
     client.query(TABLE, Quorum).unwrap();
 }
 
@@ -22,7 +24,11 @@ fn paxos_state_and_request_ids_follow_their_table() {
     let mut client = Client::connect(address);
     create_schema(&mut client);
     let mut visible = || {
-        let queries = ["DESCRIBE SCHEMA", "SELECT schema_version FROM system.local", "SELECT table_name FROM system_schema.tables"];
+        let queries = [
+            "DESCRIBE SCHEMA",
+            "SELECT schema_version FROM system.local",
+            "SELECT table_name FROM system_schema.tables",
+        ];
         queries.map(|cql| client.query(cql, One).unwrap())
     };
     let before = visible();
@@ -65,7 +71,9 @@ fn a_restore_completes_the_batches_in_the_log() {
     cluster.node(2).pause();
     let unanswered = client.query(&format!("BEGIN BATCH {inserts} APPLY BATCH"), One);
     assert!(unanswered.is_err(), "a replica is frozen");
-    wait_until("the batch is logged", || Exposition::of(address).value("starling_batch_log_written_total") == Some(1.0));
+    wait_until("the batch is logged", || {
+        Exposition::of(address).value("starling_batch_log_written_total") == Some(1.0)
+    });
     // The frozen node loses the writes that are waiting in its socket.
     cluster.node(2).kill_and_restart();
     wait_until_all_are_up(&cluster);

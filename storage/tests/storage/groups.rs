@@ -23,7 +23,8 @@ fn write_group(store: &Store, epoch: u64) -> Option<Refusal> {
     let (token, key) = partition_of(1);
     let row = Row { marker: Some(Marker { timestamp_us: 1, expiry: None }), ..Row::default() };
     let partition = Partition { rows: vec![(clustering(1), row)], ..Partition::empty(token, key) };
-    let mutations = [TABLE, COMPANION].map(|table| Mutation { table, issue_stamp: 1, partition: partition.clone() }).into();
+    let mutations =
+        [TABLE, COMPANION].map(|table| Mutation { table, issue_stamp: 1, partition: partition.clone() }).into();
     let write = Write::Group(Group { token, mutations, epoch });
     store.commit_each([&write].into_iter(), Durability::NoSync).unwrap().refused.pop().map(|(_, refusal)| refusal)
 }

@@ -229,9 +229,7 @@ fn check_batch(settings: &Settings, legs: &[WriteLeg], kind: WriteType, tables: 
             size - warn
         ));
     }
-    if kind != WriteType::Batch
-        && legs.len() > settings.unlogged_batch_across_partitions_warn_threshold as usize
-    {
+    if kind != WriteType::Batch && legs.len() > settings.unlogged_batch_across_partitions_warn_threshold as usize {
         warnings.push(format!(
             "Unlogged batch covering {} partitions detected against {tables}. You should use a logged batch for \
              atomicity, or asynchronous writes for performance.",

@@ -11,8 +11,8 @@ use starling_storage::model::{TableId, TableRef};
 
 use super::{Keyspace, Schema, Table, TableOptions};
 
-/// `gc_grace_seconds` of companions. It can be short, because it counts from the repair watermark and companions get no hints.
-const GC_GRACE_S: u32 = 8;
+/// `gc_grace_seconds` of companions. They need none, because it counts from the repair watermark and they get no hints.
+const GC_GRACE_S: u32 = 0;
 
 /// The kinds of companions. Their table ids are consecutive, in this order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
