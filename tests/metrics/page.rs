@@ -9,6 +9,9 @@ use crate::harness::{Cluster, Exposition, http_get, wait_until};
 
 /// Everything that has a bound: what it holds, and the bound as `NAME_limit`.
 pub const BOUNDED: &[&str] = &[
+    "batch_log_bytes",
+    "partition_lock_requests",
+    "paxos_requests",
     "admin_calls_waiting",
     "audit_events_waiting",
     "changes_waiting",

@@ -60,7 +60,7 @@ fn a_restore_completes_the_batches_in_the_log() {
     for _ in 0..3 {
         let mut node = cluster.prepare(&[]);
         // Neither a hint nor a replay completes the batch before the test has ended.
-        node.set_environment("STARLING_WRITE_REQUEST_TIMEOUT", "30m");
+        node.set_environment("STARLING_WRITE_REQUEST_TIMEOUT", "10m");
         cluster.add_prepared(node);
     }
     let address = cluster.address(0);
