@@ -75,6 +75,14 @@ impl Plan {
         }
     }
 
+    /// Indices of the bind markers that form the partition key; for a batch, that of its first statement.
+    fn partition_key_markers(&self) -> Vec<u16> {
+        match self {
+            Plan::Select(select) => key_markers(&select.restrictions),
+            _ => self.modifications().first().map(|first| first.partition_key_markers()).unwrap_or_default(),
+        }
+    }
+
     /// Names of the masked columns in IF clauses, each once.
     fn masked_conditions(&self) -> Vec<String> {
         let mut names = BTreeSet::new();
@@ -132,15 +140,8 @@ pub fn prepare(schema: &Schema, session: Option<&str>, parsed: ParsedStatement) 
     if matches!(plan, Plan::Other(_)) && !parsed.markers.is_empty() {
         return Err(invalid("Bind variables are not allowed in this statement"));
     }
-    let (partition_key_indices, columns) = match &plan {
-        Plan::Modification(modification) => (modification.partition_key_markers(), Vec::new()),
-        Plan::Batch(batch) if table.is_some() => {
-            let first = batch.modifications.first();
-            (first.map(|first| first.partition_key_markers()).unwrap_or_default(), Vec::new())
-        }
-        Plan::Select(select) => (key_markers(&select.restrictions), select.clause.columns.clone()),
-        _ => (Vec::new(), Vec::new()),
-    };
+    let partition_key_indices = if table.is_some() { plan.partition_key_markers() } else { Vec::new() };
+    let columns = if let Plan::Select(select) = &plan { select.clause.columns.clone() } else { Vec::new() };
     let type_bytes = variables.type_bytes();
     let variables = variables.finish()?;
     // Values from an INSERT JSON document are not bind markers of the statement.
