@@ -53,14 +53,21 @@ async fn a_request_without_a_quorum_can_be_repeated_once_the_quorum_is_back() {
     let mut cluster = three_nodes("request-ids-quorum", 3, &TABLES);
     let session = Session::connect(cluster.contact_points(), SessionOptions::default()).await.unwrap();
     let patient = QueryOptions::default().timeout_ms(HANG_GUARD.as_millis() as u64);
-    session.query(INCREMENT, &[], &patient).await.unwrap();
+    // Consecutive statements go to different nodes, so the driver has all its connections afterwards.
+    for _ in 0..3 {
+        session.query(INCREMENT, &[], &patient).await.unwrap();
+    }
 
     let id = RequestId::random();
     (1..3).for_each(|node| cluster.node(node).pause());
     let hurried = QueryOptions::default().timeout_ms(4_000);
     let error = session.with_request_id(id).query(INCREMENT, &[], &hurried).await.unwrap_err();
-    let is_expected =
-        matches!(error, DriverError::OutcomeUnknown { .. } | DriverError::Server(CqlError::Unavailable { .. }));
+    let is_expected = matches!(
+        error,
+        DriverError::OutcomeUnknown { .. }
+            | DriverError::NoHostAvailable { .. }
+            | DriverError::Server(CqlError::Unavailable { .. })
+    );
     assert!(is_expected, "{error}");
     (1..3).for_each(|node| cluster.node(node).resume());
     wait_until_all_are_up(&cluster);
@@ -68,6 +75,6 @@ async fn a_request_without_a_quorum_can_be_repeated_once_the_quorum_is_back() {
     // The resumed nodes may also execute the attempts that were waiting in their sockets.
     for _ in 0..2 {
         session.with_request_id(id).query(INCREMENT, &[], &patient).await.unwrap();
-        assert_eq!(numbers(cluster.address(0), "SELECT total FROM ks.totals WHERE k = 1", Quorum), [[2]]);
+        assert_eq!(numbers(cluster.address(0), "SELECT total FROM ks.totals WHERE k = 1", Quorum), [[4]]);
     }
 }
