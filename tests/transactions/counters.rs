@@ -16,8 +16,6 @@ use crate::log::client::Client;
 const TABLE: &str = "totals (k bigint PRIMARY KEY, total counter)";
 const CLIENTS: usize = 64;
 const COUNTERS: i64 = 20;
-/// Between two increments of a client. It leaves CPU time for a joining node.
-const PAUSE: Duration = Duration::from_millis(20);
 
 /// What the clients share.
 #[derive(Default)]
@@ -32,12 +30,14 @@ struct Progress {
 async fn increment_until_over(session: Session, progress: Arc<Progress>) -> Result<(), DriverError> {
     let increment = session.prepare("UPDATE ks.totals SET total = total + ? WHERE k = ?").await?;
     let options = QueryOptions::default().consistency(Quorum).timeout_ms(HANG_GUARD.as_millis() as u64);
+    // The pause between two increments leaves CPU time for the joining node.
+    let pause = Duration::from_millis(if is_full() { 20 } else { 200 });
     while !progress.is_over.load(Ordering::Relaxed) {
         let number = progress.started.fetch_add(1, Ordering::Relaxed) + 1;
         let values = [Value::Counter(number), Value::BigInt(number % COUNTERS)];
         loop {
             let result = session.execute(&increment, &values, &options).await;
-            tokio::time::sleep(PAUSE).await;
+            tokio::time::sleep(pause).await;
             match result {
                 Ok(_) => break,
                 // A busy machine can make a live node seem down. The sums prove that such a request did nothing.
