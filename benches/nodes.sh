@@ -31,13 +31,13 @@ fresh() { # NODES
     for number in $(seq "$1"); do start "$number"; done
 }
 
-# Waits until the nodes have been idle for three seconds.
+# Waits until the nodes have been idle for three seconds: each uses less than 4% of a core, and together they have 2% more.
 settle() {
-    local before=0 now quiet=0
+    local before=0 now quiet=0 ticks_max=$((2 * ${#pids[@]} + 1))
     while [ $quiet -lt 6 ]; do
         sleep 0.5
         now=$(cat $(printf '/proc/%s/stat ' "${pids[@]}") | awk '{ ticks += $14 + $15 } END { print ticks }')
-        if [ $((now - before)) -lt 3 ]; then quiet=$((quiet + 1)); else quiet=0; fi
+        if [ $((now - before)) -lt $ticks_max ]; then quiet=$((quiet + 1)); else quiet=0; fi
         before=$now
     done
 }

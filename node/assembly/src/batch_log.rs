@@ -51,6 +51,8 @@ struct Entry {
     size_bytes: usize,
     /// Monotonic time of the next replay, in milliseconds; `None` until the entry is on disk.
     due_ms: Option<u64>,
+    /// Whether a replay may have written a part of the batch.
+    is_replayed: bool,
 }
 
 /// Calls `visit` with each batch in the batch log of a store, and its size in bytes.
@@ -81,7 +83,9 @@ impl State {
         let size_bytes = size_bytes.max(ENTRY_BYTES_MIN);
         self.entries.entry(batch.id).or_insert_with(|| {
             self.size_bytes += size_bytes;
-            Entry { issued_s: time_s(batch.stamp), tables: batch.tables.clone(), size_bytes, due_ms }
+            // Only an entry from before a restart is due at once.
+            let is_replayed = due_ms.is_some();
+            Entry { issued_s: time_s(batch.stamp), tables: batch.tables.clone(), size_bytes, due_ms, is_replayed }
         });
     }
 
@@ -132,9 +136,14 @@ impl BatchLog {
                 self.context.metrics.transactions.batches_refused.fetch_add(1, Ordering::Relaxed);
                 Some(Reply { coordinator, reply_to, answer: failure.into() })
             }
-            BatchLogRequest::Remove(id) => {
-                // An entry that stays on disk is replayed after a restart, which has no further effect.
-                if self.state.lock().remove(id) {
+            BatchLogRequest::Remove(id) | BatchLogRequest::Abandon(id) => {
+                let mut state = self.state.lock();
+                let is_written = matches!(request, BatchLogRequest::Remove(_));
+                let is_removed =
+                    state.entries.get(&id).is_some_and(|entry| is_written || !entry.is_replayed) && state.remove(id);
+                drop(state);
+                // An entry that stays on disk is replayed after a restart.
+                if is_removed {
                     let _ = self.write(id, None, OperationId::new(SHARD as u8, 0));
                 }
                 None
@@ -200,7 +209,9 @@ impl BatchLog {
             state.entries.iter_mut().filter(|(_, entry)| entry.due_ms.is_some_and(|due_ms| due_ms <= now_ms)).collect();
         due.sort_by_key(|(_, entry)| entry.due_ms);
         due.truncate(count_max);
-        due.iter_mut().for_each(|(_, entry)| entry.due_ms = Some(now_ms + self.replay_after_ms()));
+        for (_, entry) in &mut due {
+            (entry.due_ms, entry.is_replayed) = (Some(now_ms + self.replay_after_ms()), true);
+        }
         due.into_iter().map(|(id, _)| *id).collect()
     }
 

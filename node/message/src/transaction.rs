@@ -136,6 +136,9 @@ pub enum BatchLogRequest {
     Store(LoggedBatch),
     /// The batch with this id is written, and need not be replayed. Has no answer.
     Remove(u128),
+    /// The coordinator has given up the batch with this id before it wrote anything. It is removed unless a replay may have begun.
+    /// Has no answer.
+    Abandon(u128),
 }
 
 /// An entry of the batch log.

@@ -94,6 +94,10 @@ impl Coordinator {
         if now_ms >= logging.deadline_ms {
             let (level, stored) = (logging.legs[0].requirement.level(), logging.stored_by.len());
             let error = CqlError::write_timeout(level, stored as u32, (stored + missing) as u32, WriteType::BatchLog);
+            // Nothing is written yet. A replay from a single copy would leave half a batch if that disk were lost meanwhile.
+            let abandon = ReplicaRequest::BatchLog(Box::new(BatchLogRequest::Abandon(logging.id)));
+            let asked = logging.candidates.iter().take(logging.asked).map(|candidate| candidate.host);
+            self.tell(asked, Fence::default(), &abandon, turn);
             return logging.run.finish(self, Err(error), turn);
         }
         // A node that is only slow gets more time when it is asked again.
