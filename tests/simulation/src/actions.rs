@@ -11,7 +11,7 @@ use crate::machine::Machine;
 use crate::oracle::{clocks, derived_state, quiescence};
 use crate::platform::{EPOCH_US, NodeAction};
 use crate::trace::MessageSummary;
-use crate::world::{Event, PURGE_US, SYNC_STEPS, World, run_anti_entropy};
+use crate::world::{Event, SYNC_STEPS, World, run_anti_entropy};
 
 impl World {
     pub(crate) fn start(&mut self, node: usize) {
@@ -40,7 +40,7 @@ impl World {
         }
         let life = self.machines[node].lives;
         self.after(0, Event::ClusterTick { node, life });
-        self.after(PURGE_US / self.shape.pace, Event::Purge { node, life });
+        self.after(self.shape.purge_interval_us(), Event::Purge { node, life });
         self.carry_out(node);
     }
 
@@ -62,7 +62,7 @@ impl World {
         if let Some(problem) = quiescence::overflow(&self.machines[node]) {
             self.violation(format!("node {node} has too much under way: {problem}"));
         }
-        self.after(PURGE_US / self.shape.pace, Event::Purge { node, life });
+        self.after(self.shape.purge_interval_us(), Event::Purge { node, life });
     }
 
     pub(crate) fn crash(&mut self, node: usize) {

@@ -20,7 +20,7 @@ pub struct Arguments {
     /// What is simulated.
     #[arg(long, value_name = "NAME", value_enum, default_value_t = Scenario::Data)]
     pub scenario: Scenario,
-    /// Simulated seconds of faults and load per seed; 100 of them, 40 in the scenario `log`, 30 in `transactions`.
+    /// Simulated seconds of faults and load per seed; 100 of them, 40 in the scenario `log`, 15 in `transactions`.
     #[arg(long, value_name = "S")]
     seconds: Option<u64>,
     /// No faults, and one client: what is planted must not show.
@@ -137,7 +137,7 @@ impl Arguments {
         self.seconds.unwrap_or(match scenario {
             Scenario::Data => 100,
             Scenario::Log => 40,
-            Scenario::Transactions => 30,
+            Scenario::Transactions => 15,
         })
     }
 

@@ -21,6 +21,8 @@ fn rows_moved(node: &Node) -> u64 {
 impl World {
     pub(crate) fn begin_convergence(&mut self) {
         self.phase = Phase::Convergence;
+        let now = self.now();
+        self.trace.add_line(now, format_args!("the replicas begin to converge"));
         // Requests to leave that were under way together may have left too few members for more replicas.
         self.has_replicas |= self.newest_metadata().is_some_and(|metadata| metadata.members.len() < 4);
         self.after(0, Event::CompareReplicas);
@@ -33,7 +35,7 @@ impl World {
             self.machines.iter().filter_map(|machine| Some(machine.life.as_ref()?.node.clone())).collect();
         if is_open || oracle::convergence::problem(&self.machines).is_some() {
             // A write in flight may arrive after a comparison, and the next regular one may be hours away.
-            if !is_open && self.now() >= self.rounds_when_equal.1 + COMPARE_INTERVAL_US {
+            if !is_open && self.now() >= self.rounds_when_equal.1 + COMPARE_INTERVAL_US / self.shape.pace {
                 self.rounds_when_equal.1 = self.now();
                 nodes.iter().for_each(|node| _ = node.anti_entropy.compare_now(|_| true));
             }

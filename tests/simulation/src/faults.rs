@@ -15,7 +15,7 @@ impl World {
             return;
         }
         let (least_us, most_us) = self.shape.fault_pause_us;
-        let pause_us = self.random.between(least_us, most_us) / self.shape.pace;
+        let pause_us = self.random.between(least_us, most_us);
         self.after(pause_us, Event::Nemesis);
         let fault = nemesis::draw(&mut self.random, &self.shape, self.machines.len()).at_pace(self.shape.pace);
         self.faults += 1;

@@ -74,7 +74,7 @@ pub struct Machine {
     /// How many times a node was started here.
     pub lives: u32,
     pub clock: Arc<Clock>,
-    datacenter: String,
+    pub datacenter: String,
     config: NodeConfig,
     cluster_config: ClusterConfig,
     seed: u64,

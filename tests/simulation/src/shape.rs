@@ -4,6 +4,7 @@ use starling_ring::ConsistencyLevel;
 
 use crate::random::Random;
 use crate::transactions::Profile;
+use crate::world::PURGE_US;
 
 /// Errors of the wall clocks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -52,7 +53,7 @@ pub struct Shape {
     /// A machine that has lost its disk is started again to replace the member that it was. Otherwise it is started as if
     /// nothing had happened, and must be refused.
     pub replaces_lost: bool,
-    /// The durations of faults, and the times between faults, membership changes and purges, are divided by this number.
+    /// The durations of faults, and the times between membership changes, are divided by this number.
     pub pace: u64,
     /// Set in the scenario `transactions`.
     pub transactions: Option<Profile>,
@@ -102,6 +103,11 @@ impl Shape {
             return self;
         }
         Shape { replicas: random.between(1, 2) as usize, changes_members: !random.one_in(4), ..self }
+    }
+
+    /// Time between two purges of a node, in microseconds.
+    pub fn purge_interval_us(&self) -> u64 {
+        if self.transactions.as_ref().is_some_and(Profile::purges) { PURGE_US / self.pace } else { PURGE_US }
     }
 
     /// Whether the replication factor goes up and down during the faults. That needs four members that stay.

@@ -316,7 +316,7 @@ impl World {
 
     /// Schedules the start of the nodes and the setup. Load and faults will last for `seconds`.
     pub(crate) fn begin(&mut self, seconds: u64) {
-        self.seconds = seconds;
+        self.seconds = seconds * self.transactions.profile.stretch;
         plant(self.options.plant);
         for node in 0..self.machines.len() {
             self.after(node as u64 * 5_000, Event::Start { node });

@@ -38,7 +38,7 @@ struct Flight {
 
 /// The state of the scenario's clients.
 pub struct Transactions {
-    pub(super) profile: Profile,
+    pub(crate) profile: Profile,
     pub(super) calls: Vec<Call>,
     /// The calls that are to be sent again.
     pub(super) retries: VecDeque<usize>,
@@ -67,8 +67,10 @@ impl Transactions {
         self.calls.len() - 1
     }
 
-    pub(super) fn is_idle(&self) -> bool {
-        self.flights.is_empty() && self.retries.is_empty()
+    /// A call that is in flight or waits for a retry.
+    pub(super) fn open_call(&self) -> Option<&Call> {
+        let call = self.flights.values().map(|flight| &flight.call).chain(&self.retries).next()?;
+        Some(&self.calls[*call])
     }
 }
 

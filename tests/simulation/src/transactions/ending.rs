@@ -44,10 +44,9 @@ impl World {
     /// The first work that has to finish before the replicas can converge.
     pub(crate) fn unfinished_transactions(&self) -> Option<String> {
         self.shape.transactions.as_ref()?;
-        if !self.transactions.is_idle() {
-            let retried = self.transactions.retries.front().map(|call| &self.transactions.calls[*call]);
-            let last = retried.map(|call| (&call.request, call.attempts.last()));
-            return Some(format!("a request does not succeed: {last:?}"));
+        if let Some(call) = self.transactions.open_call() {
+            let reply = call.attempts.iter().rev().find_map(|attempt| attempt.end.as_ref());
+            return Some(format!("{:?} does not succeed: {reply:?}", call.request));
         }
         self.machines.iter().enumerate().find_map(|(number, machine)| {
             match machine.life.as_ref()?.node.logged_batches() {
@@ -62,7 +61,7 @@ impl World {
 
     /// Begins the next stage, once all requests of the present one have succeeded.
     pub(super) fn advance_ending(&mut self) {
-        if !self.transactions.is_idle() {
+        if self.transactions.open_call().is_some() {
             return;
         }
         self.transactions.ending.stage = match self.transactions.ending.stage {

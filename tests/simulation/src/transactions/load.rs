@@ -19,7 +19,7 @@ const COUNTER_KEYS: usize = 3;
 const PLACES: u64 = 8;
 /// Clients move on by one partition after this time, in microseconds. The partitions that they leave have their
 /// proposals finished in the background, and are purged.
-const KEY_SHIFT_US: u64 = 4_000_000;
+const KEY_SHIFT_US: u64 = 2_500_000;
 
 /// What the draw of a request depends on.
 pub(super) struct Situation<'a> {
@@ -97,7 +97,7 @@ impl Load {
 
     fn draw_on_partition(&mut self, random: &mut Random, situation: &Situation<'_>, id: Option<u128>) -> Request {
         let Situation { shape, profile, now_us, datacenter, .. } = *situation;
-        let first = now_us / KEY_SHIFT_US;
+        let first = now_us / (KEY_SHIFT_US * profile.stretch);
         let key = if random.one_in(12) { random.below(first + 1) } else { first + random.below(profile.hot_keys) };
         let is_elsewhere = home_of(shape, key as i32).is_some_and(|home| home != datacenter);
         let key = if is_elsewhere { key - key % 3 + 1 + datacenter as u64 } else { key } as i32;

@@ -5,7 +5,7 @@ use crate::random::Random;
 use crate::shape::Shape;
 use crate::world::RunOptions;
 
-/// Faults and the operator's steps take a third of their usual time, because a run is short.
+/// Faults and the operator's pauses take a third of their usual time, because a run is short.
 const PACE: u64 = 3;
 /// `gc_grace_seconds` of clusters that purge during a run. With the margin of the repair watermark, it is longer than any
 /// message is delayed.
@@ -25,6 +25,8 @@ pub struct Profile {
     pub hot_keys: u64,
     /// Time between two bursts, in microseconds. All clients begin a burst together, so that they contend.
     pub beat_us: u64,
+    /// The load lasts so many times as long as usual, and is that much thinner.
+    pub stretch: u64,
     pub gc_grace_s: u32,
     /// The settings `write_request_timeout` and `read_request_timeout`, in milliseconds.
     pub timeout_ms: u64,
@@ -46,7 +48,8 @@ impl Profile {
             has_load: false,
             repeats: false,
             hot_keys: 2,
-            beat_us: 400_000,
+            beat_us: 200_000,
+            stretch: 1,
             gc_grace_s,
             timeout_ms: 2_000,
             loss: 0,
@@ -57,15 +60,16 @@ impl Profile {
     }
 
     fn drawn(random: &mut Random, options: &RunOptions) -> Self {
-        let gc_grace_s = if random.one_in(2) { SHORT_GC_GRACE_S } else { DEFAULT_GC_GRACE_S };
-        let sequential = Profile { has_load: true, ..Profile::quiet(gc_grace_s) };
+        // Only a longer run purges during the load.
+        let (gc_grace_s, stretch) = if random.one_in(8) { (SHORT_GC_GRACE_S, 4) } else { (DEFAULT_GC_GRACE_S, 1) };
+        let sequential = Profile { has_load: true, stretch, ..Profile::quiet(gc_grace_s) };
         let clients = random.between(4, 8);
         let contended = Profile {
             clients: clients as usize,
             repeats: true,
             hot_keys: random.between(1, 4),
-            beat_us: clients * 55_000,
-            awaits_purge: options.is_calm || random.one_in(100),
+            beat_us: clients * stretch * 18_000,
+            awaits_purge: options.is_calm || random.one_in(250),
             ..sequential
         };
         match (options.is_calm, options.plant) {
@@ -73,13 +77,18 @@ impl Profile {
             (true, Some(_)) => sequential,
             (true, None) => contended,
             (false, _) => Profile {
-                timeout_ms: random.pick(&[300, 300, 700, 2_000]),
+                timeout_ms: random.pick(&[300, 300, 300, 700, 2_000]),
                 loss: random.pick(&[0, 5, 20, 60]),
                 straggling: random.pick(&[0, 10, 40, 120]),
                 kill_one_in: random.pick(&[0, 3_000, 1_000, 400]),
                 ..contended
             },
         }
+    }
+
+    /// Whether tombstones are purged within seconds.
+    pub fn purges(&self) -> bool {
+        self.gc_grace_s == SHORT_GC_GRACE_S
     }
 
     /// The statement of a setup step; `None` after the last one.
@@ -111,11 +120,12 @@ pub(super) fn draw_shape(random: &mut Random, options: &RunOptions) -> (Shape, P
     // A member that has lost its disk may never report the new release, and the upgrade would not end.
     shape.is_upgraded &= !shape.is_calm && !shape.may_lose_disk && options.plant.is_none() && random.one_in(2);
     shape.replicas = options.replicas.unwrap_or(shape.replicas);
-    if profile.gc_grace_s == SHORT_GC_GRACE_S {
-        // The repair watermark advances only as fast as the replicas are repaired.
-        shape.compare_interval_ms = 6_000;
-    } else if profile.awaits_purge {
+    // The repair watermark advances only as fast as the replicas are repaired.
+    if profile.awaits_purge {
         shape.compare_interval_ms = 60_000;
+    } else if profile.purges() || random.one_in(6) {
+        shape.compare_interval_ms = 6_000;
     }
+    shape.fault_pause_us = (200_000, profile.stretch * random.between(1_000_000, 6_000_000));
     (Shape { pace: PACE, transactions: Some(profile.clone()), ..shape }, profile)
 }

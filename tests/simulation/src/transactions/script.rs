@@ -24,7 +24,7 @@ use crate::world::{Phase, RunOptions, World};
 /// How long a script waits for a condition before it fails, in simulated microseconds.
 const PATIENCE_US: u64 = 120_000_000;
 
-/// The cluster of a script. It has one datacentre.
+/// The cluster of a script. All replicas are in one datacentre.
 #[derive(Clone, Copy, Debug)]
 pub struct Layout {
     /// Decides the tokens and the small delays.
@@ -37,12 +37,14 @@ pub struct Layout {
     pub is_periodic: bool,
     /// Whether tombstones are purged within seconds.
     pub purges: bool,
+    /// Whether the last node is in a datacentre of its own, which has no replicas.
+    pub has_remote_node: bool,
 }
 
 impl Layout {
     /// So many nodes, with three replicas.
     pub fn of(nodes: usize) -> Self {
-        Layout { seed: 0, nodes, replicas: 3, is_periodic: false, purges: false }
+        Layout { seed: 0, nodes, replicas: 3, is_periodic: false, purges: false, has_remote_node: false }
     }
 }
 
@@ -79,6 +81,9 @@ impl Script {
         let mut world =
             World::of_shape(layout.seed, RunOptions { with_lines, ..RunOptions::default() }, shape, 1, random);
         world.machines.iter_mut().for_each(|machine| machine.is_periodic = layout.is_periodic);
+        if layout.has_remote_node {
+            world.machines[layout.nodes - 1].datacenter = "remote".into();
+        }
         // `finish` ends the phase of faults.
         world.begin(1_000_000);
         let mut script = Script { world };

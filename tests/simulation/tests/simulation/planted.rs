@@ -55,7 +55,7 @@ fn run(seed: u64, bug: Bug, is_calm: bool) -> Report {
     match bug.scenario() {
         Scenario::Data => World::new(seed, options).run(100),
         Scenario::Log => LogWorld::new(seed, &options).run(40),
-        Scenario::Transactions => World::with_transactions(seed, options).run(30),
+        Scenario::Transactions => World::with_transactions(seed, options).run(15),
     }
 }
 

@@ -36,31 +36,24 @@ fn a_write_that_one_old_replica_has_committed_is_seen_after_its_range_has_moved(
 /// CASSANDRA-15745. The old replicas are A, B and C, and the new ones B, C and D.
 #[test]
 fn coordinators_with_the_old_and_the_new_ring_do_not_both_insert() {
-    let (mut script, Cast { x, y, .. }) = cluster(|layout| layout);
+    // Ranges move without X only if X holds none.
+    let (mut script, _) = cluster(|layout| Layout { has_remote_node: true, ..layout });
+    let x = 4;
+    script.run_for(500);
     script.intercept(dropping(move |message| message.step == Step::Log && message.to == x));
     let d = script.add_node();
-    let moved_key = |script: &Script| {
-        (2..40).find(|key| {
-            let old = script.replicas(*key, x);
-            !old.contains(&x) && !old.contains(&d) && script.replicas(*key, d).contains(&d)
-        })
-    };
-    let began_us = script.now_us();
-    while moved_key(&script).is_none() {
-        assert!(script.now_us() < began_us + 60_000_000, "no range has moved");
-        script.run_for(200);
-    }
+    script.run_until("D begins to join", Script::is_moving);
+    script.run_until("D has joined", |script| !script.is_moving());
     script.run_for(1_000);
-    let key = moved_key(&script).unwrap();
+    let key = (2..40).find(|key| script.replicas(*key, d).contains(&d)).unwrap();
     let (old, new) = (script.replicas(key, x), script.replicas(key, d));
     let kept: Vec<usize> = old.iter().copied().filter(|node| new.contains(node)).collect();
     let (b, c) = (kept[0], kept[1]);
-    let fresh = if y == b { c } else { y };
     script.intercept(dropping(move |message| match message.step {
         Step::Log => message.to == x,
-        step => step.is_of_transaction() && [(x, c), (fresh, b)].contains(&(message.from, message.to)),
+        step => step.is_of_transaction() && [(x, c), (c, b)].contains(&(message.from, message.to)),
     }));
-    let tickets = [script.begin(x, on(key, Insert(0, 1))), script.begin(fresh, on(key, Insert(0, 2)))];
+    let tickets = [script.begin(x, on(key, Insert(0, 1))), script.begin(c, on(key, Insert(0, 2)))];
     let [with_old_ring, with_new_ring] = tickets.map(|ticket| script.reply(ticket));
     assert_eq!(script.replicas(key, x), old, "X still has the old ring");
     assert_eq!(with_new_ring, APPLIED);

@@ -44,7 +44,7 @@ fn a_promise_survives_a_power_cut_with_a_periodic_commit_log() {
     script.run_until("X proposes", |script| script.held() > 0);
     script.crash(x);
     assert_eq!(script.ask(y, on_key(Insert(0, 2))), Reply::Lost, "all replicas have promised Y's higher ballot");
-    cut_power(&mut script, &[a, b, c]);
+    cut_power(&mut script, &[a, b, c, x, y]);
     script.release();
     script.run_for(100);
     assert_eq!(read(&mut script, a), Contents::default(), "the replicas refuse X's proposal");

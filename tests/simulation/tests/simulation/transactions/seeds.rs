@@ -3,7 +3,7 @@
 use starling_simulation::transactions::Totals;
 use starling_simulation::{Report, RunOptions, World};
 
-const SECONDS: u64 = 30;
+const SECONDS: u64 = 15;
 
 fn run(seed: u64, is_calm: bool) -> Report {
     let report = World::with_transactions(seed, RunOptions { is_calm, ..RunOptions::default() }).run(SECONDS);
