@@ -58,8 +58,8 @@ impl Load {
         self.last_number += 1;
         let id = (situation.may_retry && random.one_in(4)).then_some(self.last_number as u128);
         let shape = situation.shape;
-        // A write on a single replica is lost with that replica's disk or with the end of its commit log.
-        let level = if !shape.may_lose_disk && !shape.is_periodic && random.one_in(4) { One } else { Quorum };
+        // A write on a single replica is lost with that replica's disk.
+        let level = if !shape.may_lose_disk && random.one_in(4) { One } else { Quorum };
         if shape.changes_replication() && random.one_in(200) {
             let replication = shape.replication(random.pick(&[shape.replicas, 4]));
             return Request::new(Work::Cql(format!("ALTER KEYSPACE sim WITH replication = {replication}")));
@@ -68,6 +68,8 @@ impl Load {
             0..=11 if !situation.has_counters => Request::new(Work::Cql(situation.profile.create_counters())),
             0..=8 => Request { id, ..Request::new(self.draw_count(random)).at(level) },
             9..=11 => Request::new(Work::ReadCounters(random.below(COUNTER_KEYS as u64) as i32)),
+            // Counter updates are always synced. The parts of a batch are not.
+            12..=17 if shape.is_periodic => self.draw_batch(random, situation.now_us),
             12..=17 => self.draw_batch(random, situation.now_us).at(level),
             _ => self.draw_on_partition(random, situation, id),
         }
