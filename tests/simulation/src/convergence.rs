@@ -33,7 +33,11 @@ impl World {
         let is_open = !self.has_replicas || !self.is_settled() || self.clients.iter().any(|client| client.request != 0);
         let nodes: Vec<_> =
             self.machines.iter().filter_map(|machine| Some(machine.life.as_ref()?.node.clone())).collect();
-        if is_open || oracle::convergence::problem(&self.machines).is_some() {
+        // Reading all disks is expensive for the many short runs of this scenario, so they wait for the repairs first.
+        let is_repairing = self.shape.transactions.is_some()
+            && self.now() < self.rounds_when_equal.1 + COMPARE_INTERVAL_US / self.shape.pace
+            && nodes.iter().any(|node| node.anti_entropy.awaited(self.rounds_when_equal.1, |_| true) > 0);
+        if is_open || is_repairing || oracle::convergence::problem(&self.machines).is_some() {
             // A write in flight may arrive after a comparison, and the next regular one may be hours away.
             if !is_open && self.now() >= self.rounds_when_equal.1 + COMPARE_INTERVAL_US / self.shape.pace {
                 self.rounds_when_equal.1 = self.now();

@@ -371,10 +371,10 @@ impl World {
             self.after(3_000_000, Event::Operator);
         }
         if self.shape.is_upgraded && self.shape.transactions.is_some() {
-            // The rolling upgrade takes the first quarter of the run.
+            // The rolling upgrade takes the first tenth of the run.
             let nodes = self.shape.nodes;
             (0..nodes).for_each(|node| {
-                self.after((node + 1) as u64 * self.seconds * 250_000 / nodes as u64, Event::Upgrade { node })
+                self.after((node + 1) as u64 * self.seconds * 100_000 / nodes as u64, Event::Upgrade { node })
             });
         }
         if self.options.strike.is_some() {

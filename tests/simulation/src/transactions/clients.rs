@@ -25,6 +25,8 @@ const FORMAT_SINCE: u8 = 6;
 const RETRIES_MAX: usize = 4;
 /// How long a client waits that has nothing to do, in microseconds.
 const IDLE_US: u64 = 200_000;
+/// How long a client takes to turn to another node, in microseconds.
+const NEXT_NODE_US: u64 = 20_000;
 
 /// An attempt in flight.
 struct Flight {
@@ -186,6 +188,7 @@ impl World {
         {
             state.load.learn(*key, operation, answer);
         }
+        let is_misdirected = matches!(reply, Reply::Error(CqlError::IsBootstrapping(_)));
         call.attempts[flight.attempt].end = Some((now, reply));
         let is_open = call.success().is_none() && (is_final || call.request.id.is_some() && call.began().is_some());
         if is_open && !state.retries.contains(&flight.call) {
@@ -193,7 +196,8 @@ impl World {
         }
         // Further clients belong to a script, and send one request each.
         if client < state.profile.clients {
-            let pause_us = self.pause_us(is_open);
+            // A driver tries the next node at once if one refuses because of its clock.
+            let pause_us = if is_misdirected { NEXT_NODE_US } else { self.pause_us(is_open) };
             self.after(pause_us, Event::ClientStep { client });
         }
     }

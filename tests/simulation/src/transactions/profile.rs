@@ -63,12 +63,12 @@ impl Profile {
         // Only a longer run purges during the load.
         let (gc_grace_s, stretch) = if random.one_in(8) { (SHORT_GC_GRACE_S, 4) } else { (DEFAULT_GC_GRACE_S, 1) };
         let sequential = Profile { has_load: true, stretch, ..Profile::quiet(gc_grace_s) };
-        let clients = random.between(4, 8);
+        let clients = random.between(8, 14);
         let contended = Profile {
             clients: clients as usize,
             repeats: true,
-            hot_keys: random.between(1, 4),
-            beat_us: clients * stretch * 18_000,
+            hot_keys: random.between(2, 7),
+            beat_us: clients * stretch * 10_000,
             awaits_purge: options.is_calm || random.one_in(250),
             ..sequential
         };
@@ -126,6 +126,8 @@ pub(super) fn draw_shape(random: &mut Random, options: &RunOptions) -> (Shape, P
     } else if profile.purges() || random.one_in(6) {
         shape.compare_interval_ms = 6_000;
     }
+    // Hashing and streaming row by row would take longer than the load lasts.
+    shape.hashed_rows *= 8;
     shape.fault_pause_us = (200_000, profile.stretch * random.between(1_000_000, 6_000_000));
     (Shape { pace: PACE, transactions: Some(profile.clone()), ..shape }, profile)
 }

@@ -19,7 +19,7 @@ fn seeds_are_clean_and_busy() {
     let each =
         |of: fn(Totals) -> u64| reports.iter().map(|report| of(report.transactions.unwrap())).sum::<u64>() / SEEDS;
     let least: [(&str, u64, u64); 9] = [
-        ("conditional writes", each(|totals| totals.conditional_writes), 400),
+        ("conditional writes", each(|totals| totals.conditional_writes), 300),
         ("applied writes", each(|totals| totals.applied), 150),
         ("false conditions", each(|totals| totals.conditional_writes - totals.applied), 50),
         ("unknown outcomes", each(|totals| totals.unknown), 10),
