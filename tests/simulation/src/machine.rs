@@ -91,7 +91,7 @@ pub struct Machine {
     /// Its node has left the cluster for good.
     pub has_left: bool,
     /// Its commit log is synced periodically, not with each batch (`commitlog_sync: periodic`).
-    pub is_periodic: bool,
+    is_periodic: bool,
     /// Size of its node's row cache. Only the first machine has one: what is cached hides what happens to the disk below.
     row_cache_bytes: usize,
     /// How many of its first starts run the previous release.
@@ -140,7 +140,8 @@ impl Machine {
             has_lost_disk: false,
             replaces: false,
             has_left: false,
-            is_periodic: shape.is_periodic && number + 1 == shape.nodes,
+            is_periodic: shape.is_periodic && number + 1 == shape.nodes
+                || shape.transactions.as_ref().is_some_and(|profile| profile.is_all_periodic),
             row_cache_bytes: if number == 0 { 32 << 10 } else { 0 },
             old_lives: if shape.is_upgraded && number < shape.nodes { 1 + number as u32 % 3 } else { 0 },
             kept_hints: Vec::new(),

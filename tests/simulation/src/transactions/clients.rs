@@ -188,6 +188,11 @@ impl World {
         {
             state.load.learn(*key, operation, answer);
         }
+        if let Work::Partition(key, _) = call.request.work
+            && matches!(reply, Reply::Lost | Reply::Error(CqlError::CasWriteUnknown { .. }))
+        {
+            state.load.doubt(key);
+        }
         let is_misdirected = matches!(reply, Reply::Error(CqlError::IsBootstrapping(_)));
         call.attempts[flight.attempt].end = Some((now, reply));
         let is_open = call.success().is_none() && (is_final || call.request.id.is_some() && call.began().is_some());

@@ -41,6 +41,8 @@ pub(super) struct Load {
     last_number: i64,
     /// By partition: its contents as the clients believe them to be. Conditions are built from them.
     believed: BTreeMap<i32, Contents>,
+    /// The partitions that are read next, because the outcome of a write is unknown.
+    doubtful: Vec<i32>,
     /// By partition: the number of counter updates so far.
     increments: [u32; COUNTER_KEYS],
     /// The number and one place of the last batch with a client's timestamp.
@@ -69,6 +71,7 @@ impl Load {
             0..=8 => Request { id, ..Request::new(self.draw_count(random)).at(level) },
             9..=11 => Request::new(Work::ReadCounters(random.below(COUNTER_KEYS as u64) as i32)),
             // Counter updates are always synced. The parts of a batch are not.
+            12..=17 if situation.profile.is_all_periodic => self.draw_on_partition(random, situation, id),
             12..=17 if shape.is_periodic => self.draw_batch(random, situation.now_us),
             12..=17 => self.draw_batch(random, situation.now_us).at(level),
             _ => self.draw_on_partition(random, situation, id),
@@ -101,12 +104,14 @@ impl Load {
         let Situation { shape, profile, now_us, datacenter, .. } = *situation;
         let first = now_us / (KEY_SHIFT_US * profile.stretch);
         let key = if random.one_in(12) { random.below(first + 1) } else { first + random.below(profile.hot_keys) };
+        let doubtful = self.doubtful.pop();
+        let key = doubtful.map_or(key, |key| key as u64);
         let is_elsewhere = home_of(shape, key as i32).is_some_and(|home| home != datacenter);
         let key = if is_elsewhere { key - key % 3 + 1 + datacenter as u64 } else { key } as i32;
         // With one datacentre the local levels are the same as the global ones, and may be mixed with them.
         let is_local = home_of(shape, key).is_some() || shape.datacenters == 1 && random.one_in(4);
         let (serial_level, quorum) = if is_local { (LocalSerial, LocalQuorum) } else { (Serial, Quorum) };
-        let operation = self.draw_operation(random, key);
+        let operation = if doubtful.is_some() { Operation::Read } else { self.draw_operation(random, key) };
         let id = id.filter(|_| operation.is_write());
         let level = match operation {
             Operation::Read => serial_level,
@@ -136,6 +141,11 @@ impl Load {
             20 => Operation::Prepend(row, value),
             _ => Operation::Append(row, value),
         }
+    }
+
+    /// Has the next clients read a partition, as an application does to learn the outcome of a write. They must all agree.
+    pub fn doubt(&mut self, key: i32) {
+        self.doubtful = vec![key; 2];
     }
 
     /// Updates what the clients believe from an answer.

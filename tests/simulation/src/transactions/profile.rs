@@ -36,6 +36,8 @@ pub struct Profile {
     pub straggling: u64,
     /// A node is killed at one in so many of those messages; 0 for never.
     pub kill_one_in: u64,
+    /// Whether all machines sync their commit logs periodically. Only Paxos and counters are durable then.
+    pub is_all_periodic: bool,
     /// Whether the run goes on until the companion tables are empty. That takes more than ten simulated minutes.
     pub awaits_purge: bool,
 }
@@ -55,6 +57,7 @@ impl Profile {
             loss: 0,
             straggling: 0,
             kill_one_in: 0,
+            is_all_periodic: false,
             awaits_purge: false,
         }
     }
@@ -111,14 +114,15 @@ impl Profile {
 /// Draws the cluster of a seed.
 pub(super) fn draw_shape(random: &mut Random, options: &RunOptions) -> (Shape, Profile) {
     let mut shape = Shape::drawn(random, options.is_calm);
-    let profile = Profile::drawn(random, options);
+    let mut profile = Profile::drawn(random, options);
+    profile.is_all_periodic = !shape.is_calm && !shape.may_lose_disk && random.one_in(12);
     if shape.datacenters == 1 && shape.replicas == 3 && random.one_in(5) {
         shape = Shape { nodes: random.between(5, 6) as usize, replicas: 5, gets_replicas: false, ..shape };
     } else if shape.is_calm {
         shape.replicas = random.pick(&[1, 2, 3, 3]);
     }
     // A member that has lost its disk may never report the new release, and the upgrade would not end.
-    shape.is_upgraded &= !shape.is_calm && !shape.may_lose_disk && options.plant.is_none() && random.one_in(2);
+    shape.is_upgraded &= !shape.is_calm && !shape.may_lose_disk && random.one_in(2) && options.plant.is_none();
     shape.replicas = options.replicas.unwrap_or(shape.replicas);
     // The repair watermark advances only as fast as the replicas are repaired.
     if profile.awaits_purge {

@@ -64,7 +64,8 @@ impl Script {
     /// Starts the cluster and creates the scenario's tables. Hinted handoff is off, so that lost messages stay lost.
     pub fn new(layout: Layout) -> Self {
         let mut random = Random::new(layout.seed);
-        let profile = Profile::quiet(if layout.purges { SHORT_GC_GRACE_S } else { DEFAULT_GC_GRACE_S });
+        let gc_grace_s = if layout.purges { SHORT_GC_GRACE_S } else { DEFAULT_GC_GRACE_S };
+        let profile = Profile { is_all_periodic: layout.is_periodic, ..Profile::quiet(gc_grace_s) };
         let shape = Shape {
             nodes: layout.nodes,
             datacenters: 1,
@@ -80,7 +81,6 @@ impl Script {
         let with_lines = std::env::var_os("STARLING_SCRIPT_TRACE").is_some();
         let mut world =
             World::of_shape(layout.seed, RunOptions { with_lines, ..RunOptions::default() }, shape, 1, random);
-        world.machines.iter_mut().for_each(|machine| machine.is_periodic = layout.is_periodic);
         if layout.has_remote_node {
             world.machines[layout.nodes - 1].datacenter = "remote".into();
         }
