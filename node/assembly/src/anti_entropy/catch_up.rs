@@ -70,12 +70,14 @@ impl CatchUp {
 
     /// While this node is catching up: requests the missing repair sessions, or finishes if none is missing.
     pub fn step(&self, tick: &Tick, triggers: &mut RepairTriggers) {
-        if self.resync.is_complete() || !self.context.clock.is_open() {
+        // A joining node opens only after its join, which may wait for a range that this node must stream to another one.
+        let is_joining = || tick.view.metadata.joiner(tick.view.local).is_some();
+        if self.resync.is_complete() || !(self.context.clock.is_open() || is_joining()) {
             return;
         }
         // A copy, so that reads do not wait for the lock while this thread sends messages or syncs the disk.
         let pending = self.coverage(tick.view, &tick.shared.repairs).pending.clone();
-        if pending.is_empty() {
+        if pending.is_empty() && self.context.clock.is_open() {
             // This write syncs the commit log, so the recovered data survives the next power failure too.
             return match self.resync.accept_loss() {
                 Ok(()) => tracing::info!("this replica has caught up, and answers all reads again"),
