@@ -25,6 +25,9 @@ impl World {
         self.trace.add_line(now, format_args!("the replicas begin to converge"));
         // Requests to leave that were under way together may have left too few members for more replicas.
         self.has_replicas |= self.newest_metadata().is_some_and(|metadata| metadata.members.len() < 4);
+        // A copy from a member that is down for good never ends, and repair of its table waits for it. Paxos state gets no hints,
+        // so it would stay different.
+        self.has_replicas |= self.shape.transactions.is_some() && self.machines.iter().any(|machine| machine.is_wiped);
         self.after(0, Event::CompareReplicas);
     }
 

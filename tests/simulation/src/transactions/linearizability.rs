@@ -99,7 +99,7 @@ struct Search<'a> {
 
 impl Search<'_> {
     /// The entries that real time allows next.
-    fn candidates<'s>(&'s self, state: &'s State) -> impl DoubleEndedIterator<Item = usize> + 's {
+    fn candidates<'s>(&'s self, state: &'s State) -> impl Iterator<Item = usize> + 's {
         (0..self.history.len())
             .filter(|index| !state.settled.contains(*index) && state.settled.includes(&self.before[*index].1))
     }
@@ -129,7 +129,8 @@ impl Search<'_> {
             self.history[*index].answer.as_ref().is_some_and(|answer| *answer != Answer::Applied)
                 && state.settled.includes(&self.before[*index].0)
         };
-        let (free, others): (Vec<usize>, Vec<usize>) = self.candidates(state).partition(is_free);
+        let (free, mut others): (Vec<usize>, Vec<usize>) = self.candidates(state).partition(is_free);
+        others.sort_by_key(|index| self.history[*index].answer.is_none());
         match free.into_iter().find_map(|index| self.place(state, index)) {
             Some(next) => vec![next],
             None => others.into_iter().rev().filter_map(|index| self.place(state, index)).collect(),

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use starling_assembly::client::ClientResponse;
-use starling_cql_lite::protocol::error::CqlError;
+use starling_cql_lite::protocol::error::{CqlError, WriteType};
 use starling_cql_lite::types::CqlType;
 
 use super::model::{Answer, Contents, Operation, Row};
@@ -39,8 +39,17 @@ impl Reply {
 
     /// Whether the reply promises that the attempt has no effect.
     pub fn is_refusal(&self) -> bool {
-        use CqlError::{Invalid, IsBootstrapping, Overloaded, Unavailable};
-        matches!(self, Reply::Error(Unavailable { .. } | Overloaded(_) | IsBootstrapping(_) | Invalid(_)))
+        use CqlError::{Invalid, IsBootstrapping, Overloaded, Unavailable, WriteFailure, WriteTimeout};
+        match self {
+            // Once a coordinator has sent a proposal, its error is `CasWriteUnknown`.
+            Reply::Error(WriteTimeout { write_type, .. } | WriteFailure { write_type, .. }) => {
+                *write_type == WriteType::Cas
+            }
+            Reply::Error(error) => {
+                matches!(error, Unavailable { .. } | Overloaded(_) | IsBootstrapping(_) | Invalid(_))
+            }
+            _ => false,
+        }
     }
 
     /// Decodes the response to a request. Fails if the response does not have the form that the statement has to give.
