@@ -192,9 +192,14 @@ impl Script {
         self.world.crash(node);
     }
 
+    /// Starts a node, and does not wait for it.
+    pub fn power_on(&mut self, node: usize) {
+        self.world.start(node);
+    }
+
     /// Starts these nodes, and waits until they serve clients and all running nodes see each other as up.
     pub fn start(&mut self, nodes: &[usize]) {
-        nodes.iter().for_each(|node| self.world.start(*node));
+        nodes.iter().for_each(|node| self.power_on(*node));
         self.run_until("the nodes are up", |script| {
             let machines = &script.world.machines;
             let running = || machines.iter().filter_map(|machine| machine.life.as_ref());

@@ -189,6 +189,10 @@ impl World {
 
     /// Cuts a node's power at a message. Under load the node comes back soon, while its last messages may still be in flight.
     pub(crate) fn kill(&mut self, node: usize) {
+        // Writes that were not synced are missed only if a whole quorum loses them.
+        if self.transactions.profile.is_all_periodic && self.transactions.profile.has_load && self.random.one_in(2) {
+            return self.power_cycle(&Vec::from_iter(0..self.machines.len()), 50_000);
+        }
         self.crash(node);
         if self.transactions.profile.has_load {
             let back_after_us = self.random.pick(&[2_000, 50_000, 1_500_000]);

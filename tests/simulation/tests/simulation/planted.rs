@@ -48,6 +48,11 @@ const KNOWN_SEEDS: &[(Bug, u64)] = &[
     (Bug::SnapshotWithoutJoiners, 145),
     (Bug::LoseUnsyncedTail, 11),
     (Bug::WrongDeciders, 33),
+    (Bug::PromiseLowerBallot, 2),
+    (Bug::LeaveRoundOpen, 31),
+    (Bug::GroupNotSynced, 24),
+    (Bug::UnlogFailedBatch, 15),
+    (Bug::ForgetBatchLog, 33),
 ];
 
 fn run(seed: u64, bug: Bug, is_calm: bool) -> Report {

@@ -151,3 +151,25 @@ fn the_delayed_end_of_an_old_round_leaves_a_newer_proposal_alone() {
     assert_eq!(read(&mut script, y).value(0), Some(4), "B alone has the newer proposal");
     script.finish();
 }
+
+/// A node that is alone trusts its clock, and then refuses all ballots before that wrong time.
+#[test]
+fn a_replica_whose_clock_was_far_ahead_blocks_no_write_and_votes_again_once_it_is_set_right() {
+    let (mut script, Cast { a, c, x, .. }) = cluster(|layout| layout);
+    script.intercept(dropping(move |message| message.from == a || message.to == a));
+    script.crash(a);
+    script.set_clock(a, 300_000_000);
+    script.power_on(a);
+    script.run_until("A trusts its clock", |script| script.node(a).unwrap().clock().metrics().is_trusted);
+    script.run_for(1_000);
+    script.deliver_all();
+    script.start(&[a]);
+    // A answers first.
+    script.intercept(move |message| if message.from == a { Treatment::Deliver } else { Treatment::Delay(10_000) });
+    assert_eq!(script.ask(x, on_key(Insert(0, 1))), APPLIED);
+    script.set_clock(a, 0);
+    script.run_for(5_000);
+    leave_out(&mut script, c);
+    assert_eq!(script.ask(x, on_key(Insert(1, 1))), APPLIED);
+    script.finish();
+}
