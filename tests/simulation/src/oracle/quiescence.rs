@@ -21,7 +21,7 @@ pub fn overflow(machine: &Machine) -> Option<String> {
     (most > UNDER_WAY_MAX).then(|| format!("{depths:?}"))
 }
 
-/// Limit of each queue. There are six clients with one request each at most; timed-out requests and repairs end within seconds.
+/// Limit of each queue. There are at most 14 clients with one request each; timed-out requests and repairs end within seconds.
 const UNDER_WAY_MAX: u64 = 64;
 /// Timers of one operation, at most, superseded ones included.
 const TIMERS_EACH: u64 = 16;
