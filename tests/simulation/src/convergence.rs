@@ -21,8 +21,13 @@ fn rows_moved(node: &Node) -> u64 {
 impl World {
     pub(crate) fn begin_convergence(&mut self) {
         self.phase = Phase::Convergence;
+        let now = self.now();
+        self.trace.add_line(now, format_args!("the replicas begin to converge"));
         // Requests to leave that were under way together may have left too few members for more replicas.
         self.has_replicas |= self.newest_metadata().is_some_and(|metadata| metadata.members.len() < 4);
+        // A copy from a member that is down for good never ends, and repair of its table waits for it. Paxos state gets no hints,
+        // so it would stay different.
+        self.has_replicas |= self.shape.transactions.is_some() && self.machines.iter().any(|machine| machine.is_wiped);
         self.after(0, Event::CompareReplicas);
     }
 
@@ -31,9 +36,13 @@ impl World {
         let is_open = !self.has_replicas || !self.is_settled() || self.clients.iter().any(|client| client.request != 0);
         let nodes: Vec<_> =
             self.machines.iter().filter_map(|machine| Some(machine.life.as_ref()?.node.clone())).collect();
-        if is_open || oracle::convergence::problem(&self.machines).is_some() {
+        // Reading all disks is expensive for the many short runs of this scenario, so they wait for the repairs first.
+        let is_repairing = self.shape.transactions.is_some()
+            && self.now() < self.rounds_when_equal.1 + COMPARE_INTERVAL_US / self.shape.pace
+            && nodes.iter().any(|node| node.anti_entropy.awaited(self.rounds_when_equal.1, |_| true) > 0);
+        if is_open || is_repairing || oracle::convergence::problem(&self.machines).is_some() {
             // A write in flight may arrive after a comparison, and the next regular one may be hours away.
-            if !is_open && self.now() >= self.rounds_when_equal.1 + COMPARE_INTERVAL_US {
+            if !is_open && self.now() >= self.rounds_when_equal.1 + COMPARE_INTERVAL_US / self.shape.pace {
                 self.rounds_when_equal.1 = self.now();
                 nodes.iter().for_each(|node| _ = node.anti_entropy.compare_now(|_| true));
             }

@@ -316,7 +316,7 @@ impl World {
 
     /// Schedules the start of the nodes and the setup. Load and faults will last for `seconds`.
     pub(crate) fn begin(&mut self, seconds: u64) {
-        self.seconds = seconds;
+        self.seconds = seconds * self.transactions.profile.stretch;
         plant(self.options.plant);
         for node in 0..self.machines.len() {
             self.after(node as u64 * 5_000, Event::Start { node });
@@ -371,10 +371,10 @@ impl World {
             self.after(3_000_000, Event::Operator);
         }
         if self.shape.is_upgraded && self.shape.transactions.is_some() {
-            // The rolling upgrade takes the first quarter of the run.
+            // The rolling upgrade takes the first tenth of the run.
             let nodes = self.shape.nodes;
             (0..nodes).for_each(|node| {
-                self.after((node + 1) as u64 * self.seconds * 250_000 / nodes as u64, Event::Upgrade { node })
+                self.after((node + 1) as u64 * self.seconds * 100_000 / nodes as u64, Event::Upgrade { node })
             });
         }
         if self.options.strike.is_some() {

@@ -25,6 +25,8 @@ const FORMAT_SINCE: u8 = 6;
 const RETRIES_MAX: usize = 4;
 /// How long a client waits that has nothing to do, in microseconds.
 const IDLE_US: u64 = 200_000;
+/// How long a client takes to turn to another node, in microseconds.
+const NEXT_NODE_US: u64 = 20_000;
 
 /// An attempt in flight.
 struct Flight {
@@ -38,7 +40,7 @@ struct Flight {
 
 /// The state of the scenario's clients.
 pub struct Transactions {
-    pub(super) profile: Profile,
+    pub(crate) profile: Profile,
     pub(super) calls: Vec<Call>,
     /// The calls that are to be sent again.
     pub(super) retries: VecDeque<usize>,
@@ -67,8 +69,10 @@ impl Transactions {
         self.calls.len() - 1
     }
 
-    pub(super) fn is_idle(&self) -> bool {
-        self.flights.is_empty() && self.retries.is_empty()
+    /// A call that is in flight or waits for a retry.
+    pub(super) fn open_call(&self) -> Option<&Call> {
+        let call = self.flights.values().map(|flight| &flight.call).chain(&self.retries).next()?;
+        Some(&self.calls[*call])
     }
 }
 
@@ -184,6 +188,12 @@ impl World {
         {
             state.load.learn(*key, operation, answer);
         }
+        if let Work::Partition(key, _) = call.request.work
+            && matches!(reply, Reply::Lost | Reply::Error(CqlError::CasWriteUnknown { .. }))
+        {
+            state.load.doubt(key);
+        }
+        let is_misdirected = matches!(reply, Reply::Error(CqlError::IsBootstrapping(_)));
         call.attempts[flight.attempt].end = Some((now, reply));
         let is_open = call.success().is_none() && (is_final || call.request.id.is_some() && call.began().is_some());
         if is_open && !state.retries.contains(&flight.call) {
@@ -191,7 +201,8 @@ impl World {
         }
         // Further clients belong to a script, and send one request each.
         if client < state.profile.clients {
-            let pause_us = self.pause_us(is_open);
+            // A driver tries the next node at once if one refuses because of its clock.
+            let pause_us = if is_misdirected { NEXT_NODE_US } else { self.pause_us(is_open) };
             self.after(pause_us, Event::ClientStep { client });
         }
     }

@@ -19,7 +19,7 @@ const COUNTER_KEYS: usize = 3;
 const PLACES: u64 = 8;
 /// Clients move on by one partition after this time, in microseconds. The partitions that they leave have their
 /// proposals finished in the background, and are purged.
-const KEY_SHIFT_US: u64 = 4_000_000;
+const KEY_SHIFT_US: u64 = 2_500_000;
 
 /// What the draw of a request depends on.
 pub(super) struct Situation<'a> {
@@ -41,6 +41,8 @@ pub(super) struct Load {
     last_number: i64,
     /// By partition: its contents as the clients believe them to be. Conditions are built from them.
     believed: BTreeMap<i32, Contents>,
+    /// The partitions that are read next, because the outcome of a write is unknown.
+    doubtful: Vec<i32>,
     /// By partition: the number of counter updates so far.
     increments: [u32; COUNTER_KEYS],
     /// The number and one place of the last batch with a client's timestamp.
@@ -58,8 +60,8 @@ impl Load {
         self.last_number += 1;
         let id = (situation.may_retry && random.one_in(4)).then_some(self.last_number as u128);
         let shape = situation.shape;
-        // A write on a single replica is lost with that replica's disk or with the end of its commit log.
-        let level = if !shape.may_lose_disk && !shape.is_periodic && random.one_in(4) { One } else { Quorum };
+        // A write on a single replica is lost with that replica's disk.
+        let level = if !shape.may_lose_disk && random.one_in(4) { One } else { Quorum };
         if shape.changes_replication() && random.one_in(200) {
             let replication = shape.replication(random.pick(&[shape.replicas, 4]));
             return Request::new(Work::Cql(format!("ALTER KEYSPACE sim WITH replication = {replication}")));
@@ -68,6 +70,9 @@ impl Load {
             0..=11 if !situation.has_counters => Request::new(Work::Cql(situation.profile.create_counters())),
             0..=8 => Request { id, ..Request::new(self.draw_count(random)).at(level) },
             9..=11 => Request::new(Work::ReadCounters(random.below(COUNTER_KEYS as u64) as i32)),
+            // Counter updates are always synced. The parts of a batch are not.
+            12..=17 if situation.profile.is_all_periodic => self.draw_on_partition(random, situation, id),
+            12..=17 if shape.is_periodic => self.draw_batch(random, situation.now_us),
             12..=17 => self.draw_batch(random, situation.now_us).at(level),
             _ => self.draw_on_partition(random, situation, id),
         }
@@ -97,14 +102,16 @@ impl Load {
 
     fn draw_on_partition(&mut self, random: &mut Random, situation: &Situation<'_>, id: Option<u128>) -> Request {
         let Situation { shape, profile, now_us, datacenter, .. } = *situation;
-        let first = now_us / KEY_SHIFT_US;
+        let first = now_us / (KEY_SHIFT_US * profile.stretch);
         let key = if random.one_in(12) { random.below(first + 1) } else { first + random.below(profile.hot_keys) };
+        let doubtful = self.doubtful.pop();
+        let key = doubtful.map_or(key, |key| key as u64);
         let is_elsewhere = home_of(shape, key as i32).is_some_and(|home| home != datacenter);
         let key = if is_elsewhere { key - key % 3 + 1 + datacenter as u64 } else { key } as i32;
         // With one datacentre the local levels are the same as the global ones, and may be mixed with them.
         let is_local = home_of(shape, key).is_some() || shape.datacenters == 1 && random.one_in(4);
         let (serial_level, quorum) = if is_local { (LocalSerial, LocalQuorum) } else { (Serial, Quorum) };
-        let operation = self.draw_operation(random, key);
+        let operation = if doubtful.is_some() { Operation::Read } else { self.draw_operation(random, key) };
         let id = id.filter(|_| operation.is_write());
         let level = match operation {
             Operation::Read => serial_level,
@@ -134,6 +141,11 @@ impl Load {
             20 => Operation::Prepend(row, value),
             _ => Operation::Append(row, value),
         }
+    }
+
+    /// Has the next clients read a partition, as an application does to learn the outcome of a write. They must all agree.
+    pub fn doubt(&mut self, key: i32) {
+        self.doubtful = vec![key; 2];
     }
 
     /// Updates what the clients believe from an answer.

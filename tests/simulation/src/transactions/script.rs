@@ -24,7 +24,7 @@ use crate::world::{Phase, RunOptions, World};
 /// How long a script waits for a condition before it fails, in simulated microseconds.
 const PATIENCE_US: u64 = 120_000_000;
 
-/// The cluster of a script. It has one datacentre.
+/// The cluster of a script. All replicas are in one datacentre.
 #[derive(Clone, Copy, Debug)]
 pub struct Layout {
     /// Decides the tokens and the small delays.
@@ -37,12 +37,14 @@ pub struct Layout {
     pub is_periodic: bool,
     /// Whether tombstones are purged within seconds.
     pub purges: bool,
+    /// Whether the last node is in a datacentre of its own, which has no replicas.
+    pub has_remote_node: bool,
 }
 
 impl Layout {
     /// So many nodes, with three replicas.
     pub fn of(nodes: usize) -> Self {
-        Layout { seed: 0, nodes, replicas: 3, is_periodic: false, purges: false }
+        Layout { seed: 0, nodes, replicas: 3, is_periodic: false, purges: false, has_remote_node: false }
     }
 }
 
@@ -62,7 +64,8 @@ impl Script {
     /// Starts the cluster and creates the scenario's tables. Hinted handoff is off, so that lost messages stay lost.
     pub fn new(layout: Layout) -> Self {
         let mut random = Random::new(layout.seed);
-        let profile = Profile::quiet(if layout.purges { SHORT_GC_GRACE_S } else { DEFAULT_GC_GRACE_S });
+        let gc_grace_s = if layout.purges { SHORT_GC_GRACE_S } else { DEFAULT_GC_GRACE_S };
+        let profile = Profile { is_all_periodic: layout.is_periodic, ..Profile::quiet(gc_grace_s) };
         let shape = Shape {
             nodes: layout.nodes,
             datacenters: 1,
@@ -78,7 +81,9 @@ impl Script {
         let with_lines = std::env::var_os("STARLING_SCRIPT_TRACE").is_some();
         let mut world =
             World::of_shape(layout.seed, RunOptions { with_lines, ..RunOptions::default() }, shape, 1, random);
-        world.machines.iter_mut().for_each(|machine| machine.is_periodic = layout.is_periodic);
+        if layout.has_remote_node {
+            world.machines[layout.nodes - 1].datacenter = "remote".into();
+        }
         // `finish` ends the phase of faults.
         world.begin(1_000_000);
         let mut script = Script { world };
@@ -187,9 +192,14 @@ impl Script {
         self.world.crash(node);
     }
 
+    /// Starts a node, and does not wait for it.
+    pub fn power_on(&mut self, node: usize) {
+        self.world.start(node);
+    }
+
     /// Starts these nodes, and waits until they serve clients and all running nodes see each other as up.
     pub fn start(&mut self, nodes: &[usize]) {
-        nodes.iter().for_each(|node| self.world.start(*node));
+        nodes.iter().for_each(|node| self.power_on(*node));
         self.run_until("the nodes are up", |script| {
             let machines = &script.world.machines;
             let running = || machines.iter().filter_map(|machine| machine.life.as_ref());
