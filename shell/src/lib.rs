@@ -28,7 +28,7 @@ pub struct ShellArgs {
     #[arg(default_value = "127.0.0.1")]
     pub host: String,
     /// Run these statements, separated by semicolons, and exit.
-    #[arg(short, long, value_name = "STATEMENTS", conflicts_with = "file")]
+    #[arg(short, long, value_name = "STATEMENTS", conflicts_with = "file", allow_hyphen_values = true)]
     pub execute: Option<String>,
     /// Run the statements in this file and exit.
     #[arg(short, long, value_name = "FILE")]

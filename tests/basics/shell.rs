@@ -65,7 +65,8 @@ fn scripts_run_and_results_are_tables() {
 fn conditional_results_and_counters_are_tables() {
     let cluster = Cluster::of("shell-conditions", 1);
     let script = format!(
-        "{SCHEMA}
+        "-- The argument of -e may begin with a comment.
+        {SCHEMA}
         SERIAL CONSISTENCY LOCAL_SERIAL
         UPDATE orders SET note = 'second' WHERE customer = 'ada' AND number = 20 IF note = null;
         UPDATE orders SET note = 'third' WHERE customer = 'ada' AND number = 20 IF note = null;
