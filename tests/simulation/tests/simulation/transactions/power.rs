@@ -1,11 +1,12 @@
 //! Power cuts that hit promises, counters and logged batches.
 
+use starling_cql_lite::protocol::error::{CqlError, WriteType};
 use starling_ring::ConsistencyLevel::All;
 use starling_simulation::transactions::model::Contents;
 use starling_simulation::transactions::model::Operation::Insert;
 use starling_simulation::transactions::{Layout, Reply, Request, Script, Step, Treatment, Work};
 
-use super::{APPLIED, Cast, KEY, cluster, dropping, has_part, increment, on_key, read};
+use super::{APPLIED, BACKGROUND_MS, Cast, KEY, cluster, dropping, has_part, increment, on_key, read};
 
 fn periodic(layout: Layout) -> Layout {
     Layout { is_periodic: true, ..layout }
@@ -102,5 +103,17 @@ fn a_late_replay_completes_a_batch_and_does_not_revive_a_deleted_row() {
     script.run_until("the tombstone may be purged", |script| watermark_us(script) > timestamp_us + 15_000_000);
     assert!(others.iter().all(|place| has_part(&mut script, client, number, *place)));
     assert!(!has_part(&mut script, client, number, deleted));
+    script.finish();
+}
+
+/// A replay from a single copy would leave half a batch if that disk were lost meanwhile.
+#[test]
+fn a_batch_that_only_its_coordinator_could_store_is_not_replayed() {
+    let (mut script, Cast { a, .. }) = cluster(|layout| layout);
+    script.intercept(dropping(|message| message.step == Step::StoreBatch));
+    let reply = script.ask(a, Request::new(Work::Batch(1, vec![0, 3])));
+    assert!(matches!(reply, Reply::Error(CqlError::WriteTimeout { write_type: WriteType::BatchLog, .. })), "{reply:?}");
+    script.run_for(BACKGROUND_MS);
+    assert_eq!([0, 3].map(|place| has_part(&mut script, a, 1, place)), [false; 2]);
     script.finish();
 }
