@@ -79,14 +79,14 @@ fn key(id: u128) -> Bytes {
 }
 
 impl State {
-    fn insert(&mut self, batch: &LoggedBatch, size_bytes: usize, due_ms: Option<u64>) {
+    fn insert(&mut self, batch: &LoggedBatch, size_bytes: usize, due_ms: Option<u64>) -> &mut Entry {
         let size_bytes = size_bytes.max(ENTRY_BYTES_MIN);
         self.entries.entry(batch.id).or_insert_with(|| {
             self.size_bytes += size_bytes;
             // Only an entry from before a restart is due at once.
             let is_replayed = due_ms.is_some();
             Entry { issued_s: time_s(batch.stamp), tables: batch.tables.clone(), size_bytes, due_ms, is_replayed }
-        });
+        })
     }
 
     fn remove(&mut self, id: u128) -> bool {
@@ -99,7 +99,8 @@ impl BatchLog {
     pub fn open(context: Arc<Context>) -> Self {
         let mut state = State::default();
         if !is_planted(Bug::ForgetBatchLog)
-            && let Err(error) = for_each_logged_batch(&context.store, |batch, size| state.insert(&batch, size, Some(0)))
+            && let Err(error) =
+                for_each_logged_batch(&context.store, |batch, size| _ = state.insert(&batch, size, Some(0)))
         {
             tracing::error!("{error}; other nodes have to replay those batches");
         }
@@ -131,8 +132,9 @@ impl BatchLog {
     /// Takes a coordinator's request. Returns the reply if it is known at once.
     pub fn on_request(&self, coordinator: HostId, reply_to: ReplyTo, request: BatchLogRequest) -> Option<Reply> {
         match request {
-            BatchLogRequest::Store(batch) => {
-                let failure = self.store(&batch, coordinator, reply_to).err()?;
+            BatchLogRequest::Store(ref batch) | BatchLogRequest::Copy(ref batch) => {
+                let is_replayed = matches!(request, BatchLogRequest::Copy(_));
+                let failure = self.store(batch, is_replayed, coordinator, reply_to).err()?;
                 self.context.metrics.transactions.batches_refused.fetch_add(1, Ordering::Relaxed);
                 Some(Reply { coordinator, reply_to, answer: failure.into() })
             }
@@ -151,17 +153,26 @@ impl BatchLog {
         }
     }
 
-    fn store(&self, batch: &LoggedBatch, coordinator: HostId, reply_to: ReplyTo) -> Result<(), ReplicaFailure> {
+    fn store(
+        &self,
+        batch: &LoggedBatch,
+        is_replayed: bool,
+        coordinator: HostId,
+        reply_to: ReplyTo,
+    ) -> Result<(), ReplicaFailure> {
         let value = Bytes::from(batch.encode().map_err(|_| ReplicaFailure::Malformed)?);
         let mut state = self.state.lock();
-        // The repair watermark may have passed an older batch. Replaying it could then bring back deleted data.
-        if batch.tables.iter().any(|table| self.context.watermark.floor(TableId(*table)) > Some(batch.stamp)) {
+        // The repair watermark may have passed an older batch. Replaying it could then bring back deleted data. The sender of a
+        // copy has held the watermark back.
+        if !is_replayed
+            && batch.tables.iter().any(|table| self.context.watermark.floor(TableId(*table)) > Some(batch.stamp))
+        {
             return Err(ReplicaFailure::Gone);
         }
         if !state.entries.is_empty() && state.size_bytes + value.len() > BYTES_MAX {
             return Err(ReplicaFailure::Overloaded);
         }
-        state.insert(batch, value.len(), None);
+        state.insert(batch, value.len(), None).is_replayed |= is_replayed;
         state.last_sequence += 1;
         let operation = OperationId::new(SHARD as u8, state.last_sequence);
         state.storing.insert(operation, (batch.id, coordinator, reply_to));

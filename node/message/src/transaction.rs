@@ -139,6 +139,8 @@ pub enum BatchLogRequest {
     /// The coordinator has given up the batch with this id before it wrote anything. It is removed unless a replay may have begun.
     /// Has no answer.
     Abandon(u128),
+    /// Like `Store`, for a batch that the sender is about to replay. It may be of any age.
+    Copy(LoggedBatch),
 }
 
 /// An entry of the batch log.

@@ -41,8 +41,8 @@ struct Logging {
     /// How many requests were sent. They go round the candidates.
     asked: usize,
     stored_by: Vec<HostId>,
-    /// Whether every node that was asked has said that its log is full.
-    is_refused: bool,
+    /// How many requests were refused because a log or its disk is full.
+    refusals: usize,
 }
 
 impl Coordinator {
@@ -75,7 +75,7 @@ impl Coordinator {
             candidates: candidates(view, &tables, id as usize),
             asked: 0,
             stored_by: Vec::new(),
-            is_refused: true,
+            refusals: 0,
         };
         self.store_batch(Box::new(logging), &mut turn);
         self.finish(turn);
@@ -87,9 +87,14 @@ impl Coordinator {
         if missing == 0 {
             return self.write_stored_batch(*logging, turn);
         }
-        if logging.is_refused && logging.asked >= count {
-            let error = CqlError::Overloaded("The batch log is full; nothing was written".into());
+        if logging.refusals == logging.asked && logging.asked >= count && logging.stored_by.is_empty() {
+            let error =
+                CqlError::Overloaded("The batch logs or the disks of all nodes are full; nothing was written".into());
             return logging.run.finish(self, Err(error), turn);
+        }
+        // Only replays make room in full logs, so a replay goes on without a second copy once all nodes have refused one.
+        if logging.refusals >= count - 1 && matches!(logging.run, WriteRun::Step(_)) {
+            return self.write_stored_batch(*logging, turn);
         }
         if now_ms >= logging.deadline_ms {
             let (level, stored) = (logging.legs[0].requirement.level(), logging.stored_by.len());
@@ -111,31 +116,25 @@ impl Coordinator {
         let request = logging.request.clone();
         self.step(Gather::all(next, until_ms), Fence::default(), &request, turn, move |this, gather, turn| {
             logging.stored_by.extend(gather.succeeded.iter().map(|(host, _)| *host));
-            let full = gather.failures.iter().filter(|(_, reason)| *reason == Some(ReplicaFailure::Overloaded));
-            logging.is_refused &= full.count() == missing;
-            let must_pause = !gather.failures.is_empty() && logging.asked >= count && !logging.is_refused;
+            let is_full = |reason: &Option<ReplicaFailure>| {
+                matches!(reason, Some(ReplicaFailure::Overloaded | ReplicaFailure::DiskFull))
+            };
+            logging.refusals += gather.failures.iter().filter(|(_, reason)| is_full(reason)).count();
+            let must_pause = !gather.failures.is_empty() && logging.asked >= count;
             this.pause(if must_pause { PAUSE_MS } else { 0 }, turn, |this, turn| this.store_batch(logging, turn));
         });
     }
 
     fn write_stored_batch(&self, logging: Logging, turn: &mut WorkBatch) {
-        self.context.metrics.transactions.batches_logged.fetch_add(1, Ordering::Relaxed);
-        let Logging { id, legs, run, datacenter, deadline_ms, candidates, asked, .. } = logging;
-        let hosts = candidates.iter().take(asked).map(|candidate| candidate.host).collect();
-        self.write_batch(legs, (id, hosts), run, (datacenter, deadline_ms), turn);
-    }
-
-    /// Writes a batch that these nodes have in their logs under this id.
-    fn write_batch(
-        &self,
-        legs: Vec<WriteLeg>,
-        (id, hosts): (u128, Vec<HostId>),
-        run: WriteRun,
-        (datacenter, deadline_ms): (u16, u64),
-        turn: &mut WorkBatch,
-    ) {
+        let Logging { id, legs, run, datacenter, deadline_ms, candidates, asked, stored_by, .. } = logging;
+        let metrics = &self.context.metrics.transactions;
+        let counter =
+            if matches!(run, WriteRun::Client(..)) { &metrics.batches_logged } else { &metrics.batches_replayed };
+        counter.fetch_add(1, Ordering::Relaxed);
+        let hosts: BTreeSet<HostId> =
+            candidates.iter().take(asked).map(|candidate| candidate.host).chain(stored_by).collect();
         let (local, mut orders) = (self.context.local, Vec::new());
-        match WriteCoordination::start(
+        let mut write = WriteCoordination::start(
             legs,
             WriteType::Batch,
             local,
@@ -143,14 +142,10 @@ impl Coordinator {
             self.now_ms(),
             deadline_ms,
             &mut orders,
-        ) {
-            Ok(mut write) => {
-                write.set_logged(id, hosts);
-                self.carry_out(self.register(InFlight::Write(write, run)), orders, turn);
-            }
-            // Only a replay gets here: a client's batch is checked before it is stored.
-            Err(error) => run.finish(self, Err(error), turn),
-        }
+        )
+        .expect("the legs were found available before the batch was stored");
+        write.set_logged(id, hosts.into_iter().collect());
+        self.carry_out(self.register(InFlight::Write(write, run)), orders, turn);
     }
 
     /// Replays the batches that have been in this node's log for too long. Call it on a thread that may wait for the disk.
@@ -161,20 +156,27 @@ impl Coordinator {
             let mutations = batch.iter().flat_map(|batch| &batch.mutations);
             let legs = mutations.filter_map(|mutation| self.replayed_leg(view, &mutation.0).transpose());
             let Ok(legs) = legs.collect::<Result<Vec<WriteLeg>, Refusal>>() else { continue };
-            if legs.is_empty() {
+            let Some(batch) = batch.filter(|_| !legs.is_empty()) else {
                 self.batch_log.on_request(view.local, ReplyTo::NOBODY, BatchLogRequest::Remove(id));
                 continue;
+            };
+            if legs.iter().any(|leg| leg.check_available().is_err()) {
+                continue;
             }
-            self.context.metrics.transactions.batches_replayed.fetch_add(1, Ordering::Relaxed);
-            let deadline_ms = self.now_ms() + self.context.config.settings.write_request_timeout.ms;
-            let run = WriteRun::Step(Box::new(|_, _, _| {}));
-            self.write_batch(
+            // This may be the only copy. It could be lost with its disk after a part of the batch is written.
+            let logging = Logging {
+                id,
+                candidates: candidates(view, &batch.tables.iter().copied().map(TableId).collect(), id as usize),
+                request: ReplicaRequest::BatchLog(Box::new(BatchLogRequest::Copy(batch))),
                 legs,
-                (id, vec![view.local]),
-                run,
-                (view.local_datacenter_index(), deadline_ms),
-                &mut turn,
-            );
+                run: WriteRun::Step(Box::new(|_, _, _| {})),
+                datacenter: view.local_datacenter_index(),
+                deadline_ms: self.now_ms() + self.context.config.settings.write_request_timeout.ms,
+                asked: 0,
+                stored_by: vec![view.local],
+                refusals: 0,
+            };
+            self.store_batch(Box::new(logging), &mut turn);
         }
         self.finish(turn);
     }

@@ -34,8 +34,13 @@ pub fn requests() -> Vec<ReplicaRequest> {
     ];
     let request = |step| PartitionRequest { table: (1_024, 2), token: Token(-5), key: payload("key"), step };
     let batch = LoggedBatch { id: 77, stamp: BALLOT, tables: vec![1_024], mutations: vec![payload("a mutation")] };
-    let logged = [BatchLogRequest::Store(batch), BatchLogRequest::Remove(77), BatchLogRequest::Abandon(77)]
-        .map(|one| ReplicaRequest::BatchLog(Box::new(one)));
+    let logged = [
+        BatchLogRequest::Copy(batch.clone()),
+        BatchLogRequest::Store(batch),
+        BatchLogRequest::Remove(77),
+        BatchLogRequest::Abandon(77),
+    ]
+    .map(|one| ReplicaRequest::BatchLog(Box::new(one)));
     steps.map(|step| ReplicaRequest::Partition(Box::new(request(step)))).into_iter().chain(logged).collect()
 }
 
