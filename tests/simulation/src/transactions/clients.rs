@@ -107,9 +107,12 @@ impl World {
 
     /// The call to send to this coordinator: a retry, or a new request.
     fn next_call(&mut self, node: usize) -> Option<usize> {
+        let view = self.machines[node].life.as_ref()?.node.view()?;
+        let has_counters = view.user_tables().any(|table| table.name == "counters");
         let (state, datacenter) = (&mut self.transactions, node % self.shape.datacenters);
         let fits = |call: &usize| match state.calls[*call].request.work {
             Work::Partition(key, _) => home_of(&self.shape, key).is_none_or(|home| home == datacenter),
+            Work::Count(_) | Work::ReadCounters(_) => has_counters,
             _ => true,
         };
         let is_loading = self.phase == Phase::Faults;
@@ -123,7 +126,6 @@ impl World {
         if !is_loading || self.options.skipped_operations.contains(&self.operations_begun) {
             return None;
         }
-        let view = self.machines[node].life.as_ref()?.node.view()?;
         let now_us = self.now();
         let state = &mut self.transactions;
         let situation = Situation {
@@ -131,7 +133,7 @@ impl World {
             profile: &state.profile,
             now_us,
             datacenter,
-            has_counters: view.user_tables().any(|table| &*table.name == "counters"),
+            has_counters,
             may_retry: state.retries.len() < RETRIES_MAX,
         };
         let request = state.load.draw(&mut self.random, &situation);
