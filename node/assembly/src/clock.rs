@@ -226,6 +226,16 @@ impl NodeClock {
         timestamp <= self.hybrid.last().max(wall_us + self.max_skew_us / 2) && self.observe(timestamp).is_ok()
     }
 
+    /// Checks that another node's clock agrees with this one. A node also trusts its clock when it is alone or wins a tie, which is
+    /// not enough for a ballot: repair would spread the node's own promise, and block the partition until that time.
+    pub(super) fn check_confirmed(&self) -> Result<(), CqlError> {
+        let (now_us, wall_us) = (self.platform.monotonic_us(), self.platform.wall_us());
+        if self.peers.lock().clocks.is_confirmed(now_us, wall_us, self.max_skew_us) {
+            return Ok(());
+        }
+        Err(self.refuse("no other node's clock agrees with its clock"))
+    }
+
     /// Issues the timestamp of a client's write.
     pub(super) fn issue(&self) -> Result<Stamp, CqlError> {
         self.check()?;

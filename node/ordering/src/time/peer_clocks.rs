@@ -144,6 +144,13 @@ impl PeerClocks {
         self.samples.values().map(|sample| own_us.saturating_sub(sample.lead_us)).collect()
     }
 
+    /// Whether some other clock agrees with a wall clock at `wall_us`, within the allowed skew.
+    pub fn is_confirmed(&self, now_us: u64, wall_us: i64, max_skew_us: u64) -> bool {
+        let own_us = wall_us.saturating_sub(i64::try_from(now_us).unwrap_or(i64::MAX));
+        let agrees = |sample: &Sample| own_us.abs_diff(sample.lead_us) <= max_skew_us.saturating_add(sample.error_us);
+        self.samples.values().any(agrees)
+    }
+
     /// Decides whether this node's wall clock can be trusted. It cannot if more than half of all clocks, including this
     /// one, disagree with it by more than the allowed skew. If it is exactly half, the clocks that are behind lose,
     /// because the others have issued later timestamps. `has_company`: other members are alive, so that a comparison is

@@ -133,6 +133,9 @@ impl Coordinator {
         if transaction.proposed.is_empty() {
             self.transactions.absorb(transaction);
         }
+        if transaction.promises && voters.requirement.required() > 1 {
+            self.context.clock.check_confirmed()?;
+        }
         let ballot = if transaction.promises { self.context.clock.issue()? } else { self.context.clock.peek() };
         let now_s = transaction.purpose.now_s().unwrap_or(time_s(ballot));
         let live_replicas: Vec<HostId> =
