@@ -54,7 +54,11 @@ impl Step {
                 PartitionStep::Release { .. } => Step::Release,
                 PartitionStep::Count { .. } => Step::Count,
             },
-            ReplicaRequest::BatchLog(request) if matches!(**request, BatchLogRequest::Store(_)) => Step::StoreBatch,
+            ReplicaRequest::BatchLog(request)
+                if matches!(**request, BatchLogRequest::Store(_) | BatchLogRequest::Copy(_)) =>
+            {
+                Step::StoreBatch
+            }
             ReplicaRequest::BatchLog(_) => Step::RemoveBatch,
             ReplicaRequest::Mutate { .. } => Step::Write,
             ReplicaRequest::Read { .. } | ReplicaRequest::ReadLive(_) => Step::Read,

@@ -49,10 +49,10 @@ const KNOWN_SEEDS: &[(Bug, u64)] = &[
     (Bug::LoseUnsyncedTail, 11),
     (Bug::WrongDeciders, 33),
     (Bug::PromiseLowerBallot, 2),
-    (Bug::LeaveRoundOpen, 31),
+    (Bug::LeaveRoundOpen, 12),
     (Bug::GroupNotSynced, 24),
     (Bug::UnlogFailedBatch, 15),
-    (Bug::ForgetBatchLog, 33),
+    (Bug::ForgetBatchLog, 15),
 ];
 
 fn run(seed: u64, bug: Bug, is_calm: bool) -> Report {
