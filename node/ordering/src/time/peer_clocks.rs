@@ -208,6 +208,15 @@ mod tests {
     }
 
     #[test]
+    fn a_clock_that_wins_a_tie_is_not_confirmed() {
+        let is_confirmed =
+            |peers_ahead_us: &[i64]| peers(peers_ahead_us).is_confirmed(1_000_400, NOON_US + MINUTE_US, SKEW_US);
+        assert_eq!(verdict(MINUTE_US, &[0]), Verdict::Trusted);
+        assert!(!is_confirmed(&[]) && !is_confirmed(&[0]));
+        assert!(is_confirmed(&[0, MINUTE_US]));
+    }
+
+    #[test]
     fn the_one_that_most_disagree_with_is_wrong() {
         assert_eq!(verdict(0, &[]), Verdict::Unknown);
         assert_eq!(verdict(1_900_000, &[0, 0]), Verdict::Trusted);

@@ -117,3 +117,20 @@ fn a_batch_that_only_its_coordinator_could_store_is_not_replayed() {
     assert_eq!([0, 3].map(|place| has_part(&mut script, a, 1, place)), [false; 2]);
     script.finish();
 }
+
+#[test]
+fn the_only_copy_of_a_batch_is_copied_before_it_is_replayed() {
+    let (mut script, Cast { a, .. }) = cluster(|layout| layout);
+    script.intercept(dropping(|message| message.step == Step::StoreBatch));
+    script.begin(a, Request::new(Work::Batch(1, vec![0, 3])));
+    script.run_for(500);
+    script.crash(a);
+    script.start(&[a]);
+    script.run_for(BACKGROUND_MS);
+    assert_eq!(script.node(a).unwrap().logged_batches(), 1);
+    assert_eq!([0, 3].map(|place| has_part(&mut script, a, 1, place)), [false; 2]);
+    script.deliver_all();
+    script.run_for(BACKGROUND_MS);
+    assert_eq!([0, 3].map(|place| has_part(&mut script, a, 1, place)), [true; 2]);
+    script.finish();
+}
