@@ -197,6 +197,20 @@ fn a_node_starts_and_truncates_on_a_volume_that_another_program_has_filled() {
     });
 }
 
+#[test]
+fn a_node_starts_after_a_killed_flush_has_used_up_its_ballast() {
+    with_mounts("full::a_node_starts_after_a_killed_flush_has_used_up_its_ballast", || {
+        let mut setup = Setup::start("disk-orphan", &[]);
+        setup.rows.insert_all("a", 0..300);
+        setup.node.kill();
+        setup.volume.fill();
+        let data_dir = setup.volume.data_dir();
+        std::fs::rename(data_dir.join("ballast"), data_dir.join("099999.sst")).unwrap();
+        setup.kill_and_restart();
+        setup.rows.check("a", 0..300);
+    });
+}
+
 /// Without a reserve, writes run into the end of the disk, and RocksDB refuses even deletions.
 fn drop_after_a_failed_write(sync: &str) {
     let environment = [("STARLING_MIN_FREE_SPACE_PER_DRIVE", "0B"), ("STARLING_COMMITLOG_SYNC", sync)];

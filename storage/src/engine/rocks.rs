@@ -11,6 +11,7 @@ mod encryption;
 mod errors;
 mod ingestion;
 mod options;
+mod orphans;
 mod range_compaction;
 mod reads;
 mod shape;
@@ -133,6 +134,7 @@ impl RocksEngine {
                 damaged_log::keep(path)?;
                 DBRecoveryMode::PointInTime
             }
+            Err(EngineError::Full(_)) if orphans::remove(path, keys) => WHOLE_LOG,
             opened => return opened,
         };
         Self::open_with(volume, path, settings, keys, recovery)
