@@ -22,7 +22,7 @@ pub(super) struct Replication {
     pub kind: WriteType,
     /// The replicas that have applied it, under the fence of the leg.
     pub applied_by: Vec<HostId>,
-    /// What the other replicas are sent first, instead of the mutation. Retries and hints have the mutation.
+    /// The request that the remaining replicas get first, instead of the mutation. Retries and hints have the mutation.
     pub request: Option<ReplicaRequest>,
 }
 

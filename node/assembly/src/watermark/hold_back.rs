@@ -10,7 +10,8 @@ const ENTRIES_MAX: usize = 64;
 /// An observation holds for this many seconds, until the next one is certainly made.
 const OBSERVATION_S: u64 = 2;
 
-/// What has been unfinished in one table, in seconds since 1970: until when, and its oldest timestamp. Both ascend.
+/// The unfinished writes of one table. Each entry has the time until which a write was unfinished, and that
+/// write's timestamp, in seconds since 1970. Both ascend.
 #[derive(Debug, Default)]
 pub(crate) struct HoldBack(VecDeque<(u64, u64)>);
 

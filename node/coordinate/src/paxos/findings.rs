@@ -1,4 +1,4 @@
-//! What a proposer concludes from the promises of a quorum.
+//! A proposer's conclusions from the promises of a quorum.
 
 use bytes::Bytes;
 use starling_message::{Accepted, Ballot, Payload, Promise, Proposal};
@@ -19,7 +19,7 @@ pub struct Findings {
     promises: Vec<(HostId, Promise)>,
 }
 
-/// What is left to do for the proposal with the highest ballot.
+/// The remaining work for the proposal with the highest ballot.
 #[derive(Debug, PartialEq)]
 pub enum Previous<'a> {
     /// Nothing: there is none, it writes nothing, or all replicas have applied it.
@@ -30,7 +30,7 @@ pub enum Previous<'a> {
     Decided(Ballot, &'a Proposal, Vec<HostId>),
 }
 
-/// What has become of an earlier proposal.
+/// Whether an earlier proposal was decided.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Fate {
     /// It is decided.
@@ -53,7 +53,7 @@ impl Findings {
         counted.max_by_key(|accepted| (accepted.ballot, accepted.is_decided, accepted.proposal.is_none()))
     }
 
-    /// What is left to do for the proposal with the highest ballot.
+    /// The remaining work for the proposal with the highest ballot.
     pub fn previous(&self) -> Previous<'_> {
         let Some(Accepted { ballot, is_decided, proposal: Some(proposal) }) = self.latest() else {
             return Previous::Settled;
@@ -117,7 +117,7 @@ impl Findings {
         }
     }
 
-    /// What has become of the proposal with this origin. The previous proposal must not be unfinished.
+    /// Whether the proposal with this origin was decided. The previous proposal must not be unfinished.
     pub fn fate(&self, origin: Ballot) -> Fate {
         let (history, forgotten) = self.history();
         if history.contains(&origin) && !is_planted(Bug::ForgetOwnProposal) {

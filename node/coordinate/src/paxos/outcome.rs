@@ -17,7 +17,7 @@ const OUTCOME: ColumnId = ColumnId(0);
 const APPLIED: u8 = 0;
 const REJECTED: u8 = 1;
 
-/// What came of a conditional write or a counter update.
+/// The outcome of a conditional write or a counter update.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Outcome {
     /// It is applied. The mutation is given if it may still have to be written at the client's consistency level.

@@ -12,7 +12,7 @@ use starling_ring::HostId;
 /// How long a turn lasts if its round does not end, in milliseconds. It is the delay that a dead coordinator causes.
 const TURN_MS: u64 = 250;
 
-/// What a request means for the order.
+/// The kind of a request, which decides when it is served.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Claim {
     /// A prepare that asks for a promise.

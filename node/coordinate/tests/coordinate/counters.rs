@@ -25,7 +25,7 @@ fn update(delta: i64, timestamp_us: i64) -> Partition {
     with_row(Row { columns: vec![ColumnData { column: COLUMN, deletion: None, cells }], ..Row::default() })
 }
 
-/// What a leader writes for one update, given what it has.
+/// The totals that a leader writes for one update, given its stored partition.
 fn lead(has: &Partition, (epoch, leader): (u64, u128), delta: i64, timestamp_us: i64, folds: bool) -> Partition {
     let mut increments = Increments::new(has);
     increments.add(update(delta, timestamp_us));

@@ -34,7 +34,7 @@ const STRIPE_REQUESTS_MAX: usize = 4_096;
 /// Maximum number of counter updates that share one read and one write.
 const COUNTS_MAX: usize = 256;
 
-/// What is locked. Partitions with the same token share a lock.
+/// The key of a lock. Partitions with the same token share a lock.
 pub(super) type LockKey = (TableId, Token);
 
 /// A coordinator's request.
@@ -52,7 +52,7 @@ pub(crate) struct Reply {
     pub answer: ReplicaAnswer,
 }
 
-/// What the holder of a lock is doing.
+/// The state of the request that holds a lock.
 #[derive(Default)]
 enum Holder {
     #[default]

@@ -1,4 +1,4 @@
-//! What a replica reads, writes and answers for each request, while it holds the partition's lock.
+//! A replica's reads, writes and answers for each request, while it holds the partition's lock.
 
 use std::sync::atomic::Ordering;
 
@@ -19,7 +19,7 @@ use crate::request::replica::{BRIEF_ROWS_MAX, refused, storage_failure};
 
 /// The result of serving the holder's requests.
 pub(super) struct Effect {
-    /// What has to be synced before the answers are sent.
+    /// The mutations that must be synced before the answers are sent.
     pub mutations: Vec<Mutation>,
     /// One answer for each request.
     pub answers: Vec<ReplicaAnswer>,

@@ -37,7 +37,7 @@ pub(super) enum Purpose {
     Finish,
 }
 
-/// What one counter update with a request id does to one partition.
+/// The part of a counter update with a request id that concerns one partition.
 pub(in crate::request) struct Increment {
     /// The live cells hold the deltas.
     pub update: Partition,
@@ -45,7 +45,7 @@ pub(in crate::request) struct Increment {
     pub call: Arc<CounterCall>,
 }
 
-/// What a round does once it has the data.
+/// The result of evaluating a transaction on the data.
 enum Decision {
     /// An earlier proposal has brought this outcome.
     Known(Outcome),

@@ -38,7 +38,7 @@ pub(super) struct Round {
     pub setting: Setting,
 }
 
-/// What is fixed for a round when it begins.
+/// The view, voters and ballot that a round keeps from start to end.
 pub(super) struct Setting {
     pub view: Arc<View>,
     pub fence: Fence,

@@ -131,14 +131,7 @@ pub(crate) fn cells_in(fragment: &Partition) -> usize {
 
 /// A mutation without key and token, which are set for each partition.
 fn blank() -> Partition {
-    Partition {
-        token: Token(0),
-        key: Bytes::new(),
-        deletion: None,
-        range_tombstones: Vec::new(),
-        static_row: None,
-        rows: Vec::new(),
-    }
+    Partition::empty(Token(0), Bytes::new())
 }
 
 fn is_empty(fragment: &Partition) -> bool {
