@@ -177,8 +177,9 @@ impl BatchLog {
         let operation = OperationId::new(SHARD as u8, state.last_sequence);
         state.storing.insert(operation, (batch.id, coordinator, reply_to));
         drop(state);
-        self.write(batch.id, Some(value), operation)
-            .inspect_err(|failure| _ = self.on_committed(operation, Err(*failure)))
+        // Only `Overloaded` tells the coordinator that the entry is certainly not stored.
+        let queued = self.write(batch.id, Some(value), operation).map_err(|_| ReplicaFailure::Overloaded);
+        queued.inspect_err(|failure| _ = self.on_committed(operation, Err(*failure)))
     }
 
     fn write(&self, id: u128, value: Option<Bytes>, operation: OperationId) -> Result<(), ReplicaFailure> {

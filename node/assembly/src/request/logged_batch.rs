@@ -116,10 +116,9 @@ impl Coordinator {
         let request = logging.request.clone();
         self.step(Gather::all(next, until_ms), Fence::default(), &request, turn, move |this, gather, turn| {
             logging.stored_by.extend(gather.succeeded.iter().map(|(host, _)| *host));
-            let is_full = |reason: &Option<ReplicaFailure>| {
-                matches!(reason, Some(ReplicaFailure::Overloaded | ReplicaFailure::DiskFull))
-            };
-            logging.refusals += gather.failures.iter().filter(|(_, reason)| is_full(reason)).count();
+            // A write that has failed on a full disk may still be in the commit log, so it is no refusal.
+            let refused = gather.failures.iter().filter(|(_, reason)| *reason == Some(ReplicaFailure::Overloaded));
+            logging.refusals += refused.count();
             let must_pause = !gather.failures.is_empty() && logging.asked >= count;
             this.pause(if must_pause { PAUSE_MS } else { 0 }, turn, |this, turn| this.store_batch(logging, turn));
         });
