@@ -9,6 +9,8 @@ pub enum Scenario {
     Log,
     /// Conditional writes, counters and logged batches: `transactions`.
     Transactions,
+    /// Queries by index and vector search: `indexes`.
+    Indexes,
 }
 
 /// What has to happen for it to show.
@@ -191,6 +193,25 @@ bugs! {
     UnlogFailedBatch = "unlog-failed-batch", Transactions, Interleaving, "half of a logged batch";
     /// A node forgets its batch log when it restarts.
     ForgetBatchLog = "forget-batch-log", Transactions, Crash, "half of a logged batch";
+
+    /// The coordinator trusts the index: it does not apply the indexed predicate to the merged row.
+    StaleMatch = "stale-match", Indexes, Interleaving, "index: a stale replica matches";
+    /// A row is a candidate only if it matches on each replica by itself, although its cells may be split over replicas.
+    SplitMatch = "split-match", Indexes, Interleaving, "index: only the merged row matches";
+    /// Candidates that the coordinator rejects count towards LIMIT.
+    LimitCountsCandidates = "limit-counts-candidates", Indexes, Interleaving, "index: a short result";
+    /// A read of listed rows leaves out the partition and range tombstones that shadow those rows.
+    ShadowedEntry = "shadowed-entry", Indexes, Interleaving, "index: a deleted row matches";
+    /// A vector search runs at consistency level ONE, whatever level the client asked for.
+    NearestAtOne = "nearest-at-one", Indexes, Interleaving, "vector search: the effective level falls";
+    /// A vector search takes its first candidates as final, although some of them were stale.
+    NearestStopsEarly = "nearest-stops-early", Indexes, Interleaving, "vector search: stale candidates";
+    /// A replica answers from an index that it has not finished building.
+    UseUnbuiltIndex = "use-unbuilt-index", Indexes, Interleaving, "index: a partial answer during the build";
+    /// Rows that arrive by streaming get no index entries.
+    StreamWithoutIndexing = "stream-without-indexing", Indexes, Interleaving, "index: a new replica lacks entries";
+    /// The removal of stale index entries also removes an entry that was written again since it was checked.
+    SweepLiveEntry = "sweep-live-entry", Indexes, Interleaving, "index: cleanup races with a write";
 }
 
 impl Bug {

@@ -105,7 +105,7 @@ fn parse_bug(name: &str) -> Result<Bug, String> {
 /// The scenario in which a bug shows.
 pub fn scenario_of(bug: Bug) -> Scenario {
     match bug.scenario() {
-        Ground::Data => Scenario::Data,
+        Ground::Data | Ground::Indexes => Scenario::Data,
         Ground::Log => Scenario::Log,
         Ground::Transactions => Scenario::Transactions,
     }

@@ -58,7 +58,7 @@ const KNOWN_SEEDS: &[(Bug, u64)] = &[
 fn run(seed: u64, bug: Bug, is_calm: bool) -> Report {
     let options = RunOptions { plant: Some(bug), is_calm, ..RunOptions::default() };
     match bug.scenario() {
-        Scenario::Data => World::new(seed, options).run(100),
+        Scenario::Data | Scenario::Indexes => World::new(seed, options).run(100),
         Scenario::Log => LogWorld::new(seed, &options).run(40),
         Scenario::Transactions => World::with_transactions(seed, options).run(15),
     }
