@@ -51,6 +51,7 @@ fn read(number: u64) -> ReadCommand {
         size_limit_bytes: 1 << 20,
         now_s: 1_700_000_000,
         resume: None,
+        narrowing: None,
     }
 }
 

@@ -8,6 +8,7 @@ pub mod engine;
 pub mod format;
 pub mod header;
 pub mod hints;
+pub mod index;
 pub mod key;
 pub mod live;
 pub mod merge;

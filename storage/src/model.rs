@@ -4,8 +4,12 @@
 //! Column values are opaque CQL wire bytes. Clustering keys and bounds are byte strings whose byte order is the
 //! clustering order (see `key`).
 
+use std::sync::Arc;
+
 use bytes::Bytes;
 use starling_ring::Token;
+
+use crate::index::Narrowing;
 
 /// Number of a table, unique for the life of the cluster; never used twice.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
@@ -224,6 +228,8 @@ pub struct ReadCommand {
     pub now_s: i64,
     /// Start strictly after this position (in the direction of the read).
     pub resume: Option<Position>,
+    /// Asks an index, or lists the rows to read. Only with [`ReadTarget::TokenRange`].
+    pub narrowing: Option<Arc<Narrowing>>,
 }
 
 impl ReadCommand {
@@ -241,7 +247,13 @@ impl ReadCommand {
             size_limit_bytes: u32::MAX,
             now_s: 0,
             resume: None,
+            narrowing: None,
         }
+    }
+
+    /// Whether the answer lists the candidates of an index instead of data. Such answers are never read-repaired.
+    pub fn asks_for_candidates(&self) -> bool {
+        matches!(self.narrowing.as_deref(), Some(Narrowing::Candidates { .. }))
     }
 
     /// Whether it walks a range of tokens.

@@ -73,6 +73,7 @@ impl Rows {
             size_limit_bytes: 1 << 20,
             now_s: NOW_S,
             resume: None,
+            narrowing: None,
         }
     }
 }

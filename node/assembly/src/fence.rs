@@ -334,6 +334,7 @@ pub(super) mod tests {
                 size_limit_bytes: 1,
                 now_s: 0,
                 resume: None,
+                narrowing: None,
             };
             view.check_read(fence, member(1).host_id, &command)
         };

@@ -186,6 +186,7 @@ mod tests {
             per_partition_limit: 1,
             size_limit_bytes: 1,
             resume: None,
+            narrowing: None,
         };
         PendingRead {
             coordinator: HostId(Uuid::nil()),

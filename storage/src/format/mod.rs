@@ -3,6 +3,7 @@
 //! Decoding checks every length before use, and slices the source instead of copying values. Invalid bytes cause an
 //! error, never a panic or a large allocation.
 
+mod narrowing;
 mod partition;
 mod read;
 mod row;

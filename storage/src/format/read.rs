@@ -1,10 +1,13 @@
 //! Read commands and their answers.
 
+use std::sync::Arc;
+
 use bytes::Bytes;
 use starling_ring::Token;
 
 use crate::model::{PartitionCut, Position, ReadCommand, ReadResult, ReadTarget, Slice};
 
+use super::narrowing::{narrowing, put_narrowing};
 use super::partition::{partition, partition_bytes, put_partition, put_table, table};
 use super::wire::{Reader, put_bytes, put_signed, put_varint};
 use super::{FORMAT_VERSION, FormatError};
@@ -13,6 +16,7 @@ const READ_CLUSTERING: u8 = 0x01;
 const READ_REVERSED: u8 = 0x02;
 const READ_RESUME: u8 = 0x04;
 const READ_TOKEN_RANGE: u8 = 0x08;
+const READ_NARROWED: u8 = 0x10;
 
 const RESULT_TRUNCATED: u8 = 0x01;
 const POSITION_CLUSTERING: u8 = 0x01;
@@ -48,7 +52,7 @@ fn put_target(out: &mut Vec<u8>, target: &ReadTarget) {
     }
 }
 
-fn put_slices(out: &mut Vec<u8>, slices: &[Slice]) {
+pub(super) fn put_slices(out: &mut Vec<u8>, slices: &[Slice]) {
     put_varint(out, slices.len() as u64);
     for slice in slices {
         put_bytes(out, &slice.start);
@@ -56,7 +60,7 @@ fn put_slices(out: &mut Vec<u8>, slices: &[Slice]) {
     }
 }
 
-fn slices(reader: &mut Reader<'_>) -> Result<Vec<Slice>, FormatError> {
+pub(super) fn slices(reader: &mut Reader<'_>) -> Result<Vec<Slice>, FormatError> {
     let count = reader.count(2)?;
     let mut slices: Vec<Slice> = Vec::with_capacity(count.min(64));
     for _ in 0..count {
@@ -97,6 +101,7 @@ impl ReadCommand {
             flag(self.has_clustering, READ_CLUSTERING)
                 | flag(self.reversed, READ_REVERSED)
                 | flag(self.resume.is_some(), READ_RESUME)
+                | flag(self.narrowing.is_some(), READ_NARROWED)
                 | flag(matches!(self.target, ReadTarget::TokenRange { .. }), READ_TOKEN_RANGE),
         );
         put_target(&mut out, &self.target);
@@ -108,6 +113,9 @@ impl ReadCommand {
         if let Some(resume) = &self.resume {
             put_position(&mut out, resume);
         }
+        if let Some(narrowing) = &self.narrowing {
+            put_narrowing(&mut out, narrowing);
+        }
         out.into()
     }
 
@@ -115,7 +123,7 @@ impl ReadCommand {
     pub fn decode(bytes: &Bytes) -> Result<Self, FormatError> {
         let mut reader = Reader::versioned(bytes)?;
         let table = table(&mut reader)?;
-        let flags = reader.flags(READ_CLUSTERING | READ_REVERSED | READ_RESUME | READ_TOKEN_RANGE)?;
+        let flags = reader.flags(READ_CLUSTERING | READ_REVERSED | READ_RESUME | READ_TOKEN_RANGE | READ_NARROWED)?;
         let first = Token(reader.token()?);
         let target = if flags & READ_TOKEN_RANGE != 0 {
             ReadTarget::TokenRange { start: first, end: Token(reader.token()?) }
@@ -129,6 +137,10 @@ impl ReadCommand {
         let size_limit_bytes = reader.varint_u32()?;
         let now_s = reader.signed()?;
         let resume = if flags & READ_RESUME != 0 { Some(position(&mut reader)?) } else { None };
+        let narrowing = if flags & READ_NARROWED != 0 { Some(Arc::new(narrowing(&mut reader)?)) } else { None };
+        if narrowing.is_some() && flags & READ_TOKEN_RANGE == 0 {
+            return Err(FormatError::Malformed("narrowed read without a token range"));
+        }
         reader.finish()?;
         Ok(ReadCommand {
             table,
@@ -142,6 +154,7 @@ impl ReadCommand {
             size_limit_bytes,
             now_s,
             resume,
+            narrowing,
         })
     }
 }

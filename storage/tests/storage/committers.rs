@@ -103,6 +103,7 @@ fn count(store: &Store) -> usize {
         size_limit_bytes: u32::MAX,
         now_s: 0,
         resume: None,
+        narrowing: None,
     };
     store.read(&command).unwrap().partitions.len()
 }

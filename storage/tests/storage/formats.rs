@@ -37,6 +37,7 @@ fn command() -> impl Strategy<Value = ReadCommand> {
                 size_limit_bytes,
                 now_s,
                 resume,
+                narrowing: None,
             }
         },
     )
@@ -184,6 +185,7 @@ fn golden_files_are_still_what_is_written() {
         row_limit: 100,
         now_s: 1_700_000_000,
         resume: Some(position),
+        narrowing: None,
         ..read_all()
     };
     check_golden("read_command_range.v1", &command.encode());

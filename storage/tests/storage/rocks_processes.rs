@@ -130,6 +130,7 @@ fn audit(folder: &Path, acked: &[u64]) {
             size_limit_bytes: u32::MAX,
             now_s: 0,
             resume: None,
+            narrowing: None,
         };
         let found = store.read(&command).unwrap();
         assert_eq!(found.partitions, [mutation(number).partition], "an acknowledged write is lost");

@@ -67,6 +67,7 @@ pub fn command(target: ReadTarget) -> ReadCommand {
         size_limit_bytes: 1 << 20,
         now_s: 1_000,
         resume: None,
+        narrowing: None,
     }
 }
 

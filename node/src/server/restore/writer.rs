@@ -215,6 +215,7 @@ fn full_scan(table: TableRef, has_clustering: bool) -> ReadCommand {
         size_limit_bytes: PAGE_BYTES,
         now_s: 0,
         resume: None,
+        narrowing: None,
     }
 }
 

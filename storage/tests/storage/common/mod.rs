@@ -143,6 +143,7 @@ pub fn read_all() -> ReadCommand {
         size_limit_bytes: u32::MAX,
         now_s: NOW_S,
         resume: None,
+        narrowing: None,
     }
 }
 

@@ -38,6 +38,7 @@ fn whole_partition(table: TableRef, has_clustering: bool, key: Bytes) -> ReadCom
         size_limit_bytes: u32::MAX,
         now_s: 0,
         resume: None,
+        narrowing: None,
     }
 }
 

@@ -133,6 +133,7 @@ impl ConditionalWrite {
             size_limit_bytes: u32::MAX,
             now_s,
             resume: None,
+            narrowing: None,
         }
     }
 

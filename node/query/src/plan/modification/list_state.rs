@@ -167,6 +167,7 @@ impl ListRead {
             size_limit_bytes: ANSWER_BYTES,
             now_s: self.now_s,
             resume: self.resume.clone(),
+            narrowing: None,
         })
     }
 

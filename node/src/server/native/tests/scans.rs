@@ -155,5 +155,6 @@ pub fn scan() -> ReadCommand {
         per_partition_limit: 1,
         size_limit_bytes: 1,
         resume: None,
+        narrowing: None,
     }
 }

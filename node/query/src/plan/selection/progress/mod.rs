@@ -156,6 +156,7 @@ impl ReadProgress {
             size_limit_bytes: ANSWER_BYTES,
             now_s: self.operation.now_s,
             resume: self.resume.clone(),
+            narrowing: None,
         })
     }
 

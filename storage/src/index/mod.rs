@@ -1,0 +1,134 @@
+//! Secondary indexes, as far as reads and the schema see them (docs/INDEXES.md).
+//!
+//! A replica only nominates keys. The coordinator reads the nominated rows at the request's consistency level and
+//! applies all predicates to the merged rows. Storage knows no CQL: [`Terms`] turns values into terms.
+
+mod similarity;
+
+pub use similarity::{Similarity, rank};
+
+use std::fmt::Debug;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use starling_ring::Token;
+
+use crate::model::{ColumnId, Marker, Row, Slice};
+
+/// Number of an index, unique for the life of the cluster; never used twice.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
+pub struct IndexId(pub u32);
+
+/// The terms `start..end`, in byte order.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub struct TermRange {
+    /// First term included.
+    pub start: Bytes,
+    /// First term no longer included; `None`: there is no upper bound.
+    pub end: Option<Bytes>,
+}
+
+impl TermRange {
+    /// The range of exactly one term.
+    pub fn only(term: impl Into<Bytes>) -> Self {
+        let start = term.into();
+        TermRange { end: Some(crate::key::successor(&start)), start }
+    }
+
+    /// The range of all terms that begin with `prefix`.
+    pub fn with_prefix(prefix: impl Into<Bytes>) -> Self {
+        let start: Bytes = prefix.into();
+        let end = start.iter().rposition(|byte| *byte != 0xFF).map(|last| {
+            let mut end = start[..=last].to_vec();
+            end[last] += 1;
+            Bytes::from(end)
+        });
+        TermRange { start, end }
+    }
+
+    /// Whether the range holds `term`.
+    pub fn contains(&self, term: &[u8]) -> bool {
+        self.start.as_ref() <= term && self.end.as_ref().is_none_or(|end| term < end.as_ref())
+    }
+}
+
+/// What a replica looks for in an index.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub enum Lookup {
+    /// Rows with a term in any of these ranges. The ranges may overlap and come in any order.
+    Ranges(Vec<TermRange>),
+    /// Rows with a term that contains these bytes.
+    Containing(Bytes),
+    /// The `row_limit` rows whose vectors are nearest to `vector`. The answer is never truncated.
+    Nearest {
+        /// A vector of floats in CQL's wire form.
+        vector: Bytes,
+        /// How nearness is measured.
+        similarity: Similarity,
+    },
+}
+
+/// Rows of one partition.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub struct RowKeys {
+    /// Token of the partition.
+    pub token: Token,
+    /// Partition key.
+    pub key: Bytes,
+    /// Clustering slices, ascending and disjoint; empty: the whole partition.
+    pub slices: Vec<Slice>,
+}
+
+/// Restricts the read of a token range to a few of its rows.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub enum Narrowing {
+    /// The answer has only keys: a [`nomination`] for each row that matches on this replica. The nomination of a whole
+    /// partition is its static row.
+    Candidates {
+        /// The index to ask.
+        index: IndexId,
+        /// What to look for.
+        lookup: Lookup,
+    },
+    /// The answer is that of a scan which visits only these rows. They ascend by token and key, each partition at most
+    /// once. The command's own slices apply too.
+    Listed(Vec<RowKeys>),
+}
+
+/// The row that stands for a candidate. `rank` is 0, or the [`rank`] of a vector's score.
+pub fn nomination(rank: i64) -> Row {
+    Row { marker: Some(Marker { timestamp_us: rank, expiry: None }), ..Row::default() }
+}
+
+/// Extracts the terms under which a value is indexed. The same input must always give the same terms.
+pub trait Terms: Debug + Send + Sync {
+    /// Calls `found` with each term of one value. `path` and `value` are those of a cell. For a key column, `value` is
+    /// the partition key or the composed clustering key.
+    fn terms(&self, path: Option<&[u8]>, value: &[u8], found: &mut dyn FnMut(&[u8]));
+}
+
+/// Where an index takes its values from.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub enum Source {
+    /// The cells of a regular column. Rows are nominated.
+    Column(ColumnId),
+    /// The cells of a static column. Whole partitions are nominated.
+    StaticColumn(ColumnId),
+    /// The partition key. Whole partitions are nominated.
+    PartitionKey,
+    /// The composed clustering key. Rows are nominated.
+    Clustering,
+}
+
+/// All that the store needs to know of an index.
+#[derive(Clone, Debug)]
+pub struct IndexDefinition {
+    /// The index.
+    pub id: IndexId,
+    /// Where its values come from.
+    pub source: Source,
+    /// Turns the values into terms.
+    pub terms: Arc<dyn Terms>,
+    /// Whether it answers [`Lookup::Nearest`]. Such an index stores no entries.
+    pub is_vector: bool,
+}
