@@ -61,6 +61,7 @@ impl Table {
                     texts: BTreeMap::new(),
                 },
                 first_companion: None,
+                indexes: Vec::new(),
                 ..self.clone()
             })
         })

@@ -101,6 +101,7 @@ pub(crate) fn build(keyspace: &str, types: &UserTypes, create: &CreateTable) -> 
         is_compact: create.compact_storage,
         first_companion: None,
         dropped_counters: BTreeSet::new(),
+        indexes: Vec::new(),
     };
     let mut budget = TableBudget::default();
     for definition in &create.columns {

@@ -15,6 +15,7 @@ pub(crate) mod create_table;
 mod delta;
 pub(crate) mod error;
 mod given_property;
+mod index;
 mod keyspace_change;
 mod lookup;
 mod mask;
@@ -40,6 +41,7 @@ pub use column_type::resolve_type;
 pub use compact_storage::EMPTY_TYPE;
 pub use companion::Companion;
 pub use delta::SchemaDelta;
+pub use index::{Analyzer, Index, IndexClass, IndexTarget, SasiMode};
 pub use mask::{ColumnMask, MaskFunctions};
 pub use speculative_retry::SpeculativeRetry;
 pub use table_options::{CLIENT_TIMESTAMPS, ClientTimestamps};
@@ -54,7 +56,7 @@ pub use change::{
 pub struct Schema {
     /// Keyspaces by their stored names; unquoted names are stored in lower case.
     pub keyspaces: BTreeMap<String, Arc<Keyspace>>,
-    /// Id for the next new table; ids are never reused.
+    /// Id for the next new table or index; ids are never reused.
     pub next_table_id: u32,
 }
 
@@ -145,6 +147,8 @@ pub struct Table {
     pub first_companion: Option<TableId>,
     /// Names of the counter columns that were dropped. They cannot be added again.
     pub dropped_counters: BTreeSet<String>,
+    /// The secondary indexes, in order of name.
+    pub indexes: Vec<Arc<Index>>,
 }
 
 /// The first id for user tables; lower ones are for system tables.

@@ -222,6 +222,7 @@ fn table_of(keyspace: &str, types: &UserTypes, record: TableRecord) -> Result<Ta
         is_compact: record.is_compact,
         first_companion: record.first_companion.map(TableId),
         dropped_counters: record.dropped_counters.clone(),
+        indexes: Vec::new(),
     };
     table.sort_columns();
     let key_positions = table.partition_key().iter().enumerate().all(|(at, c)| c.kind == ColumnKind::PartitionKey(at));
