@@ -1,6 +1,6 @@
 //! The current tables and incarnations, according to the schema.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use crate::model::{ColumnId, TableId, TableRef};
 
@@ -18,7 +18,7 @@ pub(crate) struct Tables {
 
 #[derive(Debug)]
 struct Known {
-    incarnations: HashMap<TableId, u32>,
+    incarnations: BTreeMap<TableId, u32>,
     /// Tables with lower ids that are not current were dropped.
     next_table_id: u32,
 }
