@@ -69,6 +69,8 @@ struct Lock {
     holder: Holder,
     /// The origin of the proposal that the holder accepts or commits.
     origin: Option<Ballot>,
+    /// The ballot that the last write under this lock has promised. An accept of that ballot need not read the state again.
+    promised: Option<Ballot>,
     turns: Turns<Job>,
 }
 
@@ -167,7 +169,7 @@ impl PartitionLocks {
         let ReadTarget::Partition { token, .. } = read.command.target else { return Vec::new() };
         let key = (read.command.table.id, token);
         let Holder::Reading(jobs) = self.set_holder(key, Holder::Running) else { return Vec::new() };
-        self.serve_waiting(key, self.serve(key, jobs, true))
+        self.serve_waiting(key, self.serve(key, jobs, None, true))
     }
 
     /// Ends the turns that have lasted too long. To be called every 50 to 200 ms.
@@ -185,21 +187,22 @@ impl PartitionLocks {
     fn serve_waiting(&self, key: LockKey, mut replies: Vec<Reply>) -> Vec<Reply> {
         loop {
             let now_ms = self.context.now().us / 1_000;
-            let jobs = self.stripes[stripe_of(key.1)].lock().change(key, |lock| lock.acquire(now_ms));
+            let (jobs, promised) =
+                self.stripes[stripe_of(key.1)].lock().change(key, |lock| (lock.acquire(now_ms), lock.promised));
             if jobs.is_empty() {
                 return replies;
             }
-            replies.extend(self.serve(key, jobs, false));
+            replies.extend(self.serve(key, jobs, promised, false));
         }
     }
 
     /// Serves the holder's requests. The lock is free afterwards, unless a read or write is in flight.
-    fn serve(&self, key: LockKey, jobs: Vec<Job>, may_wait: bool) -> Vec<Reply> {
+    fn serve(&self, key: LockKey, jobs: Vec<Job>, last_promise: Option<Ballot>, may_wait: bool) -> Vec<Reply> {
         let executed = self
             .context
             .view()
             .ok_or(ReplicaFailure::Behind.into())
-            .and_then(|view| Ok((self.execute(&view, &jobs, may_wait)?, view.metadata.position)));
+            .and_then(|view| Ok((self.execute(&view, &jobs, last_promise, may_wait)?, view.metadata.position)));
         let (Effect { mutations, answers, promised }, position) = match executed {
             Ok(executed) => executed,
             Err(Stop::Refused(answer)) => return self.refuse(key, &jobs, &answer),
@@ -252,6 +255,7 @@ impl PartitionLocks {
         let now_ms = self.context.now().us / 1_000;
         self.stripes[stripe_of(key.1)].lock().change(key, |lock| {
             let Holder::Writing(mut replies, promised) = lock.set_holder(Holder::Nobody) else { return Vec::new() };
+            lock.promised = promised.filter(|_| outcome.is_ok());
             match (outcome, promised.zip(replies.first())) {
                 (Ok(()), Some((ballot, reply))) => lock.turns.grant(reply.coordinator, ballot, now_ms),
                 (Ok(()), None) => {}

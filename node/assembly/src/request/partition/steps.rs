@@ -66,7 +66,14 @@ struct Execution<'a> {
 
 impl PartitionLocks {
     /// Serves one request, or several counter updates of one partition. It reads files only if it `may_wait`.
-    pub(super) fn execute(&self, view: &View, jobs: &[Job], may_wait: bool) -> Result<Effect, Stop> {
+    /// `last_promise` is the ballot that the last write under the lock has promised, if that is known.
+    pub(super) fn execute(
+        &self,
+        view: &View,
+        jobs: &[Job],
+        last_promise: Option<Ballot>,
+        may_wait: bool,
+    ) -> Result<Effect, Stop> {
         let job = &jobs[0];
         for job in jobs {
             view.check_token(job.fence, job.coordinator, job.table().id, job.request.token)?;
@@ -80,8 +87,13 @@ impl PartitionLocks {
             PartitionStep::Count { .. } => return execution.count(jobs),
             PartitionStep::Accept { ballot, proposal, decides } => {
                 let slot = execution.slot()?;
-                acceptor::check_accept(&execution.state(&slot)?, execution.floor(*ballot)?, *ballot)
-                    .map_err(rejected)?;
+                // Repair may have copied a higher ballot since the promise. No proposer was told so by this replica, and the
+                // result is the same as if the copy had arrived after this accept.
+                let state = match last_promise == Some(*ballot) {
+                    true => PaxosState { promised: *ballot, ..PaxosState::default() },
+                    false => execution.state(&slot)?,
+                };
+                acceptor::check_accept(&state, execution.floor(*ballot)?, *ballot).map_err(rejected)?;
                 match decides {
                     true => acceptor::commit(&slot, *ballot, proposal, watermark_s())?,
                     false => vec![acceptor::accept(&slot, *ballot, proposal)?],
