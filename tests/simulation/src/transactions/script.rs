@@ -219,6 +219,11 @@ impl Script {
         self.world.machines[node].clock.ahead_us.store(ahead_us, Ordering::Relaxed);
     }
 
+    /// Makes a node's disk full, or gives the space back.
+    pub fn set_disk_full(&mut self, node: usize, is_full: bool) {
+        self.world.machines[node].set_full(is_full);
+    }
+
     /// Starts a new node, which begins to join. Returns its number.
     pub fn add_node(&mut self) -> usize {
         self.world.add_machine();

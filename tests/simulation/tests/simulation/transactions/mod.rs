@@ -1,6 +1,7 @@
 //! Conditional writes, counters and logged batches: the checker, seeds of the scenario, and scripted failures.
 #![allow(clippy::unwrap_used, clippy::print_stdout)]
 
+mod batch_log;
 mod checker;
 mod every_message;
 mod moving_ranges;
