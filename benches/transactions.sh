@@ -4,7 +4,8 @@
 #   2. Three nodes: the rate of 100 clients on one partition, against the rate of one client without contention.
 #   3. One node: server CPU time of a conditional write and of a counter update. With ADDRESS and PID, also that of another
 #      CQL database that already runs on this machine. Its keyspace starling_bench is filled, and dropped at the end.
-# Usage: [ROUNDS=5] [DURATION=4] [KEYS=100000] [WARMUP=90] [SYNC=batch] benches/transactions.sh STARLING [ADDRESS PID]
+# Usage: [ROUNDS=3] [DURATION=30] [KEYS=100000] [WARMUP=90] [SYNC=batch] benches/transactions.sh STARLING [ADDRESS PID]
+# A measured run of conditional writes follows 35 s of the same load, so that it includes the purging of the Paxos state.
 # WARMUP is for the other database: a JVM takes that many seconds to compile its hot paths.
 # SYNC is Starling's commitlog_sync. Conditional writes and counter updates are synced under both values.
 set -euo pipefail
@@ -36,34 +37,40 @@ fill() { # WORKLOAD [SECONDS]
     run fill "$1" --warmup 0 --duration "${2:-1}"
 }
 
-measure() { # NAME ROUND WORKLOAD [ARGUMENT...]
-    settle
-    run "result-$1-$2" "${@:3}" --skip-load --warmup 1 --duration "${DURATION:-4}" --seed "$2"
+measure() { # NAME ROUND WARMUP DURATION WORKLOAD [ARGUMENT...]
+    run "result-$1-$2" "${@:5}" --skip-load --warmup "$3" --duration "$4" --seed "$2"
 }
 
-fresh 3
-on_starling 3
-for workload in read conditional; do fill $workload; done
-for round in $(seq "${ROUNDS:-5}"); do
-    for workload in write read conditional; do measure "three-$workload" "$round" $workload; done
-    measure alone "$round" conditional --in-flight 1
-    measure contended "$round" conditional-contended --in-flight 100
+duration=${DURATION:-30}
+for round in $(seq "${ROUNDS:-3}"); do
+    # New nodes, so that the plain requests do not pay for the purging of the last round's state.
+    fresh 3
+    on_starling 3
+    fill read
+    for workload in read write; do
+        settle
+        measure "three-$workload" "$round" 2 "$duration" $workload
+    done
+    fill conditional
+    measure three-conditional "$round" 35 "$duration" conditional
+    measure alone "$round" 1 4 conditional --in-flight 1
+    measure contended "$round" 1 4 conditional-contended --in-flight 100
 done
 
-fresh 1
 for workload in conditional counter; do
+    fresh 1
     on_starling 1
     fill $workload
     if [ -n "$other_address" ]; then
         on_other
         fill $workload "${WARMUP:-90}"
     fi
-    for round in $(seq "${ROUNDS:-5}"); do
+    for round in $(seq "${ROUNDS:-3}"); do
         on_starling 1
-        measure "one-$workload" "$round" $workload
+        measure "one-$workload" "$round" "$([ $workload = conditional ] && echo 35 || echo 2)" "$duration" $workload
         if [ -n "$other_address" ]; then
             on_other
-            measure "other-$workload" "$round" $workload
+            measure "other-$workload" "$round" 2 "$duration" $workload
         fi
     done
 done
