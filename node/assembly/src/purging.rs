@@ -89,9 +89,10 @@ impl Node {
     }
 }
 
-/// Tells the store which columns are dropped and whether it may make stubs, according to a new view.
+/// Tells the store which columns are dropped, which tables are transient and whether it may make stubs, according to a new view.
 pub(super) fn configure_store(store: &Store, view: &View) {
     store.set_dropped_columns(dropped_columns(view));
+    store.set_transient_tables(view.stored_tables().filter(|table| table.is_companion()).map(|table| table.table.id));
     if view.metadata.format_version.number() >= INDEX_SINCE {
         store.enable_stubs();
     }

@@ -18,6 +18,8 @@ use super::world::World;
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// A table is purged twice per `gc_grace_seconds` and four times per `default_time_to_live`, but at most this often.
 const INTERVAL_MIN: Duration = Duration::from_secs(5);
+/// Interval between two passes over a companion table. Each pass scans the table, and makes repair hash it again.
+const COMPANION_INTERVAL: Duration = Duration::from_secs(30);
 /// The thread pauses this many times as long as it works, so it uses a fifth of a core. A pass that is still running when
 /// the next one is due gets no pauses: otherwise the garbage could grow without limit.
 const PAUSE_FACTOR: u32 = 4;
@@ -145,6 +147,9 @@ impl Purger {
 }
 
 fn pass_interval(table: &Table, longest: Duration) -> Duration {
+    if table.is_companion() {
+        return COMPANION_INTERVAL.min(longest);
+    }
     let ttl_s = Some(table.options.default_ttl_s).filter(|ttl_s| *ttl_s > 0).unwrap_or(u32::MAX);
     Duration::from_secs((table.options.gc_grace_s / 2).min(ttl_s / 4).into()).max(INTERVAL_MIN).min(longest)
 }

@@ -28,7 +28,7 @@ impl<'a> LockedShard<'a> {
 
     /// Takes what is about to be written to a partition.
     pub fn touch(&mut self, prefix: &[u8], mutation: &Mutation) {
-        self.recent.touch(prefix, &mutation.partition);
+        self.recent.touch(prefix, mutation);
         // Repairs have no stamp.
         if self.has_dead_runs && (mutation.issue_stamp != 0 || !is_planted(Bug::SkipWhatIsRepaired)) {
             self.dead_runs.lock().touch(prefix, &mutation.partition);

@@ -1,22 +1,25 @@
 //! What a shard remembers about its recent commits: which keys are hot, and the writes to partitions that are being purged.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 
 use super::heavy_hitters::HeavyHitters;
-use crate::model::{Partition, Row};
+use crate::model::{Mutation, Partition, Row, TableRef};
 
 /// The state of a shard that its lock protects.
 #[derive(Debug)]
 pub(crate) struct RecentCommits {
     /// The partitions that are being purged, by prefix, each with the lowest timestamp that was written to it meanwhile.
     watched: HashMap<Vec<u8>, Option<i64>>,
+    /// The transient tables that a purge is reading, each with the prefixes of the partitions that were written meanwhile. A table
+    /// is watched for one short step.
+    watched_tables: Vec<(TableRef, HashSet<Vec<u8>>)>,
     /// Finds keys that gather many fragments.
     pub(crate) heavy_hitters: HeavyHitters,
 }
 
 impl RecentCommits {
     pub(crate) fn new() -> Self {
-        RecentCommits { watched: HashMap::new(), heavy_hitters: HeavyHitters::new() }
+        RecentCommits { watched: HashMap::new(), watched_tables: Vec::new(), heavy_hitters: HeavyHitters::new() }
     }
 
     /// Begins to record the writes to a partition.
@@ -28,8 +31,26 @@ impl RecentCommits {
         self.watched.remove(partition_prefix);
     }
 
+    /// Begins to record which partitions of a table are written.
+    pub(crate) fn watch_table(&mut self, table: TableRef) {
+        self.watched_tables.push((table, HashSet::new()));
+    }
+
+    pub(crate) fn unwatch_table(&mut self, table: TableRef) {
+        self.watched_tables.retain(|(watched, _)| *watched != table);
+    }
+
+    /// Whether a partition may have been written since its table is watched.
+    pub(crate) fn was_written(&self, table: TableRef, partition_prefix: &[u8]) -> bool {
+        let watched = self.watched_tables.iter().find(|(watched, _)| *watched == table);
+        watched.is_none_or(|(_, written)| written.contains(partition_prefix))
+    }
+
     /// Records a write of the current commit.
-    pub(crate) fn touch(&mut self, partition_prefix: &[u8], partition: &Partition) {
+    pub(crate) fn touch(&mut self, partition_prefix: &[u8], Mutation { table, partition, .. }: &Mutation) {
+        if let Some((_, written)) = self.watched_tables.iter_mut().find(|(watched, _)| watched == table) {
+            written.insert(partition_prefix.to_vec());
+        }
         if !self.watched.is_empty()
             && let Some(oldest_us) = self.watched.get_mut(partition_prefix)
         {
@@ -40,6 +61,7 @@ impl RecentCommits {
     /// Records that the current commit may write anything to any partition.
     pub(crate) fn touch_all(&mut self) {
         self.watched.values_mut().for_each(|oldest_us| *oldest_us = Some(i64::MIN));
+        self.watched_tables.clear();
     }
 
     /// The lowest timestamp written to a partition since it is watched, in microseconds; `None` if it was not written. A

@@ -222,3 +222,43 @@ fn the_values_of_a_dropped_column_are_removed_and_do_not_come_back() {
     pass(&store, NOW_S);
     assert_eq!(count_keys(&store, Space::Rows, b""), 0);
 }
+
+#[test]
+fn transient_table_is_purged_without_index_entries() {
+    let store = open(&memory(1));
+    store.set_transient_tables([TABLE.id]);
+    pass(&store, NOW_S - 10);
+    let index_entries = count_keys(&store, Space::Trees, b"P");
+    write(&store, 0..1_000, 0, Some(NOW_S - 5));
+    write(&store, 1_000..1_300, 0, Some(NOW_S + 5));
+    write(&store, 1_300..1_400, 0, None);
+    assert_eq!(count_keys(&store, Space::Trees, b"P"), index_entries);
+    assert_eq!(pass(&store, NOW_S - 10).partitions, 0, "no scan until the horizon moves");
+    assert_eq!(pass(&store, NOW_S).keys, 1_000);
+    assert_eq!(count_keys(&store, Space::Rows, b""), 400);
+    assert_eq!(pass(&store, NOW_S + 10).keys, 300);
+    assert_eq!(count_keys(&store, Space::Rows, b""), 100);
+}
+
+#[test]
+fn scan_of_a_transient_table_loses_no_concurrent_write() {
+    const PARTITIONS: u32 = 2_000;
+    let store = open(&memory(2));
+    store.set_transient_tables([TABLE.id]);
+    pass(&store, NOW_S - 10);
+    write(&store, 0..PARTITIONS, 0, Some(NOW_S - 5));
+    let newer = |number: u32| {
+        let content = CellContent::Live { value: Bytes::new(), expiry: None };
+        let cells = vec![Cell { path: None, timestamp_us: 2, content }];
+        let row = Row { columns: vec![ColumnData { column: ColumnId(1), deletion: None, cells }], ..Row::default() };
+        let key = Bytes::copy_from_slice(&number.to_be_bytes());
+        let rows = vec![(Bytes::from_static(&[0x40, 0, 0, 0, 0]), row)];
+        let partition = Partition { rows, ..Partition::empty(Token(i64::from(number) << 40), key) };
+        Mutation { table: TABLE, issue_stamp: 0, partition }
+    };
+    std::thread::scope(|threads| {
+        threads.spawn(|| pass(&store, NOW_S));
+        (0..PARTITIONS).for_each(|number| drop(store.commit(&[newer(number)], Durability::NoSync).unwrap()));
+    });
+    assert_eq!(count_keys(&store, Space::Rows, b""), PARTITIONS as usize);
+}

@@ -41,6 +41,11 @@ impl Table {
         self.first_companion.map(|first| TableRef { id: TableId(first.0 + kind as u32), ..self.table })
     }
 
+    /// Whether this is the companion of another table.
+    pub fn is_companion(&self) -> bool {
+        self.columns.is_empty()
+    }
+
     /// This table and its companions.
     pub fn with_companions(&self) -> impl Iterator<Item = TableRef> + use<'_> {
         std::iter::once(self.table).chain(Companion::ALL.into_iter().filter_map(|kind| self.companion(kind)))

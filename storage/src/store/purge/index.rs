@@ -5,7 +5,7 @@
 //! switches the writes to the other inbox and then empties the first, so it never removes an entry that a write still relies
 //! on. The pass removes what can go at once. It files the rest under the time at which it becomes purgeable.
 
-use std::collections::HashSet;
+use std::collections::{BTreeSet, HashMap, HashSet};
 
 use bytes::Bytes;
 use parking_lot::RwLock;
@@ -15,7 +15,7 @@ use crate::engine::{Batch, Space};
 use crate::format::FormatError;
 use crate::format::wire::{Reader, put_bytes};
 use crate::key;
-use crate::model::{CellContent, Partition, Row, Slice, TableRef};
+use crate::model::{CellContent, Partition, Row, Slice, TableId, TableRef};
 use crate::trees::{Interval, TABLE_LENGTH};
 
 /// First byte of the index's keys in [`Space::Trees`].
@@ -157,6 +157,10 @@ pub(crate) fn combine_rows<'a>(values: impl Iterator<Item = &'a [u8]>) -> Vec<u8
 pub(crate) struct Inboxes {
     /// The tables whose writes use the second inbox.
     switched: RwLock<HashSet<TableRef>>,
+    /// The [transient](super::transient) tables, whose writes use no inbox.
+    transient: RwLock<BTreeSet<TableId>>,
+    /// The purge horizon of the last complete scan of each transient table, in seconds since 1970.
+    scanned_s: RwLock<HashMap<TableRef, i64>>,
 }
 
 impl Inboxes {
@@ -175,6 +179,21 @@ impl Inboxes {
     /// Forgets a table that is gone.
     pub(crate) fn forget(&self, table: TableRef) {
         self.switched.write().remove(&table);
+        self.scanned_s.write().remove(&table);
+    }
+
+    pub(super) fn set_transient(&self, tables: BTreeSet<TableId>) {
+        *self.transient.write() = tables;
+    }
+
+    /// Whether a table is transient, and a scan with this horizon can find more than the last one.
+    pub(super) fn needs_scan(&self, table: TableRef, purge_before_s: i64) -> bool {
+        let scanned_s = self.scanned_s.read().get(&table).copied().unwrap_or(i64::MIN);
+        self.transient.read().contains(&table.id) && purge_before_s > scanned_s
+    }
+
+    pub(super) fn set_scanned(&self, table: TableRef, purge_before_s: i64) {
+        self.scanned_s.write().insert(table, purge_before_s);
     }
 
     /// Adds an entry to the batch if the write has a tombstone or a TTL. The caller must hold the partition's shard lock
@@ -184,6 +203,9 @@ impl Inboxes {
         let first = rows.next();
         let has_deletions = partition.deletion.is_some() || !partition.range_tombstones.is_empty();
         if first.is_none() && !has_deletions && !partition.static_row.as_ref().is_some_and(needs_purge) {
+            return;
+        }
+        if self.transient.read().contains(&table.id) {
             return;
         }
         let mut slice = match (partition.deletion, first) {

@@ -5,12 +5,14 @@
 //! - [`pass`] works through a table's due entries of that index.
 //! - [`group`] purges partitions while they are being written.
 //! - [`scan`] lists the partitions of an interval that the index knows nothing about yet.
+//! - [`transient`] scans the tables whose writes the index leaves out.
 
 pub(super) mod dropped_columns;
 mod group;
 pub(crate) mod index;
 mod pass;
 mod scan;
+mod transient;
 
 use starling_ring::Token;
 

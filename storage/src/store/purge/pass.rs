@@ -7,6 +7,7 @@ use bytes::Bytes;
 
 use super::group::{Group, PARTITIONS_MAX, Target};
 use super::index::{Entry, Section};
+use super::transient::TransientScan;
 use super::{PurgeProgress, scan};
 use crate::engine::{Batch, Durability, Space};
 use crate::key;
@@ -60,6 +61,8 @@ pub struct PurgePass {
     end_key: Vec<u8>,
     /// The partitions that are being purged, and the change of the index that follows when they are done.
     group: Option<(Group, Batch)>,
+    /// The scan that comes before the index, if the table is transient.
+    scan: Option<TransientScan>,
     freed_bytes: u64,
 }
 
@@ -104,6 +107,13 @@ impl PurgePass {
     }
 
     fn step(&mut self, store: &Store, progress: &mut PurgeProgress) -> Result<(), StoreError> {
+        if let Some(scan) = &mut self.scan {
+            self.freed_bytes += scan.step(store, progress)?;
+            if self.scan.take_if(|scan| scan.is_done()).is_some() {
+                store.inboxes.set_scanned(self.table(), self.rules.purge_before_s);
+            }
+            return Ok(());
+        }
         while self.group.is_none() && !self.is_done() {
             match self.next_targets(store, progress)? {
                 Some((targets, when_done)) => self.group = Some((Group::begin(store, self.rules, targets), when_done)),
@@ -193,7 +203,8 @@ impl Store {
         self.trees().raise_purge_horizon(rules.table, rules.purge_before_s)?;
         self.queue_sweep_if_needed(rules)?;
         let (next_key, end_key) = (Vec::new(), Vec::new());
-        let mut pass = PurgePass { rules, stage: Stage::Done, next_key, end_key, group: None, freed_bytes: 0 };
+        let scan = self.inboxes.needs_scan(rules.table, rules.purge_before_s).then(|| TransientScan::new(rules));
+        let mut pass = PurgePass { rules, stage: Stage::Done, next_key, end_key, group: None, scan, freed_bytes: 0 };
         pass.enter_idle_inbox(self, Stage::IdleInbox);
         Ok(pass)
     }
