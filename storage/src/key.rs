@@ -157,7 +157,8 @@ impl Slice {
     }
 }
 
-fn escape(bytes: &[u8], mask: u8, out: &mut Vec<u8>) {
+/// Appends bytes of any length, so that their order is kept and their end can be found.
+pub(crate) fn escape(bytes: &[u8], mask: u8, out: &mut Vec<u8>) {
     for &byte in bytes {
         out.push(byte ^ mask);
         if byte == 0x00 {
@@ -175,7 +176,8 @@ fn unescape(bytes: &[u8], mask: u8) -> Result<(Vec<u8>, usize), KeyError> {
     Ok((value, length))
 }
 
-fn unescape_into(bytes: &[u8], mask: u8, value: &mut Vec<u8>) -> Result<usize, KeyError> {
+/// Appends the value at the start of `bytes`. Returns how many bytes it took, terminator included.
+pub(crate) fn unescape_into(bytes: &[u8], mask: u8, value: &mut Vec<u8>) -> Result<usize, KeyError> {
     let mut at = 0;
     loop {
         let byte = bytes.get(at).ok_or(KeyError::Truncated)? ^ mask;
@@ -279,7 +281,11 @@ pub fn whole_table(id: TableId) -> (Vec<u8>, Vec<u8>) {
 
 /// Length of the part of an engine key that all keys of its partition share.
 pub(crate) fn partition_length(bytes: &[u8]) -> Result<usize, KeyError> {
-    let mut at = ENGINE_PREFIX_LENGTH;
+    escaped_end(bytes, ENGINE_PREFIX_LENGTH)
+}
+
+/// The offset after the terminator of the escaped value that begins at `at`.
+pub(crate) fn escaped_end(bytes: &[u8], mut at: usize) -> Result<usize, KeyError> {
     loop {
         at += bytes.get(at..).and_then(|rest| rest.iter().position(|byte| *byte == 0x00)).ok_or(KeyError::Truncated)?;
         match bytes.get(at + 1) {

@@ -14,6 +14,8 @@ pub struct NodeConfig {
     /// Number of rows that anti-entropy repair hashes without a pause; with a higher number, requests wait longer for
     /// an answer.
     pub anti_entropy_rows_per_step: usize,
+    /// Number of rows that the build or the verification of an index reads without a pause, and of entries that a sweep does.
+    pub index_rows_per_step: usize,
     /// Size of the parts in which ranges are copied to a new replica, in bytes, while no client is served.
     pub stream_part_bytes: usize,
 }
@@ -25,6 +27,7 @@ impl From<Settings> for NodeConfig {
             operations_per_shard_max: 32_768,
             prepared_statements_max: 10_000,
             anti_entropy_rows_per_step: 1_024,
+            index_rows_per_step: 1_024,
             stream_part_bytes: 4 << 20,
         }
     }

@@ -10,6 +10,7 @@
 //! - [`batch_log`]: copies of logged batches, until they are written.
 //! - [`clock`]: timestamps (hybrid logical clock), and whether this node's clock is good enough to coordinate.
 //! - [`bootstrap`]: reports the ranges that this node has become a complete replica of.
+//! - [`indexing`]: builds, sweeps and verifies this node's secondary indexes.
 //! - [`watermark`]: the repair watermark, which decides when tombstones may be purged.
 //! - [`handoff`] (hinted handoff), [`anti_entropy`] (repair in the background), [`resync`] (catching up after a lost
 //!   end of the commit log): bring replicas up to date that have missed writes.
@@ -26,6 +27,7 @@ mod events;
 mod fence;
 mod handoff;
 mod inbox;
+mod indexing;
 mod log;
 mod log_actions;
 mod platform;
@@ -58,6 +60,7 @@ pub use clock::{CEILING_KEY, ClockMetrics, NodeClock};
 pub use config::NodeConfig;
 pub use depths::{Depth, Depths};
 pub use handoff::{HandoffMetrics, HintedHandoff, PendingHints};
+pub use indexing::LocalIndex;
 pub use log::{ChangeListener, EpochLog, LogStatus, NodeStatus};
 pub use platform::{CommitTicket, HashListener, PendingRead, Platform, WritePlace};
 pub use request::processor::QueryProcessor;

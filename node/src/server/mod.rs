@@ -18,6 +18,7 @@ mod file_permissions;
 mod first_superuser;
 mod fresh_start;
 mod identity;
+mod indexing;
 mod logging;
 mod lost_tail;
 mod maintenance;

@@ -367,6 +367,7 @@ fn background_work(
     Ok(vec![
         maintenance::start(node.clone(), world.store.clone(), purge_interval)?,
         purging::start(node.clone(), world.clone(), purge_interval)?,
+        super::indexing::start(node.clone(), world.clone())?,
         encryption_at_rest::start(world.store.clone())?,
         BackgroundThread::start_for_clients("clock-ceiling", move |stop| {
             while !stop.comes_within(CLUSTER_TICK) {

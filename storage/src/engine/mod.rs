@@ -37,11 +37,13 @@ pub enum Space {
     Hints,
     /// Merkle trees and the purge index. Dirty marks and index entries are merged; of leaves the last write wins.
     Trees,
+    /// Entries of secondary indexes. Values are not merged.
+    Indexes,
 }
 
 impl Space {
     /// All spaces.
-    pub const ALL: [Space; 5] = [Space::Rows, Space::Headers, Space::Meta, Space::Hints, Space::Trees];
+    pub const ALL: [Space; 6] = [Space::Rows, Space::Headers, Space::Meta, Space::Hints, Space::Trees, Space::Indexes];
 
     /// Name of the column family.
     pub fn name(self) -> &'static str {
@@ -51,6 +53,8 @@ impl Space {
             Space::Meta => "meta",
             Space::Hints => "hints",
             Space::Trees => "trees",
+            // Every RocksDB has this column family, so older releases and older snapshots have it too.
+            Space::Indexes => "default",
         }
     }
 
@@ -63,6 +67,7 @@ impl Space {
             Space::Meta => 2,
             Space::Hints => 3,
             Space::Trees => 4,
+            Space::Indexes => 5,
         }
     }
 
@@ -76,7 +81,7 @@ impl Space {
                 let names_rows = parts.peek().is_some_and(|value| purge_index::names_rows(value));
                 if names_rows { purge_index::combine_rows(parts) } else { trees::combine_marks(parts) }
             }
-            Space::Meta | Space::Hints => parts.last().unwrap_or_default().to_vec(),
+            Space::Meta | Space::Hints | Space::Indexes => parts.last().unwrap_or_default().to_vec(),
         }
     }
 }

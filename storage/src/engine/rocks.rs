@@ -25,7 +25,7 @@ use bytes::Bytes;
 use rocksdb::statistics::Ticker;
 use rocksdb::{
     BottommostLevelCompaction, Cache, ColumnFamily, ColumnFamilyDescriptor, CompactOptions, DB, DBRecoveryMode,
-    DEFAULT_COLUMN_FAMILY_NAME, FlushOptions, Options, ReadOptions, ReadTier, WriteBatch, WriteOptions, properties,
+    FlushOptions, Options, ReadOptions, ReadTier, WriteBatch, WriteOptions, properties,
 };
 pub use starling_encryption::{KeyId, Keys, KeysError};
 
@@ -34,7 +34,7 @@ use disk_use::DiskUse;
 use encryption::OldFiles;
 use errors::{engine_error, open_error};
 use ingestion::INGESTED;
-use options::{SMALL_WRITE_BUFFER_BYTES, database_options, environment, memtable_bytes, space_options};
+use options::{database_options, environment, memtable_bytes, space_options};
 use reads::{copied, read_options};
 
 use super::{
@@ -162,12 +162,7 @@ impl RocksEngine {
             shape.apply_to_space(&mut options, memtable_bytes(space, settings));
             ColumnFamilyDescriptor::new(space.name(), options)
         });
-        // The default column family must be opened, and is not used. Its buffer size counts when RocksDB checks for
-        // free disk space.
-        let mut unused = Options::default();
-        unused.set_write_buffer_size(shape.memtable_bytes(SMALL_WRITE_BUFFER_BYTES));
-        let families = spaces.into_iter().chain([ColumnFamilyDescriptor::new(DEFAULT_COLUMN_FAMILY_NAME, unused)]);
-        let db = DB::open_cf_descriptors(&options, path, families);
+        let db = DB::open_cf_descriptors(&options, path, spaces);
         let db = db.map_err(|error| encryption::explain(open_error(path, &error), path, keys))?;
         // Not before: another process may have the store open.
         remove_ingested(path);
@@ -256,8 +251,8 @@ impl RocksEngine {
     }
 
     fn native_batch(&self, batch: &Batch) -> Result<WriteBatch, EngineError> {
-        let [rows, headers, meta, hints, trees] = Space::ALL.map(|space| self.family(space));
-        let families = [rows?, headers?, meta?, hints?, trees?];
+        let [rows, headers, meta, hints, trees, indexes] = Space::ALL.map(|space| self.family(space));
+        let families = [rows?, headers?, meta?, hints?, trees?, indexes?];
         let family = |space: &Space| families[space.index()];
         let mut native = WriteBatch::with_capacity_bytes(batch.size_bytes() + 24 * batch.operations().len() + 16);
         for operation in batch.operations() {

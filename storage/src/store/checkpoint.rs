@@ -87,7 +87,7 @@ impl Store {
         self.next_untrimmed_checkpoint()
     }
 
-    /// Trims a checkpoint: removes the rows of all tables except `tables`.
+    /// Trims a checkpoint: removes the rows and index entries of all tables except `tables`.
     ///
     /// # Errors
     /// If the disk fails. The checkpoint is then either unchanged or completely trimmed.
@@ -96,7 +96,7 @@ impl Store {
         batch.put(Space::Meta, TABLES_KEY, encode(tables));
         let mut reclaimed = Vec::new();
         for (start, end) in ranges_of_other_tables(tables) {
-            for space in [Space::Rows, Space::Headers] {
+            for space in [Space::Rows, Space::Headers, Space::Indexes] {
                 batch.delete_range(space, start.clone(), end.clone());
                 reclaimed.push((space, start.clone(), end.clone()));
             }
@@ -127,7 +127,7 @@ impl Store {
             let ranges = match space {
                 Space::Rows | Space::Headers => ranges_of_other_tables(tables),
                 Space::Meta => ranges_outside(kept_meta.clone(), KEYS_END.to_vec()),
-                Space::Hints | Space::Trees => vec![(Vec::new(), KEYS_END.to_vec())],
+                Space::Hints | Space::Trees | Space::Indexes => vec![(Vec::new(), KEYS_END.to_vec())],
             };
             erased.extend(ranges.into_iter().map(|(start, end)| (space, start, end)));
         }

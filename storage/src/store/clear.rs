@@ -43,9 +43,16 @@ impl Store {
         });
         let requests: Vec<_> =
             used.map(|&(table, start, end)| Request { kind: Kind::Cleared, table, start, end }).collect();
+        let mut cleared: Vec<TableRef> = match self.engine.has_files() {
+            true => requests.iter().map(|request| request.table).collect(),
+            false => ranges.iter().map(|(table, ..)| *table).collect(),
+        };
+        cleared.dedup();
         let mut guards = self.lock_shards(u64::MAX);
         guards.iter_mut().for_each(LockedShard::touch_all);
-        self.write_and_reclaim(self.range_deletion(ranges), &requests, Durability::Sync)
+        self.write_and_reclaim(self.range_deletion(ranges), &requests, Durability::Sync)?;
+        cleared.into_iter().for_each(|table| self.request_full_sweep(table));
+        Ok(())
     }
 
     /// The batch that deletes token ranges. The caller must hold all shard locks until it is written.

@@ -7,6 +7,7 @@ use starling_ring::Token;
 
 use crate::canonical::{PurgeTimes, RowTimes, partition_is_empty, reduce_row, row_is_empty};
 use crate::header::Header;
+use crate::index::{Narrowing, RowKeys};
 use crate::key;
 use crate::live::{is_live, live_static_row};
 use crate::model::{
@@ -67,6 +68,9 @@ struct OpenPartition {
 /// The slices of a partition after the resume position, ascending.
 pub(crate) fn regions(command: &ReadCommand, token: Token, key: &[u8]) -> Vec<Slice> {
     let mut slices = if command.slices.is_empty() { vec![everything()] } else { command.slices.clone() };
+    if let Some(Narrowing::Listed(listed)) = command.narrowing.as_deref() {
+        slices = listed_slices(listed, token, key, slices);
+    }
     if let Some(resume) = &command.resume {
         match (resume.token, resume.key.as_ref()).cmp(&(token, key)) {
             std::cmp::Ordering::Less => {}
@@ -80,6 +84,25 @@ pub(crate) fn regions(command: &ReadCommand, token: Token, key: &[u8]) -> Vec<Sl
     }
     slices.retain(|slice| slice.start < slice.end);
     slices
+}
+
+/// The parts of ascending and disjoint slices of a partition that are listed.
+fn listed_slices(listed: &[RowKeys], token: Token, key: &[u8], slices: Vec<Slice>) -> Vec<Slice> {
+    let Ok(at) = listed.binary_search_by(|rows| (rows.token, rows.key.as_ref()).cmp(&(token, key))) else {
+        return Vec::new();
+    };
+    if listed[at].slices.is_empty() {
+        return slices;
+    }
+    let mut common = Vec::with_capacity(listed[at].slices.len());
+    for rows in &listed[at].slices {
+        let later = &slices[slices.partition_point(|slice| slice.end <= rows.start)..];
+        common.extend(later.iter().take_while(|slice| slice.start < rows.end).map(|slice| Slice {
+            start: (&slice.start).max(&rows.start).clone(),
+            end: (&slice.end).min(&rows.end).clone(),
+        }));
+    }
+    common
 }
 
 fn limit_start(slices: &mut [Slice], start: &Bytes) {
@@ -142,8 +165,16 @@ impl<'a> Collector<'a> {
         self.is_aborted
     }
 
+    /// Whether a limit has ended the read.
+    pub(crate) fn is_stopped(&self) -> bool {
+        self.is_aborted || self.result.truncated_at.is_some()
+    }
+
     /// Begins a partition, with its header.
     pub(crate) fn begin(&mut self, token: Token, key: Bytes, mut header: Header) {
+        if is_planted(Bug::ShadowedEntry) && self.command.narrowing.is_some() {
+            header = Header { static_row: header.static_row, ..Header::default() };
+        }
         header.reduce(&self.times);
         let static_row = header.static_row.as_ref();
         let size_bytes = PARTITION_BYTES + key.len() + static_row.map_or(0, |row| row_size_bytes(&[], row));

@@ -169,7 +169,7 @@ impl Store {
         match tables.check(mutation.table) {
             Err(Refusal::Gone) if is_planted(Bug::LateWriteAfterTruncate) => {
                 if let Some(table) = tables.current(mutation.table.id) {
-                    self.add(&Mutation { table, ..mutation.clone() }, None, batch, gathered);
+                    self.add(tables, &Mutation { table, ..mutation.clone() }, None, batch, gathered);
                 }
                 return Ok(());
             }
@@ -181,13 +181,15 @@ impl Store {
             [] => None,
             dropped => dropped_columns::stripped(mutation, dropped),
         };
-        self.add(stripped.as_ref().unwrap_or(mutation), locked, batch, gathered);
+        self.add(tables, stripped.as_ref().unwrap_or(mutation), locked, batch, gathered);
         Ok(())
     }
 
-    /// Adds the fragments of a mutation to the batch, with their dirty marks and their entry in the purge index.
+    /// Adds the fragments of a mutation to the batch, with their dirty marks, their index entries and their entry in the
+    /// purge index.
     fn add(
         &self,
+        tables: &Tables,
         mutation: &Mutation,
         mut locked: Option<&mut LockedShard<'_>>,
         batch: &mut Batch,
@@ -209,6 +211,7 @@ impl Store {
             locked.touch(&prefix, mutation);
         }
         self.inboxes.note_write(batch, mutation.table, &prefix, partition);
+        tables.indexes.note_write(batch, mutation.table, &prefix, partition);
         if let Some(header) = Header::of(partition) {
             // Before the write, so that reads that follow it look up the header.
             self.filter.insert(&prefix);

@@ -95,6 +95,6 @@ pub(super) fn fold_value(space: Space, value: &Bytes) -> Option<Vec<u8>> {
             header.reduce(&PurgeTimes::keep_all());
             (fragments > 0).then(|| header.to_stored(0))
         }
-        Space::Meta | Space::Hints | Space::Trees => None,
+        Space::Meta | Space::Hints | Space::Trees | Space::Indexes => None,
     }
 }

@@ -12,6 +12,7 @@ mod error;
 mod filter;
 mod fold;
 mod heavy_hitters;
+mod indexes;
 mod locked_shard;
 mod memory_read;
 mod meta;
@@ -35,6 +36,7 @@ use starling_ring::Token;
 use crate::engine::caching::CachingEngine;
 use crate::engine::{Batch, Direction, Durability, Engine, EngineSize, Space};
 use crate::hints::{HintLimits, HintLog};
+use crate::index::Narrowing;
 use crate::key;
 use crate::model::{ColumnId, LiveRead, ReadCommand, ReadResult, ReadTarget, TableId, TableRef};
 use crate::stub::HashForm;
@@ -42,6 +44,7 @@ use crate::trees::{self, DirtyMarks, SumCache};
 
 pub use commit::{Committed, WriteRef};
 pub use error::{Refusal, StoreError};
+pub use indexes::{IndexCheck, IndexRules, IndexSettings, IndexStatus, IndexStep, IndexVerification};
 pub use memory_read::read_partitions;
 pub use purge::{PurgeCommand, PurgePass, PurgeProgress, PurgeRules};
 pub use reclaim::ReclaimBacklog;
@@ -51,6 +54,7 @@ use changed_keys::ChangedKeys;
 use dead_runs::DeadRuns;
 use filter::HeaderFilter;
 use fold::FoldHint;
+use indexes::{IndexRef, Indexes};
 use locked_shard::LockedShard;
 use purge::index::Inboxes;
 use read::EngineRead;
@@ -74,6 +78,8 @@ pub struct StoreSettings {
     pub fold_queue_max: usize,
     /// Limits of the hints for other replicas.
     pub hints: HintLimits,
+    /// Limits of lookups and sweeps of secondary indexes.
+    pub indexes: IndexSettings,
     /// Number of Merkle tree leaves whose sum is cached as one value. A higher one takes less memory, but more leaves
     /// are read again after a change. 1,024 to 65,536.
     pub summed_leaves: usize,
@@ -99,6 +105,7 @@ impl Default for StoreSettings {
             fold_threshold: 4,
             fold_queue_max: 1024,
             hints: HintLimits::default(),
+            indexes: IndexSettings::default(),
             summed_leaves: 16_384,
             known_leaves_max: 64 << 10,
             row_cache_bytes: 0,
@@ -126,6 +133,8 @@ pub struct Store {
     fenced_epoch: AtomicU64,
     /// Locked while a purge horizon is raised.
     pub(crate) raising: Mutex<()>,
+    /// The index that had the last step of background work. Locked during such a step, and while files are ingested.
+    index_work: Mutex<Option<IndexRef>>,
     /// Locked after the shards.
     reclaims: Mutex<ReclaimQueue>,
     stats: StoreStats,
@@ -164,7 +173,7 @@ impl Store {
         let stats = StoreStats::default();
         let hints = HintLog::open(engine.clone(), settings.hints)?;
         let marks = trees::open(&*engine, || stored_tables(&*engine), &settings)?;
-        let (tables, raising) = (RwLock::default(), Mutex::default());
+        let tables = RwLock::new(Tables::new(Indexes::load(&*engine, settings.is_read_only)?));
         let (sums, changed_keys, inboxes) = (SumCache::default(), ChangedKeys::default(), Inboxes::default());
         let reclaims = Mutex::new(ReclaimQueue::load(&*engine)?);
         Ok(Store {
@@ -180,7 +189,8 @@ impl Store {
             inboxes,
             has_stubs: AtomicBool::new(false),
             fenced_epoch: AtomicU64::new(0),
-            raising,
+            raising: Mutex::default(),
+            index_work: Mutex::default(),
             reclaims,
             stats,
         })
@@ -247,11 +257,8 @@ impl Store {
 
     /// Executes a read. The response has live rows and tombstones, in canonical form.
     pub fn read(&self, command: &ReadCommand) -> Result<ReadResult, StoreError> {
-        self.check_table(command.table)?;
-        let mut read = self.engine_read(command, None);
-        let (result, _) = read.run()?;
-        self.queue_folds(read.fold_hints);
-        Ok(result)
+        // Only a read with a limit on its rows can be aborted.
+        Ok(self.run_read(self.engine_read(command, None), false)?.map(|found| found.result).unwrap_or_default())
     }
 
     /// Like [`Store::read`], but returns `None` if more than `rows_max` slices or rows must be read: for callers that
@@ -282,6 +289,15 @@ impl Store {
         self.check_table(command.table)?;
         if read.rows_max.is_some_and(|rows_max| command.slices.len() > rows_max as usize) {
             return Ok(None);
+        }
+        match command.narrowing.as_deref() {
+            Some(Narrowing::Candidates { index, lookup }) => {
+                return Ok(self.read_candidates(&read, *index, lookup)?.map(LiveRead::from));
+            }
+            Some(Narrowing::Listed(listed)) if read.rows_max.is_some_and(|max| listed.len() > max as usize) => {
+                return Ok(None);
+            }
+            Some(Narrowing::Listed(_)) | None => {}
         }
         let (found, is_whole) = match &command.target {
             ReadTarget::Partition { token, .. } if live_only => {

@@ -10,6 +10,7 @@ use starling_ring::Token;
 use crate::engine::{Cursor, Direction, Engine, EngineError, Snapshot, Space};
 use crate::format::Stored;
 use crate::header::Header;
+use crate::index::{Narrowing, RowKeys};
 use crate::key;
 use crate::model::{LiveRead, ReadCommand, ReadResult, ReadTarget, Slice};
 use crate::stub::HashForm;
@@ -72,15 +73,35 @@ impl<'a> EngineRead<'a> {
         if self.is_cached_only { self.engine.get_cached(Space::Rows, key) } else { self.engine.get(Space::Rows, key) }
     }
 
-    fn snapshot(&self) -> Result<Box<dyn Snapshot + 'a>, EngineError> {
+    pub(super) fn snapshot(&self) -> Result<Box<dyn Snapshot + 'a>, EngineError> {
         if self.is_cached_only { self.engine.snapshot_cached() } else { self.engine.snapshot() }
     }
 
     fn collect(&mut self, collector: &mut Collector<'_>) -> Result<(), StoreError> {
         match &self.command.target {
             ReadTarget::Partition { token, key } => self.partition(collector, *token, key),
-            ReadTarget::TokenRange { start, end } => self.token_range(collector, *start, *end),
+            ReadTarget::TokenRange { start, end } => match self.command.narrowing.as_deref() {
+                Some(Narrowing::Listed(listed)) => self.listed(collector, listed, *start, *end),
+                Some(Narrowing::Candidates { .. }) | None => self.token_range(collector, *start, *end),
+            },
         }
+    }
+
+    /// Looks up the listed partitions with `start < token <= end`.
+    fn listed(
+        &mut self,
+        collector: &mut Collector<'_>,
+        listed: &[RowKeys],
+        start: Token,
+        end: Token,
+    ) -> Result<(), StoreError> {
+        for rows in listed.iter().filter(|rows| (start < rows.token || start == Token::MIN) && rows.token <= end) {
+            self.partition(collector, rows.token, &rows.key)?;
+            if collector.is_stopped() {
+                break;
+            }
+        }
+        Ok(())
     }
 
     fn partition(&mut self, collector: &mut Collector<'_>, token: Token, key: &Bytes) -> Result<(), StoreError> {

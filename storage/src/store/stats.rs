@@ -24,6 +24,20 @@ pub struct StoreStats {
     pub tables_dropped: AtomicU64,
     /// Key ranges whose disk space was reclaimed.
     pub ranges_reclaimed: AtomicU64,
+    /// Index lookups that were answered from entries.
+    pub index_lookups: AtomicU64,
+    /// Index lookups that scanned the table because entries may be missing.
+    pub index_unbuilt_scans: AtomicU64,
+    /// Index lookups that scanned the table because that was faster than walking their entries.
+    pub index_wide_scans: AtomicU64,
+    /// Vector searches that scanned the table.
+    pub index_vector_scans: AtomicU64,
+    /// Entries that index builds have written.
+    pub index_entries_built: AtomicU64,
+    /// Stale index entries that were removed.
+    pub index_entries_swept: AtomicU64,
+    /// Index entries that a verification found missing, and wrote.
+    pub index_entries_missing: AtomicU64,
 }
 
 impl StoreStats {

@@ -184,6 +184,8 @@ pub struct StagedStream {
     table: TableRef,
     ranges: Vec<(Token, Token)>,
     files: Vec<StagedFile>,
+    /// The engine keys `start..end` that the files may have.
+    file_keys: Vec<(Vec<u8>, Vec<u8>)>,
     /// What is too little for a file.
     entries: Vec<(Space, Vec<(Bytes, Bytes)>)>,
 }
@@ -236,14 +238,21 @@ impl Store {
     /// If the disk fails.
     pub fn stage_stream(&self, streamed: StreamBatch) -> Result<StagedStream, StoreError> {
         let StreamBatch { table, ranges, entries, synced_bytes, .. } = streamed;
-        let mut staged = StagedStream { table, ranges, files: Vec::new(), entries: Vec::new() };
+        let mut staged = StagedStream { table, ranges, files: Vec::new(), file_keys: Vec::new(), entries: Vec::new() };
         for (space, entries) in STREAMED.into_iter().zip(entries).filter(|(_, entries)| !entries.is_empty()) {
             if space == Space::Headers {
                 entries.iter().for_each(|(key, _)| self.filter.insert(key));
             }
+            let (first, last) = partitions_around(&entries)?;
             match self.engine.stage(space, entries, synced_bytes)? {
                 StagedEntries::InMemory(space, entries) => staged.entries.push((space, entries)),
-                StagedEntries::OnDisk(file) => staged.files.push(file),
+                StagedEntries::OnDisk(file) => {
+                    staged.files.push(file);
+                    let ranges = staged.ranges.iter().map(|(start, end)| key::token_range(table, *start, *end));
+                    staged
+                        .file_keys
+                        .extend(ranges.map(|(start, end)| (start.max(first.clone()), end.min(last.clone()))));
+                }
             }
         }
         Ok(staged)
@@ -277,6 +286,8 @@ impl Store {
             let ranges: Vec<_> = streamed.iter().map(|part| (part.table, &part.ranges[..])).collect();
             // As files do not go through the log, the marks of what they change have to be durable before.
             self.engine.write(self.marks_of(&ranges), Durability::Sync)?;
+            let _index_work = self.index_work.lock();
+            streamed.iter().try_for_each(|part| self.mark_unindexed(part.table, &part.file_keys))?;
             self.engine.prepare_ingest(&files)?;
             self.change_ranges(&ranges, Batch::new(), || self.engine.ingest(files))?;
         }
@@ -288,7 +299,7 @@ impl Store {
     }
 
     /// Writes a batch that changes something in these ranges, and then does `more`. As for a commit, nothing folds, purges or
-    /// hashes their keys meanwhile.
+    /// hashes their keys meanwhile. The batch must be empty unless there is only one table.
     fn change_ranges(
         &self,
         ranges: &[(TableRef, &[(Token, Token)])],
@@ -299,6 +310,9 @@ impl Store {
         ranges.iter().try_for_each(|(table, _)| self.check_table(*table))?;
         guards.iter_mut().for_each(LockedShard::touch_all);
         let mut marked = self.marks_of(ranges);
+        if let [(table, _)] = ranges {
+            self.tables.read().indexes.note_streamed(&mut marked, *table, &batch);
+        }
         marked.append(batch);
         self.engine.write(marked, Durability::NoSync)?;
         Ok(more()?)
@@ -315,6 +329,12 @@ impl Store {
         }
         marks
     }
+}
+
+/// The engine keys `start..end` from the first partition of ascending entries to their last partition.
+fn partitions_around(entries: &[(Bytes, Bytes)]) -> Result<(Vec<u8>, Vec<u8>), StoreError> {
+    let Some(((first, _), (last, _))) = entries.first().zip(entries.last()) else { return Ok(Default::default()) };
+    Ok((first[..key::partition_length(first)?].to_vec(), key::partition_end(&last[..key::partition_length(last)?])))
 }
 
 /// A block that is being put together.

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use crate::model::{ColumnId, TableId, TableRef};
 
 use super::Refusal;
+use super::indexes::Indexes;
 
 /// The current incarnation of each table. Until the schema is known, all tables are accepted.
 #[derive(Debug, Default)]
@@ -14,6 +15,7 @@ pub(crate) struct Tables {
     pub(crate) kept: BTreeSet<TableRef>,
     /// The dropped columns of the tables that have any, in ascending order.
     pub(crate) dropped_columns: HashMap<TableId, Vec<ColumnId>>,
+    pub(super) indexes: Indexes,
 }
 
 #[derive(Debug)]
@@ -24,6 +26,10 @@ struct Known {
 }
 
 impl Tables {
+    pub(super) fn new(indexes: Indexes) -> Self {
+        Tables { indexes, ..Tables::default() }
+    }
+
     pub(crate) fn set(&mut self, tables: &[TableRef], next_table_id: u32) {
         let incarnations = tables.iter().map(|table| (table.id, table.incarnation)).collect();
         self.known = Some(Known { incarnations, next_table_id });

@@ -437,7 +437,7 @@ fn one_value_is_read_of_a_store_that_has_unknown_spaces() {
     engine.write(batch, Durability::Sync).unwrap();
     engine.flush().unwrap();
     drop(engine);
-    let names = Space::ALL.map(Space::name).into_iter().chain(["default"]);
+    let names = Space::ALL.map(Space::name);
     let mut newer = rocksdb::DB::open_cf(&rocksdb::Options::default(), folder.path(), names).unwrap();
     newer.create_cf("of_a_newer_release", &rocksdb::Options::default()).unwrap();
     drop(newer);

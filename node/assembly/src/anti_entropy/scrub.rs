@@ -1,7 +1,7 @@
 //! Finds data that changed on disk without a write: hashes all rows again and checks them against the Merkle trees.
 //!
 //! A verification does this for the tables that an operator names. A scrub does it slowly for all tables, every
-//! `scrub_interval`. Verifications go first.
+//! `scrub_interval`. Verifications go first, and also check the tables' secondary indexes.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::atomic::Ordering;
@@ -18,6 +18,7 @@ use super::repair::notify_all;
 use super::tick::Tick;
 use crate::View;
 use crate::context::Context;
+use crate::indexing::IndexVerifier;
 
 /// Key of the time at which the last scrub began, in milliseconds since 1970.
 const LAST_SCRUB_KEY: &[u8] = b"sync/scrubbed";
@@ -64,6 +65,8 @@ impl VerifyQueue {
 pub(crate) struct Scrubber {
     /// The position in the first table of the [`VerifyQueue`].
     verify_cursor: Option<Cursor>,
+    /// Checks the indexes of that table, once its rows are done.
+    index_verifier: Option<IndexVerifier>,
     /// The position of the scrub in flight.
     scrub_cursor: Option<Cursor>,
     /// The tables that this scrub has not begun yet.
@@ -112,10 +115,7 @@ impl Scrubber {
     /// Continues a requested verification, or else the scrub. Returns whether there was work.
     pub fn step(&mut self, tick: &mut Tick) -> bool {
         if let Some(table) = tick.shared.verify_queue.first() {
-            let cursor = self.verify_cursor.take().unwrap_or_else(|| Cursor::start_of(table));
-            debug_assert_eq!(cursor.table, table, "the cursor is in the first table of the queue");
-            self.verify_cursor = check_leaves(tick, cursor);
-            if self.verify_cursor.is_none() {
+            if self.verify_some(tick, table) {
                 tick.shared.verify_queue.finish(table);
             }
             return true;
@@ -128,6 +128,26 @@ impl Scrubber {
         let next = check_leaves(tick, cursor);
         self.end_scrub_step(tick.context, next, tick.began_us);
         true
+    }
+
+    /// Continues the verification of a table. Returns whether it has ended.
+    fn verify_some(&mut self, tick: &mut Tick, table: TableRef) -> bool {
+        if let Some(verifier) = &mut self.index_verifier {
+            let is_done = verifier.step(tick.context).unwrap_or_else(|error| {
+                tracing::error!(?table, "verification stopped before the end of the table's indexes: {error}");
+                tick.metrics.tables_unverified.fetch_add(1, Ordering::Relaxed);
+                true
+            });
+            self.index_verifier.take_if(|_| is_done);
+            return is_done;
+        }
+        let cursor = self.verify_cursor.take().unwrap_or_else(|| Cursor::start_of(table));
+        debug_assert_eq!(cursor.table, table, "the cursor is in the first table of the queue");
+        self.verify_cursor = check_leaves(tick, cursor);
+        if self.verify_cursor.is_none() {
+            self.index_verifier = IndexVerifier::new(tick.view, table);
+        }
+        self.verify_cursor.is_none() && self.index_verifier.is_none()
     }
 
     fn next_table(&mut self) -> Option<Cursor> {

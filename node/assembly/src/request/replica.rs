@@ -240,7 +240,8 @@ impl Replica {
 
     /// Reads on the present thread, unless that would take too long.
     fn attempt(&self, command: &ReadCommand, live_only: bool) -> Result<Attempt, ReplicaFailure> {
-        if command.is_scan() {
+        // A lookup in an index and a read of its candidates are often as short as a read by key.
+        if command.is_scan() && command.narrowing.is_none() {
             return Ok(Attempt::Deferred(Deferral::Long));
         }
         let found = match self.context.store.read_cached(command, BRIEF_ROWS_MAX, live_only && command.has_clustering) {

@@ -92,7 +92,7 @@ fn tables_that_need(file: &SortedFile) -> Option<(u32, u32)> {
     let table = |key: &[u8]| u32::from_be_bytes(std::array::from_fn(|at| key.get(at).copied().unwrap_or(0)));
     match (file.space, &file.opened_for) {
         (Space::Meta | Space::Headers, _) => None,
-        (Space::Hints | Space::Trees, _) => Some((0, 0)),
+        (Space::Hints | Space::Trees | Space::Indexes, _) => Some((0, 0)),
         (Space::Rows, None) => Some((0, u32::MAX)),
         (Space::Rows, Some((first, last))) => Some((table(first), table(last).saturating_add(1))),
     }

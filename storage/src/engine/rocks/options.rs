@@ -16,10 +16,14 @@ const HASH_INDEX_RATIO: f64 = 0.75;
 /// their key. 0 to 0.25.
 const MEMTABLE_BLOOM_RATIO: f64 = 0.02;
 /// Memtable size of the small spaces, in bytes.
-pub(super) const SMALL_WRITE_BUFFER_BYTES: usize = 4 << 20;
+const SMALL_WRITE_BUFFER_BYTES: usize = 4 << 20;
 /// Memtable size of the hints, in bytes. As hints are written in order, each memtable becomes one file without overlap.
 /// 4 to 64 MiB.
 const HINTS_WRITE_BUFFER_BYTES: usize = 16 << 20;
+/// A memtable of index entries is this fraction of a memtable of rows, and there are two instead of three.
+const INDEXES_WRITE_BUFFER_SHARE: usize = 3;
+/// A file of index entries is compacted if this share of it is tombstones, which lookups would have to step over.
+const INDEXES_TOMBSTONE_SHARE: f64 = 0.3;
 /// How much a flush or compaction gathers before it writes and meets its rate limit, in bytes. It keeps a core meanwhile: 4 ms for
 /// each MiB. 64 KiB to 1 MiB.
 const FILE_BUFFER_BYTES: u64 = 128 << 10;
@@ -73,6 +77,7 @@ pub(super) fn memtable_bytes(space: Space, settings: &RocksSettings) -> usize {
         Space::Rows => settings.write_buffer_bytes,
         Space::Headers | Space::Meta | Space::Trees => SMALL_WRITE_BUFFER_BYTES,
         Space::Hints => HINTS_WRITE_BUFFER_BYTES,
+        Space::Indexes => settings.write_buffer_bytes / INDEXES_WRITE_BUFFER_SHARE,
     }
 }
 
@@ -80,7 +85,10 @@ pub(super) fn memtable_bytes(space: Space, settings: &RocksSettings) -> usize {
 pub(super) fn space_options(space: Space, settings: &RocksSettings, cache: &Cache) -> Options {
     let mut blocks = BlockBasedOptions::default();
     blocks.set_block_cache(cache);
-    blocks.set_bloom_filter(BLOOM_BITS_PER_KEY, false);
+    // Index entries are found by seeks, which use no filter.
+    if space != Space::Indexes {
+        blocks.set_bloom_filter(BLOOM_BITS_PER_KEY, false);
+    }
     // Keeps index and filter blocks within the size of the cache, and those of the newest files in it.
     blocks.set_cache_index_and_filter_blocks(true);
     blocks.set_pin_l0_filter_and_index_blocks_in_cache(true);
@@ -97,7 +105,11 @@ pub(super) fn space_options(space: Space, settings: &RocksSettings, cache: &Cach
     options.set_write_buffer_size(memtable_bytes(space, settings));
     options.set_max_write_buffer_number(3);
     options.set_max_successive_merges(settings.successive_merges_max);
-    if !matches!(space, Space::Meta | Space::Hints) {
+    if space == Space::Indexes {
+        options.set_max_write_buffer_number(2);
+        options.add_compact_on_deletion_collector_factory(0, 0, INDEXES_TOMBSTONE_SHARE);
+    }
+    if !matches!(space, Space::Meta | Space::Hints | Space::Indexes) {
         let merge = move |_: &[u8], existing: Option<&[u8]>, operands: &MergeOperands| {
             Some(space.combine(existing.into_iter().chain(operands)))
         };

@@ -1,0 +1,212 @@
+//! Answers a lookup with the keys of the rows that match on this replica.
+//!
+//! A walk over a range of terms has to visit all of them for each page, however few rows the page takes. A scan of the table
+//! stops when the page is full, but reads the rows between the matches. No statistics are kept to choose between the two.
+//! After a head start for the walk, both take turns, and the first to finish gives the answer.
+
+use std::sync::atomic::Ordering;
+
+use starling_planted::{Bug, is_planted};
+
+use super::keys::IndexRef;
+use super::nearest::nearest;
+use super::nominations::Nominations;
+use super::values::{Place, TableScan, Values, key_after};
+use super::walk::{EntryWalk, Hits, Wanted};
+use crate::engine::Snapshot;
+use crate::index::{IndexId, Lookup, Source};
+use crate::model::ReadResult;
+use crate::store::read::EngineRead;
+use crate::store::{Refusal, Store, StoreError};
+
+/// Checking a hit against its row costs about as much as scanning this many rows.
+const HIT_COST_ROWS: usize = 8;
+/// Entries and rows in one turn. An entry costs about a quarter of a row, so a lookup that the scan wins takes about 1.5 times
+/// as long as the scan alone.
+const ENTRIES_PER_TURN: usize = 64;
+const ROWS_PER_TURN: usize = 32;
+/// Hits that a walk keeps beyond the row limit, because some may be stale.
+const SPARE_HITS: usize = 8;
+/// A walk is repeated with this many times as many hits if stale hits have left the page short. A walk over a range starts with
+/// that many, because repeating it is expensive.
+const HITS_GROWTH: usize = 4;
+/// Size of the rows that one lookup reads before its answer is cut off, in bytes.
+const READ_BYTES_MAX: usize = 64 << 20;
+
+impl Store {
+    /// Answers a lookup. `None`: the read has a limit on its rows, and would exceed that limit.
+    pub(in crate::store) fn read_candidates(
+        &self,
+        read: &EngineRead<'_>,
+        id: IndexId,
+        lookup: &Lookup,
+    ) -> Result<Option<ReadResult>, StoreError> {
+        let command = read.command;
+        let (definition, state) = self.index(command.table, id)?;
+        let nominations = Nominations::new(command, definition.source);
+        let (start, end) = nominations.key_range()?;
+        if start >= end {
+            return Ok(Some(ReadResult::default()));
+        }
+        // Under the lock, so that the progress describes this snapshot.
+        let progress = state.progress.lock();
+        let is_covered = progress.covers(&start, &end, command.now_s) || is_planted(Bug::UseUnbuiltIndex);
+        let snapshot = read.snapshot()?;
+        drop(progress);
+        let has_entries = is_covered && !definition.is_vector;
+        let values = Values::new(&*snapshot, &self.filter, &definition);
+        let wanted = match lookup {
+            Lookup::Ranges(ranges) => Wanted::ranges(ranges),
+            Lookup::Containing(part) => Wanted::Containing(part.clone()),
+            Lookup::Nearest { .. } if read.rows_max.is_some() => return Ok(None),
+            Lookup::Nearest { vector, similarity } => {
+                self.stats.index_vector_scans.fetch_add(1, Ordering::Relaxed);
+                let scan = TableScan::new(&*snapshot, definition.source, (&start, &end), false)?;
+                return nearest(command, scan, values, nominations, &|other| similarity.score(vector, other)).map(Some);
+            }
+        };
+        let settings = self.settings.indexes;
+        let mut search = Search {
+            snapshot: &*snapshot,
+            index: state.index,
+            source: definition.source,
+            wanted: &wanted,
+            now_s: command.now_s,
+            values,
+            nominations,
+            start,
+            end,
+            last: Vec::new(),
+            rows_left: settings.rows_per_lookup,
+            stale_hits: 0,
+        };
+        let hits_min = (command.row_limit as usize).saturating_add(SPARE_HITS);
+        let counter = match (has_entries, read.rows_max) {
+            (true, Some(rows_max)) if search.briefly(hits_min, rows_max as usize)? => &self.stats.index_lookups,
+            (_, Some(_)) => return Ok(None),
+            (true, None) if search.by_entries(hits_min, settings.entries_before_scan)? => &self.stats.index_lookups,
+            (true, None) => &self.stats.index_wide_scans,
+            (false, None) => {
+                search.scan(&mut search.table_scan()?, usize::MAX)?;
+                &self.stats.index_unbuilt_scans
+            }
+        };
+        if state.is_outdated.load(Ordering::SeqCst) {
+            // The index was dropped meanwhile, so the snapshot may lack its entries.
+            return Err(Refusal::Behind.into());
+        }
+        counter.fetch_add(1, Ordering::Relaxed);
+        // Stale entries that lookups keep hitting bring the next sweep closer.
+        state.changes.fetch_add(search.stale_hits, Ordering::Relaxed);
+        Ok(Some(search.nominations.finish()))
+    }
+}
+
+struct Search<'a> {
+    snapshot: &'a dyn Snapshot,
+    index: IndexRef,
+    source: Source,
+    wanted: &'a Wanted,
+    now_s: i64,
+    values: Values<'a>,
+    nominations: Nominations<'a>,
+    /// The engine keys `start..end` that the next walk or scan covers.
+    start: Vec<u8>,
+    end: Vec<u8>,
+    /// The engine key up to which the answer is complete; empty at first.
+    last: Vec<u8>,
+    /// The work that is left until the answer is cut off, in scanned rows.
+    rows_left: usize,
+    stale_hits: u64,
+}
+
+impl<'a> Search<'a> {
+    /// Answers from a walk over at most `entries_max` entries. Returns whether the answer is complete.
+    fn briefly(&mut self, hits_min: usize, entries_max: usize) -> Result<bool, StoreError> {
+        let mut walk = self.entry_walk(hits_min)?;
+        if !walk.advance(entries_max)? {
+            return Ok(false);
+        }
+        let Hits { keys, rest } = walk.finish();
+        self.check(&keys)?;
+        Ok(rest.is_none() || self.nominations.is_truncated())
+    }
+
+    /// Completes the answer. Returns false if a scan of the table has overtaken the walk.
+    fn by_entries(&mut self, hits_min: usize, entries_before_scan: usize) -> Result<bool, StoreError> {
+        let is_equality = self.wanted.is_equality();
+        let mut hits_max = if is_equality { hits_min } else { hits_min.saturating_mul(HITS_GROWTH) };
+        loop {
+            hits_max = hits_max.min(self.rows_left / HIT_COST_ROWS + 1);
+            let mut walk = self.entry_walk(hits_max)?;
+            // The walk over a single term ends after `hits_max` entries, and never needs a scan.
+            if !walk.advance(entries_before_scan.saturating_add(if is_equality { hits_max + 2 } else { 0 }))? {
+                let mut scan = self.table_scan()?;
+                loop {
+                    if self.scan(&mut scan, ROWS_PER_TURN)? {
+                        return Ok(false);
+                    }
+                    if walk.advance(ENTRIES_PER_TURN)? {
+                        break;
+                    }
+                }
+            }
+            let Hits { keys, rest } = walk.finish();
+            self.check(&keys)?;
+            let Some(rest) = rest.filter(|_| !self.nominations.is_truncated()) else { return Ok(true) };
+            self.start = rest.max(key_after(self.source, &self.last));
+            hits_max = hits_max.saturating_mul(HITS_GROWTH);
+        }
+    }
+
+    fn entry_walk(&self, hits_max: usize) -> Result<EntryWalk<'a>, StoreError> {
+        EntryWalk::new(self.snapshot, self.index, self.wanted, (&self.start, &self.end), hits_max)
+    }
+
+    fn table_scan(&self) -> Result<TableScan<'a>, StoreError> {
+        TableScan::new(self.snapshot, self.source, (&self.start, &self.end), false)
+    }
+
+    /// Scans up to `rows_max` rows. Returns whether the answer is complete.
+    fn scan(&mut self, scan: &mut TableScan<'_>, rows_max: usize) -> Result<bool, StoreError> {
+        for _ in 0..rows_max {
+            let Some(place) = scan.next_place()? else { return Ok(true) };
+            self.visit(place, 1)?;
+            if self.nominations.is_truncated() {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
+    /// Checks the hits that the scan has not passed against their rows.
+    fn check(&mut self, hits: &[Vec<u8>]) -> Result<(), StoreError> {
+        for hit in &hits[hits.partition_point(|hit| *hit <= self.last)..] {
+            if self.visit(Place::at(hit), HIT_COST_ROWS)? == Some(false) {
+                self.stale_hits += 1;
+            }
+            if self.nominations.is_truncated() {
+                break;
+            }
+        }
+        Ok(())
+    }
+
+    /// Nominates a place if it matches, and cuts the answer off there if a limit is reached. Returns whether it matches;
+    /// `None` if it is outside the command's slices.
+    fn visit(&mut self, place: Place<'_>, cost_rows: usize) -> Result<Option<bool>, StoreError> {
+        let (wanted, mut matches) = (self.wanted, None);
+        if self.nominations.allows(place.key)? {
+            matches = Some(self.values.has_term(place, self.now_s, &|term| wanted.contains(term))?);
+        }
+        if matches == Some(true) {
+            self.nominations.add(place.key, 0)?;
+        }
+        place.key.clone_into(&mut self.last);
+        self.rows_left = self.rows_left.saturating_sub(cost_rows);
+        if self.nominations.is_full() || self.rows_left == 0 || self.values.read_bytes >= READ_BYTES_MAX {
+            self.nominations.truncate_at(place.key)?;
+        }
+        Ok(matches)
+    }
+}

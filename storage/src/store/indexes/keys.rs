@@ -1,0 +1,96 @@
+//! The keys of an index in [`Space::Indexes`](crate::engine::Space::Indexes).
+
+use crate::index::IndexId;
+use crate::key::{self, KeyError};
+use crate::model::{TableId, TableRef};
+use crate::trees::TABLE_LENGTH;
+
+/// Longer terms are stored by their first so many bytes. This is part of the format.
+pub(super) const TERM_BYTES_MAX: usize = 256;
+/// Length of table, incarnation, index and kind, with which every key begins.
+const HEAD_LENGTH: usize = TABLE_LENGTH + 4 + 1;
+
+/// The kinds of keys.
+const STATE: u8 = 0;
+const ENTRY: u8 = 1;
+const DROPPED: u8 = 2;
+
+/// An index of one incarnation of a table.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct IndexRef {
+    pub table: TableRef,
+    pub id: IndexId,
+}
+
+impl IndexRef {
+    pub(super) fn of_key(key: &[u8]) -> Result<IndexRef, KeyError> {
+        let [table, incarnation, id] = *key.as_chunks().0.first_chunk().ok_or(KeyError::Truncated)?;
+        let table = TableRef { id: TableId(u32::from_be_bytes(table)), incarnation: u32::from_be_bytes(incarnation) };
+        Ok(IndexRef { table, id: IndexId(u32::from_be_bytes(id)) })
+    }
+
+    fn head(self, kind: u8, more_bytes: usize) -> Vec<u8> {
+        let mut key = Vec::with_capacity(HEAD_LENGTH + more_bytes);
+        for number in [self.table.id.0, self.table.incarnation, self.id.0] {
+            key.extend_from_slice(&number.to_be_bytes());
+        }
+        key.push(kind);
+        key
+    }
+
+    /// The key of the index's state, and its first key.
+    pub(super) fn state_key(self) -> Vec<u8> {
+        self.head(STATE, 0)
+    }
+
+    /// The keys `start..end` of all entries.
+    pub(super) fn entries(self) -> (Vec<u8>, Vec<u8>) {
+        (self.head(ENTRY, 0), self.dropped_key())
+    }
+
+    /// The key that remains of a dropped index until its disk space is reclaimed.
+    pub(super) fn dropped_key(self) -> Vec<u8> {
+        self.head(DROPPED, 0)
+    }
+
+    /// The first key after all keys of the index.
+    pub(super) fn end_key(self) -> Vec<u8> {
+        self.head(DROPPED + 1, 0)
+    }
+
+    /// The key of the entry for a term of the row or partition whose engine key consists of these two parts.
+    pub(super) fn entry(self, term: &[u8], prefix: &[u8], rest: &[u8]) -> Vec<u8> {
+        self.term_key(term.get(..TERM_BYTES_MAX).unwrap_or(term), &[position(prefix), rest])
+    }
+
+    /// The key of a term, which is not shortened, followed by the parts of a position.
+    pub(super) fn term_key(self, term: &[u8], position: &[&[u8]]) -> Vec<u8> {
+        let zeros = term.iter().filter(|byte| **byte == 0).count();
+        let mut key = self.head(ENTRY, term.len() + zeros + 2 + position.iter().map(|part| part.len()).sum::<usize>());
+        key::escape(term, 0x00, &mut key);
+        position.iter().for_each(|part| key.extend_from_slice(part));
+        key
+    }
+}
+
+/// An engine key without its table and incarnation.
+pub(super) fn position(engine_key: &[u8]) -> &[u8] {
+    engine_key.get(TABLE_LENGTH..).unwrap_or_default()
+}
+
+/// Splits an entry into the part that all entries of its term share, and its position.
+pub(super) fn split(entry: &[u8]) -> Result<(&[u8], &[u8]), KeyError> {
+    Ok(entry.split_at(key::escaped_end(entry, HEAD_LENGTH)?))
+}
+
+/// Replaces what is in `term` by the term of an entry.
+pub(super) fn term_of(entry: &[u8], term: &mut Vec<u8>) -> Result<(), KeyError> {
+    term.clear();
+    key::unescape_into(entry.get(HEAD_LENGTH..).unwrap_or_default(), 0x00, term).map(|_| ())
+}
+
+/// The engine key of the row or partition that an entry names.
+pub(super) fn engine_key(entry: &[u8]) -> Result<Vec<u8>, KeyError> {
+    let (head, position) = split(entry)?;
+    Ok([&head[..TABLE_LENGTH], position].concat())
+}

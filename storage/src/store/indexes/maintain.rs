@@ -1,0 +1,203 @@
+//! Decides which background work each index needs, and gives the indexes a step in turn.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use bytes::Bytes;
+
+use super::LocalIndex;
+use super::state::{IndexState, Progress};
+use super::sweep::Sweep;
+use crate::engine::{Batch, Compacted, Durability, Space};
+use crate::index::IndexDefinition;
+use crate::store::{Store, StoreError};
+
+/// An index with few changes is swept once in the time that this many entries per second take: about 0.5% of a core.
+const SWEPT_ENTRIES_PER_S: u64 = 20_000;
+/// Sampling leaves some deleted values in the index. So every entry is checked once a day, or at this rate if that takes longer.
+const FULL_SWEEP_INTERVAL_S: u64 = 86_400;
+const FULLY_SWEPT_ENTRIES_PER_S: u64 = 1_000;
+/// How long an index waits after a step has failed or was postponed, in seconds.
+const RETRY_INTERVAL_S: u64 = 5;
+
+/// The times and limits for one step of [`Store::maintain_indexes`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct IndexRules {
+    /// The present time, in seconds since 1970.
+    pub now_s: i64,
+    /// The entries of values that have expired at this time are stale. It must not be after `now_s`. A lookup with an earlier
+    /// time than a removed entry's expiry has to scan the table.
+    pub expired_s: i64,
+    /// Number of rows that a step indexes, or of entries that it sweeps.
+    pub rows_per_step: usize,
+    /// The disk is nearly full, so only dropped indexes are deleted.
+    pub is_disk_low: bool,
+}
+
+/// What a step of [`Store::maintain_indexes`] has done.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum IndexStep {
+    /// No index has work that is due.
+    Idle,
+    /// Rows were indexed.
+    Built,
+    /// Entries were swept.
+    Swept {
+        /// Whether the next sweep of the index is due already.
+        is_late: bool,
+    },
+    /// The entries of a dropped index were deleted.
+    Dropped,
+}
+
+/// The background work of one index since the store was opened.
+#[derive(Debug, Default)]
+pub(super) struct Schedule {
+    /// Whether the commits that began without this index have ended.
+    has_waited: bool,
+    failed_s: Option<i64>,
+    sweep: Option<Sweep>,
+    sweeps: u64,
+    /// When the last sweep began, or else when the index first had its turn, in seconds since 1970.
+    swept_s: Option<i64>,
+    /// Whether the last sweep has seen values that will expire.
+    has_expiring: bool,
+}
+
+impl Store {
+    /// Does one bounded step of building an index, of sweeping its stale entries, or of deleting a dropped index. Only one thread
+    /// may call it, again and again.
+    ///
+    /// # Errors
+    /// If the disk fails or a row is damaged. The other indexes continue, and the failed index tries again after some seconds.
+    pub fn maintain_indexes(&self, rules: &IndexRules) -> Result<IndexStep, StoreError> {
+        let mut indexes: Vec<LocalIndex> = {
+            let tables = self.tables.read();
+            tables.indexes.all().filter(|_| tables.indexes.is_set).cloned().collect()
+        };
+        let last = *self.index_work.lock();
+        indexes.sort_unstable_by_key(|index| (Some(index.state.index) <= last, index.state.index));
+        for LocalIndex { definition, state } in indexes {
+            let mut schedule = state.schedule.lock();
+            if schedule.failed_s.is_some_and(|failed_s| failed_s.abs_diff(rules.now_s) < RETRY_INTERVAL_S) {
+                continue;
+            }
+            let step = match &definition {
+                None => self.delete_index(&state, &mut schedule, rules),
+                Some(definition) if definition.is_vector || rules.is_disk_low => continue,
+                Some(definition) => self.maintain_index(definition, &state, &mut schedule, rules),
+            };
+            if step.is_err() {
+                schedule.failed_s = Some(rules.now_s);
+                // The failed sweep has used up the changes that made it due.
+                state.changes.fetch_add(1, Ordering::Relaxed);
+            }
+            if step != Ok(IndexStep::Idle) {
+                *self.index_work.lock() = Some(state.index);
+                return step;
+            }
+        }
+        Ok(IndexStep::Idle)
+    }
+
+    fn maintain_index(
+        &self,
+        definition: &IndexDefinition,
+        state: &IndexState,
+        schedule: &mut Schedule,
+        rules: &IndexRules,
+    ) -> Result<IndexStep, StoreError> {
+        let _work = self.index_work.lock();
+        let mut progress = state.progress.lock();
+        if progress.expired_s > rules.now_s {
+            // A sweep ran while the clock was ahead. Lookups would have to scan until that time has come.
+            *progress = Progress::unbuilt(state.index.table);
+        }
+        let is_built = progress.unindexed.is_empty();
+        drop(progress);
+        if !is_built {
+            if !std::mem::replace(&mut schedule.has_waited, true) {
+                self.wait_for_commits();
+            }
+            return self.build_some(definition, state, rules.rows_per_step).map(|()| IndexStep::Built);
+        }
+        let Some(mut sweep) = schedule.sweep.take().or_else(|| self.begin_sweep_if_due(state, schedule, rules)) else {
+            return Ok(IndexStep::Idle);
+        };
+        self.sweep_some(definition, state, &mut sweep, rules)?;
+        if sweep.is_done() {
+            schedule.has_expiring = sweep.has_expiring;
+            let mut batch = Batch::new();
+            state.change(&mut batch, |progress| {
+                (progress.entries, progress.live_entries) = (sweep.kept, sweep.kept.saturating_sub(sweep.kept_stale));
+                progress.fully_swept_s = progress.fully_swept_s.filter(|_| !sweep.is_full).or(Some(rules.now_s));
+            });
+            self.engine.write(batch, Durability::NoSync)?;
+        } else {
+            schedule.sweep = Some(sweep);
+        }
+        Ok(IndexStep::Swept { is_late: self.has_many_changes(state) })
+    }
+
+    /// Whether the index may have twice as many entries as it needs.
+    fn has_many_changes(&self, state: &IndexState) -> bool {
+        let live_entries = state.progress.lock().live_entries;
+        state.changes.load(Ordering::Relaxed) >= live_entries.max(self.settings.indexes.sweep_changes_min).max(1)
+    }
+
+    fn begin_sweep_if_due(&self, state: &IndexState, schedule: &mut Schedule, rules: &IndexRules) -> Option<Sweep> {
+        let Progress { entries, fully_swept_s, .. } = *state.progress.lock();
+        let has_passed = |since_s: i64, interval_s: u64| since_s.abs_diff(rules.now_s) >= interval_s.max(1);
+        let full_interval_s = FULL_SWEEP_INTERVAL_S.max(entries / FULLY_SWEPT_ENTRIES_PER_S);
+        let is_full = state.wants_full_sweep.swap(false, Ordering::Relaxed)
+            || fully_swept_s.is_some_and(|swept_s| has_passed(swept_s, full_interval_s));
+        let interval_s = self.settings.indexes.sweep_interval_min_s.max(entries / SWEPT_ENTRIES_PER_S);
+        let is_old = has_passed(*schedule.swept_s.get_or_insert(rules.now_s), interval_s);
+        let has_changed = schedule.has_expiring || state.changes.load(Ordering::Relaxed) > 0;
+        let is_due = is_full || fully_swept_s.is_none() || is_old && has_changed || self.has_many_changes(state);
+        if !is_due {
+            return None;
+        }
+        state.changes.store(0, Ordering::Relaxed);
+        (schedule.swept_s, schedule.sweeps) = (Some(rules.now_s), schedule.sweeps + 1);
+        Some(Sweep::new(state.index, is_full, schedule.sweeps))
+    }
+
+    /// Deletes the entries of an index that is no longer defined, and reclaims their disk space.
+    fn delete_index(
+        &self,
+        state: &Arc<IndexState>,
+        schedule: &mut Schedule,
+        rules: &IndexRules,
+    ) -> Result<IndexStep, StoreError> {
+        let (start, end) = (state.index.state_key(), state.index.dropped_key());
+        let mut batch = Batch::new();
+        {
+            let _work = self.index_work.lock();
+            let tables = self.tables.read();
+            if !tables.indexes.all().any(|index| Arc::ptr_eq(&index.state, state) && index.definition.is_none()) {
+                return Ok(IndexStep::Idle);
+            }
+            state.invalidate(&mut batch);
+        }
+        // Commits that began with the index may still add entries.
+        self.wait_for_commits();
+        batch.delete_range(Space::Indexes, start.clone(), end.clone());
+        batch.put(Space::Indexes, end.clone(), Bytes::new());
+        self.engine.write(batch, Durability::NoSync)?;
+        let file_bytes = self.engine.range_bytes(Space::Indexes, &start, &end);
+        // An older snapshot would keep the compaction from dropping the entries.
+        let is_reclaimed = file_bytes == 0
+            || self.engine.wait_for_snapshots()
+                && self.engine.compact_range(Space::Indexes, &start, &end, file_bytes)? == Compacted::All;
+        if is_reclaimed {
+            let mut batch = Batch::new();
+            batch.delete(Space::Indexes, end);
+            self.engine.write(batch, Durability::NoSync)?;
+            self.tables.write().indexes.forget(state);
+        } else {
+            schedule.failed_s = Some(rules.now_s);
+        }
+        Ok(IndexStep::Dropped)
+    }
+}

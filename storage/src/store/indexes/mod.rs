@@ -1,0 +1,178 @@
+//! The entries of secondary indexes. docs/INDEXES.md describes the design, docs/FORMATS.md the keys.
+//!
+//! One invariant makes lookups complete: outside the key ranges that an index's state lists as unindexed, every value that
+//! is alive has its entries. Further entries do no harm, because each hit is checked against its row.
+//!
+//! - [`write`] adds entries to the batches of writes and streams.
+//! - [`candidates`] answers lookups, with [`walk`] over the entries and [`values`] of the table; [`nearest`] answers vector
+//!   searches.
+//! - [`maintain`] schedules the background work: [`build`], [`sweep`], and deleting dropped indexes.
+//!
+//! Lock order: `Store::index_work`, the shards, `Store::tables`, the progress of an index.
+
+mod build;
+mod candidates;
+mod keys;
+mod maintain;
+mod nearest;
+mod nominations;
+mod state;
+mod sweep;
+mod values;
+mod walk;
+mod write;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+pub use build::{IndexCheck, IndexVerification};
+pub(super) use keys::IndexRef;
+pub use maintain::{IndexRules, IndexStep};
+
+use super::{Refusal, Store, StoreError};
+use crate::engine::{Batch, Direction, Durability, Engine, Space};
+use crate::index::{IndexDefinition, IndexId};
+use crate::model::TableRef;
+use state::{IndexState, Progress};
+
+/// Settings of the secondary indexes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct IndexSettings {
+    /// Number of rows that one lookup scans before its answer is cut off. Checking a hit counts as eight rows.
+    pub rows_per_lookup: usize,
+    /// Number of entries that a lookup walks before it also begins to scan the table.
+    pub entries_before_scan: usize,
+    /// Minimum number of changes to an index that make a sweep due at once.
+    pub sweep_changes_min: u64,
+    /// Minimum time after which fewer changes, or expired values, make a sweep due, in seconds.
+    pub sweep_interval_min_s: u64,
+}
+
+impl Default for IndexSettings {
+    fn default() -> Self {
+        IndexSettings {
+            rows_per_lookup: 100_000,
+            entries_before_scan: 1_024,
+            sweep_changes_min: 256,
+            sweep_interval_min_s: 5,
+        }
+    }
+}
+
+/// The state of an index on this replica.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub struct IndexStatus {
+    /// Whether lookups use the entries everywhere. Until then they scan the table.
+    pub is_built: bool,
+    /// The share of the tokens that is indexed, from 0 to 1.
+    pub done: f64,
+    /// Number of entries after the last sweep.
+    pub entries: u64,
+    /// Estimated size of the entries in files, in bytes.
+    pub disk_bytes: u64,
+}
+
+/// The indexes of the schema, and those that still have stored data.
+#[derive(Debug, Default)]
+pub(crate) struct Indexes {
+    by_table: BTreeMap<TableRef, Vec<LocalIndex>>,
+    /// Whether the schema is known. Until then nothing is deleted.
+    is_set: bool,
+}
+
+#[derive(Clone, Debug)]
+struct LocalIndex {
+    /// `None` for an index that was dropped, and for all indexes until the schema is known.
+    definition: Option<IndexDefinition>,
+    state: Arc<IndexState>,
+}
+
+impl Indexes {
+    /// Finds the stored indexes, with one seek for each. After a lost end of the commit log they are built again, because
+    /// an ingested file may have outlived the record that its rows are unindexed.
+    pub(super) fn load(engine: &dyn Engine, is_read_only: bool) -> Result<Indexes, StoreError> {
+        let (mut indexes, mut forgotten) = (Indexes::default(), Batch::new());
+        if is_read_only {
+            return Ok(indexes);
+        }
+        let has_lost_tail = engine.has_lost_tail();
+        let snapshot = engine.snapshot()?;
+        let mut cursor = snapshot.cursor(Space::Indexes, &[], &[0xFF; 32], Direction::Forward)?;
+        while cursor.advance()? {
+            let index = IndexRef::of_key(cursor.key())?;
+            let is_trusted = cursor.key() == index.state_key() && !has_lost_tail;
+            let progress = is_trusted.then(|| Progress::decode(cursor.value()).ok()).flatten();
+            if progress.is_none() {
+                forgotten.delete(Space::Indexes, index.state_key());
+            }
+            let state = IndexState::new(index, progress.unwrap_or_else(|| Progress::unbuilt(index.table)));
+            indexes.by_table.entry(index.table).or_default().push(LocalIndex { definition: None, state });
+            cursor.seek(&index.end_key());
+        }
+        if has_lost_tail && !forgotten.is_empty() {
+            engine.write(forgotten, Durability::Sync)?;
+        }
+        Ok(indexes)
+    }
+
+    fn of(&self, table: TableRef) -> &[LocalIndex] {
+        self.by_table.get(&table).map_or(&[], Vec::as_slice)
+    }
+
+    fn all(&self) -> impl Iterator<Item = &LocalIndex> {
+        self.by_table.values().flatten()
+    }
+
+    fn set(&mut self, definitions: Vec<(TableRef, IndexDefinition)>) {
+        self.is_set = true;
+        self.by_table.values_mut().flatten().for_each(|index| index.definition = None);
+        for (table, definition) in definitions {
+            let (id, indexes) = (definition.id, self.by_table.entry(table).or_default());
+            let known = indexes.iter().position(|index| index.state.index.id == id).map(|at| indexes.remove(at).state);
+            let state = known.filter(|state| !state.is_outdated.load(Ordering::SeqCst));
+            let state = state.unwrap_or_else(|| IndexState::new(IndexRef { table, id }, Progress::unbuilt(table)));
+            indexes.push(LocalIndex { definition: Some(definition), state });
+        }
+    }
+
+    /// Forgets a dropped index whose entries are deleted.
+    fn forget(&mut self, state: &Arc<IndexState>) {
+        if let Some(indexes) = self.by_table.get_mut(&state.index.table) {
+            indexes.retain(|index| !Arc::ptr_eq(&index.state, state));
+        }
+        self.by_table.retain(|_, indexes| !indexes.is_empty());
+    }
+}
+
+impl Store {
+    /// Sets the indexes of all tables. Writes maintain them from now on. [`Store::maintain_indexes`] builds the new indexes,
+    /// and deletes the entries of all indexes that are not listed.
+    pub fn set_indexes(&self, definitions: Vec<(TableRef, IndexDefinition)>) {
+        self.tables.write().indexes.set(definitions);
+    }
+
+    /// The state of an index; `None` if this replica does not know the index.
+    pub fn index_status(&self, table: TableRef, id: IndexId) -> Option<IndexStatus> {
+        let (definition, state) = self.index(table, id).ok()?;
+        let disk_bytes = self.engine.range_bytes(Space::Indexes, &state.index.state_key(), &state.index.end_key());
+        let progress = state.progress.lock();
+        let is_built = definition.is_vector || progress.unindexed.is_empty();
+        let done = if is_built { 1.0 } else { progress.done(table) };
+        Some(IndexStatus { is_built, done, entries: progress.entries, disk_bytes })
+    }
+
+    fn index(&self, table: TableRef, id: IndexId) -> Result<(IndexDefinition, Arc<IndexState>), Refusal> {
+        let tables = self.tables.read();
+        tables.check(table)?;
+        let index = tables.indexes.of(table).iter().find(|index| index.state.index.id == id).ok_or(Refusal::Behind)?;
+        Ok((index.definition.clone().ok_or(Refusal::Behind)?, index.state.clone()))
+    }
+
+    /// Has all entries of a table's indexes checked, because some of its rows were removed without a write.
+    pub(super) fn request_full_sweep(&self, table: TableRef) {
+        for index in self.tables.read().indexes.of(table) {
+            index.state.wants_full_sweep.store(true, Ordering::Relaxed);
+        }
+    }
+}

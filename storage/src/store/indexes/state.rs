@@ -1,0 +1,152 @@
+//! What a replica knows about one of its indexes.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+
+use bytes::Bytes;
+use parking_lot::Mutex;
+use starling_ring::Token;
+
+use super::keys::{IndexRef, position};
+use super::maintain::Schedule;
+use crate::engine::{Batch, Space};
+use crate::format::wire::{Reader, put_bytes, put_signed, put_varint};
+use crate::format::{FORMAT_VERSION, FormatError};
+use crate::key;
+use crate::model::TableRef;
+
+/// More unindexed ranges than this are merged into one, so that the stored state stays small.
+const UNINDEXED_MAX: usize = 256;
+
+/// The engine keys `start..end`.
+pub(crate) type KeyRange = (Vec<u8>, Vec<u8>);
+
+#[derive(Debug)]
+pub(super) struct IndexState {
+    pub index: IndexRef,
+    /// Changed only under `Store::index_work`. A change that gives up entries is made here before it is written; a change that
+    /// relies on new entries is made after they are written.
+    pub progress: Mutex<Progress>,
+    /// The table was written without this index, or the entries are being deleted. This state is never used again.
+    pub is_outdated: AtomicBool,
+    /// Approximate number of entries that may have become stale since the last sweep began.
+    pub changes: AtomicU64,
+    /// The next sweep is due at once, and checks every entry.
+    pub wants_full_sweep: AtomicBool,
+    pub schedule: Mutex<Schedule>,
+}
+
+/// The stored state of an index.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Progress {
+    /// The parts of the table whose entries may be missing, ascending and disjoint.
+    pub unindexed: Vec<KeyRange>,
+    /// The entries of values that expire up to this time may be missing, in seconds since 1970.
+    pub expired_s: i64,
+    /// Number of entries after the last sweep.
+    pub entries: u64,
+    /// Estimated number of those entries that were not stale.
+    pub live_entries: u64,
+    /// When a sweep last checked every entry, or else when the first sweep ended, in seconds since 1970.
+    pub fully_swept_s: Option<i64>,
+}
+
+impl IndexState {
+    pub fn new(index: IndexRef, progress: Progress) -> Arc<IndexState> {
+        Arc::new(IndexState {
+            index,
+            progress: Mutex::new(progress),
+            is_outdated: AtomicBool::new(false),
+            // The changes before a restart are not known.
+            changes: AtomicU64::new(1),
+            wants_full_sweep: AtomicBool::new(false),
+            schedule: Mutex::default(),
+        })
+    }
+
+    /// Deletes the stored state in a batch that changes the table without this index.
+    pub fn invalidate(&self, batch: &mut Batch) {
+        self.is_outdated.store(true, Ordering::SeqCst);
+        batch.delete(Space::Indexes, self.index.state_key());
+    }
+
+    /// Changes the progress in memory, and adds the new progress to the batch.
+    pub fn change(&self, batch: &mut Batch, change: impl FnOnce(&mut Progress)) {
+        let mut progress = self.progress.lock();
+        change(&mut progress);
+        batch.put(Space::Indexes, self.index.state_key(), progress.encode());
+    }
+}
+
+impl Progress {
+    pub fn unbuilt(table: TableRef) -> Progress {
+        let unindexed = vec![key::token_range(table, Token::MIN, Token::MAX)];
+        Progress { unindexed, expired_s: i64::MIN, entries: 0, live_entries: 0, fully_swept_s: None }
+    }
+
+    /// Whether all values in the engine keys `start..end` that are alive at `now_s` have their entries.
+    pub fn covers(&self, start: &[u8], end: &[u8], now_s: i64) -> bool {
+        now_s >= self.expired_s && !self.unindexed.iter().any(|(from, to)| **from < *end && *start < **to)
+    }
+
+    pub fn add_unindexed(&mut self, ranges: &[KeyRange]) {
+        let mut all = merged([&self.unindexed, ranges].concat());
+        if all.len() > UNINDEXED_MAX {
+            all[0].1 = all[all.len() - 1].1.clone();
+            all.truncate(1);
+        }
+        self.unindexed = all;
+    }
+
+    /// The share of the tokens that is indexed, from 0 to 1.
+    pub fn done(&self, table: TableRef) -> f64 {
+        let table_end = key::incarnation_end(table);
+        let share = |key: &Vec<u8>| match position(key).first_chunk() {
+            Some(token) => u64::from_be_bytes(*token) as f64 / u64::MAX as f64,
+            None => f64::from(u8::from(*key >= table_end)),
+        };
+        (1.0 - self.unindexed.iter().map(|(start, end)| share(end) - share(start)).sum::<f64>()).clamp(0.0, 1.0)
+    }
+
+    pub fn encode(&self) -> Vec<u8> {
+        let mut out = vec![FORMAT_VERSION];
+        put_signed(&mut out, self.expired_s);
+        put_signed(&mut out, self.fully_swept_s.unwrap_or(i64::MIN));
+        for number in [self.entries, self.live_entries, self.unindexed.len() as u64] {
+            put_varint(&mut out, number);
+        }
+        for (start, end) in &self.unindexed {
+            put_bytes(&mut out, start);
+            put_bytes(&mut out, end);
+        }
+        out
+    }
+
+    pub fn decode(stored: &[u8]) -> Result<Progress, FormatError> {
+        let stored = Bytes::copy_from_slice(stored);
+        let mut reader = Reader::versioned(&stored)?;
+        let expired_s = reader.signed()?;
+        let fully_swept_s = Some(reader.signed()?).filter(|time_s| *time_s != i64::MIN);
+        let (entries, live_entries) = (reader.varint()?, reader.varint()?);
+        let mut unindexed = Vec::new();
+        for _ in 0..reader.count(2)? {
+            unindexed.push((reader.bytes()?.to_vec(), reader.bytes()?.to_vec()));
+        }
+        reader.finish()?;
+        Ok(Progress { unindexed, expired_s, entries, live_entries, fully_swept_s })
+    }
+}
+
+/// The same keys as ascending and disjoint ranges, none of which is empty.
+pub(super) fn merged(mut ranges: Vec<KeyRange>) -> Vec<KeyRange> {
+    ranges.retain(|(start, end)| start < end);
+    ranges.sort_unstable();
+    ranges.dedup_by(|(start, end), (_, previous_end)| {
+        let overlaps = *start <= *previous_end;
+        if overlaps && *previous_end < *end {
+            std::mem::swap(previous_end, end);
+        }
+        overlaps
+    });
+    ranges
+}

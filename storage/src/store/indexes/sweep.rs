@@ -1,0 +1,207 @@
+//! Removes stale entries: those whose value is overwritten, deleted or expired.
+//!
+//! Checking an entry takes a lookup of its row, which costs far more than walking over the entry. So a sweep walks the index in
+//! chunks and checks a sample of each. It checks a whole chunk only if a third of the sample is stale.
+
+use std::sync::atomic::Ordering;
+
+use starling_planted::{Bug, is_planted};
+use xxhash_rust::xxh3::xxh3_64_with_seed;
+
+use super::build::STEP_BYTES_MAX;
+use super::keys::{self, IndexRef};
+use super::maintain::IndexRules;
+use super::state::IndexState;
+use super::values::{NEVER, Place, Values};
+use crate::engine::{Batch, Durability, Snapshot, Space};
+use crate::index::IndexDefinition;
+use crate::key;
+use crate::store::{Store, StoreError};
+
+/// Number of entries in the sample of a chunk. Chunks of up to twice as many entries are always checked in full.
+const SAMPLE_ENTRIES: usize = 32;
+/// Number of entries that are removed while the writes to their shard wait.
+const REMOVED_PER_LOCK: usize = 64;
+
+/// A sweep in flight.
+#[derive(Debug)]
+pub(super) struct Sweep {
+    /// Whether every entry is checked.
+    pub is_full: bool,
+    /// The key at which the next chunk begins; `None` after the last chunk.
+    next: Option<Vec<u8>>,
+    /// The entries of the present chunk that are still to be checked, in descending order of their rows.
+    unchecked: Vec<Vec<u8>>,
+    /// Varies the samples from one sweep to the next.
+    seed: u64,
+    /// Number of entries that were kept, and the estimated number of those that are stale.
+    pub kept: u64,
+    pub kept_stale: u64,
+    /// Whether a kept entry was seen whose value will expire.
+    pub has_expiring: bool,
+}
+
+impl Sweep {
+    pub fn new(index: IndexRef, is_full: bool, seed: u64) -> Sweep {
+        let next = Some(index.entries().0);
+        Sweep { is_full, next, unchecked: Vec::new(), seed, kept: 0, kept_stale: 0, has_expiring: false }
+    }
+
+    pub fn is_done(&self) -> bool {
+        self.next.is_none() && self.unchecked.is_empty()
+    }
+
+    fn read_chunk(
+        &mut self,
+        snapshot: &dyn Snapshot,
+        index: IndexRef,
+        entries_max: usize,
+    ) -> Result<Vec<Vec<u8>>, StoreError> {
+        let (mut chunk, mut size_bytes) = (Vec::new(), 0);
+        let Some(start) = self.next.take() else { return Ok(chunk) };
+        let mut entries = snapshot.cursor_uncached(Space::Indexes, &start, &index.entries().1)?;
+        while entries.advance()? {
+            if chunk.len() >= entries_max.max(1) || size_bytes >= STEP_BYTES_MAX {
+                self.next = Some(entries.key().to_vec());
+                break;
+            }
+            size_bytes += entries.key().len();
+            chunk.push(entries.key().to_vec());
+        }
+        self.kept += chunk.len() as u64;
+        Ok(chunk)
+    }
+
+    fn is_stale(&mut self, rows: &mut EntryCheck<'_>, entry: &[u8], rules: &IndexRules) -> Result<bool, StoreError> {
+        let needed_until_s = rows.needed_until_s(entry)?;
+        let is_stale = needed_until_s <= rules.expired_s;
+        self.has_expiring |= !is_stale && needed_until_s != NEVER;
+        Ok(is_stale)
+    }
+
+    /// Whether a chunk has enough stale entries to be checked in full.
+    fn is_worth_checking(
+        &mut self,
+        rows: &mut EntryCheck<'_>,
+        chunk: &[Vec<u8>],
+        rules: &IndexRules,
+    ) -> Result<bool, StoreError> {
+        if self.is_full || chunk.len() <= 2 * SAMPLE_ENTRIES {
+            return Ok(true);
+        }
+        let (mut sampled, mut stale) = (0, 0);
+        for part in chunk.chunks(chunk.len().div_ceil(SAMPLE_ENTRIES)) {
+            let entry = &part[(xxh3_64_with_seed(&part[0], self.seed) % part.len() as u64) as usize];
+            sampled += 1;
+            stale += usize::from(self.is_stale(rows, entry, rules)?);
+        }
+        let is_worth = 3 * stale >= sampled;
+        if !is_worth {
+            self.kept_stale += (chunk.len() * stale / sampled) as u64;
+        }
+        Ok(is_worth)
+    }
+}
+
+/// Checks entries against their rows.
+pub(super) struct EntryCheck<'a> {
+    values: Values<'a>,
+    index: IndexRef,
+    /// The engine key of the last row, and the entries that the row needs.
+    row_key: Vec<u8>,
+    needed: Vec<(Vec<u8>, i64)>,
+}
+
+impl<'a> EntryCheck<'a> {
+    pub fn new(values: Values<'a>, index: IndexRef) -> Self {
+        EntryCheck { values, index, row_key: Vec::new(), needed: Vec::new() }
+    }
+
+    /// When the last value that needs an entry expires, in seconds since 1970; `i64::MIN` if no value needs the entry.
+    pub fn needed_until_s(&mut self, entry: &[u8]) -> Result<i64, StoreError> {
+        let row_key = keys::engine_key(entry)?;
+        if row_key != self.row_key {
+            self.needed = match self.values.entries(self.index, Place::at(&row_key)) {
+                // The row may become readable again.
+                Err(error) if error.is_damage() => return Ok(NEVER),
+                needed => needed?,
+            };
+            if is_planted(Bug::SweepLiveEntry) {
+                // As if each row had only one term, and a value with a TTL had expired.
+                self.needed.truncate(1);
+                self.needed.retain(|(_, expires_s)| *expires_s == NEVER);
+            }
+            self.row_key = row_key;
+        }
+        let found = self.needed.binary_search_by(|(needed, _)| needed.as_slice().cmp(entry));
+        Ok(found.map_or(i64::MIN, |at| self.needed[at].1))
+    }
+}
+
+impl Store {
+    /// Does the next step of a sweep. The caller must hold `Store::index_work`.
+    pub(super) fn sweep_some(
+        &self,
+        definition: &IndexDefinition,
+        state: &IndexState,
+        sweep: &mut Sweep,
+        rules: &IndexRules,
+    ) -> Result<(), StoreError> {
+        let snapshot = self.engine.snapshot()?;
+        let mut rows = EntryCheck::new(Values::new(&*snapshot, &self.filter, definition), state.index);
+        if sweep.unchecked.is_empty() {
+            let mut chunk = sweep.read_chunk(&*snapshot, state.index, rules.rows_per_step)?;
+            if !sweep.is_worth_checking(&mut rows, &chunk, rules)? {
+                return Ok(());
+            }
+            chunk.sort_by_cached_key(|entry| std::cmp::Reverse(keys::engine_key(entry).ok()));
+            sweep.unchecked = chunk;
+        }
+        let mut stale = vec![Vec::new(); self.shards.len()];
+        while let Some(entry) = sweep.unchecked.pop() {
+            if sweep.is_stale(&mut rows, &entry, rules)? {
+                stale[self.shard_of(key::parse_engine_key(&keys::engine_key(&entry)?)?.token)].push(entry);
+            }
+            if rows.values.read_bytes >= STEP_BYTES_MAX {
+                break;
+            }
+        }
+        for (shard, entries) in self.shards.iter().zip(&stale) {
+            for entries in entries.chunks(REMOVED_PER_LOCK) {
+                let _writes_wait = shard.recent.lock();
+                sweep.kept -= self.remove_if_stale(definition, state, entries, rules)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Checks entries once more, because a write may have made them live again, and removes those that are still stale. Returns
+    /// their number. The caller must hold the lock of their shard.
+    fn remove_if_stale(
+        &self,
+        definition: &IndexDefinition,
+        state: &IndexState,
+        entries: &[Vec<u8>],
+        rules: &IndexRules,
+    ) -> Result<u64, StoreError> {
+        let snapshot = self.engine.snapshot()?;
+        let mut rows = EntryCheck::new(Values::new(&*snapshot, &self.filter, definition), state.index);
+        let (mut batch, mut expired_s) = (Batch::new(), i64::MIN);
+        for entry in entries {
+            let needed_until_s = rows.needed_until_s(entry)?;
+            if needed_until_s <= rules.expired_s {
+                expired_s = expired_s.max(needed_until_s);
+                batch.delete(Space::Indexes, entry.clone());
+            }
+        }
+        let removed = batch.operations().len() as u64;
+        if expired_s > i64::MIN {
+            state.change(&mut batch, |progress| progress.expired_s = progress.expired_s.max(expired_s));
+        }
+        if removed > 0 {
+            self.engine.write(batch, Durability::NoSync)?;
+            self.stats.index_entries_swept.fetch_add(removed, Ordering::Relaxed);
+        }
+        Ok(removed)
+    }
+}

@@ -1,0 +1,261 @@
+//! Reads the indexed values of a table from a snapshot.
+
+use bytes::Bytes;
+
+use super::keys::IndexRef;
+use crate::canonical::{PurgeTimes, reduce_row};
+use crate::engine::{Direction, Snapshot, Space};
+use crate::format::Stored;
+use crate::header::Header;
+use crate::index::{IndexDefinition, Source};
+use crate::key;
+use crate::model::{CellContent, ColumnId, Expiry, Row};
+use crate::store::StoreError;
+use crate::store::filter::HeaderFilter;
+use crate::store::read::PositionedCursor;
+use crate::stub::is_stub;
+
+/// The expiry of a value without a TTL.
+pub(super) const NEVER: i64 = i64::MAX;
+/// Number of rows that are read to learn how long a partition lives. A partition with more rows counts as alive.
+const PARTITION_ROWS_MAX: usize = 64;
+
+/// A cell or a key, as [`crate::index::Terms`] takes it.
+#[derive(Clone, Copy)]
+pub(super) struct Value<'a> {
+    pub path: Option<&'a [u8]>,
+    pub bytes: &'a [u8],
+    /// The value is alive before this time, in seconds since 1970.
+    pub expires_s: i64,
+}
+
+fn expires_s(expiry: Option<Expiry>) -> Option<i64> {
+    expiry.map_or(Some(NEVER), |expiry| (!is_stub(&expiry)).then_some(expiry.expires_at_s))
+}
+
+/// The cells of a column that are neither tombstones nor stubs.
+pub(super) fn cells(row: &Row, column: ColumnId) -> impl Iterator<Item = Value<'_>> {
+    let data = row.columns.binary_search_by_key(&column, |data| data.column).ok().map(|at| &row.columns[at]);
+    data.into_iter().flat_map(|data| &data.cells).filter_map(|cell| match &cell.content {
+        CellContent::Live { value, expiry } => {
+            Some(Value { path: cell.path.as_deref(), bytes: value, expires_s: expires_s(*expiry)? })
+        }
+        CellContent::Tombstone { .. } | CellContent::Counter { .. } => None,
+    })
+}
+
+/// When the marker and all cells of a row have expired; `None` if the row has only deletions.
+pub(super) fn row_expires_s(row: &Row) -> Option<i64> {
+    let cells = row.columns.iter().flat_map(|data| &data.cells).filter_map(|cell| match &cell.content {
+        CellContent::Live { expiry, .. } => expires_s(*expiry),
+        CellContent::Counter { .. } => Some(NEVER),
+        CellContent::Tombstone { .. } => None,
+    });
+    cells.chain(row.marker.and_then(|marker| expires_s(marker.expiry))).max()
+}
+
+/// Whether an index of this source nominates whole partitions. Its engine keys are then those of partition headers.
+pub(super) fn is_by_partition(source: Source) -> bool {
+    matches!(source, Source::StaticColumn(_) | Source::PartitionKey)
+}
+
+/// The first engine key after a row or partition that an index of this source names.
+pub(super) fn key_after(source: Source, engine_key: &[u8]) -> Vec<u8> {
+    if is_by_partition(source) { key::partition_end(engine_key) } else { [engine_key, &[0]].concat() }
+}
+
+/// A row or partition of the table: its engine key, and its stored value if a scan has found it.
+#[derive(Clone, Copy)]
+pub(super) struct Place<'a> {
+    pub key: &'a [u8],
+    pub stored: Option<&'a [u8]>,
+}
+
+impl<'a> Place<'a> {
+    pub fn at(key: &'a [u8]) -> Self {
+        Place { key, stored: None }
+    }
+}
+
+/// Looks up the values of one index.
+pub(super) struct Values<'a> {
+    snapshot: &'a dyn Snapshot,
+    filter: &'a HeaderFilter,
+    definition: &'a IndexDefinition,
+    /// The header that was read last, and its key.
+    header: Header,
+    header_key: Vec<u8>,
+    /// Size of the keys and values that were read, in bytes.
+    pub read_bytes: usize,
+}
+
+impl<'a> Values<'a> {
+    pub fn new(snapshot: &'a dyn Snapshot, filter: &'a HeaderFilter, definition: &'a IndexDefinition) -> Self {
+        Values { snapshot, filter, definition, header: Header::default(), header_key: Vec::new(), read_bytes: 0 }
+    }
+
+    /// Calls `found` with the values at a place that no deletion shadows. They may have expired.
+    pub fn visit(&mut self, place: Place<'_>, found: &mut dyn FnMut(Value<'_>)) -> Result<(), StoreError> {
+        self.read_bytes += place.key.len();
+        match self.definition.source {
+            Source::Column(column) => self.row(place)?.iter().flat_map(|row| cells(row, column)).for_each(found),
+            Source::StaticColumn(column) => {
+                self.header(place)?.static_row.iter().flat_map(|row| cells(row, column)).for_each(found);
+            }
+            Source::Clustering => {
+                if let Some(expires_s) = self.row(place)?.as_ref().and_then(row_expires_s) {
+                    found(Value { path: None, bytes: &place.key[key::partition_length(place.key)?..], expires_s });
+                }
+            }
+            Source::PartitionKey => {
+                if let Some(expires_s) = self.partition_expires_s(place.key)? {
+                    found(Value { path: None, bytes: &key::parse_engine_key(place.key)?.key, expires_s });
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Whether a place has a value that is alive at `now_s` and has a wanted term.
+    pub fn has_term(
+        &mut self,
+        place: Place<'_>,
+        now_s: i64,
+        is_wanted: &dyn Fn(&[u8]) -> bool,
+    ) -> Result<bool, StoreError> {
+        let definition = self.definition;
+        let matches = |path: Option<&[u8]>, bytes: &[u8]| {
+            let mut is_match = false;
+            definition.terms.terms(path, bytes, &mut |term| is_match = is_match || is_wanted(term));
+            is_match
+        };
+        // Keys are matched first, because it takes reads to learn whether they are alive.
+        let key_matches = match definition.source {
+            Source::Clustering => Some(matches(None, &place.key[key::partition_length(place.key)?..])),
+            Source::PartitionKey => Some(matches(None, &key::parse_engine_key(place.key)?.key)),
+            Source::Column(_) | Source::StaticColumn(_) => None,
+        };
+        let mut is_found = false;
+        if key_matches == Some(false) {
+            self.read_bytes += place.key.len() + place.stored.map_or(0, <[u8]>::len);
+        } else {
+            self.visit(place, &mut |value| {
+                is_found =
+                    is_found || now_s < value.expires_s && (key_matches.is_some() || matches(value.path, value.bytes));
+            })?;
+        }
+        Ok(is_found)
+    }
+
+    /// The entries of the values at a place, ascending, each with the time until which it is needed.
+    pub fn entries(&mut self, index: IndexRef, place: Place<'_>) -> Result<Vec<(Vec<u8>, i64)>, StoreError> {
+        let (definition, mut entries) = (self.definition, Vec::new());
+        self.visit(place, &mut |value| {
+            let mut add = |term: &[u8]| entries.push((index.entry(term, place.key, &[]), value.expires_s));
+            definition.terms.terms(value.path, value.bytes, &mut add);
+        })?;
+        entries.sort_unstable_by(|a, b| a.0.cmp(&b.0).then(b.1.cmp(&a.1)));
+        entries.dedup_by(|later, first| later.0 == first.0);
+        Ok(entries)
+    }
+
+    fn decoded<T: Stored>(&mut self, space: Space, place: Place<'_>) -> Result<Option<T>, StoreError> {
+        let stored = match place.stored {
+            Some(stored) => Some(Bytes::copy_from_slice(stored)),
+            None => self.snapshot.get(space, place.key)?,
+        };
+        let Some(stored) = stored else { return Ok(None) };
+        self.read_bytes += stored.len();
+        Ok(Some(T::from_stored(&stored)?.0))
+    }
+
+    fn header(&mut self, place: Place<'_>) -> Result<&Header, StoreError> {
+        if self.header_key != place.key {
+            let may_exist = place.stored.is_some() || self.filter.may_contain(place.key);
+            let header: Option<Header> = if may_exist { self.decoded(Space::Headers, place)? } else { None };
+            self.header = header.unwrap_or_default();
+            self.header.reduce(&PurgeTimes::keep_all());
+            place.key.clone_into(&mut self.header_key);
+        }
+        Ok(&self.header)
+    }
+
+    /// A row without its shadowed data.
+    fn row(&mut self, place: Place<'_>) -> Result<Option<Row>, StoreError> {
+        let Some(mut row) = self.decoded::<Row>(Space::Rows, place)? else { return Ok(None) };
+        let (prefix, clustering) = place.key.split_at(key::partition_length(place.key)?);
+        let covering = if clustering.is_empty() { None } else { self.header(Place::at(prefix))?.covering(clustering) };
+        reduce_row(&mut row, covering, &PurgeTimes::keep_all());
+        Ok(Some(row))
+    }
+
+    /// When everything in a partition has expired, or a later time; `None` if it has only deletions.
+    fn partition_expires_s(&mut self, prefix: &[u8]) -> Result<Option<i64>, StoreError> {
+        let mut latest_s = self.header(Place::at(prefix))?.static_row.as_ref().and_then(row_expires_s);
+        let snapshot = self.snapshot;
+        let mut rows = snapshot.cursor(Space::Rows, prefix, &key::partition_end(prefix), Direction::Forward)?;
+        for _ in 0..PARTITION_ROWS_MAX {
+            if latest_s == Some(NEVER) || !rows.advance()? {
+                return Ok(latest_s);
+            }
+            let row = self.row(Place { key: rows.key(), stored: Some(rows.value()) })?;
+            latest_s = latest_s.max(row.as_ref().and_then(row_expires_s));
+        }
+        Ok(Some(NEVER))
+    }
+}
+
+/// Lists the places of a table that may have values of an index, ascending.
+pub(super) struct TableScan<'a> {
+    source: Source,
+    /// Over the rows, the headers, or both.
+    cursors: Vec<PositionedCursor<'a>>,
+    /// The key of the last partition that was listed.
+    partition: Vec<u8>,
+    has_begun: bool,
+}
+
+impl<'a> TableScan<'a> {
+    /// Scans the engine keys `start..end`. Background work does not fill the block cache.
+    pub fn new(
+        snapshot: &'a dyn Snapshot,
+        source: Source,
+        (start, end): (&[u8], &[u8]),
+        is_background: bool,
+    ) -> Result<Self, StoreError> {
+        let spaces: &[Space] = match source {
+            Source::Column(_) | Source::Clustering => &[Space::Rows],
+            Source::StaticColumn(_) => &[Space::Headers],
+            Source::PartitionKey => &[Space::Rows, Space::Headers],
+        };
+        let mut cursors = Vec::new();
+        for space in spaces {
+            cursors.push(PositionedCursor::new(match is_background {
+                true => snapshot.cursor_uncached(*space, start, end)?,
+                false => snapshot.cursor(*space, start, end, Direction::Forward)?,
+            })?);
+        }
+        Ok(TableScan { source, cursors, partition: Vec::new(), has_begun: false })
+    }
+
+    /// The next place; `None` at the end.
+    pub fn next_place(&mut self) -> Result<Option<Place<'_>>, StoreError> {
+        let has_begun = std::mem::replace(&mut self.has_begun, true);
+        if self.source != Source::PartitionKey {
+            let walk = &mut self.cursors[0];
+            if has_begun {
+                walk.advance()?;
+            }
+            return Ok(walk.valid.then(|| Place { key: walk.cursor.key(), stored: Some(walk.cursor.value()) }));
+        }
+        if has_begun {
+            let end = key::partition_end(&self.partition);
+            self.cursors.iter_mut().try_for_each(|walk| walk.skip_to(&end))?;
+        }
+        let Some(next) = self.cursors.iter().filter(|walk| walk.valid).map(|walk| walk.cursor.key()).min() else {
+            return Ok(None);
+        };
+        next[..key::partition_length(next)?].clone_into(&mut self.partition);
+        Ok(Some(Place::at(&self.partition)))
+    }
+}
