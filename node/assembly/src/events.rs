@@ -93,6 +93,7 @@ fn schema_changes(before: &Keyspaces, after: &Keyspaces, tell: &mut dyn FnMut(Sc
                 Some(old)
                     if old.columns != definition.columns
                         || old.options != definition.options
+                        || old.indexes != definition.indexes
                         || old.is_compact != definition.is_compact =>
                 {
                     tell(change(ChangeType::Updated, name, Some(table)));

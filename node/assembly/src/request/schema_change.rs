@@ -28,7 +28,8 @@ impl QueryProcessor {
         statement: Arc<Statement>,
     ) -> Result<(), CqlError> {
         let keyspace = session.keyspace();
-        session.with_grants(view, |grants| check_schema_change(grants, &statement, keyspace.as_deref()))?;
+        session
+            .with_grants(view, |grants| check_schema_change(grants, view.schema(), &statement, keyspace.as_deref()))?;
         let (actor, is_unrestricted, call) = (session.role(), session.is_unrestricted(), call.take());
         let new_uuid = random_uuid(self.context.platform.random(), self.context.platform.random());
         // Effect and warnings of the change, as last computed: it is computed again if other changes come first.
@@ -48,7 +49,7 @@ impl QueryProcessor {
                 let gone = || CqlError::Unauthorized(format!("Role {actor} doesn't exist any more"));
                 let grants = grants.ok_or_else(gone)?;
                 if !is_unrestricted {
-                    check_schema_change(&grants, &statement, keyspace.as_deref())?;
+                    check_schema_change(&grants, &metadata.schema, &statement, keyspace.as_deref())?;
                 }
             }
             let context = ChangeContext { new_uuid, datacenters: &datacenters };
@@ -91,9 +92,12 @@ fn summary(statement: &Statement, keyspace: Option<&str>) -> String {
         Statement::DropKeyspace(statement) => statement.name.name.clone(),
         Statement::CreateTable(statement) => table(&statement.name),
         Statement::AlterTable(statement) => table(&statement.name),
-        Statement::DropTable(statement) | Statement::DropType(statement) => table(&statement.name),
+        Statement::DropTable(statement) | Statement::DropType(statement) | Statement::DropIndex(statement) => {
+            table(&statement.name)
+        }
         Statement::CreateType(statement) => table(&statement.name),
         Statement::AlterType(statement) => table(&statement.name),
+        Statement::CreateIndex(statement) => format!("ON {}", table(&statement.table)),
         Statement::Truncate(name) => table(name),
         _ => String::new(),
     };

@@ -5,21 +5,32 @@ use starling_cql_lite::protocol::error::CqlError;
 
 use super::resource::keyspace_of;
 use super::{Grants, Resource};
+use crate::schema::Schema;
 use crate::schema::change::names_absent_object;
 
 /// Checks whether a role may run a statement that changes the schema. `keyspace`: the one set by USE.
 ///
 /// # Errors
 /// `Unauthorized`, worded as Cassandra does; `Invalid` if the statement lacks a keyspace.
-pub fn check_schema_change(grants: &Grants, statement: &Statement, keyspace: Option<&str>) -> Result<(), CqlError> {
-    if grants.is_superuser { Ok(()) } else { check_permissions(grants, statement, keyspace) }
+pub fn check_schema_change(
+    grants: &Grants,
+    schema: &Schema,
+    statement: &Statement,
+    keyspace: Option<&str>,
+) -> Result<(), CqlError> {
+    if grants.is_superuser { Ok(()) } else { check_permissions(grants, schema, statement, keyspace) }
 }
 
-fn check_permissions(grants: &Grants, statement: &Statement, keyspace: Option<&str>) -> Result<(), CqlError> {
+fn check_permissions(
+    grants: &Grants,
+    schema: &Schema,
+    statement: &Statement,
+    keyspace: Option<&str>,
+) -> Result<(), CqlError> {
     let table = |name: &QualifiedName| keyspace_of(name, keyspace).map(|of| Resource::table(of, &name.name.name));
     let tables = |name| keyspace_of(name, keyspace).map(|of| Resource::AllTables(of.to_owned()));
     let functions = |name| keyspace_of(name, keyspace).map(|of| Resource::AllFunctionsIn(of.to_owned()));
-    // Cassandra checks an index, view or function only if it exists, and otherwise answers that it does not. Once such
+    // Cassandra checks a view or function only if it exists, and otherwise answers that it does not. Once such
     // objects can exist, the statement needs the permission on all of the keyspace's tables or functions.
     let check_existing = |permission, resource: Resource| {
         if names_absent_object(statement) { Ok(()) } else { grants.check(permission, &resource) }
@@ -39,7 +50,10 @@ fn check_permissions(grants: &Grants, statement: &Statement, keyspace: Option<&s
         Statement::CreateIndex(create) => grants.check(P::Alter, &table(&create.table)?),
         Statement::CreateView(create) => grants.check(P::Alter, &table(&create.table)?),
         Statement::AlterView(alter) => check_existing(P::Alter, tables(&alter.name)?),
-        Statement::DropIndex(drop) | Statement::DropView(drop) => check_existing(P::Alter, tables(&drop.name)?),
+        Statement::DropIndex(drop) => {
+            check_index(grants, schema, keyspace_of(&drop.name, keyspace)?, &drop.name.name.name)
+        }
+        Statement::DropView(drop) => check_existing(P::Alter, tables(&drop.name)?),
         Statement::CreateFunction(create) => check_new_function(grants, &functions(&create.name)?, create.or_replace),
         Statement::CreateAggregate(create) => {
             check_new_function(grants, &functions(&create.name)?, create.or_replace)?;
@@ -79,6 +93,14 @@ fn check_permissions(grants: &Grants, statement: &Statement, keyspace: Option<&s
         | Statement::DropIdentity(_) => {
             Err(CqlError::Unauthorized(format!("{} is not a schema change", statement.name())))
         }
+    }
+}
+
+/// Checks the permission to alter the table of an index. As in Cassandra, an index that does not exist needs no permission.
+fn check_index(grants: &Grants, schema: &Schema, keyspace: &str, name: &str) -> Result<(), CqlError> {
+    match schema.keyspace(keyspace).and_then(|owner| owner.index(name)) {
+        Some((table, _)) => grants.check(P::Alter, &Resource::table(keyspace, &table.name)),
+        None => Ok(()),
     }
 }
 

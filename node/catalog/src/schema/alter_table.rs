@@ -104,6 +104,7 @@ fn drop(table: &mut Table, columns: &[Identifier], if_exists: bool) -> Result<()
                 return Err(invalid(format!("Cannot drop PRIMARY KEY column {name}")));
             }
             Some(_) => {
+                check_not_indexed(table, name, "drop")?;
                 if table.is_counter() {
                     table.dropped_counters.insert(name.to_owned());
                 }
@@ -125,6 +126,7 @@ fn rename(table: &mut Table, names: &[(Identifier, Identifier)], if_exists: bool
     for (old, new) in names {
         let full_name = format!("{}.{}", table.keyspace, table.name);
         let is_taken = table.column(&new.name).is_some();
+        check_not_indexed(table, &old.name, "rename")?;
         let Some(column) = table.columns.iter_mut().find(|column| column.name == old.name) else {
             if if_exists {
                 continue;
@@ -145,6 +147,18 @@ fn rename(table: &mut Table, names: &[(Identifier, Identifier)], if_exists: bool
         column.name.clone_from(&new.name);
     }
     Ok(())
+}
+
+fn check_not_indexed(table: &Table, name: &str, verb: &str) -> Result<(), CqlError> {
+    let indexes = table.column(name).into_iter().flat_map(|column| table.indexes_on(column.id));
+    let names: Vec<&str> = indexes.map(|index| index.name.as_str()).collect();
+    if names.is_empty() {
+        return Ok(());
+    }
+    Err(invalid(format!(
+        "Cannot {verb} column {name} because it has dependent secondary indexes ({})",
+        names.join(", ")
+    )))
 }
 
 /// Sets options, and returns the warnings for the client.

@@ -9,7 +9,7 @@ use starling_cql_lite::protocol::error::CqlError;
 use uuid::Uuid;
 
 use super::error::{invalid, not_modifiable, not_supported};
-use super::{Keyspace, MaskFunctions, Schema, Table, alter_table, create_table, keyspace_change, type_change};
+use super::{Keyspace, MaskFunctions, Schema, Table, alter_table, create_table, index, keyspace_change, type_change};
 use crate::system::is_system_keyspace;
 
 /// What a schema change depends on besides the statement and the schema.
@@ -153,6 +153,8 @@ pub fn apply_with_masks(
         Statement::CreateType(create) => type_change::create(schema, current_keyspace, create),
         Statement::AlterType(alter) => type_change::alter(schema, current_keyspace, alter),
         Statement::DropType(drop) => type_change::drop(schema, current_keyspace, drop),
+        Statement::CreateIndex(create) => index::change::create(schema, current_keyspace, create),
+        Statement::DropIndex(drop) => index::change::drop(schema, current_keyspace, drop),
         Statement::Truncate(name) => truncate(schema, target_keyspace(current_keyspace, name)?, &name.name.name),
         other => Err(not_supported(other.name())),
     }
@@ -166,7 +168,6 @@ pub(crate) fn names_absent_object(statement: &Statement) -> bool {
 /// For DROP or ALTER of a kind of object that cannot exist yet: the kind, the name, and whether there is IF EXISTS.
 fn absent_object(statement: &Statement) -> Option<(&'static str, &QualifiedName, bool)> {
     Some(match statement {
-        Statement::DropIndex(drop) => ("Index", &drop.name, drop.if_exists),
         Statement::AlterView(alter) => ("Materialized view", &alter.name, alter.if_exists),
         Statement::DropView(drop) => ("Materialized view", &drop.name, drop.if_exists),
         Statement::DropFunction(drop) => ("Function", &drop.name, drop.if_exists),
@@ -199,14 +200,22 @@ pub(super) fn target_keyspace<'a>(
     current_keyspace: Option<&'a str>,
     name: &'a QualifiedName,
 ) -> Result<&'a str, CqlError> {
-    let given = name.keyspace.as_ref().map(|keyspace| keyspace.name.as_str());
-    let keyspace = given.or(current_keyspace).ok_or_else(|| {
-        invalid("No keyspace has been specified. USE a keyspace, or explicitly specify keyspace.tablename")
-    })?;
+    let keyspace = named_keyspace(current_keyspace, name)?;
     if is_system_keyspace(keyspace) {
         return Err(not_modifiable(keyspace));
     }
     Ok(keyspace)
+}
+
+/// Like [`target_keyspace`], but the result may be a system keyspace.
+pub(super) fn named_keyspace<'a>(
+    current_keyspace: Option<&'a str>,
+    name: &'a QualifiedName,
+) -> Result<&'a str, CqlError> {
+    let given = name.keyspace.as_ref().map(|keyspace| keyspace.name.as_str());
+    given.or(current_keyspace).ok_or_else(|| {
+        invalid("No keyspace has been specified. USE a keyspace, or explicitly specify keyspace.tablename")
+    })
 }
 
 fn drop_table(schema: &Schema, keyspace: &str, name: &str, if_exists: bool) -> Result<SchemaOutcome, CqlError> {

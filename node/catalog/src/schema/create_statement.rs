@@ -1,13 +1,13 @@
-//! Writes the CREATE statements of keyspaces, types and tables, for DESCRIBE.
+//! Writes the CREATE statements of keyspaces, types, tables and indexes, for DESCRIBE.
 
 use std::fmt::Write;
 
 use starling_cql_lite::types::CqlType;
 
-use super::name::quote_name;
+use super::name::{quote_name, quote_text};
 use super::property::PropertyValue;
 use super::table_options::{CLIENT_TIMESTAMPS, ClientTimestamps, TEXT_OPTIONS};
-use super::{Column, ColumnKind, Keyspace, Table};
+use super::{Column, ColumnKind, Index, Keyspace, Table};
 
 /// The CREATE KEYSPACE statement of a keyspace; a CQL comment for system keyspaces.
 pub fn create_keyspace(keyspace: &Keyspace) -> String {
@@ -44,6 +44,17 @@ pub fn create_table(table: &Table, internals: bool) -> String {
         );
     }
     format!("CREATE TABLE {body};")
+}
+
+/// The CREATE INDEX statement of an index of `table`.
+pub fn create_index(table: &Table, index: &Index) -> String {
+    let (name, keyspace) = (quote_name(&index.name), quote_name(&table.keyspace));
+    let body = format!("INDEX {name} ON {keyspace}.{} ({})", quote_name(&table.name), index.target_text(table));
+    let Some(class) = index.class_name.as_deref().map(quote_text) else { return format!("CREATE {body};") };
+    if index.options.is_empty() {
+        return format!("CREATE CUSTOM {body} USING {class};");
+    }
+    format!("CREATE CUSTOM {body} USING {class} WITH OPTIONS = {};", PropertyValue::Map(index.options.clone()).to_cql())
 }
 
 fn columns(table: &Table) -> String {

@@ -63,7 +63,7 @@ impl SchemaDelta {
     /// Applies the difference to `schema`, and returns the next schema.
     ///
     /// # Errors
-    /// If the difference does not fit `schema`, or would reuse the id of a table or column.
+    /// If the difference does not fit `schema`, or would reuse the id of a table, index or column.
     pub fn apply(&self, schema: &Schema) -> Result<Schema, String> {
         if self.put.next_table_id < schema.next_table_id {
             return Err("the next table id went back".into());
@@ -77,6 +77,9 @@ impl SchemaDelta {
             let held = next.keyspaces.get_mut(keyspace).ok_or_else(|| format!("there is no keyspace {keyspace}"))?;
             let removed = Arc::make_mut(held).tables.remove(table);
             removed.ok_or_else(|| format!("there is no table {keyspace}.{table} to drop"))?;
+        }
+        for table in self.put.tables() {
+            check_new_indexes(schema, table)?;
         }
         for (name, put) in &self.put.keyspaces {
             let Some(held) = next.keyspaces.get_mut(name) else {
@@ -114,6 +117,15 @@ fn check_new_tables<'a>(tables: impl IntoIterator<Item = &'a Arc<Table>>, next_t
         }
     }
     Ok(())
+}
+
+/// Checks that each index of a table either is unchanged or has an id that was never used.
+fn check_new_indexes(schema: &Schema, table: &Table) -> Result<(), String> {
+    let before = schema.table(&table.keyspace, &table.name).map_or(&[][..], |before| &before.indexes);
+    match table.indexes.iter().find(|index| index.id.0 < schema.next_table_id && !before.contains(index)) {
+        Some(index) => Err(format!("index {}.{} has a number that was used before", table.keyspace, index.name)),
+        None => Ok(()),
+    }
 }
 
 /// Checks that a changed table keeps its id and its companions, that its incarnation does not decrease, and that new columns have unused

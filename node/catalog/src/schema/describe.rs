@@ -4,10 +4,10 @@ use starling_cql_lite::ast::{Describe, DescribeTarget, QualifiedName};
 use starling_cql_lite::protocol::error::CqlError;
 use starling_cql_lite::types::CqlType;
 
-use super::create_statement::{create_keyspace, create_table, create_type};
+use super::create_statement::{create_index, create_keyspace, create_table, create_type};
 use super::error::invalid;
 use super::name::quote_name;
-use super::{Keyspace, Schema, Table};
+use super::{Index, Keyspace, Schema, Table};
 
 /// The result of DESCRIBE CLUSTER.
 #[derive(Clone, Copy, Debug)]
@@ -106,7 +106,7 @@ fn element_rows(
         }
         Target::Table(name) => {
             let table = find_table(schema, current_keyspace, name)?;
-            Ok(vec![table_row(table, internals)])
+            Ok(table_rows(table, internals))
         }
         Target::Any(name) => any_rows(schema, current_keyspace, name, internals),
         Target::Type(name) => {
@@ -114,7 +114,12 @@ fn element_rows(
             let found = keyspace.types.get(&name.name.name).ok_or_else(|| not_found(name, keyspace))?;
             Ok(vec![type_row(keyspace, &name.name.name, found)])
         }
-        Target::Index(name) | Target::View(name) | Target::Function(name) | Target::Aggregate(name) => {
+        Target::Index(name) => {
+            let keyspace = find_keyspace(schema, named_keyspace(current_keyspace, name)?)?;
+            let (table, index) = keyspace.index(&name.name.name).ok_or_else(|| not_found(name, keyspace))?;
+            Ok(vec![index_row(table, index)])
+        }
+        Target::View(name) | Target::Function(name) | Target::Aggregate(name) => {
             let keyspace = find_keyspace(schema, named_keyspace(current_keyspace, name)?)?;
             Err(not_found(name, keyspace))
         }
@@ -127,7 +132,7 @@ fn element_rows(
     }
 }
 
-/// A name without a keyspace means the keyspace of that name, or else a table.
+/// A name without a keyspace means the keyspace of that name, or else a table, or else an index.
 fn any_rows(
     schema: &Schema,
     current_keyspace: Option<&str>,
@@ -142,7 +147,12 @@ fn any_rows(
             return Err(invalid(format!("'{}' not found in keyspaces", name.name.name)));
         }
     }
-    Ok(vec![table_row(find_table(schema, current_keyspace, name)?, internals)])
+    let keyspace = find_keyspace(schema, named_keyspace(current_keyspace, name)?)?;
+    match (keyspace.tables.get(&name.name.name), keyspace.index(&name.name.name)) {
+        (Some(table), _) => Ok(table_rows(table, internals)),
+        (None, Some((table, index))) => Ok(vec![index_row(table, index)]),
+        (None, None) => Err(not_found(name, keyspace)),
+    }
 }
 
 fn named_keyspace<'a>(current_keyspace: Option<&'a str>, name: &'a QualifiedName) -> Result<&'a str, CqlError> {
@@ -189,12 +199,20 @@ fn type_row(keyspace: &Keyspace, name: &str, user_type: &CqlType) -> Vec<String>
     row(&keyspace.name, "type", name, Some(create_type(&keyspace.name, user_type)))
 }
 
-fn table_row(table: &Table, internals: bool) -> Vec<String> {
-    row(&table.keyspace, "table", &table.name, Some(create_table(table, internals)))
+fn index_row(table: &Table, index: &Index) -> Vec<String> {
+    row(&table.keyspace, "index", &index.name, Some(create_index(table, index)))
+}
+
+/// A table, and then its indexes.
+fn table_rows(table: &Table, internals: bool) -> Vec<Vec<String>> {
+    let mut indexes: Vec<&Index> = table.indexes.iter().map(|index| &**index).collect();
+    indexes.sort_by_cached_key(|index| index.name.to_lowercase());
+    let own = row(&table.keyspace, "table", &table.name, Some(create_table(table, internals)));
+    std::iter::once(own).chain(indexes.into_iter().map(|index| index_row(table, index))).collect()
 }
 
 fn keyspace_rows(keyspace: &Keyspace, internals: bool) -> Vec<Vec<String>> {
-    let tables = keyspace.tables.values().map(|table| table_row(table, internals));
+    let tables = keyspace.tables.values().flat_map(|table| table_rows(table, internals));
     let types = keyspace.types.in_creation_order().into_iter().map(|(name, ty)| type_row(keyspace, name, ty));
     std::iter::once(keyspace_row(keyspace)).chain(types).chain(tables).collect()
 }

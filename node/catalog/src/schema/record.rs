@@ -11,6 +11,7 @@ use starling_ring::placement::ReplicationStrategy;
 use starling_storage::model::{ColumnId, TableId, TableRef};
 use uuid::Uuid;
 
+use super::index::record::IndexRecord;
 use super::user_types::{Definition, TableBudget, definition};
 use super::{Column, ColumnKind, ColumnMask, Companion, Keyspace, Schema, Table, TableOptions, UserTypes};
 
@@ -49,6 +50,8 @@ struct TableRecord {
     first_companion: Option<u32>,
     #[serde(with = "Since::<6>")]
     dropped_counters: BTreeSet<String>,
+    #[serde(with = "Since::<6>")]
+    indexes: Vec<IndexRecord>,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -78,6 +81,8 @@ impl Schema {
             Some("User-defined types")
         } else if self.tables().flat_map(|table| &table.columns).any(|column| column.cql_type == CqlType::Counter) {
             Some("Counters")
+        } else if self.tables().any(|table| !table.indexes.is_empty()) {
+            Some("Indexes")
         } else {
             self.tables().any(|table| table.is_compact).then_some("COMPACT STORAGE")
         }
@@ -139,6 +144,7 @@ fn table_record(table: &Table) -> TableRecord {
         is_compact: table.is_compact,
         first_companion: table.first_companion.map(|id| id.0),
         dropped_counters: table.dropped_counters.clone(),
+        indexes: table.indexes.iter().map(|index| IndexRecord::of(index)).collect(),
     }
 }
 
@@ -167,10 +173,15 @@ fn keyspace_of(record: KeyspaceRecord, next_table_id: u32, ids: &mut BTreeSet<u3
         }
         types.define(&record.name, definition)?;
     }
+    let mut index_names = BTreeSet::new();
     for table in record.tables {
+        if let Some(twice) = table.indexes.iter().find(|index| !index_names.insert(index.name.clone())) {
+            return Err(format!("index {}.{} occurs twice", record.name, twice.name));
+        }
         let companions = table.first_companion.map(|first| first..first.saturating_add(Companion::ALL.len() as u32));
         if std::iter::once(table.id)
             .chain(companions.unwrap_or_default())
+            .chain(table.indexes.iter().map(|index| index.id))
             .any(|id| id >= next_table_id || !ids.insert(id))
         {
             return Err(format!("table {}.{} has an id that is taken or not handed out", record.name, table.name));
@@ -233,6 +244,10 @@ fn table_of(keyspace: &str, types: &UserTypes, record: TableRecord) -> Result<Ta
         .all(|(at, c)| matches!(c.kind, ColumnKind::Clustering { position, .. } if position == at));
     if table.partition_key().is_empty() || !key_positions || !clustering_positions {
         return Err(at("the primary key has gaps"));
+    }
+    for index in record.indexes {
+        let index = index.into_index(&table).map_err(|error| at(&error))?;
+        table.indexes.push(Arc::new(index));
     }
     Ok(table)
 }

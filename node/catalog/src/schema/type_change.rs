@@ -12,7 +12,7 @@ use super::column_type::{check_supported, normalised};
 use super::error::invalid;
 use super::name::COLUMN_NAME_BYTES;
 use super::user_types::{Definition, definition};
-use super::{Column, ColumnKind, Keyspace, Schema};
+use super::{Column, ColumnKind, Keyspace, Schema, Table};
 
 pub(super) fn create(schema: &Schema, current: Option<&str>, create: &CreateType) -> Result<SchemaOutcome, CqlError> {
     let (keyspace, name) = (target_keyspace(current, &create.name)?, create.name.name.as_str());
@@ -126,7 +126,7 @@ fn field_type(keyspace: &Keyspace, field: &Identifier, type_name: &TypeName) -> 
     }
 }
 
-/// Refuses a field with which the type would contain itself, or would no longer fit a key.
+/// Refuses a field with which the type would contain itself, or would no longer fit a key or an index.
 fn check_new_field(keyspace: &Keyspace, name: &str, field: &Identifier, new: &CqlType) -> Result<(), CqlError> {
     let refused =
         |why: String| Err(invalid(format!("Cannot add new field {field} of type {new} to user type {name} as {why}")));
@@ -147,6 +147,12 @@ fn check_new_field(keyspace: &Keyspace, name: &str, field: &Identifier, new: &Cq
             "durations have no order, and the type is in the primary key of {}",
             ordered.join(", ")
         ));
+    }
+    let has_type = |table: &Table, id| table.column_by_id(id).is_some_and(|column| column.cql_type.uses_type(name));
+    let mut tables = keyspace.tables.values();
+    let indexed = tables.find_map(|table| table.indexes.iter().find(|index| has_type(table, index.column)));
+    if let Some(index) = indexed.filter(|_| new.contains_duration()) {
+        return refused(format!("durations cannot be indexed, and the type is in the index {}", index.name));
     }
     Ok(())
 }

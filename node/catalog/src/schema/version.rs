@@ -78,6 +78,11 @@ impl Fingerprint {
             self.text("COMPACT STORAGE");
         }
         table.dropped_counters.iter().for_each(|name| self.text(name));
+        // An index never changes, so its id stands for its definition.
+        for index in &table.indexes {
+            self.text(&index.name);
+            self.number(u64::from(index.id.0));
+        }
         self.text(&table.options.comment);
         self.number(u64::from(table.options.gc_grace_s));
         self.number(u64::from(table.options.default_ttl_s));

@@ -38,6 +38,24 @@ pub fn columns(schema: &Schema, builder: &mut PartitionsBuilder<'_>) {
     }
 }
 
+/// `system_schema.indexes`.
+pub fn indexes(schema: &Schema, builder: &mut PartitionsBuilder<'_>) {
+    for table in listed(schema).flat_map(|keyspace| keyspace.tables.values()) {
+        for index in &table.indexes {
+            let mut options = index.options.clone();
+            options.insert("target".to_owned(), index.target_text(table));
+            options.extend(index.class_name.clone().map(|class| ("class_name".to_owned(), class)));
+            builder.row([
+                ("keyspace_name", text(&table.keyspace)),
+                ("table_name", text(&table.name)),
+                ("index_name", text(&index.name)),
+                ("kind", text(if index.class_name.is_some() { "CUSTOM" } else { "COMPOSITES" })),
+                ("options", text_map(options.iter())),
+            ]);
+        }
+    }
+}
+
 /// `system_schema.types`.
 pub fn types(schema: &Schema, builder: &mut PartitionsBuilder<'_>) {
     for keyspace in listed(schema) {

@@ -98,14 +98,15 @@ impl Selection {
                 let id = TableRef { id: TableId(next.next_table_id), incarnation: 0 };
                 let uuid = table_uuid(uuid, id.id);
                 next.next_table_id += 1;
-                let table = Table {
+                let mut copy = Table {
                     keyspace: name.clone(),
                     table: id,
                     uuid,
                     first_companion: None,
                     ..with_types_of(&target, table)?
                 };
-                target.tables.insert(table.name.clone(), Arc::new(table));
+                copy.renew_indexes(&target, &table.name, &mut next.next_table_id)?;
+                target.tables.insert(table.name.clone(), Arc::new(copy));
             }
             next.keyspaces.insert(name.clone(), Arc::new(target));
         }

@@ -19,11 +19,13 @@ pub(super) fn add_types(target: &mut Keyspace, selected: &Keyspace, adds_all: bo
 pub(super) fn with_types_of(target: &Keyspace, table: &Table) -> Result<Table, CqlError> {
     let resolved = target.types.resolve_columns(table).map_err(CqlError::Invalid)?;
     for (was, now) in table.columns.iter().zip(&resolved.columns) {
-        // A further field changes the bytes of a partition key, and a duration has no place in any key.
+        // A further field changes the bytes of a partition key, and a duration has no place in any key or index.
         let may_grow = match now.kind {
             ColumnKind::PartitionKey(_) => false,
             ColumnKind::Clustering { .. } => !now.cql_type.contains_duration(),
-            ColumnKind::Static | ColumnKind::Regular => true,
+            ColumnKind::Static | ColumnKind::Regular => {
+                table.indexes_on(now.id).next().is_none() || !now.cql_type.contains_duration()
+            }
         };
         if !can_read(&now.cql_type, &was.cql_type, may_grow) {
             return Err(CqlError::Invalid(format!(

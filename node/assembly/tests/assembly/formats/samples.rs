@@ -54,11 +54,13 @@ const STATEMENTS: [&str; 5] = [
 
 const MASK: &str = "ALTER TABLE shop.orders ALTER region MASKED WITH mask_inner(1, null)";
 
-const SINCE_VERSION_6: [&str; 4] = [
+const SINCE_VERSION_6: [&str; 6] = [
     "CREATE TABLE shop.old (k int PRIMARY KEY, v int) WITH COMPACT STORAGE",
     "CREATE TYPE shop.\"Zone\" (code int)",
     "CREATE TYPE shop.address (street text, zone frozen<\"Zone\">)",
     "ALTER TABLE shop.orders ADD ship_to address",
+    "CREATE INDEX ON shop.orders (tags)",
+    "CREATE INDEX by_region ON shop.orders (region) USING 'sai' WITH OPTIONS = {'ascii': 'true'}",
 ];
 
 pub fn schema() -> Schema {

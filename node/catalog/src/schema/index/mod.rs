@@ -3,15 +3,24 @@
 //! Cassandra has three implementations. Starling has one, and keeps the class only to accept the same options and queries.
 
 mod analyzer;
+pub(super) mod change;
+pub(super) mod record;
+mod settings;
+mod target;
 mod terms;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use serde::{Deserialize, Serialize};
+use starling_cql_lite::protocol::error::CqlError;
 use starling_storage::index::{IndexId, Similarity};
 use starling_storage::model::ColumnId;
 
-use super::Table;
+use super::error::config;
+use super::name::quote_name;
+use super::{Keyspace, Table};
+use settings::Settings;
 
 pub use analyzer::Analyzer;
 
@@ -35,16 +44,8 @@ pub struct Index {
     settings: Settings,
 }
 
-/// The meaning of an index's options.
-#[derive(Clone, Debug, Default, PartialEq)]
-struct Settings {
-    analyzer: Option<Analyzer>,
-    similarity: Option<Similarity>,
-    mode: Option<SasiMode>,
-}
-
-/// The part of a column that an index covers.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+/// The part of a column that an index covers. The schema stores the position of the variant.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum IndexTarget {
     /// The value of a column that is not a collection.
     Value,
@@ -67,6 +68,21 @@ pub enum IndexClass {
     Sai,
     /// An SSTable-attached secondary index.
     Sasi,
+}
+
+impl IndexClass {
+    /// The class that a name after USING selects.
+    fn named(name: Option<&str>) -> Result<Self, CqlError> {
+        match name {
+            None => Ok(IndexClass::Legacy),
+            Some("org.apache.cassandra.index.sai.StorageAttachedIndex") => Ok(IndexClass::Sai),
+            Some("org.apache.cassandra.index.sasi.SASIIndex") => Ok(IndexClass::Sasi),
+            Some(name) if name.eq_ignore_ascii_case("sai") || name.eq_ignore_ascii_case("StorageAttachedIndex") => {
+                Ok(IndexClass::Sai)
+            }
+            Some(name) => Err(config(format!("Unable to find custom indexer class '{name}'"))),
+        }
+    }
 }
 
 /// The option `mode` of a SASI index.
@@ -94,6 +110,29 @@ impl Index {
     /// The mode of a SASI index; `None` for the other classes.
     pub fn mode(&self) -> Option<SasiMode> {
         self.settings.mode
+    }
+
+    /// The indexed part of `table` as CQL, such as `keys(tags)`.
+    pub fn target_text(&self, table: &Table) -> String {
+        let column = quote_name(self.column_name(table));
+        match self.target {
+            IndexTarget::Value => column.into_owned(),
+            IndexTarget::Full => format!("full({column})"),
+            IndexTarget::Keys => format!("keys({column})"),
+            IndexTarget::Values => format!("values({column})"),
+            IndexTarget::Entries => format!("entries({column})"),
+        }
+    }
+
+    fn column_name<'a>(&self, table: &'a Table) -> &'a str {
+        table.column_by_id(self.column).map_or("", |column| &column.name)
+    }
+}
+
+impl Keyspace {
+    /// The index with this name, and its table.
+    pub fn index(&self, name: &str) -> Option<(&Table, &Index)> {
+        self.tables.values().find_map(|table| Some((&**table, &**table.index(name)?)))
     }
 }
 

@@ -6,6 +6,8 @@ mod contents;
 mod counters;
 mod descriptions;
 mod generated;
+mod index_terms;
+mod indexes;
 mod keyspaces;
 mod options;
 mod roles;

@@ -6,11 +6,12 @@ use std::sync::Arc;
 use starling_catalog::auth::change::{RolesContext, apply};
 use starling_catalog::auth::needed::check_schema_change;
 use starling_catalog::auth::{Grants, Role, Roles, password};
+use starling_catalog::schema::Schema;
 use starling_cql_lite::protocol::error::CqlError;
 
 use super::session::{Session, UNAUTHORIZED, parse};
 
-fn roles() -> Roles {
+pub fn roles() -> Roles {
     let mut roles = Roles::default();
     roles.by_name.insert("admin".to_owned(), Arc::new(Role { can_login: true, is_superuser: true, ..Role::default() }));
     roles
@@ -18,9 +19,13 @@ fn roles() -> Roles {
 
 /// Runs a statement as a superuser, and returns its warnings.
 fn run(roles: &mut Roles, cql: &str) -> Result<Vec<String>, CqlError> {
+    run_in(&Session::new().schema, roles, cql)
+}
+
+pub fn run_in(schema: &Schema, roles: &mut Roles, cql: &str) -> Result<Vec<String>, CqlError> {
     let context = RolesContext {
         roles,
-        schema: &Session::new().schema,
+        schema,
         position: Role::default().created,
         datacenters: &BTreeSet::new(),
         actor: "admin",
@@ -78,7 +83,7 @@ fn a_statement_that_needs_no_permission_changes_nothing() {
         "DROP FUNCTION IF EXISTS x",
         "DROP AGGREGATE IF EXISTS x",
     ] {
-        check_schema_change(&grants, &parse(cql), Some("ks")).unwrap();
+        check_schema_change(&grants, &session.schema, &parse(cql), Some("ks")).unwrap();
         assert!(session.run(cql).change().is_none());
     }
 }
@@ -93,7 +98,9 @@ fn replacing_functions_and_creating_aggregates_need_further_permissions() {
     ] {
         let mut roles = roles();
         run(&mut roles, "CREATE ROLE dev").unwrap();
-        let check = |roles: &Roles| check_schema_change(&Grants::of(roles, "dev").unwrap(), &parse(&cql), Some("ks"));
+        let check = |roles: &Roles| {
+            check_schema_change(&Grants::of(roles, "dev").unwrap(), &Schema::empty(), &parse(&cql), Some("ks"))
+        };
         for permission in needed {
             assert_eq!(check(&roles).unwrap_err().code(), UNAUTHORIZED, "{cql} without {permission}");
             run(&mut roles, &format!("GRANT {permission} ON ALL FUNCTIONS IN KEYSPACE ks TO dev")).unwrap();

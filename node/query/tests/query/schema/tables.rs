@@ -100,11 +100,7 @@ fn column_names_are_as_long_as_clients_can_be_told() {
 #[test]
 fn what_is_not_there_yet_is_named() {
     let mut session = Session::new();
-    for (cql, what) in [
-        ("CREATE INDEX ON t (a)", "CREATE INDEX"),
-        ("DROP TRIGGER f ON t", "DROP TRIGGER"),
-        ("CREATE ROLE r", "CREATE ROLE"),
-    ] {
+    for (cql, what) in [("DROP TRIGGER f ON t", "DROP TRIGGER"), ("CREATE ROLE r", "CREATE ROLE")] {
         assert_refused(&mut session, cql, INVALID, &format!("{what} is not supported yet"));
     }
 }

@@ -1,0 +1,44 @@
+//! The stored form of an index. It has the options as they were written, and their meaning is derived again when it is read.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+use starling_storage::index::IndexId;
+use starling_storage::model::ColumnId;
+
+use super::settings::Settings;
+use super::{Index, IndexClass, IndexTarget};
+use crate::schema::Table;
+
+#[derive(PartialEq, Serialize, Deserialize)]
+pub(in crate::schema) struct IndexRecord {
+    pub id: u32,
+    pub name: String,
+    column: u32,
+    target: IndexTarget,
+    class_name: Option<String>,
+    options: BTreeMap<String, String>,
+}
+
+impl IndexRecord {
+    pub fn of(index: &Index) -> Self {
+        IndexRecord {
+            id: index.id.0,
+            name: index.name.clone(),
+            column: index.column.0,
+            target: index.target,
+            class_name: index.class_name.clone(),
+            options: index.options.clone(),
+        }
+    }
+
+    /// The index of this record. Fails if the table lacks its column, or if its class or options are not valid.
+    pub fn into_index(self, table: &Table) -> Result<Index, String> {
+        let IndexRecord { id, name, column, target, class_name, options } = self;
+        let column = table.column_by_id(ColumnId(column)).ok_or_else(|| format!("index {name} has no column"))?;
+        let wrong = |error| format!("index {name}: {error}");
+        let class = IndexClass::named(class_name.as_deref()).map_err(wrong)?;
+        let settings = Settings::of(class, column, target, &options).map_err(wrong)?;
+        Ok(Index { id: IndexId(id), name, column: column.id, target, class, class_name, options, settings })
+    }
+}
