@@ -52,13 +52,14 @@ impl World {
             Err(_) if is_faulty => {}
             Err(error) => self.violation(format!("node {node} cannot purge: {error}")),
         }
-        if self.shape.changes_members || self.shape.transactions.is_some() {
+        if self.shape.changes_members || self.shape.is_short() {
             self.machines[node].drop_moved_data();
         }
         if let Some(problem) = derived_state::problem(&self.machines[node], (EPOCH_US + self.now() as i64) / 1_000_000)
         {
             self.violation(format!("node {node}, {problem}"));
         }
+        self.check_index_entries([node]);
         if let Some(problem) = quiescence::overflow(&self.machines[node]) {
             self.violation(format!("node {node} has too much under way: {problem}"));
         }

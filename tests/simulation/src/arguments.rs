@@ -20,7 +20,7 @@ pub struct Arguments {
     /// What is simulated.
     #[arg(long, value_name = "NAME", value_enum, default_value_t = Scenario::Data)]
     pub scenario: Scenario,
-    /// Simulated seconds of faults and load per seed; 100 of them, 40 in the scenario `log`, 15 in `transactions`.
+    /// Simulated seconds of faults and load per seed; 100 of them, 40 in the scenario `log`, 15 in `transactions` and `indexes`.
     #[arg(long, value_name = "S")]
     seconds: Option<u64>,
     /// No faults, and one client: what is planted must not show.
@@ -61,6 +61,8 @@ pub enum Scenario {
     Log,
     /// Whole nodes; conditional writes, serial reads, counters and logged batches.
     Transactions,
+    /// Whole nodes; queries by index and vector searches, while indexes are created and dropped.
+    Indexes,
 }
 
 impl Scenario {
@@ -69,6 +71,7 @@ impl Scenario {
             Scenario::Data => "data",
             Scenario::Log => "log",
             Scenario::Transactions => "transactions",
+            Scenario::Indexes => "indexes",
         }
     }
 }
@@ -105,9 +108,10 @@ fn parse_bug(name: &str) -> Result<Bug, String> {
 /// The scenario in which a bug shows.
 pub fn scenario_of(bug: Bug) -> Scenario {
     match bug.scenario() {
-        Ground::Data | Ground::Indexes => Scenario::Data,
+        Ground::Data => Scenario::Data,
         Ground::Log => Scenario::Log,
         Ground::Transactions => Scenario::Transactions,
+        Ground::Indexes => Scenario::Indexes,
     }
 }
 
@@ -137,7 +141,7 @@ impl Arguments {
         self.seconds.unwrap_or(match scenario {
             Scenario::Data => 100,
             Scenario::Log => 40,
-            Scenario::Transactions => 15,
+            Scenario::Transactions | Scenario::Indexes => 15,
         })
     }
 
@@ -177,6 +181,7 @@ impl Arguments {
             Scenario::Data => World::new(seed, options).run(seconds),
             Scenario::Log => LogWorld::new(seed, &options).run(seconds),
             Scenario::Transactions => World::with_transactions(seed, options).run(seconds),
+            Scenario::Indexes => World::with_indexes(seed, options).run(seconds),
         }
     }
 

@@ -48,8 +48,10 @@ pub enum ClientOperation {
     Misleading,
     /// An attempt of a request of the scenario `transactions`.
     Transacting,
-    /// A schema change in that scenario.
+    /// A schema change in the scenarios `transactions` and `indexes`.
     Administering,
+    /// A write or a page of a query in the scenario `indexes`.
+    Indexing,
 }
 
 impl ClientOperation {
@@ -68,6 +70,7 @@ impl ClientOperation {
                 | ClientOperation::Recalling { .. }
                 | ClientOperation::Misleading
                 | ClientOperation::Transacting
+                | ClientOperation::Indexing
         )
     }
 }
@@ -115,6 +118,9 @@ pub const GC_GRACE_S: u32 = 30;
 /// The statement of a setup step; `None` after the last one.
 pub fn setup(shape: &Shape, step: usize) -> Option<String> {
     if let Some(profile) = &shape.transactions {
+        return profile.setup(shape, step);
+    }
+    if let Some(profile) = &shape.indexes {
         return profile.setup(shape, step);
     }
     match step {

@@ -27,7 +27,7 @@ impl World {
         self.has_replicas |= self.newest_metadata().is_some_and(|metadata| metadata.members.len() < 4);
         // A copy from a member that is down for good never ends, and repair of its table waits for it. Paxos state gets no hints,
         // so it would stay different.
-        self.has_replicas |= self.shape.transactions.is_some() && self.machines.iter().any(|machine| machine.is_wiped);
+        self.has_replicas |= self.shape.is_short() && self.machines.iter().any(|machine| machine.is_wiped);
         self.after(0, Event::CompareReplicas);
     }
 
@@ -36,8 +36,8 @@ impl World {
         let is_open = !self.has_replicas || !self.is_settled() || self.clients.iter().any(|client| client.request != 0);
         let nodes: Vec<_> =
             self.machines.iter().filter_map(|machine| Some(machine.life.as_ref()?.node.clone())).collect();
-        // Reading all disks is expensive for the many short runs of this scenario, so they wait for the repairs first.
-        let is_repairing = self.shape.transactions.is_some()
+        // Reading all disks is expensive for scenarios with many short runs, so they wait for the repairs first.
+        let is_repairing = self.shape.is_short()
             && self.now() < self.rounds_when_equal.1 + COMPARE_INTERVAL_US / self.shape.pace
             && nodes.iter().any(|node| node.anti_entropy.awaited(self.rounds_when_equal.1, |_| true) > 0);
         if is_open || is_repairing || oracle::convergence::problem(&self.machines).is_some() {

@@ -4,7 +4,8 @@
 //! The nodes run the server's own code (`starling_assembly`). `world` is the event loop, `machine` a disk and the
 //! node process on it, `network` and `nemesis` inject faults, `clients` and `load` generate the workload, and `oracle`
 //! checks the invariants. `hot_path` counts what requests cost, and `log` simulates the epoch log alone: membership and schema without data.
-//! `transactions` has the clients and oracles for conditional writes, counters and logged batches.
+//! `transactions` has the clients and oracles for conditional writes, counters and logged batches, and `indexes` those for
+//! queries by index.
 
 mod actions;
 mod clients;
@@ -12,6 +13,7 @@ mod convergence;
 mod ddl;
 mod faults;
 pub mod hot_path;
+pub mod indexes;
 mod joiners;
 mod load;
 pub mod log;

@@ -26,6 +26,9 @@ impl World {
         if self.shape.transactions.is_some() && !matches!(self.phase, Phase::Setup | Phase::Convergence) {
             return self.transaction_step(client);
         }
+        if self.indexes.is_some() && !matches!(self.phase, Phase::Setup | Phase::Convergence) {
+            return self.index_step(client);
+        }
         // A read at ONE may be answered by a new replica that has no data yet.
         let is_asked = self.clients.iter().any(|client| client.request != 0);
         let is_idle = self.phase == Phase::Convergence && (self.has_replicas || client > 0 || is_asked);
@@ -129,6 +132,9 @@ impl World {
     pub(crate) fn is_all_read(&self) -> bool {
         if self.shape.transactions.is_some() {
             return self.transactions_are_done();
+        }
+        if let Some(indexes) = &self.indexes {
+            return indexes.is_done();
         }
         self.phase == Phase::Final && self.next_final_key > self.shape.keys + 1 + self.oracle.lists.current()
     }
@@ -263,6 +269,9 @@ impl World {
         let think_us = asking.think_us;
         let operation = std::mem::replace(&mut asking.operation, ClientOperation::Thinking);
         self.operations += u64::from(!matches!(operation, ClientOperation::Thinking | ClientOperation::Setup { .. }));
+        if self.indexes.is_some() && matches!(operation, ClientOperation::Indexing | ClientOperation::Administering) {
+            return self.index_answered(client, response);
+        }
         if matches!(operation, ClientOperation::Transacting | ClientOperation::Administering) {
             return self.transaction_answered(client, response);
         }
@@ -291,6 +300,7 @@ impl World {
             ClientOperation::Thinking
             | ClientOperation::Setup { .. }
             | ClientOperation::Transacting
+            | ClientOperation::Indexing
             | ClientOperation::Administering => None,
             ClientOperation::Replicating => {
                 self.has_replicas |= self.write_outcome(15, 0, response, ddl::outcome) == Outcome::Acknowledged;

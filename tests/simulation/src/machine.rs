@@ -15,7 +15,7 @@ use starling_storage::engine::memory::{MemoryEngine, MemorySettings};
 use starling_storage::engine::{Durability, Engine, EngineError, Space};
 use starling_storage::hints::Hint;
 use starling_storage::model::{Mutation, ReadCommand, ReadResult, TableRef};
-use starling_storage::store::{Refusal, Store, StoreError, StoreSettings};
+use starling_storage::store::{IndexSettings, Refusal, Store, StoreError, StoreSettings};
 use uuid::Uuid;
 
 use crate::nemesis::clock_error_us;
@@ -53,10 +53,17 @@ fn node_config(shape: &Shape) -> NodeConfig {
         settings.write_request_timeout = Duration { ms: profile.timeout_ms };
         settings.read_request_timeout = Duration { ms: profile.timeout_ms };
     }
+    if let Some(profile) = &shape.indexes {
+        settings.write_request_timeout = Duration { ms: profile.timeout_ms };
+        settings.read_request_timeout = Duration { ms: profile.timeout_ms };
+        settings.range_request_timeout = Duration { ms: 2 * profile.timeout_ms };
+    }
     let anti_entropy_rows_per_step = shape.hashed_rows;
     // From one row to all of a range.
     let stream_part_bytes = 64 * shape.hashed_rows;
-    NodeConfig { anti_entropy_rows_per_step, stream_part_bytes, ..settings.into() }
+    let usual = NodeConfig::from(settings);
+    let index_rows_per_step = shape.indexes.as_ref().map_or(usual.index_rows_per_step, |profile| profile.rows_per_step);
+    NodeConfig { anti_entropy_rows_per_step, stream_part_bytes, index_rows_per_step, ..usual }
 }
 
 fn cluster_config(shape: &Shape) -> ClusterConfig {
@@ -77,6 +84,7 @@ pub struct Machine {
     pub datacenter: String,
     config: NodeConfig,
     cluster_config: ClusterConfig,
+    index_settings: IndexSettings,
     seed: u64,
     /// End of a pause: events of the node are delayed until then.
     pub paused_until_us: u64,
@@ -133,6 +141,7 @@ impl Machine {
             datacenter: shape.datacenter(number),
             config: node_config(shape),
             cluster_config: cluster_config(shape),
+            index_settings: shape.indexes.as_ref().map(|profile| profile.settings).unwrap_or_default(),
             seed: random.bits(),
             paused_until_us: 0,
             disk_delay_us: 0,
@@ -180,6 +189,7 @@ impl Machine {
             summed_leaves: 3,
             row_cache_bytes: self.row_cache_bytes,
             dead_run_rows_min: 1,
+            indexes: self.index_settings,
             ..StoreSettings::default()
         };
         let store = Arc::new(Store::open(engine, settings)?);

@@ -52,6 +52,7 @@ impl World {
         if self.moved_ranges.seen.insert((node, machine.lives), position) == Some(position) {
             return;
         }
+        self.indexes.iter_mut().for_each(|indexes| indexes.observe(&view));
         self.fire_join_triggers(node, &view.metadata);
         let machine = &self.machines[node];
         let local = machine.host_id;

@@ -2,8 +2,8 @@
 
 use std::process::ExitCode;
 
-use starling_simulation::Report;
 use starling_simulation::transactions::Totals;
+use starling_simulation::{Report, indexes};
 use xxhash_rust::xxh3::xxh3_64;
 
 use crate::arguments::Arguments;
@@ -26,7 +26,7 @@ pub fn print_seed(arguments: &Arguments, report: &Report) {
             "messages": report.messages,
             "trace": format!("{:016x}", report.trace),
         });
-        for (name, count) in transaction_counts(std::slice::from_ref(report)) {
+        for (name, count) in scenario_counts(std::slice::from_ref(report)) {
             line[name.replace(' ', "_")] = count.into();
         }
         line!("{line}");
@@ -34,6 +34,25 @@ pub fn print_seed(arguments: &Arguments, report: &Report) {
     for violation in &report.violations {
         line!("violation: {violation}; reproduce: {}", arguments.reproduction(report.seed));
     }
+}
+
+/// The sums that only some scenarios report, with their names.
+fn scenario_counts(reports: &[Report]) -> Vec<(&'static str, u64)> {
+    [transaction_counts(reports), index_counts(reports)].concat()
+}
+
+/// The sums of what the clients of the scenario `indexes` have completed, with their names. Empty for other scenarios.
+fn index_counts(reports: &[Report]) -> Vec<(&'static str, u64)> {
+    let totals: Vec<indexes::Totals> = reports.iter().filter_map(|report| report.indexes).collect();
+    let sum = |of: fn(&indexes::Totals) -> u64| totals.iter().map(of).sum::<u64>();
+    let counts = [
+        ("queries", sum(|totals| totals.queries)),
+        ("exact", sum(|totals| totals.exact_queries)),
+        ("vector searches", sum(|totals| totals.vector_searches)),
+        ("lookups", sum(|totals| totals.lookups)),
+        ("index changes", sum(|totals| totals.index_changes)),
+    ];
+    counts.into_iter().filter(|_| !totals.is_empty()).collect()
 }
 
 /// The sums of what the clients of the scenario `transactions` have completed, with their names. Empty for other scenarios.
@@ -65,12 +84,12 @@ pub fn print_end(arguments: &Arguments, reports: &[Report]) -> ExitCode {
             "seeds": reports.len(), "violations": violations, "cluster_hours": hours,
             "operations": operations, "faults": faults, "trace": format!("{trace:016x}"),
         });
-        for (name, count) in transaction_counts(reports) {
+        for (name, count) in scenario_counts(reports) {
             line[name.replace(' ', "_")] = count.into();
         }
         line!("{line}");
     }
-    let counts: String = transaction_counts(reports).iter().map(|(name, count)| format!("{name}: {count}, ")).collect();
+    let counts: String = scenario_counts(reports).iter().map(|(name, count)| format!("{name}: {count}, ")).collect();
     line!(
         "seeds: {}, violations: {violations}, cluster-hours: {hours:.2}, operations: {operations}, \
          {counts}faults: {faults}, trace: {trace:016x}",

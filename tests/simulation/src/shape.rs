@@ -57,6 +57,8 @@ pub struct Shape {
     pub pace: u64,
     /// Set in the scenario `transactions`.
     pub transactions: Option<Profile>,
+    /// Set in the scenario `indexes`.
+    pub indexes: Option<crate::indexes::Profile>,
 }
 
 impl Shape {
@@ -92,6 +94,7 @@ impl Shape {
             changes_members: !is_calm && !may_lose_disk && random.clone().below(9) % 3 == 1,
             pace: 1,
             transactions: None,
+            indexes: None,
         };
         shape.with_fewer_replicas(&mut Random::new(random.clone().bits()))
     }
@@ -107,7 +110,14 @@ impl Shape {
 
     /// Time between two purges of a node, in microseconds.
     pub fn purge_interval_us(&self) -> u64 {
-        if self.transactions.as_ref().is_some_and(Profile::purges) { PURGE_US / self.pace } else { PURGE_US }
+        let purges = self.transactions.as_ref().is_some_and(Profile::purges)
+            || self.indexes.as_ref().is_some_and(crate::indexes::Profile::purges);
+        if purges { PURGE_US / self.pace } else { PURGE_US }
+    }
+
+    /// Whether this is one of the scenarios with many short runs: `transactions` or `indexes`.
+    pub fn is_short(&self) -> bool {
+        self.transactions.is_some() || self.indexes.is_some()
     }
 
     /// Whether the replication factor goes up and down during the faults. That needs four members that stay.

@@ -36,7 +36,7 @@ impl World {
     /// Requests a snapshot at `node`, or else at the first node that serves clients.
     pub(crate) fn request_snapshot(&mut self, node: Option<usize>) {
         // The oracle of snapshots needs the registers.
-        if self.phase != Phase::Faults || self.shape.transactions.is_some() {
+        if self.phase != Phase::Faults || self.shape.is_short() {
             return;
         }
         let can_be_taken = self.newest_metadata().is_some_and(|metadata| metadata.can_move_ranges());

@@ -14,6 +14,7 @@ use starling_ring::HostId;
 
 use crate::clients::Client;
 use crate::ddl::SideSchema;
+use crate::indexes::{self, Indexes};
 use crate::joiners::JoinTrigger;
 use crate::machine::Machine;
 use crate::model_clients::with_model_clients;
@@ -68,6 +69,8 @@ pub struct Report {
     pub messages: u64,
     /// What the clients have completed, in the scenario `transactions`.
     pub transactions: Option<Totals>,
+    /// What the clients have completed, in the scenario `indexes`.
+    pub indexes: Option<indexes::Totals>,
     /// Hash over every event: equal traces are equal runs.
     pub trace: u64,
     /// The trace as text, if [`RunOptions::with_lines`] is set.
@@ -178,7 +181,9 @@ pub struct World {
     pub(crate) oracle: Oracle,
     pub(crate) side: SideSchema,
     pub(crate) transactions: Transactions,
-    /// Set in the scenario `transactions`.
+    /// Set in the scenario `indexes`.
+    pub(crate) indexes: Option<Indexes>,
+    /// Set in the scenarios `transactions` and `indexes`.
     pub(crate) wiretap: Option<Wiretap>,
     pub(crate) trace: Trace,
     pub(crate) phase: Phase,
@@ -237,6 +242,7 @@ impl World {
         World {
             seed,
             transactions: Transactions::new(&shape),
+            indexes: None,
             wiretap: None,
             has_replicas: !shape.gets_replicas,
             shape,
@@ -309,6 +315,7 @@ impl World {
             steps: self.steps,
             messages: self.messages,
             transactions: self.transaction_totals(),
+            indexes: self.indexes.as_ref().map(|indexes| indexes.totals),
             trace: self.trace.digest(),
             lines: self.trace.into_lines(),
         }
@@ -355,6 +362,7 @@ impl World {
                 .or_else(|| self.unfinished_transactions())
                 .or_else(|| self.unpurged_companion())
                 .or_else(|| self.convergence_problem())
+                .or_else(|| self.unbuilt_index())
                 .unwrap_or_else(|| "reads at ALL are not answered".into());
             self.violation(format!("after all faults had ended, it did not come good: {problem}"));
         }
@@ -424,6 +432,9 @@ impl World {
             running.tick_transactions();
             let steps = if self.random.one_in(2) { 1 } else { SYNC_STEPS };
             run_anti_entropy(&running, steps);
+        }
+        if self.indexes.is_some() {
+            self.maintain_indexes(node);
         }
         if self.random.one_in(10) {
             self.machines[node].sync();

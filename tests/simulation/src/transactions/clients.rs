@@ -84,7 +84,7 @@ impl World {
         World::of_shape(seed, options, shape, profile.clients, random)
     }
 
-    pub(super) fn of_shape(seed: u64, options: RunOptions, shape: Shape, clients: usize, mut random: Random) -> Self {
+    pub(crate) fn of_shape(seed: u64, options: RunOptions, shape: Shape, clients: usize, mut random: Random) -> Self {
         let machines = Machine::all(&mut random, &shape);
         let clients = (0..clients).map(|_| Client::new(&mut random)).collect();
         let mut world = World::assemble(seed, options, shape, machines, clients, random);

@@ -124,6 +124,7 @@ impl World {
         let Some(envelope) = self.envelope(from, to, message) else { return };
         let treatment = match self.wiretap.as_mut().and_then(|wiretap| wiretap.rule.as_mut()) {
             Some(rule) => rule(&envelope),
+            None if self.indexes.is_some() => self.treat_for_indexes(&envelope),
             None => self.draw_treatment(&envelope),
         };
         if treatment != Treatment::Deliver {

@@ -1,5 +1,6 @@
 //! Runs seeds of the simulation, with and without planted bugs.
 
+mod indexes;
 mod log;
 #[cfg(feature = "planted")]
 mod planted;

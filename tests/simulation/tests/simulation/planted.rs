@@ -58,9 +58,10 @@ const KNOWN_SEEDS: &[(Bug, u64)] = &[
 fn run(seed: u64, bug: Bug, is_calm: bool) -> Report {
     let options = RunOptions { plant: Some(bug), is_calm, ..RunOptions::default() };
     match bug.scenario() {
-        Scenario::Data | Scenario::Indexes => World::new(seed, options).run(100),
+        Scenario::Data => World::new(seed, options).run(100),
         Scenario::Log => LogWorld::new(seed, &options).run(40),
         Scenario::Transactions => World::with_transactions(seed, options).run(15),
+        Scenario::Indexes => World::with_indexes(seed, options).run(15),
     }
 }
 
@@ -132,6 +133,11 @@ fn bugs_in_the_log_are_found() {
 #[test]
 fn bugs_in_transactions_are_found() {
     check(Scenario::Transactions);
+}
+
+#[test]
+fn bugs_in_indexes_are_found() {
+    check(Scenario::Indexes);
 }
 
 #[test]
