@@ -6,7 +6,7 @@ use super::source;
 use crate::harness::{Cluster, installed, process};
 
 #[test]
-fn cqlengine_uses_batches_versions_types_and_counters() {
+fn cqlengine_uses_batches_versions_types_counters_and_indexes() {
     let Some(python) = installed("cqlengine", "TEST_CLIENTS_PYTHON") else {
         return;
     };

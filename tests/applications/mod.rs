@@ -4,6 +4,7 @@
 mod cqlengine;
 mod jaeger;
 mod jvm;
+mod langchain;
 mod shedlock;
 mod spring;
 mod traces;

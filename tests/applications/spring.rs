@@ -4,7 +4,7 @@ use super::{installed_for_soak, jvm};
 use crate::harness::{Cluster, process};
 
 #[test]
-fn spring_data_uses_batches_versions_types_and_counters() {
+fn spring_data_uses_batches_versions_types_counters_and_indexes() {
     let Some(installation) = installed_for_soak("spring-data", "TEST_APPLICATIONS_SPRING") else {
         return;
     };
@@ -14,5 +14,7 @@ fn spring_data_uses_batches_versions_types_and_counters() {
     let ended = process::run(command, cluster.folder(), "spring-data");
     assert!(ended.success, "{}\n{}", ended.stdout, ended.stderr);
     let passed: Vec<&str> = ended.stdout.lines().filter_map(|line| line.strip_prefix("ok ")).collect();
-    assert_eq!(passed, ["types", "batches", "versions", "concurrent versions", "conditions", "counters"]);
+    let checks =
+        ["types", "batches", "versions", "concurrent versions", "conditions", "counters", "indexes", "vectors"];
+    assert_eq!(passed, checks);
 }

@@ -1,9 +1,9 @@
-//! Zipkin, which creates its own schema. Its search needs secondary indexes, so it is switched off.
+//! Zipkin, which creates its own schema. Its search uses SASI indexes.
 
 use std::ffi::OsStr;
 use std::process::Command;
 
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use super::traces::{SPANS_PORT, Server, TRACE_ID, spans};
 use super::{installed_for_soak, jvm, run_cql};
@@ -21,7 +21,7 @@ fn zipkin(jar: &OsStr, cluster: &Cluster) -> Command {
         .arg("--armeria.ports[0].protocols[0]=http")
         .env("STORAGE_TYPE", "cassandra3")
         .env("CASSANDRA_CONTACT_POINTS", cluster.contact_points().join(","))
-        .env("SEARCH_ENABLED", "false")
+        .env("SEARCH_ENABLED", "true")
         .env("SELF_TRACING_ENABLED", "false");
     command
 }
@@ -49,4 +49,22 @@ fn store_and_find(jar: &OsStr) {
     assert_eq!(found, sent);
     let stored = run_cql(&cluster, "SELECT l_ep.service FROM zipkin2.span");
     assert!(stored.contains("shop") && stored.contains("bank"), "{stored}");
+    search(&server);
+}
+
+fn search(server: &Server) {
+    server.wait_for(SPANS_PORT, "/api/v2/services", |services| *services == json!(["bank", "shop"]));
+    server.wait_for(SPANS_PORT, "/api/v2/spans?serviceName=shop", |names| *names == json!(["checkout"]));
+    // Each search that finds the trace, with a similar one that must not.
+    for (hit, miss) in [
+        ("serviceName=shop&spanName=checkout", "serviceName=shop&spanName=charge"),
+        ("serviceName=shop&minDuration=8000", "serviceName=bank&minDuration=8000"),
+        ("serviceName=bank&minDuration=1000&maxDuration=5000", "serviceName=shop&minDuration=1000&maxDuration=5000"),
+        ("serviceName=shop&annotationQuery=cart%20loaded", "serviceName=bank&annotationQuery=cart%20loaded"),
+        ("annotationQuery=customer%3DZo%C3%AB", "annotationQuery=customer%3DAda"),
+        ("annotationQuery=customer%20and%20cart%20loaded", "annotationQuery=customer%20and%20error"),
+    ] {
+        server.wait_for(SPANS_PORT, &format!("/api/v2/traces?{hit}"), |traces| traces[0][0]["traceId"] == TRACE_ID);
+        assert_eq!(server.wait_for(SPANS_PORT, &format!("/api/v2/traces?{miss}"), |_| true), json!([]), "{miss}");
+    }
 }

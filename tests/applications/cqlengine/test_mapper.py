@@ -1,4 +1,4 @@
-"""Batches, conditional writes, user-defined types and counters through cqlengine, which also creates the schema."""
+"""Batches, conditional writes, user-defined types, counters and indexes through cqlengine, which creates the schema."""
 
 import os
 import unittest
@@ -49,6 +49,14 @@ class Visits(Model):
     total = columns.Counter()
 
 
+class Product(Model):
+    shelf = columns.Text(partition_key=True)
+    number = columns.Integer(primary_key=True, index=True)
+    maker = columns.Text(index=True)
+    labels = columns.Set(columns.Text, index=True)
+    price = columns.Integer()
+
+
 def setUpModule() -> None:
     os.environ["CQLENG_ALLOW_SCHEMA_MANAGEMENT"] = "1"
     contact_points = os.environ["TEST_CONTACT_POINTS"].split(",")
@@ -57,7 +65,7 @@ def setUpModule() -> None:
     )
     connection.get_session().default_timeout = 60
     management.create_keyspace_simple("shop", replication_factor=3)
-    for model in (Customer, Purchase, Account, Visits):
+    for model in (Customer, Purchase, Account, Visits, Product):
         management.sync_table(model)
 
 
@@ -189,3 +197,26 @@ class Counters(unittest.TestCase):
             for page, amount in [("a", 1), ("b", -2), ("a", 4)]:
                 Visits.filter(page=page).batch(batch).update(total=amount)
         self.assertEqual([Visits.get(page=page).total for page in "ab"], [5, -2])
+
+
+class Indexes(unittest.TestCase):
+    def test_indexed_columns_are_queried_without_the_partition_key(self) -> None:
+        def prices(**conditions: object) -> list[int]:
+            return sorted(product.price for product in Product.filter(**conditions))
+
+        tea = Product.create(shelf="food", number=1, maker="ada", labels={"green", "new"}, price=3)
+        pot = Product.create(shelf="china", number=1, maker="bob", labels={"green"}, price=20)
+        Product.create(shelf="china", number=2, maker="ada", price=5)
+        self.assertEqual(prices(maker="ada"), [3, 5])
+        self.assertEqual(prices(number=1), [3, 20])
+        self.assertEqual(prices(labels__contains="green"), [3, 20])
+        self.assertEqual(prices(shelf="china", maker="ada"), [5])
+        self.assertEqual(Product.filter(maker="ada", price__gt=4).allow_filtering().count(), 1)
+        tea.update(maker="bob", labels={"new"})
+        pot.delete()
+        self.assertEqual((prices(maker="ada"), prices(maker="bob"), prices(labels__contains="green")), ([5], [3], []))
+
+    def test_a_second_sync_finds_the_indexes(self) -> None:
+        management.sync_table(Product)
+        indexes = connection.get_cluster().metadata.keyspaces["shop"].tables["product"].indexes
+        self.assertEqual(sorted(indexes), ["product_labels_idx", "product_maker_idx", "product_number_idx"])

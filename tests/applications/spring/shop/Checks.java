@@ -16,11 +16,16 @@ import org.springframework.data.cassandra.core.DeleteOptions;
 import org.springframework.data.cassandra.core.InsertOptions;
 import org.springframework.data.cassandra.core.UpdateOptions;
 import org.springframework.data.cassandra.core.WriteResult;
+import org.springframework.data.cassandra.core.query.Query;
 import org.springframework.data.cassandra.core.query.Update;
+import org.springframework.data.cassandra.core.query.VectorSort;
+import org.springframework.data.domain.Vector;
 import shop.Shop.Account;
 import shop.Shop.Address;
 import shop.Shop.Customer;
+import shop.Shop.Picture;
 import shop.Shop.Position;
+import shop.Shop.Product;
 import shop.Shop.Purchase;
 import shop.Shop.Visits;
 
@@ -33,11 +38,13 @@ public final class Checks {
   private final CassandraOperations template;
   private final Shop.Customers customers;
   private final Shop.Accounts accounts;
+  private final Shop.Products products;
 
   private Checks(ApplicationContext context) {
     template = context.getBean(CassandraOperations.class);
     customers = context.getBean(Shop.Customers.class);
     accounts = context.getBean(Shop.Accounts.class);
+    products = context.getBean(Shop.Products.class);
   }
 
   public static void main(String[] arguments) {
@@ -51,7 +58,9 @@ public final class Checks {
               & run("versions", checks::versions)
               & run("concurrent versions", checks::concurrentVersions)
               & run("conditions", checks::conditions)
-              & run("counters", checks::counters);
+              & run("counters", checks::counters)
+              & run("indexes", checks::indexes)
+              & run("vectors", checks::vectors);
     } catch (RuntimeException error) {
       error.printStackTrace();
       passed = false;
@@ -139,6 +148,39 @@ public final class Checks {
     expect(new Visits("home", 3 * THREADS * UPDATES_PER_THREAD - 20), template.selectOneById("home", Visits.class));
     template.deleteById("home", Visits.class);
     expect(null, template.selectOneById("home", Visits.class));
+  }
+
+  private void indexes() {
+    products.save(new Product("tea", "ada", List.of("green", "new"), "Café", "small"));
+    products.save(new Product("pot", "bob", List.of("green"), "China", "large"));
+    products.save(new Product("cup", "ada", List.of("white"), "china", "small"));
+    expect(List.of("cup", "tea"), names(products.findByMaker("ada")));
+    expect(List.of("pot", "tea"), names(products.findByLabelsContaining("green")));
+    expect(List.of("tea"), names(products.findByShelf("CAFE")));
+    expect(List.of("pot"), names(products.findByShelfAndSize("china", "large")));
+    products.save(new Product("tea", "bob", List.of("new"), "Café", "small"));
+    products.deleteById("pot");
+    expect(List.of("tea"), names(products.findByMaker("bob")));
+    expect(List.of(), names(products.findByLabelsContaining("green")));
+  }
+
+  private void vectors() {
+    template.insert(new Picture("near", "ada", Vector.of(1f, 1f)));
+    template.insert(new Picture("middle", "bob", Vector.of(2f, 3f)));
+    template.insert(new Picture("far", "ada", Vector.of(9f, 9f)));
+    expect(List.of("near", "middle"), nearest(Query.empty()));
+    expect(List.of("near", "far"), nearest(query(where("owner").is("ada"))));
+    template.deleteById("near", Picture.class);
+    expect(List.of("middle", "far"), nearest(Query.empty()));
+  }
+
+  private List<String> nearest(Query filter) {
+    Query search = filter.sort(VectorSort.ann("embedding", Vector.of(1f, 0f))).limit(2);
+    return template.select(search, Picture.class).stream().map(Picture::name).toList();
+  }
+
+  private static List<String> names(List<Product> found) {
+    return found.stream().map(Product::name).sorted().toList();
   }
 
   private List<Purchase> purchasesOf(String customer) {

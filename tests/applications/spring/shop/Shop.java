@@ -11,13 +11,18 @@ import org.springframework.data.cassandra.core.cql.PrimaryKeyType;
 import org.springframework.data.cassandra.core.cql.keyspace.CreateKeyspaceSpecification;
 import org.springframework.data.cassandra.core.mapping.CassandraType;
 import org.springframework.data.cassandra.core.mapping.Frozen;
+import org.springframework.data.cassandra.core.mapping.Indexed;
 import org.springframework.data.cassandra.core.mapping.PrimaryKeyColumn;
+import org.springframework.data.cassandra.core.mapping.SaiIndexed;
+import org.springframework.data.cassandra.core.mapping.SimilarityFunction;
 import org.springframework.data.cassandra.core.mapping.Table;
 import org.springframework.data.cassandra.core.mapping.UserDefinedType;
+import org.springframework.data.cassandra.core.mapping.VectorType;
 import org.springframework.data.cassandra.repository.CassandraRepository;
 import org.springframework.data.cassandra.repository.config.EnableCassandraRepositories;
+import org.springframework.data.domain.Vector;
 
-/** The application's configuration and entities. Spring Data creates the keyspace, types and tables from them. */
+/** The application's configuration and entities. Spring Data creates the keyspace, types, tables and indexes from them. */
 @Configuration
 @EnableCassandraRepositories(considerNestedRepositories = true)
 public class Shop extends AbstractCassandraConfiguration {
@@ -43,6 +48,30 @@ public class Shop extends AbstractCassandraConfiguration {
 
   @Table
   public record Visits(@Id String page, @CassandraType(type = CassandraType.Name.COUNTER) long total) {}
+
+  @Table
+  public record Product(
+      @Id String name,
+      @Indexed String maker,
+      @Indexed List<String> labels,
+      @SaiIndexed(caseSensitive = false, ascii = true) String shelf,
+      @SaiIndexed String size) {}
+
+  @Table
+  public record Picture(
+      @Id String name,
+      @SaiIndexed String owner,
+      @SaiIndexed(similarityFunction = SimilarityFunction.EUCLIDEAN) @VectorType(dimensions = 2) Vector embedding) {}
+
+  public interface Products extends CassandraRepository<Product, String> {
+    List<Product> findByMaker(String maker);
+
+    List<Product> findByLabelsContaining(String label);
+
+    List<Product> findByShelf(String shelf);
+
+    List<Product> findByShelfAndSize(String shelf, String size);
+  }
 
   public interface Customers extends CassandraRepository<Customer, String> {}
 
