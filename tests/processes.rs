@@ -15,6 +15,7 @@ mod documented;
 mod faults;
 mod harness;
 mod hostile;
+mod indexes;
 mod kubernetes;
 mod lifecycle;
 mod log;
