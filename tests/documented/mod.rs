@@ -1,6 +1,7 @@
 //! What the README and the manual show does what they say: the first statements, the driver's example, the procedures.
 
 mod closed_cluster;
+mod indexes;
 mod ipv6;
 pub mod machine;
 #[path = "../../driver/examples/orders.rs"]
