@@ -7,6 +7,7 @@ mod encryption;
 mod formats;
 mod groups;
 mod hints;
+mod indexes;
 mod keys;
 mod limits;
 mod live;
