@@ -120,6 +120,16 @@ pub const DEFINITIONS: &[Definition] = &[
             PRIMARY KEY (keyspace_name, table_name, range_type, range_start, range_end))",
     },
     Definition {
+        keyspace: "system",
+        id: 7,
+        comment: "indexes that this node has built",
+        cql: "CREATE TABLE \"IndexInfo\" (
+            table_name text,
+            index_name text,
+            value blob,
+            PRIMARY KEY (table_name, index_name))",
+    },
+    Definition {
         keyspace: "system_schema",
         id: 32,
         comment: "keyspace definitions",
@@ -375,6 +385,26 @@ pub const DEFINITIONS: &[Definition] = &[
             seconds_left bigint,
             sources frozen<set<text>>,
             PRIMARY KEY (keyspace_name, table_name))",
+    },
+    Definition {
+        keyspace: "system_views",
+        id: 70,
+        comment: "state of the indexes on this node",
+        cql: "CREATE TABLE indexes (
+            keyspace_name text,
+            index_name text,
+            analyzer text,
+            cell_count bigint,
+            column_name text,
+            indexed_sstable_count int,
+            is_building boolean,
+            is_queryable boolean,
+            is_string boolean,
+            per_column_disk_size bigint,
+            per_table_disk_size bigint,
+            percent_built double,
+            table_name text,
+            PRIMARY KEY (keyspace_name, index_name))",
     },
     Definition {
         keyspace: "system_traces",

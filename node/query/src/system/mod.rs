@@ -2,6 +2,7 @@
 //!
 //! They have the columns of Apache Cassandra 5.0, because drivers and cqlsh query them by name.
 
+mod indexes;
 mod local;
 mod partitions;
 mod peers;
@@ -22,6 +23,7 @@ use uuid::Uuid;
 
 use partitions::PartitionsBuilder;
 
+pub use indexes::LocalIndex;
 pub use starling_catalog::system::{Listing, is_limited_keyspace, is_system_keyspace, system_keyspace, with_system};
 pub use traces::TraceSession;
 pub use views::{RangeInSync, TableTransfer};
@@ -67,6 +69,8 @@ pub struct ClusterView<'a> {
     pub shows_hashes: bool,
     /// The tables whose ranges come to this node; empty unless `system_views.transfers` is read.
     pub transfers: &'a [TableTransfer],
+    /// This node's secondary indexes; empty unless `system_views.indexes` or `system."IndexInfo"` is read.
+    pub indexes: &'a [LocalIndex],
 }
 
 impl ClusterView<'_> {
@@ -97,6 +101,8 @@ pub fn rows(table: &Table, view: &ClusterView<'_>) -> Vec<Partition> {
         ("system_virtual_schema", "columns") => virtual_schema_rows::columns(view.schema, &mut builder),
         ("system_views", "anti_entropy") => views::anti_entropy(view, &mut builder),
         ("system_views", "transfers") => views::transfers(view, &mut builder),
+        ("system_views", "indexes") => indexes::states(view, &mut builder),
+        ("system", "IndexInfo") => indexes::built(view, &mut builder),
         ("system_views", "settings") => views::settings(view, &mut builder),
         _ => {}
     }
