@@ -7,6 +7,7 @@ mod encryption;
 mod endpoint;
 mod hints;
 mod http;
+mod indexes;
 mod log;
 mod members;
 mod operations;
@@ -85,6 +86,12 @@ enum AdminCommand {
     /// Data that is being copied to this node, because it joins or has become a replica of more.
     #[command(alias = "netstats")]
     Transfers {
+        /// How to print it.
+        #[arg(long, value_enum, default_value_t = Format::Table)]
+        format: Format,
+    },
+    /// How far this node has built each secondary index, and the index's size.
+    Indexes {
         /// How to print it.
         #[arg(long, value_enum, default_value_t = Format::Table)]
         format: Format,
@@ -257,6 +264,7 @@ fn carry_out(node: &Endpoint, command: &AdminCommand) -> Result<()> {
             println!("This node takes no more clients. It can be stopped.");
         }
         AdminCommand::Encryption { format } => show(&node.get("/v1/encryption")?, *format, encryption::print)?,
+        AdminCommand::Indexes { format } => show(&node.get("/v1/indexes")?, *format, indexes::print)?,
         AdminCommand::Hints { format } => show(&node.get("/v1/hints")?, *format, hints::print)?,
         AdminCommand::Log(LogArguments { command: None, format, entries }) => {
             show(&node.get(&format!("/v1/log?entries={entries}"))?, *format, log::print)?;

@@ -28,7 +28,8 @@ pub struct RepairArguments {
     /// Only this table of it.
     #[arg(requires = "keyspace")]
     table: Option<String>,
-    /// Hash everything that this node stores again first, and report what has changed without a write.
+    /// Hash everything that this node stores again first, and report what has changed without a write. Also check each
+    /// index against its table, and write the missing entries.
     #[arg(long)]
     verify: bool,
 }
@@ -85,15 +86,19 @@ pub fn run(node: &Endpoint, arguments: &RepairArguments) -> Result<()> {
 /// Has the node hash all its data again, and waits for the result.
 fn verify(node: &Endpoint, names: &str) -> Result<()> {
     let begun = node.post(&format!("/v1/repair?verify=true{names}"))?;
-    let (tables, mut altered) = (count(&begun, "tables"), None);
+    let (tables, mut altered, mut missing) = (count(&begun, "tables"), None, 0);
     let ended = operations::follow(node, &begun, |progress| {
         let left = count(progress, "verifying").min(tables);
         show_bar(tables - left, tables, "tables verified");
         altered = progress["leaves_altered"].as_u64().filter(|_| left == 0);
+        missing = count(progress, "index_entries_missing");
         Ok(())
     });
     // Also printed if some data could not be read.
     altered.inspect(|altered| println!("{altered} places had changed without a write (the node's log names them)."));
+    if missing > 0 {
+        println!("{missing} index entries were missing, and are written now (the node's log names the indexes).");
+    }
     ended.map(drop)
 }
 

@@ -1,26 +1,17 @@
 //! Tells the store which secondary indexes there are, and drives their background work (docs/INDEXES.md).
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 use starling_catalog::schema::{Index, Table};
+use starling_query::system::LocalIndex;
 use starling_storage::index::IndexId;
 use starling_storage::model::TableRef;
-use starling_storage::store::{IndexRules, IndexStatus, IndexStep, Store, StoreError};
+use starling_storage::store::{IndexRules, IndexStep, Store, StoreError};
 
 use crate::context::Context;
 use crate::{Node, View};
-
-/// An index, and its state on this node.
-#[derive(Clone, Debug)]
-pub struct LocalIndex {
-    /// The indexed table.
-    pub table: Arc<Table>,
-    /// The index.
-    pub index: Arc<Index>,
-    /// How far the index is built here, and its size.
-    pub status: IndexStatus,
-}
 
 impl Node {
     /// Does one step of building, sweeping or deleting an index. One thread that may wait for the disk must call it again and
@@ -35,6 +26,11 @@ impl Node {
         let expired_s = now_s.saturating_sub_unsigned(margin_ms.div_ceil(1_000));
         let rules = IndexRules { now_s, expired_s, rows_per_step: config.index_rows_per_step, is_disk_low };
         self.context.store.maintain_indexes(&rules)
+    }
+
+    /// Number of index entries that verifications have found missing since the start.
+    pub fn missing_index_entries(&self) -> u64 {
+        self.context.store.stats().index_entries_missing.load(Ordering::Relaxed)
     }
 
     /// All indexes, by keyspace and table.

@@ -60,7 +60,6 @@ pub use clock::{CEILING_KEY, ClockMetrics, NodeClock};
 pub use config::NodeConfig;
 pub use depths::{Depth, Depths};
 pub use handoff::{HandoffMetrics, HintedHandoff, PendingHints};
-pub use indexing::LocalIndex;
 pub use log::{ChangeListener, EpochLog, LogStatus, NodeStatus};
 pub use platform::{CommitTicket, HashListener, PendingRead, Platform, WritePlace};
 pub use request::processor::QueryProcessor;
@@ -68,6 +67,7 @@ pub use request::replica::storage_failure;
 pub use request::{client, metrics};
 pub use resync::{LOST_TAIL_KEY, Resync};
 pub use snapshot_checkpoints::{CheckpointProgress, LAST_COPY_PREFIX};
+pub use starling_query::system::LocalIndex;
 pub use view::View;
 
 use batch_log::BatchLog;

@@ -102,7 +102,7 @@ fn repair_report(progress: Value) -> Report {
 
 /// Turns the node's counters into counts since the verification began.
 fn verification_report(before: &Value, mut progress: Value) -> Report {
-    for name in ["rows_verified", "leaves_altered", "leaves_unreadable", "tables_unverified"] {
+    for name in ["rows_verified", "leaves_altered", "leaves_unreadable", "tables_unverified", "index_entries_missing"] {
         progress[name] = progress[name].as_u64().unwrap_or(0).saturating_sub(before[name].as_u64().unwrap_or(0)).into();
     }
     let (leaves, tables) = (&progress["leaves_unreadable"], &progress["tables_unverified"]);
@@ -153,6 +153,7 @@ pub fn progress(node: &Node, wanted: &RepairRequest, since_us: u64) -> Result<Va
         "leaves_altered": value(&figures.leaves_altered),
         "leaves_unreadable": value(&figures.leaves_unreadable),
         "tables_unverified": value(&figures.tables_unverified),
+        "index_entries_missing": node.missing_index_entries(),
         "members_away": away,
         "replicas_down": down.into_iter().map(address).collect::<Vec<String>>(),
     }))

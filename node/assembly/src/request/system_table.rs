@@ -46,6 +46,12 @@ impl QueryProcessor {
         let transfers = if is_of_transfers { self.anti_entropy.transfers() } else { Vec::new() };
         let is_of_settings = operation.table().name == "settings";
         let settings = if is_of_settings { self.context.config.settings.listing() } else { Vec::new() };
+        let is_of_indexes = matches!(
+            (operation.table().keyspace.as_str(), operation.table().name.as_str()),
+            ("system_views", "indexes") | ("system", "IndexInfo")
+        );
+        let indexes =
+            if is_of_indexes { crate::indexing::local_indexes(&self.context.store, view) } else { Vec::new() };
         let members = members_for_clients(&view.metadata.members, &self.log.own_member());
         let cluster = ClusterView {
             traces: &traces,
@@ -53,6 +59,7 @@ impl QueryProcessor {
             shows_hashes,
             ranges: &ranges,
             transfers: &transfers,
+            indexes: &indexes,
             cluster_name: &view.metadata.cluster_name,
             local: view.local,
             members: &members,

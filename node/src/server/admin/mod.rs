@@ -46,6 +46,8 @@ pub trait AdminSource: Send + Sync + 'static {
     fn ring(&self) -> Value;
     /// Ranges that are copied to this node, as JSON.
     fn transfers(&self) -> Value;
+    /// The secondary indexes with their progress and sizes, as JSON.
+    fn indexes(&self) -> Value;
     /// Takes no more clients, and writes what is in memory to disk.
     fn drain(&self) -> ChangeFuture;
     /// Stored hints by replica, as JSON.
@@ -87,6 +89,7 @@ pub async fn serve(address: SocketAddr, source: Source, access: Arc<Access>) -> 
         .route("/v1/status", get(status))
         .route("/v1/ring", get(ring))
         .route("/v1/transfers", get(transfers))
+        .route("/v1/indexes", get(indexes))
         .route("/v1/hints", get(hints))
         .route("/v1/drain", post(drain))
         .route("/v1/repair", get(repair).post(begin_repair))
@@ -139,6 +142,11 @@ async fn ring(State(source): State<Source>) -> axum::Json<Value> {
 
 async fn transfers(State(source): State<Source>) -> axum::Json<Value> {
     axum::Json(source.transfers())
+}
+
+/// Runs on a blocking thread, because sizes are read from files.
+async fn indexes(State(source): State<Source>) -> Response {
+    answer(tokio::task::spawn_blocking(move || Ok(source.indexes())).await)
 }
 
 async fn drain(State(source): State<Source>, headers: HeaderMap) -> Response {

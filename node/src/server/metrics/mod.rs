@@ -8,6 +8,7 @@ mod backups;
 mod clock;
 mod cluster;
 mod hints;
+mod indexes;
 mod internode;
 mod log;
 mod native;
@@ -106,6 +107,10 @@ impl AdminSource for Source {
 
     fn ring(&self) -> Value {
         self.node.log.status().map_or_else(|| json!({ "nodes": [] }), |log| status::ring_of(&log))
+    }
+
+    fn indexes(&self) -> Value {
+        indexes::indexes_of(&self.node)
     }
 
     fn transfers(&self) -> Value {
@@ -211,6 +216,7 @@ impl Collector for NodeFigures {
         reads::write_of_disk(&mut page, &self.world.disk_readers)?;
         admin::write(&mut page, &self.world)?;
         access::write(&mut page, &self.native, &self.world)?;
+        indexes::write(&mut page, &self.node, &self.world.store)?;
         storage::write(&mut page, &self.world)
     }
 }

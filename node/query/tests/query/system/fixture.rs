@@ -68,6 +68,7 @@ impl Fixture {
             traces: &[],
             ranges: &[],
             transfers: &[],
+            indexes: &[],
             roles: &self.roles,
             shows_hashes: false,
             gossip_generation: 1_700_000_000,

@@ -1,0 +1,30 @@
+//! `starling admin indexes`: how far a node has built its secondary indexes, and their sizes.
+#![allow(clippy::print_stdout, reason = "the command's output")]
+
+use serde_json::Value;
+
+use super::size::size;
+
+pub fn print(answer: &Value) {
+    let indexes = answer["indexes"].as_array().map_or(&[][..], Vec::as_slice);
+    if indexes.is_empty() {
+        println!("There are no indexes.");
+        return;
+    }
+    println!("{:<40}  {:<32}  {:<14}  {:>12}  {:>10}", "Index", "On", "State", "Entries", "Size");
+    for index in indexes {
+        let text = |name: &str| index[name].as_str().unwrap_or_default();
+        let state = match index["built"] == true {
+            true => "built".to_owned(),
+            false => format!("building {:.0}%", index["percent_built"].as_f64().unwrap_or_default().floor()),
+        };
+        println!(
+            "{:<40}  {:<32}  {state:<14}  {:>12}  {:>10}",
+            format!("{}.{}", text("keyspace"), text("index")),
+            format!("{}({})", text("table"), text("column")),
+            index["entries"].as_u64().unwrap_or_default(),
+            size(&index["size_bytes"]),
+        );
+    }
+    println!("\nEntries are counted by the last sweep. The size leaves out the entries that are still in memory.");
+}
