@@ -51,7 +51,7 @@ fn define(store: &Store, bits: u8) {
     let definition = |(id, (source, padding))| {
         (TABLE, IndexDefinition { id: IndexId(id), source, terms: Arc::new(Padded(padding)), is_vector: false })
     };
-    store.set_indexes((0..).zip(INDEXES).filter(|(id, _)| bits & (1 << id) != 0).map(definition).collect());
+    store.set_indexes((0u32..).zip(INDEXES).filter(|(id, _)| bits & (1u8 << *id) != 0).map(definition).collect());
 }
 
 fn memory(seed: u64) -> Arc<MemoryEngine> {
@@ -169,11 +169,12 @@ enum Event {
     Crash(Vec<Mutation>),
     Clear,
     Purge,
-    Ask(u32, Lookup, ReadCommand),
+    Ask(u32, Lookup, Box<ReadCommand>),
 }
 
 fn event() -> impl Strategy<Value = Event> {
-    let ask = |id: u32| (lookup(INDEXES[id as usize].1), command()).prop_map(move |(l, c)| Event::Ask(id, l, c));
+    let ask =
+        |id: u32| (lookup(INDEXES[id as usize].1), command()).prop_map(move |(l, c)| Event::Ask(id, l, Box::new(c)));
     prop_oneof![
         10 => vec(mutation(), 1..4).prop_map(Event::Commit),
         2 => vec(mutation(), 1..4).prop_map(Event::Stream),
@@ -227,11 +228,11 @@ proptest! {
                 Event::Clear => store.clear_ranges(&[(TABLE, Token(-1), Token(0))]).unwrap(),
                 Event::Purge => _ = purge_all(&store, NOW_S + 1, 0),
                 Event::Ask(id, lookup, command) if defined & (1 << id) == 0 => {
-                    prop_assert_eq!(store.read(&asking(id, lookup, command)), Err(Refusal::Behind.into()));
+                    prop_assert_eq!(store.read(&asking(id, lookup, *command)), Err(Refusal::Behind.into()));
                 }
                 Event::Ask(id, lookup, command) => {
                     let expected = scanned(&store, id, &lookup, &command);
-                    prop_assert_eq!(candidates(&store, asking(id, lookup, command)), expected);
+                    prop_assert_eq!(candidates(&store, asking(id, lookup, *command)), expected);
                     prop_assert_eq!(store.check_index(TABLE, IndexId(id), NOW_S).unwrap().missing, 0);
                 }
             }
