@@ -131,7 +131,10 @@ impl Parser<'_> {
         let [first, second, third, fourth, fifth] = self.ahead();
         let closes = |token: Token| token.kind == TokenKind::RightParen;
         if matches!(first.kind, TokenKind::String | TokenKind::DollarString) {
-            return closes(second) && self.starts_simple_term(third);
+            // In `('a') GROUP BY` the name is not a term: outside a select clause, only a function starts with a name.
+            let is_call = matches!(fourth.kind, TokenKind::LeftParen | TokenKind::Dot);
+            let is_bare_name = self.is_name(third) && !self.is_constant_word(third) && !is_call;
+            return closes(second) && self.starts_simple_term(third) && (columns || !is_bare_name);
         }
         if second.kind == TokenKind::Lt {
             return true;

@@ -4,7 +4,7 @@ use std::fmt::Write;
 
 use num_bigint::BigInt;
 
-use super::{Value, ValueError, float_text};
+use super::{Value, ValueError, float_text, inet_text};
 use crate::calendar;
 
 impl Value {
@@ -74,13 +74,10 @@ fn write(value: &Value, out: &mut String, bytes_max: usize) -> Result<(), ValueE
             let to_millis = text.strip_suffix("000+0000").unwrap_or(&text);
             let _ = write!(out, "\"{to_millis}Z\"");
         }
-        Value::Empty
-        | Value::Blob(_)
-        | Value::Date(_)
-        | Value::Time(_)
-        | Value::Duration(_)
-        | Value::Uuid(_)
-        | Value::Inet(_) => quote(&value.to_display(), out),
+        Value::Inet(address) => quote(&inet_text(*address), out),
+        Value::Empty | Value::Blob(_) | Value::Date(_) | Value::Time(_) | Value::Duration(_) | Value::Uuid(_) => {
+            quote(&value.to_display(), out);
+        }
         Value::List(items) | Value::Set(items) | Value::Tuple(items) | Value::Vector(items) => {
             write_all(items, ['[', ']'], out, |item, out| write(item, out, bytes_max))?;
         }

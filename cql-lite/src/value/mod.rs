@@ -6,6 +6,7 @@ mod duration;
 mod encode;
 mod float;
 mod format;
+mod inet;
 mod json;
 mod moment;
 
@@ -21,6 +22,7 @@ use crate::literal::LiteralKind;
 pub use decimal::Decimal;
 pub use duration::Duration;
 pub use float::float_text;
+pub use inet::inet_text;
 pub use moment::FloorError;
 
 /// Why text or bytes are not a value of a type.

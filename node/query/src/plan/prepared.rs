@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use starling_catalog::schema::{Schema, Table};
+use starling_catalog::schema::{ColumnKind, Schema, Table};
 use starling_cql_lite::ast::{BatchKind, Identifier, ParsedStatement, Permission, Selection, Statement};
 use starling_cql_lite::protocol::error::CqlError;
 
@@ -14,7 +14,7 @@ use super::modification::conditional::ConditionalWrite;
 use super::modification::counter;
 use super::modification::list_state::ListStates;
 use super::modification::pending::{self, BoundWrite, PendingWrite};
-use super::modification::statement::{self, Modification, check_writable, key_markers};
+use super::modification::statement::{self, Modification, check_writable};
 use super::modification::write::WriteTimes;
 use super::names;
 use super::operation::Operation;
@@ -75,14 +75,6 @@ impl Plan {
         }
     }
 
-    /// Indices of the bind markers that form the partition key; for a batch, that of its first statement.
-    fn partition_key_markers(&self) -> Vec<u16> {
-        match self {
-            Plan::Select(select) => key_markers(&select.restrictions),
-            _ => self.modifications().first().map(|first| first.partition_key_markers()).unwrap_or_default(),
-        }
-    }
-
     /// Names of the masked columns in IF clauses, each once.
     fn masked_conditions(&self) -> Vec<String> {
         let mut names = BTreeSet::new();
@@ -140,13 +132,13 @@ pub fn prepare(schema: &Schema, session: Option<&str>, parsed: ParsedStatement) 
     if matches!(plan, Plan::Other(_)) && !parsed.markers.is_empty() {
         return Err(invalid("Bind variables are not allowed in this statement"));
     }
-    let partition_key_indices = if table.is_some() { plan.partition_key_markers() } else { Vec::new() };
+    let key_length = table.as_ref().map_or(0, |table| {
+        table.columns.iter().filter(|column| matches!(column.kind, ColumnKind::PartitionKey(_))).count()
+    });
+    let partition_key_indices = variables.partition_key_markers(key_length);
     let columns = if let Plan::Select(select) = &plan { select.clause.columns.clone() } else { Vec::new() };
     let type_bytes = variables.type_bytes();
     let variables = variables.finish()?;
-    // Values from an INSERT JSON document are not bind markers of the statement.
-    let are_markers = partition_key_indices.iter().all(|index| usize::from(*index) < variables.len());
-    let partition_key_indices = if are_markers { partition_key_indices } else { Vec::new() };
     let shown = (variables.len() + columns.len()) * COLUMN_BYTES;
     let size_bytes = PLAN_BYTES_MIN + parsed.tokens * TOKEN_BYTES + shown + type_bytes;
     let is_conditional = plan.modifications().iter().any(|modification| modification.precondition.is_some());

@@ -1,5 +1,7 @@
 //! Bind variables: the table, name and type that belong to each bind marker of a statement.
 
+use std::collections::BTreeMap;
+
 use starling_cql_lite::ast::Marker;
 use starling_cql_lite::protocol::error::CqlError;
 use starling_cql_lite::types::CqlType;
@@ -27,18 +29,21 @@ pub(crate) struct Receiver {
     pub name: String,
     /// Type that the value must have.
     pub cql_type: CqlType,
+    /// Position in the partition key, if the receiver is one of its columns.
+    pub key_position: Option<usize>,
 }
 
 impl Receiver {
     /// A receiver with this name and type.
     pub fn new(name: impl Into<String>, cql_type: CqlType) -> Receiver {
-        Receiver { name: name.into(), cql_type }
+        Receiver { name: name.into(), cql_type, key_position: None }
     }
 
     /// A column as the receiver.
     pub fn column(info: &TableInfo, index: usize) -> Receiver {
         let column = info.column(index);
-        Receiver::new(column.name.clone(), column.cql_type.clone())
+        let key_position = info.partition_key.iter().position(|&key| key == index);
+        Receiver { name: column.name.clone(), cql_type: column.cql_type.clone(), key_position }
     }
 }
 
@@ -50,6 +55,8 @@ const TYPE_BYTES_MAX: usize = 8 << 20;
 #[derive(Debug)]
 pub(crate) struct Variables {
     found: Vec<Option<Variable>>,
+    /// The index of the last marker for each position in the partition key.
+    key_markers: BTreeMap<usize, usize>,
     reserved: usize,
     type_bytes: usize,
 }
@@ -57,7 +64,7 @@ pub(crate) struct Variables {
 impl Variables {
     /// Makes room for `count` bind markers.
     pub fn new(count: usize) -> Variables {
-        Variables { found: vec![None; count], reserved: 0, type_bytes: 0 }
+        Variables { found: vec![None; count], key_markers: BTreeMap::new(), reserved: 0, type_bytes: 0 }
     }
 
     /// Reserves `count` numbers after those of the bind markers, for values from JSON documents. Returns the first one.
@@ -97,7 +104,18 @@ impl Variables {
             name: marker.name.clone().unwrap_or_else(|| receiver.name.clone()),
             cql_type: receiver.cql_type.clone(),
         });
+        if let Some(position) = receiver.key_position {
+            let last = self.key_markers.entry(position).or_default();
+            *last = marker.index.max(*last);
+        }
         Ok(marker.index)
+    }
+
+    /// The marker by which drivers route each of the partition key's `length` columns; empty if a column has none. As
+    /// in Cassandra, the last marker counts if IN or a batch has several.
+    pub fn partition_key_markers(&self, length: usize) -> Vec<u16> {
+        let marker = |position: usize| u16::try_from(*self.key_markers.get(&position)?).ok();
+        (0..length).map(marker).collect::<Option<_>>().unwrap_or_default()
     }
 
     /// All bind variables in order.

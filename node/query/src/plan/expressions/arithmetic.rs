@@ -173,7 +173,14 @@ fn big(operator: ArithmeticOperator, a: BigInt, b: BigInt) -> Option<BigInt> {
 }
 
 fn decimal(operator: ArithmeticOperator, a: &Number, b: &Number) -> Result<Option<Number>, CqlError> {
-    let (a, b) = (a.decimal()?, b.decimal()?);
+    // Cassandra converts an integer by way of a double, so 5 counts as 5.0. Integers that this would round stay exact.
+    let operand = |number: &Number| match number {
+        Number::Integer(value) if value.unsigned_abs() <= 1 << f64::MANTISSA_DIGITS => {
+            Number::Float(number.float()).decimal()
+        }
+        other => other.decimal(),
+    };
+    let (a, b) = (operand(a)?, operand(b)?);
     let result = match operator {
         ArithmeticOperator::Add => Some(decimal::add(&a, &b)),
         ArithmeticOperator::Subtract => Some(decimal::subtract(&a, &b)),

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use starling_cql_lite::protocol::error::CqlError;
 use starling_cql_lite::types::CqlType;
-use starling_cql_lite::value::{Value, float_text};
+use starling_cql_lite::value::{Value, float_text, inet_text};
 
 use super::function::ms_of;
 use super::number::{Number, check_printable, decimal_of_text, is_numeric};
@@ -130,6 +130,7 @@ fn text(from: &CqlType, wire: &[u8]) -> Result<String, CqlError> {
             let text = value.to_display();
             format!("{}Z", text.strip_suffix("000+0000").unwrap_or(&text).replace(' ', "T"))
         }
+        Value::Inet(address) => inet_text(address),
         Value::Boolean(value) => value.to_string(),
         Value::Varint(value) => value.to_string(),
         Value::Decimal(value) => value.to_string(),

@@ -138,6 +138,11 @@ pub(crate) fn resolve(
     Ok(found)
 }
 
+/// Whether this is `from_json`, whose result has the type that its context expects.
+pub(crate) fn is_from_json(name: &QualifiedName) -> bool {
+    ["fromjson", "from_json"].iter().any(|known| name.name.name.eq_ignore_ascii_case(known))
+}
+
 /// Functions whose types depend on the type of their first argument.
 fn by_own_type(
     name: &str,

@@ -9,12 +9,11 @@ use starling_cql_lite::value::ValueError;
 
 use super::composite::gather;
 use super::number::{Number, is_numeric};
+use super::timeuuid;
 use crate::plan::errors::{invalid, unsupported};
 
 const PADDING: &str = "*";
 const MASKED_TEXT: &[u8] = b"****";
-/// The smallest version 1 UUID.
-const MASKED_TIMEUUID: [u8; 16] = [0, 0, 0, 0, 0, 0, 0x10, 0, 0, 0, 0, 0, 0, 0, 0, 0];
 /// The date 1970-01-01.
 const MASKED_DATE: [u8; 4] = [0x80, 0, 0, 0];
 
@@ -90,8 +89,8 @@ impl Mask {
             }
             Mask::Inner | Mask::Outer => {
                 let Some(text) = value(0) else { return Ok(None) };
-                let begin = length(name, "prefix", value(1))?;
-                let end = length(name, "suffix", value(2))?;
+                let begin = length(value(1))?;
+                let end = length(value(2))?;
                 let padding = padding(name, value(3))?;
                 let text = utf8(&text)?;
                 let count = text.chars().count();
@@ -122,14 +121,12 @@ fn utf8(bytes: &[u8]) -> Result<&str, CqlError> {
     std::str::from_utf8(bytes).map_err(|_| invalid("String didn't validate."))
 }
 
-/// A number of characters; null counts as 0.
-fn length(name: &str, what: &str, value: Option<Bytes>) -> Result<usize, CqlError> {
+/// A number of characters; null and negative numbers count as 0.
+fn length(value: Option<Bytes>) -> Result<usize, CqlError> {
     let Some(value) = value.filter(|value| !value.is_empty()) else { return Ok(0) };
     let bytes =
         <[u8; 4]>::try_from(&value[..]).map_err(|_| invalid(format!("Not a valid int: {} bytes", value.len())))?;
-    let length = i32::from_be_bytes(bytes);
-    usize::try_from(length)
-        .map_err(|_| invalid(format!("Masking function {name} doesn't accept negative {what} lengths; found {length}")))
+    Ok(usize::try_from(i32::from_be_bytes(bytes)).unwrap_or(0))
 }
 
 fn padding(name: &str, value: Option<Bytes>) -> Result<char, CqlError> {
@@ -155,7 +152,7 @@ fn masked(cql_type: &CqlType) -> Result<Bytes, CqlError> {
         T::Date => Bytes::from_static(&MASKED_DATE),
         T::Timestamp | T::Time => Bytes::from_static(&[0; 8]),
         T::Uuid => Bytes::from_static(&[0; 16]),
-        T::TimeUuid => Bytes::from_static(&MASKED_TIMEUUID),
+        T::TimeUuid => timeuuid::lowest(0),
         T::Inet => Bytes::from_static(&[0; 4]),
         T::Duration => Bytes::from_static(&[0; 3]),
         T::List(_) | T::Set(_) | T::Map(..) => encode_list::<&[u8]>(&[]).map_err(failed)?,

@@ -78,10 +78,10 @@ impl Terms<'_> {
             TermKind::TypeHint { type_name, term } => {
                 let hinted = self.named_type(type_name)?;
                 if !assignable(&hinted, &receiver.cql_type) {
-                    let Receiver { name, cql_type } = receiver;
+                    let Receiver { name, cql_type, .. } = receiver;
                     return Err(invalid(format!("Cannot assign value ({hinted}){term} to {name} of type {cql_type}")));
                 }
-                let term = self.prepare(term, &Receiver::new(receiver.name.clone(), hinted.clone()))?;
+                let term = self.prepare(term, &Receiver { cql_type: hinted.clone(), ..receiver.clone() })?;
                 Ok(validated(term, &hinted, receiver))
             }
             TermKind::Cast { term, type_name } => {
@@ -155,7 +155,7 @@ impl Terms<'_> {
             if let TermKind::Constant(constant) = &argument.kind {
                 check_argument(constant, &function, position)?;
             }
-            let receiver = Receiver::new(format!("arg{position}({})", function.name), cql_type.clone());
+            let receiver = Receiver::new(format!("arg{position}(system.{})", function.name), cql_type.clone());
             arguments.push(self.prepare(argument, &receiver)?);
         }
         Ok((function, arguments))
@@ -168,6 +168,7 @@ impl Terms<'_> {
             TermKind::TypeHint { type_name, .. } | TermKind::Cast { type_name, .. } => {
                 Some(self.named_type(type_name)?)
             }
+            TermKind::Function(call) if function::is_from_json(&call.name) => None,
             TermKind::Function(call) => {
                 let types: Result<Vec<_>, _> = call.arguments.iter().map(|a| self.natural_type(a)).collect();
                 Some(function::resolve(&call.name, &types?, None, self.info)?.returns)

@@ -157,7 +157,7 @@ fn field_receiver(
     field: &ast::Identifier,
     refused: impl Fn(&str) -> CqlError,
 ) -> Result<(usize, Receiver), CqlError> {
-    let Receiver { name, cql_type } = column;
+    let Receiver { name, cql_type, .. } = column;
     match cql_type {
         CqlType::Udt { .. } => {
             let unknown = || invalid(format!("UDT column {name} does not have a field named {field}"));

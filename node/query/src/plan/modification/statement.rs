@@ -323,25 +323,4 @@ impl Modification {
     pub fn reads_lists(&self) -> bool {
         self.regular.iter().chain(&self.statics).any(|assignment| assignment.reads_list(&self.info))
     }
-
-    /// Indices of the bind markers that form the partition key; empty if not all of its components are plain markers.
-    /// Drivers use them for token-aware routing.
-    pub fn partition_key_markers(&self) -> Vec<u16> {
-        key_markers(&self.restrictions)
-    }
-}
-
-/// See [`Modification::partition_key_markers`].
-pub(crate) fn key_markers(restrictions: &Restrictions) -> Vec<u16> {
-    let crate::plan::restrictions::restriction::PartitionRestriction::Keys(choices) = &restrictions.partition else {
-        return Vec::new();
-    };
-    let marker = |choice: &AcceptedValues| match choice {
-        AcceptedValues::One(Operand::Terms(terms)) => match terms.as_slice() {
-            [Term::Marker(index, _)] => u16::try_from(*index).ok(),
-            _ => None,
-        },
-        _ => None,
-    };
-    choices.iter().map(marker).collect::<Option<Vec<u16>>>().unwrap_or_default()
 }

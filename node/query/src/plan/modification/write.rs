@@ -157,6 +157,10 @@ fn rows(modification: &Modification, environment: &Environment<'_>, writer: &Wri
     let columns = writer.columns(info, &modification.regular, environment, unread)?;
     let prefixes =
         clustering::clustering_prefixes(info, &modification.layout, &modification.restrictions, environment)?;
+    // An empty IN selects no row, and the static columns are not written either.
+    if prefixes.is_empty() {
+        return Ok(blank());
+    }
     if marker.is_some() || !columns.is_empty() {
         let row = Row { marker, deletion: None, columns };
         check_cells(cells_of(&row).saturating_mul(prefixes.len()))?;
@@ -185,9 +189,13 @@ fn rows_after_read(
     if modification.is_static_only() {
         return Ok(fragment);
     }
+    let prefixes =
+        clustering::clustering_prefixes(info, &modification.layout, &modification.restrictions, environment)?;
+    if prefixes.is_empty() {
+        return Ok(blank());
+    }
     let mut cells = 0;
-    for prefix in clustering::clustering_prefixes(info, &modification.layout, &modification.restrictions, environment)?
-    {
+    for prefix in prefixes {
         let clustering = Bytes::from(prefix);
         let of_row = |assignment: &Assignment| {
             lists.of(info.table.table, key, Some(&clustering), info.column(assignment.column).id)

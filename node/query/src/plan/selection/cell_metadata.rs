@@ -8,7 +8,7 @@ use starling_cql_lite::ordered;
 use starling_cql_lite::protocol::error::CqlError;
 use starling_cql_lite::types::CqlType;
 
-use super::element_selector::{field, field_type};
+use super::element_selector::{CollectionSelection, field, field_type, pick};
 use super::row::{RawCell, RowValues};
 use crate::plan::elements::{Part, by_position, field_path};
 use crate::plan::errors::invalid;
@@ -70,6 +70,8 @@ pub(crate) struct CellMetadata {
     kind: MetadataKind,
     /// Index of the column in the table.
     pub column: usize,
+    /// Type of the column.
+    cql_type: CqlType,
     extent: Extent,
     /// Type of the elements' keys; `None` if the column is stored as one cell.
     key_type: Option<CqlType>,
@@ -149,7 +151,8 @@ impl CellMetadata {
         let scalar = kind.scalar_type();
         let cql_type = if several { CqlType::List(Box::new(scalar)) } else { scalar };
         let (key_type, field_count) = (key_type.filter(|_| is_open), column.cql_type.fields().map(<[_]>::len));
-        let metadata = CellMetadata { kind, column: index, extent, key_type, field_count };
+        let metadata =
+            CellMetadata { kind, column: index, cql_type: column.cql_type.clone(), extent, key_type, field_count };
         Ok((metadata, cql_type, format!("{function}({title})")))
     }
 
@@ -162,7 +165,8 @@ impl CellMetadata {
             return self.of_field(cell, positions);
         }
         let Some(parts) = &cell.parts else {
-            return Ok(self.kind.value(cell.timestamp_us, cell.ttl_s).filter(|_| self.has_any(constants)));
+            let has_any = self.has_any(&cell.value, constants)?;
+            return Ok(self.kind.value(cell.timestamp_us, cell.ttl_s).filter(|_| has_any));
         };
         let chosen: Vec<&Part> = parts.iter().filter(|part| self.covers(part, constants)).collect();
         if let Extent::Element(_) = self.extent {
@@ -196,12 +200,17 @@ impl CellMetadata {
         Ok(part.and_then(|part| self.kind.value(part.timestamp_us, part.ttl_s)))
     }
 
-    /// Whether the requested element is given; a frozen collection is one cell, whichever element is requested.
-    fn has_any(&self, constants: &[Option<Bytes>]) -> bool {
-        match self.extent {
-            Extent::Element(slot) => constants.get(slot).is_some_and(Option::is_some),
-            _ => true,
-        }
+    /// Whether a column that is stored as one cell has any of the requested elements.
+    fn has_any(&self, wire: &[u8], constants: &[Option<Bytes>]) -> Result<bool, CqlError> {
+        let picked = |selection: CollectionSelection| pick(&self.cql_type, wire, &selection, constants);
+        Ok(match self.extent {
+            Extent::Element(slot) => picked(CollectionSelection::Element(slot))?.is_some(),
+            // An empty collection consists of its count.
+            Extent::Slice(from, to) => {
+                picked(CollectionSelection::Slice(from, to))?.is_some_and(|slice| slice.len() > size_of::<i32>())
+            }
+            Extent::Whole | Extent::Field(_) => true,
+        })
     }
 
     fn covers(&self, part: &Part, constants: &[Option<Bytes>]) -> bool {

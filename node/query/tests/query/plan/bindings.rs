@@ -60,7 +60,7 @@ fn partition_key_indices() {
     assert_eq!(indices("SELECT v FROM b WHERE j = ? AND k = ?"), [1, 0]);
     assert_eq!(indices("UPDATE b SET v = ? WHERE k = ? AND j = ? AND c = 1 AND d = ''"), [1, 2]);
     assert!(indices("SELECT v FROM b WHERE j = 'x' AND k = ?").is_empty());
-    assert!(indices("SELECT v FROM b WHERE j = ? AND k IN (?)").is_empty());
+    assert_eq!(indices("SELECT v FROM b WHERE j = ? AND k IN (?)"), [1, 0]);
     assert!(indices("SELECT v FROM b").is_empty());
 }
 

@@ -62,15 +62,9 @@ fn masks_in_writes_and_refused_masks() {
     ] {
         assert_eq!(db.error(&format!("SELECT {call} FROM p")), message);
     }
-    for (call, message) in [
-        ("mask_inner(name, -1, 1)", "Masking function mask_inner doesn't accept negative prefix lengths; found -1"),
-        ("mask_inner(name, 1, -2)", "Masking function mask_inner doesn't accept negative suffix lengths; found -2"),
-        (
-            "mask_outer(name, 1, 1, 'xy')",
-            "The padding argument for function mask_outer should be single-character, but 'xy' has 2 characters.",
-        ),
-    ] {
-        assert_eq!(db.select(&format!("SELECT {call} FROM p")).err().unwrap().to_string(), message);
-    }
+    assert_eq!(
+        db.select("SELECT mask_outer(name, 1, 1, 'xy') FROM p").err().unwrap().to_string(),
+        "The padding argument for function mask_outer should be single-character, but 'xy' has 2 characters."
+    );
     assert!(db.error("SELECT mask_inner(name, 1) FROM p").contains("3 required but 2 provided"));
 }

@@ -2,6 +2,7 @@
 
 #![allow(clippy::unwrap_used)]
 
+mod as_cassandra;
 mod bindings;
 mod collections;
 mod compact_storage;
