@@ -10,6 +10,7 @@ mod basics;
 mod clients;
 mod commands;
 mod compatibility;
+mod differential;
 mod disk_space;
 mod documented;
 mod faults;

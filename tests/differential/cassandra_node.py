@@ -1,0 +1,110 @@
+"""Runs one small node of Apache Cassandra from the jars that `.ci/programs` has fetched from Maven Central."""
+
+from __future__ import annotations
+
+import contextlib
+import json
+import socket
+import subprocess
+import tempfile
+import time
+from collections.abc import Iterator
+from pathlib import Path
+
+from server import PORT
+
+START_SECONDS_MAX = 300
+LOG_CONFIGURATION = """<configuration>
+  <appender name="console" class="ch.qos.logback.core.ConsoleAppender">
+    <encoder><pattern>%level %message%n%exception{3}</pattern></encoder>
+  </appender>
+  <root level="WARN"><appender-ref ref="console"/></root>
+</configuration>"""
+# Cassandra and its libraries use these internal packages of Java 17.
+OPENED_PACKAGES = {
+    "java.base/java": "io lang lang.module lang.reflect math nio util util.concurrent util.concurrent.atomic",
+    "java.base/jdk.internal": "loader math misc module ref reflect util util.jar",
+    "java.base/sun": "nio.ch",
+    "java.management.rmi/com.sun.jmx": "remote.internal.rmi",
+    "java.rmi/sun.rmi": "registry server",
+    "jdk.management/com.sun": "management.internal",
+}
+
+
+@contextlib.contextmanager
+def running(jars: Path, address: str) -> Iterator[None]:
+    """Starts a node that listens only on `address`. Afterwards the node is killed and its data is removed."""
+    if _is_listening(address):
+        raise RuntimeError(f"another server listens on {address}:{PORT}")
+    with tempfile.TemporaryDirectory(prefix="starling-cassandra-") as name:
+        directory = Path(name)
+        # JSON is YAML.
+        (directory / "cassandra.yaml").write_text(json.dumps(_settings(address)))
+        (directory / "logback.xml").write_text(LOG_CONFIGURATION)
+        (directory / "hosts").write_text(f"{address} localhost {socket.gethostname()}\n")
+        with (directory / "log").open("wb") as log:
+            node = subprocess.Popen(_command(jars, directory), stdin=subprocess.DEVNULL, stdout=log, stderr=log)
+        try:
+            deadline = time.monotonic() + START_SECONDS_MAX
+            while not _is_listening(address):
+                if node.poll() is not None or time.monotonic() > deadline:
+                    raise RuntimeError(f"Cassandra has not started:\n{(directory / 'log').read_text()[-4000:]}")
+                time.sleep(0.25)
+            yield
+        finally:
+            node.kill()
+            node.wait()
+
+
+def _settings(address: str) -> dict[str, object]:
+    seeds = {"class_name": "org.apache.cassandra.locator.SimpleSeedProvider", "parameters": [{"seeds": address}]}
+    return {
+        "cluster_name": "differential",
+        "listen_address": address,
+        "rpc_address": address,
+        "seed_provider": [seeds],
+        "endpoint_snitch": "SimpleSnitch",
+        "partitioner": "org.apache.cassandra.dht.Murmur3Partitioner",
+        "num_tokens": 1,
+        "commitlog_sync": "periodic",
+        "commitlog_sync_period": "10s",
+        # Allows expiry after 2038, as Starling does.
+        "storage_compatibility_mode": "NONE",
+        "auto_snapshot": False,
+        # A busy machine must not turn an answer into a timeout.
+        **{f"{kind}request_timeout": "60s" for kind in ("", "read_", "range_", "write_", "counter_write_")},
+    }
+
+
+def _command(jars: Path, directory: Path) -> list[str]:
+    properties = {
+        "cassandra.config": (directory / "cassandra.yaml").as_uri(),
+        "cassandra.storagedir": directory,
+        "cassandra-foreground": "yes",
+        "cassandra.skip_wait_for_gossip_to_settle": 0,
+        # The data need not survive a crash, and schema changes are much faster without these flushes.
+        "cassandra.test.flush_local_schema_changes": "false",
+        "cassandra.unsafesystem": "true",
+        "logback.configurationFile": directory / "logback.xml",
+        "java.io.tmpdir": directory,
+        "java.net.preferIPv4Stack": "true",
+        # Cassandra looks up an inet value that is not an address as a host name. This keeps that off the network.
+        "jdk.net.hosts.file": directory / "hosts",
+        "jdk.attach.allowAttachSelf": "true",
+        "user.timezone": "UTC",
+    }
+    (agent,) = jars.glob("jamm-*.jar")
+    opened = [f"{prefix}.{package}" for prefix, packages in OPENED_PACKAGES.items() for package in packages.split()]
+    return [
+        # The node ends with this process, even if that is killed.
+        *("setpriv", "--pdeathsig", "KILL"),
+        *("java", "-Xmx1g", "-XX:+UseSerialGC", "-XX:-UsePerfData", "-XX:+ExitOnOutOfMemoryError"),
+        *(f"--add-opens={package}=ALL-UNNAMED" for package in opened),
+        *(f"-D{name}={value}" for name, value in properties.items()),
+        *(f"-javaagent:{agent}", "-cp", f"{jars}/*", "org.apache.cassandra.service.CassandraDaemon"),
+    ]
+
+
+def _is_listening(address: str) -> bool:
+    with socket.socket() as probe:
+        return probe.connect_ex((address, PORT)) == 0

@@ -1,0 +1,1 @@
+"""Generates scenarios from a seed. The same seed always gives the same statements."""

@@ -1,0 +1,109 @@
+"""Scenarios: a table, its first rows, and then many statements.
+
+Their results do not depend on the servers' clocks:
+- Each step has its own timestamp and its own "now".
+- Conditional writes get timestamps from the server's clock, which are far above those of the steps. So a plain write
+  never wins against a conditional one, on either server.
+- A counter is never updated after a deletion. Cassandra leaves the result of that undefined.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from random import Random
+
+from steps import Scenario
+
+from . import definitions, indexes, tables
+from .alterations import alter
+from .script import Script
+
+STEPS = 600
+
+
+def _plain(random: Random) -> Script:
+    script = Script(random, tables.ordinary(random))
+    script.fill()
+    script.mix(STEPS)
+    return script
+
+
+def _altered(random: Random) -> Script:
+    script = Script(random, tables.ordinary(random))
+    script.fill()
+    for _ in range(3):
+        script.mix(STEPS // 6)
+        script.add_plain(*alter(random, script.table, script.skip_timestamps()))
+    script.mix(STEPS // 2)
+    return script
+
+
+def _conditional(random: Random) -> Script:
+    script = Script(random, tables.ordinary(random))
+    script.table.has_server_timestamps = True
+    script.fill()
+    script.mix(STEPS, share_of_writes=0.8, share_of_conditions=0.9)
+    return script
+
+
+def _counters(random: Random) -> Script:
+    script = Script(random, tables.with_counters(random), has_client_timestamps=False)
+    script.mix(STEPS // 3, may_delete=False)
+    script.mix(STEPS // 6, share_of_writes=0.2, may_update=False)
+    return script
+
+
+def _compact(random: Random) -> Script:
+    script = Script(random, tables.compact(random))
+    script.fill()
+    script.mix(STEPS // 2)
+    script.table.has_server_timestamps = True
+    script.mix(STEPS // 6, share_of_writes=0.8, share_of_conditions=0.9)
+    return script
+
+
+def _indexed(random: Random) -> Script:
+    script = Script(random, tables.ordinary(random))
+    statements = indexes.create_indexes(random, script.table)
+    is_built_later = random.random() < 0.3
+    script.add_plain(*([] if is_built_later else statements))
+    script.fill()
+    script.add_plain(*(statements if is_built_later else []))
+    script.mix(STEPS, share_of_writes=0.25, select=indexes.select)
+    return script
+
+
+def _vectors(random: Random) -> Script:
+    script = Script(random, indexes.vector_table(random))
+    script.add_plain(*indexes.create_vector_indexes(random))
+    for _ in range(STEPS // 30):
+        script.add_write(indexes.write_vector)
+        for _ in range(5):
+            script.add_select(indexes.nearest)
+    return script
+
+
+def _definitions(random: Random) -> Script:
+    script = Script(random, None)
+    script.add_plain(*definitions.FIXTURE)
+    script.add_plain(*(definitions.definition(random) for _ in range(STEPS // 15)), *definitions.SCHEMA_QUERIES)
+    return script
+
+
+KINDS: dict[str, Callable[[Random], Script]] = {
+    "plain": _plain,
+    "altered": _altered,
+    "conditional": _conditional,
+    "counters": _counters,
+    "compact": _compact,
+    "indexed": _indexed,
+    "vectors": _vectors,
+    "definitions": _definitions,
+}
+# Seeds take their kinds from this list in turn.
+ROTATION = ["plain", "conditional", "indexed", "altered", *KINDS]
+
+
+def generate(seed: int, kind: str | None = None) -> Scenario:
+    kind = kind or ROTATION[seed % len(ROTATION)]
+    return KINDS[kind](Random(seed)).finish(f"--kind {kind} --seed {seed}")

@@ -1,0 +1,46 @@
+//! Differential testing: generated statements must get the same answers from Starling as from Apache Cassandra 5.0.
+//! README.md beside this file describes the generator and its options.
+
+use std::ffi::OsStr;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use crate::harness::{Cluster, installed, process, skip};
+
+fn python_in_directory(python: &OsStr) -> Command {
+    let directory = PathBuf::from(std::env::var_os("CARGO_MANIFEST_DIR").unwrap()).join("tests/differential");
+    let mut command = Command::new(python);
+    command.args(["-B", "-W", "ignore"]).current_dir(directory);
+    command
+}
+
+/// A second Starling stands in for Cassandra.
+#[test]
+fn a_planted_difference_is_found_and_the_rules_agree_with_the_manual() {
+    let Some(python) = installed("differential-tool", "TEST_CLIENTS_PYTHON") else {
+        return;
+    };
+    let clusters = [Cluster::of("differential-ours", 1), Cluster::of("differential-theirs", 1)];
+    let mut command = python_in_directory(&python);
+    command
+        .args(["-m", "unittest", "-v", "test_rules", "test_search"])
+        .env("TEST_CONTACT_POINTS", format!("{},{}", clusters[0].address(0), clusters[1].address(0)));
+    let ended = process::run(command, clusters[0].folder(), "differential");
+    assert!(ended.success, "{}", ended.stderr);
+}
+
+#[test]
+fn generated_statements_get_the_answers_of_cassandra() {
+    let name = "differential";
+    if std::env::var_os("STARLING_FULL_TESTS").is_none() {
+        return skip(name, "`make soak` installs and runs it");
+    }
+    let (Some(python), Some(jars)) = (installed(name, "TEST_CLIENTS_PYTHON"), installed(name, "TEST_CASSANDRA")) else {
+        return;
+    };
+    let cluster = Cluster::of(name, 1);
+    let mut command = python_in_directory(&python);
+    command.args(["compare.py", "--starling", &cluster.address(0).to_string()]);
+    command.args(["--cassandra", &cluster.address(1).to_string(), "--start-cassandra"]).arg(Path::new(&jars));
+    assert!(command.status().unwrap().success(), "the answers differ; the report is above");
+}

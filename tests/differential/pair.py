@@ -1,0 +1,83 @@
+"""Runs each step on both servers, and keeps their keyspaces in the same state."""
+
+from __future__ import annotations
+
+import dataclasses
+from collections.abc import Sequence
+
+from differences import Difference, compare
+from server import Server
+from steps import KEYSPACE, Effect, Step, plain
+
+REPLICATION = "{'class': 'SimpleStrategy', 'replication_factor': 1}"
+
+
+class Pair:
+    """Starling and the server that it is compared with."""
+
+    def __init__(self, ours: Server, theirs: Server) -> None:
+        self._ours, self._theirs = ours, theirs
+        # The steps that both servers have accepted since the last reset, without those that only read.
+        self.history: list[Step] = []
+        # Whether both servers have accepted the last step.
+        self.was_accepted = False
+        self._is_schema_known = False
+
+    def run(self, step: Step, audit: str | None) -> list[Difference]:
+        """Runs a step. After a write, `audit` reads the table on both servers."""
+        ours, theirs = self._ours.run(step), self._theirs.run(step)
+        self.was_accepted = not ours.is_error and not theirs.is_error
+        if step.effect is Effect.SCHEMA:
+            self._is_schema_known &= ours.is_error == theirs.is_error
+            if "INDEX" in step.text and not theirs.is_error:
+                self._theirs.wait_for_indexes()
+        if self.was_accepted and step.effect is not Effect.NOTHING:
+            self.history.append(step)
+        found = compare(step, ours, theirs)
+        if audit and self.was_accepted and step.effect is not Effect.NOTHING:
+            read = plain(audit, seconds=step.seconds)
+            stored = compare(read, self._ours.run(read), self._theirs.run(read))
+            found += [dataclasses.replace(each, step=step, aspect=f"stored {each.aspect}") for each in stored]
+        return found
+
+    def reset(self, steps: Sequence[Step] = ()) -> None:
+        """Brings both keyspaces into the state after these steps. Keeps the schema if it can: changing it is slow."""
+        schema = _leading_schema(steps)
+        if schema and self._is_schema_known and schema == [s for s in self.history if s.effect is Effect.SCHEMA]:
+            self._truncate()
+            self.history, steps = schema, steps[len(schema) :]
+        else:
+            self._is_schema_known = False
+            _empty(self._ours)
+            _empty(self._theirs)
+            self.history, self._is_schema_known = [], True
+        for step in steps:
+            self.run(step, None)
+
+    def undo_on_starling(self) -> None:
+        """Undoes a step that only Starling has accepted. That is much faster than a reset of Cassandra."""
+        _empty(self._ours)
+        for step in self.history:
+            self._ours.run(step)
+
+    def drop(self) -> None:
+        self._is_schema_known = False
+        for server in (self._ours, self._theirs):
+            server.require(f"DROP KEYSPACE IF EXISTS {KEYSPACE}")
+
+    def _truncate(self) -> None:
+        tables = self._ours.require(f"SELECT table_name FROM system_schema.tables WHERE keyspace_name = '{KEYSPACE}'")
+        for (table,) in tables.rows:
+            for server in (self._ours, self._theirs):
+                server.require(f'TRUNCATE "{table.decode()}"')
+
+
+def _empty(server: Server) -> None:
+    server.require(f"DROP KEYSPACE IF EXISTS {KEYSPACE}")
+    server.require(f"CREATE KEYSPACE {KEYSPACE} WITH replication = {REPLICATION}")
+    server.require(f"USE {KEYSPACE}")
+
+
+def _leading_schema(steps: Sequence[Step]) -> list[Step]:
+    count = next((at for at, step in enumerate(steps) if step.effect is not Effect.SCHEMA), len(steps))
+    return list(steps[:count])

@@ -1,0 +1,86 @@
+"""Runs scenarios, and collects their differences in groups."""
+
+from __future__ import annotations
+
+from collections import Counter
+from dataclasses import dataclass, field, replace
+
+import deliberate
+from differences import Difference
+from pair import Pair
+from shrink import shrink
+from steps import Effect, Scenario, Step
+
+# Resets of Cassandra are slow. A scenario that needs more than this ends early.
+RESETS_MAX = 3
+
+
+@dataclass
+class Group:
+    """Equal differences. The one with the shortest statement represents them."""
+
+    difference: Difference
+    scenario: Scenario
+    # The steps that lead to the difference.
+    history: list[Step]
+    count: int = 0
+    remark: str = "not shrunk"
+
+
+@dataclass
+class Findings:
+    statements: int = 0
+    accepted: int = 0
+    groups: dict[str, Group] = field(default_factory=dict)
+    excused: Counter[deliberate.Rule] = field(default_factory=Counter)
+
+    def commonest(self) -> list[Group]:
+        return sorted(self.groups.values(), key=lambda group: -group.count)
+
+    def add(self, difference: Difference, scenario: Scenario, history: list[Step]) -> None:
+        rule = deliberate.excuse(replace(difference, schema=tuple(s for s in history if s.effect is Effect.SCHEMA)))
+        if rule:
+            self.excused[rule] += 1
+            return
+        group = self.groups.setdefault(difference.signature, Group(difference, scenario, list(history)))
+        group.count += 1
+        if len(difference.step.text) < len(group.difference.step.text):
+            group.difference, group.scenario, group.history = difference, scenario, list(history)
+
+
+def explore(pair: Pair, scenario: Scenario, findings: Findings) -> None:
+    """Runs a scenario. When the servers' contents diverge, it makes them equal again, and goes on."""
+    pair.reset()
+    setup, resets = set(scenario.steps[: scenario.setup_length]), 0
+    for step in scenario.steps:
+        known = len(pair.history)
+        found = pair.run(step, scenario.audit)
+        findings.statements += 1
+        findings.accepted += pair.was_accepted
+        history = pair.history[:known] if found else []
+        for difference in found:
+            findings.add(difference, scenario, history)
+        if step.effect is Effect.NOTHING or not any(map(_has_diverged, found)):
+            continue
+        if found[0].aspect == "outcome" and found[0].theirs.is_error:
+            pair.undo_on_starling()
+        elif (resets := resets + 1) > RESETS_MAX:
+            return
+        else:
+            schema = [each for each in history if each.effect is Effect.SCHEMA]
+            pair.reset(schema + [each for each in history if each.effect is Effect.DATA and each in setup])
+
+
+def shrink_groups(pair: Pair, groups: list[Group]) -> None:
+    for group in groups:
+        steps = shrink(pair, group.history, group.difference, group.scenario.audit)
+        if steps is None:
+            group.remark = "did not appear again"
+        else:
+            group.history, group.remark = steps, "shrunk"
+
+
+def _has_diverged(difference: Difference) -> bool:
+    if difference.aspect == "outcome":
+        return not (difference.ours.has_changed_nothing and difference.theirs.has_changed_nothing)
+    return difference.aspect.startswith("stored")

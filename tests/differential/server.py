@@ -1,0 +1,169 @@
+"""A connection that runs steps on one server, by version 5 of the native protocol.
+
+It is built from the Python driver's codecs. The driver's sessions cannot send a request's own "now", which makes TTLs
+deterministic, and they reload the schema after each change.
+"""
+
+from __future__ import annotations
+
+import io
+import socket
+import struct
+import time
+
+from answers import Answer, decode
+from cassandra import ConsistencyLevel
+from cassandra import protocol as wire
+from cassandra.connection import segment_codec_no_compression as segments
+from steps import KEYSPACE, Statement, Step, Unset, plain
+
+PORT = 9042
+TIMEOUT_SECONDS = 120
+VERSION = 5
+HEADER = struct.Struct(">BBhBi")
+STARTUP, READY, QUERY, PREPARE, EXECUTE, BATCH = 0x01, 0x02, 0x07, 0x09, 0x0A, 0x0D
+WITH_VALUES, WITH_PAGE_SIZE, WITH_PAGING_STATE, WITH_TIMESTAMP, WITH_NOW = 0x01, 0x04, 0x08, 0x20, 0x100
+SEGMENT_CHECKSUM_BYTES = 4
+# No generated table has this many rows, so a result with more pages never ends.
+PAGES_MAX = 2000
+
+
+class Server:
+    """Runs steps in `keyspace`. `start_time` is the "now" of a scenario's first step, in seconds since 1970."""
+
+    def __init__(self, address: str, keyspace: str, start_time: int) -> None:
+        self.keyspace = keyspace
+        self._start_time = start_time
+        self._socket = socket.create_connection((address, PORT), TIMEOUT_SECONDS)
+        self._socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        self._input = self._socket.makefile("rb")
+        body = io.BytesIO()
+        wire.write_stringmap(body, {"CQL_VERSION": "3.4.7"})
+        self._socket.sendall(HEADER.pack(VERSION, 0, 0, STARTUP, body.tell()) + body.getvalue())
+        *_, opcode, length = HEADER.unpack(self._read(HEADER.size))
+        if opcode != READY:
+            raise ConnectionError(f"{address} wants a login or refuses the connection: {self._read(length)!r}")
+
+    def close(self) -> None:
+        self._input.close()
+        self._socket.close()
+
+    def require(self, text: str) -> Answer:
+        """Runs a statement that must succeed."""
+        answer = self.run(plain(text))
+        if answer.is_error:
+            raise RuntimeError(f"{text}: {answer.outcome}: {answer.message}")
+        return answer
+
+    def run(self, step: Step) -> Answer:
+        """Prepares the statements that ask for it, executes the step, and fetches all pages."""
+        prepared = {}
+        for statement in step.statements:
+            if statement.is_prepared:
+                prepared[statement] = self._prepare(statement)
+                if prepared[statement].is_error:
+                    return prepared[statement]
+        answer = self._pages(step, prepared) if step.batch_type is None else self._batch(step, prepared)
+        answer.prepared = [each.prepared[0] for each in prepared.values()]
+        return answer
+
+    def wait_for_indexes(self) -> None:
+        """Waits until the keyspace's indexes are built. Until then, Cassandra fails the queries that need them."""
+        wanted = self.require(f"SELECT index_name FROM system_schema.indexes WHERE keyspace_name = '{KEYSPACE}'").rows
+        built = f"SELECT index_name FROM system.\"IndexInfo\" WHERE table_name = '{KEYSPACE}'"
+        deadline = time.monotonic() + TIMEOUT_SECONDS
+        while wanted and not set(wanted) <= set(self.require(built).rows):
+            if time.monotonic() > deadline:
+                raise TimeoutError(f"the indexes {wanted} are not built after {TIMEOUT_SECONDS} s")
+            time.sleep(0.02)
+
+    def _prepare(self, statement: Statement) -> Answer:
+        body = io.BytesIO()
+        self._write_text(body, statement)
+        wire.write_uint(body, 0)
+        return self._request(PREPARE, body)
+
+    def _pages(self, step: Step, prepared: dict[Statement, Answer]) -> Answer:
+        (statement,) = step.statements
+        rows, paging_state = [], None
+        for _ in range(PAGES_MAX):
+            body = io.BytesIO()
+            if statement.is_prepared:
+                for each in prepared[statement].ids:
+                    wire.write_string(body, each)
+            else:
+                self._write_text(body, statement)
+            self._write_parameters(body, step, statement if statement.values else None, paging_state)
+            page = self._request(EXECUTE if statement.is_prepared else QUERY, body)
+            if page.is_error:
+                return page
+            if step.page_size and page.paging_state and len(page.rows) > step.page_size:
+                return Answer("a page that is too long")
+            rows += page.rows
+            paging_state = page.paging_state
+            if paging_state is None:
+                page.rows = rows
+                return page
+        return Answer("pages without end")
+
+    def _batch(self, step: Step, prepared: dict[Statement, Answer]) -> Answer:
+        body = io.BytesIO()
+        wire.write_byte(body, step.batch_type)
+        wire.write_short(body, len(step.statements))
+        for statement in step.statements:
+            wire.write_byte(body, statement.is_prepared)
+            if statement.is_prepared:
+                wire.write_string(body, prepared[statement].ids[0])
+            else:
+                self._write_text(body, statement)
+            _write_values(body, statement)
+        self._write_parameters(body, step, None, None)
+        return self._request(BATCH, body)
+
+    def _write_text(self, body: io.BytesIO, statement: Statement) -> None:
+        wire.write_longstring(body, statement.text.replace(KEYSPACE, self.keyspace))
+
+    def _write_parameters(
+        self, body: io.BytesIO, step: Step, values_of: Statement | None, paging_state: bytes | None
+    ) -> None:
+        optional = [
+            (WITH_VALUES, _write_values, values_of),
+            (WITH_PAGE_SIZE, wire.write_int, step.page_size),
+            (WITH_PAGING_STATE, wire.write_longstring, paging_state),
+            (WITH_TIMESTAMP, wire.write_long, step.timestamp),
+            (WITH_NOW, wire.write_int, self._start_time + step.seconds),
+        ]
+        wire.write_consistency_level(body, ConsistencyLevel.QUORUM)
+        wire.write_uint(body, sum(flag for flag, _, value in optional if value is not None))
+        for _, write, value in optional:
+            if value is not None:
+                write(body, value)
+
+    def _request(self, opcode: int, body: io.BytesIO) -> Answer:
+        output = io.BytesIO()
+        segments.encode(output, HEADER.pack(VERSION, 0, 0, opcode, body.tell()) + body.getvalue())
+        self._socket.sendall(output.getvalue())
+        frame = self._read_segment()
+        _, flags, _, opcode, length = HEADER.unpack_from(frame)
+        while len(frame) < HEADER.size + length:
+            frame += self._read_segment()
+        return decode(opcode, flags, frame[HEADER.size :])
+
+    def _read_segment(self) -> bytes:
+        header = segments.decode_header(io.BytesIO(self._read(segments.header_length_with_crc)))
+        return segments.decode(io.BytesIO(self._read(header.payload_length + SEGMENT_CHECKSUM_BYTES)), header).payload
+
+    def _read(self, length: int) -> bytes:
+        data = self._input.read(length)
+        if len(data) < length:
+            raise ConnectionError(f"{self._socket.getpeername()[0]} has closed the connection")
+        return data
+
+
+def _write_values(body: io.BytesIO, statement: Statement) -> None:
+    wire.write_short(body, len(statement.values))
+    for value in statement.values:
+        if value is Unset.UNSET:
+            wire.write_int(body, -2)
+        else:
+            wire.write_value(body, value)

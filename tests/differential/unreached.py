@@ -1,0 +1,44 @@
+"""The rows of the manual's table of deliberate differences that no rule names, with the reason for each."""
+
+UNREACHED = {
+    "needs several nodes, faults or logins": [
+        "schema change while a member is away",
+        "schema change whose outcome is not known",
+        "durability",
+        "a condition on a masked column",
+        "a bcrypt hash of cost 19 to 30",
+        "raising a replication factor",
+    ],
+    "depends on a server's clock or settings": [
+        "elements of a list with equal times",
+        "a timestamp without a time zone",
+        "default timestamp of a write without one from its client",
+        'the request\'s own "now" (version 5)',
+    ],
+    "the generator has no such statement": [
+        "replication without a replication factor",
+        "ALTER KEYSPACE of `system_auth`, `system_traces`, `system_distributed`",
+        "`ALTER TABLE ... DROP COMPACT STORAGE`",
+        "DESCRIBE of a compact table",
+        "a vector of counters",
+        "a batch over several partitions",
+        "size of statements and results",
+    ],
+    "the generator avoids it, because a rule would have to excuse any rows": [
+        "a decimal in a clustering key, a set or a map's key",
+        "`ALTER TABLE ... DROP ... USING TIMESTAMP`",
+        "a JSON number with a fraction or exponent in a decimal",
+        "a bigint in arithmetic with a decimal",
+        "`exp`, `log` and `log10` of decimals and varints",
+        "a row whose INSERT has expired, but that has older values",
+        "a bound set or map that is not sorted",
+        "a frozen collection or user-defined type in descending clustering order",
+    ],
+    "no run has met it, so it is reported until it gets a rule": [
+        "an empty value in the only clustering column of a compact table",
+        "dropping a column whose user-defined type is not frozen",
+        "adding a duration to a type that is in a clustering key",
+        "`IF m['k'] < v`",
+        "`avg` of decimals",
+    ],
+}
