@@ -2,7 +2,7 @@
 
 use std::fmt::{self, Display, Formatter};
 
-use super::{Constant, ConstantKind, InValues, Marker, Relation, RelationKind, Term, TermKind};
+use super::{BetweenSubject, Constant, ConstantKind, InValues, Marker, Relation, RelationKind, Term, TermKind};
 
 impl Display for Term {
     fn fmt(&self, formatter: &mut Formatter<'_>) -> fmt::Result {
@@ -92,7 +92,31 @@ impl Display for RelationKind {
                 between(formatter, '(', columns, ')')?;
                 write!(formatter, " IN {values}")
             }
+            RelationKind::Between { subject, lower, upper } => {
+                write!(formatter, "{subject} BETWEEN {lower} AND {upper}")
+            }
+            RelationKind::NotIn { column, values } => write!(formatter, "{column} NOT IN {values}"),
+            RelationKind::TupleNotIn { columns, values } => {
+                between(formatter, '(', columns, ')')?;
+                write!(formatter, " NOT IN {values}")
+            }
+            RelationKind::NotContains { column, operator, value } => {
+                write!(formatter, "{column} NOT {} {value}", operator.as_str())
+            }
             RelationKind::Expression { index, value } => write!(formatter, "expr({index}, {value})"),
+        }
+    }
+}
+
+impl Display for BetweenSubject {
+    fn fmt(&self, formatter: &mut Formatter<'_>) -> fmt::Result {
+        match self {
+            BetweenSubject::Column(column) => column.fmt(formatter),
+            BetweenSubject::Tuple(columns) => between(formatter, '(', columns, ')'),
+            BetweenSubject::Token(columns) => {
+                formatter.write_str("token")?;
+                between(formatter, '(', columns, ')')
+            }
         }
     }
 }

@@ -71,6 +71,38 @@ pub enum RelationKind {
         /// The tuples: literals and bind markers.
         values: InValues,
     },
+    /// `c BETWEEN a AND b`, which means `c >= a AND c <= b`.
+    Between {
+        /// The left-hand side.
+        subject: BetweenSubject,
+        /// The lower bound.
+        lower: Term,
+        /// The upper bound.
+        upper: Term,
+    },
+    /// `c NOT IN (...)`
+    NotIn {
+        /// The column.
+        column: Identifier,
+        /// The values.
+        values: InValues,
+    },
+    /// `(a, b) NOT IN ((1, 2), (3, 4))`
+    TupleNotIn {
+        /// The columns.
+        columns: Vec<Identifier>,
+        /// The tuples: literals and bind markers.
+        values: InValues,
+    },
+    /// `c NOT CONTAINS t` or `c NOT CONTAINS KEY t`
+    NotContains {
+        /// The column, a collection.
+        column: Identifier,
+        /// The operator after NOT: [`Operator::Contains`] or [`Operator::ContainsKey`].
+        operator: Operator,
+        /// The right-hand side.
+        value: Term,
+    },
     /// `expr(index, 'expression')`: a search in a custom index.
     Expression {
         /// The index.
@@ -80,7 +112,29 @@ pub enum RelationKind {
     },
 }
 
-/// The right-hand side of IN.
+/// The left-hand side of BETWEEN.
+#[derive(Clone, Debug, PartialEq)]
+pub enum BetweenSubject {
+    /// `c`
+    Column(Identifier),
+    /// `(a, b)`
+    Tuple(Vec<Identifier>),
+    /// `token(a, b)`
+    Token(Vec<Identifier>),
+}
+
+impl BetweenSubject {
+    /// The relation that compares this left-hand side with one bound.
+    pub fn compared(&self, operator: Operator, value: Term) -> RelationKind {
+        match self.clone() {
+            Self::Column(column) => RelationKind::Column { column, operator, value },
+            Self::Tuple(columns) => RelationKind::Tuple { columns, operator, value },
+            Self::Token(columns) => RelationKind::Token { columns, operator, value },
+        }
+    }
+}
+
+/// The right-hand side of IN and NOT IN.
 #[derive(Clone, Debug, PartialEq)]
 pub enum InValues {
     /// `(a, b, ...)`: a list of values; may be empty.

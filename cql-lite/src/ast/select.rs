@@ -154,4 +154,6 @@ pub enum OrderingKind {
     Descending,
     /// `c ANN OF vector`: by distance from a vector (approximate nearest neighbours).
     NearestTo(Term),
+    /// `c ANN OF vector DESC`, which the grammar allows and no index answers.
+    FarthestFrom(Term),
 }

@@ -1,8 +1,8 @@
 //! Parses the WHERE and IF clauses.
 
 use crate::ast::{
-    Condition, ConditionPart, ConditionTest, Identifier, IfClause, InValues, Operator, Relation, RelationKind, Term,
-    TermKind,
+    BetweenSubject, Condition, ConditionPart, ConditionTest, Identifier, IfClause, InValues, Operator, Relation,
+    RelationKind, Term, TermKind,
 };
 use crate::lexer::TokenKind;
 
@@ -36,7 +36,11 @@ impl Parser<'_> {
             _ if self.at_word("token") => {
                 self.advance();
                 let columns = self.in_parens(Self::column_name)?;
-                RelationKind::Token { columns, operator: self.comparison()?, value: self.term()? }
+                if self.accept_word("between") {
+                    self.bounds(BetweenSubject::Token(columns), Self::term)?
+                } else {
+                    RelationKind::Token { columns, operator: self.comparison()?, value: self.term()? }
+                }
             }
             _ if self.at_word("expr") && self.second_kind() == TokenKind::LeftParen => {
                 self.advance();
@@ -64,6 +68,19 @@ impl Parser<'_> {
         if self.accept_word("in") {
             return Ok(RelationKind::In { column, values: self.in_values(Self::term)? });
         }
+        if self.accept_word("between") {
+            return self.bounds(BetweenSubject::Column(column), Self::term);
+        }
+        if self.accept_word("not") {
+            if self.accept_word("in") {
+                return Ok(RelationKind::NotIn { column, values: self.in_values(Self::term)? });
+            }
+            if !self.at_word("contains") {
+                return Err(self.unexpected());
+            }
+            let operator = self.comparison_or_contains()?;
+            return Ok(RelationKind::NotContains { column, operator, value: self.term()? });
+        }
         if self.accept_word("is") {
             self.expect_word("not")?;
             self.expect_word("null")?;
@@ -78,7 +95,21 @@ impl Parser<'_> {
         if self.accept_word("in") {
             return Ok(RelationKind::TupleIn { columns, values: self.in_values(Self::tuple_or_marker)? });
         }
+        if self.accept_word("not") {
+            self.expect_word("in")?;
+            return Ok(RelationKind::TupleNotIn { columns, values: self.in_values(Self::tuple_or_marker)? });
+        }
+        if self.accept_word("between") {
+            return self.bounds(BetweenSubject::Tuple(columns), Self::tuple_or_marker);
+        }
         Ok(RelationKind::Tuple { columns, operator: self.comparison()?, value: self.tuple_or_marker()? })
+    }
+
+    /// The two bounds after the word BETWEEN.
+    fn bounds(&mut self, subject: BetweenSubject, bound: fn(&mut Self) -> Parsed<Term>) -> Parsed<RelationKind> {
+        let lower = bound(self)?;
+        self.expect_word("and")?;
+        Ok(RelationKind::Between { subject, lower, upper: bound(self)? })
     }
 
     fn tuple_or_marker(&mut self) -> Parsed<Term> {

@@ -91,8 +91,12 @@ impl Parser<'_> {
         let kind = if self.accept_word("ann") {
             self.expect_word("of")?;
             let vector = self.term()?;
-            self.accept_word("asc");
-            OrderingKind::NearestTo(vector)
+            if self.accept_word("desc") {
+                OrderingKind::FarthestFrom(vector)
+            } else {
+                self.accept_word("asc");
+                OrderingKind::NearestTo(vector)
+            }
         } else if self.accept_word("desc") {
             OrderingKind::Descending
         } else {

@@ -6,6 +6,7 @@ mod ordered;
 mod parse_any_input;
 mod parse_errors;
 mod parse_examples;
+mod parse_relations;
 mod parse_valid;
 mod protocol;
 mod segments;

@@ -53,7 +53,7 @@ fn errors_have_their_position() {
         ("SELECT * FROM t WHERE a = ", 1, 26),
         ("SELECT * FROM t WHERE a = b", 1, 26),
         ("SELECT * FROM t WHERE a IN 1", 1, 27),
-        ("SELECT * FROM t WHERE a NOT IN (1)", 1, 24),
+        ("SELECT * FROM t WHERE a NOT = 1", 1, 28),
         ("SELECT * FROM t WHERE a IS NULL", 1, 27),
         ("SELECT * FROM t WHERE (a, b) IN (1)", 1, 33),
         ("SELECT * FROM t LIMIT 'a'", 1, 22),
