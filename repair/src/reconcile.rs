@@ -29,8 +29,11 @@ pub struct Reconciled {
 
 type PartitionId = (Token, Bytes);
 
-/// Merges the responses of replicas to `command`.
+/// Merges the responses of replicas to `command`. The candidates of an index are not data, so no replica lacks them.
 pub fn reconcile(command: &ReadCommand, answers: Vec<(usize, ReadResult)>) -> Reconciled {
+    if command.asks_for_candidates() {
+        return Reconciled { result: unite_candidates(&answers), diffs: Vec::new() };
+    }
     let reversed = command.reversed;
     let ends = answers.iter().filter_map(|(_, answer)| answer.truncated_at.clone());
     let mut bound = ends.fold(None, |bound, end| earlier(bound, Some(end), reversed));
@@ -57,6 +60,28 @@ pub fn reconcile(command: &ReadCommand, answers: Vec<(usize, ReadResult)>) -> Re
     let missing = answers.into_iter().map(|(replica, answer)| (replica, missing_parts(&result, answer, reversed)));
     let diffs = missing.filter(|(_, partitions)| !partitions.is_empty()).collect();
     Reconciled { result, diffs }
+}
+
+/// The keys that any replica has nominated, up to where the shortest answer ends. The limits of the command do not apply to
+/// the union: the nearest vectors are in token order, so a cut would drop some of the best.
+fn unite_candidates(answers: &[(usize, ReadResult)]) -> ReadResult {
+    let ends = answers.iter().filter_map(|(_, answer)| answer.truncated_at.clone());
+    let truncated_at = ends.fold(None, |bound, end| earlier(bound, Some(end), false));
+    let mut partitions = merge_answers(answers);
+    if let Some(bound) = &truncated_at {
+        truncate_partitions(&mut partitions, bound, false);
+    }
+    if is_planted(Bug::SplitMatch) {
+        for (_, answer) in answers {
+            partitions.retain_mut(|partition| {
+                let Some(own) = answer.partitions.iter().find(|own| own.key == partition.key) else { return false };
+                partition.rows.retain(|(key, _)| own.rows.iter().any(|(own, _)| own == key));
+                true
+            });
+        }
+    }
+    partitions.retain(|partition| partition.static_row.is_some() || !partition.rows.is_empty());
+    ReadResult { partitions, cuts: Vec::new(), truncated_at }
 }
 
 fn merge_answers(answers: &[(usize, ReadResult)]) -> Vec<Partition> {

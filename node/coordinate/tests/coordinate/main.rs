@@ -5,6 +5,7 @@
 
 mod busy;
 mod bytes;
+mod candidates;
 mod counters;
 mod hints;
 mod latencies;
