@@ -8,8 +8,8 @@ use starling_cluster::LogPosition;
 use starling_coordinate::{Instant, Latencies, Order, ReadCoordination, ReadPlan, errors, plan_joint_read, plan_read};
 use starling_cql_lite::protocol::error::CqlError;
 use starling_message::Fence;
+use starling_planted::{Bug, is_planted};
 use starling_query::plan::{PendingWrite, ReadOperation, ReadProgress};
-use starling_ring::placement::Placement;
 use starling_ring::requirement::{RequirementError, Scope};
 use starling_ring::{ConsistencyLevel, ReplicationStrategy, Requirement, Token, Unavailable};
 use starling_storage::model::{ReadCommand, ReadResult, ReadTarget, TableRef};
@@ -211,6 +211,8 @@ impl Coordinator {
                 return call.fail(&self.context, error);
             }
         }
+        let is_lowered = is_planted(Bug::NearestAtOne) && operation.is_vector_search();
+        let level = if is_lowered { ConsistencyLevel::One } else { level };
         let keyspace = operation.table().keyspace.clone();
         let purpose = Purpose::Rows(ReadProgress::new(operation), descriptions);
         self.begin_read(view, call, keyspace, level, purpose);
@@ -447,8 +449,14 @@ fn lists_live_rows(view: &View, command: &ReadCommand, plan: &ReadPlan) -> bool 
     command.has_clustering && !command.is_scan() && plan.new_requirement.is_none() && view.metadata.can_read_live()
 }
 
-/// The furthest token up to `end` such that the range from `start` has one set of replicas.
+/// The furthest token up to `end` such that the range from `start` has one set of replicas. A range that needs its old and its
+/// new replicas is read alone: its neighbour may have the same replicas, but others of them are old or new.
 fn end_of_same_replicas(view: &View, keyspace: &str, start: Token, end: Token) -> Token {
-    let ranges = view.placement(keyspace).map(Placement::scan_ranges).unwrap_or_default();
-    ranges.iter().find(|(_, to, _)| *to > start).map_or(end, |(_, to, _)| end.min(*to))
+    let Some(ranges) = view.ranges(keyspace) else { return end };
+    let mut later = ranges.read().ranges().skip_while(|(_, to, _)| *to <= start);
+    let Some((_, first_end, replicas)) = later.next() else { return end };
+    let joint = |token| ranges.movement(token).filter(|movement| movement.is_joint).map(|movement| movement.end);
+    let is_same = |others: &[u16]| others.len() == replicas.len() && others.iter().all(|one| replicas.contains(one));
+    let same = later.take_while(|(from, to, others)| *from < end && is_same(others) && joint(*to) == joint(first_end));
+    same.last().map_or(first_end, |(_, to, _)| to).min(end)
 }

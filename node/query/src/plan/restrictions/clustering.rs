@@ -1,5 +1,6 @@
 //! Translates restrictions on clustering columns into clustering keys and slices.
 
+use bytes::Bytes;
 use starling_cql_lite::protocol::error::CqlError;
 use starling_cql_lite::types::CqlType;
 use starling_storage::model::Slice;
@@ -25,15 +26,71 @@ pub(crate) fn clustering_slices(
         return Ok(None);
     }
     let prefixes = clustering_prefixes(info, layout, restrictions, environment)?;
+    let selected = selected_slices(info, layout, restrictions, &prefixes, environment)?;
+    if restrictions.exclusions.is_empty() {
+        return Ok(Some(selected));
+    }
+    Ok(Some(slices::subtract(&selected, &excluded_slices(info, layout, restrictions, &prefixes, environment)?)))
+}
+
+/// The slices that `!=` and NOT IN exclude, normalised.
+fn excluded_slices(
+    info: &TableInfo,
+    layout: &ClusteringLayout,
+    restrictions: &Restrictions,
+    prefixes: &[Vec<u8>],
+    environment: &Environment<'_>,
+) -> Result<Vec<Slice>, CqlError> {
+    let mut holes = Vec::new();
+    for exclusion in &restrictions.exclusions {
+        let (Some(position), Some(values)) = (exclusion.clustering_position(info), exclusion.excluded_values()) else {
+            continue;
+        };
+        // The selected values of the columns before the exclusion's first column.
+        let mut parents = Vec::with_capacity(prefixes.len());
+        for prefix in prefixes {
+            let values = if position == 0 { Vec::new() } else { layout.decode(prefix)? };
+            parents.push(compose(layout, 0, values.get(..position).unwrap_or(&values))?);
+        }
+        parents.dedup();
+        let excluded = alternatives(info, &exclusion.columns, values, environment, Use::Key)?;
+        check_product(holes.len() + parents.len() * excluded.len(), 1, "clustering keys")?;
+        let complete = position + exclusion.columns.len() == layout.len();
+        for values in excluded {
+            let own = compose(layout, position, &values)?;
+            holes.extend(parents.iter().map(|parent| slices::point(&[parent.as_slice(), &own].concat(), complete)));
+        }
+    }
+    Ok(slices::normalize(holes))
+}
+
+/// Encodes the values of neighbouring clustering columns, the first of which is at `position`.
+#[inline]
+fn compose(layout: &ClusteringLayout, position: usize, values: &[Bytes]) -> Result<Vec<u8>, CqlError> {
+    let mut composed = Vec::new();
+    for (offset, value) in values.iter().enumerate() {
+        composed.extend_from_slice(&layout.component(position + offset, value)?);
+    }
+    Ok(composed)
+}
+
+/// The slices that the prefixes and the range select.
+fn selected_slices(
+    info: &TableInfo,
+    layout: &ClusteringLayout,
+    restrictions: &Restrictions,
+    prefixes: &[Vec<u8>],
+    environment: &Environment<'_>,
+) -> Result<Vec<Slice>, CqlError> {
     let depth: usize = restrictions.prefix.iter().map(|(width, _)| width).sum();
     let Some(Condition::Range { lower, upper }) = &restrictions.range else {
         let complete = depth == layout.len();
-        return Ok(Some(prefixes.iter().map(|prefix| slices::point(prefix, complete)).collect()));
+        return Ok(prefixes.iter().map(|prefix| slices::point(prefix, complete)).collect());
     };
     let lower = end_components(info, layout, depth, lower.as_ref(), environment)?;
     let upper = end_components(info, layout, depth, upper.as_ref(), environment)?;
     let mut all = Vec::new();
-    for prefix in &prefixes {
+    for prefix in prefixes {
         let mut found = vec![slices::point(prefix, false)];
         for (end, side) in [(&lower, Side::Above), (&upper, Side::Below)] {
             if let Some((components, inclusive)) = end {
@@ -44,7 +101,7 @@ pub(crate) fn clustering_slices(
         }
         all.append(&mut found);
     }
-    Ok(Some(slices::normalize(all)))
+    Ok(slices::normalize(all))
 }
 
 /// The distinct encoded clustering prefixes that the restrictions select, in ascending order.
@@ -60,11 +117,7 @@ pub(crate) fn clustering_prefixes(
         let columns = info.clustering.get(depth..depth + width).unwrap_or_default();
         let mut options = Vec::new();
         for values in alternatives(info, columns, choice, environment, Use::Key)? {
-            let mut composed = Vec::new();
-            for (offset, value) in values.iter().enumerate() {
-                composed.extend_from_slice(&layout.component(depth + offset, value)?);
-            }
-            options.push(composed);
+            options.push(compose(layout, depth, &values)?);
         }
         check_product(prefixes.len(), options.len(), "clustering keys")?;
         prefixes = prefixes

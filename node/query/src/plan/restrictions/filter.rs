@@ -1,4 +1,4 @@
-//! Filters of ALLOW FILTERING: restrictions that have to be checked on each row.
+//! Filters: restrictions that are checked on each merged row, whether a scan or an index has found the row.
 
 use bytes::Bytes;
 use starling_cql_lite::collection::all_elements;
@@ -6,45 +6,47 @@ use starling_cql_lite::ordered;
 use starling_cql_lite::protocol::error::CqlError;
 use starling_cql_lite::types::CqlType;
 
-use super::locate::{Use, alternatives, operand, order_bytes, required};
-use super::relation::{Condition, End, Restriction};
+use super::locate::order_bytes;
+use super::pattern::Pattern;
+use super::predicate::{Bound, Predicate, Wanted};
+use super::relation::{Condition, Restriction};
 use crate::plan::errors::invalid;
-use crate::plan::expressions::term::Term;
 use crate::plan::names::TableInfo;
-use crate::plan::values::Environment;
 
-/// A restriction with its values bound, in an encoding whose byte order is the order of the values.
+/// A restriction with its values bound.
 #[derive(Clone, Debug)]
 pub(crate) struct Filter {
     columns: Vec<usize>,
     test: Test,
+    is_negated: bool,
 }
 
+/// The values of a filter's columns, in an encoding whose byte order is the order of the values.
 type Key = Vec<Vec<u8>>;
 
 #[derive(Clone, Debug)]
 enum Test {
+    /// The keys are sorted.
     AnyOf(Vec<Key>),
     Range {
         lower: Option<(Key, bool)>,
         upper: Option<(Key, bool)>,
     },
-    /// The collection contains this element, or the map this value.
-    Contains(Bytes),
-    ContainsKey(Bytes),
-    Entry {
-        key: Bytes,
-        value: Bytes,
-    },
+    Text(Pattern),
+    Inside(Inside),
+}
+
+/// A test of a collection's elements.
+#[derive(Clone, Debug)]
+enum Inside {
+    Value(Wanted),
+    Key(Wanted),
+    Entry { key: Bytes, value: Bytes },
 }
 
 impl Filter {
-    /// Binds the values of a restriction.
-    pub fn bind(
-        info: &TableInfo,
-        restriction: &Restriction,
-        environment: &Environment<'_>,
-    ) -> Result<Filter, CqlError> {
+    /// The filter of a restriction whose values are in `predicate`.
+    pub fn new(info: &TableInfo, restriction: &Restriction, predicate: Predicate) -> Result<Filter, CqlError> {
         let columns = &restriction.columns;
         let key = |values: &[Bytes]| -> Result<Key, CqlError> {
             values
@@ -53,58 +55,51 @@ impl Filter {
                 .map(|(value, &column)| order_bytes(&info.column(column).cql_type, value))
                 .collect()
         };
-        let end = |end: &Option<End>| -> Result<Option<(Key, bool)>, CqlError> {
-            let Some(end) = end else { return Ok(None) };
-            Ok(Some((key(&operand(info, columns, &end.operand, environment, Use::Filter)?)?, end.inclusive)))
-        };
-        let test = match &restriction.demand {
-            Condition::AcceptedValues(choice) => {
-                let options = alternatives(info, columns, choice, environment, Use::Filter)?;
-                Test::AnyOf(options.iter().map(|values| key(values)).collect::<Result<_, _>>()?)
+        let end = |bound: Bound| bound.map(|(values, inclusive)| key(&values).map(|key| (key, inclusive))).transpose();
+        let test = match predicate {
+            Predicate::AnyOf(options) => {
+                let mut keys = options.iter().map(|values| key(values)).collect::<Result<Vec<Key>, _>>()?;
+                keys.sort_unstable();
+                Test::AnyOf(keys)
             }
-            Condition::Range { lower, upper } => Test::Range { lower: end(lower)?, upper: end(upper)? },
-            Condition::Contains(term) => Test::Contains(inside(info, columns, term, environment)?),
-            Condition::ContainsKey(term) => Test::ContainsKey(inside(info, columns, term, environment)?),
-            Condition::Entry { key, value } => Test::Entry {
-                key: inside(info, columns, key, environment)?,
-                value: inside(info, columns, value, environment)?,
-            },
+            Predicate::Range { lower, upper } => Test::Range { lower: end(lower)?, upper: end(upper)? },
+            Predicate::Text(pattern) => Test::Text(pattern),
+            Predicate::Contains(wanted) => Test::Inside(Inside::Value(wanted)),
+            Predicate::ContainsKey(wanted) => Test::Inside(Inside::Key(wanted)),
+            Predicate::Entry { key, value } => Test::Inside(Inside::Entry { key, value }),
         };
-        Ok(Filter { columns: columns.clone(), test })
+        Ok(Filter { columns: columns.clone(), test, is_negated: matches!(restriction.demand, Condition::Not(_)) })
     }
 
-    /// Whether a row matches; `value` returns a column's value in wire format. Null never matches.
+    /// Whether a row matches; `value` returns a column's value in wire format. Null never matches, not even a negation.
     pub fn passes<'a>(&self, info: &TableInfo, value: impl Fn(usize) -> Option<&'a Bytes>) -> Result<bool, CqlError> {
-        if let (Test::Contains(_) | Test::ContainsKey(_) | Test::Entry { .. }, Some(&column)) =
-            (&self.test, self.columns.first())
-        {
-            let Some(wire) = value(column) else { return Ok(false) };
-            return self.passes_inside(&info.column(column).cql_type, wire);
-        }
-        let mut key: Key = Vec::with_capacity(self.columns.len());
-        for &column in &self.columns {
-            let Some(value) = value(column) else { return Ok(false) };
-            key.push(order_bytes(&info.column(column).cql_type, value)?);
-        }
-        Ok(match &self.test {
-            Test::AnyOf(options) => options.contains(&key),
-            Test::Range { lower, upper } => {
-                // A bound may have fewer columns than the restriction; then only the common ones are compared.
-                let above = lower.as_ref().is_none_or(|(end, inclusive)| {
-                    let common = key.get(..end.len()).unwrap_or(&key);
-                    common > end.as_slice() || (*inclusive && common == end.as_slice())
-                });
-                let below = upper.as_ref().is_none_or(|(end, inclusive)| {
-                    let common = key.get(..end.len()).unwrap_or(&key);
-                    common < end.as_slice() || (*inclusive && common == end.as_slice())
-                });
-                above && below
-            }
-            Test::Contains(_) | Test::ContainsKey(_) | Test::Entry { .. } => false,
-        })
+        let Some((column, first)) = self.columns.first().and_then(|&column| Some((column, value(column)?))) else {
+            return Ok(false);
+        };
+        let key = || -> Result<Option<Key>, CqlError> {
+            let encoded = |&column: &usize| Some(order_bytes(&info.column(column).cql_type, value(column)?));
+            self.columns.iter().map(|column| encoded(column).transpose()).collect()
+        };
+        let holds = match &self.test {
+            Test::AnyOf(options) => key()?.map(|key| options.binary_search(&key).is_ok()),
+            Test::Range { lower, upper } => key()?.map(|key| is_within(&key, lower.as_ref(), upper.as_ref())),
+            Test::Text(pattern) => Some(pattern.matches(first)),
+            Test::Inside(inside) => inside.holds(&info.column(column).cql_type, first)?,
+        };
+        Ok(holds.is_some_and(|holds| holds != self.is_negated))
     }
+}
 
-    fn passes_inside(&self, cql_type: &CqlType, wire: &[u8]) -> Result<bool, CqlError> {
+/// A bound may have fewer columns than the key; then only the common columns are compared.
+fn is_within(key: &Key, lower: Option<&(Key, bool)>, upper: Option<&(Key, bool)>) -> bool {
+    let compare = |end: &Key| key.get(..end.len()).unwrap_or(key).cmp(end.as_slice());
+    lower.is_none_or(|(end, inclusive)| if *inclusive { compare(end).is_ge() } else { compare(end).is_gt() })
+        && upper.is_none_or(|(end, inclusive)| if *inclusive { compare(end).is_le() } else { compare(end).is_lt() })
+}
+
+impl Inside {
+    /// `None`: the map lacks the key, so the test compares with null.
+    fn holds(&self, cql_type: &CqlType, wire: &[u8]) -> Result<Option<bool>, CqlError> {
         let (key_type, value_type, per_entry) = match cql_type.unfrozen() {
             CqlType::List(element) | CqlType::Set(element) => (element, element, 1),
             CqlType::Map(key, value) => (key, value, 2),
@@ -112,17 +107,17 @@ impl Filter {
         };
         let elements = all_elements(wire, per_entry).map_err(|error| invalid(error.to_string()))?;
         let mut entries = elements.chunks_exact(per_entry).filter_map(|entry| Some((*entry.first()?, *entry.last()?)));
-        let is_key = |own: &[u8], wanted: &Bytes| ordered::compare(key_type, own, wanted).is_eq();
-        let is_value = |own: &[u8], wanted: &Bytes| ordered::compare(value_type, own, wanted).is_eq();
-        Ok(match &self.test {
-            Test::Contains(wanted) => entries.any(|(_, value)| is_value(value, wanted)),
-            Test::ContainsKey(wanted) => entries.any(|(key, _)| is_key(key, wanted)),
-            Test::Entry { key, value } => entries.any(|(own, other)| is_key(own, key) && is_value(other, value)),
-            Test::AnyOf(_) | Test::Range { .. } => false,
+        let is_wanted = |cql_type: &CqlType, own: &[u8], wanted: &Wanted| match wanted {
+            Wanted::Value(value) => ordered::compare(cql_type, own, value).is_eq(),
+            Wanted::Text(pattern) => pattern.matches(own),
+        };
+        Ok(match self {
+            Inside::Value(wanted) => Some(entries.any(|(_, value)| is_wanted(value_type, value, wanted))),
+            Inside::Key(wanted) => Some(entries.any(|(key, _)| is_wanted(key_type, key, wanted))),
+            Inside::Entry { key, value } => {
+                let entry = entries.find(|(own, _)| ordered::compare(key_type, own, key).is_eq());
+                entry.map(|(_, own)| ordered::compare(value_type, own, value).is_eq())
+            }
         })
     }
-}
-
-fn inside(info: &TableInfo, columns: &[usize], term: &Term, environment: &Environment<'_>) -> Result<Bytes, CqlError> {
-    required(term, environment, &info.names(columns), Use::Filter)
 }

@@ -213,9 +213,6 @@ pub(crate) fn token_range(demand: &Condition, environment: &Environment<'_>) -> 
             let token = value(operand)?;
             (token.saturating_sub(1), token)
         }
-        Condition::AcceptedValues(_) | Condition::Contains(_) | Condition::ContainsKey(_) | Condition::Entry { .. } => {
-            return Err(invalid("IN is not supported on token()"));
-        }
         Condition::Range { lower, upper } => {
             let start = match lower {
                 None => i64::MIN,
@@ -232,6 +229,7 @@ pub(crate) fn token_range(demand: &Condition, environment: &Environment<'_>) -> 
             };
             (start, end)
         }
+        _ => return Err(invalid("Only = and ranges are supported on token()")),
     };
     Ok((start < end).then_some(ReadTarget::TokenRange { start: Token(start), end: Token(end) }))
 }

@@ -44,6 +44,24 @@ pub(crate) enum Condition {
         /// Value of the entry.
         value: Term,
     },
+    /// LIKE: a text matches this pattern.
+    Like(Term),
+    /// `!=`, NOT IN, NOT CONTAINS and NOT CONTAINS KEY: there is a value, and it does not meet this condition.
+    Not(Box<Condition>),
+}
+
+impl Condition {
+    /// The condition without its NOT.
+    pub fn positive(&self) -> &Condition {
+        match self {
+            Condition::Not(inner) => inner,
+            other => other,
+        }
+    }
+
+    fn negated(self) -> Condition {
+        Condition::Not(Box::new(self))
+    }
 }
 
 /// A condition on one column, or on a tuple of clustering columns.
@@ -63,7 +81,25 @@ impl Restriction {
 
     /// Whether the condition is about the elements of a collection.
     pub fn looks_inside(&self) -> bool {
-        matches!(self.demand, Condition::Contains(_) | Condition::ContainsKey(_) | Condition::Entry { .. })
+        matches!(self.demand.positive(), Condition::Contains(_) | Condition::ContainsKey(_) | Condition::Entry { .. })
+    }
+
+    /// Whether the condition is a negation or LIKE. A column can have any number of these besides its other conditions.
+    pub fn stands_alone(&self) -> bool {
+        matches!(self.demand, Condition::Not(_) | Condition::Like(_))
+    }
+
+    /// The values that `!=` or NOT IN excludes.
+    pub fn excluded_values(&self) -> Option<&AcceptedValues> {
+        match (&self.demand, self.demand.positive()) {
+            (Condition::Not(_), Condition::AcceptedValues(values)) => Some(values),
+            _ => None,
+        }
+    }
+
+    /// Position of the first column in the clustering key; `None` for other columns.
+    pub fn clustering_position(&self, info: &TableInfo) -> Option<usize> {
+        info.clustering.iter().position(|column| Some(column) == self.columns.first())
     }
 
     /// Whether the condition is a range.
@@ -93,92 +129,97 @@ impl Relations {
 
     fn add(&mut self, terms: &mut Terms<'_>, relation: &RelationKind) -> Result<(), CqlError> {
         let info = terms.info;
-        match relation {
-            RelationKind::Column { column, operator, value } => {
-                let index = info.find(column)?;
-                check_operator(info, index, *operator, relation)?;
-                if let Operator::Contains | Operator::ContainsKey = operator {
-                    return self.contains(terms, index, *operator, value);
-                }
-                let operand = Operand::Terms(vec![terms.prepare(value, &Receiver::column(info, index))?]);
-                self.merge(info, vec![index], demand(*operator, operand)?)
+        let (columns, demand) = match relation {
+            RelationKind::Column { column, operator, value } => comparison(terms, column, *operator, value)?,
+            RelationKind::NotContains { column, operator, value } => {
+                let (columns, demand) = comparison(terms, column, *operator, value)?;
+                (columns, demand.negated())
             }
-            RelationKind::In { column, values } => {
+            RelationKind::In { column, values } | RelationKind::NotIn { column, values } => {
+                let is_negated = matches!(relation, RelationKind::NotIn { .. });
                 let index = info.find(column)?;
-                check_open_collection(info, index, "IN")?;
-                let receiver = Receiver::column(info, index);
-                let choice = column_choice(terms, values, &receiver)?;
-                self.merge(info, vec![index], Condition::AcceptedValues(choice))
+                check_open_collection(info, index, if is_negated { "NOT IN" } else { "IN" })?;
+                let demand = Condition::AcceptedValues(column_choice(terms, values, &Receiver::column(info, index))?);
+                (vec![index], if is_negated { demand.negated() } else { demand })
             }
             RelationKind::Tuple { columns, operator, value } => {
                 let (indices, receivers) = tuple_columns(info, relation, columns)?;
-                let operand = tuple_operand(terms, value, &receivers)?;
-                self.merge(info, indices, demand(*operator, operand)?)
+                (indices, demand(*operator, tuple_operand(terms, value, &receivers)?)?)
             }
-            RelationKind::TupleIn { columns, values } => {
+            RelationKind::TupleIn { columns, values } | RelationKind::TupleNotIn { columns, values } => {
+                let is_negated = matches!(relation, RelationKind::TupleNotIn { .. });
                 let (indices, receivers) = tuple_columns(info, relation, columns)?;
-                let choice = tuple_choice(terms, values, &receivers)?;
-                self.merge(info, indices, Condition::AcceptedValues(choice))
-            }
-            RelationKind::Token { columns, operator, value } => {
-                check_token(info, columns)?;
-                let receiver = Receiver::new("partition key token", CqlType::BigInt);
-                let operand = Operand::Terms(vec![terms.prepare(value, &receiver)?]);
-                let demand = demand(*operator, operand)?;
-                let name = format!("token({})", info.names(&info.partition_key));
-                self.token = Some(match self.token.take() {
-                    None => demand,
-                    Some(earlier) => combine(&name, earlier, demand)?,
-                });
-                Ok(())
-            }
-            RelationKind::IsNotNull { column } => {
-                info.find(column)?;
-                Err(invalid(format!("Unsupported restriction: {column} IS NOT NULL")))
+                let demand = Condition::AcceptedValues(tuple_choice(terms, values, &receivers)?);
+                (indices, if is_negated { demand.negated() } else { demand })
             }
             RelationKind::Element { column, key, operator, value } => {
                 let index = info.find(column)?;
-                let name = &info.column(index).name;
                 let (keys, values) = entry_receivers(info, index, *operator)?;
-                let (key, value) = (terms.prepare(key, &keys)?, terms.prepare(value, &values)?);
-                self.inside(name, index, Condition::Entry { key, value })
+                let demand =
+                    Condition::Entry { key: terms.prepare(key, &keys)?, value: terms.prepare(value, &values)? };
+                (vec![index], if *operator == Operator::NotEq { demand.negated() } else { demand })
+            }
+            RelationKind::Between { subject, lower, upper } => {
+                self.add(terms, &subject.compared(Operator::GtEq, lower.clone()))?;
+                return self.add(terms, &subject.compared(Operator::LtEq, upper.clone()));
+            }
+            RelationKind::Token { columns, operator, value } => {
+                return self.add_token(terms, columns, *operator, value);
+            }
+            RelationKind::IsNotNull { column } => {
+                info.find(column)?;
+                return Err(invalid(format!("Unsupported restriction: {column} IS NOT NULL")));
             }
             RelationKind::Expression { index, .. } => {
-                Err(invalid(format!("Invalid index expression: no index {index}")))
+                return Err(invalid(match info.table.index(&index.name) {
+                    Some(_) => format!("Index {index} does not support custom expressions"),
+                    None => format!("Invalid index expression: no index {index}"),
+                }));
             }
-        }
+        };
+        self.insert(info, Restriction { columns, demand })
     }
 
-    fn contains(
+    fn add_token(
         &mut self,
         terms: &mut Terms<'_>,
-        index: usize,
+        columns: &[ast::Identifier],
         operator: Operator,
         value: &ast::Term,
     ) -> Result<(), CqlError> {
-        let name = &terms.info.column(index).name;
-        let of_key = operator == Operator::ContainsKey;
-        let element = match terms.info.column(index).cql_type.unfrozen() {
-            CqlType::Map(key, _) if of_key => key,
-            CqlType::List(element) | CqlType::Set(element) | CqlType::Map(_, element) if !of_key => element,
-            _ => return Err(invalid(format!("Cannot use CONTAINS KEY on non-map column {name}"))),
-        };
-        let term = terms.prepare(value, &element_receiver(if of_key { "key" } else { "value" }, name, element))?;
-        self.inside(name, index, if of_key { Condition::ContainsKey(term) } else { Condition::Contains(term) })
+        let info = terms.info;
+        check_token(info, columns)?;
+        if operator == Operator::NotEq {
+            return Err(invalid("!= cannot be used with the token function"));
+        }
+        let receiver = Receiver::new("partition key token", CqlType::BigInt);
+        let demand = demand(operator, Operand::Terms(vec![terms.prepare(value, &receiver)?]))?;
+        let name = format!("token({})", info.names(&info.partition_key));
+        self.token = Some(match self.token.take() {
+            None => demand,
+            Some(earlier) => combine(&name, earlier, demand)?,
+        });
+        Ok(())
     }
 
-    /// Adds a condition on a collection's elements. A column can have several of them, but no other conditions with
-    /// them.
-    fn inside(&mut self, name: &str, index: usize, demand: Condition) -> Result<(), CqlError> {
-        if self.columns.iter().any(|other| other.columns.contains(&index) && !other.looks_inside()) {
-            return Err(only_inside(name));
+    /// A column can have several conditions on its elements, but no equality or range together with them.
+    fn insert(&mut self, info: &TableInfo, new: Restriction) -> Result<(), CqlError> {
+        if !new.looks_inside() && !new.stands_alone() {
+            return self.merge(info, new.columns, new.demand);
         }
-        self.columns.push(Restriction { columns: vec![index], demand });
+        let shares = |other: &Restriction| other.columns.iter().any(|column| new.columns.contains(column));
+        let compares_whole = |other: &Restriction| !other.looks_inside() && !other.stands_alone();
+        if !new.stands_alone() && self.columns.iter().any(|other| shares(other) && compares_whole(other)) {
+            return Err(only_inside(&info.names(&new.columns)));
+        }
+        self.columns.push(new);
         Ok(())
     }
 
     fn merge(&mut self, info: &TableInfo, columns: Vec<usize>, demand: Condition) -> Result<(), CqlError> {
-        let shares = |other: &&mut Restriction| other.columns.iter().any(|column| columns.contains(column));
+        let shares = |other: &&mut Restriction| {
+            !other.stands_alone() && other.columns.iter().any(|column| columns.contains(column))
+        };
         let Some(earlier) = self.columns.iter_mut().find(shares) else {
             self.columns.push(Restriction { columns, demand });
             return Ok(());
@@ -206,20 +247,45 @@ impl Relations {
     }
 }
 
-fn check_operator(info: &TableInfo, index: usize, operator: Operator, relation: &RelationKind) -> Result<(), CqlError> {
+/// Prepares a relation between a column and one value.
+fn comparison(
+    terms: &mut Terms<'_>,
+    column: &ast::Identifier,
+    operator: Operator,
+    value: &ast::Term,
+) -> Result<(Vec<usize>, Condition), CqlError> {
+    let info = terms.info;
+    let index = info.find(column)?;
+    check_operator(info, index, operator)?;
+    let name = &info.column(index).name;
+    let demand = match (operator, info.column(index).cql_type.unfrozen()) {
+        (Operator::Contains, CqlType::List(element) | CqlType::Set(element) | CqlType::Map(_, element)) => {
+            Condition::Contains(terms.prepare(value, &element_receiver("value", name, element))?)
+        }
+        (Operator::ContainsKey, CqlType::Map(key, _)) => {
+            Condition::ContainsKey(terms.prepare(value, &element_receiver("key", name, key))?)
+        }
+        (Operator::Contains, _) => return Err(invalid(format!("Cannot use CONTAINS on non-collection column {name}"))),
+        (Operator::ContainsKey, _) => return Err(invalid(format!("Cannot use CONTAINS KEY on non-map column {name}"))),
+        (Operator::Like, CqlType::Text | CqlType::Ascii) => {
+            Condition::Like(terms.prepare(value, &Receiver::column(info, index))?)
+        }
+        (Operator::Like, other) => {
+            return Err(invalid(format!("LIKE is only supported on text columns ({name} is a {other})")));
+        }
+        _ => demand(operator, Operand::Terms(vec![terms.prepare(value, &Receiver::column(info, index))?]))?,
+    };
+    Ok((vec![index], demand))
+}
+
+fn check_operator(info: &TableInfo, index: usize, operator: Operator) -> Result<(), CqlError> {
     let column = info.column(index);
     let name = &column.name;
     match operator {
-        Operator::NotEq => Err(invalid(format!("Unsupported \"!=\" relation: {relation}"))),
-        Operator::Like => Err(invalid(format!(
-            "LIKE restriction is only supported on properly indexed columns. {relation} is not valid."
-        ))),
-        Operator::Contains if column.cql_type.is_collection() => Ok(()),
-        Operator::Contains => Err(invalid(format!("Cannot use CONTAINS on non-collection column {name}"))),
-        // Checked in `contains`.
-        Operator::ContainsKey => Ok(()),
+        // Checked in `comparison`.
+        Operator::Contains | Operator::ContainsKey | Operator::Like => Ok(()),
         _ if column.cql_type.is_multi_cell() => check_open_collection(info, index, operator.as_str()),
-        Operator::Eq => Ok(()),
+        Operator::Eq | Operator::NotEq => Ok(()),
         _ if matches!(column.cql_type, CqlType::Duration) => {
             Err(invalid("Slice restrictions are not supported on duration columns"))
         }
@@ -273,8 +339,8 @@ fn entry_receivers(info: &TableInfo, index: usize, operator: Operator) -> Result
             }));
         }
     };
-    if operator != Operator::Eq {
-        return Err(invalid("Only EQ relations are supported on map entries"));
+    if !matches!(operator, Operator::Eq | Operator::NotEq) {
+        return Err(invalid("Only EQ and != relations are supported on map entries"));
     }
     Ok((element_receiver("key", name, key), element_receiver("value", name, value)))
 }
@@ -283,6 +349,7 @@ fn demand(operator: Operator, operand: Operand) -> Result<Condition, CqlError> {
     let end = |inclusive| Some(End { operand: operand.clone(), inclusive });
     Ok(match operator {
         Operator::Eq => Condition::AcceptedValues(AcceptedValues::One(operand)),
+        Operator::NotEq => Condition::AcceptedValues(AcceptedValues::One(operand)).negated(),
         Operator::Gt => Condition::Range { lower: end(false), upper: None },
         Operator::GtEq => Condition::Range { lower: end(true), upper: None },
         Operator::Lt => Condition::Range { lower: None, upper: end(false) },
@@ -304,7 +371,7 @@ fn combine(name: &str, earlier: Condition, later: Condition) -> Result<Condition
             )));
         }
         Condition::Range { lower, upper } => (lower, upper),
-        Condition::Contains(_) | Condition::ContainsKey(_) | Condition::Entry { .. } => return Err(only_inside(name)),
+        _ => return Err(only_inside(name)),
     };
     let Condition::Range { lower: c, upper: d } = later else {
         return Err(invalid(format!(

@@ -3,6 +3,7 @@
 use starling_catalog::schema::ColumnKind;
 use starling_cql_lite::protocol::error::CqlError;
 
+use super::indexes::{analyzer_of, is_indexed};
 use super::operand::AcceptedValues;
 use super::relation::{Condition, Relations, Restriction};
 use crate::plan::errors::{invalid, requires_filtering};
@@ -56,7 +57,9 @@ pub(crate) struct Restrictions {
     pub prefix: Vec<(usize, AcceptedValues)>,
     /// A range of the clustering columns after these.
     pub range: Option<Condition>,
-    /// Number of clustering columns in `prefix` and `range`.
+    /// `!=` and NOT IN on clustering columns that begin within `prefix` or right after it. They cut holes into the slices.
+    pub exclusions: Vec<Restriction>,
+    /// Number of clustering columns in `prefix`, `range` and `exclusions`.
     pub clustering_depth: usize,
     /// Conditions that have to be checked on each row.
     pub filters: Vec<Restriction>,
@@ -73,30 +76,45 @@ impl Restrictions {
             .filter(|restriction| restriction.is_equality())
             .flat_map(|restriction| restriction.columns.iter().copied())
             .collect();
+        if !matches!(purpose, Purpose::Select { .. }) && relations.columns.iter().any(Restriction::stands_alone) {
+            return Err(invalid(format!("!=, NOT and LIKE cannot be used in {} statements", purpose.name())));
+        }
         let mut sorted = Sorted::new(info, relations.columns);
         let mut filters = Vec::new();
         let (partition, token) = partition(info, &mut sorted.partition, relations.token, purpose, &mut filters)?;
-        let clustering = clustering(info, sorted.clustering, purpose, &mut filters)?;
+        let scans = !matches!(partition, PartitionRestriction::Keys(_));
+        // A scan checks each clustering condition in every partition, unless an index finds the rows.
+        let mut scanned = Vec::new();
+        if scans {
+            scanned.extend(sorted.clustering.iter().chain(&sorted.exclusions).cloned());
+            // A slice compares exact values, so analysed text can only be filtered.
+            sorted.clustering.retain(|restriction| analyzer_of(info, restriction).is_none());
+            filters.extend(sorted.exclusions.extract_if(.., |restriction| analyzer_of(info, restriction).is_some()));
+        }
+        let mut clustering = clustering(info, sorted.clustering, purpose, &mut filters)?;
+        let exclusions = clustering.take_exclusions(info, sorted.exclusions, &mut filters);
         let names: Vec<usize> = sorted.other.iter().flat_map(|other| other.columns.iter().copied()).collect();
         if !names.is_empty() && !matches!(purpose, Purpose::Select { .. }) {
             return Err(invalid(format!("Non PRIMARY KEY columns found in where clause: {} ", info.names(&names))));
         }
         filters.append(&mut sorted.other);
-        let scans = !matches!(partition, PartitionRestriction::Keys(_));
-        let restrictions = Restrictions {
+        let needs_filtering = filters.iter().chain(&scanned).any(|restriction| !is_indexed(info, restriction));
+        if needs_filtering && purpose == (Purpose::Select { filtering: false }) {
+            return Err(requires_filtering());
+        }
+        // The index of a read is chosen among its filters.
+        scanned.retain(|restriction| is_indexed(info, restriction) && !filters.contains(restriction));
+        filters.append(&mut scanned);
+        Ok(Restrictions {
             partition,
             token,
             clustering_depth: clustering.depth,
             prefix: clustering.prefix,
             range: clustering.range,
+            exclusions,
             filters,
             equal_columns,
-        };
-        let filters_needed = !restrictions.filters.is_empty() || (scans && restrictions.clustering_depth > 0);
-        if filters_needed && purpose == (Purpose::Select { filtering: false }) {
-            return Err(requires_filtering());
-        }
-        Ok(restrictions)
+        })
     }
 
     /// Whether the partition key is restricted by an IN that can have several values.
@@ -118,19 +136,25 @@ impl Restrictions {
     }
 }
 
+#[derive(Default)]
 struct Sorted {
     partition: Vec<Restriction>,
     clustering: Vec<Restriction>,
+    /// `!=` and NOT IN on clustering columns.
+    exclusions: Vec<Restriction>,
     other: Vec<Restriction>,
 }
 
 impl Sorted {
     fn new(info: &TableInfo, restrictions: Vec<Restriction>) -> Sorted {
-        let mut sorted = Sorted { partition: Vec::new(), clustering: Vec::new(), other: Vec::new() };
+        let mut sorted = Sorted::default();
         for restriction in restrictions {
             let kind = restriction.columns.first().map(|&index| info.column(index).kind);
             match kind {
-                _ if restriction.looks_inside() => sorted.other.push(restriction),
+                Some(ColumnKind::Clustering { .. }) if restriction.excluded_values().is_some() => {
+                    sorted.exclusions.push(restriction);
+                }
+                _ if restriction.looks_inside() || restriction.stands_alone() => sorted.other.push(restriction),
                 Some(ColumnKind::PartitionKey(_)) => sorted.partition.push(restriction),
                 Some(ColumnKind::Clustering { .. }) => sorted.clustering.push(restriction),
                 _ => sorted.other.push(restriction),
@@ -186,6 +210,29 @@ struct Clustering {
     depth: usize,
 }
 
+impl Clustering {
+    /// Returns the exclusions that slices can express, and adds the others to `filters`.
+    fn take_exclusions(
+        &mut self,
+        info: &TableInfo,
+        exclusions: Vec<Restriction>,
+        filters: &mut Vec<Restriction>,
+    ) -> Vec<Restriction> {
+        let prefix_depth: usize = self.prefix.iter().map(|(width, _)| width).sum();
+        let mut taken = Vec::new();
+        for exclusion in exclusions {
+            match exclusion.clustering_position(info).filter(|position| *position <= prefix_depth) {
+                Some(position) => {
+                    self.depth = self.depth.max(position + exclusion.columns.len());
+                    taken.push(exclusion);
+                }
+                None => filters.push(exclusion),
+            }
+        }
+        taken
+    }
+}
+
 fn clustering(
     info: &TableInfo,
     mut restrictions: Vec<Restriction>,
@@ -239,11 +286,13 @@ fn check_clustering_use(
     if purpose == (Purpose::Select { filtering: true }) {
         return Ok(());
     }
+    let selects = matches!(purpose, Purpose::Select { .. });
+    let refused = left.iter().filter(|restriction| !selects || !is_indexed(info, restriction));
     // The first remaining column in the order of the clustering key.
     let first = info
         .clustering
         .iter()
-        .find(|column| left.iter().any(|restriction| restriction.columns.first() == Some(*column)));
+        .find(|column| refused.clone().any(|restriction| restriction.columns.first() == Some(*column)));
     let Some(&column) = first else { return Ok(()) };
     let name = &info.column(column).name;
     let previous =

@@ -78,6 +78,16 @@ pub(crate) fn normalize(mut slices: Vec<Slice>) -> Vec<Slice> {
     joined
 }
 
+/// The parts of a normalised set that are in none of the normalised `holes`.
+pub(crate) fn subtract(slices: &[Slice], holes: &[Slice]) -> Vec<Slice> {
+    let everything = point(&[], false);
+    let starts = std::iter::once(&everything.start).chain(holes.iter().map(|hole| &hole.end));
+    let ends = holes.iter().map(|hole| &hole.start).chain([&everything.end]);
+    let between: Vec<Slice> =
+        starts.zip(ends).map(|(start, end)| Slice { start: start.clone(), end: end.clone() }).collect();
+    intersect(slices, &between)
+}
+
 /// The intersection of two normalised sets.
 pub(crate) fn intersect(left: &[Slice], right: &[Slice]) -> Vec<Slice> {
     let mut common = Vec::new();

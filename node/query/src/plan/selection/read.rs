@@ -9,6 +9,7 @@ use starling_storage::model::{ReadTarget, Slice};
 
 use super::clause::ResultColumn;
 use super::paging::{self, PagingState};
+use super::search::{self, Search};
 use super::select::SelectPlan;
 use crate::plan::errors::invalid;
 use crate::plan::expressions::term::Term;
@@ -28,6 +29,8 @@ pub struct ReadOperation {
     /// The selected clustering slices; empty selects all rows.
     pub(crate) slices: Vec<Slice>,
     pub(crate) filters: Vec<Filter>,
+    /// The indexes to ask, and the order of a vector search; `None` for most reads.
+    pub(crate) search: Option<Box<Search>>,
     pub(crate) constants: Vec<Option<Bytes>>,
     pub(crate) limit: Option<u32>,
     pub(crate) per_partition_limit: Option<u32>,
@@ -93,6 +96,11 @@ impl ReadOperation {
         self.targets.iter().any(|target| matches!(target, ReadTarget::TokenRange { .. }))
     }
 
+    /// Whether the read has `ORDER BY ... ANN OF`.
+    pub fn is_vector_search(&self) -> bool {
+        self.plan.nearest.is_some()
+    }
+
     /// Whether the read concerns exactly one partition.
     pub fn is_single_partition(&self) -> bool {
         matches!(self.targets[..], [ReadTarget::Partition { .. }])
@@ -133,11 +141,15 @@ impl ReadOperation {
             }
             Some(slices) => slices,
         };
-        let filters: Result<Vec<Filter>, CqlError> =
-            restrictions.filters.iter().map(|filter| Filter::bind(info, filter, environment)).collect();
+        let (filters, search) = match restrictions.filters.is_empty() && plan.nearest.is_none() {
+            true => (Vec::new(), None),
+            false => search::bind(plan, environment, limit)?,
+        };
         let constants: Result<Vec<Option<Bytes>>, CqlError> =
             plan.clause.constants.iter().map(|term| term.evaluate_optional(environment)).collect();
         let resume = match context.paging_state.as_deref() {
+            // A vector search has a single page.
+            Some(_) if plan.nearest.is_some() => return Err(paging::invalid_state()),
             Some(bytes) => Some(check_resume(PagingState::decode(bytes, info.table.table)?, &targets, limit)?),
             None => None,
         };
@@ -145,7 +157,8 @@ impl ReadOperation {
             plan: Arc::clone(plan),
             targets,
             slices,
-            filters: filters?,
+            filters,
+            search,
             constants: constants?,
             limit,
             per_partition_limit,

@@ -108,6 +108,17 @@ impl RowValues {
         RowValues { cells: self.cells.clone(), masked }
     }
 
+    /// A copy that shares no memory with the answer of a replica, and the size of its values in bytes.
+    pub fn detached(&self) -> (RowValues, usize) {
+        let (mut copy, mut size_bytes) = (self.clone(), 0);
+        for cell in copy.cells.iter_mut().flatten() {
+            size_bytes += cell.value.len();
+            let parts = cell.parts.iter_mut().flatten().flat_map(|part| [&mut part.key, &mut part.value]);
+            parts.chain([&mut cell.value]).for_each(|value| *value = Bytes::copy_from_slice(value));
+        }
+        (copy, size_bytes)
+    }
+
     /// Value of a column with its timestamp and TTL.
     pub fn cell(&self, column: usize) -> Option<&RawCell> {
         self.cells.get(column).and_then(Option::as_ref)

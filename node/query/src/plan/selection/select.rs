@@ -11,9 +11,10 @@ use super::clause::SelectClause;
 use super::column_mask::masks;
 use super::dropped_columns::DroppedColumns;
 use super::grouping::{Grouping, grouping};
+use super::nearest::NearestOrder;
 use super::row::RowShape;
 use super::selector::Selector;
-use crate::plan::errors::{invalid, unsupported};
+use crate::plan::errors::invalid;
 use crate::plan::expressions::term::{Term, Terms};
 use crate::plan::keys::ClusteringLayout;
 use crate::plan::names::TableInfo;
@@ -45,6 +46,10 @@ pub(crate) struct SelectPlan {
     pub reversed: bool,
     /// ORDER BY columns, if rows of several partitions have to be sorted.
     pub sort: Vec<SortColumn>,
+    /// `ORDER BY ... ANN OF`.
+    pub nearest: Option<NearestOrder>,
+    /// Whether a row that passes the filters is aggregated or ranked, instead of becoming a result row at once.
+    pub combines_rows: bool,
     /// SELECT DISTINCT.
     pub distinct: bool,
     /// GROUP BY.
@@ -59,7 +64,7 @@ pub(crate) struct SelectPlan {
     pub dropped_columns: DroppedColumns,
     /// The masks of the columns that are shown, by index of the column.
     pub masks: Vec<(usize, Selector)>,
-    /// Names of the masked columns in the WHERE clause.
+    /// Names of the masked columns in the WHERE clause and in `ORDER BY ... ANN OF`.
     pub masked_restrictions: Vec<String>,
 }
 
@@ -102,17 +107,15 @@ pub(crate) fn prepare(
     if select.distinct {
         check_distinct_relations(info, &relations)?;
     }
-    let restricted = relations.columns.iter().flat_map(|restriction| &restriction.columns);
-    let masked = restricted.map(|&column| info.column(column)).filter(|column| column.mask.is_some());
-    let mut masked_restrictions: Vec<String> = masked.map(|column| column.name.clone()).collect();
-    masked_restrictions.dedup();
+    let nearest = NearestOrder::prepare(&mut terms, select)?;
+    let masked_restrictions = masked_restrictions(info, &relations, nearest.as_ref());
     let filtering = select.allow_filtering || filters_freely(info);
     let restrictions = Restrictions::new(info, relations, Purpose::Select { filtering })?;
     check_static_selection(info, select, &clause, &restrictions)?;
     if select.distinct {
         check_distinct(info, &clause, &restrictions)?;
     }
-    let (reversed, sort) = ordering(info, select, &restrictions)?;
+    let (reversed, sort) = if nearest.is_some() { (false, Vec::new()) } else { ordering(info, select, &restrictions)? };
     let grouping = grouping(&mut terms, &mut clause, select, &restrictions)?;
     let limit = limit_term(&mut terms, select.limit.as_ref(), "[limit]")?;
     let per_partition_limit = limit_term(&mut terms, select.per_partition_limit.as_ref(), "[per_partition_limit]")?;
@@ -127,7 +130,7 @@ pub(crate) fn prepare(
     let masks = masks(&mut terms, &mut clause)?;
     let mut columns = clause.read_columns();
     columns.extend(restrictions.filters.iter().flat_map(|filter| filter.columns.iter().copied()));
-    columns.extend(sort.iter().map(|sort| sort.column));
+    columns.extend(sort.iter().map(|sort| sort.column).chain(nearest.iter().map(|nearest| nearest.column)));
     if let Some(grouping) = &grouping {
         columns.extend(info.clustering.iter().take(grouping.clustering_columns));
     }
@@ -136,10 +139,12 @@ pub(crate) fn prepare(
         layout: ClusteringLayout::new(info),
         shape: RowShape::new(info, &columns),
         dropped_columns: DroppedColumns::of(&info.table),
+        combines_rows: !clause.aggregates.is_empty() || grouping.is_some() || nearest.is_some(),
         clause,
         restrictions,
         reversed,
         sort,
+        nearest,
         distinct: select.distinct,
         grouping,
         limit,
@@ -147,6 +152,16 @@ pub(crate) fn prepare(
         masks,
         masked_restrictions,
     })
+}
+
+/// The order of a vector search tells about a column's values, as a restriction does.
+fn masked_restrictions(info: &TableInfo, relations: &Relations, nearest: Option<&NearestOrder>) -> Vec<String> {
+    let restricted = relations.columns.iter().flat_map(|restriction| &restriction.columns);
+    let columns = restricted.chain(nearest.map(|nearest| &nearest.column)).map(|&column| info.column(column));
+    let mut names: Vec<String> =
+        columns.filter(|column| column.mask.is_some()).map(|column| column.name.clone()).collect();
+    names.dedup();
+    names
 }
 
 /// Whether the table can be filtered without ALLOW FILTERING, like Cassandra's virtual tables.
@@ -228,11 +243,7 @@ fn ordering(
     let mut next = 0;
     let mut sort = Vec::with_capacity(select.order_by.len());
     for ordering in &select.order_by {
-        let descending = match &ordering.kind {
-            OrderingKind::Ascending => false,
-            OrderingKind::Descending => true,
-            OrderingKind::NearestTo(_) => return Err(unsupported("ORDER BY ... ANN OF")),
-        };
+        let descending = ordering.kind == OrderingKind::Descending;
         let column = info.find(&ordering.column)?;
         let ColumnKind::Clustering { position, reversed } = info.column(column).kind else {
             return Err(invalid(format!(

@@ -181,7 +181,7 @@ fn filters_look_inside() {
         ("s IN ({1}) ALLOW FILTERING", "Collection column 's' (set<int>) cannot be restricted by a 'IN' relation"),
         ("l['a'] = 'b' ALLOW FILTERING", "Indexes on list entries (l[index] = value) are not currently supported."),
         ("fm[1] = {} ALLOW FILTERING", "Map-entry equality predicates on frozen map column fm are not supported"),
-        ("m['a'] > 1 ALLOW FILTERING", "Only EQ relations are supported on map entries"),
+        ("m['a'] > 1 ALLOW FILTERING", "Only EQ and != relations are supported on map entries"),
         ("c CONTAINS 1 ALLOW FILTERING", "Cannot use CONTAINS on non-collection column c"),
         ("s CONTAINS KEY 1 ALLOW FILTERING", "Cannot use CONTAINS KEY on non-map column s"),
         ("s CONTAINS null ALLOW FILTERING", "Unsupported null value for column s"),

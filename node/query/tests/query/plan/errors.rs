@@ -79,7 +79,7 @@ fn where_clauses_of_selects() {
             "Clustering columns must appear in the PRIMARY KEY order in multi-column relations: (c2, c1) > (?, 1)",
         ),
         ("k = 1 AND j = 1 AND (c1, c2) > (1, 2, :x)", "Expected 2 elements in value tuple, but got 3: (1, 2, :x)"),
-        ("k != -1", "Unsupported \"!=\" relation: k != -1"),
+        ("token(k, j) != -1", "!= cannot be used with the token function"),
         ("v = ? ALLOW FILTERING", "Unsupported null value for column v"),
         ("v > null ALLOW FILTERING", "Unsupported null value for column v"),
         ("v = null", FILTERING),
@@ -243,7 +243,7 @@ fn what_is_not_there_is_named() {
         ("UPDATE t SET v['a'] = 'b' WHERE k = 1", "non collection column v"),
         ("DELETE v['a'] FROM t WHERE k = 1", "non collection column v"),
         ("SELECT v['a'] FROM t", "v is of type text is not a collection"),
-        ("SELECT v FROM t WHERE k = 1 ORDER BY v ANN OF [1.0]", "ANN OF"),
+        ("SELECT v FROM t WHERE k = 1 ORDER BY v ANN OF [1.0]", "only supported on float vector"),
     ] {
         let error = db.error(cql);
         assert!(error.contains(name), "{cql}: {error}");

@@ -22,6 +22,7 @@ mod moments;
 mod more_functions;
 mod random;
 mod reads;
+mod relations;
 mod sorting;
 mod support;
 mod user_types;

@@ -1,6 +1,10 @@
 //! Runs a read as a state machine: returns the next command, takes the merged answer of the replicas, and ends with a
 //! page. It does no input or output itself.
 
+mod best_rows;
+mod indexed;
+mod listing;
+mod vector_search;
 mod walk;
 
 use bytes::Bytes;
@@ -8,6 +12,7 @@ use starling_cql_lite::protocol::error::CqlError;
 use starling_ring::Token;
 use starling_storage::model::{Partition, Position, ReadCommand, ReadResult, ReadTarget};
 
+use self::indexed::SearchProgress;
 use super::output::Output;
 use super::page::Page;
 use super::paging::PagingState;
@@ -49,6 +54,8 @@ pub struct ReadProgress {
     /// Whether a replica has returned a row that exists only in dropped columns. Replicas count such rows, so they are
     /// no longer given the statement's limits.
     has_hidden_rows: bool,
+    /// The state of a read by index or of a vector search.
+    search: Option<Box<SearchProgress>>,
     state: State,
 }
 
@@ -104,6 +111,7 @@ impl ReadProgress {
             limit_left: operation.limit,
             last_grouped: None,
             has_hidden_rows: false,
+            search: None,
             state: if operation.targets.is_empty() { State::Done } else { State::Reading },
             operation,
         };
@@ -118,6 +126,9 @@ impl ReadProgress {
             });
             progress.resume = Some(resume.position);
             progress.skip_finished_target();
+        }
+        if progress.operation.search.is_some() {
+            progress.begin_search();
         }
         progress
     }
@@ -135,6 +146,15 @@ impl ReadProgress {
         if self.state != State::Reading {
             return None;
         }
+        match &self.search {
+            None => self.plain_command(),
+            Some(search) => self.search_command(search),
+        }
+    }
+
+    /// The command that reads all rows from the present position on.
+    #[inline]
+    fn plain_command(&self) -> Option<ReadCommand> {
         let plan = &self.operation.plan;
         let target = match self.operation.targets.get(self.target)? {
             ReadTarget::TokenRange { start, end } => {
@@ -162,7 +182,7 @@ impl ReadProgress {
 
     /// Whether each live row that a replica counts is a row of the result.
     fn is_plain(&self) -> bool {
-        self.operation.filters.is_empty() && !self.operation.plan.aggregates() && !self.has_hidden_rows
+        self.operation.filters.is_empty() && !self.operation.plan.combines_rows && !self.has_hidden_rows
     }
 
     fn row_limit(&self) -> u32 {
@@ -199,10 +219,15 @@ impl ReadProgress {
     ///
     /// # Errors
     /// A server error if the result is damaged; `Invalid` if the page would be too large.
-    pub fn feed(&mut self, mut result: ReadResult, covered_to: Option<Token>) -> Result<(), CqlError> {
+    pub fn feed(&mut self, result: ReadResult, covered_to: Option<Token>) -> Result<(), CqlError> {
         if self.state != State::Reading {
             return Ok(());
         }
+        if self.search.is_some() { self.feed_search(result, covered_to) } else { self.feed_rows(result, covered_to) }
+    }
+
+    /// Takes an answer that has rows, not candidates.
+    fn feed_rows(&mut self, mut result: ReadResult, covered_to: Option<Token>) -> Result<(), CqlError> {
         if self.operation.plan.dropped_columns.remove_from(&mut result.partitions, self.operation.now_s) {
             let was_limited_per_partition = self.fetch_per_partition() != u32::MAX;
             self.has_hidden_rows = true;

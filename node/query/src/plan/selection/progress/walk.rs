@@ -85,8 +85,8 @@ impl ReadProgress {
                 return Ok(Next::Row);
             }
         }
-        if plan.aggregates() {
-            return self.aggregate(partition, row);
+        if plan.combines_rows {
+            return if plan.nearest.is_some() { self.rank(partition, row) } else { self.aggregate(partition, row) };
         }
         self.output.push(&self.operation, &self.values)?;
         if let Some(current) = &mut self.current {

@@ -1,0 +1,133 @@
+//! Which index answers a restriction, and what it is asked.
+
+use bytes::Bytes;
+use starling_catalog::schema::{Analyzer, Index, IndexTarget, Table};
+use starling_cql_lite::types::CqlType;
+use starling_storage::index::{Lookup, Narrowing, TermRange};
+use starling_storage::key;
+
+use super::pattern::{Anchor, Pattern};
+use super::predicate::{Bound, Predicate, Wanted};
+use super::relation::{Condition, Restriction};
+use crate::plan::names::TableInfo;
+
+/// The index of a column that answers a condition. An index with an analyser comes first, because it defines what the
+/// condition means.
+fn index_for<'a>(info: &'a TableInfo, column: usize, condition: &Condition) -> Option<&'a Index> {
+    let indexes = info.table.indexes_on(info.column(column).id).map(|index| &**index);
+    indexes.filter(|index| answers(index, condition)).min_by_key(|index| index.analyzer().is_none())
+}
+
+/// As in Cassandra, ranges compare exact text, and so does equality if the analyser splits the text.
+fn answers(index: &Index, condition: &Condition) -> bool {
+    let has_values = matches!(index.target, IndexTarget::Value | IndexTarget::Full) && index.similarity().is_none();
+    match condition {
+        Condition::AcceptedValues(_) => {
+            has_values && index.analyzer().is_none_or(|analyzer| analyzer.delimiter.is_none())
+        }
+        Condition::Range { .. } => has_values && index.analyzer().is_none(),
+        Condition::Like(_) => has_values,
+        Condition::Contains(_) => index.target == IndexTarget::Values,
+        Condition::ContainsKey(_) => index.target == IndexTarget::Keys,
+        Condition::Entry { .. } => index.target == IndexTarget::Entries,
+        Condition::Not(_) => false,
+    }
+}
+
+/// The index that finds the rows of a restriction. A tuple needs an index without an analyser on each of its columns, and its
+/// first column's index is asked.
+fn index_of<'a>(info: &'a TableInfo, restriction: &Restriction) -> Option<&'a Index> {
+    let of_column = |&column: &usize| index_for(info, column, &restriction.demand);
+    let is_exact = |column: &usize| of_column(column).is_some_and(|index| index.analyzer().is_none());
+    let columns = &restriction.columns;
+    columns.first().and_then(of_column).filter(|_| columns.len() == 1 || columns.iter().all(is_exact))
+}
+
+/// Whether an index can find the rows of a restriction, which then needs no ALLOW FILTERING.
+pub(crate) fn is_indexed(info: &TableInfo, restriction: &Restriction) -> bool {
+    index_of(info, restriction).is_some()
+}
+
+/// The analyser through which a filter compares text. It does not depend on the index that the read uses.
+pub(crate) fn analyzer_of<'a>(info: &'a TableInfo, restriction: &Restriction) -> Option<&'a Analyzer> {
+    let [column] = restriction.columns[..] else { return None };
+    index_for(info, column, restriction.demand.positive())?.analyzer()
+}
+
+/// Kinds of predicates, ordered by the number of rows that they usually match. There are no statistics.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Breadth {
+    OneValue,
+    MapEntry,
+    Element,
+    SeveralValues,
+    Prefix,
+    MapKey,
+    ClosedRange,
+    Boolean,
+    OpenRange,
+    /// The replica has to go through all terms.
+    Substring,
+}
+
+/// The question to the index that finds the rows of a restriction; `None` if there is no such index.
+pub(crate) fn candidates(
+    info: &TableInfo,
+    restriction: &Restriction,
+    predicate: &Predicate,
+) -> Option<(Breadth, Narrowing)> {
+    let (index, table) = (index_of(info, restriction)?, &*info.table);
+    let only = |value: &Bytes| TermRange::only(index.term(table, value));
+    let element = |wanted: &Wanted| match wanted {
+        Wanted::Value(value) => Lookup::Ranges(vec![only(value)]),
+        Wanted::Text(pattern) => text_lookup(pattern).1,
+    };
+    let (breadth, lookup) = match predicate {
+        Predicate::AnyOf(options) => {
+            let ranges = options.iter().filter_map(|values| values.first()).map(only).collect();
+            let is_boolean = *index.term_type(table) == CqlType::Boolean;
+            (if is_boolean { Breadth::Boolean } else { values_breadth(options.len()) }, Lookup::Ranges(ranges))
+        }
+        Predicate::Range { lower, upper } => {
+            let breadth = if lower.is_some() && upper.is_some() { Breadth::ClosedRange } else { Breadth::OpenRange };
+            let range = term_range(index, table, lower, upper, restriction.columns.len() > 1);
+            (breadth, Lookup::Ranges(range.into_iter().collect()))
+        }
+        Predicate::Text(pattern) => text_lookup(pattern),
+        Predicate::Contains(wanted) => (Breadth::Element, element(wanted)),
+        Predicate::ContainsKey(wanted) => (Breadth::MapKey, element(wanted)),
+        Predicate::Entry { key, value } => {
+            (Breadth::MapEntry, Lookup::Ranges(vec![TermRange::only(index.entry_term(table, key, value))]))
+        }
+    };
+    Some((breadth, Narrowing::Candidates { index: index.id, lookup }))
+}
+
+fn values_breadth(count: usize) -> Breadth {
+    if count <= 1 { Breadth::OneValue } else { Breadth::SeveralValues }
+}
+
+/// The terms of a range's first column; `None` if there are none. In a range of tuples, the first column can be equal to its
+/// bound even if the bound is exclusive.
+fn term_range(index: &Index, table: &Table, lower: &Bound, upper: &Bound, is_tuple: bool) -> Option<TermRange> {
+    let term = |bound: &Bound| {
+        let (values, inclusive) = bound.as_ref()?;
+        Some((index.term(table, values.first()?), *inclusive || is_tuple))
+    };
+    let start =
+        term(lower).map_or_else(Bytes::new, |(term, inclusive)| if inclusive { term } else { key::successor(&term) });
+    let end = term(upper).map(|(term, inclusive)| if inclusive { key::successor(&term) } else { term });
+    end.as_ref().is_none_or(|end| start < *end).then_some(TermRange { start, end })
+}
+
+/// The term of a text is the analysed text itself.
+fn text_lookup(pattern: &Pattern) -> (Breadth, Lookup) {
+    let texts = pattern.texts.iter().cloned();
+    match (pattern.anchor, pattern.texts.as_slice()) {
+        (Anchor::Whole, all) => (values_breadth(all.len()), Lookup::Ranges(texts.map(TermRange::only).collect())),
+        (Anchor::Start, _) => (Breadth::Prefix, Lookup::Ranges(texts.map(TermRange::with_prefix).collect())),
+        (Anchor::End | Anchor::Anywhere, [text]) => (Breadth::Substring, Lookup::Containing(text.clone().into())),
+        // One lookup finds one substring, so several substrings need all terms.
+        (Anchor::End | Anchor::Anywhere, _) => (Breadth::Substring, Lookup::Ranges(vec![TermRange::with_prefix("")])),
+    }
+}

@@ -1,0 +1,89 @@
+//! Restrictions with their values bound. A filter and an index lookup are made from the same predicate, so they agree even if
+//! a value comes from a function such as `now()`.
+
+use bytes::Bytes;
+use starling_catalog::schema::Analyzer;
+use starling_cql_lite::protocol::error::CqlError;
+
+use super::indexes::analyzer_of;
+use super::locate::{Use, alternatives, operand, required};
+use super::pattern::{Anchor, Pattern};
+use super::relation::{Condition, End, Restriction};
+use crate::plan::expressions::term::Term;
+use crate::plan::names::TableInfo;
+use crate::plan::values::Environment;
+
+/// A bound of a range: one value per column, and whether the bound is included.
+pub(crate) type Bound = Option<(Vec<Bytes>, bool)>;
+
+/// A condition without its NOT, with values in wire format.
+#[derive(Clone, Debug)]
+pub(crate) enum Predicate {
+    /// The columns have one of these lists of values.
+    AnyOf(Vec<Vec<Bytes>>),
+    Range {
+        lower: Bound,
+        upper: Bound,
+    },
+    /// LIKE, or equality of analysed text.
+    Text(Pattern),
+    /// A list or set has such an element, or a map such a value.
+    Contains(Wanted),
+    ContainsKey(Wanted),
+    Entry {
+        key: Bytes,
+        value: Bytes,
+    },
+}
+
+/// What CONTAINS or CONTAINS KEY looks for.
+#[derive(Clone, Debug)]
+pub(crate) enum Wanted {
+    Value(Bytes),
+    /// Analysed text.
+    Text(Pattern),
+}
+
+impl Predicate {
+    /// Binds the values of a restriction.
+    pub fn bind(
+        info: &TableInfo,
+        restriction: &Restriction,
+        environment: &Environment<'_>,
+    ) -> Result<Predicate, CqlError> {
+        let columns = &restriction.columns;
+        let analyzer = analyzer_of(info, restriction);
+        let value = |term: &Term| required(term, environment, &info.names(columns), Use::Filter);
+        let bound = |end: &Option<End>| -> Result<Bound, CqlError> {
+            let Some(end) = end else { return Ok(None) };
+            Ok(Some((operand(info, columns, &end.operand, environment, Use::Filter)?, end.inclusive)))
+        };
+        Ok(match restriction.demand.positive() {
+            Condition::AcceptedValues(choice) => {
+                let options = alternatives(info, columns, choice, environment, Use::Filter)?;
+                match analyzer {
+                    Some(analyzer) => {
+                        let texts = options.iter().flatten().map(|text| &text[..]);
+                        Predicate::Text(Pattern::new(Anchor::Whole, texts, analyzer.clone()))
+                    }
+                    None => Predicate::AnyOf(options),
+                }
+            }
+            Condition::Range { lower, upper } => Predicate::Range { lower: bound(lower)?, upper: bound(upper)? },
+            Condition::Like(term) => Predicate::Text(Pattern::like(&value(term)?, analyzer)?),
+            Condition::Contains(term) => Predicate::Contains(Wanted::new(value(term)?, analyzer)),
+            Condition::ContainsKey(term) => Predicate::ContainsKey(Wanted::new(value(term)?, analyzer)),
+            Condition::Entry { key, value: term } => Predicate::Entry { key: value(key)?, value: value(term)? },
+            Condition::Not(_) => return Err(CqlError::Server("a condition is negated twice".to_owned())),
+        })
+    }
+}
+
+impl Wanted {
+    fn new(value: Bytes, analyzer: Option<&Analyzer>) -> Wanted {
+        match analyzer {
+            Some(analyzer) => Wanted::Text(Pattern::new(Anchor::Whole, [&value[..]], analyzer.clone())),
+            None => Wanted::Value(value),
+        }
+    }
+}

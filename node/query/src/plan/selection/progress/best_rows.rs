@@ -1,0 +1,78 @@
+//! The best rows that a vector search has found so far.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
+
+use bytes::Bytes;
+use starling_cql_lite::protocol::error::CqlError;
+use starling_storage::live::LiveRow;
+use starling_storage::model::{Partition, Position};
+
+use super::UNPAGED_BYTES_MAX;
+use crate::plan::errors::invalid;
+use crate::plan::selection::row::RowValues;
+
+/// At most `limit` rows, each with the size of its values in bytes.
+#[derive(Debug, Default)]
+pub(super) struct BestRows {
+    limit: usize,
+    rows: BTreeMap<(Reverse<i64>, Position), (RowValues, usize)>,
+    /// A search can read a row several times, and the row may have changed in between.
+    positions: BTreeSet<Position>,
+    size_bytes: usize,
+}
+
+impl BestRows {
+    pub fn new(limit: u32) -> BestRows {
+        BestRows { limit: limit as usize, ..BestRows::default() }
+    }
+
+    /// The rank that a row has to exceed to be kept; `None` while there is room.
+    pub fn rank_to_beat(&self) -> Option<i64> {
+        let ((Reverse(rank), _), _) = self.rows.last_key_value().filter(|_| self.rows.len() >= self.limit)?;
+        Some(*rank)
+    }
+
+    /// Keeps a row if it is among the best. `row` is `None` for a partition with static columns only.
+    pub fn offer(
+        &mut self,
+        rank: i64,
+        partition: &Partition,
+        row: Option<&LiveRow<'_>>,
+        values: &RowValues,
+    ) -> Result<(), CqlError> {
+        if self.rank_to_beat().is_some_and(|lowest| rank <= lowest) {
+            return Ok(());
+        }
+        let clustering = row.map(|row| Bytes::copy_from_slice(row.clustering));
+        let position = Position { token: partition.token, key: Bytes::copy_from_slice(&partition.key), clustering };
+        if !self.positions.insert(position.clone()) {
+            return Ok(());
+        }
+        let (values, size_bytes) = values.detached();
+        self.size_bytes += size_bytes;
+        self.rows.insert((Reverse(rank), position), (values, size_bytes));
+        if self.rows.len() > self.limit
+            && let Some(((_, position), (_, size_bytes))) = self.rows.pop_last()
+        {
+            self.positions.remove(&position);
+            self.size_bytes -= size_bytes;
+        }
+        check_size(self.size_bytes)
+    }
+
+    /// The rows, the nearest first.
+    pub fn rows(&self) -> impl Iterator<Item = &RowValues> {
+        self.rows.values().map(|(values, _)| values)
+    }
+}
+
+/// A vector search has a single page, so its rows have the limit of a result without paging.
+pub(super) fn check_size(size_bytes: usize) -> Result<(), CqlError> {
+    if size_bytes > UNPAGED_BYTES_MAX {
+        return Err(invalid(format!(
+            "The rows of a vector search are larger than {UNPAGED_BYTES_MAX} bytes: lower the LIMIT or select fewer columns"
+        )));
+    }
+    Ok(())
+}
