@@ -1,0 +1,107 @@
+//! `ORDER BY ... ANN OF` returns exactly the nearest rows that match.
+
+use proptest::prelude::*;
+
+use super::indexed_reads::style;
+use super::replicas::{BOTH, Replicas, Style};
+
+fn replicas(similarity: &str) -> Replicas {
+    let index = format!("(v) USING 'sai' WITH OPTIONS = {{'similarity_function': '{similarity}'}}");
+    let columns =
+        "(k int, c int, v vector<float, 2>, w vector<float, 2>, m map<text, int>, plain int, PRIMARY KEY (k, c))";
+    Replicas::new(columns, &[&index, "(entries(m)) USING 'sai'"])
+}
+
+fn write() -> impl Strategy<Value = (u8, String)> {
+    (1..=BOTH, 0..10, 0..8, 0..5, (-20..20, 1..20), 0..3).prop_map(|(replicas, kind, k, c, (x, y), n)| {
+        let cql = match kind {
+            0..=5 => format!("UPDATE $ SET v = [{x}, {y}], plain = {n} WHERE k = {k} AND c = {c}"),
+            6 | 7 => format!("UPDATE $ SET m['a'] = {n} WHERE k = {k} AND c = {c}"),
+            8 => format!("DELETE FROM $ WHERE k = {k} AND c = {c}"),
+            _ => format!("DELETE FROM $ WHERE k = {k}"),
+        };
+        (replicas, cql)
+    })
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig::with_cases(60))]
+
+    #[test]
+    fn stale_replicas_give_the_best_scores_of_a_scan(
+        writes in prop::collection::vec(write(), 20..120),
+        similarity in prop::sample::select(vec!["cosine", "dot_product", "euclidean"]),
+        queries in prop::collection::vec((0..6_usize, 1..6_usize, style()), 6),
+    ) {
+        let mut replicas = replicas(similarity);
+        writes.iter().for_each(|(reached, cql)| replicas.write(*reached, cql));
+        let score = |row: &String| row.split('|').next().unwrap().parse::<f32>().ok();
+        for (filter, limit, style) in queries {
+            let filter = ["", "", "WHERE m['a'] = 1", "WHERE plain = 1", "WHERE k IN (1, 2)", "WHERE token(k) > 0"][filter];
+            let select = format!("SELECT similarity_{similarity}(v, [3, 4]), k, c FROM $ {filter}");
+            let all = replicas.select(&format!("{} ALLOW FILTERING", select.replace('$', "u")), Style::default()).unwrap();
+            let mut best: Vec<f32> = all.iter().filter_map(score).collect();
+            best.sort_by(|a, b| b.total_cmp(a));
+            best.truncate(limit);
+            let cql = format!("{} ORDER BY v ANN OF [3, 4] LIMIT {limit} ALLOW FILTERING", select.replace('$', "t"));
+            let found = replicas.select(&cql, style).unwrap();
+            prop_assert_eq!(found.iter().filter_map(score).collect::<Vec<f32>>(), best, "{}", cql);
+            prop_assert!(found.iter().enumerate().all(|(place, row)| all.contains(row) && !found[..place].contains(row)));
+        }
+    }
+}
+
+/// The nearest rows are deleted on one replica only, so the other replica keeps nominating them.
+#[test]
+fn stale_candidates_cause_further_rounds_and_then_a_scan() {
+    let mut replicas = replicas("euclidean");
+    (0..120).for_each(|k| replicas.write(0b01, &format!("UPDATE $ SET v = [{k}, 0] WHERE k = {k} AND c = 0")));
+    for (deleted, rounds, scans) in [(0, 1, 0), (10, 2, 0), (110, 3, 1)] {
+        (0..deleted).for_each(|k| replicas.write(0b10, &format!("DELETE FROM $ WHERE k = {k}")));
+        assert_eq!(replicas.rows("SELECT k FROM t ORDER BY v ANN OF [0, 0] LIMIT 1"), deleted.to_string());
+        let commands = replicas.commands.borrow();
+        assert_eq!(commands.iter().filter(|command| command.asks_for_candidates()).count(), rounds);
+        assert_eq!(commands.iter().filter(|command| command.narrowing.is_none()).count(), scans);
+    }
+}
+
+#[test]
+fn a_filter_with_many_matches_is_applied_to_the_nearest_rows() {
+    let mut replicas = replicas("euclidean");
+    for k in 0..1_200 {
+        let matches = i32::from(k % 10 != 0);
+        replicas.write(0b01, &format!("UPDATE $ SET v = [{k}, 0], m['a'] = {matches} WHERE k = {k} AND c = 0"));
+    }
+    assert_eq!(replicas.rows("SELECT k FROM t WHERE m['a'] = 1 ORDER BY v ANN OF [0, 0] LIMIT 2"), "1 2");
+    assert_eq!(replicas.rows("SELECT k FROM t WHERE m['a'] = 0 ORDER BY v ANN OF [0, 0] LIMIT 2"), "0 10");
+}
+
+#[test]
+fn invalid_searches_are_refused() {
+    let mut db = replicas("cosine").merged;
+    for (rest, message) in [
+        ("ORDER BY v ANN OF [1, 0]", "must have a limit"),
+        ("ORDER BY v ANN OF [1, 0] LIMIT 1001", "not greater than 1000"),
+        ("ORDER BY v ANN OF [1, 0] PER PARTITION LIMIT 1 LIMIT 1", "per-partition limits"),
+        ("GROUP BY k ORDER BY v ANN OF [1, 0] LIMIT 1", "aggregation"),
+        ("ORDER BY v ANN OF [1, 0] DESC LIMIT 1", "Descending"),
+        ("ORDER BY v ANN OF [1, 0], c LIMIT 1", "any other ordering"),
+        ("ORDER BY v ANN OF [1, 0], w ANN OF [1, 0] LIMIT 1", "more than one"),
+        ("ORDER BY w ANN OF [1, 0] LIMIT 1", "requires the column to be indexed"),
+        ("ORDER BY v ANN OF ? LIMIT 1", "null value"),
+        ("ORDER BY v ANN OF [0, 0] LIMIT 1", "Zero vectors"),
+        ("ORDER BY v ANN OF [NaN, 0] LIMIT 1", "finite"),
+        ("WHERE plain = 1 ORDER BY v ANN OF [1, 0] LIMIT 1", "use ALLOW FILTERING"),
+    ] {
+        let error = db.error(&format!("SELECT k FROM t {rest}"));
+        assert!(error.contains(message), "{rest}: {error}");
+    }
+}
+
+#[test]
+fn a_search_on_a_masked_column_counts_as_a_restriction() {
+    let mut db = replicas("cosine").merged;
+    db.ddl("ALTER TABLE t ALTER v MASKED WITH mask_null()");
+    let prepared = db.prepare("SELECT k FROM t ORDER BY v ANN OF [1, 0] LIMIT 1").unwrap();
+    assert_eq!(prepared.masked().unwrap().1, ["v"]);
+}
