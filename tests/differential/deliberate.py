@@ -55,6 +55,14 @@ def _deletes_compact_row(found: Difference) -> bool:
     return refused(found) and any(re.search(r"\(\([\w, ]+\)\)\) WITH COMPACT", step.text) for step in found.schema)
 
 
+def _needs_no_filtering(found: Difference) -> bool:
+    """Whether Cassandra wants ALLOW FILTERING although each restricted column has an index or is in the key."""
+    indexed = {name for step in found.schema for name in re.findall(r'INDEX .*ON t \((?:\w+\()?([\w"]+)', step.text)}
+    restricted = set(re.findall(r'(?:WHERE|AND) ("V1"|[av]\d+)', found.step.text))
+    is_refused = outcomes(ACCEPTED, "Invalid Cannot execute this query as it might involve data filtering")(found)
+    return is_refused and bool(indexed) and restricted <= indexed and any(name in found.step.text for name in indexed)
+
+
 def _is_batch_timestamp(found: Difference) -> bool:
     ours, theirs = found.first
     return found.aspect == "variables" and bool(ours) and theirs == ours._replace(table="[batch].[batch]")
@@ -79,6 +87,17 @@ def _shows_first_row(found: Difference) -> bool:
 
 
 RULES = [
+    Rule("BETWEEN, `!=`, NOT and LIKE as filters", "!=", outcomes(ACCEPTED, 'Invalid Unsupported "!=" relation')),
+    Rule(
+        "IN, ranges, LIKE or several predicates on indexed columns, without ALLOW FILTERING",
+        "accepted",
+        _needs_no_filtering,
+    ),
+    Rule(
+        "an index together with ORDER BY, or with IN on the partition key",
+        "accepted",
+        outcomes(ACCEPTED, "Invalid (ORDER BY with 2ndary indexes|Select on indexed columns and with IN clause)"),
+    ),
     Rule("the table of the variable in `BEGIN BATCH USING TIMESTAMP ?`", "table", _is_batch_timestamp),
     Rule("a failed condition in a statement on static columns only", "key", _shows_first_row),
     Rule(HIDDEN_COLUMN, "INSERT JSON", outcomes(ACCEPTED, "Invalid Undefined column name column1 ", "JSON")),

@@ -23,6 +23,9 @@ UNREACHED = {
         "a vector of counters",
         "a batch over several partitions",
         "size of statements and results",
+        "ANN OF a vector with NaN, or of a zero vector by cosine",
+        "a vector index on a primary key column; SASI's StandardAnalyzer",
+        "`maximum_node_connections` and `construction_beam_width` of a vector index",
     ],
     "the generator avoids it, because a rule would have to excuse any rows": [
         "a decimal in a clustering key, a set or a map's key",
@@ -40,5 +43,8 @@ UNREACHED = {
         "adding a duration to a type that is in a clustering key",
         "`IF m['k'] < v`",
         "`avg` of decimals",
+        "`=` on an indexed vector, or ANN with predicates on columns without an index, with ALLOW FILTERING",
+        "IN on a column whose index has an analyser",
+        "indexing a vector of durations, or adding a duration to an indexed type",
     ],
 }
