@@ -4,8 +4,8 @@ use std::net::Ipv4Addr;
 use std::sync::atomic::{AtomicI32, Ordering};
 use std::thread;
 
-use super::{assert_indexes_are_complete, create_keyspace, numbers, run, wait_until_built};
-use crate::harness::Cluster;
+use super::{assert_indexes_are_complete, create_keyspace, metric, numbers, run, wait_until_built};
+use crate::harness::{Cluster, wait_until};
 
 const PARTITIONS: i32 = 100;
 const ROWS: i32 = 200;
@@ -56,11 +56,15 @@ fn queries_are_right_during_a_build_that_a_kill_interrupts() {
     run(address, ["CREATE TABLE IF NOT EXISTS ks.t (k int, c int, v int, PRIMARY KEY (k, c))"]);
     run(address, (0..PARTITIONS).map(fill));
     run(address, ["CREATE INDEX IF NOT EXISTS ON ks.t (v)"]);
+    let built = || metric(address, "starling_index_entries_built_total");
+    wait_until("the build has begun", || built() > 0.0);
     let swapped = AtomicI32::new(0);
     swap_and_query(address, &swapped);
     cluster.node(0).kill_and_restart();
     swap_and_query(address, &swapped);
     wait_until_built(address);
+    println!("{} entries were built after the restart", built());
+    assert!(built() < f64::from(PARTITIONS * ROWS), "the build began anew");
     swap_and_query(address, &swapped);
     assert_eq!(numbers(address, "SELECT c FROM ks.t WHERE v = 7"), [7; PARTITIONS as usize]);
     assert_indexes_are_complete(&cluster);

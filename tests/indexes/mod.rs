@@ -76,7 +76,7 @@ fn wait_until_built(address: Ipv4Addr) {
 fn assert_indexes_are_complete(cluster: &Cluster) {
     for node in cluster.nodes() {
         admin_ok(node.address, &["repair", "--verify"]);
-        let log = std::fs::read_to_string(&node.stderr_path).unwrap();
-        assert!(!log.contains("an index lacked entries"), "{}", node.log_tail());
+        assert_eq!(metric(node.address, "starling_index_entries_missing_total"), 0.0);
+        assert!(metric(node.address, "starling_index_lookups_total") > 0.0, "no query has used the entries");
     }
 }
