@@ -65,6 +65,8 @@ pub enum Statement {
     DropKeyspace(DropKeyspace),
     /// CREATE TABLE.
     CreateTable(CreateTable),
+    /// CREATE TABLE ... LIKE.
+    CopyTable(CopyTable),
     /// ALTER TABLE.
     AlterTable(AlterTable),
     /// DROP TABLE.
@@ -146,7 +148,7 @@ impl Statement {
             Self::CreateKeyspace(_) => "CREATE KEYSPACE",
             Self::AlterKeyspace(_) => "ALTER KEYSPACE",
             Self::DropKeyspace(_) => "DROP KEYSPACE",
-            Self::CreateTable(_) => "CREATE TABLE",
+            Self::CreateTable(_) | Self::CopyTable(_) => "CREATE TABLE",
             Self::AlterTable(_) => "ALTER TABLE",
             Self::DropTable(_) => "DROP TABLE",
             Self::CreateType(_) => "CREATE TYPE",

@@ -1,6 +1,6 @@
 //! Statements that create, alter or drop keyspaces and tables.
 
-use super::{Constant, Identifier, Position, QualifiedName, Term, TypeName};
+use super::{Constant, Identifier, Operator, Position, QualifiedName, Term, TypeName};
 
 /// One `name = value` option of a WITH clause.
 #[derive(Clone, Debug, PartialEq)]
@@ -82,6 +82,21 @@ pub struct CreateTable {
     pub clustering_order: Vec<ClusteringOrder>,
 }
 
+/// A CREATE TABLE ... LIKE statement.
+#[derive(Clone, Debug, PartialEq)]
+pub struct CopyTable {
+    /// The name of the new table.
+    pub name: QualifiedName,
+    /// Whether IF NOT EXISTS is given.
+    pub if_not_exists: bool,
+    /// The table after LIKE.
+    pub source: QualifiedName,
+    /// Options of the WITH clause, except INDEXES.
+    pub properties: Vec<Property>,
+    /// Whether WITH INDEXES is given.
+    pub with_indexes: bool,
+}
+
 /// The definition of a column.
 #[derive(Clone, Debug, PartialEq)]
 pub struct ColumnDefinition {
@@ -93,6 +108,35 @@ pub struct ColumnDefinition {
     pub is_static: bool,
     /// The mask of MASKED WITH, for dynamic data masking.
     pub mask: Option<ColumnMask>,
+    /// The constraints of CHECK. A NOT NULL after the type is the first of them.
+    pub constraints: Vec<Constraint>,
+}
+
+/// One condition of a column's CHECK clause.
+#[derive(Clone, Debug, PartialEq)]
+pub enum Constraint {
+    /// `NOT NULL`.
+    NotNull,
+    /// `c > 5`.
+    Comparison {
+        /// The column.
+        column: Identifier,
+        /// The operator.
+        operator: Operator,
+        /// The right-hand side.
+        value: Constant,
+    },
+    /// `JSON`, `JSON()` or `LENGTH() < 5`.
+    Function {
+        /// The function.
+        name: Identifier,
+        /// The column, in the spelling `LENGTH(c)`.
+        column: Option<Identifier>,
+        /// The constants in the parentheses.
+        arguments: Vec<Constant>,
+        /// The operator and its right-hand side.
+        bound: Option<(Operator, Constant)>,
+    },
 }
 
 /// Dynamic data masking: what users without the UNMASK permission see in place of the column's values.
@@ -183,6 +227,15 @@ pub enum TableChange {
         column: Identifier,
         /// The new mask; `None` removes it.
         mask: Option<ColumnMask>,
+    },
+    /// ALTER column CHECK or DROP CHECK: replaces or removes a column's constraints.
+    AlterConstraints {
+        /// Whether IF EXISTS is given.
+        if_exists: bool,
+        /// The column.
+        column: Identifier,
+        /// The new constraints; empty for DROP CHECK.
+        constraints: Vec<Constraint>,
     },
     /// DROP COMPACT STORAGE.
     DropCompactStorage,

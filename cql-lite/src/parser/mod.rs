@@ -3,6 +3,7 @@
 mod access;
 mod assignment;
 mod constant;
+mod constraint;
 mod cursor;
 mod data;
 mod describe;

@@ -97,7 +97,7 @@ impl Parser<'_> {
     }
 }
 
-fn refuse_repeated(properties: &[Property]) -> Parsed<()> {
+pub(super) fn refuse_repeated(properties: &[Property]) -> Parsed<()> {
     let mut names = HashSet::new();
     for Property { name, .. } in properties {
         if !names.insert(name.as_str()) {

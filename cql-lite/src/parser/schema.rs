@@ -1,12 +1,14 @@
 //! Parses statements about keyspaces and tables.
 
 use crate::ast::{
-    AlterKeyspace, AlterTable, ColumnDefinition, ColumnMask, Constant, ConstantKind, CreateKeyspace, CreateTable,
-    DropKeyspace, DropObject, Identifier, PrimaryKey, TableChange, Term, TermKind,
+    AlterKeyspace, AlterTable, ColumnDefinition, ColumnMask, Constant, ConstantKind, Constraint, CopyTable,
+    CreateKeyspace, CreateTable, DropKeyspace, DropObject, Identifier, PrimaryKey, QualifiedName, Statement,
+    TableChange, Term, TermKind,
 };
 use crate::lexer::TokenKind;
 
 use super::cursor::{Parsed, Parser};
+use super::property::refuse_repeated;
 
 impl Parser<'_> {
     /// Parses what follows CREATE KEYSPACE.
@@ -38,9 +40,33 @@ impl Parser<'_> {
     }
 
     /// Parses what follows CREATE TABLE.
-    pub(super) fn create_table(&mut self) -> Parsed<CreateTable> {
+    pub(super) fn create_table(&mut self) -> Parsed<Statement> {
         let if_not_exists = self.accept_if_not_exists()?;
         let name = self.qualified_name()?;
+        if self.accept_word("like") {
+            self.copy_table(name, if_not_exists).map(Statement::CopyTable)
+        } else {
+            self.table_definition(name, if_not_exists).map(Statement::CreateTable)
+        }
+    }
+
+    /// Parses what follows LIKE.
+    fn copy_table(&mut self, name: QualifiedName, if_not_exists: bool) -> Parsed<CopyTable> {
+        let source = self.qualified_name()?;
+        let (mut properties, mut with_indexes, mut separator) = (Vec::new(), false, "with");
+        while self.accept_word(separator) {
+            separator = "and";
+            if self.accept_word("indexes") {
+                with_indexes = true;
+            } else {
+                properties.push(self.property()?);
+            }
+        }
+        refuse_repeated(&properties)?;
+        Ok(CopyTable { name, if_not_exists, source, properties, with_indexes })
+    }
+
+    fn table_definition(&mut self, name: QualifiedName, if_not_exists: bool) -> Parsed<CreateTable> {
         let mut columns = Vec::new();
         let mut primary_keys = Vec::new();
         self.expect(TokenKind::LeftParen)?;
@@ -95,12 +121,11 @@ impl Parser<'_> {
     }
 
     fn column_definition(&mut self) -> Parsed<ColumnDefinition> {
-        Ok(ColumnDefinition {
-            name: self.name()?,
-            type_name: self.type_name()?,
-            is_static: self.accept_word("static"),
-            mask: self.optional_mask()?,
-        })
+        let (name, type_name, is_static) = (self.name()?, self.type_name()?, self.accept_word("static"));
+        let not_null = self.accept_words("not", "null").then_some(Constraint::NotNull);
+        let mask = self.optional_mask()?;
+        let constraints = not_null.into_iter().chain(self.optional_check()?).collect();
+        Ok(ColumnDefinition { name, type_name, is_static, mask, constraints })
     }
 
     fn optional_mask(&mut self) -> Parsed<Option<ColumnMask>> {
@@ -150,6 +175,12 @@ impl Parser<'_> {
         let column = self.column_name()?;
         if self.accept_word("type") {
             return Ok(TableChange::AlterType { if_exists, column, type_name: self.type_name()? });
+        }
+        if self.at_word("check") {
+            return Ok(TableChange::AlterConstraints { if_exists, column, constraints: self.optional_check()? });
+        }
+        if self.accept_words("drop", "check") {
+            return Ok(TableChange::AlterConstraints { if_exists, column, constraints: Vec::new() });
         }
         if self.accept_word("drop") {
             self.expect_word("masked")?;

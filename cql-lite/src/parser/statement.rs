@@ -75,7 +75,7 @@ impl Parser<'_> {
         if self.accept_keyspace() {
             Ok(Statement::CreateKeyspace(self.create_keyspace()?))
         } else if self.accept_table() {
-            Ok(Statement::CreateTable(self.create_table()?))
+            self.create_table()
         } else if self.accept_word("type") {
             Ok(Statement::CreateType(self.create_type()?))
         } else if self.accept_word("index") {

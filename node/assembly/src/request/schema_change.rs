@@ -91,6 +91,7 @@ fn summary(statement: &Statement, keyspace: Option<&str>) -> String {
         Statement::AlterKeyspace(statement) => statement.name.name.clone(),
         Statement::DropKeyspace(statement) => statement.name.name.clone(),
         Statement::CreateTable(statement) => table(&statement.name),
+        Statement::CopyTable(statement) => table(&statement.name),
         Statement::AlterTable(statement) => table(&statement.name),
         Statement::DropTable(statement) | Statement::DropType(statement) | Statement::DropIndex(statement) => {
             table(&statement.name)

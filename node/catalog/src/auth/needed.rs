@@ -41,6 +41,10 @@ fn check_permissions(
         Statement::AlterKeyspace(alter) => grants.check(P::Alter, &Resource::Keyspace(alter.name.name.clone())),
         Statement::DropKeyspace(drop) => grants.check(P::Drop, &Resource::Keyspace(drop.name.name.clone())),
         Statement::CreateTable(create) => grants.check(P::Create, &tables(&create.name)?),
+        Statement::CopyTable(copy) => {
+            grants.check(P::Select, &table(&copy.source)?)?;
+            grants.check(P::Create, &tables(&copy.name)?)
+        }
         Statement::AlterTable(alter) => grants.check(P::Alter, &table(&alter.name)?),
         Statement::DropTable(drop) => grants.check(P::Drop, &table(&drop.name)?),
         Statement::Truncate(name) => grants.check(P::Modify, &table(name)?),

@@ -7,6 +7,7 @@ use starling_cql_lite::protocol::error::CqlError;
 
 use super::change::{ChangeType, SchemaOutcome, target_keyspace, with_table};
 use super::column_type::check_supported;
+use super::constraint::set_constraints;
 use super::create_table::{add_column, set_mask};
 use super::error::{config, invalid};
 use super::given_property::properties;
@@ -42,11 +43,13 @@ pub(super) fn alter(
             return Err(invalid("Altering column types is no longer supported"));
         }
         TableChange::AlterMask { if_exists, column, mask } => {
-            let name = column.name.as_str();
-            if table.column(name).is_some() {
-                set_mask(&mut table, name, mask.as_ref(), masks)?;
-            } else if !if_exists {
-                return Err(invalid(format!("Column with name '{name}' doesn't exist on table '{}'", table.name)));
+            if has_column(&table, &column.name, *if_exists)? {
+                set_mask(&mut table, &column.name, mask.as_ref(), masks)?;
+            }
+        }
+        TableChange::AlterConstraints { if_exists, column, constraints } => {
+            if has_column(&table, &column.name, *if_exists)? {
+                set_constraints(&mut table, &column.name, constraints)?;
             }
         }
         TableChange::DropCompactStorage if table.is_compact => table.is_compact = false,
@@ -59,6 +62,16 @@ pub(super) fn alter(
         return Ok(SchemaOutcome::nothing(schema).with_warnings(warnings));
     }
     Ok(SchemaOutcome::table(with_table(schema, table), ChangeType::Updated, keyspace, name).with_warnings(warnings))
+}
+
+/// Whether the column to alter exists. Without IF EXISTS, a missing column is an error.
+fn has_column(table: &Table, name: &str, if_exists: bool) -> Result<bool, CqlError> {
+    match table.column(name) {
+        None if !if_exists => {
+            Err(invalid(format!("Column with name '{name}' doesn't exist on table '{}'", table.name)))
+        }
+        found => Ok(found.is_some()),
+    }
 }
 
 fn add(
@@ -90,6 +103,7 @@ fn add(
         counters::check_added(table, is_counter, &definition.name.name)?;
         check_supported(&definition.name.name, &definition.type_name)?;
         set_mask(table, &definition.name.name, definition.mask.as_ref(), masks)?;
+        set_constraints(table, &definition.name.name, &definition.constraints)?;
     }
     Ok(())
 }

@@ -9,7 +9,9 @@ use starling_cql_lite::protocol::error::CqlError;
 use uuid::Uuid;
 
 use super::error::{invalid, not_modifiable, not_supported};
-use super::{Keyspace, MaskFunctions, Schema, Table, alter_table, create_table, index, keyspace_change, type_change};
+use super::{
+    Keyspace, MaskFunctions, Schema, Table, alter_table, copy_table, create_table, index, keyspace_change, type_change,
+};
 use crate::system::is_system_keyspace;
 
 /// What a schema change depends on besides the statement and the schema.
@@ -145,6 +147,7 @@ pub fn apply_with_masks(
         Statement::AlterKeyspace(alter) => keyspace_change::alter(schema, alter, context),
         Statement::DropKeyspace(drop) => keyspace_change::drop(schema, drop),
         Statement::CreateTable(create) => create_table::create(schema, current_keyspace, create, context, masks),
+        Statement::CopyTable(copy) => copy_table::copy(schema, current_keyspace, copy, context),
         Statement::AlterTable(alter) => alter_table::alter(schema, current_keyspace, alter, masks),
         Statement::DropTable(drop) => {
             let keyspace = target_keyspace(current_keyspace, &drop.name)?;

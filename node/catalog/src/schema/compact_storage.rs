@@ -78,7 +78,7 @@ impl Table {
     /// A column with the first of these names that is free.
     fn hidden_column(&self, mut names: impl Iterator<Item = String>, cql_type: CqlType, kind: ColumnKind) -> Column {
         let name = names.find(|name| self.column(name).is_none()).unwrap_or_default();
-        Column { id: ColumnId(u32::MAX), name, cql_type, kind, mask: None }
+        Column { id: ColumnId(u32::MAX), name, cql_type, kind, mask: None, constraints: Vec::new() }
     }
 }
 

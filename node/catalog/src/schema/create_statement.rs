@@ -68,14 +68,22 @@ fn columns(table: &Table) -> String {
         .map(|column| {
             let is_static = if column.kind == ColumnKind::Static { " static" } else { "" };
             let mask = column.mask.as_ref().map(|mask| format!(" MASKED WITH {mask}")).unwrap_or_default();
+            let check = check_clause(column);
             let is_key = if single_key == Some(column.id) { " PRIMARY KEY" } else { "" };
-            format!("    {} {}{is_static}{mask}{is_key}", quote_name(&column.name), column.cql_type)
+            format!("    {} {}{is_static}{mask}{check}{is_key}", quote_name(&column.name), column.cql_type)
         })
         .collect();
     if single_key.is_none() {
         lines.push(format!("    PRIMARY KEY ({})", primary_key(table)));
     }
     lines.join(",\n") + "\n"
+}
+
+/// The CHECK clause with a space before it; empty if the column has no constraints.
+fn check_clause(column: &Column) -> String {
+    let constraints: Vec<String> =
+        column.constraints.iter().map(|constraint| constraint.to_cql(&column.name)).collect();
+    if constraints.is_empty() { String::new() } else { format!(" CHECK {}", constraints.join(" AND ")) }
 }
 
 fn primary_key(table: &Table) -> String {

@@ -9,9 +9,11 @@ use uuid::Uuid;
 
 use super::change::{ChangeContext, ChangeType, SchemaOutcome, target_keyspace, with_table};
 use super::column_type::{check_column_type, check_key_type, check_supported, normalised};
+use super::constraint::set_constraints;
 use super::error::{config, invalid, table_exists};
 use super::given_property::properties;
 use super::name::{COLUMN_NAME_BYTES, TABLE_NAME_LENGTH, is_valid_name};
+use super::property::Properties;
 use super::user_types::TableBudget;
 use super::{
     Column, ColumnKind, MaskFunctions, Schema, Table, TableOptions, UserTypes, compact_storage, counters, mask,
@@ -38,17 +40,30 @@ pub(super) fn create(
         }
         return Err(table_exists(keyspace, name));
     }
+    check_name(name)?;
+    let mut table = build(keyspace, &owner.types, create)?;
+    for column in &create.columns {
+        check_supported(&column.name.name, &column.type_name)?;
+        set_mask(&mut table, &column.name.name, column.mask.as_ref(), masks)?;
+        set_constraints(&mut table, &column.name.name, &column.constraints)?;
+    }
+    let warnings = table_options::warnings(&properties(&create.properties)?, &table.options);
+    let next = register(schema, table, context)?;
+    Ok(SchemaOutcome::table(next, ChangeType::Created, keyspace, name).with_warnings(warnings))
+}
+
+pub(super) fn check_name(name: &str) -> Result<(), CqlError> {
     if !is_valid_name(name, TABLE_NAME_LENGTH) {
         return Err(config(format!(
             "Table name must not be empty, more than {TABLE_NAME_LENGTH} characters long, or contain \
              non-alphanumeric-underscore characters (got \"{name}\")"
         )));
     }
-    let mut table = build(keyspace, &owner.types, create)?;
-    for column in &create.columns {
-        check_supported(&column.name.name, &column.type_name)?;
-        set_mask(&mut table, &column.name.name, column.mask.as_ref(), masks)?;
-    }
+    Ok(())
+}
+
+/// A copy of `schema` with a new table. The table gets a numeric id, and a UUID if it has the nil UUID.
+pub(super) fn register(schema: &Schema, mut table: Table, context: &ChangeContext<'_>) -> Result<Schema, CqlError> {
     if table.uuid.is_nil() {
         table.uuid = context.new_uuid;
     } else if schema.tables().any(|other| other.uuid == table.uuid) {
@@ -59,10 +74,15 @@ pub(super) fn create(
         .next_table_id
         .checked_add(1)
         .ok_or_else(|| invalid("Cannot create any more tables: all table numbers have been used"))?;
-    let warnings = table_options::warnings(&properties(&create.properties)?, &table.options);
-    let mut next = with_table(schema, table);
-    next.next_table_id = next_table_id;
-    Ok(SchemaOutcome::table(next, ChangeType::Created, keyspace, name).with_warnings(warnings))
+    Ok(Schema { next_table_id, ..with_table(schema, table) })
+}
+
+/// Removes the property `id` and returns its value; the nil UUID if it is not given.
+pub(super) fn take_uuid(properties: &mut Properties) -> Result<Uuid, CqlError> {
+    match properties.remove("id") {
+        Some(value) => Uuid::parse_str(value.as_text("id")?).map_err(|_| config("Invalid table id")),
+        None => Ok(Uuid::nil()),
+    }
 }
 
 /// Builds the table that a statement defines, without a numeric id, and with the nil UUID unless the statement has one.
@@ -70,13 +90,7 @@ pub(super) fn create(
 pub(crate) fn build(keyspace: &str, types: &UserTypes, create: &CreateTable) -> Result<Table, CqlError> {
     let name = create.name.name.name.as_str();
     let mut properties = properties(&create.properties)?;
-    let uuid = match properties.remove("id") {
-        Some(value) => {
-            let text = value.as_text("id")?;
-            Uuid::parse_str(text).map_err(|_| config("Invalid table id"))?
-        }
-        None => Uuid::nil(),
-    };
+    let uuid = take_uuid(&mut properties)?;
     let options = TableOptions::default().with_properties(&properties)?;
     let primary_key = check_primary_key_count(create)?;
     check_duplicate_columns(name, &create.columns)?;
@@ -148,7 +162,7 @@ pub(super) fn add_column(
         check_key_type(&definition.name.to_string(), &cql_type)?;
     }
     check_column_type(&cql_type)?;
-    table.columns.push(Column { id, name, cql_type, kind, mask: None });
+    table.columns.push(Column { id, name, cql_type, kind, mask: None, constraints: Vec::new() });
     Ok(())
 }
 

@@ -9,6 +9,8 @@ mod column_type;
 mod compact_storage;
 mod compaction;
 mod companion;
+mod constraint;
+mod copy_table;
 mod counters;
 pub mod create_statement;
 pub(crate) mod create_table;
@@ -40,6 +42,7 @@ use uuid::Uuid;
 pub use column_type::resolve_type;
 pub use compact_storage::EMPTY_TYPE;
 pub use companion::Companion;
+pub use constraint::{Comparison, Constraint, Pattern};
 pub use delta::SchemaDelta;
 pub use index::{Analyzer, Index, IndexClass, IndexTarget, SasiMode};
 pub use mask::{ColumnMask, MaskFunctions};
@@ -108,6 +111,8 @@ pub struct Column {
     pub kind: ColumnKind,
     /// What those see who may not see its values.
     pub mask: Option<ColumnMask>,
+    /// The conditions that written values must satisfy (CHECK).
+    pub constraints: Vec<Constraint>,
 }
 
 /// Options of a table (WITH clause).

@@ -13,7 +13,7 @@ use uuid::Uuid;
 
 use super::index::record::IndexRecord;
 use super::user_types::{Definition, TableBudget, definition};
-use super::{Column, ColumnKind, ColumnMask, Companion, Keyspace, Schema, Table, TableOptions, UserTypes};
+use super::{Column, ColumnKind, ColumnMask, Companion, Constraint, Keyspace, Schema, Table, TableOptions, UserTypes};
 
 #[derive(Serialize, Deserialize)]
 struct SchemaRecord {
@@ -62,6 +62,8 @@ struct ColumnRecord {
     kind: KindRecord,
     #[serde(with = "Since::<4>")]
     mask: Option<ColumnMask>,
+    #[serde(with = "Since::<6>")]
+    constraints: Vec<Constraint>,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -83,6 +85,8 @@ impl Schema {
             Some("Counters")
         } else if self.tables().any(|table| !table.indexes.is_empty()) {
             Some("Indexes")
+        } else if self.tables().flat_map(|table| &table.columns).any(|column| !column.constraints.is_empty()) {
+            Some("Constraints")
         } else {
             self.tables().any(|table| table.is_compact).then_some("COMPACT STORAGE")
         }
@@ -162,6 +166,7 @@ fn column_record(column: &Column) -> ColumnRecord {
             ColumnKind::Regular => KindRecord::Regular,
         },
         mask: column.mask.clone(),
+        constraints: column.constraints.clone(),
     }
 }
 
@@ -266,5 +271,6 @@ fn column_of(record: ColumnRecord, cql_type: CqlType) -> Column {
             KindRecord::Regular => ColumnKind::Regular,
         },
         mask: record.mask,
+        constraints: record.constraints,
     }
 }

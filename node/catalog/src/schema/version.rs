@@ -73,6 +73,7 @@ impl Fingerprint {
             };
             self.number(kind);
             self.number(position as u64);
+            column.constraints.iter().for_each(|constraint| self.text(&constraint.to_cql(&column.name)));
         }
         if table.is_compact {
             self.text("COMPACT STORAGE");

@@ -54,11 +54,13 @@ const STATEMENTS: [&str; 5] = [
 
 const MASK: &str = "ALTER TABLE shop.orders ALTER region MASKED WITH mask_inner(1, null)";
 
-const SINCE_VERSION_6: [&str; 6] = [
+const SINCE_VERSION_6: [&str; 8] = [
     "CREATE TABLE shop.old (k int PRIMARY KEY, v int) WITH COMPACT STORAGE",
     "CREATE TYPE shop.\"Zone\" (code int)",
     "CREATE TYPE shop.address (street text, zone frozen<\"Zone\">)",
     "ALTER TABLE shop.orders ADD ship_to address",
+    "ALTER TABLE shop.old ALTER v CHECK NOT NULL AND v > 0 AND v <= 9 AND v != 5",
+    "ALTER TABLE shop.orders ALTER region CHECK JSON AND LENGTH() >= 1 AND OCTET_LENGTH() < 9 AND REGEXP() = 'a+'",
     "CREATE INDEX ON shop.orders (tags)",
     "CREATE INDEX by_region ON shop.orders (region) USING 'sai' WITH OPTIONS = {'ascii': 'true'}",
 ];

@@ -8,6 +8,7 @@ pub(crate) mod comparison;
 pub(crate) mod condition;
 pub(crate) mod conditional;
 pub(crate) mod conditional_result;
+mod constraints;
 pub(crate) mod counter;
 pub(crate) mod expectation;
 pub(crate) mod json_insert;

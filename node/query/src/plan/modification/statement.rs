@@ -9,6 +9,7 @@ use starling_cql_lite::protocol::error::CqlError;
 use super::assignment::{Assignment, Change};
 use super::attributes::Attributes;
 use super::condition::Precondition;
+use super::constraints;
 use super::json_insert::JsonInsert;
 use crate::plan::errors::invalid;
 use crate::plan::expressions::term::{Term, Terms};
@@ -52,7 +53,9 @@ pub(crate) struct Modification {
     /// The IF clause.
     pub precondition: Option<Precondition>,
     /// Whether the statement is a DELETE, of rows or of columns.
-    is_deletion: bool,
+    pub(super) is_deletion: bool,
+    /// Whether the written values must be tested against column constraints.
+    pub(super) checks_constraints: bool,
 }
 
 /// The clauses of a statement, each prepared by itself.
@@ -238,7 +241,7 @@ fn build(info: &Arc<TableInfo>, action: Action, purpose: Purpose, clauses: Claus
     }
     let layout = ClusteringLayout::new(info);
     let (info, is_deletion) = (Arc::clone(info), matches!(purpose, Purpose::Delete | Purpose::DeleteColumns));
-    Ok(Modification {
+    let modification = Modification {
         info,
         layout,
         restrictions,
@@ -249,7 +252,9 @@ fn build(info: &Arc<TableInfo>, action: Action, purpose: Purpose, clauses: Claus
         json: None,
         precondition,
         is_deletion,
-    })
+        checks_constraints: false,
+    };
+    Ok(Modification { checks_constraints: constraints::prepare(&modification)?, ..modification })
 }
 
 /// Refuses USING and IF clauses that do not go with each other or with counters.

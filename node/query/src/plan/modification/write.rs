@@ -11,6 +11,7 @@ use starling_storage::model::{Marker, Mutation, Partition, RangeTombstone, Row};
 
 use super::assignment::Assignment;
 use super::cells::{Writer, check_cells};
+use super::constraints;
 use super::list_state::ListStates;
 use super::statement::{Action, Modification};
 use crate::plan::errors::invalid;
@@ -71,6 +72,20 @@ impl WriteTimes {
 /// The mutations of one modification, one per partition; none if all values are unset. `lists` are the contents of the
 /// lists that the modification depends on.
 pub(crate) fn mutations(
+    modification: &Modification,
+    environment: &Environment<'_>,
+    times: WriteTimes,
+    lists: &ListStates,
+) -> Result<Vec<Mutation>, CqlError> {
+    if !modification.checks_constraints {
+        return unchecked_mutations(modification, environment, times, lists);
+    }
+    let mutations = unchecked_mutations(modification, environment, times, lists)?;
+    constraints::check(modification, &mutations)?;
+    Ok(mutations)
+}
+
+fn unchecked_mutations(
     modification: &Modification,
     environment: &Environment<'_>,
     times: WriteTimes,

@@ -2,7 +2,9 @@
 
 #![allow(clippy::unwrap_used)]
 
+mod constraints;
 mod contents;
+mod copies;
 mod counters;
 mod descriptions;
 mod generated;
