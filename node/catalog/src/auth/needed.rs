@@ -8,6 +8,8 @@ use super::{Grants, Resource};
 use crate::schema::Schema;
 use crate::schema::change::names_absent_object;
 
+type Checked = Result<(), CqlError>;
+
 /// Checks whether a role may run a statement that changes the schema. `keyspace`: the one set by USE.
 ///
 /// # Errors
@@ -21,12 +23,7 @@ pub fn check_schema_change(
     if grants.is_superuser { Ok(()) } else { check_permissions(grants, schema, statement, keyspace) }
 }
 
-fn check_permissions(
-    grants: &Grants,
-    schema: &Schema,
-    statement: &Statement,
-    keyspace: Option<&str>,
-) -> Result<(), CqlError> {
+fn check_permissions(grants: &Grants, schema: &Schema, statement: &Statement, keyspace: Option<&str>) -> Checked {
     let table = |name: &QualifiedName| keyspace_of(name, keyspace).map(|of| Resource::table(of, &name.name.name));
     let tables = |name| keyspace_of(name, keyspace).map(|of| Resource::AllTables(of.to_owned()));
     let functions = |name| keyspace_of(name, keyspace).map(|of| Resource::AllFunctionsIn(of.to_owned()));
@@ -59,11 +56,7 @@ fn check_permissions(
         }
         Statement::DropView(drop) => check_existing(P::Alter, tables(&drop.name)?),
         Statement::CreateFunction(create) => check_new_function(grants, &functions(&create.name)?, create.or_replace),
-        Statement::CreateAggregate(create) => {
-            check_new_function(grants, &functions(&create.name)?, create.or_replace)?;
-            // An aggregate runs its state function and its final function.
-            grants.check(P::Execute, &functions(&create.name)?)
-        }
+        Statement::CreateAggregate(new) => check_new_aggregate(grants, &functions(&new.name)?, new.or_replace),
         Statement::DropFunction(drop) | Statement::DropAggregate(drop) => {
             check_existing(P::Drop, functions(&drop.name)?)
         }
@@ -112,4 +105,10 @@ fn check_index(grants: &Grants, schema: &Schema, keyspace: &str, name: &str) -> 
 fn check_new_function(grants: &Grants, functions: &Resource, or_replace: bool) -> Result<(), CqlError> {
     grants.check(P::Create, functions)?;
     if or_replace { grants.check(P::Alter, functions) } else { Ok(()) }
+}
+
+/// An aggregate also runs its state function and its final function.
+fn check_new_aggregate(grants: &Grants, functions: &Resource, or_replace: bool) -> Checked {
+    check_new_function(grants, functions, or_replace)?;
+    grants.check(P::Execute, functions)
 }
