@@ -148,8 +148,7 @@ impl CellMetadata {
         };
         let several =
             is_open && kind != MetadataKind::MaxWriteTime && !matches!(extent, Extent::Element(_) | Extent::Field(_));
-        let scalar = kind.scalar_type();
-        let cql_type = if several { CqlType::List(Box::new(scalar)) } else { scalar };
+        let cql_type = if several { CqlType::List(Box::new(kind.scalar_type())) } else { kind.scalar_type() };
         let (key_type, field_count) = (key_type.filter(|_| is_open), column.cql_type.fields().map(<[_]>::len));
         let metadata =
             CellMetadata { kind, column: index, cql_type: column.cql_type.clone(), extent, key_type, field_count };
