@@ -216,6 +216,8 @@ impl World {
         let mut indexes = state.profile.table.indexes().split_off(PERMANENT_INDEXES);
         let exists = |name: &str| existing.iter().any(|existing| existing == name);
         let drops = indexes.iter().all(|index| exists(index.name)) || self.random.one_in(3);
+        // A query whose index is dropped while it runs times out, and no statement of a calm run may fail.
+        let drops = drops && !self.shape.is_calm;
         indexes.retain(|index| exists(index.name) == drops);
         let index = indexes.get(self.random.below(indexes.len() as u64) as usize)?;
         Some(if drops { format!("DROP INDEX IF EXISTS sim.{}", index.name) } else { index.create.clone() })
@@ -259,7 +261,7 @@ impl World {
     pub(crate) fn index_answered(&mut self, client: usize, response: Option<&ClientResponse>) {
         let Some(mut state) = self.indexes.take() else { return };
         if let Some(task) = state.tasks.remove(&client) {
-            let problem = self.error_problem(&task, response);
+            let problem = self.error_problem(&state, &task, response);
             let problem = problem.or_else(|| self.end_request(&mut state, client, task, response).err());
             problem.into_iter().for_each(|problem| self.violation(problem));
         }
@@ -271,17 +273,21 @@ impl World {
     }
 
     /// Returns what is wrong with an error by itself. Schema changes may be refused while members join or leave.
-    fn error_problem(&self, task: &Task, response: Option<&ClientResponse>) -> Option<String> {
+    fn error_problem(&self, state: &Indexes, task: &Task, response: Option<&ClientResponse>) -> Option<String> {
         use CqlError::{Config, Invalid, Protocol, Syntax, Unauthorized};
         let Some(ClientResponse::Error(error)) = response else { return None };
+        let is_paging_across_truncate = matches!(task, Task::Reading(reading)
+            if reading.pages > 0 && reading.window.incarnations.0 < state.incarnation);
         let reason = match error {
+            // TRUNCATE invalidates paging states.
+            Protocol(_) if is_paging_across_truncate => return None,
             _ if self.shape.is_calm => "although there are no faults",
             Invalid(_) if matches!(task, Task::Changing | Task::Truncating) => return None,
             Invalid(_) | Syntax(_) | Config(_) | Protocol(_) | Unauthorized(_) => "but it is valid",
             _ => return None,
         };
-        let what = match (task, &self.shape.indexes) {
-            (Task::Reading(reading), Some(profile)) => reading.query.cql(&profile.table),
+        let what = match task {
+            Task::Reading(reading) => reading.query.cql(&state.profile.table),
             _ => "a statement".to_owned(),
         };
         Some(format!("{what} has got the error \"{error}\", {reason}"))

@@ -63,7 +63,7 @@ pub(super) fn draw_shape(random: &mut Random, options: &RunOptions) -> (Shape, P
         first_indexes: random.bits() | random.bits(),
         missed: if is_calm { 0 } else { random.pick(&[100, 500, 900]) },
         straggling: if is_calm { 0 } else { random.pick(&[0, 10, 40]) },
-        truncates: !is_plain && random.one_in(4),
+        truncates: !is_calm && random.one_in(4),
         is_plain,
         gc_grace_s: if random.one_in(5) { SHORT_GC_GRACE_S } else { DEFAULT_GC_GRACE_S },
         timeout_ms: if is_calm { 2_000 } else { random.pick(&[400, 400, 1_000]) },

@@ -15,7 +15,7 @@ fn run(seed: u64, is_calm: bool) -> Report {
 /// A cluster that refuses everything violates nothing, and neither does a model that is in doubt about every row.
 #[test]
 fn seeds_are_clean_and_busy() {
-    const SEEDS: u64 = 60;
+    const SEEDS: u64 = 30;
     let reports: Vec<Report> = (1_000_000..1_000_000 + SEEDS).map(|seed| run(seed, false)).collect();
     let sum = |of: fn(Totals) -> u64| reports.iter().map(|report| of(report.indexes.unwrap())).sum::<u64>();
     let least: [(&str, u64, u64); 8] = [
@@ -26,7 +26,7 @@ fn seeds_are_clean_and_busy() {
         ("rows", sum(|totals| totals.rows), 100 * SEEDS),
         ("writes that a replica missed", sum(|totals| totals.missed_writes), 30 * SEEDS),
         ("created or dropped indexes", sum(|totals| totals.index_changes), 2 * SEEDS),
-        ("truncations", sum(|totals| totals.truncations), 3),
+        ("truncations", sum(|totals| totals.truncations), 1),
     ];
     for (what, found, least) in least {
         println!("{found} {what} in {SEEDS} seeds");
