@@ -383,9 +383,9 @@ impl EpochLog {
                 context
                     .store
                     .set_kept_tables(view.metadata.snapshots.iter().flat_map(|one| one.kept_tables()).collect());
+                crate::indexing::configure_store(&context.store, &view);
                 context.store.set_tables(&tables, view.metadata.schema.next_table_id);
                 purging::configure_store(&context.store, &view);
-                crate::indexing::configure_store(&context.store, &view);
                 context.store.fence_groups(view.ranges_changed_at().epoch);
                 let view = Arc::new(view);
                 let events = previous.map(|p| view.events_since(&p)).unwrap_or_default();

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
+use crate::index::IndexId;
 use crate::model::{ColumnId, TableId, TableRef};
 
 use super::Refusal;
@@ -50,6 +51,12 @@ impl Tables {
     pub(crate) fn current(&self, id: TableId) -> Option<TableRef> {
         let incarnation = *self.known.as_ref()?.incarnations.get(&id)?;
         Some(TableRef { id, incarnation })
+    }
+
+    /// Why an index that is not defined is refused. Indexes take their ids from the counter of tables.
+    pub(crate) fn refusal_of_index(&self, id: IndexId) -> Refusal {
+        let is_dropped = self.known.as_ref().is_some_and(|known| id.0 < known.next_table_id);
+        if is_dropped { Refusal::Gone } else { Refusal::Behind }
     }
 
     pub(crate) fn check(&self, table: TableRef) -> Result<(), Refusal> {

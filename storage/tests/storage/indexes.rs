@@ -377,6 +377,16 @@ fn a_sweep_keeps_the_entries_of_concurrent_writes() {
 }
 
 #[test]
+fn a_dropped_index_is_gone_and_a_future_index_is_unknown() {
+    let store = indexed(memory(7));
+    define(&store, 0);
+    store.set_tables(&[TABLE], TABLE.id.0 + 1);
+    assert_eq!(store.read(&terms_from(&[], 1)), Err(Refusal::Gone.into()));
+    let future = asking(TABLE.id.0 + 1, Lookup::Ranges(Vec::new()), read_all());
+    assert_eq!(store.read(&future), Err(Refusal::Behind.into()));
+}
+
+#[test]
 fn verification_writes_missing_entries() {
     let store = indexed(memory(4));
     commit(&store, (0..10).map(|number| write(number, b"value", 1, None)));

@@ -147,7 +147,8 @@ impl Indexes {
 
 impl Store {
     /// Sets the indexes of all tables. Writes maintain them from now on. [`Store::maintain_indexes`] builds the new indexes,
-    /// and deletes the entries of all indexes that are not listed.
+    /// and deletes the entries of all indexes that are not listed. Call it before [`Store::set_tables`], or a new index counts as
+    /// dropped for a moment.
     pub fn set_indexes(&self, definitions: Vec<(TableRef, IndexDefinition)>) {
         self.tables.write().indexes.set(definitions);
     }
@@ -165,8 +166,9 @@ impl Store {
     fn index(&self, table: TableRef, id: IndexId) -> Result<(IndexDefinition, Arc<IndexState>), Refusal> {
         let tables = self.tables.read();
         tables.check(table)?;
-        let index = tables.indexes.of(table).iter().find(|index| index.state.index.id == id).ok_or(Refusal::Behind)?;
-        Ok((index.definition.clone().ok_or(Refusal::Behind)?, index.state.clone()))
+        let index = tables.indexes.of(table).iter().find(|index| index.state.index.id == id);
+        let defined = index.and_then(|index| Some((index.definition.clone()?, index.state.clone())));
+        defined.ok_or_else(|| tables.refusal_of_index(id))
     }
 
     /// Has all entries of a table's indexes checked, because some of its rows were removed without a write.
