@@ -210,8 +210,8 @@ bugs! {
     UseUnbuiltIndex = "use-unbuilt-index", Indexes, Interleaving, "index: a partial answer during the build";
     /// Rows that arrive by streaming get no index entries.
     StreamWithoutIndexing = "stream-without-indexing", Indexes, Interleaving, "index: a new replica lacks entries";
-    /// The removal of stale index entries also removes an entry that was written again since it was checked.
-    SweepLiveEntry = "sweep-live-entry", Indexes, Interleaving, "index: cleanup races with a write";
+    /// The removal of stale index entries also removes live ones: those of values with a TTL, and of further elements.
+    SweepLiveEntry = "sweep-live-entry", Indexes, Interleaving, "index: cleanup removes too much";
 }
 
 impl Bug {

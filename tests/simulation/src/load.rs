@@ -296,12 +296,9 @@ impl World {
         operation: ClientOperation,
         response: Option<&ClientResponse>,
     ) -> Option<String> {
+        use ClientOperation::{Administering, Indexing, Setup, Thinking, Transacting};
         match operation {
-            ClientOperation::Thinking
-            | ClientOperation::Setup { .. }
-            | ClientOperation::Transacting
-            | ClientOperation::Indexing
-            | ClientOperation::Administering => None,
+            Thinking | Setup { .. } | Transacting | Indexing | Administering => None,
             ClientOperation::Replicating => {
                 self.has_replicas |= self.write_outcome(15, 0, response, ddl::outcome) == Outcome::Acknowledged;
                 None

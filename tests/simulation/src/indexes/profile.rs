@@ -26,7 +26,8 @@ pub struct Profile {
     pub(super) straggling: u64,
     /// Whether clients truncate the table.
     pub(super) truncates: bool,
-    /// Whether each row is written once, and queries have one predicate. Planted bugs must do no harm under such a load.
+    /// Whether each row is written once, without collections, and queries have one predicate. Planted bugs must do no harm
+    /// under such a load.
     pub(super) is_plain: bool,
     gc_grace_s: u32,
     /// The timeout of reads and writes, in milliseconds. Scans may take twice as long.
@@ -58,7 +59,7 @@ pub(super) fn draw_shape(random: &mut Random, options: &RunOptions) -> (Shape, P
     let mut shape = Shape::drawn(random, options.is_calm);
     let (is_calm, is_plain) = (options.is_calm, options.is_calm && options.plant.is_some());
     let profile = Profile {
-        table: Table::drawn(random),
+        table: Table { inserts_collections: !is_plain, ..Table::drawn(random) },
         clients: if is_plain { 1 } else { random.between(3, 5) as usize },
         first_indexes: random.bits() | random.bits(),
         missed: if is_calm { 0 } else { random.pick(&[100, 500, 900]) },

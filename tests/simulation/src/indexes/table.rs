@@ -172,6 +172,8 @@ pub struct Table {
     pub rows: i32,
     pub is_descending: bool,
     pub similarity: Similarity,
+    /// Whether INSERT gives the set and the map values.
+    pub inserts_collections: bool,
 }
 
 impl Table {
@@ -182,6 +184,7 @@ impl Table {
             rows,
             is_descending: random.one_in(3),
             similarity: random.pick(&[Similarity::Cosine, Similarity::DotProduct, Similarity::Euclidean]),
+            inserts_collections: true,
         }
     }
 

@@ -8,7 +8,13 @@ use super::write::Write;
 use crate::oracle::Outcome;
 use crate::platform::EPOCH_US;
 
-const TABLE: Table = Table { partitions: 1, rows: 3, is_descending: false, similarity: Similarity::Euclidean };
+const TABLE: Table = Table {
+    partitions: 1,
+    rows: 3,
+    is_descending: false,
+    similarity: Similarity::Euclidean,
+    inserts_collections: true,
+};
 const NOW_S: i64 = EPOCH_US / 1_000_000;
 const WINDOW: Window = Window { began_us: 100, ended_us: 200, now_s: NOW_S, incarnations: (0, 0) };
 

@@ -67,7 +67,8 @@ impl Write {
             values += &format!(", {c}");
         }
         for column in REGULAR {
-            if !random.one_in(5) {
+            let is_collection = matches!(column, Column::Set | Column::Map);
+            if !random.one_in(5) && (table.inserts_collections || !is_collection) {
                 names += &format!(", {}", column.name());
                 values += &format!(", {}", draw_value(random, place, column, &mut effects));
             }

@@ -52,6 +52,8 @@ const KNOWN_SEEDS: &[(Bug, u64)] = &[
     (Bug::LeaveRoundOpen, 12),
     (Bug::GroupNotSynced, 24),
     (Bug::UnlogFailedBatch, 15),
+    (Bug::UseUnbuiltIndex, 9),
+    (Bug::StreamWithoutIndexing, 1),
     (Bug::ForgetBatchLog, 15),
 ];
 
