@@ -18,10 +18,10 @@ STEPS = 150
 
 
 class LosesDeletions(Server):
-    """Checks a DELETE, but deletes nothing: its timestamp is older than all data."""
+    """Checks a DELETE, but deletes nothing: its timestamp is older than the data."""
 
     def run(self, step: Step) -> Answer:
-        return super().run(dataclasses.replace(step, timestamp=-(10**9)) if step.text.startswith("DELETE") else step)
+        return super().run(dataclasses.replace(step, timestamp=1) if step.text.startswith("DELETE") else step)
 
 
 def search(our_class: type[Server], kinds: list[str]) -> Findings:
