@@ -7,6 +7,7 @@ use starling_cql_lite::types::CqlType;
 use super::counter;
 use crate::plan::errors::invalid;
 use crate::plan::expressions::composite::element_receiver;
+use crate::plan::expressions::number::is_numeric;
 use crate::plan::expressions::term::{Term, Terms};
 use crate::plan::names::TableInfo;
 use crate::plan::variables::Receiver;
@@ -44,6 +45,8 @@ pub(crate) enum Change {
     DeleteElement(Term),
     /// Sets the field of a user-defined type at this position. Null deletes the field.
     SetField(usize, Term),
+    /// Adds to a number, or appends to a text. Only a statement with a condition can, because it reads the row.
+    Increase(Term),
     /// Adds to a counter, or subtracts from it.
     Count {
         /// The amount.
@@ -59,10 +62,33 @@ impl Assignment {
         Assignment { column, change: Change::Set(value) }
     }
 
-    /// Whether the change depends on the contents of a list, which must then be read first.
+    /// Whether the change depends on the contents of a list or on the value that it increases, which must then be read first.
     pub fn reads_list(&self, info: &TableInfo) -> bool {
-        matches!(info.column(self.column).cql_type, CqlType::List(_))
-            && matches!(self.change, Change::Remove(_) | Change::SetElement { .. } | Change::DeleteElement(_))
+        match self.change {
+            Change::Remove(_) | Change::SetElement { .. } | Change::DeleteElement(_) => {
+                matches!(info.column(self.column).cql_type, CqlType::List(_))
+            }
+            Change::Increase(_) => true,
+            _ => false,
+        }
+    }
+
+    /// Prepares one assignment of an UPDATE with a condition.
+    pub fn prepare_conditional(
+        terms: &mut Terms<'_>,
+        column: usize,
+        operation: &AssignmentOperation,
+    ) -> Result<Assignment, CqlError> {
+        let own = Receiver::column(terms.info, column);
+        let is_text = matches!(own.cql_type, CqlType::Ascii | CqlType::Text);
+        match operation {
+            AssignmentOperation::Add(value)
+                if is_text || (is_numeric(&own.cql_type) && own.cql_type != CqlType::Counter) =>
+            {
+                Ok(Assignment { column, change: Change::Increase(terms.prepare(value, &own)?) })
+            }
+            _ => Assignment::prepare(terms, column, operation),
+        }
     }
 
     /// Prepares one assignment of an UPDATE.

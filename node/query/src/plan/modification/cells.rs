@@ -1,6 +1,7 @@
 //! Computes the cells that a modification writes.
 
 use bytes::Bytes;
+use starling_cql_lite::ast::ArithmeticOperator;
 use starling_cql_lite::collection::{all_elements, tuple_fields};
 use starling_cql_lite::protocol::error::CqlError;
 use starling_cql_lite::types::CqlType;
@@ -14,6 +15,7 @@ use super::counter;
 use super::working_list::WorkingList;
 use crate::plan::elements::{Part, field_path, path, positions_after, positions_before};
 use crate::plan::errors::invalid;
+use crate::plan::expressions::arithmetic;
 use crate::plan::expressions::term::Term;
 use crate::plan::names::TableInfo;
 use crate::plan::values::{Environment, TermValue};
@@ -125,7 +127,7 @@ impl Writer {
         Ok(Some(Changed { deletion: None, cells: vec![cell] }))
     }
 
-    /// The changes of a column with a cell per element, field or increment; `None` if nothing is written.
+    /// The changes of a column with a cell per element, field or increment, or of a value that is increased; `None` if nothing is written.
     fn collection(
         &self,
         cql_type: &CqlType,
@@ -165,6 +167,15 @@ impl Writer {
                 TermValue::Unset => return Ok(None),
                 TermValue::Null => (None, vec![self.field(*position, None)]),
                 TermValue::Value(value) => (None, vec![self.field(*position, Some(value))]),
+            },
+            Change::Increase(term) => match (list.first(), value(term)?) {
+                (_, TermValue::Null) => return Err(invalid("Invalid null value for an addition")),
+                (None, _) | (_, TermValue::Unset) => return Ok(None),
+                (Some(old), TermValue::Value(added)) => {
+                    let operands = ((&old.value[..], cql_type), (&added[..], cql_type));
+                    let sum = arithmetic::evaluate(ArithmeticOperator::Add, operands.0, operands.1, cql_type)?;
+                    (None, sum.map(|sum| self.live(None, sum)).into_iter().collect())
+                }
             },
             Change::Count { amount, subtracts } => match counter::delta(value(amount)?, *subtracts)? {
                 Some(delta) => (None, vec![self.live(positions_after(environment, 1).pop(), delta)]),

@@ -11,6 +11,7 @@ use starling_ordering::time::Stamp;
 use starling_ring::Token;
 use starling_storage::model::{Mutation, Partition, ReadCommand, ReadResult, ReadTarget, Slice};
 
+use super::assignment::Change;
 use super::batch::Merged;
 use super::conditional_result::{self, Rejection};
 use super::expectation::Expectations;
@@ -150,6 +151,13 @@ impl ConditionalWrite {
         let mut lists = ListStates::default();
         if let Some(partition) = partition.filter(|_| self.steps.iter().any(|step| step.modification.reads_lists())) {
             lists.add_partition(self.table(), &partition, now_s)?;
+            let modifications = self.steps.iter().map(|step| &step.modification);
+            let assignments =
+                modifications.flat_map(|modification| modification.regular.iter().chain(&modification.statics));
+            let increases = assignments.filter(|assignment| matches!(assignment.change, Change::Increase(_)));
+            for column in increases.map(|assignment| assignment.column).collect::<BTreeSet<usize>>() {
+                lists.add_values(self.table(), &partition, self.info.column(column), now_s)?;
+            }
         }
         self.mutation(&lists, ballot, now_s).map(Verdict::Apply)
     }

@@ -4,7 +4,7 @@ use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use starling_catalog::schema::{ColumnKind, Table};
+use starling_catalog::schema::{Column, ColumnKind, Table};
 use starling_cql_lite::protocol::error::CqlError;
 use starling_cql_lite::types::CqlType;
 use starling_storage::live::{LiveRow, live_rows, live_static_row};
@@ -17,6 +17,7 @@ use crate::plan::restrictions::clustering;
 use crate::plan::restrictions::locate;
 use crate::plan::restrictions::restriction::PartitionRestriction;
 use crate::plan::restrictions::slices;
+use crate::plan::selection::row::column_value;
 use crate::plan::values::Environment;
 
 /// Size at which a replica cuts off its answer, in bytes.
@@ -52,6 +53,25 @@ impl ListStates {
         }
         live_rows(partition, now_s)
             .try_for_each(|row| self.add_row(table, &partition.key, Some(Bytes::copy_from_slice(row.clustering)), &row))
+    }
+
+    /// Adds the values of a column that is increased, each as a list of one element.
+    pub fn add_values(
+        &mut self,
+        table: &Table,
+        partition: &Partition,
+        column: &Column,
+        now_s: i64,
+    ) -> Result<(), CqlError> {
+        let statics = live_static_row(partition, now_s).map(|row| (None, row));
+        let rows = live_rows(partition, now_s).map(|row| (Some(Bytes::copy_from_slice(row.clustering)), row));
+        for (clustering, row) in statics.into_iter().chain(rows) {
+            if let Some(value) = column_value(column, &row)? {
+                let element = Part { key: Bytes::new(), value, timestamp_us: i64::MIN, ttl_s: None };
+                self.lists.insert((table.table, partition.key.clone(), clustering, column.id), vec![element]);
+            }
+        }
+        Ok(())
     }
 
     fn add_row(

@@ -153,7 +153,8 @@ pub(crate) fn update(
             return Err(invalid(format!("PRIMARY KEY part {} found in SET part", assignment.column)));
         }
         // The parser has refused contradictory assignments to one column.
-        assignments.push(Assignment::prepare(&mut terms, index, &assignment.operation)?);
+        let prepare = if precondition.is_some() { Assignment::prepare_conditional } else { Assignment::prepare };
+        assignments.push(prepare(&mut terms, index, &assignment.operation)?);
     }
     let relations = Relations::prepare(&mut terms, &update.relations)?;
     build(info, Action::Set, Purpose::Update, Clauses { relations, assignments, attributes, precondition })

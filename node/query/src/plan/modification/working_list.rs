@@ -2,9 +2,12 @@
 
 use std::borrow::Cow;
 
+use bytes::Bytes;
 use starling_storage::model::{CellContent, ColumnData};
 
 use crate::plan::elements::Part;
+
+static NO_PATH: Bytes = Bytes::new();
 
 /// The elements of a list in order: those that were read, with the statement's changes so far.
 pub(crate) struct WorkingList<'a>(Cow<'a, [Part]>);
@@ -29,7 +32,8 @@ impl<'a> WorkingList<'a> {
         }
         let (mut added, mut deleted) = (Vec::new(), Vec::new());
         for cell in &change.cells {
-            let (Some(key), timestamp_us) = (&cell.path, cell.timestamp_us) else { continue };
+            // A value that is increased counts as a list of one element with an empty key.
+            let (key, timestamp_us) = (cell.path.as_ref().unwrap_or(&NO_PATH), cell.timestamp_us);
             let CellContent::Live { value, .. } = &cell.content else {
                 deleted.push((key, timestamp_us));
                 continue;

@@ -49,6 +49,31 @@ fn a_rejected_write_returns_the_row_and_changes_nothing() {
     );
 }
 
+/// The results are those of Cassandra 5.0.
+#[test]
+fn a_conditional_update_adds_to_numbers_and_appends_to_text() {
+    let mut db = Db::new(&["CREATE TABLE a (k int, c int, s int static, v int, t text, PRIMARY KEY (k, c))"]);
+    db.run("INSERT INTO a (k, c, s, v, t) VALUES (1, 1, 5, 1, 'a')");
+    db.run("INSERT INTO a (k, c) VALUES (1, 2)");
+    let refused = |operation: &str| format!("Invalid operation ({operation}) for non counter column v");
+    check(
+        &mut db,
+        &[
+            ("UPDATE a SET v = v + 1, v = v + 2, t = t + 'b' WHERE k = 1 AND c = 1 IF EXISTS", "true"),
+            ("UPDATE a SET v += 10 WHERE k = 1 AND c = 1 IF t = 'a'", "t false|'ab'"),
+            ("UPDATE a SET v = v + 1, t = t + 'x' WHERE k = 1 AND c = 2 IF EXISTS", "true"),
+            ("UPDATE a SET s = s + 1 WHERE k = 1 IF s > 0", "true"),
+            ("UPDATE a SET v = v + -1 WHERE k = 1 AND c = 1 IF s = 6", "true"),
+        ],
+    );
+    assert_eq!(db.rows("SELECT s, v, t FROM a WHERE k = 1"), ["6|3|'ab'", "6|null|null"]);
+    for (operation, condition) in [("v = v + 1", ""), ("v = v - 1", "IF EXISTS")] {
+        let error =
+            db.attempt(&format!("UPDATE a SET {operation} WHERE k = 1 AND c = 1 {condition}"), &[]).unwrap_err();
+        assert!(error.to_string().contains(&refused(operation)), "{error}");
+    }
+}
+
 #[test]
 fn static_conditions_see_the_partition() {
     check(
