@@ -216,7 +216,7 @@ impl World {
         let mut indexes = state.profile.table.indexes().split_off(PERMANENT_INDEXES);
         let exists = |name: &str| existing.iter().any(|existing| existing == name);
         let drops = indexes.iter().all(|index| exists(index.name)) || self.random.one_in(3);
-        // A query whose index is dropped while it runs times out, and no statement of a calm run may fail.
+        // A query whose index is dropped while it runs fails, and no statement of a calm run may fail.
         let drops = drops && !self.shape.is_calm;
         indexes.retain(|index| exists(index.name) == drops);
         let index = indexes.get(self.random.below(indexes.len() as u64) as usize)?;
