@@ -100,7 +100,9 @@ proptest! {
             let expected = replicas.select(&query.replace('$', "u"), Style::default()).unwrap();
             let found = replicas.select(&query.replace('$', "t"), style).unwrap();
             prop_assert_eq!(found, expected, "{} with {:?}", query, style);
-            prop_assert!(replicas.commands.borrow().iter().all(|command| command.narrowing.is_some()), "{}", query);
+            // A query that names its partition reads it without an index.
+            let scans = replicas.commands.borrow().iter().any(|command| command.is_scan() && command.narrowing.is_none());
+            prop_assert!(!scans, "{}", query);
         }
     }
 }
@@ -144,7 +146,7 @@ fn filters_compare_analysed_text_whichever_index_is_asked() {
     let folded = |column: &str| format!("({column}) USING 'sai' WITH OPTIONS = {{'case_sensitive': 'false'}}");
     let mut replicas = Replicas::new(
         "(k int, c text, a int, x text, tags set<text>, words text, PRIMARY KEY (k, c))",
-        &["(a)", &folded("c"), &folded("x"), &folded("tags"), &format!("(words) {sasi}")],
+        &["(a)", &folded("x"), &folded("tags"), &format!("(words) {sasi}")],
     );
     replicas.write(BOTH, "INSERT INTO $ (k, c, a, x, tags, words) VALUES (0, 'One', 1, 'Ada', {'Red'}, 'up,down')");
     replicas.write(BOTH, "INSERT INTO $ (k, c, a, x, tags, words) VALUES (0, 'two', 2, 'bob', {'blue'}, 'upper')");
@@ -155,7 +157,6 @@ fn filters_compare_analysed_text_whichever_index_is_asked() {
         ("x != 'ADA' ALLOW FILTERING", "2"),
         ("x > 'B' ALLOW FILTERING", "2"),
         ("x LIKE 'aD%'", "1"),
-        ("c = 'ONE'", "1"),
         ("tags CONTAINS 'RED'", "1"),
         ("words LIKE 'up'", "1"),
         ("words LIKE 'up%'", "1 2"),

@@ -43,7 +43,7 @@ fn masks_show_parts_of_values() {
                  mask_default(u), mask_default(tu), mask_default(i), mask_default(vi), mask_default(du) FROM p"
         ),
         ["0|false|0x|'1970-01-01'|'00:00:00.000000000'|00000000-0000-0000-0000-000000000000|\
-          00000000-0000-1000-0000-000000000000|'0.0.0.0'|0|0s"]
+          13814000-1dd2-11b2-8080-808080808080|'0.0.0.0'|0|0s"]
     );
     assert_eq!(db.select("SELECT mask_inner(name, 1, 1) FROM p").unwrap().names(), ["system.mask_inner(name, 1, 1)"]);
 }

@@ -18,7 +18,10 @@ fn a_batch_whose_log_writes_fail_is_reported_as_unknown() {
 
 #[test]
 fn a_node_does_not_leave_before_its_batches_are_replayed() {
-    let (mut script, Cast { x, y, .. }) = cluster(|layout| layout);
+    let (mut script, _) = cluster(|layout| layout);
+    // X is no replica of one part, so it cannot complete the batch by itself.
+    let x = (0..5).find(|node| !script.replicas_of_place(0, 0).contains(node)).unwrap();
+    let y = (x + 1) % 5;
     script.intercept(|message| match message.step {
         Step::Write => Treatment::KillBeforeSending,
         _ => Treatment::Deliver,
