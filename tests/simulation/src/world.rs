@@ -69,7 +69,7 @@ pub struct Report {
     pub messages: u64,
     /// What the clients have completed, in the scenario `transactions`.
     pub transactions: Option<Totals>,
-    /// What the clients have completed, in the scenario `indexes`.
+    /// Counts of the completed operations, in the scenario `indexes`.
     pub indexes: Option<indexes::Totals>,
     /// Hash over every event: equal traces are equal runs.
     pub trace: u64,

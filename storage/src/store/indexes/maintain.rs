@@ -34,7 +34,7 @@ pub struct IndexRules {
     pub is_disk_low: bool,
 }
 
-/// What a step of [`Store::maintain_indexes`] has done.
+/// The result of one step of [`Store::maintain_indexes`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum IndexStep {
     /// No index has work that is due.

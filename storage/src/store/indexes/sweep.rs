@@ -175,8 +175,8 @@ impl Store {
         Ok(())
     }
 
-    /// Checks entries once more, because a write may have made them live again, and removes those that are still stale. Returns
-    /// their number. The caller must hold the lock of their shard.
+    /// Removes the entries that are still stale, and returns their number. It checks each entry again, because a write may have
+    /// made it live. The caller must hold the lock of the entries' shard.
     fn remove_if_stale(
         &self,
         definition: &IndexDefinition,

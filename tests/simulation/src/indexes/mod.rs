@@ -20,7 +20,7 @@ mod tests;
 pub(crate) use clients::Indexes;
 pub(crate) use profile::Profile;
 
-/// What the clients of the scenario `indexes` have completed.
+/// Counts of the completed operations in the scenario `indexes`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Totals {
     /// Queries that were answered up to their last page, vector searches included.

@@ -20,7 +20,7 @@ pub struct Profile {
     pub(super) clients: usize,
     /// A bit for each of the table's indexes: whether it exists before the load begins.
     first_indexes: u64,
-    /// Per mille of the writes that one replica misses, in addition to the network's faults.
+    /// How many writes in 1,000 miss a replica, in addition to the network's faults.
     pub(super) missed: u64,
     /// Per mille of the messages of reads and writes that are delayed.
     pub(super) straggling: u64,

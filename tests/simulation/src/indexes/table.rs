@@ -5,9 +5,9 @@ use starling_ring::Token;
 
 use crate::random::Random;
 
-/// The columns `s`, `a` and `b`, and the values of the map, are numbers below this one.
+/// Exclusive upper bound of the columns `s`, `a` and `b`, and of the map's values.
 pub const VALUES: i32 = 4;
-/// Elements of the set and keys of the map are numbers below this one.
+/// Exclusive upper bound of the set's elements and the map's keys.
 pub const ELEMENTS: i32 = 3;
 /// The second component of the partition key, `j`, is `k` modulo this number.
 pub const GROUPS: i32 = 3;

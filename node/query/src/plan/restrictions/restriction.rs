@@ -211,7 +211,7 @@ struct Clustering {
 }
 
 impl Clustering {
-    /// Returns the exclusions that slices can express, and adds the others to `filters`.
+    /// Returns the exclusions that slices can express, and adds the remaining exclusions to `filters`.
     fn take_exclusions(
         &mut self,
         info: &TableInfo,

@@ -13,7 +13,7 @@ use crate::plan::restrictions::indexes;
 use crate::plan::restrictions::predicate::Predicate;
 use crate::plan::values::Environment;
 
-/// What a read asks of indexes. At least one field is set.
+/// The index lookups of a read. At least one field is set.
 #[derive(Clone, Debug)]
 pub(crate) struct Search {
     /// Asks for the rows that match one of the filters.
