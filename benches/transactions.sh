@@ -5,6 +5,7 @@
 #   3. One node: server CPU time of a conditional write and of a counter update. With ADDRESS and PID, also that of another
 #      CQL database that already runs on this machine. Its keyspace starling_bench is filled, and dropped at the end.
 # Usage: [ROUNDS=3] [DURATION=30] [KEYS=100000] [WARMUP=90] [SYNC=batch] benches/transactions.sh STARLING [ADDRESS PID]
+# ONE_NODE=1 skips the runs on three nodes.
 # A measured run of conditional writes follows 35 s of the same load, so that it includes the purging of the Paxos state.
 # WARMUP is for the other database: a JVM takes that many seconds to compile its hot paths.
 # SYNC is Starling's commitlog_sync. Conditional writes and counter updates are synced under both values.
@@ -43,6 +44,7 @@ measure() { # NAME ROUND WARMUP DURATION WORKLOAD [ARGUMENT...]
 
 duration=${DURATION:-30}
 for round in $(seq "${ROUNDS:-3}"); do
+    if [ -n "${ONE_NODE:-}" ]; then break; fi
     # New nodes, so that the plain requests do not pay for the purging of the last round's state.
     fresh 3
     on_starling 3

@@ -23,12 +23,14 @@ def main() -> None:
         cpu = [run[CPU] for run in rounds]
         print(f"{name:<20}{median(name, RATE):>9.0f}{median(name, CPU):>9.1f}  {min(cpu):.1f} to {max(cpu):.1f}")
 
-    cost = median("three-conditional", CPU) / (median("three-write", CPU) + median("three-read", CPU))
-    print(f"\nthree nodes: a conditional write costs {cost:.2f} times the CPU of a QUORUM write plus a QUORUM read")
-    rate = median("contended", RATE) / median("alone", RATE)
-    slowest = min(run["slowest_client_share"] or 0 for run in runs["contended"])
-    print(f"three nodes: 100 clients on one partition get {rate:.2f} times the uncontended rate of one client")
-    print(f"three nodes: in the worst round, the slowest of them completed {slowest:.0%} of an equal share")
+    print()
+    if "three-conditional" in runs:
+        cost = median("three-conditional", CPU) / (median("three-write", CPU) + median("three-read", CPU))
+        print(f"three nodes: a conditional write costs {cost:.2f} times the CPU of a QUORUM write plus a read")
+        rate = median("contended", RATE) / median("alone", RATE)
+        slowest = min(run["slowest_client_share"] or 0 for run in runs["contended"])
+        print(f"three nodes: 100 clients on one partition get {rate:.2f} times the uncontended rate of one client")
+        print(f"three nodes: in the worst round, the slowest of them completed {slowest:.0%} of an equal share")
     for workload, operation in [("conditional", "a conditional write"), ("counter", "a counter update")]:
         if f"other-{workload}" in runs:
             cost = median(f"one-{workload}", CPU) / median(f"other-{workload}", CPU)
