@@ -79,8 +79,10 @@ if [ -n "$other_address" ]; then run other by-index fill --warmup 0 --duration "
 # The reads come first, because the writes change the tags.
 compare by-index by-keys by-key
 compare write-indexed write-plain
-python3 "$(dirname "$0")/indexes_ratios.py" "$folder"
+status=0
+python3 "$(dirname "$0")/indexes_ratios.py" "$folder" || status=$?
 if [ -n "$other_address" ]; then
     # --drop-keyspace needs a built-in workload.
     "$starling" bench --host "$other_address" --workload write --warmup 0 --operations 1 --drop-keyspace >/dev/null
 fi
+exit "$status"
