@@ -4,8 +4,10 @@ use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::path::PathBuf;
 
-use super::Client;
+use base64::Engine;
+
 use super::browser::Browser;
+use super::{Client, settings_file};
 use crate::harness::{Cluster, http, wait_until};
 
 const VIEWS: [&str; 6] = ["overview", "tables", "requests", "clients", "maintenance", "console"];
@@ -100,4 +102,39 @@ fn other_sites_cannot_act_through_the_page() {
         .unwrap();
     stream.read_to_string(&mut response).unwrap();
     assert!(response.starts_with("HTTP/1.1 403"), "{response}");
+}
+
+#[test]
+fn the_page_and_the_reports_need_a_login_and_permissions() {
+    let mut cluster = Cluster::new("page-login");
+    let logins = "authenticator: PasswordAuthenticator\nauth_superuser_password: secret\nadmin_trust_loopback: false\n";
+    let settings = settings_file(&cluster, logins);
+    let address = cluster.add(&["--config", &settings]).address;
+    let superuser = Client::connect(address, Some(("cassandra", "secret")));
+    superuser.create_shop(1);
+    for role in ["watcher", "nobody"] {
+        superuser.run(&format!("CREATE ROLE {role} WITH LOGIN = true AND PASSWORD = 'secret'"));
+    }
+    superuser.run("GRANT SELECT ON ALL MBEANS TO watcher");
+    let login = |role| {
+        format!("Authorization: Basic {}\r\n", base64::prelude::BASE64_STANDARD.encode(format!("{role}:secret")))
+    };
+    for path in ["/", "/v1/cluster/reports/hot_partitions"] {
+        let statuses = [String::new(), login("nobody"), login("watcher")]
+            .map(|headers| http(address, "GET", path, &headers).unwrap().0);
+        assert_eq!(statuses, [401, 403, 200], "{path}");
+    }
+    let body = r#"{"statement": "SELECT * FROM shop.orders", "consistency": "ONE"}"#;
+    let headers = format!(
+        "{}Content-Type: application/json\r\nContent-Length: {}\r\n\r\n{body}",
+        login("watcher"),
+        body.len() + 2
+    );
+    let (_, answer) = http(address, "POST", "/v1/console", &headers).unwrap();
+    assert!(answer.contains("no SELECT permission on <table shop.orders>"), "{answer}");
+    let nobody = Client::connect(address, Some(("nobody", "secret")));
+    for statement in ["SELECT * FROM system_views.hot_partitions", "EXPLAIN SELECT * FROM shop.orders"] {
+        let error = nobody.runtime.block_on(nobody.session.cql(statement, ()).run()).unwrap_err();
+        assert!(error.to_string().contains("no SELECT permission"), "{statement}: {error}");
+    }
 }
