@@ -30,7 +30,7 @@ pub struct RepairArguments {
     /// Accepted for nodetool scripts. The repair covers all of this node's ranges, which include its primary ranges.
     #[arg(long)]
     partitioner_range: bool,
-    /// Accepted for nodetool scripts. Every repair compares all data.
+    /// Accepted for nodetool scripts. Every repair is a full repair.
     #[arg(long)]
     full: bool,
     /// Accepted for nodetool scripts. Repair paces itself, and includes all datacenters.

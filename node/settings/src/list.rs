@@ -65,7 +65,7 @@ settings! {
     joining_node_timeout: Duration = hours(1), in seconds(1)..=days(30);
 
     /// Set automatically from `seeds` if a seed has a host name or another port than `storage_port`. Names are
-    /// resolved again at each attempt. A name that begins with `node_name` means this node.
+    /// resolved again at each attempt. The node recognises itself as a seed by a name that begins with its `node_name`.
     seed_hosts: Vec<String> = Vec::new();
 
     /// The first seed creates a cluster only when this many seeds, including itself, are running and belong to no cluster.
@@ -133,7 +133,7 @@ settings! {
 
     /// How clients log in: `PasswordAuthenticator`, `MutualTlsAuthenticator`,
     /// `MutualTlsWithPasswordFallbackAuthenticator` or `AllowAllAuthenticator`. The default is `PasswordAuthenticator`,
-    /// but `AllowAllAuthenticator` on a loopback address and with `allow_remote_clients`.
+    /// but `AllowAllAuthenticator` if `rpc_address` is a loopback address or `allow_remote_clients` is set.
     authenticator: Option<Authenticator> = None;
 
     /// With `CassandraAuthorizer`, a role can do only what was granted to it; that is the default if clients log in.
