@@ -55,6 +55,9 @@ pub struct BenchArgs {
     /// Rows of a slice.
     #[arg(long, default_value_t = 10, value_parser = clap::value_parser!(u32).range(1..=5_000))]
     pub slice_rows: u32,
+    /// Partitions of the workloads newest, messages, documents, element and scan, in place of their own number.
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=1 << 30))]
+    pub shape_partitions: Option<u32>,
     /// Replicas in each datacenter, for the keyspace `starling_bench` where it is not there yet.
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..=100))]
     pub replication_factor: u32,
@@ -145,6 +148,16 @@ pub enum Workload {
     ConditionalContended,
     /// Increments of counters.
     Counter,
+    /// 70% reads of the newest 20 rows of a partition, against its clustering order; 30% writes.
+    Newest,
+    /// 90% reads of the newest 50 rows of a partition in descending clustering order; 10% writes.
+    Messages,
+    /// 70% reads and 30% writes of values of 20 to 60 kB.
+    Documents,
+    /// 90% reads and 10% writes of one element of a map that has 1,000 elements.
+    Element,
+    /// Pages of 500 rows of a table scan.
+    Scan,
 }
 
 /// How long a phase is.
@@ -284,6 +297,9 @@ impl BenchArgs {
         }
         if self.requests.is_some() && crate::workload::ycsb::definition(self.workload).is_none() {
             bail!("--ycsb-requests is for YCSB's workloads");
+        }
+        if self.shape_partitions.is_some() && crate::workload::own::shapes::text(self.workload).is_none() {
+            bail!("--shape-partitions is for the workloads newest, messages, documents, element and scan");
         }
         if self.workload == Workload::Conditional && self.keys < u64::from(self.in_flight) {
             bail!("--workload conditional needs at least as many --keys as --in-flight, or its updates contend");

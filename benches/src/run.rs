@@ -17,7 +17,7 @@ use crate::summary::LatencySummary;
 use crate::workload::Workload;
 use crate::workload::conditional::{Conditional, NOT_APPLIED};
 use crate::workload::increments::Increments;
-use crate::workload::own::{self, Own};
+use crate::workload::own::{self, Own, shapes};
 use crate::workload::points::Points;
 use crate::workload::time_series::TimeSeries;
 use crate::workload::ycsb::{self, Ycsb};
@@ -31,6 +31,12 @@ pub async fn run(args: BenchArgs) -> Result<()> {
     let file = args.workload_file.as_deref().map(own::File::read).transpose()?;
     let session = connection::connect(&args).await?;
     if let Some(file) = file {
+        return run_workload(&args, Own::open(session, &file).await?).await;
+    }
+    if let Some(text) = shapes::text(args.workload) {
+        let file = shapes::parse(text, args.shape_partitions)?;
+        // The keyspace gets the requested replication here, so the file's CREATE KEYSPACE IF NOT EXISTS does nothing.
+        connection::create_tables(&session, args.replication_factor, &[]).await?;
         return run_workload(&args, Own::open(session, &file).await?).await;
     }
     if let Some(definition) = ycsb::definition(args.workload) {

@@ -33,6 +33,9 @@ const FIELDS: &[&str] = &[
     "servers",
 ];
 
+/// The workloads whose size is set by `--shape-partitions`, not by `--keys`.
+const SHAPES: &[&str] = &["newest", "messages", "documents", "element", "scan"];
+
 /// Runs `starling bench` against the first node, briefly.
 fn bench(cluster: &Cluster, arguments: &[&str]) -> Output {
     let host = cluster.address(0).to_string();
@@ -80,8 +83,14 @@ fn every_workload_finds_what_it_wrote() {
         ("ycsb-f", &["read", "read-modify-write"]),
         ("conditional", &["conditional"]),
         ("counter", &["increment"]),
+        ("newest", &["newest", "put"]),
+        ("messages", &["newest", "put"]),
+        ("documents", &["get", "put"]),
+        ("element", &["get", "put"]),
+        ("scan", &["scan"]),
     ] {
-        let figures = figures(&cluster, &["--workload", workload, "--server-pid", &pid]);
+        let size: &[&str] = if SHAPES.contains(&workload) { &["--shape-partitions", "2"] } else { &[] };
+        let figures = figures(&cluster, &[&["--workload", workload, "--server-pid", &pid][..], size].concat());
         assert_clean(&figures, workload);
         assert_eq!(kinds(&figures), expected, "{workload}");
         for field in FIELDS {
@@ -89,6 +98,28 @@ fn every_workload_finds_what_it_wrote() {
         }
         assert!(figures["server_cpu_us_per_operation"].as_f64().unwrap() > 0.0, "{workload}");
     }
+}
+
+#[test]
+fn a_shape_takes_its_size_and_replication_from_the_command_line() {
+    let cluster = Cluster::of("bench-shape", 1);
+    let shape = ["--workload", "documents", "--shape-partitions", "7"];
+    let unloaded = figures(&cluster, &["--workload", "scan", "--skip-load", "--drop-keyspace"]);
+    assert!(unloaded["missing"].as_u64().unwrap() > 0, "{unloaded}");
+
+    let loaded = figures(&cluster, &[&shape[..], &["--drop-keyspace"]].concat());
+    assert_clean(&loaded, "documents");
+    assert_eq!(loaded["workload"], "documents");
+    assert_eq!(loaded["loads"][0]["rows"], 7);
+
+    // One node is no quorum of three replicas.
+    let replicated = bench(&cluster, &[&shape[..], &["--replication-factor", "3", "--consistency", "quorum"]].concat());
+    let error = String::from_utf8_lossy(&replicated.stderr);
+    assert!(replicated.status.code() == Some(1) && error.contains("is not loaded"), "{error}");
+
+    let no_shape = bench(&cluster, &["--workload", "read", "--shape-partitions", "7"]);
+    let error = String::from_utf8_lossy(&no_shape.stderr);
+    assert!(!no_shape.status.success() && error.contains("--shape-partitions is for"), "{error}");
 }
 
 #[test]

@@ -64,7 +64,7 @@ impl File {
         File::parse(&text).with_context(|| name.to_string())
     }
 
-    fn parse(text: &str) -> Result<File> {
+    pub(super) fn parse(text: &str) -> Result<File> {
         let file: File = serde_saphyr::from_str(text)?;
         for (name, column) in &file.columns {
             if let Err(why) = column.value.check() {

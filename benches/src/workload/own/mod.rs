@@ -2,6 +2,7 @@
 
 mod column;
 mod file;
+pub mod shapes;
 
 use anyhow::{Context, Result, ensure};
 use scylla::client::session::Session;
