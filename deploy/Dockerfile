@@ -1,13 +1,22 @@
 # syntax=docker/dockerfile:1
 # docker build -f deploy/Dockerfile -t starling:0.1.0 .
+# The binary is built with profile-guided and link-time optimisation. `--build-arg BUILD=plain` builds a slower binary in less time.
 FROM rust:1.95-bookworm AS build
 RUN apt-get update && apt-get install -y --no-install-recommends libclang-dev busybox-static && rm -rf /var/lib/apt/lists/*
+# The optimised build merges its profiles with llvm-profdata.
+RUN rustup component add llvm-tools
 WORKDIR /src
 COPY . .
-# RocksDB takes most of the time; the caches keep it for the next build.
+ARG BUILD=optimized
+# RocksDB takes long to compile; the caches keep it for the next build.
 RUN --mount=type=cache,target=/usr/local/cargo/registry --mount=type=cache,target=/target \
-    CARGO_TARGET_DIR=/target cargo build --release --locked --bin starling \
-    && install -D --strip /target/release/starling /image/starling && mkdir /image/folder
+    export CARGO_TARGET_DIR=/target \
+    && case "$BUILD" in \
+        optimized) deploy/build-optimized /image/starling ;; \
+        plain) cargo build --release --locked --bin starling && install -D --strip /target/release/starling /image/starling ;; \
+        *) echo "BUILD must be optimized or plain, not $BUILD" >&2; exit 1 ;; \
+    esac \
+    && mkdir /image/folder
 
 # This base has only the C and C++ libraries and the CA certificates for TLS.
 FROM gcr.io/distroless/cc-debian12
