@@ -1,4 +1,4 @@
-//! Writes and reads on a cluster where nothing is delayed or lost, so that what they cost can be counted exactly.
+//! Writes, reads and slices on a cluster where nothing is delayed or lost, so that what they cost can be counted exactly.
 
 use std::collections::{HashMap, VecDeque};
 use std::hint::black_box;
@@ -23,6 +23,12 @@ use crate::world::CLUSTER_TICK_US;
 /// Rows that are written and read in turns; so few that the row cache has all of them.
 const KEYS: u64 = 50;
 const VALUE_BYTES: usize = 200;
+/// Partitions that slices are read from.
+const PARTITIONS: u64 = 2;
+const PARTITION_ROWS: u64 = 1_000;
+const SLICE_ROWS: u64 = 100;
+/// Rows between the starts of consecutive slices, so that the slices start all over a partition.
+const SLICE_STEP: u64 = 37;
 /// Requests that arrive together, and so share messages' turns and commits.
 const TOGETHER: u64 = 16;
 /// Time within which the cluster must form, in ticks.
@@ -37,6 +43,10 @@ pub enum Kind {
     Write,
     /// Reads a row by its key.
     Read,
+    /// Writes a row of a long partition.
+    Append,
+    /// Reads 100 consecutive rows of a partition that has 1,000 rows.
+    Slice,
 }
 
 impl Kind {
@@ -44,15 +54,33 @@ impl Kind {
         match self {
             Kind::Write => "INSERT INTO hot.path (k, v) VALUES (?, ?)",
             Kind::Read => "SELECT v FROM hot.path WHERE k = ?",
+            Kind::Append => "INSERT INTO hot.series (k, n, v) VALUES (?, ?, ?)",
+            Kind::Slice => "SELECT n, v FROM hot.series WHERE k = ? AND n >= ? LIMIT ?",
         }
     }
 
     fn values(self, number: u64) -> BoundValues {
-        let key = BoundValue::Value(Bytes::copy_from_slice(&(number % KEYS).to_be_bytes()));
+        let bigint = |value: u64| BoundValue::Value(Bytes::copy_from_slice(&value.to_be_bytes()));
+        let int = |value: u64| BoundValue::Value(Bytes::copy_from_slice(&(value as u32).to_be_bytes()));
+        let blob = || BoundValue::Value(vec![number as u8; VALUE_BYTES].into());
         BoundValues::Positional(match self {
-            Kind::Write => vec![key, BoundValue::Value(vec![number as u8; VALUE_BYTES].into())],
-            Kind::Read => vec![key],
+            Kind::Write => vec![bigint(number % KEYS), blob()],
+            Kind::Read => vec![bigint(number % KEYS)],
+            Kind::Append => vec![bigint(number % PARTITIONS), int(number / PARTITIONS), blob()],
+            Kind::Slice => {
+                let first = number * SLICE_STEP % (PARTITION_ROWS - SLICE_ROWS + 1);
+                vec![bigint(number % PARTITIONS), int(first), int(SLICE_ROWS)]
+            }
         })
+    }
+
+    /// Rows in the response, or `None` for a write.
+    fn rows(self) -> Option<usize> {
+        match self {
+            Kind::Write | Kind::Append => None,
+            Kind::Read => Some(1),
+            Kind::Slice => Some(SLICE_ROWS as usize),
+        }
     }
 }
 
@@ -77,8 +105,16 @@ pub fn run(nodes: usize, kind: Kind, requests: u64) -> Result<()> {
     let mut path = HotPath::start(nodes)?;
     let replication = format!("{{'class': 'NetworkTopologyStrategy', 'datacenter1': {nodes}}}");
     path.change(&format!("CREATE KEYSPACE hot WITH replication = {replication}"))?;
-    path.change("CREATE TABLE hot.path (k bigint PRIMARY KEY, v blob)")?;
-    path.carry_out(Kind::Write, KEYS.next_multiple_of(TOGETHER))?;
+    match kind {
+        Kind::Write | Kind::Read => {
+            path.change("CREATE TABLE hot.path (k bigint PRIMARY KEY, v blob)")?;
+            path.carry_out(Kind::Write, KEYS.next_multiple_of(TOGETHER))?;
+        }
+        Kind::Append | Kind::Slice => {
+            path.change("CREATE TABLE hot.series (k bigint, n int, v blob, PRIMARY KEY (k, n))")?;
+            path.carry_out(Kind::Append, (PARTITIONS * PARTITION_ROWS).next_multiple_of(TOGETHER))?;
+        }
+    }
     path.carry_out(kind, WARMUP)?;
     path.counts = true;
     path.carry_out(kind, requests)
@@ -181,8 +217,8 @@ impl HotPath {
             }
             self.settle()?;
             let is_done = |response: &ClientResponse| match response {
-                ClientResponse::Void => kind == Kind::Write,
-                ClientResponse::Rows { page, .. } => kind == Kind::Read && page.cells.len() == 1,
+                ClientResponse::Void => kind.rows().is_none(),
+                ClientResponse::Rows { page, .. } => kind.rows() == Some(page.rows().count()),
                 _ => false,
             };
             let done = self.responses.drain(..).filter(is_done).count() as u64;
@@ -247,7 +283,7 @@ impl HotPath {
             NodeAction::Commit(write, ticket) => {
                 anyhow::ensure!(life.committer.enqueue(*write, ticket).is_ok(), "a committer's queue is full");
             }
-            NodeAction::ReadLater(read) => life.node.on_pending_read(&read),
+            NodeAction::ReadLater(read) => count(self.counts, &mut || life.node.on_pending_read(&read)),
             NodeAction::Respond(_, response) => self.responses.push(response),
             NodeAction::Ready => life.ready = true,
             NodeAction::Wake(..) => {}

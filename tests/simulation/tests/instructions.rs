@@ -8,15 +8,15 @@ use std::process::Command;
 
 use starling_simulation::hot_path::{self, Kind};
 
-/// Requests that are counted.
-const REQUESTS: u64 = 1_600;
 /// Thousands of instructions of all nodes together for a request at QUORUM, without sockets, frames and RocksDB. Whoever makes
 /// requests cheaper notes it here.
-const NOTED: [(&str, usize, Kind, f64); 4] = [
+const NOTED: [(&str, usize, Kind, f64); 6] = [
     ("write, one node", 1, Kind::Write, 24.2),
     ("read, one node", 1, Kind::Read, 15.7),
     ("write, three nodes", 3, Kind::Write, 56.0),
     ("read, three nodes", 3, Kind::Read, 42.8),
+    ("slice of 100 rows, one node", 1, Kind::Slice, 400.0),
+    ("slice of 100 rows, three nodes", 3, Kind::Slice, 900.0),
 ];
 /// By how much a count may differ from what is noted: processors differ in the instructions that they have, and compilers in those
 /// that they choose.
@@ -30,21 +30,26 @@ const VALGRIND: &str = "TEST_VALGRIND";
 fn a_request_costs_what_is_noted() {
     if let Ok(path) = std::env::var(PATH) {
         let (_, nodes, kind, _) = NOTED[path.parse::<usize>().unwrap()];
-        return hot_path::run(nodes, kind, REQUESTS).unwrap();
+        return hot_path::run(nodes, kind, requests(kind)).unwrap();
     }
     let Some(valgrind) = std::env::var_os(VALGRIND) else {
         let reason = format!("skipped: instructions of requests: {VALGRIND} names nothing (`make test` installs it)\n");
         return std::io::stderr().write_all(reason.as_bytes()).unwrap();
     };
     let mut wrong = Vec::new();
-    for (number, (name, _, _, noted)) in NOTED.iter().enumerate() {
-        let counted = thousands(Path::new(&valgrind), number) / REQUESTS as f64;
+    for (number, (name, _, kind, noted)) in NOTED.iter().enumerate() {
+        let counted = thousands(Path::new(&valgrind), number) / requests(*kind) as f64;
         println!("{name}: {counted:.1} thousand instructions, {noted} noted");
         if (counted / noted - 1.0).abs() > TOLERANCE {
             wrong.push(format!("{name}: {counted:.1} instead of {noted}"));
         }
     }
     assert!(wrong.is_empty(), "thousands of instructions per request: {}", wrong.join("; "));
+}
+
+/// The number of requests that are counted. Slices cost much more than the other requests, so fewer of them keep the test short.
+fn requests(kind: Kind) -> u64 {
+    if kind == Kind::Slice { 320 } else { 1_600 }
 }
 
 /// Thousands of instructions that a path takes.
