@@ -1,22 +1,44 @@
 #!/usr/bin/env bash
-# One node beside one of another CQL database, which runs on this machine already: server CPU time per operation at saturation, and
-# the p99 at half of that rate, in turns. Writes to and in the end drops that database's keyspace starling_bench.
-# Usage: [ROUNDS=5] [WARMUP=90] [SYNC=periodic] benches/peer.sh PATH_OF_STARLING ADDRESS_OF_THE_OTHER ITS_PID
+# Compares one node of Starling with one node of another CQL database, which already runs on this machine. The two take turns.
+# WARNING: the script fills and drops the keyspace starling_bench of the other database.
+#
+# Usage: [SHAPES="SHAPE..."] [ROUNDS=N] [WARMUP=SECONDS] [DURATION=SECONDS] [SYNC=periodic] benches/peer.sh STARLING ADDRESS PID
+# ADDRESS and PID identify the other database. SYNC is Starling's commitlog_sync, and should be the same as the other database's.
+#
+# Without SHAPES, the script measures reads and writes of single rows: the server's CPU time per operation at saturation, and the
+# p99 at half of that rate. The defaults are ROUNDS=5, WARMUP=90 and DURATION=4.
+#
+# With SHAPES, such as "slice newest documents ycsb-a time-series", it measures each shape with 64 requests in flight on one
+# connection, and ends with a Markdown table of the medians. A shape is the name of a workload or the path of a .yaml workload file
+# that uses the keyspace starling_bench. `slice` reads 100 of 1,000 rows, and Starling also runs it on eight connections.
+# The defaults are ROUNDS=3, WARMUP=40 and DURATION=10.
+#
+# What is counted for a shape: after each run, the script waits until the database is idle, so that its compactions do not disturb
+# the other database. The CPU time per operation is the user and system time of the whole server process, from the start of the run
+# until the server is idle. So it includes the flushes and compactions that outlast the run. It does not include the later flush of
+# data that is still in a memtable. The rate covers only the run, which starts without a compaction backlog. Raise DURATION to
+# measure a rate that the database can sustain.
 set -euo pipefail
-starling=$1
-network=127.0.85
+starling=${1:?usage: benches/peer.sh STARLING ADDRESS PID}
+export network=127.0.85
+declare folder
+declare -A pids
+# shellcheck source=/dev/null
 source "$(dirname "$0")/nodes.sh"
-# Like the other's commitlog_sync.
 STARLING_COMMITLOG_SYNC=${SYNC:-periodic} fresh 1
 declare -A hosts=([starling]=$network.1 [other]=$2) processes=([starling]=${pids[1]} [other]=$3)
 
-run() { # SERVER WORKLOAD [ARGUMENT...]
-    "$starling" bench --host "${hosts[$1]}" --server-pid "${processes[$1]}" --keys 1000000 --workload "${@:2}" \
+run() { # SERVER ARGUMENT...
+    "$starling" bench --host "${hosts[$1]}" --server-pid "${processes[$1]}" "${@:2}" \
         --json "$folder/run.json" >"$folder/bench.out" 2>&1 || { tail -n 3 "$folder/bench.out" >&2; exit 1; }
 }
 
+drop_keyspace() { # SERVER
+    run "$1" --workload write --warmup 0 --operations 1 --timeout-ms 60000 --drop-keyspace
+}
+
 measure() { # NAME SERVER WORKLOAD [ARGUMENT...]
-    run "${@:2}" --skip-load --warmup 1 --duration 4
+    run "$2" --keys 1000000 --workload "${@:3}" --skip-load --warmup 1 --duration "${DURATION:-4}"
     python3 - "$2 $3, $1" "$3" "$folder/run.json" <<'PYTHON'
 import json, sys
 run = json.load(open(sys.argv[3]))
@@ -26,17 +48,83 @@ print(f'{sys.argv[1]}: {run["throughput_per_s"]:.0f}/s, CPU {run["server_cpu_us_
 PYTHON
 }
 
-for workload in read write; do
-    # A JVM takes this long to compile its hot paths.
-    for server in starling other; do run $server $workload --in-flight 128 --warmup 0 --duration "${WARMUP:-90}"; done
-    for round in $(seq "${ROUNDS:-5}"); do
+compare_single_rows() {
+    local workload server round half
+    for workload in read write; do
+        # A JVM takes this long to compile its hot paths.
         for server in starling other; do
-            # Each run has keys of its own: those of the last one would all be cached.
-            measure saturated $server $workload --in-flight 128 --seed $((3 * round))
-            half=(--rate "$(part_of_last 0.5)" --in-flight 2000)
-            measure "half of that" $server $workload "${half[@]}" --seed $((3 * round + 1))
-            measure "half, in ticks" $server $workload "${half[@]}" --tick-us 500 --seed $((3 * round + 2))
+            run $server --keys 1000000 --workload $workload --in-flight 128 --warmup 0 --duration "${WARMUP:-90}"
+        done
+        for round in $(seq "${ROUNDS:-5}"); do
+            for server in starling other; do
+                # Each run has keys of its own: those of the last one would all be cached.
+                measure saturated $server $workload --in-flight 128 --seed $((3 * round))
+                half=(--rate "$(part_of_last 0.5)" --in-flight 2000)
+                measure "half of that" $server $workload "${half[@]}" --seed $((3 * round + 1))
+                measure "half, in ticks" $server $workload "${half[@]}" --tick-us 500 --seed $((3 * round + 2))
+            done
         done
     done
-done
-run other write --warmup 0 --operations 1 --drop-keyspace
+    drop_keyspace other
+}
+
+# Prints the CPU time that the server has used so far, in hundredths of a second.
+cpu_ticks() { # SERVER
+    sed 's/.*) //' "/proc/${processes[$1]}/stat" | awk '{ print $12 + $13 }'
+}
+
+# Waits until the server has used less than 5% of a core for three seconds in a row, and its files are written to the disk.
+# Sets idle_ticks to the server's CPU time at the start of those three seconds.
+wait_until_idle() { # SERVER
+    local before now quiet=0 deadline=$((SECONDS + 600))
+    before=$(cpu_ticks "$1")
+    idle_ticks=$before
+    while [ $quiet -lt 3 ]; do
+        [ $SECONDS -lt $deadline ] || { echo "$1 is still busy after ten minutes" >&2; exit 1; }
+        sleep 1
+        now=$(cpu_ticks "$1")
+        if [ $((now - before)) -lt 5 ]; then quiet=$((quiet + 1)); else quiet=0 idle_ticks=$now; fi
+        before=$now
+    done
+    sync
+}
+
+measure_shape() { # SHAPE SERVER CONNECTIONS ARGUMENT...
+    local start_ticks
+    start_ticks=$(cpu_ticks "$2")
+    # Without a warm-up of its own, the run reports every operation that the CPU time is spent on.
+    run "$2" "${@:4}" --connections "$3" --skip-load --warmup 0 --duration "${DURATION:-10}"
+    wait_until_idle "$2"
+    python3 "$(dirname "$0")/peer_shapes.py" record "$folder/rounds" "$folder/run.json" "$1" "$2" $((idle_ticks - start_ticks))
+}
+
+compare_shape() { # SHAPE
+    local server round load=(--in-flight 64)
+    case $1 in
+        slice) load+=(--workload slice --partition-rows 1000 --slice-rows 100) ;;
+        *.yaml) load+=(--workload-file "$1") ;;
+        *) load+=(--workload "$1") ;;
+    esac
+    for server in starling other; do
+        # Loads the data and warms up. A JVM is slow until it has compiled its hot paths, so the timeout is long.
+        run $server "${load[@]}" --timeout-ms 60000 --warmup 0 --duration "${WARMUP:-40}"
+        wait_until_idle $server
+    done
+    for round in $(seq "${ROUNDS:-3}"); do
+        # Both databases get the same keys, and each round gets new keys.
+        for server in starling other; do measure_shape "$1" $server 1 "${load[@]}" --seed $((2 * round)); done
+        if [ "$1" = slice ]; then measure_shape "$1" starling 8 "${load[@]}" --seed $((2 * round + 1)); fi
+    done
+    for server in starling other; do drop_keyspace $server; done
+    for server in starling other; do wait_until_idle $server; done
+}
+
+if [ -z "${SHAPES:-}" ]; then
+    compare_single_rows
+else
+    # An interrupted run may have left its data.
+    drop_keyspace other
+    wait_until_idle other
+    for shape in $SHAPES; do compare_shape "$shape"; done
+    python3 "$(dirname "$0")/peer_shapes.py" table "$folder/rounds"
+fi
