@@ -41,13 +41,14 @@ bytes() { # FIND-ARGUMENT...
 
 # Runs `flush` or `compact` in both databases, and adds a row to the table.
 measure() { # COMMAND NAME
-    local ours logs theirs theirs_data tables=("$other_data"/starling_bench/flights-*/)
+    local ours logs theirs theirs_data tables
     "$starling" admin --host "$network.1" "$1" starling_bench flights >&2
     "${nodetool[@]}" "$1" starling_bench flights >&2
     # Both databases delete obsolete files in the background.
     settle
     ours=$(bytes "$folder/1" -name snapshots -prune -o \( -name '*.sst' -o -name '*.blob' \))
     logs=$(bytes "$folder/1" -name snapshots -prune -o -name '[0-9]*.log')
+    tables=("$other_data"/starling_bench/flights-*/)
     theirs=$(bytes "${tables[@]}" -maxdepth 1)
     theirs_data=$(bytes "${tables[@]}" -maxdepth 1 -name '*-Data.db')
     [ "$ours" -gt 0 ] || { echo "Starling has no data files" >&2; exit 1; }
