@@ -184,7 +184,11 @@ pub fn digest_live(read: &LiveRead) -> u128 {
 
 /// Digest of a response and of the dead rows that it does not list, with expiring cells hashed in the given form.
 pub fn digest_in(form: HashForm, result: &ReadResult, dead_rows: DeadRows) -> u128 {
-    let listed = digest(&form.result(result));
+    with_dead_rows(digest(&form.result(result)), dead_rows)
+}
+
+/// The digest of a response, from the digest of what it lists.
+pub(crate) fn with_dead_rows(listed: u128, dead_rows: DeadRows) -> u128 {
     if dead_rows.count == 0 {
         return listed;
     }

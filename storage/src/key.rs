@@ -88,25 +88,27 @@ pub fn decompose(specs: &[ComponentSpec], bytes: &[u8]) -> Result<Vec<Vec<u8>>, 
     let mut components = Vec::with_capacity(specs.len());
     let mut rest = bytes;
     for spec in specs {
-        let mask = if spec.reversed { 0xFF } else { 0x00 };
-        let (&lead, tail) = rest.split_first().ok_or(KeyError::Truncated)?;
-        rest = tail;
-        match (lead ^ mask, spec.fixed_length) {
-            (LEAD_EMPTY, Some(length)) if length > 0 => components.push(Vec::new()),
-            (LEAD_PRESENT, Some(length)) => {
-                let (value, tail) = rest.split_at_checked(length).ok_or(KeyError::Truncated)?;
-                components.push(value.iter().map(|byte| byte ^ mask).collect());
-                rest = tail;
-            }
-            (LEAD_PRESENT, None) => {
-                let (value, length) = unescape(rest, mask)?;
-                components.push(value);
-                rest = rest.get(length..).ok_or(KeyError::Truncated)?;
-            }
-            (lead, _) => return Err(KeyError::Lead(lead)),
-        }
+        let mut component = Vec::new();
+        rest = take_component(*spec, rest, &mut component)?;
+        components.push(component);
     }
     if rest.is_empty() { Ok(components) } else { Err(KeyError::Trailing) }
+}
+
+/// Appends the ordered bytes of the first component of a composed key to `out`. Returns the rest of the key.
+pub fn take_component<'a>(spec: ComponentSpec, bytes: &'a [u8], out: &mut Vec<u8>) -> Result<&'a [u8], KeyError> {
+    let mask = if spec.reversed { 0xFF } else { 0x00 };
+    let (&lead, rest) = bytes.split_first().ok_or(KeyError::Truncated)?;
+    match (lead ^ mask, spec.fixed_length) {
+        (LEAD_EMPTY, Some(length)) if length > 0 => Ok(rest),
+        (LEAD_PRESENT, Some(length)) => {
+            let (value, rest) = rest.split_at_checked(length).ok_or(KeyError::Truncated)?;
+            out.extend(value.iter().map(|byte| byte ^ mask));
+            Ok(rest)
+        }
+        (LEAD_PRESENT, None) => rest.get(unescape_into(rest, mask, out)?..).ok_or(KeyError::Truncated),
+        (lead, _) => Err(KeyError::Lead(lead)),
+    }
 }
 
 /// The first position that is not before the rows whose key is, or starts with, `prefix`: the prefix itself.

@@ -13,6 +13,7 @@ pub mod key;
 pub mod live;
 pub mod merge;
 pub mod model;
+pub mod packed;
 pub mod ranges;
 pub mod store;
 pub mod stub;

@@ -29,8 +29,17 @@ pub struct LiveRow<'a> {
     now_s: i64,
 }
 
+/// The time from which a cell or marker is no longer alive, in seconds since 1970.
+pub(crate) fn alive_until_s(expiry: Option<Expiry>) -> i64 {
+    match expiry {
+        None => i64::MAX,
+        Some(expiry) if is_stub(&expiry) => i64::MIN,
+        Some(expiry) => expiry.expires_at_s,
+    }
+}
+
 fn is_unexpired(expiry: &Option<Expiry>, now_s: i64) -> bool {
-    expiry.is_none_or(|expiry| now_s < expiry.expires_at_s && !is_stub(&expiry))
+    expiry.is_none() || now_s < alive_until_s(*expiry)
 }
 
 fn live_cell(column: ColumnId, cell: &Cell, now_s: i64) -> Option<LiveCell<'_>> {
@@ -75,6 +84,11 @@ pub fn live_static_row(partition: &Partition, now_s: i64) -> Option<LiveRow<'_>>
 }
 
 impl<'a> LiveRow<'a> {
+    /// A row that the caller knows to be alive. `row` may lack the columns and cells that the caller does not need.
+    pub fn new(clustering: &'a [u8], row: &'a Row, now_s: i64) -> Self {
+        LiveRow { clustering, row, now_s }
+    }
+
     /// The live cell of a plain column.
     pub fn cell(&self, column: ColumnId) -> Option<LiveCell<'a>> {
         live_cell(column, self.column(column)?.cells.first()?, self.now_s)

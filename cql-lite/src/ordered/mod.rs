@@ -69,34 +69,49 @@ pub fn encode(ty: &CqlType, wire: &[u8], out: &mut Vec<u8>) -> Result<(), ValueE
 /// # Errors
 /// The bytes were not written by [`encode`].
 pub fn decode(ty: &CqlType, ordered: &[u8]) -> Result<Vec<u8>, ValueError> {
+    let mut wire = Vec::with_capacity(ordered.len());
+    decode_into(ty, ordered, &mut wire)?;
+    Ok(wire)
+}
+
+/// Like [`decode`], but appends the value to `out`.
+///
+/// # Errors
+/// As [`decode`].
+pub fn decode_into(ty: &CqlType, ordered: &[u8], out: &mut Vec<u8>) -> Result<(), ValueError> {
     use CqlType as T;
     let ty = ty.unfrozen();
-    Ok(match ty {
-        T::Boolean => fixed::<1>(ty, ordered)?.to_vec(),
-        T::TinyInt => signed_to_wire(fixed::<1>(ty, ordered)?),
-        T::SmallInt => signed_to_wire(fixed::<2>(ty, ordered)?),
-        T::Int => signed_to_wire(fixed::<4>(ty, ordered)?),
-        T::BigInt | T::Timestamp => signed_to_wire(fixed::<8>(ty, ordered)?),
-        T::Date => fixed::<4>(ty, ordered)?.to_vec(),
-        T::Time => fixed::<8>(ty, ordered)?.to_vec(),
-        T::Float => number::float_from_ordered(u32::from_be_bytes(fixed(ty, ordered)?)).to_vec(),
-        T::Double => number::double_from_ordered(u64::from_be_bytes(fixed(ty, ordered)?)).to_vec(),
+    match ty {
+        T::Boolean => out.extend(fixed::<1>(ty, ordered)?),
+        T::TinyInt => push_signed(fixed::<1>(ty, ordered)?, out),
+        T::SmallInt => push_signed(fixed::<2>(ty, ordered)?, out),
+        T::Int => push_signed(fixed::<4>(ty, ordered)?, out),
+        T::BigInt | T::Timestamp => push_signed(fixed::<8>(ty, ordered)?, out),
+        T::Date => out.extend(fixed::<4>(ty, ordered)?),
+        T::Time => out.extend(fixed::<8>(ty, ordered)?),
+        T::Float => out.extend(number::float_from_ordered(u32::from_be_bytes(fixed(ty, ordered)?))),
+        T::Double => out.extend(number::double_from_ordered(u64::from_be_bytes(fixed(ty, ordered)?))),
         T::Uuid => {
             let (high, low) = halves(fixed(ty, ordered)?);
-            [uuid_from_ordered(high).to_be_bytes(), low.to_be_bytes()].concat()
+            out.extend(uuid_from_ordered(high).to_be_bytes());
+            out.extend(low.to_be_bytes());
         }
         T::TimeUuid => {
             let (high, low) = halves(fixed(ty, ordered)?);
-            [time_to_back(high).to_be_bytes(), (low ^ SIGN_OF_EACH_BYTE).to_be_bytes()].concat()
+            out.extend(time_to_back(high).to_be_bytes());
+            out.extend((low ^ SIGN_OF_EACH_BYTE).to_be_bytes());
         }
-        T::Varint => number::decode_varint(ordered)?,
-        T::Decimal => number::decode_decimal(ordered)?,
+        T::Varint => out.extend(number::decode_varint(ordered)?),
+        T::Decimal => out.extend(number::decode_decimal(ordered)?),
         T::Duration | T::Counter | T::Custom(_) => {
             return Err(ValueError::Unordered(format!("Values of type {ty} have no order")));
         }
-        T::Text | T::Ascii | T::Blob | T::Inet => ordered.to_vec(),
-        composite => composite::decode_composite(composite, ordered)?.unwrap_or_else(|| ordered.to_vec()),
-    })
+        T::Text | T::Ascii | T::Blob | T::Inet => out.extend_from_slice(ordered),
+        composite => {
+            out.extend_from_slice(composite::decode_composite(composite, ordered)?.as_deref().unwrap_or(ordered))
+        }
+    }
+    Ok(())
 }
 
 /// Cassandra's TimeUUIDType compares each byte of the lower half as a signed number (CASSANDRA-8730).
@@ -121,10 +136,6 @@ fn flip_sign<const N: usize>(mut bytes: [u8; N]) -> [u8; N] {
 
 fn push_signed<const N: usize>(bytes: [u8; N], out: &mut Vec<u8>) {
     out.extend_from_slice(&flip_sign(bytes));
-}
-
-fn signed_to_wire<const N: usize>(bytes: [u8; N]) -> Vec<u8> {
-    flip_sign(bytes).to_vec()
 }
 
 fn halves(bytes: [u8; 16]) -> (u64, u64) {

@@ -70,6 +70,12 @@ impl<'b, 'h> RowsWriter<'b, 'h> {
         self.cells += 1;
     }
 
+    /// Appends `count` cells that are encoded already, each as its length in four bytes and its value.
+    pub fn encoded_cells(&mut self, encoded: &[u8], count: usize) {
+        self.out.put_slice(encoded);
+        self.cells += count;
+    }
+
     /// Appends a row, which must have a cell for each column.
     pub fn row<T: AsRef<[u8]>>(&mut self, cells: &[Option<T>]) {
         debug_assert_eq!(cells.len(), self.columns, "a row has a cell for each column");

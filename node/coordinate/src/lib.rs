@@ -19,6 +19,7 @@ use starling_cluster::LogPosition;
 use starling_message::{Fence, LiveData, PartitionAnswer, ReplicaAnswer, ReplicaFailure, ReplicaRequest};
 use starling_ring::{HostId, Token};
 use starling_storage::model::{DeadRows, LiveRead, Mutation, ReadCommand, ReadResult};
+use starling_storage::packed::PackedRead;
 
 pub use gather::{Gather, Voters};
 pub use latency::{Latencies, SpeculationConfig};
@@ -96,6 +97,8 @@ pub enum ReplicaResponse {
     /// The replica refused the request, because the owners of the data have changed no later than at this position of
     /// the epoch log.
     Stale(LogPosition),
+    /// Like `Data`, or like `LiveData` if it has dead rows, with rows that may still be encoded.
+    Packed(PackedRead),
 }
 
 impl From<ReplicaAnswer> for ReplicaResponse {
@@ -106,14 +109,17 @@ impl From<ReplicaAnswer> for ReplicaResponse {
             ReplicaAnswer::Failed(failure) => ReplicaResponse::Failed(failure),
             ReplicaAnswer::Stale(position) => ReplicaResponse::Stale(position),
             ReplicaAnswer::Partition(answer) => ReplicaResponse::Partition(answer),
-            ReplicaAnswer::Data(payload) => ReadResult::decode(&payload.0)
-                .map_or(ReplicaResponse::Failed(ReplicaFailure::Malformed), ReplicaResponse::Data),
+            ReplicaAnswer::Data(payload) => packed(&payload.0, DeadRows::default()),
             ReplicaAnswer::LiveData(LiveData { data, dead_rows: count, dead_rows_sum: sum }) => {
-                let live = |result| ReplicaResponse::LiveData(LiveRead { result, dead_rows: DeadRows { count, sum } });
-                ReadResult::decode(&data.0).map_or(ReplicaResponse::Failed(ReplicaFailure::Malformed), live)
+                packed(&data.0, DeadRows { count, sum })
             }
         }
     }
+}
+
+fn packed(data: &Bytes, dead_rows: DeadRows) -> ReplicaResponse {
+    PackedRead::decode(data, dead_rows)
+        .map_or(ReplicaResponse::Failed(ReplicaFailure::Malformed), ReplicaResponse::Packed)
 }
 
 /// How long to wait until a replica is asked again that lacks an entry of the log, in milliseconds: mostly it is about to get

@@ -13,6 +13,7 @@ use starling_repair::reconcile::reconcile;
 use starling_ring::requirement::Scope;
 use starling_ring::{HostId, Requirement};
 use starling_storage::model::{Mutation, Partition, ReadCommand, ReadResult, ReadTarget, TableRef};
+use starling_storage::packed::PackedRead;
 
 use super::joint_tally::JointTally;
 use super::latency::{BUSY_MS, Latencies};
@@ -73,6 +74,10 @@ pub struct ReadCoordination {
 
 /// State of a replica that was asked.
 #[derive(Debug)]
+#[allow(
+    clippy::large_enum_variant,
+    reason = "nearly every replica replies, and a box would cost each read an allocation"
+)]
 enum ContactState {
     Asked { since_us: u64 },
     Behind { again_ms: u64 },
@@ -214,12 +219,25 @@ impl ReadCoordination {
         latencies: &mut Latencies,
         orders: &mut Vec<Order>,
     ) -> Option<Result<ReadResult, CqlError>> {
+        Some(self.on_answer_packed(now, leg, from, answer, latencies, orders)?.map(PackedRead::into_result))
+    }
+
+    /// Like [`ReadCoordination::on_answer`], but leaves the rows of the result encoded if the replicas agree.
+    pub fn on_answer_packed(
+        &mut self,
+        now: Instant,
+        leg: u32,
+        from: HostId,
+        answer: ReplicaResponse,
+        latencies: &mut Latencies,
+        orders: &mut Vec<Order>,
+    ) -> Option<Result<PackedRead, CqlError>> {
         match (&self.round, leg) {
             (Round::First, LEG_FIRST) | (Round::Data, LEG_DATA) => {
                 self.on_reply(now, from, answer, latencies, orders)?;
                 self.advance(now, orders)
             }
-            (Round::Repair { .. }, leg) => self.on_repaired(leg, from, &answer, orders),
+            (Round::Repair { .. }, leg) => Some(self.on_repaired(leg, from, &answer, orders)?.map(PackedRead::from)),
             _ => None,
         }
     }
@@ -239,11 +257,17 @@ impl ReadCoordination {
         };
         let replica = contact.replica;
         let reason = if let ReplicaResponse::Failed(reason) = &answer { Some(*reason) } else { None };
+        let is_first = matches!(self.round, Round::First);
+        let with_data = |read: PackedRead| match read.dead_rows.count {
+            _ if contact.digest_only => ContactState::Failed,
+            0 => ContactState::Replied(Received::Data(read)),
+            _ if is_first => ContactState::Replied(Received::LiveData(read)),
+            _ => ContactState::Failed,
+        };
         contact.state = match answer {
-            ReplicaResponse::Data(result) if !contact.digest_only => ContactState::Replied(Received::Data(result)),
-            ReplicaResponse::LiveData(live) if !contact.digest_only && matches!(self.round, Round::First) => {
-                ContactState::Replied(Received::LiveData(live))
-            }
+            ReplicaResponse::Packed(read) => with_data(read),
+            ReplicaResponse::Data(result) => with_data(result.into()),
+            ReplicaResponse::LiveData(live) => with_data(live.into()),
             ReplicaResponse::Digest(digest) if contact.digest_only => ContactState::Replied(Received::Digest(digest)),
             ReplicaResponse::Failed(ReplicaFailure::Behind) => {
                 ContactState::Behind { again_ms: now.ms() + self.behind.next_ms() }
@@ -341,7 +365,7 @@ impl ReadCoordination {
         true
     }
 
-    fn advance(&mut self, now: Instant, orders: &mut Vec<Order>) -> Option<Result<ReadResult, CqlError>> {
+    fn advance(&mut self, now: Instant, orders: &mut Vec<Order>) -> Option<Result<PackedRead, CqlError>> {
         let has_data = self.contacts.iter().any(Contact::has_sent_data);
         if !self.tally.is_met() || !has_data {
             let hopeless = !self.tally.can_still_be_met() || !self.may_get_data();
@@ -364,7 +388,7 @@ impl ReadCoordination {
                 return None;
             }
         }
-        self.reconcile(now, orders)
+        Some(self.reconcile(now, orders)?.map(PackedRead::from))
     }
 
     /// Counts anew, for the next round.
@@ -389,7 +413,7 @@ impl ReadCoordination {
     }
 
     /// The answer, if the data and digests of all replicas are equal.
-    fn agreed(&mut self) -> Option<ReadResult> {
+    fn agreed(&mut self) -> Option<PackedRead> {
         let place = self.contacts.iter().position(Contact::has_sent_data)?;
         let received = self.contacts.iter().filter_map(|contact| match &contact.state {
             ContactState::Replied(received) => Some(received),
@@ -399,10 +423,9 @@ impl ReadCoordination {
             return None;
         }
         match std::mem::replace(&mut self.contacts[place].state, ContactState::Failed) {
-            ContactState::Replied(Received::Data(result)) => Some(result),
-            ContactState::Replied(Received::LiveData(live)) => {
-                self.unlisted_rows = live.dead_rows.count;
-                Some(live.result)
+            ContactState::Replied(Received::Data(read) | Received::LiveData(read)) => {
+                self.unlisted_rows = read.dead_rows.count;
+                Some(read)
             }
             _ => unreachable!("the replica at this place has sent data"),
         }
@@ -436,7 +459,7 @@ impl ReadCoordination {
         let mut answers = Vec::new();
         for (place, contact) in self.contacts.iter_mut().enumerate() {
             match std::mem::replace(&mut contact.state, ContactState::Failed) {
-                ContactState::Replied(Received::Data(result)) => answers.push((place, result)),
+                ContactState::Replied(Received::Data(read)) => answers.push((place, read.into_result())),
                 // It may take a repair in the place of one that answered and is away now.
                 ContactState::Asked { .. } | ContactState::Behind { .. } => self.spares.push(contact.replica),
                 ContactState::Replied(Received::LiveData(_) | Received::Digest(_)) | ContactState::Failed => {}

@@ -1,23 +1,21 @@
 //! The responses of replicas to a read, and whether they agree.
 
-use starling_storage::canonical::digest_in;
-use starling_storage::model::{DeadRows, LiveRead, ReadResult};
+use starling_storage::packed::PackedRead;
 use starling_storage::stub::HashForm;
 
 /// The response of a replica.
 #[derive(Debug)]
 pub(super) enum Received {
-    Data(ReadResult),
+    Data(PackedRead),
     /// Data without the dead rows. It can be returned to the client, but not be merged with other responses.
-    LiveData(LiveRead),
+    LiveData(PackedRead),
     Digest(u128),
 }
 
 impl Received {
     fn digest(&self, form: HashForm) -> u128 {
         match self {
-            Received::Data(result) => digest_in(form, result, DeadRows::default()),
-            Received::LiveData(live) => digest_in(form, &live.result, live.dead_rows),
+            Received::Data(read) | Received::LiveData(read) => read.digest(form),
             Received::Digest(digest) => *digest,
         }
     }

@@ -4,15 +4,16 @@
 //! error, never a panic or a large allocation.
 
 mod narrowing;
-mod partition;
-mod read;
-mod row;
+pub(crate) mod partition;
+pub(crate) mod read;
+pub(crate) mod row;
 mod stored;
+mod supersede;
 pub(crate) mod wire;
 
 pub(crate) use partition::put_header;
 pub(crate) use row::put_row;
-pub(crate) use stored::{Stored, combine, fragment, is_readable};
+pub(crate) use stored::{FRAGMENTS_AT, STORED_HEAD_BYTES, Stored, combine, fragment, is_readable};
 
 use thiserror::Error;
 

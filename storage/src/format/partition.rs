@@ -68,29 +68,39 @@ pub(crate) fn partition_bytes(partition: &Partition) -> usize {
 
 /// Appends a partition.
 pub(crate) fn put_partition(out: &mut Vec<u8>, partition: &Partition) {
+    put_partition_before(out, partition, 0);
+}
+
+/// Appends a partition, to which the caller then appends `more_rows` rows.
+pub(crate) fn put_partition_before(out: &mut Vec<u8>, partition: &Partition, more_rows: usize) {
     out.extend_from_slice(&partition.token.0.to_be_bytes());
     put_bytes(out, &partition.key);
     put_header_parts(out, &partition.deletion, &partition.range_tombstones, &partition.static_row);
-    put_varint(out, partition.rows.len() as u64);
+    put_varint(out, (partition.rows.len() + more_rows) as u64);
     for (key, row) in &partition.rows {
         put_bytes(out, key);
         put_row(out, row);
     }
 }
 
-/// Reads a partition.
-pub(crate) fn partition(reader: &mut Reader<'_>) -> Result<Partition, FormatError> {
+/// Reads a partition up to its rows. Returns it without rows, and the number of rows that follow.
+pub(crate) fn partition_head(reader: &mut Reader<'_>) -> Result<(Partition, usize), FormatError> {
     let token = Token(reader.token()?);
     let key = reader.bytes()?;
     let Header { deletion, range_tombstones, static_row } = header(reader)?;
-    let count = reader.count(3)?;
+    Ok((Partition { token, key, deletion, range_tombstones, static_row, rows: Vec::new() }, reader.count(3)?))
+}
+
+/// Reads a partition.
+pub(crate) fn partition(reader: &mut Reader<'_>) -> Result<Partition, FormatError> {
+    let (head, count) = partition_head(reader)?;
     let mut rows: Vec<(Bytes, Row)> = Vec::with_capacity(count.min(64));
     for _ in 0..count {
         let clustering = reader.bytes()?;
         check_ascending(rows.last().map(|(key, _)| key), &clustering)?;
         rows.push((clustering, row(reader)?));
     }
-    Ok(Partition { token, key, deletion, range_tombstones, static_row, rows })
+    Ok(Partition { rows, ..head })
 }
 
 pub(crate) fn put_table(out: &mut Vec<u8>, table: TableRef) {

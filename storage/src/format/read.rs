@@ -5,7 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use starling_ring::Token;
 
-use crate::model::{PartitionCut, Position, ReadCommand, ReadResult, ReadTarget, Slice};
+use crate::model::{Partition, PartitionCut, Position, ReadCommand, ReadResult, ReadTarget, Slice};
 
 use super::narrowing::{narrowing, put_narrowing};
 use super::partition::{partition, partition_bytes, put_partition, put_table, table};
@@ -166,11 +166,16 @@ impl ReadResult {
     }
 
     pub(crate) fn encoded(&self) -> Vec<u8> {
-        let mut out = Vec::with_capacity(32 + self.partitions.iter().map(partition_bytes).sum::<usize>());
+        self.encoded_with(0, put_partition)
+    }
+
+    /// Encodes it, with `put` for each partition. That appends about `more_bytes` in all besides the partitions.
+    pub(crate) fn encoded_with(&self, more_bytes: usize, mut put: impl FnMut(&mut Vec<u8>, &Partition)) -> Vec<u8> {
+        let mut out = Vec::with_capacity(32 + more_bytes + self.partitions.iter().map(partition_bytes).sum::<usize>());
         out.push(FORMAT_VERSION);
         put_varint(&mut out, self.partitions.len() as u64);
         for partition in &self.partitions {
-            put_partition(&mut out, partition);
+            put(&mut out, partition);
         }
         put_varint(&mut out, self.cuts.len() as u64);
         for cut in &self.cuts {
@@ -186,6 +191,14 @@ impl ReadResult {
 
     /// Decodes what [`ReadResult::encode`] made; values share the memory of `bytes`.
     pub fn decode(bytes: &Bytes) -> Result<Self, FormatError> {
+        Self::decode_with(bytes, partition)
+    }
+
+    /// Decodes it, with `partition` for each partition.
+    pub(crate) fn decode_with<'a>(
+        bytes: &'a Bytes,
+        mut partition: impl FnMut(&mut Reader<'a>) -> Result<Partition, FormatError>,
+    ) -> Result<Self, FormatError> {
         let mut reader = Reader::versioned(bytes)?;
         let count = reader.count(12)?;
         let mut partitions = Vec::with_capacity(count.min(64));

@@ -1,4 +1,5 @@
-//! Rows, columns, cells and deletions.
+//! Rows, columns, cells and deletions. A row is decoded in steps that allocate nothing: its head, then the head and the cells of
+//! each column. [`row`] builds a whole row from these steps.
 
 use crate::model::{Cell, CellContent, ColumnData, ColumnId, Deletion, Expiry, Marker, Row};
 use crate::stub;
@@ -38,6 +39,7 @@ fn put_expiry(out: &mut Vec<u8>, expiry: &Expiry) {
     put_signed(out, expiry.expires_at_s);
 }
 
+#[inline]
 fn expiry(reader: &mut Reader<'_>) -> Result<Expiry, FormatError> {
     Ok(Expiry { ttl_s: reader.varint_u32()?, expires_at_s: reader.signed()? })
 }
@@ -91,24 +93,61 @@ pub(crate) fn put_row(out: &mut Vec<u8>, row: &Row) {
     }
 }
 
-/// Reads a row.
-pub(crate) fn row(reader: &mut Reader<'_>) -> Result<Row, FormatError> {
+/// The part of a row before its columns.
+pub(crate) struct RowHead {
+    pub marker: Option<Marker>,
+    pub deletion: Option<Deletion>,
+    /// The timestamp that those of the cells are relative to.
+    pub base_us: i64,
+    /// Number of columns.
+    pub columns: usize,
+}
+
+/// The part of a column before its cells.
+pub(crate) struct ColumnHead {
+    pub column: ColumnId,
+    pub deletion: Option<Deletion>,
+    /// Number of cells.
+    pub cells: usize,
+}
+
+/// A [`Cell`] that borrows its path and its value.
+pub(crate) struct CellView<'a> {
+    pub path: Option<&'a [u8]>,
+    pub timestamp_us: i64,
+    pub content: ContentView<'a>,
+}
+
+/// A borrowed [`CellContent`].
+pub(crate) enum ContentView<'a> {
+    Live { value: &'a [u8], expiry: Option<Expiry> },
+    Tombstone { local_deletion_time_s: i64, issue_stamp: u64 },
+    Counter { shards: &'a [u8] },
+}
+
+#[inline(always)]
+pub(crate) fn row_head(reader: &mut Reader<'_>) -> Result<RowHead, FormatError> {
     let flags = reader.flags(ROW_MARKER | ROW_MARKER_EXPIRES | ROW_DELETION | ROW_BASE)?;
     let has = |flag: u8| flags & flag != 0;
     if (has(ROW_MARKER_EXPIRES) && !has(ROW_MARKER)) || (has(ROW_MARKER) && !has(ROW_BASE)) {
         return Err(FormatError::Malformed("row flags"));
     }
-    let base = if has(ROW_BASE) { reader.signed()? } else { 0 };
+    let base_us = if has(ROW_BASE) { reader.signed()? } else { 0 };
     let marker_expiry = if has(ROW_MARKER_EXPIRES) { Some(expiry(reader)?) } else { None };
     if marker_expiry.as_ref().is_some_and(stub::is_stub) {
         return Err(FormatError::Malformed("expiry without a TTL"));
     }
-    let marker = has(ROW_MARKER).then_some(Marker { timestamp_us: base, expiry: marker_expiry });
+    let marker = has(ROW_MARKER).then_some(Marker { timestamp_us: base_us, expiry: marker_expiry });
     let deletion = if has(ROW_DELETION) { Some(deletion(reader)?) } else { None };
-    let count = reader.count(2)?;
+    Ok(RowHead { marker, deletion, base_us, columns: reader.count(2)? })
+}
+
+/// Reads a row.
+pub(crate) fn row(reader: &mut Reader<'_>) -> Result<Row, FormatError> {
+    let RowHead { marker, deletion, base_us, columns: count } = row_head(reader)?;
     let mut columns: Vec<ColumnData> = Vec::with_capacity(count.min(64));
     for _ in 0..count {
-        let next = column(reader, base)?;
+        let next = column(reader, base_us)?;
         check_ascending(columns.last().map(|c| &c.column), &next.column)?;
         columns.push(next);
     }
@@ -126,21 +165,27 @@ fn put_column(out: &mut Vec<u8>, column: &ColumnData, base: i64) {
     }
 }
 
-fn column(reader: &mut Reader<'_>, base: i64) -> Result<ColumnData, FormatError> {
-    let id = ColumnId(reader.varint_u32()?);
+#[inline(always)]
+pub(crate) fn column_head(reader: &mut Reader<'_>) -> Result<ColumnHead, FormatError> {
+    let column = ColumnId(reader.varint_u32()?);
     let head = reader.varint()?;
     let deletion = if head & 1 != 0 { Some(deletion(reader)?) } else { None };
-    let count = usize::try_from(head >> 1).map_err(|_| FormatError::Truncated)?;
-    if count > reader.remaining() / 2 {
+    let cells = usize::try_from(head >> 1).map_err(|_| FormatError::Truncated)?;
+    if cells > reader.remaining() / 2 {
         return Err(FormatError::Truncated);
     }
+    Ok(ColumnHead { column, deletion, cells })
+}
+
+fn column(reader: &mut Reader<'_>, base: i64) -> Result<ColumnData, FormatError> {
+    let ColumnHead { column, deletion, cells: count } = column_head(reader)?;
     let mut cells: Vec<Cell> = Vec::with_capacity(count.min(64));
     for _ in 0..count {
         let next = cell(reader, base)?;
         check_ascending(cells.last().map(|c| &c.path), &next.path)?;
         cells.push(next);
     }
-    Ok(ColumnData { column: id, deletion, cells })
+    Ok(ColumnData { column, deletion, cells })
 }
 
 fn put_cell(out: &mut Vec<u8>, cell: &Cell, base: i64) {
@@ -178,23 +223,36 @@ fn put_cell(out: &mut Vec<u8>, cell: &Cell, base: i64) {
     }
 }
 
-fn cell(reader: &mut Reader<'_>, base: i64) -> Result<Cell, FormatError> {
+#[inline(always)]
+pub(crate) fn cell_view<'a>(reader: &mut Reader<'a>, base: i64) -> Result<CellView<'a>, FormatError> {
     let flags = reader.flags(CELL_KIND | CELL_PATH | CELL_OWN_TIMESTAMP)?;
     let delta = if flags & CELL_OWN_TIMESTAMP != 0 { reader.signed()? } else { 0 };
-    let path = if flags & CELL_PATH != 0 { Some(reader.bytes()?) } else { None };
+    let path = if flags & CELL_PATH != 0 { Some(reader.slice()?) } else { None };
     let content = match flags & CELL_KIND {
-        CELL_LIVE => CellContent::Live { value: reader.bytes()?, expiry: None },
+        CELL_LIVE => ContentView::Live { value: reader.slice()?, expiry: None },
         CELL_EXPIRING => {
-            let (expiry, value) = (expiry(reader)?, reader.bytes()?);
+            let (expiry, value) = (expiry(reader)?, reader.slice()?);
             if stub::is_stub(&expiry) && value.len() != stub::VALUE_BYTES {
                 return Err(FormatError::Malformed("expiry without a TTL"));
             }
-            CellContent::Live { value, expiry: Some(expiry) }
+            ContentView::Live { value, expiry: Some(expiry) }
         }
         CELL_TOMBSTONE => {
-            CellContent::Tombstone { local_deletion_time_s: reader.signed()?, issue_stamp: reader.varint()? }
+            ContentView::Tombstone { local_deletion_time_s: reader.signed()?, issue_stamp: reader.varint()? }
         }
-        _ => CellContent::Counter { shards: reader.bytes()? },
+        _ => ContentView::Counter { shards: reader.slice()? },
     };
-    Ok(Cell { path, timestamp_us: base.wrapping_add(delta), content })
+    Ok(CellView { path, timestamp_us: base.wrapping_add(delta), content })
+}
+
+fn cell(reader: &mut Reader<'_>, base: i64) -> Result<Cell, FormatError> {
+    let CellView { path, timestamp_us, content } = cell_view(reader, base)?;
+    let content = match content {
+        ContentView::Live { value, expiry } => CellContent::Live { value: reader.share(value), expiry },
+        ContentView::Tombstone { local_deletion_time_s, issue_stamp } => {
+            CellContent::Tombstone { local_deletion_time_s, issue_stamp }
+        }
+        ContentView::Counter { shards } => CellContent::Counter { shards: reader.share(shards) },
+    };
+    Ok(Cell { path: path.map(|path| reader.share(path)), timestamp_us, content })
 }

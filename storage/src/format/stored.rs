@@ -11,14 +11,21 @@ use bytes::Bytes;
 use crate::header::Header;
 use crate::merge::merge_row;
 use crate::model::Row;
+use crate::packed::RowSummary;
 
 use super::partition::{header, put_header};
 use super::row::{put_row, row, row_bytes};
+use super::supersede::supersedes;
 use super::wire::{Reader, put_bytes, put_varint};
 use super::{FORMAT_VERSION, FormatError};
 
 /// First byte of a value with fragments that do not decode.
 const DAMAGED: u8 = 0xFE;
+
+/// Length of the part of a stored value before the row or header: the version, and the number of fragments.
+pub(crate) const STORED_HEAD_BYTES: usize = 2;
+/// Offset of the number of fragments in a stored value.
+pub(crate) const FRAGMENTS_AT: usize = 1;
 
 /// Whether a stored value has a form that can be merged and read, as far as its first byte tells.
 pub(crate) fn is_readable(stored: &[u8]) -> bool {
@@ -36,10 +43,14 @@ pub(crate) trait Stored: Default {
     /// Merges a fragment. [`Stored::settle`] must follow the last one.
     fn join(&mut self, other: Self);
     fn settle(&mut self) {}
+    /// Whether merging the `older` encodings into the `newest` one is known to change nothing, and all of them are valid.
+    fn is_overwritten<'a>(_older: impl Iterator<Item = &'a [u8]>, _newest: &[u8]) -> bool {
+        false
+    }
 
     /// The stored form, with the number of fragments since the last fold.
     fn to_stored(&self, fragments: u8) -> Vec<u8> {
-        let mut out = Vec::with_capacity(2 + self.size_bytes());
+        let mut out = Vec::with_capacity(STORED_HEAD_BYTES + self.size_bytes());
         out.extend_from_slice(&[FORMAT_VERSION, fragments]);
         self.put(&mut out);
         out
@@ -75,6 +86,11 @@ impl Stored for Row {
 
     fn join(&mut self, other: Self) {
         merge_row(self, other);
+    }
+
+    fn is_overwritten<'a>(mut older: impl Iterator<Item = &'a [u8]>, newest: &[u8]) -> bool {
+        let mut reader = Reader::borrowing(newest);
+        older.all(|old| supersedes(newest, old)) && RowSummary::read(&mut reader).is_ok() && reader.remaining() == 0
     }
 }
 
@@ -176,8 +192,18 @@ pub(crate) fn combine<'a, T: Stored>(mut parts: impl Iterator<Item = &'a [u8]>) 
     {
         return only.to_vec();
     }
+    let parts: Vec<&[u8]> = first.into_iter().chain(second).chain(parts).collect();
+    // Most other rows have been overwritten as a whole.
+    if let Some((newest, older)) = parts.split_last()
+        && parts.iter().all(|part| is_readable(part) && part.len() > STORED_HEAD_BYTES)
+        && T::is_overwritten(older.iter().map(|old| &old[STORED_HEAD_BYTES..]), &newest[STORED_HEAD_BYTES..])
+    {
+        let mut merged = newest.to_vec();
+        merged[FRAGMENTS_AT] = parts.iter().fold(0, |sum, part| part[FRAGMENTS_AT].saturating_add(sum));
+        return merged;
+    }
     let mut accumulator = Accumulator::<T> { first: None, others: None, fragments: 0, damaged: BTreeSet::new() };
-    for part in first.into_iter().chain(second).chain(parts) {
+    for part in parts {
         accumulator.add(Bytes::copy_from_slice(part));
     }
     accumulator.finish()

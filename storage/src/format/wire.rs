@@ -24,15 +24,27 @@ pub(crate) fn put_bytes(out: &mut Vec<u8>, bytes: &[u8]) {
     out.extend_from_slice(bytes);
 }
 
-/// Reads encoded bytes. The returned values share their memory.
+/// Reads encoded bytes.
+#[derive(Clone, Debug)]
 pub(crate) struct Reader<'a> {
-    source: &'a Bytes,
-    at: usize,
+    rest: &'a [u8],
+    /// The owner of the bytes, whose memory decoded values share. Without one they are copied.
+    source: Option<&'a Bytes>,
 }
 
 impl<'a> Reader<'a> {
     pub(crate) fn new(source: &'a Bytes) -> Self {
-        Reader { source, at: 0 }
+        Reader { rest: source, source: Some(source) }
+    }
+
+    /// A reader of a part of `source`.
+    pub(crate) fn within(source: &'a Bytes, part: &'a [u8]) -> Self {
+        Reader { rest: part, source: Some(source) }
+    }
+
+    /// A reader of bytes that decoded values cannot share.
+    pub(crate) fn borrowing(bytes: &'a [u8]) -> Self {
+        Reader { rest: bytes, source: None }
     }
 
     /// A reader after the version byte, which it checks.
@@ -45,26 +57,39 @@ impl<'a> Reader<'a> {
     }
 
     pub(crate) fn remaining(&self) -> usize {
-        self.source.len() - self.at
+        self.rest.len()
     }
 
     pub(crate) fn finish(self) -> Result<(), FormatError> {
         if self.remaining() == 0 { Ok(()) } else { Err(FormatError::Malformed("bytes after the end")) }
     }
 
+    #[inline]
     pub(crate) fn byte(&mut self) -> Result<u8, FormatError> {
-        let byte = *self.source.get(self.at).ok_or(FormatError::Truncated)?;
-        self.at += 1;
+        let (&byte, rest) = self.rest.split_first().ok_or(FormatError::Truncated)?;
+        self.rest = rest;
         Ok(byte)
     }
 
     /// A byte of flags. Other bits than those in `known` are an error.
+    #[inline]
     pub(crate) fn flags(&mut self, known: u8) -> Result<u8, FormatError> {
         let flags = self.byte()?;
         if flags & !known == 0 { Ok(flags) } else { Err(FormatError::Malformed("unknown flag")) }
     }
 
+    #[inline]
     pub(crate) fn varint(&mut self) -> Result<u64, FormatError> {
+        match self.rest.split_first() {
+            Some((&byte, rest)) if byte < 0x80 => {
+                self.rest = rest;
+                Ok(u64::from(byte))
+            }
+            _ => self.long_varint(),
+        }
+    }
+
+    fn long_varint(&mut self) -> Result<u64, FormatError> {
         let mut value = 0u64;
         for shift in (0..64).step_by(7) {
             let byte = self.byte()?;
@@ -82,10 +107,12 @@ impl<'a> Reader<'a> {
         Err(FormatError::Malformed("varint too long"))
     }
 
+    #[inline]
     pub(crate) fn varint_u32(&mut self) -> Result<u32, FormatError> {
         u32::try_from(self.varint()?).map_err(|_| FormatError::Malformed("number too large"))
     }
 
+    #[inline]
     pub(crate) fn signed(&mut self) -> Result<i64, FormatError> {
         let value = self.varint()?;
         Ok(((value >> 1) as i64) ^ -((value & 1) as i64))
@@ -100,14 +127,25 @@ impl<'a> Reader<'a> {
     }
 
     pub(crate) fn bytes(&mut self) -> Result<Bytes, FormatError> {
-        let length = self.count(1)?;
-        let end = self.at + length;
-        let slice = if length == 0 { Bytes::new() } else { self.source.slice(self.at..end) };
-        self.at = end;
+        self.slice().map(|slice| self.share(slice))
+    }
+
+    /// Like [`Reader::bytes`], but borrows them.
+    #[inline]
+    pub(crate) fn slice(&mut self) -> Result<&'a [u8], FormatError> {
+        let length = usize::try_from(self.varint()?).map_err(|_| FormatError::Truncated)?;
+        let (slice, rest) = self.rest.split_at_checked(length).ok_or(FormatError::Truncated)?;
+        self.rest = rest;
         Ok(slice)
     }
 
+    /// An owned form of bytes that this reader has returned.
+    pub(crate) fn share(&self, slice: &[u8]) -> Bytes {
+        self.source.map_or_else(|| Bytes::copy_from_slice(slice), |source| source.slice_ref(slice))
+    }
+
     /// A number of elements of at least `size_min` bytes each. A number that exceeds the rest of the data is an error.
+    #[inline]
     pub(crate) fn count(&mut self, size_min: usize) -> Result<usize, FormatError> {
         let count = usize::try_from(self.varint()?).map_err(|_| FormatError::Truncated)?;
         if count > self.remaining() / size_min { Err(FormatError::Truncated) } else { Ok(count) }

@@ -1,5 +1,5 @@
 //! Builds the response to a read from fragments in reading order, and applies the limits. Reads of the engine, of
-//! partitions in memory and of merged responses all use it.
+//! partitions in memory and of merged responses all use it. Rows from the engine stay [packed](crate::packed).
 
 use bytes::Bytes;
 use starling_planted::{Bug, is_planted};
@@ -10,9 +10,8 @@ use crate::header::Header;
 use crate::index::{Narrowing, RowKeys};
 use crate::key;
 use crate::live::{is_live, live_static_row};
-use crate::model::{
-    CellContent, LiveRead, Partition, PartitionCut, Position, ReadCommand, ReadResult, ReadTarget, Row, Slice,
-};
+use crate::model::{CellContent, Partition, PartitionCut, Position, ReadCommand, ReadResult, ReadTarget, Row, Slice};
+use crate::packed::{self, PackedRead, Packer, RowSummary, StoredRow};
 use crate::ranges;
 use crate::stub::HashForm;
 
@@ -23,6 +22,8 @@ use super::dead_tally::DeadTally;
 const DEAD_FRAGMENTS_MAX: u32 = 20_000;
 /// Approximate size of a partition in the response besides its key and rows, in bytes.
 const PARTITION_BYTES: usize = 32;
+/// Approximate size of a row in the response besides its key and cells, in bytes.
+const ROW_BYTES: usize = 16;
 
 /// How to continue after a fragment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -38,7 +39,11 @@ pub(crate) enum Flow {
 pub(crate) struct Collector<'a> {
     command: &'a ReadCommand,
     times: PurgeTimes,
+    /// The response without its packed rows.
     result: ReadResult,
+    rows: Packer,
+    /// Whether rows that arrive decoded stay decoded.
+    keeps_decoded_rows: bool,
     open: Option<OpenPartition>,
     live_rows: u32,
     size_bytes: usize,
@@ -58,7 +63,7 @@ struct OpenPartition {
     key: Bytes,
     /// Reduced, but with all its deletions.
     header: Header,
-    /// In reading order.
+    /// The rows that stay decoded, in reading order.
     rows: Vec<(Bytes, Row)>,
     live_rows: u32,
     /// Size of its header in the response, in bytes, until it is counted.
@@ -123,11 +128,12 @@ fn row_size_bytes(key: &[u8], row: &Row) -> usize {
     let content = |content: &CellContent| match content {
         CellContent::Live { value, .. } => value.len(),
         CellContent::Counter { shards } => shards.len(),
-        CellContent::Tombstone { .. } => 8,
+        CellContent::Tombstone { .. } => packed::TOMBSTONE_BYTES,
     };
     let cells = row.columns.iter().flat_map(|column| &column.cells);
-    let cells: usize = cells.map(|cell| 8 + cell.path.as_ref().map_or(0, Bytes::len) + content(&cell.content)).sum();
-    16 + key.len() + cells
+    let cells =
+        cells.map(|cell| packed::CELL_BYTES + cell.path.as_ref().map_or(0, Bytes::len) + content(&cell.content));
+    ROW_BYTES + key.len() + cells.sum::<usize>()
 }
 
 impl<'a> Collector<'a> {
@@ -137,6 +143,8 @@ impl<'a> Collector<'a> {
             command,
             times: PurgeTimes::new(command.now_s, grace_s),
             result: ReadResult::default(),
+            rows: Packer::new(command.row_limit),
+            keeps_decoded_rows: false,
             open: None,
             live_rows: 0,
             size_bytes: 0,
@@ -153,6 +161,11 @@ impl<'a> Collector<'a> {
     pub(crate) fn summing_dead_rows(self, run_rows_min: u32, form: HashForm) -> Self {
         let tally = DeadTally::new(self.times, form, self.command.reversed, run_rows_min);
         Collector { dead_rows: Some(tally), ..self }
+    }
+
+    /// Packs no rows. All rows then have to arrive decoded.
+    pub(crate) fn keeping_decoded_rows(self) -> Self {
+        Collector { keeps_decoded_rows: true, ..self }
     }
 
     /// Aborts the read after this many rows.
@@ -197,19 +210,32 @@ impl<'a> Collector<'a> {
         self.dead_rows.as_mut().is_some_and(|tally| tally.skip(run))
     }
 
+    /// The next row of the partition, in reading order, as it is stored. `None`: the row is dead or has parts that are shadowed or
+    /// purgeable, and has to be decoded and passed to [`Collector::row`].
+    pub(crate) fn stored_row(&mut self, clustering: &[u8], row: StoredRow<'_>) -> Option<Flow> {
+        let open = self.open.as_mut()?;
+        let summary = RowSummary::if_canonical_and_alive(&row, open.header.covering(clustering), &self.times)?;
+        if self.rows_left == Some(0) {
+            return Some(self.abort());
+        }
+        self.rows_left = self.rows_left.map(|left| left - 1);
+        self.size_bytes += std::mem::take(&mut open.size_bytes) + ROW_BYTES + clustering.len() + summary.cell_bytes;
+        self.live_rows += 1;
+        open.live_rows += 1;
+        self.rows.add_stored(self.result.partitions.len(), clustering, row, &summary);
+        self.dead_rows.iter_mut().for_each(DeadTally::end_run);
+        Some(self.after_row(clustering, self.limit_is_met(false)))
+    }
+
     /// The next row of the partition, in reading order.
     pub(crate) fn row(&mut self, clustering: Bytes, mut row: Row) -> Flow {
         let Some(open) = &mut self.open else {
             return Flow::Stop;
         };
-        match &mut self.rows_left {
-            Some(0) => {
-                self.is_aborted = true;
-                return Flow::Stop;
-            }
-            Some(left) => *left -= 1,
-            None => {}
+        if self.rows_left == Some(0) {
+            return self.abort();
         }
+        self.rows_left = self.rows_left.map(|left| left - 1);
         let row_times = self.dead_rows.as_ref().map(|_| RowTimes::of(&row));
         reduce_row(&mut row, open.header.covering(&clustering), &self.times);
         let is_dead = row_is_empty(&row);
@@ -226,49 +252,48 @@ impl<'a> Collector<'a> {
             self.size_bytes += std::mem::take(&mut open.size_bytes) + row_size_bytes(&clustering, &row);
             self.live_rows += u32::from(is_alive);
             open.live_rows += u32::from(is_alive);
-            if !self.command.has_clustering {
-                // A scan holds thousands of such lists, each of which would get room for four rows.
-                open.rows.reserve_exact(1);
+            match self.keeps_decoded_rows {
+                true => open.rows.push((clustering.clone(), row)),
+                false => self.rows.add(self.result.partitions.len(), &clustering, &row),
             }
-            open.rows.push((clustering.clone(), row));
             self.dead_rows.iter_mut().for_each(DeadTally::end_run);
         }
-        let is_partition_limit_met = open.live_rows >= self.command.per_partition_limit.max(1);
-        if !self.command.has_clustering {
-            // Its only row: [`Collector::end`] checks the limits.
-            return Flow::Continue;
-        }
-        if has_too_many_dead || self.limit_is_met(!is_listed) {
-            self.close(Some(clustering), true);
-            return Flow::Stop;
-        }
-        if is_partition_limit_met {
-            self.close(Some(clustering), false);
-            return Flow::NextPartition;
-        }
-        Flow::Continue
+        self.after_row(&clustering, has_too_many_dead || self.limit_is_met(!is_listed))
     }
 
-    /// A whole partition of a table without clustering columns, in a scan: [`Collector::begin`], [`Collector::row`] and
-    /// [`Collector::end`] in one step.
-    pub(crate) fn only_row(&mut self, token: Token, key: Bytes, mut row: Row) -> Flow {
-        let is_plain = self.rows_left.is_none() && self.dead_rows.is_none();
-        if is_plain {
-            reduce_row(&mut row, None, &self.times);
+    fn abort(&mut self) -> Flow {
+        self.is_aborted = true;
+        Flow::Stop
+    }
+
+    /// Ends the partition at this row if a limit of the whole read `is_met`, or the limit per partition.
+    #[inline]
+    fn after_row(&mut self, clustering: &[u8], is_met: bool) -> Flow {
+        let live_rows = self.open.as_ref().map_or(0, |open| open.live_rows);
+        // If it is the partition's only row, [`Collector::end`] checks the limits.
+        if !self.command.has_clustering || !(is_met || live_rows >= self.command.per_partition_limit.max(1)) {
+            return Flow::Continue;
         }
-        if !is_plain || !is_live(&row, self.command.now_s) {
-            self.begin(token, key, Header::default());
-            return if self.row(Bytes::new(), row) == Flow::Continue { self.end() } else { Flow::Stop };
+        self.close(Some(Bytes::copy_from_slice(clustering)), is_met);
+        if is_met { Flow::Stop } else { Flow::NextPartition }
+    }
+
+    /// A whole partition of a table without clustering columns, in a scan: [`Collector::begin`], [`Collector::stored_row`] and
+    /// [`Collector::end`] in one step. `None`: the three steps are needed.
+    pub(crate) fn only_row(&mut self, token: Token, key: &Bytes, row: StoredRow<'_>) -> Option<Flow> {
+        if self.rows_left.is_some() {
+            return None;
         }
-        self.size_bytes += PARTITION_BYTES + key.len() + row_size_bytes(&[], &row);
+        let summary = RowSummary::if_canonical_and_alive(&row, None, &self.times)?;
+        self.size_bytes += PARTITION_BYTES + key.len() + ROW_BYTES + summary.cell_bytes;
         self.live_rows += 1;
-        let is_last = self.limit_is_met(false);
-        if is_last {
-            self.result.truncated_at = Some(Position { token, key: key.clone(), clustering: None });
+        self.rows.add_stored(self.result.partitions.len(), &[], row, &summary);
+        self.result.partitions.push(Partition::empty(token, key.clone()));
+        if !self.limit_is_met(false) {
+            return Some(Flow::Continue);
         }
-        let (range_tombstones, rows) = (Vec::new(), vec![(Bytes::new(), row)]);
-        self.result.partitions.push(Partition { token, key, deletion: None, range_tombstones, static_row: None, rows });
-        if is_last { Flow::Stop } else { Flow::Continue }
+        self.result.truncated_at = Some(Position { token, key: key.clone(), clustering: None });
+        Some(Flow::Stop)
     }
 
     /// The partition was read to its end.
@@ -301,15 +326,10 @@ impl<'a> Collector<'a> {
         Flow::Continue
     }
 
-    /// The answer.
-    pub(crate) fn finish(self) -> ReadResult {
-        self.result
-    }
-
     /// The answer, and the runs of dead rows that are worth to be skipped by later reads.
-    pub(crate) fn finish_summed(self) -> (LiveRead, Vec<DeadRun>) {
+    pub(crate) fn finish(self) -> (PackedRead, Vec<DeadRun>) {
         let (dead_rows, runs) = self.dead_rows.map(DeadTally::finish).unwrap_or_default();
-        (LiveRead { result: self.result, dead_rows }, runs)
+        (self.rows.finish(self.result, dead_rows), runs)
     }
 
     fn limit_is_met(&self, is_dead: bool) -> bool {
@@ -329,6 +349,7 @@ impl<'a> Collector<'a> {
         if command.reversed {
             rows.reverse();
         }
+        let has_packed_rows = self.rows.end_partition(self.result.partitions.len(), command.reversed);
         if !header.range_tombstones.is_empty() {
             let mut regions = regions(command, token, &key);
             match &last {
@@ -344,7 +365,7 @@ impl<'a> Collector<'a> {
         }
         let Header { deletion, range_tombstones, static_row } = header;
         let partition = Partition { token, key, deletion, range_tombstones, static_row, rows };
-        let is_empty = partition_is_empty(&partition);
+        let is_empty = !has_packed_rows && partition_is_empty(&partition);
         if let Some(clustering) = last {
             if stops {
                 let key = partition.key.clone();

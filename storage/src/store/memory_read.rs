@@ -12,7 +12,7 @@ use super::collect::{Collector, Flow, regions};
 pub fn read_partitions(command: &ReadCommand, partitions: &[Partition]) -> ReadResult {
     let mut wanted: Vec<&Partition> = partitions.iter().filter(|p| is_target(command, p)).collect();
     wanted.sort_by(|a, b| (a.token, &a.key).cmp(&(b.token, &b.key)));
-    let mut collector = Collector::new(command);
+    let mut collector = Collector::new(command).keeping_decoded_rows();
     for partition in wanted {
         let regions = regions(command, partition.token, &partition.key);
         if regions.is_empty() {
@@ -27,7 +27,7 @@ pub fn read_partitions(command: &ReadCommand, partitions: &[Partition]) -> ReadR
             break;
         }
     }
-    collector.finish()
+    collector.finish().0.result
 }
 
 fn walk<'a>(collector: &mut Collector<'_>, rows: impl Iterator<Item = &'a (Bytes, Row)>) -> Flow {

@@ -39,6 +39,7 @@ use crate::hints::{HintLimits, HintLog};
 use crate::index::Narrowing;
 use crate::key;
 use crate::model::{ColumnId, LiveRead, ReadCommand, ReadResult, ReadTarget, TableId, TableRef};
+use crate::packed::PackedRead;
 use crate::stub::HashForm;
 use crate::trees::{self, DirtyMarks, SumCache};
 
@@ -114,6 +115,17 @@ impl Default for StoreSettings {
             is_read_only: false,
         }
     }
+}
+
+/// How [`Store::read_packed`] reads.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct ReadMode {
+    /// Gives up if more slices or rows must be read: for callers that must not block for long.
+    pub rows_max: Option<u32>,
+    /// In a read of one partition, lists only the rows with something alive, and sums up the others.
+    pub live_only: bool,
+    /// Fails with `EngineError::NotCached` instead of reading a file: for callers that must not wait for the disk.
+    pub is_cached_only: bool,
 }
 
 /// The data of a node.
@@ -258,19 +270,21 @@ impl Store {
     /// Executes a read. The response has live rows and tombstones, in canonical form.
     pub fn read(&self, command: &ReadCommand) -> Result<ReadResult, StoreError> {
         // Only a read with a limit on its rows can be aborted.
-        Ok(self.run_read(self.engine_read(command, None), false)?.map(|found| found.result).unwrap_or_default())
+        Ok(self.read_packed(command, ReadMode::default())?.map(PackedRead::into_result).unwrap_or_default())
     }
 
     /// Like [`Store::read`], but returns `None` if more than `rows_max` slices or rows must be read: for callers that
     /// must not block for long.
     pub fn read_within(&self, command: &ReadCommand, rows_max: u32) -> Result<Option<ReadResult>, StoreError> {
-        Ok(self.run_read(self.engine_read(command, Some(rows_max)), false)?.map(|found| found.result))
+        let mode = ReadMode { rows_max: Some(rows_max), ..ReadMode::default() };
+        Ok(self.read_packed(command, mode)?.map(PackedRead::into_result))
     }
 
     /// Reads rows of one partition, and lists only those with something alive. Rows without that are skipped if an earlier
     /// read has found many of them side by side. `rows_max` as in [`Store::read_within`].
     pub fn read_live(&self, command: &ReadCommand, rows_max: Option<u32>) -> Result<Option<LiveRead>, StoreError> {
-        self.run_read(self.engine_read(command, rows_max), true)
+        let mode = ReadMode { rows_max, live_only: true, is_cached_only: false };
+        Ok(self.read_packed(command, mode)?.map(LiveRead::from))
     }
 
     /// As [`Store::read_live`] if `live_only`, else as [`Store::read_within`], but fails with `EngineError::NotCached` instead of
@@ -281,18 +295,30 @@ impl Store {
         rows_max: u32,
         live_only: bool,
     ) -> Result<Option<LiveRead>, StoreError> {
-        self.run_read(EngineRead { is_cached_only: true, ..self.engine_read(command, Some(rows_max)) }, live_only)
+        let mode = ReadMode { rows_max: Some(rows_max), live_only, is_cached_only: true };
+        Ok(self.read_packed(command, mode)?.map(LiveRead::from))
     }
 
-    fn run_read<'a>(&'a self, mut read: EngineRead<'a>, live_only: bool) -> Result<Option<LiveRead>, StoreError> {
-        let command = read.command;
+    /// Executes a read, and leaves the rows of the response encoded. `None`: the read would exceed `mode.rows_max`.
+    pub fn read_packed(&self, command: &ReadCommand, mode: ReadMode) -> Result<Option<PackedRead>, StoreError> {
+        let mut read = EngineRead {
+            engine: &*self.engine,
+            filter: &self.filter,
+            command,
+            rows_max: mode.rows_max,
+            is_cached_only: mode.is_cached_only,
+            fold_threshold: self.settings.fold_threshold.max(2),
+            fold_hints: Vec::new(),
+            dead_runs: None,
+            taken_runs: None,
+        };
         self.check_table(command.table)?;
         if read.rows_max.is_some_and(|rows_max| command.slices.len() > rows_max as usize) {
             return Ok(None);
         }
         match command.narrowing.as_deref() {
             Some(Narrowing::Candidates { index, lookup }) => {
-                return Ok(self.read_candidates(&read, *index, lookup)?.map(LiveRead::from));
+                return Ok(self.read_candidates(&read, *index, lookup)?.map(PackedRead::from));
             }
             Some(Narrowing::Listed(listed)) if read.rows_max.is_some_and(|max| listed.len() > max as usize) => {
                 return Ok(None);
@@ -300,28 +326,14 @@ impl Store {
             Some(Narrowing::Listed(_)) | None => {}
         }
         let (found, is_whole) = match &command.target {
-            ReadTarget::Partition { token, .. } if live_only => {
+            ReadTarget::Partition { token, .. } if mode.live_only => {
                 read.dead_runs = self.shards.get(self.shard_of(*token)).map(|shard| &shard.dead_runs);
                 read.run_live(self.settings.dead_run_rows_min.max(1), self.hash_form())?
             }
-            _ => read.run().map(|(result, is_whole)| (result.into(), is_whole))?,
+            _ => read.run()?,
         };
         self.queue_folds(read.fold_hints);
         Ok(is_whole.then_some(found))
-    }
-
-    fn engine_read<'a>(&'a self, command: &'a ReadCommand, rows_max: Option<u32>) -> EngineRead<'a> {
-        EngineRead {
-            engine: &*self.engine,
-            filter: &self.filter,
-            command,
-            rows_max,
-            is_cached_only: false,
-            fold_threshold: self.settings.fold_threshold.max(2),
-            fold_hints: Vec::new(),
-            dead_runs: None,
-            taken_runs: None,
-        }
     }
 
     /// Memory of the runs of dead rows that reads skip, in bytes, and the maximum.

@@ -12,7 +12,8 @@ use crate::format::Stored;
 use crate::header::Header;
 use crate::index::{Narrowing, RowKeys};
 use crate::key;
-use crate::model::{LiveRead, ReadCommand, ReadResult, ReadTarget, Slice};
+use crate::model::{ReadCommand, ReadTarget, Slice};
+use crate::packed::{PackedRead, StoredRow};
 use crate::stub::HashForm;
 
 use super::StoreError;
@@ -45,21 +46,21 @@ pub(crate) struct EngineRead<'a> {
 
 impl<'a> EngineRead<'a> {
     /// Executes the read. Returns the result, and whether it is complete or the read was aborted.
-    pub(crate) fn run(&mut self) -> Result<(ReadResult, bool), StoreError> {
+    pub(crate) fn run(&mut self) -> Result<(PackedRead, bool), StoreError> {
         let mut collector = Collector::new(self.command).within(self.rows_max);
         self.collect(&mut collector)?;
         let is_whole = !collector.is_aborted();
-        Ok((collector.finish(), is_whole))
+        Ok((collector.finish().0, is_whole))
     }
 
     /// As [`EngineRead::run`], but lists only rows with something alive. `run_rows_min`: number of neighbouring dead rows that
     /// are worth to be skipped by the next read.
-    pub(super) fn run_live(&mut self, run_rows_min: u32, form: HashForm) -> Result<(LiveRead, bool), StoreError> {
+    pub(super) fn run_live(&mut self, run_rows_min: u32, form: HashForm) -> Result<(PackedRead, bool), StoreError> {
         let command = self.command;
         let mut collector = Collector::new(command).within(self.rows_max).summing_dead_rows(run_rows_min, form);
         self.collect(&mut collector)?;
         let is_whole = !collector.is_aborted();
-        let (read, found) = collector.finish_summed();
+        let (read, found) = collector.finish();
         if let (ReadTarget::Partition { token, key }, Some(dead_runs)) = (&command.target, self.dead_runs)
             && !found.is_empty()
         {
@@ -115,9 +116,8 @@ impl<'a> EngineRead<'a> {
         let prefix = key::partition_prefix(command.table, token, key);
         if !command.has_clustering {
             if let Some(value) = undamaged(self.get_row(&prefix))? {
-                let row = self.decode(Space::Rows, &prefix, value)?;
                 collector.begin(token, key.clone(), Header::default());
-                collector.row(Bytes::new(), row);
+                self.looked_up(collector, &prefix, &Bytes::new(), value)?;
                 collector.end();
             }
             return Ok(());
@@ -129,11 +129,10 @@ impl<'a> EngineRead<'a> {
             // Checked again: a deletion that was committed before this row is in the filter by now.
             if !self.filter.may_contain(&prefix) {
                 collector.begin(token, key.clone(), Header::default());
-                if let Some(value) = value {
-                    let row = self.decode(Space::Rows, &row_key, value)?;
-                    if collector.row(regions[0].start.clone(), row) != Flow::Continue {
-                        return Ok(());
-                    }
+                if let Some(value) = value
+                    && self.looked_up(collector, &row_key, &regions[0].start, value)? != Flow::Continue
+                {
+                    return Ok(());
                 }
                 collector.end();
                 return Ok(());
@@ -180,15 +179,30 @@ impl<'a> EngineRead<'a> {
         for at in 0..count {
             let region = &regions[if self.command.reversed { count - 1 - at } else { at }];
             let row_key = [prefix, &region.start].concat();
-            if let Some(value) = get(&row_key)? {
-                let row = self.decode(Space::Rows, &row_key, value)?;
-                if collector.row(region.start.clone(), row) != Flow::Continue {
-                    return Ok(());
-                }
+            if let Some(value) = get(&row_key)?
+                && self.looked_up(collector, &row_key, &region.start, value)? != Flow::Continue
+            {
+                return Ok(());
             }
         }
         collector.end();
         Ok(())
+    }
+
+    /// Passes on a row that a lookup has found under the engine key `key`.
+    fn looked_up(
+        &mut self,
+        collector: &mut Collector<'_>,
+        key: &[u8],
+        clustering: &Bytes,
+        value: Bytes,
+    ) -> Result<Flow, StoreError> {
+        let row = StoredRow::owned(&value);
+        if let Some(flow) = collector.stored_row(clustering, row) {
+            self.fold_if_needed(key, row);
+            return Ok(flow);
+        }
+        Ok(collector.row(clustering.clone(), self.decode(Space::Rows, key, value)?))
     }
 
     fn cursor<'s>(
@@ -228,8 +242,13 @@ impl<'a> EngineRead<'a> {
             } else {
                 walk.skip_to(&start)?;
             }
-            while walk.valid && (start.as_slice()..end.as_slice()).contains(&walk.cursor.key()) {
-                let clustering = walk.cursor.key().get(prefix.len()..).unwrap_or_default();
+            while walk.valid {
+                let key = walk.cursor.key();
+                // The cursor only moves away from the other bound.
+                if if reversed { key < start.as_slice() } else { key >= end.as_slice() } {
+                    break;
+                }
+                let clustering = key.get(prefix.len()..).unwrap_or_default();
                 if let Some(edge) = runs.as_mut().and_then(|runs| runs.skip(clustering, |run| collector.skip(run))) {
                     let edge = [prefix, edge].concat();
                     if reversed {
@@ -239,14 +258,22 @@ impl<'a> EngineRead<'a> {
                     }
                     continue;
                 }
-                let clustering = walk.arena.copy(clustering);
-                let value = walk.arena.copy(walk.cursor.value());
-                let row = self.decode(Space::Rows, walk.cursor.key(), value)?;
-                walk.advance()?;
-                match collector.row(clustering, row) {
-                    Flow::Continue => {}
-                    flow => return Ok(flow),
+                let value = walk.cursor.value();
+                let row = StoredRow::borrowed(value);
+                let flow = match collector.stored_row(clustering, row) {
+                    Some(flow) => {
+                        self.fold_if_needed(key, row);
+                        flow
+                    }
+                    None => {
+                        let row = self.decode(Space::Rows, key, walk.arena.copy(value))?;
+                        collector.row(walk.arena.copy(clustering), row)
+                    }
+                };
+                if flow != Flow::Continue {
+                    return Ok(flow);
                 }
+                walk.advance()?;
             }
             collector.end_walk();
         }
@@ -311,15 +338,26 @@ impl<'a> EngineRead<'a> {
         collector: &mut Collector<'_>,
         rows: &mut PositionedCursor<'_>,
     ) -> Result<(), StoreError> {
-        let mut key = Vec::new();
+        let mut unescaped = Vec::new();
         while rows.valid {
-            let token = key::parse_partition(rows.cursor.key(), &mut key)?;
-            let value = rows.arena.copy(rows.cursor.value());
-            let row = self.decode(Space::Rows, rows.cursor.key(), value)?;
-            rows.advance()?;
-            if collector.only_row(token, rows.arena.copy(&key), row) != Flow::Continue {
+            let (key, value) = (rows.cursor.key(), rows.cursor.value());
+            let token = key::parse_partition(key, &mut unescaped)?;
+            let (partition, row) = (rows.arena.copy(&unescaped), StoredRow::borrowed(value));
+            let flow = match collector.only_row(token, &partition, row) {
+                Some(flow) => {
+                    self.fold_if_needed(key, row);
+                    flow
+                }
+                None => {
+                    collector.begin(token, partition, Header::default());
+                    let flow = self.looked_up(collector, key, &Bytes::new(), Bytes::copy_from_slice(value))?;
+                    if flow == Flow::Continue { collector.end() } else { flow }
+                }
+            };
+            if flow != Flow::Continue {
                 return Ok(());
             }
+            rows.advance()?;
         }
         Ok(())
     }
@@ -330,6 +368,12 @@ impl<'a> EngineRead<'a> {
             self.fold_hints.push((space, Bytes::copy_from_slice(key)));
         }
         Ok(value)
+    }
+
+    fn fold_if_needed(&mut self, key: &[u8], row: StoredRow<'_>) {
+        if row.needs_folding(self.fold_threshold) {
+            self.fold_hints.push((Space::Rows, Bytes::copy_from_slice(key)));
+        }
     }
 }
 

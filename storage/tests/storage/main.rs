@@ -13,6 +13,7 @@ mod limits;
 mod live;
 mod memory_store;
 mod merge_laws;
+mod packed;
 mod purge_index;
 mod reclaim;
 mod rocks_processes;

@@ -8,7 +8,8 @@ use starling_storage::canonical::canonical;
 use starling_storage::key::{ComponentSpec, decompose, parse_engine_key};
 use starling_storage::live::live_rows;
 use starling_storage::merge::merge_partition;
-use starling_storage::model::{Mutation, Partition, Position, ReadCommand, ReadResult};
+use starling_storage::model::{DeadRows, Mutation, Partition, Position, ReadCommand, ReadResult};
+use starling_storage::packed::PackedRead;
 
 pub(crate) fn run(bytes: &[u8]) {
     let Some((choice, rest)) = bytes.split_first() else { return };
@@ -18,7 +19,7 @@ pub(crate) fn run(bytes: &[u8]) {
         1 => two_partitions(&rest),
         2 => round_trip(&rest, Mutation::decode, Mutation::encode),
         3 => round_trip(&rest, ReadCommand::decode, ReadCommand::encode),
-        4 => round_trip(&rest, ReadResult::decode, ReadResult::encode),
+        4 => answer(&rest),
         5 => round_trip(&rest, Position::decode, Position::encode),
         _ => keys(&rest),
     }
@@ -34,6 +35,12 @@ fn round_trip<T: PartialEq + std::fmt::Debug, E: std::fmt::Debug>(
         Ok(again) => assert_eq!(again, value),
         Err(error) => panic!("what was written is refused: {error:?}"),
     }
+}
+
+fn answer(bytes: &Bytes) {
+    round_trip(bytes, ReadResult::decode, ReadResult::encode);
+    let packed = PackedRead::decode(bytes, DeadRows::default());
+    assert_eq!(packed.map(PackedRead::into_result), ReadResult::decode(bytes), "both decoders agree");
 }
 
 fn partition(bytes: &Bytes) {

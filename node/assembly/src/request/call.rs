@@ -94,10 +94,10 @@ impl ClientCall {
             draft.end(context, &response);
         }
         if let Some(statement) = self.statement.take() {
-            let rows = if let ClientResponse::Rows { page, .. } = response.without_warnings() {
-                page.row_count() as u64
-            } else {
-                0
+            let rows = match response.without_warnings() {
+                ClientResponse::Rows { page, .. } => page.row_count() as u64,
+                ClientResponse::EncodedRows { page, .. } => page.row_count() as u64,
+                _ => 0,
             };
             statement.record(duration_us, (outcome == RequestOutcome::Success).then_some(rows));
             if duration_us >= context.slow_us.load(Ordering::Relaxed) {

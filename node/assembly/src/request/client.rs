@@ -10,7 +10,7 @@ use starling_cql_lite::ast::BatchKind;
 use starling_cql_lite::protocol::error::CqlError;
 use starling_cql_lite::types::CqlType;
 use starling_ordering::time::Stamp;
-use starling_query::plan::{BoundValue, BoundValues, Page, Prepared, ResultColumn, ResultMetadata};
+use starling_query::plan::{BoundValue, BoundValues, EncodedPage, Page, Prepared, ResultColumn, ResultMetadata};
 use starling_ring::ConsistencyLevel;
 
 use super::metrics::RequestOutcome;
@@ -216,6 +216,15 @@ pub enum ClientResponse {
     Warned(Box<ClientResponse>, Vec<String>),
     /// The request failed, or its outcome is unknown; the error says which.
     Error(CqlError),
+    /// Like `Rows`, with rows that may be encoded already. Only a sink that [takes them](ClientSink::takes_encoded_rows) gets this.
+    EncodedRows {
+        /// Names and types of the columns.
+        metadata: RowsMetadata,
+        /// The rows, and the paging state of the next page.
+        page: EncodedPage,
+        /// How much to send of the names and types.
+        descriptions: ColumnMetadata,
+    },
 }
 
 impl ClientResponse {
@@ -223,7 +232,7 @@ impl ClientResponse {
     pub fn is_of_a_read(&self) -> bool {
         match self {
             ClientResponse::Rows { metadata: RowsMetadata::Conditional(..), .. } => false,
-            ClientResponse::Rows { .. } | ClientResponse::Prepared { .. } => true,
+            ClientResponse::Rows { .. } | ClientResponse::EncodedRows { .. } | ClientResponse::Prepared { .. } => true,
             ClientResponse::Warned(response, _) => response.is_of_a_read(),
             _ => false,
         }
@@ -232,6 +241,19 @@ impl ClientResponse {
     /// The response itself, if it has warnings.
     pub fn without_warnings(&self) -> &ClientResponse {
         if let ClientResponse::Warned(response, _) = self { response.without_warnings() } else { self }
+    }
+
+    /// The same response with `Rows` in place of `EncodedRows`.
+    pub(crate) fn decoded(self) -> Self {
+        match self {
+            ClientResponse::EncodedRows { metadata, page, descriptions } => {
+                ClientResponse::Rows { metadata, page: page.decode(), descriptions }
+            }
+            ClientResponse::Warned(response, warnings) => {
+                ClientResponse::Warned(Box::new(response.decoded()), warnings)
+            }
+            other => other,
+        }
     }
 
     /// The kind of the error, if the response is one.
@@ -265,6 +287,11 @@ pub trait ClientSink: Send + Sync {
     /// Takes the response to the request with this number.
     fn respond(&self, request: u64, response: ClientResponse);
 
+    /// Whether [`ClientSink::respond`] understands [`ClientResponse::EncodedRows`].
+    fn takes_encoded_rows(&self) -> bool {
+        false
+    }
+
     /// Who the client is.
     fn name(&self) -> ClientName {
         ClientName::default()
@@ -291,6 +318,6 @@ pub struct ClientTicket {
 
 impl ClientTicket {
     pub(crate) fn respond(&self, response: ClientResponse) {
-        self.sink.respond(self.request, response);
+        self.sink.respond(self.request, if self.sink.takes_encoded_rows() { response } else { response.decoded() });
     }
 }

@@ -12,7 +12,8 @@ use starling_planted::{Bug, is_planted};
 use starling_query::plan::{PendingWrite, ReadOperation, ReadProgress};
 use starling_ring::requirement::{RequirementError, Scope};
 use starling_ring::{ConsistencyLevel, ReplicationStrategy, Requirement, Token, Unavailable};
-use starling_storage::model::{LiveRead, ReadCommand, ReadResult, ReadTarget, TableRef};
+use starling_storage::model::{ReadCommand, ReadTarget, TableRef};
+use starling_storage::packed::PackedRead;
 
 use super::super::View;
 use super::super::context::Context;
@@ -306,7 +307,7 @@ impl Coordinator {
     pub(super) fn on_command_read(
         &self,
         mut run: Box<ReadRun>,
-        outcome: Result<ReadResult, CqlError>,
+        outcome: Result<PackedRead, CqlError>,
         turn: &mut WorkBatch,
     ) {
         let fed = outcome.and_then(|result| match &mut run.purpose {
@@ -314,9 +315,9 @@ impl Coordinator {
                 let counts = count_rows(&result, progress.operation().now_s());
                 run.costs.counts.rows += counts.rows;
                 run.costs.counts.tombstones += counts.tombstones;
-                progress.feed(result, run.covered_to)
+                progress.feed_packed(result, run.covered_to)
             }
-            Purpose::Lists(pending, _) => pending.feed(&result),
+            Purpose::Lists(pending, _) => pending.feed(&result.into_result()),
         });
         match fed {
             Ok(()) => self.next_read(run, turn),
@@ -357,7 +358,7 @@ impl Coordinator {
             && let Some(found) = self.read_alone(fence, &command, turn)
         {
             run.costs.counts.tombstones += u64::from(found.dead_rows.count);
-            return turn.ended.push(Ended::Read(run, Ok(found.result)));
+            return turn.ended.push(Ended::Read(run, Ok(found)));
         }
         let spread = self.context.platform.random();
         let shard = self.pick_shard();
@@ -393,7 +394,7 @@ impl Coordinator {
 
     /// Reads what this node alone may answer, without the bookkeeping for other replicas' answers. `None`: it has to be done with
     /// it, as it takes long or cannot be answered now.
-    fn read_alone(&self, fence: Fence, command: &ReadCommand, turn: &mut WorkBatch) -> Option<LiveRead> {
+    fn read_alone(&self, fence: Fence, command: &ReadCommand, turn: &mut WorkBatch) -> Option<PackedRead> {
         if turn.deferral().is_some() || command.is_scan() {
             return None;
         }
@@ -455,7 +456,7 @@ impl Coordinator {
 /// The page of rows for the client.
 pub(super) fn rows(progress: ReadProgress, descriptions: ColumnMetadata) -> Result<ClientResponse, CqlError> {
     let metadata = RowsMetadata::Select(progress.operation().metadata());
-    Ok(ClientResponse::Rows { metadata, page: progress.finish()?, descriptions })
+    Ok(ClientResponse::EncodedRows { metadata, page: progress.finish_encoded()?, descriptions })
 }
 
 /// How many answers a read needs from which replicas, at a consistency level.

@@ -11,10 +11,10 @@ use starling_message::{
 };
 use starling_planted::{Bug, is_planted};
 use starling_ring::HostId;
-use starling_storage::canonical::digest_in;
 use starling_storage::engine::EngineError;
-use starling_storage::model::{DeadRows, LiveRead, Mutation, ReadCommand};
-use starling_storage::store::{Refusal, StoreError};
+use starling_storage::model::{DeadRows, Mutation, ReadCommand};
+use starling_storage::packed::PackedRead;
+use starling_storage::store::{ReadMode, Refusal, StoreError};
 
 use super::super::View;
 use super::super::anti_entropy::AntiEntropy;
@@ -40,8 +40,9 @@ pub struct ReadReply {
 }
 
 /// What came of a read on the thread on which it arrived.
+#[allow(clippy::large_enum_variant, reason = "it is only returned, and nearly always of the large kind")]
 enum Attempt {
-    Found(LiveRead),
+    Found(PackedRead),
     Deferred(Deferral),
 }
 
@@ -129,7 +130,7 @@ impl Replica {
     }
 
     /// Reads this node's own data for a request that needs no other replica's answer. `Err` if that takes long or fails.
-    pub fn read_alone(&self, command: &ReadCommand, position: LogPosition) -> Result<LiveRead, Deferral> {
+    pub fn read_alone(&self, command: &ReadCommand, position: LogPosition) -> Result<PackedRead, Deferral> {
         match self.attempt(command, true) {
             Ok(Attempt::Found(found)) if self.context.check_answered(command, position).is_ok() => Ok(found),
             Ok(Attempt::Deferred(why)) => Err(why),
@@ -137,23 +138,22 @@ impl Replica {
         }
     }
 
-    fn digest(&self, found: &LiveRead) -> u128 {
-        digest_in(self.context.store.hash_form(), &found.result, found.dead_rows)
+    fn digest(&self, found: &PackedRead) -> u128 {
+        found.digest(self.context.store.hash_form())
     }
 
-    fn answer_of(&self, found: LiveRead, digest_only: bool) -> ReplicaResponse {
+    fn answer_of(&self, found: PackedRead, digest_only: bool) -> ReplicaResponse {
         match digest_only {
             true => ReplicaResponse::Digest(self.digest(&found)),
-            false if found.dead_rows.count == 0 => ReplicaResponse::Data(found.result),
-            false => ReplicaResponse::LiveData(found),
+            false => ReplicaResponse::Packed(found),
         }
     }
 
-    fn encoded(&self, found: &LiveRead, digest_only: bool) -> ReplicaAnswer {
+    fn encoded(&self, found: &PackedRead, digest_only: bool) -> ReplicaAnswer {
         if digest_only {
             return ReplicaAnswer::Digest(self.digest(found));
         }
-        let (data, DeadRows { count, sum }) = (Payload(found.result.encode()), found.dead_rows);
+        let (data, DeadRows { count, sum }) = (Payload(found.encode()), found.dead_rows);
         match count {
             0 => ReplicaAnswer::Data(data),
             _ => ReplicaAnswer::LiveData(LiveData { data, dead_rows: count, dead_rows_sum: sum }),
@@ -246,7 +246,8 @@ impl Replica {
         if command.is_scan() && command.narrowing.is_none() {
             return Ok(Attempt::Deferred(Deferral::Long));
         }
-        let found = match self.context.store.read_cached(command, BRIEF_ROWS_MAX, live_only && command.has_clustering) {
+        let mode = ReadMode { is_cached_only: true, ..brief(command, live_only) };
+        let found = match self.context.store.read_packed(command, mode) {
             Err(StoreError::Engine(EngineError::NotCached)) if self.files.is_slow() => {
                 return Ok(Attempt::Deferred(Deferral::Disk));
             }
@@ -257,19 +258,16 @@ impl Replica {
     }
 
     /// A short read that needs files; `None` if it turns out to be long.
-    fn read_files(&self, command: &ReadCommand, live_only: bool) -> Result<Option<LiveRead>, ReplicaFailure> {
+    fn read_files(&self, command: &ReadCommand, live_only: bool) -> Result<Option<PackedRead>, ReplicaFailure> {
         let (began, waits) = (self.context.now(), self.context.platform.thread_waits());
-        let found = match live_only && command.has_clustering {
-            true => self.context.store.read_live(command, Some(BRIEF_ROWS_MAX)),
-            false => self.context.store.read_within(command, BRIEF_ROWS_MAX).map(|found| found.map(LiveRead::from)),
-        };
+        let found = self.context.store.read_packed(command, brief(command, live_only));
         let has_waited = waits.map(|_| waits != self.context.platform.thread_waits());
         self.files.record(self.context.now().us.saturating_sub(began.us), has_waited);
         found.map_err(|error| storage_failure(&error))
     }
 
     /// `None`: a read of the disk has turned out to be long, and waits with the other long ones.
-    fn read_deferred(&self, read: &PendingRead, deferral: Deferral) -> Result<Option<LiveRead>, ReplicaFailure> {
+    fn read_deferred(&self, read: &PendingRead, deferral: Deferral) -> Result<Option<PackedRead>, ReplicaFailure> {
         let (watches, request) = (&self.context.traces.watches, (read.coordinator, read.reply_to));
         watches.note_wait(&self.context, request, read.came_us);
         let found = match deferral {
@@ -283,12 +281,9 @@ impl Replica {
         Ok(found)
     }
 
-    fn read_all(&self, command: &ReadCommand, live_only: bool) -> Result<LiveRead, ReplicaFailure> {
-        let found = match live_only {
-            true => self.context.store.read_live(command, None).map(Option::unwrap_or_default),
-            false => self.context.store.read(command).map(LiveRead::from),
-        };
-        found.map_err(|error| storage_failure(&error))
+    fn read_all(&self, command: &ReadCommand, live_only: bool) -> Result<PackedRead, ReplicaFailure> {
+        let found = self.context.store.read_packed(command, ReadMode { live_only, ..ReadMode::default() });
+        found.map(Option::unwrap_or_default).map_err(|error| storage_failure(&error))
     }
 
     fn defer(
@@ -305,6 +300,11 @@ impl Replica {
             Deferral::Disk => self.context.platform.read_from_disk(read),
         }
     }
+}
+
+/// The mode of a read that has to be short.
+fn brief(command: &ReadCommand, live_only: bool) -> ReadMode {
+    ReadMode { rows_max: Some(BRIEF_ROWS_MAX), live_only: live_only && command.has_clustering, is_cached_only: false }
 }
 
 /// Translates a storage error for the coordinator. Logs unexpected ones.

@@ -13,7 +13,7 @@ use starling_coordinate::{
 use starling_cql_lite::protocol::error::CqlError;
 use starling_message::{OperationId, ReplyTo};
 use starling_ring::HostId;
-use starling_storage::model::ReadResult;
+use starling_storage::packed::PackedRead;
 
 use super::read::ReadRun;
 use super::step::AfterStep;
@@ -43,7 +43,7 @@ pub enum Ended {
     /// A write has succeeded or failed for its client.
     Write(WriteRun, Result<(), CqlError>),
     /// One command of a read has ended; the read may continue with another one.
-    Read(Box<ReadRun>, Result<ReadResult, CqlError>),
+    Read(Box<ReadRun>, Result<PackedRead, CqlError>),
     /// One step of a longer operation has ended.
     Step(Box<Gather>, AfterStep),
     /// This replica reports that the owners of the data have changed, no later than at this position of the epoch log.
@@ -198,7 +198,7 @@ impl Shard {
                 None
             }
             InFlight::Read(read, _) => {
-                let outcome = read.on_answer(now, reply_to.leg, from, answer, &mut self.latencies, orders);
+                let outcome = read.on_answer_packed(now, reply_to.leg, from, answer, &mut self.latencies, orders);
                 outcome.and_then(|outcome| self.end_read(id, outcome))
             }
             InFlight::Step(gather, _) => {
@@ -243,7 +243,7 @@ impl Shard {
         }
     }
 
-    fn end_read(&mut self, id: u64, outcome: Result<ReadResult, CqlError>) -> Option<Ended> {
+    fn end_read(&mut self, id: u64, outcome: Result<PackedRead, CqlError>) -> Option<Ended> {
         match self.operations.remove(&id)?.operation {
             InFlight::Read(read, mut run) => {
                 run.note(&read);
@@ -296,7 +296,7 @@ impl Shard {
                 }
                 InFlight::Read(read, _) => {
                     let outcome = read.on_time(now, &mut self.latencies, &mut sends);
-                    outcome.and_then(|outcome| self.end_read(id, outcome))
+                    outcome.and_then(|outcome| self.end_read(id, outcome.map(PackedRead::from)))
                 }
                 InFlight::Step(gather, _) => (now_ms >= gather.until_ms()).then(|| self.end_step(id)).flatten(),
             };

@@ -5,15 +5,16 @@ use std::sync::atomic::Ordering;
 use starling_catalog::schema::Table;
 use starling_message::ReadCounts;
 use starling_storage::live::is_live;
-use starling_storage::model::ReadResult;
+use starling_storage::packed::PackedRead;
 
 use crate::context::Context;
 use crate::statistics::StatementStats;
 
 /// The live rows of a result, and its tombstones: dead rows, and deletions of ranges and partitions.
-pub(crate) fn count_rows(result: &ReadResult, now_s: i64) -> ReadCounts {
-    let mut counts = ReadCounts::default();
-    for partition in &result.partitions {
+pub(crate) fn count_rows(read: &PackedRead, now_s: i64) -> ReadCounts {
+    let live = read.rows.iter().filter(|row| row.is_alive(now_s)).count();
+    let mut counts = ReadCounts { rows: live as u64, tombstones: (read.rows.len() - live) as u64 };
+    for partition in &read.result.partitions {
         let live = partition.rows.iter().filter(|(_, row)| is_live(row, now_s)).count();
         let deletions = partition.range_tombstones.len() + usize::from(partition.deletion.is_some());
         counts.rows += live as u64;

@@ -245,7 +245,7 @@ impl Traces {
     /// Takes the response to a traced request, and sends it when the trace allows.
     pub(crate) fn respond(&self, context: &Context, key: TraceKey, ticket: ClientTicket, response: ClientResponse) {
         let now_us = context.now().us;
-        let (mut due, mut is_complete) = (Some((ticket, response)), false);
+        let (mut due, mut is_complete) = (Some((ticket, response.decoded())), false);
         if let Some(trace) = self.running.lock().traces.get_mut(&key) {
             let error = due.as_ref().and_then(|(_, response)| response.error_name());
             trace.ended = Some((now_us.saturating_sub(trace.began_us), error));

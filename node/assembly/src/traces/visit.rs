@@ -51,7 +51,7 @@ pub(super) fn task_of(work: &Work) -> &'static str {
 pub(super) fn outcome_of(answer: &ReplicaResponse) -> &'static str {
     match answer {
         ReplicaResponse::Applied => "applied",
-        ReplicaResponse::Data(_) | ReplicaResponse::LiveData(_) => "data",
+        ReplicaResponse::Data(_) | ReplicaResponse::LiveData(_) | ReplicaResponse::Packed(_) => "data",
         ReplicaResponse::Digest(_) => "digest",
         ReplicaResponse::Partition(answer) => match **answer {
             PartitionAnswer::Promise(_) => "promised",

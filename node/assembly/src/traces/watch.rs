@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use parking_lot::Mutex;
 use starling_message::{OperationId, ReadCounts, ReplicaWork, ReplyTo};
 use starling_ring::HostId;
-use starling_storage::model::LiveRead;
+use starling_storage::packed::PackedRead;
 
 use super::Span;
 use crate::context::Context;
@@ -57,9 +57,9 @@ impl Watches {
 
     /// Notes what a read has found. `now_s` is the read's time for TTLs.
     #[inline]
-    pub fn note_read(&self, request: Request, found: &LiveRead, now_s: i64) {
+    pub fn note_read(&self, request: Request, found: &PackedRead, now_s: i64) {
         self.update(request, |watch| {
-            let counts = count_rows(&found.result, now_s);
+            let counts = count_rows(found, now_s);
             watch.work.read =
                 Some(ReadCounts { tombstones: counts.tombstones + u64::from(found.dead_rows.count), ..counts });
         });

@@ -78,11 +78,18 @@ pub(crate) fn by_position(count: usize, parts: &[Part]) -> Vec<Option<&Part>> {
 }
 
 fn key_of(cql_type: &CqlType, path: &[u8]) -> Result<Bytes, CqlError> {
+    let mut key = Vec::with_capacity(path.len());
+    append_key(cql_type, path, &mut key)?;
+    Ok(key.into())
+}
+
+/// Appends the set's element or the map's key that has this path, in wire format.
+pub(crate) fn append_key(cql_type: &CqlType, path: &[u8], out: &mut Vec<u8>) -> Result<(), CqlError> {
     if path.is_empty() {
-        return Ok(Bytes::new());
+        return Ok(());
     }
     let damaged = |error| CqlError::Server(format!("damaged element of a collection: {error}"));
-    ordered::decode(cql_type, path).map(Bytes::from).map_err(damaged)
+    ordered::decode_into(cql_type, path, out).map_err(damaged)
 }
 
 /// Decodes the elements of a collection from its live cells.

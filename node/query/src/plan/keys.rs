@@ -7,7 +7,7 @@ use starling_catalog::schema::ColumnKind;
 use starling_cql_lite::ordered;
 use starling_cql_lite::protocol::error::CqlError;
 use starling_cql_lite::types::CqlType;
-use starling_storage::key::{self, ComponentSpec, KeyComponent};
+use starling_storage::key::{self, ComponentSpec, KeyComponent, KeyError};
 
 use super::errors::invalid;
 use super::names::TableInfo;
@@ -125,20 +125,48 @@ impl ClusteringLayout {
     /// Decodes an encoded clustering key into values in wire format. A row that was written to a compact table may lack the
     /// last components.
     pub fn decode(&self, composed: &[u8]) -> Result<Vec<Bytes>, CqlError> {
+        let mut decoded = DecodedClustering::default();
+        self.decode_into(composed, &mut decoded)?;
+        Ok((0..).map_while(|position| decoded.get(position)).map(Bytes::copy_from_slice).collect())
+    }
+
+    /// Like [`ClusteringLayout::decode`], but reuses the memory of an earlier key.
+    pub fn decode_into(&self, composed: &[u8], decoded: &mut DecodedClustering) -> Result<(), CqlError> {
         let damaged = |error: &dyn std::fmt::Display| CqlError::Server(format!("damaged clustering key: {error}"));
-        let components = key::decompose(&self.specs, composed).or_else(|error| {
-            let mut shorter = (1..self.specs.len()).map(|count| key::decompose(&self.specs[..count], composed));
-            shorter.find_map(Result::ok).ok_or_else(|| damaged(&error))
-        })?;
-        components
-            .iter()
-            .zip(&self.columns)
-            .map(|(component, (cql_type, _))| {
-                if component.is_empty() {
-                    return Ok(Bytes::new());
-                }
-                ordered::decode(cql_type, component).map(Bytes::from).map_err(|error| damaged(&error))
-            })
-            .collect()
+        let DecodedClustering { ordered, values, ends } = decoded;
+        values.clear();
+        ends.clear();
+        let mut rest = composed;
+        for (spec, (cql_type, _)) in self.specs.iter().zip(&self.columns) {
+            ordered.clear();
+            rest = key::take_component(*spec, rest, ordered).map_err(|error| damaged(&error))?;
+            if !ordered.is_empty() {
+                ordered::decode_into(cql_type, ordered, values).map_err(|error| damaged(&error))?;
+            }
+            ends.push(values.len());
+            if rest.is_empty() {
+                break;
+            }
+        }
+        if rest.is_empty() { Ok(()) } else { Err(damaged(&KeyError::Trailing)) }
+    }
+}
+
+/// The components of a clustering key in wire format.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct DecodedClustering {
+    /// The component that is being decoded.
+    ordered: Vec<u8>,
+    values: Vec<u8>,
+    /// Where each component ends in `values`.
+    ends: Vec<usize>,
+}
+
+impl DecodedClustering {
+    /// The component at this position; `None` if the key lacks it.
+    pub fn get(&self, position: usize) -> Option<&[u8]> {
+        let end = *self.ends.get(position)?;
+        let start = position.checked_sub(1).map_or(0, |before| self.ends[before]);
+        Some(&self.values[start..end])
     }
 }

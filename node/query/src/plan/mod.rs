@@ -31,7 +31,7 @@ pub use operation::{Operation, TableMutation, WriteOperation};
 pub use prepared::{EXPLAIN_COLUMN, Prepared, bind_batch, prepare};
 pub use selection::clause::ResultColumn;
 pub(crate) use selection::column_mask::PlannerMasks;
-pub use selection::page::Page;
+pub use selection::page::{EncodedPage, Page};
 pub use selection::paging::PagingState;
 pub use selection::progress::ReadProgress;
 pub use selection::read::{ReadOperation, ResultMetadata};

@@ -16,7 +16,12 @@ use super::events::schema_change;
 pub fn write(out: &mut BytesMut, head: &ResponseHead<'_>, response: &ClientResponse) {
     match response {
         ClientResponse::Void => write_void(out, head),
-        ClientResponse::Rows { metadata, page, descriptions } => write_rows(out, head, metadata, page, *descriptions),
+        ClientResponse::Rows { metadata, page, descriptions } => {
+            write_rows(out, head, metadata, (&[], 0), page, *descriptions)
+        }
+        ClientResponse::EncodedRows { metadata, page, descriptions } => {
+            write_rows(out, head, metadata, (&page.encoded, page.encoded_rows), &page.rest, *descriptions);
+        }
         ClientResponse::SetKeyspace(keyspace) => write_set_keyspace(out, head, keyspace),
         ClientResponse::Prepared { id, metadata_id, prepared } => {
             write_statement(out, head, id, metadata_id, prepared);
@@ -27,10 +32,12 @@ pub fn write(out: &mut BytesMut, head: &ResponseHead<'_>, response: &ClientRespo
     }
 }
 
+/// Writes the rows that are encoded already, and then those of `page`.
 fn write_rows(
     out: &mut BytesMut,
     head: &ResponseHead<'_>,
     metadata: &client::RowsMetadata,
+    (encoded, encoded_rows): (&[u8], usize),
     page: &Page,
     descriptions: ColumnMetadata,
 ) {
@@ -48,6 +55,7 @@ fn write_rows(
     let paging_state = page.paging_state.as_deref();
     let metadata = RowsMetadata { skip_metadata, paging_state, new_metadata_id, ..RowsMetadata::new(&columns) };
     let mut rows = RowsWriter::begin(out, head, &metadata);
+    rows.encoded_cells(encoded, encoded_rows * page.width);
     for cell in &page.cells {
         rows.cell(cell.as_deref());
     }

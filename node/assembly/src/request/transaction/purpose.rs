@@ -306,7 +306,7 @@ impl Coordinator {
             Purpose::Read(run, _) => {
                 metrics.serial_reads.fetch_add(1, Ordering::Relaxed);
                 let data = result.map(|outcome| match outcome {
-                    Outcome::Rejected(data, _) => data,
+                    Outcome::Rejected(data, _) => data.into(),
                     Outcome::Applied(_) => unreachable!("a read has data as its outcome"),
                 });
                 turn.ended.push(Ended::Read(run, data));

@@ -10,7 +10,7 @@ use starling_storage::model::{Partition, Row};
 use super::condition::Precondition;
 use super::statement::Modification;
 use crate::plan::expressions::term::Terms;
-use crate::plan::keys::ClusteringLayout;
+use crate::plan::keys::{ClusteringLayout, DecodedClustering};
 use crate::plan::names::TableInfo;
 use crate::plan::selection::clause::{ResultColumn, SelectClause};
 use crate::plan::selection::column_mask::masks;
@@ -78,7 +78,7 @@ impl Rejection<'_> {
         let (mut values, mut cells) = (RowValues::default(), Vec::new());
         values.set_partition(&shape, partition, statics.as_ref())?;
         for row in rows {
-            values.set_row(&shape, &layout, row.as_ref())?;
+            values.set_row(&shape, &layout, row.as_ref(), &mut DecodedClustering::default())?;
             cells.push(boolean(false));
             for index in &shown {
                 cells.push(match masks.iter().find(|(masked, _)| masked == index) {

@@ -4,6 +4,7 @@
 use starling_catalog::schema::Table;
 use starling_storage::live::is_live;
 use starling_storage::model::{ColumnId, Partition, Row};
+use starling_storage::packed::{PackedRows, RowView};
 
 /// The ids of a table's dropped columns, in ascending order.
 #[derive(Clone, Debug)]
@@ -25,6 +26,22 @@ impl DroppedColumns {
     /// Whether no column was dropped.
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
+    }
+
+    /// Whether any of these rows is alive only in dropped columns.
+    pub fn hides_any(&self, rows: &PackedRows, now_s: i64) -> bool {
+        let has_visible_cell = |row: &RowView<'_>| {
+            let mut columns = row.columns(now_s);
+            while let Some(column) = columns.next_column() {
+                if self.0.binary_search(&column).is_err() && columns.next_live_cell().is_some() {
+                    return true;
+                }
+            }
+            false
+        };
+        let is_hidden =
+            |row: RowView<'_>| row.is_alive(now_s) && !row.has_live_marker(now_s) && !has_visible_cell(&row);
+        !self.0.is_empty() && rows.iter().any(is_hidden)
     }
 
     /// Removes the cells of dropped columns. Returns whether a live row had no other live data.

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use starling_cql_lite::protocol::error::CqlError;
 use starling_storage::model::Partition;
 
-use super::page::Page;
+use super::page::{EncodedPage, Page, put_cell};
 use super::read::ReadOperation;
 use super::row::RowValues;
 use super::selector::{EvaluationContext, Selector};
@@ -26,6 +26,10 @@ const ROW_BUILT_BYTES_MAX: usize = 32 << 20;
 /// The rows of a page so far.
 #[derive(Debug)]
 pub(crate) struct Output {
+    /// The first rows, as in [`EncodedPage`].
+    encoded: Vec<u8>,
+    encoded_rows: u32,
+    /// The cells of the later rows.
     cells: Vec<Option<Bytes>>,
     rows: u32,
     size_bytes: usize,
@@ -49,6 +53,8 @@ impl Output {
     /// An empty page.
     pub fn new(operation: &ReadOperation) -> Output {
         Output {
+            encoded: Vec::new(),
+            encoded_rows: 0,
             cells: Vec::new(),
             rows: 0,
             size_bytes: 0,
@@ -73,11 +79,30 @@ impl Output {
     /// Moves the values of this row and all later ones to memory of their own.
     pub fn copy_rows_from(&mut self, operation: &ReadOperation, first: u32) {
         let width = operation.plan.clause.selectors.len();
-        let cells = self.cells.get_mut(first as usize * width..).unwrap_or_default();
+        let cells = self.cells.get_mut(first.saturating_sub(self.encoded_rows) as usize * width..).unwrap_or_default();
         let mut copies = Vec::with_capacity(cells.iter().flatten().map(Bytes::len).sum());
         cells.iter().flatten().for_each(|value| copies.extend_from_slice(value));
         let mut copies = Bytes::from(copies);
         cells.iter_mut().flatten().for_each(|value| *value = copies.split_to(value.len()));
+    }
+
+    /// Makes room for encoded rows of about this size.
+    pub fn reserve_encoded(&mut self, size_bytes: usize) {
+        self.encoded.reserve(size_bytes);
+    }
+
+    /// Adds a result row whose cells `write` appends with [`put_cell`]. The rows must not need sorting.
+    #[inline]
+    pub fn push_encoded(&mut self, write: impl FnOnce(&mut Vec<u8>) -> Result<(), CqlError>) -> Result<(), CqlError> {
+        if !self.cells.is_empty() {
+            self.cells.drain(..).for_each(|cell| put_cell(&mut self.encoded, cell.as_deref()));
+        }
+        let before = self.encoded.len();
+        write(&mut self.encoded)?;
+        self.size_bytes += self.encoded.len() - before;
+        self.rows += 1;
+        self.encoded_rows = self.rows;
+        Ok(())
     }
 
     /// Adds a result row, computed from a row's column values.
@@ -205,7 +230,7 @@ impl Output {
     }
 
     /// Finishes the page. `last`: nothing is left to read.
-    pub fn finish(mut self, operation: &ReadOperation, last: bool) -> Result<Page, CqlError> {
+    pub fn finish(mut self, operation: &ReadOperation, last: bool) -> Result<EncodedPage, CqlError> {
         let plan = &operation.plan;
         if plan.aggregates() && last {
             self.close_group(operation)?;
@@ -224,7 +249,8 @@ impl Output {
         if !plan.sort.is_empty() {
             self.sort(operation, width);
         }
-        Ok(Page { width, cells: self.cells, paging_state: None })
+        let rest = Page { width, cells: self.cells, paging_state: None };
+        Ok(EncodedPage { encoded: self.encoded, encoded_rows: self.encoded_rows as usize, rest })
     }
 
     fn sort(&mut self, operation: &ReadOperation, width: usize) {

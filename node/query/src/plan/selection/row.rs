@@ -8,7 +8,7 @@ use starling_storage::live::LiveRow;
 use starling_storage::model::{ColumnId, Partition};
 
 use crate::plan::elements::{self, Part};
-use crate::plan::keys::{self, ClusteringLayout};
+use crate::plan::keys::{self, ClusteringLayout, DecodedClustering};
 use crate::plan::modification::counter;
 use crate::plan::names::TableInfo;
 
@@ -159,20 +159,23 @@ impl RowValues {
         Ok(())
     }
 
-    /// Sets a row's clustering and regular columns; `None` if the partition has static columns only.
+    /// Sets a row's clustering and regular columns; `None` if the partition has static columns only. `clustering` is memory
+    /// to decode the key in.
     pub fn set_row(
         &mut self,
         shape: &RowShape,
         layout: &ClusteringLayout,
         row: Option<&LiveRow<'_>>,
+        clustering: &mut DecodedClustering,
     ) -> Result<(), CqlError> {
-        let clustering = match row {
-            Some(row) if shape.wants_clustering => layout.decode(row.clustering)?,
-            _ => Vec::new(),
-        };
+        if let Some(row) = row.filter(|_| shape.wants_clustering) {
+            layout.decode_into(row.clustering, clustering)?;
+        }
         for (index, source) in &shape.sources {
             let cell = match source {
-                Source::Clustering(position) => clustering.get(*position).cloned().map(key_cell),
+                Source::Clustering(position) => {
+                    row.and_then(|_| clustering.get(*position)).map(Bytes::copy_from_slice).map(key_cell)
+                }
                 Source::Regular(id) => match row {
                     Some(row) => shape.raw_cell(*index, row, *id)?,
                     None => None,

@@ -12,6 +12,8 @@ use super::column_mask::masks;
 use super::dropped_columns::DroppedColumns;
 use super::grouping::{Grouping, grouping};
 use super::nearest::NearestOrder;
+use super::needed_cells::NeededCells;
+use super::projection::Projection;
 use super::row::RowShape;
 use super::selector::Selector;
 use crate::plan::errors::invalid;
@@ -60,6 +62,10 @@ pub(crate) struct SelectPlan {
     pub per_partition_limit: Option<Term>,
     /// The columns that selection, filters and sorting need.
     pub shape: RowShape,
+    /// The cells of a packed row that `shape` needs.
+    pub needed_cells: NeededCells,
+    /// How to copy the selected values from a packed row to the page; `None` if the rows need more work than that.
+    pub projection: Option<Projection>,
     /// The columns whose cells are ignored.
     pub dropped_columns: DroppedColumns,
     /// The masks of the columns that are shown, by index of the column.
@@ -128,18 +134,24 @@ pub(crate) fn prepare(
         }
     }
     let masks = masks(&mut terms, &mut clause)?;
-    let mut columns = clause.read_columns();
-    columns.extend(restrictions.filters.iter().flat_map(|filter| filter.columns.iter().copied()));
+    let mut columns: Vec<usize> =
+        restrictions.filters.iter().flat_map(|filter| filter.columns.iter().copied()).collect();
     columns.extend(sort.iter().map(|sort| sort.column).chain(nearest.iter().map(|nearest| nearest.column)));
     if let Some(grouping) = &grouping {
         columns.extend(info.clustering.iter().take(grouping.clustering_columns));
     }
+    let needed_cells = NeededCells::new(info, &clause, columns.iter().copied().chain(masks.iter().map(|mask| mask.0)));
+    columns.extend(clause.read_columns());
+    let combines_rows = !clause.aggregates.is_empty() || grouping.is_some() || nearest.is_some();
+    let is_plain = !combines_rows && sort.is_empty() && restrictions.filters.is_empty();
     Ok(SelectPlan {
         info: Arc::clone(info),
         layout: ClusteringLayout::new(info),
         shape: RowShape::new(info, &columns),
         dropped_columns: DroppedColumns::of(&info.table),
-        combines_rows: !clause.aggregates.is_empty() || grouping.is_some() || nearest.is_some(),
+        needed_cells,
+        projection: Projection::new(info, &clause.selectors).filter(|_| is_plain),
+        combines_rows,
         clause,
         restrictions,
         reversed,

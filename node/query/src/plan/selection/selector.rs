@@ -146,21 +146,27 @@ impl Selector {
 
     /// Adds the indices of the columns that the expression needs.
     pub fn collect_columns(&self, columns: &mut Vec<usize>) {
+        self.for_each_column(&mut |column, _| columns.push(column));
+    }
+
+    /// Calls `visit` for each use of a column, with the selection if the use needs only some elements of a collection.
+    pub fn for_each_column(&self, visit: &mut dyn FnMut(usize, Option<&CollectionSelection>)) {
         match self {
-            Selector::Column(column) => columns.push(*column),
-            Selector::Metadata(metadata) => columns.push(metadata.column),
-            Selector::CollectionSelection(base, _) => base.0.collect_columns(columns),
-            Selector::Field(base, _) => base.collect_columns(columns),
-            Selector::Json(members) => members.iter().for_each(|(_, _, member)| member.collect_columns(columns)),
+            Selector::Column(column) => visit(*column, None),
+            Selector::Metadata(metadata) => visit(metadata.column, None),
+            Selector::CollectionSelection(base, selection) => match &base.0 {
+                Selector::Column(column) => visit(*column, Some(selection)),
+                base => base.for_each_column(visit),
+            },
+            Selector::Field(base, _) => base.for_each_column(visit),
+            Selector::Json(members) => members.iter().for_each(|(_, _, member)| member.for_each_column(visit)),
             Selector::Constant(_) | Selector::Aggregate(_) => {}
             Selector::Call(_, arguments) | Selector::Composite(_, arguments) => {
-                for argument in arguments {
-                    argument.collect_columns(columns);
-                }
+                arguments.iter().for_each(|argument| argument.for_each_column(visit));
             }
             Selector::Arithmetic(operation) => {
-                operation.left.0.collect_columns(columns);
-                operation.right.0.collect_columns(columns);
+                operation.left.0.for_each_column(visit);
+                operation.right.0.for_each_column(visit);
             }
         }
     }

@@ -381,3 +381,24 @@ fn what_stands_inside_of_literals() {
     db.run("UPDATE i SET w = w - {(1, 'a')} WHERE k = 1");
     assert_eq!(db.rows("SELECT w FROM i"), ["{(null, 'b'): [3, 4]}"]);
 }
+
+/// Only the selected elements of a stored set or map are decoded, unless the statement needs the column in another way too.
+#[test]
+fn selected_elements_are_right_beside_other_uses_of_their_column() {
+    let mut db = Db::new(&["CREATE TABLE t (k int PRIMARY KEY, m map<int, text>, s set<text>, after int)"]);
+    db.run("INSERT INTO t (k, m, s, after) VALUES (1, {-5: 'a', 0: 'b', 3: 'c', 7: 'd'}, {'', 'x', 'y'}, 9)");
+    db.run("DELETE m[0] FROM t WHERE k = 1");
+    for (selection, expected) in [
+        ("m[3], after", "'c'|9"),
+        ("m[0], m[4], m[8]", "null|null|null"),
+        ("m[7], m[-5]", "'d'|'a'"),
+        ("m[..0], m[4..], m[3..3]", "{-5: 'a'}|{7: 'd'}|{3: 'c'}"),
+        ("m[3], m", "'c'|{-5: 'a', 3: 'c', 7: 'd'}"),
+        ("collection_count(m), m[3]", "3|'c'"),
+        ("max(m[3])", "'c'"),
+        ("s[''], s['x'..]", "''|{'x', 'y'}"),
+    ] {
+        assert_eq!(db.rows(&format!("SELECT {selection} FROM t")), [expected], "{selection}");
+    }
+    assert_eq!(db.rows("SELECT m[3] FROM t WHERE m CONTAINS 'd' ALLOW FILTERING"), ["'c'"]);
+}

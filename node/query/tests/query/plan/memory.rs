@@ -2,7 +2,8 @@
 
 use bytes::Bytes;
 use starling_query::plan::{BoundValue, BoundValues, Operation, ReadProgress};
-use starling_storage::model::{ReadCommand, ReadResult};
+use starling_storage::model::{DeadRows, ReadCommand, ReadResult};
+use starling_storage::packed::PackedRead;
 
 use super::support::{Db, int};
 
@@ -28,8 +29,12 @@ struct Answers(Vec<Bytes>);
 
 impl Answers {
     fn receive(&mut self, db: &Db, command: &ReadCommand) -> ReadResult {
+        self.receive_packed(db, command).into_result()
+    }
+
+    fn receive_packed(&mut self, db: &Db, command: &ReadCommand) -> PackedRead {
         self.0.push(db.store.read(command).unwrap().encode());
-        ReadResult::decode(self.0.last().unwrap()).unwrap()
+        PackedRead::decode(self.0.last().unwrap(), DeadRows::default()).unwrap()
     }
 
     fn still_held(&self) -> usize {
@@ -50,7 +55,7 @@ fn a_page_of_small_values_does_not_hold_the_large_rows() {
         let Operation::Read(read) = bound(&db, cql) else { panic!("{cql}") };
         let (mut progress, mut answers) = (ReadProgress::new(*read), Answers::default());
         while let Some(command) = progress.next_command() {
-            progress.feed(answers.receive(&db, &command), None).unwrap();
+            progress.feed_packed(answers.receive_packed(&db, &command), None).unwrap();
         }
         assert!(answers.still_held() <= 1, "{cql}: {} answers", answers.still_held());
         let mut rows: Vec<_> = progress.finish().unwrap().rows().map(<[_]>::to_vec).collect();

@@ -20,7 +20,7 @@ use starling_ring::Token;
 use starling_storage::engine::Durability;
 use starling_storage::engine::memory::{MemoryEngine, MemorySettings};
 use starling_storage::model::ReadTarget;
-use starling_storage::store::{Store, StoreSettings};
+use starling_storage::store::{ReadMode, Store, StoreSettings};
 use uuid::Uuid;
 
 pub const START_S: i64 = 1_700_000_000;
@@ -156,7 +156,14 @@ impl Db {
         self.write(cql, &[]).unwrap_or_else(|error| panic!("{cql}: {error}"));
     }
 
+    /// The page, which is the same whether the rows of the answers are packed or decoded.
     pub fn page(&self, read: ReadOperation) -> Result<Page, CqlError> {
+        let page = self.page_of(read.clone(), true);
+        assert_eq!(page, self.page_of(read, false), "from packed and from decoded rows");
+        page
+    }
+
+    fn page_of(&self, read: ReadOperation, is_packed: bool) -> Result<Page, CqlError> {
         let mut progress = ReadProgress::new(read);
         let mut commands = 0;
         while let Some(mut command) = progress.next_command() {
@@ -174,8 +181,12 @@ impl Db {
                 *end = Token(0);
                 covered = Some(Token(0));
             }
-            let result = self.store.read(&command).unwrap();
-            progress.feed(result, covered)?;
+            let answer = self.store.read_packed(&command, ReadMode::default()).unwrap().unwrap();
+            if is_packed {
+                progress.feed_packed(answer, covered)?
+            } else {
+                progress.feed(answer.into_result(), covered)?
+            }
         }
         progress.finish()
     }

@@ -11,14 +11,16 @@ use bytes::Bytes;
 use starling_cql_lite::protocol::error::CqlError;
 use starling_ring::Token;
 use starling_storage::model::{Partition, Position, ReadCommand, ReadResult, ReadTarget};
+use starling_storage::packed::PackedRead;
 
 use self::indexed::SearchProgress;
 use super::output::Output;
-use super::page::Page;
+use super::page::{EncodedPage, Page};
 use super::paging::PagingState;
 use super::read::ReadOperation;
 use super::row::RowValues;
 use crate::plan::errors::invalid;
+use crate::plan::keys::DecodedClustering;
 
 /// Number of rows to fetch per command if not every row is returned, or without paging.
 const FETCH_ROWS: u32 = 5_000;
@@ -39,6 +41,8 @@ pub struct ReadProgress {
     operation: ReadOperation,
     output: Output,
     values: RowValues,
+    /// The clustering key of the present row.
+    clustering: DecodedClustering,
     /// Index of the present target.
     target: usize,
     /// Position within the target after which the next command continues.
@@ -104,6 +108,7 @@ impl ReadProgress {
         let mut progress = ReadProgress {
             output: Output::new(&operation),
             values: RowValues::default(),
+            clustering: DecodedClustering::default(),
             target: 0,
             resume: None,
             scan_start: None,
@@ -220,15 +225,31 @@ impl ReadProgress {
     /// # Errors
     /// A server error if the result is damaged; `Invalid` if the page would be too large.
     pub fn feed(&mut self, result: ReadResult, covered_to: Option<Token>) -> Result<(), CqlError> {
+        self.feed_packed(result.into(), covered_to)
+    }
+
+    /// Like [`ReadProgress::feed`], for a result whose rows may still be encoded.
+    ///
+    /// # Errors
+    /// As [`ReadProgress::feed`].
+    pub fn feed_packed(&mut self, read: PackedRead, covered_to: Option<Token>) -> Result<(), CqlError> {
         if self.state != State::Reading {
             return Ok(());
         }
-        if self.search.is_some() { self.feed_search(result, covered_to) } else { self.feed_rows(result, covered_to) }
+        if self.search.is_some() {
+            self.feed_search(read.into_result(), covered_to)
+        } else {
+            self.feed_rows(read, covered_to)
+        }
     }
 
     /// Takes an answer that has rows, not candidates.
-    fn feed_rows(&mut self, mut result: ReadResult, covered_to: Option<Token>) -> Result<(), CqlError> {
-        if self.operation.plan.dropped_columns.remove_from(&mut result.partitions, self.operation.now_s) {
+    fn feed_rows(&mut self, read: impl Into<PackedRead>, covered_to: Option<Token>) -> Result<(), CqlError> {
+        let (mut read, dropped): (PackedRead, _) = (read.into(), &self.operation.plan.dropped_columns);
+        if dropped.hides_any(&read.rows, self.operation.now_s) {
+            read = read.into_result().into();
+        }
+        if dropped.remove_from(&mut read.result.partitions, self.operation.now_s) {
             let was_limited_per_partition = self.fetch_per_partition() != u32::MAX;
             self.has_hidden_rows = true;
             if was_limited_per_partition {
@@ -237,19 +258,22 @@ impl ReadProgress {
             }
         }
         let (rows_before, bytes_before) = (self.output.row_count(), self.output.size_bytes());
-        self.take(result, covered_to)?;
+        self.take(read, covered_to)?;
         if self.state == State::Reading && self.output.size_bytes() - bytes_before < SHARED_BYTES_MIN {
             self.output.copy_rows_from(&self.operation, rows_before);
         }
         Ok(())
     }
 
-    fn take(&mut self, result: ReadResult, covered_to: Option<Token>) -> Result<(), CqlError> {
+    fn take(&mut self, PackedRead { result, rows, .. }: PackedRead, covered_to: Option<Token>) -> Result<(), CqlError> {
         let truncated_at = result.truncated_at;
+        let mut walk = self.begin_packed_walk(&rows);
         // Each is freed while it is still in the processor's cache.
-        for partition in result.partitions {
+        for (partition, rows) in result.partitions.into_iter().zip(rows.by_partition()) {
             self.enter(&partition)?;
-            if self.state != State::Reading || self.walk(&partition, truncated_at.as_ref())? == Next::Stop {
+            if self.state != State::Reading
+                || self.walk(&partition, rows, &mut walk, truncated_at.as_ref())? == Next::Stop
+            {
                 return Ok(());
             }
         }
@@ -287,6 +311,14 @@ impl ReadProgress {
     /// # Errors
     /// As [`ReadProgress::feed`]; a server error if the read is not complete.
     pub fn finish(self) -> Result<Page, CqlError> {
+        self.finish_encoded().map(EncodedPage::decode)
+    }
+
+    /// Like [`ReadProgress::finish`], but leaves the rows encoded that are encoded already.
+    ///
+    /// # Errors
+    /// As [`ReadProgress::finish`].
+    pub fn finish_encoded(self) -> Result<EncodedPage, CqlError> {
         let paging_state = match &self.state {
             State::PageFull(state) => Some(state.encode()),
             State::Done => None,
@@ -294,7 +326,7 @@ impl ReadProgress {
         };
         let last = paging_state.is_none();
         let mut page = self.output.finish(&self.operation, last)?;
-        page.paging_state = paging_state;
+        page.rest.paging_state = paging_state;
         Ok(page)
     }
 

@@ -5,8 +5,19 @@ use bytes::Bytes;
 use starling_cql_lite::protocol::error::CqlError;
 use starling_storage::live::{self, LiveRow};
 use starling_storage::model::{Partition, Position};
+use starling_storage::packed::{PackedRows, RowView};
 
 use super::{Current, LastRow, Next, ReadProgress, State};
+use crate::plan::selection::needed_cells::CellDecoder;
+use crate::plan::selection::projection::Found;
+
+/// Memory that the packed rows of one answer use in turn.
+pub(super) struct PackedWalk<'a> {
+    /// Whether rows may be copied by the plan's projection.
+    is_projected: bool,
+    found: Vec<Found<'a>>,
+    decoder: Option<CellDecoder>,
+}
 
 impl ReadProgress {
     /// Begins a partition, or continues the one that the last answer ended in.
@@ -41,23 +52,33 @@ impl ReadProgress {
         Ok(())
     }
 
-    pub(super) fn walk(&mut self, partition: &Partition, truncated_at: Option<&Position>) -> Result<Next, CqlError> {
+    pub(super) fn begin_packed_walk<'a>(&mut self, rows: &'a PackedRows) -> PackedWalk<'a> {
         let plan = &self.operation.plan;
-        let (now_s, reversed) = (self.operation.now_s, plan.reversed);
-        let statics = live::live_static_row(partition, now_s);
-        self.values.set_partition(&plan.shape, partition, statics.as_ref())?;
-        let mut rows = live::live_rows(partition, now_s);
-        let mut next = Next::Row;
-        while let Some(row) = if reversed { rows.next_back() } else { rows.next() } {
-            if let Some(current) = &mut self.current {
-                current.has_rows = true;
-                current.static_only = None;
-            }
-            next = self.row(partition, Some(&row))?;
-            if next != Next::Row {
-                break;
-            }
+        let projection = plan.projection.as_ref().filter(|_| !self.operation.is_masked || plan.masks.is_empty());
+        if let Some((projection, first)) = projection.zip(rows.iter().next()).filter(|(how, row)| how.suits(row)) {
+            self.output
+                .reserve_encoded((rows.len() * projection.estimated_bytes(&first)).min(super::ANSWER_BYTES as usize));
         }
+        PackedWalk { is_projected: projection.is_some(), found: Vec::new(), decoder: None }
+    }
+
+    /// Processes the rows of a partition: its own decoded ones, or else the `packed` ones.
+    pub(super) fn walk<'a>(
+        &mut self,
+        partition: &Partition,
+        packed: impl DoubleEndedIterator<Item = RowView<'a>>,
+        walk: &mut PackedWalk<'a>,
+        truncated_at: Option<&Position>,
+    ) -> Result<Next, CqlError> {
+        let now_s = self.operation.now_s;
+        let statics = live::live_static_row(partition, now_s);
+        self.values.set_partition(&self.operation.plan.shape, partition, statics.as_ref())?;
+        let next = match partition.rows.is_empty() {
+            true => self.each_row(packed.filter(|row| row.is_alive(now_s)), |this, row| {
+                this.packed_row(partition, &row, walk)
+            })?,
+            false => self.each_row(live::live_rows(partition, now_s), |this, row| this.row(partition, Some(&row)))?,
+        };
         let goes_on =
             truncated_at.is_some_and(|position| position.key == partition.key && position.clustering.is_some());
         if let Some(current) = &mut self.current
@@ -73,13 +94,55 @@ impl ReadProgress {
         Ok(if self.state == State::Reading { next } else { Next::Stop })
     }
 
+    /// Processes live rows in reading order, until `process` says not to go on with the next row.
+    fn each_row<R>(
+        &mut self,
+        mut rows: impl DoubleEndedIterator<Item = R>,
+        mut process: impl FnMut(&mut Self, R) -> Result<Next, CqlError>,
+    ) -> Result<Next, CqlError> {
+        let reversed = self.operation.plan.reversed;
+        while let Some(row) = if reversed { rows.next_back() } else { rows.next() } {
+            if let Some(current) = self.current.as_mut().filter(|current| !current.has_rows) {
+                current.has_rows = true;
+                current.static_only = None;
+            }
+            let next = process(self, row)?;
+            if next != Next::Row {
+                return Ok(next);
+            }
+        }
+        Ok(Next::Row)
+    }
+
+    /// Processes a live row that is packed.
+    fn packed_row<'a>(
+        &mut self,
+        partition: &Partition,
+        row: &RowView<'a>,
+        walk: &mut PackedWalk<'a>,
+    ) -> Result<Next, CqlError> {
+        let (plan, now_s) = (&self.operation.plan, self.operation.now_s);
+        let Some(projection) = plan.projection.as_ref().filter(|projection| walk.is_projected && projection.suits(row))
+        else {
+            let decoder = walk.decoder.get_or_insert_with(|| plan.needed_cells.decoder(&self.operation.constants));
+            return self.row(partition, Some(&decoder.decode(row, now_s)));
+        };
+        if self.partition_is_exhausted() {
+            return Ok(Next::Partition);
+        }
+        projection.decode_key(&plan.layout, row, &mut self.clustering)?;
+        projection.find(row, now_s, &mut walk.found);
+        self.output.push_encoded(|out| projection.write(&self.values, &self.clustering, &walk.found, out))?;
+        self.count_row(partition, Some(row.clustering()))
+    }
+
     /// Processes a live row; `None` for a partition with static columns only.
     fn row(&mut self, partition: &Partition, row: Option<&LiveRow<'_>>) -> Result<Next, CqlError> {
         if self.partition_is_exhausted() {
             return Ok(Next::Partition);
         }
         let plan = &self.operation.plan;
-        self.values.set_row(&plan.shape, &plan.layout, row)?;
+        self.values.set_row(&plan.shape, &plan.layout, row, &mut self.clustering)?;
         for filter in &self.operation.filters {
             if !filter.passes(&plan.info, |column| self.values.value(column))? {
                 return Ok(Next::Row);
@@ -89,6 +152,12 @@ impl ReadProgress {
             return if plan.nearest.is_some() { self.rank(partition, row) } else { self.aggregate(partition, row) };
         }
         self.output.push(&self.operation, &self.values)?;
+        self.count_row(partition, row.map(|row| row.clustering))
+    }
+
+    /// Applies the limits after a row was added to the page. `clustering` is `None` for a partition with static columns only.
+    fn count_row(&mut self, partition: &Partition, clustering: Option<&[u8]>) -> Result<Next, CqlError> {
+        let plan = &self.operation.plan;
         if let Some(current) = &mut self.current {
             current.taken += 1;
         }
@@ -100,8 +169,8 @@ impl ReadProgress {
             }
         }
         if self.page_is_full()? {
-            let partition_done = self.partition_is_exhausted() || row.is_none() || plan.layout.len() == 0;
-            let clustering = row.map(|row| Bytes::copy_from_slice(row.clustering)).filter(|_| !partition_done);
+            let partition_done = self.partition_is_exhausted() || plan.layout.len() == 0;
+            let clustering = clustering.filter(|_| !partition_done).map(Bytes::copy_from_slice);
             self.stop_after(Position { token: partition.token, key: partition.key.clone(), clustering });
             return Ok(Next::Stop);
         }
