@@ -119,6 +119,12 @@ impl PreparedStatements {
         Some(kept.entry.clone())
     }
 
+    /// Whether the statement with this id is cached, and is a SELECT.
+    pub fn is_select(&self, id: &[u8]) -> bool {
+        let is_select = |id| self.entries.read().by_id.get(&id).is_some_and(|kept| kept.entry.prepared.is_select());
+        StatementId::try_from(id).is_ok_and(is_select)
+    }
+
     /// Number of statements in the cache, and their memory in bytes.
     pub fn size(&self) -> (usize, usize) {
         let entries = self.entries.read();

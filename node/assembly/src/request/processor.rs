@@ -79,6 +79,18 @@ impl QueryProcessor {
         }
     }
 
+    /// Whether a request is known to be a SELECT, without parsing it. A text that begins with a comment is not recognised.
+    pub fn is_select(&self, request: &ClientRequest) -> bool {
+        const KEYWORD: &str = "select";
+        match request {
+            ClientRequest::Execute { id, .. } => self.prepared.is_select(id),
+            ClientRequest::Query { text, .. } => {
+                text.trim_start().get(..KEYWORD.len()).is_some_and(|start| start.eq_ignore_ascii_case(KEYWORD))
+            }
+            ClientRequest::Prepare { .. } | ClientRequest::Batch { .. } => false,
+        }
+    }
+
     /// Begins the trace of a request. Returns its key, and its id in `system_traces`. `None` if nobody would see the trace, or if
     /// too many are in progress.
     pub fn begin_trace(&self, session: &Session, request: &ClientRequest, wish: TraceWish) -> Option<(TraceKey, Uuid)> {

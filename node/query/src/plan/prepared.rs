@@ -259,6 +259,11 @@ impl Prepared {
         matches!(self.plan, Plan::Modification(_) | Plan::Batch(_))
     }
 
+    /// Whether the statement is a SELECT.
+    pub fn is_select(&self) -> bool {
+        matches!(self.plan, Plan::Select(_))
+    }
+
     /// Whether the statement is allowed in a BATCH message: INSERT, UPDATE or DELETE.
     pub fn is_modification(&self) -> bool {
         matches!(self.plan, Plan::Modification(_)) && self.explain.is_none()

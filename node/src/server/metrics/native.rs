@@ -36,6 +36,8 @@ pub(super) fn write(page: &mut Page<'_>, native: &NativeServer, listeners: usize
             &figures.overloaded,
         ),
         ("native_answers_dropped", "Answers replaced by OVERLOADED: too many unread.", &figures.answers_dropped),
+        ("native_reads_spread", "Reads of busy connections that were handed to other cores.", &figures.reads_spread),
+        ("native_reads_not_spread", "Reads that found the queue for other cores full.", &figures.reads_not_spread),
         ("native_received_bytes", "Bytes from clients, without TLS.", &figures.received_bytes),
         ("native_sent_bytes", "Bytes to clients, without TLS.", &figures.sent_bytes),
     ];

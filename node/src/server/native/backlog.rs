@@ -113,6 +113,10 @@ impl Backlog {
         self.waiting.shrink_to(IDLE_ENTRIES);
     }
 
+    pub fn len(&self) -> usize {
+        self.waiting.len()
+    }
+
     pub fn is_empty(&self) -> bool {
         self.waiting.is_empty()
     }

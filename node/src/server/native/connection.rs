@@ -23,6 +23,7 @@ use super::budget::{Budget, has_little_unread};
 use super::clients::ClientFacts;
 use super::outgoing::{Batch, Framing, Outgoing};
 use super::reader::Reader;
+use super::spread::RequestCost;
 use super::{NativeServer, responses};
 
 /// Maximum number of in-flight requests per connection. At this limit the connection starts no more requests.
@@ -75,6 +76,7 @@ pub struct Connection {
     pub(super) peer: Peer,
     pub(super) session: Session,
     pub(super) facts: ClientFacts,
+    pub(super) request_cost: RequestCost,
     /// Trace ids of the in-flight requests that are traced, by stream id.
     traces: Mutex<HashMap<i16, Uuid>>,
     /// Notified when a request has ended, so that there may be room for more.
@@ -256,6 +258,7 @@ impl Connection {
         Connection {
             session: if server.needs_login() { Session::closed() } else { Session::default() }.from(peer.address),
             facts: ClientFacts::new(),
+            request_cost: RequestCost::default(),
             server,
             outgoing: Mutex::default(),
             wake: Arc::default(),
@@ -322,6 +325,7 @@ impl Connection {
             return;
         }
         let (was_empty, held) = (outgoing.is_empty(), outgoing.unread_bytes());
+        outgoing.expect_like_last_batch();
         let frames = outgoing.frames();
         let before = frames.len();
         responses::write(frames, head, response);
@@ -505,6 +509,10 @@ impl ClientSink for Connection {
         self.append_response(&head, &response);
         drop(response);
         self.end((request >> 18) as usize);
+    }
+
+    fn takes_encoded_rows(&self) -> bool {
+        true
     }
 
     fn name(&self) -> ClientName {

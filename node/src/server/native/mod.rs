@@ -16,6 +16,7 @@ mod quic;
 mod reader;
 mod requests;
 mod responses;
+mod spread;
 #[cfg(test)]
 mod tests;
 mod turns;
@@ -87,6 +88,10 @@ pub struct NativeMetrics {
     pub overloaded: AtomicU64,
     /// Responses replaced by an OVERLOADED error because clients had left too many response bytes unread.
     pub answers_dropped: AtomicU64,
+    /// Reads of busy connections that were handed to other cores.
+    pub reads_spread: AtomicU64,
+    /// Reads that were not handed to other cores, because the queue for such reads was full.
+    pub reads_not_spread: AtomicU64,
     /// Connections closed because the client did not complete a handshake or frame in time.
     pub timeouts: AtomicU64,
     /// Number of invalid frames and messages.
@@ -165,6 +170,7 @@ pub struct NativeServer {
     /// Counters for the metrics page.
     pub figures: NativeMetrics,
     pub(in crate::server) clients: clients::Clients,
+    spread_queue: spread::SpreadQueue,
 }
 
 impl NativeServer {
@@ -204,6 +210,7 @@ impl NativeServer {
             state: watch::Sender::new(ServerState::Open),
             figures: NativeMetrics::default(),
             clients: clients::Clients::default(),
+            spread_queue: spread::SpreadQueue::default(),
         }))
     }
 

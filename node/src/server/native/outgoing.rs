@@ -5,6 +5,9 @@ use starling_cql_lite::protocol::compression::{Compression, compress_frame};
 use starling_cql_lite::protocol::frame::HEADER_BYTES;
 use starling_cql_lite::protocol::segment::{SegmentFormat, put_segments};
 
+/// Maximum size that a buffer gets before its responses are known, in bytes.
+const RESERVED_BYTES_MAX: usize = 256 << 10;
+
 /// Encoding of frames on a connection, as chosen in STARTUP.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) enum Framing {
@@ -41,6 +44,8 @@ pub(super) struct Outgoing {
     /// Number of leading bytes that are sent as plain frames: everything up to and including the response to STARTUP.
     plain_bytes: usize,
     framing: Framing,
+    /// Size of the last batch, in bytes.
+    last_batch_bytes: usize,
     /// Bytes that the writer has taken but not yet written to the socket.
     pub(super) in_writing_bytes: usize,
     /// Whether no more frames are accepted.
@@ -58,6 +63,13 @@ impl Outgoing {
     /// The buffer to which frames are added.
     pub(super) fn frames(&mut self) -> &mut BytesMut {
         &mut self.frames
+    }
+
+    /// Makes an empty buffer as large as the last batch was, so that large responses are not copied while it grows.
+    pub(super) fn expect_like_last_batch(&mut self) {
+        if self.frames.is_empty() {
+            self.frames.reserve(self.last_batch_bytes.min(RESERVED_BYTES_MAX));
+        }
     }
 
     pub(super) fn is_empty(&self) -> bool {
@@ -78,7 +90,7 @@ impl Outgoing {
     /// Takes all frames for the writer.
     pub(super) fn take(&mut self) -> Batch {
         let frames = std::mem::take(&mut self.frames);
-        self.in_writing_bytes = frames.len();
+        (self.in_writing_bytes, self.last_batch_bytes) = (frames.len(), frames.len());
         Batch { frames, plain_bytes: std::mem::take(&mut self.plain_bytes), framing: self.framing }
     }
 }

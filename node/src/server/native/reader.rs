@@ -24,6 +24,7 @@ use super::budget::Reservation;
 use super::connection::{Backoff, Connection, FinishOnDrop, request_number};
 use super::inbound::{Broken, Inbound, Next};
 use super::outgoing::Framing;
+use super::spread::Job;
 use super::turns::Turn;
 use super::{NativeServer, ServerState, cluster_creation, handshake, login, requests};
 
@@ -451,7 +452,7 @@ impl Reader {
                     let wish = TraceWish { is_stored: is_traced, parent: payload.trace_parent };
                     let trace = self.connection.begin_trace(header.stream, &request, wish);
                     self.connection.facts.requests.fetch_add(1, Ordering::Relaxed);
-                    self.server.node.queries.process_traced(ticket, &self.connection.session, request, trace);
+                    self.start_or_spread(Job { ticket, request, trace });
                 }
                 return Ok(());
             }

@@ -17,6 +17,7 @@ use tokio::time::Instant;
 
 use super::backlog::QueuedRequest;
 use super::reader::{Close, Reader, SMALL_FRAME_BYTES, read_some};
+use super::spread::Job;
 
 /// A turn ends after this time, even if it started only a few requests. Sensible range: 0.2 to 5 ms.
 const TURN: Duration = Duration::from_millis(1);
@@ -83,6 +84,23 @@ impl Reader {
             self.refuse_as_late(header);
         }
         Ok(turn)
+    }
+
+    /// Passes a request to the node: on this thread, or [on another](super::spread) if much work is queued behind it.
+    pub(super) fn start_or_spread(&self, job: Job) {
+        let (server, connection) = (&self.server, &self.connection);
+        if self.backlog.is_empty() {
+            return job.start(server, connection);
+        }
+        let kept = match connection.request_cost.is_worth_spreading(self.backlog.len() + 1) {
+            true => server.spread(connection, job),
+            false => Some(job),
+        };
+        if let Some(job) = kept {
+            let began = Instant::now();
+            job.start(server, connection);
+            connection.request_cost.record(began.elapsed());
+        }
     }
 
     /// Starts all queued requests, over as many turns as needed. Called before any step that must not overtake them or

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use parking_lot::{Condvar, Mutex};
@@ -25,6 +25,9 @@ pub struct GatedEngine {
     pub gathering_lookups: AtomicUsize,
     /// Whether cached snapshots fail, as if the data had to be read from disk.
     pub is_cold: AtomicBool,
+    /// While this is set, cached snapshots block. Only short slices take them.
+    pub has_gate_for_cached: AtomicBool,
+    pub waiting_cached: AtomicUsize,
     pub panics_left: AtomicUsize,
     is_shut: Mutex<bool>,
     opened: Condvar,
@@ -40,6 +43,8 @@ impl GatedEngine {
             slow_lookups: AtomicUsize::new(0),
             gathering_lookups: AtomicUsize::new(0),
             is_cold: AtomicBool::new(false),
+            has_gate_for_cached: AtomicBool::new(false),
+            waiting_cached: AtomicUsize::new(0),
             panics_left: AtomicUsize::new(0),
             is_shut: Mutex::new(false),
             opened: Condvar::new(),
@@ -81,6 +86,12 @@ impl Engine for GatedEngine {
     }
 
     fn snapshot_cached(&self) -> Result<Box<dyn Snapshot + '_>, EngineError> {
+        let deadline = Instant::now() + GATE_TIMEOUT;
+        self.waiting_cached.fetch_add(1, Ordering::Relaxed);
+        while self.has_gate_for_cached.load(Ordering::Relaxed) && Instant::now() < deadline {
+            std::thread::sleep(SLOW_LOOKUP);
+        }
+        self.waiting_cached.fetch_sub(1, Ordering::Relaxed);
         if self.is_cold.load(Ordering::Relaxed) { Err(EngineError::NotCached) } else { self.inner.snapshot() }
     }
 

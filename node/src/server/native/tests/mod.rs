@@ -12,5 +12,6 @@ mod overload;
 mod permissions;
 mod request_ids;
 mod scans;
+mod spread;
 mod stamps;
 mod statements;
