@@ -1,4 +1,5 @@
-//! The two threads that look after the disk: one watches its free space, the other reclaims the space of deleted data.
+//! The two threads that look after the disk: one watches its free space, the other reclaims the space of deleted data and
+//! of old commit logs.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -20,6 +21,8 @@ const WATCH_PAUSE: Duration = Duration::from_millis(100);
 const NEAR_WATCH_PAUSE: Duration = Duration::from_millis(25);
 /// Pause between two looks at the queue of ranges to reclaim.
 const RECLAIM_PAUSE: Duration = Duration::from_millis(200);
+/// Pause between two looks for commit logs that are no longer needed. Each look may flush the small spaces.
+const LOG_RELEASE_PAUSE: Duration = Duration::from_secs(10);
 /// The first and the longest pause before a postponed range is tried again.
 const RETRY_PAUSE_MIN: Duration = Duration::from_secs(1);
 const RETRY_PAUSE_MAX: Duration = Duration::from_secs(30);
@@ -98,7 +101,16 @@ fn reclaim(node: &Node, world: &World, stop: &Stop) {
     let (mut retry_pause, mut retry_at, mut deletions) = (RETRY_PAUSE_MIN, Instant::now(), 0);
     // A table may have been dropped just before the last process ended.
     let (mut tables, mut has_obsolete_hints) = (Tables::default(), true);
+    let mut logs_due_at = Instant::now() + LOG_RELEASE_PAUSE;
     while !stop.comes_within(RECLAIM_PAUSE) {
+        if Instant::now() >= logs_due_at {
+            match world.store.engine().release_logs() {
+                // The watcher reports a full disk, and a stopped engine has reported its failure.
+                Ok(()) | Err(EngineError::Full(_) | EngineError::Stopped(_)) => {}
+                Err(error) => tracing::warn!("old commit logs cannot be deleted now: {error}"),
+            }
+            logs_due_at = Instant::now() + LOG_RELEASE_PAUSE;
+        }
         // Before the node has a view, the store does not know which tables are dropped.
         let Some(view) = node.view() else { continue };
         let (backlog, has_lost_table) = (world.store.reclaim_backlog(), tables.follow(&view));

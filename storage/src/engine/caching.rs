@@ -89,6 +89,10 @@ impl Engine for CachingEngine {
         self.engine.flush()
     }
 
+    fn release_logs(&self) -> Result<(), EngineError> {
+        self.engine.release_logs()
+    }
+
     fn compact(&self) -> Result<(), EngineError> {
         self.engine.compact()
     }

@@ -316,6 +316,11 @@ pub trait Engine: Send + Sync {
     /// Flushes the memtables.
     fn flush(&self) -> Result<(), EngineError>;
 
+    /// Deletes old commit logs whose rows have been flushed. It may flush the small spaces for that, so call it only every few seconds.
+    fn release_logs(&self) -> Result<(), EngineError> {
+        Ok(())
+    }
+
     /// Compacts all data.
     fn compact(&self) -> Result<(), EngineError>;
 

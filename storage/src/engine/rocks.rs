@@ -10,6 +10,7 @@ mod disk_use;
 mod encryption;
 mod errors;
 mod ingestion;
+mod log_release;
 mod options;
 mod orphans;
 mod range_compaction;
@@ -364,6 +365,10 @@ impl Engine for RocksEngine {
             self.stop_on(self.db.flush_cf_opt(self.family(space)?, &FlushOptions::default()))?;
         }
         Ok(())
+    }
+
+    fn release_logs(&self) -> Result<(), EngineError> {
+        self.flush_small_spaces_if_logs_are_stale()
     }
 
     fn compact(&self) -> Result<(), EngineError> {
