@@ -1,11 +1,12 @@
-//! Read repair, hinted handoff and anti-entropy: what differs between replicas, and what to send. Pure: no clock, no
-//! randomness, no IO.
+//! Read repair, hinted handoff and anti-entropy: what differs between replicas, what to send, and how fast. Pure: no
+//! clock, no randomness, no IO.
 
 pub mod delivery;
 mod difference;
 mod payload;
 pub mod reconcile;
 pub mod schedule;
+pub mod streaming_share;
 pub mod sync;
 mod truncate;
 

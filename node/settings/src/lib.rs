@@ -103,7 +103,10 @@ impl Settings {
             settings.set(key, texts)?;
             given.push((*key).to_owned());
         }
-        settings.fit_memory(|key| given.iter().any(|given| given == key));
+        let is_given = |key: &str| given.iter().any(|given| given == key);
+        settings.fit_memory(is_given);
+        settings.streaming_cpu_limit_enabled |=
+            is_given("streaming_cpu_percent") && !is_given("streaming_cpu_limit_enabled");
         let ignored = file.finish(&settings, &given)?;
         Ok((settings, ignored))
     }
@@ -118,6 +121,13 @@ impl Settings {
         let key = if texts.iter().all(is_address) { "seeds" } else { "seed_hosts" };
         (self.seeds, self.seed_hosts) = Default::default();
         Group::set(self, key, texts)
+    }
+
+    /// Sets one of [`Settings::LIVE`] on a running node, and validates the result.
+    pub fn set_live(&mut self, key: &str, text: &str) -> Result<()> {
+        self.set(key, &[text.into()])?;
+        self.streaming_cpu_limit_enabled |= key == "streaming_cpu_percent";
+        self.validate()
     }
 
     /// Descriptions of all settings, in the order of the manual.
@@ -348,6 +358,22 @@ mod tests {
             [settings.told_address(), settings.told_rpc_address()],
             ["10.0.0.1", "1.2.3.4"].map(|ip| ip.parse::<IpAddr>().unwrap())
         );
+    }
+
+    #[test]
+    fn streaming_cpu_percent_is_a_limit_only_if_it_is_set() {
+        let is_limit =
+            |text, variables| Settings::from_parts(text, environment(variables)).unwrap().streaming_cpu_limit_enabled;
+        assert!(!is_limit("", &[]));
+        assert!(is_limit("streaming_cpu_percent: 10", &[]));
+        assert!(is_limit("", &[("STARLING_STREAMING_CPU_PERCENT", "3")]));
+        assert!(!is_limit("streaming_cpu_percent: 30\nstreaming_cpu_limit_enabled: false", &[]));
+
+        let mut running = Settings::default();
+        running.set_live("anti_entropy_cpu_percent", "10").unwrap();
+        assert!(!running.streaming_cpu_limit_enabled);
+        running.set_live("streaming_cpu_percent", "10").unwrap();
+        assert!(running.streaming_cpu_limit_enabled);
     }
 
     #[test]

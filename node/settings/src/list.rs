@@ -230,9 +230,13 @@ settings! {
     /// Maximum share of one core that repair uses while clients send requests, in percent.
     anti_entropy_cpu_percent: u8 = 10, in 1..=100;
 
-    /// Maximum share of all cores that streaming uses while clients send requests, in percent. It never uses more than
-    /// one core.
+    /// Share of all cores that streaming begins with while clients send requests, in percent. The share then [follows
+    /// their latency](membership.md#the-speed-of-streaming), up to one core. If you set a value, it is also the maximum.
     streaming_cpu_percent: u8 = 10, in 1..=100;
+
+    /// Whether `streaming_cpu_percent` is the maximum share. Setting `streaming_cpu_percent` turns this on, unless you
+    /// also set this to `false`.
+    streaming_cpu_limit_enabled: bool = false;
 
     /// Maximum amount of data that repair sends and receives per second. It also limits streaming while clients send
     /// requests.

@@ -25,6 +25,8 @@ pub struct AntiEntropyMetrics {
     pub stream_bytes_received: AtomicU64,
     /// Bytes that this node streamed to new replicas.
     pub stream_bytes_sent: AtomicU64,
+    /// The share of one core that streaming may use while this node serves requests, in percent.
+    pub stream_share_percent: AtomicU64,
     /// Leaves that differed, in sessions that this node initiated.
     pub leaves_differing: AtomicU64,
     /// Rows that a scrub or a verification hashed again.

@@ -47,6 +47,15 @@ pub(super) fn shared_ranges(view: &View, placement: &Placement, peer: u16) -> Ve
     shared.map(|(start, end, _)| Interval::of_tokens(start, end)).collect()
 }
 
+/// Whether a moving range waits until this node is in sync with another replica.
+pub(super) fn is_repair_awaited(view: &View) -> bool {
+    let is_gone = |host| view.metadata.is_gone(host);
+    view.metadata.all_movements().any(|(_, movement)| {
+        let mut peers = movement.from.hosts.iter().filter(|peer| **peer != view.local);
+        peers.any(|peer| movement.compares(view.local, *peer, is_gone))
+    })
+}
+
 /// The fence for a request about a table with these ranges. The receiver checks that it knows the same replicas
 /// and snapshots.
 pub(super) fn table_fence(view: &View, ranges: &Ranges) -> Fence {

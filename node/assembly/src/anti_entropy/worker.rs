@@ -5,6 +5,7 @@
 use starling_cluster::LogPosition;
 use starling_message::{Fence, ReplicaAnswer, ReplicaFailure, SyncAnswer, SyncAsk, SyncMessage};
 use starling_repair::schedule::Pair;
+use starling_repair::streaming_share::WINDOW_US;
 use starling_repair::sync::SyncScope;
 use starling_ring::HostId;
 use starling_storage::model::{TableId, TableRef};
@@ -12,6 +13,7 @@ use starling_storage::model::{TableId, TableRef};
 use super::hashing::Hasher;
 use super::inbox::send_answer;
 use super::repair::{Initiator, RepairTriggers, responder};
+use super::replicas::is_repair_awaited;
 use super::scrub::Scrubber;
 use super::streaming::{StreamReceiver, StreamSender};
 use super::throttle::{DISK_FAILURE_PAUSE_US, Throttle};
@@ -47,6 +49,7 @@ impl Worker {
     pub fn tick(&mut self, shared: &Shared, metrics: &AntiEntropyMetrics, view: &View, began: Effort) -> u64 {
         let Worker { throttle, last_request_number, jobs } = self;
         let (context, began_us) = (&shared.context, began.busy_us);
+        throttle.observe_latency(context, metrics, view, began_us);
         jobs.run(&mut Tick { view, context, shared, metrics, began_us, throttle, last_request_number }, began)
     }
 }
@@ -62,6 +65,8 @@ struct Jobs {
     watermark: WatermarkGossip,
     /// The entry of the epoch log that the jobs have planned their work for.
     planned_for: LogPosition,
+    /// Whether a moving range waits for repair sessions of this node, as of that entry.
+    is_repair_awaited: bool,
     /// The members that were alive at the last tick.
     alive: Vec<HostId>,
     /// Monotonic time of the next look-up of leaves, in microseconds.
@@ -92,7 +97,7 @@ impl Jobs {
             self.triggers.schedule_suspect_tables(tick);
         }
         if began_us < tick.throttle.paused_until_us() {
-            return tick.throttle.paused_until_us().min(self.next_leaf_lookup_us) - began_us;
+            return tick.throttle.next_tick_us().min(self.next_leaf_lookup_us) - began_us;
         }
         self.follow_view(tick);
         self.watermark.step(tick, self.planned_for);
@@ -107,7 +112,8 @@ impl Jobs {
         let has_scrubbed = self.scrubber.take_turn(has_worked) && self.scrubber.step(tick);
         if has_worked || has_scrubbed {
             self.last_active_us = began_us;
-            return tick.throttle.pause_after_work(shared, tick.metrics, began);
+            let is_awaited = has_worked && self.is_repair_awaited;
+            return tick.throttle.pause_after_work(shared, tick.metrics, began, is_awaited).min(WINDOW_US);
         }
         let is_active = self.initiator.has_session() || began_us < self.last_active_us + ACTIVE_FOR_US;
         if is_active { ACTIVE_TICK_US } else { IDLE_TICK_US }
@@ -119,6 +125,7 @@ impl Jobs {
         if self.planned_for != view.metadata.position {
             let is_first = self.planned_for == LogPosition::ZERO;
             self.planned_for = view.metadata.position;
+            self.is_repair_awaited = is_repair_awaited(view);
             shared.repairs.rebuild_pairs(view, is_first, began_us);
             self.hasher.follow_view(tick);
             self.receiver.replan(tick);

@@ -87,9 +87,7 @@ fn set(reports: &Reports, query: Option<&str>) -> Result<Value, Refused> {
             Settings::LIVE.join(", ")
         )));
     }
-    let changed = reports
-        .node
-        .change_settings(|settings| settings.set(&name, &[(&value).into()]).and_then(|()| settings.validate()));
+    let changed = reports.node.change_settings(|settings| settings.set_live(&name, &value));
     changed.map_err(|error| wrong(format!("{error:#}")))?;
     tracing::info!("{name} is {value} until the node restarts");
     Ok(live_settings(reports))

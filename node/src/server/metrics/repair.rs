@@ -92,6 +92,11 @@ fn write_state(page: &mut Page<'_>, node: &Node, store: &Store) -> fmt::Result {
         "Memory for the keys that are written while their ranges are copied from this node.",
         store.changed_keys_bytes() as u64,
     )?;
+    page.gauge(
+        "stream_cpu_share_ratio",
+        "The share of one core that streaming may use while this node serves requests.",
+        value(&figures.stream_share_percent) as f64 / 100.0,
+    )?;
     page.gauge("anti_entropy_due", "Comparisons that this node leads and that are due.", status.due as u64)?;
     page.gauge(
         "anti_entropy_known_leaves",

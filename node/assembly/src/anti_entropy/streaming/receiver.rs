@@ -166,6 +166,9 @@ impl StreamReceiver {
         }
         // A prefetched block expires, because it must be written here before other replicas may purge any of its data.
         self.prefetch.take_if(|prefetch| prefetch.request.is_timed_out(now_us));
+        if tick.throttle.owes_pause(now_us) {
+            return false;
+        }
         let Some((range, source)) = self.next_with_source(now_us, |host| is_alive(view, host)) else { return false };
         self.in_flight = match self.take_prefetch(&range, source) {
             Some(Prefetch { request, answer }) => {

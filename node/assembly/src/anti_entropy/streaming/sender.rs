@@ -15,9 +15,6 @@ use super::super::repair::RepairTriggers;
 use super::super::tick::Tick;
 use crate::View;
 
-/// Under load, blocks are smaller by this factor, because the messages of client requests queue behind them on both
-/// nodes.
-const UNDER_LOAD_DIVISOR: usize = 16;
 /// Maximum number of blocks that are read ahead. A new replica streams two ranges at a time.
 const READ_AHEAD_MAX: usize = 4;
 
@@ -57,8 +54,7 @@ impl StreamSender {
         }
         let after = StreamPosition::decode(&request.after.0)?;
         let range = (request.start, request.end);
-        let divisor = if tick.throttle.is_under_load(context.now().us) { UNDER_LOAD_DIVISOR } else { 1 };
-        let block_bytes = context.config.stream_part_bytes / divisor;
+        let block_bytes = tick.throttle.block_bytes(context.now().us, context.config.stream_part_bytes);
         let store = &context.store;
         let _no_purge = context.purging.lock();
         let block = match &request.wanted {
