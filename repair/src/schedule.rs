@@ -6,6 +6,9 @@ use std::collections::BTreeMap;
 use starling_ring::HostId;
 use starling_storage::model::TableRef;
 
+/// A requested session that has met no real failure is retried sooner by this factor, because a new replica or an operator waits.
+const EARLY_RETRY_DIVISOR: u64 = 16;
+
 /// A table, and another replica of some of its ranges.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Pair {
@@ -58,6 +61,8 @@ pub enum ComparisonOutcome {
     NotReady,
     /// The session was aborted.
     Failed,
+    /// The session was aborted, because a replica had a newer entry of the epoch log.
+    Outdated,
 }
 
 /// The schedule of all pairs.
@@ -152,6 +157,8 @@ impl ComparisonSchedule {
             entry.as_of_us = (outcome == ComparisonOutcome::NotReady).then_some(since_us);
             entry.failures = if is_in_sync { 0 } else { (entry.failures + 1).min(32) };
             entry.in_sync_us = if is_in_sync { Some(since_us as i64) } else { entry.in_sync_us };
+            let is_early = entry.is_awaited() && outcome != ComparisonOutcome::Failed;
+            let retry_us = if is_early { retry_us.div_ceil(EARLY_RETRY_DIVISOR) } else { retry_us };
             let pause_us = match entry.failures {
                 0 => interval_us,
                 failures => retry_us.saturating_mul(1 << (failures - 1)).min(interval_us),
@@ -270,6 +277,19 @@ mod tests {
             })
             .collect();
         assert_eq!(order, [2, 3, 1]);
+    }
+
+    #[test]
+    fn requested_session_is_retried_early_unless_it_has_failed() {
+        use ComparisonOutcome::{Failed, NotReady, Outdated};
+        for (outcome, pause_us) in [(Outdated, 10), (NotReady, 10), (Failed, 160)] {
+            let mut schedule = ComparisonSchedule::new(ScheduleSettings { retry_us: 160, ..SETTINGS });
+            schedule.set_pairs(0, &[pair(1, 1)], |_| None);
+            schedule.request(100, 100, |_| true);
+            schedule.ended(200, pair(1, 1), 100, outcome);
+            let next_us = (200..).find(|at_us| schedule.next(*at_us, |_, _| true).is_some());
+            assert_eq!(next_us, Some(200 + pause_us), "{outcome:?}");
+        }
     }
 
     #[test]

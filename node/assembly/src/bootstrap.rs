@@ -6,7 +6,6 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
 
 use parking_lot::Mutex;
 use starling_cluster::movements::{MovedRanges, RANGES_PER_ENTRY_MAX, RangeMovement};
@@ -24,7 +23,7 @@ use super::log::EpochLog;
 /// microseconds. A longer wait makes fewer entries, each of which causes new repair sessions. A shorter wait hands
 /// ranges to a new replica sooner while some source is down.
 const BATCH_WAIT_US: u64 = 5_000_000;
-/// How long this node waits for the log entry of a report before it reports again, in microseconds.
+/// Time from a report that has failed to the next report, in microseconds.
 const REPORT_AGAIN_US: u64 = 2_000_000;
 
 /// Time from a change of replicas until this node requests repair, and between repeated requests, in microseconds. The
@@ -46,25 +45,57 @@ struct RepairRequest {
     asked_us: Option<u64>,
 }
 
+/// Decides when complete ranges are reported. Times are monotonic microseconds.
+#[derive(Debug, Default)]
+struct ReportTimer {
+    /// Since when complete ranges have been waiting for their report.
+    complete_since_us: Option<u64>,
+    is_in_flight: bool,
+    /// No report is sent before this time.
+    retry_at_us: u64,
+}
+
+impl ReportTimer {
+    /// Whether to send a report now, given the numbers of complete and incomplete ranges.
+    fn try_begin(&mut self, now_us: u64, complete: usize, incomplete: usize) -> bool {
+        if complete == 0 {
+            self.complete_since_us = None;
+            return false;
+        }
+        let since_us = *self.complete_since_us.get_or_insert(now_us);
+        let is_batch_ready = incomplete == 0 || now_us >= since_us + BATCH_WAIT_US;
+        let is_due = is_batch_ready && !self.is_in_flight && now_us >= self.retry_at_us;
+        self.is_in_flight |= is_due;
+        is_due
+    }
+
+    fn end(&mut self, now_us: u64, is_decided: bool) {
+        self.is_in_flight = false;
+        if is_decided {
+            self.complete_since_us = None;
+        } else {
+            self.retry_at_us = now_us + REPORT_AGAIN_US;
+        }
+    }
+}
+
 /// Watches the ranges that this node is becoming a complete replica of.
 pub(super) struct Bootstrap {
     context: Arc<Context>,
     log: Arc<EpochLog>,
     anti_entropy: Arc<AntiEntropy>,
-    /// Monotonic time at which the complete ranges are reported even if other ranges are incomplete, in microseconds; 0
-    /// if no range is complete.
-    report_at_us: AtomicU64,
+    report_timer: Arc<Mutex<ReportTimer>>,
     repair_request: Mutex<RepairRequest>,
 }
 
 impl Bootstrap {
     pub fn new(context: Arc<Context>, log: Arc<EpochLog>, anti_entropy: Arc<AntiEntropy>) -> Self {
-        Bootstrap { context, log, anti_entropy, report_at_us: AtomicU64::new(0), repair_request: Mutex::default() }
+        Bootstrap { context, log, anti_entropy, report_timer: Arc::default(), repair_request: Mutex::default() }
     }
 
     /// Reports the ranges that have become complete.
     pub fn tick(&self) {
-        let Some(view) = self.context.view().filter(|view| !view.metadata.movements.is_empty()) else { return };
+        let Some(view) = self.context.view() else { return };
         let local = view.local;
         let incomplete = view.metadata.all_movements().filter(|(_, movement)| movement.incomplete.contains(&local));
         let (mut complete, mut count, mut waiting, mut wants_repair) = (MovedRanges::new(), 0, 0, false);
@@ -81,19 +112,12 @@ impl Bootstrap {
         if wants_repair {
             self.request_repair(&view);
         }
-        if count == 0 {
-            return self.report_at_us.store(0, Ordering::Relaxed);
-        }
-        let now_us = self.context.now().us;
-        let report_at_us = match self.report_at_us.load(Ordering::Relaxed) {
-            0 => now_us + if waiting == 0 { 0 } else { BATCH_WAIT_US },
-            at_us => at_us,
-        };
-        let is_due = now_us >= report_at_us;
-        self.report_at_us.store(if is_due { now_us + REPORT_AGAIN_US } else { report_at_us }, Ordering::Relaxed);
+        let is_due = self.report_timer.lock().try_begin(self.context.now().us, count, waiting);
         if is_due {
             tracing::info!(ranges = count, waiting, "this node has all data of ranges that it is a new replica of");
-            self.log.change(ChangeRequest::fill_ranges(local, complete), Box::new(|_| ()));
+            let (timer, context) = (self.report_timer.clone(), self.context.clone());
+            let change = ChangeRequest::fill_ranges(local, complete);
+            self.log.change(change, Box::new(move |outcome| timer.lock().end(context.now().us, outcome.is_ok())));
         }
     }
 
@@ -144,5 +168,38 @@ impl Bootstrap {
         }
         let is_in_sync = |peer| keyspace.stored_tables().all(|t| self.anti_entropy.is_in_sync(view, t, peer));
         sources.into_iter().all(|peer| *in_sync.entry((name, peer)).or_insert_with(|| is_in_sync(peer)))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn last_range_is_reported_at_once_and_so_is_the_next_step() {
+        let mut timer = ReportTimer::default();
+        assert!(!timer.try_begin(1, 3, 1), "the complete ranges wait for the last range");
+        assert!(timer.try_begin(2, 4, 0));
+        assert!(!timer.try_begin(3, 4, 0), "the report is in flight");
+        timer.end(4, true);
+        assert!(timer.try_begin(5, 4, 0));
+    }
+
+    #[test]
+    fn complete_ranges_wait_for_the_other_ranges_only_for_a_while() {
+        let mut timer = ReportTimer::default();
+        assert!(!timer.try_begin(0, 3, 1));
+        assert!(timer.try_begin(BATCH_WAIT_US, 3, 1));
+        timer.end(BATCH_WAIT_US, true);
+        assert!(!timer.try_begin(BATCH_WAIT_US + 1, 1, 1), "a new batch begins");
+    }
+
+    #[test]
+    fn failed_report_is_repeated_after_a_pause() {
+        let mut timer = ReportTimer::default();
+        assert!(timer.try_begin(0, 1, 0));
+        timer.end(0, false);
+        assert!(!timer.try_begin(REPORT_AGAIN_US - 1, 1, 0));
+        assert!(timer.try_begin(REPORT_AGAIN_US, 1, 0));
     }
 }

@@ -16,7 +16,7 @@ use super::membership::Membership;
 use super::message::{ClusterMessage, Destination};
 use super::metadata::MemberState;
 use super::proposals::{Proposals, Requester};
-use super::{ClusterAction, Identity, Metadata};
+use super::{ClusterAction, Identity, LogPosition, Metadata};
 
 /// Interval between a member's calls to seeds that are not nodes of its cluster, in milliseconds.
 const CALL_UNKNOWN_SEEDS_EVERY_MS: u64 = 3_000;
@@ -25,6 +25,8 @@ const CALL_UNKNOWN_SEEDS_EVERY_MS: u64 = 3_000;
 pub(super) struct Joining {
     started_ms: u64,
     next_attempt_ms: u64,
+    /// This node's last entry when it last tried to end its join or its leaving.
+    attempted_at: LogPosition,
     next_call_ms: u64,
     next_unknown_call_ms: u64,
     /// Set once a member has said what data is lost if this node replaces a dead member, and the operator accepts that.
@@ -49,6 +51,7 @@ impl Joining {
         Joining {
             started_ms: now_ms,
             next_attempt_ms: now_ms,
+            attempted_at: LogPosition::ZERO,
             next_call_ms: now_ms,
             next_unknown_call_ms: now_ms,
             accepts_data_loss: false,
@@ -199,8 +202,7 @@ impl Joining {
     pub fn tick_entering(&mut self, now_ms: u64, log: &mut LocalLog, proposals: &mut Proposals) {
         let own = log.members.host_id();
         let is_joining = log.members.metadata().is_some_and(|m| m.member_state(own) == MemberState::Joining);
-        if is_joining && now_ms >= self.next_attempt_ms && !proposals.is_busy() {
-            self.next_attempt_ms = now_ms + log.members.config.join_retry_ms;
+        if is_joining && !proposals.is_busy() && self.take_attempt(now_ms, &log.members) {
             proposals.request(log, now_ms, Requester::Nobody, ChangeRequest::end_join(own));
         }
     }
@@ -209,10 +211,19 @@ impl Joining {
     pub fn tick_leaving(&mut self, now_ms: u64, log: &mut LocalLog, proposals: &mut Proposals, has_duties: bool) {
         let own = log.members.host_id();
         let is_leaving = log.members.metadata().is_some_and(|m| m.leaving.contains(&own));
-        if is_leaving && !has_duties && now_ms >= self.next_attempt_ms && !proposals.is_busy() {
-            self.next_attempt_ms = now_ms + log.members.config.join_retry_ms;
+        if is_leaving && !has_duties && !proposals.is_busy() && self.take_attempt(now_ms, &log.members) {
             proposals.request(log, now_ms, Requester::Nobody, ChangeRequest::end_leave(own));
         }
+    }
+
+    /// Whether to try now to end the join or the leaving: after each new entry, which may have ended the last movement, and at
+    /// intervals.
+    fn take_attempt(&mut self, now_ms: u64, members: &Membership) -> bool {
+        let is_due = now_ms >= self.next_attempt_ms || self.attempted_at != members.position();
+        if is_due {
+            (self.next_attempt_ms, self.attempted_at) = (now_ms + members.config.join_retry_ms, members.position());
+        }
+        is_due
     }
 
     /// Proposes new addresses for this member if its configured ones differ from the recorded ones.

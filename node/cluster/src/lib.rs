@@ -405,7 +405,7 @@ impl Cluster {
             }
             ClusterMessage::Announce => announce::answer(&mut log.members, now_ms, from, stance.position),
             ClusterMessage::AnnounceAnswer { known } => {
-                log.members.probes.on_answer(from);
+                log.members.probes.on_answer(from, stance.position);
                 self.readiness.on_answer(&mut log.members, now_ms, from, known, stance.position);
             }
             ClusterMessage::Call | ClusterMessage::Refused { .. } => {}

@@ -5,6 +5,8 @@ use std::collections::BTreeMap;
 
 use starling_ring::HostId;
 
+use super::LogPosition;
+
 /// Interval between two probes of a node, in milliseconds.
 const INTERVAL_MS: u64 = 100;
 /// A node is silent after this many unanswered probes. Probes are counted instead of time, so that a pause of this
@@ -20,7 +22,8 @@ struct Probe {
     next_ms: u64,
     until_ms: u64,
     unanswered: u32,
-    has_answered: bool,
+    /// The node's position in the log, according to its last answer.
+    position: Option<LogPosition>,
 }
 
 /// The nodes that are being probed; at most one entry per node of the cluster.
@@ -46,9 +49,9 @@ impl Probes {
         due
     }
 
-    pub fn on_answer(&mut self, host: HostId) {
+    pub fn on_answer(&mut self, host: HostId, position: LogPosition) {
         if let Some(probe) = self.0.get_mut(&host) {
-            (probe.unanswered, probe.has_answered) = (0, true);
+            (probe.unanswered, probe.position) = (0, Some(position));
         }
     }
 
@@ -59,6 +62,11 @@ impl Probes {
 
     /// Whether a node has answered one of the latest probes.
     pub fn has_answered(&self, host: HostId) -> bool {
-        self.0.get(&host).is_some_and(|probe| probe.has_answered && probe.unanswered <= RECENT_WITHIN)
+        self.position(host).is_some()
+    }
+
+    /// A node's position in the log, if the node has answered one of the latest probes.
+    pub fn position(&self, host: HostId) -> Option<LogPosition> {
+        self.0.get(&host).filter(|probe| probe.unanswered <= RECENT_WITHIN)?.position
     }
 }

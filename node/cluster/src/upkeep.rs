@@ -15,7 +15,7 @@ use super::message::{ClusterMessage, Destination};
 use super::movements::{MovedRanges, RangeMovement};
 use super::proposals::Proposals;
 use super::snapshots::ClusterSnapshot;
-use super::{Metadata, Random};
+use super::{LogPosition, Metadata, Random};
 
 /// Interval between the checks, in milliseconds.
 const LOOK_EVERY_MS: u64 = 1_000;
@@ -34,6 +34,8 @@ pub(super) struct Upkeep {
     /// Counts the checks for contacts with former members.
     calls: usize,
     undecided_since_ms: Option<u64>,
+    /// The last entry after which the end of movements was proposed between two checks. Only the checks repeat a failed proposal.
+    ended_early_at: LogPosition,
     /// Since when other nodes have been down, in monotonic milliseconds.
     down_since_ms: BTreeMap<HostId, u64>,
 }
@@ -44,6 +46,7 @@ impl Upkeep {
             next_look_ms: now_ms + LOOK_EVERY_MS,
             calls: 0,
             undecided_since_ms: None,
+            ended_early_at: LogPosition::ZERO,
             down_since_ms: BTreeMap::new(),
         }
     }
@@ -51,7 +54,7 @@ impl Upkeep {
     /// Proposes the upkeep that is due.
     pub fn tick(&mut self, log: &mut LocalLog, proposals: &mut Proposals, now_ms: u64, random: Random<'_>) {
         if now_ms < self.next_look_ms {
-            return;
+            return self.end_movements_early(log, proposals, now_ms);
         }
         self.next_look_ms = now_ms + LOOK_EVERY_MS;
         let Some(metadata) = log.members.metadata().cloned() else { return };
@@ -70,6 +73,30 @@ impl Upkeep {
             proposals.request_first(log, now_ms, ChangeRequest::settle(metadata.position.next()));
         } else if is_first && let Some(change) = self.due_change(now_ms, &log.members, &metadata) {
             proposals.request_first(log, now_ms, change);
+        }
+    }
+
+    /// Ends complete movements without waiting for the next check. Probes tell sooner than gossip that the replicas know of the
+    /// last step.
+    fn end_movements_early(&mut self, log: &mut LocalLog, proposals: &mut Proposals, now_ms: u64) {
+        let Some(metadata) = log.members.metadata().cloned() else { return };
+        if self.ended_early_at == metadata.position || !is_first_live_decider(&log.members) {
+            return;
+        }
+        for (_, movement) in metadata.all_movements().filter(|(_, movement)| movement.is_complete()) {
+            for host in movement.written() {
+                if log.members.is_alive(host) && !knows_step(&log.members, host, movement) {
+                    log.members.probes.watch(now_ms, host);
+                }
+            }
+        }
+        if proposals.is_busy() && !proposals.is_blocked() {
+            return;
+        }
+        let finished = finished_movements(&log.members, &metadata);
+        if !finished.is_empty() {
+            self.ended_early_at = metadata.position;
+            proposals.request_first(log, now_ms, ChangeRequest::end_movements(finished));
         }
     }
 
@@ -182,10 +209,7 @@ fn outlived_members(
 fn finished_movements(members: &Membership, metadata: &Metadata) -> MovedRanges {
     let mut finished = MovedRanges::new();
     for (keyspace, movement) in metadata.all_movements().filter(|(_, movement)| movement.is_complete()) {
-        let knows = |host: HostId| {
-            let own = (host == members.host_id()).then_some(metadata.position);
-            own.or_else(|| members.gossiped_position(host)) >= Some(movement.since)
-        };
+        let knows = |host: HostId| knows_step(members, host, movement);
         // The old replicas delete the range afterwards, so it is not handed to a node that is down.
         let can_take_over = |new: &HostId| members.is_responsive(*new) || metadata.is_gone(*new);
         if movement.incoming().iter().all(can_take_over) && is_finished(metadata, movement, knows) {
@@ -193,6 +217,12 @@ fn finished_movements(members: &Membership, metadata: &Metadata) -> MovedRanges 
         }
     }
     finished
+}
+
+/// Whether a node has the entry that began the current step of a movement.
+fn knows_step(members: &Membership, host: HostId, movement: &RangeMovement) -> bool {
+    host == members.host_id()
+        || members.gossiped_position(host).max(members.probes.position(host)) >= Some(movement.since)
 }
 
 /// Whether a movement can end, as `knows` tells which nodes know of its last step. A replica that knows of it answers no

@@ -280,7 +280,7 @@ pub struct StreamPart {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum SyncAnswer {
     /// The hash tree is ready, with this purge horizon in seconds since 1970; the later horizon of both replicas is
-    /// used.
+    /// used. As a second response to a streaming request that got `NotYet`, it means "ask again now", and has no horizon.
     Ready(i64),
     /// The result of a comparison; see `starling_repair::sync`.
     Compared(CompareResponse),

@@ -108,6 +108,9 @@ impl Jobs {
         let has_hashed = tick.throttle.take_hashing_turn(began_us) && self.hasher.step(tick);
         let has_streamed = self.receiver.step(tick);
         let has_repaired = self.initiator.step(tick, &mut self.hasher, &self.receiver);
+        if has_handled || has_repaired {
+            self.sender.announce_readiness(tick);
+        }
         let has_worked = has_handled || has_hashed || has_streamed || has_repaired;
         let has_scrubbed = self.scrubber.take_turn(has_worked) && self.scrubber.step(tick);
         if has_worked || has_scrubbed {
@@ -129,6 +132,7 @@ impl Jobs {
             shared.repairs.rebuild_pairs(view, is_first, began_us);
             self.hasher.follow_view(tick);
             self.receiver.replan(tick);
+            self.receiver.resume();
             StreamSender::stop_tracking_finished_ranges(tick);
             self.triggers.forget_dropped_tables(tick);
         }
@@ -137,6 +141,7 @@ impl Jobs {
             members.filter(|(_, index)| view.is_alive(*index)).map(|(member, _)| member.host_id).collect();
         if alive != self.alive {
             let before = std::mem::replace(&mut self.alive, alive);
+            self.receiver.resume();
             // A peer that is up again has missed writes, or this node has missed the peer's writes.
             let is_back = |pair: &Pair| self.alive.contains(&pair.peer) && !before.contains(&pair.peer);
             shared.repairs.schedule_now(began_us, is_back);
@@ -198,7 +203,9 @@ impl Jobs {
                 responder::on_in_sync(tick, Pair { table, peer: from }, age_ms);
                 Ok(None)
             }
-            SyncAsk::Stream(request) => self.sender.on_request(tick, &mut self.triggers, table, &request).map(Some),
+            SyncAsk::Stream(request) => {
+                self.sender.on_request(tick, &mut self.triggers, (from, number), table, &request).map(Some)
+            }
             SyncAsk::Hurry { .. } | SyncAsk::Soon => {
                 debug_assert!(false, "`on_message` handles requests for an early repair and does not queue them");
                 Ok(None)

@@ -2,6 +2,7 @@
 
 mod indexes;
 mod log;
+mod movement_pace;
 #[cfg(feature = "planted")]
 mod planted;
 mod seeds;

@@ -101,6 +101,7 @@ fn finish(tick: &Tick, session: &Session, end: SessionEnd, now_us: u64) {
     let outcome = match end {
         SessionEnd::InSync(_) => ComparisonOutcome::Equal,
         _ if session.is_waiting_for_hashing() => ComparisonOutcome::NotReady,
+        _ if end.is_outdated() => ComparisonOutcome::Outdated,
         _ => ComparisonOutcome::Failed,
     };
     records.schedule.ended(now_us, pair, session.since_us, outcome);

@@ -3,7 +3,9 @@
 use std::mem::Discriminant;
 
 use starling_cluster::LogPosition;
-use starling_message::{Destination, Fence, OperationId, PeerMessage, SyncAnswer, SyncAsk, SyncMessage};
+use starling_message::{
+    Destination, Fence, OperationId, PeerMessage, ReplicaFailure, SyncAnswer, SyncAsk, SyncMessage,
+};
 use starling_repair::schedule::Pair;
 use starling_repair::sync::{CompareRequest, SyncError, SyncScope, SyncSession};
 use starling_ring::HostId;
@@ -22,8 +24,10 @@ use crate::context::Context;
 const RESPONSE_TIMEOUT_US: u64 = 30_000_000;
 /// The timeout is longer by this many times the time that this node took to build the request.
 const TIMEOUT_FACTOR: u64 = 20;
-/// Time between two requests to a peer that is still hashing, in microseconds.
-const POLL_INTERVAL_US: u64 = 100_000;
+/// Shortest and longest time between two requests to a peer that is still hashing, in microseconds. The time grows with the
+/// wait so far, so a small table does not wait as long as a large table.
+const POLL_INTERVAL_MIN_US: u64 = 2_000;
+const POLL_INTERVAL_MAX_US: u64 = 100_000;
 /// How long a new session polls a peer that is still hashing before other pairs get their turn, in microseconds.
 const PREPARE_TIMEOUT_US: u64 = 1_000_000;
 /// How long a session that has begun comparing waits for either side to hash again, in microseconds.
@@ -31,6 +35,7 @@ const REHASH_TIMEOUT_US: u64 = 10_000_000;
 
 const TABLE_GONE: &str = "the table is gone";
 const OWNERS_CHANGED: &str = "the owners have changed";
+const PEER_BEHIND: &str = "refused: Behind";
 const UNEXPECTED_RESPONSE: &str = "the response does not match the request";
 const HAS_PROTOCOL: &str = "a session creates its protocol state before it leaves the hashing phase";
 
@@ -80,6 +85,13 @@ pub(super) enum SessionEnd {
     Aborted(String),
     /// Both replicas have the same data. The message that tells the peer carries this fence.
     InSync(Fence),
+}
+
+impl SessionEnd {
+    /// Whether the session ended because one of the two nodes had a newer entry of the epoch log.
+    pub fn is_outdated(&self) -> bool {
+        matches!(self, SessionEnd::Aborted(reason) if [OWNERS_CHANGED, PEER_BEHIND].contains(&reason.as_str()))
+    }
 }
 
 impl From<StoreError> for SessionEnd {
@@ -252,10 +264,12 @@ impl Session {
     ) -> Result<(), SessionEnd> {
         match answer {
             SyncAnswer::NotYet => {
-                self.resend_at_us = now_us + POLL_INTERVAL_US;
+                let waited_us = self.hashing_wait_since_us.map_or(0, |since_us| now_us.saturating_sub(since_us));
+                self.resend_at_us = now_us + waited_us.clamp(POLL_INTERVAL_MIN_US, POLL_INTERVAL_MAX_US);
                 self.wait_for_hashing(now_us)
             }
             SyncAnswer::Off => Err(aborted("the other replica has anti-entropy switched off")),
+            SyncAnswer::Refused(ReplicaFailure::Behind) => Err(aborted(PEER_BEHIND)),
             SyncAnswer::Refused(failure) => Err(aborted(format!("refused: {failure:?}"))),
             SyncAnswer::Stale(position) => {
                 tick.shared.log.fetch_if_newer(self.pair.peer, position);

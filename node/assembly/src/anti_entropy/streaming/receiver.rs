@@ -19,8 +19,12 @@ use super::range::{CHECKPOINT_PREFIX, Checkpoint, Stream, StreamedRange};
 use crate::View;
 
 /// After this many consecutive failures a range is streamed from another source, if it has one.
-const FAILURES_MAX: u32 = 10;
-/// Pause after a failure, and before a source that was not ready is asked again, in microseconds.
+const FAILURES_MAX: u32 = 15;
+/// Pause after the first failure, in microseconds. It is short, because the source usually only lacks the newest log entry.
+/// The pause doubles with each further failure, up to [`RETRY_US`].
+const FIRST_RETRY_US: u64 = 20_000;
+/// Longest pause after a failure, in microseconds. A source that was not ready is asked again after this time too, in case
+/// its message that it is ready was lost.
 const RETRY_US: u64 = 1_000_000;
 /// How long the receiver waits for a response, in microseconds.
 const RESPONSE_TIMEOUT_US: u64 = 30_000_000;
@@ -59,6 +63,8 @@ pub(crate) struct StreamReceiver {
     paxos_tables: BTreeMap<TableRef, TableRef>,
     in_flight: Option<BlockRequest>,
     prefetch: Option<Prefetch>,
+    /// For each table and source: the number of the last request that the source was not ready for.
+    postponed: BTreeMap<(TableRef, HostId), u64>,
     /// Monotonic time before which no request is sent, in microseconds.
     paused_until_us: u64,
 }
@@ -112,6 +118,13 @@ impl StreamReceiver {
         self.prefetch.take_if(|prefetch| !self.streams.contains_key(&prefetch.request.range));
     }
 
+    /// Ends all pauses, because a new log entry or a change of liveness may have removed their causes.
+    pub fn resume(&mut self) {
+        self.paused_until_us = 0;
+        self.postponed.clear();
+        self.streams.values_mut().for_each(|stream| stream.paused_until_us = 0);
+    }
+
     /// Whether repair of a table must wait for a full copy, because it would fetch the same data row by row. Repair
     /// does not wait while a member is catching up: that member needs repair before it can be a source.
     pub fn blocks_repair(&self, tick: &Tick, table: TableRef) -> bool {
@@ -135,6 +148,9 @@ impl StreamReceiver {
             prefetch.answer = Some(answer);
             return None;
         }
+        if matches!(answer, SyncAnswer::Ready(_)) && self.on_source_ready(from, number) {
+            return None;
+        }
         let Some(BlockRequest { range, .. }) = self.in_flight.take_if(|request| request.number == number) else {
             return Some(answer);
         };
@@ -146,7 +162,7 @@ impl StreamReceiver {
                 let written = self.on_block(tick, range, part);
                 self.restart_on_error(tick, written);
             }
-            SyncAnswer::NotYet => self.wait_for_source(&range, now_us),
+            SyncAnswer::NotYet => self.wait_for_source(range.table, from, number, now_us),
             other => {
                 if let SyncAnswer::Stale(position) = other {
                     tick.shared.log.fetch_if_newer(from, position);
@@ -298,16 +314,26 @@ impl StreamReceiver {
     /// Counts a failure, abandons the requests in flight, and pauses.
     fn back_off(&mut self, now_us: u64) {
         (self.in_flight, self.prefetch) = (None, None);
+        self.paused_until_us = now_us + FIRST_RETRY_US.saturating_mul(2u64.saturating_pow(self.failures)).min(RETRY_US);
         self.failures = self.failures.saturating_add(1);
-        self.paused_until_us = now_us + RETRY_US;
     }
 
     /// The source is not ready to send a range's changes. Pauses all streams of that table's changes from that source.
-    fn wait_for_source(&mut self, range: &StreamedRange, now_us: u64) {
-        let source = self.streams.get(range).and_then(|stream| stream.source);
-        for (_, stream) in self.streams.iter_mut().filter(|(other, _)| other.table == range.table) {
-            if stream.source == source && stream.only_changed {
-                stream.paused_until_us = now_us + RETRY_US;
+    fn wait_for_source(&mut self, table: TableRef, source: HostId, number: u64, now_us: u64) {
+        self.postponed.insert((table, source), number);
+        self.pause_changes(table, source, now_us + RETRY_US);
+    }
+
+    /// Resumes the streams that were paused by the request with this number. Returns whether there was such a request.
+    fn on_source_ready(&mut self, source: HostId, number: u64) -> bool {
+        let ready = self.postponed.extract_if(.., |(_, host), asked| (*host, *asked) == (source, number)).next();
+        ready.inspect(|((table, _), _)| self.pause_changes(*table, source, 0)).is_some()
+    }
+
+    fn pause_changes(&mut self, table: TableRef, source: HostId, until_us: u64) {
+        for (_, stream) in self.streams.iter_mut().filter(|(range, _)| range.table == table) {
+            if stream.source == Some(source) && stream.only_changed {
+                stream.paused_until_us = until_us;
             }
         }
     }
@@ -362,6 +388,33 @@ mod tests {
 
         receiver.forget_outdated(|_, _| false);
         assert!(receiver.buffer.ranges.is_empty());
+    }
+
+    #[test]
+    fn changes_are_requested_again_as_soon_as_the_source_is_ready() {
+        let (mut receiver, second) = half_streamed();
+        let source = HostId(Uuid::from_u128(1));
+        let stream = receiver.streams.get_mut(&second).unwrap();
+        (stream.source, stream.only_changed) = (Some(source), true);
+        receiver.wait_for_source(second.table, source, 7, 0);
+        assert!(!receiver.on_source_ready(source, 8), "this response is for a repair session");
+        assert!(receiver.next_range(1).is_none());
+        assert!(receiver.next_range(RETRY_US).is_some(), "the source's message may be lost");
+        assert!(receiver.on_source_ready(source, 7));
+        assert!(receiver.next_range(1).is_some());
+    }
+
+    #[test]
+    fn pause_after_failures_begins_short_and_ends_when_the_view_changes() {
+        let (mut receiver, _) = half_streamed();
+        let pauses_ms = [(); 8].map(|()| {
+            receiver.back_off(0);
+            receiver.paused_until_us / 1_000
+        });
+        assert_eq!(pauses_ms, [20, 40, 80, 160, 320, 640, 1_000, 1_000]);
+        assert!(receiver.next_with_source(1, |_| true).is_none());
+        receiver.resume();
+        assert!(receiver.next_with_source(1, |_| true).is_some());
     }
 
     #[test]

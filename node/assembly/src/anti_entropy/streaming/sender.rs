@@ -11,6 +11,7 @@ use starling_storage::store::StoreError;
 use starling_storage::store::stream::{StreamBlock, StreamPosition, Streamed};
 use starling_storage::store::stream_changes::LackingKeys;
 
+use super::super::inbox::send_answer;
 use super::super::repair::RepairTriggers;
 use super::super::tick::Tick;
 use crate::View;
@@ -36,6 +37,9 @@ pub(crate) struct StreamSender {
     /// The ranges whose changes are no longer tracked, by table and last token, each with the log entry that began the
     /// second step in which tracking ended.
     closed_in: BTreeMap<(TableRef, Token), LogPosition>,
+    /// For each table and new replica: the number of the last request that this node was not ready for, and the peers that it
+    /// must be in sync with first.
+    postponed: BTreeMap<(TableRef, HostId), (u64, Vec<HostId>)>,
 }
 
 impl StreamSender {
@@ -44,6 +48,7 @@ impl StreamSender {
         &mut self,
         tick: &mut Tick,
         triggers: &mut RepairTriggers,
+        (from, number): (HostId, u64),
         table: TableRef,
         request: &StreamRequest,
     ) -> Result<SyncAnswer, StoreError> {
@@ -70,6 +75,7 @@ impl StreamSender {
                     others.iter().copied().filter(|other| !shared.repairs.is_in_sync(view, table, *other)).collect();
                 if !pending.is_empty() {
                     triggers.require_in_sync(tick, table, &pending);
+                    self.postponed.insert((table, from), (number, pending));
                     return Ok(SyncAnswer::NotYet);
                 }
                 let movement = view.table_ranges(table.id).and_then(|ranges| ranges.movement(range.1));
@@ -92,6 +98,18 @@ impl StreamSender {
         tick.throttle.charge_streaming(block.entries.len() as u64);
         metrics.stream_bytes_sent.fetch_add(block.entries.len() as u64, Ordering::Relaxed);
         Ok(SyncAnswer::Streamed(StreamPart { entries: Payload(block.entries), next: Payload(block.next.encode()) }))
+    }
+
+    /// Tells new replicas that the repair that their requests have waited for is done, so that they ask again at once.
+    pub fn announce_readiness(&mut self, tick: &Tick) {
+        let Tick { view, context, shared, .. } = *tick;
+        self.postponed.retain(|(table, host), (number, peers)| {
+            let is_ready = peers.iter().all(|peer| shared.repairs.is_in_sync(view, *table, *peer));
+            if is_ready {
+                send_answer(context, *host, *number, SyncAnswer::Ready(i64::MIN));
+            }
+            !is_ready && view.table_ranges(table.id).is_some_and(|ranges| ranges.is_moving())
+        });
     }
 
     /// The next block of a full copy. It may have been read ahead.

@@ -104,6 +104,8 @@ fn a_recovery_that_races_a_delayed_commit_while_the_range_moves_applies_the_writ
         script.run_for(100);
         script.intercept(move |message| match message.step {
             Step::Commit if message.from == x => Treatment::Hold,
+            // Streaming must take longer than the requests below.
+            Step::Repair => Treatment::Delay(20_000),
             _ => Treatment::Deliver,
         });
         script.begin(x, on_key(Append(0, 1)));
