@@ -97,12 +97,15 @@ impl Throttle {
         }
     }
 
-    /// The size of the next block to stream, given the size on an idle node.
-    pub fn block_bytes(&self, now_us: u64, idle_bytes: usize) -> usize {
-        if !self.is_under_load(now_us) {
-            return idle_bytes;
+    /// The size of the next block to stream, in bytes.
+    pub fn block_bytes(&self, context: &Context) -> usize {
+        let idle_bytes = context.config.stream_part_bytes as u64;
+        if !self.is_under_load(context.now().us) {
+            return idle_bytes as usize;
         }
-        idle_bytes / (BLOCK_DIVISOR_MIN * FULL_PERCENT / self.stream_percent).min(BLOCK_DIVISOR_MAX) as usize
+        let for_share = idle_bytes * self.stream_percent / FULL_PERCENT / BLOCK_DIVISOR_MIN;
+        let bytes_per_s = context.live_settings.read().anti_entropy_throttle.bytes;
+        for_share.min(bytes_per_s).max(idle_bytes / BLOCK_DIVISOR_MAX) as usize
     }
 
     pub fn paused_until_us(&self) -> u64 {
@@ -114,7 +117,7 @@ impl Throttle {
         self.paused_until_us.min(self.next_observation_us)
     }
 
-    /// Whether the rest of a long pause is still running. Peers get responses meanwhile, but no block may be requested.
+    /// Whether the rest of a long pause is still running. Peers get responses meanwhile, but full copies wait.
     pub fn owes_pause(&self, now_us: u64) -> bool {
         self.owed_us > 0 && now_us < self.paused_until_us + self.owed_us
     }
@@ -164,7 +167,8 @@ impl Throttle {
         metrics.busy_us.fetch_add(spent.busy_us, Ordering::Relaxed);
         metrics.cpu_us.fetch_add(spent.cpu_us, Ordering::Relaxed);
         let requests = shared.foreground_requests.load(Ordering::Relaxed);
-        if requests > self.foreground_requests_seen + IDLE_REQUESTS_MAX {
+        let has_seen_load = requests > self.foreground_requests_seen + IDLE_REQUESTS_MAX;
+        if has_seen_load {
             self.under_load_until_us = now_us + UNDER_LOAD_FOR_US;
         }
         self.foreground_requests_seen = requests;
@@ -189,6 +193,10 @@ impl Throttle {
         let pause_us = self.owed_us.min(PAUSE_MAX_US);
         self.owed_us -= pause_us;
         self.paused_until_us = now_us + pause_us;
+        if has_seen_load {
+            // The step after a long pause must not take the node for idle, and send a large block.
+            self.under_load_until_us += pause_us;
+        }
         if stream_bytes > 0 {
             self.streaming_until_us = self.paused_until_us + STREAMING_FOR_US;
             self.stream_steps_since_hashing += 1;

@@ -182,7 +182,7 @@ impl StreamReceiver {
         }
         // A prefetched block expires, because it must be written here before other replicas may purge any of its data.
         self.prefetch.take_if(|prefetch| prefetch.request.is_timed_out(now_us));
-        if tick.throttle.owes_pause(now_us) {
+        if tick.throttle.owes_pause(now_us) && self.next_range(now_us).is_some_and(|(_, next)| next.needs_full_copy()) {
             return false;
         }
         let Some((range, source)) = self.next_with_source(now_us, |host| is_alive(view, host)) else { return false };

@@ -59,7 +59,7 @@ impl StreamSender {
         }
         let after = StreamPosition::decode(&request.after.0)?;
         let range = (request.start, request.end);
-        let block_bytes = tick.throttle.block_bytes(context.now().us, context.config.stream_part_bytes);
+        let block_bytes = tick.throttle.block_bytes(context);
         let store = &context.store;
         let _no_purge = context.purging.lock();
         let block = match &request.wanted {
