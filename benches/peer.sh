@@ -73,7 +73,8 @@ cpu_ticks() { # SERVER
     sed 's/.*) //' "/proc/${processes[$1]}/stat" | awk '{ print $12 + $13 }'
 }
 
-# Waits until the server has used less than 5% of a core for three seconds in a row, and its files are written to the disk.
+# Waits until the server has used less than 15% of a core for three seconds in a row, and its files are written to the disk. An
+# idle Cassandra uses about 5%.
 # Sets idle_ticks to the server's CPU time at the start of those three seconds.
 wait_until_idle() { # SERVER
     local before now quiet=0 deadline=$((SECONDS + 600))
@@ -83,7 +84,7 @@ wait_until_idle() { # SERVER
         [ $SECONDS -lt $deadline ] || { echo "$1 is still busy after ten minutes" >&2; exit 1; }
         sleep 1
         now=$(cpu_ticks "$1")
-        if [ $((now - before)) -lt 5 ]; then quiet=$((quiet + 1)); else quiet=0 idle_ticks=$now; fi
+        if [ $((now - before)) -lt 15 ]; then quiet=$((quiet + 1)); else quiet=0 idle_ticks=$now; fi
         before=$now
     done
     sync
