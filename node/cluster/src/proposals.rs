@@ -223,7 +223,10 @@ impl Proposals {
         }
         let removes_decider = metadata.deciders.iter().any(|host| !deciders.contains(host));
         let is_departure = matches!(change, Change::Departing(_) | Change::Leaving(_) | Change::Joining { .. });
-        if removes_decider && is_departure && !have_answered(members, now_ms, &deciders) {
+        // This node's gossip may still call a dead member alive, which another proposer has left out for that reason.
+        let is_known = |host: &&HostId| **host == members.host_id() || metadata.deciders.contains(host);
+        let depends_on_new = deciders.iter().filter(is_known).count() < majority(deciders.len());
+        if (depends_on_new || removes_decider && is_departure) && !have_answered(members, now_ms, &deciders) {
             return Err(Refusal::Later("the members that would vote from now on have not answered yet".into()));
         }
         self.entries += 1;

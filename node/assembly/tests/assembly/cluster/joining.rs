@@ -122,7 +122,7 @@ fn a_refusal_of_a_seed_that_is_behind_is_not_final() {
 #[test]
 fn a_newcomer_learns_from_any_member_that_it_was_admitted() {
     let mut untold = 0;
-    for seed in 0..20 {
+    for seed in 0..60 {
         let mut network = Network::formed(seed, 4);
         let mut newcomer = identity(9);
         newcomer.seeds = vec![SocketAddr::new(address(1), 7000)];
@@ -244,18 +244,21 @@ fn a_member_that_knows_only_who_has_left_catches_up_from_its_seeds() {
 /// One of three is dead and another is taken out: the dead one must not be needed to decide that it has left.
 #[test]
 fn deciders_are_never_chosen_so_that_too_few_are_alive() {
-    let mut network = Network::formed(1, 3);
-    let hosts = [0, 1, 2].map(|place| network.machines[place].identity.member.host_id);
-    network.stop(2);
-    network.run_until(60_000, |n| !n.cluster(0).is_alive(hosts[2]));
-    network.request(0, 100, ChangeRequest::begin_leave(hosts[1]));
-    network.run_until(15_000, |n| n.done.contains_key(&100));
-    network.done[&100].as_ref().unwrap();
-    network.run_until(30_000, |n| n.metadata(0).member(hosts[1]).is_none());
-    assert_eq!(network.metadata(0).deciders, [hosts[0]]);
-    let ticket = network.create_keyspace(0, "k");
-    network.run_until(15_000, |n| n.done.contains_key(&ticket));
-    network.done[&ticket].as_ref().unwrap();
+    // With some seeds the leaving node notices the death later than the node that begins its leaving.
+    for seed in 0..20 {
+        let mut network = Network::formed(seed, 3);
+        let hosts = [0, 1, 2].map(|place| network.machines[place].identity.member.host_id);
+        network.stop(2);
+        network.run_until(60_000, |n| !n.cluster(0).is_alive(hosts[2]));
+        network.request(0, 100, ChangeRequest::begin_leave(hosts[1]));
+        network.run_until(15_000, |n| n.done.contains_key(&100));
+        network.done[&100].as_ref().unwrap();
+        network.run_until(30_000, |n| n.metadata(0).member(hosts[1]).is_none());
+        assert_eq!(network.metadata(0).deciders, [hosts[0]], "seed {seed}");
+        let ticket = network.create_keyspace(0, "k");
+        network.run_until(15_000, |n| n.done.contains_key(&ticket));
+        network.done[&ticket].as_ref().unwrap();
+    }
 }
 
 /// Two nodes want the place of one dead member: the second is told so, and holds nothing up.
