@@ -61,6 +61,10 @@ pub(super) fn write(page: &mut Page<'_>, native: &NativeServer, listeners: usize
         "Requests under way; beyond the limit each connection has its share.",
         under_way,
     )?;
+    write_memory(page, native)
+}
+
+fn write_memory(page: &mut Page<'_>, native: &NativeServer) -> fmt::Result {
     let budget = &native.budget;
     page.gauge(
         "native_memory_limit_bytes",
