@@ -39,18 +39,18 @@ async fn requests_that_would_wait_too_long_are_refused_at_once_and_other_clients
     let served = serve_from(NodeConfig::default(), engine.clone()).await;
     let (mut greedy, mut modest) = (served.client().await, served.client().await);
     engine.is_slow.store(true, Ordering::Relaxed);
-    // More than two seconds of work.
+    // More than two seconds of work for each of the two threads.
     let ask = query("SELECT * FROM ks.t WHERE k = 1");
-    for _ in 0..1_000 {
+    for _ in 0..2_000 {
         greedy.send(&ask).await;
     }
     let overloaded = &served.server.figures.overloaded;
-    let mut sent = 1_000;
+    let mut sent = 2_000;
     while overloaded.load(Ordering::Relaxed) == 0 {
         tokio::time::sleep(Duration::from_millis(50)).await;
         greedy.send(&ask).await;
         sent += 1;
-        assert!(sent < 1_040, "none of {sent} was refused");
+        assert!(sent < 2_040, "none of {sent} was refused");
     }
     assert!(matches!(modest.ask(&ask).await, Response::Rows(_)), "a connection with few requests is served");
     let mut answered = 0;
@@ -61,7 +61,7 @@ async fn requests_that_would_wait_too_long_are_refused_at_once_and_other_clients
         }
     };
     assert!(matches!(refusal, Response::Error(CqlError::Overloaded(_))), "{refusal:?}");
-    assert!(answered < 1_000, "the refusal was sent only after all other responses");
+    assert!(answered < 2_000, "the refusal was sent only after all other responses");
     engine.is_slow.store(false, Ordering::Relaxed);
     for _ in answered + 1..sent {
         greedy.frame().await;
@@ -71,8 +71,8 @@ async fn requests_that_would_wait_too_long_are_refused_at_once_and_other_clients
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_end_of_a_burst_that_would_miss_its_deadline_is_refused() {
-    // Ten seconds of work, all of which arrives before the node has measured its response rate.
-    const REQUESTS: usize = 4_000;
+    // Ten seconds of work for each of the two threads, all of which arrives before the node has measured its response rate.
+    const REQUESTS: usize = 8_000;
     let engine = GatedEngine::open();
     let served = serve_from(NodeConfig::default(), engine.clone()).await;
     let mut client = served.client().await;
@@ -95,9 +95,9 @@ async fn the_end_of_a_burst_that_would_miss_its_deadline_is_refused() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn exactly_the_acknowledged_writes_of_a_burst_are_stored() {
-    // Every other request is a slow read; together these reads are ten seconds of work. Each remaining request inserts
-    // its stream id as a key.
-    const REQUESTS: i16 = 8_000;
+    // Every other request is a slow read; together these reads are ten seconds of work for each thread. Each remaining
+    // request inserts its stream id as a key.
+    const REQUESTS: i16 = 16_000;
     let (engine, mut config) = (GatedEngine::open(), with_timeout(600_000));
     config.settings.write_request_timeout = config.settings.read_request_timeout;
     let served = serve_from(config, engine.clone()).await;
