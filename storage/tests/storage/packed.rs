@@ -127,7 +127,9 @@ proptest! {
         let mut bytes = store_of(&mutations).read(&read_all()).unwrap().encode().to_vec();
         *at.get_mut(&mut bytes) = byte;
         let bytes = Bytes::from(bytes);
-        assert_eq!(PackedRead::decode(&bytes, DeadRows::default()).map(PackedRead::into_result), ReadResult::decode(&bytes));
+        // The errors can differ, because the decoders make their checks in a different order.
+        let packed = PackedRead::decode(&bytes, DeadRows::default()).map(PackedRead::into_result);
+        assert_eq!(packed.ok(), ReadResult::decode(&bytes).ok());
     }
 }
 
