@@ -35,7 +35,7 @@ use disk_use::DiskUse;
 use encryption::OldFiles;
 use errors::{engine_error, open_error};
 use ingestion::INGESTED;
-use options::{database_options, environment, memtable_bytes, space_options};
+use options::{compacting_space_options, database_options, environment, memtable_bytes, space_options};
 use reads::{copied, read_options};
 
 use super::{
@@ -158,11 +158,12 @@ impl RocksEngine {
         }
         let shape = background.disk.shape;
         shape.apply_to_database(&mut options, settings);
-        let spaces = Space::ALL.map(|space| {
-            let mut options = space_options(space, settings, &cache);
+        let mut spaces = Vec::new();
+        for space in Space::ALL {
+            let mut options = compacting_space_options(space, settings, &cache)?;
             shape.apply_to_space(&mut options, memtable_bytes(space, settings));
-            ColumnFamilyDescriptor::new(space.name(), options)
-        });
+            spaces.push(ColumnFamilyDescriptor::new(space.name(), options));
+        }
         let db = DB::open_cf_descriptors(&options, path, spaces);
         let db = db.map_err(|error| encryption::explain(open_error(path, &error), path, keys))?;
         // Not before: another process may have the store open.

@@ -444,3 +444,27 @@ fn one_value_is_read_of_a_store_that_has_unknown_spaces() {
     assert!(RocksEngine::open(folder.path(), &small()).is_err());
     assert_eq!(RocksEngine::peek(folder.path(), Space::Meta, b"key").unwrap(), Some(Bytes::from_static(b"value")));
 }
+
+#[test]
+fn the_last_level_is_smaller_than_flushed_files() {
+    let folder = tempfile::tempdir().unwrap();
+    let engine = RocksEngine::open(folder.path(), &RocksSettings::default()).unwrap();
+    let value = |number: u32| {
+        format!("flight {} is {} minutes late at gate {}", number * 7919 % 9973, number % 61, number % 17)
+    };
+    let mut batch = Batch::new();
+    (0..50_000u32).for_each(|number| batch.put(Space::Rows, number.to_be_bytes().to_vec(), value(number).into_bytes()));
+    engine.write(batch, Durability::Sync).unwrap();
+    engine.flush().unwrap();
+    let file_bytes = || -> u64 {
+        let files = std::fs::read_dir(folder.path()).unwrap().map(Result::unwrap);
+        let tables = files.filter(|file| file.path().extension().is_some_and(|extension| extension == "sst"));
+        tables.map(|file| file.metadata().unwrap().len()).sum()
+    };
+    let flushed_bytes = file_bytes();
+    engine.compact().unwrap();
+    drop(engine);
+    let engine = RocksEngine::open(folder.path(), &RocksSettings::default()).unwrap();
+    assert!(file_bytes() < flushed_bytes * 3 / 4, "{} of {flushed_bytes} bytes", file_bytes());
+    assert_eq!(engine.get(Space::Rows, &777u32.to_be_bytes()).unwrap(), Some(value(777).into()));
+}

@@ -29,6 +29,10 @@ const INDEXES_TOMBSTONE_SHARE: f64 = 0.3;
 const FILE_BUFFER_BYTES: u64 = 128 << 10;
 /// How much of a table file goes to the disk at once, in bytes. A sync of the log may wait behind it. 256 KiB to 1 MiB.
 const WRITE_BACK_BYTES: u64 = 256 << 10;
+/// How the last level is compressed. A block that shrinks by less than a quarter is stored as it is, so reading it costs nothing.
+const ZSTANDARD: &str = "enabled=true;level=1;max_compressed_bytes_per_kb=768";
+/// Each file of rows gets a dictionary of 8 KiB, trained on 400 kB of its first 4 MB. Without one, small blocks compress badly.
+const DICTIONARY: &str = "max_dict_bytes=8192;zstd_max_train_bytes=400000;max_dict_buffer_bytes=4000000";
 /// Number and size of RocksDB's information logs.
 const INFO_LOGS_KEPT: usize = 4;
 const INFO_LOG_BYTES_MAX: usize = 1 << 20;
@@ -81,8 +85,31 @@ pub(super) fn memtable_bytes(space: Space, settings: &RocksSettings) -> usize {
     }
 }
 
-/// Options of one space.
+/// Options of one space of a running store. Its compactions compress the last level, which holds most rows, with Zstandard.
+pub(super) fn compacting_space_options(
+    space: Space,
+    settings: &RocksSettings,
+    cache: &Cache,
+) -> Result<Options, EngineError> {
+    let zstandard = |options: &str| format!("bottommost_compression=kZSTD;bottommost_compression_opts={{{options}}}");
+    let last_level = match space {
+        Space::Rows => zstandard(&format!("{ZSTANDARD};{DICTIONARY}")),
+        Space::Headers | Space::Trees => zstandard(ZSTANDARD),
+        Space::Meta | Space::Hints | Space::Indexes => String::new(),
+    };
+    // The crate has no setters for some of these options.
+    let options = Options::default().get_options_from_string(last_level);
+    Ok(complete(options.map_err(|error| EngineError::Open(error.to_string()))?, space, settings, cache))
+}
+
+/// Options of one space with LZ4 on all levels. They are for reading checkpoints, and for the files of streamed ranges, which must
+/// be written quickly.
 pub(super) fn space_options(space: Space, settings: &RocksSettings, cache: &Cache) -> Options {
+    complete(Options::default(), space, settings, cache)
+}
+
+/// Adds the options that a space always has.
+fn complete(mut options: Options, space: Space, settings: &RocksSettings, cache: &Cache) -> Options {
     let mut blocks = BlockBasedOptions::default();
     blocks.set_block_cache(cache);
     // Index entries are found by seeks, which use no filter.
@@ -92,7 +119,6 @@ pub(super) fn space_options(space: Space, settings: &RocksSettings, cache: &Cach
     // Keeps index and filter blocks within the size of the cache, and those of the newest files in it.
     blocks.set_cache_index_and_filter_blocks(true);
     blocks.set_pin_l0_filter_and_index_blocks_in_cache(true);
-    let mut options = Options::default();
     if space == Space::Rows {
         // Lookups find their key in a block at once, instead of by a binary search. The other spaces are walked, or small.
         blocks.set_data_block_index_type(DataBlockIndexType::BinaryAndHash);
