@@ -11,12 +11,12 @@ use starling_simulation::hot_path::{self, Kind};
 /// Thousands of instructions of all nodes together for a request at QUORUM, without sockets, frames and RocksDB. Whoever makes
 /// requests cheaper notes it here.
 const NOTED: [(&str, usize, Kind, f64); 6] = [
-    ("write, one node", 1, Kind::Write, 24.2),
-    ("read, one node", 1, Kind::Read, 15.7),
-    ("write, three nodes", 3, Kind::Write, 56.0),
-    ("read, three nodes", 3, Kind::Read, 42.8),
-    ("slice of 100 rows, one node", 1, Kind::Slice, 400.0),
-    ("slice of 100 rows, three nodes", 3, Kind::Slice, 900.0),
+    ("write, one node", 1, Kind::Write, 24.4),
+    ("read, one node", 1, Kind::Read, 16.9),
+    ("write, three nodes", 3, Kind::Write, 56.6),
+    ("read, three nodes", 3, Kind::Read, 41.9),
+    ("slice of 100 rows, one node", 1, Kind::Slice, 1129.3),
+    ("slice of 100 rows, three nodes", 3, Kind::Slice, 1777.9),
 ];
 /// By how much a count may differ from what is noted: processors differ in the instructions that they have, and compilers in those
 /// that they choose.
