@@ -11,9 +11,9 @@ use starling_simulation::hot_path::{self, Kind};
 /// Thousands of instructions of all nodes together for a request at QUORUM, without sockets, frames and RocksDB. Whoever makes
 /// requests cheaper notes it here.
 const NOTED: [(&str, usize, Kind, f64); 6] = [
-    ("write, one node", 1, Kind::Write, 24.4),
-    ("read, one node", 1, Kind::Read, 16.9),
-    ("write, three nodes", 3, Kind::Write, 56.6),
+    ("write, one node", 1, Kind::Write, 24.2),
+    ("read, one node", 1, Kind::Read, 15.7),
+    ("write, three nodes", 3, Kind::Write, 56.0),
     ("read, three nodes", 3, Kind::Read, 41.9),
     ("slice of 100 rows, one node", 1, Kind::Slice, 1129.3),
     ("slice of 100 rows, three nodes", 3, Kind::Slice, 1777.9),

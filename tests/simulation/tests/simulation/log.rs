@@ -24,7 +24,7 @@ fn seeds_are_clean_and_busy() {
     // A log that accepts nothing violates nothing, so there must be many successful changes. Their number is checked
     // and not their share, as refused requests are soon retried.
     assert!(operations >= 200 * 50, "{operations} operations");
-    assert!(acknowledged >= 200 * 30, "{acknowledged} of {operations} were acknowledged");
+    assert!(acknowledged >= 200 * 40, "{acknowledged} of {operations} were acknowledged");
     assert!(faults >= 200 * 15, "{faults} faults");
 }
 

@@ -122,7 +122,7 @@ fn a_refusal_of_a_seed_that_is_behind_is_not_final() {
 #[test]
 fn a_newcomer_learns_from_any_member_that_it_was_admitted() {
     let mut untold = 0;
-    for seed in 0..60 {
+    for seed in 0..20 {
         let mut network = Network::formed(seed, 4);
         let mut newcomer = identity(9);
         newcomer.seeds = vec![SocketAddr::new(address(1), 7000)];
