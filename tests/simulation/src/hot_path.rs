@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use anyhow::{Context, Result, bail};
 use bytes::Bytes;
-use starling_assembly::client::{ClientRequest, ClientResponse, ClientTicket, Parameters, Session};
+use starling_assembly::client::{ClientRequest, ClientResponse, ClientSink, ClientTicket, Parameters, Session};
 use starling_format::{FormatVersion, codec};
 use starling_message::{Destination, Stamped};
 use starling_query::plan::{BoundValue, BoundValues};
@@ -15,7 +15,7 @@ use starling_ring::{ConsistencyLevel, HostId};
 
 use crate::clients::plain;
 use crate::machine::Machine;
-use crate::platform::NodeAction;
+use crate::platform::{NodeAction, SimulatedPlatform};
 use crate::random::Random;
 use crate::shape::Shape;
 use crate::world::CLUSTER_TICK_US;
@@ -81,6 +81,19 @@ impl Kind {
             Kind::Read => Some(1),
             Kind::Slice => Some(SLICE_ROWS as usize),
         }
+    }
+}
+
+/// A client's connection that takes encoded rows, as those of the server do.
+struct Connection(Arc<SimulatedPlatform>);
+
+impl ClientSink for Connection {
+    fn respond(&self, request: u64, response: ClientResponse) {
+        self.0.respond(request, response);
+    }
+
+    fn takes_encoded_rows(&self) -> bool {
+        true
     }
 }
 
@@ -176,7 +189,7 @@ impl HotPath {
 
     fn request(&mut self, request: ClientRequest) -> Result<()> {
         let life = self.machines[0].life.as_ref().context("the node has ended")?;
-        let ticket = ClientTicket { sink: life.platform.clone(), request: 1 };
+        let ticket = ClientTicket { sink: Arc::new(Connection(life.platform.clone())), request: 1 };
         let mut given = Some((ticket, request));
         count(self.counts, &mut || {
             if let Some((ticket, request)) = given.take() {
@@ -218,7 +231,7 @@ impl HotPath {
             self.settle()?;
             let is_done = |response: &ClientResponse| match response {
                 ClientResponse::Void => kind.rows().is_none(),
-                ClientResponse::Rows { page, .. } => kind.rows() == Some(page.rows().count()),
+                ClientResponse::EncodedRows { page, .. } => kind.rows() == Some(page.row_count()),
                 _ => false,
             };
             let done = self.responses.drain(..).filter(is_done).count() as u64;

@@ -15,8 +15,8 @@ const NOTED: [(&str, usize, Kind, f64); 6] = [
     ("read, one node", 1, Kind::Read, 15.7),
     ("write, three nodes", 3, Kind::Write, 56.0),
     ("read, three nodes", 3, Kind::Read, 41.9),
-    ("slice of 100 rows, one node", 1, Kind::Slice, 1129.3),
-    ("slice of 100 rows, three nodes", 3, Kind::Slice, 1777.9),
+    ("slice of 100 rows, one node", 1, Kind::Slice, 1113.5),
+    ("slice of 100 rows, three nodes", 3, Kind::Slice, 1760.9),
 ];
 /// By how much a count may differ from what is noted: processors differ in the instructions that they have, and compilers in those
 /// that they choose.

@@ -53,10 +53,9 @@ pub struct ReadRun {
 }
 
 /// What a read is for.
-#[allow(clippy::large_enum_variant, reason = "the run that holds it is boxed, and most are of the large kind")]
 enum Purpose {
-    /// Rows for a client.
-    Rows(ReadProgress, ColumnMetadata),
+    /// Rows for a client. The progress is large: one allocation costs less than the copies that moving it takes.
+    Rows(Box<ReadProgress>, ColumnMetadata),
     /// The contents of lists that a write depends on, and the consistency level of that write.
     Lists(Box<PendingWrite>, ConsistencyLevel),
 }
@@ -230,7 +229,7 @@ impl Coordinator {
         let is_lowered = is_planted(Bug::NearestAtOne) && operation.is_vector_search();
         let level = if is_lowered { ConsistencyLevel::One } else { level };
         let keyspace = operation.table().keyspace.clone();
-        let purpose = Purpose::Rows(ReadProgress::new(operation), descriptions);
+        let purpose = Purpose::Rows(Box::new(ReadProgress::new(operation)), descriptions);
         self.begin_read(view, call, keyspace, level, purpose);
     }
 
@@ -418,7 +417,7 @@ impl Coordinator {
             self.anti_entropy.note_differing(table);
         }
         match run.purpose {
-            Purpose::Rows(progress, descriptions) => {
+            Purpose::Rows(mut progress, descriptions) => {
                 let is_weakened = run.requirement.level().is_serial() && progress.operation().is_scan();
                 let warnings = (is_weakened || run.costs.is_notable()).then(|| {
                     let mut warnings =
@@ -426,7 +425,7 @@ impl Coordinator {
                     warnings.extend(is_weakened.then(|| SERIAL_SCAN.into()));
                     warnings
                 });
-                match (outcome.and_then(|()| rows(progress, descriptions)), warnings) {
+                match (outcome.and_then(|()| rows(&mut progress, descriptions)), warnings) {
                     (Ok(rows), None) => run.call.respond(context, rows),
                     (Ok(rows), Some(warnings)) => run.call.respond(context, rows.with_warnings(warnings)),
                     (Err(error), _) => run.call.fail(context, error),
@@ -454,9 +453,9 @@ impl Coordinator {
 }
 
 /// The page of rows for the client.
-pub(super) fn rows(progress: ReadProgress, descriptions: ColumnMetadata) -> Result<ClientResponse, CqlError> {
+pub(super) fn rows(progress: &mut ReadProgress, descriptions: ColumnMetadata) -> Result<ClientResponse, CqlError> {
     let metadata = RowsMetadata::Select(progress.operation().metadata());
-    Ok(ClientResponse::EncodedRows { metadata, page: progress.finish_encoded()?, descriptions })
+    Ok(ClientResponse::EncodedRows { metadata, page: progress.take_encoded_page()?, descriptions })
 }
 
 /// How many answers a read needs from which replicas, at a consistency level.

@@ -79,6 +79,6 @@ impl QueryProcessor {
         while let Some(command) = progress.next_command() {
             progress.feed(read_partitions(&command, &partitions), None)?;
         }
-        rows(progress, descriptions)
+        rows(&mut progress, descriptions)
     }
 }

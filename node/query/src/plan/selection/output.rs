@@ -229,8 +229,8 @@ impl Output {
         Ok(true)
     }
 
-    /// Finishes the page. `last`: nothing is left to read.
-    pub fn finish(mut self, operation: &ReadOperation, last: bool) -> Result<EncodedPage, CqlError> {
+    /// Finishes the page and moves its rows out. `last`: nothing is left to read.
+    pub fn take_page(&mut self, operation: &ReadOperation, last: bool) -> Result<EncodedPage, CqlError> {
         let plan = &operation.plan;
         if plan.aggregates() && last {
             self.close_group(operation)?;
@@ -249,8 +249,9 @@ impl Output {
         if !plan.sort.is_empty() {
             self.sort(operation, width);
         }
-        let rest = Page { width, cells: self.cells, paging_state: None };
-        Ok(EncodedPage { encoded: self.encoded, encoded_rows: self.encoded_rows as usize, rest })
+        let rest = Page { width, cells: std::mem::take(&mut self.cells), paging_state: None };
+        let encoded_rows = std::mem::take(&mut self.encoded_rows) as usize;
+        Ok(EncodedPage { encoded: std::mem::take(&mut self.encoded), encoded_rows, rest })
     }
 
     fn sort(&mut self, operation: &ReadOperation, width: usize) {

@@ -310,22 +310,22 @@ impl ReadProgress {
     ///
     /// # Errors
     /// As [`ReadProgress::feed`]; a server error if the read is not complete.
-    pub fn finish(self) -> Result<Page, CqlError> {
-        self.finish_encoded().map(EncodedPage::decode)
+    pub fn finish(mut self) -> Result<Page, CqlError> {
+        self.take_encoded_page().map(EncodedPage::decode)
     }
 
-    /// Like [`ReadProgress::finish`], but leaves the rows encoded that are encoded already.
+    /// Like [`ReadProgress::finish`], but does not decode rows that are encoded already, and does not move `self`. Call it once.
     ///
     /// # Errors
     /// As [`ReadProgress::finish`].
-    pub fn finish_encoded(self) -> Result<EncodedPage, CqlError> {
+    pub fn take_encoded_page(&mut self) -> Result<EncodedPage, CqlError> {
         let paging_state = match &self.state {
             State::PageFull(state) => Some(state.encode()),
             State::Done => None,
             State::Reading => return Err(CqlError::Server("the read is not over".to_owned())),
         };
         let last = paging_state.is_none();
-        let mut page = self.output.finish(&self.operation, last)?;
+        let mut page = self.output.take_page(&self.operation, last)?;
         page.rest.paging_state = paging_state;
         Ok(page)
     }
