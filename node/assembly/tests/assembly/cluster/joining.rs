@@ -121,18 +121,17 @@ fn a_refusal_of_a_seed_that_is_behind_is_not_final() {
 /// Its only seed has admitted it, and died before it could say so.
 #[test]
 fn a_newcomer_learns_from_any_member_that_it_was_admitted() {
-    let mut untold = 0;
     for seed in 0..20 {
         let mut network = Network::formed(seed, 4);
         let mut newcomer = identity(9);
         newcomer.seeds = vec![SocketAddr::new(address(1), 7000)];
         let place = network.add(newcomer);
-        network.run_until(30_000, |n| !n.metadata(1).joining.is_empty());
+        network.run_until(30_000, |n| !n.metadata(0).joining.is_empty());
         network.stop(0);
-        untold += usize::from(network.cluster(place).metadata().is_none());
+        network.lose_letters_to(place);
+        assert!(network.cluster(place).metadata().is_none(), "seed {seed}: the newcomer was told in time");
         network.run_until(30_000, |n| n.machines[place].is_ready);
     }
-    assert!(untold > 3, "mostly it was told in time: {untold}");
 }
 
 /// Reports all ranges as complete that the node at `place` is to become a replica of.

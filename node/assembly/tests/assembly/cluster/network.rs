@@ -48,6 +48,15 @@ struct Letter {
     bytes: Vec<u8>,
 }
 
+impl Letter {
+    fn is_for(&self, machine: &Machine) -> bool {
+        match self.to {
+            Destination::Host(host) => machine.identity.member.host_id == host,
+            Destination::Address(to) => machine.identity.member.listen_address == to.ip(),
+        }
+    }
+}
+
 pub struct Network {
     pub now_ms: u64,
     pub machines: Vec<Machine>,
@@ -140,6 +149,12 @@ impl Network {
 
     pub fn stop(&mut self, place: usize) {
         self.machines[place].life = None;
+    }
+
+    /// Drops the messages that are on their way to a node.
+    pub fn lose_letters_to(&mut self, place: usize) {
+        let machine = &self.machines[place];
+        self.letters.retain(|letter| !letter.is_for(machine));
     }
 
     pub fn cluster(&self, place: usize) -> &Cluster {
@@ -247,11 +262,7 @@ impl Network {
     }
 
     fn deliver(&mut self, letter: Letter) {
-        let is_meant = |m: &Machine| match letter.to {
-            Destination::Host(host) => m.identity.member.host_id == host,
-            Destination::Address(to) => m.identity.member.listen_address == to.ip(),
-        };
-        let Some(place) = self.machines.iter().position(|m| m.life.is_some() && is_meant(m)) else {
+        let Some(place) = self.machines.iter().position(|m| m.life.is_some() && letter.is_for(m)) else {
             return;
         };
         let message: PeerMessage = codec::decode(&letter.bytes).unwrap();
