@@ -60,7 +60,7 @@ impl Shape {
         let first = random.between(1, 6) as usize;
         let least = 3_usize.saturating_sub(first);
         let later = random.between(least as u64, (9 - first as u64).min(4)) as usize;
-        let think = random.between(2_000, 600_000);
+        let think = random.between(2_000, 150_000);
         let pause = random.between(300_000, 4_000_000);
         let member_fault = match random.below(10) {
             0 | 1 => MemberFault::None,
