@@ -38,7 +38,9 @@ fn restart_with(node: &mut Node, keys_file: &Path, keys: &[&str]) {
     node.start();
     wait_until("all files have the new key", || {
         let said = admin_ok(node.address, &["encryption"]);
-        said.contains("new files") && !said.contains("by and by")
+        let (newest, others): (Vec<&str>, Vec<&str>) = said.lines().skip(1).partition(|row| row.contains("new files"));
+        // The number of files is in the second column. A row without a key says "not encrypted", and has no number there.
+        newest.len() == 1 && others.iter().all(|row| row.split_whitespace().nth(1) == Some("0"))
     });
 }
 
