@@ -186,7 +186,11 @@ fn stages_end_at_the_highest_rate_that_is_kept() {
 /// that is in flight.
 #[test]
 fn a_server_that_stalls_cannot_hide_it() {
-    let mut cluster = Cluster::of("bench-stall", 1);
+    let mut cluster = Cluster::new("bench-stall");
+    let mut node = cluster.prepare(&[]);
+    // The pause below must be the only stall. With two requests in flight, writes that wait for a busy disk cannot keep the rate.
+    node.set_environment("STARLING_COMMITLOG_SYNC", "periodic");
+    cluster.add_prepared(node);
     let path = cluster.folder().join("figures.json");
     let host = cluster.address(0).to_string();
     let mut load = Command::new(program())
