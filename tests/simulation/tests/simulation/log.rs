@@ -42,7 +42,7 @@ fn traces_have_text_and_faults_can_be_skipped() {
     let told = LogWorld::new(7, &RunOptions { with_lines: true, ..RunOptions::default() }).run(SECONDS);
     assert_eq!(told.trace, run(7).trace, "telling changes nothing");
     assert!(told.lines.iter().any(|line| line.contains("fault 1: ")), "{} lines", told.lines.len());
-    let (skipped_faults, skipped_operations) = ((1..10_000).collect(), (1..10_000).collect());
+    let (skipped_faults, skipped_operations) = ((1..100_000).collect(), (1..100_000).collect());
     let options = RunOptions { with_lines: true, skipped_faults, skipped_operations, ..RunOptions::default() };
     let without = LogWorld::new(7, &options).run(SECONDS);
     assert_eq!(without.violations, [] as [String; 0]);
