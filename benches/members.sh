@@ -105,6 +105,8 @@ write "three nodes" "${data[@]}" --rate "$rate" --warmup 2 --duration 90
 cp "$folder/run.json" "$folder/baseline.json"
 timed "joins, idle" join_fourth
 timed "leaves, idle" decommission_fourth
+# A decommissioned node exits by itself, with status 1. It writes to its directory until then.
+wait "${pids[4]}" || true
 rm -rf "${folder:?}/4"
 under_load "joins" join_fourth
 under_load "leaves" decommission_fourth
