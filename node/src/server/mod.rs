@@ -3,50 +3,27 @@
 pub mod admin;
 mod archive;
 pub mod audit_log;
-mod background;
-mod ballast;
-mod certificates;
-pub mod changes;
-mod cidr_groups;
-mod clock;
-mod descriptors;
-mod disk_space;
-mod disk_threads;
-mod drain;
-mod encryption_at_rest;
-mod file_permissions;
-mod first_superuser;
-mod fresh_start;
-mod identity;
-mod indexing;
-mod logging;
-mod lost_tail;
-mod maintenance;
+mod disk;
+mod jobs;
+mod lifecycle;
 mod metrics;
 pub mod native;
 mod operations;
-mod otlp;
-mod passwords;
-mod purging;
-mod read_pool;
-pub mod repairs;
+mod process;
 mod reports;
 mod restore;
-mod running;
-mod seed_warnings;
-mod seeds;
-mod snapshots;
-mod supervision;
-mod time_slices;
+mod security;
 mod world;
 
+pub use lifecycle::running::{Running, StopSignals, start_node};
+pub use operations::{changes, repairs};
 #[doc(hidden)]
-pub use background::BackgroundThread;
-pub use logging::init_logging;
-pub use running::{Running, StopSignals, start_node};
+pub use process::background::BackgroundThread;
+pub use process::logging::init_logging;
 pub use starling_links as links;
 
 use anyhow::Result;
+use process::{descriptors, logging, supervision, time_slices};
 use starling_settings::Settings;
 
 /// Runs a node until SIGTERM, SIGINT or SIGHUP, then lets running requests finish and stops it. Prints the ready line

@@ -23,8 +23,8 @@ use starling_settings::Settings;
 use starling_settings::audit::{AuditEvent, Category, Outcome};
 use tokio_rustls::TlsAcceptor;
 
-use crate::server::changes::Refused;
 use crate::server::native::{NativeServer, Peer};
+use crate::server::operations::changes::Refused;
 
 /// What is answered whatever the node waits for.
 const HEALTH_CHECKS: [&str; 2] = ["/livez", "/readyz"];

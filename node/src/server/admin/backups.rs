@@ -18,9 +18,9 @@ use super::{answer, argument, refused, text, unless_from_web_page};
 use crate::server::archive::manifest::is_plain_name;
 use crate::server::archive::source::NODE_READ_BYTES;
 use crate::server::archive::status;
-use crate::server::changes::Refused;
+use crate::server::operations::changes::Refused;
+use crate::server::operations::snapshots;
 use crate::server::restore::{RestoreRequest, Restores};
-use crate::server::snapshots;
 use crate::server::world::World;
 
 /// Time limit for passing a restore on to the node that has begun it.

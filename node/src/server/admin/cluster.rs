@@ -15,7 +15,7 @@ use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 
 use super::{answer, argument, relay};
-use crate::server::changes::Refused;
+use crate::server::operations::changes::Refused;
 use crate::server::reports::Reports;
 
 /// How long a member may take to answer, and to measure its tables first.

@@ -17,7 +17,7 @@ use starling_ring::ConsistencyLevel;
 use tokio::sync::oneshot;
 
 use super::answer;
-use crate::server::changes::Refused;
+use crate::server::operations::changes::Refused;
 use crate::server::reports::Reports;
 
 pub(super) const PATH: &str = "/v1/console";

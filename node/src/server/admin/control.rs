@@ -13,9 +13,9 @@ use starling_settings::Settings;
 
 use super::reports::{member_view, named_tables};
 use super::{answer, from_web_page, refused, text};
-use crate::server::changes::Refused;
-use crate::server::logging;
+use crate::server::operations::changes::Refused;
 use crate::server::operations::{Outcome, Report};
+use crate::server::process::logging;
 use crate::server::reports::Reports;
 
 pub(super) fn routes(reports: Arc<Reports>) -> Router {

@@ -29,8 +29,8 @@ use tokio::net::TcpListener;
 
 pub use access::Access;
 
-use super::changes::{AdminChange, Refused};
-use super::repairs::RepairRequest;
+use crate::server::operations::changes::{AdminChange, Refused};
+use crate::server::operations::repairs::RepairRequest;
 
 /// The future outcome of a change.
 pub type ChangeFuture = Pin<Box<dyn Future<Output = Result<Value, Refused>> + Send>>;
@@ -59,9 +59,9 @@ pub trait AdminSource: Send + Sync + 'static {
     fn hints(&self) -> Value;
     /// State of anti-entropy repair for this node's ranges, as JSON.
     fn repair(&self) -> Value;
-    /// Starts the comparison of replicas now; see [`super::repairs::begin`].
+    /// Starts the comparison of replicas now; see [`crate::server::operations::repairs::begin`].
     fn begin_repair(&self, wanted: &RepairRequest) -> Result<Value, Refused>;
-    /// Progress of the comparisons requested at `since_us`; see [`super::repairs::progress`].
+    /// Progress of the comparisons requested at `since_us`; see [`crate::server::operations::repairs::progress`].
     fn repair_progress(&self, wanted: &RepairRequest, since_us: u64) -> Result<Value, Refused>;
     /// The metrics page, as OpenMetrics text.
     fn metrics(&self) -> String;
@@ -89,7 +89,7 @@ pub async fn serve(address: SocketAddr, source: Source, access: Arc<Access>) -> 
     let (backup_routes, internal_routes) = backups::routes(node.clone(), world.clone());
     let reports = world.reports.get().and_then(std::sync::Weak::upgrade).context("the node has no reports")?;
     let router = Router::new()
-        .route("/livez", get(|| async { super::supervision::liveness() }))
+        .route("/livez", get(|| async { crate::server::process::supervision::liveness() }))
         .route("/readyz", get(readyz))
         .route("/metrics", get(metrics))
         .route("/v1/status", get(status))
@@ -123,7 +123,7 @@ pub async fn serve(address: SocketAddr, source: Source, access: Arc<Access>) -> 
         .layer(from_fn_with_state((world.relay.clone(), node.clone()), relay::pass_on))
         .layer(from_fn(page::refuse_rebinding))
         .layer(from_fn_with_state(access.clone(), access::check));
-    super::supervision::spawn_essential("admin API", connections::accept(listener, access, router));
+    crate::server::process::supervision::spawn_essential("admin API", connections::accept(listener, access, router));
     Ok(())
 }
 

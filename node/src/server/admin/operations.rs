@@ -12,7 +12,7 @@ use serde_json::json;
 use starling_assembly::Node;
 
 use super::{answer, from_web_page, refused};
-use crate::server::changes::Refused;
+use crate::server::operations::changes::Refused;
 use crate::server::world::World;
 
 /// How often a cleanup begins again because the epoch log has a new entry, and the pause before it does.

@@ -24,8 +24,8 @@ use starling_ring::HostId;
 use tokio::sync::{Semaphore, mpsc, oneshot};
 
 use super::{from_web_page, refused};
-use crate::server::changes::Refused;
-use crate::server::clock;
+use crate::server::operations::changes::Refused;
+use crate::server::process::clock;
 
 /// In a request: the host id of the node that is to answer. In a response: the host id of the node that has answered.
 const NODE_HEADER: HeaderName = HeaderName::from_static("starling-node");

@@ -15,8 +15,8 @@ use starling_query::system::{Fact, PARTITIONER, RELEASE_VERSION, SNITCH};
 use starling_ring::Token;
 
 use super::{answer, argument, text};
-use crate::server::changes::Refused;
-use crate::server::clock;
+use crate::server::operations::changes::Refused;
+use crate::server::process::clock;
 use crate::server::reports::Reports;
 
 pub(super) fn routes(reports: Arc<Reports>) -> Router {

@@ -10,7 +10,7 @@ use starling_storage::model::TableId;
 use starling_storage::store::{Store, StoreError, StoreSettings};
 
 use super::coverage::{Ranges, ranges_of};
-use crate::server::identity;
+use crate::server::lifecycle::identity;
 
 /// What a checkpoint says about itself.
 pub struct Contents {

@@ -13,13 +13,13 @@ use starling_cluster::snapshots::{ClusterSnapshot, place_of};
 use starling_cluster::{ChangeRequest, LogPosition};
 use starling_storage::store::Store;
 
-use super::super::background::lower_priority;
-use super::super::changes::change;
-use super::super::clock;
 use super::manifest::{MANIFEST_FILE, SnapshotId};
 use super::on_thread;
 use super::seal::{KnownSums, seal};
 use super::upload::{Step, StoredFiles, upload};
+use crate::server::operations::changes::change;
+use crate::server::process::background::lower_priority;
+use crate::server::process::clock;
 
 /// Interval between checks for new snapshots.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);

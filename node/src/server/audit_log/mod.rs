@@ -16,9 +16,9 @@ use starling_storage::engine::Durability;
 use starling_storage::store::Store;
 use tokio::sync::oneshot;
 
-use super::background::{BackgroundThread, Stop};
-use super::clock;
 use super::metrics::moment;
+use crate::server::process::background::{BackgroundThread, Stop};
+use crate::server::process::clock;
 use files::{Files, verify};
 
 /// Maximum number of events that wait to be written. When there are more, the log says how many are missing.

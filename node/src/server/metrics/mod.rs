@@ -34,13 +34,13 @@ use starling_assembly::Node;
 use starling_storage::store::Store;
 
 use super::admin::{AdminSource, ChangeFuture};
-use super::changes::{self, AdminChange, Refused};
-use super::cidr_groups;
-use super::drain::drain;
-use super::encryption_at_rest;
 use super::native::NativeServer;
-use super::repairs::{self, RepairRequest};
 use super::world::World;
+use crate::server::lifecycle::drain::drain;
+use crate::server::operations::changes::{self, AdminChange, Refused};
+use crate::server::operations::repairs::{self, RepairRequest};
+use crate::server::security::cidr_groups;
+use crate::server::security::encryption_at_rest;
 pub(super) use log::moment;
 use page::Page;
 use process::Process;

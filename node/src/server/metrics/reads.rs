@@ -6,7 +6,7 @@ use std::sync::atomic::Ordering;
 use starling_assembly::{Depth, Node};
 
 use super::page::Page;
-use crate::server::read_pool::{DISK_WAITING_MAX, ReadPool, WAITING_MAX};
+use crate::server::world::read_pool::{DISK_WAITING_MAX, ReadPool, WAITING_MAX};
 
 pub(super) fn write(page: &mut Page<'_>, node: &Node, pool: &ReadPool) -> fmt::Result {
     let pool = pool.read();

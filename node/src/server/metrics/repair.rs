@@ -9,9 +9,9 @@ use starling_assembly::Node;
 use starling_query::system::RangeInSync;
 use starling_storage::store::Store;
 
-use super::super::repairs::failures;
 use super::log::moment;
 use super::page::Page;
+use crate::server::operations::repairs::failures;
 
 fn value(counter: &AtomicU64) -> u64 {
     counter.load(Ordering::Relaxed)

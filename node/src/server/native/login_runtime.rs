@@ -6,7 +6,7 @@ use std::io;
 use tokio::runtime::{Builder, Handle};
 use tokio::sync::oneshot;
 
-use crate::server::background::lower_priority;
+use crate::server::process::background::lower_priority;
 
 /// A low-priority thread that accepts connections, runs TLS handshakes, STARTUP and logins, and closes connections. The
 /// thread ends soon after this value is dropped.

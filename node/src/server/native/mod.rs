@@ -39,7 +39,7 @@ use tokio_rustls::TlsAcceptor;
 use tokio_rustls::server::TlsStream;
 
 use super::world::{Progress, World};
-use crate::server::passwords::Passwords;
+use crate::server::security::passwords::Passwords;
 use connection::{ConnectionGauge, serve_stream};
 use login_runtime::LoginRuntime;
 use quic::QuicListener;
@@ -235,7 +235,7 @@ impl NativeServer {
             let address = listen_address.address;
             let listener = listen(address).with_context(|| format!("listening on TCP {address} (CQL)"))?;
             let accepting = self.clone().accept(listener, listen_address.clone(), Handle::current());
-            self.logins.handle.spawn(crate::server::supervision::essential("client connections", accepting));
+            self.logins.handle.spawn(crate::server::process::supervision::essential("client connections", accepting));
         }
         self.open_quic()
     }

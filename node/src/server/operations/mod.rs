@@ -3,8 +3,11 @@
 //! A removal is recorded in the epoch log, so every node knows its state. Any other operation belongs to the node that
 //! runs it. Its id names that node, and the other nodes ask it.
 
+pub mod changes;
 mod id;
 mod leave;
+pub mod repairs;
+pub mod snapshots;
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -19,8 +22,8 @@ use starling_ring::HostId;
 pub use id::OperationId;
 
 use super::admin::relay::Relay;
-use super::changes::Refused;
-use super::clock;
+use crate::server::operations::changes::Refused;
+use crate::server::process::clock;
 
 /// Number of operations that a node remembers. Beyond it, the oldest finished operation is forgotten, or else the oldest.
 pub const OPERATIONS_MAX: usize = 256;

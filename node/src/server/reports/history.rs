@@ -8,7 +8,7 @@ use starling_assembly::metrics::{Histogram, HistogramValues, OperationKind, Requ
 use starling_query::system::{Fact, ReportRow};
 use starling_ring::ConsistencyLevel;
 
-use crate::server::clock;
+use crate::server::process::clock;
 
 /// One hour of samples. The oldest is dropped for a new one.
 const SAMPLES_MAX: usize = 720;

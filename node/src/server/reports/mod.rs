@@ -5,6 +5,7 @@
 
 mod estimates;
 mod history;
+pub mod otlp;
 mod queues;
 mod requests;
 mod survey;
@@ -16,9 +17,9 @@ use std::time::Duration;
 use starling_assembly::Node;
 use starling_query::system::ReportRow;
 
-use super::background::BackgroundThread;
 use super::native::NativeServer;
 use super::world::World;
+use crate::server::process::background::BackgroundThread;
 use history::History;
 pub(super) use survey::Survey;
 

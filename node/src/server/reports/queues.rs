@@ -7,7 +7,7 @@ use starling_query::system::ReportRow;
 use starling_storage::store::Store;
 
 use super::Reports;
-use crate::server::read_pool::{DISK_WAITING_MAX, WAITING_MAX};
+use crate::server::world::read_pool::{DISK_WAITING_MAX, WAITING_MAX};
 
 /// Each queue is named like its metric.
 pub(super) fn queues(Reports { node, world, native, .. }: &Reports) -> Vec<ReportRow> {

@@ -9,7 +9,7 @@ use starling_query::plan::partition_key_text;
 use starling_query::system::{Fact, ReportRow};
 use starling_ring::Token;
 
-use crate::server::clock;
+use crate::server::process::clock;
 
 /// A token as text, because JSON's numbers are not exact everywhere. The token of a masked key would help to guess that key.
 pub(super) fn token_text(table: &Table, token: Token) -> Fact {

@@ -14,7 +14,7 @@ use starling_storage::model::{CellContent, Partition, Position, ReadCommand, Rea
 use starling_storage::store::{Store, StoreError};
 
 use super::estimates::share_up_to;
-use crate::server::clock;
+use crate::server::process::clock;
 
 /// The survey uses at most this share of one core, in percent, and reads at most this many bytes per second.
 const CPU_PERCENT: u32 = 2;

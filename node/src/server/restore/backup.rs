@@ -16,7 +16,7 @@ use crate::server::archive::checkpoint::Contents;
 use crate::server::archive::coverage;
 use crate::server::archive::manifest::{MANIFEST_FILE, SnapshotId};
 use crate::server::archive::source::Source;
-use crate::server::snapshots::wait_until_sealed;
+use crate::server::operations::snapshots::wait_until_sealed;
 use crate::server::world::World;
 
 /// The checkpoints of one snapshot.

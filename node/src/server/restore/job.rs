@@ -17,7 +17,7 @@ use super::writer::Writer;
 use super::{RestoreRequest, roles};
 use crate::server::archive::on_thread;
 use crate::server::archive::source::Source;
-use crate::server::changes::change;
+use crate::server::operations::changes::change;
 use crate::server::world::World;
 
 /// Subdirectories of the data directory for the downloads of restores and of verifications.

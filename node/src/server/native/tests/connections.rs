@@ -18,7 +18,7 @@ use tokio::io::AsyncWriteExt;
 
 use super::fixture::{Client, TestNode, query, serve, serve_from, startup, until};
 use super::scans::scan;
-use crate::server::drain::drain;
+use crate::server::lifecycle::drain::drain;
 
 #[tokio::test]
 async fn registering_twice_delivers_each_event_once() {

@@ -26,8 +26,8 @@ use tokio::runtime::Handle;
 use uuid::Uuid;
 
 use super::super::{ListenAddress, NativeServer};
-use crate::server::disk_space::DiskSpace;
-use crate::server::first_superuser;
+use crate::server::disk::disk_space::DiskSpace;
+use crate::server::security::first_superuser;
 use crate::server::world::World;
 
 const CLUSTER: &str = "front door";

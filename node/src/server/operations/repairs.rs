@@ -5,8 +5,8 @@ use serde_json::{Value, json};
 use starling_assembly::{AntiEntropyStatus, Node, RepairProgress};
 use starling_storage::model::TableRef;
 
-use super::changes::Refused;
-use super::operations::{Operations, Outcome, Report};
+use crate::server::operations::changes::Refused;
+use crate::server::operations::{Operations, Outcome, Report};
 
 /// Which tables to compare or verify.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -65,7 +65,7 @@ pub fn begin(node: &Node, wanted: &RepairRequest) -> Result<Value, Refused> {
 }
 
 /// Like [`begin`], and adds the id of an operation under which any node reports the progress.
-pub(super) fn begin_operation(node: &Node, operations: &Operations, wanted: &RepairRequest) -> Result<Value, Refused> {
+pub(crate) fn begin_operation(node: &Node, operations: &Operations, wanted: &RepairRequest) -> Result<Value, Refused> {
     let before = progress(node, wanted, 0)?;
     let mut begun = begin(node, wanted)?;
     if wanted.asked_us.is_some() {
@@ -119,7 +119,7 @@ fn verification_report(before: &Value, mut progress: Value) -> Report {
 }
 
 /// Why the latest comparisons of these tables that this node led have failed, for the operator.
-pub(super) fn failures(node: &Node, status: &AntiEntropyStatus, tables: &[TableRef]) -> Vec<String> {
+pub(crate) fn failures(node: &Node, status: &AntiEntropyStatus, tables: &[TableRef]) -> Vec<String> {
     let Some(view) = node.view() else { return Vec::new() };
     let failed = status.pairs.iter().filter(|(pair, _)| tables.contains(&pair.table));
     let said = failed.filter_map(|(pair, status)| {

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use starling_assembly::Node;
 
-use super::native::NativeServer;
+use crate::server::native::NativeServer;
 
 /// How long running requests are waited for.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(5);

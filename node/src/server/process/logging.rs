@@ -27,7 +27,7 @@ pub fn init_logging() {
     init_logging_as(LogFormat::Text);
 }
 
-pub(super) fn init_logging_as(format: LogFormat) {
+pub(crate) fn init_logging_as(format: LogFormat) {
     let initial =
         std::env::var("STARLING_LOG").ok().filter(|text| parse(text).is_ok()).unwrap_or_else(|| "info".into());
     let (filter, handle) = reload::Layer::new(parse(&initial).unwrap_or_default());
@@ -44,12 +44,12 @@ fn parse(directives: &str) -> Result<EnvFilter, String> {
 }
 
 /// The directives in force, in the syntax of `STARLING_LOG`; `None` if this process has no log.
-pub(super) fn filter() -> Option<String> {
+pub(crate) fn filter() -> Option<String> {
     FILTER.get().map(|filter| filter.present.lock().clone())
 }
 
 /// Sets the level of one module, or the default level. Without a level, the filter is again that of the start.
-pub(super) fn set_level(target: Option<&str>, level: Option<&str>) -> Result<(), String> {
+pub(crate) fn set_level(target: Option<&str>, level: Option<&str>) -> Result<(), String> {
     let filter = FILTER.get().ok_or("this process writes no log")?;
     let mut present = filter.present.lock();
     let changed = level.map_or(Ok(filter.initial.clone()), |level| with_level(&present, target, level))?;

@@ -10,7 +10,7 @@ const SLICE: Duration = Duration::from_micros(300);
 
 /// For threads that every request passes. With the usual slice, one that wakes up beside a flush waits for the kernel's next tick,
 /// up to 4 ms.
-pub(super) fn shorten() {
+pub(crate) fn shorten() {
     static TOLD: Once = Once::new();
     if let Err(error) = starling_time_slice::set(Scheduling::Slice(SLICE)) {
         TOLD.call_once(|| {
@@ -20,7 +20,7 @@ pub(super) fn shorten() {
 }
 
 /// For the many threads that wait for the disk. Each would interrupt the one that hands out reads, which then hands out one at a time.
-pub(super) fn wait_for_turns() {
+pub(crate) fn wait_for_turns() {
     static TOLD: Once = Once::new();
     if let Err(error) = starling_time_slice::set(Scheduling::Batch) {
         TOLD.call_once(|| tracing::info!("reads of the disk interrupt other threads, and cost more: {error}"));

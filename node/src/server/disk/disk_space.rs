@@ -2,7 +2,7 @@
 //!
 //! 1. New data: writes, hints, repairs and streaming. They are refused once only the reserve is free.
 //! 2. The reserve: what the engine needs for flushes and compactions, and at least `min_free_space_per_drive`.
-//! 3. The [ballast](super::ballast), which the node releases to drop data, to store the epoch log and to start.
+//! 3. The [ballast](crate::server::disk::ballast), which the node releases to drop data, to store the epoch log and to start.
 
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 use parking_lot::Mutex;
 use starling_storage::engine::{DiskLimit, DiskNeeds, Engine, Volume};
 
-use super::ballast::Ballast;
+use crate::server::disk::ballast::Ballast;
 
 /// While less than this is spare, each write checks the free space itself, in bytes. A check takes a microsecond.
 const NEAR_BYTES: u64 = 256 << 20;

@@ -22,18 +22,20 @@ use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::task::JoinHandle;
 use uuid::Uuid;
 
-use super::audit_log::AuditLog;
-use super::background::BackgroundThread;
-use super::disk_space::DiskSpace;
-use super::drain::drain;
-use super::native::NativeServer;
-use super::reports::Reports;
-use super::supervision::{self, spawn_essential};
-use super::world::{NEVER_MS, Progress, World};
-use super::{
-    admin, certificates, clock, disk_threads, encryption_at_rest, first_superuser, fresh_start, identity, lost_tail,
-    maintenance, metrics, purging, seed_warnings, seeds, time_slices,
-};
+use crate::server::audit_log::AuditLog;
+use crate::server::disk::disk_space::DiskSpace;
+use crate::server::disk::disk_threads;
+use crate::server::jobs::{maintenance, purging};
+use crate::server::lifecycle::drain::drain;
+use crate::server::lifecycle::{fresh_start, identity, lost_tail, seed_warnings, seeds};
+use crate::server::native::NativeServer;
+use crate::server::process::background::BackgroundThread;
+use crate::server::process::supervision::{self, spawn_essential};
+use crate::server::process::{clock, time_slices};
+use crate::server::reports::Reports;
+use crate::server::security::{certificates, encryption_at_rest, first_superuser};
+use crate::server::world::{NEVER_MS, Progress, World};
+use crate::server::{admin, metrics};
 
 /// Number of coordinator shards: more than the usual number of cores, so that two threads seldom need the same one.
 const SHARDS: u8 = 8;
@@ -63,7 +65,7 @@ pub struct Running {
 pub async fn start_node(settings: Settings) -> Result<Running> {
     settings.validate()?;
     settings.open_doors().iter().for_each(|door| tracing::warn!("{door}"));
-    super::file_permissions::restrict(&settings);
+    crate::server::security::file_permissions::restrict(&settings);
     let (store, stored) = open(&settings).await?;
     tokio::time::sleep(stored.pause_before_start(clock::wall_us(), settings.max_clock_skew.ms * 1_000)).await;
     let identity = identity_of(&settings, &stored, seeds::look_up(&settings).await);
@@ -182,7 +184,7 @@ fn open_engine(dir: &Path, settings: &Settings) -> Result<Arc<dyn Engine>> {
         block_cache_bytes: settings.block_cache_size.bytes as usize,
         write_buffer_bytes,
         wal_bytes_max: (4 * write_buffer_bytes as u64).max(256 << 20),
-        open_files_max: super::descriptors::for_data_files(),
+        open_files_max: crate::server::process::descriptors::for_data_files(),
         // If there are other nodes, they have what a damaged end of the commit log has lost.
         may_lose_tail: !settings.seed_hosts.is_empty()
             || settings.seeds.iter().any(|seed| *seed != settings.told_address()),
@@ -190,9 +192,9 @@ fn open_engine(dir: &Path, settings: &Settings) -> Result<Arc<dyn Engine>> {
     };
     let keys = encryption_at_rest::load(&settings.storage_encryption_options)?;
     // The recovery may need the ballast's space. A node that runs on this directory already creates its ballast anew.
-    super::ballast::Ballast::of(dir).release().context("deleting the ballast file")?;
-    super::archive::check_before_start(dir, &keys)?;
-    match RocksEngine::open_on(super::disk_space::volume_of(dir), dir, &rocks, &keys) {
+    crate::server::disk::ballast::Ballast::of(dir).release().context("deleting the ballast file")?;
+    crate::server::archive::check_before_start(dir, &keys)?;
+    match RocksEngine::open_on(crate::server::disk::disk_space::volume_of(dir), dir, &rocks, &keys) {
         Ok(engine) => Ok(Arc::new(engine)),
         Err(error) => {
             // Opening may fail because a newer release has written the data directory; then that is the error to
@@ -378,7 +380,7 @@ fn background_work(
     Ok(vec![
         maintenance::start(node.clone(), world.store.clone(), purge_interval)?,
         purging::start(node.clone(), world.clone(), purge_interval)?,
-        super::indexing::start(node.clone(), world.clone())?,
+        crate::server::jobs::indexing::start(node.clone(), world.clone())?,
         encryption_at_rest::start(world.store.clone())?,
         BackgroundThread::start_for_clients("clock-ceiling", move |stop| {
             while !stop.comes_within(CLUSTER_TICK) {

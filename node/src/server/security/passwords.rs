@@ -18,8 +18,8 @@ use starling_cql_lite::protocol::error::CqlError;
 use starling_settings::Size;
 use tokio::sync::{Notify, oneshot};
 
-use super::background::{BackgroundThread, Stop};
-use super::clock;
+use crate::server::process::background::{BackgroundThread, Stop};
+use crate::server::process::clock;
 
 /// Maximum number of passwords that wait; further logins are refused. They take half a minute, after which clients have gone.
 const WAITING_MAX: usize = 1_024;

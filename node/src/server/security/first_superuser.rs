@@ -15,10 +15,10 @@ use starling_cluster::{ChangeRequest, Metadata};
 use starling_settings::Settings;
 use tokio::sync::oneshot;
 
-use super::passwords::{Passwords, random};
+use crate::server::security::passwords::{Passwords, random};
 
 /// The file with a random password, in the data folder.
-pub(super) const PASSWORD_FILE: &str = "superuser_password";
+pub(crate) const PASSWORD_FILE: &str = "superuser_password";
 /// Characters of a random password, which nobody mistakes for each other, and its length.
 const CHARACTERS: &[u8; 32] = b"abcdefghijkmnpqrstuvwxyz23456789";
 const LENGTH: usize = 26;

@@ -11,8 +11,8 @@ use starling_ring::Token;
 use starling_storage::model::TableRef;
 use starling_storage::store::{PurgePass, Store, StoreError};
 
-use super::background::BackgroundThread;
-use super::world::World;
+use crate::server::process::background::BackgroundThread;
+use crate::server::world::World;
 
 /// Interval at which the thread looks for tables that are due.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);

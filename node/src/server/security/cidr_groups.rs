@@ -10,7 +10,7 @@ use starling_catalog::auth::{AddressRange, Roles};
 use starling_cluster::{ChangeRequest, Metadata};
 use starling_cql_lite::protocol::error::CqlError;
 
-use super::changes::{Refused, change};
+use crate::server::operations::changes::{Refused, change};
 
 /// All groups with their ranges, as JSON.
 pub fn list(node: &Node) -> Value {

@@ -1,5 +1,7 @@
 //! The outside of a real node: clocks, links, committers and clients.
 
+pub mod read_pool;
+
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::{Duration, Instant};
 
@@ -23,16 +25,16 @@ use tokio::sync::watch;
 use super::admin::relay::Relay;
 use super::archive::Uploads;
 use super::audit_log::AuditLog;
-use super::background::BackgroundThread;
-use super::clock;
-use super::disk_space::DiskSpace;
 use super::native::events::EventListeners;
 use super::operations::Operations;
-use super::otlp::SpanExporter;
-use super::passwords::Passwords;
-use super::read_pool::{DISK_WAITING_MAX, ReadPool, WAITING_MAX, default_threads};
 use super::reports::Reports;
-use super::time_slices;
+use crate::server::disk::disk_space::DiskSpace;
+use crate::server::process::background::BackgroundThread;
+use crate::server::process::clock;
+use crate::server::process::time_slices;
+use crate::server::reports::otlp::SpanExporter;
+use crate::server::security::passwords::Passwords;
+use crate::server::world::read_pool::{DISK_WAITING_MAX, ReadPool, WAITING_MAX, default_threads};
 
 /// Told when a mutation is committed.
 pub struct Committed {
@@ -266,7 +268,7 @@ impl Platform for World {
 
     fn wait_for_disk(&self, work: &mut dyn FnMut()) {
         wakeups::wake_gathered();
-        super::background::leave_runtime(work);
+        crate::server::process::background::leave_runtime(work);
     }
 
     fn hash_password(&self, password: String, then: HashListener) {

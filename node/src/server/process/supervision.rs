@@ -11,7 +11,7 @@ use axum::http::StatusCode;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
-use super::clock;
+use crate::server::process::clock;
 
 /// How long the orderly stop after a failure may take before the process aborts. The stop may need the part that died.
 const STOP_TIMEOUT: Duration = Duration::from_secs(20);
@@ -25,7 +25,7 @@ static FAILURE: LazyLock<watch::Sender<Option<String>>> = LazyLock::new(|| watch
 static HEARTBEAT_US: AtomicU64 = AtomicU64::new(0);
 
 /// Ends the process if it is dropped by a panic. The text names the thread or task.
-pub(super) struct EndOnPanic(pub String);
+pub(crate) struct EndOnPanic(pub String);
 
 impl Drop for EndOnPanic {
     fn drop(&mut self) {
@@ -49,30 +49,30 @@ fn fail(reason: String) {
 }
 
 /// Waits until an essential thread or task has died, and returns the message for the operator.
-pub(super) async fn failure() -> String {
+pub(crate) async fn failure() -> String {
     let mut failure = FAILURE.subscribe();
     let failed = failure.wait_for(Option::is_some).await;
     failed.ok().and_then(|reason| (*reason).clone()).unwrap_or_default()
 }
 
 /// Runs a task whose panic ends the process.
-pub(super) async fn essential(name: &'static str, task: impl Future<Output = ()>) {
+pub(crate) async fn essential(name: &'static str, task: impl Future<Output = ()>) {
     let _guard = EndOnPanic(format!("the task \"{name}\""));
     task.await;
 }
 
 /// Spawns an [`essential`] task.
-pub(super) fn spawn_essential(name: &'static str, task: impl Future<Output = ()> + Send + 'static) -> JoinHandle<()> {
+pub(crate) fn spawn_essential(name: &'static str, task: impl Future<Output = ()> + Send + 'static) -> JoinHandle<()> {
     tokio::spawn(essential(name, task))
 }
 
 /// Notes that the periodic work on gossip has run.
-pub(super) fn note_heartbeat() {
+pub(crate) fn note_heartbeat() {
     HEARTBEAT_US.store(clock::monotonic_us().max(1), Ordering::Relaxed);
 }
 
 /// The response to `/livez`.
-pub(super) fn liveness() -> (StatusCode, String) {
+pub(crate) fn liveness() -> (StatusCode, String) {
     let failure = FAILURE.borrow().clone();
     liveness_at(failure, HEARTBEAT_US.load(Ordering::Relaxed), clock::monotonic_us())
 }

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use tokio::runtime::{Handle, RuntimeFlavor};
 
-use super::supervision::EndOnPanic;
+use crate::server::process::supervision::EndOnPanic;
 
 /// Value added to the threads' nice value. With a higher one, requests wait less for cores that background work uses,
 /// but longer for locks if it is interrupted while it holds one. 0 to 19.
@@ -71,7 +71,7 @@ impl Drop for BackgroundThread {
 }
 
 /// Runs blocking work on the calling thread. If that is a worker of the runtime, another thread takes over its tasks.
-pub(super) fn leave_runtime(work: impl FnOnce()) {
+pub(crate) fn leave_runtime(work: impl FnOnce()) {
     match Handle::try_current().map(|runtime| runtime.runtime_flavor()) {
         Ok(RuntimeFlavor::MultiThread) => tokio::task::block_in_place(work),
         _ => work(),
@@ -80,7 +80,7 @@ pub(super) fn leave_runtime(work: impl FnOnce()) {
 
 /// Lowers the priority of this thread. On Linux, the nice value belongs to a single thread.
 #[cfg(target_os = "linux")]
-pub(super) fn lower_priority() {
+pub(crate) fn lower_priority() {
     let thread = Some(rustix::thread::gettid());
     let lowered = rustix::process::getpriority_process(thread)
         .and_then(|nice| rustix::process::setpriority_process(thread, (nice + NICE).min(19)));
@@ -91,7 +91,7 @@ pub(super) fn lower_priority() {
 
 /// On other systems, the nice value would apply to the whole process.
 #[cfg(not(target_os = "linux"))]
-pub(super) fn lower_priority() {}
+pub(crate) fn lower_priority() {}
 
 #[cfg(test)]
 mod tests {

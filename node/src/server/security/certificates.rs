@@ -11,7 +11,7 @@ use starling_settings::Settings;
 use x509_parser::certificate::X509Certificate;
 use x509_parser::prelude::FromDer;
 
-use super::native::NativeServer;
+use crate::server::native::NativeServer;
 
 /// Time between two looks at the files. New certificates are used that much later at most.
 const LOOK_EVERY: Duration = Duration::from_secs(5);

@@ -12,9 +12,9 @@ use starling_storage::engine::EngineError;
 use starling_storage::model::TableRef;
 use starling_storage::store::StoreError;
 
-use super::background::{BackgroundThread, Stop};
-use super::disk_space::volume_of;
-use super::world::World;
+use crate::server::disk::disk_space::volume_of;
+use crate::server::process::background::{BackgroundThread, Stop};
+use crate::server::world::World;
 
 /// Pause between two checks of the free space: usually, and while writes are about to reach the reserve.
 const WATCH_PAUSE: Duration = Duration::from_millis(100);

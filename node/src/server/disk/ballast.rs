@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use rustix::fs::{FallocateFlags, fallocate};
 use rustix::io::Errno;
 
-use super::clock;
+use crate::server::process::clock;
 
 /// Name of the file in the data directory.
 const NAME: &str = "ballast";

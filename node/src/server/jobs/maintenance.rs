@@ -7,7 +7,7 @@ use starling_assembly::{Node, View};
 use starling_cluster::LogPosition;
 use starling_storage::store::Store;
 
-use super::background::{BackgroundThread, Stop};
+use crate::server::process::background::{BackgroundThread, Stop};
 
 /// Interval between two checks of the schema.
 const LOOK_INTERVAL: Duration = Duration::from_secs(1);

@@ -15,7 +15,7 @@ const STICKY: u32 = 0o1000;
 
 /// Makes the data directory private, and every file that this process creates from now on. The umask covers RocksDB's
 /// files too, whose modes cannot be set otherwise.
-pub(super) fn restrict(settings: &Settings) {
+pub(crate) fn restrict(settings: &Settings) {
     let directory = settings.data_dir();
     let mode = mode_of(directory).filter(|_| directory.is_dir());
     // A directory that admits its group but no others, as with mode 750, was set up so on purpose: for a backup tool, say.

@@ -8,18 +8,18 @@ use axum::http::StatusCode;
 use serde_json::{Value, json};
 use starling_storage::store::Store;
 
-use super::background::BackgroundThread;
-use super::changes::Refused;
+use crate::server::operations::changes::Refused;
+use crate::server::process::background::BackgroundThread;
 
 #[cfg(feature = "rocksdb")]
-pub(super) use keys::load;
+pub(crate) use keys::load;
 
 /// Pause between two files, and after a failure.
 const PAUSE: Duration = Duration::from_millis(100);
 const PAUSE_AFTER_FAILURE: Duration = Duration::from_secs(60);
 
 /// Starts the thread that writes files anew. It ends when all have the newest key: so has whatever is written later.
-pub(super) fn start(store: Arc<Store>) -> std::io::Result<BackgroundThread> {
+pub(crate) fn start(store: Arc<Store>) -> std::io::Result<BackgroundThread> {
     let left = store.engine().stats().map_or(0, |stats| stats.reencryption_files);
     BackgroundThread::start("encryption", move |stop| {
         if left == 0 {
@@ -43,7 +43,7 @@ pub(super) fn start(store: Arc<Store>) -> std::io::Result<BackgroundThread> {
 }
 
 /// What is encrypted with which key.
-pub(super) fn key_uses(store: &Store) -> Result<Value, Refused> {
+pub(crate) fn key_uses(store: &Store) -> Result<Value, Refused> {
     let uses = store.engine().key_uses();
     let uses = uses.map_err(|error| Refused::new(StatusCode::INTERNAL_SERVER_ERROR, error.to_string()))?;
     let keys = uses.into_iter().map(|one| {

@@ -11,7 +11,7 @@ use starling_cluster::{ChangeError, ChangeRequest, MemberState, Metadata, Recove
 use starling_ring::HostId;
 use tokio::sync::oneshot;
 
-use super::operations::OperationId;
+use crate::server::operations::OperationId;
 
 /// Maximum time to wait for the outcome of a change; longer than the log takes to give up, or to wait for all nodes to
 /// adopt the change.
@@ -234,7 +234,7 @@ fn no_member(host: HostId, standing: MemberState) -> Refused {
 }
 
 /// Asks for a change, and waits for its outcome.
-pub(super) async fn change(node: &Arc<Node>, request: ChangeRequest) -> Result<Arc<Metadata>, Refused> {
+pub(crate) async fn change(node: &Arc<Node>, request: ChangeRequest) -> Result<Arc<Metadata>, Refused> {
     let (tell, told) = oneshot::channel();
     // May block on the disk.
     let asking = node.clone();

@@ -6,7 +6,7 @@ use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 const WANTED: u64 = 65_536;
 
 /// Raises this process's limit as far as allowed, and warns if that is little.
-pub(super) fn raise_limit() {
+pub(crate) fn raise_limit() {
     let before = getrlimit(Resource::Nofile);
     let raised = Rlimit { current: before.maximum, maximum: before.maximum };
     if before.current != before.maximum
@@ -22,6 +22,6 @@ pub(super) fn raise_limit() {
 /// How many data files the store keeps open: a quarter of the limit, and enough for 2 TB at most. A read of a file that is not
 /// open takes several accesses to the disk instead of one.
 #[cfg(feature = "rocksdb")]
-pub(super) fn for_data_files() -> i32 {
+pub(crate) fn for_data_files() -> i32 {
     (getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX) / 4).clamp(512, 32_768) as i32
 }

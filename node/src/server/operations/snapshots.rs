@@ -11,10 +11,10 @@ use starling_cluster::snapshots::{ClusterSnapshot, NewSnapshot, check_location, 
 use starling_cluster::{ChangeRequest, Metadata};
 use starling_ring::HostId;
 
-use super::archive::{Archive, status};
-use super::changes::{Refused, change};
-use super::metrics::moment;
-use super::world::World;
+use crate::server::archive::{Archive, status};
+use crate::server::metrics::moment;
+use crate::server::operations::changes::{Refused, change};
+use crate::server::world::World;
 
 /// Maximum time to wait until all live members have their checkpoints. Also the timeout for checking a backup location.
 const CHECKPOINTS_TIMEOUT: Duration = Duration::from_secs(30);
@@ -82,7 +82,7 @@ pub async fn check(node: Arc<Node>, world: Arc<World>, name: String) -> Result<V
 }
 
 /// The snapshot with this name, and the current metadata.
-pub(super) fn find(node: &Node, name: &str) -> Result<(Arc<Metadata>, ClusterSnapshot), Refused> {
+pub(crate) fn find(node: &Node, name: &str) -> Result<(Arc<Metadata>, ClusterSnapshot), Refused> {
     let found = node.view().and_then(|view| {
         let snapshot = view.metadata.snapshots.iter().find(|snapshot| snapshot.name == name)?;
         Some((view.metadata.clone(), snapshot.clone()))
@@ -105,7 +105,7 @@ pub async fn take_and_seal(node: Arc<Node>, world: Arc<World>, new: NewSnapshot)
 }
 
 /// Waits until no node is still working on its checkpoint of a snapshot. Nodes that are down or have failed are not waited for.
-pub(super) async fn wait_until_sealed(node: &Arc<Node>, world: &Arc<World>, name: &str) {
+pub(crate) async fn wait_until_sealed(node: &Arc<Node>, world: &Arc<World>, name: &str) {
     while let Ok((metadata, snapshot)) = find(node, name) {
         // An upload in progress does not matter here.
         let on_nodes = ClusterSnapshot { to: None, ..snapshot };

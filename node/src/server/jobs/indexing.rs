@@ -6,8 +6,8 @@ use std::time::{Duration, Instant};
 use starling_assembly::Node;
 use starling_storage::store::IndexStep;
 
-use super::background::BackgroundThread;
-use super::world::World;
+use crate::server::process::background::BackgroundThread;
+use crate::server::world::World;
 
 /// Interval at which the thread looks for work.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);

@@ -1,0 +1,5 @@
+//! Background jobs.
+
+pub mod indexing;
+pub mod maintenance;
+pub mod purging;

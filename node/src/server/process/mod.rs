@@ -1,0 +1,8 @@
+//! What the node needs from the operating system: threads, clocks, file descriptors and the log.
+
+pub mod background;
+pub mod clock;
+pub mod descriptors;
+pub mod logging;
+pub mod supervision;
+pub mod time_slices;
