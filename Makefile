@@ -15,13 +15,14 @@ export CARGO_TERM_COLOR ?= never
 
 CARGO := cargo
 
-.PHONY: help env demo test soak check fmt bench fuzz fuzz-planted build setup-build setup-test deny
+.PHONY: help env demo test soak check fmt bench fuzz fuzz-planted build perf setup-build setup-test deny
 
 help:
 	@echo 'make demo    build quickly, and start a cluster of three nodes on loopback with a shell'
 	@echo 'make test    formatting, lints, licences and every test; the summary comes last'
 	@echo 'make soak    the long forms of the tests: hours'
 	@echo 'make build   the optimised binary: $(CARGO_TARGET_DIR)/release/starling'
+	@echo 'make perf    an optimised binary that rebuilds quickly, for experiments: $(CARGO_TARGET_DIR)/perf/starling'
 	@echo 'make check   formatting and lints only'
 	@echo 'make fmt     format the sources'
 	@echo 'make env     the variables for running cargo by hand: eval "$$(make -s env)"'
@@ -40,6 +41,9 @@ setup-test:
 
 build: setup-build
 	$(CARGO) build --release --locked --bin starling
+
+perf: setup-build
+	$(CARGO) build --profile perf --locked --bin starling
 
 demo: setup-build
 	$(CARGO) build --locked --bin starling
