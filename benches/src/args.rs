@@ -76,6 +76,9 @@ pub struct BenchArgs {
     /// Operations to measure, instead of a duration.
     #[arg(long, value_name = "N", conflicts_with = "duration", value_parser = clap::value_parser!(u64).range(1..=1 << 50))]
     pub operations: Option<u64>,
+    /// End the measurement early, within a second after this file appears.
+    #[arg(long, value_name = "FILE", conflicts_with = "until")]
+    pub stop_file: Option<PathBuf>,
     /// Operations to start per second, whatever the servers answer (an open loop). Without it the loop is closed.
     #[arg(long, value_name = "PER_SECOND", value_parser = clap::value_parser!(u64).range(1..=100_000_000))]
     pub rate: Option<u64>,
@@ -307,6 +310,9 @@ impl BenchArgs {
         let is_conditional = matches!(self.workload, Workload::Conditional | Workload::ConditionalContended);
         if is_conditional && self.distribution != Distribution::Uniform {
             bail!("--distribution does not apply to conditional updates, which take their keys in turn");
+        }
+        if let Some(path) = self.stop_file.as_ref().filter(|path| path.exists()) {
+            bail!("--stop-file: {} exists already", path.display());
         }
         if self.threads == Some(0) {
             bail!("--threads must be above 0");

@@ -1,8 +1,9 @@
 //! Runs one phase of a load (loading, warm-up or measurement) with many concurrent operations, in a closed or an open
 //! loop.
 
+use std::path::PathBuf;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use anyhow::Result;
@@ -47,7 +48,7 @@ pub enum Source {
 }
 
 /// Length of a phase, and how it starts its operations.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Debug)]
 pub struct Phase {
     pace: Pace,
     /// An open loop starts operations only at multiples of this; zero for at any time.
@@ -57,6 +58,8 @@ pub struct Phase {
     duration: Option<Duration>,
     /// How far an open loop may be behind its schedule before the rest is given up.
     behind_max: Duration,
+    /// The phase ends early when this file appears.
+    stop_file: Option<PathBuf>,
 }
 
 impl Phase {
@@ -70,6 +73,7 @@ impl Phase {
             operations: Some(rows),
             duration: None,
             behind_max: BEHIND_MAX,
+            stop_file: None,
         }
     }
 
@@ -85,7 +89,7 @@ impl Phase {
     /// The measurement.
     pub fn measured(args: &BenchArgs) -> Phase {
         let duration = args.operations.is_none().then(|| Duration::from_secs(args.duration));
-        Phase::paced(args, args.operations, duration)
+        Phase { stop_file: args.stop_file.clone(), ..Phase::paced(args, args.operations, duration) }
     }
 
     fn paced(args: &BenchArgs, operations: Option<u64>, duration: Option<Duration>) -> Phase {
@@ -100,6 +104,7 @@ impl Phase {
             operations: operations.or(planned),
             duration,
             behind_max: hopeless.map_or(BEHIND_MAX, |hopeless| hopeless.min(BEHIND_MAX)),
+            stop_file: None,
         }
     }
 }
@@ -109,6 +114,8 @@ struct Shared {
     phase: Phase,
     start: Instant,
     next: AtomicU64,
+    /// The stop file has appeared.
+    is_stopped: AtomicBool,
     /// In an open loop each operation takes a permit to start; see [`pace::dispatch`].
     gate: Arc<Semaphore>,
     /// One tally per thread, so that workers seldom wait for each other.
@@ -119,9 +126,10 @@ impl Shared {
     fn new(phase: &Phase, kinds: usize) -> Shared {
         let threads = tokio::runtime::Handle::current().metrics().num_workers();
         Shared {
-            phase: *phase,
+            phase: phase.clone(),
             start: Instant::now(),
             next: AtomicU64::new(0),
+            is_stopped: AtomicBool::new(false),
             gate: Arc::new(Semaphore::new(0)),
             tallies: (0..threads.max(1)).map(|_| Mutex::new(Tally::new(kinds))).collect(),
         }
@@ -131,6 +139,9 @@ impl Shared {
     async fn next(&self) -> Option<Start> {
         if matches!(self.phase.pace, Pace::Open { .. }) {
             self.gate.acquire().await.ok()?.forget();
+        }
+        if self.is_stopped.load(Ordering::Relaxed) {
+            return None;
         }
         let index = self.next.fetch_add(1, Ordering::Relaxed);
         let elapsed = self.start.elapsed();
@@ -221,13 +232,20 @@ pub async fn run<W: Workload>(
                 progress.show(elapsed, length, &counted);
                 timeline.add(Sample::new(elapsed, length, &counted, &now.since(&usage).0));
                 (shown, usage) = (elapsed, now);
+                if phase.stop_file.as_ref().is_some_and(|path| path.exists()) {
+                    shared.is_stopped.store(true, Ordering::Relaxed);
+                    shared.gate.close();
+                }
             }
         }
     }
     let elapsed = shared.start.elapsed();
     shared.drain(&mut total);
     progress.end();
-    let planned = phase.operations.unwrap_or(0);
+    let mut planned = phase.operations.unwrap_or(0);
+    if shared.is_stopped.load(Ordering::Relaxed) {
+        planned = planned.min(shared.next.load(Ordering::Relaxed));
+    }
     let given_up = planned.saturating_sub(total.successes() + total.failures());
     // In an open loop, the schedule decides which worker runs an operation.
     let slowest_client_share = slowest_share(&client_successes).filter(|_| matches!(phase.pace, Pace::Closed));

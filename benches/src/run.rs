@@ -115,8 +115,8 @@ impl<W: Workload> Run<W> {
         if let Some(phase) = Phase::warming(args) {
             self.drive(Source::Mix { seed: !args.seed }, &phase, "warm").await?;
         }
-        // `perf stat` needs a duration, which is unknown if a number of operations is measured.
-        let counted = if args.operations.is_none() { &args.server_pid[..] } else { &[] };
+        // `perf stat` needs a duration, which is unknown if a number of operations is measured, or a file ends the run.
+        let counted = if args.operations.is_none() && args.stop_file.is_none() { &args.server_pid[..] } else { &[] };
         let perf_stat = PerfStat::start(counted, args.duration);
         let client = Processes::new(&[std::process::id()])?;
         let (before, client_before) = (self.processes.sample()?, client.sample()?);

@@ -244,3 +244,27 @@ fn runs_are_compared() {
     let error = String::from_utf8_lossy(&output.stderr);
     assert!(!output.status.success() && error.contains("less than 10 seconds"), "{error}");
 }
+
+#[test]
+fn a_stop_file_ends_the_measurement() {
+    let cluster = Cluster::of("bench-stop", 1);
+    let (stop, json) = (cluster.folder().join("stop"), cluster.folder().join("stopped.json"));
+    for pace in [["--in-flight", "2"], ["--rate", "50"]] {
+        let mut command = Command::new(program());
+        command.args(["bench", "--host", &cluster.address(0).to_string(), "--warmup", "0", "--duration", "120"]);
+        command.args(pace).arg("--stop-file").arg(&stop).arg("--json").arg(&json);
+        let mut load = command.stdout(Stdio::null()).stderr(Stdio::piped()).spawn().unwrap();
+        let mut progress = BufReader::new(load.stderr.take().unwrap()).lines();
+        let has_begun = progress.any(|line| line.unwrap().starts_with(" run"));
+        std::fs::write(&stop, "").unwrap();
+        assert!(load.wait().unwrap().success() && has_begun);
+        let figures: Value = serde_json::from_str(&std::fs::read_to_string(&json).unwrap()).unwrap();
+        assert_clean(&figures, pace[0]);
+        assert!(figures["elapsed_s"].as_f64().unwrap() < 100.0, "the load ran to its end");
+        assert_eq!(figures["given_up"], 0);
+
+        let refused = command.output().unwrap();
+        assert!(!refused.status.success() && String::from_utf8_lossy(&refused.stderr).contains("exists already"));
+        std::fs::remove_file(&stop).unwrap();
+    }
+}

@@ -1,5 +1,5 @@
 //! Runs the same requests through the `scylla` crate and through our driver over TCP, TLS and QUIC, in turns.
-//! `benches/drivers.sh` starts a node and runs this.
+//! `benches/clients/drivers.sh` starts a node and runs this.
 
 #![allow(clippy::print_stdout, reason = "it prints its figures")]
 
