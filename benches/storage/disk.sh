@@ -3,7 +3,7 @@
 # runs on this machine: once after a flush, and once after a full compaction.
 # WARNING: the script fills and drops the keyspace starling_bench of the other database.
 #
-# Usage: [ROWS=400000] [PYTHON=python3] benches/disk.sh STARLING FLIGHTS ADDRESS DATA_DIRECTORY NODETOOL [ARGUMENT...]
+# Usage: [ROWS=400000] [PYTHON=python3] benches/storage/disk.sh STARLING FLIGHTS ADDRESS DATA_DIRECTORY NODETOOL [ARGUMENT...]
 # FLIGHTS is a CSV file with a header, or a .parquet file, for which PYTHON needs pyarrow. It has the columns date, delay, distance,
 # origin and destination. DATA_DIRECTORY is the other database's directory that has a subdirectory for each keyspace. NODETOOL and
 # its arguments are the command that runs nodetool for the other database.
@@ -11,13 +11,13 @@
 # What is counted: for Starling, all SST and blob files of the node, which include their indexes and filters. For the other
 # database, all files of the table's SSTables; the size of its Data.db files alone is shown too. Snapshots do not count.
 set -euo pipefail
-[ $# -ge 5 ] || { echo "usage: benches/disk.sh STARLING FLIGHTS ADDRESS DATA_DIRECTORY NODETOOL [ARGUMENT...]" >&2; exit 2; }
+[ $# -ge 5 ] || { echo "usage: benches/storage/disk.sh STARLING FLIGHTS ADDRESS DATA_DIRECTORY NODETOOL [ARGUMENT...]" >&2; exit 2; }
 export starling=$1 network=127.0.93
 flights=$2 other=$3 other_data=$4 nodetool=("${@:5}") rows=${ROWS:-400000}
 [ -d "$other_data" ] || { echo "$other_data is not a directory" >&2; exit 1; }
 declare folder
 # shellcheck source=/dev/null
-source "$(dirname "$0")/nodes.sh"
+source "$(dirname "$0")/../nodes.sh"
 
 cql() { # HOST STATEMENTS
     "$starling" shell "$1" --request-timeout 120 --yes -e "$2"

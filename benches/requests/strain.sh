@@ -1,12 +1,12 @@
 #!/usr/bin/env bash
 # Nodes under strain: steady writes at half of saturation, three times too many requests, a frozen replica, scans, and data of 20
 # times the memory (as root, with cgroups, and 35 GB of disk). Clients and nodes share the cores; with APART each have half of them.
-# Usage: [ROUNDS=5] [APART=yes] benches/strain.sh PATH_OF_STARLING [tail|overload|counts|frozen|scans|memory]...
+# Usage: [ROUNDS=5] [APART=yes] benches/requests/strain.sh PATH_OF_STARLING [tail|overload|counts|frozen|scans|memory]...
 set -euo pipefail
 starling=$1
 shift
 network=127.0.80
-source "$(dirname "$0")/nodes.sh"
+source "$(dirname "$0")/../nodes.sh"
 rounds=${ROUNDS:-5}
 keys=1000000
 client=("$starling")

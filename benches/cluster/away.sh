@@ -1,12 +1,12 @@
 #!/usr/bin/env bash
 # One of three nodes is killed under writes at 30% of saturation (replication factor 3, QUORUM) and comes back after
 # AWAY_S seconds: what the latency is before, meanwhile and while it is levelled, and how long that takes.
-# Usage: benches/away.sh PATH_OF_STARLING [AWAY_S]
+# Usage: benches/cluster/away.sh PATH_OF_STARLING [AWAY_S]
 set -euo pipefail
 starling=$1
 away_s=${2:-120}
 network=127.0.77
-source "$(dirname "$0")/nodes.sh"
+source "$(dirname "$0")/../nodes.sh"
 
 hints() {
     for number in 1 2; do

@@ -4,7 +4,7 @@
 #   2. A write to a table with two indexes, against a write to the same table without indexes.
 # With ADDRESS and PID, another CQL database that already runs on this machine gets the same loads. Its keyspace starling_bench
 # is filled, and dropped at the end.
-# Usage: [ROUNDS=5] [DURATION=4] [ROWS=1000000] [WARMUP=60] [SYNC=batch] benches/indexes.sh STARLING [ADDRESS PID]
+# Usage: [ROUNDS=5] [DURATION=4] [ROWS=1000000] [WARMUP=60] [SYNC=batch] benches/requests/indexes.sh STARLING [ADDRESS PID]
 # WARMUP is for the other database: a JVM takes that many seconds to compile its hot paths.
 # SYNC is Starling's commitlog_sync.
 set -euo pipefail
@@ -15,7 +15,7 @@ export network=127.0.87 STARLING_COMMITLOG_SYNC=${SYNC:-batch}
 folder=''
 declare -A pids
 # shellcheck source=/dev/null
-source "$(dirname "$0")/nodes.sh"
+source "$(dirname "$0")/../nodes.sh"
 groups=$((${ROWS:-1000000} / 10))
 columns='(g, n, tag, state, note)'
 layout='(g int, n int, tag int, state text, note blob, PRIMARY KEY ((g, n)))'

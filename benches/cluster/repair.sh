@@ -1,13 +1,13 @@
 #!/usr/bin/env bash
 # Three nodes (replication factor 3, QUORUM) under writes at a part of saturation (a half): latency without anti-entropy,
 # and with a comparison of all replicas each second, in turns. Each of the two has a cluster of its own; one runs at a time.
-# Usage: benches/repair.sh PATH_OF_STARLING [PART [TURNS]]
+# Usage: benches/cluster/repair.sh PATH_OF_STARLING [PART [TURNS]]
 set -euo pipefail
 starling=$1
 part=${2:-0.5}
 turns=${3:-5}
 network=127.0.78
-source "$(dirname "$0")/nodes.sh"
+source "$(dirname "$0")/../nodes.sh"
 export STARLING_ANTI_ENTROPY_INTERVAL=1s
 
 begin() { # true or false

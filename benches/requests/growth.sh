@@ -1,14 +1,14 @@
 #!/usr/bin/env bash
 # How cost grows with the number of nodes, connections, rows, rows of a partition, and tables: server CPU time per operation, as
 # lines of numbers and as one plot each, in the folder FOLDER. Clients and nodes share this machine.
-# Usage: benches/growth.sh PATH_OF_STARLING FOLDER [nodes|connections|rows|partition|tables]...
+# Usage: benches/requests/growth.sh PATH_OF_STARLING FOLDER [nodes|connections|rows|partition|tables]...
 set -euo pipefail
 starling=$1
 results=$2
 shift 2
 network=127.0.79
 ready_s=120
-source "$(dirname "$0")/nodes.sh"
+source "$(dirname "$0")/../nodes.sh"
 mkdir -p "$results"
 duration=${DURATION:-5}
 

@@ -2,13 +2,13 @@
 # Times COPY FROM and COPY TO of Starling's shell and of cqlsh, on a fresh node each. FLIGHTS is a CSV file with the header
 # n,date,delay,distance,origin,destination. It needs GNU time.
 #
-#     benches/copy.sh STARLING CQLSH FLIGHTS
+#     benches/clients/copy.sh STARLING CQLSH FLIGHTS
 set -euo pipefail
 export starling=$1 network=127.0.47
 cqlsh=$2 flights=$3
 declare folder
 # shellcheck source=/dev/null
-source "$(dirname "$0")/nodes.sh"
+source "$(dirname "$0")/../nodes.sh"
 
 schema="CREATE KEYSPACE air WITH replication = {'class': 'NetworkTopologyStrategy', 'replication_factor': 1};
 CREATE TABLE air.flights (origin text, date text, n int, delay int, distance int, destination text, PRIMARY KEY (origin, date, n));"

@@ -4,7 +4,7 @@
 #   2. Three nodes: the rate of 100 clients on one partition, against the rate of one client without contention.
 #   3. One node: server CPU time of a conditional write and of a counter update. With ADDRESS and PID, also that of another
 #      CQL database that already runs on this machine. Its keyspace starling_bench is filled, and dropped at the end.
-# Usage: [ROUNDS=3] [DURATION=30] [KEYS=100000] [WARMUP=90] [SYNC=batch] benches/transactions.sh STARLING [ADDRESS PID]
+# Usage: [ROUNDS=3] [DURATION=30] [KEYS=100000] [WARMUP=90] [SYNC=batch] benches/requests/transactions.sh STARLING [ADDRESS PID]
 # ONE_NODE=1 skips the runs on three nodes.
 # A measured run of conditional writes follows 35 s of the same load, so that it includes the purging of the Paxos state.
 # WARMUP is for the other database: a JVM takes that many seconds to compile its hot paths.
@@ -17,7 +17,7 @@ export network=127.0.86 STARLING_COMMITLOG_SYNC=${SYNC:-batch}
 folder=''
 declare -A pids
 # shellcheck source=/dev/null
-source "$(dirname "$0")/nodes.sh"
+source "$(dirname "$0")/../nodes.sh"
 target=()
 
 on_starling() { # REPLICAS

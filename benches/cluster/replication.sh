@@ -1,12 +1,12 @@
 #!/usr/bin/env bash
 # Raises the replication factor of 7 MB of data from 1 to 3 on three idle nodes, and prints how long the ranges move.
-# Usage: benches/replication.sh PATH_OF_STARLING
+# Usage: benches/cluster/replication.sh PATH_OF_STARLING
 set -euo pipefail
-starling=${1:?usage: benches/replication.sh PATH_OF_STARLING}
+starling=${1:?usage: benches/cluster/replication.sh PATH_OF_STARLING}
 export network=127.0.91
 declare folder
 # shellcheck source=/dev/null
-source "$(dirname "$0")/nodes.sh"
+source "$(dirname "$0")/../nodes.sh"
 
 ranges_moving() {
     curl --silent --fail "http://$network.1:9180/metrics" | awk '$1 == "starling_ranges_moving" { print $2 }'

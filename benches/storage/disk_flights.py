@@ -1,4 +1,4 @@
-"""Prints the first flights of a CSV or Parquet file as CSV for benches/disk.sh, each with its row number.
+"""Prints the first flights of a CSV or Parquet file as CSV for benches/storage/disk.sh, each with its row number.
 
 disk_flights.py FLIGHTS ROWS
 """

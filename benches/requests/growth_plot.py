@@ -1,4 +1,4 @@
-"""Draws how CPU time per operation grows: reads lines of `benches/growth.sh`, writes an SVG for light and dark pages.
+"""Draws how CPU time per operation grows: reads lines of `benches/requests/growth.sh`, writes an SVG for light and dark pages.
 
 Usage: growth_plot.py TITLE FIRST,SECOND < numbers.txt > plot.svg
 """

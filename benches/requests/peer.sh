@@ -2,7 +2,7 @@
 # Compares one node of Starling with one node of another CQL database, which already runs on this machine. The two take turns.
 # WARNING: the script fills and drops the keyspace starling_bench of the other database.
 #
-# Usage: [SHAPES="SHAPE..."] [ROUNDS=N] [WARMUP=SECONDS] [DURATION=SECONDS] [SYNC=periodic] benches/peer.sh STARLING ADDRESS PID
+# Usage: [SHAPES="SHAPE..."] [ROUNDS=N] [WARMUP=SECONDS] [DURATION=SECONDS] [SYNC=periodic] benches/requests/peer.sh STARLING ADDRESS PID
 # ADDRESS and PID identify the other database. SYNC is Starling's commitlog_sync, and should be the same as the other database's.
 #
 # Without SHAPES, the script measures reads and writes of single rows: the server's CPU time per operation at saturation, and the
@@ -19,12 +19,12 @@
 # data that is still in a memtable. The rate covers only the run, which starts without a compaction backlog. Raise DURATION to
 # measure a rate that the database can sustain.
 set -euo pipefail
-starling=${1:?usage: benches/peer.sh STARLING ADDRESS PID}
+starling=${1:?usage: benches/requests/peer.sh STARLING ADDRESS PID}
 export network=127.0.85
 declare folder
 declare -A pids
 # shellcheck source=/dev/null
-source "$(dirname "$0")/nodes.sh"
+source "$(dirname "$0")/../nodes.sh"
 STARLING_COMMITLOG_SYNC=${SYNC:-periodic} fresh 1
 declare -A hosts=([starling]=$network.1 [other]=$2) processes=([starling]=${pids[1]} [other]=$3)
 

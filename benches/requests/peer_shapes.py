@@ -1,4 +1,4 @@
-"""Records the rounds that benches/peer.sh measures for each shape, and prints their medians.
+"""Records the rounds that benches/requests/peer.sh measures for each shape, and prints their medians.
 
 peer_shapes.py record ROUNDS_FILE RUN_JSON SHAPE SERVER CPU_TICKS
 peer_shapes.py table ROUNDS_FILE

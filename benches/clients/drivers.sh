@@ -2,7 +2,7 @@
 # Compares our driver with the scylla crate, and QUIC with TCP: first without packet loss, then with 1% in each direction.
 # It runs in a network namespace of its own, and needs openssl and nft. The arguments go to compare-drivers.
 #
-#     cargo build --release -p starling -p starling-bench --bins && benches/drivers.sh
+#     cargo build --release -p starling -p starling-bench --bins && benches/clients/drivers.sh
 set -euo pipefail
 if [ -z "${IN_NAMESPACE:-}" ]; then
     IN_NAMESPACE=1 exec unshare --user --map-root-user --net "$0" "$@"
@@ -11,7 +11,7 @@ programs=${PROGRAMS:-${CARGO_TARGET_DIR:-$HOME/.cache/starling/target}/release}
 export starling=$programs/starling network=127.0.0
 declare folder
 # shellcheck source=/dev/null
-source "$(dirname "$0")/nodes.sh"
+source "$(dirname "$0")/../nodes.sh"
 
 ip link set lo mtu 1500 up
 new_key=(req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -days 1)

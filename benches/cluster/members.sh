@@ -1,0 +1,95 @@
+#!/usr/bin/env bash
+# A fourth node joins three and leaves again (replication factor 3, QUORUM). Prints how long that takes, how fast the data
+# moves, and the latency and the failed requests meanwhile. CASES chooses among these loads:
+#   idle       no load
+#   paced      RATE writes per second; 30% of saturation if no RATE is given
+#   saturated  32 writes in flight
+# Usage: [CASES="idle paced saturated"] [KEYS=400000] [BASELINE_S=20] benches/cluster/members.sh STARLING [RATE]
+set -euo pipefail
+starling=${1:?usage: benches/cluster/members.sh STARLING [RATE]}
+read -r -a cases <<<"${CASES:-idle paced saturated}"
+for name in "${cases[@]}"; do
+    [[ $name =~ ^(idle|paced|saturated)$ ]] || { echo "CASES: $name is none of idle, paced, saturated" >&2; exit 2; }
+done
+network=127.0.79
+keys=${KEYS:-400000}
+# The time limit of a join, and of a load.
+ready_s=900
+# The load begins this long before a join or a decommission, and ends this long after it.
+readonly MARGIN_S=3
+declare folder
+declare -A pids
+# shellcheck source=/dev/null
+source "$(dirname "$0")/../nodes.sh"
+
+# The bytes that have been streamed to these nodes.
+received() { # NUMBER...
+    for number in "$@"; do curl --silent --fail "http://$network.$number:9180/metrics"; done |
+        awk '/^starling_stream_received_bytes_total/ { bytes += $2 } END { printf "%.0f\n", bytes }'
+}
+
+# Both set $bytes to the amount that was streamed.
+join_fourth() {
+    start 4
+    bytes=$(received 4)
+}
+
+decommission_fourth() {
+    local before
+    before=$(received 1 2 3)
+    "$starling" admin --host "$network.4" decommission >/dev/null
+    bytes=$(($(received 1 2 3) - before))
+}
+
+# Runs one of those two, prints its duration and its rate, and sets $began and $ended.
+timed() { # NAME FUNCTION
+    began=$(date +%s.%N)
+    "$2"
+    ended=$(date +%s.%N)
+    awk -v name="$1" -v began="$began" -v ended="$ended" -v bytes="$bytes" 'BEGIN {
+        printf "%s: %.0f MB in %.1f s, %.1f MB/s\n", name, bytes / 1e6, ended - began, bytes / 1e6 / (ended - began) }'
+}
+
+# As `timed`, under a load with these arguments of `starling bench`. Without arguments there is no load.
+measure() { # NAME FUNCTION [ARGUMENT...]
+    if [ $# = 2 ]; then
+        timed "$@"
+        return
+    fi
+    rm -f "$folder/stop"
+    "$starling" bench --host "$network.1" --consistency quorum --workload write "${data[@]}" "${@:3}" --warmup 0 \
+        --duration "$ready_s" --stop-file "$folder/stop" --json "$folder/run.json" >"$folder/bench.out" 2>&1 &
+    pids["load"]=$!
+    sleep "$MARGIN_S"
+    timed "$1" "$2"
+    sleep "$MARGIN_S"
+    touch "$folder/stop"
+    wait "${pids["load"]}" || { tail -n 3 "$folder/bench.out" >&2; exit 1; }
+    unset 'pids[load]'
+    python3 "$(dirname "$0")/members_latency.py" "$folder/run.json" "$folder/baseline.json" "$began" "$ended"
+}
+
+data=(--keys "$keys" --value-bytes 2000)
+for number in 1 2 3; do start $number; done
+write "loading" "${data[@]}" --warmup 0 --operations "$keys"
+rate=${2:-$(part_of_last 0.3)}
+for name in "${cases[@]}"; do
+    case $name in
+        idle) load=() ;;
+        paced) load=(--rate "$rate") ;;
+        saturated) load=(--in-flight 32) ;;
+    esac
+    if [ "$name" = idle ]; then
+        # Lets the compactions of the preceding writes end.
+        sleep "${BASELINE_S:-20}"
+    else
+        write "three nodes, $name" "${data[@]}" "${load[@]}" --warmup 2 --duration "${BASELINE_S:-20}"
+        cp "$folder/run.json" "$folder/baseline.json"
+    fi
+    measure "join, $name" join_fourth "${load[@]}"
+    measure "decommission, $name" decommission_fourth "${load[@]}"
+    # A decommissioned node exits by itself. It writes to its directory until then.
+    wait "${pids[4]}" || echo "the decommissioned node has exited with status $?" >&2
+    unset 'pids[4]'
+    rm -rf "${folder:?}/4"
+done
