@@ -1,8 +1,10 @@
 //! Runs some seeds of the scenario `indexes`. `make soak` runs 3,000.
 #![allow(clippy::unwrap_used, clippy::print_stdout)]
 
-use starling_simulation::indexes::Totals;
 use starling_simulation::{Report, RunOptions, World};
+
+use crate::coverage::{Goal, run_until_covered};
+use crate::seed_count;
 
 const SECONDS: u64 = 15;
 
@@ -12,26 +14,19 @@ fn run(seed: u64, is_calm: bool) -> Report {
     report
 }
 
-/// A cluster that refuses everything violates nothing, and neither does a model that is in doubt about every row.
 #[test]
 fn seeds_are_clean_and_busy() {
-    const SEEDS: u64 = 30;
-    let reports: Vec<Report> = (1_000_000..1_000_000 + SEEDS).map(|seed| run(seed, false)).collect();
-    let sum = |of: fn(Totals) -> u64| reports.iter().map(|report| of(report.indexes.unwrap())).sum::<u64>();
-    let least: [(&str, u64, u64); 8] = [
-        ("queries", sum(|totals| totals.queries), 50 * SEEDS),
-        ("queries with one valid result", sum(|totals| totals.exact_queries), 30 * SEEDS),
-        ("vector searches", sum(|totals| totals.vector_searches), 8 * SEEDS),
-        ("lookups in index entries", sum(|totals| totals.lookups), 300 * SEEDS),
-        ("rows", sum(|totals| totals.rows), 100 * SEEDS),
-        ("writes that a replica missed", sum(|totals| totals.missed_writes), 30 * SEEDS),
-        ("created or dropped indexes", sum(|totals| totals.index_changes), 2 * SEEDS),
-        ("truncations", sum(|totals| totals.truncations), 1),
+    let goals: &[Goal] = &[
+        ("queries", |report| report.indexes.unwrap().queries, 50.0),
+        ("queries with one valid result", |report| report.indexes.unwrap().exact_queries, 30.0),
+        ("vector searches", |report| report.indexes.unwrap().vector_searches, 8.0),
+        ("lookups in index entries", |report| report.indexes.unwrap().lookups, 300.0),
+        ("rows", |report| report.indexes.unwrap().rows, 100.0),
+        ("writes that a replica missed", |report| report.indexes.unwrap().missed_writes, 30.0),
+        ("created or dropped indexes", |report| report.indexes.unwrap().index_changes, 2.0),
+        ("truncations", |report| report.indexes.unwrap().truncations, 0.03),
     ];
-    for (what, found, least) in least {
-        println!("{found} {what} in {SEEDS} seeds");
-        assert!(found >= least, "{found} {what} in {SEEDS} seeds");
-    }
+    run_until_covered(seed_count(20, 30), goals, |seed| run(seed, false));
 }
 
 #[test]

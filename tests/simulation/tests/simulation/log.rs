@@ -4,6 +4,9 @@
 use starling_simulation::log::LogWorld;
 use starling_simulation::{Report, RunOptions};
 
+use crate::coverage::{Goal, run_until_covered};
+use crate::seed_count;
+
 const SECONDS: u64 = 40;
 
 fn run(seed: u64) -> Report {
@@ -12,25 +15,17 @@ fn run(seed: u64) -> Report {
 
 #[test]
 fn seeds_are_clean_and_busy() {
-    let (mut operations, mut acknowledged, mut faults) = (0, 0, 0);
-    for seed in 1_000_000..1_000_200 {
-        let report = run(seed);
-        assert!(report.violations.is_empty(), "seed {seed}: {:?}", report.violations);
-        assert!(report.operations > 0, "seed {seed}: {report:?}");
-        operations += report.operations;
-        acknowledged += report.acknowledged;
-        faults += report.faults;
-    }
-    // A log that accepts nothing violates nothing, so there must be many successful changes. Their number is checked
-    // and not their share, as refused requests are soon retried.
-    assert!(operations >= 200 * 50, "{operations} operations");
-    assert!(acknowledged >= 200 * 40, "{acknowledged} of {operations} were acknowledged");
-    assert!(faults >= 200 * 15, "{faults} faults");
+    let goals: &[Goal] = &[
+        ("operations", |report| report.operations, 50.0),
+        ("acknowledged changes", |report| report.acknowledged, 40.0),
+        ("faults", |report| report.faults, 15.0),
+    ];
+    run_until_covered(seed_count(100, 200), goals, run);
 }
 
 #[test]
 fn the_same_seed_gives_the_same_trace() {
-    for seed in 0..40 {
+    for seed in 0..seed_count(15, 40) {
         assert_eq!(run(seed), run(seed));
     }
     assert_ne!(run(1).trace, run(2).trace);

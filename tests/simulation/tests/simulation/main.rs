@@ -1,5 +1,6 @@
 //! Runs seeds of the simulation, with and without planted bugs.
 
+mod coverage;
 mod indexes;
 mod log;
 mod movement_pace;
@@ -8,3 +9,8 @@ mod planted;
 mod seeds;
 mod strikes;
 mod transactions;
+
+/// The number of seeds that a test runs: `full` in `make soak`, and otherwise `short`.
+fn seed_count(short: u64, full: u64) -> u64 {
+    if std::env::var_os("STARLING_FULL_TESTS").is_some() { full } else { short }
+}

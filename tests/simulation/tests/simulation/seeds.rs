@@ -3,36 +3,29 @@
 
 use starling_simulation::{Report, RunOptions, World};
 
+use crate::coverage::{Goal, run_until_covered};
+use crate::seed_count;
+
 const SECONDS: u64 = 100;
 
 fn run(seed: u64, seconds: u64) -> Report {
     World::new(seed, RunOptions::default()).run(seconds)
 }
 
-/// 100 simulated hours with a million operations and 100,000 faults must take five minutes at most. This is a part of
-/// that, with the same density.
 #[test]
 fn seeds_are_clean_and_busy() {
-    let (mut seconds, mut operations, mut acknowledged, mut faults, mut scans) = (0, 0, 0, 0, 0);
-    for seed in 1_000_000..1_000_150 {
-        let report = run(seed, SECONDS);
-        assert!(report.violations.is_empty(), "seed {seed}: {:?}", report.violations);
-        seconds += report.simulated_us / 1_000_000;
-        operations += report.operations;
-        acknowledged += report.acknowledged;
-        faults += report.faults;
-        scans += report.reads_in_turn;
-    }
-    println!("{seconds} s, {operations} operations, {acknowledged} acknowledged, {faults} faults, {scans} scans");
-    assert!(operations >= 10 * seconds && 5 * faults >= seconds, "{operations} operations, {faults} faults");
-    assert!(40 * scans > acknowledged, "{scans} scans");
-    // A cluster that refuses everything violates nothing, so many operations must succeed.
-    assert!(4 * acknowledged > operations, "{acknowledged} of {operations}");
+    let goals: &[Goal] = &[
+        ("operations", |report| report.operations, 1200.0),
+        ("acknowledged operations", |report| report.acknowledged, 600.0),
+        ("faults", |report| report.faults, 25.0),
+        ("scans", |report| report.reads_in_turn, 20.0),
+    ];
+    run_until_covered(seed_count(60, 150), goals, |seed| run(seed, SECONDS));
 }
 
 #[test]
 fn the_same_seed_gives_the_same_trace() {
-    for seed in 0..60 {
+    for seed in 0..seed_count(15, 60) {
         assert_eq!(run(seed, 20), run(seed, 20));
     }
     assert_ne!(run(1, 20).trace, run(2, 20).trace);
@@ -40,7 +33,7 @@ fn the_same_seed_gives_the_same_trace() {
 
 #[test]
 fn without_faults_statements_succeed_and_every_answer_is_right() {
-    for seed in 0..20 {
+    for seed in 0..seed_count(6, 20) {
         let report = World::new(seed, RunOptions { is_calm: true, ..RunOptions::default() }).run(SECONDS);
         assert!(report.violations.is_empty(), "seed {seed}: {:?}", report.violations);
         assert_eq!(report.faults, 0);
