@@ -1,5 +1,5 @@
-//! Deaths and returns are noticed by everybody. How soon is printed, and written down in docs/manual/figures.md: here
-//! only a hang fails.
+//! Every node notices that another has died or returned, and takes no live node for dead. The printed times are for
+//! docs/manual/figures.md.
 
 use std::time::{Duration, Instant};
 
@@ -20,14 +20,24 @@ fn wait_until_all_see(cluster: &Cluster, index: usize, wanted: &str) -> Duration
 fn a_killed_node_and_its_return_are_noticed_by_all() {
     let mut cluster = Cluster::of("liveness", 3);
     for index in [2, 0] {
-        cluster.node(index).kill();
-        let took = wait_until_all_see(&cluster, index, "DN");
-        println!("the death of node {index} was noticed by all after {took:?}");
-        cluster.node(index).start();
-        let took = wait_until_all_see(&cluster, index, "UN");
-        println!("the return of node {index} was noticed by all {took:?} after its ready line");
         for other in 0..3 {
             wait_until_all_see(&cluster, other, "UN");
         }
+        cluster.node(index).kill();
+        let took = wait_until_all_see(&cluster, index, "DN");
+        println!("the death of node {index} was noticed by all after {took:?}");
+        for observer in cluster.nodes().iter().filter(|node| node.pid().is_some()) {
+            for (number, node) in cluster.nodes().iter().enumerate() {
+                let expected = if number == index { "DN" } else { "UN" };
+                let state = state_of(observer, node.address);
+                assert_eq!(state.as_deref(), Some(expected), "node {number}, seen by {}", observer.address);
+            }
+        }
+        cluster.node(index).start();
+        let took = wait_until_all_see(&cluster, index, "UN");
+        println!("the return of node {index} was noticed by all {took:?} after its ready line");
+    }
+    for other in 0..3 {
+        wait_until_all_see(&cluster, other, "UN");
     }
 }

@@ -51,7 +51,7 @@ fn messages_come_back_as_they_were() {
 
 /// Length fields that claim gigabytes are refused by what is there, not believed.
 #[test]
-fn huge_lengths_are_refused() {
+fn huge_lengths_never_panic() {
     for claimed in [u64::MAX, 1 << 40, 1 << 31, 60 << 20] {
         for message in messages() {
             let bytes = codec::encode(&message).unwrap();
