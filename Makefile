@@ -16,10 +16,14 @@ export CARGO_TERM_COLOR ?= never
 CARGO := cargo
 
 .PHONY: help env demo test soak check fmt bench fuzz fuzz-planted build perf setup-build setup-test deny
+.PHONY: setup-lint setup-all test-ecosystem test-instructions
 
 help:
 	@echo 'make demo    build quickly, and start a cluster of three nodes on loopback with a shell'
-	@echo 'make test    formatting, lints, licences and every test; the summary comes last'
+	@echo 'make test    one build, and the tests in their short forms; the summary comes last'
+	@echo 'make test-ecosystem     the tests with drivers of other languages, a browser and Kubernetes'
+	@echo 'make test-instructions  the instruction counts of requests, in a release build'
+	@echo '.ci/run      those three, the lints and the licences'
 	@echo 'make soak    the long forms of the tests: hours'
 	@echo 'make build   the optimised binary: $(CARGO_TARGET_DIR)/release/starling'
 	@echo 'make perf    an optimised binary that rebuilds quickly, for experiments: $(CARGO_TARGET_DIR)/perf/starling'
@@ -33,11 +37,8 @@ env:
 	@printf 'export CARGO_TARGET_DIR=%q BUILD_TOOLS_DIR=%q PATH=%q\n' "$$CARGO_TARGET_DIR" "$$BUILD_TOOLS_DIR" "$$PATH"
 	@.ci/programs env
 
-setup-build:
-	@.ci/setup build
-
-setup-test:
-	@.ci/setup test
+setup-build setup-test setup-lint setup-all:
+	@.ci/setup $(@:setup-%=%)
 
 build: setup-build
 	$(CARGO) build --release --locked --bin starling
@@ -50,17 +51,20 @@ demo: setup-build
 	@echo 'This is the quick build, with assertions and little optimisation. To measure or deploy, use `make build`.'
 	@"$(CARGO_TARGET_DIR)/debug/starling" demo
 
-test: deny check
-	@.ci/tests
+test: setup-test
+	@.ci/tests core
 
-soak: setup-test
+test-ecosystem test-instructions: setup-all
+	@.ci/tests $(@:test-%=%)
+
+soak: setup-all
 	@.ci/soak
 
 # The advisory database is not fetched: it cannot be reached from everywhere, and a build must not hang on it.
-deny: setup-test
+deny: setup-lint
 	cargo-deny --locked check --hide-inclusion-graph licenses bans sources
 
-check: setup-test
+check: setup-lint
 	$(CARGO) fmt --all --check
 	.ci/lint-scripts
 	$(CARGO) clippy --locked --workspace --all-targets --features starling-simulation/planted -- -D warnings

@@ -13,7 +13,7 @@ use crate::harness::{Cluster, installed};
 pub struct Client {
     /// Its name in the script's table of what is skipped.
     pub name: &'static str,
-    /// The variable that `make test` sets where the client is installed.
+    /// The variable that `make test-ecosystem` sets where the client is installed.
     pub variable: &'static str,
     /// The runner's command, given the variable's value.
     pub command: fn(&OsStr) -> Command,

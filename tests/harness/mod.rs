@@ -157,16 +157,19 @@ pub fn http(address: Ipv4Addr, method: &str, path: &str, headers: &str) -> Optio
     Some((code, body.to_owned()))
 }
 
-/// Says that a test cannot run here, past the capture of the test runner: who reads the run has to see it.
+/// Reports that a test cannot run here. Nextest would hide the report and count the test as passed, so there the test fails,
+/// unless `.ci/tests` collects the reports.
 pub fn skip(name: &str, reason: &str) {
+    let is_reported = std::env::var_os("NEXTEST").is_none() || std::env::var_os("TEST_SKIPS_ARE_REPORTED").is_some();
+    assert!(is_reported, "{name} cannot run here: {reason}");
     std::io::stderr().write_all(format!("skipped: {name}: {reason}\n").as_bytes()).unwrap();
 }
 
-/// What a variable names that `make test` sets for a program that it has installed; without it the test `name` is skipped.
+/// The path of an installed program, from a variable that `make env` prints. Without it, the test `name` is skipped.
 pub fn installed(name: &str, variable: &str) -> Option<OsString> {
     let value = std::env::var_os(variable);
     if value.is_none() {
-        skip(name, &format!("{variable} names nothing (`make test` installs it)"));
+        skip(name, &format!("{variable} is not set (see `make setup-all` and `make env`)"));
     }
     value
 }

@@ -229,6 +229,9 @@ fn trace_writer(periodic: bool) -> Option<(usize, usize)> {
 #[test]
 fn the_log_is_synced_before_each_acknowledgement() {
     let Some((acknowledgements, unsynced)) = trace_writer(false) else {
+        let is_reported =
+            std::env::var_os("NEXTEST").is_none() || std::env::var_os("TEST_SKIPS_ARE_REPORTED").is_some();
+        assert!(is_reported, "strace is missing or may not trace");
         let note = b"skipped: the_log_is_synced_before_each_acknowledgement (strace is missing or may not trace)\n";
         std::io::stderr().write_all(note).unwrap();
         return;

@@ -2,7 +2,6 @@
 //! slower is seen at once.
 #![allow(clippy::unwrap_used, clippy::print_stdout)]
 
-use std::io::Write;
 use std::path::Path;
 use std::process::Command;
 
@@ -32,10 +31,8 @@ fn a_request_costs_what_is_noted() {
         let (_, nodes, kind, _) = NOTED[path.parse::<usize>().unwrap()];
         return hot_path::run(nodes, kind, requests(kind)).unwrap();
     }
-    let Some(valgrind) = std::env::var_os(VALGRIND) else {
-        let reason = format!("skipped: instructions of requests: {VALGRIND} names nothing (`make test` installs it)\n");
-        return std::io::stderr().write_all(reason.as_bytes()).unwrap();
-    };
+    let valgrind =
+        std::env::var_os(VALGRIND).expect("valgrind is missing: `make test-instructions` installs it on Debian");
     let mut wrong = Vec::new();
     for (number, (name, _, kind, noted)) in NOTED.iter().enumerate() {
         let counted = thousands(Path::new(&valgrind), number) / requests(*kind) as f64;
