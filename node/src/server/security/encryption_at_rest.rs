@@ -12,7 +12,7 @@ use crate::server::operations::changes::Refused;
 use crate::server::process::background::BackgroundThread;
 
 #[cfg(feature = "rocksdb")]
-pub(crate) use keys::load;
+pub(in crate::server) use keys::load;
 
 /// Pause between two files, and after a failure.
 const PAUSE: Duration = Duration::from_millis(100);
