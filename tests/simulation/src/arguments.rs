@@ -5,7 +5,7 @@ use std::ops::Range;
 use clap::{Parser, ValueEnum};
 use starling_planted::{Bug, CAN_BE_PLANTED, Scenario as Ground};
 use starling_simulation::log::LogWorld;
-use starling_simulation::{Report, RunOptions, World, has_overflow_checks};
+use starling_simulation::{Focus, Report, RunOptions, World, has_overflow_checks};
 
 /// Runs simulated clusters and checks what their clients saw.
 #[derive(Parser)]
@@ -29,6 +29,9 @@ pub struct Arguments {
     /// Plant a bug on purpose (a build with the feature `planted`); the run ends at the first violation.
     #[arg(long, value_name = "NAME", value_parser = parse_bug)]
     pub plant: Option<Bug>,
+    /// Concentrate on one kind of trouble.
+    #[arg(long, value_name = "NAME", value_enum, conflicts_with_all = ["calm", "planted"])]
+    focus: Option<Focus>,
     /// Plant every bug in turn and say after how many seeds it is found (a build with the feature `planted`).
     #[arg(long, conflicts_with_all = ["plant", "calm", "seed"])]
     pub planted: bool,
@@ -105,9 +108,9 @@ fn parse_bug(name: &str) -> Result<Bug, String> {
     found.copied().ok_or_else(|| format!("known bugs: {}", names.join(", ")))
 }
 
-/// The scenario in which a bug shows.
-pub fn scenario_of(bug: Bug) -> Scenario {
-    match bug.scenario() {
+/// The scenario of a bug or a focus, as the command line names it.
+pub fn scenario_of(ground: Ground) -> Scenario {
+    match ground {
         Ground::Data => Scenario::Data,
         Ground::Log => Scenario::Log,
         Ground::Transactions => Scenario::Transactions,
@@ -147,13 +150,20 @@ impl Arguments {
 
     /// The error message if these arguments contradict each other.
     pub fn problem(&self) -> Option<String> {
+        if let Some(focus) = self.focus.filter(|focus| scenario_of(focus.scenario()) != self.scenario) {
+            return Some(format!(
+                "{} is a focus of the scenario `{}`",
+                focus.name(),
+                scenario_of(focus.scenario()).name()
+            ));
+        }
         match self.plant {
             Some(_) if !CAN_BE_PLANTED => Some("this build cannot plant bugs: build it with --features planted".into()),
             None if self.planted && !CAN_BE_PLANTED => {
                 Some("this build cannot plant bugs: build it with --features planted".into())
             }
-            Some(bug) if scenario_of(bug) != self.scenario => {
-                Some(format!("{} is a bug of the scenario `{}`", bug.name(), scenario_of(bug).name()))
+            Some(bug) if scenario_of(bug.scenario()) != self.scenario => {
+                Some(format!("{} is a bug of the scenario `{}`", bug.name(), scenario_of(bug.scenario()).name()))
             }
             Some(bug) => why_left_out(bug).map(|why| format!("{} cannot be planted: {why}", bug.name())),
             None => None,
@@ -165,6 +175,7 @@ impl Arguments {
         let numbers = |list: &Option<Numbers>| list.as_ref().map(|numbers| numbers.0.clone()).unwrap_or_default();
         RunOptions {
             plant: self.plant,
+            focus: self.focus,
             is_calm: self.calm,
             with_lines: self.trace,
             skipped_faults: numbers(&self.skip_faults),
@@ -193,6 +204,10 @@ impl Arguments {
         };
         let calm = if self.calm { " --calm" } else { "" };
         let plant = self.plant.map_or(String::new(), |bug| format!(" --plant {}", bug.name()));
-        format!("starling-simulation{scenario} --seed {seed} --seconds {}{calm}{plant}", self.seconds(self.scenario))
+        let focus = self.focus.map_or(String::new(), |focus| format!(" --focus {}", focus.name()));
+        format!(
+            "starling-simulation{scenario} --seed {seed} --seconds {}{calm}{plant}{focus}",
+            self.seconds(self.scenario)
+        )
     }
 }

@@ -3,6 +3,7 @@
 use starling_cluster::Metadata;
 use starling_ring::HostId;
 
+use crate::focus::Focus;
 use crate::world::{Event, Phase, World};
 
 /// Range of the time for which a joining node stays down, in microseconds: mostly longer than it takes to expire.
@@ -42,6 +43,10 @@ pub(crate) struct JoinTrigger {
 impl World {
     /// Draws what happens during the join of a new machine.
     pub(crate) fn plan_join(&mut self, joiner: usize) {
+        if self.shape.focus == Some(Focus::Joiners) {
+            let crashes = self.random.one_in(2);
+            return self.join_triggers.push(JoinTrigger { joiner, stage: Stage::Holding, crashes });
+        }
         for crashes in [false, true] {
             let stages = [Stage::Copying, Stage::TakingOver, Stage::Holding, Stage::Holding];
             if let Some(stage) = stages.get(self.random.below(if crashes { 7 } else { 4 }) as usize) {

@@ -12,6 +12,7 @@ mod clients;
 mod convergence;
 mod ddl;
 mod faults;
+mod focus;
 pub mod hot_path;
 pub mod indexes;
 mod joiners;
@@ -37,6 +38,7 @@ mod violations;
 mod wide;
 mod world;
 
+pub use focus::Focus;
 pub use panics::has_overflow_checks;
 pub use strike::{Role, Strike};
 pub use world::{Report, RunOptions, World};

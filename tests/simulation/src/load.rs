@@ -8,6 +8,7 @@ use starling_ring::ConsistencyLevel;
 
 use crate::clients::{self, ClientOperation};
 use crate::ddl;
+use crate::focus::Focus;
 use crate::machine::Machine;
 use crate::oracle::{Outcome, hints, levels};
 use crate::read_your_writes;
@@ -168,6 +169,9 @@ impl World {
     }
 
     fn draw_operation(&mut self, client: usize) -> (ClientOperation, ClientRequest) {
+        if self.shape.focus == Some(Focus::Truncations) {
+            return self.draw_scratch();
+        }
         if !self.shape.is_calm && self.random.one_in(60) {
             let (element, step, text) = self.side.draw(&mut self.random);
             return (ClientOperation::Changing { element, step }, clients::plain(&text));

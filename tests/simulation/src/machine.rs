@@ -18,6 +18,7 @@ use starling_storage::model::{Mutation, ReadCommand, ReadResult, TableRef};
 use starling_storage::store::{IndexSettings, Refusal, Store, StoreError, StoreSettings};
 use uuid::Uuid;
 
+use crate::focus;
 use crate::nemesis::clock_error_us;
 use crate::platform::{Clock, SimulatedPlatform};
 use crate::random::Random;
@@ -49,6 +50,10 @@ fn node_config(shape: &Shape) -> NodeConfig {
         anti_entropy_interval: Duration { ms: shape.compare_interval_ms },
         ..Settings::default()
     };
+    if shape.focus.is_some() {
+        settings.write_request_timeout = Duration { ms: focus::TIMEOUT_MS };
+        settings.read_request_timeout = Duration { ms: focus::TIMEOUT_MS };
+    }
     if let Some(profile) = &shape.transactions {
         settings.write_request_timeout = Duration { ms: profile.timeout_ms };
         settings.read_request_timeout = Duration { ms: profile.timeout_ms };

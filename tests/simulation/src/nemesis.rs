@@ -56,6 +56,9 @@ impl Fault {
 
 /// Draws the next fault of a cluster that has so many machines by now.
 pub fn draw(random: &mut Random, shape: &Shape, nodes: usize) -> Fault {
+    if let Some(fault) = shape.focus.and_then(|focus| focus.fault(random, nodes)) {
+        return fault;
+    }
     let node = random.below(nodes as u64) as usize;
     match random.below(27) {
         0..=2 => Fault::Partition { side: some_of(random, nodes), one_way: random.one_in(3) },

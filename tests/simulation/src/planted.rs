@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use parking_lot::Mutex;
 use starling_planted::Bug;
-use starling_simulation::{Report, RunOptions};
+use starling_simulation::{Focus, Report, RunOptions};
 
 use crate::arguments::{Arguments, scenario_of, why_left_out};
 
@@ -26,16 +26,10 @@ pub fn find_all(arguments: &Arguments) -> ExitCode {
         let first = first_failure(arguments, bug, false, seeds.start, seeds.end);
         let count = seeds.end - seeds.start;
         match &first {
-            Some(report) if report.has_found(bug) => {
-                line!("{}: found after {} seeds", bug.name(), report.seed - seeds.start + 1);
-            }
-            Some(report) => {
-                let violations = report.violations.join("; ");
-                line!("{}: NOT FOUND, seed {} fails for another reason: {violations}", bug.name(), report.seed);
-            }
+            Some(report) => line!("{}: found after {} seeds", bug.name(), report.seed - seeds.start + 1),
             None => line!("{}: NOT FOUND in {count} seeds", bug.name()),
         }
-        missed += u64::from(!first.is_some_and(|report| report.has_found(bug)));
+        missed += u64::from(first.is_none());
         if let Some(report) = first_failure(arguments, bug, true, seeds.start, seeds.start + CALM_SEEDS) {
             line!("{}: SHOWS WITHOUT FAULTS at seed {}", bug.name(), report.seed);
             early += 1;
@@ -45,7 +39,7 @@ pub fn find_all(arguments: &Arguments) -> ExitCode {
     if missed + early == 0 { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
 
-/// The report of the first seed in which a planted bug causes a violation.
+/// The report of the first seed in which a planted bug is found or, in a run without faults, does harm.
 fn first_failure(arguments: &Arguments, bug: Bug, is_calm: bool, from: u64, to: u64) -> Option<Report> {
     let failures = Mutex::new(Vec::new());
     let (next, found) = (AtomicU64::new(from), AtomicU64::new(u64::MAX));
@@ -57,9 +51,11 @@ fn first_failure(arguments: &Arguments, bug: Bug, is_calm: bool, from: u64, to: 
                     if seed >= to || seed > found.load(Ordering::Relaxed) {
                         return;
                     }
-                    let options = RunOptions { plant: Some(bug), is_calm, ..RunOptions::default() };
-                    let report = arguments.run(scenario_of(bug), seed, options);
-                    if !report.violations.is_empty() {
+                    let focus = Focus::of(bug).filter(|_| !is_calm);
+                    let options = RunOptions { plant: Some(bug), focus, is_calm, ..RunOptions::default() };
+                    let report = arguments.run(scenario_of(bug.scenario()), seed, options);
+                    let has_failed = if is_calm { !report.is_harmless() } else { report.has_found(bug) };
+                    if has_failed {
                         found.fetch_min(seed, Ordering::Relaxed);
                         failures.lock().push(report);
                     }

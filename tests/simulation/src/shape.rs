@@ -2,6 +2,7 @@
 
 use starling_ring::ConsistencyLevel;
 
+use crate::focus::Focus;
 use crate::random::Random;
 use crate::transactions::Profile;
 use crate::world::PURGE_US;
@@ -55,6 +56,8 @@ pub struct Shape {
     pub replaces_lost: bool,
     /// The durations of faults, and the times between membership changes, are divided by this number.
     pub pace: u64,
+    /// The kind of trouble that the run concentrates on.
+    pub focus: Option<Focus>,
     /// Set in the scenario `transactions`.
     pub transactions: Option<Profile>,
     /// Set in the scenario `indexes`.
@@ -93,6 +96,7 @@ impl Shape {
             stays_away: !is_calm && random.clone().below(12) % 4 == 2,
             changes_members: !is_calm && !may_lose_disk && random.clone().below(9) % 3 == 1,
             pace: 1,
+            focus: None,
             transactions: None,
             indexes: None,
         };

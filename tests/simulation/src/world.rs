@@ -14,6 +14,7 @@ use starling_ring::HostId;
 
 use crate::clients::Client;
 use crate::ddl::SideSchema;
+use crate::focus::Focus;
 use crate::indexes::{self, Indexes};
 use crate::joiners::JoinTrigger;
 use crate::machine::Machine;
@@ -78,6 +79,12 @@ pub struct Report {
 }
 
 impl Report {
+    /// Whether no client or replica was harmed. A missing dirty mark does no harm by itself, although the check of the Merkle
+    /// trees reports it.
+    pub fn is_harmless(&self) -> bool {
+        self.violations.iter().all(|violation| violation.contains("does not match its rows"))
+    }
+
     /// Whether the run has found a planted bug in the intended way: an overflow by an overflow check, and any other bug
     /// by an oracle.
     pub fn has_found(&self, bug: Bug) -> bool {
@@ -98,6 +105,8 @@ pub(crate) fn run_anti_entropy(node: &Node, steps: u32) {
 pub struct RunOptions {
     /// The planted bug; only in builds with the feature `planted`.
     pub plant: Option<Bug>,
+    /// The kind of trouble that the run concentrates on. It must belong to the scenario.
+    pub focus: Option<Focus>,
     /// No faults, a calm network, one client of registers and one of wide partitions.
     pub is_calm: bool,
     /// Record the trace as text.
@@ -183,7 +192,7 @@ pub struct World {
     pub(crate) transactions: Transactions,
     /// Set in the scenario `indexes`.
     pub(crate) indexes: Option<Indexes>,
-    /// Set in the scenarios `transactions` and `indexes`.
+    /// Set in the scenarios `transactions` and `indexes`, and with a focus.
     pub(crate) wiretap: Option<Wiretap>,
     pub(crate) trace: Trace,
     pub(crate) phase: Phase,
@@ -214,8 +223,10 @@ impl World {
     pub fn new(seed: u64, options: RunOptions) -> Self {
         let mut random = Random::new(seed);
         let mut shape = Shape::drawn(&mut random, options.is_calm);
-        // No upgrades with a planted bug: they change what a seed does, and the rarest bugs show in few seeds. Nor where a node
-        // has to join at once.
+        if let Some(focus) = options.focus {
+            shape = focus.narrow(shape);
+        }
+        // No upgrades with a planted bug, or where a node has to join at once: ranges cannot move until an upgrade has ended.
         shape.is_upgraded &= options.plant.is_none() && options.strike.is_none();
         shape.replicas = options.replicas.unwrap_or(shape.replicas);
         let machines = Machine::all(&mut random, &shape);
@@ -243,7 +254,7 @@ impl World {
             seed,
             transactions: Transactions::new(&shape),
             indexes: None,
-            wiretap: None,
+            wiretap: shape.focus.map(|_| Wiretap::default()),
             has_replicas: !shape.gets_replicas,
             shape,
             trace: Trace::new(options.with_lines),

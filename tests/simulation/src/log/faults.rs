@@ -21,7 +21,8 @@ impl LogWorld {
         }
         let pause_us = self.random.between(self.shape.fault_pause_us.0, self.shape.fault_pause_us.1);
         self.after(pause_us, Event::Nemesis);
-        let fault = nemesis::draw_links_and_power(&mut self.random, self.machines.len());
+        let focused = self.options.focus.and_then(|focus| focus.fault(&mut self.random, self.machines.len()));
+        let fault = focused.unwrap_or_else(|| nemesis::draw_links_and_power(&mut self.random, self.machines.len()));
         if self.skips_fault() {
             return;
         }
@@ -57,7 +58,7 @@ impl LogWorld {
             }
             // Some stay away for so long that other members become deciders in their place.
             let long = if self.random.one_in(4) { 30_000_000 } else { 4_000_000 };
-            let delay_us = self.random.between(50_000, long);
+            let delay_us = self.random.between(50_000, long) / self.shape.restart_pace;
             self.after(delay_us, Event::Start { node });
         }
     }

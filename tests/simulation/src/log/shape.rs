@@ -2,6 +2,7 @@
 
 use starling_cluster::ClusterConfig;
 
+use crate::focus::Focus;
 use crate::random::Random;
 
 /// Faults of members besides crashes. Each seed has one kind, so that a majority of the deciders is lost only with
@@ -49,6 +50,8 @@ pub struct Shape {
     pub crash_per_mille: u64,
     /// Range of the time between two faults, in microseconds.
     pub fault_pause_us: (u64, u64),
+    /// The time that a crashed node stays down is divided by this number.
+    pub restart_pace: u64,
     /// No faults.
     pub is_calm: bool,
     pub config: ClusterConfig,
@@ -85,6 +88,7 @@ impl Shape {
             tables,
             crash_per_mille: random.between(0, 25),
             fault_pause_us: (pause / 4, pause * 2),
+            restart_pace: 1,
             is_calm: false,
             config: ClusterConfig {
                 decider_replaced_after_ms: random.between(2_000, 12_000),
@@ -92,6 +96,25 @@ impl Shape {
                 join_with_tables_expires_ms: 15_000,
                 ..ClusterConfig::default()
             },
+        }
+    }
+
+    /// The same configuration, narrowed to one kind of trouble.
+    pub fn with_focus(self, focus: Option<Focus>) -> Self {
+        match focus {
+            Some(Focus::Rivals) => Shape {
+                first: 3,
+                later: 0,
+                clients: 6,
+                member_fault: MemberFault::None,
+                crash_per_mille: 10,
+                fault_pause_us: (100_000, 1_000_000),
+                restart_pace: 200,
+                ..self
+            },
+            Some(Focus::Newcomers) => Shape { first: 3, later: 4, member_fault: MemberFault::Leaves, ..self },
+            Some(Focus::LostDisks) => Shape { first: 5, later: 0, member_fault: MemberFault::Losses, ..self },
+            _ => self,
         }
     }
 

@@ -119,7 +119,7 @@ pub struct LogWorld {
     pub(super) next_request: u64,
     pub(super) oracle: Oracle,
     pub(super) trace: Trace,
-    options: RunOptions,
+    pub(super) options: RunOptions,
     /// Draws the release of a machine at each start; set in seeds with a rolling upgrade.
     releases: Option<Random>,
     pub(super) phase: Phase,
@@ -140,7 +140,7 @@ impl LogWorld {
     /// The cluster of a seed.
     pub fn new(seed: u64, options: &RunOptions) -> Self {
         let mut random = Random::new(seed ^ 0x1065_EED5);
-        let shape = Shape::drawn(&mut random);
+        let shape = Shape::drawn(&mut random).with_focus(options.focus);
         let shape = if options.is_calm { shape.without_faults() } else { shape };
         let mut network = Network::new();
         if shape.is_calm {
@@ -416,7 +416,7 @@ impl LogWorld {
                 self.trace
                     .add_line(self.now_us, format_args!("fault {}: a crash in the middle of a step", self.faults));
                 self.crash(node);
-                let delay_us = self.random.between(20_000, 6_000_000);
+                let delay_us = self.random.between(20_000, 6_000_000) / self.shape.restart_pace;
                 self.after(delay_us, Event::Start { node });
             }
             if self.machines[node].life.is_none() {

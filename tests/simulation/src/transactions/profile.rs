@@ -1,6 +1,7 @@
 //! The configuration that a seed of this scenario draws, on top of the cluster's [`Shape`].
 
 use super::request::CREATE_COUNTERS;
+use crate::focus::Focus;
 use crate::random::Random;
 use crate::shape::Shape;
 use crate::world::RunOptions;
@@ -120,6 +121,11 @@ pub(super) fn draw_shape(random: &mut Random, options: &RunOptions) -> (Shape, P
         shape = Shape { nodes: random.between(5, 6) as usize, replicas: 5, gets_replicas: false, ..shape };
     } else if shape.is_calm {
         shape.replicas = random.pick(&[1, 2, 3, 3]);
+    }
+    if let Some(focus) = options.focus {
+        shape = focus.narrow(shape);
+        let is_all_periodic = focus == Focus::PowerCuts;
+        profile = Profile { timeout_ms: 300, loss: 150, kill_one_in: 200, is_all_periodic, ..profile };
     }
     // A member that has lost its disk may never report the new release, and the upgrade would not end.
     shape.is_upgraded &= !shape.is_calm && !shape.may_lose_disk && random.one_in(2) && options.plant.is_none();

@@ -168,6 +168,11 @@ impl World {
     }
 
     fn draw_treatment(&mut self, envelope: &Envelope) -> Treatment {
+        if let Some(focus) =
+            self.shape.focus.filter(|_| self.phase == Phase::Faults && self.shape.transactions.is_none())
+        {
+            return focus.treat(&mut self.random, envelope);
+        }
         let Profile { loss, straggling, kill_one_in, timeout_ms, .. } = self.transactions.profile;
         if self.phase != Phase::Faults || !envelope.step.is_of_transaction() {
             return Treatment::Deliver;
