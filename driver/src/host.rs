@@ -104,10 +104,21 @@ impl Host {
         self.pool.read().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Whether other nodes are preferred: requests have timed out on all its connections, or connecting has failed lately.
-    pub fn is_suspect(&self) -> bool {
+    /// Whether other nodes are preferred: requests have timed out on all its connections, connecting has failed lately, or the
+    /// node was drained.
+    pub fn is_suspect(self: &Arc<Self>) -> bool {
         let all_silent = self.pool().iter().filter(|each| each.is_open()).map(|each| each.is_silent()).min();
-        all_silent.unwrap_or_else(|| self.is_backing_off())
+        all_silent.unwrap_or_else(|| self.is_backing_off() || self.reconnect_if_drained())
+    }
+
+    /// Returns whether the node was drained, and if so tries to connect in the background. No request should wait for that attempt:
+    /// over QUIC, or if the machine is gone, it fails only after the connect timeout.
+    fn reconnect_if_drained(self: &Arc<Self>) -> bool {
+        let is_drained = self.pool().iter().any(|each| each.is_drained());
+        if is_drained && !self.is_filling.swap(true, Ordering::Acquire) {
+            tokio::spawn(self.clone().fill_pool(None));
+        }
+        is_drained
     }
 
     fn is_backing_off(&self) -> bool {

@@ -7,6 +7,9 @@ use crate::harness::installed;
 use crate::harness::process::{self, Running};
 use crate::harness::{Cluster, Exposition, admin_ok, wait_until};
 
+/// While this file exists, the driver retries only the writes that a node has refused.
+const STRICT: &str = "strict";
+
 /// `python/load.py`, which writes and reads until it is told to stop.
 struct Load(Running);
 
@@ -17,6 +20,8 @@ impl Load {
         let mut command = in_folder(&python);
         let points = cluster.contact_points().join(",");
         command.arg("load.py").env("TEST_CONTACT_POINTS", points).env("TEST_STOP", cluster.folder().join("stop"));
+        File::create(cluster.folder().join(STRICT)).unwrap();
+        command.env("TEST_STRICT", cluster.folder().join(STRICT));
         let mut running = process::start(command, cluster.folder(), name);
         running.wait_until_printed("loading");
         Some(Load(running))
@@ -45,10 +50,11 @@ fn python_cassandra_driver_while_three_nodes_become_six_and_three_again() {
     (4..6).for_each(|number| cluster.node(number).wait_until_ready());
     for number in (3..6).rev() {
         admin_ok(cluster.address(number), &["decommission"]);
-        assert_eq!(cluster.node(number).wait().code(), Some(1), "it has left");
+        assert_eq!(cluster.node(number).wait().code(), Some(0), "it has left");
     }
     // One loses its disk, and is replaced under its own address.
     let (first, lost) = (cluster.address(0), cluster.address(2));
+    fs::remove_file(cluster.folder().join(STRICT)).unwrap();
     cluster.node(2).kill();
     fs::remove_dir_all(&cluster.nodes()[2].data_dir).unwrap();
     wait_until("its death is known", || admin_ok(first, &["status"]).contains(&format!("DN  {lost}")));
@@ -59,7 +65,7 @@ fn python_cassandra_driver_while_three_nodes_become_six_and_three_again() {
 
 #[test]
 fn python_cassandra_driver_during_rolling_restarts() {
-    let restarts = if std::env::var_os("STARLING_FULL_TESTS").is_some() { 100 } else { 3 };
+    let restarts = crate::faults::rounds(3, 100);
     let mut cluster = Cluster::of("python-restarts", 3);
     let Some(load) = Load::start(&cluster, "python-restarts") else { return };
     for number in (0..3).cycle().take(restarts) {

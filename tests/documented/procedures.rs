@@ -100,7 +100,7 @@ fn nodes_are_added() {
 fn nodes_are_removed() {
     let mut cluster = cluster("documented-remove", 5);
     follow(&mut cluster, page!("remove-a-node"));
-    assert!((3..5).all(|index| cluster.node(index).wait().code() == Some(1)));
+    assert!((3..5).all(|index| cluster.node(index).wait().success()));
 }
 
 #[test]

@@ -95,6 +95,11 @@ fn fate_of(failure: &Failure) -> Fate {
     }
 }
 
+/// Whether a stopping node has refused the request. A driver then asks another node, and the application sees no failure.
+fn is_draining(failure: &Failure) -> bool {
+    matches!(failure, Failure::Error(CqlError::IsBootstrapping(reason)) if reason.contains("stopped or drained"))
+}
+
 /// A writer to be.
 #[derive(Clone, Debug)]
 pub struct Writer {
@@ -111,10 +116,10 @@ impl Writer {
     pub fn write(&self, is_over: &AtomicBool) -> Written {
         let (writer, level, nodes) = (self.number, self.level, &self.nodes);
         let mut written = Written { ledger: Ledger::of(writer), ..Written::default() };
-        let (mut turn, mut connected) = (writer, None);
+        let (mut turn, mut connected) = (writer, None::<Client>);
         while !is_over.load(Ordering::Relaxed) {
             std::thread::sleep(PAUSE);
-            let Some(client) = connected.as_mut() else {
+            let Some(client) = connected.as_mut().filter(|client| !client.is_closed()) else {
                 turn += 1;
                 connected = Client::open(nodes[turn % nodes.len()], TIMEOUT).ok();
                 continue;
@@ -127,7 +132,7 @@ impl Writer {
                 written.acknowledged.insert(number, Instant::now());
             }
             failures.extend(outcome.err());
-            if number.is_multiple_of(WRITES_PER_READ) && failures.is_empty() {
+            if number.is_multiple_of(WRITES_PER_READ) && failures.is_empty() && !client.is_closed() {
                 match timed(client, &register_query(writer), level, &mut written) {
                     Ok(rows) => {
                         let held = register_of(&rows);
@@ -142,7 +147,7 @@ impl Writer {
                     Err(failure) => failures.push(failure),
                 }
             }
-            if failures.iter().any(|failure| matches!(failure, Failure::Lost(_))) {
+            if failures.iter().any(|failure| matches!(failure, Failure::Lost(_)) || is_draining(failure)) {
                 connected = None;
             }
         }
@@ -170,6 +175,7 @@ fn timed(client: &mut Client, cql: &str, level: ConsistencyLevel, written: &mut 
     let outcome = client.query(cql, level);
     match &outcome {
         Ok(_) => written.answered.push(Timed { at, took: at.elapsed() }),
+        Err(failure) if is_draining(failure) => {}
         Err(failure) => written.failures.push((at, format!("{failure:?}"))),
     }
     outcome

@@ -15,18 +15,18 @@ fn members_come_go_and_are_replaced_under_load() {
     let rounds = rounds(1, 10);
     let mut cluster = Cluster::of("faults-members", 3);
     make_tables(&cluster, 3);
-    // Clients hold on to the two that stay.
     let staying = [cluster.nodes()[0].address, cluster.nodes()[1].address];
     for round in 0..rounds {
-        let writers = at_quorum(&staying, round * WRITERS..(round + 1) * WRITERS);
+        let last = cluster.nodes().len() - 1;
+        let coordinators = [staying[0], staying[1], cluster.nodes()[last].address];
+        let writers = at_quorum(&coordinators, round * WRITERS..(round + 1) * WRITERS);
         let written = under_load_of(&writers, || {
-            let last = cluster.nodes().len() - 1;
             let new = cluster.add(&[]).address;
             // The one that came before it hands its data over.
             let leaving = cluster.node(last);
             admin_ok(leaving.address, &["decommission"]);
             assert!(leaving.log_tail().contains("has left the cluster"));
-            assert_eq!(leaving.wait().code(), Some(1));
+            assert_eq!(leaving.wait().code(), Some(0));
             // The new one loses its disk, and is replaced under its own address.
             let lost = cluster.node(last + 1);
             lost.kill();

@@ -5,6 +5,7 @@ mod data;
 mod demo;
 mod encryption_at_rest;
 mod first_select;
+mod leaving;
 mod liveness;
 mod refusals;
 mod renewal;

@@ -56,6 +56,14 @@ impl Client {
         self
     }
 
+    /// Whether the node has closed the connection. A driver notices that without sending a request.
+    pub fn is_closed(&self) -> bool {
+        self.stream.set_nonblocking(true).unwrap();
+        let peeked = self.stream.peek(&mut [0]);
+        self.stream.set_nonblocking(false).unwrap();
+        matches!(peeked, Ok(0))
+    }
+
     /// Runs a statement.
     pub fn query(&mut self, cql: &str, level: ConsistencyLevel) -> Result<Cells, Failure> {
         match self.ask(&Request::Query { query: cql, parameters: QueryParameters::new(level) }) {

@@ -40,7 +40,7 @@ fn a_member_that_was_removed_is_told_so_and_may_come_as_a_new_one() {
     // One that is alive is told at once, and ends.
     admin_ok(first, &["remove", &host_ids[1]]);
     let ended = cluster.node(1).wait();
-    assert_eq!(ended.code(), Some(1), "{ended}");
+    assert_eq!(ended.code(), Some(0), "{ended}");
     assert!(cluster.nodes()[1].log_tail().contains("this node has left the cluster"));
 }
 
@@ -60,7 +60,7 @@ fn a_member_that_leaves_hands_over_what_it_alone_has() {
         client.query(&format!("INSERT INTO ks.t (k) VALUES ({key})"), ConsistencyLevel::One).unwrap();
     }
     admin_ok(first, &["remove", &host_id]);
-    assert_eq!(cluster.node(1).wait().code(), Some(1));
+    assert_eq!(cluster.node(1).wait().code(), Some(0));
     assert_eq!(client.query("SELECT k FROM ks.t", ConsistencyLevel::One).unwrap().len(), 100);
     let table = admin_ok(first, &["log"]);
     assert!(table.contains(&second.to_string()) && table.contains("left"), "{table}");
@@ -115,7 +115,7 @@ fn a_member_whose_place_nobody_can_take_leaves_only_if_forced() {
     assert!(said.contains("keyspace ks has more replicas than there would be members left"), "{said}");
     assert!(admin_ok(first, &["status"]).contains(&format!("UN  {second}")), "it stays");
     admin_ok(second, &["decommission", "--force"]);
-    assert_eq!(cluster.node(1).wait().code(), Some(1));
+    assert_eq!(cluster.node(1).wait().code(), Some(0));
     assert_eq!(client.query("SELECT k FROM ks.t", ConsistencyLevel::One).unwrap().len(), 1);
 }
 

@@ -27,6 +27,11 @@ pub const REQUEST_ID_KEY: &str = "starling-request-id";
 pub const REQUEST_ID_OPTION: &str = "STARLING_REQUEST_ID";
 /// Version of request ids as described here, for [`REQUEST_ID_OPTION`].
 pub const REQUEST_ID_VERSION: &str = "1";
+/// Option of SUPPORTED and STARTUP for the close notice: an error on stream -1, by which a stopping node promises that it has
+/// executed no request that it leaves unanswered.
+pub const CLOSE_NOTICE_OPTION: &str = "STARLING_CLOSE_NOTICE";
+/// Version of the close notice, for [`CLOSE_NOTICE_OPTION`].
+pub const CLOSE_NOTICE_VERSION: &str = "1";
 
 /// The entries of a custom payload that Starling understands.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

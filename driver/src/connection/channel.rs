@@ -6,8 +6,9 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use bytes::BytesMut;
-use starling_cql_lite::protocol::Request;
+use starling_cql_lite::protocol::client::Response;
 use starling_cql_lite::protocol::segment::put_segments;
+use starling_cql_lite::protocol::{CqlError, Request};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
 use tokio::time::{Instant, sleep, sleep_until, timeout_at};
@@ -36,6 +37,10 @@ pub(crate) struct Channel {
     wake_writer: Notify,
     /// A request timed out, and nothing has been received since.
     pub silent: AtomicBool,
+    /// The server has sent the close notice. Over QUIC, answers can still follow it.
+    has_close_notice: AtomicBool,
+    /// The connection has reached its end after the close notice, so the server has executed no unanswered request.
+    pub is_drained: AtomicBool,
     opened: Instant,
     /// When bytes were last received, in milliseconds after `opened`.
     received_ms: AtomicU64,
@@ -56,6 +61,8 @@ impl Channel {
             outgoing: Mutex::default(),
             wake_writer: Notify::new(),
             silent: AtomicBool::new(false),
+            has_close_notice: AtomicBool::new(false),
+            is_drained: AtomicBool::new(false),
             opened: Instant::now(),
             received_ms: AtomicU64::new(0),
         }
@@ -155,6 +162,10 @@ impl Channel {
                 return reason;
             }
             match socket.read_buf(&mut decoder.buffer).await {
+                Ok(0) if self.has_close_notice.load(Ordering::Relaxed) => {
+                    self.is_drained.store(true, Ordering::Release);
+                    return "the node is being stopped or drained".to_owned();
+                }
                 Ok(0) => return "the server closed the connection".to_owned(),
                 Ok(_) => self.silent.store(false, Ordering::Relaxed),
                 Err(error) => return error.to_string(),
@@ -167,7 +178,14 @@ impl Channel {
     fn dispatch(&self, decoder: &mut Decoder, events: Option<&mpsc::Sender<()>>) -> Result<(), String> {
         while let Some(reply) = decoder.next_reply()? {
             let stream = reply.header.stream;
-            if stream < 0 {
+            if stream < 0
+                && matches!(
+                    reply.decode().map(|frame| frame.response),
+                    Ok(Response::Error(CqlError::IsBootstrapping(_)))
+                )
+            {
+                self.has_close_notice.store(true, Ordering::Relaxed);
+            } else if stream < 0 {
                 // If the channel is full, the receiver will look for changes anyway.
                 let _ = events.map(|events| events.try_send(()));
             } else if !lock(&self.streams).complete(stream, reply) {

@@ -3,6 +3,7 @@
 use bytes::BytesMut;
 use starling_cql_lite::protocol::Request;
 use starling_cql_lite::protocol::client::Response;
+use starling_cql_lite::protocol::payload::{CLOSE_NOTICE_OPTION, CLOSE_NOTICE_VERSION};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 
 use super::wire::{Decoder, Extras, Framing};
@@ -38,6 +39,9 @@ pub(crate) async fn handshake(
         ("DRIVER_VERSION", env!("CARGO_PKG_VERSION")),
     ];
     options.extend(framing.is_compressed.then_some(("COMPRESSION", "lz4")));
+    if supported.iter().any(|(name, _)| name == CLOSE_NOTICE_OPTION) {
+        options.push((CLOSE_NOTICE_OPTION, CLOSE_NOTICE_VERSION));
+    }
     send(write, Framing { is_compressed: false, ..framing }, &Request::Startup(options)).await?;
     // The answer to STARTUP may be compressed, but is never wrapped in a segment.
     decoder.framing.is_compressed = framing.is_compressed;

@@ -30,7 +30,7 @@ use wire::{Decoder, Extras};
 /// Why a request got no answer.
 #[derive(Debug)]
 pub(crate) enum Failure {
-    /// The request was not sent, so it can safely go to another node.
+    /// The request was not sent, or the close notice has refused it, so it can safely go to another node.
     NotSent(String),
     /// The connection broke after the request was handed to it: the node may have executed it.
     Broken(String),
@@ -202,6 +202,7 @@ impl Connection {
         let answer = answer.map_err(Failure::NotSent)?;
         match answer.await {
             Ok(Ok(reply)) => reply.decode().map_err(Failure::Broken),
+            Ok(Err(reason)) if self.is_drained() => Err(Failure::NotSent(reason)),
             Ok(Err(reason)) => Err(Failure::Broken(reason)),
             Err(_) => Err(Failure::Broken("the connection was dropped".to_owned())),
         }
@@ -235,6 +236,11 @@ impl Connection {
     /// Whether requests can still be sent.
     pub fn is_open(&self) -> bool {
         !self.channel.permits.is_closed()
+    }
+
+    /// Whether the node has closed the connection because it stops or leaves.
+    pub fn is_drained(&self) -> bool {
+        self.channel.is_drained.load(Ordering::Acquire)
     }
 
     /// Records that a request timed out.

@@ -145,6 +145,11 @@ impl EpochLog {
         self.cluster.lock().has_left()
     }
 
+    /// See [`Cluster::announce_stop`]. A halted node sends nothing, so it has nothing to wait for.
+    pub fn announce_stop(&self) -> bool {
+        self.is_halted() || self.update(Cluster::announce_stop)
+    }
+
     /// The last snapshot of which a node has its part, as gossip reports it.
     pub fn gossiped_snapshot(&self, host: HostId) -> Option<LogPosition> {
         self.cluster.lock().gossiped_snapshot(host)

@@ -31,6 +31,7 @@ mod proposals;
 mod recover;
 mod senders;
 pub mod snapshots;
+mod stop;
 mod tokens;
 mod upkeep;
 
@@ -105,6 +106,8 @@ pub struct Cluster {
     state_checked_at: LogPosition,
     /// Whether this node still has something that it must hand over before it leaves.
     has_duties: bool,
+    /// Present once this node has begun to stop.
+    stop: Option<stop::StopAnnouncement>,
 }
 
 impl Cluster {
@@ -127,6 +130,7 @@ impl Cluster {
             handovers: Handovers::default(),
             state_checked_at: LogPosition::ZERO,
             has_duties: false,
+            stop: None,
         }
     }
 
@@ -406,6 +410,9 @@ impl Cluster {
             ClusterMessage::Announce => announce::answer(&mut log.members, now_ms, from, stance.position),
             ClusterMessage::AnnounceAnswer { known } => {
                 log.members.probes.on_answer(from, stance.position);
+                if let Some(stop) = self.stop.as_mut().filter(|_| !known) {
+                    stop.confirmed_by.insert(from);
+                }
                 self.readiness.on_answer(&mut log.members, now_ms, from, known, stance.position);
             }
             ClusterMessage::Call | ClusterMessage::Refused { .. } => {}

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use starling_format::FormatVersion;
-use starling_ring::gossip::{Gossiper, LivenessEvent, StateKey};
+use starling_ring::gossip::{Delta, GossipMessage, Gossiper, LivenessEvent, StateKey};
 use starling_ring::{HostId, Member};
 use uuid::Uuid;
 
@@ -24,6 +24,8 @@ const FETCH_PAUSE_MS: u64 = 100;
 const NEWCOMER_GRACE_MS: u64 = 5_000;
 /// Number of missing checkpoints that a node publishes, the newest first. Only recent snapshots are waited for.
 const MISSING_CHECKPOINTS_MAX: usize = 32;
+/// The value of [`StateKey::STATUS`] of a node that stops. A restart clears it.
+const STOPPING: &[u8] = b"stopping";
 
 /// The newest metadata, gossip about its members, and the actions that the caller has to carry out.
 pub(super) struct Membership {
@@ -34,6 +36,8 @@ pub(super) struct Membership {
     /// Whether this node was told to stop; it then ignores everything.
     pub is_stopped: bool,
     pub probes: Probes,
+    /// The nodes that have announced their stop, and have not restarted since.
+    pub stopped_peers: BTreeSet<HostId>,
     /// Newly admitted nodes that gossip has not heard of yet, each with the end of its grace period in milliseconds.
     newcomers: BTreeMap<HostId, u64>,
     metadata: Option<Arc<Metadata>>,
@@ -58,6 +62,7 @@ impl Membership {
             wall_ms: 0,
             is_stopped: false,
             probes: Probes::default(),
+            stopped_peers: BTreeSet::new(),
             newcomers: BTreeMap::new(),
             metadata: None,
             gossiper,
@@ -87,9 +92,9 @@ impl Membership {
         self.metadata.as_ref().map_or(&[], |m| &m.deciders)
     }
 
-    /// Whether failure detection sees `host` alive; this node always counts as alive.
+    /// Whether failure detection sees `host` alive, and `host` has not announced its stop; this node always counts as alive.
     pub fn is_alive(&self, host: HostId) -> bool {
-        host == self.host_id() || self.gossiper.is_alive(host)
+        host == self.host_id() || self.gossiper.is_alive(host) && !self.stopped_peers.contains(&host)
     }
 
     /// Whether `host` is alive, or was admitted so recently that gossip cannot know yet.
@@ -202,6 +207,18 @@ impl Membership {
         self.gossiper.state(host).and_then(|state| state.value(StateKey::DISK_FULL)) == Some(&[1][..])
     }
 
+    /// Publishes that this node stops, and sends its state to `hosts` without waiting for a gossip round.
+    pub fn publish_stop(&mut self, hosts: &[HostId]) {
+        let published = self.gossiper.set_local(StateKey::STATUS, STOPPING.to_vec());
+        debug_assert!(published.is_ok(), "eight bytes fit any gossip setting");
+        let Some(state) = self.gossiper.state(self.host_id()) else { return };
+        let mut values: Vec<_> = state.values().map(|(key, value)| (key, value.clone())).collect();
+        values.sort_by_key(|(_, value)| value.version);
+        let delta = Delta { host: self.host_id(), generation: state.generation, from_version: 0, values };
+        let message = GossipMessage::Final { deltas: vec![delta] };
+        self.send_gossip(hosts.iter().map(|host| (*host, message.clone())).collect());
+    }
+
     /// The newest format version that a node supports; the oldest version while that is not known.
     pub fn gossiped_format_version(&self, host: HostId) -> FormatVersion {
         if host == self.host_id() {
@@ -266,13 +283,13 @@ impl Membership {
     }
 
     /// Takes a gossip message from a member.
-    pub fn receive_gossip(&mut self, now_ms: u64, from: HostId, message: starling_ring::gossip::GossipMessage) {
+    pub fn receive_gossip(&mut self, now_ms: u64, from: HostId, message: GossipMessage) {
         let answers = self.gossiper.receive(now_ms, from, message);
         self.send_gossip(answers);
         self.note_liveness(now_ms);
     }
 
-    fn send_gossip(&mut self, messages: Vec<(HostId, starling_ring::gossip::GossipMessage)>) {
+    fn send_gossip(&mut self, messages: Vec<(HostId, GossipMessage)>) {
         let Some(cluster_id) = self.cluster_id() else { return };
         for (to, message) in messages {
             let message = ClusterTraffic::Gossip { cluster_id, message };
@@ -281,13 +298,21 @@ impl Membership {
     }
 
     fn note_liveness(&mut self, now_ms: u64) {
-        let mut newer = Vec::new();
+        let (mut newer, mut stopped) = (Vec::new(), self.stopped_peers.clone());
         for event in self.gossiper.take_events() {
             match event {
                 LivenessEvent::Up(_) | LivenessEvent::Down(_) => self.act(ClusterAction::ViewChanged),
                 LivenessEvent::StateChanged { host, key } if key == StateKey::METADATA_EPOCH => newer.push(host),
+                LivenessEvent::StateChanged { host, key: StateKey::STATUS } => _ = stopped.insert(host),
                 LivenessEvent::StateChanged { .. } => {}
             }
+        }
+        stopped.retain(|host| {
+            self.gossiper.state(*host).and_then(|state| state.value(StateKey::STATUS)) == Some(STOPPING)
+        });
+        if stopped != self.stopped_peers {
+            self.stopped_peers = stopped;
+            self.act(ClusterAction::ViewChanged);
         }
         for host in newer {
             if let Some(position) = self.gossiped_position(host) {
@@ -298,7 +323,7 @@ impl Membership {
 
     /// Fetches missing entries in every gossip round: a decided entry is sent out only once, and may have been lost.
     fn catch_up(&mut self, now_ms: u64) {
-        let live = self.gossiper.members().filter(|host| self.gossiper.is_alive(*host));
+        let live = self.gossiper.members().filter(|host| self.is_alive(*host));
         let mut known: Vec<(LogPosition, HostId)> =
             live.filter_map(|host| Some((self.gossiped_position(host)?, host))).collect();
         let newest = known.iter().map(|(position, _)| *position).max();

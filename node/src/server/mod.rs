@@ -46,7 +46,7 @@ pub fn run_node_ignoring(settings: Settings, ignored: &[String]) -> Result<()> {
         let mut signals = StopSignals::listen()?;
         let node = start_node(settings).await?;
         let ended = tokio::select! {
-            ended = until_fatal(&node, has_name) => ended,
+            ended = until_ended(&node, has_name) => ended,
             reason = supervision::failure() => Err(anyhow::anyhow!(reason)),
             () = signals.wait() => Ok(()),
         };
@@ -60,16 +60,17 @@ pub fn runtime() -> std::io::Result<tokio::runtime::Runtime> {
     tokio::runtime::Builder::new_multi_thread().on_thread_start(time_slices::shorten).enable_all().build()
 }
 
-/// Prints the ready line once the node is ready; returns when the node has failed for good.
-async fn until_fatal(node: &Running, has_name: bool) -> Result<()> {
+/// Prints the ready line once the node is ready; returns when the node has left its cluster or failed for good.
+async fn until_ended(node: &Running, has_name: bool) -> Result<()> {
     print_line(&node.ready().await?);
     let reason = node.fatal().await;
-    if has_name && node.has_left() {
-        // Whoever runs nodes by name would start it again at once, and it would join again.
-        tracing::info!("it waits to be stopped; when it is started again, it joins as a new node");
+    anyhow::ensure!(node.has_left(), "{reason}");
+    if has_name {
+        // Kubernetes restarts a container whatever its exit code is, and the node would then join again.
+        tracing::info!("this node waits to be stopped; when it is started again, it joins as a new node");
         std::future::pending::<()>().await;
     }
-    anyhow::bail!("{reason}")
+    Ok(())
 }
 
 /// Prints the ready line, the only output on standard output.

@@ -9,12 +9,26 @@ import sys
 import threading
 import time
 
+from cassandra.policies import RetryPolicy
+from cassandra.protocol import IsBootstrappingErrorMessage
 from session import CONTACT_POINTS, connect, credentials
 
 WRITERS = 4
 # Between two requests of a writer, in seconds: some 30% of what two cores do beside the nodes.
 PAUSE_S = 0.004
 VALUE = "x" * 1_000
+
+
+class WriteRetries(RetryPolicy):
+    """While the file `TEST_STRICT` exists, a write is not idempotent: it is retried only if a node has refused it.
+
+    The driver's default policy also retries every request whose connection has closed.
+    """
+
+    def on_request_error(self, query: object, consistency: int, error: Exception, retry_num: int) -> tuple[int, None]:
+        if os.path.exists(os.environ.get("TEST_STRICT", "")) and not isinstance(error, IsBootstrappingErrorMessage):
+            return self.RETHROW, None
+        return super().on_request_error(query, consistency, error, retry_num)
 
 
 class Writer(threading.Thread):
@@ -54,8 +68,7 @@ def main():
     session.execute("CREATE TABLE load.rows (k int PRIMARY KEY, v text)")
     insert = session.prepare("INSERT INTO load.rows (k, v) VALUES (?, ?)")
     select = session.prepare("SELECT v FROM load.rows WHERE k = ?")
-    # Only what may be carried out twice is tried again by the driver.
-    insert.is_idempotent = select.is_idempotent = True
+    insert.retry_policy = WriteRetries()
     writers = [Writer(session, insert, select, first) for first in range(WRITERS)]
     for writer in writers:
         writer.start()

@@ -1,31 +1,62 @@
-//! Draining: a node takes no more clients, and lets their running requests end.
+//! Lets requests end before a node stops: first the requests of its clients, then the requests of other coordinators.
 
-use std::time::Duration;
+use std::sync::atomic::Ordering;
+use std::time::{Duration, Instant};
 
 use starling_assembly::Node;
+use starling_links::Links;
+use starling_message::MESSAGE_KINDS;
 
 use crate::server::native::NativeServer;
 
-/// How long running requests are waited for.
-const DRAIN_TIMEOUT: Duration = Duration::from_secs(5);
-/// Interval between checks whether they have ended.
-const DRAIN_POLL: Duration = Duration::from_millis(5);
+/// Time limit for the requests that this node coordinates.
+const REQUESTS_TIMEOUT: Duration = Duration::from_secs(5);
+/// Time limit for each step that waits for other nodes.
+const PEERS_TIMEOUT: Duration = Duration::from_secs(2);
+/// The other coordinators are done with this replica if they have sent it no request for this long.
+const PEERS_QUIET: Duration = Duration::from_millis(200);
+/// The kinds of messages that a client of another node waits for.
+const REQUEST_KINDS: [&str; 4] = ["mutate", "read", "partition", "batch_log"];
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 /// Accepts no new clients and requests, lets running requests end, and closes the connections. The node goes on as a replica.
 pub async fn drain(node: &Node, native: &NativeServer) {
     native.close();
-    wait_for_end(|| node.client_operations()).await;
+    wait_until("client requests to end", REQUESTS_TIMEOUT, || native.in_flight.load(Ordering::Relaxed) == 0).await;
     // Clients turn to other nodes now, and need not wait for writes that some replica has not answered yet.
     native.disconnect().await;
-    wait_for_end(|| node.operations()).await;
+    wait_until("replicas to answer", REQUESTS_TIMEOUT, || node.operations() == 0).await;
     node.set_has_clients(false);
 }
 
-async fn wait_for_end(operations: impl Fn() -> usize) {
-    let ended = async {
-        while operations() > 0 {
-            tokio::time::sleep(DRAIN_POLL).await;
-        }
+/// Makes the other nodes treat this node as down, and serves the requests that they had begun before.
+pub async fn drain_replica(node: &Node, links: &Links) {
+    if links.open_links() == 0 {
+        return;
+    }
+    wait_until("other nodes to confirm the stop", PEERS_TIMEOUT, || node.log.announce_stop()).await;
+    let received = || -> u64 {
+        let kinds = MESSAGE_KINDS.iter().zip(&links.figures.received);
+        kinds.filter(|(kind, _)| REQUEST_KINDS.contains(kind)).map(|(_, count)| count.load(Ordering::Relaxed)).sum()
     };
-    let _ = tokio::time::timeout(DRAIN_TIMEOUT, ended).await;
+    let (mut count, mut since) = (received(), Instant::now());
+    let is_quiet = || {
+        if count != received() {
+            (count, since) = (received(), Instant::now());
+        }
+        since.elapsed() >= PEERS_QUIET
+    };
+    wait_until("requests of other nodes to end", PEERS_TIMEOUT, is_quiet).await;
+}
+
+/// Waits for a step of the drain. Logs a warning if `limit` passes first.
+pub async fn wait_until(what: &str, limit: Duration, mut is_done: impl FnMut() -> bool) {
+    let began = Instant::now();
+    while !is_done() {
+        if began.elapsed() >= limit {
+            tracing::warn!("gave up waiting for {what} after {} s", limit.as_secs());
+            return;
+        }
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
 }

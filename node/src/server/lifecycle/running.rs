@@ -26,7 +26,7 @@ use crate::server::audit_log::AuditLog;
 use crate::server::disk::disk_space::DiskSpace;
 use crate::server::disk::disk_threads;
 use crate::server::jobs::{maintenance, purging};
-use crate::server::lifecycle::drain::drain;
+use crate::server::lifecycle::drain::{drain, drain_replica};
 use crate::server::lifecycle::{fresh_start, identity, lost_tail, seed_warnings, seeds};
 use crate::server::native::NativeServer;
 use crate::server::process::background::BackgroundThread;
@@ -349,6 +349,7 @@ impl Running {
         // Whoever saw it ready finds the same cluster when it is started again.
         self.native.wait_for_cluster_creation().await;
         drain(&self.node, &self.native).await;
+        drain_replica(&self.node, &self.world.links).await;
         self.tasks.iter().for_each(JoinHandle::abort);
         let world = self.world.clone();
         let background = self.background;

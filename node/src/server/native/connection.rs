@@ -205,7 +205,7 @@ enum ToWrite {
     End,
 }
 
-/// Writes responses until the queue is closed and empty, and then returns the stream. `None` if a write failed.
+/// Writes responses until the queue is closed and empty, and then returns the stream if it still has to be shut down.
 async fn write_out<W: AsyncWrite + Unpin>(connection: Arc<Connection>, mut stream: W) -> Option<W> {
     loop {
         connection.wake.notified().await;
@@ -213,6 +213,11 @@ async fn write_out<W: AsyncWrite + Unpin>(connection: Arc<Connection>, mut strea
             let batch = match connection.next_batch() {
                 ToWrite::Batch(batch) => batch,
                 ToWrite::Nothing => break,
+                ToWrite::End if connection.server.is_closed() => {
+                    // The end must follow the last refusals at once, before the client sends further requests.
+                    shut_down(Some(stream)).await;
+                    return None;
+                }
                 ToWrite::End => return Some(stream),
             };
             let size_bytes = batch.frames_bytes();
@@ -358,7 +363,7 @@ impl Connection {
     }
 
     /// Accepts no more responses. Responses that are already queued are still sent.
-    fn finish(&self) {
+    pub(super) fn finish(&self) {
         self.outgoing.lock().is_closed = true;
         self.wake.notify_one();
     }

@@ -1,14 +1,16 @@
 //! The start of a client connection: the messages OPTIONS and STARTUP.
 
 use starling_cql_lite::protocol::compression::Compression;
-use starling_cql_lite::protocol::payload::{REQUEST_ID_OPTION, REQUEST_ID_VERSION, STAMP_OPTION, STAMP_VERSION};
+use starling_cql_lite::protocol::payload::{
+    CLOSE_NOTICE_OPTION, CLOSE_NOTICE_VERSION, REQUEST_ID_OPTION, REQUEST_ID_VERSION, STAMP_OPTION, STAMP_VERSION,
+};
 use starling_cql_lite::protocol::segment::SegmentFormat;
 
 use super::outgoing::Framing;
 
-/// The options of the SUPPORTED message. The protocol has no Snappy compression from version 5 on. The last two
-/// options announce Starling's extensions, timestamps and request ids; clients that do not know them ignore them.
-pub(super) fn supported(version: u8) -> [(&'static str, &'static [&'static str]); 5] {
+/// The options of the SUPPORTED message. The protocol has no Snappy compression from version 5 on. The last three
+/// options announce Starling's extensions; clients that do not know them ignore them.
+pub(super) fn supported(version: u8) -> [(&'static str, &'static [&'static str]); 6] {
     let compression: &[&str] = if version >= 5 { &["lz4"] } else { &["lz4", "snappy"] };
     [
         ("CQL_VERSION", &["3.4.7"]),
@@ -16,6 +18,7 @@ pub(super) fn supported(version: u8) -> [(&'static str, &'static [&'static str])
         ("PROTOCOL_VERSIONS", &["4/v4", "5/v5"]),
         (STAMP_OPTION, &[STAMP_VERSION]),
         (REQUEST_ID_OPTION, &[REQUEST_ID_VERSION]),
+        (CLOSE_NOTICE_OPTION, &[CLOSE_NOTICE_VERSION]),
     ]
 }
 
@@ -25,6 +28,7 @@ pub(super) struct StartupOptions {
     pub(super) framing: Framing,
     /// Whether to refuse requests that exceed the limits with OVERLOADED, instead of applying backpressure.
     pub(super) throws_on_overload: bool,
+    pub(super) wants_close_notice: bool,
 }
 
 /// Checks the options of STARTUP.
@@ -55,5 +59,6 @@ pub(super) fn negotiate(version: u8, options: &[(&str, &str)]) -> Result<Startup
     };
     let throws_on_overload =
         option("THROW_ON_OVERLOAD").is_some_and(|value| value == "1" || value.eq_ignore_ascii_case("true"));
-    Ok(StartupOptions { framing, throws_on_overload })
+    let wants_close_notice = option(CLOSE_NOTICE_OPTION) == Some(CLOSE_NOTICE_VERSION);
+    Ok(StartupOptions { framing, throws_on_overload, wants_close_notice })
 }

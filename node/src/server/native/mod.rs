@@ -3,6 +3,7 @@
 mod backlog;
 pub mod budget;
 mod clients;
+mod closing;
 mod cluster_creation;
 mod connection;
 pub(in crate::server) mod encryption;
@@ -111,7 +112,9 @@ pub(super) enum ServerState {
     Open,
     /// The server accepts no new connections or requests; responses are still sent.
     Draining,
-    /// Connections are closed.
+    /// Connections are closed, unless they have registered for events.
+    Closing,
+    /// All connections are closed.
     Closed,
 }
 
@@ -291,7 +294,7 @@ impl NativeServer {
         let negotiation = negotiate_tls(stream, &tls, listen_address.accepts_plaintext);
         let transport = tokio::select! {
             transport = tokio::time::timeout(TLS_TIMEOUT, negotiation) => transport,
-            _ = state.wait_for(|s| *s == ServerState::Closed) => return,
+            _ = state.wait_for(|s| *s >= ServerState::Closing) => return,
         };
         match transport {
             Ok(Ok(Transport::Tls(stream))) => {
@@ -332,26 +335,6 @@ impl NativeServer {
         while self.is_creating_cluster() {
             tokio::time::sleep(CLUSTER_CREATION_POLL_INTERVAL).await;
         }
-    }
-
-    /// Stops accepting connections and requests.
-    pub fn close(&self) {
-        self.state.send_if_modified(|state| {
-            let change = *state == ServerState::Open;
-            *state = (*state).max(ServerState::Draining);
-            change
-        });
-    }
-
-    /// Closes the connections once their responses are sent.
-    pub async fn disconnect(&self) {
-        self.state.send_replace(ServerState::Closed);
-        let gone = async {
-            while self.figures.connections.load(Ordering::Relaxed) > 0 {
-                tokio::time::sleep(Duration::from_millis(5)).await;
-            }
-        };
-        let _ = tokio::time::timeout(Duration::from_secs(1), gone).await;
     }
 }
 

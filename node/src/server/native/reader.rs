@@ -17,7 +17,7 @@ use starling_cql_lite::protocol::response::{
 };
 use tokio::io::{AsyncRead, AsyncReadExt};
 use tokio::sync::watch;
-use tokio::time::{Instant, timeout};
+use tokio::time::Instant;
 
 use super::backlog::Backlog;
 use super::budget::Reservation;
@@ -26,12 +26,12 @@ use super::inbound::{Broken, Inbound, Next};
 use super::outgoing::Framing;
 use super::spread::Job;
 use super::turns::Turn;
-use super::{NativeServer, ServerState, cluster_creation, handshake, login, requests};
+use super::{NativeServer, ServerState, closing, cluster_creation, handshake, login, requests};
 
 /// Size of a read from a connection with little traffic, in bytes; an idle connection holds no larger buffer.
-const READ_BYTES_MIN: usize = 2 << 10;
+pub(super) const READ_BYTES_MIN: usize = 2 << 10;
 /// Maximum size of a read from a connection with much traffic, in bytes.
-const READ_BYTES_MAX: usize = 64 << 10;
+pub(super) const READ_BYTES_MAX: usize = 64 << 10;
 /// Frames up to this size are received without a memory reservation, in bytes.
 pub(super) const SMALL_FRAME_BYTES: usize = 16 << 10;
 /// Requests above this size are decoded and planned a few at a time, because that can take long and, for a moment, many
@@ -64,6 +64,9 @@ pub(super) struct Reader {
     token: Option<Vec<u8>>,
     compression: Option<Compression>,
     throws_on_overload: bool,
+    pub(super) wants_close_notice: bool,
+    /// Whether the client has registered for events.
+    is_registered: bool,
     state: watch::Receiver<ServerState>,
     broken: watch::Receiver<bool>,
     /// Memory reserved for a partly received frame.
@@ -84,10 +87,6 @@ pub(super) struct Reader {
     _finish: FinishOnDrop,
 }
 
-/// Maximum number of reads after the server has closed, so that a client cannot keep its connection open by sending
-/// more.
-const LAST_READS_MAX: usize = 16;
-
 /// Signals that the connection has to be closed.
 pub(super) struct Close;
 
@@ -101,6 +100,8 @@ impl Reader {
             token: None,
             compression: None,
             throws_on_overload: false,
+            wants_close_notice: false,
+            is_registered: false,
             state: server.state.subscribe(),
             broken: connection.watch_broken(),
             reservation: Reservation::new(server.budget.clone()),
@@ -127,20 +128,10 @@ impl Reader {
             if self.is_admitted() != was_admitted {
                 return true;
             }
-            if *self.state.borrow_and_update() == ServerState::Closed {
-                // Explicitly refuse the requests that have already arrived. A client that is just disconnected cannot
-                // know whether its requests were executed.
-                for _ in 0..LAST_READS_MAX {
-                    let read = match self.drain_backlog().await {
-                        Ok(()) => timeout(Duration::ZERO, read_some(stream, buffer, READ_BYTES_MIN)).await,
-                        Err(Close) => break,
-                    };
-                    if !matches!(read, Ok(Ok(1..))) || self.take_frames(buffer).await.is_err() {
-                        break;
-                    }
-                }
-                let _ = self.drain_backlog().await;
-                self.connection.wait_until_idle().await;
+            let closes_at = if self.is_registered { ServerState::Closed } else { ServerState::Closing };
+            if *self.state.borrow_and_update() >= closes_at {
+                // Boxed, to keep the tasks of open connections small.
+                let _ = Box::pin(self.close_in_order(stream, buffer)).await;
                 return false;
             }
             let Ok(turn) = self.take_turn().await else { return false };
@@ -190,7 +181,7 @@ impl Reader {
     }
 
     /// Processes all complete frames in the buffer, but stops after the frame that admits the client.
-    async fn take_frames(&mut self, buffer: &mut BytesMut) -> Result<(), Close> {
+    pub(super) async fn take_frames(&mut self, buffer: &mut BytesMut) -> Result<(), Close> {
         loop {
             match self.inbound.next(buffer, self.reservation.bytes().max(SMALL_FRAME_BYTES)) {
                 Ok(Next::Frame(header, body)) => {
@@ -378,7 +369,7 @@ impl Reader {
         let (mut state, mut broken) = (self.server.state.subscribe(), self.connection.watch_broken());
         tokio::select! {
             () = self.server.wait_for_cluster_creation() => Ok(()),
-            _ = state.wait_for(|state| *state == ServerState::Closed) => Err(Close),
+            _ = state.wait_for(|state| *state >= ServerState::Closing) => Err(Close),
             _ = broken.wait_for(|broken| *broken) => Err(Close),
         }
     }
@@ -389,7 +380,7 @@ impl Reader {
         let (mut state, mut broken) = (self.server.state.subscribe(), self.connection.watch_broken());
         let outcome = tokio::select! {
             outcome = login::with_password(&self.server, &self.connection.session, peer, token) => outcome,
-            _ = state.wait_for(|state| *state == ServerState::Closed) => return Err(Close),
+            _ = state.wait_for(|state| *state >= ServerState::Closing) => return Err(Close),
             _ = broken.wait_for(|broken| *broken) => return Err(Close),
         };
         if let Err(error) = outcome {
@@ -424,9 +415,7 @@ impl Reader {
         let is_traced = frame.tracing;
         let outcome = match frame.request {
             request if requests::is_for_node(&request) && self.server.is_closed() => {
-                let message = "This node is being stopped or drained and accepts no more requests; nothing was done";
-                let error = CqlError::IsBootstrapping(message.into());
-                self.connection.append(|out| write_error(out, &head, &error));
+                self.connection.append(|out| write_error(out, &head, &closing::refusal()));
                 Ok(())
             }
             Request::AuthResponse(token) if self.awaits_login => {
@@ -509,6 +498,7 @@ impl Reader {
         self.version = Some(head.version);
         self.connection.facts.note_startup(head.version, options);
         self.throws_on_overload = negotiated.throws_on_overload;
+        self.wants_close_notice = negotiated.wants_close_notice;
         match next {
             login::Next::Ready => {
                 if self.server.needs_login() {
@@ -526,12 +516,13 @@ impl Reader {
         Ok(())
     }
 
-    fn register(&self, head: &ResponseHead<'_>, types: &[&str]) {
+    fn register(&mut self, head: &ResponseHead<'_>, types: &[&str]) {
         match types.iter().find(|name| !Event::is_type_name(&name.to_ascii_uppercase())) {
             Some(unknown) => self.refuse(head, &format!("Invalid value '{unknown}' for Type")),
             None => {
                 let types = types.iter().map(|name| name.to_ascii_uppercase()).collect();
                 self.server.world.listeners.register(&self.connection, types);
+                self.is_registered = true;
                 self.connection.append(|out| write_ready(out, head));
             }
         }

@@ -1,6 +1,7 @@
 //! Tests of client connections against a node that keeps its data in memory.
 
 mod access;
+mod closing;
 mod cluster_creation;
 mod connections;
 mod encryption;

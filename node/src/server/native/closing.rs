@@ -1,0 +1,116 @@
+//! Closes the client connections of a node that stops or leaves.
+//!
+//! A driver cannot retry a write that is on the wire when its connection closes, because it does not know whether the write was
+//! executed. The protocol cannot tell a driver to stop sending, and a driver may ignore the event DOWN while it has a connection.
+//! So the node delays its last refusals. The client's threads come to wait for them, the connection falls quiet, and the refusals
+//! then arrive together with the end of the connection.
+//!
+//! A client that has asked for the close notice needs no quiet moment: the notice refuses all its unanswered requests.
+
+use std::future::ready;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use bytes::BytesMut;
+use starling_assembly::client::ClientEvent;
+use starling_cql_lite::protocol::error::CqlError;
+use starling_cql_lite::protocol::response::{ResponseHead, write_error};
+use tokio::io::AsyncRead;
+use tokio::time::timeout;
+
+use super::reader::{Close, READ_BYTES_MAX, READ_BYTES_MIN, Reader, read_some};
+use super::{NativeServer, ServerState};
+use crate::server::lifecycle::drain::wait_until;
+
+/// A connection is quiet if nothing has arrived for this long.
+const QUIET: Duration = Duration::from_millis(100);
+/// Maximum delay of the last refusals. It is well below the request timeouts of drivers.
+const DELAY_MAX: Duration = Duration::from_millis(500);
+/// Maximum number of reads after the delay, so that a client cannot keep its connection open by sending more.
+const LAST_READS_MAX: usize = 16;
+/// Time that a client gets to read the last responses and close its side.
+const LINGER: Duration = Duration::from_secs(1);
+/// Time limit for closing a group of connections: more than `DELAY_MAX` and `LINGER` together.
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// The error for requests that arrive after the server has closed. Drivers send such a request to another node.
+pub(super) fn refusal() -> CqlError {
+    let message = "This node is being stopped or drained and accepts no more requests; nothing was done";
+    CqlError::IsBootstrapping(message.into())
+}
+
+impl NativeServer {
+    /// Stops accepting connections and requests.
+    pub fn close(&self) {
+        self.advance(ServerState::Draining);
+    }
+
+    /// Closes the connections once their responses are sent, and tells drivers that this node is down.
+    pub async fn disconnect(&self) {
+        let (open, listeners) = (|| self.figures.connections.load(Ordering::Relaxed), &self.world.listeners);
+        self.advance(ServerState::Closing);
+        // The event comes last, because a driver may react by closing its connections with requests in flight.
+        wait_until("client connections to close", CLOSE_TIMEOUT, || open() <= listeners.count()).await;
+        if let Some(view) = self.node.view()
+            && let Some(own) = view.metadata.member(view.local)
+        {
+            listeners.publish(&ClientEvent::Down(own.rpc_address, own.native_transport_port));
+        }
+        self.advance(ServerState::Closed);
+        wait_until("the last client connections to close", CLOSE_TIMEOUT, || open() == 0).await;
+    }
+
+    fn advance(&self, to: ServerState) {
+        self.state.send_modify(|state| *state = to.max(*state));
+    }
+}
+
+impl Reader {
+    /// Answers every request that has arrived, and ends the connection.
+    pub(super) async fn close_in_order<R: AsyncRead + Unpin>(
+        &mut self,
+        stream: &mut R,
+        buffer: &mut BytesMut,
+    ) -> Result<(), Close> {
+        self.drain_backlog().await?;
+        self.connection.wait_until_idle().await;
+        if let Some(version) = self.version.filter(|_| self.wants_close_notice) {
+            self.connection.append(|out| write_error(out, &ResponseHead::new(version, -1), &refusal()));
+        } else {
+            let _ = timeout(DELAY_MAX, read_until_quiet(stream, buffer)).await;
+            self.refuse_last_requests(stream, buffer).await?;
+        }
+        self.connection.finish();
+        // Closing a socket with unread bytes resets the connection, and the client may then lose the last responses.
+        let _ = timeout(LINGER, tokio::io::copy(stream, &mut tokio::io::sink())).await;
+        Ok(())
+    }
+
+    async fn refuse_last_requests<R: AsyncRead + Unpin>(
+        &mut self,
+        stream: &mut R,
+        buffer: &mut BytesMut,
+    ) -> Result<(), Close> {
+        for _ in 0..LAST_READS_MAX {
+            self.take_frames(buffer).await?;
+            self.drain_backlog().await?;
+            tokio::select! {
+                biased;
+                Ok(1..) = read_some(stream, buffer, READ_BYTES_MAX) => {}
+                () = ready(()) => break,
+            }
+        }
+        // Frees the buffer while the connection lingers.
+        *buffer = BytesMut::new();
+        Ok(())
+    }
+}
+
+/// Receives requests without answering them. If the buffer is full, further requests wait in the socket.
+async fn read_until_quiet<R: AsyncRead + Unpin>(stream: &mut R, buffer: &mut BytesMut) {
+    while let Ok(Ok(1..)) = timeout(QUIET, read_some(stream, buffer, READ_BYTES_MIN)).await {
+        if buffer.len() >= READ_BYTES_MAX {
+            return tokio::time::sleep(DELAY_MAX).await;
+        }
+    }
+}
