@@ -33,7 +33,8 @@ pub struct SnapshotArguments {
     /// Delete the snapshot from the nodes' disks once it is uploaded, if a restore would accept the backup.
     #[arg(long, requires = "to")]
     drop: bool,
-    /// Fail if a node is down, or its upload keeps failing, for this many seconds. A slow upload is no failure.
+    /// Fail if a node is down, its upload keeps failing, or the location does not respond, for this many seconds.
+    /// A slow upload is no failure.
     #[arg(long, value_name = "SECONDS", default_value_t = 60)]
     patience: u64,
 }
@@ -56,7 +57,8 @@ pub fn take(node: &Endpoint, arguments: &SnapshotArguments) -> Result<()> {
     });
     let to = arguments.to.as_deref().map(|to| format!("&to={}", escaped(to))).unwrap_or_default();
     let of = escaped(&arguments.of.join(","));
-    let taken = node.post(&format!("/v1/snapshots?name={}{to}&of={of}", validated_name(&name)?))?;
+    let patience = arguments.patience;
+    let taken = node.post(&format!("/v1/snapshots?name={}{to}&of={of}&patience={patience}", validated_name(&name)?))?;
     let addresses = |nodes: &Value| -> Vec<String> {
         nodes.as_array().into_iter().flatten().map(|node| plain(node).to_owned()).collect()
     };
@@ -68,8 +70,8 @@ pub fn take(node: &Endpoint, arguments: &SnapshotArguments) -> Result<()> {
     }
     if taken["host_ids"].is_array() {
         let kept = || format!("the snapshot {name} is not complete; it is kept, and the nodes continue with it");
-        wait_for_nodes(node, &name, &taken, Duration::from_secs(arguments.patience)).with_context(kept)?;
-        let checked = node.get(&format!("/v1/snapshots/check?name={name}")).with_context(kept)?;
+        wait_for_nodes(node, &name, &taken, Duration::from_secs(patience)).with_context(kept)?;
+        let checked = node.get(&format!("/v1/snapshots/check?name={name}&patience={patience}")).with_context(kept)?;
         check_same_snapshot(&checked, &taken)?;
     } else if arguments.to.is_some() {
         bail!(

@@ -7,7 +7,7 @@ use super::{
     add_nodes, change, compact, create, files, flip_middle, insert, insert_large, keys, largest, metric, run,
     start_admin, text, wait_until_alive, with_store,
 };
-use crate::harness::{Cluster, admin_ok, admin_refused, wait_until};
+use crate::harness::{Cluster, admin_ok, admin_refused, http_get, wait_until};
 
 const LOCATION: &str = "s3://bucket/backup";
 const LAST_SUCCESS: &str = "starling_backup_last_success_timestamp_seconds";
@@ -77,6 +77,30 @@ fn the_command_follows_a_node_that_comes_back_under_another_address() {
     admin_ok(first, &["verify-snapshot", "s3://bucket/backup/nightly"]);
 }
 
+#[test]
+fn a_hanging_store_fails_the_command_and_holds_up_no_other_backup() {
+    let (cluster, store) = with_store("backup-hanging", 1, &[]);
+    let (address, directory) = (cluster.address(0), cluster.folder().join("location"));
+    create(address, "ks", 1);
+    store.objects().freezes_at = Some("PUT");
+    let refusal = |name| admin_refused(address, &["snapshot", "--name", name, "--to", LOCATION, "--patience", "3"]);
+    let said = refusal("during");
+    assert!(said.contains(&format!("for 3 s: the backup location {LOCATION} does not respond")), "{said}");
+    admin_ok(address, &["snapshot", "--name", "local", "--to", text(&directory)]);
+    assert_eq!(metric(address, "starling_snapshot_store_failures_total"), 0.0, "the first upload still hangs");
+    let said = refusal("before");
+    assert!(said.contains("does not respond within 3 s"), "{said}");
+    let (status, said) = http_get(address, "/v1/snapshots/check?name=during&patience=3").unwrap();
+    assert!(status == 409 && said.contains("does not respond"), "{said}");
+    assert_eq!(http_get(address, "/v1/snapshots/check?name=during&patience=long").unwrap().0, 400);
+
+    store.objects().is_frozen = false;
+    let logged = |line| fs::read_to_string(&cluster.nodes()[0].stderr_path).unwrap().matches(line).count();
+    wait_until("both backups are complete", || logged("backup is complete") == 2);
+    assert_eq!(logged("backup has begun"), 2);
+    admin_ok(address, &["verify-snapshot", "s3://bucket/backup/during"]);
+}
+
 /// One chunk takes longer than the 30 s that the object store's client allows a request by default.
 #[test]
 fn an_upload_over_a_slow_link_finishes() {
@@ -85,7 +109,8 @@ fn an_upload_over_a_slow_link_finishes() {
     create(address, "ks", 1);
     insert_large(address, "ks.t", 0..10);
     store.objects().received_bytes_per_s = Some(30_000);
-    let command = start_admin(&cluster, address, &["snapshot", "--name", "nightly", "--to", LOCATION]);
+    let command =
+        start_admin(&cluster, address, &["snapshot", "--name", "nightly", "--to", LOCATION, "--patience", "10"]);
     wait_until("the manifest is uploaded", || {
         assert_eq!(metric(address, "starling_snapshot_store_failures_total"), 0.0);
         std::thread::sleep(std::time::Duration::from_millis(500));

@@ -21,6 +21,10 @@ pub struct Objects {
     pub outage_after_bytes: Option<usize>,
     /// Number of requests that the outage has hit.
     pub unanswered: usize,
+    /// The store freezes at the next request with this method.
+    pub freezes_at: Option<&'static str>,
+    /// While this is set, the store keeps its connections open and answers nothing.
+    pub is_frozen: bool,
     /// Limits the rate at which each request's body is received.
     pub received_bytes_per_s: Option<usize>,
     pub uploaded_bytes: usize,
@@ -94,6 +98,7 @@ fn answer(mut stream: &TcpStream, objects: &Mutex<Objects>) -> Option<()> {
             _ => {}
         }
     }
+    wait_while_frozen(objects, &method);
     let mut body = vec![0; length];
     let rate = objects.lock().unwrap().received_bytes_per_s;
     for piece in body.chunks_mut(rate.map_or(usize::MAX, |rate| rate / 10)) {
@@ -119,6 +124,14 @@ fn answer(mut stream: &TcpStream, objects: &Mutex<Objects>) -> Option<()> {
     let head = format!("HTTP/1.1 {status}\r\nContent-Length: {size}\r\nETag: \"{tag}\"\r\n{headers}\r\n");
     stream.write_all(head.as_bytes()).ok()?;
     stream.write_all(if method == "HEAD" { &[] } else { &content }).ok()
+}
+
+fn wait_while_frozen(objects: &Mutex<Objects>, method: &str) {
+    let freezes = objects.lock().unwrap().freezes_at.take_if(|at| *at == method).is_some();
+    objects.lock().unwrap().is_frozen |= freezes;
+    while objects.lock().unwrap().is_frozen {
+        std::thread::sleep(Duration::from_millis(20));
+    }
 }
 
 fn parsed((from, to): (&str, &str)) -> (usize, usize) {

@@ -17,7 +17,7 @@ use starling_cluster::snapshots::NewSnapshot;
 use super::{answer, argument, refused, text, unless_from_web_page};
 use crate::server::archive::manifest::is_plain_name;
 use crate::server::archive::source::NODE_READ_BYTES;
-use crate::server::archive::status;
+use crate::server::archive::{probe, status};
 use crate::server::operations::changes::Refused;
 use crate::server::operations::snapshots;
 use crate::server::restore::{RestoreRequest, Restores};
@@ -56,6 +56,14 @@ fn name(query: Option<&str>) -> String {
     argument(query, "name").unwrap_or_default().to_owned()
 }
 
+/// How long a request waits for a backup location that does not respond.
+fn patience(query: Option<&str>) -> Result<Duration, Refused> {
+    let Some(seconds) = argument(query, "patience") else { return Ok(probe::LIMIT_MAX) };
+    let seconds =
+        seconds.parse().map_err(|_| Refused::new(StatusCode::BAD_REQUEST, "patience must be a number of seconds"))?;
+    Ok(Duration::from_secs(seconds).clamp(probe::SILENT_AFTER, probe::LIMIT_MAX))
+}
+
 fn failed(error: String) -> Refused {
     Refused::new(StatusCode::INTERNAL_SERVER_ERROR, error)
 }
@@ -69,7 +77,8 @@ async fn take(State(backups): Shared, RawQuery(query): RawQuery, headers: Header
     let of = of.iter().flat_map(|of| of.split(',')).filter(|name| !name.is_empty()).map(str::to_owned).collect();
     unless_from_web_page(&headers, || {
         tracing::info!(name, to, ?of, "an operator asks for a snapshot");
-        Box::pin(snapshots::take_and_seal(backups.node.clone(), backups.world.clone(), NewSnapshot { name, to, of }))
+        let (node, world, new) = (backups.node.clone(), backups.world.clone(), NewSnapshot { name, to, of });
+        Box::pin(async move { snapshots::take_and_seal(node, world, new, patience(query.as_deref())?).await })
     })
     .await
 }
@@ -79,7 +88,9 @@ async fn progress(State(backups): Shared, RawQuery(query): RawQuery) -> Response
 }
 
 async fn check(State(backups): Shared, RawQuery(query): RawQuery) -> Response {
-    answer::<()>(Ok(snapshots::check(backups.node.clone(), backups.world.clone(), name(query.as_deref())).await))
+    let (node, world, query) = (backups.node.clone(), backups.world.clone(), query.as_deref());
+    let checked = async { snapshots::check(node, world, name(query), patience(query)?).await };
+    answer::<()>(Ok(checked.await))
 }
 
 async fn drop_snapshot(State(backups): Shared, RawQuery(query): RawQuery, headers: HeaderMap) -> Response {

@@ -9,6 +9,7 @@ pub(super) mod coverage;
 pub(super) mod manifest;
 #[cfg(not(feature = "rocksdb"))]
 mod no_store;
+pub(super) mod probe;
 mod seal;
 pub(super) mod source;
 #[cfg(feature = "rocksdb")]

@@ -43,7 +43,7 @@ impl Archive {
         match *self {}
     }
 
-    pub async fn copy(&self, _: &str, _: &str, _: (&Archive, &str)) -> Result<(), String> {
+    pub async fn copy(&self, _: &str, _: &ManifestFile, _: (&Archive, &str)) -> Result<(), String> {
         match *self {}
     }
 

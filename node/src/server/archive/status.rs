@@ -17,7 +17,7 @@ use starling_ring::HostId;
 use super::coverage::{self, Ranges, ranges_of};
 use super::manifest::SnapshotId;
 use super::source::Source;
-use super::{Archive, checkpoint, on_thread};
+use super::{Archive, checkpoint, on_thread, probe};
 use crate::server::world::World;
 
 /// Time limit for asking another node about its checkpoints.
@@ -138,6 +138,7 @@ pub async fn check(
     world: &Arc<World>,
     now: &Metadata,
     snapshot: &ClusterSnapshot,
+    patience: Duration,
 ) -> Result<(), String> {
     // Ranges may have moved since the snapshot, so use the metadata in this node's checkpoint.
     let (directory, engine) = (world.uploads.checkpoint(&snapshot.name), world.store.engine().clone());
@@ -148,7 +149,12 @@ pub async fn check(
     };
     let held = match &snapshot.to {
         Some(to) => {
-            held_in(&Source::Archive(Archive::open(&snapshot.place(to))?), &then, SnapshotId::of(now, snapshot)).await?
+            let place = snapshot.place(to);
+            let (source, probed) = (Source::Archive(Archive::open(&place)?), Archive::open(&place)?);
+            tokio::select! {
+                held = held_in(&source, &then, SnapshotId::of(now, snapshot)) => held?,
+                error = probe::until_hanging(&probed, patience, |_| {}) => return Err(error),
+            }
         }
         None if now.format_version.number() < ASKING_SINCE_VERSION => {
             let hosts = then.admitted().map(|member| member.host_id);

@@ -28,6 +28,8 @@ const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
 /// The client does not report how far it has sent a request, so a request's time limit grows with its size, at this
 /// rate. The kernel ends a connection that makes no progress for 30 s, because reqwest sets `TCP_USER_TIMEOUT`.
 const SENT_BYTES_PER_S_MIN: u64 = 8 << 10;
+/// For its time limit, a copy inside the location counts as this many times faster than the slowest upload.
+const COPY_SPEEDUP: u64 = 512;
 /// Replaces the client's default limit of 30 s for a whole request, which a chunk exceeds on a slow link.
 const CLIENT_TIMEOUT: (&str, &str) = ("timeout", "24h");
 /// Prefixes of the environment variables that configure the object stores.
@@ -125,8 +127,9 @@ impl Archive {
 
     /// Copies a file from another snapshot in the same location, without sending its content. In a file system, the copy
     /// is a hard link.
-    pub async fn copy(&self, directory: &str, name: &str, from: (&Archive, &str)) -> Result<(), String> {
-        request(CHUNK_BYTES, self.store.copy(&from.0.key(directory, from.1), &self.key(directory, name))).await
+    pub async fn copy(&self, directory: &str, file: &ManifestFile, from: (&Archive, &str)) -> Result<(), String> {
+        let (from, to) = (from.0.key(directory, from.1), self.key(directory, &file.name));
+        request(file.bytes / COPY_SPEEDUP, self.store.copy(&from, &to)).await
     }
 
     /// Uploads a file of the local checkpoint `from`, unless its content differs from the manifest. Calls `on_chunk` with

@@ -126,7 +126,7 @@ impl EarlierBackups {
             if !is_intact {
                 return Err("it has changed since it was uploaded".to_owned());
             }
-            to.copy(directory, &file.name, (from, &old.name)).await?;
+            to.copy(directory, file, (from, &old.name)).await?;
             file.check_size(to.find(directory, &file.name).await?.map(|found| found.bytes), to.place())
         };
         let copied = copied.await;

@@ -1,6 +1,6 @@
 //! Seals this node's checkpoints in the background, and uploads those whose snapshot has a backup location (`--to`).
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -12,11 +12,13 @@ use starling_assembly::Node;
 use starling_cluster::snapshots::{ClusterSnapshot, place_of};
 use starling_cluster::{ChangeRequest, LogPosition};
 use starling_storage::store::Store;
+use tokio::sync::Notify;
+use tokio::task::{JoinError, JoinSet};
 
 use super::manifest::{MANIFEST_FILE, SnapshotId};
-use super::on_thread;
 use super::seal::{KnownSums, seal};
 use super::upload::{Step, StoredFiles, upload};
+use super::{Archive, on_thread, probe};
 use crate::server::operations::changes::change;
 use crate::server::process::background::lower_priority;
 use crate::server::process::clock;
@@ -26,6 +28,8 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// The shortest and the longest pause after a failure.
 const BACKOFF_MIN: Duration = Duration::from_secs(1);
 const BACKOFF_MAX: Duration = Duration::from_secs(20);
+/// Number of locations to which a node uploads at the same time. Each upload holds up to 24 MiB.
+const UPLOADS_MAX: usize = 8;
 /// Metadata key of the [`History`], as JSON.
 const HISTORY_KEY: &[u8] = b"backup/history";
 /// Number of uploads that a node remembers, and whose files later uploads can reuse.
@@ -66,13 +70,18 @@ pub(in crate::server) struct Uploads {
     pub backup_failures: AtomicU64,
     /// By the position of each snapshot that the cluster keeps.
     states: Mutex<BTreeMap<LogPosition, CheckpointState>>,
+    /// The locations of pending uploads that have not answered their last probe.
+    silent: Mutex<BTreeSet<String>>,
+    /// Held while the [`History`] is changed.
+    history_lock: tokio::sync::Mutex<()>,
 }
 
 impl Uploads {
     /// `directory` is the directory that holds this node's checkpoints.
-    pub fn new(directory: PathBuf) -> Self {
+    pub fn new(directory: PathBuf) -> Arc<Self> {
         let [sent_bytes, failures, backup_failures] = [0; 3].map(AtomicU64::new);
-        Uploads { directory, sent_bytes, failures, backup_failures, states: Mutex::default() }
+        let (states, silent, history_lock) = Default::default();
+        Arc::new(Uploads { directory, sent_bytes, failures, backup_failures, states, silent, history_lock })
     }
 
     /// The directory of this node's checkpoint of a snapshot.
@@ -81,7 +90,10 @@ impl Uploads {
     }
 
     pub fn state(&self, snapshot: &ClusterSnapshot) -> CheckpointState {
-        self.states.lock().get(&snapshot.position).cloned().unwrap_or_default()
+        let state = self.states.lock().get(&snapshot.position).cloned().unwrap_or_default();
+        // A silent location also holds up the uploads that wait for their turn.
+        let silent = snapshot.to.as_deref().filter(|to| state.is_sealed && self.silent.lock().contains(*to));
+        CheckpointState { error: state.error.or(silent.map(probe::no_response)), ..state }
     }
 
     /// Has the checkpoint of a snapshot made and sealed, even if it is an automatic snapshot.
@@ -95,7 +107,7 @@ impl Uploads {
     }
 
     /// Seals and uploads checkpoints as snapshots are taken. Never returns.
-    pub async fn run(&self, node: Arc<Node>, store: Arc<Store>) {
+    pub async fn run(self: &Arc<Self>, node: Arc<Node>, store: Arc<Store>) {
         // A long upload must not delay the sealing of a later snapshot.
         tokio::join!(self.keep_sealing(&node, &store), self.keep_uploading(&node, &store));
     }
@@ -135,25 +147,63 @@ impl Uploads {
         }
     }
 
-    async fn keep_uploading(&self, node: &Arc<Node>, store: &Arc<Store>) {
+    /// Uploads to different locations run side by side. Uploads to one location take turns, so that each can reuse earlier files.
+    async fn keep_uploading(self: &Arc<Self>, node: &Arc<Node>, store: &Arc<Store>) {
         let mut stored = BTreeMap::<LogPosition, StoredFiles>::new();
+        let (mut running, mut busy) = (JoinSet::<(LogPosition, String, StoredFiles)>::new(), BTreeSet::new());
         loop {
             tokio::time::sleep(POLL_INTERVAL).await;
-            let Some(view) = node.view() else { continue };
+            while let Some(ended) = running.try_join_next() {
+                let (position, to, files) = match ended.map_err(JoinError::try_into_panic) {
+                    Ok(ended) => ended,
+                    Err(Ok(panic)) => std::panic::resume_unwind(panic),
+                    // The runtime is shutting down.
+                    Err(Err(_)) => return,
+                };
+                busy.remove(&to);
+                stored.insert(position, files);
+            }
+            let Some(view) = node.view().filter(|_| running.len() < UPLOADS_MAX) else { continue };
             let is_pending = |one: &ClusterSnapshot| one.to.is_some() && !one.stored.contains(&node.host_id());
+            let is_free = |one: &ClusterSnapshot| one.to.as_ref().is_some_and(|to| !busy.contains(to));
             let snapshots = &view.metadata.snapshots;
             stored.retain(|at, _| snapshots.iter().any(|one| one.position == *at && is_pending(one)));
-            let next = self.next_due(snapshots, |one, state| state.is_sealed && is_pending(one));
-            let Some((snapshot, to)) = next.and_then(|one| Some((one, one.to.as_deref()?))) else { continue };
-            match self.upload_one(node, store, snapshot, to, stored.entry(snapshot.position).or_default()).await {
-                Ok(()) => {
-                    tracing::info!(name = snapshot.name, to, "uploaded this node's checkpoint");
-                    self.update(snapshot, |state| state.error = None);
+            self.silent.lock().retain(|to| snapshots.iter().any(|one| one.to.as_ref() == Some(to) && is_pending(one)));
+            let next = self.next_due(snapshots, |one, state| state.is_sealed && is_pending(one) && is_free(one));
+            let Some((snapshot, to)) = next.and_then(|one| Some((one.clone(), one.to.clone()?))) else { continue };
+            let mut files = stored.remove(&snapshot.position).unwrap_or_else(|| {
+                tracing::info!(name = snapshot.name, to, "this node's backup has begun");
+                StoredFiles::new()
+            });
+            busy.insert(to.clone());
+            let (this, node, store) = (self.clone(), node.clone(), store.clone());
+            running.spawn(async move {
+                match this.upload_one(&node, &store, &snapshot, &to, &mut files).await {
+                    Ok(()) => {
+                        let bytes: u64 = files.values().map(|file| file.bytes).sum();
+                        tracing::info!(name = snapshot.name, to, bytes, "this node's backup is complete");
+                        this.update(&snapshot, |state| state.error = None);
+                    }
+                    Err(error) => {
+                        let is_counted = this.note_failure(&node, &snapshot, error);
+                        this.failures.fetch_add(u64::from(is_counted), Ordering::Relaxed);
+                    }
                 }
-                Err(error) => {
-                    let is_counted = self.note_failure(node, snapshot, error);
-                    self.failures.fetch_add(u64::from(is_counted), Ordering::Relaxed);
-                }
+                (snapshot.position, to, files)
+            });
+        }
+    }
+
+    /// Returns an error once the location `to` hangs. It is probed only while the upload reports no `progress`.
+    async fn watch_location(&self, to: &str, archive: &Archive, progress: &Notify) -> String {
+        let set_silent = |is_silent| match is_silent {
+            true => _ = self.silent.lock().insert(to.to_owned()),
+            false => _ = self.silent.lock().remove(to),
+        };
+        loop {
+            tokio::select! {
+                error = probe::until_hanging(archive, probe::LIMIT_MAX, set_silent) => return error,
+                () = progress.notified() => set_silent(false),
             }
         }
     }
@@ -172,7 +222,9 @@ impl Uploads {
         history.uploads.retain(|earlier| *earlier != this);
         let earlier = history.uploads.iter().filter(|(location, _)| *location == this.0);
         let earlier: Vec<String> = earlier.map(|(location, name)| place_of(location, name)).collect();
+        let progress = Notify::new();
         let on_step = |step: Step| {
+            progress.notify_one();
             self.sent_bytes.fetch_add(step.sent_bytes, Ordering::Relaxed);
             self.update(snapshot, |state| {
                 if step.reached_bytes > state.reached_bytes {
@@ -180,9 +232,15 @@ impl Uploads {
                 }
             });
         };
-        upload(&self.checkpoint(&snapshot.name), &snapshot.place(to), &earlier, stored, on_step).await?;
-        let store = store.clone();
-        on_thread(move || history.add(this, &store)).await?;
+        let (checkpoint, place) = (self.checkpoint(&snapshot.name), snapshot.place(to));
+        let probed = Archive::open(&place)?;
+        tokio::select! {
+            uploaded = upload(&checkpoint, &place, &earlier, stored, on_step) => uploaded?,
+            error = self.watch_location(to, &probed, &progress) => return Err(error),
+        }
+        let (store, history_lock) = (store.clone(), self.history_lock.lock().await);
+        on_thread(move || History::load(&store).add(this, &store)).await?;
+        drop(history_lock);
         // The entry names the snapshot only by its name, which a later snapshot may have taken meanwhile.
         if !is_kept(node, snapshot) {
             return Err("the snapshot was dropped".into());
@@ -211,6 +269,7 @@ impl Uploads {
     /// Schedules a retry. Returns false if the cause is only that the snapshot was dropped.
     fn note_failure(&self, node: &Node, snapshot: &ClusterSnapshot, error: String) -> bool {
         if !is_kept(node, snapshot) {
+            tracing::info!(name = snapshot.name, "this node's backup has ended, because the snapshot was dropped");
             return false;
         }
         tracing::warn!(name = snapshot.name, to = snapshot.to, "the backup has failed, and will be retried: {error}");
@@ -236,6 +295,7 @@ impl History {
 
     fn add(mut self, upload: (String, String), store: &Store) {
         self.last_success_s = (clock::wall_us() / 1_000_000).unsigned_abs();
+        self.uploads.retain(|earlier| *earlier != upload);
         self.uploads.push(upload);
         self.uploads.drain(..self.uploads.len().saturating_sub(HISTORY_MAX));
         let json = serde_json::to_vec(&self).map_err(|error| error.to_string());

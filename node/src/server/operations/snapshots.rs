@@ -16,7 +16,7 @@ use crate::server::metrics::moment;
 use crate::server::operations::changes::{Refused, change};
 use crate::server::world::World;
 
-/// Maximum time to wait until all live members have their checkpoints. Also the timeout for checking a backup location.
+/// Maximum time to wait until all live members have their checkpoints.
 const CHECKPOINTS_TIMEOUT: Duration = Duration::from_secs(30);
 /// Interval between checks whether all live members have their checkpoints.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
@@ -73,9 +73,9 @@ pub async fn progress(node: Arc<Node>, world: Arc<World>, name: String) -> Resul
 ///
 /// # Errors
 /// If it would not, or there is no such snapshot.
-pub async fn check(node: Arc<Node>, world: Arc<World>, name: String) -> Result<Value, Refused> {
+pub async fn check(node: Arc<Node>, world: Arc<World>, name: String, patience: Duration) -> Result<Value, Refused> {
     let (metadata, snapshot) = find(&node, &name)?;
-    let checked = status::check(&node, &world, &metadata, &snapshot).await;
+    let checked = status::check(&node, &world, &metadata, &snapshot, patience).await;
     world.uploads.backup_failures.fetch_add(u64::from(checked.is_err()), Ordering::Relaxed);
     checked.map_err(|error| Refused::new(StatusCode::CONFLICT, error))?;
     Ok(json!({ "name": name, "position": snapshot.position.to_string() }))
@@ -92,9 +92,14 @@ pub(crate) fn find(node: &Node, name: &str) -> Result<(Arc<Metadata>, ClusterSna
 
 /// Like [`take`]. A snapshot without a backup location is usually copied next, so this also waits briefly for its
 /// manifests.
-pub async fn take_and_seal(node: Arc<Node>, world: Arc<World>, new: NewSnapshot) -> Result<Value, Refused> {
+pub async fn take_and_seal(
+    node: Arc<Node>,
+    world: Arc<World>,
+    new: NewSnapshot,
+    patience: Duration,
+) -> Result<Value, Refused> {
     let (name, has_location) = (new.name.clone(), new.to.is_some());
-    let taken = take(node.clone(), new).await;
+    let taken = take(node.clone(), new, patience).await;
     if has_location || taken.is_err() {
         world.uploads.backup_failures.fetch_add(u64::from(has_location && taken.is_err()), Ordering::Relaxed);
         return taken;
@@ -121,11 +126,13 @@ pub(crate) async fn wait_until_sealed(node: &Arc<Node>, world: &Arc<World>, name
 ///
 /// # Errors
 /// If the snapshot cannot be created, or a live member does not take its checkpoint in time.
-async fn take(node: Arc<Node>, new: NewSnapshot) -> Result<Value, Refused> {
+async fn take(node: Arc<Node>, new: NewSnapshot, patience: Duration) -> Result<Value, Refused> {
     let name = new.name.clone();
     if let Some(to) = &new.to {
         check_location(to).map_err(|error| Refused::new(StatusCode::BAD_REQUEST, error))?;
-        check_unused(&place_of(to, &name)).await.map_err(|error| Refused::new(StatusCode::CONFLICT, error))?;
+        check_unused(&place_of(to, &name), patience)
+            .await
+            .map_err(|error| Refused::new(StatusCode::CONFLICT, error))?;
     }
     let metadata = change(&node, ChangeRequest::take_snapshot(new)).await?;
     let at = metadata.snapshots.iter().find(|snapshot| snapshot.name == name).map(|snapshot| snapshot.position);
@@ -163,10 +170,10 @@ async fn take(node: Arc<Node>, new: NewSnapshot) -> Result<Value, Refused> {
 }
 
 /// Checks that this node can reach a snapshot's URL or path, and that it holds no files.
-async fn check_unused(place: &str) -> Result<(), String> {
+async fn check_unused(place: &str, patience: Duration) -> Result<(), String> {
     let is_empty = async { Archive::open(place)?.is_empty().await };
-    let looked = tokio::time::timeout(CHECKPOINTS_TIMEOUT, is_empty).await;
-    let is_empty = looked.unwrap_or_else(|_| Err("timed out".into()));
+    let looked = tokio::time::timeout(patience, is_empty).await;
+    let is_empty = looked.unwrap_or_else(|_| Err(format!("it does not respond within {} s", patience.as_secs())));
     match is_empty.map_err(|error| format!("{place} cannot be reached: {error}"))? {
         true => Ok(()),
         false => Err(format!("{place} already exists: choose another snapshot name")),

@@ -90,7 +90,7 @@ pub struct World {
     /// Of the data.
     pub disk: DiskSpace,
     /// Of snapshots, out of the cluster.
-    pub(super) uploads: Uploads,
+    pub(super) uploads: Arc<Uploads>,
     /// When this process started the node.
     pub(super) started: Instant,
     pub(super) spans: SpanExporter,
