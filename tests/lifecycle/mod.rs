@@ -7,6 +7,7 @@ mod encryption_at_rest;
 mod first_select;
 mod leaving;
 mod liveness;
+mod log_lines;
 mod refusals;
 mod renewal;
 mod settings;

@@ -31,6 +31,7 @@ mod inbox;
 mod indexing;
 mod log;
 mod log_actions;
+mod member_lines;
 mod platform;
 mod purging;
 mod request;

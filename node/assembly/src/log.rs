@@ -393,6 +393,7 @@ impl EpochLog {
                 purging::configure_store(&context.store, &view);
                 context.store.fence_groups(view.ranges_changed_at().epoch);
                 let view = Arc::new(view);
+                previous.iter().for_each(|previous| crate::member_lines::log_changes(cluster, previous, &view));
                 let events = previous.map(|p| view.events_since(&p)).unwrap_or_default();
                 context.set_view(view.clone());
                 context.clock.members_changed(&view);

@@ -49,6 +49,22 @@ pub(super) enum NotNow {
     ShuttingDown,
     #[error("no address known for {0}")]
     NoAddress(HostId),
+    #[error("a late packet of a handshake that was given up")]
+    LatePacket,
+}
+
+/// Quinn says "authentication failed" if it cannot decrypt the first packet of a connection, which has nothing to do with
+/// certificates. A node that was paused sends such packets, because it continues handshakes that this node has forgotten.
+fn explain_handshake_error(error: quinn::ConnectionError) -> anyhow::Error {
+    match error {
+        quinn::ConnectionError::TransportError(cause)
+            if cause.code == quinn::TransportErrorCode::PROTOCOL_VIOLATION
+                && cause.reason == "authentication failed" =>
+        {
+            NotNow::LatePacket.into()
+        }
+        error => error.into(),
+    }
 }
 
 /// An open connection to another node.
@@ -270,6 +286,7 @@ impl Links {
         let connection = tokio::time::timeout(GREETING_TIMEOUT, incoming)
             .await
             .context("no handshake")?
+            .map_err(explain_handshake_error)
             .with_context(|| address.to_string())?;
         refuse_on_error(&connection, self.check_certificate(&connection).await).with_context(|| address.to_string())?;
         let own = self.greeting_on(&connection);
