@@ -3,6 +3,7 @@
 //! The layers below the server are crates of their own, in the directories under `node/`. This crate re-exports them
 //! at the paths that earlier releases had.
 
+mod former_names;
 pub mod server;
 
 pub use starling_assembly as assembly;

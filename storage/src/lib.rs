@@ -6,6 +6,7 @@ pub mod commit_delay;
 pub mod committer;
 pub mod engine;
 pub mod format;
+mod former_names;
 pub mod header;
 pub mod hints;
 pub mod index;

@@ -263,7 +263,7 @@ fn run<C: Completion>(store: &Store, number: usize, shard: &Shard<C>, mut period
         }
         periodic.iter_mut().for_each(PeriodicSync::begin_if_due);
         // A failed fold changes nothing. A failed engine is reported by the next write.
-        let _ = store.fold_pending(number, FOLDS_PER_TURN);
+        let _ = store.folds().fold_pending(number, FOLDS_PER_TURN);
         if is_closing && batch.is_empty() && shard.state.lock().committer.waiting() == 0 {
             return;
         }

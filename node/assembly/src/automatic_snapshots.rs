@@ -38,7 +38,7 @@ impl EpochLog {
 
     fn record_automatic_snapshot(&self, before: &Metadata, snapshot: &ClusterSnapshot) -> Result<(), String> {
         let (store, text) = (&self.context.store, |error: StoreError| error.to_string());
-        if store.get_meta(LOST_TAIL_KEY).map_err(text)?.is_some() {
+        if store.meta().get(LOST_TAIL_KEY).map_err(text)?.is_some() {
             return Err("it may have lost writes, and has not caught up yet".into());
         }
         let kept: BTreeSet<TableRef> = snapshot.kept_tables().collect();
@@ -50,7 +50,7 @@ impl EpochLog {
             return Err("it was down while the tables existed".into());
         }
         let encoded = record::encode(then.format_version, &then).map_err(|error| error.to_string())?;
-        store.put_meta_all(&[(&metadata_key(snapshot.position), Some(&encoded))], Durability::NoSync).map_err(text)
+        store.meta().put_all(&[(&metadata_key(snapshot.position), Some(&encoded))], Durability::NoSync).map_err(text)
     }
 
     /// Deletes the records of the automatic snapshots that `metadata` no longer has.
@@ -59,10 +59,10 @@ impl EpochLog {
         let kept: BTreeSet<Vec<u8>> = metadata.automatic_snapshots().map(|one| metadata_key(one.position)).collect();
         // A later key belongs to an entry that is being adopted right now.
         let last = metadata_key(metadata.position);
-        let stored = store.meta_keys(METADATA_PREFIX)?;
+        let stored = store.meta().keys(METADATA_PREFIX)?;
         let dropped = stored.iter().filter(|key| key[..] <= last[..] && !kept.contains(&key[..]));
         let dropped: Vec<(&[u8], Option<&[u8]>)> = dropped.map(|key| (&key[..], None)).collect();
-        if dropped.is_empty() { Ok(()) } else { store.put_meta_all(&dropped, Durability::NoSync) }
+        if dropped.is_empty() { Ok(()) } else { store.meta().put_all(&dropped, Durability::NoSync) }
     }
 
     /// Makes a checkpoint of an automatic snapshot, like the checkpoint of any other snapshot of some tables. Returns false if
@@ -75,13 +75,13 @@ impl EpochLog {
         let metadata = {
             // The record is deleted under this lock, and before the rows.
             let mut changes = self.checkpoint_changes.lock();
-            let Some(metadata) = store.get_meta(&metadata_key(snapshot.position))? else { return Ok(false) };
+            let Some(metadata) = store.meta().get(&metadata_key(snapshot.position))? else { return Ok(false) };
             *changes += 1;
-            store.checkpoint(&snapshot.name, &[])?;
+            store.checkpointer().create(&snapshot.name, &[])?;
             metadata
         };
         let tables: Vec<TableId> = snapshot.kept_tables().map(|table| table.id).collect();
-        store.strip_checkpoint(&snapshot.name, &tables, NODE_PREFIX, &[(journal::SNAPSHOT_KEY, &metadata)])?;
+        store.checkpointer().strip(&snapshot.name, &tables, NODE_PREFIX, &[(journal::SNAPSHOT_KEY, &metadata)])?;
         Ok(true)
     }
 }

@@ -26,6 +26,7 @@ mod context;
 mod depths;
 mod events;
 mod fence;
+mod former_names;
 mod handoff;
 mod inbox;
 mod indexing;
@@ -192,7 +193,7 @@ impl Node {
     /// that may wait for the disk.
     pub fn tick_transactions(&self) {
         if let Some(view) = self.view() {
-            self.coordinator.replay_batches(&view);
+            self.coordinator.in_turn(|turn| self.coordinator.batches.replay_batches(&view, turn));
             self.sweeper.tick(&self.coordinator, &view);
         }
     }
@@ -253,17 +254,17 @@ impl Node {
 
     /// Number of operations under way, including writes whose client has its answer but that still wait for replicas.
     pub fn operations(&self) -> usize {
-        self.coordinator.operations()
+        self.coordinator.dispatcher.operations()
     }
 
     /// Number of operations whose clients wait for an answer.
     pub fn client_operations(&self) -> usize {
-        self.coordinator.client_operations()
+        self.coordinator.dispatcher.client_operations()
     }
 
     /// Number of coordinator shards: [`Node::on_shard_time`] is to be called for each.
     pub fn shard_count(&self) -> usize {
-        self.coordinator.shard_count()
+        self.coordinator.dispatcher.shard_count()
     }
 
     /// Sizes and limits of the node's queues and caches.
@@ -423,7 +424,7 @@ impl Node {
     /// Handles the deadlines of one coordinator shard that have passed. Returns the monotonic time of the next one, in
     /// milliseconds.
     pub fn on_shard_time(&self, shard: usize) -> Option<u64> {
-        self.coordinator.on_shard_time(shard)
+        self.coordinator.in_turn(|turn| self.coordinator.dispatcher.on_shard_time(shard, turn))
     }
 
     /// Passes a replica's answer on to the part that asked: hinted handoff, anti-entropy, or the coordinator.

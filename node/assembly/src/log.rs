@@ -84,7 +84,7 @@ impl EpochLog {
     pub(super) fn new(context: Arc<Context>, cluster: Cluster) -> Self {
         // Data is prepared for an entry before that is stored.
         let prepared_to = Mutex::new(cluster.position());
-        let has_untrimmed_checkpoints = AtomicBool::new(context.store.has_untrimmed_checkpoint().unwrap_or(true));
+        let has_untrimmed_checkpoints = AtomicBool::new(context.store.checkpointer().has_untrimmed().unwrap_or(true));
         let log = EpochLog {
             context,
             prepared_to,
@@ -298,7 +298,7 @@ impl EpochLog {
                 tables.map(|table| (table, movement.start, movement.end))
             })
             .collect();
-        let clear = || self.context.store.clear_ranges(&ranges);
+        let clear = || self.context.store.reclaimer().clear_ranges(&ranges);
         let cleared = clear().or_else(|error| match error {
             // Storing records, even none, makes room on a full disk and waits until the store accepts writes again.
             StoreError::Engine(EngineError::Full(_)) if self.context.platform.persist(Vec::new()).is_ok() => clear(),
@@ -337,7 +337,7 @@ impl EpochLog {
                 return Ok(false);
             }
             tracing::info!(table = %table.name, ranges = found.len(), "deleting data that others have now");
-            self.context.store.clear_ranges(&found)?;
+            self.context.store.reclaimer().clear_ranges(&found)?;
         }
         Ok(true)
     }

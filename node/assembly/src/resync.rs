@@ -23,7 +23,7 @@ pub struct Resync {
 impl Resync {
     pub(super) fn new(context: Arc<Context>) -> Self {
         // If the store cannot be read, assume that the key exists.
-        let is_catching_up = context.store.get_meta(LOST_TAIL_KEY).map_or(true, |found| found.is_some());
+        let is_catching_up = context.store.meta().get(LOST_TAIL_KEY).map_or(true, |found| found.is_some());
         Resync { context, is_catching_up: AtomicBool::new(is_catching_up), pages: AtomicU64::new(0) }
     }
 

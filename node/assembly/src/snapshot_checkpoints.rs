@@ -48,7 +48,7 @@ impl EpochLog {
         *changes += 1;
         for snapshot in after.requested_snapshots().filter(|snapshot| snapshot.position > before.position) {
             // A dropped snapshot of the same name may have left a checkpoint, which must not pass for this one.
-            let taken = store.remove_checkpoint(&snapshot.name).and_then(|()| {
+            let taken = store.checkpointer().remove(&snapshot.name).and_then(|()| {
                 if !after.snapshot_nodes(snapshot).contains(&self.context.local) {
                     return Ok(());
                 }
@@ -56,7 +56,7 @@ impl EpochLog {
                 if !tables.is_empty() {
                     self.has_untrimmed_checkpoints.store(true, Ordering::Relaxed);
                 }
-                store.checkpoint(&snapshot.name, &tables)
+                store.checkpointer().create(&snapshot.name, &tables)
             });
             if let Err(error) = taken {
                 // The checkpoint is not announced, so the node that requested the snapshot reports it as missing.
@@ -92,7 +92,7 @@ impl EpochLog {
     /// Tells the other nodes by gossip which checkpoints this node has, unless some checkpoint has yet to be trimmed.
     pub(super) fn announce_checkpoints(&self, cluster: &mut Cluster) {
         let Some(metadata) = cluster.metadata().filter(|_| !self.has_untrimmed_checkpoints()).cloned() else { return };
-        let kept = match self.context.store.checkpoints() {
+        let kept = match self.context.store.checkpointer().names() {
             Ok(kept) => kept,
             Err(error) => return tracing::warn!("cannot list this node's checkpoints: {error}"),
         };
@@ -123,12 +123,6 @@ impl EpochLog {
         self.has_untrimmed_checkpoints.load(Ordering::Relaxed)
     }
 
-    /// Former name of [`EpochLog::has_untrimmed_checkpoints`].
-    #[doc(hidden)]
-    pub fn has_wide_parts(&self) -> bool {
-        self.has_untrimmed_checkpoints()
-    }
-
     /// Removes from each checkpoint the tables that its snapshot does not cover, and then announces the checkpoints by
     /// gossip. A checkpoint keeps its mark until it is trimmed, so trimming goes on after a restart. A checkpoint that
     /// cannot be trimmed is deleted, so that it is neither announced nor uploaded with the other tables in it.
@@ -139,7 +133,7 @@ impl EpochLog {
         let store = &self.context.store;
         while self.has_untrimmed_checkpoints() {
             let changes = self.checkpoint_changes.lock();
-            let Some((name, tables)) = store.untrimmed_checkpoint()? else {
+            let Some((name, tables)) = store.checkpointer().untrimmed()? else {
                 self.has_untrimmed_checkpoints.store(false, Ordering::Relaxed);
                 self.announce_checkpoints(&mut self.cluster.lock());
                 break;
@@ -147,28 +141,22 @@ impl EpochLog {
             // Trimming takes a while, and must not hold up the next snapshot.
             let seen = *changes;
             drop(changes);
-            let trimmed = store.trim_checkpoint(&name, &tables);
+            let trimmed = store.checkpointer().trim(&name, &tables);
             let changes = self.checkpoint_changes.lock();
             match trimmed {
                 // The name may belong to another checkpoint by now. Trimming the same one again does no harm.
                 _ if *changes != seen => {}
-                Ok(()) => store.mark_checkpoint_trimmed(&name)?,
+                Ok(()) => store.checkpointer().mark_trimmed(&name)?,
                 Err(error) => {
                     tracing::error!(
                         name,
                         "cannot trim this checkpoint to the snapshot's tables, and deletes it: {error}"
                     );
-                    store.remove_checkpoint(&name)?;
+                    store.checkpointer().remove(&name)?;
                 }
             }
         }
         Ok(())
-    }
-
-    /// Former name of [`EpochLog::trim_checkpoints`].
-    #[doc(hidden)]
-    pub fn narrow_parts(&self) -> Result<(), StoreError> {
-        self.trim_checkpoints()
     }
 
     /// Deletes this node's checkpoints of snapshots that were dropped.
@@ -178,10 +166,10 @@ impl EpochLog {
     pub fn drop_old_snapshots(&self) -> Result<(), StoreError> {
         let mut changes = self.checkpoint_changes.lock();
         let Some(metadata) = self.cluster.lock().metadata().cloned() else { return Ok(()) };
-        for name in self.context.store.checkpoints()? {
+        for name in self.context.store.checkpointer().names()? {
             if !metadata.snapshots.iter().any(|snapshot| snapshot.name == name) {
                 *changes += 1;
-                self.context.store.remove_checkpoint(&name)?;
+                self.context.store.checkpointer().remove(&name)?;
                 tracing::info!(name, "deleted a snapshot");
             }
         }

@@ -12,7 +12,7 @@ use starling_ring::Token;
 use crate::engine::Space;
 use crate::model::TableRef;
 
-use super::Store;
+use super::Streams;
 
 /// Memory for changed keys, in bytes. A range whose keys find no room counts as changed altogether.
 const BYTES_MAX: usize = 64 << 20;
@@ -123,24 +123,24 @@ fn size_bytes(keys: &BTreeSet<(Space, Bytes)>) -> usize {
     keys.iter().map(|(_, key)| key.len() + KEY_BYTES).sum()
 }
 
-impl Store {
+impl Streams {
     /// Notes from now on which keys of the tokens `start < token <= end` of a table are written, for
     /// [`Streamed::Changed`](super::stream::Streamed::Changed). What is written before is in every later snapshot.
     pub fn track_changes(&self, table: TableRef, (start, end): (Token, Token)) {
         // No write may be on its way that is not noted.
-        let _guards = self.lock_shards(u64::MAX);
-        if self.changed_keys.is_open(table, (start, end)) {
+        let _guards = self.shared.shards.lock_all();
+        if self.changed_keys().is_open(table, (start, end)) {
             return;
         }
-        self.changed_keys.retain(|of, from, to| of != table || to <= start || end <= from);
+        self.changed_keys().retain(|of, from, to| of != table || to <= start || end <= from);
         let range = ChangedRange { start, keys: Mutex::new(Some(BTreeSet::new())), is_closed: AtomicBool::new(false) };
-        self.changed_keys.ranges.write().insert((table, end), range);
-        self.changed_keys.is_tracking.store(true, Ordering::Relaxed);
+        self.changed_keys().ranges.write().insert((table, end), range);
+        self.changed_keys().is_tracking.store(true, Ordering::Relaxed);
     }
 
     /// Notes no more keys of a range: what is written from now on needs no copy.
     pub fn close_changes(&self, table: TableRef, (start, end): (Token, Token)) {
-        let ranges = self.changed_keys.ranges.read();
+        let ranges = self.changed_keys().ranges.read();
         // Of a longer one another part may still be copied.
         let closed = ranges.get(&(table, end)).filter(|range| range.start == start);
         closed.iter().for_each(|range| range.is_closed.store(true, Ordering::Relaxed));
@@ -148,13 +148,13 @@ impl Store {
 
     /// Forgets the changed keys of all ranges but those for which `is_kept` holds, by table, first and last token.
     pub fn forget_changes(&self, is_kept: impl FnMut(TableRef, Token, Token) -> bool) {
-        if self.changed_keys.is_tracking.load(Ordering::Relaxed) {
-            self.changed_keys.retain(is_kept);
+        if self.changed_keys().is_tracking.load(Ordering::Relaxed) {
+            self.changed_keys().retain(is_kept);
         }
     }
 
     /// Memory taken by changed keys, in bytes.
     pub fn changed_keys_bytes(&self) -> usize {
-        self.changed_keys.size_bytes.load(Ordering::Relaxed)
+        self.changed_keys().size_bytes.load(Ordering::Relaxed)
     }
 }

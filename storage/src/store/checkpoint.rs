@@ -1,9 +1,11 @@
 //! Checkpoints: named point-in-time copies of the store. A checkpoint can be trimmed so that it keeps only some tables.
 
+use std::sync::Arc;
+
 use bytes::Bytes;
 
-use super::{Store, StoreError};
-use crate::engine::{Batch, Durability, Space};
+use super::{Meta, StoreError};
+use crate::engine::{Batch, Durability, Engine, Space};
 use crate::key;
 use crate::model::TableId;
 
@@ -17,23 +19,33 @@ const KEYS_END: [u8; 64] = [0xFF; 64];
 /// Number of checkpoint names that one metadata scan reads.
 const NAMES_PER_SCAN: usize = 1_000;
 
-impl Store {
+/// Creates, trims and removes the checkpoints of a store.
+pub struct Checkpointer {
+    engine: Arc<dyn Engine>,
+    meta: Meta,
+}
+
+impl Checkpointer {
+    pub(super) fn new(engine: Arc<dyn Engine>) -> Self {
+        Checkpointer { meta: Meta::new(engine.clone()), engine }
+    }
+
     /// Takes a checkpoint of all data. Once this returns, the checkpoint is complete and survives a crash. If `only` is
     /// not empty, the checkpoint is marked to be trimmed to those tables later; see
-    /// [`Store::next_untrimmed_checkpoint`].
+    /// [`Checkpointer::untrimmed`].
     ///
     /// # Errors
     /// If the disk fails or is full. No checkpoint is recorded in that case.
-    pub fn checkpoint(&self, name: &str, only: &[TableId]) -> Result<(), StoreError> {
+    pub fn create(&self, name: &str, only: &[TableId]) -> Result<(), StoreError> {
         self.engine.checkpoint(name)?;
-        self.put_meta_all(&[(&checkpoint_key(name), Some(&encode(only)))], Durability::Sync)
+        self.meta.put_all(&[(&checkpoint_key(name), Some(&encode(only)))], Durability::Sync)
     }
 
     /// The names of all checkpoints.
     ///
     /// # Errors
     /// If the disk fails.
-    pub fn checkpoints(&self) -> Result<Vec<String>, StoreError> {
+    pub fn names(&self) -> Result<Vec<String>, StoreError> {
         Ok(self.all_checkpoints()?.into_iter().map(|(name, _)| name).collect())
     }
 
@@ -41,16 +53,16 @@ impl Store {
     ///
     /// # Errors
     /// If the disk fails.
-    pub fn has_untrimmed_checkpoint(&self) -> Result<bool, StoreError> {
+    pub fn has_untrimmed(&self) -> Result<bool, StoreError> {
         Ok(self.all_checkpoints()?.iter().any(|(_, tables)| !tables.is_empty()))
     }
 
     /// The name of a checkpoint that has yet to be trimmed, and the tables to keep. The checkpoint stays marked until
-    /// [`Store::mark_checkpoint_trimmed`] is called.
+    /// [`Checkpointer::mark_trimmed`] is called.
     ///
     /// # Errors
     /// If the disk fails.
-    pub fn untrimmed_checkpoint(&self) -> Result<Option<(String, Vec<TableId>)>, StoreError> {
+    pub fn untrimmed(&self) -> Result<Option<(String, Vec<TableId>)>, StoreError> {
         Ok(self.all_checkpoints()?.into_iter().find(|(_, tables)| !tables.is_empty()))
     }
 
@@ -58,40 +70,15 @@ impl Store {
     ///
     /// # Errors
     /// If the disk fails.
-    pub fn mark_checkpoint_trimmed(&self, name: &str) -> Result<(), StoreError> {
-        self.put_meta_all(&[(&checkpoint_key(name), Some(&[]))], Durability::Sync)
-    }
-
-    /// Former name of [`Store::has_untrimmed_checkpoint`].
-    #[doc(hidden)]
-    pub fn has_wide_checkpoint(&self) -> Result<bool, StoreError> {
-        self.has_untrimmed_checkpoint()
-    }
-
-    /// Returns the name of a checkpoint that has yet to be trimmed, and the tables to keep. This clears the
-    /// checkpoint's mark, so each checkpoint is returned only once.
-    ///
-    /// # Errors
-    /// If the disk fails.
-    pub fn next_untrimmed_checkpoint(&self) -> Result<Option<(String, Vec<TableId>)>, StoreError> {
-        let untrimmed = self.all_checkpoints()?.into_iter().find(|(_, tables)| !tables.is_empty());
-        if let Some((name, _)) = &untrimmed {
-            self.put_meta_all(&[(&checkpoint_key(name), Some(&[]))], Durability::Sync)?;
-        }
-        Ok(untrimmed)
-    }
-
-    /// Former name of [`Store::next_untrimmed_checkpoint`].
-    #[doc(hidden)]
-    pub fn next_wide_checkpoint(&self) -> Result<Option<(String, Vec<TableId>)>, StoreError> {
-        self.next_untrimmed_checkpoint()
+    pub fn mark_trimmed(&self, name: &str) -> Result<(), StoreError> {
+        self.meta.put_all(&[(&checkpoint_key(name), Some(&[]))], Durability::Sync)
     }
 
     /// Trims a checkpoint: removes the rows and index entries of all tables except `tables`.
     ///
     /// # Errors
     /// If the disk fails. The checkpoint is then either unchanged or completely trimmed.
-    pub fn trim_checkpoint(&self, name: &str, tables: &[TableId]) -> Result<(), StoreError> {
+    pub fn trim(&self, name: &str, tables: &[TableId]) -> Result<(), StoreError> {
         let mut batch = Batch::new();
         batch.put(Space::Meta, TABLES_KEY, encode(tables));
         let mut reclaimed = Vec::new();
@@ -105,11 +92,11 @@ impl Store {
     }
 
     /// Trims a checkpoint so that its files contain nothing but the rows of `tables` and some metadata: the keys that
-    /// begin with `kept_prefix`, and the entries in `meta`. Unlike [`Store::trim_checkpoint`], this rewrites files.
+    /// begin with `kept_prefix`, and the entries in `meta`. Unlike [`Checkpointer::trim`], this rewrites files.
     ///
     /// # Errors
     /// If the disk fails or is full. The call can be repeated.
-    pub fn strip_checkpoint(
+    pub fn strip(
         &self,
         name: &str,
         tables: &[TableId],
@@ -134,18 +121,12 @@ impl Store {
         Ok(self.engine.erase_from_checkpoint(name, batch, &erased)?)
     }
 
-    /// Former name of [`Store::trim_checkpoint`].
-    #[doc(hidden)]
-    pub fn narrow_checkpoint(&self, name: &str, tables: &[TableId]) -> Result<(), StoreError> {
-        self.trim_checkpoint(name, tables)
-    }
-
     /// If this store is a trimmed checkpoint, returns the tables that it contains.
     ///
     /// # Errors
     /// If the disk fails.
-    pub fn checkpoint_tables(&self) -> Result<Option<Vec<TableId>>, StoreError> {
-        Ok(self.get_meta(TABLES_KEY)?.map(|stored| decode(&stored)))
+    pub fn tables(&self) -> Result<Option<Vec<TableId>>, StoreError> {
+        Ok(self.meta.get(TABLES_KEY)?.map(|stored| decode(&stored)))
     }
 
     /// Removes a checkpoint. This frees the space of the files that it shares with neither the store nor another
@@ -153,15 +134,15 @@ impl Store {
     ///
     /// # Errors
     /// If the disk fails. Some of the checkpoint's files may then remain; another call removes them.
-    pub fn remove_checkpoint(&self, name: &str) -> Result<(), StoreError> {
+    pub fn remove(&self, name: &str) -> Result<(), StoreError> {
         self.engine.remove_checkpoint(name)?;
-        self.put_meta_all(&[(&checkpoint_key(name), None)], Durability::Sync)
+        self.meta.put_all(&[(&checkpoint_key(name), None)], Durability::Sync)
     }
 
     fn all_checkpoints(&self) -> Result<Vec<(String, Vec<TableId>)>, StoreError> {
         let (mut all, mut after) = (Vec::new(), None::<Bytes>);
         loop {
-            let stored = self.scan_meta(CHECKPOINT_KEY, after.as_deref(), NAMES_PER_SCAN)?;
+            let stored = self.meta.scan(CHECKPOINT_KEY, after.as_deref(), NAMES_PER_SCAN)?;
             let Some((last, _)) = stored.last() else { return Ok(all) };
             after = Some(last.clone());
             let name = |key: &Bytes| String::from_utf8_lossy(&key[CHECKPOINT_KEY.len()..]).into_owned();

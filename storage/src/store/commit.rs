@@ -4,10 +4,9 @@ use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 use starling_planted::{Bug, is_planted};
-use starling_ring::Token;
 
-use super::locked_shard::LockedShard;
 use super::purge::dropped_columns;
+use super::shards::LockedShard;
 use super::tables::Tables;
 use super::{Refusal, Store, StoreError};
 use crate::committer::{Group, Record, Write};
@@ -78,15 +77,15 @@ impl Store {
     ) -> Result<Committed, StoreError> {
         let mut committed = Committed::default();
         let (mut hints, mut must_sync) = (Vec::new(), false);
-        let mut guards = self.lock_shards_of(writes.clone().filter_map(|write| match write.into() {
+        let mut guards = self.shared.shards.lock_of(writes.clone().filter_map(|write| match write.into() {
             WriteRef::Apply(mutation) => Some(mutation.partition.token),
             WriteRef::Group(group) => Some(group.token),
             WriteRef::Hint(_) | WriteRef::Record(_) => None,
         }));
         let mut batch = Batch::new();
-        let mut gathered = Gathered { commit_marks: self.marks.commit_marks(), hot_keys: Vec::new() };
+        let mut gathered = Gathered { commit_marks: self.shared.trees.commit_marks(), hot_keys: Vec::new() };
         {
-            let tables = self.tables.read();
+            let tables = self.shared.tables.read();
             for (index, write) in writes.enumerate() {
                 let added = match write.into() {
                     WriteRef::Apply(mutation) => {
@@ -121,7 +120,7 @@ impl Store {
         if !batch.is_empty() {
             let durability = if must_sync { Durability::Sync } else { durability };
             let is_synced = !is_planted(Bug::LoseUnsyncedTail);
-            let written = self.engine.write(batch, if is_synced { durability } else { Durability::NoSync });
+            let written = self.shared.engine.write(batch, if is_synced { durability } else { Durability::NoSync });
             if written.is_err() {
                 guards.iter_mut().for_each(LockedShard::touch_all);
             }
@@ -137,7 +136,7 @@ impl Store {
         }
         gathered.commit_marks.written();
         drop(guards);
-        self.queue_folds(gathered.hot_keys);
+        self.folds.add(gathered.hot_keys);
         Ok(committed)
     }
 
@@ -145,7 +144,7 @@ impl Store {
     /// group is being written any more, so a new replica that copies the range afterwards misses none.
     pub fn fence_groups(&self, epoch: u64) {
         if self.fenced_epoch.swap(epoch, Ordering::SeqCst) < epoch {
-            self.wait_for_commits();
+            self.shared.shards.wait_for_commits();
         }
     }
 
@@ -175,7 +174,7 @@ impl Store {
             }
             checked => checked?,
         }
-        let shard = self.shard_of(mutation.partition.token);
+        let shard = self.shared.shards.number_of(mutation.partition.token);
         let locked = guards.iter_mut().find(|locked| locked.number == shard);
         let stripped = match tables.dropped_columns(mutation.table.id) {
             [] => None,
@@ -200,7 +199,7 @@ impl Store {
             |batch: &mut Batch, locked: Option<&mut &mut LockedShard<'_>>, space, key: Vec<u8>, value: Vec<u8>| {
                 let is_hot = locked.is_some_and(|locked| locked.recent.heavy_hitters.add(&key));
                 let key = Bytes::from(key);
-                self.changed_keys.note(mutation.table, partition.token, space, &key);
+                self.streams.changed_keys().note(mutation.table, partition.token, space, &key);
                 if is_hot {
                     hot_keys.push((space, key.clone()));
                 }
@@ -210,11 +209,11 @@ impl Store {
         if let Some(locked) = locked.as_mut() {
             locked.touch(&prefix, mutation);
         }
-        self.inboxes.note_write(batch, mutation.table, &prefix, partition);
+        self.purger.inboxes().note_write(batch, mutation.table, &prefix, partition);
         tables.indexes.note_write(batch, mutation.table, &prefix, partition);
         if let Some(header) = Header::of(partition) {
             // Before the write, so that reads that follow it look up the header.
-            self.filter.insert(&prefix);
+            self.shared.filter.insert(&prefix);
             commit_marks.touch_header(mutation.table, &prefix, partition, batch);
             merge(batch, locked.as_mut(), Space::Headers, prefix.clone(), fragment(&header));
         }
@@ -227,15 +226,5 @@ impl Store {
             commit_marks.touch(mutation.table, &key, batch);
             merge(batch, locked.as_mut(), Space::Rows, key, fragment(row));
         }
-    }
-
-    /// Locks the shards of these tokens, in order, and starts a commit in each.
-    fn lock_shards_of(&self, tokens: impl Iterator<Item = Token>) -> Vec<LockedShard<'_>> {
-        self.lock_shards(tokens.fold(0u64, |wanted, token| wanted | 1 << self.shard_of(token)))
-    }
-
-    /// Waits until all commits in flight have ended.
-    pub(crate) fn wait_for_commits(&self) {
-        self.shards.iter().for_each(|shard| drop(shard.recent.lock()));
     }
 }

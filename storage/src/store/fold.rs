@@ -4,9 +4,12 @@
 //! It holds the shard's lock, as every commit does, so that no fragment is added between reading and writing the value.
 //! It is not synced: after a power failure the fragments are still in the log.
 
+use std::collections::VecDeque;
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
+use parking_lot::Mutex;
 use starling_planted::{Bug, is_planted};
 
 use crate::canonical::{PurgeTimes, reduce_row};
@@ -16,35 +19,49 @@ use crate::header::Header;
 use crate::key;
 use crate::model::Row;
 
-use super::{Store, StoreError};
+use super::{Shared, StoreError};
 
 /// A key that is to be folded.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct FoldHint {
+struct FoldHint {
     space: Space,
     key: Bytes,
 }
 
-impl Store {
-    pub(super) fn queue_folds(&self, hints: Vec<(Space, Bytes)>) {
+/// The keys that wait to be folded.
+pub struct Folds {
+    shared: Arc<Shared>,
+    /// One queue for each shard.
+    queues: Vec<Mutex<VecDeque<FoldHint>>>,
+}
+
+impl Folds {
+    pub(super) fn new(shared: Arc<Shared>) -> Self {
+        Folds { queues: (0..shared.shards.count()).map(|_| Mutex::default()).collect(), shared }
+    }
+
+    /// Number of keys that wait to be folded, and the maximum.
+    pub fn depth(&self) -> (usize, usize) {
+        let waiting = self.queues.iter().map(|queue| queue.lock().len()).sum();
+        (waiting, self.queues.len() * self.shared.settings.fold_queue_max)
+    }
+
+    pub(super) fn add(&self, hints: Vec<(Space, Bytes)>) {
         for (space, key) in hints {
             let Ok(parsed) = key::parse_engine_key(&key) else {
                 continue;
             };
-            let Some(shard) = self.shards.get(self.shard_of(parsed.token)) else {
-                continue;
-            };
-            let mut folds = shard.folds.lock();
+            let mut folds = self.queues[self.shared.shards.number_of(parsed.token)].lock();
             let hint = FoldHint { space, key };
             // A hot key is read many times before it is folded.
             let is_waiting = folds.iter().rev().take(16).any(|waiting| *waiting == hint);
             if is_waiting {
                 continue;
             }
-            if folds.len() < self.settings.fold_queue_max {
+            if folds.len() < self.shared.settings.fold_queue_max {
                 folds.push_back(hint);
             } else {
-                self.stats.folds_forgotten.fetch_add(1, Ordering::Relaxed);
+                self.shared.stats.folds_forgotten.fetch_add(1, Ordering::Relaxed);
             }
         }
     }
@@ -52,21 +69,21 @@ impl Store {
     /// Folds up to `count_max` keys that reads of a shard have found. Returns their number. The shard's committer calls
     /// it between batches.
     pub fn fold_pending(&self, shard: usize, count_max: usize) -> Result<usize, StoreError> {
-        let Some(shard) = self.shards.get(shard) else {
+        let Some(queue) = self.queues.get(shard) else {
             return Ok(0);
         };
         let hints: Vec<FoldHint> = {
-            let mut folds = shard.folds.lock();
+            let mut folds = queue.lock();
             let count = folds.len().min(count_max);
             folds.drain(..count).collect()
         };
         if hints.is_empty() {
             return Ok(0);
         }
-        let _recent = shard.recent.lock();
+        let _recent = self.shared.shards.recent(shard);
         let mut batch = Batch::new();
         for FoldHint { space, key } in hints {
-            if let Some(value) = self.engine.get(space, &key)?
+            if let Some(value) = self.shared.engine.get(space, &key)?
                 && let Some(folded) = fold_value(space, &value)
             {
                 batch.put(space, key, folded);
@@ -74,8 +91,8 @@ impl Store {
         }
         let folded = batch.operations().len();
         if folded > 0 {
-            self.engine.write(batch, Durability::NoSync)?;
-            self.stats.folded.fetch_add(folded as u64, Ordering::Relaxed);
+            self.shared.engine.write(batch, Durability::NoSync)?;
+            self.shared.stats.folded.fetch_add(folded as u64, Ordering::Relaxed);
         }
         Ok(folded)
     }

@@ -1,19 +1,30 @@
 //! Small metadata of the node, as key-value pairs.
 
+use std::sync::Arc;
+
 use bytes::Bytes;
 
-use crate::engine::{Batch, Direction, Durability, Space};
+use crate::engine::{Batch, Direction, Durability, Engine, Space};
 
-use super::{Store, StoreError};
+use super::StoreError;
 
-impl Store {
+/// The node's own metadata.
+pub struct Meta {
+    engine: Arc<dyn Engine>,
+}
+
+impl Meta {
+    pub(super) fn new(engine: Arc<dyn Engine>) -> Self {
+        Meta { engine }
+    }
+
     /// Writes and syncs a value.
-    pub fn put_meta(&self, key: &[u8], value: &[u8]) -> Result<(), StoreError> {
-        self.put_meta_all(&[(key, Some(value))], Durability::Sync)
+    pub fn put(&self, key: &[u8], value: &[u8]) -> Result<(), StoreError> {
+        self.put_all(&[(key, Some(value))], Durability::Sync)
     }
 
     /// Writes or removes (`None`) several values atomically.
-    pub fn put_meta_all(&self, entries: &[(&[u8], Option<&[u8]>)], durability: Durability) -> Result<(), StoreError> {
+    pub fn put_all(&self, entries: &[(&[u8], Option<&[u8]>)], durability: Durability) -> Result<(), StoreError> {
         let mut batch = Batch::new();
         for (key, value) in entries {
             let key = Bytes::copy_from_slice(key);
@@ -26,12 +37,12 @@ impl Store {
     }
 
     /// Reads a value.
-    pub fn get_meta(&self, key: &[u8]) -> Result<Option<Bytes>, StoreError> {
+    pub fn get(&self, key: &[u8]) -> Result<Option<Bytes>, StoreError> {
         Ok(self.engine.get(Space::Meta, key)?)
     }
 
     /// All keys that start with `prefix`, ascending.
-    pub fn meta_keys(&self, prefix: &[u8]) -> Result<Vec<Bytes>, StoreError> {
+    pub fn keys(&self, prefix: &[u8]) -> Result<Vec<Bytes>, StoreError> {
         let snapshot = self.engine.snapshot()?;
         let mut cursor = snapshot.cursor(Space::Meta, prefix, &prefix_end(prefix), Direction::Forward)?;
         let mut keys = Vec::new();
@@ -42,7 +53,7 @@ impl Store {
     }
 
     /// Up to `count_max` entries whose keys start with `prefix`, ascending, strictly after the key `after`.
-    pub fn scan_meta(
+    pub fn scan(
         &self,
         prefix: &[u8],
         after: Option<&[u8]>,

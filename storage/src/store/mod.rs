@@ -3,7 +3,6 @@
 mod arena;
 mod changed_keys;
 mod checkpoint;
-mod clear;
 mod collect;
 mod commit;
 mod dead_runs;
@@ -13,54 +12,53 @@ mod filter;
 mod fold;
 mod heavy_hitters;
 mod indexes;
-mod locked_shard;
 mod memory_read;
 mod meta;
 pub(crate) mod purge;
 pub(crate) mod read;
 mod recent;
 mod reclaim;
-mod reclaim_queue;
+mod shards;
+mod shared;
 mod stats;
 pub mod stream;
 pub mod stream_changes;
 mod tables;
 
-use std::collections::{BTreeSet, HashMap, VecDeque};
+use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU64, Ordering};
 
-use parking_lot::{Mutex, RwLock};
+use parking_lot::RwLock;
 use starling_ring::Token;
 
 use crate::engine::caching::CachingEngine;
-use crate::engine::{Batch, Direction, Durability, Engine, EngineSize, Space};
+use crate::engine::{Direction, Engine, EngineSize, Space};
 use crate::hints::{HintLimits, HintLog};
 use crate::index::Narrowing;
 use crate::key;
 use crate::model::{ColumnId, LiveRead, ReadCommand, ReadResult, ReadTarget, TableId, TableRef};
 use crate::packed::PackedRead;
 use crate::stub::HashForm;
-use crate::trees::{self, DirtyMarks, SumCache};
+use crate::trees::{self, MerkleTrees, TreeState};
 
+pub use checkpoint::Checkpointer;
 pub use commit::{Committed, WriteRef};
 pub use error::{Refusal, StoreError};
-pub use indexes::{IndexCheck, IndexRules, IndexSettings, IndexStatus, IndexStep, IndexVerification};
+pub use fold::Folds;
+pub use indexes::{IndexCheck, IndexRules, IndexSettings, IndexStatus, IndexStep, IndexVerification, Indexer};
 pub use memory_read::read_partitions;
-pub use purge::{PurgeCommand, PurgePass, PurgeProgress, PurgeRules};
-pub use reclaim::ReclaimBacklog;
+pub use meta::Meta;
+pub use purge::{PurgeCommand, PurgePass, PurgeProgress, PurgeRules, Purger};
+pub use reclaim::{ReclaimBacklog, Reclaimer};
+pub(crate) use shared::Shared;
 pub use stats::StoreStats;
+pub use stream::Streams;
 
-use changed_keys::ChangedKeys;
-use dead_runs::DeadRuns;
 use filter::HeaderFilter;
-use fold::FoldHint;
-use indexes::{IndexRef, Indexes};
-use locked_shard::LockedShard;
-use purge::index::Inboxes;
+use indexes::Indexes;
 use read::EngineRead;
-use recent::RecentCommits;
-use reclaim_queue::{Kind, ReclaimQueue, Request};
+use shards::Shards;
 use tables::Tables;
 
 /// Settings of a store.
@@ -128,35 +126,19 @@ pub struct ReadMode {
     pub is_cached_only: bool,
 }
 
-/// The data of a node.
+/// The data of a node. The store itself commits and reads; each other task belongs to one of its parts.
 pub struct Store {
-    engine: Arc<dyn Engine>,
-    pub(crate) settings: StoreSettings,
-    filter: HeaderFilter,
-    tables: RwLock<Tables>,
-    shards: Vec<Shard>,
-    hints: HintLog,
-    pub(crate) marks: DirtyMarks,
-    pub(crate) sums: SumCache,
-    changed_keys: ChangedKeys,
-    inboxes: Inboxes,
-    has_stubs: AtomicBool,
+    shared: Arc<Shared>,
     /// The last epoch in which the replicas of any range changed.
     fenced_epoch: AtomicU64,
-    /// Locked while a purge horizon is raised.
-    pub(crate) raising: Mutex<()>,
-    /// The index that had the last step of background work. Locked during such a step, and while files are ingested.
-    index_work: Mutex<Option<IndexRef>>,
-    /// Locked after the shards.
-    reclaims: Mutex<ReclaimQueue>,
-    stats: StoreStats,
-}
-
-struct Shard {
-    /// Locked while a batch is written, and while a fold or purge replaces data.
-    recent: Mutex<RecentCommits>,
-    folds: Mutex<VecDeque<FoldHint>>,
-    dead_runs: Mutex<DeadRuns>,
+    hints: HintLog,
+    meta: Meta,
+    checkpointer: Checkpointer,
+    folds: Folds,
+    reclaimer: Reclaimer,
+    purger: Arc<Purger>,
+    indexer: Arc<Indexer>,
+    streams: Streams,
 }
 
 impl Store {
@@ -175,81 +157,68 @@ impl Store {
                 filter.insert(headers.key());
             }
         }
-        let shard_count = settings.shards.clamp(1, 64);
-        let shard = |_| Shard {
-            recent: Mutex::new(RecentCommits::new()),
-            folds: Mutex::default(),
-            dead_runs: Mutex::new(DeadRuns::new(dead_runs::SIZE_MAX_BYTES / shard_count)),
-        };
-        let shards = (0..shard_count).map(shard).collect();
-        let stats = StoreStats::default();
         let hints = HintLog::open(engine.clone(), settings.hints)?;
         let marks = trees::open(&*engine, || stored_tables(&*engine), &settings)?;
         let tables = RwLock::new(Tables::new(Indexes::load(&*engine, settings.is_read_only)?));
-        let (sums, changed_keys, inboxes) = (SumCache::default(), ChangedKeys::default(), Inboxes::default());
-        let reclaims = Mutex::new(ReclaimQueue::load(&*engine)?);
+        let (shards, trees) = (Shards::new(settings.shards.clamp(1, 64)), TreeState::new(marks));
+        let (has_stubs, stats) = Default::default();
+        let shared = Arc::new(Shared { engine, settings, shards, trees, filter, tables, has_stubs, stats });
+        let (purger, indexer) = (Arc::new(Purger::new(shared.clone())), Arc::new(Indexer::new(shared.clone())));
         Ok(Store {
-            engine,
-            settings,
-            filter,
-            tables,
-            shards,
-            hints,
-            marks,
-            sums,
-            changed_keys,
-            inboxes,
-            has_stubs: AtomicBool::new(false),
             fenced_epoch: AtomicU64::new(0),
-            raising: Mutex::default(),
-            index_work: Mutex::default(),
-            reclaims,
-            stats,
+            hints,
+            meta: Meta::new(shared.engine.clone()),
+            checkpointer: Checkpointer::new(shared.engine.clone()),
+            folds: Folds::new(shared.clone()),
+            reclaimer: Reclaimer::open(shared.clone())?,
+            streams: Streams::new(shared.clone(), indexer.clone(), purger.clone()),
+            purger,
+            indexer,
+            shared,
         })
     }
 
     /// Sets the current tables and incarnations. Other ids below `next_table_id` were dropped; higher ones are not
     /// known yet.
     pub fn set_tables(&self, tables: &[TableRef], next_table_id: u32) {
-        self.tables.write().set(tables, next_table_id);
+        self.shared.tables.write().set(tables, next_table_id);
     }
 
     /// Sets the tables and incarnations whose data [`Store::drop_gone_tables`] leaves alone. Call it before
     /// [`Store::set_tables`] takes them away.
     pub fn set_kept_tables(&self, kept: BTreeSet<TableRef>) {
-        self.tables.write().kept = kept;
+        self.shared.tables.write().kept = kept;
     }
 
     /// Sets the dropped columns of the tables that have any, in ascending order. Their values are no longer written, and the
     /// next purge removes the stored ones.
     pub fn set_dropped_columns(&self, dropped: HashMap<TableId, Vec<ColumnId>>) {
-        self.tables.write().dropped_columns = dropped;
+        self.shared.tables.write().dropped_columns = dropped;
     }
 
     /// Lets purging make [stubs](crate::stub), and hashes expiring cells accordingly. All replicas must understand stubs.
     pub fn enable_stubs(&self) {
-        self.has_stubs.store(true, Ordering::Relaxed);
+        self.shared.has_stubs.store(true, Ordering::Relaxed);
     }
 
     /// How this store hashes expiring cells.
     pub fn hash_form(&self) -> HashForm {
-        if self.has_stubs.load(Ordering::Relaxed) { HashForm::Stubs } else { HashForm::Values }
+        self.shared.hash_form()
     }
 
     /// Whether mutations and reads of this table are accepted now.
     pub fn check_table(&self, table: TableRef) -> Result<(), Refusal> {
-        self.tables.read().check(table)
+        self.shared.check_table(table)
     }
 
     /// Number of shards.
     pub fn shards(&self) -> usize {
-        self.shards.len()
+        self.shared.shards.count()
     }
 
     /// The shard of a partition.
     pub fn shard_of(&self, token: Token) -> usize {
-        // The lower bits of tokens are uniformly distributed.
-        (token.0 as u64 % self.shards.len() as u64) as usize
+        self.shared.shards.number_of(token)
     }
 
     /// The hints for other replicas.
@@ -257,14 +226,59 @@ impl Store {
         &self.hints
     }
 
+    /// The node's own metadata.
+    pub fn meta(&self) -> &Meta {
+        &self.meta
+    }
+
+    /// The checkpoints.
+    pub fn checkpointer(&self) -> &Checkpointer {
+        &self.checkpointer
+    }
+
+    /// The keys that wait to be folded.
+    pub fn folds(&self) -> &Folds {
+        &self.folds
+    }
+
+    /// Deletion of tables and token ranges.
+    pub fn reclaimer(&self) -> &Reclaimer {
+        &self.reclaimer
+    }
+
+    /// Purging of tombstones and expired values.
+    pub fn purger(&self) -> &Purger {
+        &self.purger
+    }
+
+    /// The secondary indexes.
+    pub fn indexer(&self) -> &Indexer {
+        &self.indexer
+    }
+
+    /// Streaming of token ranges.
+    pub fn streams(&self) -> &Streams {
+        &self.streams
+    }
+
+    /// The Merkle trees of the tables, which repair uses to compare replicas.
+    pub fn trees(&self) -> MerkleTrees<'_> {
+        self.shared.trees()
+    }
+
+    /// The statistics.
+    pub fn stats(&self) -> &StoreStats {
+        &self.shared.stats
+    }
+
     /// The engine.
     pub fn engine(&self) -> &Arc<dyn Engine> {
-        &self.engine
+        &self.shared.engine
     }
 
     /// Estimated sizes.
     pub fn size(&self) -> EngineSize {
-        self.engine.size()
+        self.shared.engine.size()
     }
 
     /// Executes a read. The response has live rows and tombstones, in canonical form.
@@ -302,23 +316,23 @@ impl Store {
     /// Executes a read, and leaves the rows of the response encoded. `None`: the read would exceed `mode.rows_max`.
     pub fn read_packed(&self, command: &ReadCommand, mode: ReadMode) -> Result<Option<PackedRead>, StoreError> {
         let mut read = EngineRead {
-            engine: &*self.engine,
-            filter: &self.filter,
+            engine: &*self.shared.engine,
+            filter: &self.shared.filter,
             command,
             rows_max: mode.rows_max,
             is_cached_only: mode.is_cached_only,
-            fold_threshold: self.settings.fold_threshold.max(2),
+            fold_threshold: self.shared.settings.fold_threshold.max(2),
             fold_hints: Vec::new(),
             dead_runs: None,
             taken_runs: None,
         };
-        self.check_table(command.table)?;
+        self.shared.check_table(command.table)?;
         if read.rows_max.is_some_and(|rows_max| command.slices.len() > rows_max as usize) {
             return Ok(None);
         }
         match command.narrowing.as_deref() {
             Some(Narrowing::Candidates { index, lookup }) => {
-                return Ok(self.read_candidates(&read, *index, lookup)?.map(PackedRead::from));
+                return Ok(self.indexer.read_candidates(&read, *index, lookup)?.map(PackedRead::from));
             }
             Some(Narrowing::Listed(listed)) if read.rows_max.is_some_and(|max| listed.len() > max as usize) => {
                 return Ok(None);
@@ -327,58 +341,42 @@ impl Store {
         }
         let (found, is_whole) = match &command.target {
             ReadTarget::Partition { token, .. } if mode.live_only => {
-                read.dead_runs = self.shards.get(self.shard_of(*token)).map(|shard| &shard.dead_runs);
-                read.run_live(self.settings.dead_run_rows_min.max(1), self.hash_form())?
+                read.dead_runs = Some(self.shared.shards.dead_runs(self.shard_of(*token)));
+                read.run_live(self.shared.settings.dead_run_rows_min.max(1), self.hash_form())?
             }
             _ => read.run()?,
         };
-        self.queue_folds(read.fold_hints);
+        self.folds.add(read.fold_hints);
         Ok(is_whole.then_some(found))
+    }
+
+    /// Whether there is anything in the tokens `start < token <= end` of a table, deletions included.
+    ///
+    /// # Errors
+    /// If the disk cannot be read.
+    pub fn has_data_in(&self, table: TableRef, start: Token, end: Token) -> Result<bool, StoreError> {
+        self.shared.has_data_in(table, start, end)
     }
 
     /// Memory of the runs of dead rows that reads skip, in bytes, and the maximum.
     pub fn dead_runs_bytes(&self) -> (usize, usize) {
-        (self.shards.iter().map(|shard| shard.dead_runs.lock().size_bytes()).sum(), dead_runs::SIZE_MAX_BYTES)
-    }
-
-    /// Deletes the data of a dropped table, or of its incarnations below `keep`, and queues its disk space to be
-    /// [reclaimed](Store::reclaim_queued).
-    pub fn drop_table(&self, id: TableId, keep: Option<u32>) -> Result<(), StoreError> {
-        let (start, end) = keep.map_or_else(|| key::whole_table(id), |keep| key::older_incarnations(id, keep));
-        if start >= end {
-            return Ok(());
-        }
-        let mut guards = self.lock_shards(u64::MAX);
-        guards.iter_mut().for_each(LockedShard::touch_all);
-        let last = TableRef { id, incarnation: keep.map_or(u32::MAX, |keep| keep.saturating_sub(1)) };
-        let batch = Store::table_deletion(&start, &end);
-        self.write_and_reclaim(batch, &[Request::whole(Kind::Dropped, last)], Durability::NoSync)
-    }
-
-    /// The batch that deletes the rows, headers and Merkle trees of the tables in the engine keys `start..end`.
-    fn table_deletion(start: &[u8], end: &[u8]) -> Batch {
-        let mut batch = Batch::new();
-        for space in [Space::Rows, Space::Headers] {
-            batch.delete_range(space, start.to_vec(), end.to_vec());
-        }
-        trees::delete_tables(&mut batch, start, end);
-        batch
+        let sizes = (0..self.shards()).map(|shard| self.shared.shards.dead_runs(shard).lock().size_bytes());
+        (sizes.sum(), dead_runs::SIZE_MAX_BYTES)
     }
 
     /// Deletes the data of all tables and incarnations that are neither current nor kept, found by a scan of the stored keys.
     /// Returns their number.
     pub fn drop_gone_tables(&self) -> Result<usize, StoreError> {
         let mut gone = 0;
-        let mut stored = stored_tables(&*self.engine)?;
-        stored.extend(trees::known_tables(&*self.engine.snapshot()?)?);
-        self.marks.retain(|table| self.check_table(table) != Err(Refusal::Gone));
-        self.sums.retain(|table| self.check_table(table) != Err(Refusal::Gone));
+        let mut stored = stored_tables(&*self.shared.engine)?;
+        stored.extend(trees::known_tables(&*self.shared.engine.snapshot()?)?);
+        self.shared.trees.retain(|table| self.shared.check_table(table) != Err(Refusal::Gone));
         for table in stored {
-            if self.tables.read().is_deletable(table) {
-                self.drop_table(table.id, table.incarnation.checked_add(1))?;
-                self.inboxes.forget(table);
+            if self.shared.tables.read().is_deletable(table) {
+                self.reclaimer.drop_table(table.id, table.incarnation.checked_add(1))?;
+                self.purger.inboxes().forget(table);
                 gone += 1;
-                self.stats.tables_dropped.fetch_add(1, Ordering::Relaxed);
+                self.shared.stats.tables_dropped.fetch_add(1, Ordering::Relaxed);
             }
         }
         Ok(gone)
@@ -389,12 +387,12 @@ impl Store {
     /// # Errors
     /// If the disk fails.
     pub fn flush(&self) -> Result<(), StoreError> {
-        Ok(self.engine.flush()?)
+        Ok(self.shared.engine.flush()?)
     }
 
     /// Syncs the commit log, as the periodic mode does at its interval.
     pub fn sync(&self) -> Result<(), StoreError> {
-        Ok(self.engine.sync()?)
+        Ok(self.shared.engine.sync()?)
     }
 }
 

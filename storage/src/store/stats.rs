@@ -2,7 +2,6 @@
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use super::Store;
 use super::purge::PurgeProgress;
 
 /// Counters of a store since it was opened.
@@ -53,18 +52,5 @@ impl StoreStats {
         for (counter, count) in counts {
             counter.fetch_add(count as u64, Ordering::Relaxed);
         }
-    }
-}
-
-impl Store {
-    /// The statistics.
-    pub fn stats(&self) -> &StoreStats {
-        &self.stats
-    }
-
-    /// Number of keys that wait to be folded, and the maximum.
-    pub fn fold_queue(&self) -> (usize, usize) {
-        let waiting = self.shards.iter().map(|shard| shard.folds.lock().len()).sum();
-        (waiting, self.shards.len() * self.settings.fold_queue_max)
     }
 }

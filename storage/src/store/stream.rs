@@ -6,6 +6,8 @@
 //!
 //! What was written during a copy is [compared](super::stream_changes) before it is sent: most of it has come as a write.
 
+use std::sync::Arc;
+
 use bytes::Bytes;
 use starling_ring::Token;
 use xxhash_rust::xxh3::xxh3_64;
@@ -17,10 +19,11 @@ use crate::key;
 use crate::model::TableRef;
 use crate::trees::{Interval, mark_changed};
 
-use super::locked_shard::LockedShard;
+use super::changed_keys::ChangedKeys;
 use super::read::PositionedCursor;
+use super::shards::LockedShard;
 use super::stream_changes::digest;
-use super::{Store, StoreError};
+use super::{Indexer, Purger, Shared, StoreError};
 
 /// The spaces of a table's data, in the order in which they are streamed.
 pub(super) const STREAMED: [Space; 2] = [Space::Headers, Space::Rows];
@@ -48,7 +51,7 @@ pub struct StreamPosition {
 pub enum Streamed {
     /// All of it.
     All,
-    /// Digests of what was written since [`Store::track_changes`]; of all if it is not known what that is.
+    /// Digests of what was written since [`Streams::track_changes`]; of all if it is not known what that is.
     Changed,
 }
 
@@ -190,7 +193,24 @@ pub struct StagedStream {
     entries: Vec<(Space, Vec<(Bytes, Bytes)>)>,
 }
 
-impl Store {
+/// Reads token ranges for a new replica, and ingests them there.
+pub struct Streams {
+    pub(super) shared: Arc<Shared>,
+    indexer: Arc<Indexer>,
+    purger: Arc<Purger>,
+    changed_keys: ChangedKeys,
+}
+
+impl Streams {
+    pub(super) fn new(shared: Arc<Shared>, indexer: Arc<Indexer>, purger: Arc<Purger>) -> Self {
+        Streams { shared, indexer, purger, changed_keys: ChangedKeys::default() }
+    }
+
+    /// The keys that were written to ranges while they are streamed.
+    pub(super) fn changed_keys(&self) -> &ChangedKeys {
+        &self.changed_keys
+    }
+
     /// The next block of a stream of the tokens `start < token <= end` of a table, of about `bytes_max`.
     ///
     /// # Errors
@@ -203,9 +223,9 @@ impl Store {
         streamed: Streamed,
         bytes_max: usize,
     ) -> Result<StreamBlock, StoreError> {
-        self.check_table(table)?;
+        self.shared.check_table(table)?;
         let (first, last) = key::token_range(table, start, end);
-        let snapshot = self.engine.snapshot()?;
+        let snapshot = self.shared.engine.snapshot()?;
         let mut block = BlockBuilder::new(after.clone(), streamed, bytes_max);
         while let Some(space) = STREAMED.get(usize::from(block.next.space)).filter(|_| block.is_empty()) {
             block.begin(*space);
@@ -241,10 +261,10 @@ impl Store {
         let mut staged = StagedStream { table, ranges, files: Vec::new(), file_keys: Vec::new(), entries: Vec::new() };
         for (space, entries) in STREAMED.into_iter().zip(entries).filter(|(_, entries)| !entries.is_empty()) {
             if space == Space::Headers {
-                entries.iter().for_each(|(key, _)| self.filter.insert(key));
+                entries.iter().for_each(|(key, _)| self.shared.filter.insert(key));
             }
             let (first, last) = partitions_around(&entries)?;
-            match self.engine.stage(space, entries, synced_bytes)? {
+            match self.shared.engine.stage(space, entries, synced_bytes)? {
                 StagedEntries::InMemory(space, entries) => staged.entries.push((space, entries)),
                 StagedEntries::OnDisk(file) => {
                     staged.files.push(file);
@@ -285,17 +305,17 @@ impl Store {
         if !files.is_empty() {
             let ranges: Vec<_> = streamed.iter().map(|part| (part.table, &part.ranges[..])).collect();
             // As files do not go through the log, the marks of what they change have to be durable before.
-            self.engine.write(self.marks_of(&ranges), Durability::Sync)?;
-            let _index_work = self.index_work.lock();
-            streamed.iter().try_for_each(|part| self.mark_unindexed(part.table, &part.file_keys))?;
-            self.engine.prepare_ingest(&files)?;
-            self.change_ranges(&ranges, Batch::new(), || self.engine.ingest(files))?;
+            self.shared.engine.write(self.marks_of(&ranges), Durability::Sync)?;
+            let _index_work = self.indexer.pause();
+            streamed.iter().try_for_each(|part| self.indexer.mark_unindexed(part.table, &part.file_keys))?;
+            self.shared.engine.prepare_ingest(&files)?;
+            self.change_ranges(&ranges, Batch::new(), || self.shared.engine.ingest(files))?;
         }
         let mut batch = Batch::new();
         for (key, value) in progress {
             batch.put(Space::Meta, Bytes::copy_from_slice(key), Bytes::copy_from_slice(value));
         }
-        Ok(self.engine.write(batch, Durability::Sync)?)
+        Ok(self.shared.engine.write(batch, Durability::Sync)?)
     }
 
     /// Writes a batch that changes something in these ranges, and then does `more`. As for a commit, nothing folds, purges or
@@ -306,15 +326,15 @@ impl Store {
         batch: Batch,
         more: impl FnOnce() -> Result<(), EngineError>,
     ) -> Result<(), StoreError> {
-        let mut guards = self.lock_shards(u64::MAX);
-        ranges.iter().try_for_each(|(table, _)| self.check_table(*table))?;
+        let mut guards = self.shared.shards.lock_all();
+        ranges.iter().try_for_each(|(table, _)| self.shared.check_table(*table))?;
         guards.iter_mut().for_each(LockedShard::touch_all);
         let mut marked = self.marks_of(ranges);
         if let [(table, _)] = ranges {
-            self.tables.read().indexes.note_streamed(&mut marked, *table, &batch);
+            self.shared.tables.read().indexes.note_streamed(&mut marked, *table, &batch);
         }
         marked.append(batch);
-        self.engine.write(marked, Durability::NoSync)?;
+        self.shared.engine.write(marked, Durability::NoSync)?;
         Ok(more()?)
     }
 
@@ -324,8 +344,8 @@ impl Store {
         for (table, range) in ranges.iter().flat_map(|(table, ranges)| ranges.iter().map(|range| (*table, *range))) {
             self.changed_keys.note_all(table, range);
             let interval = Interval::of_tokens(range.0, range.1);
-            mark_changed(&mut marks, &self.marks, table, &interval);
-            self.inboxes.note_interval(&mut marks, table, &interval);
+            mark_changed(&mut marks, &self.shared.trees, table, &interval);
+            self.purger.inboxes().note_interval(&mut marks, table, &interval);
         }
         marks
     }

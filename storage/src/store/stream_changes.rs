@@ -16,7 +16,7 @@ use crate::model::TableRef;
 use super::fold::fold_value;
 use super::read::PositionedCursor;
 use super::stream::{BlockBuilder, DIGESTS, STREAMED, StreamBlock, StreamPosition, Streamed};
-use super::{Store, StoreError};
+use super::{StoreError, Streams};
 
 /// What stands in a block in the place of a value: the same however it was put together.
 pub(super) fn digest(space: Space, value: &[u8]) -> [u8; 16] {
@@ -67,7 +67,7 @@ impl LackingKeys {
     }
 }
 
-impl Store {
+impl Streams {
     /// The keys of a block of digests, of the tokens `start < token <= end`, whose values are others here.
     ///
     /// # Errors
@@ -78,14 +78,14 @@ impl Store {
         (start, end): (Token, Token),
         block: &StreamBlock,
     ) -> Result<LackingKeys, StoreError> {
-        self.check_table(table)?;
+        self.shared.check_table(table)?;
         let body = block.body()?;
         let mut reader = Reader::new(&body);
         let space = reader.byte()? ^ DIGESTS;
         let streamed =
             *STREAMED.get(usize::from(space)).ok_or(FormatError::Malformed("space of a block of digests"))?;
         let (first, last) = key::token_range(table, start, end);
-        let snapshot = self.engine.snapshot()?;
+        let snapshot = self.shared.engine.snapshot()?;
         let mut values = PositionedCursor::new(snapshot.cursor_uncached(streamed, &first, &last)?)?;
         let mut lacking = LackingKeys { space, keys: VecDeque::new() };
         while reader.remaining() > 0 {
@@ -112,7 +112,7 @@ impl Store {
         lacking: &LackingKeys,
         bytes_max: usize,
     ) -> Result<StreamBlock, StoreError> {
-        self.check_table(table)?;
+        self.shared.check_table(table)?;
         let space = *STREAMED.get(usize::from(lacking.space)).ok_or(FormatError::Malformed("space of lacking keys"))?;
         let (first, last) = key::token_range(table, start, end);
         if lacking.keys.iter().any(|key| **key < *first || **key >= *last) {
@@ -121,7 +121,7 @@ impl Store {
         let position = StreamPosition { space: lacking.space, key: Bytes::new() };
         let mut block = BlockBuilder::new(position, Streamed::All, bytes_max);
         block.begin(space);
-        let snapshot = self.engine.snapshot()?;
+        let snapshot = self.shared.engine.snapshot()?;
         let mut values = PositionedCursor::new(snapshot.cursor_uncached(space, &first, &last)?)?;
         block.add_keys(&mut values, &lacking.keys)?;
         Ok(block.finish())

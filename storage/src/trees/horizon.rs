@@ -46,7 +46,7 @@ impl MerkleTrees<'_> {
         let known = self.horizons(table)?;
         if known.purge_before_s < purge_before_s {
             // Read again under the lock, as another thread may have raised it further.
-            let _raising = self.store.raising.lock();
+            let _raising = self.shared.trees.raising.lock();
             let known = self.horizons(table)?;
             if known.purge_before_s < purge_before_s {
                 self.put_horizons(table, Horizons { purge_before_s, ..known })?;
@@ -61,13 +61,13 @@ impl MerkleTrees<'_> {
         leaves_s: i64,
         form: HashForm,
     ) -> Result<(), StoreError> {
-        let _raising = self.store.raising.lock();
+        let _raising = self.shared.trees.raising.lock();
         let known = self.horizons(table)?;
         self.put_horizons(table, Horizons { leaves_s: known.leaves_s.max(leaves_s), form, ..known })
     }
 
     pub(super) fn horizons(&self, table: TableRef) -> Result<Horizons, StoreError> {
-        let stored = self.store.engine().get(Space::Trees, &tree_key(TABLES, table, &[]))?;
+        let stored = self.shared.engine.get(Space::Trees, &tree_key(TABLES, table, &[]))?;
         stored.map_or(Ok(NONE), |stored| Ok(decode(&stored)?))
     }
 
@@ -78,7 +78,7 @@ impl MerkleTrees<'_> {
         value.extend((horizons.form == HashForm::Stubs).then_some(HAS_STUBS));
         let mut batch = Batch::new();
         batch.put(Space::Trees, tree_key(TABLES, table, &[]), value);
-        Ok(self.store.engine().write(batch, Durability::NoSync)?)
+        Ok(self.shared.engine.write(batch, Durability::NoSync)?)
     }
 }
 

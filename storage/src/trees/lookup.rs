@@ -114,7 +114,7 @@ impl MerkleTrees<'_> {
     /// # Errors
     /// If the disk cannot be read.
     pub fn leaf_of(&self, table: TableRef, position: &[u8]) -> Result<Interval, StoreError> {
-        Ok(leaf_at(&*self.store.engine().snapshot()?, table, position)?.0)
+        Ok(leaf_at(&*self.shared.engine.snapshot()?, table, position)?.0)
     }
 
     /// Calls `visit` with the start and content of each leaf in an interval, in order. Returns false if the interval
@@ -129,8 +129,8 @@ impl MerkleTrees<'_> {
         interval: &Interval,
         mut visit: impl FnMut(&[u8], &Leaf),
     ) -> Result<bool, StoreError> {
-        self.store.check_table(table)?;
-        let snapshot = self.store.engine().snapshot()?;
+        self.shared.check_table(table)?;
+        let snapshot = self.shared.engine.snapshot()?;
         if !begins_at_leaf(&*snapshot, table, &interval.start)? {
             return Ok(false);
         }
@@ -159,9 +159,9 @@ impl MerkleTrees<'_> {
         purge_before_s: i64,
         mut visit: impl FnMut(Item) -> bool,
     ) -> Result<(), StoreError> {
-        self.store.check_table(table)?;
-        let snapshot = self.store.engine().snapshot()?;
-        let mut items = Items::new(&*snapshot, table, interval, purge_before_s, self.store.hash_form())?;
+        self.shared.check_table(table)?;
+        let snapshot = self.shared.engine.snapshot()?;
+        let mut items = Items::new(&*snapshot, table, interval, purge_before_s, self.shared.hash_form())?;
         while let Some(item) = items.next()? {
             if !visit(item) {
                 break;

@@ -27,13 +27,14 @@ pub use verify::VerifyProgress;
 use std::collections::BTreeSet;
 use std::sync::atomic::Ordering;
 
+use parking_lot::Mutex;
 use starling_planted::{Bug, is_planted};
 
 use crate::engine::{Batch, Direction, Durability, Engine, Snapshot, Space};
 use crate::key;
 use crate::model::{TableId, TableRef};
 use crate::store::purge::index;
-use crate::store::{Store, StoreError, StoreSettings, stored_tables};
+use crate::store::{Shared, StoreError, StoreSettings, stored_tables};
 
 use leaf::{LEAVES, MARKS, TABLES};
 
@@ -126,20 +127,44 @@ pub(crate) fn delete_tables(batch: &mut Batch, start: &[u8], end: &[u8]) {
 
 /// Marks an interval of a table as dirty, in the batch that changes the interval. The caller must hold the shard locks
 /// until the batch is written.
-pub(crate) fn mark_changed(batch: &mut Batch, marks: &DirtyMarks, table: TableRef, interval: &Interval) {
-    marks.commit_marks().touch_interval(table, interval, batch);
+pub(crate) fn mark_changed(batch: &mut Batch, trees: &TreeState, table: TableRef, interval: &Interval) {
+    trees.commit_marks().touch_interval(table, interval, batch);
 }
 
-/// The Merkle trees of a store: [`Store::trees`].
+/// What the trees keep in memory.
+pub(crate) struct TreeState {
+    marks: DirtyMarks,
+    sums: SumCache,
+    /// Locked while a purge horizon is raised.
+    raising: Mutex<()>,
+}
+
+impl TreeState {
+    pub fn new(marks: DirtyMarks) -> Self {
+        TreeState { marks, sums: SumCache::default(), raising: Mutex::default() }
+    }
+
+    /// Begins to collect the dirty marks of a commit.
+    pub fn commit_marks(&self) -> CommitMarks<'_> {
+        self.marks.commit_marks()
+    }
+
+    /// Forgets the tables that are not kept.
+    pub fn retain(&self, is_kept: impl Fn(TableRef) -> bool) {
+        self.marks.retain(&is_kept);
+        self.sums.retain(&is_kept);
+    }
+}
+
+/// The Merkle trees of a store: [`Store::trees`](crate::store::Store::trees).
 #[derive(Clone, Copy)]
 pub struct MerkleTrees<'a> {
-    store: &'a Store,
+    shared: &'a Shared,
 }
 
-impl Store {
-    /// The Merkle trees of the tables, which repair uses to compare replicas.
+impl Shared {
     pub fn trees(&self) -> MerkleTrees<'_> {
-        MerkleTrees { store: self }
+        MerkleTrees { shared: self }
     }
 }
 
@@ -149,8 +174,8 @@ impl MerkleTrees<'_> {
     /// # Errors
     /// If the disk fails.
     pub fn switch_on(&self) -> Result<(), StoreError> {
-        let (engine, marks) = (self.store.engine(), &self.store.marks);
-        if !marks.is_off() || self.store.settings.is_read_only {
+        let (engine, marks) = (&self.shared.engine, &self.shared.trees.marks);
+        if !marks.is_off() || self.shared.settings.is_read_only {
             return Ok(());
         }
         let mut batch = Batch::new();
@@ -158,7 +183,7 @@ impl MerkleTrees<'_> {
         engine.write(batch, Durability::NoSync)?;
         marks.switch_on();
         // Commits in flight may not write marks yet. Wait for them, so that their tables are marked below.
-        self.store.wait_for_commits();
+        self.shared.shards.wait_for_commits();
         let mut batch = Batch::new();
         mark_tables(&mut batch, &stored_tables(&**engine)?);
         batch.put(Space::Meta, LIVES_KEY, FIRST_LIFE.to_be_bytes().to_vec());
@@ -171,19 +196,19 @@ impl MerkleTrees<'_> {
     /// # Errors
     /// If the disk cannot be read.
     pub fn learn_leaves(&self) -> Result<(), StoreError> {
-        let mut unknown = self.store.marks.take_unknown();
+        let mut unknown = self.shared.trees.marks.take_unknown();
         if unknown.is_empty() {
             return Ok(());
         }
         unknown.sort_unstable();
-        let snapshot = self.store.engine().snapshot()?;
+        let snapshot = self.shared.engine.snapshot()?;
         for of_table in unknown.chunk_by(|a, b| a.0 == b.0) {
             let Some((table, _)) = of_table.first() else { continue };
             let mut finder = lookup::LeafFinder::new(&*snapshot, *table)?;
             for (_, position) in of_table {
-                if self.store.marks.knows(*table, position).is_none() {
+                if self.shared.trees.marks.knows(*table, position).is_none() {
                     let (interval, leaf) = finder.find(position)?;
-                    self.store.marks.learn(*table, &interval.clone(), &[(interval, leaf.is_hashed)]);
+                    self.shared.trees.marks.learn(*table, &interval.clone(), &[(interval, leaf.is_hashed)]);
                 }
             }
         }
@@ -194,13 +219,13 @@ impl MerkleTrees<'_> {
     fn mark_again(&self, table: TableRef, interval: &Interval, cycle: u64) -> Result<(), StoreError> {
         let mut batch = Batch::new();
         marks::put_mark(&mut batch, table, cycle, &interval.start, Some(interval.end.as_ref()));
-        Ok(self.store.engine().write(batch, Durability::NoSync)?)
+        Ok(self.shared.engine.write(batch, Durability::NoSync)?)
     }
 
     /// Statistics of the trees since the store was opened.
     pub fn tree_stats(&self) -> TreeStats {
-        let marks = self.store.marks.made.load(Ordering::Relaxed);
-        TreeStats { marks, known_leaves: self.store.marks.known() as u64 }
+        let marks = self.shared.trees.marks.made.load(Ordering::Relaxed);
+        TreeStats { marks, known_leaves: self.shared.trees.marks.known() as u64 }
     }
 
     /// Whether a table was written since it was hashed.
@@ -210,7 +235,7 @@ impl MerkleTrees<'_> {
     pub fn is_dirty(&self, table: TableRef) -> Result<bool, StoreError> {
         let (start, end) =
             (leaf::tree_key(MARKS, table, &[]), [&[MARKS], key::incarnation_end(table).as_slice()].concat());
-        let snapshot = self.store.engine().snapshot()?;
+        let snapshot = self.shared.engine.snapshot()?;
         let mut marks = snapshot.cursor(Space::Trees, &start, &end, Direction::Forward)?;
         Ok(marks.advance()?)
     }

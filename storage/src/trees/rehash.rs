@@ -112,12 +112,12 @@ impl MerkleTrees<'_> {
     /// # Errors
     /// If the table is gone, or the disk fails.
     pub fn begin_rehash(&self, table: TableRef, ranges: &[Interval]) -> Result<Option<TreeRehash>, StoreError> {
-        self.store.check_table(table)?;
+        self.shared.check_table(table)?;
         let horizons = self.horizons(table)?;
         let cuts = cuts_of(ranges);
         let mut batch = Batch::new();
         let is_first = {
-            let snapshot = self.store.engine().snapshot()?;
+            let snapshot = self.shared.engine.snapshot()?;
             for cut in &cuts {
                 let (interval, leaf) = leaf_at(&*snapshot, table, cut)?;
                 if interval.start != *cut && leaf.rows > 0 {
@@ -127,28 +127,28 @@ impl MerkleTrees<'_> {
             next_leaf(&*snapshot, table, &[])?.is_none()
         };
         // The form changes once, when the cluster is upgraded. That affects only the leaves with expiring cells.
-        let changes_form = horizons.form == HashForm::Values && self.store.hash_form() == HashForm::Stubs;
+        let changes_form = horizons.form == HashForm::Values && self.shared.hash_form() == HashForm::Stubs;
         let has_expired = changes_form || horizons.leaves_s < horizons.purge_before_s;
         if batch.is_empty() && !has_expired && !self.is_dirty(table)? {
             return Ok(None);
         }
         if !batch.is_empty() {
-            self.store.engine().write(batch, Durability::NoSync)?;
+            self.shared.engine.write(batch, Durability::NoSync)?;
         }
         if is_first {
-            self.store.marks.learn(table, &Interval::ALL, &[(Interval::ALL, false)]);
+            self.shared.trees.marks.learn(table, &Interval::ALL, &[(Interval::ALL, false)]);
         }
         let below_cycle =
-            if is_planted(Bug::ClearMarksTooEarly) { u64::MAX } else { self.store.marks.next_cycle(table) };
+            if is_planted(Bug::ClearMarksTooEarly) { u64::MAX } else { self.shared.trees.marks.next_cycle(table) };
         // Commits in flight may still add marks of the previous cycle, so wait until they release their locks.
-        self.store.wait_for_commits();
+        self.shared.shards.wait_for_commits();
         if is_first {
             // Replace all marks with one mark for the whole table, so that the table is not hashed once per cycle.
             let mut batch = Batch::new();
             batch.delete_range(Space::Trees, marks_of(table, 0), marks_of(table, below_cycle));
             put_mark(&mut batch, table, 0, &[], Some(&[]));
             batch.put(Space::Trees, tree_key(LEAVES, table, &[]), Leaf::UNKNOWN.encode());
-            self.store.engine().write(batch, Durability::NoSync)?;
+            self.shared.engine.write(batch, Durability::NoSync)?;
         }
         Ok(Some(TreeRehash {
             table,
@@ -168,7 +168,7 @@ impl MerkleTrees<'_> {
     /// # Errors
     /// If the table is gone, or the data cannot be read. The update can be continued later.
     pub fn rehash_some(&self, rehash: &mut TreeRehash, rows_max: usize) -> Result<RehashProgress, StoreError> {
-        self.store.check_table(rehash.table)?;
+        self.shared.check_table(rehash.table)?;
         let mut progress = RehashProgress::default();
         if rehash.expired_from.is_some() {
             self.mark_expired(rehash)?;
@@ -183,7 +183,7 @@ impl MerkleTrees<'_> {
                 Some(reached) if reached.covers(&mark.interval.end) => {
                     let mut batch = Batch::new();
                     batch.delete(Space::Trees, key.clone());
-                    self.store.engine().write(batch, Durability::NoSync)?;
+                    self.shared.engine.write(batch, Durability::NoSync)?;
                     (rehash.resume, rehash.reached) = (key, Some(reached));
                     continue;
                 }
@@ -197,7 +197,7 @@ impl MerkleTrees<'_> {
     }
 
     fn next_mark(&self, rehash: &TreeRehash) -> Result<Option<(Vec<u8>, Mark)>, StoreError> {
-        let snapshot = self.store.engine().snapshot()?;
+        let snapshot = self.shared.engine.snapshot()?;
         let end = marks_of(rehash.table, rehash.below_cycle);
         let mut marks = snapshot.cursor(Space::Trees, &rehash.resume, &end, Direction::Forward)?;
         let found = marks.advance()?;
@@ -214,7 +214,7 @@ impl MerkleTrees<'_> {
         rows_max: usize,
         progress: &mut RehashProgress,
     ) -> Result<Reached, StoreError> {
-        let snapshot = self.store.engine().snapshot()?;
+        let snapshot = self.shared.engine.snapshot()?;
         let (interval, _) = leaf_at(&*snapshot, rehash.table, from)?;
         let run = Interval {
             start: interval.start.clone(),
@@ -245,21 +245,21 @@ impl MerkleTrees<'_> {
         if reached.covers(&mark.interval.end) {
             batch.delete(Space::Trees, mark_key);
         }
-        self.store.engine().write(batch, Durability::NoSync)?;
+        self.shared.engine.write(batch, Durability::NoSync)?;
         let ends = [Some(&interval.end), leaves.last().map(|(last, _)| &last.end)].into_iter().flatten();
         let changed = Interval {
             start: leaves.first().map_or(&interval.start, |(first, _)| (&first.start).min(&interval.start)).clone(),
             end: ends.max_by_key(|end| (end.is_empty(), *end)).cloned().unwrap_or_default(),
         };
-        self.store.sums.forget(rehash.table, &changed);
-        if let Some(was_hashed) = self.store.marks.knows(rehash.table, &interval.start)
+        self.shared.trees.sums.forget(rehash.table, &changed);
+        if let Some(was_hashed) = self.shared.trees.marks.knows(rehash.table, &interval.start)
             && !is_planted(Bug::ClearMarksTooEarly)
         {
             // After a table's first hashing, most leaves are not written again soon. So their boundaries are not cached
             // now, but looked up when a write needs them.
             let leaves = leaves.into_iter().filter(|_| was_hashed).map(|(interval, _)| (interval, true));
             let rest = (to != interval.end).then(|| (Interval { start: to, end: interval.end.clone() }, false));
-            self.store.marks.learn(rehash.table, &interval, &leaves.chain(rest).collect::<Vec<_>>());
+            self.shared.trees.marks.learn(rehash.table, &interval, &leaves.chain(rest).collect::<Vec<_>>());
         }
         Ok(reached)
     }
@@ -335,7 +335,7 @@ impl MerkleTrees<'_> {
     /// Checks the next leaves, and marks a leaf as dirty if its sum is out of date although it was not written.
     fn mark_expired(&self, rehash: &mut TreeRehash) -> Result<(), StoreError> {
         let from = rehash.expired_from.take().unwrap_or_default();
-        let snapshot = self.store.engine().snapshot()?;
+        let snapshot = self.shared.engine.snapshot()?;
         let (first, last) = leaf_keys(rehash.table, &from, &[]);
         let mut leaves = snapshot.cursor(Space::Trees, &first, &last, Direction::Forward)?;
         let mut batch = Batch::new();
@@ -345,7 +345,7 @@ impl MerkleTrees<'_> {
                 if let Some(start) = expired.take() {
                     put_mark(&mut batch, rehash.table, 0, &start, Some(&[]));
                 }
-                self.store.engine().write(batch, Durability::NoSync)?;
+                self.shared.engine.write(batch, Durability::NoSync)?;
                 rehash.expired_from = None;
                 return self.raise_leaves_horizon(rehash.table, rehash.purge_before_s, rehash.form);
             }
@@ -359,6 +359,6 @@ impl MerkleTrees<'_> {
             rehash.expired_from = Some(start);
         }
         // The last leaf is checked again in the next step, which knows its end.
-        Ok(self.store.engine().write(batch, Durability::NoSync)?)
+        Ok(self.shared.engine.write(batch, Durability::NoSync)?)
     }
 }

@@ -105,11 +105,11 @@ impl MerkleTrees<'_> {
     /// # Errors
     /// If the table is gone, or the disk cannot be read.
     pub fn sum_of(&self, table: TableRef, interval: &Interval) -> Result<Option<u128>, StoreError> {
-        self.store.check_table(table)?;
+        self.shared.check_table(table)?;
         let (mut at, mut sum) = (interval.start.clone(), 0_u128);
-        let leaves_max = self.store.settings.summed_leaves.max(1);
-        let (mut known, mut next, mut changes) = self.store.sums.at(table, &at, &interval.end);
-        let mut snapshot = self.store.engine().snapshot()?;
+        let leaves_max = self.shared.settings.summed_leaves.max(1);
+        let (mut known, mut next, mut changes) = self.shared.trees.sums.at(table, &at, &interval.end);
+        let mut snapshot = self.shared.engine.snapshot()?;
         if !begins_at_leaf(&*snapshot, table, &interval.start)? {
             return Ok(None);
         }
@@ -121,7 +121,7 @@ impl MerkleTrees<'_> {
                     let rest = Interval { start: at.clone(), end: end.unwrap_or_else(|| interval.end.clone()) };
                     let Some((run, leaves)) = summed(&*snapshot, table, &rest, leaves_max)? else { return Ok(None) };
                     if leaves >= leaves_max / PART_MIN {
-                        self.store.sums.keep(table, at, run.clone(), changes);
+                        self.shared.trees.sums.keep(table, at, run.clone(), changes);
                     }
                     run
                 }
@@ -132,10 +132,10 @@ impl MerkleTrees<'_> {
             }
             at = run.end;
             let snapshot_at = changes;
-            (known, next, changes) = self.store.sums.at(table, &at, &interval.end);
+            (known, next, changes) = self.shared.trees.sums.at(table, &at, &interval.end);
             // A sum may be cached only if its snapshot was taken after the change counter was read.
             if changes != snapshot_at {
-                snapshot = self.store.engine().snapshot()?;
+                snapshot = self.shared.engine.snapshot()?;
             }
         }
     }

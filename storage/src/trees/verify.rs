@@ -35,18 +35,18 @@ impl MerkleTrees<'_> {
     /// # Errors
     /// If the table is gone, or the trees cannot be read.
     pub fn verify_some(&self, table: TableRef, from: &Bytes, rows_max: usize) -> Result<VerifyProgress, StoreError> {
-        self.store.check_table(table)?;
+        self.shared.check_table(table)?;
         let mut progress = VerifyProgress::default();
         let mut at = from.clone();
         while progress.rows < rows_max {
             let form = self.horizons(table)?.form;
-            let snapshot = self.store.engine().snapshot()?;
+            let snapshot = self.shared.engine.snapshot()?;
             // Read after the snapshot is taken, because the snapshot's data may have been purged up to this horizon.
             let purge_before_s = self.purge_horizon_s(table)?;
             let (interval, leaf) = leaf_at(&*snapshot, table, &at)?;
             progress.rows += 1 + leaf.rows as usize;
             // Until the leaves with expiring cells are marked for the store's form, they may hold stubs that they do not expect.
-            let has_valid_form = form == self.store.hash_form() || leaf.purge_from_s == i64::MAX;
+            let has_valid_form = form == self.shared.hash_form() || leaf.purge_from_s == i64::MAX;
             if leaf.is_hashed && leaf.purge_from_s >= purge_before_s && has_valid_form {
                 match is_as_hashed(&*snapshot, table, &interval, &leaf, purge_before_s, form) {
                     Ok(true) => {}

@@ -16,14 +16,14 @@ use starling_storage::model::Mutation;
 
 use super::call::ClientCall;
 use super::client::ClientResponse;
-use super::coordinator::Coordinator;
+use super::dispatcher::Dispatcher;
 use super::step::Replication;
-use super::transaction::Increment;
+use super::transaction::{Increment, Proposer};
 use super::turn::WorkBatch;
 use super::write::{checked_legs, write_leg, written_replicas};
-use crate::View;
 use crate::context::Context;
 use crate::traces::TraceKey;
+use crate::{EpochLog, View};
 
 /// Pause after all replicas have refused to lead, in milliseconds.
 const PAUSE_MS: u64 = 10;
@@ -85,7 +85,19 @@ impl Update {
     }
 }
 
-impl Coordinator {
+/// Runs the counter updates that this node coordinates.
+pub(super) struct Counters {
+    context: Arc<Context>,
+    dispatcher: Arc<Dispatcher>,
+    log: Arc<EpochLog>,
+    proposer: Arc<Proposer>,
+}
+
+impl Counters {
+    pub fn new(dispatcher: Arc<Dispatcher>, log: Arc<EpochLog>, proposer: Arc<Proposer>) -> Self {
+        Counters { context: dispatcher.context.clone(), dispatcher, log, proposer }
+    }
+
     /// Executes an update of counters, or a counter batch.
     pub fn count(
         &self,
@@ -94,10 +106,11 @@ impl Coordinator {
         write: WriteOperation,
         level: ConsistencyLevel,
         request_id: Option<u128>,
+        turn: &mut WorkBatch,
     ) {
         let context = &*self.context;
         let tables: Vec<Arc<Table>> = write.mutations.iter().map(|part| part.table.clone()).collect();
-        let checked = self.admit().and_then(|()| checked_legs(context, view, &call, write, level));
+        let checked = self.dispatcher.admit().and_then(|()| checked_legs(context, view, &call, write, level));
         let available = checked.and_then(|(legs, warnings)| {
             legs.iter().try_for_each(WriteLeg::check_available)?;
             Ok((legs, warnings))
@@ -112,25 +125,23 @@ impl Coordinator {
         let trace = call.trace;
         let state = Mutex::new(Progress { call, warnings, remaining: legs.len(), error: None });
         let call = Arc::new(CounterCall { level, partitions: legs.len(), trace, state });
-        let mut turn = WorkBatch::default();
         for (WriteLeg { mutation, encoded, token, requirement, .. }, table) in legs.into_iter().zip(tables) {
             let (update, call) = (mutation.expect("a new leg has its mutation").partition, call.clone());
             if let Some(request_id) = request_id {
-                self.count_once(table, Increment { update, request_id, call }, level, deadline_ms, &mut turn);
+                self.proposer.count_once(table, Increment { update, request_id, call }, level, deadline_ms, turn);
             } else {
                 let (key, required, refused_by) = (update.key, requirement.required(), Vec::new());
                 self.ask_leader(
                     Update { table, token, key, increments: encoded, required, deadline_ms, refused_by, call },
-                    &mut turn,
+                    turn,
                 );
             }
         }
-        self.finish(turn);
     }
 
     /// Sends the increments to the nearest replica that has not refused them.
     fn ask_leader(&self, mut update: Update, turn: &mut WorkBatch) {
-        let view = self.context.view().filter(|_| self.now_ms() < update.deadline_ms);
+        let view = self.context.view().filter(|_| self.dispatcher.now_ms() < update.deadline_ms);
         let Some((view, ranges)) = view.as_ref().and_then(|view| Some((view, view.ranges(&update.table.keyspace)?)))
         else {
             return update.time_out(&self.context);
@@ -145,7 +156,7 @@ impl Coordinator {
             candidates.min_by_key(|replica| (replica.host != view.local, replica.datacenter != datacenter))
         else {
             update.refused_by.clear();
-            return self.pause(PAUSE_MS, turn, |this, turn| this.ask_leader(update, turn));
+            return self.dispatcher.pause(PAUSE_MS, turn, |this, turn| this.counters.ask_leader(update, turn));
         };
         let request = ReplicaRequest::Partition(Box::new(PartitionRequest {
             table: (update.table.table.id.0, update.table.table.incarnation),
@@ -155,13 +166,13 @@ impl Coordinator {
         }));
         let (gather, fence, view) =
             (Gather::all(vec![leader], update.deadline_ms), view.fence(ranges, update.token), view.clone());
-        self.step(gather, fence, &request, update.call.trace, turn, move |this, mut gather, turn| {
+        self.dispatcher.step(gather, fence, &request, update.call.trace, turn, move |this, mut gather, turn| {
             match gather.succeeded.pop() {
                 Some(_) if is_only_replica && update.required == 1 => update.call.end_part(&this.context, Ok(())),
                 Some((_, Some(PartitionAnswer::Counted(totals)))) => {
-                    this.write_totals(&view, update, leader.host, &totals.0, turn)
+                    this.counters.write_totals(&view, update, leader.host, &totals.0, turn)
                 }
-                _ => this.on_not_counted(update, leader.host, &gather, turn),
+                _ => this.counters.on_not_counted(update, leader.host, &gather, turn),
             }
         });
     }
@@ -199,6 +210,7 @@ impl Coordinator {
             request: None,
             trace: update.call.trace,
         };
-        self.replicate(view, replication, turn, move |this, result, _| update.call.end_part(&this.context, result));
+        self.dispatcher
+            .replicate(view, replication, turn, move |this, result, _| update.call.end_part(&this.context, result));
     }
 }

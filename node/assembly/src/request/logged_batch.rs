@@ -1,6 +1,7 @@
 //! Logged batches at the coordinator: two nodes store the batch before it is written, and replay it if it does not get through.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use starling_coordinate::paxos::time_s;
@@ -12,12 +13,14 @@ use starling_ring::{ConsistencyLevel, HostId};
 use starling_storage::model::{Mutation, TableId};
 use starling_storage::store::Refusal;
 
-use super::coordinator::Coordinator;
-use super::shard::InFlight;
+use super::dispatcher::Dispatcher;
+use super::shard::{Ended, InFlight};
 use super::transaction::check_format;
 use super::turn::WorkBatch;
 use super::write::{WriteRun, write_leg};
 use crate::View;
+use crate::batch_log::BatchLog;
+use crate::context::Context;
 
 /// Number of nodes that store a batch, if so many are alive.
 const COPIES: usize = 2;
@@ -45,15 +48,33 @@ struct Logging {
     refusals: usize,
 }
 
-impl Coordinator {
+/// Runs the logged batches that this node coordinates or replays.
+pub(crate) struct LoggedBatches {
+    context: Arc<Context>,
+    dispatcher: Arc<Dispatcher>,
+    batch_log: Arc<BatchLog>,
+}
+
+impl LoggedBatches {
+    pub fn new(dispatcher: Arc<Dispatcher>, batch_log: Arc<BatchLog>) -> Self {
+        LoggedBatches { context: dispatcher.context.clone(), dispatcher, batch_log }
+    }
+
     /// Executes a logged batch of several partitions.
-    pub(super) fn write_logged(&self, view: &View, legs: Vec<WriteLeg>, run: WriteRun, deadline_ms: u64) {
-        let mut turn = WorkBatch::default();
+    pub(super) fn write_logged(
+        &self,
+        view: &View,
+        legs: Vec<WriteLeg>,
+        run: WriteRun,
+        deadline_ms: u64,
+        turn: &mut WorkBatch,
+    ) {
         let checked = check_format(view, "Logged batches over more than one partition");
-        if let Err(error) =
-            checked.and_then(|()| self.admit()).and_then(|()| legs.iter().try_for_each(WriteLeg::check_available))
+        if let Err(error) = checked
+            .and_then(|()| self.dispatcher.admit())
+            .and_then(|()| legs.iter().try_for_each(WriteLeg::check_available))
         {
-            return run.finish(self, Err(error), &mut turn);
+            return turn.ended.push(Ended::Write(run, Err(error)));
         }
         let platform = &self.context.platform;
         let id = (u128::from(platform.random()) << 64) | u128::from(platform.random());
@@ -77,12 +98,11 @@ impl Coordinator {
             stored_by: Vec::new(),
             refusals: 0,
         };
-        self.store_batch(Box::new(logging), &mut turn);
-        self.finish(turn);
+        self.store_batch(Box::new(logging), turn);
     }
 
     fn store_batch(&self, mut logging: Box<Logging>, turn: &mut WorkBatch) {
-        let (now_ms, count) = (self.now_ms(), logging.candidates.len());
+        let (now_ms, count) = (self.dispatcher.now_ms(), logging.candidates.len());
         let missing = COPIES.min(count).saturating_sub(logging.stored_by.len());
         if missing == 0 {
             return self.write_stored_batch(*logging, turn);
@@ -90,7 +110,7 @@ impl Coordinator {
         if logging.refusals == logging.asked && logging.asked >= count && logging.stored_by.is_empty() {
             let error =
                 CqlError::Overloaded("The batch logs or the disks of all nodes are full; nothing was written".into());
-            return logging.run.finish(self, Err(error), turn);
+            return turn.ended.push(Ended::Write(logging.run, Err(error)));
         }
         // Only replays make room in full logs, so a replay goes on without a second copy once all nodes have refused one.
         if logging.refusals >= count - 1 && matches!(logging.run, WriteRun::Step(_)) {
@@ -102,8 +122,8 @@ impl Coordinator {
             // Nothing is written yet. A replay from a single copy would leave half a batch if that disk were lost meanwhile.
             let abandon = ReplicaRequest::BatchLog(Box::new(BatchLogRequest::Abandon(logging.id)));
             let asked = logging.candidates.iter().take(logging.asked).map(|candidate| candidate.host);
-            self.tell(asked, Fence::default(), &abandon, turn);
-            return logging.run.finish(self, Err(error), turn);
+            self.dispatcher.tell(asked, Fence::default(), &abandon, turn);
+            return turn.ended.push(Ended::Write(logging.run, Err(error)));
         }
         // A node that is only slow gets more time when it is asked again.
         let until_ms = logging.deadline_ms.min(now_ms + PATIENCE_MS * (1 + logging.asked / count) as u64);
@@ -114,7 +134,7 @@ impl Coordinator {
             next.extend((!logging.stored_by.contains(&candidate.host)).then_some(candidate));
         }
         let request = logging.request.clone();
-        self.step(
+        self.dispatcher.step(
             Gather::all(next, until_ms),
             Fence::default(),
             &request,
@@ -126,7 +146,9 @@ impl Coordinator {
                 let refused = gather.failures.iter().filter(|(_, reason)| *reason == Some(ReplicaFailure::Overloaded));
                 logging.refusals += refused.count();
                 let must_pause = !gather.failures.is_empty() && logging.asked >= count;
-                this.pause(if must_pause { PAUSE_MS } else { 0 }, turn, |this, turn| this.store_batch(logging, turn));
+                this.dispatcher.pause(if must_pause { PAUSE_MS } else { 0 }, turn, |this, turn| {
+                    this.batches.store_batch(logging, turn)
+                });
             },
         );
     }
@@ -148,20 +170,19 @@ impl Coordinator {
             WriteType::Batch,
             local,
             datacenter,
-            self.now_ms(),
+            self.dispatcher.now_ms(),
             deadline_ms,
             &mut orders,
         )
         .expect("the legs were found available before the batch was stored");
         write.set_logged(id, hosts.into_iter().collect(), copies_min);
         let trace = run.trace();
-        self.carry_out(self.register(InFlight::Write(write, run), trace), orders, turn);
+        self.dispatcher.carry_out(self.dispatcher.register(InFlight::Write(write, run), trace), orders, turn);
     }
 
     /// Replays the batches that have been in this node's log for too long. Call it on a thread that may wait for the disk.
-    pub fn replay_batches(&self, view: &View) {
+    pub fn replay_batches(&self, view: &View, turn: &mut WorkBatch) {
         self.batch_log.finish_removals();
-        let mut turn = WorkBatch::default();
         for id in self.batch_log.take_due(REPLAYS_PER_TICK) {
             let Ok(batch) = self.batch_log.read(id) else { continue };
             let mutations = batch.iter().flat_map(|batch| &batch.mutations);
@@ -186,14 +207,13 @@ impl Coordinator {
                 legs,
                 run: WriteRun::Step(Box::new(|_, _, _| {})),
                 datacenter: view.local_datacenter_index(),
-                deadline_ms: self.now_ms() + self.context.config.settings.write_request_timeout.ms,
+                deadline_ms: self.dispatcher.now_ms() + self.context.config.settings.write_request_timeout.ms,
                 asked: 0,
                 stored_by: vec![view.local],
                 refusals: 0,
             };
-            self.store_batch(Box::new(logging), &mut turn);
+            self.store_batch(Box::new(logging), turn);
         }
-        self.finish(turn);
     }
 
     /// The leg that replays a mutation; `None` if nobody wants it any more. An error if that is not known yet.

@@ -3,8 +3,9 @@
 //! 1. [`processor`] parses the statement, or finds it in the [`prepared`]-statement cache, and binds its values. The
 //!    result is a write, a read, a [`schema_change`], or a read of a system table, which is answered at once.
 //! 2. [`write`] and [`read`] choose the replicas, and how many answers the consistency level needs.
-//! 3. [`coordinator`] sends each replica its part; answers and timeouts then advance the operation until it ends.
-//!    Operations under way are kept in [`shard`]s. If the replicas of the data have changed, the operation is
+//! 3. [`dispatcher`] sends each replica its part; answers and timeouts then advance the operation until it ends.
+//!    The [`coordinator`] then continues with the result.
+//!    Operations in flight are kept in [`shard`]s. If the replicas of the data have changed, the operation is
 //!    [`parked`] until this node has the newer entries of the epoch log.
 //! 4. [`replica`], on this node or on another, applies mutations and reads data.
 //! 5. [`call`] answers the client, counts the request in [`metrics`], and notes it for the [`audit`] log.
@@ -19,6 +20,7 @@ pub mod call;
 pub mod client;
 pub mod coordinator;
 mod counter;
+mod dispatcher;
 pub mod file_latency;
 mod logged_batch;
 pub mod metrics;

@@ -14,7 +14,6 @@ use super::super::Depth;
 use super::coordinator::Coordinator;
 use super::read::ReadRun;
 use super::shard::InFlight;
-use super::turn::WorkBatch;
 use super::write::{WriteRun, write_leg};
 
 /// Maximum number of operations that wait for the log. Further ones end with a timeout.
@@ -62,8 +61,8 @@ impl Coordinator {
         if self.parked.is_recent(changed_at, now_ms) {
             // The change may have taken a movement back because its new replica is down. No replica would tell an
             // operation that waits for that replica alone.
-            for shard in &self.shards {
-                let taken = shard.lock().take_joint_operations(changed_at);
+            for shard in 0..self.dispatcher.shard_count() {
+                let taken = self.dispatcher.lock_shard(shard).take_joint_operations(changed_at);
                 due.extend(taken.into_iter().map(|operation| (changed_at, operation)));
             }
         }
@@ -99,9 +98,7 @@ impl Coordinator {
             InFlight::Write(write, run) => run.fail(self, write.timed_out()),
             InFlight::Settling(_) | InFlight::Step(..) => {}
             InFlight::Read(read, run) => {
-                let mut turn = WorkBatch::default();
-                self.on_command_read(run, Err(read.timed_out()), &mut turn);
-                self.finish(turn);
+                self.in_turn(|turn| self.on_command_read(run, Err(read.timed_out()), turn));
             }
         }
     }
@@ -128,23 +125,21 @@ impl Coordinator {
         let started =
             WriteCoordination::start(anew, kind, context.local, local_datacenter, now_ms, deadline_ms, &mut orders);
         match started {
-            Ok(write) => {
-                if let Err(InFlight::Write(_, run)) = self.start(InFlight::Write(write, run), orders) {
+            Ok(write) => self.in_turn(|turn| {
+                if let Err(InFlight::Write(_, run)) = self.dispatcher.start(InFlight::Write(write, run), orders, turn) {
                     run.fail(self, unknown);
                 }
-            }
+            }),
             // Replicas may have applied the first attempt, so that Unavailable would be a false promise.
             Err(_) => run.fail(self, unknown),
         }
     }
 
     fn read_anew(&self, mut run: Box<ReadRun>) {
-        let mut turn = WorkBatch::default();
         let renewed = self.context.view().map(|view| run.renew(view));
-        match renewed {
-            Some(Err(error)) => self.on_command_read(run, Err(error), &mut turn),
-            _ => self.next_read(run, &mut turn),
-        }
-        self.finish(turn);
+        self.in_turn(|turn| match renewed {
+            Some(Err(error)) => self.on_command_read(run, Err(error), turn),
+            _ => self.next_read(run, turn),
+        });
     }
 }

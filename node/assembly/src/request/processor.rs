@@ -240,12 +240,16 @@ impl QueryProcessor {
         match operation {
             Operation::Write(write) => self.coordinator.write(view, call, write, level),
             Operation::ReadThenWrite(pending) => self.coordinator.read_then_write(view, call, pending, level),
-            Operation::Count(write) => self.coordinator.count(view, call, write, level, parameters.request_id),
+            Operation::Count(write) => {
+                let counters = &self.coordinator.counters;
+                self.coordinator.in_turn(|turn| counters.count(view, call, write, level, parameters.request_id, turn));
+            }
             Operation::Conditional(mut write) => {
                 if !sees_all {
                     write.mask();
                 }
-                self.coordinator.write_if(view, call, write, parameters);
+                self.coordinator
+                    .in_turn(|turn| self.coordinator.proposer.write_if(view, call, write, parameters, turn));
             }
             other => call.fail(&self.context, CqlError::Server(format!("a write came to {other:?}"))),
         }

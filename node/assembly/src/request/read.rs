@@ -297,9 +297,7 @@ impl Coordinator {
             is_joint: false,
             costs: ReadCosts::default(),
         };
-        let mut turn = WorkBatch::default();
-        self.next_read(Box::new(run), &mut turn);
-        self.finish(turn);
+        self.in_turn(|turn| self.next_read(Box::new(run), turn));
     }
 
     /// Takes the result of a read command that has ended.
@@ -345,7 +343,7 @@ impl Coordinator {
         let replicas = ranges.read().replicas(token);
         run.count_arrival(&self.context, replicas.contains(&view.local_index));
         if run.level().is_serial() && !command.is_scan() {
-            return self.read_serial(&view, run, command, turn);
+            return self.proposer.read_serial(&view, run, command, turn);
         }
         // Uses the liveness of the newest view: the read may have waited for its earlier commands.
         let current = self.context.view();
@@ -360,10 +358,10 @@ impl Coordinator {
             return turn.ended.push(Ended::Read(run, Ok(found)));
         }
         let spread = self.context.platform.random();
-        let shard = self.pick_shard();
+        let shard = self.dispatcher.pick_shard();
         let mut orders = Vec::new();
         let started = {
-            let mut shard = self.shards[shard].lock();
+            let mut shard = self.dispatcher.lock_shard(shard);
             match run.plan(liveness, ranges, token, &shard.latencies, spread) {
                 Err(unavailable) => Err((run, errors::unavailable(unavailable))),
                 // A keyspace with a replication factor of 0 here has no replicas that could answer.
@@ -372,7 +370,7 @@ impl Coordinator {
                     Err((run, CqlError::unavailable(level, 1, 0)))
                 }
                 Ok(_) if shard.operation_count() >= self.context.config.operations_per_shard_max => {
-                    Err((run, self.overloaded()))
+                    Err((run, self.dispatcher.overloaded()))
                 }
                 Ok(plan) => {
                     let plan = ReadPlan { fence, ..plan };
@@ -385,7 +383,7 @@ impl Coordinator {
             Ok((id, at_ms)) => {
                 self.context.platform.wake_at(shard, at_ms);
                 self.context.traces.follow(id, trace);
-                self.carry_out(id, orders, turn);
+                self.dispatcher.carry_out(id, orders, turn);
             }
             Err((run, error)) => self.finish_read(run, Err(error)),
         }

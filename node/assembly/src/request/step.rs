@@ -7,7 +7,7 @@ use starling_message::{Fence, ReplicaRequest, ReplyTo};
 use starling_ring::HostId;
 
 use super::coordinator::Coordinator;
-use super::partition::{Job, Reply};
+use super::dispatcher::Dispatcher;
 use super::shard::{Ended, InFlight};
 use super::turn::WorkBatch;
 use super::write::WriteRun;
@@ -28,7 +28,7 @@ pub(super) struct Replication {
     pub trace: Option<TraceKey>,
 }
 
-impl Coordinator {
+impl Dispatcher {
     /// The monotonic time, in milliseconds.
     pub(super) fn now_ms(&self) -> u64 {
         self.context.now().us / 1_000
@@ -99,7 +99,8 @@ impl Coordinator {
         let (local, datacenter) = (self.context.local, view.local_datacenter_index());
         let Ok(write) = WriteCoordination::start(vec![leg], kind, local, datacenter, now_ms, deadline_ms, &mut orders)
         else {
-            return then(self, Err(CqlError::write_timeout(unknown.0, 0, unknown.1, kind)), turn);
+            let error = CqlError::write_timeout(unknown.0, 0, unknown.1, kind);
+            return turn.ended.push(Ended::Write(WriteRun::Step(Box::new(then)), Err(error)));
         };
         let mut direct = Vec::with_capacity(orders.len());
         for mut order in orders {
@@ -121,52 +122,6 @@ impl Coordinator {
         self.carry_out(operation, direct, turn);
         for host in applied_by {
             self.deliver(ReplyTo { operation, leg: 0 }, host, ReplicaResponse::Applied, turn);
-        }
-    }
-
-    /// Takes another node's request for a partition's lock or for the batch log.
-    pub fn on_request(&self, coordinator: HostId, reply_to: ReplyTo, fence: Fence, request: ReplicaRequest) {
-        if self.context.view().is_some_and(|view| fence.position > view.metadata.position) {
-            self.log.fetch_if_newer(coordinator, fence.position);
-        }
-        self.anti_entropy.note_foreground();
-        self.send_replies(self.serve(coordinator, reply_to, fence, request));
-    }
-
-    /// Passes a request on to a partition's lock or to the batch log.
-    pub(super) fn serve(
-        &self,
-        coordinator: HostId,
-        reply_to: ReplyTo,
-        fence: Fence,
-        request: ReplicaRequest,
-    ) -> Vec<Reply> {
-        match request {
-            ReplicaRequest::Partition(request) => {
-                self.locks.submit(Job { coordinator, reply_to, fence, request: *request })
-            }
-            ReplicaRequest::BatchLog(request) => {
-                self.batch_log.on_request(coordinator, reply_to, *request).into_iter().collect()
-            }
-            _ => Vec::new(),
-        }
-    }
-
-    /// Sends this node's answers, and continues with its own operations that they end.
-    pub(crate) fn send_replies(&self, replies: impl IntoIterator<Item = Reply>) {
-        let mut turn = WorkBatch::default();
-        self.reply(replies, &mut turn);
-        self.finish(turn);
-    }
-
-    pub(super) fn reply(&self, replies: impl IntoIterator<Item = Reply>, turn: &mut WorkBatch) {
-        for Reply { coordinator, reply_to, answer } in
-            replies.into_iter().filter(|reply| reply.reply_to != ReplyTo::NOBODY)
-        {
-            match coordinator == self.context.local {
-                true => self.deliver(reply_to, coordinator, answer.into(), turn),
-                false => self.context.answer(coordinator, reply_to, answer),
-            }
         }
     }
 }

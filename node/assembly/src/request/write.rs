@@ -51,9 +51,7 @@ impl WriteRun {
 
     /// Passes on an error, in a turn of its own.
     pub(super) fn fail(self, coordinator: &Coordinator, error: CqlError) {
-        let mut turn = WorkBatch::default();
-        self.finish(coordinator, Err(error), &mut turn);
-        coordinator.finish(turn);
+        coordinator.in_turn(|turn| self.finish(coordinator, Err(error), turn));
     }
 }
 
@@ -84,15 +82,15 @@ impl Coordinator {
         let now_ms = now_us / 1_000;
         let deadline_ms = now_ms + context.config.settings.write_request_timeout.ms;
         if kind == WriteType::Batch {
-            return self.write_logged(view, legs, run, deadline_ms);
+            return self.in_turn(|turn| self.batches.write_logged(view, legs, run, deadline_ms, turn));
         }
         let (datacenter, mut orders) = (view.local_datacenter_index(), Vec::new());
         match WriteCoordination::start(legs, kind, context.local, datacenter, now_ms, deadline_ms, &mut orders) {
-            Ok(write) => {
-                if let Err(InFlight::Write(_, run)) = self.start(InFlight::Write(write, run), orders) {
-                    run.fail(self, self.overloaded());
+            Ok(write) => self.in_turn(|turn| {
+                if let Err(InFlight::Write(_, run)) = self.dispatcher.start(InFlight::Write(write, run), orders, turn) {
+                    run.fail(self, self.dispatcher.overloaded());
                 }
-            }
+            }),
             Err(error) => run.fail(self, error),
         }
     }

@@ -71,10 +71,10 @@ impl RepairWatermark {
     pub fn new(store: &Store, settings: &Settings) -> Self {
         let margin_ms = 2 * settings.max_clock_skew.ms + settings.write_request_timeout.ms;
         let margin_s = i64::try_from(margin_ms.div_ceil(1_000)).unwrap_or(i64::MAX);
-        let stored = store.get_meta(WATERMARK_KEY).ok().flatten();
+        let stored = store.meta().get(WATERMARK_KEY).ok().flatten();
         let stored_s = stored.and_then(|value| Some(i64::from_be_bytes(value.get(..8)?.try_into().ok()?)));
         let stored_s = stored_s.unwrap_or(i64::MIN);
-        let stored = store.get_meta(TABLES_KEY).ok().flatten().unwrap_or_default();
+        let stored = store.meta().get(TABLES_KEY).ok().flatten().unwrap_or_default();
         let tables = stored.chunks_exact(12).filter_map(|table| {
             let (id, at_s) = table.split_first_chunk()?;
             Some((TableId(u32::from_be_bytes(*id)), i64::from_be_bytes(at_s.try_into().ok()?)))
@@ -157,7 +157,7 @@ impl RepairWatermark {
             self.tables_stored_s.store(now_s, Ordering::Relaxed);
             let encoded = tables.iter().flat_map(|(id, at_s)| id.0.to_be_bytes().into_iter().chain(at_s.to_be_bytes()));
             // If the write fails, tombstones are only kept longer after a restart.
-            let _ = store.put_meta_all(&[(TABLES_KEY, Some(&encoded.collect::<Vec<u8>>()))], Durability::NoSync);
+            let _ = store.meta().put_all(&[(TABLES_KEY, Some(&encoded.collect::<Vec<u8>>()))], Durability::NoSync);
         }
         self.swept.write().retain(|table, _| current.contains(table));
         *self.tables.write() = tables;
@@ -173,7 +173,7 @@ impl RepairWatermark {
         }
         if at_s >= self.stored_s.load(Ordering::Relaxed).saturating_add(STORE_INTERVAL_S) {
             // If the write fails, tombstones are only kept longer after a restart.
-            let stored = store.put_meta_all(&[(WATERMARK_KEY, Some(&at_s.to_be_bytes()))], Durability::NoSync);
+            let stored = store.meta().put_all(&[(WATERMARK_KEY, Some(&at_s.to_be_bytes()))], Durability::NoSync);
             if stored.is_ok() {
                 self.stored_s.store(at_s, Ordering::Relaxed);
             }

@@ -59,9 +59,12 @@ fn flush(reports: &Reports, query: Option<&str>) -> Result<Value, Refused> {
 fn compact(reports: &Reports, query: Option<&str>) -> Result<Value, Refused> {
     let (tables, store) = (named_tables(&*member_view(reports)?, query)?, reports.world.store.clone());
     store.flush().map_err(failed)?;
-    tables.iter().try_for_each(|table| store.reclaim_space(table.table, Token::MIN, Token::MAX)).map_err(failed)?;
+    tables
+        .iter()
+        .try_for_each(|table| store.reclaimer().reclaim_space(table.table, Token::MIN, Token::MAX))
+        .map_err(failed)?;
     let operation = reports.world.operations.begin(reports.node.host_id(), "compaction", move |_| {
-        let ranges = store.reclaim_backlog().ranges;
+        let ranges = store.reclaimer().backlog().ranges;
         Report {
             outcome: if ranges == 0 { Outcome::Done } else { Outcome::Running },
             progress: json!({ "ranges_left": ranges }),

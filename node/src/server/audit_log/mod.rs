@@ -58,7 +58,7 @@ pub struct AuditFigures {
 impl AuditLog {
     /// Opens the log, and starts its thread.
     pub fn start(settings: &Settings, store: Arc<Store>) -> anyhow::Result<Self> {
-        let head = store.get_meta(HEAD_KEY)?.and_then(|bytes| serde_json::from_slice(&bytes).ok());
+        let head = store.meta().get(HEAD_KEY)?.and_then(|bytes| serde_json::from_slice(&bytes).ok());
         let size_bytes_max = settings.audit_logging_options.max_log_size.bytes;
         let files = Files::open(&settings.audit_logs_dir(), head, size_bytes_max)?;
         let (jobs, queue) = mpsc::sync_channel(WAITING_MAX);
@@ -177,7 +177,7 @@ impl Writer {
         let at = moment(clock::wall_us() / 1_000);
         self.files.append(&at, events)?;
         let head = serde_json::to_vec(self.files.head())?;
-        let stored = self.store.put_meta_all(&[(HEAD_KEY, Some(&head))], Durability::NoSync);
+        let stored = self.store.meta().put_all(&[(HEAD_KEY, Some(&head))], Durability::NoSync);
         // It only shows less of what may be missing.
         stored.unwrap_or_else(|error| tracing::warn!("the end of the audit log is not noted: {error}"));
         self.files.delete_outdated()

@@ -90,7 +90,7 @@ fn write_state(page: &mut Page<'_>, node: &Node, store: &Store) -> fmt::Result {
     page.gauge(
         "stream_changed_keys_bytes",
         "Memory for the keys that are written while their ranges are copied from this node.",
-        store.changed_keys_bytes() as u64,
+        store.streams().changed_keys_bytes() as u64,
     )?;
     page.gauge(
         "stream_cpu_share_ratio",

@@ -52,11 +52,11 @@ pub(super) fn write(page: &mut Page<'_>, world: &World) -> fmt::Result {
 }
 
 fn write_upkeep(page: &mut Page<'_>, store: &Store) -> fmt::Result {
-    let (waiting, limit) = store.fold_queue();
+    let (waiting, limit) = store.folds().depth();
     page.bounded("fold_queue", "Keys with many fragments that wait to be folded.", Depth::new(waiting, limit))?;
     let (bytes, limit) = store.dead_runs_bytes();
     page.bounded("dead_runs_bytes", "Runs of deleted rows that reads skip.", Depth::new(bytes, limit))?;
-    let backlog = store.reclaim_backlog();
+    let backlog = store.reclaimer().backlog();
     let backlog = Depth::new(backlog.ranges, backlog.ranges_max);
     page.bounded("reclaim_queue", "Key ranges whose deleted data is still on the disk.", backlog)?;
     let figures = store.stats();

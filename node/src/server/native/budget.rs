@@ -94,12 +94,6 @@ impl Budget {
         self.in_flight.limit_bytes
     }
 
-    /// Former name of [`Budget::in_flight_limit_bytes`].
-    #[doc(hidden)]
-    pub fn under_way_limit_bytes(&self) -> usize {
-        self.in_flight_limit_bytes()
-    }
-
     /// Memory reserved for partly received frames, in bytes.
     pub fn receiving_bytes(&self) -> usize {
         self.receiving.used_bytes()
@@ -108,12 +102,6 @@ impl Budget {
     /// Memory of in-flight requests, in bytes.
     pub fn in_flight_bytes(&self) -> usize {
         self.in_flight.used_bytes()
-    }
-
-    /// Former name of [`Budget::in_flight_bytes`].
-    #[doc(hidden)]
-    pub fn under_way_bytes(&self) -> usize {
-        self.in_flight_bytes()
     }
 
     /// Memory of unread responses, in bytes.

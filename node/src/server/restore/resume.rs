@@ -60,7 +60,7 @@ impl TableProgress {
 
 impl Unfinished {
     pub fn all(store: &Store) -> Result<Vec<Unfinished>, String> {
-        let Some(json) = store.get_meta(UNFINISHED_KEY).map_err(|error| error.to_string())? else {
+        let Some(json) = store.meta().get(UNFINISHED_KEY).map_err(|error| error.to_string())? else {
             return Ok(Vec::new());
         };
         serde_json::from_slice(&json).map_err(|error| format!("the record of unfinished restores is damaged: {error}"))
@@ -85,6 +85,9 @@ impl Unfinished {
         all.extend(next);
         all.drain(..all.len().saturating_sub(UNFINISHED_MAX));
         let json = serde_json::to_vec(&all).map_err(|error| error.to_string())?;
-        store.put_meta(UNFINISHED_KEY, &json).map_err(|error| format!("cannot record the restore's progress: {error}"))
+        store
+            .meta()
+            .put(UNFINISHED_KEY, &json)
+            .map_err(|error| format!("cannot record the restore's progress: {error}"))
     }
 }

@@ -297,10 +297,10 @@ impl Platform for World {
         wakeups::wake_gathered();
         let entries: Vec<_> = records.iter().map(|(key, value)| (&key[..], value.as_deref())).collect();
         let store = || match self.commitlog_sync {
-            CommitlogSync::Batch => self.store.put_meta_all(&entries, Durability::Sync),
+            CommitlogSync::Batch => self.store.meta().put_all(&entries, Durability::Sync),
             // A write that syncs would hold up all others until the whole log is on the disk.
             CommitlogSync::Periodic => {
-                self.store.put_meta_all(&entries, Durability::NoSync).and_then(|()| self.store.sync())
+                self.store.meta().put_all(&entries, Durability::NoSync).and_then(|()| self.store.sync())
             }
         };
         // The node ends if it cannot store the epoch log. Without a new clock ceiling it only refuses a client's write.

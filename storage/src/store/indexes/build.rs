@@ -16,12 +16,12 @@ use crate::engine::{Batch, Durability, Snapshot, Space};
 use crate::index::{IndexDefinition, IndexId};
 use crate::key;
 use crate::model::TableRef;
-use crate::store::{Store, StoreError};
+use crate::store::{Indexer, StoreError};
 
 /// Size of the rows and entries that one step of background work handles, in bytes.
 pub(super) const STEP_BYTES_MAX: usize = 4 << 20;
 
-/// The result of one step of [`Store::verify_index`].
+/// The result of one step of [`Indexer::verify`].
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct IndexVerification {
     /// Where to continue; `None`: the table is done.
@@ -30,7 +30,7 @@ pub struct IndexVerification {
     pub missing: usize,
 }
 
-/// The result of [`Store::check_index`].
+/// The result of [`Indexer::check`].
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct IndexCheck {
     /// Whether the whole table is indexed.
@@ -50,8 +50,8 @@ struct Needed {
     rest: Option<Vec<u8>>,
 }
 
-impl Store {
-    /// Indexes the next rows of the first unindexed range. The caller must hold `Store::index_work`.
+impl Indexer {
+    /// Indexes the next rows of the first unindexed range. The caller must hold `Indexer::work`.
     pub(super) fn build_some(
         &self,
         definition: &IndexDefinition,
@@ -60,7 +60,8 @@ impl Store {
     ) -> Result<(), StoreError> {
         let mut progress = state.progress.lock().clone();
         let Some((start, end)) = progress.unindexed.first() else { return Ok(()) };
-        let needed = self.needed_entries(&*self.engine.snapshot()?, definition, state, (start, end), rows_max)?;
+        let needed =
+            self.needed_entries(&*self.shared.engine.snapshot()?, definition, state, (start, end), rows_max)?;
         match needed.rest.filter(|rest| rest < end) {
             Some(rest) => progress.unindexed[0].0 = rest,
             None => _ = progress.unindexed.remove(0),
@@ -68,10 +69,10 @@ impl Store {
         let added = needed.entries.len() as u64;
         let mut batch = batch_of(needed.entries);
         batch.put(Space::Indexes, state.index.state_key(), progress.encode());
-        self.engine.write(batch, Durability::NoSync)?;
+        self.shared.engine.write(batch, Durability::NoSync)?;
         *state.progress.lock() = progress;
         state.changes.fetch_add(added, Ordering::Relaxed);
-        self.stats.index_entries_built.fetch_add(added, Ordering::Relaxed);
+        self.shared.stats.index_entries_built.fetch_add(added, Ordering::Relaxed);
         Ok(())
     }
 
@@ -80,20 +81,20 @@ impl Store {
     ///
     /// # Errors
     /// If the table or the index is gone, or the disk fails.
-    pub fn verify_index(
+    pub fn verify(
         &self,
         table: TableRef,
         id: IndexId,
         resume: &[u8],
         rows_max: usize,
     ) -> Result<IndexVerification, StoreError> {
-        let _work = self.index_work.lock();
+        let _work = self.work.lock();
         let (definition, state) = self.index(table, id)?;
         let missing = self.missing_entries(&definition, &state, resume, rows_max)?;
         let count = missing.entries.len();
         if count > 0 {
-            self.engine.write(batch_of(missing.entries), Durability::Sync)?;
-            self.stats.index_entries_missing.fetch_add(count as u64, Ordering::Relaxed);
+            self.shared.engine.write(batch_of(missing.entries), Durability::Sync)?;
+            self.shared.stats.index_entries_missing.fetch_add(count as u64, Ordering::Relaxed);
         }
         if missing.rest.is_none() {
             state.wants_full_sweep.store(true, Ordering::Relaxed);
@@ -105,8 +106,8 @@ impl Store {
     ///
     /// # Errors
     /// If the table or the index is gone, or the disk fails.
-    pub fn check_index(&self, table: TableRef, id: IndexId, now_s: i64) -> Result<IndexCheck, StoreError> {
-        let _work = self.index_work.lock();
+    pub fn check(&self, table: TableRef, id: IndexId, now_s: i64) -> Result<IndexCheck, StoreError> {
+        let _work = self.work.lock();
         let (definition, state) = self.index(table, id)?;
         let is_built = state.progress.lock().unindexed.is_empty();
         let (mut check, mut resume) = (IndexCheck { is_built, ..IndexCheck::default() }, Some(Vec::new()));
@@ -115,8 +116,8 @@ impl Store {
             check.missing += missing.entries.len();
             resume = missing.rest;
         }
-        let (snapshot, (start, end)) = (self.engine.snapshot()?, state.index.entries());
-        let values = Values::new(&*snapshot, &self.filter, &definition);
+        let (snapshot, (start, end)) = (self.shared.engine.snapshot()?, state.index.entries());
+        let values = Values::new(&*snapshot, &self.shared.filter, &definition);
         if definition.is_vector {
             VectorCheck::new(&*snapshot, values, &state).count(&mut check, now_s)?;
             return Ok(check);
@@ -130,7 +131,7 @@ impl Store {
         Ok(check)
     }
 
-    /// The caller must hold `Store::index_work`, so that the progress does not change.
+    /// The caller must hold `Indexer::work`, so that the progress does not change.
     fn missing_entries(
         &self,
         definition: &IndexDefinition,
@@ -139,9 +140,9 @@ impl Store {
         rows_max: usize,
     ) -> Result<Needed, StoreError> {
         let (start, end) = key::token_range(state.index.table, Token::MIN, Token::MAX);
-        let (snapshot, progress) = (self.engine.snapshot()?, state.progress.lock().clone());
+        let (snapshot, progress) = (self.shared.engine.snapshot()?, state.progress.lock().clone());
         let needed = self.needed_entries(&*snapshot, definition, state, (resume.max(&start[..]), &end), rows_max)?;
-        let mut vectors = VectorCheck::new(&*snapshot, Values::new(&*snapshot, &self.filter, definition), state);
+        let mut vectors = VectorCheck::new(&*snapshot, Values::new(&*snapshot, &self.shared.filter, definition), state);
         let mut entries = Vec::new();
         for entry in needed.entries {
             let row_key = keys::engine_key(&entry)?;
@@ -170,7 +171,7 @@ impl Store {
         let generation = state.generation();
         let expired_s = state.progress.lock().expired_s;
         let mut scan = TableScan::new(snapshot, definition.source, range, true)?;
-        let mut values = Values::new(snapshot, &self.filter, definition);
+        let mut values = Values::new(snapshot, &self.shared.filter, definition);
         let (mut entries, mut rows, mut size_bytes) = (Vec::new(), 0, 0);
         while let Some(place) = scan.next_place()? {
             let needed = match definition.is_vector {

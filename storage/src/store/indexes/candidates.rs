@@ -18,7 +18,7 @@ use crate::engine::Snapshot;
 use crate::index::{IndexId, Lookup, Source};
 use crate::model::ReadResult;
 use crate::store::read::EngineRead;
-use crate::store::{Refusal, Store, StoreError};
+use crate::store::{Indexer, Refusal, StoreError};
 
 /// Checking a hit against its row costs about as much as scanning this many rows.
 pub(super) const HIT_COST_ROWS: usize = 8;
@@ -34,7 +34,7 @@ const HITS_GROWTH: usize = 4;
 /// Size of the rows that one lookup reads before its answer is cut off, in bytes.
 const READ_BYTES_MAX: usize = 64 << 20;
 
-impl Store {
+impl Indexer {
     /// Answers a lookup. `None`: the read has a limit on its rows, and would exceed that limit.
     pub(in crate::store) fn read_candidates(
         &self,
@@ -56,7 +56,7 @@ impl Store {
         let generations = progress.generations.clone();
         drop(progress);
         let has_entries = is_covered && !definition.is_vector;
-        let values = Values::new(&*snapshot, &self.filter, &definition);
+        let values = Values::new(&*snapshot, &self.shared.filter, &definition);
         let wanted = match lookup {
             Lookup::Ranges(ranges) => Wanted::ranges(ranges),
             Lookup::Containing(part) => Wanted::Containing(part.clone()),
@@ -66,16 +66,16 @@ impl Store {
                 let range = (&start[..], &end[..]);
                 let has_codes = is_covered && definition.is_vector;
                 let counter = if has_codes && nearest.by_codes(&*snapshot, state.index, generations, range)? {
-                    &self.stats.index_vector_lookups
+                    &self.shared.stats.index_vector_lookups
                 } else {
                     nearest.by_scan(TableScan::new(&*snapshot, definition.source, range, false)?)?;
-                    &self.stats.index_vector_scans
+                    &self.shared.stats.index_vector_scans
                 };
                 state.note_lookup(counter, nearest.wasted_lookups)?;
                 return nearest.finish().map(Some);
             }
         };
-        let settings = self.settings.indexes;
+        let settings = self.shared.settings.indexes;
         let mut search = Search {
             snapshot: &*snapshot,
             index: state.index,
@@ -92,13 +92,15 @@ impl Store {
         };
         let hits_min = (command.row_limit as usize).saturating_add(SPARE_HITS);
         let counter = match (has_entries, read.rows_max) {
-            (true, Some(rows_max)) if search.briefly(hits_min, rows_max as usize)? => &self.stats.index_lookups,
+            (true, Some(rows_max)) if search.briefly(hits_min, rows_max as usize)? => &self.shared.stats.index_lookups,
             (_, Some(_)) => return Ok(None),
-            (true, None) if search.by_entries(hits_min, settings.entries_before_scan)? => &self.stats.index_lookups,
-            (true, None) => &self.stats.index_wide_scans,
+            (true, None) if search.by_entries(hits_min, settings.entries_before_scan)? => {
+                &self.shared.stats.index_lookups
+            }
+            (true, None) => &self.shared.stats.index_wide_scans,
             (false, None) => {
                 search.scan(&mut search.table_scan()?, usize::MAX)?;
-                &self.stats.index_unbuilt_scans
+                &self.shared.stats.index_unbuilt_scans
             }
         };
         state.note_lookup(counter, search.stale_hits)?;

@@ -10,7 +10,7 @@ use super::state::{IndexState, Progress};
 use super::sweep::Sweep;
 use crate::engine::{Batch, Compacted, Durability, Space};
 use crate::index::IndexDefinition;
-use crate::store::{Store, StoreError};
+use crate::store::{Indexer, StoreError};
 
 /// An index with few changes is swept once in the time that this many entries per second take: about 0.5% of a core.
 const SWEPT_ENTRIES_PER_S: u64 = 20_000;
@@ -24,7 +24,7 @@ const VECTOR_SWEEP_COST: u64 = 12;
 /// How long an index waits after a step has failed or was postponed, in seconds.
 const RETRY_INTERVAL_S: u64 = 5;
 
-/// The times and limits for one step of [`Store::maintain_indexes`].
+/// The times and limits for one step of [`Indexer::maintain`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct IndexRules {
     /// The present time, in seconds since 1970.
@@ -38,7 +38,7 @@ pub struct IndexRules {
     pub is_disk_low: bool,
 }
 
-/// The result of one step of [`Store::maintain_indexes`].
+/// The result of one step of [`Indexer::maintain`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum IndexStep {
     /// No index has work that is due.
@@ -68,18 +68,18 @@ pub(super) struct Schedule {
     has_expiring: bool,
 }
 
-impl Store {
+impl Indexer {
     /// Does one bounded step of building an index, of sweeping its stale entries, or of deleting a dropped index. Only one thread
     /// may call it, again and again.
     ///
     /// # Errors
     /// If the disk fails or a row is damaged. The other indexes continue, and the failed index tries again after some seconds.
-    pub fn maintain_indexes(&self, rules: &IndexRules) -> Result<IndexStep, StoreError> {
+    pub fn maintain(&self, rules: &IndexRules) -> Result<IndexStep, StoreError> {
         let mut indexes: Vec<LocalIndex> = {
-            let tables = self.tables.read();
+            let tables = self.shared.tables.read();
             tables.indexes.all().filter(|_| tables.indexes.is_set).cloned().collect()
         };
-        let last = *self.index_work.lock();
+        let last = *self.work.lock();
         indexes.sort_unstable_by_key(|index| (Some(index.state.index) <= last, index.state.index));
         for LocalIndex { definition, state } in indexes {
             let mut schedule = state.schedule.lock();
@@ -97,7 +97,7 @@ impl Store {
                 state.changes.fetch_add(1, Ordering::Relaxed);
             }
             if step != Ok(IndexStep::Idle) {
-                *self.index_work.lock() = Some(state.index);
+                *self.work.lock() = Some(state.index);
                 return step;
             }
         }
@@ -111,7 +111,7 @@ impl Store {
         schedule: &mut Schedule,
         rules: &IndexRules,
     ) -> Result<IndexStep, StoreError> {
-        let _work = self.index_work.lock();
+        let _work = self.work.lock();
         let mut progress = state.progress.lock();
         if progress.expired_s > rules.now_s {
             // A sweep ran while the clock was ahead. Lookups would have to scan until that time has come.
@@ -121,7 +121,7 @@ impl Store {
         drop(progress);
         if !is_built {
             if !std::mem::replace(&mut schedule.has_waited, true) {
-                self.wait_for_commits();
+                self.shared.shards.wait_for_commits();
             }
             return self.build_some(definition, state, rules.rows_per_step).map(|()| IndexStep::Built);
         }
@@ -148,7 +148,8 @@ impl Store {
     /// Whether the index may have twice as many entries as it needs, or a vector index has many marks.
     fn has_many_changes(&self, definition: &IndexDefinition, state: &IndexState) -> bool {
         let divisor = if definition.is_vector { VECTOR_CHANGES_DIVISOR } else { 1 };
-        let changes_max = (state.progress.lock().live_entries / divisor).max(self.settings.indexes.sweep_changes_min);
+        let changes_max =
+            (state.progress.lock().live_entries / divisor).max(self.shared.settings.indexes.sweep_changes_min);
         state.changes.load(Ordering::Relaxed) >= changes_max.max(1)
     }
 
@@ -165,7 +166,7 @@ impl Store {
         let is_full = state.wants_full_sweep.swap(false, Ordering::Relaxed)
             || fully_swept_s.is_some_and(|swept_s| has_passed(swept_s, full_interval_s));
         let cost = if definition.is_vector { VECTOR_SWEEP_COST } else { 1 };
-        let interval_s = self.settings.indexes.sweep_interval_min_s.max(entries * cost / SWEPT_ENTRIES_PER_S);
+        let interval_s = self.shared.settings.indexes.sweep_interval_min_s.max(entries * cost / SWEPT_ENTRIES_PER_S);
         let is_old = has_passed(*schedule.swept_s.get_or_insert(rules.now_s), interval_s);
         let has_changed = schedule.has_expiring || state.changes.load(Ordering::Relaxed) > 0;
         let is_due =
@@ -189,7 +190,7 @@ impl Store {
         progress.generations = state.generation()..=state.generation();
         let mut batch = Batch::new();
         batch.put(Space::Indexes, state.index.state_key(), progress.encode());
-        self.engine.write(batch, Durability::NoSync)?;
+        self.shared.engine.write(batch, Durability::NoSync)?;
         *state.progress.lock() = progress;
         Ok(())
     }
@@ -204,28 +205,28 @@ impl Store {
         let (start, end) = (state.index.state_key(), state.index.dropped_key());
         let mut batch = Batch::new();
         {
-            let _work = self.index_work.lock();
-            let tables = self.tables.read();
+            let _work = self.work.lock();
+            let tables = self.shared.tables.read();
             if !tables.indexes.all().any(|index| Arc::ptr_eq(&index.state, state) && index.definition.is_none()) {
                 return Ok(IndexStep::Idle);
             }
             state.invalidate(&mut batch);
         }
         // Commits that began with the index may still add entries.
-        self.wait_for_commits();
+        self.shared.shards.wait_for_commits();
         batch.delete_range(Space::Indexes, start.clone(), end.clone());
         batch.put(Space::Indexes, end.clone(), Bytes::new());
-        self.engine.write(batch, Durability::NoSync)?;
-        let file_bytes = self.engine.range_bytes(Space::Indexes, &start, &end);
+        self.shared.engine.write(batch, Durability::NoSync)?;
+        let file_bytes = self.shared.engine.range_bytes(Space::Indexes, &start, &end);
         // An older snapshot would keep the compaction from dropping the entries.
         let is_reclaimed = file_bytes == 0
-            || self.engine.wait_for_snapshots()
-                && self.engine.compact_range(Space::Indexes, &start, &end, file_bytes)? == Compacted::All;
+            || self.shared.engine.wait_for_snapshots()
+                && self.shared.engine.compact_range(Space::Indexes, &start, &end, file_bytes)? == Compacted::All;
         if is_reclaimed {
             let mut batch = Batch::new();
             batch.delete(Space::Indexes, end);
-            self.engine.write(batch, Durability::NoSync)?;
-            self.tables.write().indexes.forget(state);
+            self.shared.engine.write(batch, Durability::NoSync)?;
+            self.shared.tables.write().indexes.forget(state);
         } else {
             schedule.failed_s = Some(rules.now_s);
         }

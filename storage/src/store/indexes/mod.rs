@@ -8,7 +8,7 @@
 //! - [`vectors`] has the parts in which vector indexes differ.
 //! - [`maintain`] schedules the background work: [`build`], [`sweep`], and deleting dropped indexes.
 //!
-//! Lock order: `Store::index_work`, the shards, `Store::tables`, the progress of an index.
+//! Lock order: `Indexer::work`, the shards, `Shared::tables`, the progress of an index.
 
 mod build;
 mod candidates;
@@ -26,14 +26,16 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use parking_lot::Mutex;
+
 pub use build::{IndexCheck, IndexVerification};
-pub(super) use keys::IndexRef;
 pub use maintain::{IndexRules, IndexStep};
 
-use super::{Refusal, Store, StoreError};
+use super::{Refusal, Shared, StoreError};
 use crate::engine::{Batch, Direction, Durability, Engine, Space};
 use crate::index::{IndexDefinition, IndexId};
 use crate::model::TableRef;
+use keys::IndexRef;
 use state::{IndexState, Progress};
 
 /// Settings of the secondary indexes.
@@ -139,6 +141,11 @@ impl Indexes {
         }
     }
 
+    /// Has all entries of a table's indexes checked, because some of its rows were removed without a write.
+    pub(super) fn request_full_sweep(&self, table: TableRef) {
+        self.of(table).iter().for_each(|index| index.state.wants_full_sweep.store(true, Ordering::Relaxed));
+    }
+
     /// Forgets a dropped index whose entries are deleted.
     fn forget(&mut self, state: &Arc<IndexState>) {
         if let Some(indexes) = self.by_table.get_mut(&state.index.table) {
@@ -148,18 +155,35 @@ impl Indexes {
     }
 }
 
-impl Store {
-    /// Sets the indexes of all tables. Writes maintain them from now on. [`Store::maintain_indexes`] builds the new indexes,
-    /// and deletes the entries of all indexes that are not listed. Call it before [`Store::set_tables`], or a new index counts as
+/// Builds, sweeps, verifies and searches the secondary indexes of a store.
+pub struct Indexer {
+    shared: Arc<Shared>,
+    /// The index that had the last step of background work. Locked during such a step, and while files are ingested.
+    work: Mutex<Option<IndexRef>>,
+}
+
+impl Indexer {
+    pub(super) fn new(shared: Arc<Shared>) -> Self {
+        Indexer { shared, work: Mutex::default() }
+    }
+
+    /// Keeps builds and sweeps from running until the result is dropped.
+    pub(super) fn pause(&self) -> impl Sized {
+        self.work.lock()
+    }
+
+    /// Sets the indexes of all tables. Writes maintain them from now on. [`Indexer::maintain`] builds the new indexes,
+    /// and deletes the entries of all indexes that are not listed. Call it before `Store::set_tables`, or a new index counts as
     /// dropped for a moment.
     pub fn set_indexes(&self, definitions: Vec<(TableRef, IndexDefinition)>) {
-        self.tables.write().indexes.set(definitions);
+        self.shared.tables.write().indexes.set(definitions);
     }
 
     /// The state of an index; `None` if this replica does not know the index.
-    pub fn index_status(&self, table: TableRef, id: IndexId) -> Option<IndexStatus> {
+    pub fn status(&self, table: TableRef, id: IndexId) -> Option<IndexStatus> {
         let (_, state) = self.index(table, id).ok()?;
-        let disk_bytes = self.engine.range_bytes(Space::Indexes, &state.index.state_key(), &state.index.end_key());
+        let disk_bytes =
+            self.shared.engine.range_bytes(Space::Indexes, &state.index.state_key(), &state.index.end_key());
         let progress = state.progress.lock();
         let is_built = progress.unindexed.is_empty();
         let done = if is_built { 1.0 } else { progress.done(table) };
@@ -167,17 +191,10 @@ impl Store {
     }
 
     fn index(&self, table: TableRef, id: IndexId) -> Result<(IndexDefinition, Arc<IndexState>), Refusal> {
-        let tables = self.tables.read();
+        let tables = self.shared.tables.read();
         tables.check(table)?;
         let index = tables.indexes.of(table).iter().find(|index| index.state.index.id == id);
         let defined = index.and_then(|index| Some((index.definition.clone()?, index.state.clone())));
         defined.ok_or_else(|| tables.refusal_of_index(id))
-    }
-
-    /// Has all entries of a table's indexes checked, because some of its rows were removed without a write.
-    pub(super) fn request_full_sweep(&self, table: TableRef) {
-        for index in self.tables.read().indexes.of(table) {
-            index.state.wants_full_sweep.store(true, Ordering::Relaxed);
-        }
     }
 }

@@ -26,7 +26,7 @@ pub(crate) type KeyRange = (Vec<u8>, Vec<u8>);
 #[derive(Debug)]
 pub(super) struct IndexState {
     pub index: IndexRef,
-    /// Changed only under `Store::index_work`. A change that gives up entries is made here before it is written; a change that
+    /// Changed only under `Indexer::work`. A change that gives up entries is made here before it is written; a change that
     /// relies on new entries is made after they are written.
     pub progress: Mutex<Progress>,
     /// The table was written without this index, or the entries are being deleted. This state is never used again.

@@ -16,7 +16,7 @@ use super::values::{NEVER, Place, Values};
 use crate::engine::{Batch, Durability, Snapshot, Space};
 use crate::index::IndexDefinition;
 use crate::key;
-use crate::store::{Store, StoreError};
+use crate::store::{Indexer, StoreError};
 
 /// Number of entries in the sample of a chunk. Chunks of up to twice as many entries are always checked in full.
 const SAMPLE_ENTRIES: usize = 32;
@@ -137,8 +137,8 @@ impl<'a> EntryCheck<'a> {
     }
 }
 
-impl Store {
-    /// Does the next step of a sweep. The caller must hold `Store::index_work`.
+impl Indexer {
+    /// Does the next step of a sweep. The caller must hold `Indexer::work`.
     pub(super) fn sweep_some(
         &self,
         definition: &IndexDefinition,
@@ -146,8 +146,8 @@ impl Store {
         sweep: &mut Sweep,
         rules: &IndexRules,
     ) -> Result<(), StoreError> {
-        let snapshot = self.engine.snapshot()?;
-        let mut rows = EntryCheck::new(Values::new(&*snapshot, &self.filter, definition), state.index);
+        let snapshot = self.shared.engine.snapshot()?;
+        let mut rows = EntryCheck::new(Values::new(&*snapshot, &self.shared.filter, definition), state.index);
         if sweep.unchecked.is_empty() {
             let mut chunk = sweep.read_chunk(&*snapshot, state.index, rules.rows_per_step)?;
             if !sweep.is_worth_checking(&mut rows, &chunk, rules)? {
@@ -156,18 +156,19 @@ impl Store {
             chunk.sort_by_cached_key(|entry| std::cmp::Reverse(keys::engine_key(entry).ok()));
             sweep.unchecked = chunk;
         }
-        let mut stale = vec![Vec::new(); self.shards.len()];
+        let mut stale = vec![Vec::new(); self.shared.shards.count()];
         while let Some(entry) = sweep.unchecked.pop() {
             if sweep.is_stale(&mut rows, &entry, rules)? {
-                stale[self.shard_of(key::parse_engine_key(&keys::engine_key(&entry)?)?.token)].push(entry);
+                stale[self.shared.shards.number_of(key::parse_engine_key(&keys::engine_key(&entry)?)?.token)]
+                    .push(entry);
             }
             if rows.values.read_bytes >= STEP_BYTES_MAX {
                 break;
             }
         }
-        for (shard, entries) in self.shards.iter().zip(&stale) {
+        for (shard, entries) in stale.iter().enumerate() {
             for entries in entries.chunks(REMOVED_PER_LOCK) {
-                let _writes_wait = shard.recent.lock();
+                let _writes_wait = self.shared.shards.recent(shard);
                 sweep.kept -= self.remove_if_stale(definition, state, entries, rules)?;
             }
         }
@@ -183,8 +184,8 @@ impl Store {
         entries: &[Vec<u8>],
         rules: &IndexRules,
     ) -> Result<u64, StoreError> {
-        let snapshot = self.engine.snapshot()?;
-        let mut rows = EntryCheck::new(Values::new(&*snapshot, &self.filter, definition), state.index);
+        let snapshot = self.shared.engine.snapshot()?;
+        let mut rows = EntryCheck::new(Values::new(&*snapshot, &self.shared.filter, definition), state.index);
         let (mut batch, mut expired_s) = (Batch::new(), i64::MIN);
         for entry in entries {
             let needed_until_s = rows.needed_until_s(entry)?;
@@ -198,8 +199,8 @@ impl Store {
             state.change(&mut batch, |progress| progress.expired_s = progress.expired_s.max(expired_s));
         }
         if removed > 0 {
-            self.engine.write(batch, Durability::NoSync)?;
-            self.stats.index_entries_swept.fetch_add(removed, Ordering::Relaxed);
+            self.shared.engine.write(batch, Durability::NoSync)?;
+            self.shared.stats.index_entries_swept.fetch_add(removed, Ordering::Relaxed);
         }
         Ok(removed)
     }

@@ -16,7 +16,7 @@ use crate::header::Header;
 use crate::index::{IndexDefinition, Source};
 use crate::key;
 use crate::model::{CellContent, ColumnId, Partition, Row, TableRef};
-use crate::store::{Store, StoreError};
+use crate::store::{Indexer, StoreError};
 
 /// The changes that a deletion counts for: it may add a stale entry, and takes away a live one.
 const DELETION_CHANGES: u64 = 2;
@@ -57,21 +57,21 @@ impl Indexes {
     }
 }
 
-impl Store {
+impl Indexer {
     /// Durably records that these parts of a table are about to get rows without entries. The caller must hold
-    /// `Store::index_work` until the rows are there, so that the build cannot pass them too early.
+    /// `Indexer::work` until the rows are there, so that the build cannot pass them too early.
     pub(in crate::store) fn mark_unindexed(&self, table: TableRef, ranges: &[KeyRange]) -> Result<(), StoreError> {
         if ranges.is_empty() || is_planted(Bug::StreamWithoutIndexing) {
             return Ok(());
         }
         let mut batch = Batch::new();
-        for LocalIndex { definition, state } in self.tables.read().indexes.of(table) {
+        for LocalIndex { definition, state } in self.shared.tables.read().indexes.of(table) {
             match definition {
                 Some(_) => state.change(&mut batch, |progress| progress.add_unindexed(ranges)),
                 None => state.invalidate(&mut batch),
             }
         }
-        if batch.is_empty() { Ok(()) } else { Ok(self.engine.write(batch, Durability::Sync)?) }
+        if batch.is_empty() { Ok(()) } else { Ok(self.shared.engine.write(batch, Durability::Sync)?) }
     }
 }
 

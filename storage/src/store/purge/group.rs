@@ -18,9 +18,9 @@ use crate::format::Stored;
 use crate::header::Header;
 use crate::key;
 use crate::model::{ColumnId, Deletion, Row, Slice};
-use crate::store::locked_shard::LockedShard;
 use crate::store::read::PositionedCursor;
-use crate::store::{Store, StoreError};
+use crate::store::shards::LockedShard;
+use crate::store::{Shared, StoreError};
 use crate::stub::{HashForm, first_stub_s, make_stubs};
 use crate::trees::CommitMarks;
 
@@ -97,10 +97,10 @@ impl Step {
 
 impl Group {
     /// Has the shards watch these partitions, which must be distinct.
-    pub fn begin(store: &Store, rules: PurgeRules, targets: Vec<Target>) -> Self {
+    pub fn begin(shared: &Shared, rules: PurgeRules, targets: Vec<Target>) -> Self {
         let job = |Target { prefix, rows }| {
             // No write can reach a partition whose key is malformed, so any shard will do.
-            let shard = key::parse_engine_key(&prefix).map_or(0, |parsed| store.shard_of(parsed.token));
+            let shard = key::parse_engine_key(&prefix).map_or(0, |parsed| shared.shards.number_of(parsed.token));
             Job {
                 prefix,
                 shard,
@@ -111,10 +111,10 @@ impl Group {
                 changes: Vec::new(),
             }
         };
-        let dropped = store.tables.read().dropped_columns(rules.table.id).to_vec();
+        let dropped = shared.tables.read().dropped_columns(rules.table.id).to_vec();
         let group = Group { rules, dropped, jobs: targets.into_iter().map(job).collect() };
         for (shard, jobs) in by_shard(group.jobs.iter()) {
-            let mut recent = store.shards[shard].recent.lock();
+            let mut recent = shared.shards.recent(shard);
             jobs.into_iter().for_each(|(_, job)| recent.watch(&job.prefix));
         }
         group
@@ -125,24 +125,24 @@ impl Group {
     }
 
     /// Gives up the remaining partitions.
-    pub fn abandon(&mut self, store: &Store) {
-        self.jobs.drain(..).for_each(|job| store.shards[job.shard].recent.lock().unwatch(&job.prefix));
+    pub fn abandon(&mut self, shared: &Shared) {
+        self.jobs.drain(..).for_each(|job| shared.shards.recent(job.shard).unwatch(&job.prefix));
     }
 
     /// Purges the next rows. Returns the number of bytes removed. After an error the group is done.
-    pub fn step(&mut self, store: &Store, progress: &mut PurgeProgress) -> Result<u64, StoreError> {
-        self.try_step(store, progress).inspect_err(|_| self.abandon(store))
+    pub fn step(&mut self, shared: &Shared, progress: &mut PurgeProgress) -> Result<u64, StoreError> {
+        self.try_step(shared, progress).inspect_err(|_| self.abandon(shared))
     }
 
-    fn try_step(&mut self, store: &Store, progress: &mut PurgeProgress) -> Result<u64, StoreError> {
+    fn try_step(&mut self, shared: &Shared, progress: &mut PurgeProgress) -> Result<u64, StoreError> {
         let purger = Purger {
-            store,
+            shared,
             rules: self.rules,
             dropped: &self.dropped,
-            makes_stubs: store.hash_form() == HashForm::Stubs,
+            makes_stubs: shared.hash_form() == HashForm::Stubs,
         };
         let (mut step, mut finished) = (Step::default(), 0);
-        let snapshot = store.engine.snapshot()?;
+        let snapshot = shared.engine.snapshot()?;
         for job in &mut self.jobs {
             match purger.read(&*snapshot, job, &mut step) {
                 Ok(false) => break,
@@ -159,7 +159,7 @@ impl Group {
             purger.write(shard, &jobs, &mut step, progress)?;
         }
         if !step.later.is_empty() {
-            store.engine.write(step.later, Durability::NoSync)?;
+            shared.engine.write(step.later, Durability::NoSync)?;
         }
         self.jobs.drain(..finished);
         self.jobs.front_mut().into_iter().for_each(|job| job.changes.clear());
@@ -177,7 +177,7 @@ fn by_shard<'a>(jobs: impl Iterator<Item = &'a Job>) -> BTreeMap<usize, Vec<(usi
 
 /// Applies the rules to the partitions of a group.
 struct Purger<'a> {
-    store: &'a Store,
+    shared: &'a Shared,
     rules: PurgeRules,
     dropped: &'a [ColumnId],
     makes_stubs: bool,
@@ -244,7 +244,7 @@ impl Purger<'_> {
 
     /// Reads the header, and chooses the rows to read: the requested rows, and all rows under a purgeable tombstone.
     fn read_header(&self, snapshot: &dyn Snapshot, job: &mut Job, step: &mut Step) -> Result<(), StoreError> {
-        let may_exist = self.store.filter.may_contain(&job.prefix);
+        let may_exist = self.shared.filter.may_contain(&job.prefix);
         let stored = if may_exist { snapshot.get(Space::Headers, &job.prefix)? } else { None };
         job.stored_header.clone_from(&stored);
         step.bytes_read += stored.as_ref().map_or(0, Bytes::len);
@@ -322,7 +322,7 @@ impl Purger<'_> {
         step: &mut Step,
         progress: &mut PurgeProgress,
     ) -> Result<(), StoreError> {
-        let (locked, marks) = (self.store.lock_shard(shard), self.store.marks.commit_marks());
+        let (locked, marks) = (self.shared.shards.lock(shard), self.shared.trees.commit_marks());
         let mut changes = ShardChanges { locked, batch: Batch::new(), marks, has_changed_content: false };
         for (job, is_read) in jobs {
             let oldest_write_us = changes.locked.recent.oldest_write_us(&job.prefix);
@@ -348,7 +348,7 @@ impl Purger<'_> {
             changes.locked.forget_dead_runs();
         }
         if !changes.batch.is_empty() {
-            self.store.engine.write(changes.batch, Durability::NoSync)?;
+            self.shared.engine.write(changes.batch, Durability::NoSync)?;
         }
         changes.marks.written();
         Ok(())
@@ -373,7 +373,7 @@ impl Purger<'_> {
             job.changes.iter().for_each(apply);
             return Ok(());
         }
-        let snapshot = self.store.engine.snapshot()?;
+        let snapshot = self.shared.engine.snapshot()?;
         let mut rows =
             PositionedCursor::new(snapshot.cursor_uncached(Space::Rows, &first.key, &key::successor(&last.key))?)?;
         for RowChange { key, .. } in &job.changes {
@@ -395,7 +395,7 @@ impl Purger<'_> {
         progress: &mut PurgeProgress,
     ) -> Result<(), StoreError> {
         let stored = match oldest_write_us {
-            Some(_) => self.store.engine.snapshot()?.get(Space::Headers, &job.prefix)?,
+            Some(_) => self.shared.engine.snapshot()?.get(Space::Headers, &job.prefix)?,
             None => job.stored_header.clone(),
         };
         let Some(stored) = stored else { return Ok(()) };

@@ -14,15 +14,18 @@ mod pass;
 mod scan;
 mod transient;
 
+use std::sync::Arc;
+
 use starling_ring::Token;
 
 pub use pass::{PurgePass, PurgeRules};
 
-use super::{Store, StoreError};
+use super::{Shared, StoreError};
 use crate::canonical::PurgeTimes;
 use crate::key;
 use crate::model::{Position, TableRef};
 use group::{Group, PARTITIONS_MAX, Target};
+use index::Inboxes;
 
 /// Which part of a table to purge.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -58,15 +61,30 @@ pub struct PurgeProgress {
     pub damaged: usize,
 }
 
-impl Store {
-    /// Purges the next partitions of a table, whether or not the purge index lists them. [`Store::begin_purge`] does the same
+/// Purges the tables of a store.
+pub struct Purger {
+    shared: Arc<Shared>,
+    inboxes: Inboxes,
+}
+
+impl Purger {
+    pub(super) fn new(shared: Arc<Shared>) -> Self {
+        Purger { shared, inboxes: Inboxes::default() }
+    }
+
+    /// The part of the purge index in which writes are recorded.
+    pub(super) fn inboxes(&self) -> &Inboxes {
+        &self.inboxes
+    }
+
+    /// Purges the next partitions of a table, whether or not the purge index lists them. [`Purger::begin_purge`] does the same
     /// for a whole table without reading the partitions that have nothing to purge.
     ///
     /// # Errors
     /// If the table is gone, or the disk fails.
     pub fn purge(&self, command: &PurgeCommand) -> Result<PurgeProgress, StoreError> {
         let PurgeCommand { table, gc_grace_s, now_s, .. } = *command;
-        self.check_table(table)?;
+        self.shared.check_table(table)?;
         let (mut from, end) = key::token_range(table, command.start, command.end);
         if let Some(resume) = &command.resume {
             from = from.max(key::partition_end(&key::partition_prefix(table, resume.token, &resume.key)));
@@ -75,23 +93,23 @@ impl Store {
         let rules =
             PurgeRules { table, purge_before_s, stub_before_s: now_s, now_s, gc_grace_s, may_be_downgraded: false };
         // Raise the horizon first, so that the Merkle trees do not count the data that is about to be purged.
-        self.trees().raise_purge_horizon(table, purge_before_s)?;
+        self.shared.trees().raise_purge_horizon(table, purge_before_s)?;
         let mut progress = PurgeProgress::default();
         let mut partitions_left = command.partitions_max.max(1);
         while partitions_left > 0 {
-            let prefixes = scan::partitions(self, &from, &end, partitions_left.min(PARTITIONS_MAX))?;
+            let prefixes = scan::partitions(&self.shared, &from, &end, partitions_left.min(PARTITIONS_MAX))?;
             let Some(last) = prefixes.last() else { break };
             (from, partitions_left) = (key::partition_end(last), partitions_left - prefixes.len());
             if partitions_left == 0 {
                 let parsed = key::parse_engine_key(last)?;
                 progress.resume = Some(Position { token: parsed.token, key: parsed.key, clustering: None });
             }
-            let mut group = Group::begin(self, rules, prefixes.into_iter().map(Target::whole).collect());
+            let mut group = Group::begin(&self.shared, rules, prefixes.into_iter().map(Target::whole).collect());
             while !group.is_done() {
-                group.step(self, &mut progress)?;
+                group.step(&self.shared, &mut progress)?;
             }
         }
-        self.stats.purged(&progress);
+        self.shared.stats.purged(&progress);
         Ok(progress)
     }
 }

@@ -12,7 +12,7 @@ use super::{PurgeProgress, scan};
 use crate::engine::{Batch, Durability, Space};
 use crate::key;
 use crate::model::TableRef;
-use crate::store::{Store, StoreError};
+use crate::store::{Purger, StoreError};
 use crate::trees::{Interval, TABLE_LENGTH};
 
 /// What may be purged from a table. Times are in seconds since 1970.
@@ -52,7 +52,7 @@ enum Stage {
     Done,
 }
 
-/// A pass in flight. Call [`Store::purge_some`] until it is done or fails.
+/// A pass in flight. Call [`Purger::purge_some`] until it is done or fails.
 pub struct PurgePass {
     rules: PurgeRules,
     stage: Stage,
@@ -86,17 +86,17 @@ impl PurgePass {
         (self.stage, self.next_key, self.end_key) = (stage, first.key(self.table(), &[]), last.end(self.table()));
     }
 
-    fn enter_idle_inbox(&mut self, store: &Store, stage: Stage) {
-        let idle = Section::Inbox(!store.inboxes.uses_second(self.table()));
+    fn enter_idle_inbox(&mut self, purger: &Purger, stage: Stage) {
+        let idle = Section::Inbox(!purger.inboxes.uses_second(self.table()));
         self.enter(stage, idle, idle);
     }
 
-    fn next_stage(&mut self, store: &Store) {
+    fn next_stage(&mut self, purger: &Purger) {
         match self.stage {
             Stage::IdleInbox => {
-                store.inboxes.switch(self.table());
-                store.wait_for_commits();
-                self.enter_idle_inbox(store, Stage::Inbox);
+                purger.inboxes.switch(self.table());
+                purger.shared.shards.wait_for_commits();
+                self.enter_idle_inbox(purger, Stage::Inbox);
             }
             Stage::Inbox => self.enter(Stage::Due, Section::Due(i64::MIN), Section::Due(self.rules.purge_before_s)),
             Stage::Due => {
@@ -106,25 +106,27 @@ impl PurgePass {
         }
     }
 
-    fn step(&mut self, store: &Store, progress: &mut PurgeProgress) -> Result<(), StoreError> {
+    fn step(&mut self, purger: &Purger, progress: &mut PurgeProgress) -> Result<(), StoreError> {
         if let Some(scan) = &mut self.scan {
-            self.freed_bytes += scan.step(store, progress)?;
+            self.freed_bytes += scan.step(&purger.shared, progress)?;
             if self.scan.take_if(|scan| scan.is_done()).is_some() {
-                store.inboxes.set_scanned(self.table(), self.rules.purge_before_s);
+                purger.inboxes.set_scanned(self.table(), self.rules.purge_before_s);
             }
             return Ok(());
         }
         while self.group.is_none() && !self.is_done() {
-            match self.next_targets(store, progress)? {
-                Some((targets, when_done)) => self.group = Some((Group::begin(store, self.rules, targets), when_done)),
-                None => self.next_stage(store),
+            match self.next_targets(purger, progress)? {
+                Some((targets, when_done)) => {
+                    self.group = Some((Group::begin(&purger.shared, self.rules, targets), when_done))
+                }
+                None => self.next_stage(purger),
             }
         }
         if let Some((group, _)) = &mut self.group {
-            self.freed_bytes += group.step(store, progress)?;
+            self.freed_bytes += group.step(&purger.shared, progress)?;
         }
         if let Some((_, when_done)) = self.group.take_if(|(group, _)| group.is_done()) {
-            store.engine.write(when_done, Durability::NoSync)?;
+            purger.shared.engine.write(when_done, Durability::NoSync)?;
         }
         Ok(())
     }
@@ -132,10 +134,10 @@ impl PurgePass {
     /// The partitions of the next entries, and the batch that removes those entries; `None` at the end of the stage.
     fn next_targets(
         &mut self,
-        store: &Store,
+        purger: &Purger,
         progress: &mut PurgeProgress,
     ) -> Result<Option<(Vec<Target>, Batch)>, StoreError> {
-        let snapshot = store.engine.snapshot()?;
+        let snapshot = purger.shared.engine.snapshot()?;
         let mut entries = snapshot.cursor_uncached(Space::Trees, &self.next_key, &self.end_key)?;
         let (mut targets, mut when_done) = (Vec::<Target>::new(), Batch::new());
         while targets.len() < PARTITIONS_MAX && entries.advance()? {
@@ -151,7 +153,7 @@ impl PurgePass {
                 Entry::Interval(_) if !targets.is_empty() => break,
                 Entry::Interval(interval) => {
                     self.next_key = key::successor(key).to_vec();
-                    return self.targets_in(store, key, &interval, progress).map(Some);
+                    return self.targets_in(purger, key, &interval, progress).map(Some);
                 }
             }
         }
@@ -161,7 +163,7 @@ impl PurgePass {
     /// The first partitions of the interval entry under `key`, and the batch that shortens the entry accordingly.
     fn targets_in(
         &self,
-        store: &Store,
+        purger: &Purger,
         key: &[u8],
         interval: &Interval,
         progress: &mut PurgeProgress,
@@ -169,14 +171,14 @@ impl PurgePass {
         let (from, end) = interval.engine_keys(self.table());
         let position = |key: Vec<u8>| Bytes::from(key).slice(TABLE_LENGTH..);
         let mut when_done = Batch::new();
-        let (prefixes, rest) = match scan::partitions(store, &from, &end, PARTITIONS_MAX) {
+        let (prefixes, rest) = match scan::partitions(&purger.shared, &from, &end, PARTITIONS_MAX) {
             Ok(prefixes) => {
                 let rest = prefixes.last().map(|last| position(key::partition_end(last)));
                 (prefixes, rest)
             }
             Err(error) if error.is_damage() => {
                 progress.damaged += 1;
-                let rest = scan::after_damage(store, &from, &end)?.map(position);
+                let rest = scan::after_damage(&purger.shared, &from, &end)?.map(position);
                 let skipped =
                     Interval { start: interval.start.clone(), end: rest.clone().unwrap_or(interval.end.clone()) };
                 self.rules.retry_section().add_interval(&mut when_done, self.table(), &skipped);
@@ -192,15 +194,15 @@ impl PurgePass {
     }
 }
 
-impl Store {
+impl Purger {
     /// Begins a pass over a table. Only one pass of a table may be in flight.
     ///
     /// # Errors
     /// If the table is gone, or the disk fails.
     pub fn begin_purge(&self, rules: PurgeRules) -> Result<PurgePass, StoreError> {
-        self.check_table(rules.table)?;
+        self.shared.check_table(rules.table)?;
         // Raise the horizon first, so that the Merkle trees do not count the data that is about to be purged.
-        self.trees().raise_purge_horizon(rules.table, rules.purge_before_s)?;
+        self.shared.trees().raise_purge_horizon(rules.table, rules.purge_before_s)?;
         self.queue_sweep_if_needed(rules)?;
         let (next_key, end_key) = (Vec::new(), Vec::new());
         let scan = self.inboxes.needs_scan(rules.table, rules.purge_before_s).then(|| TransientScan::new(rules));
@@ -212,18 +214,18 @@ impl Store {
     /// Queues the whole table if it has data that the index does not know: the writes of an older release, or the values of
     /// a column that was dropped since the last sweep.
     fn queue_sweep_if_needed(&self, PurgeRules { table, may_be_downgraded, .. }: PurgeRules) -> Result<(), StoreError> {
-        let dropped = self.tables.read().dropped_columns(table.id).len() as u64;
+        let dropped = self.shared.tables.read().dropped_columns(table.id).len() as u64;
         let (key, state) =
             (Section::LastSweep.key(table, &[]), [&[u8::from(may_be_downgraded)][..], &dropped.to_be_bytes()]);
-        if self.engine.get(Space::Trees, &key)?.is_some_and(|swept| swept == state.concat()) {
+        if self.shared.engine.get(Space::Trees, &key)?.is_some_and(|swept| swept == state.concat()) {
             return Ok(());
         }
         // Commits in flight may still write the dropped columns.
-        self.wait_for_commits();
+        self.shared.shards.wait_for_commits();
         let mut batch = Batch::new();
         batch.put(Space::Trees, key, state.concat());
         Section::Inbox(!self.inboxes.uses_second(table)).add_interval(&mut batch, table, &Interval::ALL);
-        Ok(self.engine.write(batch, Durability::NoSync)?)
+        Ok(self.shared.engine.write(batch, Durability::NoSync)?)
     }
 
     /// Does the next step of a pass, which takes a few milliseconds. `purge_before_s` is the horizon that is allowed now. If it
@@ -234,15 +236,15 @@ impl Store {
     pub fn purge_some(&self, pass: &mut PurgePass, purge_before_s: i64) -> Result<PurgeProgress, StoreError> {
         let mut progress = PurgeProgress::default();
         let is_allowed = purge_before_s >= pass.rules.purge_before_s;
-        let mut stepped = self.check_table(pass.table()).map_err(StoreError::from);
+        let mut stepped = self.shared.check_table(pass.table()).map_err(StoreError::from);
         if is_allowed {
             stepped = stepped.and_then(|()| pass.step(self, &mut progress));
         }
         if !is_allowed || stepped.is_err() {
             pass.stage = Stage::Done;
-            pass.group.take().into_iter().for_each(|(mut group, _)| group.abandon(self));
+            pass.group.take().into_iter().for_each(|(mut group, _)| group.abandon(&self.shared));
         }
-        self.stats.purged(&progress);
+        self.shared.stats.purged(&progress);
         stepped.map(|()| progress)
     }
 }

@@ -3,19 +3,24 @@
 use crate::engine::{Snapshot, Space};
 use crate::key;
 use crate::store::read::PositionedCursor;
-use crate::store::{Store, StoreError};
+use crate::store::{Shared, StoreError};
 use crate::trees::TABLE_LENGTH;
 
 /// The prefixes of the first partitions in `from..end`, at most `count_max`. The result is empty only at the end of the range.
 ///
 /// # Errors
 /// If the disk fails, or the data before the first partition is corrupt. Later corruption only ends the list early.
-pub(super) fn partitions(store: &Store, from: &[u8], end: &[u8], count_max: usize) -> Result<Vec<Vec<u8>>, StoreError> {
+pub(super) fn partitions(
+    shared: &Shared,
+    from: &[u8],
+    end: &[u8],
+    count_max: usize,
+) -> Result<Vec<Vec<u8>>, StoreError> {
     let mut prefixes = Vec::new();
     if from >= end {
         return Ok(prefixes);
     }
-    match list(&*store.engine.snapshot()?, from, end, count_max, &mut prefixes) {
+    match list(&*shared.engine.snapshot()?, from, end, count_max, &mut prefixes) {
         Err(error) if !error.is_damage() || prefixes.is_empty() => Err(error),
         _ => Ok(prefixes),
     }
@@ -44,7 +49,7 @@ fn list(
 
 /// An engine key after `from` at which data can be read again; `None` if there is none before `end`. The distance in tokens
 /// is doubled until a read succeeds, so the skipped part is at most about twice the damaged part.
-pub(super) fn after_damage(store: &Store, from: &[u8], end: &[u8]) -> Result<Option<Vec<u8>>, StoreError> {
+pub(super) fn after_damage(shared: &Shared, from: &[u8], end: &[u8]) -> Result<Option<Vec<u8>>, StoreError> {
     let (table, position) = from.split_at_checked(TABLE_LENGTH).unwrap_or((from, &[]));
     let token = u64::from_be_bytes(std::array::from_fn(|at| position.get(at).copied().unwrap_or(0)));
     for later in (0..u64::BITS).map_while(|bit| token.checked_add(1 << bit)) {
@@ -52,7 +57,7 @@ pub(super) fn after_damage(store: &Store, from: &[u8], end: &[u8]) -> Result<Opt
         if candidate.as_slice() >= end {
             break;
         }
-        match partitions(store, &candidate, end, 1) {
+        match partitions(shared, &candidate, end, 1) {
             Ok(_) => return Ok(Some(candidate)),
             Err(error) if error.is_damage() => {}
             Err(error) => return Err(error),

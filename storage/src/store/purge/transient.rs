@@ -14,7 +14,7 @@ use crate::engine::{Batch, Durability, Space};
 use crate::format::Stored;
 use crate::key;
 use crate::model::{Row, TableId};
-use crate::store::{Store, StoreError};
+use crate::store::{Purger, Shared, StoreError};
 
 /// A step ends when it has read this many rows, or this many bytes.
 const STEP_ROWS_MAX: usize = 512;
@@ -36,7 +36,7 @@ pub(super) struct TransientScan {
     end_key: Vec<u8>,
 }
 
-impl Store {
+impl Purger {
     /// Names the transient tables. A table must stay transient for its life, because the purge index lacks its writes.
     pub fn set_transient_tables(&self, tables: impl IntoIterator<Item = TableId>) {
         self.inboxes.set_transient(tables.into_iter().collect());
@@ -54,23 +54,23 @@ impl TransientScan {
     }
 
     /// Purges the next rows. Returns the number of bytes removed.
-    pub fn step(&mut self, store: &Store, progress: &mut PurgeProgress) -> Result<u64, StoreError> {
+    pub fn step(&mut self, shared: &Shared, progress: &mut PurgeProgress) -> Result<u64, StoreError> {
         let table = self.rules.table;
-        store.shards.iter().for_each(|shard| shard.recent.lock().watch_table(table));
-        let freed = self.read(store, progress).and_then(|dead| self.delete(store, dead, progress));
-        store.shards.iter().for_each(|shard| shard.recent.lock().unwatch_table(table));
+        shared.shards.each_recent(|recent| recent.watch_table(table));
+        let freed = self.read(shared, progress).and_then(|dead| self.delete(shared, dead, progress));
+        shared.shards.each_recent(|recent| recent.unwatch_table(table));
         freed
     }
 
     /// Finds the next dead rows, and groups them by shard.
     fn read(
         &mut self,
-        store: &Store,
+        shared: &Shared,
         progress: &mut PurgeProgress,
     ) -> Result<BTreeMap<usize, Vec<DeadRow>>, StoreError> {
         let times = PurgeTimes { now_s: self.rules.now_s, purge_before_s: self.rules.purge_before_s };
         let (mut dead, mut partition_key) = (BTreeMap::<usize, Vec<DeadRow>>::new(), Vec::new());
-        let snapshot = store.engine.snapshot()?;
+        let snapshot = shared.engine.snapshot()?;
         let mut rows = snapshot.cursor_uncached(Space::Rows, &self.next_key, &self.end_key)?;
         let (mut rows_read, mut bytes_read) = (0, 0);
         while rows_read < STEP_ROWS_MAX && bytes_read < STEP_BYTES_MAX {
@@ -82,7 +82,7 @@ impl TransientScan {
                 }
                 Err(error) if error.is_damage() => {
                     progress.damaged += 1;
-                    let readable = scan::after_damage(store, &self.next_key, &self.end_key)?;
+                    let readable = scan::after_damage(shared, &self.next_key, &self.end_key)?;
                     self.next_key = readable.unwrap_or_else(|| self.end_key.clone());
                     break;
                 }
@@ -103,7 +103,7 @@ impl TransientScan {
             reduce_row(&mut row, None, &times);
             if row_is_empty(&row) {
                 let row = DeadRow { key: key.to_vec(), prefix_length, value_length: value.len() };
-                dead.entry(store.shard_of(token)).or_default().push(row);
+                dead.entry(shared.shards.number_of(token)).or_default().push(row);
             }
         }
         progress.partitions += rows_read;
@@ -113,13 +113,13 @@ impl TransientScan {
     /// Deletes the rows that were not written since the step began.
     fn delete(
         &self,
-        store: &Store,
+        shared: &Shared,
         dead: BTreeMap<usize, Vec<DeadRow>>,
         progress: &mut PurgeProgress,
     ) -> Result<u64, StoreError> {
         let mut freed_bytes = 0;
         for (shard, rows) in dead {
-            let (locked, mut batch) = (store.lock_shard(shard), Batch::new());
+            let (locked, mut batch) = (shared.shards.lock(shard), Batch::new());
             for DeadRow { key, prefix_length, value_length } in rows {
                 if !locked.recent.was_written(self.rules.table, &key[..prefix_length]) {
                     (progress.keys, freed_bytes) = (progress.keys + 1, freed_bytes + key.len() + value_length);
@@ -127,7 +127,7 @@ impl TransientScan {
                 }
             }
             if !batch.is_empty() {
-                store.engine.write(batch, Durability::NoSync)?;
+                shared.engine.write(batch, Durability::NoSync)?;
             }
         }
         Ok(freed_bytes as u64)

@@ -11,14 +11,14 @@ use starling_query::plan::TableMutation;
 use starling_ring::{ConsistencyLevel, HostId};
 use starling_storage::model::Mutation;
 
+use super::Proposer;
 use super::purpose::Purpose;
 use super::round::{Round, Setting};
-use crate::request::coordinator::Coordinator;
 use crate::request::step::Replication;
 use crate::request::turn::WorkBatch;
 use crate::request::write::write_leg;
 
-impl Coordinator {
+impl Proposer {
     /// Commits a proposal that a quorum has accepted. `deciding` has the answers of the replicas that commit as they accept.
     pub(super) fn commit(
         &self,
@@ -44,10 +44,10 @@ impl Coordinator {
             .collect();
         let request = round.request(PartitionStep::Commit { ballot: *ballot, proposal });
         let Some(Outcome::Applied(Some(mutation))) = outcome else {
-            self.tell(others.into_iter(), *fence, &request, turn);
+            self.dispatcher.tell(others.into_iter(), *fence, &request, turn);
             return match outcome {
                 Some(outcome) => self.end(round.transaction, Ok(outcome), turn),
-                None => self.pause(0, turn, |this, turn| this.prepare(round.transaction, turn)),
+                None => self.dispatcher.pause(0, turn, |this, turn| this.proposer.prepare(round.transaction, turn)),
             };
         };
         if deciding.is_none() || !all_vote || !covers_level || others.iter().any(|host| *host != self.context.local) {
@@ -55,12 +55,14 @@ impl Coordinator {
         }
         // Only this node is left to commit, if it is a replica.
         let own = voters.replicas.iter().filter(|replica| others.contains(&replica.host)).copied().collect();
-        let gather = Gather::all(own, self.now_ms() + self.context.config.settings.write_request_timeout.ms);
+        let gather = Gather::all(own, self.dispatcher.now_ms() + self.context.config.settings.write_request_timeout.ms);
         let fence = *fence;
         self.leave_queue(&mut round.transaction, turn);
-        self.step(gather, fence, &request, round.trace(), turn, move |this, gather, turn| match gather.is_met() {
-            true => this.end(round.transaction, Ok(Outcome::Applied(None)), turn),
-            false => this.write_at_level(round, mutation, applied_by, None, turn),
+        self.dispatcher.step(gather, fence, &request, round.trace(), turn, move |this, gather, turn| {
+            match gather.is_met() {
+                true => this.proposer.end(round.transaction, Ok(Outcome::Applied(None)), turn),
+                false => this.proposer.write_at_level(round, mutation, applied_by, None, turn),
+            }
         });
     }
 
@@ -101,12 +103,12 @@ impl Coordinator {
             if matches!(transaction.purpose, Purpose::Count(_)) { WriteType::Counter } else { WriteType::Simple };
         let replication = Replication { leg, kind, applied_by, request, trace: transaction.purpose.trace() };
         if transaction.level == ConsistencyLevel::Any {
-            self.replicate(&view, replication, turn, |_, _, _| {});
+            self.dispatcher.replicate(&view, replication, turn, |_, _, _| {});
             return self.end(transaction, Ok(Outcome::Applied(None)), turn);
         }
         self.leave_queue(&mut transaction, turn);
-        self.replicate(&view, replication, turn, |this, result, turn| {
-            this.end(transaction, result.map(|()| Outcome::Applied(None)), turn)
+        self.dispatcher.replicate(&view, replication, turn, |this, result, turn| {
+            this.proposer.end(transaction, result.map(|()| Outcome::Applied(None)), turn)
         });
     }
 }

@@ -10,7 +10,7 @@ use starling_cql_lite::protocol::error::CqlError;
 use starling_ring::ConsistencyLevel;
 use starling_storage::model::TableId;
 
-use crate::request::coordinator::Coordinator;
+use super::Proposer;
 
 /// For how long a refusal is passed on to the transactions before the change is proposed again, in milliseconds.
 const REFUSAL_MS: u64 = 200;
@@ -20,12 +20,12 @@ type Refusal = (CqlError, u64);
 
 /// The tables whose companions this node is proposing, or has just failed to propose.
 #[derive(Clone, Default)]
-pub(in crate::request) struct CompanionRequests(Arc<Mutex<BTreeMap<TableId, Option<Refusal>>>>);
+pub(super) struct CompanionRequests(Arc<Mutex<BTreeMap<TableId, Option<Refusal>>>>);
 
-impl Coordinator {
+impl Proposer {
     /// Proposes a table's companions, unless that is in flight. The caller looks at the view again later.
     pub(super) fn request_companions(&self, table: &Table) -> Result<(), CqlError> {
-        let (id, now_ms) = (table.table.id, self.now_ms());
+        let (id, now_ms) = (table.table.id, self.dispatcher.now_ms());
         let mut requests = self.companion_requests.0.lock();
         requests.retain(|_, refusal| refusal.as_ref().is_none_or(|(_, at_ms)| now_ms < at_ms + REFUSAL_MS));
         if let Some(known) = requests.get(&id) {

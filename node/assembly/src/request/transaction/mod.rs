@@ -25,15 +25,17 @@ use starling_storage::model::{ReadCommand, ReadTarget};
 
 use super::call::ClientCall;
 use super::client::Parameters;
-use super::coordinator::Coordinator;
+use super::dispatcher::Dispatcher;
 use super::metrics::Locality;
 use super::read::ReadRun;
+use super::shard::Ended;
 use super::turn::WorkBatch;
-use crate::View;
-pub(super) use companions::CompanionRequests;
+use crate::context::Context;
+use crate::{EpochLog, View};
+use companions::CompanionRequests;
 pub(super) use purpose::Increment;
 use purpose::Purpose;
-pub(super) use queue::Queues;
+use queue::Queues;
 pub(crate) use sweep::Sweeper;
 
 /// Additional time for the first requests to a table, which wait for an entry of the epoch log, in milliseconds.
@@ -104,9 +106,30 @@ pub(super) fn check_format(view: &View, feature: &str) -> Result<(), CqlError> {
     Ok(())
 }
 
-impl Coordinator {
+/// Runs the transactions that this node coordinates.
+pub(super) struct Proposer {
+    context: Arc<Context>,
+    dispatcher: Arc<Dispatcher>,
+    log: Arc<EpochLog>,
+    queues: Queues,
+    companion_requests: CompanionRequests,
+}
+
+impl Proposer {
+    pub fn new(dispatcher: Arc<Dispatcher>, log: Arc<EpochLog>) -> Self {
+        let (queues, companion_requests) = Default::default();
+        Proposer { context: dispatcher.context.clone(), dispatcher, log, queues, companion_requests }
+    }
+
     /// Executes a conditional statement or batch.
-    pub fn write_if(&self, view: &View, call: ClientCall, write: Box<ConditionalWrite>, parameters: &Parameters) {
+    pub fn write_if(
+        &self,
+        view: &View,
+        call: ClientCall,
+        write: Box<ConditionalWrite>,
+        parameters: &Parameters,
+        turn: &mut WorkBatch,
+    ) {
         if let Err(error) =
             check_format(view, "Conditional writes (lightweight transactions)").and_then(|()| check_levels(parameters))
         {
@@ -123,9 +146,7 @@ impl Coordinator {
         let mut transaction = Transaction::new(table, token, key, purpose, deadline_ms);
         transaction.set_serial(view, parameters.serial_consistency);
         transaction.level = parameters.consistency;
-        let mut turn = WorkBatch::default();
-        self.enqueue(transaction, &mut turn);
-        self.finish(turn);
+        self.enqueue(transaction, turn);
     }
 
     /// Executes one command of a read at SERIAL or LOCAL_SERIAL.
@@ -133,7 +154,7 @@ impl Coordinator {
         let (Some(table), ReadTarget::Partition { token, key }) =
             (view.table(command.table.id), command.target.clone())
         else {
-            return self.on_command_read(run, Err(CqlError::invalid("the table was dropped meanwhile")), turn);
+            return turn.ended.push(Ended::Read(run, Err(CqlError::invalid("the table was dropped meanwhile"))));
         };
         let (serial, deadline_ms) = (run.level(), run.deadline_ms);
         let mut transaction = Transaction::new(table.clone(), token, key, Purpose::Read(run, command), deadline_ms);

@@ -14,12 +14,11 @@ use starling_query::plan::{ConditionalWrite, Verdict};
 use starling_storage::canonical::newest_timestamp_us;
 use starling_storage::model::{Mutation, Partition, ReadCommand, ReadResult, ReadTarget};
 
-use super::Transaction;
 use super::round::{Round, Setting};
+use super::{Proposer, Transaction};
 use crate::context::Context;
 use crate::request::call::ClientCall;
 use crate::request::client::{ClientResponse, ColumnMetadata, RowsMetadata};
-use crate::request::coordinator::Coordinator;
 use crate::request::counter::CounterCall;
 use crate::request::read::ReadRun;
 use crate::request::shard::Ended;
@@ -161,7 +160,7 @@ impl Round {
     }
 }
 
-impl Coordinator {
+impl Proposer {
     /// Evaluates the transaction on the data of a quorum, after all earlier decided writes have reached a quorum.
     pub(super) fn decide(&self, mut round: Box<Round>, findings: &Findings, turn: &mut WorkBatch) {
         let is_clean = findings.is_clean();
@@ -173,7 +172,7 @@ impl Coordinator {
             }
             Ok(Decision::Outbid) => {
                 round.transaction.has_followed_data = true;
-                return self.pause(0, turn, |this, turn| this.prepare(round.transaction, turn));
+                return self.dispatcher.pause(0, turn, |this, turn| this.proposer.prepare(round.transaction, turn));
             }
             Err(error) => {
                 self.release(&round, is_clean, turn);

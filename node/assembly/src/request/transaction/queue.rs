@@ -4,10 +4,9 @@ use std::collections::{BTreeMap, VecDeque};
 
 use parking_lot::Mutex;
 
-use super::Transaction;
 use super::purpose::Purpose;
+use super::{Proposer, Transaction};
 use crate::Depth;
-use crate::request::coordinator::Coordinator;
 use crate::request::partition::{LockKey, STRIPES, stripe_of};
 use crate::request::turn::WorkBatch;
 
@@ -27,16 +26,11 @@ struct Stripe {
 
 /// The transactions that this node coordinates.
 #[derive(Default)]
-pub(in crate::request) struct Queues {
+pub(super) struct Queues {
     stripes: [Mutex<Stripe>; STRIPES],
 }
 
 impl Queues {
-    /// Number of transactions that run or wait, and its limit.
-    pub fn depth(&self) -> Depth {
-        Depth::new(self.stripes.iter().map(|stripe| stripe.lock().count).sum(), STRIPES * STRIPE_TRANSACTIONS_MAX)
-    }
-
     /// Lets the counter updates that wait right behind a transaction share its round.
     pub(super) fn absorb(&self, transaction: &mut Transaction) {
         let key = transaction.lock_key();
@@ -61,15 +55,23 @@ impl Transaction {
     }
 }
 
-impl Coordinator {
+impl Proposer {
+    /// Number of transactions that run or wait, and its limit.
+    pub fn depth(&self) -> Depth {
+        Depth::new(
+            self.queues.stripes.iter().map(|stripe| stripe.lock().count).sum(),
+            STRIPES * STRIPE_TRANSACTIONS_MAX,
+        )
+    }
+
     /// Starts a transaction, or lets it wait for the earlier ones of its partition. Those have earlier deadlines, so it needs no
     /// timer while it waits.
     pub(super) fn enqueue(&self, mut transaction: Box<Transaction>, turn: &mut WorkBatch) {
         let key = transaction.lock_key();
-        let mut stripe = self.transactions.stripes[stripe_of(key.1)].lock();
+        let mut stripe = self.queues.stripes[stripe_of(key.1)].lock();
         if stripe.count >= STRIPE_TRANSACTIONS_MAX {
             drop(stripe);
-            return self.fail(transaction, self.overloaded(), turn);
+            return self.fail(transaction, self.dispatcher.overloaded(), turn);
         }
         stripe.count += 1;
         transaction.holds_queue = true;
@@ -87,10 +89,10 @@ impl Coordinator {
             return;
         }
         let key = transaction.lock_key();
-        let mut stripe = self.transactions.stripes[stripe_of(key.1)].lock();
+        let mut stripe = self.queues.stripes[stripe_of(key.1)].lock();
         stripe.count -= 1;
         match stripe.waiting.get_mut(&key).and_then(VecDeque::pop_front) {
-            Some(next) => self.pause(0, turn, |coordinator, turn| coordinator.prepare(next, turn)),
+            Some(next) => self.dispatcher.pause(0, turn, |this, turn| this.proposer.prepare(next, turn)),
             None => _ = stripe.waiting.remove(&key),
         }
     }

@@ -15,10 +15,9 @@ use starling_ring::requirement::Scope;
 use starling_ring::{HostId, ReplicationStrategy, Requirement};
 use starling_storage::model::ReadCommand;
 
-use super::Transaction;
 use super::purpose::Purpose;
+use super::{Proposer, Transaction};
 use crate::View;
-use crate::request::coordinator::Coordinator;
 use crate::request::turn::WorkBatch;
 use crate::request::write::{requirements, written_replicas};
 use crate::traces::TraceKey;
@@ -75,12 +74,16 @@ impl Round {
     }
 }
 
-impl Coordinator {
+impl Proposer {
     /// Begins a round.
     pub(super) fn prepare(&self, mut transaction: Box<Transaction>, turn: &mut WorkBatch) {
         let setting = match self.setting(&mut transaction) {
             Ok(Some(setting)) => setting,
-            Ok(None) => return self.pause(COMPANIONS_PAUSE_MS, turn, |this, turn| this.prepare(transaction, turn)),
+            Ok(None) => {
+                return self
+                    .dispatcher
+                    .pause(COMPANIONS_PAUSE_MS, turn, |this, turn| this.proposer.prepare(transaction, turn));
+            }
             Err(error) => return self.fail(transaction, error, turn),
         };
         let prepare = Prepare {
@@ -90,11 +93,11 @@ impl Coordinator {
             request_ids: transaction.purpose.request_ids(),
         };
         let round = Box::new(Round { transaction, setting });
-        let gather = Gather::quorum(&round.setting.voters, &[], round.until_ms(self.now_ms()))
+        let gather = Gather::quorum(&round.setting.voters, &[], round.until_ms(self.dispatcher.now_ms()))
             .yielding(self.context.clock.reachable());
         let (fence, request) = (round.setting.fence, round.request(PartitionStep::Prepare(prepare)));
-        self.step(gather, fence, &request, round.trace(), turn, |this, gather, turn| {
-            this.on_promises(round, gather, turn)
+        self.dispatcher.step(gather, fence, &request, round.trace(), turn, |this, gather, turn| {
+            this.proposer.on_promises(round, gather, turn)
         });
     }
 
@@ -121,7 +124,7 @@ impl Coordinator {
         transaction.quorum = voters.requirement.required();
         // TRUNCATE has removed the Paxos state, which would have told what became of the earlier proposals.
         let is_truncated = table.table != transaction.table.table && !transaction.proposed.is_empty();
-        if self.now_ms() >= transaction.deadline_ms || is_truncated {
+        if self.dispatcher.now_ms() >= transaction.deadline_ms || is_truncated {
             return Err(transaction.timeout());
         }
         voters.check_available()?;
@@ -138,7 +141,7 @@ impl Coordinator {
         }
         transaction.table = table.clone();
         if transaction.proposed.is_empty() {
-            self.transactions.absorb(transaction);
+            self.queues.absorb(transaction);
         }
         if transaction.promises && voters.requirement.required() > 1 {
             self.context.clock.check_confirmed()?;
@@ -176,7 +179,7 @@ impl Coordinator {
         if !round.transaction.promises && (matches!(previous, Previous::Unfinished(_)) || !findings.is_clean()) {
             self.context.metrics.transactions.disturbed_reads.fetch_add(1, Ordering::Relaxed);
             round.transaction.promises = true;
-            return self.pause(0, turn, |this, turn| this.prepare(round.transaction, turn));
+            return self.dispatcher.pause(0, turn, |this, turn| this.proposer.prepare(round.transaction, turn));
         }
         match previous {
             Previous::Settled => {}
@@ -185,18 +188,26 @@ impl Coordinator {
                 return self.propose(round, proposal.clone(), None, turn);
             }
             Previous::Decided(ballot, proposal, applied_by) => {
-                let gather = Gather::quorum(&round.setting.voters, &applied_by, round.until_ms(self.now_ms()));
+                let gather =
+                    Gather::quorum(&round.setting.voters, &applied_by, round.until_ms(self.dispatcher.now_ms()));
                 if !gather.is_met() && !is_planted(Bug::SkipRefresh) {
                     let request = round.request(PartitionStep::Commit { ballot, proposal: proposal.clone() });
                     // A rival may have read these replicas before the commit reaches them. If this round went on to replace the
                     // proposal, that rival would find neither the proposal nor its data. A new round's promises exclude that.
                     let fence = round.setting.fence;
-                    return self.step(gather, fence, &request, round.trace(), turn, move |this, gather, turn| {
-                        match gather.is_met() {
-                            true => this.pause(0, turn, |this, turn| this.prepare(round.transaction, turn)),
-                            false => this.retry(round.transaction, &gather, turn),
-                        }
-                    });
+                    return self.dispatcher.step(
+                        gather,
+                        fence,
+                        &request,
+                        round.trace(),
+                        turn,
+                        move |this, gather, turn| match gather.is_met() {
+                            true => this
+                                .dispatcher
+                                .pause(0, turn, |this, turn| this.proposer.prepare(round.transaction, turn)),
+                            false => this.proposer.retry(round.transaction, &gather, turn),
+                        },
+                    );
                 }
             }
         }
@@ -212,7 +223,7 @@ impl Coordinator {
         turn: &mut WorkBatch,
     ) {
         let Setting { voters, is_moving, ballot, fence, .. } = &round.setting;
-        let (until_ms, required) = (round.until_ms(self.now_ms()), voters.requirement.required());
+        let (until_ms, required) = (round.until_ms(self.dispatcher.now_ms()), voters.requirement.required());
         let own = voters.alive().find(|replica| replica.host == self.context.local);
         let Some(own) = own.filter(|_| required == 2 && !is_moving) else {
             let decides = required == 1 && voters.replicas.len() == 1 && !is_moving;
@@ -222,7 +233,7 @@ impl Coordinator {
         // Once this node has accepted, each other voter completes a quorum, and can commit without a third round trip.
         let request =
             round.request(PartitionStep::Accept { ballot: *ballot, proposal: proposal.clone(), decides: false });
-        self.step(
+        self.dispatcher.step(
             Gather::all(vec![*own], until_ms),
             *fence,
             &request,
@@ -232,12 +243,12 @@ impl Coordinator {
                 let mut round = round;
                 if gather.rejected.is_some() {
                     round.transaction.proposed.retain(|(origin, _)| *origin != round.setting.ballot);
-                    return this.retry(round.transaction, &gather, turn);
+                    return this.proposer.retry(round.transaction, &gather, turn);
                 }
                 // If this node cannot accept, as when its disk is full, the others may still be a quorum.
                 let done = if gather.is_met() { vec![this.context.local] } else { Vec::new() };
-                let next = Gather::quorum(&round.setting.voters, &done, round.until_ms(this.now_ms()));
-                this.ask_to_accept(round, proposal, outcome, (next, gather.is_met()), turn);
+                let next = Gather::quorum(&round.setting.voters, &done, round.until_ms(this.dispatcher.now_ms()));
+                this.proposer.ask_to_accept(round, proposal, outcome, (next, gather.is_met()), turn);
             },
         );
     }
@@ -252,10 +263,10 @@ impl Coordinator {
     ) {
         let request =
             round.request(PartitionStep::Accept { ballot: round.setting.ballot, proposal: proposal.clone(), decides });
-        self.step(gather, round.setting.fence, &request, round.trace(), turn, move |this, gather, turn| {
+        self.dispatcher.step(gather, round.setting.fence, &request, round.trace(), turn, move |this, gather, turn| {
             match gather.is_met() {
-                true => this.commit(round, proposal, outcome, decides.then_some(&gather), turn),
-                false => this.retry(round.transaction, &gather, turn),
+                true => this.proposer.commit(round, proposal, outcome, decides.then_some(&gather), turn),
+                false => this.proposer.retry(round.transaction, &gather, turn),
             }
         });
     }
@@ -265,7 +276,7 @@ impl Coordinator {
         if round.transaction.promises {
             let Setting { voters, fence, ballot, .. } = &round.setting;
             let request = round.request(PartitionStep::Release { ballot: *ballot, is_clean });
-            self.tell(voters.alive().map(|replica| replica.host), *fence, &request, turn);
+            self.dispatcher.tell(voters.alive().map(|replica| replica.host), *fence, &request, turn);
         }
     }
 
@@ -288,7 +299,7 @@ impl Coordinator {
             true => 0,
             false => 1 + self.context.platform.random() % (1 << transaction.retries.min(16)).min(PAUSE_MS_MAX),
         };
-        self.pause(pause_ms, turn, |this, turn| this.prepare(transaction, turn));
+        self.dispatcher.pause(pause_ms, turn, |this, turn| this.proposer.prepare(transaction, turn));
     }
 
     fn is_truncated(&self, transaction: &Transaction) -> bool {

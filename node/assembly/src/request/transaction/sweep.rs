@@ -14,8 +14,8 @@ use starling_message::Accepted;
 use starling_ring::Token;
 use starling_storage::model::{Partition, Position, ReadCommand, ReadTarget, TableRef};
 
-use super::Transaction;
 use super::purpose::Purpose;
+use super::{Proposer, Transaction};
 use crate::View;
 use crate::request::coordinator::Coordinator;
 use crate::request::turn::WorkBatch;
@@ -110,28 +110,34 @@ impl Sweep {
             self.oldest_s = self.oldest_s.min(time_s(proposal.origin));
             if ballot < abandoned_before && self.finished < FINISHED_MAX {
                 self.finished += 1;
-                coordinator.finish_proposal(view, table, partition, proposal.datacenter);
+                let proposer = &coordinator.proposer;
+                coordinator.in_turn(|turn| proposer.finish_proposal(view, table, partition, proposal.datacenter, turn));
             }
         }
         Some(())
     }
 }
 
-impl Coordinator {
+impl Proposer {
     /// Runs a round among the voters of the proposal. If its datacentre has no replicas any more, all replicas vote.
-    fn finish_proposal(&self, view: &View, table: &Arc<Table>, partition: Partition, datacenter: Option<String>) {
+    fn finish_proposal(
+        &self,
+        view: &View,
+        table: &Arc<Table>,
+        partition: Partition,
+        datacenter: Option<String>,
+        turn: &mut WorkBatch,
+    ) {
         let Some(ranges) = view.table_ranges(table.table.id) else { return };
         let replicas = written_replicas(view, ranges, partition.token);
         let has_replicas = |name: &String| {
             replicas.iter().any(|replica| view.topology().datacenter_index(name) == Some(replica.datacenter))
         };
-        let deadline_ms = self.now_ms() + self.context.config.settings.write_request_timeout.ms;
+        let deadline_ms = self.dispatcher.now_ms() + self.context.config.settings.write_request_timeout.ms;
         let mut transaction =
             Transaction::new(table.clone(), partition.token, partition.key, Purpose::Finish, deadline_ms);
         transaction.datacenter = datacenter.filter(has_replicas);
         self.context.metrics.transactions.abandoned.fetch_add(1, Ordering::Relaxed);
-        let mut turn = WorkBatch::default();
-        self.enqueue(transaction, &mut turn);
-        self.finish(turn);
+        self.enqueue(transaction, turn);
     }
 }

@@ -19,7 +19,7 @@ pub(in crate::store::indexes) struct VectorCheck<'a> {
 }
 
 impl<'a> VectorCheck<'a> {
-    /// The caller must hold `Store::index_work`, so that the generations do not change.
+    /// The caller must hold `Indexer::work`, so that the generations do not change.
     pub fn new(snapshot: &'a dyn Snapshot, values: Values<'a>, state: &IndexState) -> Self {
         let generations = state.progress.lock().generations.clone();
         VectorCheck { snapshot, values, index: state.index, generations, block: None }

@@ -18,7 +18,7 @@ use crate::store::indexes::maintain::IndexRules;
 use crate::store::indexes::state::IndexState;
 use crate::store::indexes::sweep::Sweep;
 use crate::store::indexes::values::{NEVER, Place, Values};
-use crate::store::{Store, StoreError};
+use crate::store::{Indexer, StoreError};
 
 /// One code in this many is checked against its row. Expired vectors and those under a range deletion have no marks.
 const SAMPLE_INTERVAL: usize = 32;
@@ -69,8 +69,8 @@ impl Rows<'_> {
     }
 }
 
-impl Store {
-    /// Starts a new generation of marks, unless a sweep was interrupted. The caller must hold `Store::index_work`.
+impl Indexer {
+    /// Starts a new generation of marks, unless a sweep was interrupted. The caller must hold `Indexer::work`.
     pub(in crate::store::indexes) fn begin_packing(&self, state: &IndexState) -> Result<(), StoreError> {
         let mut progress = state.progress.lock().clone();
         let (first, last) = progress.generations.clone().into_inner();
@@ -83,17 +83,17 @@ impl Store {
             progress.generations = first..=last + 1;
             batch.put(Space::Indexes, state.index.state_key(), progress.encode());
             // The log must have the new generation before it has a mark of that generation.
-            self.engine.write(batch, Durability::NoSync)?;
+            self.shared.engine.write(batch, Durability::NoSync)?;
             *state.progress.lock() = progress;
         } else {
             // The new generation needs a sweep too.
             state.changes.fetch_add(1, Ordering::Relaxed);
         }
-        self.wait_for_commits();
+        self.shared.shards.wait_for_commits();
         Ok(())
     }
 
-    /// Sweeps the next block, or a part of it. The caller must hold `Store::index_work`.
+    /// Sweeps the next block, or a part of it. The caller must hold `Indexer::work`.
     pub(in crate::store::indexes) fn pack_some(
         &self,
         definition: &IndexDefinition,
@@ -103,8 +103,8 @@ impl Store {
     ) -> Result<(), StoreError> {
         let Some(start) = sweep.next.take() else { return Ok(()) };
         let (index, (old, new)) = (state.index, state.progress.lock().generations.clone().into_inner());
-        let snapshot = self.engine.snapshot()?;
-        let values = Values::new(&*snapshot, &self.filter, definition);
+        let snapshot = self.shared.engine.snapshot()?;
+        let values = Values::new(&*snapshot, &self.shared.filter, definition);
         let mut rows = Rows { values, index, rules, has_expiring: false, expired_s: i64::MIN };
         let (block, mut batch) = (Block::around(&*snapshot, index, &start)?, Batch::new());
         let mut read = BTreeMap::new();
@@ -133,7 +133,7 @@ impl Store {
         let removed = before.iter().filter(|(position, code)| after.get(position) != Some(code)).count();
         let after: Vec<Record<'_>> = after.into_iter().collect();
         if after != before {
-            block.replace(&mut batch, index, &after, self.settings.indexes.vector_block_bytes);
+            block.replace(&mut batch, index, &after, self.shared.settings.indexes.vector_block_bytes);
         }
         sweep.kept += after.iter().filter(|(position, _)| is_in_step(position)).count() as u64;
         sweep.has_expiring |= rows.has_expiring;
@@ -141,8 +141,8 @@ impl Store {
             state.change(&mut batch, |progress| progress.expired_s = progress.expired_s.max(rows.expired_s));
         }
         if !batch.is_empty() {
-            self.engine.write(batch, Durability::NoSync)?;
-            self.stats.index_entries_swept.fetch_add(removed as u64, Ordering::Relaxed);
+            self.shared.engine.write(batch, Durability::NoSync)?;
+            self.shared.stats.index_entries_swept.fetch_add(removed as u64, Ordering::Relaxed);
         }
         Ok(())
     }

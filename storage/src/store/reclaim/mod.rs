@@ -1,17 +1,22 @@
 //! Gives the disk space of deleted data back to the file system.
 //!
-//! A deletion only writes a tombstone. [`Store::reclaim_queued`] then deletes the files that lie wholly within the
+//! A deletion only writes a tombstone. [`Reclaimer::reclaim_queued`] then deletes the files that lie wholly within the
 //! deleted range, which needs no free space; flushes, so that the log can go; and compacts the remaining files.
 
+mod delete;
+mod queue;
+
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use parking_lot::Mutex;
 use starling_ring::Token;
 
-use super::locked_shard::LockedShard;
-use super::reclaim_queue::{Kind, Progress, REQUESTS_MAX, Request};
-use super::{Refusal, Store, StoreError};
+use super::shards::LockedShard;
+use super::{Refusal, Shared, StoreError};
 use crate::engine::{Batch, BatchOperation, Compacted, Direction, Durability, Space};
 use crate::model::TableRef;
+use queue::{Kind, Progress, REQUESTS_MAX, ReclaimQueue, Request};
 
 /// The spaces with the data of tables.
 const DATA: [Space; 2] = [Space::Rows, Space::Headers];
@@ -24,7 +29,7 @@ const FILE_DELETIONS_MAX: u8 = 3;
 const NEGLIGIBLE_SHARE: u64 = 1_000;
 const NEGLIGIBLE_BYTES_MAX: u64 = 16 << 20;
 
-/// The state of the queue of [`Store::reclaim_queued`].
+/// The state of the queue of [`Reclaimer::reclaim_queued`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ReclaimBacklog {
     /// Number of queued key ranges.
@@ -37,12 +42,23 @@ pub struct ReclaimBacklog {
     pub deletions: u64,
 }
 
-impl Store {
+/// Deletes tables and token ranges, and frees their disk space.
+pub struct Reclaimer {
+    shared: Arc<Shared>,
+    /// Locked after the shards.
+    queue: Mutex<ReclaimQueue>,
+}
+
+impl Reclaimer {
+    pub(super) fn open(shared: Arc<Shared>) -> Result<Self, StoreError> {
+        Ok(Reclaimer { queue: Mutex::new(ReclaimQueue::load(&*shared.engine)?), shared })
+    }
+
     /// Queues a background compaction of the tokens `start < token <= end` of a table, which frees the space of the keys
     /// that were deleted or overwritten there. Returns at once. The compaction rewrites the live data of the range, a few
     /// files at a time, and is repeated after a crash.
     ///
-    /// [`Store::drop_table`] and [`Store::clear_ranges`] queue their ranges themselves.
+    /// [`Reclaimer::drop_table`] and [`Reclaimer::clear_ranges`] queue their ranges themselves.
     ///
     /// # Errors
     /// If the disk fails.
@@ -56,8 +72,8 @@ impl Store {
     }
 
     /// The state of the queue.
-    pub fn reclaim_backlog(&self) -> ReclaimBacklog {
-        let queue = self.reclaims.lock();
+    pub fn backlog(&self) -> ReclaimBacklog {
+        let queue = self.queue.lock();
         let has_deleted_data = queue.requests.keys().next().is_some_and(|first| first.kind != Kind::Mixed);
         let (ranges, deletions) = (queue.requests.len(), queue.deletions);
         ReclaimBacklog { ranges, ranges_max: REQUESTS_MAX, has_deleted_data, deletions }
@@ -72,7 +88,7 @@ impl Store {
     pub fn reclaim_queued(&self, is_short: bool, must_stop: &dyn Fn() -> bool) -> Result<bool, StoreError> {
         let (requests, deletions) = self.begin_pass();
         // A snapshot from before a deletion keeps compactions from dropping the data, and must not see files vanish.
-        if !self.engine.wait_for_snapshots() {
+        if !self.shared.engine.wait_for_snapshots() {
             return Ok(false);
         }
         let mut deleted = Vec::new();
@@ -86,15 +102,15 @@ impl Store {
         }
         // The log has the deleted data too, and is deleted only when all spaces are flushed.
         if !requests.is_empty() && !must_stop() {
-            self.engine.flush()?;
+            self.shared.engine.flush()?;
         }
-        if !self.engine.wait_for_snapshots() {
+        if !self.shared.engine.wait_for_snapshots() {
             return Ok(false);
         }
         let mut deleted_bytes: u64 = deleted.iter().map(|request| self.file_bytes_of(request)).sum();
-        let negligible_bytes = (self.engine.size().disk_bytes / NEGLIGIBLE_SHARE).min(NEGLIGIBLE_BYTES_MAX);
+        let negligible_bytes = (self.shared.engine.size().disk_bytes / NEGLIGIBLE_SHARE).min(NEGLIGIBLE_BYTES_MAX);
         let is_negligible = !is_short && deleted_bytes < negligible_bytes;
-        let is_interrupted = || must_stop() || self.reclaims.lock().deletions != deletions;
+        let is_interrupted = || must_stop() || self.queue.lock().deletions != deletions;
         let mut is_all_served = true;
         for (request, progress) in requests.into_iter().take_while(|_| !is_interrupted()) {
             let is_deleted = deleted.binary_search(&request).is_ok();
@@ -112,20 +128,16 @@ impl Store {
     }
 
     /// Writes a batch of deletions together with the requests to reclaim their space.
-    pub(super) fn write_and_reclaim(
-        &self,
-        batch: Batch,
-        requests: &[Request],
-        durability: Durability,
-    ) -> Result<(), StoreError> {
-        let requests = if self.engine.has_files() { requests } else { &[] };
-        let write = |batch: Batch| if batch.is_empty() { Ok(()) } else { Ok(self.engine.write(batch, durability)?) };
-        self.reclaims.lock().add(requests, batch, write)
+    fn write_and_reclaim(&self, batch: Batch, requests: &[Request], durability: Durability) -> Result<(), StoreError> {
+        let requests = if self.shared.engine.has_files() { requests } else { &[] };
+        let write =
+            |batch: Batch| if batch.is_empty() { Ok(()) } else { Ok(self.shared.engine.write(batch, durability)?) };
+        self.queue.lock().add(requests, batch, write)
     }
 
     /// The queued requests, and the number of deletions so far.
     fn begin_pass(&self) -> (Vec<(Request, Progress)>, u64) {
-        let mut queue = self.reclaims.lock();
+        let mut queue = self.queue.lock();
         let unstarted = queue.requests.values_mut().filter(|progress| progress.resume.is_none());
         unstarted.for_each(|progress| progress.is_repeated = false);
         (queue.requests.iter().map(|(request, progress)| (*request, progress.clone())).collect(), queue.deletions)
@@ -134,8 +146,8 @@ impl Store {
     /// Whether nothing in the request's range is alive.
     fn is_deleted(&self, request: &Request) -> bool {
         match request.kind {
-            Kind::Dropped => self.check_table(request.table) == Err(Refusal::Gone),
-            Kind::Cleared => self.has_data_in(request.table, request.start, request.end) == Ok(false),
+            Kind::Dropped => self.shared.check_table(request.table) == Err(Refusal::Gone),
+            Kind::Cleared => self.shared.has_data_in(request.table, request.start, request.end) == Ok(false),
             Kind::Mixed => false,
         }
     }
@@ -150,11 +162,14 @@ impl Store {
             BatchOperation::DeleteRange(space, start, end) => Some((space, start.to_vec(), end.to_vec())),
             _ => None,
         };
-        Store::table_deletion(&start, &end).into_operations().into_iter().filter_map(range).collect()
+        Self::table_deletion(&start, &end).into_operations().into_iter().filter_map(range).collect()
     }
 
     fn file_bytes_of(&self, request: &Request) -> u64 {
-        Store::ranges_of(request).iter().map(|(space, start, end)| self.engine.range_bytes(*space, start, end)).sum()
+        Self::ranges_of(request)
+            .iter()
+            .map(|(space, start, end)| self.shared.engine.range_bytes(*space, start, end))
+            .sum()
     }
 
     /// Deletes the files that lie wholly within a deleted range.
@@ -164,24 +179,24 @@ impl Store {
         }
         let (start, end) = request.keys();
         // These cursors keep the files in use, so that the slow unlinking happens after the shards are unlocked.
-        let snapshot = self.engine.snapshot()?;
+        let snapshot = self.shared.engine.snapshot()?;
         let pins = DATA.map(|space| snapshot.cursor(space, &start, &end, Direction::Forward));
         // Nothing may be written to a cleared range between the check and the deletion.
-        let mut guards = self.lock_shards(if request.kind == Kind::Cleared { u64::MAX } else { 0 });
+        let mut guards = self.shared.shards.lock_set(if request.kind == Kind::Cleared { u64::MAX } else { 0 });
         if !self.is_deleted(request) {
             return Ok(());
         }
         guards.iter_mut().for_each(LockedShard::touch_all);
         let tombstones = || match request.kind {
-            Kind::Dropped => Store::table_deletion(&start, &end),
+            Kind::Dropped => Self::table_deletion(&start, &end),
             Kind::Cleared | Kind::Mixed => self.range_deletion(&[(request.table, request.start, request.end)]),
         };
         // The original tombstone may be in one of the deleted files, and the files at the range's edges still need it. It
         // is written before, in case of a crash, and after, in case a compaction has moved that copy into such a file too.
-        self.engine.write(tombstones(), Durability::Sync)?;
+        self.shared.engine.write(tombstones(), Durability::Sync)?;
         // No row or header has a key as short as `end`, so it can serve as the last key.
-        let deleted = DATA.into_iter().try_for_each(|space| self.engine.reclaim(space, &start, &end, false));
-        self.engine.write(tombstones(), Durability::NoSync)?;
+        let deleted = DATA.into_iter().try_for_each(|space| self.shared.engine.reclaim(space, &start, &end, false));
+        self.shared.engine.write(tombstones(), Durability::NoSync)?;
         drop(guards);
         drop(pins);
         self.note_progress(request, |progress| progress.file_deletions += 1);
@@ -197,11 +212,11 @@ impl Store {
         is_interrupted: &dyn Fn() -> bool,
     ) -> Result<bool, StoreError> {
         let (first, resume_key) = progress.resume.unwrap_or_default();
-        for (index, (space, start, end)) in Store::ranges_of(request).into_iter().enumerate().skip(first) {
+        for (index, (space, start, end)) in Self::ranges_of(request).into_iter().enumerate().skip(first) {
             let mut start = if index == first { start.max(resume_key.clone()) } else { start };
             // The compaction of a neighbouring range has often dropped the deleted data of this range too.
-            while start < end && (deleted_bytes == 0 || self.engine.range_bytes(space, &start, &end) > 0) {
-                match self.engine.compact_range(space, &start, &end, deleted_bytes)? {
+            while start < end && (deleted_bytes == 0 || self.shared.engine.range_bytes(space, &start, &end) > 0) {
+                match self.shared.engine.compact_range(space, &start, &end, deleted_bytes)? {
                     Compacted::All => break,
                     Compacted::Postponed => return Ok(false),
                     Compacted::UpTo(next) => start = next,
@@ -216,21 +231,23 @@ impl Store {
     }
 
     fn note_progress(&self, request: &Request, change: impl FnOnce(&mut Progress)) {
-        if let Some(progress) = self.reclaims.lock().requests.get_mut(request) {
+        if let Some(progress) = self.queue.lock().requests.get_mut(request) {
             change(progress);
         }
     }
 
     /// Removes a request from the queue, or begins it anew if it was repeated meanwhile.
     fn finish(&self, request: &Request) -> Result<(), StoreError> {
-        let mut queue = self.reclaims.lock();
+        let mut queue = self.queue.lock();
         if let Some(progress) = queue.requests.get_mut(request).filter(|progress| progress.is_repeated) {
             *progress = Progress::default();
             return Ok(());
         }
-        self.put_meta_all(&[(&request.meta_key(), None)], Durability::NoSync)?;
+        let mut batch = Batch::new();
+        batch.delete(Space::Meta, request.meta_key());
+        self.shared.engine.write(batch, Durability::NoSync)?;
         queue.requests.remove(request);
-        self.stats.ranges_reclaimed.fetch_add(1, Ordering::Relaxed);
+        self.shared.stats.ranges_reclaimed.fetch_add(1, Ordering::Relaxed);
         Ok(())
     }
 }

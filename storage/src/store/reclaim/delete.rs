@@ -1,0 +1,79 @@
+//! Deletes the data of dropped tables, and of token ranges that this node no longer replicates.
+
+use bytes::Bytes;
+use starling_ring::Token;
+
+use crate::engine::{Batch, Durability, Space};
+use crate::key;
+use crate::model::{TableId, TableRef};
+use crate::trees::{self, Interval, mark_changed};
+
+use super::queue::{Kind, Request};
+use super::{Reclaimer, StoreError};
+use crate::store::shards::LockedShard;
+
+impl Reclaimer {
+    /// Deletes the data of a dropped table, or of its incarnations below `keep`, and queues its disk space to be
+    /// [reclaimed](Reclaimer::reclaim_queued).
+    pub fn drop_table(&self, id: TableId, keep: Option<u32>) -> Result<(), StoreError> {
+        let (start, end) = keep.map_or_else(|| key::whole_table(id), |keep| key::older_incarnations(id, keep));
+        if start >= end {
+            return Ok(());
+        }
+        let mut guards = self.shared.shards.lock_all();
+        guards.iter_mut().for_each(LockedShard::touch_all);
+        let last = TableRef { id, incarnation: keep.map_or(u32::MAX, |keep| keep.saturating_sub(1)) };
+        let batch = Self::table_deletion(&start, &end);
+        self.write_and_reclaim(batch, &[Request::whole(Kind::Dropped, last)], Durability::NoSync)
+    }
+
+    /// The batch that deletes the rows, headers and Merkle trees of the tables in the engine keys `start..end`.
+    pub(super) fn table_deletion(start: &[u8], end: &[u8]) -> Batch {
+        let mut batch = Batch::new();
+        for space in [Space::Rows, Space::Headers] {
+            batch.delete_range(space, start.to_vec(), end.to_vec());
+        }
+        trees::delete_tables(&mut batch, start, end);
+        batch
+    }
+
+    /// Deletes everything in the tokens `start < token <= end` of tables, in one atomic batch. Its size does not depend on
+    /// how much data there is. The disk space is queued to be [reclaimed](Reclaimer::reclaim_queued).
+    ///
+    /// # Errors
+    /// If the disk fails.
+    pub fn clear_ranges(&self, ranges: &[(TableRef, Token, Token)]) -> Result<(), StoreError> {
+        if ranges.is_empty() {
+            return Ok(());
+        }
+        // A joining node clears many ranges that are empty.
+        let used = ranges.iter().filter(|(table, start, end)| {
+            self.shared.engine.has_files() && self.shared.has_data_in(*table, *start, *end) != Ok(false)
+        });
+        let requests: Vec<_> =
+            used.map(|&(table, start, end)| Request { kind: Kind::Cleared, table, start, end }).collect();
+        let mut cleared: Vec<TableRef> = match self.shared.engine.has_files() {
+            true => requests.iter().map(|request| request.table).collect(),
+            false => ranges.iter().map(|(table, ..)| *table).collect(),
+        };
+        cleared.dedup();
+        let mut guards = self.shared.shards.lock_all();
+        guards.iter_mut().for_each(LockedShard::touch_all);
+        self.write_and_reclaim(self.range_deletion(ranges), &requests, Durability::Sync)?;
+        cleared.into_iter().for_each(|table| self.shared.tables.read().indexes.request_full_sweep(table));
+        Ok(())
+    }
+
+    /// The batch that deletes token ranges. The caller must hold all shard locks until it is written.
+    pub(super) fn range_deletion(&self, ranges: &[(TableRef, Token, Token)]) -> Batch {
+        let mut batch = Batch::new();
+        for (table, start, end) in ranges {
+            let (first, last) = key::token_range(*table, *start, *end);
+            for space in [Space::Rows, Space::Headers] {
+                batch.delete_range(space, Bytes::from(first.clone()), Bytes::from(last.clone()));
+            }
+            mark_changed(&mut batch, &self.shared.trees, *table, &Interval::of_tokens(*start, *end));
+        }
+        batch
+    }
+}

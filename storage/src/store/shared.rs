@@ -1,0 +1,46 @@
+//! The state that all parts of a store work with.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use parking_lot::RwLock;
+use starling_ring::Token;
+
+use super::{HeaderFilter, Refusal, Shards, StoreError, StoreSettings, StoreStats, Tables};
+use crate::engine::{Direction, Engine, Space};
+use crate::key;
+use crate::model::TableRef;
+use crate::stub::HashForm;
+use crate::trees::TreeState;
+
+pub(crate) struct Shared {
+    pub engine: Arc<dyn Engine>,
+    pub settings: StoreSettings,
+    pub shards: Shards,
+    pub trees: TreeState,
+    pub(super) filter: HeaderFilter,
+    pub(super) tables: RwLock<Tables>,
+    pub(super) has_stubs: AtomicBool,
+    pub(super) stats: StoreStats,
+}
+
+impl Shared {
+    pub fn check_table(&self, table: TableRef) -> Result<(), Refusal> {
+        self.tables.read().check(table)
+    }
+
+    pub fn hash_form(&self) -> HashForm {
+        if self.has_stubs.load(Ordering::Relaxed) { HashForm::Stubs } else { HashForm::Values }
+    }
+
+    pub fn has_data_in(&self, table: TableRef, start: Token, end: Token) -> Result<bool, StoreError> {
+        let (first, last) = key::token_range(table, start, end);
+        let snapshot = self.engine.snapshot()?;
+        for space in [Space::Rows, Space::Headers] {
+            if snapshot.cursor(space, &first, &last, Direction::Forward)?.advance()? {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+}
