@@ -3,7 +3,8 @@
 //!
 //! The rate follows from the time in which the hints accumulated: they are delivered in two thirds of it. So a replica
 //! catches up in less time than it was down, and gets two and a half times its normal write load at most. The rate is
-//! reduced while the replica answers slowly or refuses.
+//! reduced while the replica refuses hints or does not answer. Slow answers do not reduce it, because a busy replica has to
+//! catch up too; the limit on hints in flight protects that replica.
 
 use std::collections::VecDeque;
 
@@ -38,8 +39,6 @@ impl Default for DeliverySettings {
 const BYTES_PER_S_MIN: u64 = 256 << 10;
 /// Time for which unused rate is saved, in microseconds, as timers are not exact.
 const BURST_US: u64 = 100_000;
-/// Response time above which the replica counts as slow, in microseconds: more than a sync of a busy disk.
-const SLOW_US: u64 = 20_000;
 /// Pause after a refusal, in microseconds.
 const REFUSED_PAUSE_US: u64 = 100_000;
 /// Delivered hints are removed in batches of this size, or when none are left: each removal leaves a range tombstone
@@ -96,7 +95,7 @@ pub struct HintDelivery {
     under_way: usize,
     /// The rate before the limit is applied.
     wanted_bytes_per_s: u64,
-    /// Factor on the rate, from `BACKOFF_MIN` to 1: reduced while the replica is slow.
+    /// Factor on the rate, from `BACKOFF_MIN` to 1: reduced by refusals and timeouts.
     backoff: f64,
     /// Bytes that may be sent now (token bucket).
     credit_bytes: f64,
@@ -184,15 +183,13 @@ impl HintDelivery {
     pub fn ended(&mut self, now_us: u64, number: u64, how: DeliveryOutcome) {
         let Ok(place) = self.slots.binary_search_by_key(&number, |slot| slot.number) else { return };
         let slot = &mut self.slots[place];
-        let SlotState::Sent { at_us, hint } = &slot.state else { return };
-        let is_slow = now_us.saturating_sub(*at_us) > SLOW_US;
+        let SlotState::Sent { hint, .. } = &slot.state else { return };
         self.under_way -= 1;
         match how {
             DeliveryOutcome::Done => {
                 slot.state = SlotState::Done;
                 (self.open, self.open_bytes) = (self.open - 1, self.open_bytes - slot.size_bytes);
-                self.backoff =
-                    if is_slow { (self.backoff * 0.98).max(BACKOFF_MIN) } else { (self.backoff * 1.01).min(1.0) };
+                self.backoff = (self.backoff * 1.01).min(1.0);
             }
             DeliveryOutcome::Refused => {
                 slot.state = SlotState::Waiting(hint.clone());

@@ -6,6 +6,7 @@ mod difference;
 mod payload;
 pub mod reconcile;
 pub mod schedule;
+#[doc(hidden)]
 pub mod streaming_share;
 pub mod sync;
 mod truncate;

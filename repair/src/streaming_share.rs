@@ -1,3 +1,5 @@
+//! Deprecated: no node uses this module. It remains because release 3 made it public.
+//!
 //! Decides how much CPU time streaming may use, from the latency of the client requests that this node coordinates.
 //!
 //! While no range moves, the controller learns the latency without streaming: the baseline. While ranges move, it compares

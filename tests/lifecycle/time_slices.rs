@@ -4,7 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use super::demo::Demo;
-use crate::harness::{Cluster, skip, wait_until};
+use crate::harness::{Cluster, admin_ok, skip, wait_until};
+use crate::log::client::Client;
 
 const SCHED_OTHER: u64 = 0;
 const SCHED_BATCH: u64 = 3;
@@ -47,6 +48,28 @@ fn the_demo_has_the_slices_of_a_node() {
     expect_short_slices(demo.child.id());
 }
 
+/// Every other thread takes locks that requests need, or has work that must keep up with the clients.
+#[test]
+fn only_password_hashing_has_a_raised_nice_value() {
+    let mut cluster = Cluster::of("nice-values", 1);
+    // RocksDB sets the priority of a thread when that thread gets work.
+    let mut client = Client::connect(cluster.address(0));
+    client.texts("CREATE KEYSPACE k WITH replication = {'class': 'SimpleStrategy', 'replication_factor': 1}");
+    client.texts("CREATE TABLE k.t (k int PRIMARY KEY)");
+    client.texts("INSERT INTO k.t (k) VALUES (1)");
+    admin_ok(cluster.address(0), &["compact"]);
+    let name_and_nice = |thread: &Path| {
+        let stat = std::fs::read_to_string(thread.join("stat")).ok()?;
+        let (name, fields) = stat.split_once('(')?.1.rsplit_once(") ")?;
+        Some((name.to_owned(), fields.split(' ').nth(16)?.to_owned()))
+    };
+    let (_, usual) = name_and_nice(Path::new("/proc/self")).unwrap();
+    let threads = std::fs::read_dir(format!("/proc/{}/task", cluster.node(0).pid().unwrap())).unwrap();
+    let threads: Vec<_> = threads.flatten().filter_map(|entry| name_and_nice(&entry.path())).collect();
+    assert!(threads.iter().any(|(name, _)| name == "stream-in"), "{threads:?}");
+    assert!(threads.iter().all(|(name, nice)| *nice == usual || name == "passwords"), "{threads:?}");
+}
+
 fn expect_short_slices(pid: u32) {
     let Some((SCHED_OTHER, usual_ns)) = scheduling(Path::new("/proc/self")).filter(|_| has_slices_of_choice()) else {
         return skip("time slices", "this is not Linux 6.12 or newer with the normal policy, or it does not show them");
@@ -57,7 +80,8 @@ fn expect_short_slices(pid: u32) {
         ("disk-reader", (SCHED_BATCH, usual_ns)),
         ("rocksdb:high", (SCHED_OTHER, usual_ns)),
         ("rocksdb:low", (SCHED_OTHER, usual_ns)),
-        ("anti-entropy", (SCHED_OTHER, usual_ns)),
+        ("repair", (SCHED_OTHER, usual_ns)),
+        ("scrub", (SCHED_BATCH, usual_ns)),
     ] {
         // A thread sets it once it runs. Some of RocksDB's have the name of the runtime's thread that started them.
         wait_until(&format!("{name} has {expected:?}"), || {

@@ -14,7 +14,7 @@ use crate::log::client::Client;
 
 const SMALL_ROWS: usize = 200;
 
-/// A client that writes and reads at QUORUM until it is stopped. Streaming is throttled only while clients are served.
+/// A client that writes and reads at QUORUM until it is stopped.
 struct SteadyClient {
     is_done: Arc<AtomicBool>,
     rounds: Arc<AtomicUsize>,

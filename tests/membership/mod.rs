@@ -2,6 +2,7 @@
 
 mod addresses;
 mod data_loss;
+mod jobs;
 mod joiners;
 mod seeds;
 mod snapshots;

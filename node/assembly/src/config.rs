@@ -16,7 +16,7 @@ pub struct NodeConfig {
     pub anti_entropy_rows_per_step: usize,
     /// Number of rows that the build or the verification of an index reads without a pause, and of entries that a sweep does.
     pub index_rows_per_step: usize,
-    /// Size of the parts in which ranges are copied to a new replica, in bytes, while no client is served.
+    /// Maximum size of the blocks in which ranges are streamed to a new replica, in bytes.
     pub stream_part_bytes: usize,
 }
 

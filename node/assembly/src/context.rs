@@ -14,6 +14,7 @@ use starling_settings::audit::AuditFilter;
 use starling_storage::model::ReadCommand;
 use starling_storage::store::Store;
 
+use super::background::NodeJob;
 use super::clock::NodeClock;
 use super::metrics::RequestMetrics;
 use super::platform::{Platform, WritePlace};
@@ -121,6 +122,9 @@ impl Context {
     pub fn set_view(&self, view: Arc<View>) {
         self.ranges_changed_epoch.store(view.ranges_changed_at().epoch, Ordering::SeqCst);
         *self.view.write() = Some(view);
+        for job in [NodeJob::StreamIn, NodeJob::StreamOut, NodeJob::Repair, NodeJob::Hints] {
+            self.platform.wake_job(job);
+        }
     }
 
     /// Raises the [floor](RepairWatermark::floor) of ballots. Returns the time in seconds since 1970; `None` if the clock is wrong.

@@ -20,6 +20,7 @@ use starling_storage::model::Mutation;
 use starling_storage::store::{Refusal, StoreError};
 
 use super::View;
+use super::background::NodeJob;
 use super::context::Context;
 use super::log::EpochLog;
 use super::platform::CommitTicket;
@@ -149,14 +150,24 @@ impl HintedHandoff {
         }
         let State { deliveries, sent, paused_until_us, .. } = &mut *state;
         let is_due = |target: &HostId| !paused_until_us.contains_key(target) && can_deliver(&view, *target);
-        deliveries.retain(|target, _| is_due(target) && pending.iter().any(|(known, _)| known == target));
+        deliveries.retain(|target, _| {
+            let hints_left = pending.iter().find(|(known, _)| known == target).map(|(_, summary)| summary.count);
+            let goes_on = is_due(target) && hints_left.is_some();
+            if !goes_on {
+                let hints_left = hints_left.unwrap_or(0);
+                tracing::info!(to = %view.node_name(*target), hints_left, "hint delivery has ended");
+            }
+            goes_on
+        });
         let timeout_us = DeliverySettings::default().timeout_us;
         let is_awaited = |hint: &SentHint| now_us.saturating_sub(hint.sent_us) <= timeout_us;
         sent.retain(|_, hint| deliveries.contains_key(&hint.target) && is_awaited(hint));
         let due: Vec<_> = pending.into_iter().filter(|(target, _)| is_due(target)).collect();
         for (target, summary) in due {
             if let Err(error) = self.deliver(&view, &mut state, target, summary, &mut sends) {
-                tracing::error!(%target, "hints cannot be read or removed: {error}");
+                let error = format!("hints cannot be read or removed: {error}");
+                tracing::error!(%target, "{error}");
+                self.context.platform.on_job_error(NodeJob::Hints, error);
                 state.paused_until_us.insert(target, now_us + FAILED_PAUSE_US);
             }
         }
@@ -253,6 +264,8 @@ impl HintedHandoff {
         let hints = self.context.store.hints();
         let bytes_per_s_max = self.context.live_settings.read().hinted_handoff_throttle.bytes;
         let delivery = state.deliveries.entry(target).or_insert_with(|| {
+            let (hints, bytes) = (summary.count, summary.size_bytes);
+            tracing::info!(to = %view.node_name(target), hints, bytes, "hint delivery has begun");
             let settings = DeliverySettings { bytes_per_s_max, ..DeliverySettings::default() };
             let away_us = now_ms.saturating_sub(summary.oldest_ms).saturating_mul(1_000);
             HintDelivery::new(settings, now_us, summary.size_bytes, away_us)

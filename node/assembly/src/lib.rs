@@ -8,6 +8,7 @@
 //!   compares it with the coordinator's.
 //! - [`request`]: clients' requests, at the coordinator and at the replicas.
 //! - [`statistics`] and [`traces`]: what operators can learn about requests.
+//! - [`background`]: the jobs that run in the background, and their pacer.
 //! - [`batch_log`]: copies of logged batches, until they are written.
 //! - [`clock`]: timestamps (hybrid logical clock), and whether this node's clock is good enough to coordinate.
 //! - [`bootstrap`]: reports the ranges that this node has become a complete replica of.
@@ -18,6 +19,7 @@
 
 mod anti_entropy;
 mod automatic_snapshots;
+pub mod background;
 mod batch_log;
 mod bootstrap;
 mod clock;
@@ -192,10 +194,8 @@ impl Node {
     /// Finishes proposals and logged batches that their coordinators have left behind. To be called about every 100 ms, on a thread
     /// that may wait for the disk.
     pub fn tick_transactions(&self) {
-        if let Some(view) = self.view() {
-            self.coordinator.in_turn(|turn| self.coordinator.batches.replay_batches(&view, turn));
-            self.sweeper.tick(&self.coordinator, &view);
-        }
+        self.step(background::NodeJob::BatchReplay);
+        self.step(background::NodeJob::PaxosSweep);
     }
 
     /// This node's host id.
@@ -236,6 +236,11 @@ impl Node {
     /// The settings in force, with the changes of [`Node::change_settings`].
     pub fn settings(&self) -> Settings {
         self.context.live_settings.read().clone()
+    }
+
+    /// Reads the settings in force without copying them.
+    pub fn with_settings<T>(&self, read: impl FnOnce(&Settings) -> T) -> T {
+        read(&self.context.live_settings.read())
     }
 
     /// Changes settings until the node restarts. Only [`Settings::LIVE`] have an effect.
@@ -414,6 +419,7 @@ impl Node {
         let has_duties = is_leaving && (self.has_clients.load(Ordering::Relaxed) || self.keeps_writes());
         self.log.tick(has_duties);
         self.bootstrap.tick();
+        self.anti_entropy.observe_load();
         self.context.clock.tick(self.view().as_deref());
         self.context.raise_floor();
         self.context.traces.tick(&self.context);

@@ -239,6 +239,12 @@ impl EpochLog {
         hosts.map(|host| (host, cluster.gossiped_level_at(host))).collect()
     }
 
+    /// The gossip generations of these nodes. A node's generation rises with each start.
+    pub(super) fn generations(&self, hosts: impl Iterator<Item = HostId>) -> BTreeMap<HostId, u64> {
+        let cluster = self.cluster.lock();
+        hosts.filter_map(|host| Some((host, cluster.gossiped_generation(host)?))).collect()
+    }
+
     /// Publishes this node's encoded in-sync times per table.
     pub(super) fn publish_table_times(&self, encoded: Vec<u8>) {
         self.cluster.lock().publish_table_times(encoded);

@@ -13,6 +13,7 @@ use starling_settings::audit::AuditEvent;
 use starling_storage::committer::Write;
 use starling_storage::model::{ReadCommand, TableId};
 
+use super::background::NodeJob;
 use super::client::ClientEvent;
 use super::traces::Span;
 
@@ -135,6 +136,10 @@ pub trait Platform: Send + Sync {
     fn publish(&self, event: ClientEvent);
     /// Asks for a call of `Node::on_shard_time` for this shard at this monotonic time in milliseconds, or earlier.
     fn wake_at(&self, shard: usize, at_ms: u64);
+    /// Asks for the next `Node::step` of a job now, because the job has new work.
+    fn wake_job(&self, _job: NodeJob) {}
+    /// Records an error of a job for operators. The job goes on.
+    fn on_job_error(&self, _job: NodeJob, _error: String) {}
     /// The node is ready for clients: it has joined, all live members know it, and its clock has been compared.
     fn on_ready(&self);
     /// The node has failed in a way that it cannot recover from, and must be stopped.

@@ -132,6 +132,16 @@ impl Layout {
 }
 
 impl View {
+    /// A node's address for the log, or its host id if it is no member.
+    pub(crate) fn node_name(&self, host: HostId) -> String {
+        self.metadata.node(host).map_or_else(|| host.to_string(), |member| member.listen_address.to_string())
+    }
+
+    /// A table's name for the log, as `keyspace.table`.
+    pub(crate) fn table_name(&self, table: TableId) -> String {
+        self.table(table).map_or_else(|| "a dropped table".into(), |table| format!("{}.{}", table.keyspace, table.name))
+    }
+
     /// Builds the view of the cluster's present state; `None` before the node is a member. Reuses what `previous`
     /// computed from the metadata if that has not changed.
     pub fn build(cluster: &Cluster, previous: Option<&Arc<View>>) -> Result<Option<View>, TopologyError> {

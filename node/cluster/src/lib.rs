@@ -226,6 +226,11 @@ impl Cluster {
         self.log.members.gossiped_level_at(host)
     }
 
+    /// A node's gossip generation, which rises with each start of that node.
+    pub fn gossiped_generation(&self, host: HostId) -> Option<u64> {
+        self.log.members.gossiped_generation(host)
+    }
+
     /// Publishes whether this node refuses writes because its disk is full.
     pub fn publish_disk_full(&mut self, is_full: bool) {
         self.log.members.publish_disk_full(is_full);

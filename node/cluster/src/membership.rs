@@ -154,6 +154,11 @@ impl Membership {
         Some(u64::from_be_bytes(value.try_into().ok()?))
     }
 
+    /// A node's gossip generation, which rises with each start of that node.
+    pub fn gossiped_generation(&self, host: HostId) -> Option<u64> {
+        Some(self.gossiper.state(host)?.generation)
+    }
+
     /// Publishes up to when this node is in sync with the other replicas of each table, in at most 1,024 bytes.
     pub fn publish_table_times(&mut self, encoded: Vec<u8>) {
         if self.gossiped_table_times(self.host_id()) != Some(&encoded[..]) {

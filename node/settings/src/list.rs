@@ -230,16 +230,16 @@ settings! {
     /// Maximum share of one core that repair uses while clients send requests, in percent.
     anti_entropy_cpu_percent: u8 = 10, in 1..=100;
 
-    /// Share of all cores that streaming begins with while clients send requests, in percent. The share then [follows
-    /// their latency](membership.md#the-speed-of-streaming), up to one core. If you set a value, it is also the maximum.
+    /// Maximum share of all cores that streaming uses while clients send requests, in percent. It applies only if you
+    /// set it. Prefer `anti_entropy_throttle`.
     streaming_cpu_percent: u8 = 10, in 1..=100;
 
-    /// Whether `streaming_cpu_percent` is the maximum share. Setting `streaming_cpu_percent` turns this on, unless you
+    /// Whether `streaming_cpu_percent` applies. Setting `streaming_cpu_percent` turns this on, unless you
     /// also set this to `false`.
     streaming_cpu_limit_enabled: bool = false;
 
-    /// Maximum amount of data that repair sends and receives per second. It also limits streaming while clients send
-    /// requests.
+    /// Maximum amount of data per second that this node [streams](membership.md#the-speed-of-streaming) in each
+    /// direction. Repair has the same limit.
     anti_entropy_throttle: Size = mib(64), in kib(64)..=gib(10);
 
     /// Time between two scrubs. A scrub hashes all stored data, and reports data that has changed without a write. `0s`

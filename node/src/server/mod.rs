@@ -9,7 +9,7 @@ mod lifecycle;
 mod metrics;
 pub mod native;
 mod operations;
-mod process;
+pub(crate) mod process;
 mod reports;
 mod restore;
 mod security;

@@ -59,9 +59,15 @@ fn delivery_takes_two_thirds_of_the_downtime() {
 }
 
 #[test]
-fn a_slow_replica_gets_a_lower_rate() {
-    let quick_us = deliver_all(10_000, 10 * MINUTE_US / 60, 1_000);
-    let slow_us = deliver_all(10_000, 10 * MINUTE_US / 60, 200_000);
+fn a_busy_replica_catches_up_in_less_time_than_it_was_down() {
+    let took_us = deliver_all(100_000, MINUTE_US, 50_000);
+    assert!(took_us < MINUTE_US * 75 / 100, "{took_us}");
+}
+
+#[test]
+fn a_very_slow_replica_gets_a_lower_rate() {
+    let quick_us = deliver_all(10_000, MINUTE_US / 6, 1_000);
+    let slow_us = deliver_all(10_000, MINUTE_US / 6, 1_000_000);
     assert!(slow_us > 3 * quick_us, "{slow_us}, {quick_us}");
 }
 

@@ -1,7 +1,8 @@
-//! The commands that report on tables, requests and clients. They ask every node, because each node counts only the requests that
+//! The commands that report on tables, requests, clients and jobs. They ask every node, because each node counts only the requests that
 //! it coordinates and the data that it stores.
 #![allow(clippy::print_stdout, clippy::print_stderr, reason = "the command's output")]
 
+mod jobs;
 mod requests;
 mod tables;
 
@@ -31,6 +32,8 @@ pub enum ReportCommand {
     Statements(Selection),
     /// List the connected clients, busiest first.
     Clientstats(requests::ClientArguments),
+    /// List the background jobs of all nodes, with their state, progress and last error.
+    Jobs(FormatArgument),
 }
 
 pub fn run(node: &Endpoint, command: &ReportCommand) -> Result<()> {
@@ -42,6 +45,7 @@ pub fn run(node: &Endpoint, command: &ReportCommand) -> Result<()> {
         ReportCommand::Slowqueries(selection) => requests::slow_requests(node, selection),
         ReportCommand::Statements(selection) => requests::statements(node, selection),
         ReportCommand::Clientstats(arguments) => requests::clients(node, arguments),
+        ReportCommand::Jobs(format) => jobs::list(node, format.format),
     }
 }
 

@@ -124,11 +124,11 @@ pub struct StreamBatch {
     entries: [Vec<(Bytes, Bytes)>; STREAMED.len()],
     /// Size of keys and values, in bytes.
     pub size_bytes: usize,
-    /// What is written to a file between two syncs, in bytes: few while clients are served.
+    /// Number of bytes that are written to a file between two fsyncs.
     pub synced_bytes: usize,
 }
 
-/// What that is if nobody says otherwise.
+/// Default number of bytes between two fsyncs. A sync of the commit log may wait behind them.
 const SYNCED_BYTES: usize = 2 << 20;
 
 impl StreamBatch {

@@ -35,6 +35,10 @@ impl Hasher {
         }
     }
 
+    pub fn has_queue(&self) -> bool {
+        !self.queue.is_empty()
+    }
+
     /// Whether the table's tree covers all writes up to `since_us`. If the table's replicas changed later, the tree
     /// must cover all writes up to that change, because the new replicas were not sent those writes.
     pub fn is_hashed_since(&self, table: TableRef, since_us: u64) -> bool {
@@ -110,8 +114,7 @@ impl Hasher {
     fn abort_pass(&mut self, tick: &mut Tick, error: &StoreError) -> bool {
         self.pass = None;
         if !matches!(error, StoreError::Refused(_)) {
-            tracing::error!("cannot hash a table: {error}");
-            tick.throttle.pause_after_disk_failure(tick.began_us);
+            tick.fail(format!("cannot hash a table: {error}"));
         }
         false
     }

@@ -1,4 +1,4 @@
-//! The queue of repair and streaming messages that wait for the next tick.
+//! The queue of repair and streaming messages that wait for a job's next step.
 
 use std::collections::VecDeque;
 

@@ -67,12 +67,6 @@ impl Effort {
         }
     }
 
-    /// The time that counts against the CPU limit: CPU time if the platform reports it, else elapsed time. A step that
-    /// waits for the disk or for a core takes longer, but takes no more CPU away from requests.
-    pub(super) fn charged_us(self) -> u64 {
-        if self.cpu_us > 0 { self.cpu_us } else { self.busy_us }
-    }
-
     pub(super) fn plus(self, other: Effort) -> Effort {
         Effort { busy_us: self.busy_us + other.busy_us, cpu_us: self.cpu_us + other.cpu_us }
     }

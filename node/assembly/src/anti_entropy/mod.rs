@@ -1,20 +1,21 @@
 //! Anti-entropy: the background jobs that bring this node's data in sync with the other replicas.
 //!
-//! [`AntiEntropy`] is a facade: it passes ticks, messages and requests on to the jobs. One thread, or the simulation,
-//! calls [`AntiEntropy::tick`], and the [`worker`] then gives each job one short step.
+//! [`AntiEntropy`] is a facade: it passes steps, messages and requests on to the jobs. [`streaming`] has a job for each
+//! direction. The jobs that use the Merkle trees share the [`worker`], and so take turns.
 //!
-//! | job | state that only the tick uses | state that other threads use too |
+//! | subject | state that only steps use | state that other threads use too |
 //! | --- | --- | --- |
-//! | [`repair`] sessions | `Initiator`, `RepairTriggers` | `SharedRepairState`, `RowApplier` |
-//! | [`hashing`] the Merkle trees | `Hasher` | |
 //! | [`streaming`] to new replicas | `StreamReceiver`, `StreamSender` | `StreamProgress` |
+//! | [`repair`] sessions | `Initiator`, `RepairTriggers`, `ReturnWatch` | `SharedRepairState`, `RowApplier` |
+//! | [`hashing`] the Merkle trees | `Hasher` | |
 //! | [`scrub`] and verify | `Scrubber` | `VerifyQueue` |
 //! | [`catch_up`] after a lost commit log tail | | `CatchUp` |
 //! | [`watermark_gossip`] | `WatermarkGossip` | |
 //!
 //! # Lock order
 //!
-//! 1. The worker's lock guards the middle column. Only `tick` takes it, and holds it while it waits for the disk.
+//! 1. The locks of the worker, the stream receiver and the stream sender guard the middle column. A step takes one of them,
+//!    and holds it while it waits for the disk.
 //! 2. `Context::purging`, while the stream sender reads a block. The sender may send repair requests meanwhile.
 //! 3. The cache of `CatchUp`. Reads take it only while this node is catching up.
 //! 4. The leaf locks: the [`inbox`] and all other locks of the right column. No code holds two of them at once.
@@ -32,7 +33,6 @@ mod repair;
 mod replicas;
 mod scrub;
 mod streaming;
-mod throttle;
 mod tick;
 mod watermark_gossip;
 mod worker;
@@ -47,6 +47,7 @@ use starling_ring::{HostId, Token};
 use starling_storage::model::{ReadCommand, ReadTarget, TableId, TableRef};
 
 use super::View;
+use super::background::{NodeJob, POLL_INTERVAL, Step, left};
 use super::batch_log::BatchLog;
 use super::context::Context;
 use super::handoff::HintedHandoff;
@@ -60,15 +61,26 @@ pub use repair::PairStatus;
 pub(super) use repair::SHARD;
 use repair::{RowApplier, SharedRepairState};
 use scrub::VerifyQueue;
-use streaming::StreamProgress;
 pub(super) use streaming::StreamedRange;
-use tick::Shared;
-use worker::{IDLE_TICK_US, Worker};
+use streaming::{StreamProgress, StreamReceiver, StreamSender};
+use tick::{Shared, Tick, is_stream_request};
+use worker::Worker;
+
+/// The node is under load if more requests than this arrive between two calls of [`AntiEntropy::observe_load`].
+const IDLE_REQUESTS_MAX: u64 = 4;
+/// How long the node then counts as under load, in microseconds.
+const UNDER_LOAD_FOR_US: u64 = 1_000_000;
 
 /// Keeps this node's data in sync with the other replicas: repair, streaming and scrubs.
 pub struct AntiEntropy {
     shared: Shared,
     worker: Mutex<Worker>,
+    receiver: Mutex<StreamReceiver>,
+    sender: Mutex<StreamSender>,
+    /// Number of requests from clients and coordinators since the load was last observed.
+    foreground_requests: AtomicU64,
+    /// Monotonic time until which the node counts as under load, in microseconds.
+    under_load_until_us: AtomicU64,
     /// Counters since the node started.
     pub metrics: AntiEntropyMetrics,
 }
@@ -83,22 +95,25 @@ impl AntiEntropy {
         batch_log: Arc<BatchLog>,
         first_sequence: u64,
     ) -> Self {
-        let worker = Mutex::new(Worker::new(context.platform.cores() as u64, first_sequence));
         let shared = Shared {
-            inbox: SyncInbox::default(),
+            repair_inbox: SyncInbox::default(),
+            sender_inbox: SyncInbox::default(),
+            receiver_inbox: SyncInbox::default(),
             repairs: SharedRepairState::new(context.clone()),
             applier: RowApplier::new(context.clone(), first_sequence),
             stream_progress: StreamProgress::default(),
             verify_queue: VerifyQueue::default(),
             catch_up: CatchUp::new(context.clone(), resync.clone()),
-            foreground_requests: AtomicU64::new(0),
+            requests_sent: AtomicU64::new(first_sequence),
+            restarted_us: Mutex::default(),
             context,
             log,
             handoff,
             resync,
             batch_log,
         };
-        AntiEntropy { shared, worker, metrics: AntiEntropyMetrics::default() }
+        let (worker, receiver, sender, foreground_requests, under_load_until_us, metrics) = Default::default();
+        AntiEntropy { shared, worker, receiver, sender, foreground_requests, under_load_until_us, metrics }
     }
 
     /// Whether the setting `anti_entropy_enabled` is on.
@@ -106,17 +121,56 @@ impl AntiEntropy {
         self.shared.context.config.settings.anti_entropy_enabled
     }
 
-    /// Does a few milliseconds of the work that is due. Call it on a thread that may wait for the disk. Returns the
-    /// number of microseconds until the next call is due; 0 means at once.
+    /// Takes one step of each job, without pauses. Returns the number of microseconds until the next call is due; 0 means
+    /// at once. The server runs each job on its own instead, with `Node::step`.
     pub fn tick(&self) -> u64 {
-        let Some(view) = self.shared.context.view() else { return IDLE_TICK_US };
-        let began = Effort::now(&self.shared.context);
-        self.worker.lock().tick(&self.shared, &self.metrics, &view, began)
+        use NodeJob::{Repair, Scrub, StreamIn, StreamOut, Verify, Watermark};
+        let pauses_us = [Watermark, StreamOut, StreamIn, Repair, Verify, Scrub].map(|job| match self.step(job) {
+            Step::Worked { .. } => 0,
+            Step::Waiting(pause) | Step::Idle(pause) => pause.as_micros() as u64,
+        });
+        pauses_us.into_iter().min().unwrap_or(0)
     }
 
-    /// Takes a repair or streaming message from another node. Most messages wait in the inbox for the next tick.
+    pub(super) fn step(&self, job: NodeJob) -> Step {
+        match job {
+            NodeJob::StreamIn => self.run(job, &self.receiver, StreamReceiver::step),
+            NodeJob::StreamOut => self.run(job, &self.sender, StreamSender::step),
+            _ => self.run(job, &self.worker, Worker::step),
+        }
+    }
+
+    fn run<T>(&self, job: NodeJob, state: &Mutex<T>, step: fn(&mut T, &mut Tick) -> Step) -> Step {
+        let (shared, context, metrics) = (&self.shared, &self.shared.context, &self.metrics);
+        // The lock comes first, so that jobs that share their state never see the view or the time go back.
+        let mut state = state.lock();
+        let Some(view) = &context.view() else { return Step::Idle(POLL_INTERVAL) };
+        let began = Effort::now(context);
+        let began_us = began.busy_us;
+        let step =
+            step(&mut state, &mut Tick { job, view, context, shared, metrics, began_us, bytes: 0, has_failed: false });
+        if matches!(step, Step::Worked { .. }) {
+            let spent = Effort::now(context).since(began);
+            metrics.busy_us.fetch_add(spent.busy_us, Ordering::Relaxed);
+            metrics.cpu_us.fetch_add(spent.cpu_us, Ordering::Relaxed);
+        }
+        step
+    }
+
+    pub(super) fn job_progress(&self, job: NodeJob) -> Option<String> {
+        match job {
+            NodeJob::StreamIn => self.receiver.lock().progress(),
+            NodeJob::StreamOut => self.sender.lock().progress(&*self.shared.context.view()?),
+            NodeJob::Repair => left("sessions", self.awaited(self.shared.context.now().us, |_| true)),
+            NodeJob::Verify => left("tables", self.shared.verify_queue.len()),
+            NodeJob::Scrub => left("tables", self.worker.lock().scrubber.tables_left()),
+            _ => None,
+        }
+    }
+
+    /// Takes a repair or streaming message from another node, and wakes the job that it is for.
     pub(super) fn on_message(&self, from: HostId, message: SyncMessage) {
-        let Shared { context, inbox, repairs, .. } = &self.shared;
+        let Shared { context, repairs, .. } = &self.shared;
         if context.view().is_none_or(|view| self.shared.is_off(&view)) {
             if let SyncMessage::Ask { number, .. } = message {
                 send_answer(context, from, number, SyncAnswer::Off);
@@ -124,6 +178,13 @@ impl AntiEntropy {
             return;
         }
         let table_ref = |(id, incarnation)| TableRef { id: TableId(id), incarnation };
+        let (job, inbox) = match message {
+            SyncMessage::Ask { ask: SyncAsk::Stream(_), .. } => (NodeJob::StreamOut, &self.shared.sender_inbox),
+            SyncMessage::Answer { number, .. } if is_stream_request(number) => {
+                (NodeJob::StreamIn, &self.shared.receiver_inbox)
+            }
+            _ => (NodeJob::Repair, &self.shared.repair_inbox),
+        };
         match message {
             SyncMessage::Ask { table, ask: SyncAsk::Soon, .. } => repairs.on_repair_soon(table_ref(table)),
             SyncMessage::Ask { table, ask: SyncAsk::Hurry { age_ms }, .. } => {
@@ -135,6 +196,7 @@ impl AntiEntropy {
                 }
             }
         }
+        context.platform.wake_job(job);
     }
 
     /// Takes the outcome of the commit of a row that repair received from another replica.
@@ -142,9 +204,26 @@ impl AntiEntropy {
         self.shared.applier.on_committed(operation, answer);
     }
 
-    /// Counts a request from a client or a coordinator. The throttle slows the jobs down while there are many.
+    /// Counts a request from a client or a coordinator.
     pub(super) fn note_foreground(&self) {
-        self.shared.foreground_requests.fetch_add(1, Ordering::Relaxed);
+        self.foreground_requests.fetch_add(1, Ordering::Relaxed);
+    }
+
+    /// Updates [`AntiEntropy::is_under_load`], and the share of streaming. Call it about every 50 ms.
+    pub(super) fn observe_load(&self) {
+        let context = &self.shared.context;
+        if self.foreground_requests.swap(0, Ordering::Relaxed) > IDLE_REQUESTS_MAX {
+            self.under_load_until_us.store(context.now().us + UNDER_LOAD_FOR_US, Ordering::Relaxed);
+        }
+        let settings = context.live_settings.read();
+        let limit = || (u64::from(settings.streaming_cpu_percent) * context.platform.cores() as u64).min(100);
+        let percent = if settings.streaming_cpu_limit_enabled { limit() } else { 100 };
+        self.metrics.stream_share_percent.store(percent, Ordering::Relaxed);
+    }
+
+    /// Whether this node is serving clients or coordinators. The settings that limit CPU time apply only then.
+    pub fn is_under_load(&self) -> bool {
+        self.shared.context.now().us < self.under_load_until_us.load(Ordering::Relaxed)
     }
 
     /// Reports that the replicas of a table answered a read differently. Read repair fixes only the rows that were

@@ -8,6 +8,7 @@ use starling_ring::HostId;
 use starling_storage::model::TableRef;
 
 use super::{AntiEntropy, PairStatus};
+use crate::background::NodeJob;
 
 /// The progress of repair on this node.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -91,5 +92,6 @@ impl AntiEntropy {
     pub fn verify_now(&self, which: impl Fn(TableRef) -> bool) {
         let Some(view) = self.shared.context.view() else { return };
         self.shared.verify_queue.extend(view.stored_tables().map(|table| table.table).filter(|table| which(*table)));
+        self.shared.context.platform.wake_job(NodeJob::Verify);
     }
 }

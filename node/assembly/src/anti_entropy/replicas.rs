@@ -16,6 +16,11 @@ pub(super) fn is_alive(view: &View, host: HostId) -> bool {
     view.topology().index_of(host).is_some_and(|index| view.is_alive(index))
 }
 
+pub(super) fn live_members(view: &View) -> BTreeSet<HostId> {
+    let members = view.topology().members().iter().zip(0..);
+    members.filter(|(_, index)| view.is_alive(*index)).map(|(member, _)| member.host_id).collect()
+}
+
 /// The other members that are replicas of at least one of this node's ranges.
 pub(super) fn peers(view: &View, placement: &Placement) -> BTreeSet<HostId> {
     let ranges = placement.ranges().filter(|(.., replicas)| replicas.contains(&view.local_index));

@@ -1,7 +1,7 @@
 //! Finds data that changed on disk without a write: hashes all rows again and checks them against the Merkle trees.
 //!
 //! A verification does this for the tables that an operator names. A scrub does it slowly for all tables, every
-//! `scrub_interval`. Verifications go first, and also check the tables' secondary indexes.
+//! `scrub_interval`. Verifications also check the tables' secondary indexes.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::atomic::Ordering;
@@ -26,10 +26,6 @@ const LAST_SCRUB_KEY: &[u8] = b"sync/scrubbed";
 const CURSOR_KEY: &[u8] = b"sync/scrub";
 /// Time between two writes of the cursor, in microseconds.
 const SAVE_CURSOR_US: u64 = 60_000_000;
-/// A scrub pauses this many times as long as it works, so it uses 2% of a core.
-const PAUSE_FACTOR: u64 = 49;
-/// While the other jobs have work, this job runs once in this many ticks.
-const BUSY_TICKS_PER_TURN: u32 = 16;
 
 /// The tables that an operator wants verified. The first table is the one being verified.
 #[derive(Default)]
@@ -56,7 +52,7 @@ impl VerifyQueue {
 
     fn finish(&self, table: TableRef) {
         let finished = self.0.lock().pop_front();
-        debug_assert_eq!(finished, Some(table), "only the tick removes tables from the queue");
+        debug_assert_eq!(finished, Some(table), "only the job removes tables from the queue");
     }
 }
 
@@ -71,14 +67,10 @@ pub(crate) struct Scrubber {
     scrub_cursor: Option<Cursor>,
     /// The tables that this scrub has not begun yet.
     tables_left: VecDeque<TableRef>,
-    /// Monotonic time until which the scrub pauses, in microseconds.
-    paused_until_us: u64,
     /// When the last scrub began, in milliseconds since 1970; `None` until it is read from the store.
     last_scrub_ms: Option<u64>,
     /// Monotonic time at which the scrub's cursor was last stored, in microseconds.
     cursor_saved_us: u64,
-    /// Number of consecutive ticks in which other jobs had work.
-    busy_ticks: u32,
 }
 
 /// The position up to which a table has been checked.
@@ -106,35 +98,35 @@ impl Cursor {
 }
 
 impl Scrubber {
-    /// Whether this job may run in this tick: always if the other jobs had no work, and otherwise now and then.
-    pub fn take_turn(&mut self, others_worked: bool) -> bool {
-        self.busy_ticks = if others_worked { self.busy_ticks + 1 } else { 0 };
-        !others_worked || self.busy_ticks.is_multiple_of(BUSY_TICKS_PER_TURN)
+    /// Continues a requested verification. Returns whether there was work.
+    pub fn verify(&mut self, tick: &mut Tick) -> bool {
+        let Some(table) = tick.shared.verify_queue.first() else { return false };
+        if self.verify_some(tick, table) {
+            tick.shared.verify_queue.finish(table);
+        }
+        true
     }
 
-    /// Continues a requested verification, or else the scrub. Returns whether there was work.
-    pub fn step(&mut self, tick: &mut Tick) -> bool {
-        if let Some(table) = tick.shared.verify_queue.first() {
-            if self.verify_some(tick, table) {
-                tick.shared.verify_queue.finish(table);
-            }
-            return true;
-        }
+    /// Continues the scrub. Returns whether there was work.
+    pub fn scrub(&mut self, tick: &mut Tick) -> bool {
         self.begin_scrub_if_due(tick.context, tick.view);
-        if tick.began_us < self.paused_until_us {
-            return false;
-        }
         let Some(cursor) = self.scrub_cursor.take().or_else(|| self.next_table()) else { return false };
         let next = check_leaves(tick, cursor);
-        self.end_scrub_step(tick.context, next, tick.began_us);
+        self.end_scrub_step(tick.context, next);
         true
+    }
+
+    /// Number of tables that the scrub has not finished.
+    pub fn tables_left(&self) -> usize {
+        self.tables_left.len() + usize::from(self.scrub_cursor.is_some())
     }
 
     /// Continues the verification of a table. Returns whether it has ended.
     fn verify_some(&mut self, tick: &mut Tick, table: TableRef) -> bool {
         if let Some(verifier) = &mut self.index_verifier {
             let is_done = verifier.step(tick.context).unwrap_or_else(|error| {
-                tracing::error!(?table, "verification stopped before the end of the table's indexes: {error}");
+                let name = tick.view.table_name(table.id);
+                tick.fail(format!("verification stopped before the end of the indexes of {name}: {error}"));
                 tick.metrics.tables_unverified.fetch_add(1, Ordering::Relaxed);
                 true
             });
@@ -188,11 +180,10 @@ impl Scrubber {
         save_start();
     }
 
-    /// Ends a step that began at `began_us`. After a pause the scrub continues at `next`, or else with the next table.
-    fn end_scrub_step(&mut self, context: &Context, next: Option<Cursor>, began_us: u64) {
+    /// Ends a step. The scrub continues at `next`, or else with the next table.
+    fn end_scrub_step(&mut self, context: &Context, next: Option<Cursor>) {
         let ended_us = context.now().us;
         self.scrub_cursor = next.or_else(|| self.next_table());
-        self.paused_until_us = ended_us + PAUSE_FACTOR * ended_us.saturating_sub(began_us);
         if self.scrub_cursor.is_none() || ended_us >= self.cursor_saved_us + SAVE_CURSOR_US {
             self.cursor_saved_us = ended_us;
             let cursor = self.scrub_cursor.as_ref().map(Cursor::encode);
@@ -214,6 +205,7 @@ fn check_leaves(tick: &mut Tick, Cursor { table, at }: Cursor) -> Option<Cursor>
             if progress.damaged > 0 {
                 metrics.leaves_unreadable.fetch_add(progress.damaged as u64, Ordering::Relaxed);
                 tracing::error!(?table, places = progress.damaged, "verification skipped data that cannot be read");
+                tick.note_error(format!("some data of {} cannot be read", view.table_name(table.id)));
             }
             if !progress.changed.is_empty() {
                 shared.repairs.schedule_now(began_us, |pair| pair.table == table);
@@ -223,19 +215,17 @@ fn check_leaves(tick: &mut Tick, Cursor { table, at }: Cursor) -> Option<Cursor>
         }
         Err(StoreError::Refused(_)) => None,
         Err(error) => {
-            tracing::error!(?table, "verification stopped before the end of the table: {error}");
+            tick.fail(format!("verification stopped before the end of {}: {error}", view.table_name(table.id)));
             metrics.tables_unverified.fetch_add(1, Ordering::Relaxed);
-            tick.throttle.pause_after_disk_failure(began_us);
             None
         }
     }
 }
 
 fn log_altered(view: &View, table: TableRef, leaf: &Interval) {
-    let name = view.table(table.id).map_or_else(String::new, |table| format!("{}.{}", table.keyspace, table.name));
     let (first, last) = leaf.tokens();
     tracing::error!(
-        table = name,
+        table = view.table_name(table.id),
         "the data between the tokens {} and {} changed on disk without a write; repairing it with the other replicas",
         first.0,
         last.0
@@ -245,13 +235,6 @@ fn log_altered(view: &View, table: TableRef, leaf: &Interval) {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn other_jobs_cannot_starve_the_scrubber() {
-        let mut scrubber = Scrubber::default();
-        assert!(scrubber.take_turn(false));
-        assert_eq!((0..160).filter(|_| scrubber.take_turn(true)).count(), 10);
-    }
 
     #[test]
     fn cursor_round_trips() {

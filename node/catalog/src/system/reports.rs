@@ -94,4 +94,12 @@ pub(super) const REPORTS: &[Definition] = &[
             reads_per_second double, writes_per_second double, errors_per_second double,
             read_p99_us bigint, write_p99_us bigint)",
     ),
+    report(
+        82,
+        "background jobs, with their state, progress and last error",
+        "CREATE TABLE jobs (
+            name text PRIMARY KEY,
+            state text, progress text, priority text, limit_cpu_percent bigint, limit_bytes_per_second bigint,
+            cpu_us bigint, errors bigint, last_error text, last_error_at timestamp)",
+    ),
 ];

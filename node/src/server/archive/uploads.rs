@@ -20,7 +20,6 @@ use super::seal::{KnownSums, seal};
 use super::upload::{Step, StoredFiles, upload};
 use super::{Archive, on_thread, probe};
 use crate::server::operations::changes::change;
-use crate::server::process::background::lower_priority;
 use crate::server::process::clock;
 
 /// Interval between checks for new snapshots.
@@ -127,7 +126,6 @@ impl Uploads {
             let (directory, id) = (self.checkpoint(&snapshot.name), SnapshotId::of(&view.metadata, snapshot));
             let (sealer, store, sums, taken) = (node.clone(), store.clone(), sums.clone(), snapshot.clone());
             let sealed = on_thread(move || {
-                lower_priority();
                 let needs_checkpoint = taken.automatic.is_some() && !directory.join(MANIFEST_FILE).exists();
                 let exists = match needs_checkpoint {
                     true => sealer.log.checkpoint_automatic_snapshot(&taken).map_err(|error| error.to_string())?,

@@ -1,5 +1,4 @@
-//! Watches the free disk space, and reclaims the space of deleted data.
+//! The free disk space, and the reserves that the node keeps.
 
 pub mod ballast;
 pub mod disk_space;
-pub mod disk_threads;

@@ -1,29 +1,31 @@
-//! The thread that deletes the data of dropped tables, moved ranges, dropped snapshots and delivered hints.
+//! The job that deletes the data of dropped tables, moved ranges, dropped snapshots and delivered hints.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use anyhow::{Context, Result};
+use starling_assembly::background::Step;
 use starling_assembly::{Node, View};
 use starling_cluster::LogPosition;
 use starling_storage::store::Store;
 
-use crate::server::process::background::{BackgroundThread, Stop};
+use super::Job;
+use crate::server::reports::Reports;
 
 /// Interval between two checks of the schema.
 const LOOK_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Starts the thread. Moved ranges are checked after each change of replicas, and at least every `recheck_interval`.
-pub fn start(node: Arc<Node>, store: Arc<Store>, recheck_interval: Duration) -> std::io::Result<BackgroundThread> {
-    BackgroundThread::start("maintenance", move |stop| {
-        let (known, moved) = (LogPosition::ZERO, LogPosition::ZERO);
-        Work { node, store, stop, known, moved, moved_at: Instant::now(), recheck_interval }.run();
-    })
+/// Moved ranges are checked after each change of replicas, and at least every `purge_interval`.
+pub fn job(reports: &Arc<Reports>) -> Box<dyn Job> {
+    let (node, store) = (reports.node.clone(), reports.world.store.clone());
+    let (known, moved) = (LogPosition::ZERO, LogPosition::ZERO);
+    let recheck_interval = Duration::from_millis(node.settings().purge_interval.ms);
+    Box::new(Cleanup { node, store, known, moved, moved_at: Instant::now(), recheck_interval })
 }
 
-struct Work<'a> {
+struct Cleanup {
     node: Arc<Node>,
     store: Arc<Store>,
-    stop: &'a Stop,
     /// The log entry whose tables have been compared with the tables on disk.
     known: LogPosition,
     /// The last change of replicas after which the moved ranges were deleted, and when that was done.
@@ -32,48 +34,39 @@ struct Work<'a> {
     recheck_interval: Duration,
 }
 
-impl Work<'_> {
-    fn run(&mut self) {
-        while !self.stop.comes_within(LOOK_INTERVAL) {
-            let Some(view) = self.node.view() else { continue };
-            self.drop_gone_tables(&view);
-            self.drop_moved_data(&view);
-            if let Err(error) = self.node.log.trim_checkpoints() {
-                tracing::warn!("parts of snapshots cannot be looked at: {error}");
-            }
-            if let Err(error) = self.store.hints().reclaim_space() {
-                tracing::warn!("the disk that delivered hints held is not given back: {error}");
-            }
-        }
+impl Job for Cleanup {
+    fn step(&mut self, _: &dyn Fn() -> bool) -> Result<Step> {
+        let Some(view) = self.node.view() else { return Ok(Step::Idle(LOOK_INTERVAL)) };
+        // Each part runs even if an earlier part has failed.
+        self.drop_gone_tables(&view)
+            .and(self.drop_moved_data(&view))
+            .and(self.node.log.trim_checkpoints().context("the checkpoints of snapshots cannot be trimmed"))
+            .and(self.store.hints().reclaim_space().context("the disk space of delivered hints cannot be reclaimed"))?;
+        Ok(Step::Idle(LOOK_INTERVAL))
     }
+}
 
-    /// Removes the data of tables that are gone, or whose incarnation is, and of dropped snapshots.
-    fn drop_gone_tables(&mut self, view: &View) {
+impl Cleanup {
+    /// Deletes the data of dropped and truncated tables, and of dropped snapshots.
+    fn drop_gone_tables(&mut self, view: &View) -> Result<()> {
         if view.metadata.position == self.known {
-            return;
+            return Ok(());
         }
         // First the snapshots, so that no checkpoint is made of an automatic snapshot whose rows are gone.
-        if let Err(error) = self.node.log.drop_old_snapshots() {
-            tracing::warn!("dropped snapshots cannot be deleted: {error}");
-        }
-        // The store knows the tables of this epoch: it is told before the view is there to be seen.
-        match self.store.drop_gone_tables() {
-            Ok(_) => self.known = view.metadata.position,
-            Err(error) => tracing::warn!("data of dropped tables cannot be removed: {error}"),
-        }
+        let snapshots = self.node.log.drop_old_snapshots().context("dropped snapshots cannot be deleted");
+        // The store learns the tables of a view before that view is published.
+        self.store.drop_gone_tables().context("the data of dropped tables cannot be deleted")?;
+        self.known = view.metadata.position;
+        snapshots
     }
 
     /// Deletes the ranges that this node is no longer a replica of.
-    fn drop_moved_data(&mut self, view: &View) {
+    fn drop_moved_data(&mut self, view: &View) -> Result<()> {
         let changed_at = view.ranges_changed_at();
-        if changed_at == self.moved && self.moved_at.elapsed() < self.recheck_interval {
-            return;
+        let is_due = changed_at != self.moved || self.moved_at.elapsed() >= self.recheck_interval;
+        if is_due && self.node.drop_moved_data().context("the data of moved ranges cannot be deleted")? {
+            (self.moved, self.moved_at) = (changed_at, Instant::now());
         }
-        match self.node.drop_moved_data() {
-            Ok(true) => (self.moved, self.moved_at) = (changed_at, Instant::now()),
-            // The next turn tries again.
-            Ok(false) => {}
-            Err(error) => tracing::warn!("data that others have now cannot be removed: {error}"),
-        }
+        Ok(())
     }
 }

@@ -1,5 +1,139 @@
-//! Background jobs.
+//! The table of background jobs. Each [`Job`] has a thread of its own, which the [`runner`] keeps within the job's pace.
+//!
+//! No job has a raised nice value. Such a job would starve while clients use all cores, and requests would wait for its locks.
 
-pub mod indexing;
-pub mod maintenance;
-pub mod purging;
+mod disk;
+mod indexing;
+mod maintenance;
+mod purging;
+mod runner;
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use starling_assembly::Node;
+use starling_assembly::background::{NodeJob, Pace, Step};
+
+use super::reports::Reports;
+use super::security::encryption_at_rest::Reencryption;
+pub use runner::{JobBoard, JobThread};
+
+/// Work that runs in the background, in short steps.
+pub trait Job: Send {
+    /// Takes one step. A step that can take long asks `must_stop` now and then. An error is logged and shown to operators,
+    /// and the next step follows after a pause.
+    fn step(&mut self, must_stop: &dyn Fn() -> bool) -> anyhow::Result<Step>;
+
+    /// Tells operators how far the work is; `None` if there is none.
+    fn progress(&self) -> Option<String> {
+        None
+    }
+}
+
+/// How soon a job gets a busy core. With either priority it gets its fair share of the CPU.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Priority {
+    /// An operator, a client, another node or a full disk waits for the job.
+    Normal,
+    /// The job does not interrupt a running thread when it wakes up.
+    Batch,
+}
+
+/// Where a job's code is.
+enum Code {
+    /// In the pure code of the node, which can wake the job.
+    Pure(NodeJob),
+    /// In the server. The function creates the job.
+    Server(fn(&Arc<Reports>) -> Box<dyn Job>),
+}
+
+/// A job's name, priority, current pace and code.
+struct Entry(&'static str, Priority, fn(&Node) -> Pace, Code);
+
+/// All jobs, in the order in which they are stopped. The watcher is last, because a running compaction needs it.
+const JOBS: &[Entry] = {
+    use Code::{Pure, Server};
+    use Priority::{Batch, Normal};
+    &[
+        Entry("stream-in", Normal, receiving, Pure(NodeJob::StreamIn)),
+        Entry("stream-out", Normal, sending, Pure(NodeJob::StreamOut)),
+        Entry("repair", Normal, repairing, Pure(NodeJob::Repair)),
+        Entry("verify", Batch, repairing, Pure(NodeJob::Verify)),
+        Entry("scrub", Batch, share::<2>, Pure(NodeJob::Scrub)),
+        Entry("watermark", Batch, unlimited, Pure(NodeJob::Watermark)),
+        // Each replica's delivery has a rate of its own, which depends on how long that replica was down.
+        Entry("hints", Normal, unlimited, Pure(NodeJob::Hints)),
+        Entry("batch-replay", Normal, unlimited, Pure(NodeJob::BatchReplay)),
+        Entry("paxos-sweep", Batch, share::<4>, Pure(NodeJob::PaxosSweep)),
+        Entry("purge", Normal, share::<20>, Server(purging::job)),
+        Entry("indexing", Normal, share::<50>, Server(indexing::job)),
+        Entry("cleanup", Normal, unlimited, Server(maintenance::job)),
+        // RocksDB's threads do the work, within `compaction_throughput`.
+        Entry("encryption", Batch, unlimited, Server(Reencryption::job)),
+        Entry("survey", Batch, surveying, Server(Reports::survey_job)),
+        Entry("statistics", Batch, unlimited, Server(Reports::sampling_job)),
+        Entry("clock-ceiling", Normal, unlimited, Server(clock_ceiling)),
+        Entry("disk-reclaimer", Normal, unlimited, Server(disk::reclaimer)),
+        Entry("disk-watcher", Normal, unlimited, Server(disk::watcher)),
+    ]
+};
+
+fn unlimited(_: &Node) -> Pace {
+    Pace::UNLIMITED
+}
+
+fn share<const PERCENT: u64>(_: &Node) -> Pace {
+    Pace::share(PERCENT)
+}
+
+fn surveying(_: &Node) -> Pace {
+    Pace { bytes_per_s: Some(4 << 20), ..Pace::share(2) }
+}
+
+fn repairing(node: &Node) -> Pace {
+    throttled(node, node.with_settings(|settings| settings.anti_entropy_cpu_percent).into())
+}
+
+fn sending(node: &Node) -> Pace {
+    throttled(node, node.anti_entropy.metrics.stream_share_percent.load(Ordering::Relaxed))
+}
+
+/// The source chooses the size of the blocks, and no node waits for a response. So the pauses may have any length.
+fn receiving(node: &Node) -> Pace {
+    Pace { pause_max_us: u64::MAX, ..sending(node) }
+}
+
+/// The byte rate of repair and streaming, and a share of one core that applies only under load.
+fn throttled(node: &Node, cpu_percent: u64) -> Pace {
+    Pace {
+        cpu_percent: (cpu_percent < 100 && node.anti_entropy.is_under_load()).then_some(cpu_percent),
+        bytes_per_s: Some(node.with_settings(|settings| settings.anti_entropy_throttle.bytes)),
+        ..Pace::UNLIMITED
+    }
+}
+
+impl Job for (Arc<Node>, NodeJob) {
+    fn step(&mut self, _: &dyn Fn() -> bool) -> anyhow::Result<Step> {
+        Ok(self.0.step(self.1))
+    }
+
+    fn progress(&self) -> Option<String> {
+        self.0.job_progress(self.1)
+    }
+}
+
+/// A job that cannot fail and has no progress to show.
+impl<F: FnMut() -> Step + Send> Job for F {
+    fn step(&mut self, _: &dyn Fn() -> bool) -> anyhow::Result<Step> {
+        Ok(self())
+    }
+}
+
+fn clock_ceiling(reports: &Arc<Reports>) -> Box<dyn Job> {
+    let node = reports.node.clone();
+    Box::new(move || {
+        node.clock().keep_ceiling_ahead();
+        Step::Idle(Duration::from_millis(50))
+    })
+}

@@ -1,28 +1,28 @@
-//! The thread that purges tombstones, expired cells and dropped columns. It gives each table's pass a step in turn, so that a
+//! The job that purges tombstones, expired cells and dropped columns. It gives each table's pass a step in turn, so that a
 //! large table does not hold up the others.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use anyhow::{Context, Result, bail};
 use starling_assembly::Node;
+use starling_assembly::background::{Step, left};
 use starling_catalog::schema::Table;
 use starling_ring::Token;
 use starling_storage::model::TableRef;
 use starling_storage::store::{PurgePass, Store, StoreError};
 
-use crate::server::process::background::BackgroundThread;
+use super::Job;
+use crate::server::reports::Reports;
 use crate::server::world::World;
 
-/// Interval at which the thread looks for tables that are due.
+/// Interval at which the job looks for tables that are due.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// A table is purged twice per `gc_grace_seconds` and four times per `default_time_to_live`, but at most this often.
 const INTERVAL_MIN: Duration = Duration::from_secs(5);
 /// Interval between two passes over a companion table. Each pass scans the table, and makes repair hash it again.
 const COMPANION_INTERVAL: Duration = Duration::from_secs(30);
-/// The thread pauses this many times as long as it works, so it uses a fifth of a core. A pass that is still running when
-/// the next one is due gets no pauses: otherwise the garbage could grow without limit.
-const PAUSE_FACTOR: u32 = 4;
 /// A table is compacted once purging has removed this fraction of its size. So that compaction costs at most a few times as
 /// much as writing the removed data did.
 const COMPACTED_SHARE: u64 = 4;
@@ -32,16 +32,16 @@ const STORE_SHARE: u64 = 50;
 const COMPACTED_BYTES_MIN: u64 = 4 << 20;
 const COMPACTED_BYTES_MAX: u64 = 512 << 20;
 
-/// Starts the thread. `interval` is the longest time between two passes over a table.
-pub fn start(node: Arc<Node>, world: Arc<World>, interval: Duration) -> std::io::Result<BackgroundThread> {
-    let mut purger =
-        Purger { node, world, interval, tables: BTreeMap::new(), passes: VecDeque::new(), polled_at: None };
-    BackgroundThread::repeat("purge", move || purger.turn())
+pub fn job(reports: &Arc<Reports>) -> Box<dyn Job> {
+    let (node, world) = (reports.node.clone(), reports.world.clone());
+    let interval = Duration::from_millis(node.settings().purge_interval.ms);
+    Box::new(Purger { node, world, interval, tables: BTreeMap::new(), passes: VecDeque::new(), polled_at: None })
 }
 
 struct Purger {
     node: Arc<Node>,
     world: Arc<World>,
+    /// The longest time between two passes over a table.
     interval: Duration,
     tables: BTreeMap<TableRef, TableState>,
     /// The passes in flight. The first one has the next step.
@@ -71,59 +71,62 @@ impl TableState {
         self.begun_at.is_none_or(|begun_at| begun_at.elapsed() >= self.interval)
     }
 
-    /// Reports on a pass that has ended, and has the table compacted if that is worth it.
-    fn end_pass(&mut self, pass: &PurgePass, store: &Store) {
+    /// Ends a pass, and has the table compacted if that is worth it.
+    fn end_pass(&mut self, pass: &PurgePass, store: &Store) -> Result<(), StoreError> {
         self.is_in_flight = false;
-        let places = std::mem::take(&mut self.damaged);
-        if places > 0 {
-            tracing::error!(table = self.name, places, "purging skipped data that cannot be read");
-        }
         self.freed_bytes += pass.freed_bytes();
         if pass.freed_bytes() == 0 {
-            return;
+            return Ok(());
         }
         let least_bytes = (store.size().disk_bytes / STORE_SHARE).clamp(COMPACTED_BYTES_MIN, COMPACTED_BYTES_MAX);
         if self.drops_column
             || self.freed_bytes >= least_bytes.max(store.table_file_bytes(pass.table()) / COMPACTED_SHARE)
         {
-            match store.reclaim_space(pass.table(), Token::MIN, Token::MAX) {
-                Ok(()) => self.freed_bytes = 0,
-                Err(error) => log_failure(&self.name, &error),
-            }
+            store.reclaim_space(pass.table(), Token::MIN, Token::MAX)?;
+            self.freed_bytes = 0;
         }
+        Ok(())
+    }
+}
+
+impl Job for Purger {
+    fn step(&mut self, _: &dyn Fn() -> bool) -> Result<Step> {
+        let (began, disk) = (Instant::now(), &self.world.disk);
+        // Purging frees a full disk, but first it writes. It may use half of the reserve.
+        if disk.is_low() && disk.free_bytes() <= disk.reserve_bytes() / 2 {
+            return Ok(Step::Waiting(POLL_INTERVAL));
+        }
+        if self.polled_at.is_none_or(|polled_at| polled_at.elapsed() >= POLL_INTERVAL) {
+            self.polled_at = Some(began);
+            self.begin_due_passes()?;
+        }
+        let Some(mut pass) = self.passes.pop_front() else { return Ok(Step::Idle(POLL_INTERVAL)) };
+        let outcome = self.node.purge_some(&mut pass);
+        let state = self.tables.entry(pass.table()).or_default();
+        let mut outcome = outcome.map(|progress| state.damaged += progress.damaged);
+        if pass.is_done() {
+            outcome = outcome.and(state.end_pass(&pass, &self.world.store));
+        } else {
+            self.passes.push_back(pass);
+        }
+        outcome.or_else(|error| failure(&state.name, error))?;
+        if !state.is_in_flight && state.damaged > 0 {
+            let places = std::mem::take(&mut state.damaged);
+            bail!("purging skipped data that cannot be read, in {places} places of {}", state.name);
+        }
+        // A pass that is still running when the next pass is due gets no pauses, or the garbage could grow without limit.
+        Ok(Step::Worked { bytes: 0, is_urgent: state.is_due() })
+    }
+
+    fn progress(&self) -> Option<String> {
+        left("tables", self.passes.len())
     }
 }
 
 impl Purger {
-    /// Does one step. Returns the pause until the next one.
-    fn turn(&mut self) -> Duration {
-        let (began, disk) = (Instant::now(), &self.world.disk);
-        // Purging frees a full disk, but first it writes. It may use half of the reserve.
-        if disk.is_low() && disk.free_bytes() <= disk.reserve_bytes() / 2 {
-            return POLL_INTERVAL;
-        }
-        if self.polled_at.is_none_or(|polled_at| polled_at.elapsed() >= POLL_INTERVAL) {
-            self.polled_at = Some(began);
-            self.begin_due_passes();
-        }
-        let Some(mut pass) = self.passes.pop_front() else { return POLL_INTERVAL };
-        let outcome = self.node.purge_some(&mut pass);
-        let state = self.tables.entry(pass.table()).or_default();
-        match outcome {
-            Ok(progress) => state.damaged += progress.damaged,
-            Err(error) => log_failure(&state.name, &error),
-        }
-        let is_late = state.is_due();
-        if pass.is_done() {
-            state.end_pass(&pass, &self.world.store);
-        } else {
-            self.passes.push_back(pass);
-        }
-        if is_late { Duration::ZERO } else { (began.elapsed() * PAUSE_FACTOR).min(POLL_INTERVAL) }
-    }
-
-    fn begin_due_passes(&mut self) {
-        let Some(view) = self.node.view() else { return };
+    fn begin_due_passes(&mut self) -> Result<()> {
+        let Some(view) = self.node.view() else { return Ok(()) };
+        let mut outcome = Ok(());
         self.tables.retain(|known, _| view.table(known.id).is_some_and(|table| table.table == *known));
         for table in view.stored_tables() {
             let state = self.tables.entry(table.table).or_default();
@@ -140,9 +143,10 @@ impl Purger {
                     state.is_in_flight = true;
                     self.passes.push_back(pass);
                 }
-                Err(error) => log_failure(&state.name, &error),
+                Err(error) => outcome = outcome.and(failure(&state.name, error)),
             }
         }
+        outcome
     }
 }
 
@@ -154,9 +158,10 @@ fn pass_interval(table: &Table, longest: Duration) -> Duration {
     Duration::from_secs((table.options.gc_grace_s / 2).min(ttl_s / 4).into()).max(INTERVAL_MIN).min(longest)
 }
 
-fn log_failure(table: &str, error: &StoreError) {
-    // A refusal means that the table was dropped or truncated.
-    if !matches!(error, StoreError::Refused(_)) {
-        tracing::warn!(table, "purging has failed, and continues with the next pass: {error}");
+fn failure(table: &str, error: StoreError) -> Result<()> {
+    match error {
+        // The table was dropped or truncated.
+        StoreError::Refused(_) => Ok(()),
+        _ => Err(error).context(format!("purging {table} has failed, and continues with the next pass")),
     }
 }

@@ -24,12 +24,10 @@ use uuid::Uuid;
 
 use crate::server::audit_log::AuditLog;
 use crate::server::disk::disk_space::DiskSpace;
-use crate::server::disk::disk_threads;
-use crate::server::jobs::{maintenance, purging};
+use crate::server::jobs::JobThread;
 use crate::server::lifecycle::drain::{drain, drain_replica};
 use crate::server::lifecycle::{fresh_start, identity, lost_tail, seed_warnings, seeds};
 use crate::server::native::NativeServer;
-use crate::server::process::background::BackgroundThread;
 use crate::server::process::supervision::{self, spawn_essential};
 use crate::server::process::{clock, time_slices};
 use crate::server::reports::Reports;
@@ -41,9 +39,6 @@ use crate::server::{admin, metrics};
 const SHARDS: u8 = 8;
 /// Interval of the periodic work on gossip, joining and schema changes.
 const CLUSTER_TICK: Duration = Duration::from_millis(50);
-/// Pause of the hint delivery while there are hints to deliver, and while there are none.
-const HANDOFF_PAUSE: Duration = Duration::from_millis(5);
-const HANDOFF_IDLE_PAUSE: Duration = Duration::from_millis(200);
 
 /// How long a node that is ready waits for the first superuser of its cluster before it opens for clients.
 const SUPERUSER_PATIENCE: Duration = Duration::from_secs(10);
@@ -53,7 +48,7 @@ pub struct Running {
     node: Arc<Node>,
     world: Arc<World>,
     native: Arc<NativeServer>,
-    background: Vec<BackgroundThread>,
+    background: Vec<JobThread>,
     ready_line: String,
     tasks: Vec<JoinHandle<()>>,
     /// The settings, if clients log in, so that there has to be a superuser.
@@ -111,8 +106,7 @@ pub async fn start_node(settings: Settings) -> Result<Running> {
     admin::serve(admin_address, source, access).await?;
     let cql = settings.socket_address(settings.rpc_address, settings.native_transport_port);
     let ready_line = format!("ready host_id={} cql={cql} internode={internode} admin={admin_address}", node.host_id());
-    let mut background = background_work(&node, &world, &settings)?;
-    background.extend(reports.start_threads()?);
+    let background = world.jobs.start(&reports)?;
     let (tasks, superuser) = (Vec::new(), settings.authenticator().needs_login().then(|| settings.clone()));
     let mut running = Running { node, world, native, background, ready_line, tasks, superuser };
     running.watch_files_and_names(settings);
@@ -365,38 +359,6 @@ impl Running {
         }
         self.world.links.close().await;
     }
-}
-
-/// Starts the threads for background work that waits for the disk.
-fn background_work(
-    node: &Arc<Node>,
-    world: &Arc<World>,
-    settings: &Settings,
-) -> std::io::Result<Vec<BackgroundThread>> {
-    let (delivering, comparing, stamping) = (node.clone(), node.clone(), node.clone());
-    let finishing = node.clone();
-    let deliver = move || if delivering.handoff.tick() { HANDOFF_PAUSE } else { HANDOFF_IDLE_PAUSE };
-    let purge_interval = Duration::from_millis(settings.purge_interval.ms);
-    let [reclaimer, watcher] = disk_threads::start(node, world)?;
-    Ok(vec![
-        maintenance::start(node.clone(), world.store.clone(), purge_interval)?,
-        purging::start(node.clone(), world.clone(), purge_interval)?,
-        crate::server::jobs::indexing::start(node.clone(), world.clone())?,
-        encryption_at_rest::start(world.store.clone())?,
-        BackgroundThread::start_for_clients("clock-ceiling", move |stop| {
-            while !stop.comes_within(CLUSTER_TICK) {
-                stamping.clock().keep_ceiling_ahead();
-            }
-        })?,
-        BackgroundThread::repeat("handoff", deliver)?,
-        BackgroundThread::repeat("transactions", move || {
-            finishing.tick_transactions();
-            CLUSTER_TICK
-        })?,
-        BackgroundThread::repeat("anti-entropy", move || Duration::from_micros(comparing.anti_entropy.tick()))?,
-        reclaimer,
-        watcher,
-    ])
 }
 
 /// Tells the connections the node's cluster, which is known only once the node has founded or joined one.

@@ -6,9 +6,9 @@ use std::io;
 use tokio::runtime::{Builder, Handle};
 use tokio::sync::oneshot;
 
-use crate::server::process::background::lower_priority;
+use crate::server::process::time_slices;
 
-/// A low-priority thread that accepts connections, runs TLS handshakes, STARTUP and logins, and closes connections. The
+/// A thread that accepts connections, runs TLS handshakes, STARTUP and logins, and closes connections. The
 /// thread ends soon after this value is dropped.
 pub(super) struct LoginRuntime {
     pub(super) handle: Handle,
@@ -22,7 +22,8 @@ impl LoginRuntime {
         let (stop, stopped) = oneshot::channel::<()>();
         // The thread is never joined: a connection on this very thread may drop the last reference to the server.
         std::thread::Builder::new().name("logins".into()).spawn(move || {
-            lower_priority();
+            // A raised nice value would make requests wait for the locks that this thread takes.
+            time_slices::wait_for_turns();
             let _ = runtime.block_on(stopped);
         })?;
         Ok(LoginRuntime { handle, _stop: stop })

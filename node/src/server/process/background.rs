@@ -1,4 +1,4 @@
-//! Threads for background work, which have a lower priority than those that serve requests.
+//! Threads that are stopped with their owner, and whose panic ends the process.
 
 use std::sync::mpsc::{self, Receiver, RecvTimeoutError, Sender};
 use std::thread::JoinHandle;
@@ -8,8 +8,7 @@ use tokio::runtime::{Handle, RuntimeFlavor};
 
 use crate::server::process::supervision::EndOnPanic;
 
-/// Value added to the threads' nice value. With a higher one, requests wait less for cores that background work uses,
-/// but longer for locks if it is interrupted while it holds one. 0 to 19.
+/// The value that [`lower_priority`] adds to the nice value. 0 to 19.
 const NICE: i32 = 10;
 
 /// A background thread. Dropping this stops the thread and waits for its end. If the thread panics, the process ends.
@@ -31,14 +30,6 @@ impl Stop {
 impl BackgroundThread {
     /// Starts a thread that runs `work` once.
     pub fn start(name: &str, work: impl FnOnce(&Stop) + Send + 'static) -> std::io::Result<Self> {
-        Self::start_for_clients(name, |stop| {
-            lower_priority();
-            work(stop);
-        })
-    }
-
-    /// The same for work that clients wait for: with the priority of requests.
-    pub fn start_for_clients(name: &str, work: impl FnOnce(&Stop) + Send + 'static) -> std::io::Result<Self> {
         let (stop, stopped) = mpsc::channel();
         let description = format!("the background thread \"{name}\"");
         let run = move || {
@@ -47,16 +38,6 @@ impl BackgroundThread {
         };
         let thread = std::thread::Builder::new().name(name.into()).spawn(run)?;
         Ok(BackgroundThread { stop: Some(stop), thread: Some(thread) })
-    }
-
-    /// Starts a thread that calls `turn` repeatedly. `turn` returns the pause until the next call.
-    pub fn repeat(name: &str, mut turn: impl FnMut() -> Duration + Send + 'static) -> std::io::Result<Self> {
-        Self::start(name, move |stop| {
-            let mut pause = Duration::ZERO;
-            while !stop.comes_within(pause) {
-                pause = turn();
-            }
-        })
     }
 }
 
@@ -78,7 +59,7 @@ pub(crate) fn leave_runtime(work: impl FnOnce()) {
     }
 }
 
-/// Lowers the priority of this thread. On Linux, the nice value belongs to a single thread.
+/// Lowers the priority of this thread. The thread must not take a lock that requests need.
 #[cfg(target_os = "linux")]
 pub(crate) fn lower_priority() {
     let thread = Some(rustix::thread::gettid());
@@ -122,6 +103,7 @@ mod tests {
         let before = nice();
         let (tell, told) = mpsc::channel();
         let thread = BackgroundThread::start("asked", move |_| {
+            lower_priority();
             let _ = tell.send(nice());
         });
         assert_eq!(told.recv(), Ok((before + NICE).min(19)));

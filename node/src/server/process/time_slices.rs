@@ -19,10 +19,13 @@ pub(crate) fn shorten() {
     }
 }
 
-/// For the many threads that wait for the disk. Each would interrupt the one that hands out reads, which then hands out one at a time.
+/// For routine background jobs, and for the many threads that wait for the disk. They do not interrupt a running thread when they
+/// wake up. Otherwise each reader would interrupt the thread that hands out reads.
 pub(crate) fn wait_for_turns() {
     static TOLD: Once = Once::new();
     if let Err(error) = starling_time_slice::set(Scheduling::Batch) {
-        TOLD.call_once(|| tracing::info!("reads of the disk interrupt other threads, and cost more: {error}"));
+        TOLD.call_once(|| {
+            tracing::info!("disk reads and background jobs interrupt other threads, and cost more: {error}")
+        });
     }
 }

@@ -15,11 +15,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use starling_assembly::Node;
+use starling_assembly::background::Step;
 use starling_query::system::ReportRow;
 
+use super::jobs::Job;
 use super::native::NativeServer;
 use super::world::World;
-use crate::server::process::background::BackgroundThread;
 use history::History;
 pub(super) use survey::Survey;
 
@@ -59,22 +60,27 @@ impl Reports {
             "statements" => requests::statements(&self.node),
             "request_history" => self.history.rows(),
             "clients" => self.native.clients.rows(),
+            "jobs" => self.world.jobs.rows(&self.node),
             "queues" => queues::queues(self),
             "compactions" => queues::compactions(&self.world.store),
             _ => return None,
         })
     }
 
-    /// Starts the threads that sample the rates and measure the tables.
-    pub(super) fn start_threads(self: &Arc<Self>) -> std::io::Result<[BackgroundThread; 2]> {
-        let (sampling, measuring) = (self.clone(), self.clone());
-        let sample = move || {
+    /// The job that measures the tables.
+    pub(super) fn survey_job(self: &Arc<Self>) -> Box<dyn Job> {
+        let reports = self.clone();
+        Box::new(move || reports.survey.tick(&reports.node, &reports.world.store))
+    }
+
+    /// The job that samples the rates of requests.
+    pub(super) fn sampling_job(self: &Arc<Self>) -> Box<dyn Job> {
+        let sampling = self.clone();
+        Box::new(move || {
             sampling.history.sample(sampling.node.metrics());
             sampling.native.clients.sample_rates();
             sampling.node.view().inspect(|view| sampling.node.statistics().statements.forget_dropped(view));
-            SAMPLE_INTERVAL
-        };
-        let measure = move || measuring.survey.tick(&measuring.node, &measuring.world.store);
-        Ok([BackgroundThread::repeat("statistics", sample)?, BackgroundThread::repeat("survey", measure)?])
+            Step::Idle(SAMPLE_INTERVAL)
+        })
     }
 }

@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use parking_lot::Mutex;
+use starling_assembly::background::Step;
 use starling_assembly::{Node, View};
 use starling_catalog::schema::Table;
 use starling_ring::Token;
@@ -16,9 +17,6 @@ use starling_storage::store::{Store, StoreError};
 use super::estimates::share_up_to;
 use crate::server::process::clock;
 
-/// The survey uses at most this share of one core, in percent, and reads at most this many bytes per second.
-const CPU_PERCENT: u32 = 2;
-const BYTES_PER_SECOND: f64 = (4 << 20) as f64;
 /// The limits of one step.
 const STEP_ROWS: u32 = 2_048;
 const STEP_BYTES: u32 = 256 << 10;
@@ -97,19 +95,17 @@ impl Survey {
         self.results.lock().get(&table.table).cloned().unwrap_or_default()
     }
 
-    /// Does one step, if a table is due. Returns the pause until the next call.
-    pub(super) fn tick(&self, node: &Node, store: &Store) -> Duration {
-        let Some(view) = node.view() else { return PLAN_INTERVAL };
-        let (mut schedule, began) = (self.schedule.lock(), Instant::now());
+    /// Does one step, if a table is due.
+    pub(super) fn tick(&self, node: &Node, store: &Store) -> Step {
+        let Some(view) = node.view() else { return Step::Idle(PLAN_INTERVAL) };
+        let mut schedule = self.schedule.lock();
         if schedule.planned.is_none_or(|planned| planned.elapsed() >= PLAN_INTERVAL) {
             self.plan(&mut schedule, &view, store);
             self.publish_large_partitions(node);
         }
         match self.step(&mut schedule, &view, store) {
-            Some(bytes) => (began.elapsed() * (100 / CPU_PERCENT))
-                .max(Duration::from_secs_f64(bytes as f64 / BYTES_PER_SECOND))
-                .min(PLAN_INTERVAL),
-            None => PLAN_INTERVAL,
+            Some(bytes) => Step::Worked { bytes, is_urgent: false },
+            None => Step::Idle(PLAN_INTERVAL),
         }
     }
 

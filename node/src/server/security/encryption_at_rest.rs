@@ -1,45 +1,59 @@
-//! The keys that the files on disk are encrypted with. What is not encrypted with the newest one is written anew in the
-//! background.
+//! The keys that the files on disk are encrypted with. A background job re-encrypts the files that have an older key.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use axum::http::StatusCode;
 use serde_json::{Value, json};
+use starling_assembly::background::{Step, left};
 use starling_storage::store::Store;
 
+use crate::server::jobs::Job;
 use crate::server::operations::changes::Refused;
-use crate::server::process::background::BackgroundThread;
+use crate::server::reports::Reports;
 
 #[cfg(feature = "rocksdb")]
 pub(in crate::server) use keys::load;
 
-/// Pause between two files, and after a failure.
-const PAUSE: Duration = Duration::from_millis(100);
-const PAUSE_AFTER_FAILURE: Duration = Duration::from_secs(60);
+/// Pause after a failure, because each attempt compacts a file.
+const RETRY_PAUSE: Duration = Duration::from_secs(60);
 
-/// Starts the thread that writes files anew. It ends when all have the newest key: so has whatever is written later.
-pub(crate) fn start(store: Arc<Store>) -> std::io::Result<BackgroundThread> {
-    let left = store.engine().stats().map_or(0, |stats| stats.reencryption_files);
-    BackgroundThread::start("encryption", move |stop| {
-        if left == 0 {
-            return;
+/// The job that re-encrypts files. The keys change only at a start, so the job ends for good.
+pub(crate) struct Reencryption {
+    store: Arc<Store>,
+    is_done: bool,
+    has_failed: bool,
+}
+
+impl Reencryption {
+    pub fn job(reports: &Arc<Reports>) -> Box<dyn Job> {
+        let store = reports.world.store.clone();
+        let files = store.engine().stats().map_or(0, |stats| stats.reencryption_files);
+        if files > 0 {
+            tracing::info!("{files} files are not encrypted with the newest key: they are written anew");
         }
-        tracing::info!("{left} files are not encrypted with the newest key: they are written anew");
-        loop {
-            let pause = match store.engine().reencrypt_part() {
-                Ok(true) => PAUSE,
-                Ok(false) => return tracing::info!("all files are encrypted with the newest key"),
-                Err(error) => {
-                    tracing::warn!("files keep an old key for now: {error}");
-                    PAUSE_AFTER_FAILURE
-                }
-            };
-            if stop.comes_within(pause) {
-                return;
-            }
+        Box::new(Reencryption { store, is_done: files == 0, has_failed: false })
+    }
+}
+
+impl Job for Reencryption {
+    fn step(&mut self, _: &dyn Fn() -> bool) -> anyhow::Result<Step> {
+        if self.is_done {
+            return Ok(Step::Idle(RETRY_PAUSE));
+        } else if std::mem::take(&mut self.has_failed) {
+            return Ok(Step::Waiting(RETRY_PAUSE));
         }
-    })
+        let has_more = self.store.engine().reencrypt_part().inspect_err(|_| self.has_failed = true);
+        self.is_done = !has_more.map_err(|error| anyhow::anyhow!("files keep an old key for now: {error}"))?;
+        if self.is_done {
+            tracing::info!("all files are encrypted with the newest key");
+        }
+        Ok(Step::WORKED)
+    }
+
+    fn progress(&self) -> Option<String> {
+        left("files", self.store.engine().stats()?.reencryption_files as usize)
+    }
 }
 
 /// What is encrypted with which key.

@@ -18,7 +18,7 @@ use starling_cql_lite::protocol::error::CqlError;
 use starling_settings::Size;
 use tokio::sync::{Notify, oneshot};
 
-use crate::server::process::background::{BackgroundThread, Stop};
+use crate::server::process::background::{BackgroundThread, Stop, lower_priority};
 use crate::server::process::clock;
 
 /// Maximum number of passwords that wait; further logins are refused. They take half a minute, after which clients have gone.
@@ -148,14 +148,17 @@ impl Passwords {
     pub fn start(memory_limit: Option<Size>) -> std::io::Result<Arc<Self>> {
         let (urgent, queue) = mpsc::sync_channel::<Job>(URGENT_MAX);
         let queue = Mutex::new(queue);
-        let mut threads = vec![BackgroundThread::start_for_clients("passwords", move |stop| work(&queue, stop))?];
+        let mut threads = vec![BackgroundThread::start("passwords", move |stop| work(&queue, stop))?];
         let (others, queue) = mpsc::sync_channel::<Job>(WAITING_MAX);
         let queue = Arc::new(Mutex::new(queue));
         // This respects the CPU affinity and the CPU quota of the process's cgroup.
         let cores = std::thread::available_parallelism().map_or(1, NonZeroUsize::get);
         for _ in 0..low_priority_threads(cores, memory_limit) {
             let queue = queue.clone();
-            threads.push(BackgroundThread::start("passwords", move |stop| work(&queue, stop))?);
+            threads.push(BackgroundThread::start("passwords", move |stop| {
+                lower_priority();
+                work(&queue, stop);
+            })?);
         }
         Ok(Arc::new(Passwords {
             urgent,
@@ -182,10 +185,14 @@ impl Passwords {
         };
         // The listener is called in any case.
         let slot = Arc::new(Mutex::new(Some(then)));
-        let taken = slot.clone();
+        let (taken, runtime) = (slot.clone(), tokio::runtime::Handle::try_current());
         let submitted = self.submit(Box::new(move |_| {
             if let Some(then) = taken.lock().take() {
-                then(hash());
+                // The listener takes the lock of the epoch log, which a thread with a low priority must not hold.
+                match (hash(), runtime) {
+                    (hash, Ok(runtime)) => drop(runtime.spawn(async move { then(hash) })),
+                    (hash, Err(_)) => then(hash),
+                }
             }
         }));
         if let Err(error) = submitted

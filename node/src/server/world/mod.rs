@@ -5,6 +5,7 @@ pub mod read_pool;
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::{Duration, Instant};
 
+use starling_assembly::background::NodeJob;
 use starling_assembly::client::ClientEvent;
 use starling_assembly::traces::Span;
 use starling_assembly::{CEILING_KEY, CommitTicket, HashListener, Node, PendingRead, Platform};
@@ -25,6 +26,7 @@ use tokio::sync::watch;
 use super::admin::relay::Relay;
 use super::archive::Uploads;
 use super::audit_log::AuditLog;
+use super::jobs::JobBoard;
 use super::native::events::EventListeners;
 use super::operations::Operations;
 use super::reports::Reports;
@@ -83,6 +85,8 @@ pub struct World {
     pub relay: Arc<Relay>,
     /// The long operations that operators have started on this node.
     pub operations: Arc<Operations>,
+    /// The status of the background jobs.
+    pub jobs: JobBoard,
     /// Threads of long reads.
     pub readers: ReadPool,
     /// Threads of short reads that wait for the disk.
@@ -143,6 +147,7 @@ impl World {
             audit,
             relay: Relay::new(),
             operations: Arc::default(),
+            jobs: JobBoard::default(),
             readers,
             disk_readers,
             uploads: Uploads::new(disk.folder().join("snapshots")),
@@ -228,7 +233,8 @@ impl Platform for World {
     }
 
     fn cores(&self) -> usize {
-        std::thread::available_parallelism().map_or(1, std::num::NonZero::get)
+        static CORES: OnceLock<usize> = OnceLock::new();
+        *CORES.get_or_init(|| std::thread::available_parallelism().map_or(1, std::num::NonZero::get))
     }
 
     fn random(&self) -> u64 {
@@ -334,6 +340,14 @@ impl Platform for World {
                 earlier
             });
         }
+    }
+
+    fn wake_job(&self, job: NodeJob) {
+        self.jobs.wake(job);
+    }
+
+    fn on_job_error(&self, job: NodeJob, error: String) {
+        self.jobs.note_error(job, error);
     }
 
     fn on_ready(&self) {

@@ -46,10 +46,8 @@ pub(super) fn database_options(settings: &RocksSettings, keys: &Keys) -> Result<
     options.set_track_and_verify_wals_in_manifest(true);
     options.set_max_total_wal_size(settings.wal_bytes_max);
     options.set_max_background_jobs(settings.background_jobs.max(2));
-    let mut environment = environment(keys)?;
-    // Requests come first; flushes keep their priority, as writes wait for them.
-    environment.lower_thread_pool_cpu_priority();
-    options.set_env(&environment);
+    // Compactions keep the normal CPU priority: they take RocksDB's mutex, and must keep up while clients use all cores.
+    options.set_env(&environment(keys)?);
     if keys.newest().is_some() {
         // RocksDB's information log is not encrypted, and its messages hold keys of the data.
         options.set_log_level(LogLevel::Fatal);

@@ -14,6 +14,7 @@ use starling_storage::model::Mutation;
 
 use super::super::inbox::send_answer;
 use crate::View;
+use crate::background::NodeJob;
 use crate::context::Context;
 use crate::platform::CommitTicket;
 
@@ -109,7 +110,10 @@ impl RowApplier {
         let Batch { failure, waiter, .. } = batches.remove(&operation).expect("it was found under the same lock");
         drop(batches);
         match waiter {
-            Waiter::OwnSession => *self.own_outcome.lock() = Some((operation, failure.map_or(Ok(()), Err))),
+            Waiter::OwnSession => {
+                *self.own_outcome.lock() = Some((operation, failure.map_or(Ok(()), Err)));
+                self.context.platform.wake_job(NodeJob::Repair);
+            }
             Waiter::Peer { host, number, answer } => {
                 send_answer(&self.context, host, number, failure.map_or(answer, SyncAnswer::Refused));
             }

@@ -1,6 +1,7 @@
 //! Runs the repair sessions that this node initiates, one at a time, and records their results.
 
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 use starling_message::{SyncAnswer, SyncAsk};
 use starling_repair::schedule::{ComparisonOutcome, Pair};
@@ -10,7 +11,7 @@ use starling_ring::HostId;
 use super::super::Effort;
 use super::super::hashing::Hasher;
 use super::super::replicas::is_alive;
-use super::super::streaming::StreamReceiver;
+use super::super::streaming::blocks_repair;
 use super::super::tick::Tick;
 use super::session::{Session, SessionEnd};
 use super::triggers::SOON_DIVISOR;
@@ -26,14 +27,15 @@ pub(crate) struct Initiator {
 }
 
 impl Initiator {
-    pub fn has_session(&self) -> bool {
-        self.session.is_some()
+    /// How long the session in flight can wait for its next step; `None` if there is no session.
+    pub fn wait(&self, now_us: u64) -> Option<Duration> {
+        self.session.as_ref().map(|session| session.wait(now_us))
     }
 
     /// Advances the session in flight, or begins the next session that is due. Returns whether there was progress.
-    pub fn step(&mut self, tick: &mut Tick, hasher: &mut Hasher, receiver: &StreamReceiver) -> bool {
+    pub fn step(&mut self, tick: &mut Tick, hasher: &mut Hasher) -> bool {
         let now_us = tick.context.now().us;
-        let Some(mut session) = self.session.take().or_else(|| next_session(tick, receiver, now_us)) else {
+        let Some(mut session) = self.session.take().or_else(|| next_session(tick, now_us)) else {
             return false;
         };
         let before = session.progress();
@@ -68,15 +70,16 @@ impl Initiator {
 }
 
 /// A session for the next pair that is due, whose peer is alive, and that need not wait for hints or streaming.
-fn next_session(tick: &Tick, receiver: &StreamReceiver, now_us: u64) -> Option<Session> {
+fn next_session(tick: &Tick, now_us: u64) -> Option<Session> {
     let Tick { view, context, shared, .. } = *tick;
     let hints =
         if context.config.settings.hinted_handoff_enabled { context.store.hints().pending() } else { Vec::new() };
     let is_urgent = shared.catch_up.is_any_member_catching_up();
+    let is_blocked = blocks_repair(tick);
     let may_begin = |pair: &Pair, overdue_us: u64| {
         let has_hints = hints.iter().any(|(target, _)| *target == pair.peer);
         let waits_for_hints = has_hints && overdue_us <= HINTS_FIRST_US && !is_urgent;
-        is_alive(view, pair.peer) && !waits_for_hints && !receiver.blocks_repair(tick, pair.table)
+        is_alive(view, pair.peer) && !waits_for_hints && !is_blocked(pair.table)
     };
     let (pair, since_us) = shared.repairs.records.lock().schedule.next(now_us, may_begin)?;
     debug_assert!(context.local < pair.peer, "the replica with the lower host id initiates");
@@ -86,6 +89,7 @@ fn next_session(tick: &Tick, receiver: &StreamReceiver, now_us: u64) -> Option<S
 /// Records the result of a session and schedules the pair's next one. If the pair is in sync, tells the peer.
 fn finish(tick: &Tick, session: &Session, end: SessionEnd, now_us: u64) {
     let Tick { context, shared, metrics, .. } = *tick;
+    report(tick, session, &end);
     let (pair, table) = (session.pair, session.pair.table);
     let mut total = SyncStats::default();
     let mut records = shared.repairs.records.lock();
@@ -126,10 +130,30 @@ fn finish(tick: &Tick, session: &Session, end: SessionEnd, now_us: u64) {
         SessionEnd::Aborted(reason) => {
             metrics.failed.fetch_add(1, Ordering::Relaxed);
             if let Some(status) = records.pairs.get_mut(&pair) {
-                status.failure = Some(reason.clone());
+                status.failure = Some(reason);
             }
-            drop(records);
-            tracing::debug!(?table, peer = %pair.peer, "repair session aborted: {reason}");
+        }
+    }
+}
+
+/// Tells operators about the end of a session that has found differences, or has failed.
+fn report(tick: &Tick, session: &Session, end: &SessionEnd) {
+    let (table, with) = (tick.view.table_name(session.pair.table.id), tick.view.node_name(session.pair.peer));
+    let outcome = match end {
+        SessionEnd::InSync(_) => "in sync",
+        SessionEnd::Postponed => "postponed",
+        SessionEnd::Aborted(reason) => reason,
+    };
+    if session.has_differences {
+        let ranges = session.protocol.iter().flat_map(SyncSession::ranges);
+        let SyncStats { rows_sent, rows_received, .. } =
+            ranges.fold(SyncStats::default(), |sum, (_, one)| sum.plus(one));
+        tracing::info!(%table, %with, rows_sent, rows_received, outcome, "repair of differing rows has ended");
+    }
+    if matches!(end, SessionEnd::Aborted(_)) {
+        tracing::debug!(%table, %with, "repair session aborted: {outcome}");
+        if !end.is_outdated() {
+            tick.note_error(format!("the repair of {table} with {with} was aborted: {outcome}"));
         }
     }
 }

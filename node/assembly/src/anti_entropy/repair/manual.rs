@@ -11,6 +11,7 @@ use starling_storage::model::TableRef;
 use super::super::replicas::is_alive;
 use super::{SharedRepairState, notify_all};
 use crate::View;
+use crate::background::NodeJob;
 
 /// Age at which a request is first repeated, in microseconds. After that it is repeated whenever its age has doubled,
 /// so that a session that keeps failing still backs off.
@@ -40,6 +41,7 @@ impl SharedRepairState {
         for table in tables.filter(|table| asked_us.is_none() || unfinished.contains(table)) {
             notify_all(&self.context, &view, table, &SyncAsk::Hurry { age_ms });
         }
+        self.context.platform.wake_job(NodeJob::Repair);
         as_of_us
     }
 

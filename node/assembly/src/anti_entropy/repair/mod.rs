@@ -9,6 +9,7 @@ mod initiator;
 mod manual;
 mod pairs;
 pub(super) mod responder;
+mod returns;
 mod session;
 mod status;
 mod triggers;
@@ -28,9 +29,10 @@ use crate::context::Context;
 pub(crate) use applier::{RowApplier, SHARD};
 pub(super) use initiator::Initiator;
 use manual::ManualRepair;
+pub(super) use returns::ReturnWatch;
 pub(super) use triggers::{RepairTriggers, notify_all};
 
-/// The repair state that the tick shares with requests, messages and the admin API.
+/// The repair state that the jobs share with requests, messages and the admin API.
 pub(crate) struct SharedRepairState {
     context: Arc<Context>,
     /// Monotonic time at which this node started, in microseconds.

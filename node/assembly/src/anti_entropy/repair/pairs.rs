@@ -14,6 +14,7 @@ use super::super::replicas::{peers, shared_since};
 use super::super::tick::delete_stale_keys;
 use super::{PairStatus, SharedRepairState};
 use crate::View;
+use crate::background::NodeJob;
 
 /// Prefix of the keys that store when a pair was last in sync. Table, incarnation and peer follow it.
 const IN_SYNC_PREFIX: &[u8] = b"sync/level/";
@@ -22,7 +23,7 @@ impl SharedRepairState {
     /// Builds the pairs and their schedule again, after members, tables or replicas may have changed.
     pub fn rebuild_pairs(&self, view: &View, is_first: bool, now_us: u64) {
         let store = &self.context.store;
-        // Only the tick changes the pairs, so they stay the same while it reads the store without the lock.
+        // Only the worker changes the pairs, so they stay the same while it reads the store without the lock.
         let before = self.records.lock().pairs.clone();
         let mut pairs = BTreeMap::new();
         for keyspace in view.metadata.schema.keyspaces.values().filter(|keyspace| !keyspace.is_virtual) {
@@ -69,6 +70,8 @@ impl SharedRepairState {
             }
             _ => return,
         }
+        // A new replica may be waiting for this result.
+        self.context.platform.wake_job(NodeJob::StreamOut);
         // If the write fails, the pair is only repaired earlier than necessary after a restart.
         if let Err(error) = save_status(&self.context.store, pair, at_ms, owners) {
             tracing::debug!("cannot store that two replicas are in sync: {error}");

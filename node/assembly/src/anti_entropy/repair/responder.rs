@@ -58,11 +58,11 @@ pub(crate) fn compare(
     }
     match answer(&context.store, scope, request) {
         Ok(reply) if reply.apply.is_empty() => {
-            tick.throttle.charge_repair(reply.answer.row_bytes());
+            tick.bytes += reply.answer.row_bytes();
             Ok(Some(SyncAnswer::Compared(reply.answer)))
         }
         Ok(mut reply) => {
-            tick.throttle.charge_repair(request.row_bytes() + reply.answer.row_bytes());
+            tick.bytes += request.row_bytes() + reply.answer.row_bytes();
             let answer = SyncAnswer::Compared(reply.answer);
             reply.apply.retain(|row| view.is_owner(row.table.id, row.partition.token));
             shared.applier.apply(reply.apply, Waiter::Peer { host: from, number, answer });

@@ -1,6 +1,7 @@
 //! The state machine of one repair session on its initiator: hashing, requests, timeouts and purge horizons.
 
 use std::mem::Discriminant;
+use std::time::Duration;
 
 use starling_cluster::LogPosition;
 use starling_message::{
@@ -22,6 +23,9 @@ use crate::context::Context;
 
 /// How long the session waits for a response before it aborts, in microseconds.
 const RESPONSE_TIMEOUT_US: u64 = 30_000_000;
+/// The first request is sent once more after this time, in microseconds. A session often begins when a peer has just
+/// restarted, and a message on the old connection to that peer is lost.
+const FIRST_RESEND_US: u64 = 1_500_000;
 /// The timeout is longer by this many times the time that this node took to build the request.
 const TIMEOUT_FACTOR: u64 = 20;
 /// Shortest and longest time between two requests to a peer that is still hashing, in microseconds. The time grows with the
@@ -35,6 +39,7 @@ const REHASH_TIMEOUT_US: u64 = 10_000_000;
 
 const TABLE_GONE: &str = "the table is gone";
 const OWNERS_CHANGED: &str = "the owners have changed";
+const PEER_RESTARTED: &str = "the other replica has restarted";
 const PEER_BEHIND: &str = "refused: Behind";
 const UNEXPECTED_RESPONSE: &str = "the response does not match the request";
 const HAS_PROTOCOL: &str = "a session creates its protocol state before it leaves the hashing phase";
@@ -64,12 +69,14 @@ pub(super) struct Session {
     pub owners: LogPosition,
     /// The log entry at which `owners` was last checked.
     owners_checked_at: LogPosition,
+    /// Whether rows have been sent or received.
+    pub has_differences: bool,
     phase: Phase,
     /// The number of the last request.
     request_number: u64,
     /// When the last request was sent.
     sent_us: u64,
-    /// When to repeat a request that the peer was not ready for; 0 while a response is expected.
+    /// When to repeat the last request; 0 if it is not repeated.
     resend_at_us: u64,
     /// How long this node took to build the last request.
     build_time_us: u64,
@@ -88,9 +95,9 @@ pub(super) enum SessionEnd {
 }
 
 impl SessionEnd {
-    /// Whether the session ended because one of the two nodes had a newer entry of the epoch log.
+    /// Whether the session ended because one of the two nodes had a newer entry of the epoch log, or has restarted.
     pub fn is_outdated(&self) -> bool {
-        matches!(self, SessionEnd::Aborted(reason) if [OWNERS_CHANGED, PEER_BEHIND].contains(&reason.as_str()))
+        matches!(self, SessionEnd::Aborted(reason) if [OWNERS_CHANGED, PEER_BEHIND, PEER_RESTARTED, TABLE_GONE].contains(&reason.as_str()))
     }
 }
 
@@ -115,6 +122,7 @@ impl Session {
             protocol: None,
             owners: LogPosition::ZERO,
             owners_checked_at: LogPosition::ZERO,
+            has_differences: false,
             phase: Phase::Hashing,
             request_number: 0,
             sent_us: now_us,
@@ -134,6 +142,12 @@ impl Session {
         self.pair.peer == from && self.request_number == number
     }
 
+    /// The time until the session has to look at its timers again.
+    pub fn wait(&self, now_us: u64) -> Duration {
+        let wait_us = self.resend_at_us.checked_sub(now_us).unwrap_or(POLL_INTERVAL_MAX_US);
+        Duration::from_micros(wait_us.min(POLL_INTERVAL_MAX_US))
+    }
+
     pub fn is_waiting_for_hashing(&self) -> bool {
         self.hashing_wait_since_us.is_some()
     }
@@ -145,6 +159,9 @@ impl Session {
         if !is_alive(view, self.pair.peer) {
             return Err(aborted("the other replica is down"));
         }
+        if shared.has_restarted(self.pair.peer, self.sent_us) {
+            return Err(aborted(PEER_RESTARTED));
+        }
         let is_resend_due = self.resend_at_us != 0 && now_us >= self.resend_at_us;
         match &self.phase {
             Phase::Hashing if hasher.is_hashed_since(table, self.since_us) => {
@@ -154,7 +171,9 @@ impl Session {
                 self.owners_checked_at = view.metadata.position;
                 self.protocol = Some(SyncSession::new(scope, ranges_to_compare(view, self.pair)?));
                 self.phase = Phase::Preparing;
-                self.send_prepare(tick, now_us)
+                self.send_prepare(tick, now_us)?;
+                self.resend_at_us = now_us + FIRST_RESEND_US;
+                Ok(())
             }
             Phase::Hashing => {
                 context.store.check_table(table).map_err(StoreError::from)?;
@@ -190,6 +209,15 @@ impl Session {
         }
     }
 
+    /// Counts the bytes of rows that are sent or received, and logs the first difference.
+    fn count_rows(&mut self, tick: &mut Tick, bytes: u64) {
+        tick.bytes += bytes;
+        if bytes > 0 && !std::mem::replace(&mut self.has_differences, true) {
+            let (table, with) = (tick.view.table_name(self.pair.table.id), tick.view.node_name(self.pair.peer));
+            tracing::info!(%table, %with, "repair of differing rows has begun");
+        }
+    }
+
     fn scope(&self) -> SyncScope {
         self.protocol.as_ref().expect(HAS_PROTOCOL).scope()
     }
@@ -212,7 +240,7 @@ impl Session {
         match next {
             Ok(Some(request)) => {
                 self.hashing_wait_since_us = None;
-                tick.throttle.charge_repair(request.row_bytes());
+                self.count_rows(tick, request.row_bytes());
                 self.phase = Phase::AwaitingResponse(request.clone());
                 self.send_request(tick, SyncAsk::Compare(request), now_us)
             }
@@ -284,7 +312,7 @@ impl Session {
                 let rows = protocol.on_answer(&tick.context.store, response).map_err(aborted)?;
                 self.phase = Phase::ReadyToSend;
                 if !rows.is_empty() {
-                    tick.throttle.charge_repair(rows.iter().map(|row| row.encode().len() as u64).sum());
+                    self.count_rows(tick, rows.iter().map(|row| row.encode().len() as u64).sum());
                     self.phase = Phase::Applying(tick.shared.applier.apply(rows, Waiter::OwnSession));
                 }
                 Ok(())

@@ -24,7 +24,7 @@ impl SharedRepairState {
 
     pub fn ranges(&self) -> Vec<RangeInSync> {
         let Some(view) = self.context.view() else { return Vec::new() };
-        let records = self.records.lock();
+        let (now_ms, records) = (self.context.wall_ms(), self.records.lock());
         let mut ranges = Vec::new();
         for table in view.user_tables() {
             let Some(placement) = view.written_placement(&table.keyspace) else { continue };
@@ -39,7 +39,8 @@ impl SharedRepairState {
                     let pair = Pair { table: table.table, peer: *peer };
                     records.pairs.get(&pair).and_then(|status| status.level_at_ms)
                 };
-                let in_sync_at_ms = others.iter().map(in_sync_at_ms).min().flatten();
+                // A range with one replica is always in sync.
+                let in_sync_at_ms = others.iter().map(in_sync_at_ms).min().unwrap_or(Some(now_ms));
                 let key = (table.table, Interval::of_tokens(start, end).start);
                 let RangeMetrics { exchanged, effort } = records.ranges.get(&key).copied().unwrap_or_default();
                 ranges.push(RangeInSync {

@@ -14,6 +14,7 @@ use super::super::replicas::table_fence;
 use super::super::tick::Tick;
 use super::SharedRepairState;
 use crate::View;
+use crate::background::NodeJob;
 use crate::context::Context;
 
 /// "Soon" means within `anti_entropy_interval` divided by this number.
@@ -94,6 +95,7 @@ impl RepairTriggers {
         self.required.insert(table, request);
         let is_required = |pair: &Pair| pair.table == table && peers.contains(&pair.peer);
         shared.repairs.records.lock().schedule.request(now_us, request.as_of_us, is_required);
+        context.platform.wake_job(NodeJob::Repair);
         let is_initiator = |member| peers.contains(&member) && member < context.local;
         notify(context, view, table, &SyncAsk::Hurry { age_ms: (now_us - request.as_of_us) / 1_000 }, is_initiator);
     }
@@ -143,7 +145,13 @@ pub(crate) fn notify_all(context: &Context, view: &View, table: TableRef, ask: &
     notify(context, view, table, ask, |member| member != context.local);
 }
 
-fn notify(context: &Context, view: &View, table: TableRef, ask: &SyncAsk, is_recipient: impl Fn(HostId) -> bool) {
+pub(super) fn notify(
+    context: &Context,
+    view: &View,
+    table: TableRef,
+    ask: &SyncAsk,
+    is_recipient: impl Fn(HostId) -> bool,
+) {
     let Some(ranges) = view.table_ranges(table.id) else { return };
     let (fence, table) = (table_fence(view, ranges), (table.id.0, table.incarnation));
     for member in view.topology().members().iter().filter(|member| is_recipient(member.host_id)) {

@@ -21,9 +21,6 @@ const FILE_BYTES: usize = 32 << 20;
 /// Bytes of staged files that are ingested at once. Each ingestion flushes a memtable and brings a compaction closer;
 /// but data that was not ingested is streamed again after a restart. 32 MiB to 1 GiB.
 const INGEST_BYTES: usize = 256 << 20;
-/// Bytes written to a file between two fsyncs while the node is not under load. A lower value is slower, because each
-/// fsync waits for the disk.
-const IDLE_SYNC_BYTES: usize = 16 << 20;
 
 /// Streamed data that has arrived but is not part of its tables yet.
 #[derive(Debug, Default)]
@@ -41,23 +38,17 @@ pub(super) struct IngestBuffer {
 }
 
 impl IngestBuffer {
-    /// Writes the batch in memory to a file. If the node is not under load, this runs in the background while the next
-    /// blocks arrive.
+    /// Writes the batch in memory to a file, in the background while the next blocks arrive.
     fn stage_batch(&mut self, context: &Arc<Context>) -> Result<(), String> {
         let Some((batch, _)) = self.batch.take() else { return Ok(()) };
         debug_assert!(!self.ranges.is_empty(), "buffered data must keep its range from counting as complete");
         self.wait_for_staging()?;
         self.staged_bytes += batch.size_bytes;
-        let is_idle = batch.synced_bytes == IDLE_SYNC_BYTES;
         let (sender, receiver) = mpsc::sync_channel(1);
         let writer = context.clone();
         let write = move || _ = sender.send(writer.store.stage_stream(batch));
         self.staging = Some(receiver);
-        if is_idle {
-            context.platform.in_background(Box::new(write));
-        } else {
-            write();
-        }
+        context.platform.in_background(Box::new(write));
         Ok(())
     }
 
@@ -103,9 +94,6 @@ impl StreamReceiver {
         }
         let (batch, _) = self.buffer.batch.get_or_insert_with(|| (StreamBatch::new(range.table), only_changed));
         batch.add(tokens, &block).map_err(text)?;
-        if !tick.throttle.is_under_load(now_us) {
-            batch.synced_bytes = IDLE_SYNC_BYTES;
-        }
         let is_full = batch.size_bytes >= FILE_BYTES;
         shared.stream_progress.count_block(self, range.table, block.entries.len() as u64, context.now().us);
         let continues_batch = |(next, stream): (&StreamedRange, &Stream)| {

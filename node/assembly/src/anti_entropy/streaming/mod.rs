@@ -14,7 +14,12 @@ mod range;
 mod receiver;
 mod sender;
 
-pub(super) use progress::StreamProgress;
+pub(super) use progress::{StreamProgress, blocks_repair};
 pub(crate) use range::StreamedRange;
 pub(super) use receiver::StreamReceiver;
 pub(super) use sender::StreamSender;
+
+/// How long the receiver waits for a response, in microseconds.
+const RESPONSE_TIMEOUT_US: u64 = 30_000_000;
+/// Time between two steps while nothing is streamed. A message or a new view wakes the jobs earlier.
+const IDLE_INTERVAL: std::time::Duration = std::time::Duration::from_secs(5);

@@ -8,6 +8,7 @@ use starling_query::system::TableTransfer;
 use starling_ring::{HostId, Token};
 use starling_storage::model::TableRef;
 
+use super::super::tick::Tick;
 use super::{StreamReceiver, StreamedRange};
 use crate::View;
 
@@ -16,6 +17,39 @@ use crate::View;
 pub(crate) struct StreamProgress {
     complete: Mutex<BTreeSet<StreamedRange>>,
     tables: Mutex<BTreeMap<TableRef, TableProgress>>,
+    /// The log entry that the receiver has planned for, and the tables of which it is making a full copy.
+    pub(super) copying: Mutex<(LogPosition, BTreeSet<TableRef>)>,
+}
+
+/// Tells for each table whether its repair must wait for a full copy, because repair would fetch the same data row by row.
+/// Repair does not wait while a member is catching up: that member needs repair before it can be a source.
+pub(crate) fn blocks_repair<'a>(tick: &Tick<'a>) -> impl Fn(TableRef) -> bool + use<'a> {
+    let Tick { view, shared, .. } = *tick;
+    let (planned_for, copying) = shared.stream_progress.copying.lock().clone();
+    let may_wait = !shared.catch_up.is_any_member_catching_up();
+    move |table| {
+        let mut movements = view.table_ranges(table.id).into_iter().flat_map(|ranges| ranges.movements());
+        let is_unplanned = planned_for < view.metadata.position && movements.any(|one| one.is_new_at(view.local));
+        may_wait && (is_unplanned || copying.contains(&table))
+    }
+}
+
+/// A stream from or to this node, for the log and the list of jobs.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Transfer {
+    /// Monotonic time, in microseconds.
+    pub began_us: u64,
+    pub bytes: u64,
+}
+
+impl Transfer {
+    pub fn seconds(&self, now_us: u64) -> f64 {
+        (now_us.saturating_sub(self.began_us) / 100_000) as f64 / 10.0
+    }
+
+    pub fn size(&self) -> String {
+        format!("{:.1} MiB", self.bytes as f64 / f64::from(1 << 20))
+    }
 }
 
 /// The progress of one table. Times are monotonic microseconds.

@@ -69,6 +69,8 @@ pub(super) struct Stream {
     pub missing: Option<(LackingKeys, StreamPosition)>,
     /// Monotonic time before which the source is not asked again, in microseconds.
     pub paused_until_us: u64,
+    /// Whether all sources are down. Such a stream holds up neither other streams nor repair.
+    pub is_stalled: bool,
 }
 
 impl Stream {
@@ -82,6 +84,7 @@ impl Stream {
             at: StreamPosition::default(),
             missing: None,
             paused_until_us: 0,
+            is_stalled: false,
         };
         let Some(stored) = stored.filter(|stored| stored.source.is_some_and(|host| stream.sources.contains(&host)))
         else {

@@ -3,8 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 use starling_catalog::schema::Companion;
+use starling_cluster::LogPosition;
 use starling_format::record;
 use starling_message::{Destination, Payload, PeerMessage, StreamRequest, SyncAnswer, SyncAsk, SyncMessage};
 use starling_ring::HostId;
@@ -12,11 +14,14 @@ use starling_storage::model::TableRef;
 use starling_storage::store::Store;
 use starling_storage::store::stream::StreamPosition;
 
-use super::super::replicas::{is_alive, table_fence};
+use super::super::replicas::{is_alive, live_members, table_fence};
 use super::super::tick::{Tick, delete_stale_keys};
 use super::ingest::IngestBuffer;
+use super::progress::Transfer;
 use super::range::{CHECKPOINT_PREFIX, Checkpoint, Stream, StreamedRange};
+use super::{IDLE_INTERVAL, RESPONSE_TIMEOUT_US};
 use crate::View;
+use crate::background::{POLL_INTERVAL, Step};
 
 /// After this many consecutive failures a range is streamed from another source, if it has one.
 const FAILURES_MAX: u32 = 15;
@@ -26,8 +31,6 @@ const FIRST_RETRY_US: u64 = 20_000;
 /// Longest pause after a failure, in microseconds. A source that was not ready is asked again after this time too, in case
 /// its message that it is ready was lost.
 const RETRY_US: u64 = 1_000_000;
-/// How long the receiver waits for a response, in microseconds.
-const RESPONSE_TIMEOUT_US: u64 = 30_000_000;
 
 /// A request for a block that is in flight.
 #[derive(Debug)]
@@ -40,8 +43,10 @@ struct BlockRequest {
 }
 
 impl BlockRequest {
-    fn is_timed_out(&self, now_us: u64) -> bool {
+    fn is_lost(&self, tick: &Tick, now_us: u64) -> bool {
         now_us > self.sent_us + RESPONSE_TIMEOUT_US
+            || !is_alive(tick.view, self.source)
+            || tick.shared.has_restarted(self.source, self.sent_us)
     }
 }
 
@@ -67,11 +72,75 @@ pub(crate) struct StreamReceiver {
     postponed: BTreeMap<(TableRef, HostId), u64>,
     /// Monotonic time before which no request is sent, in microseconds.
     paused_until_us: u64,
+    /// The entry of the epoch log that the streams were planned for.
+    planned_for: LogPosition,
+    /// The members that were alive at the last step.
+    alive: BTreeSet<HostId>,
+    transfer: Option<Transfer>,
 }
 
 impl StreamReceiver {
-    /// Finds the ranges to stream to this node, after members, tables or movements may have changed.
-    pub fn replan(&mut self, tick: &Tick) {
+    /// Handles one response, or requests the next block if none is in flight.
+    pub fn step(&mut self, tick: &mut Tick) -> Step {
+        if tick.is_starting() {
+            return Step::Idle(POLL_INTERVAL);
+        }
+        self.follow_view(tick);
+        let has_worked =
+            if let Some((from, SyncMessage::Answer { number, answer }, _)) = tick.shared.receiver_inbox.pop() {
+                self.on_answer(tick, from, number, answer);
+                true
+            } else {
+                if self.should_flush(tick.context.now().us) {
+                    let written = self.ingest_buffer(tick);
+                    self.restart_on_error(tick, written);
+                }
+                self.request_next(tick)
+            };
+        let copying = self.streams.iter().filter(|(_, stream)| stream.needs_full_copy() && !stream.is_stalled);
+        let copying = copying.map(|(range, _)| range.table).collect();
+        *tick.shared.stream_progress.copying.lock() = (self.planned_for, copying);
+        if has_worked {
+            Step::Worked { bytes: tick.bytes, is_urgent: false }
+        } else if self.streams.is_empty() {
+            Step::Idle(IDLE_INTERVAL)
+        } else {
+            Step::Waiting(self.paused_until_us.checked_sub(tick.began_us).map_or(POLL_INTERVAL, Duration::from_micros))
+        }
+    }
+
+    /// For the list of jobs.
+    pub fn progress(&self) -> Option<String> {
+        let left = || self.streams.values().filter(|stream| !stream.is_done());
+        let progress = format!("{} received, ranges left: {}", self.transfer?.size(), left().count());
+        Some(match left().filter(|stream| stream.is_stalled).count() {
+            0 => progress,
+            stalled => format!("{progress}, without a live source: {stalled}"),
+        })
+    }
+
+    fn follow_view(&mut self, tick: &Tick) {
+        let (position, alive) = (tick.view.metadata.position, live_members(tick.view));
+        if (position, &alive) == (self.planned_for, &self.alive) {
+            return;
+        }
+        (self.planned_for, self.alive) = (position, alive);
+        self.replan(tick);
+        self.resume();
+        if self.transfer.is_none() && !self.streams.is_empty() {
+            tracing::info!(tables = self.tables().len(), "streaming to this node has begun");
+            self.transfer = Some(Transfer { began_us: tick.began_us, bytes: 0 });
+        } else if let Some(ended) = self.transfer.take_if(|_| self.streams.is_empty()) {
+            tracing::info!(
+                bytes = ended.bytes,
+                seconds = ended.seconds(tick.began_us),
+                "streaming to this node has ended"
+            );
+        }
+    }
+
+    /// Finds the ranges to stream to this node, after members, liveness, tables or movements may have changed.
+    fn replan(&mut self, tick: &Tick) {
         let Tick { view, context, shared, .. } = *tick;
         let is_gone = |host| view.metadata.is_gone(host);
         let new = view.metadata.all_movements().filter(|(_, movement)| movement.is_new_at(view.local));
@@ -87,7 +156,7 @@ impl StreamReceiver {
         self.forget_outdated(|range, sources| wanted.get(range).is_some_and(|(wanted, _)| wanted == sources));
         let mut before = std::mem::take(&mut self.streams);
         for (range, (sources, is_joint)) in wanted {
-            let stream = before.remove(&range).unwrap_or_else(|| {
+            let mut stream = before.remove(&range).unwrap_or_else(|| {
                 let stored = load_checkpoint(&context.store, &range);
                 // If a table was created during this step, all writes to it were sent to this node too.
                 let is_new = !tables.contains(&range.table) && steps.contains(&range.step());
@@ -97,6 +166,7 @@ impl StreamReceiver {
                     Stream::new(sources, is_joint, range.since, stored)
                 }
             });
+            stream.is_stalled = !stream.sources.iter().any(|source| is_alive(view, *source));
             self.streams.insert(range, stream);
         }
         self.paxos_tables = paxos_tables(view);
@@ -119,45 +189,29 @@ impl StreamReceiver {
     }
 
     /// Ends all pauses, because a new log entry or a change of liveness may have removed their causes.
-    pub fn resume(&mut self) {
+    fn resume(&mut self) {
         self.paused_until_us = 0;
         self.postponed.clear();
         self.streams.values_mut().for_each(|stream| stream.paused_until_us = 0);
     }
 
-    /// Whether repair of a table must wait for a full copy, because it would fetch the same data row by row. Repair
-    /// does not wait while a member is catching up: that member needs repair before it can be a source.
-    pub fn blocks_repair(&self, tick: &Tick, table: TableRef) -> bool {
-        !tick.shared.catch_up.is_any_member_catching_up()
-            && self.streams.iter().any(|(range, stream)| range.table == table && stream.needs_full_copy())
-    }
-
-    /// Requests the next block if none is in flight. Returns whether there was work.
-    pub fn step(&mut self, tick: &mut Tick) -> bool {
-        if self.should_flush(tick.context.now().us) {
-            let written = self.ingest_buffer(tick);
-            self.restart_on_error(tick, written);
-        }
-        self.request_next(tick)
-    }
-
-    /// Handles a response if it is for a streaming request. Otherwise returns it, for repair to handle.
-    pub fn on_answer(&mut self, tick: &mut Tick, from: HostId, number: u64, answer: SyncAnswer) -> Option<SyncAnswer> {
+    fn on_answer(&mut self, tick: &mut Tick, from: HostId, number: u64, answer: SyncAnswer) {
         let now_us = tick.context.now().us;
         if let Some(prefetch) = self.prefetch.as_mut().filter(|prefetch| prefetch.request.number == number) {
             prefetch.answer = Some(answer);
-            return None;
+            return;
         }
         if matches!(answer, SyncAnswer::Ready(_)) && self.on_source_ready(from, number) {
-            return None;
+            return;
         }
         let Some(BlockRequest { range, .. }) = self.in_flight.take_if(|request| request.number == number) else {
-            return Some(answer);
+            return;
         };
         match answer {
             SyncAnswer::Streamed(part) => {
                 let size_bytes = part.entries.0.len() as u64;
-                tick.throttle.charge_streaming(size_bytes);
+                tick.bytes += size_bytes;
+                self.transfer.iter_mut().for_each(|transfer| transfer.bytes += size_bytes);
                 tick.metrics.stream_bytes_received.fetch_add(size_bytes, Ordering::Relaxed);
                 let written = self.on_block(tick, range, part);
                 self.restart_on_error(tick, written);
@@ -169,35 +223,35 @@ impl StreamReceiver {
                 }
                 tracing::debug!(?range, %from, "streaming request failed: {other:?}");
                 self.back_off(now_us);
+                // The first failures are normal, while a log entry has reached only one of the two nodes.
+                if self.paused_until_us >= now_us + RETRY_US {
+                    tick.note_error(format!("{} does not send its data: {other:?}", tick.view.node_name(from)));
+                }
             }
         }
-        None
     }
 
     /// Requests the next block, unless a request is in flight or the receiver is paused. Returns whether it did.
     pub(super) fn request_next(&mut self, tick: &mut Tick) -> bool {
         let (view, now_us) = (tick.view, tick.context.now().us);
-        if self.in_flight.as_ref().is_some_and(|request| request.is_timed_out(now_us)) {
+        if let Some(lost) = self.in_flight.take_if(|request| request.is_lost(tick, now_us)) {
+            tick.note_error(format!("{} has not answered a request for data", view.node_name(lost.source)));
             self.back_off(now_us);
         }
         // A prefetched block expires, because it must be written here before other replicas may purge any of its data.
-        self.prefetch.take_if(|prefetch| prefetch.request.is_timed_out(now_us));
-        if tick.throttle.owes_pause(now_us) && self.next_range(now_us).is_some_and(|(_, next)| next.needs_full_copy()) {
-            return false;
-        }
+        self.prefetch.take_if(|prefetch| prefetch.request.is_lost(tick, now_us));
         let Some((range, source)) = self.next_with_source(now_us, |host| is_alive(view, host)) else { return false };
         self.in_flight = match self.take_prefetch(&range, source) {
             Some(Prefetch { request, answer }) => {
                 if let Some(answer) = answer {
                     let message = SyncMessage::Answer { number: request.number, answer };
-                    tick.shared.inbox.requeue(source, message, tick.context.now().us);
+                    tick.shared.receiver_inbox.requeue(source, message, tick.context.now().us);
                 }
                 Some(request)
             }
             None => self.send_request(tick, range, source),
         };
-        // No prefetch under load: the messages of client requests would queue behind the extra block.
-        if !tick.throttle.is_under_load(now_us) && self.prefetch.is_none() {
+        if self.prefetch.is_none() {
             let following = self.range_to_prefetch(&range, |host| is_alive(view, host));
             let request = following.and_then(|(range, source)| self.send_request(tick, range, source));
             self.prefetch = request.map(|request| Prefetch { request, answer: None });
@@ -220,8 +274,11 @@ impl StreamReceiver {
     /// If received data could not be written, drops all state in memory and resumes at the checkpoints.
     fn restart_on_error(&mut self, tick: &Tick, written: Result<(), String>) {
         if let Err(error) = written {
-            tracing::warn!("cannot store streamed data, and will stream it again: {error}");
-            *self = StreamReceiver { failures: self.failures, ..StreamReceiver::default() };
+            let error = format!("cannot store streamed data, and will stream it again: {error}");
+            tracing::warn!("{error}");
+            tick.note_error(error);
+            let StreamReceiver { failures, planned_for, alive, transfer, .. } = std::mem::take(self);
+            *self = StreamReceiver { failures, planned_for, alive, transfer, ..StreamReceiver::default() };
             self.back_off(tick.context.now().us);
             self.replan(tick);
         }
@@ -241,7 +298,10 @@ impl StreamReceiver {
     /// The next range to stream. Changes go before full copies, because the source has to track them until then.
     pub(super) fn next_range(&self, now_us: u64) -> Option<(&StreamedRange, &Stream)> {
         let is_ready = |(range, stream): &(&StreamedRange, &Stream)| {
-            !stream.is_done() && now_us >= stream.paused_until_us && !(stream.is_joint && self.lacks_paxos_state(range))
+            !stream.is_done()
+                && !stream.is_stalled
+                && now_us >= stream.paused_until_us
+                && !(stream.is_joint && self.lacks_paxos_state(range))
         };
         let mut ready = self.streams.iter().filter(is_ready);
         ready.clone().find(|(_, stream)| stream.only_changed).or_else(|| ready.next())
@@ -278,7 +338,7 @@ impl StreamReceiver {
     ) -> Option<(StreamedRange, HostId)> {
         self.streams.get(range).filter(|stream| stream.needs_full_copy())?;
         let mut later = self.streams.range((Bound::Excluded(range), Bound::Unbounded));
-        let next = later.find(|(_, stream)| stream.needs_full_copy());
+        let next = later.find(|(_, stream)| stream.needs_full_copy() && !stream.is_stalled);
         let next = *next.filter(|(_, stream)| stream.at == StreamPosition::default())?.0;
         Some((next, self.choose_source(&next, is_alive)?))
     }
@@ -351,7 +411,6 @@ fn paxos_tables(view: &View) -> BTreeMap<TableRef, TableRef> {
 
 #[cfg(test)]
 mod tests {
-    use starling_cluster::LogPosition;
     use starling_ring::Token;
     use starling_storage::model::TableId;
     use uuid::Uuid;
@@ -397,7 +456,7 @@ mod tests {
         let stream = receiver.streams.get_mut(&second).unwrap();
         (stream.source, stream.only_changed) = (Some(source), true);
         receiver.wait_for_source(second.table, source, 7, 0);
-        assert!(!receiver.on_source_ready(source, 8), "this response is for a repair session");
+        assert!(!receiver.on_source_ready(source, 8), "this response is for another request");
         assert!(receiver.next_range(1).is_none());
         assert!(receiver.next_range(RETRY_US).is_some(), "the source's message may be lost");
         assert!(receiver.on_source_ready(source, 7));

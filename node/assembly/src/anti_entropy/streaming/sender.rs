@@ -4,9 +4,11 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::atomic::Ordering;
 
 use starling_cluster::LogPosition;
-use starling_message::{Payload, ReplicaFailure, StreamPart, StreamRequest, StreamWanted, SyncAnswer};
+use starling_message::{
+    Payload, ReplicaFailure, StreamPart, StreamRequest, StreamWanted, SyncAnswer, SyncAsk, SyncMessage,
+};
 use starling_ring::{HostId, Token};
-use starling_storage::model::TableRef;
+use starling_storage::model::{TableId, TableRef};
 use starling_storage::store::StoreError;
 use starling_storage::store::stream::{StreamBlock, StreamPosition, Streamed};
 use starling_storage::store::stream_changes::LackingKeys;
@@ -14,19 +16,23 @@ use starling_storage::store::stream_changes::LackingKeys;
 use super::super::inbox::send_answer;
 use super::super::repair::RepairTriggers;
 use super::super::tick::Tick;
+use super::progress::Transfer;
+use super::{IDLE_INTERVAL, RESPONSE_TIMEOUT_US};
 use crate::View;
+use crate::background::{POLL_INTERVAL, Step};
+use crate::request::replica::storage_failure;
 
 /// Maximum number of blocks that are read ahead. A new replica streams two ranges at a time.
 const READ_AHEAD_MAX: usize = 4;
+/// At a low byte rate, blocks are small enough for this many per second. So no request waits long for its turn.
+const BLOCKS_PER_S_MIN: u64 = 4;
 
-/// The block after one that was sent. If the node is not under load, it is read before it is requested.
+/// The block after one that was sent. It is read before it is requested.
 #[derive(Debug)]
 struct ReadAhead {
     table: TableRef,
     range: (Token, Token),
     after: StreamPosition,
-    /// The last log entry when the previous block was sent. The block is valid only until the next entry.
-    log_position: LogPosition,
     block: Option<StreamBlock>,
 }
 
@@ -40,14 +46,71 @@ pub(crate) struct StreamSender {
     /// For each table and new replica: the number of the last request that this node was not ready for, and the peers that it
     /// must be in sync with first.
     postponed: BTreeMap<(TableRef, HostId), (u64, Vec<HostId>)>,
+    /// Requests the repair sessions that those requests wait for.
+    triggers: RepairTriggers,
+    /// The entry of the epoch log at the last step.
+    position: LogPosition,
+    /// What each new replica has been sent.
+    transfers: BTreeMap<HostId, Transfer>,
 }
 
 impl StreamSender {
+    /// Responds to one request, or reads one block ahead.
+    pub fn step(&mut self, tick: &mut Tick) -> Step {
+        if tick.is_starting() {
+            return Step::Idle(POLL_INTERVAL);
+        }
+        self.follow_view(tick);
+        self.announce_readiness(tick);
+        if let Some((from, message, arrived_us)) = tick.shared.sender_inbox.pop() {
+            // The receiver has given up an older request, so a response would only use up the byte rate.
+            if tick.began_us < arrived_us + RESPONSE_TIMEOUT_US {
+                self.respond(tick, from, message);
+            }
+        } else if !self.read_ahead(tick) {
+            return if self.transfers.is_empty() { Step::Idle(IDLE_INTERVAL) } else { Step::Waiting(POLL_INTERVAL) };
+        }
+        Step::Worked { bytes: tick.bytes, is_urgent: false }
+    }
+
+    /// For the list of jobs.
+    pub fn progress(&self, view: &View) -> Option<String> {
+        let each = self.transfers.iter().map(|(to, sent)| format!("{} sent to {}", sent.size(), view.node_name(*to)));
+        each.reduce(|all, next| format!("{all}, {next}"))
+    }
+
+    /// After a new log entry: drops the blocks that were read ahead, and forgets the ranges that no longer move.
+    fn follow_view(&mut self, tick: &Tick) {
+        let Tick { view, context, began_us, .. } = *tick;
+        if std::mem::replace(&mut self.position, view.metadata.position) == view.metadata.position {
+            return;
+        }
+        self.upcoming.clear();
+        self.triggers.forget_dropped_tables(tick);
+        context.store.forget_changes(|table, _, end| is_source(view, table, end));
+        let is_receiving = |host| view.metadata.all_movements().any(|(_, movement)| movement.is_new_at(host));
+        for (host, ended) in self.transfers.extract_if(.., |host, _| !is_receiving(*host)) {
+            let (bytes, seconds) = (ended.bytes, ended.seconds(began_us));
+            tracing::info!(to = %view.node_name(host), bytes, seconds, "streaming from this node has ended");
+        }
+    }
+
+    fn respond(&mut self, tick: &mut Tick, from: HostId, message: SyncMessage) {
+        let SyncMessage::Ask { number, table, fence, ask: SyncAsk::Stream(request), .. } = message else { return };
+        let table = TableRef { id: TableId(table.0), incarnation: table.1 };
+        let answer =
+            tick.refusal(from, table, fence).map_or_else(|| self.read(tick, (from, number), table, &request), Ok);
+        let answer = answer.unwrap_or_else(|error| {
+            tick.note_error(format!("cannot read {}: {error}", tick.view.table_name(table.id)));
+            SyncAnswer::Refused(storage_failure(&error))
+        });
+        send_answer(tick.context, from, number, answer);
+    }
+
     /// Reads the block that a new replica requests.
-    pub fn on_request(
+    fn read(
         &mut self,
         tick: &mut Tick,
-        triggers: &mut RepairTriggers,
         (from, number): (HostId, u64),
         table: TableRef,
         request: &StreamRequest,
@@ -59,7 +122,7 @@ impl StreamSender {
         }
         let after = StreamPosition::decode(&request.after.0)?;
         let range = (request.start, request.end);
-        let block_bytes = tick.throttle.block_bytes(context);
+        let block_bytes = block_bytes(tick);
         let store = &context.store;
         let _no_purge = context.purging.lock();
         let block = match &request.wanted {
@@ -74,7 +137,7 @@ impl StreamSender {
                 let pending: Vec<HostId> =
                     others.iter().copied().filter(|other| !shared.repairs.is_in_sync(view, table, *other)).collect();
                 if !pending.is_empty() {
-                    triggers.require_in_sync(tick, table, &pending);
+                    self.triggers.require_in_sync(tick, table, &pending);
                     self.postponed.insert((table, from), (number, pending));
                     return Ok(SyncAnswer::NotYet);
                 }
@@ -95,13 +158,18 @@ impl StreamSender {
                 store.lacking_values(table, range, &LackingKeys::decode(&keys.0)?, block_bytes)?
             }
         };
-        tick.throttle.charge_streaming(block.entries.len() as u64);
+        let transfer = self.transfers.entry(from).or_insert_with(|| {
+            tracing::info!(to = %view.node_name(from), "streaming from this node has begun");
+            Transfer { began_us: tick.began_us, bytes: 0 }
+        });
+        transfer.bytes += block.entries.len() as u64;
+        tick.bytes += block.entries.len() as u64;
         metrics.stream_bytes_sent.fetch_add(block.entries.len() as u64, Ordering::Relaxed);
         Ok(SyncAnswer::Streamed(StreamPart { entries: Payload(block.entries), next: Payload(block.next.encode()) }))
     }
 
     /// Tells new replicas that the repair that their requests have waited for is done, so that they ask again at once.
-    pub fn announce_readiness(&mut self, tick: &Tick) {
+    fn announce_readiness(&mut self, tick: &Tick) {
         let Tick { view, context, shared, .. } = *tick;
         self.postponed.retain(|(table, host), (number, peers)| {
             let is_ready = peers.iter().all(|peer| shared.repairs.is_in_sync(view, *table, *peer));
@@ -121,11 +189,9 @@ impl StreamSender {
         block_bytes: usize,
     ) -> Result<StreamBlock, StoreError> {
         debug_assert!(tick.context.purging.is_locked(), "no purge may run while a block is read");
-        let log_position = tick.view.metadata.position;
         let index = self.upcoming.iter().position(|next| (next.table, next.range) == (table, range));
         let next = index.and_then(|index| self.upcoming.remove(index));
-        let is_valid = |next: &ReadAhead| next.log_position == log_position && next.after == *after;
-        let block = match next.filter(is_valid).and_then(|next| next.block) {
+        let block = match next.filter(|next| next.after == *after).and_then(|next| next.block) {
             Some(block) => block,
             None => tick.context.store.stream_block(table, range, after, Streamed::All, block_bytes)?,
         };
@@ -133,36 +199,31 @@ impl StreamSender {
             if self.upcoming.len() == READ_AHEAD_MAX {
                 self.upcoming.pop_front();
             }
-            self.upcoming.push_back(ReadAhead { table, range, after: block.next.clone(), log_position, block: None });
+            self.upcoming.push_back(ReadAhead { table, range, after: block.next.clone(), block: None });
         }
         Ok(block)
     }
 
     /// Reads the block that will be requested next, while the previous block is in flight. Later writes to the block's
-    /// keys are not lost: they are streamed with the changes.
-    pub fn read_ahead(&mut self, tick: &Tick) {
-        if !tick.throttle.is_streaming(tick.began_us) {
-            self.upcoming.clear();
-        }
-        if tick.throttle.is_under_load(tick.began_us) {
-            return;
-        }
+    /// keys are not lost: they are streamed with the changes. Returns whether there was such a block.
+    fn read_ahead(&mut self, tick: &Tick) -> bool {
         let Some((index, next)) = self.upcoming.iter_mut().enumerate().find(|(_, next)| next.block.is_none()) else {
-            return;
+            return false;
         };
         let _no_purge = tick.context.purging.lock();
-        let block_bytes = tick.context.config.stream_part_bytes;
+        let block_bytes = block_bytes(tick);
         match tick.context.store.stream_block(next.table, next.range, &next.after, Streamed::All, block_bytes) {
             Ok(block) => next.block = Some(block),
             // The block is read again when it is requested, and the requester then gets the error.
             Err(_) => _ = self.upcoming.remove(index),
         }
+        true
     }
+}
 
-    /// Stops tracking the changes of ranges that no new replica streams from this node any more.
-    pub fn stop_tracking_finished_ranges(tick: &Tick) {
-        tick.context.store.forget_changes(|table, _, end| is_source(tick.view, table, end));
-    }
+fn block_bytes(tick: &Tick) -> usize {
+    let bytes_per_s = tick.context.live_settings.read().anti_entropy_throttle.bytes;
+    tick.context.config.stream_part_bytes.min((bytes_per_s / BLOCKS_PER_S_MIN) as usize)
 }
 
 /// Whether a new replica of the range that contains `token` needs this node's data.

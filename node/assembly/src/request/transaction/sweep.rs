@@ -17,16 +17,13 @@ use starling_storage::model::{Partition, Position, ReadCommand, ReadTarget, Tabl
 use super::purpose::Purpose;
 use super::{Proposer, Transaction};
 use crate::View;
+use crate::background::{NodeJob, POLL_INTERVAL, Step};
 use crate::request::coordinator::Coordinator;
 use crate::request::turn::WorkBatch;
 use crate::request::write::written_replicas;
 
-/// The shortest pause between two sweeps of a table, in microseconds.
-const PAUSE_US_MIN: u64 = 3_000_000;
-/// The pause is this many times as long as the sweep has worked, which bounds its share of a core.
-const PAUSE_FACTOR: u64 = 50;
-/// How long one tick may work, in microseconds.
-const TICK_US: u64 = 20_000;
+/// The pause between two sweeps of a table, in microseconds.
+const PAUSE_US: u64 = 3_000_000;
 const PAGE_BYTES: u32 = 256 << 10;
 /// Maximum number of proposals that one sweep begins to finish. The next sweep takes the others.
 const FINISHED_MAX: usize = 1_024;
@@ -47,38 +44,41 @@ struct Sweep {
     /// The earliest origin that an unfinished proposal may have, in seconds since 1970.
     oldest_s: i64,
     resume: Option<Position>,
-    busy_us: u64,
     finished: usize,
 }
 
 impl Sweeper {
-    /// Does the work that is due. Call it on a thread that may wait for the disk.
-    pub fn tick(&self, coordinator: &Coordinator, view: &View) {
+    /// Reads the next page of each table whose sweep is due.
+    pub fn step(&self, coordinator: &Coordinator, view: &View) -> Step {
         let context = &coordinator.context;
         let mut states = self.0.lock();
         states.retain(|table, _| context.store.check_table(*table).is_ok());
-        let began_us = context.now().us;
+        let (began_us, mut step) = (context.now().us, Step::Idle(POLL_INTERVAL));
         for table in view.user_tables().filter(|table| table.first_companion.is_some()) {
             let state = states.entry(table.table).or_insert(State::Pausing(0));
             if matches!(state, State::Pausing(until_us) if began_us >= *until_us) {
-                let Some(sweep) = Sweep::begin(coordinator, view, table) else { return };
+                let Some(sweep) = Sweep::begin(coordinator, view, table) else { return step };
                 *state = State::Running(sweep);
             }
-            while let State::Running(sweep) = state {
-                let page_us = context.now().us;
-                if page_us >= began_us + TICK_US {
-                    return;
-                }
-                let is_readable = sweep.next_page(coordinator, view, table).is_some();
-                sweep.busy_us += context.now().us.saturating_sub(page_us);
-                if is_readable && sweep.resume.is_none() {
-                    context.watermark.set_swept(table.table.id, sweep.replicas_since, sweep.oldest_s);
-                }
-                if !is_readable || sweep.resume.is_none() {
-                    *state = State::Pausing(page_us + (sweep.busy_us * PAUSE_FACTOR).max(PAUSE_US_MIN));
+            let State::Running(sweep) = state else { continue };
+            step = Step::WORKED;
+            match sweep.next_page(coordinator, view, table) {
+                Some(()) if sweep.resume.is_some() => continue,
+                Some(()) => context.watermark.set_swept(table.table.id, sweep.replicas_since, sweep.oldest_s),
+                None if context.store.check_table(table.table).is_err() => {}
+                None => {
+                    let error = format!("the Paxos state of {} cannot be read", view.table_name(table.table.id));
+                    context.platform.on_job_error(NodeJob::PaxosSweep, error);
                 }
             }
+            *state = State::Pausing(began_us + PAUSE_US);
         }
+        step
+    }
+
+    /// Number of tables whose sweep is in progress.
+    pub fn tables_left(&self) -> usize {
+        self.0.lock().values().filter(|state| matches!(state, State::Running(_))).count()
     }
 }
 
@@ -89,7 +89,7 @@ impl Sweep {
         let now_s = coordinator.context.raise_floor()?;
         let oldest_s = coordinator.locks.oldest_origin(table.table.id).map_or(now_s, time_s).min(now_s);
         let replicas_since = view.table_ranges(table.table.id)?.history.last_change();
-        Some(Sweep { replicas_since, oldest_s, resume: None, busy_us: 0, finished: 0 })
+        Some(Sweep { replicas_since, oldest_s, resume: None, finished: 0 })
     }
 
     /// `None` if the state cannot be read.

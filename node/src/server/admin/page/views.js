@@ -170,6 +170,16 @@ const maintenance = [
     ];
     return table(columns, rowsOf(nodes, "transfers"), "Nothing is being streamed.");
   }, { size: "half" }),
+  ofAllNodes("Background jobs", "reports/jobs", (nodes) => {
+    const columns = [
+      ["Job", "name"], ["Node", "node"], ["State", "state"], ["Progress", "progress"], ["CPU time", "cpu_us", duration],
+      ["Last error", "last_error", "code"], ["Failed", (row) => row.last_error_at && row.localTime(row.last_error_at), age],
+    ];
+    const isQuiet = (row) => row.state === "idle" && !row.progress && !row.last_error;
+    const quiet = merge(rowsOf(nodes).filter(isQuiet).map((row) => ({ ...row, nodes: 1 })), { by: ["name"], sum: ["cpu_us", "nodes"] });
+    for (const row of quiet) if (row.nodes > 1) row.node = `${row.nodes} nodes`;
+    return table(columns, [...rowsOf(nodes).filter((row) => !isQuiet(row)), ...quiet], "No node has answered.");
+  }, { note: "The nodes on which a job is idle share one row." }),
   ofAllNodes("Compactions", "reports/compactions", (nodes) => {
     const columns = [
       ["Node", "node"], ["Running", "compactions_running", count], ["Pending", "pending_bytes", bytes], ["Written", "written_bytes", bytes],

@@ -1,4 +1,4 @@
-//! The two threads that look after the disk: one watches its free space, the other reclaims the space of deleted data and
+//! The two jobs that look after the disk: one watches its free space, the other reclaims the space of deleted data and
 //! of old commit logs.
 
 use std::collections::BTreeSet;
@@ -6,15 +6,17 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
+use anyhow::{Context, Result, bail};
+use starling_assembly::background::{Step, left};
 use starling_assembly::{Node, View};
 use starling_cluster::{ChangeError, ChangeRequest, LogPosition};
 use starling_storage::engine::EngineError;
 use starling_storage::model::TableRef;
 use starling_storage::store::StoreError;
 
+use super::Job;
 use crate::server::disk::disk_space::volume_of;
-use crate::server::process::background::{BackgroundThread, Stop};
-use crate::server::world::World;
+use crate::server::reports::Reports;
 
 /// Pause between two checks of the free space: usually, and while writes are about to reach the reserve.
 const WATCH_PAUSE: Duration = Duration::from_millis(100);
@@ -34,32 +36,23 @@ const SNAPSHOTS_SPARE_BYTES_MAX: u64 = 2 << 30;
 /// They are also dropped for this long after writes were refused: a table that is dropped then is dropped to make room.
 const SNAPSHOTS_AFTER_LOW: Duration = Duration::from_secs(60);
 
-/// Starts both threads. They have the priority of requests, because they hold locks that requests wait for, and leave
-/// the heavy work to RocksDB's threads.
-pub fn start(node: &Arc<Node>, world: &Arc<World>) -> std::io::Result<[BackgroundThread; 2]> {
-    let (node, watcher, watched, reclaimed) = (node.clone(), node.clone(), world.clone(), world.clone());
-    Ok([
-        // Threads are stopped in this order, and a running compaction still needs the watcher.
-        BackgroundThread::start_for_clients("disk-reclaimer", move |stop| reclaim(&node, &reclaimed, stop))?,
-        BackgroundThread::start_for_clients("disk-watcher", move |stop| watch(&watcher, &watched, stop))?,
-    ])
-}
-
 /// Follows the free space, and gives up automatic snapshots before writes have to be refused.
-fn watch(node: &Arc<Node>, world: &World, stop: &Stop) {
-    let (disk, is_dropping) = (&world.disk, Arc::new(AtomicBool::new(false)));
-    let volume_bytes = volume_of(disk.folder()).map_or(u64::MAX, |volume| volume.size_bytes);
+pub fn watcher(reports: &Arc<Reports>) -> Box<dyn Job> {
+    let (node, world, is_dropping) = (reports.node.clone(), reports.world.clone(), Arc::new(AtomicBool::new(false)));
+    let volume_bytes = volume_of(world.disk.folder()).map_or(u64::MAX, |volume| volume.size_bytes);
     let least_spare_bytes = (volume_bytes / SNAPSHOTS_SPARE_SHARE).min(SNAPSHOTS_SPARE_BYTES_MAX);
     let mut low_at: Option<Instant> = None;
-    while !stop.comes_within(if disk.is_near() && !disk.is_low() { NEAR_WATCH_PAUSE } else { WATCH_PAUSE }) {
+    Box::new(move || {
+        let disk = &world.disk;
         disk.adjust(&**world.store.engine());
         if disk.is_low() {
             low_at = Some(Instant::now());
         }
         if disk.spare_bytes() < least_spare_bytes || low_at.is_some_and(|at| at.elapsed() < SNAPSHOTS_AFTER_LOW) {
-            give_up_automatic_snapshots(node, &is_dropping);
+            give_up_automatic_snapshots(&node, &is_dropping);
         }
-    }
+        Step::Idle(if disk.is_near() && !disk.is_low() { NEAR_WATCH_PAUSE } else { WATCH_PAUSE })
+    })
 }
 
 /// Drops all automatic snapshots, oldest first, unless that is in progress. It happens on a thread of its own, because storing an
@@ -96,53 +89,79 @@ fn give_up_automatic_snapshots(node: &Arc<Node>, is_dropping: &Arc<AtomicBool>) 
     }
 }
 
-fn reclaim(node: &Node, world: &World, stop: &Stop) {
-    let must_stop = || stop.comes_within(Duration::ZERO);
-    let (mut retry_pause, mut retry_at, mut deletions) = (RETRY_PAUSE_MIN, Instant::now(), 0);
-    // A table may have been dropped just before the last process ended.
-    let (mut tables, mut has_obsolete_hints) = (Tables::default(), true);
-    let mut logs_due_at = Instant::now() + LOG_RELEASE_PAUSE;
-    while !stop.comes_within(RECLAIM_PAUSE) {
-        if Instant::now() >= logs_due_at {
-            match world.store.engine().release_logs() {
-                // The watcher reports a full disk, and a stopped engine has reported its failure.
-                Ok(()) | Err(EngineError::Full(_) | EngineError::Stopped(_)) => {}
-                Err(error) => tracing::warn!("old commit logs cannot be deleted now: {error}"),
+pub fn reclaimer(reports: &Arc<Reports>) -> Box<dyn Job> {
+    Box::new(Reclaimer {
+        reports: reports.clone(),
+        retry_pause: RETRY_PAUSE_MIN,
+        retry_at: Instant::now(),
+        deletions: 0,
+        tables: Tables::default(),
+        // A table may have been dropped just before the last process ended.
+        has_obsolete_hints: true,
+        logs_due_at: Instant::now() + LOG_RELEASE_PAUSE,
+    })
+}
+
+struct Reclaimer {
+    reports: Arc<Reports>,
+    retry_pause: Duration,
+    retry_at: Instant,
+    /// The store's count of deletions at the last step.
+    deletions: u64,
+    tables: Tables,
+    has_obsolete_hints: bool,
+    logs_due_at: Instant,
+}
+
+impl Job for Reclaimer {
+    fn step(&mut self, must_stop: &dyn Fn() -> bool) -> Result<Step> {
+        let Reports { node, world, .. } = &*self.reports;
+        if Instant::now() >= self.logs_due_at {
+            let released = world.store.engine().release_logs();
+            self.logs_due_at = Instant::now() + LOG_RELEASE_PAUSE;
+            // The watcher reports a full disk, and a stopped engine has reported its failure.
+            if !matches!(released, Err(EngineError::Full(_) | EngineError::Stopped(_))) {
+                released.context("old commit logs cannot be deleted now")?;
             }
-            logs_due_at = Instant::now() + LOG_RELEASE_PAUSE;
         }
         // Before the node has a view, the store does not know which tables are dropped.
-        let Some(view) = node.view() else { continue };
-        let (backlog, has_lost_table) = (world.store.reclaim_backlog(), tables.follow(&view));
-        has_obsolete_hints = (has_obsolete_hints || has_lost_table) && !world.store.hints().pending().is_empty();
-        if std::mem::replace(&mut deletions, backlog.deletions) != backlog.deletions || has_lost_table {
-            (retry_pause, retry_at) = (RETRY_PAUSE_MIN, Instant::now());
+        let Some(view) = node.view() else { return Ok(Step::Idle(RECLAIM_PAUSE)) };
+        let (backlog, has_lost_table) = (world.store.reclaim_backlog(), self.tables.follow(&view));
+        self.has_obsolete_hints =
+            (self.has_obsolete_hints || has_lost_table) && !world.store.hints().pending().is_empty();
+        if std::mem::replace(&mut self.deletions, backlog.deletions) != backlog.deletions || has_lost_table {
+            (self.retry_pause, self.retry_at) = (RETRY_PAUSE_MIN, Instant::now());
         }
-        if (backlog.ranges == 0 && !has_obsolete_hints) || Instant::now() < retry_at {
-            continue;
+        if backlog.ranges == 0 && !self.has_obsolete_hints {
+            return Ok(Step::Idle(RECLAIM_PAUSE));
+        } else if Instant::now() < self.retry_at {
+            return Ok(Step::Waiting(RECLAIM_PAUSE));
         }
         // A disk that takes writes again may still have too little room for the compaction.
-        let lacks_room = world.disk.is_low() || retry_pause > RETRY_PAUSE_MIN;
-        let needs_ballast = (backlog.has_deleted_data || has_obsolete_hints) && lacks_room;
+        let lacks_room = world.disk.is_low() || self.retry_pause > RETRY_PAUSE_MIN;
+        let needs_ballast = (backlog.has_deleted_data || self.has_obsolete_hints) && lacks_room;
         let mut pass = || {
-            let is_all_served = world.store.reclaim_queued(world.disk.is_near(), &must_stop)?;
-            if has_obsolete_hints {
-                node.handoff.discard_obsolete(&must_stop)?;
-                has_obsolete_hints = false;
+            let is_all_served = world.store.reclaim_queued(world.disk.is_near(), must_stop)?;
+            if self.has_obsolete_hints {
+                node.handoff.discard_obsolete(must_stop)?;
+                self.has_obsolete_hints = false;
             }
             Ok::<_, StoreError>(is_all_served)
         };
-        match if needs_ballast { world.disk.lend_ballast(&**world.store.engine(), pass) } else { pass() } {
-            Ok(true) => {
-                retry_pause = RETRY_PAUSE_MIN;
-                continue;
-            }
-            Ok(false) | Err(StoreError::Engine(EngineError::Full(_))) if retry_pause < RETRY_PAUSE_MAX => {}
-            Ok(false) => tracing::warn!("deleted data stays on the disk for now: there is no room to compact it"),
-            Err(error) => tracing::warn!("the disk space of deleted data cannot be reclaimed now: {error}"),
+        let outcome = if needs_ballast { world.disk.lend_ballast(&**world.store.engine(), pass) } else { pass() };
+        let pause = self.retry_pause;
+        (self.retry_pause, self.retry_at) = ((pause * 3 / 2).min(RETRY_PAUSE_MAX), Instant::now() + pause);
+        match outcome {
+            Ok(true) => (self.retry_pause, self.retry_at) = (RETRY_PAUSE_MIN, Instant::now()),
+            Ok(false) | Err(StoreError::Engine(EngineError::Full(_))) if pause < RETRY_PAUSE_MAX => {}
+            Ok(false) => bail!("deleted data stays on the disk for now: there is no room to compact it"),
+            Err(error) => bail!("the disk space of deleted data cannot be reclaimed now: {error}"),
         }
-        retry_at = Instant::now() + retry_pause;
-        retry_pause = (retry_pause * 3 / 2).min(RETRY_PAUSE_MAX);
+        Ok(Step::Waiting(RECLAIM_PAUSE))
+    }
+
+    fn progress(&self) -> Option<String> {
+        left("ranges", self.reports.world.store.reclaim_backlog().ranges)
     }
 }
 
