@@ -6,7 +6,22 @@ use super::lists::{Entries, assert_none, broken};
 use crate::harness::program;
 
 /// Second names of subcommands, which the help does not tell.
-const SECOND_NAMES: [&str; 2] = ["admin listpendinghints", "admin removenode"];
+const SECOND_NAMES: &[&str] = &[
+    "admin cfhistograms",
+    "admin cfstats",
+    "admin clearsnapshot",
+    "admin dropcidrgroup",
+    "admin garbagecollect",
+    "admin hotpartitions",
+    "admin listcidrgroups",
+    "admin listpendinghints",
+    "admin listsnapshots",
+    "admin netstats",
+    "admin rebuild",
+    "admin removenode",
+    "admin statusbinary",
+    "admin updatecidrgroup",
+];
 
 /// What `starling COMMAND -h` prints; `None` if there is no such command.
 fn help(command: &str) -> Option<String> {
@@ -43,7 +58,7 @@ fn add(command: &str, offered: &mut Entries) {
                 arguments += 1;
                 offered.insert(format!("{full} argument {arguments}"), details(&entry));
             }
-            "Options" | "Connection" => {
+            _ if word.starts_with('-') => {
                 let names = entry.split("  ").next().unwrap_or_default().split([',', ' ']);
                 for name in names.filter(|name| name.starts_with('-') && !["-h", "--help"].contains(name)) {
                     offered.insert(format!("{full} {name}"), details(&entry));
@@ -66,7 +81,7 @@ fn details(entry: &str) -> String {
 fn subcommands_and_flags_are_kept() {
     let mut offered = Entries::new();
     add("", &mut offered);
-    for name in SECOND_NAMES.into_iter().filter(|name| help(name).is_some()) {
+    for name in SECOND_NAMES.iter().filter(|name| help(name).is_some()) {
         offered.insert(format!("starling {name}"), String::new());
     }
     // A flag may take more values than it did.

@@ -7,7 +7,7 @@ use serde_json::Value;
 use super::lists::{Entries, broken};
 use crate::harness::{self, wait_until};
 
-const LOOKS: [&str; 11] = [
+const LOOKS: &[&str] = &[
     "GET /livez",
     "GET /readyz",
     "GET /metrics",
@@ -19,6 +19,40 @@ const LOOKS: [&str; 11] = [
     "GET /v1/repair",
     "GET /v1/repair/progress?since_us=1&keyspace=kept&table=t",
     "POST /v1/repair?keyspace=kept&table=t",
+];
+
+/// Reports on a cluster whose nodes all answer, and maintenance of one node. `UUID` is the id of an operation.
+const MAINTENANCE: &[&str] = &[
+    "POST /v1/flush",
+    "POST /v1/compact?keyspace=kept&table=t",
+    "POST /v1/cleanup",
+    "POST /v1/settings?name=slow_query_log_timeout&value=1s",
+    "POST /v1/logging?target=starling_node&level=info",
+    "GET /v1/operations/UUID",
+    "GET /v1/settings",
+    "GET /v1/logging",
+    "GET /v1/info",
+    "GET /v1/indexes",
+    "GET /v1/endpoints?keyspace=kept&table=t&key=1",
+    "GET /v1/ownership?keyspace=kept",
+    "GET /v1/reports/table_stats?refresh=true",
+    "GET /v1/reports/disk_usage",
+    "GET /v1/reports/size_estimates",
+    "GET /v1/reports/table_estimates",
+    "GET /v1/reports/queues",
+    "GET /v1/cluster/reports/queues",
+    "GET /v1/cluster/info",
+    // These may have no rows. The list `tables` has their columns.
+    "GET /v1/reports/clients?last=0",
+    "GET /v1/reports/compactions?last=0",
+    "GET /v1/reports/hot_partitions?last=0",
+    "GET /v1/reports/large_partitions?last=0",
+    "GET /v1/reports/request_history?last=0",
+    "GET /v1/reports/slow_requests?last=0",
+    "GET /v1/reports/statements?last=0",
+    "GET /v1/cluster/hints",
+    "GET /v1/cluster/repair",
+    "GET /v1/cluster/transfers",
 ];
 
 /// These change the cluster, or say why not. `UUID` is the second node's.
@@ -48,7 +82,14 @@ pub fn get(address: Ipv4Addr, path: &str) -> Value {
 
 /// Requests that change nothing.
 pub fn check_looks(address: Ipv4Addr) -> Vec<String> {
-    check("routes", address, &LOOKS, "")
+    check("routes", address, LOOKS, "")
+}
+
+/// Sends the requests of [`MAINTENANCE`].
+pub fn check_maintenance(address: Ipv4Addr) -> Vec<String> {
+    let (_, begun) = harness::http(address, "POST", "/v1/compact?keyspace=kept", "").unwrap();
+    let begun: Value = serde_json::from_str(&begun).unwrap();
+    check("maintenance", address, MAINTENANCE, begun["operation"].as_str().unwrap())
 }
 
 /// The others; the second node, which has this id, is no member afterwards.
@@ -69,10 +110,13 @@ pub fn check_backups(address: Ipv4Addr, nodes: usize, directory: &str) -> Vec<St
     let stored = || get(address, "/v1/snapshots")["snapshots"][0]["stored"].as_array().map_or(0, Vec::len);
     wait_until("all nodes have stored the snapshot", || stored() == nodes);
     send("GET /v1/snapshots");
+    send("GET /v1/snapshots/progress?name=kept");
+    send("GET /v1/snapshots/check?name=kept");
     send("POST /v1/restore?folder=DIRECTORY/kept&keyspace=kept&table=t&into=restored&force=false");
     wait_until("the restore has ended", || get(address, "/v1/restore")["state"] != "running");
     assert_eq!(get(address, "/v1/restore")["state"], "done");
     send("GET /v1/restore");
+    send("POST /v1/snapshots/verify?folder=DIRECTORY/kept");
     send("POST /v1/snapshots/drop?name=kept");
     compare("backups", &offered)
 }

@@ -13,6 +13,7 @@ mod settings;
 mod shell;
 mod statements;
 mod tables;
+mod typed_driver;
 
 use starling_driver::{ConsistencyLevel, QueryOptions, Session, SessionOptions};
 
@@ -34,7 +35,10 @@ async fn a_node_keeps_its_statements_tables_routes_metrics_and_shell() {
 
     let replication = "{'class': 'SimpleStrategy', 'replication_factor': 2}";
     run(&session, &format!("CREATE KEYSPACE kept WITH replication = {replication}")).await;
-    run(&session, "CREATE TABLE kept.t (k int PRIMARY KEY)").await;
+    run(&session, "CREATE TABLE kept.t (k int PRIMARY KEY, v int)").await;
+    run(&session, "CREATE INDEX ON kept.t (v)").await;
+    run(&session, "INSERT INTO kept.t (k, v) VALUES (2, 2)").await;
+    broken.extend(http::check_maintenance(first));
     cluster.node(1).pause();
     run(&session, "INSERT INTO kept.t (k) VALUES (1)").await;
     wait_until("a hint is kept", || http::get(first, "/v1/hints").to_string().contains("host_id"));

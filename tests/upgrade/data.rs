@@ -4,7 +4,7 @@
 use starling_driver::{ConsistencyLevel, QueryOptions, Session};
 
 /// Deletions have to outlive the years that the data is kept.
-const KEEP: &str = "gc_grace_seconds = 2000000000";
+pub const KEEP: &str = "gc_grace_seconds = 2000000000";
 
 /// Made while all nodes are there.
 pub fn first_statements() -> Vec<String> {

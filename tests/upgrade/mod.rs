@@ -4,9 +4,11 @@
 //! version that it knows (default: 1). Without that binary, today's binary is limited to that version and stands in for it.
 
 mod data;
+mod killed_under_load;
 mod newer_data;
 mod packed;
 mod released_data;
+mod rich_schema;
 mod rolling;
 mod secured;
 mod transactions;

@@ -6,7 +6,7 @@
 use starling_driver::{ConsistencyLevel, Session, SessionOptions};
 use starling_format::FormatVersion;
 
-use super::{data, packed, released_program, secured};
+use super::{data, killed_under_load, packed, released_program, rich_schema, secured};
 use crate::harness::{Cluster, Exposition, Node, http_get, wait_until};
 
 /// A release of which a data set is kept.
@@ -19,6 +19,11 @@ struct Release {
 }
 
 impl Release {
+    /// Whether the data set has what is in [`rich_schema`] and [`killed_under_load`].
+    fn has_transactions(self) -> bool {
+        self.version >= 6
+    }
+
     fn cluster(self) -> Cluster {
         Cluster::at(&format!("released-{}", self.version), self.version)
     }
@@ -42,7 +47,8 @@ impl Release {
 
     async fn contents(self, session: &Session, level: ConsistencyLevel) -> String {
         let more = if self.is_secured { secured::QUERIES } else { &[] };
-        data::contents(session, &[data::QUERIES, more].concat(), level).await
+        let rich = if self.has_transactions() { rich_schema::QUERIES } else { &[] };
+        data::contents(session, &[data::QUERIES, more, rich].concat(), level).await
     }
 }
 
@@ -56,6 +62,10 @@ async fn write_data_set(release: Release) {
     }
     let mut session = release.connect(&cluster, 0).await;
     data::run(&session, &data::first_statements(), ConsistencyLevel::All).await;
+    if release.has_transactions() {
+        data::run(&session, &rich_schema::statements(), ConsistencyLevel::All).await;
+        killed_under_load::create_tables(&session).await;
+    }
     if release.is_secured {
         // A restart flushes the commit log, so the data set has encrypted table files too.
         (0..3).for_each(|index| cluster.node(index).kill_and_restart());
@@ -73,9 +83,13 @@ async fn write_data_set(release: Release) {
     data::run(&session, data::HINTED, ConsistencyLevel::Quorum).await;
     let contents = release.contents(&session, ConsistencyLevel::Quorum).await;
     assert!(Exposition::of(cluster.address(0)).sum("starling_hints_pending", &[]) > 0.0);
-    // One node stops cleanly. The other is killed, so its last writes are only in its commit log.
-    cluster.node(1).stop();
-    cluster.node(0).kill();
+    if release.has_transactions() {
+        killed_under_load::kill(&mut cluster, &session, &release.file("json")).await;
+    } else {
+        // One node stops cleanly. The other is killed, so its last writes are only in its commit log.
+        cluster.node(1).stop();
+        cluster.node(0).kill();
+    }
     let directories: Vec<String> = (0..3).map(|index| format!("data-{}", cluster.address(index))).collect();
     packed::pack(cluster.folder(), &directories, &release.file("tar.gz"));
     std::fs::write(release.file("txt"), contents).unwrap();
@@ -115,6 +129,9 @@ async fn open_data_set(release: Release) -> Cluster {
     }
     (0..3).for_each(|index| cluster.node(index).wait_until_ready());
     check(release, &cluster, "after the upgrade").await;
+    if release.has_transactions() {
+        killed_under_load::wait_for_recovery(&cluster);
+    }
     if release.version < FormatVersion::NEWEST.number() {
         let log = |index: usize| http_get(cluster.address(index), "/v1/log").map(|(_, log)| log).unwrap_or_default();
         wait_until("the newest format is written", || (0..3).all(|index| log(index).contains("format-version")));
@@ -138,4 +155,15 @@ async fn data_of_version_5_opens_whole() {
     let release = Release { version: 5, is_secured: true };
     let cluster = open_data_set(release).await;
     secured::check_snapshot(&cluster, &release.connect(&cluster, 0).await).await;
+}
+
+/// The data set of commit 1f912549.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn data_of_version_6_opens_whole() {
+    let release = Release { version: 6, is_secured: true };
+    let cluster = open_data_set(release).await;
+    let session = release.connect(&cluster, 0).await;
+    killed_under_load::check(&session, &release.file("json")).await;
+    rich_schema::check_constraint(&session).await;
+    secured::check_snapshot(&cluster, &session).await;
 }

@@ -12,6 +12,8 @@ use tokio::task::JoinSet;
 use super::{downgrade, released_format_version, upgrade};
 use crate::harness::{Cluster, http_get, wait_until, wait_until_async};
 
+/// The first format version with user-defined types.
+const TYPES_SINCE: u8 = 6;
 const CLIENTS: i64 = 8;
 const KEYS: i64 = 400;
 /// Requests that each mixture of releases serves before the next node is upgraded.
@@ -115,8 +117,10 @@ async fn nodes_are_upgraded_one_by_one_without_a_failed_request() {
     let create_type = async || session.query("CREATE TYPE upgraded.later (a int)", &[], &QueryOptions::default()).await;
     for index in 0..3 {
         load.serve_some().await;
-        let refusal = create_type().await.unwrap_err().to_string();
-        assert!(refusal.contains("Upgrade all nodes first") || refusal.contains("not supported yet"), "{refusal}");
+        if released_format_version() < TYPES_SINCE {
+            let refusal = create_type().await.unwrap_err().to_string();
+            assert!(refusal.contains("Upgrade all nodes first") || refusal.contains("not supported yet"), "{refusal}");
+        }
         assert!(!is_raised(&cluster, index), "an older release is still there");
         assert!(cluster.node(index).stop().success());
         load.serve_some().await;

@@ -3,12 +3,12 @@
 use starling_cql_lite::protocol::CqlError;
 use starling_ring::ConsistencyLevel::{self, Quorum, Serial};
 
-use super::{downgrade, released_program, upgrade};
+use super::{downgrade, released_format_version, released_program, upgrade};
 use crate::harness::{Cluster, wait_until};
 use crate::log::client::{Client, Failure};
 
 /// The newest format version of release 2 (commit 4ac2447), the last without these statements.
-const FORMAT_BEFORE: &str = "5";
+const FORMAT_BEFORE: u8 = 5;
 
 const NEW_STATEMENTS: [(&str, ConsistencyLevel); 4] = [
     ("INSERT INTO ks.t (k, v) VALUES (1, 1) IF NOT EXISTS", Quorum),
@@ -38,9 +38,9 @@ fn transactions_are_refused_until_all_nodes_are_upgraded() {
     let mut cluster = Cluster::new("upgrade-transactions");
     for _ in 0..3 {
         let mut node = cluster.prepare(&[]);
-        match released_program() {
-            Some(_) => downgrade(&mut node),
-            None => node.set_environment("STARLING_FORMAT_VERSION_MAX", FORMAT_BEFORE),
+        downgrade(&mut node);
+        if released_program().is_none() || released_format_version() > FORMAT_BEFORE {
+            node.set_environment("STARLING_FORMAT_VERSION_MAX", &FORMAT_BEFORE.to_string());
         }
         cluster.add_prepared(node);
     }

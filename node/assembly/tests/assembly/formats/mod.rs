@@ -62,7 +62,10 @@ fn every_message_has_a_sample() {
     assert_eq!(sampled, all);
 }
 
-/// With STARLING_BLESS set the newest version's file is written instead: while it is not released.
+/// The newest format version that a release writes.
+const NEWEST_RELEASED: u8 = 6;
+
+/// With STARLING_BLESS set, the files of versions that are not released are written instead.
 #[test]
 fn every_version_is_still_written_and_read_as_it_was() {
     for number in FormatVersion::OLDEST.number()..=FormatVersion::NEWEST.number() {
@@ -70,7 +73,7 @@ fn every_version_is_still_written_and_read_as_it_was() {
         let path =
             format!("{}/tests/assembly/formats/version-{version}.txt", std::env::var("CARGO_MANIFEST_DIR").unwrap());
         let encoded = encoded_in(version);
-        if version == FormatVersion::NEWEST && std::env::var_os("STARLING_BLESS").is_some() {
+        if number > NEWEST_RELEASED && std::env::var_os("STARLING_BLESS").is_some() {
             std::fs::write(&path, encoded.join("\n") + "\n").unwrap();
         }
         let golden = std::fs::read_to_string(&path).unwrap();
