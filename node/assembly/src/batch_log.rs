@@ -92,7 +92,7 @@ impl Entry {
 pub fn for_each_logged_batch(store: &Store, mut visit: impl FnMut(LoggedBatch, usize)) -> Result<(), String> {
     let (mut after, mut result) = (None, Ok(()));
     loop {
-        let page = store.scan_meta(PREFIX, after.as_deref(), PAGE_ENTRIES).map_err(|error| error.to_string())?;
+        let page = store.meta().scan(PREFIX, after.as_deref(), PAGE_ENTRIES).map_err(|error| error.to_string())?;
         for (_, value) in &page {
             match LoggedBatch::decode(value) {
                 Ok(batch) => visit(batch, value.len()),
@@ -306,6 +306,6 @@ impl BatchLog {
 
     /// Reads a batch from the disk; `None` if it is removed or damaged.
     pub fn read(&self, id: u128) -> Result<Option<LoggedBatch>, StoreError> {
-        Ok(self.context.store.get_meta(&key(id))?.and_then(|value| LoggedBatch::decode(&value).ok()))
+        Ok(self.context.store.meta().get(&key(id))?.and_then(|value| LoggedBatch::decode(&value).ok()))
     }
 }

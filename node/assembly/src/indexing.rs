@@ -25,7 +25,7 @@ impl Node {
         let margin_ms = config.settings.range_request_timeout.ms.saturating_add(config.settings.max_clock_skew.ms);
         let expired_s = now_s.saturating_sub_unsigned(margin_ms.div_ceil(1_000));
         let rules = IndexRules { now_s, expired_s, rows_per_step: config.index_rows_per_step, is_disk_low };
-        self.context.store.maintain_indexes(&rules)
+        self.context.store.indexer().maintain(&rules)
     }
 
     /// Number of index entries that verifications have found missing since the start.
@@ -42,7 +42,7 @@ impl Node {
 /// The indexes of a view. Those that a newer view has dropped or truncated are left out.
 pub(crate) fn local_indexes(store: &Store, view: &View) -> Vec<LocalIndex> {
     let local = |(table, index): (&Arc<Table>, &Arc<Index>)| {
-        let status = store.index_status(table.table, index.id)?;
+        let status = store.indexer().status(table.table, index.id)?;
         Some(LocalIndex { table: table.clone(), index: index.clone(), status })
     };
     indexes_of(view).filter_map(local).collect()
@@ -54,7 +54,9 @@ fn indexes_of(view: &View) -> impl Iterator<Item = (&Arc<Table>, &Arc<Index>)> {
 
 /// Gives the store the indexes of a new view, before any request uses that view.
 pub(crate) fn configure_store(store: &Store, view: &View) {
-    store.set_indexes(indexes_of(view).map(|(table, index)| (table.table, index.definition(table))).collect());
+    store
+        .indexer()
+        .set_indexes(indexes_of(view).map(|(table, index)| (table.table, index.definition(table))).collect());
 }
 
 /// Checks the indexes of a table against its rows, and writes the missing entries.
@@ -78,12 +80,12 @@ impl IndexVerifier {
     /// Checks the next rows. Returns whether all indexes are done.
     pub fn step(&mut self, context: &Context) -> Result<bool, StoreError> {
         let Some((id, name)) = self.indexes.last() else { return Ok(true) };
-        let found = match context.store.verify_index(self.table, *id, &self.resume, context.config.index_rows_per_step)
-        {
-            // The index or its table was dropped.
-            Err(StoreError::Refused(_)) => Default::default(),
-            found => found?,
-        };
+        let found =
+            match context.store.indexer().verify(self.table, *id, &self.resume, context.config.index_rows_per_step) {
+                // The index or its table was dropped.
+                Err(StoreError::Refused(_)) => Default::default(),
+                found => found?,
+            };
         self.missing += found.missing;
         if found.resume.is_none() {
             let entries = std::mem::take(&mut self.missing);

@@ -32,7 +32,7 @@ impl Node {
     /// If the table is gone, or the disk fails.
     pub fn begin_purge(&self, table: &Table) -> Result<PurgePass, StoreError> {
         let _purging = self.context.purging.lock();
-        self.context.store.begin_purge(self.purge_rules(table))
+        self.context.store.purger().begin_purge(self.purge_rules(table))
     }
 
     /// Does the next step of a pass.
@@ -44,7 +44,7 @@ impl Node {
         // Look the table up again: its ranges may have begun to move, or `gc_grace_seconds` may have been raised.
         let table = self.view().and_then(|view| view.table(pass.table().id).cloned());
         let allowed_s = table.as_ref().map_or(i64::MIN, |table| self.purge_rules(table).purge_before_s);
-        let progress = self.context.store.purge_some(pass, allowed_s)?;
+        let progress = self.context.store.purger().purge_some(pass, allowed_s)?;
         table.map(|_| progress).ok_or(Refusal::Gone.into())
     }
 
@@ -85,14 +85,16 @@ impl Node {
         partitions_max: usize,
     ) -> Result<PurgeProgress, StoreError> {
         let _purging = self.context.purging.lock();
-        self.context.store.purge(&PurgeCommand { resume, ..self.purge_command(table, partitions_max) })
+        self.context.store.purger().purge(&PurgeCommand { resume, ..self.purge_command(table, partitions_max) })
     }
 }
 
 /// Tells the store which columns are dropped, which tables are transient and whether it may make stubs, according to a new view.
 pub(super) fn configure_store(store: &Store, view: &View) {
     store.set_dropped_columns(dropped_columns(view));
-    store.set_transient_tables(view.stored_tables().filter(|table| table.is_companion()).map(|table| table.table.id));
+    store
+        .purger()
+        .set_transient_tables(view.stored_tables().filter(|table| table.is_companion()).map(|table| table.table.id));
     if view.metadata.format_version.number() >= INDEX_SINCE {
         store.enable_stubs();
     }

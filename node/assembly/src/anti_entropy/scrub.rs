@@ -156,14 +156,14 @@ impl Scrubber {
         let now_ms = context.wall_ms();
         // A failed write only shifts the time of the next scrub.
         let save_start =
-            || _ = context.store.put_meta_all(&[(LAST_SCRUB_KEY, Some(&now_ms.to_be_bytes()))], Durability::NoSync);
+            || _ = context.store.meta().put_all(&[(LAST_SCRUB_KEY, Some(&now_ms.to_be_bytes()))], Durability::NoSync);
         let last_scrub_ms = *self.last_scrub_ms.get_or_insert_with(|| {
-            let cursor = context.store.get_meta(CURSOR_KEY).ok().flatten().and_then(|stored| Cursor::decode(&stored));
+            let cursor = context.store.meta().get(CURSOR_KEY).ok().flatten().and_then(|stored| Cursor::decode(&stored));
             if let Some(cursor) = cursor {
                 self.tables_left = tables().into_iter().filter(|table| *table > cursor.table).collect();
                 self.scrub_cursor = Some(cursor);
             }
-            let stored = context.store.get_meta(LAST_SCRUB_KEY).ok().flatten();
+            let stored = context.store.meta().get(LAST_SCRUB_KEY).ok().flatten();
             let stored = stored.and_then(|stored| Some(u64::from_be_bytes(stored[..].try_into().ok()?)));
             // A node's first scrub is due one interval from now.
             stored.unwrap_or_else(|| {
@@ -188,7 +188,7 @@ impl Scrubber {
             self.cursor_saved_us = ended_us;
             let cursor = self.scrub_cursor.as_ref().map(Cursor::encode);
             // If the write fails, the scrub resumes at an earlier position after a restart.
-            let _ = context.store.put_meta_all(&[(CURSOR_KEY, cursor.as_deref())], Durability::NoSync);
+            let _ = context.store.meta().put_all(&[(CURSOR_KEY, cursor.as_deref())], Durability::NoSync);
         }
     }
 }

@@ -127,10 +127,10 @@ pub(super) fn is_stream_request(number: u64) -> bool {
 /// the keys that remain.
 pub(super) fn delete_stale_keys(store: &Store, prefix: &[u8], kept: &BTreeSet<Vec<u8>>) {
     let mut after = None;
-    while let Ok(stored) = store.scan_meta(prefix, after.as_deref(), KEYS_PER_SCAN) {
+    while let Ok(stored) = store.meta().scan(prefix, after.as_deref(), KEYS_PER_SCAN) {
         let stale: Vec<_> =
             stored.iter().map(|(key, _)| (&key[..], None)).filter(|(key, _)| !kept.contains(*key)).collect();
-        let _ = store.put_meta_all(&stale, Durability::NoSync);
+        let _ = store.meta().put_all(&stale, Durability::NoSync);
         match stored.last() {
             Some((last, _)) => after = Some(last.clone()),
             None => return,

@@ -31,12 +31,12 @@ pub fn open(engine: Arc<dyn Engine>) -> Result<(Store, Contents), String> {
     let store = Store::open(engine, StoreSettings { is_read_only: true, ..StoreSettings::default() }).map_err(text)?;
     let (host, metadata) = identity::look(&store).map_err(|error| format!("{error:#}"))?;
     // A node that has lost the end of its commit log may lack writes that it had acknowledged.
-    let has_lost_writes = store.get_meta(LOST_TAIL_KEY).map_err(text)?.is_some();
+    let has_lost_writes = store.meta().get(LOST_TAIL_KEY).map_err(text)?.is_some();
     let ranges = if has_lost_writes { Ranges::new() } else { ranges_of(&metadata, host)? };
-    let log = StoredLog::load(store.scan_meta(journal::PREFIX, None, usize::MAX).map_err(text)?);
+    let log = StoredLog::load(store.meta().scan(journal::PREFIX, None, usize::MAX).map_err(text)?);
     let log = log.map_err(|error| error.to_string())?;
     let entries = log.journal.entries().map(|entry| (entry.position, matches!(entry.change, Change::SnapshotTaken(_))));
-    let only = store.checkpoint_tables().map_err(text)?;
+    let only = store.checkpointer().tables().map_err(text)?;
     Ok((store, Contents { host, metadata, only, ranges, entries: entries.collect() }))
 }
 

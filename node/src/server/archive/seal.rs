@@ -63,7 +63,7 @@ fn strip(store: &Store, name: &str, of: &[String], contents: &Contents) -> Resul
     let metadata = Metadata { roles: Default::default(), ..contents.metadata.clone() };
     let metadata = record::encode(metadata.format_version, &metadata).map_err(|error| error.to_string())?;
     let meta = [(journal::SNAPSHOT_KEY, &metadata[..])];
-    store.strip_checkpoint(name, &tables, NODE_PREFIX, &meta).map_err(|error| error.to_string())
+    store.checkpointer().strip(name, &tables, NODE_PREFIX, &meta).map_err(|error| error.to_string())
 }
 
 fn list_files(directory: &Path, sorted: &[SortedFile], sums: &mut KnownSums) -> Result<Vec<ManifestFile>, String> {

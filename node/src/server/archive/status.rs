@@ -53,7 +53,7 @@ pub async fn of_this_node(node: &Node, world: &Arc<World>, name: Option<String>)
                 world.uploads.want(snapshot);
                 (0, 0)
             } else if snapshot.automatic.is_some() {
-                let bytes = snapshot.kept_tables().map(|table| world.store.table_file_bytes(table)).sum();
+                let bytes = snapshot.kept_tables().map(|table| world.store.reclaimer().table_file_bytes(table)).sum();
                 (bytes, bytes)
             } else {
                 sizes(&world.uploads.checkpoint(&snapshot.name))

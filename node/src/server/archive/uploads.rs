@@ -287,7 +287,7 @@ fn is_kept(node: &Node, snapshot: &ClusterSnapshot) -> bool {
 impl History {
     /// An unreadable history counts as empty: the next upload then sends all files, and the metric shows no success.
     fn load(store: &Store) -> History {
-        let stored = store.get_meta(HISTORY_KEY).ok().flatten();
+        let stored = store.meta().get(HISTORY_KEY).ok().flatten();
         stored.and_then(|json| serde_json::from_slice(&json).ok()).unwrap_or_default()
     }
 
@@ -298,7 +298,8 @@ impl History {
         self.uploads.drain(..self.uploads.len().saturating_sub(HISTORY_MAX));
         let json = serde_json::to_vec(&self).map_err(|error| error.to_string());
         // The backup itself is complete, and matters most when the disk is full.
-        if let Err(error) = json.and_then(|json| store.put_meta(HISTORY_KEY, &json).map_err(|error| error.to_string()))
+        if let Err(error) =
+            json.and_then(|json| store.meta().put(HISTORY_KEY, &json).map_err(|error| error.to_string()))
         {
             tracing::warn!("cannot record the time of the last backup: {error}");
         }

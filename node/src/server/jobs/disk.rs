@@ -126,7 +126,7 @@ impl Job for Reclaimer {
         }
         // Before the node has a view, the store does not know which tables are dropped.
         let Some(view) = node.view() else { return Ok(Step::Idle(RECLAIM_PAUSE)) };
-        let (backlog, has_lost_table) = (world.store.reclaim_backlog(), self.tables.follow(&view));
+        let (backlog, has_lost_table) = (world.store.reclaimer().backlog(), self.tables.follow(&view));
         self.has_obsolete_hints =
             (self.has_obsolete_hints || has_lost_table) && !world.store.hints().pending().is_empty();
         if std::mem::replace(&mut self.deletions, backlog.deletions) != backlog.deletions || has_lost_table {
@@ -141,7 +141,7 @@ impl Job for Reclaimer {
         let lacks_room = world.disk.is_low() || self.retry_pause > RETRY_PAUSE_MIN;
         let needs_ballast = (backlog.has_deleted_data || self.has_obsolete_hints) && lacks_room;
         let mut pass = || {
-            let is_all_served = world.store.reclaim_queued(world.disk.is_near(), must_stop)?;
+            let is_all_served = world.store.reclaimer().reclaim_queued(world.disk.is_near(), must_stop)?;
             if self.has_obsolete_hints {
                 node.handoff.discard_obsolete(must_stop)?;
                 self.has_obsolete_hints = false;
@@ -161,7 +161,7 @@ impl Job for Reclaimer {
     }
 
     fn progress(&self) -> Option<String> {
-        left("ranges", self.reports.world.store.reclaim_backlog().ranges)
+        left("ranges", self.reports.world.store.reclaimer().backlog().ranges)
     }
 }
 

@@ -80,9 +80,9 @@ impl TableState {
         }
         let least_bytes = (store.size().disk_bytes / STORE_SHARE).clamp(COMPACTED_BYTES_MIN, COMPACTED_BYTES_MAX);
         if self.drops_column
-            || self.freed_bytes >= least_bytes.max(store.table_file_bytes(pass.table()) / COMPACTED_SHARE)
+            || self.freed_bytes >= least_bytes.max(store.reclaimer().table_file_bytes(pass.table()) / COMPACTED_SHARE)
         {
-            store.reclaim_space(pass.table(), Token::MIN, Token::MAX)?;
+            store.reclaimer().reclaim_space(pass.table(), Token::MIN, Token::MAX)?;
             self.freed_bytes = 0;
         }
         Ok(())

@@ -57,30 +57,30 @@ pub fn new_host_id(node_name: Option<&str>) -> Uuid {
 
 /// Reads the identity, or creates it at the first start, and increments the number of starts.
 pub fn load(store: &Store, new_host_id: Uuid) -> Result<Stored> {
-    let host_id = match store.get_meta(HOST_ID_KEY)? {
+    let host_id = match store.meta().get(HOST_ID_KEY)? {
         Some(bytes) => Uuid::from_slice(&bytes).context("the stored host id is damaged")?,
         None => {
-            store.put_meta(HOST_ID_KEY, new_host_id.as_bytes())?;
+            store.meta().put(HOST_ID_KEY, new_host_id.as_bytes())?;
             new_host_id
         }
     };
-    let before = match store.get_meta(GENERATION_KEY)? {
+    let before = match store.meta().get(GENERATION_KEY)? {
         Some(bytes) => u64::from_be_bytes(bytes[..].try_into().context("the stored generation is damaged")?),
         None => 0,
     };
     let generation = before + 1;
-    store.put_meta(GENERATION_KEY, &generation.to_be_bytes())?;
-    if store.checkpoint_tables()?.is_some() {
+    store.meta().put(GENERATION_KEY, &generation.to_be_bytes())?;
+    if store.checkpointer().tables()?.is_some() {
         bail!(
             "this data directory is a snapshot of only some tables; have a cluster read it with `starling admin restore`"
         );
     }
-    if store.get_meta(OLD_METADATA_KEY)?.is_some() {
+    if store.meta().get(OLD_METADATA_KEY)?.is_some() {
         bail!(
             "this data directory was written by a version before the log of membership and schema; it cannot be read"
         );
     }
-    let clock_ceiling = match store.get_meta(CEILING_KEY)? {
+    let clock_ceiling = match store.meta().get(CEILING_KEY)? {
         Some(bytes) => {
             Stamp::from_be_bytes(bytes[..].try_into().context("the stored ceiling of the clock is damaged")?)
         }
@@ -96,14 +96,14 @@ const GENERATIONS_SKIPPED: u64 = 1_024;
 /// Advances the number of starts, so that lost numbers are not used again.
 pub fn skip_generations(store: &Store) -> Result<(), StoreError> {
     let stored =
-        store.get_meta(GENERATION_KEY)?.and_then(|bytes| bytes[..].try_into().ok()).map_or(0, u64::from_be_bytes);
-    store.put_meta(GENERATION_KEY, &(stored + GENERATIONS_SKIPPED).to_be_bytes())
+        store.meta().get(GENERATION_KEY)?.and_then(|bytes| bytes[..].try_into().ok()).map_or(0, u64::from_be_bytes);
+    store.meta().put(GENERATION_KEY, &(stored + GENERATIONS_SKIPPED).to_be_bytes())
 }
 
 /// The host id, and the newest metadata, of a store that is only looked at.
 pub fn look(store: &Store) -> Result<(HostId, Metadata)> {
-    check_format(store.get_meta(journal::SNAPSHOT_KEY)?.as_deref())?;
-    let host_id = store.get_meta(HOST_ID_KEY)?.context("it is not the data of a node")?;
+    check_format(store.meta().get(journal::SNAPSHOT_KEY)?.as_deref())?;
+    let host_id = store.meta().get(HOST_ID_KEY)?.context("it is not the data of a node")?;
     let host_id = HostId(Uuid::from_slice(&host_id).context("the stored host id is damaged")?);
     Ok((host_id, load_log(store)?.metadata.context("its node was no member of a cluster")?))
 }
@@ -112,7 +112,7 @@ fn load_log(store: &Store) -> Result<StoredLog> {
     let mut stored: Vec<(Bytes, Bytes)> = Vec::new();
     loop {
         let after = stored.last().map(|(key, _)| key.clone());
-        let more = store.scan_meta(journal::PREFIX, after.as_deref(), KEYS_PER_SCAN)?;
+        let more = store.meta().scan(journal::PREFIX, after.as_deref(), KEYS_PER_SCAN)?;
         let is_all = more.len() < KEYS_PER_SCAN;
         stored.extend(more);
         if is_all {

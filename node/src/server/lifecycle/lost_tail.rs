@@ -21,11 +21,11 @@ const UNKNOWN: &[u8] = b"?";
 pub fn check(store: &Store, boot_id_file: &Path, is_periodic: bool) -> Result<bool, StoreError> {
     let boot = std::fs::read(boot_id_file).unwrap_or_default().trim_ascii().to_vec();
     let boot = if boot.is_empty() { UNKNOWN.to_vec() } else { boot };
-    let found = store.get_meta(MARK_KEY)?;
+    let found = store.meta().get(MARK_KEY)?;
     let is_lost = found.is_some_and(|mark| boot == UNKNOWN || mark != boot);
     let mark = is_periodic.then_some(&boot[..]);
     let lost: &[(&[u8], Option<&[u8]>)] = if is_lost { &[(LOST_TAIL_KEY, Some(b"1"))] } else { &[] };
-    store.put_meta_all(&[&[(MARK_KEY, mark)], lost].concat(), Durability::Sync)?;
+    store.meta().put_all(&[&[(MARK_KEY, mark)], lost].concat(), Durability::Sync)?;
     Ok(is_lost)
 }
 
@@ -37,14 +37,14 @@ pub fn check_damage(store: &Store) -> Result<bool, StoreError> {
     }
     identity::skip_generations(store)?;
     let lost: [(&[u8], Option<&[u8]>); 2] = [(LOST_TAIL_KEY, Some(b"1")), (journal::FORGETFUL_KEY, Some(b"1"))];
-    store.put_meta_all(&lost, Durability::Sync)?;
+    store.meta().put_all(&lost, Durability::Sync)?;
     store.engine().acknowledge_lost_tail()?;
     Ok(true)
 }
 
 /// All that was written is synced, and nothing more is.
 pub fn stopped_in_order(store: &Store) -> Result<(), StoreError> {
-    store.put_meta_all(&[(MARK_KEY, None)], Durability::Sync)
+    store.meta().put_all(&[(MARK_KEY, None)], Durability::Sync)
 }
 
 #[cfg(test)]
@@ -69,7 +69,7 @@ mod tests {
         assert!(!starts_in("a", true), "the first time");
         assert!(!starts_in("a", true), "killed");
         assert!(starts_in("b", false), "the power was gone");
-        assert!(store.get_meta(LOST_TAIL_KEY).unwrap().is_some());
+        assert!(store.meta().get(LOST_TAIL_KEY).unwrap().is_some());
         assert!(!starts_in("c", true), "it synced each write then");
         stopped_in_order(&store).unwrap();
         assert!(!starts_in("d", true), "stopped in order");

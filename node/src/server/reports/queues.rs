@@ -55,7 +55,7 @@ pub(super) fn compactions(store: &Store) -> Vec<ReportRow> {
         ("compactions_running", engine.compactions_running.into()),
         ("flushes_running", engine.flushes_running.into()),
         ("pending_bytes", engine.compaction_pending_bytes.into()),
-        ("pending_ranges", (store.reclaim_backlog().ranges as u64).into()),
+        ("pending_ranges", (store.reclaimer().backlog().ranges as u64).into()),
         ("read_bytes", engine.compaction_read_bytes.into()),
         ("written_bytes", engine.compaction_written_bytes.into()),
         ("limit_bytes_per_second", Some(engine.background_write_limit_bytes_per_s).filter(|limit| *limit > 0).into()),

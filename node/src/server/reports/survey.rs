@@ -136,7 +136,7 @@ impl Survey {
                 schedule.passes.push_back(Pass { table, began: now, next: None, total, largest, open: None });
             }
             if are_files_due {
-                let disk_bytes = store.table_file_bytes(table);
+                let disk_bytes = store.reclaimer().table_file_bytes(table);
                 self.results.lock().entry(table).or_default().disk_bytes = disk_bytes;
             }
         }

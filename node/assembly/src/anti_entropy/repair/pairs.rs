@@ -112,7 +112,7 @@ fn is_needed_by_new_replica(view: &View, pair: &Pair) -> bool {
 
 /// Reads a pair's status from the store. The stored time counts only if it is for the same `owners`.
 fn load_status(store: &Store, pair: Pair, owners: LogPosition) -> PairStatus {
-    let stored = store.get_meta(&in_sync_key(pair)).ok().flatten();
+    let stored = store.meta().get(&in_sync_key(pair)).ok().flatten();
     let stored = stored.and_then(|stored| record::decode::<(u64, LogPosition)>(&stored).ok());
     let level_at_ms = stored.filter(|(_, since)| *since == owners).map(|(at_ms, _)| at_ms);
     PairStatus { owners, level_at_ms, level_us: None, failure: None }
@@ -120,7 +120,7 @@ fn load_status(store: &Store, pair: Pair, owners: LogPosition) -> PairStatus {
 
 fn save_status(store: &Store, pair: Pair, at_ms: u64, owners: LogPosition) -> Result<(), String> {
     let value = record::encode(FormatVersion::OLDEST, &(at_ms, owners)).map_err(|error| error.to_string())?;
-    store.put_meta_all(&[(&in_sync_key(pair), Some(&value))], Durability::NoSync).map_err(|error| error.to_string())
+    store.meta().put_all(&[(&in_sync_key(pair), Some(&value))], Durability::NoSync).map_err(|error| error.to_string())
 }
 
 fn in_sync_key(pair: Pair) -> Vec<u8> {

@@ -46,7 +46,7 @@ impl IngestBuffer {
         self.staged_bytes += batch.size_bytes;
         let (sender, receiver) = mpsc::sync_channel(1);
         let writer = context.clone();
-        let write = move || _ = sender.send(writer.store.stage_stream(batch));
+        let write = move || _ = sender.send(writer.store.streams().stage_stream(batch));
         self.staging = Some(receiver);
         context.platform.in_background(Box::new(write));
         Ok(())
@@ -121,7 +121,7 @@ impl StreamReceiver {
             let encoded = record::encode(FormatVersion::OLDEST, &checkpoint).map_err(|error| error.to_string())?;
             checkpoints.push((range.key(), encoded));
         }
-        tick.context.store.ingest_stream(staged, &checkpoints).map_err(|error| error.to_string())?;
+        tick.context.store.streams().ingest_stream(staged, &checkpoints).map_err(|error| error.to_string())?;
         tick.shared.stream_progress.set_complete(self.complete_ranges());
         Ok(())
     }
@@ -136,7 +136,7 @@ fn resolve_changes(
     block: StreamBlock,
 ) -> Result<Option<StreamBlock>, StoreError> {
     let Some((mut missing, next)) = stream.missing.take() else {
-        let missing = store.lacking_keys(range.table, (range.start, range.end), &block)?;
+        let missing = store.streams().lacking_keys(range.table, (range.start, range.end), &block)?;
         if missing.is_empty() || is_planted(Bug::TakeChangesAsKnown) {
             return Ok(Some(StreamBlock::empty(block.next)));
         }

@@ -298,10 +298,8 @@ impl StreamReceiver {
     /// The next range to stream. Changes go before full copies, because the source has to track them until then.
     pub(super) fn next_range(&self, now_us: u64) -> Option<(&StreamedRange, &Stream)> {
         let is_ready = |(range, stream): &(&StreamedRange, &Stream)| {
-            !stream.is_done()
-                && !stream.is_stalled
-                && now_us >= stream.paused_until_us
-                && !(stream.is_joint && self.lacks_paxos_state(range))
+            let is_due = !stream.is_done() && !stream.is_stalled && now_us >= stream.paused_until_us;
+            is_due && !(stream.is_joint && self.lacks_paxos_state(range))
         };
         let mut ready = self.streams.iter().filter(is_ready);
         ready.clone().find(|(_, stream)| stream.only_changed).or_else(|| ready.next())
@@ -400,7 +398,7 @@ impl StreamReceiver {
 }
 
 fn load_checkpoint(store: &Store, range: &StreamedRange) -> Option<Checkpoint> {
-    record::decode(&store.get_meta(&range.key()).ok()??).ok()
+    record::decode(&store.meta().get(&range.key()).ok()??).ok()
 }
 
 fn paxos_tables(view: &View) -> BTreeMap<TableRef, TableRef> {

@@ -87,7 +87,7 @@ impl StreamSender {
         }
         self.upcoming.clear();
         self.triggers.forget_dropped_tables(tick);
-        context.store.forget_changes(|table, _, end| is_source(view, table, end));
+        context.store.streams().forget_changes(|table, _, end| is_source(view, table, end));
         let is_receiving = |host| view.metadata.all_movements().any(|(_, movement)| movement.is_new_at(host));
         for (host, ended) in self.transfers.extract_if(.., |host, _| !is_receiving(*host)) {
             let (bytes, seconds) = (ended.bytes, ended.seconds(began_us));
@@ -128,7 +128,7 @@ impl StreamSender {
         let block = match &request.wanted {
             StreamWanted::All => {
                 if after == StreamPosition::default() && is_source(view, table, range.1) {
-                    store.track_changes(table, range);
+                    store.streams().track_changes(table, range);
                     self.closed_in.remove(&(table, range.1));
                 }
                 self.next_block(tick, (table, range), &after, block_bytes)?
@@ -146,16 +146,16 @@ impl StreamSender {
                     // If the movement was taken back since tracking ended, the tracked keys are incomplete.
                     self.closed_in.retain(|(table, end), _| is_source(view, *table, *end));
                     if self.closed_in.insert((table, range.1), movement.since).is_some_and(|at| at != movement.since) {
-                        store.forget_changes(|of, _, end| (of, end) != (table, range.1));
+                        store.streams().forget_changes(|of, _, end| (of, end) != (table, range.1));
                     }
                     // From the second step on, a write must reach its consistency level among the new replicas too, so
                     // later changes need not be tracked.
-                    store.close_changes(table, range);
+                    store.streams().close_changes(table, range);
                 }
-                store.stream_block(table, range, &after, Streamed::Changed, block_bytes)?
+                store.streams().stream_block(table, range, &after, Streamed::Changed, block_bytes)?
             }
             StreamWanted::Lacking(keys) => {
-                store.lacking_values(table, range, &LackingKeys::decode(&keys.0)?, block_bytes)?
+                store.streams().lacking_values(table, range, &LackingKeys::decode(&keys.0)?, block_bytes)?
             }
         };
         let transfer = self.transfers.entry(from).or_insert_with(|| {
@@ -193,7 +193,7 @@ impl StreamSender {
         let next = index.and_then(|index| self.upcoming.remove(index));
         let block = match next.filter(|next| next.after == *after).and_then(|next| next.block) {
             Some(block) => block,
-            None => tick.context.store.stream_block(table, range, after, Streamed::All, block_bytes)?,
+            None => tick.context.store.streams().stream_block(table, range, after, Streamed::All, block_bytes)?,
         };
         if !block.next.is_end() {
             if self.upcoming.len() == READ_AHEAD_MAX {
@@ -212,7 +212,8 @@ impl StreamSender {
         };
         let _no_purge = tick.context.purging.lock();
         let block_bytes = block_bytes(tick);
-        match tick.context.store.stream_block(next.table, next.range, &next.after, Streamed::All, block_bytes) {
+        match tick.context.store.streams().stream_block(next.table, next.range, &next.after, Streamed::All, block_bytes)
+        {
             Ok(block) => next.block = Some(block),
             // The block is read again when it is requested, and the requester then gets the error.
             Err(_) => _ = self.upcoming.remove(index),
