@@ -139,6 +139,10 @@ async fn sigterm_and_drain_fail_no_request() {
         fixture.cluster.node(LAST).start();
     }
     fixture.under_load(|cluster| _ = admin_ok(cluster.address(LAST), &["drain"])).await;
+    for node in fixture.cluster.nodes() {
+        let log = std::fs::read_to_string(&node.stderr_path).unwrap();
+        assert!(!log.contains("refused to accept"), "an orderly stop is no reason for a warning");
+    }
     fixture.check_that_each_append_ran_once().await;
 }
 

@@ -321,7 +321,11 @@ fn is_refusal(error: &anyhow::Error) -> bool {
         // An attempt that the other node gave up, because another one was faster or for good.
         let given_up = matches!(cause.downcast_ref(), Some(ConnectionClosed(close))
             if close.error_code == quinn::TransportErrorCode::APPLICATION_ERROR);
+        // Only a node that is closing its endpoint refuses a connection before the handshake.
+        let closing = matches!(cause.downcast_ref(), Some(ConnectionClosed(close))
+            if close.error_code == quinn::TransportErrorCode::CONNECTION_REFUSED);
         silent
+            || closing
             || shutdown
             || given_up
             || cause.is::<NotNow>()

@@ -22,16 +22,17 @@ use super::reader::{Close, READ_BYTES_MAX, READ_BYTES_MIN, Reader, read_some};
 use super::{NativeServer, ServerState};
 use crate::server::lifecycle::drain::wait_until;
 
-/// A connection is quiet if nothing has arrived for this long.
-const QUIET: Duration = Duration::from_millis(100);
-/// Maximum delay of the last refusals. It is well below the request timeouts of drivers.
-const DELAY_MAX: Duration = Duration::from_millis(500);
+/// A connection is quiet if nothing has arrived for this long. It must exceed the latency of a busy cluster, because a thread
+/// that waits for another node may send its next request here.
+const QUIET: Duration = Duration::from_millis(500);
+/// Maximum delay of the last refusals. It is half of the Java driver's default request timeout.
+const DELAY_MAX: Duration = Duration::from_secs(1);
 /// Maximum number of reads after the delay, so that a client cannot keep its connection open by sending more.
 const LAST_READS_MAX: usize = 16;
 /// Time that a client gets to read the last responses and close its side.
 const LINGER: Duration = Duration::from_secs(1);
 /// Time limit for closing a group of connections: more than `DELAY_MAX` and `LINGER` together.
-const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The error for requests that arrive after the server has closed. Drivers send such a request to another node.
 pub(super) fn refusal() -> CqlError {
