@@ -7,6 +7,7 @@ use starling_message::{Destination, PeerMessage, Stamped};
 use starling_storage::engine::EngineError;
 use starling_storage::store::StoreError;
 
+use crate::focus::Focus;
 use crate::machine::Machine;
 use crate::oracle::{clocks, derived_state, quiescence};
 use crate::platform::{EPOCH_US, NodeAction};
@@ -40,7 +41,13 @@ impl World {
         }
         let life = self.machines[node].lives;
         self.after(0, Event::ClusterTick { node, life });
-        self.after(self.shape.purge_interval_us(), Event::Purge { node, life });
+        // A purge checks the Merkle trees and the indexes. Soon after a start, new writes would hide a mark that was lost.
+        let purge_us = if matches!(self.shape.focus, Some(Focus::Restarts | Focus::Sweeps)) {
+            0
+        } else {
+            self.shape.purge_interval_us()
+        };
+        self.after(purge_us, Event::Purge { node, life });
         self.carry_out(node);
     }
 

@@ -2,6 +2,7 @@
 //! seeds finds then shows within a few seeds, so no test has to remember a lucky seed.
 
 use clap::ValueEnum;
+use starling_message::ClusterMessage;
 use starling_planted::{Bug, Scenario};
 
 use crate::nemesis::Fault;
@@ -18,6 +19,8 @@ pub(crate) const TIMEOUT_MS: u64 = 200;
 pub enum Focus {
     /// data: replicas miss many writes, and messages are duplicated.
     MissedWrites,
+    /// data: four replicas miss many writes.
+    FourReplicas,
     /// data: replicas miss writes, and a node with a periodic commit log loses power again and again.
     LostTail,
     /// data: nodes restart between frequent repairs.
@@ -38,8 +41,14 @@ pub enum Focus {
     LostDisks,
     /// transactions: many messages are lost, and many nodes are killed at a message.
     Kills,
+    /// transactions: the same with one replica, so that a batch often reaches only some of its partitions.
+    Batches,
     /// transactions: all commit logs are periodic, and the whole cluster loses power.
     PowerCuts,
+    /// transactions: all clients use one partition, and many messages overtake each other.
+    Contention,
+    /// indexes: nodes restart during slow and frequent sweeps.
+    Sweeps,
 }
 
 impl Focus {
@@ -53,6 +62,7 @@ impl Focus {
             | Bug::RepairWithoutDeletions
             | Bug::AnswerWithoutDeletions
             | Bug::IgnoreShortReads => Focus::MissedWrites,
+            Bug::SyncFormerOwners => Focus::FourReplicas,
             Bug::LostTailCounts => Focus::LostTail,
             Bug::ForgetMarks | Bug::ForgetMarksAtStart | Bug::LoseUnsyncedTail => Focus::Restarts,
             Bug::IgnoreDiskError | Bug::IgnoreFullDisk | Bug::DamagedIsAbsent => Focus::BadDisks,
@@ -64,10 +74,13 @@ impl Focus {
             | Bug::QuorumOfNewOnly => Focus::Streams,
             Bug::ExpireJoinerWithData | Bug::SnapshotWithoutJoiners => Focus::Joiners,
             Bug::ForgetPromise | Bug::AcceptLowerBallot | Bug::ForgetfulDecides => Focus::Rivals,
-            Bug::JoinNeverExpires | Bug::WrongDeciders => Focus::Newcomers,
+            Bug::JoinNeverExpires | Bug::WrongDeciders | Bug::TableWhileJoining => Focus::Newcomers,
             Bug::WipedNodeLetIn => Focus::LostDisks,
-            Bug::LeaveRoundOpen | Bug::UnlogFailedBatch | Bug::ForgetBatchLog => Focus::Kills,
+            Bug::AcceptBelowPromise => Focus::Contention,
+            Bug::LeaveRoundOpen | Bug::SkipRefresh => Focus::Kills,
+            Bug::UnlogFailedBatch | Bug::ForgetBatchLog => Focus::Batches,
             Bug::GroupNotSynced => Focus::PowerCuts,
+            Bug::ForgetOldMarks => Focus::Sweeps,
             _ => return None,
         })
     }
@@ -81,7 +94,8 @@ impl Focus {
     pub fn scenario(self) -> Scenario {
         match self {
             Focus::Rivals | Focus::Newcomers | Focus::LostDisks => Scenario::Log,
-            Focus::Kills | Focus::PowerCuts => Scenario::Transactions,
+            Focus::Kills | Focus::Batches | Focus::PowerCuts | Focus::Contention => Scenario::Transactions,
+            Focus::Sweeps => Scenario::Indexes,
             _ => Scenario::Data,
         }
     }
@@ -90,14 +104,21 @@ impl Focus {
     pub(crate) fn narrow(self, drawn: Shape) -> Shape {
         Shape {
             focus: Some(self),
-            nodes: 3,
+            nodes: if self == Focus::FourReplicas { 4 } else { 3 },
             datacenters: 1,
-            replicas: if matches!(self, Focus::Truncations | Focus::Joiners) { 1 } else { 3 },
+            replicas: match self {
+                Focus::Truncations | Focus::Joiners | Focus::Batches => 1,
+                Focus::FourReplicas => 4,
+                _ => 3,
+            },
             clocks: Clocks::Good,
-            fault_pause_us: (300_000, 3_000_000),
+            // TRUNCATE waits for a node that is cut off until that node counts as down.
+            fault_pause_us: (300_000, if self == Focus::Truncations { 15_000_000 } else { 3_000_000 }),
             compare_interval_ms: if self == Focus::Restarts { 6_000 } else { 600_000 },
             is_periodic: self == Focus::LostTail,
             changes_members: matches!(self, Focus::Streams | Focus::Joiners),
+            // A range is streamed in many blocks.
+            hashed_rows: if self == Focus::Streams { 1 } else { drawn.hashed_rows },
             has_hints: false,
             may_lose_disk: false,
             replaces_lost: false,
@@ -115,26 +136,38 @@ impl Focus {
         Some(match (self, random.below(4)) {
             (Focus::MissedWrites, _) => Fault::Weather(Weather { duplication: 200, ..Weather::calm() }),
             (Focus::LostTail, _) => Fault::Crash { node: nodes - 1, back_after_us: for_us },
-            // Nodes have to run for a while, because their Merkle trees are checked only when they purge.
-            (Focus::Restarts, 0) | (Focus::Rivals, 0) => Fault::Crash { node, back_after_us: for_us },
-            (Focus::BadDisks, 0) => Fault::DiskError { node, back_after_us: for_us },
+            (Focus::Restarts, 0) | (Focus::Sweeps, _) => {
+                Fault::CrashMany { nodes: (0..nodes).collect(), back_after_us: for_us }
+            }
+            (Focus::Restarts, 1) | (Focus::Rivals, 0) => Fault::Crash { node, back_after_us: for_us },
+            (Focus::BadDisks, 0) => Fault::DiskError { node, back_after_us: 10 * for_us },
             (Focus::BadDisks, 1) => Fault::DiskFull { node, for_us },
             (Focus::BadDisks, _) => Fault::Damage { node },
             (Focus::Rivals, 1) => {
                 Fault::Weather(Weather { loss: 50, straggling: 300, delay_us_long: 100_000, ..Weather::calm() })
             }
-            (Focus::Rivals, 2) | (Focus::Truncations, 0) => Fault::Partition { side: vec![node], one_way: false },
-            (Focus::Newcomers | Focus::LostDisks | Focus::Kills | Focus::PowerCuts, _) => return None,
+            (Focus::Rivals, 2) | (Focus::Truncations, 0 | 1) => Fault::Partition { side: vec![node], one_way: false },
+            (Focus::Newcomers | Focus::LostDisks | Focus::Kills | Focus::Batches | Focus::PowerCuts, _) => return None,
             _ => Fault::Heal,
         })
+    }
+
+    /// Draws the additional delay of a message in the scenario `log`, in microseconds. While proposals and decisions travel
+    /// slowly, rivals go on proposing for the same position.
+    pub(crate) fn delay_us(self, random: &mut Random, message: &ClusterMessage) -> u64 {
+        match (self, message) {
+            (Focus::Rivals, ClusterMessage::Accept { .. }) if random.per_mille(500) => random.below(1_000_000),
+            (Focus::Rivals, ClusterMessage::Entries(_)) => 500_000,
+            _ => 0,
+        }
     }
 
     /// Draws what happens to a message in the scenario `data`.
     pub(crate) fn treat(self, random: &mut Random, message: &Envelope) -> Treatment {
         match (self, message.step) {
             (Focus::Truncations, Step::Write) if random.one_in(4) => Treatment::Delay(random.below(500_000)),
-            // Slow streams stretch the stages of a join, and let many writes overtake the copy.
-            (Focus::Streams | Focus::Joiners, Step::Repair) => Treatment::Delay(20_000),
+            // Slow streams stretch the stages of a join.
+            (Focus::Joiners, Step::Repair) => Treatment::Delay(20_000),
             (Focus::Truncations | Focus::Joiners, _) => Treatment::Deliver,
             (_, Step::Write) if !message.is_answer && random.per_mille(300) => Treatment::Drop,
             _ => Treatment::Deliver,

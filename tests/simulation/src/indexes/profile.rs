@@ -58,7 +58,7 @@ impl Profile {
 pub(super) fn draw_shape(random: &mut Random, options: &RunOptions) -> (Shape, Profile) {
     let mut shape = Shape::drawn(random, options.is_calm);
     let (is_calm, is_plain) = (options.is_calm, options.is_calm && options.plant.is_some());
-    let profile = Profile {
+    let mut profile = Profile {
         table: Table { inserts_collections: !is_plain, ..Table::drawn(random) },
         clients: if is_plain { 1 } else { random.between(3, 5) as usize },
         first_indexes: random.bits() | random.bits(),
@@ -77,6 +77,10 @@ pub(super) fn draw_shape(random: &mut Random, options: &RunOptions) -> (Shape, P
             vector_block_bytes: random.pick(&[1, 150, 32 << 10]),
         },
     };
+    if let Some(focus) = options.focus {
+        shape = focus.narrow(shape);
+        (profile.first_indexes, profile.rows_per_step, profile.settings.sweep_changes_min) = (u64::MAX, 1, 2);
+    }
     // With fewer than three replicas, a replica that misses a write makes it fail.
     if shape.replicas < 3 && !random.one_in(4) {
         shape.replicas = 3;

@@ -53,7 +53,10 @@ impl LogWorld {
         if self.machines[node].life.is_some() {
             let position = self.machines[node].life.as_ref().map(|life| life.position());
             self.crash(node);
-            if self.damage_log(node) {
+            // A seed damages only one log. With a focus, it waits until another node lacks an entry that this node has.
+            let is_ahead =
+                self.machines.iter().flat_map(|machine| &machine.life).any(|life| Some(life.position()) < position);
+            if (is_ahead || self.options.focus.is_none()) && self.damage_log(node) {
                 self.cut_off_nodes_from(position);
             }
             // Some stay away for so long that other members become deciders in their place.

@@ -500,9 +500,15 @@ impl LogWorld {
         let target = self.machines[to].address();
         let holder = self.by_address.get(&target).copied().unwrap_or(to);
         let bytes: Rc<[u8]> = bytes.into();
+        let late_us = match (self.options.focus, message) {
+            (Some(focus), PeerMessage::Cluster(_, inner)) if self.phase == Phase::Faults => {
+                focus.delay_us(&mut self.random, inner)
+            }
+            _ => 0,
+        };
         for delay_us in self.network.fate(&mut self.random, from, to) {
             if holder == to {
-                self.after(delay_us, Event::Deliver { from, to, format, bytes: bytes.clone() });
+                self.after(delay_us + late_us, Event::Deliver { from, to, format, bytes: bytes.clone() });
             } else if let Some(cluster_id) = self.cluster_of(from) {
                 self.after(delay_us, Event::Greeting { to: holder, cluster_id });
             }

@@ -125,7 +125,11 @@ pub(super) fn draw_shape(random: &mut Random, options: &RunOptions) -> (Shape, P
     if let Some(focus) = options.focus {
         shape = focus.narrow(shape);
         let is_all_periodic = focus == Focus::PowerCuts;
-        profile = Profile { timeout_ms: 300, loss: 150, kill_one_in: 200, is_all_periodic, ..profile };
+        profile = Profile { timeout_ms: 300, is_all_periodic, ..profile };
+        profile = match focus {
+            Focus::Contention => Profile { hot_keys: 1, loss: 20, straggling: 400, kill_one_in: 0, ..profile },
+            _ => Profile { loss: 150, kill_one_in: 200, ..profile },
+        };
     }
     // A member that has lost its disk may never report the new release, and the upgrade would not end.
     shape.is_upgraded &= !shape.is_calm && !shape.may_lose_disk && random.one_in(2) && options.plant.is_none();

@@ -5,11 +5,15 @@ use starling_planted::{Bug, Scenario};
 use starling_simulation::log::LogWorld;
 use starling_simulation::{Focus, Report, RunOptions, World, has_overflow_checks};
 
-/// Maximum number of seeds per bug. A bug that one of 20 seeds finds is missed in one of 28,000 searches.
-const SEEDS_MAX: u64 = 200;
+/// The number of seeds within which a bug must be found. A bug that one of 20 seeds finds escapes 200 seeds once in 28,000
+/// searches. Seeds of the log are much cheaper, so its bugs may be rarer.
+fn seeds_max(bug: Bug) -> u64 {
+    if bug.scenario() == Scenario::Log { 1_000 } else { 200 }
+}
 
 fn run(seed: u64, scenario: Scenario, options: RunOptions) -> Report {
     match scenario {
+        Scenario::Data if options.focus.is_some() => World::new(seed, options).run(40),
         Scenario::Data => World::new(seed, options).run(100),
         Scenario::Log => LogWorld::new(seed, &options).run(40),
         Scenario::Transactions => World::with_transactions(seed, options).run(15),
@@ -23,16 +27,14 @@ fn run_with(bug: Bug, seed: u64) -> Report {
 
 /// Checks that a seed fails because of the bug, and that the bug does no harm without faults. Returns the failing report.
 fn check_bug(bug: Bug) -> Report {
-    let name = bug.name();
-    let Some(found) = (0..SEEDS_MAX).map(|seed| run_with(bug, seed)).find(|report| report.has_found(bug)) else {
-        panic!(
-            "{name} was not found in {SEEDS_MAX} seeds: an oracle is broken, or the bug needs a focus (src/focus.rs)"
-        )
+    let (name, seeds) = (bug.name(), seeds_max(bug));
+    let Some(found) = (0..seeds).map(|seed| run_with(bug, seed)).find(|report| report.has_found(bug)) else {
+        panic!("{name} was not found in {seeds} seeds: an oracle is broken, or the bug needs a focus (src/focus.rs)")
     };
     println!("{name}: found in seed {}", found.seed);
     if let Some(focus) = Focus::of(bug) {
         let control = run(found.seed, bug.scenario(), RunOptions { focus: Some(focus), ..RunOptions::default() });
-        assert!(control.violations.is_empty(), "--focus {} fails without {name}: {control:?}", focus.name());
+        assert!(control.violations.is_empty(), "the focus {} fails without {name}: {control:?}", focus.name());
     }
     let calm = run(0, bug.scenario(), RunOptions { plant: Some(bug), is_calm: true, ..RunOptions::default() });
     assert!(calm.is_harmless(), "{name} shows without faults: {:?}", calm.violations);

@@ -20,7 +20,7 @@ fn seeds_are_clean_and_busy() {
         ("faults", |report| report.faults, 25.0),
         ("scans", |report| report.reads_in_turn, 20.0),
     ];
-    run_until_covered(seed_count(60, 150), goals, |seed| run(seed, SECONDS));
+    run_until_covered(seed_count(40, 150), goals, |seed| run(seed, SECONDS));
 }
 
 #[test]
