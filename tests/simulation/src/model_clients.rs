@@ -3,6 +3,7 @@
 use starling_assembly::client::{ClientRequest, ClientResponse};
 
 use crate::clients::Client;
+use crate::focus::Focus;
 use crate::platform::EPOCH_US;
 use crate::random::Random;
 use crate::shape::{Clocks, Shape};
@@ -11,6 +12,10 @@ use crate::world::{Phase, World};
 
 /// Gives wide partitions to every second client. The first one creates the tables and uses registers.
 pub fn with_model_clients(mut clients: Vec<Client>, shape: &Shape, random: &mut Random) -> Vec<Client> {
+    // These clients also write and read at TWO, and two of four replicas need not overlap.
+    if shape.focus == Some(Focus::FourReplicas) {
+        return clients;
+    }
     // Four times the error of good clocks.
     let clock_error = if shape.clocks == Clocks::Good { ClockError::Within(20_000) } else { ClockError::Unknown };
     for (number, client) in clients.iter_mut().enumerate().skip(1).step_by(2) {
