@@ -1,7 +1,7 @@
 //! Background jobs while members change: their pace, their status and their lines in the log.
 
 use std::net::Ipv4Addr;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use serde_json::Value;
 use starling_ring::ConsistencyLevel;
@@ -76,6 +76,31 @@ fn the_rate_of_a_source_can_be_changed_during_a_join() {
 #[test]
 fn the_rate_of_a_joiner_can_be_changed_during_its_join() {
     join_with_a_limit_on(1, "stream-in");
+}
+
+/// A joiner first sees all its sources as down, and sees one of them as down again while that source restarts.
+#[test]
+fn repair_does_not_fetch_the_rows_that_a_join_will_stream() {
+    let mut cluster = Cluster::of("streamed-once", 2);
+    let (first, second) = (cluster.address(0), cluster.address(1));
+    fill(first, "k", 2, 500, 10_000);
+    let mut joiner = cluster.prepare(&[]);
+    joiner.set_environment("STARLING_ANTI_ENTROPY_THROTTLE", "64KiB");
+    joiner.begin();
+    let joiner = cluster.add_begun(joiner).address;
+    wait_for_state(first, joiner, "UJ");
+    wait_until("the stream has begun", || has_progress(joiner, "stream-in", "ranges left"));
+    cluster.node(1).stop();
+    wait_for_state(joiner, second, "DN");
+    admin_ok(joiner, &["setstreamthroughput", "0"]);
+    wait_until("the joiner waits for its source", || has_progress(joiner, "stream-in", "without a live source"));
+    assert_eq!(http(first, "POST", "/v1/repair?keyspace=k", "").unwrap().0, 200);
+    std::thread::sleep(Duration::from_secs(3));
+    cluster.node(1).start();
+    cluster.node(2).wait_until_ready();
+    let repaired =
+        [first, second, joiner].map(|node| Exposition::of(node).sum("starling_anti_entropy_rows_total", &[]));
+    assert_eq!((repaired, count_rows(joiner, "k")), ([0.0; 3], 500));
 }
 
 #[test]

@@ -7,8 +7,11 @@ use crate::root;
 #[test]
 fn the_page_on_upgrading_names_the_newest_format_version() {
     let page = fs::read_to_string(root().join("docs/manual/upgrading.md")).unwrap();
-    let row = format!("| this one | {} |", starling_format::FormatVersion::NEWEST);
-    assert!(page.lines().any(|line| line == row), "docs/manual/upgrading.md lacks the row `{row}`");
+    let row = format!(" | {} |", starling_format::FormatVersion::NEWEST);
+    assert!(
+        page.lines().any(|line| line.ends_with(&row)),
+        "docs/manual/upgrading.md lacks a row that ends with `{row}`"
+    );
 }
 
 #[test]

@@ -160,7 +160,7 @@ impl Worker {
             return Some(refusal);
         }
         let answer = match ask {
-            SyncAsk::Prepare { .. } if blocks_repair(tick)(table) => Ok(Some(SyncAnswer::NotYet)),
+            SyncAsk::Prepare { .. } if blocks_repair(tick)(Pair { table, peer: from }) => Ok(Some(SyncAnswer::NotYet)),
             SyncAsk::Prepare { age_ms } => responder::prepare(tick, &mut self.hasher, scope, age_ms).map(Some),
             SyncAsk::Compare(request) => responder::compare(tick, &mut self.hasher, (from, number), scope, &request),
             SyncAsk::Level { age_ms } => {

@@ -59,7 +59,7 @@ const JOBS: &[Entry] = {
         Entry("stream-in", Normal, receiving, Pure(NodeJob::StreamIn)),
         Entry("stream-out", Normal, sending, Pure(NodeJob::StreamOut)),
         Entry("repair", Normal, repairing, Pure(NodeJob::Repair)),
-        Entry("verify", Batch, repairing, Pure(NodeJob::Verify)),
+        Entry("verify", Batch, verifying, Pure(NodeJob::Verify)),
         Entry("scrub", Batch, share::<2>, Pure(NodeJob::Scrub)),
         Entry("watermark", Batch, unlimited, Pure(NodeJob::Watermark)),
         // Each replica's delivery has a rate of its own, which depends on how long that replica was down.
@@ -91,8 +91,14 @@ fn surveying(_: &Node) -> Pace {
     Pace { bytes_per_s: Some(4 << 20), ..Pace::share(2) }
 }
 
+/// The longest pause is enough for a full message at the lowest rate, and ends before a peer's request times out.
 fn repairing(node: &Node) -> Pace {
-    throttled(node, node.with_settings(|settings| settings.anti_entropy_cpu_percent).into())
+    let cpu_percent = node.with_settings(|settings| settings.anti_entropy_cpu_percent);
+    Pace { pause_max_us: 20_000_000, ..throttled(node, cpu_percent.into()) }
+}
+
+fn verifying(node: &Node) -> Pace {
+    Pace { bytes_per_s: None, ..repairing(node) }
 }
 
 fn sending(node: &Node) -> Pace {

@@ -118,6 +118,9 @@ impl Slot {
             let (pace, began_us) = (pace(), clock::monotonic_us());
             let pause = Duration::from_micros(pacer.next_step_us(pace).saturating_sub(began_us));
             if !pause.is_zero() {
+                if pause > REFRESH_INTERVAL {
+                    self.publish_progress(job);
+                }
                 self.sleep("throttled", pause.min(REFRESH_INTERVAL));
                 continue;
             }
@@ -126,8 +129,7 @@ impl Slot {
             let spent_us = cpu_us - std::mem::replace(&mut self.status.lock().cpu_us, cpu_us);
             if Instant::now() >= refresh_at || matches!(step, Ok(Step::Idle(_))) {
                 refresh_at = Instant::now() + REFRESH_INTERVAL;
-                let progress = job.progress();
-                self.status.lock().progress = progress;
+                self.publish_progress(job);
             }
             match step {
                 Ok(Step::Worked { bytes, is_urgent }) => {
@@ -142,6 +144,11 @@ impl Slot {
                 }
             }
         }
+    }
+
+    fn publish_progress(&self, job: &dyn Job) {
+        let progress = job.progress();
+        self.status.lock().progress = progress;
     }
 
     fn sleep(&self, state: &'static str, time: Duration) {

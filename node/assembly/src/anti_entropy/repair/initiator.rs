@@ -79,7 +79,7 @@ fn next_session(tick: &Tick, now_us: u64) -> Option<Session> {
     let may_begin = |pair: &Pair, overdue_us: u64| {
         let has_hints = hints.iter().any(|(target, _)| *target == pair.peer);
         let waits_for_hints = has_hints && overdue_us <= HINTS_FIRST_US && !is_urgent;
-        is_alive(view, pair.peer) && !waits_for_hints && !is_blocked(pair.table)
+        is_alive(view, pair.peer) && !waits_for_hints && !is_blocked(*pair)
     };
     let (pair, since_us) = shared.repairs.records.lock().schedule.next(now_us, may_begin)?;
     debug_assert!(context.local < pair.peer, "the replica with the lower host id initiates");

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use parking_lot::Mutex;
 use starling_cluster::LogPosition;
 use starling_query::system::TableTransfer;
+use starling_repair::schedule::Pair;
 use starling_ring::{HostId, Token};
 use starling_storage::model::TableRef;
 
@@ -12,25 +13,37 @@ use super::super::tick::Tick;
 use super::{StreamReceiver, StreamedRange};
 use crate::View;
 
+/// How long repair waits for a full copy whose sources are all down, in microseconds. It is enough for a restart.
+const STALLED_PATIENCE_US: u64 = 60_000_000;
+
 /// A copy of the receiver's progress that other threads can read while the receiver waits for the disk.
 #[derive(Default)]
 pub(crate) struct StreamProgress {
     complete: Mutex<BTreeSet<StreamedRange>>,
     tables: Mutex<BTreeMap<TableRef, TableProgress>>,
-    /// The log entry that the receiver has planned for, and the tables of which it is making a full copy.
-    pub(super) copying: Mutex<(LogPosition, BTreeSet<TableRef>)>,
+    blocked_repairs: Mutex<BlockedRepairs>,
 }
 
-/// Tells for each table whether its repair must wait for a full copy, because repair would fetch the same data row by row.
+/// The repair sessions that must wait for a full copy.
+#[derive(Clone, Default)]
+struct BlockedRepairs {
+    /// The log entry that the receiver has planned for.
+    planned_for: LogPosition,
+    /// Tables whose sessions wait with every peer.
+    tables: BTreeSet<TableRef>,
+    pairs: BTreeSet<Pair>,
+}
+
+/// Tells for each pair whether its repair must wait for a full copy, because repair would fetch the same data row by row.
 /// Repair does not wait while a member is catching up: that member needs repair before it can be a source.
-pub(crate) fn blocks_repair<'a>(tick: &Tick<'a>) -> impl Fn(TableRef) -> bool + use<'a> {
+pub(crate) fn blocks_repair<'a>(tick: &Tick<'a>) -> impl Fn(Pair) -> bool + use<'a> {
     let Tick { view, shared, .. } = *tick;
-    let (planned_for, copying) = shared.stream_progress.copying.lock().clone();
+    let BlockedRepairs { planned_for, tables, pairs } = shared.stream_progress.blocked_repairs.lock().clone();
     let may_wait = !shared.catch_up.is_any_member_catching_up();
-    move |table| {
-        let mut movements = view.table_ranges(table.id).into_iter().flat_map(|ranges| ranges.movements());
+    move |pair| {
+        let mut movements = view.table_ranges(pair.table.id).into_iter().flat_map(|ranges| ranges.movements());
         let is_unplanned = planned_for < view.metadata.position && movements.any(|one| one.is_new_at(view.local));
-        may_wait && (is_unplanned || copying.contains(&table))
+        may_wait && (is_unplanned || tables.contains(&pair.table) || pairs.contains(&pair))
     }
 }
 
@@ -99,6 +112,26 @@ impl StreamProgress {
 
     pub(super) fn set_complete(&self, ranges: BTreeSet<StreamedRange>) {
         *self.complete.lock() = ranges;
+    }
+
+    /// Publishes the answers of [`blocks_repair`]. A copy without a live source blocks only the peers that have its data.
+    pub(super) fn set_blocked_repairs(&self, tick: &Tick, receiver: &StreamReceiver) {
+        let mut blocked = BlockedRepairs { planned_for: tick.view.metadata.position, ..BlockedRepairs::default() };
+        for (&StreamedRange { table, end, .. }, stream) in &receiver.streams {
+            match stream.stalled_since_us {
+                _ if !stream.needs_full_copy() => {}
+                None => _ = blocked.tables.insert(table),
+                Some(since_us) if tick.began_us < since_us + STALLED_PATIENCE_US => {
+                    let movement = tick.view.table_ranges(table.id).and_then(|ranges| ranges.movement(end));
+                    let old_replicas = movement.into_iter().flat_map(|movement| movement.from.hosts.iter());
+                    blocked.pairs.extend(old_replicas.map(|peer| Pair { table, peer: *peer }));
+                }
+                Some(_) => {}
+            }
+        }
+        // Repair does not see the data in the buffer.
+        blocked.tables.extend(receiver.buffer.ranges.iter().map(|range| range.table));
+        *self.blocked_repairs.lock() = blocked;
     }
 
     /// Publishes a new plan. Tables that were in the old plan keep their counters.

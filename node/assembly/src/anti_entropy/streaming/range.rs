@@ -69,8 +69,8 @@ pub(super) struct Stream {
     pub missing: Option<(LackingKeys, StreamPosition)>,
     /// Monotonic time before which the source is not asked again, in microseconds.
     pub paused_until_us: u64,
-    /// Whether all sources are down. Such a stream holds up neither other streams nor repair.
-    pub is_stalled: bool,
+    /// Since when all sources have been down, in monotonic microseconds. Such a stream does not hold up the other streams.
+    pub stalled_since_us: Option<u64>,
 }
 
 impl Stream {
@@ -84,7 +84,7 @@ impl Stream {
             at: StreamPosition::default(),
             missing: None,
             paused_until_us: 0,
-            is_stalled: false,
+            stalled_since_us: None,
         };
         let Some(stored) = stored.filter(|stored| stored.source.is_some_and(|host| stream.sources.contains(&host)))
         else {
@@ -114,6 +114,10 @@ impl Stream {
     /// Whether nothing is left to stream in this step.
     pub fn is_done(&self) -> bool {
         self.at.is_end()
+    }
+
+    pub fn is_stalled(&self) -> bool {
+        self.stalled_since_us.is_some()
     }
 
     /// Whether the full copy is unfinished.

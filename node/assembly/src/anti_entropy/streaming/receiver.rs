@@ -97,9 +97,7 @@ impl StreamReceiver {
                 }
                 self.request_next(tick)
             };
-        let copying = self.streams.iter().filter(|(_, stream)| stream.needs_full_copy() && !stream.is_stalled);
-        let copying = copying.map(|(range, _)| range.table).collect();
-        *tick.shared.stream_progress.copying.lock() = (self.planned_for, copying);
+        tick.shared.stream_progress.set_blocked_repairs(tick, self);
         if has_worked {
             Step::Worked { bytes: tick.bytes, is_urgent: false }
         } else if self.streams.is_empty() {
@@ -113,7 +111,7 @@ impl StreamReceiver {
     pub fn progress(&self) -> Option<String> {
         let left = || self.streams.values().filter(|stream| !stream.is_done());
         let progress = format!("{} received, ranges left: {}", self.transfer?.size(), left().count());
-        Some(match left().filter(|stream| stream.is_stalled).count() {
+        Some(match left().filter(|stream| stream.is_stalled()).count() {
             0 => progress,
             stalled => format!("{progress}, without a live source: {stalled}"),
         })
@@ -166,7 +164,8 @@ impl StreamReceiver {
                     Stream::new(sources, is_joint, range.since, stored)
                 }
             });
-            stream.is_stalled = !stream.sources.iter().any(|source| is_alive(view, *source));
+            let is_stalled = !stream.sources.iter().any(|source| is_alive(view, *source));
+            stream.stalled_since_us = is_stalled.then_some(stream.stalled_since_us.unwrap_or(tick.began_us));
             self.streams.insert(range, stream);
         }
         self.paxos_tables = paxos_tables(view);
@@ -298,7 +297,7 @@ impl StreamReceiver {
     /// The next range to stream. Changes go before full copies, because the source has to track them until then.
     pub(super) fn next_range(&self, now_us: u64) -> Option<(&StreamedRange, &Stream)> {
         let is_ready = |(range, stream): &(&StreamedRange, &Stream)| {
-            let is_due = !stream.is_done() && !stream.is_stalled && now_us >= stream.paused_until_us;
+            let is_due = !stream.is_done() && !stream.is_stalled() && now_us >= stream.paused_until_us;
             is_due && !(stream.is_joint && self.lacks_paxos_state(range))
         };
         let mut ready = self.streams.iter().filter(is_ready);
@@ -336,7 +335,7 @@ impl StreamReceiver {
     ) -> Option<(StreamedRange, HostId)> {
         self.streams.get(range).filter(|stream| stream.needs_full_copy())?;
         let mut later = self.streams.range((Bound::Excluded(range), Bound::Unbounded));
-        let next = later.find(|(_, stream)| stream.needs_full_copy() && !stream.is_stalled);
+        let next = later.find(|(_, stream)| stream.needs_full_copy() && !stream.is_stalled());
         let next = *next.filter(|(_, stream)| stream.at == StreamPosition::default())?.0;
         Some((next, self.choose_source(&next, is_alive)?))
     }
