@@ -7,7 +7,7 @@ use super::{
     add_nodes, change, compact, create, files, flip_middle, insert, insert_large, keys, largest, metric, run,
     start_admin, text, wait_until_alive, with_store,
 };
-use crate::harness::{Cluster, admin_ok, admin_refused, http_get, wait_until};
+use crate::harness::{Cluster, admin_ok, admin_refused, http_get, wait_at_most, wait_until};
 
 const LOCATION: &str = "s3://bucket/backup";
 const LAST_SUCCESS: &str = "starling_backup_last_success_timestamp_seconds";
@@ -99,6 +99,22 @@ fn a_hanging_store_fails_the_command_and_holds_up_no_other_backup() {
     wait_until("both backups are complete", || logged("backup is complete") == 2);
     assert_eq!(logged("backup has begun"), 2);
     admin_ok(address, &["verify-snapshot", "s3://bucket/backup/during"]);
+}
+
+#[test]
+fn dropping_a_snapshot_ends_its_hanging_upload() {
+    let (cluster, store) = with_store("backup-dropped", 1, &[]);
+    let address = cluster.address(0);
+    create(address, "ks", 1);
+    store.objects().freezes_at = Some("PUT");
+    admin_refused(address, &["snapshot", "--name", "stuck", "--to", LOCATION, "--patience", "3"]);
+    admin_ok(address, &["clearsnapshot", "-t", "stuck"]);
+    // The limit is below the time after which the node gives a silent location up.
+    wait_at_most(std::time::Duration::from_secs(15), "the upload has ended", || {
+        fs::read_to_string(&cluster.nodes()[0].stderr_path).unwrap().contains("because the snapshot was dropped")
+    });
+    store.objects().is_frozen = false;
+    admin_ok(address, &["snapshot", "--name", "next", "--to", LOCATION]);
 }
 
 /// One chunk takes longer than the 30 s that the object store's client allows a request by default.

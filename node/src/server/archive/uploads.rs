@@ -235,6 +235,7 @@ impl Uploads {
         tokio::select! {
             uploaded = upload(&checkpoint, &place, &earlier, stored, on_step) => uploaded?,
             error = self.watch_location(to, &probed, &progress) => return Err(error),
+            () = until_dropped(node, snapshot) => return Err("the snapshot was dropped".into()),
         }
         let (store, history_lock) = (store.clone(), self.history_lock.lock().await);
         on_thread(move || History::load(&store).add(this, &store)).await?;
@@ -277,6 +278,12 @@ impl Uploads {
             (state.error, state.retry_at) = (Some(error), Some(Instant::now() + state.backoff));
         });
         true
+    }
+}
+
+async fn until_dropped(node: &Node, snapshot: &ClusterSnapshot) {
+    while is_kept(node, snapshot) {
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 
