@@ -14,6 +14,8 @@ use super::{
 /// Only A accepts an insert, and `observe` finds no row through B and C. The insert must never appear.
 fn check_stays_invisible(observe: impl Fn(&mut Script, usize)) {
     let (mut script, cast) = cluster(|layout| layout);
+    // The first repair of the new Paxos table has to end, or it would copy the proposal from A to B.
+    script.run_for(BACKGROUND_MS);
     accept_at_a_only(&mut script, cast, on_key(Insert(0, 1)));
     leave_out(&mut script, cast.a);
     observe(&mut script, cast.y);
