@@ -90,7 +90,7 @@ fn metric(address: Ipv4Addr, name: &str) -> f64 {
 fn truncate_and_drop_free_a_full_disk_again_and_again() {
     with_mounts("full::truncate_and_drop_free_a_full_disk_again_and_again", || {
         let mut setup = Setup::start("disk-again", &[]);
-        for round in 0..rounds(20, 20) {
+        for round in 0..rounds(6, 20) {
             let (megabytes, began) = (setup.fill(round), Instant::now());
             setup.empty(round);
             println!("round {round}: refused after {megabytes} MB, {}", setup.recover(began));

@@ -9,7 +9,7 @@ use std::time::Duration;
 use starling_ring::ConsistencyLevel;
 
 use super::{count_rows, fill, get, state, wait_for_state};
-use crate::harness::{Cluster, Node, admin_ok, admin_refused, wait_until};
+use crate::harness::{Cluster, Node, admin_ok, admin_refused, http_get, wait_until};
 use crate::log::client::Client;
 
 const SMALL_ROWS: usize = 200;
@@ -65,6 +65,17 @@ fn slow_node(cluster: &Cluster, environment: &[(&str, &str)]) -> Node {
     node
 }
 
+/// Lifts the limit of [`slow_node`] on the nodes that run, and for the next start of the other nodes.
+fn speed_up(cluster: &mut Cluster) {
+    for index in 0..cluster.nodes().len() {
+        let node = cluster.node(index);
+        node.remove_environment("STARLING_ANTI_ENTROPY_THROTTLE");
+        if http_get(node.address, "/livez").is_some() {
+            admin_ok(node.address, &["setstreamthroughput", "0"]);
+        }
+    }
+}
+
 /// Starts another node, and returns its address once it is admitted.
 fn begin_join(cluster: &mut Cluster, environment: &[(&str, &str)]) -> Ipv4Addr {
     let mut joiner = slow_node(cluster, environment);
@@ -106,6 +117,7 @@ fn a_joiner_with_the_only_copy_neither_expires_nor_is_removed_without_force() {
     let refusal = admin_refused(first, &["remove", &joiner.to_string()]);
     assert!(refusal.contains("% of keyspace small has no other live replica"), "{refusal}");
 
+    speed_up(&mut cluster);
     cluster.node(1).start();
     assert_eq!(count_rows(first, "small"), SMALL_ROWS);
 }
@@ -123,6 +135,7 @@ fn a_keyspace_created_while_a_joiner_is_down_works_and_moves_to_it_later() {
     fill(first, "small", 1, SMALL_ROWS, 1);
     assert_eq!(count_rows(first, "small"), SMALL_ROWS);
 
+    speed_up(&mut cluster);
     cluster.node(1).start();
     wait_for_state(first, joiner, "UN");
     assert_eq!(count_rows(joiner, "small"), SMALL_ROWS);
@@ -159,6 +172,7 @@ fn a_member_whose_removal_is_aborted_keeps_its_only_copy() {
     wait_for_moved_ranges(first);
     admin_ok(first, &["remove", &dead.to_string(), "--abort"]);
     clients.into_iter().for_each(|client| _ = client.stop());
+    speed_up(&mut cluster);
     cluster.node(2).start();
     wait_until("the ranges have moved back", || {
         get(first, "/v1/status")["nodes"].as_array().unwrap().iter().all(|node| node["ranges_moving"] == 0)
@@ -197,6 +211,7 @@ fn a_snapshot_covers_the_ranges_of_a_joiner() {
     let output = admin_ok(first, &["snapshot", "-t", "moving", "--to", backups.to_str().unwrap()]);
     assert!(output.contains(&joiner.to_string()), "{output}");
     client.stop();
+    speed_up(&mut cluster);
     cluster.node(1).wait_until_ready();
 
     Client::connect(first).query("DROP KEYSPACE small", ConsistencyLevel::One).unwrap();
@@ -219,6 +234,7 @@ fn a_joiner_that_is_admitted_and_stopped_fails_no_request() {
     assert_eq!(client.stop(), Vec::<String>::new());
     Client::connect(first).query("TRUNCATE two.t", ConsistencyLevel::All).unwrap();
 
+    speed_up(&mut cluster);
     cluster.node(2).start();
     assert_eq!((count_rows(joiner, "one"), count_rows(joiner, "two")), (250, 0));
 }
