@@ -71,6 +71,7 @@ impl StreamReceiver {
         let mut block = StreamBlock { entries: part.entries.0, next };
         // The range may have left the plan while the request was in flight.
         let Some(stream) = self.streams.get_mut(&range) else { return Ok(()) };
+        stream.failures = 0;
         let only_changed = stream.only_changed;
         if only_changed {
             let Some(values) = resolve_changes(&context.store, range, stream, block).map_err(text)? else {

@@ -69,6 +69,8 @@ pub(super) struct Stream {
     pub missing: Option<(LackingKeys, StreamPosition)>,
     /// Monotonic time before which the source is not asked again, in microseconds.
     pub paused_until_us: u64,
+    /// Number of consecutive failures with the current source.
+    pub failures: u32,
     /// Since when all sources have been down, in monotonic microseconds. Such a stream does not hold up the other streams.
     pub stalled_since_us: Option<u64>,
 }
@@ -84,6 +86,7 @@ impl Stream {
             at: StreamPosition::default(),
             missing: None,
             paused_until_us: 0,
+            failures: 0,
             stalled_since_us: None,
         };
         let Some(stored) = stored.filter(|stored| stored.source.is_some_and(|host| stream.sources.contains(&host)))
@@ -108,7 +111,7 @@ impl Stream {
     pub fn switch_source(&mut self, source: HostId) {
         debug_assert!(self.sources.contains(&source), "a range is streamed only from a replica whose data is needed");
         (self.source, self.only_changed, self.at) = (Some(source), self.is_joint, StreamPosition::default());
-        self.missing = None;
+        (self.missing, self.failures) = (None, 0);
     }
 
     /// Whether nothing is left to stream in this step.

@@ -62,7 +62,7 @@ struct Prefetch {
 pub(crate) struct StreamReceiver {
     pub(super) streams: BTreeMap<StreamedRange, Stream>,
     pub(super) buffer: IngestBuffer,
-    /// Number of consecutive failures.
+    /// Number of consecutive failures of all streams. It decides the length of the pause.
     pub(super) failures: u32,
     /// For the tables that Paxos writes to: the companion with their Paxos state.
     paxos_tables: BTreeMap<TableRef, TableRef>,
@@ -221,7 +221,7 @@ impl StreamReceiver {
                     tick.shared.log.fetch_if_newer(from, position);
                 }
                 tracing::debug!(?range, %from, "streaming request failed: {other:?}");
-                self.back_off(now_us);
+                self.on_source_failure(&range, now_us);
                 // The first failures are normal, while a log entry has reached only one of the two nodes.
                 if self.paused_until_us >= now_us + RETRY_US {
                     tick.note_error(format!("{} does not send its data: {other:?}", tick.view.node_name(from)));
@@ -235,7 +235,7 @@ impl StreamReceiver {
         let (view, now_us) = (tick.view, tick.context.now().us);
         if let Some(lost) = self.in_flight.take_if(|request| request.is_lost(tick, now_us)) {
             tick.note_error(format!("{} has not answered a request for data", view.node_name(lost.source)));
-            self.back_off(now_us);
+            self.on_source_failure(&lost.range, now_us);
         }
         // A prefetched block expires, because it must be written here before other replicas may purge any of its data.
         self.prefetch.take_if(|prefetch| prefetch.request.is_lost(tick, now_us));
@@ -322,7 +322,7 @@ impl StreamReceiver {
         let range = *self.next_range(now_us)?.0;
         let source = self.choose_source(&range, is_alive);
         if source.is_none() {
-            self.back_off(now_us);
+            self.on_source_failure(&range, now_us);
         }
         Some((range, source?))
     }
@@ -350,7 +350,7 @@ impl StreamReceiver {
     /// The source of a range, if it is alive. Chooses one if the range has none yet, or after too many failures.
     fn choose_source(&mut self, range: &StreamedRange, is_alive: impl Fn(HostId) -> bool) -> Option<HostId> {
         let stream = self.streams.get_mut(range).expect("the range was chosen from the planned streams");
-        let may_switch = stream.source.is_none() || self.failures >= FAILURES_MAX;
+        let may_switch = stream.source.is_none() || stream.failures >= FAILURES_MAX;
         let candidates: Vec<HostId> = stream.other_sources().into_iter().filter(|host| is_alive(*host)).collect();
         // The start token spreads neighbouring ranges over the sources.
         let candidate = candidates.get(range.start.0.unsigned_abs() as usize % candidates.len().max(1));
@@ -366,6 +366,12 @@ impl StreamReceiver {
     fn should_flush(&self, now_us: u64) -> bool {
         let is_stalled = now_us < self.paused_until_us || self.next_range(now_us).is_none();
         !self.buffer.ranges.is_empty() && self.in_flight.is_none() && is_stalled
+    }
+
+    /// Counts a failure against the source of one range, and pauses.
+    fn on_source_failure(&mut self, range: &StreamedRange, now_us: u64) {
+        self.streams.entry(*range).and_modify(|stream| stream.failures = stream.failures.saturating_add(1));
+        self.back_off(now_us);
     }
 
     /// Counts a failure, abandons the requests in flight, and pauses.
@@ -471,6 +477,25 @@ mod tests {
         assert!(receiver.next_with_source(1, |_| true).is_none());
         receiver.resume();
         assert!(receiver.next_with_source(1, |_| true).is_some());
+    }
+
+    #[test]
+    fn only_the_stream_whose_source_is_dead_switches_to_another_source() {
+        let (mut receiver, copying) = half_streamed();
+        let [dead, live, other] = [1, 2, 3].map(|number| HostId(Uuid::from_u128(number)));
+        for (range, stream) in &mut receiver.streams {
+            *stream = Stream::new(vec![dead, live, other], false, LogPosition::ZERO, None);
+            (stream.source, stream.only_changed) =
+                if *range == copying { (Some(dead), false) } else { (Some(live), true) };
+        }
+        let switches = (0..=u64::from(FAILURES_MAX)).any(|second| {
+            let now_us = second * RETRY_US;
+            // The other stream goes first, and its source is never ready.
+            assert_eq!(receiver.next_with_source(now_us, |host| host != dead).map(|(_, source)| source), Some(live));
+            receiver.wait_for_source(copying.table, live, second, now_us);
+            receiver.next_with_source(now_us, |host| host != dead).is_some_and(|(range, _)| range == copying)
+        });
+        assert!(switches);
     }
 
     #[test]
