@@ -229,11 +229,13 @@ impl NodeClock {
     /// Checks that another node's clock agrees with this one. A node also trusts its clock when it is alone or wins a tie, which is
     /// not enough for a ballot: repair would spread the node's own promise, and block the partition until that time.
     pub(super) fn check_confirmed(&self) -> Result<(), CqlError> {
+        if self.is_confirmed() { Ok(()) } else { Err(self.refuse("no other node's clock agrees with its clock")) }
+    }
+
+    /// Whether another node's clock agrees with this node's clock.
+    pub(super) fn is_confirmed(&self) -> bool {
         let (now_us, wall_us) = (self.platform.monotonic_us(), self.platform.wall_us());
-        if self.peers.lock().clocks.is_confirmed(now_us, wall_us, self.max_skew_us) {
-            return Ok(());
-        }
-        Err(self.refuse("no other node's clock agrees with its clock"))
+        self.peers.lock().clocks.is_confirmed(now_us, wall_us, self.max_skew_us)
     }
 
     /// Issues the timestamp of a client's write.

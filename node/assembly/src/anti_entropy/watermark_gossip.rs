@@ -66,6 +66,10 @@ impl WatermarkGossip {
             let times = TableTimes::new(metadata.position, own.into_iter(), metadata.schema.next_table_id);
             shared.log.publish_table_times(times.encode());
         }
+        // A node also trusts a clock that only wins a tie. That is not enough here, because a watermark never goes back.
+        if metadata.members.len() > 1 && !context.clock.is_confirmed() {
+            return;
+        }
         let table_times = shared.log.published_table_times(gossiped.keys().copied());
         if self.holders.0 != metadata.position {
             self.holders = (metadata.position, holders(view));

@@ -9,6 +9,7 @@ mod planted;
 mod seeds;
 mod strikes;
 mod transactions;
+mod watermark;
 
 /// The number of seeds that a test runs: `full` in `make soak`, and otherwise `short`.
 fn seed_count(short: u64, full: u64) -> u64 {
