@@ -1,4 +1,4 @@
-//! What the log tells an operator about other nodes.
+//! The log lines about other nodes.
 
 use std::net::UdpSocket;
 

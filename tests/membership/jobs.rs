@@ -29,7 +29,7 @@ fn expect_logged(node: &Node, event: &str) {
     assert_eq!((lines("begun"), lines("ended")), (1, 1), "{event}");
 }
 
-/// A join of about 20 MB, which would take five minutes at the rate that one of the two nodes has at first.
+/// A join of about 20 MB, which would take five minutes at the first rate of the node `limited`.
 fn join_with_a_limit_on(limited: usize, job_name: &str) {
     let mut cluster = Cluster::new(job_name);
     let prepare = |cluster: &Cluster, index: usize| {
@@ -95,6 +95,7 @@ fn repair_does_not_fetch_the_rows_that_a_join_will_stream() {
     admin_ok(joiner, &["setstreamthroughput", "0"]);
     wait_until("the joiner waits for its source", || has_progress(joiner, "stream-in", "without a live source"));
     assert_eq!(http(first, "POST", "/v1/repair?keyspace=k", "").unwrap().0, 200);
+    // Gives a repair that is not blocked the time to send rows.
     std::thread::sleep(Duration::from_secs(3));
     cluster.node(1).start();
     cluster.node(2).wait_until_ready();

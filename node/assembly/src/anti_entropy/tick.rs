@@ -1,4 +1,4 @@
-//! What the jobs have in common: the thread-safe state, and the arguments of one step.
+//! The thread-safe state that the jobs share, and the arguments of one step.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -64,7 +64,7 @@ impl Shared {
     }
 }
 
-/// What a job gets for its step.
+/// The arguments and the counters of a job's step.
 pub(crate) struct Tick<'a> {
     pub job: NodeJob,
     /// The view of the cluster, which stays the same for the whole step.

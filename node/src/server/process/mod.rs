@@ -1,4 +1,4 @@
-//! What the node needs from the operating system: threads, clocks, file descriptors and the log.
+//! Services of the operating system: threads, clocks, file descriptors and the log.
 
 pub mod background;
 pub mod clock;

@@ -12,7 +12,7 @@ use super::super::replicas::live_members;
 use super::super::tick::Tick;
 use super::triggers::notify;
 
-/// What this node knew about its peers at the last look.
+/// The liveness and the generations of the members at the last look.
 #[derive(Default)]
 pub(crate) struct ReturnWatch {
     alive: BTreeSet<HostId>,

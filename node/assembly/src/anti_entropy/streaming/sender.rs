@@ -50,7 +50,7 @@ pub(crate) struct StreamSender {
     triggers: RepairTriggers,
     /// The entry of the epoch log at the last step.
     position: LogPosition,
-    /// What each new replica has been sent.
+    /// The transfer to each new replica.
     transfers: BTreeMap<HostId, Transfer>,
 }
 
