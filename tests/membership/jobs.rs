@@ -84,6 +84,10 @@ fn repair_does_not_fetch_the_rows_that_a_join_will_stream() {
     let mut cluster = Cluster::of("streamed-once", 2);
     let (first, second) = (cluster.address(0), cluster.address(1));
     fill(first, "k", 2, 500, 10_000);
+    // A repair during the load may have sent rows that were in flight. Those rows do not count.
+    admin_ok(first, &["repair", "k"]);
+    let repaired_rows = |node| Exposition::of(node).sum("starling_anti_entropy_rows_total", &[]);
+    let before = repaired_rows(first);
     let mut joiner = cluster.prepare(&[]);
     joiner.set_environment("STARLING_ANTI_ENTROPY_THROTTLE", "64KiB");
     joiner.begin();
@@ -99,9 +103,7 @@ fn repair_does_not_fetch_the_rows_that_a_join_will_stream() {
     std::thread::sleep(Duration::from_secs(3));
     cluster.node(1).start();
     cluster.node(2).wait_until_ready();
-    let repaired =
-        [first, second, joiner].map(|node| Exposition::of(node).sum("starling_anti_entropy_rows_total", &[]));
-    assert_eq!((repaired, count_rows(joiner, "k")), ([0.0; 3], 500));
+    assert_eq!(([first, second, joiner].map(repaired_rows), count_rows(joiner, "k")), ([before, 0.0, 0.0], 500));
 }
 
 #[test]
