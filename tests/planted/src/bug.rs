@@ -11,6 +11,8 @@ pub enum Scenario {
     Transactions,
     /// Queries by index and vector search: `indexes`.
     Indexes,
+    /// Any workloads, operations and faults together: `mixed`.
+    Mixed,
 }
 
 /// What has to happen for it to show.
@@ -193,6 +195,17 @@ bugs! {
     UnlogFailedBatch = "unlog-failed-batch", Transactions, Interleaving, "half of a logged batch";
     /// A node forgets its batch log when it restarts.
     ForgetBatchLog = "forget-batch-log", Transactions, Crash, "half of a logged batch";
+
+    /// The repair watermark stays in the future after the clocks were corrected, and commits leave out their mutations.
+    WatermarkStaysAhead = "watermark-stays-ahead", Mixed, Interleaving, "acknowledged, and dropped after wrong clocks";
+    /// The parts of a serial read may show different conditional writes.
+    SerialReadInParts = "serial-read-in-parts", Mixed, Interleaving, "Paxos: a read that is not atomic";
+    /// A round of Paxos uses a plain write that only some of its replicas have, and does not repair the others.
+    SerialReadWithoutRepair = "serial-read-without-repair", Mixed, Interleaving, "serial reads that go back";
+    /// A node that has not taken its checkpoint yet acts on the messages of nodes that have.
+    SnapshotIsNoCut = "snapshot-is-no-cut", Mixed, Interleaving, "a backup with half of a batch";
+    /// A new replica takes the place of an old replica in another datacentre, and the replicas that stay get nothing.
+    MoveAcrossDatacenters = "move-across-datacenters", Mixed, Interleaving, "a local quorum that lacks data";
 
     /// The coordinator trusts the index: it does not apply the indexed predicate to the merged row.
     StaleMatch = "stale-match", Indexes, Interleaving, "index: a stale replica matches";
