@@ -137,6 +137,9 @@ impl ChangeRequest {
             if let Some(feature) = schema.feature_newer_than(metadata.format_version) {
                 return Err(invalid(format!("{feature} cannot be used yet: {TOO_OLD}")));
             }
+            if schema.keyspaces.values().any(|keyspace| metadata.is_too_old_to_alter(keyspace)) {
+                return Err(invalid(format!("{TOO_OLD_FOR_REDISTRIBUTION}: {TOO_OLD}")));
+            }
             let delta = SchemaDelta::between(&metadata.schema, &schema);
             let roles = roles_after(metadata, &schema, creator.as_deref());
             let roles = RolesDelta::between(&metadata.roles, &roles);
@@ -491,6 +494,8 @@ pub(super) const TOO_OLD_REFUSAL: &str = "the cluster has tables, and some of it
 /// Why a feature of the newest format version cannot be used.
 pub const TOO_OLD: &str = "some nodes run an older release, or format_version_max keeps the cluster in an older format. Upgrade all \
                        nodes first";
+const TOO_OLD_FOR_REDISTRIBUTION: &str = "Raise the replication factors first, and lower the others when the ranges have moved. \
+     One statement cannot do both yet";
 const TOO_OLD_FOR_ROLES: &str = "some nodes run an older release that knows neither roles nor masks, or format_version_max keeps the cluster \
                                  in an older format: upgrade all nodes first";
 

@@ -18,6 +18,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 use starling_catalog::schema::Keyspace;
 use starling_format::FormatVersion;
+use starling_planted::{Bug, is_planted};
 use starling_ring::placement::Placement;
 use starling_ring::topology::TopologyError;
 use starling_ring::{HostId, ReplicationStrategy, Token, Topology};
@@ -29,6 +30,9 @@ pub const RANGES_MOVE_SINCE: FormatVersion = match FormatVersion::new(3) {
     Some(version) => version,
     None => FormatVersion::NEWEST,
 };
+
+/// The format version from which on one ALTER KEYSPACE can move replicas from one datacentre to another.
+const REDISTRIBUTION_SINCE: u8 = 7;
 
 /// Maximum number of ranges that one log entry names. The others follow in the next one.
 pub const RANGES_PER_ENTRY_MAX: usize = 8_192;
@@ -82,11 +86,21 @@ impl RangeMovement {
         if self.is_joint { self.written() } else { self.from.hosts.clone() }
     }
 
-    /// The new replicas that have to get data: those that come, and if the range loses replicas also those that stay, as
-    /// they must have all that was written to any of the old ones.
-    fn awaited(&self) -> Vec<HostId> {
+    /// Whether the replication was altered, and the range loses a replica. No new replica then takes the place of an old one,
+    /// because the two may be in different datacentres, whose local quorums both have to hold.
+    fn redistributes(&self) -> bool {
+        self.from.replication != self.to.replication
+            && self.from.hosts.iter().any(|old| !self.to.hosts.contains(old))
+            && !is_planted(Bug::MoveAcrossDatacenters)
+    }
+
+    /// The replicas that have to get data: the incoming ones, and the staying ones too if an outgoing replica has no successor.
+    /// They must then have all that was written to any old replica. Older format versions only compare the numbers of replicas.
+    fn awaited(&self, format: FormatVersion) -> Vec<HostId> {
         let (outgoing, incoming) = (self.from.without(&self.to), self.to.without(&self.from));
-        if outgoing.len() > incoming.len() { self.to.hosts.clone() } else { incoming }
+        let awaits_all =
+            outgoing.len() > incoming.len() || self.redistributes() && format.number() >= REDISTRIBUTION_SINCE;
+        if awaits_all { self.to.hosts.clone() } else { incoming }
     }
 
     /// The nodes that get the range and did not have it before.
@@ -115,7 +129,8 @@ impl RangeMovement {
     /// replicas as before. If that one is gone for good (`is_gone`), or takes nobody's place, all others are needed.
     pub fn sources(&self, host: HostId, is_gone: impl Fn(HostId) -> bool) -> Vec<HostId> {
         let (outgoing, incoming) = (self.from.without(&self.to), self.to.without(&self.from));
-        let place = incoming.iter().position(|new| *new == host).filter(|_| outgoing.len() <= incoming.len());
+        let has_successors = outgoing.len() <= incoming.len() && !self.redistributes();
+        let place = incoming.iter().position(|new| *new == host).filter(|_| has_successors);
         match place.and_then(|place| outgoing.get(place)).filter(|before| !is_gone(**before)) {
             Some(before) => vec![*before],
             None => self.from.hosts.iter().copied().filter(|old| *old != host && !is_gone(*old)).collect(),
@@ -215,6 +230,22 @@ impl Metadata {
         Some(self.format_version) >= FormatVersion::new(6)
     }
 
+    /// Whether the format version is too old for this change of a keyspace's replication: it takes replicas from one datacentre,
+    /// and gives replicas to another one.
+    pub(super) fn is_too_old_to_alter(&self, keyspace: &Keyspace) -> bool {
+        use ReplicationStrategy::NetworkTopology;
+        let was = self.schema.keyspaces.get(&keyspace.name).filter(|was| !was.tables.is_empty());
+        let (Some(NetworkTopology { datacenters: old }), NetworkTopology { datacenters: new }) =
+            (was.map(|was| &was.replication), &keyspace.replication)
+        else {
+            return false;
+        };
+        let has_more = |one: &BTreeMap<String, u32>, other: &BTreeMap<String, u32>| {
+            one.iter().any(|(name, factor)| *factor > other.get(name).copied().unwrap_or(0))
+        };
+        self.format_version.number() < REDISTRIBUTION_SINCE && has_more(old, new) && has_more(new, old)
+    }
+
     /// Whether a joining node takes the place of this member.
     pub fn is_being_replaced(&self, host: HostId) -> bool {
         self.can_move_ranges() && self.joining.iter().any(|joiner| joiner.replaces == Some(host))
@@ -271,14 +302,14 @@ impl Metadata {
 
     /// Notes that a new replica holds all data of these ranges.
     pub(super) fn fill_ranges(&mut self, filled: &FilledRanges) {
-        let position = self.position;
+        let (position, format) = (self.position, self.format_version);
         for (keyspace, ranges) in &filled.ranges {
             let Some(movements) = self.movements.get_mut(keyspace) else { continue };
             for movement in movements.iter_mut().filter(|movement| movement.is_in(ranges)) {
                 movement.incomplete.retain(|host| *host != filled.host);
                 if movement.incomplete.is_empty() && !movement.is_joint {
                     (movement.is_joint, movement.since) = (true, position);
-                    movement.incomplete = movement.awaited();
+                    movement.incomplete = movement.awaited(format);
                 }
             }
         }
@@ -286,12 +317,12 @@ impl Metadata {
 
     /// Takes the movements of these ranges back from the second step to the first.
     pub(super) fn reset_ranges(&mut self, reset: &MovedRanges) {
-        let position = self.position;
+        let (position, format) = (self.position, self.format_version);
         for (keyspace, ranges) in reset {
             let Some(movements) = self.movements.get_mut(keyspace) else { continue };
             for movement in movements.iter_mut().filter(|movement| movement.is_joint && movement.is_in(ranges)) {
                 (movement.is_joint, movement.since) = (false, position);
-                movement.incomplete = movement.awaited();
+                movement.incomplete = movement.awaited(format);
             }
         }
     }
@@ -420,7 +451,7 @@ impl Metadata {
         }
         let (to, since) = (self.one_step(&from, wanted), self.position);
         let mut movement = RangeMovement { start, end, from, to, is_joint: false, incomplete: Vec::new(), since };
-        movement.incomplete = movement.awaited();
+        movement.incomplete = movement.awaited(self.format_version);
         Some(movement)
     }
 
