@@ -32,6 +32,7 @@ pub mod read;
 pub mod replica;
 mod roles;
 mod schema_change;
+mod serial_page;
 pub mod session;
 pub mod shard;
 mod step;

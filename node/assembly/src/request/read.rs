@@ -22,6 +22,7 @@ use super::call::ClientCall;
 use super::client::{ClientResponse, ColumnMetadata, RowsMetadata};
 use super::coordinator::Coordinator;
 use super::metrics::Locality;
+use super::serial_page::{SerialPage, Version};
 use super::shard::{Ended, InFlight, Shard};
 use super::transaction::check_format;
 use super::turn::WorkBatch;
@@ -50,6 +51,8 @@ pub struct ReadRun {
     /// Whether the present command needs the old and the new replicas of a moving range.
     is_joint: bool,
     costs: ReadCosts,
+    /// Set for a serial read of partitions.
+    serial: Option<Box<SerialPage>>,
 }
 
 /// What a read is for.
@@ -70,6 +73,11 @@ impl ReadRun {
 
     pub fn trace(&self) -> Option<TraceKey> {
         self.call.trace
+    }
+
+    /// Takes the version of the partition that a round of Paxos has read for the present command.
+    pub(super) fn note_version(&mut self, version: Version) {
+        self.serial.iter_mut().for_each(|page| page.found = Some(version.clone()));
     }
 
     /// The read's consistency level.
@@ -96,6 +104,7 @@ impl ReadRun {
             Purpose::Lists(pending, _) => pending.next_command()?,
         };
         command.gc_grace_s = context.watermark.grace_s(command.table.id, command.gc_grace_s, command.now_s);
+        command.size_limit_bytes = command.size_limit_bytes.min(context.answer_bytes_max.load(Ordering::Relaxed));
         self.covered_to = None;
         match command.target {
             ReadTarget::TokenRange { start, end } => {
@@ -229,8 +238,9 @@ impl Coordinator {
         let is_lowered = is_planted(Bug::NearestAtOne) && operation.is_vector_search();
         let level = if is_lowered { ConsistencyLevel::One } else { level };
         let keyspace = operation.table().keyspace.clone();
+        let serial = level.is_serial().then(|| Box::new(SerialPage::new(operation.clone())));
         let purpose = Purpose::Rows(Box::new(ReadProgress::new(operation)), descriptions);
-        self.begin_read(view, call, keyspace, level, purpose);
+        self.begin_read(view, call, keyspace, level, purpose, serial);
     }
 
     /// Reads the lists that a write depends on, then writes; both at the consistency level, as in Cassandra.
@@ -252,7 +262,7 @@ impl Coordinator {
         let Some(keyspace) = pending.table().map(|table| table.keyspace.clone()) else {
             return self.write_after_read(view, call, pending, level);
         };
-        self.begin_read(view, call, keyspace, level, Purpose::Lists(pending, level));
+        self.begin_read(view, call, keyspace, level, Purpose::Lists(pending, level), None);
     }
 
     fn begin_read(
@@ -262,6 +272,7 @@ impl Coordinator {
         keyspace: String,
         level: ConsistencyLevel,
         purpose: Purpose,
+        serial: Option<Box<SerialPage>>,
     ) {
         let context = &*self.context;
         let requirement = match requirement(view, &keyspace, level) {
@@ -284,6 +295,7 @@ impl Coordinator {
             Purpose::Lists(..) => (settings.read_request_timeout.ms, true),
         };
         let run = ReadRun {
+            serial,
             deadline_ms: call.began_us / 1_000 + timeout_ms,
             is_arrival_counted,
             call,
@@ -309,6 +321,10 @@ impl Coordinator {
     ) {
         let fed = outcome.and_then(|result| match &mut run.purpose {
             Purpose::Rows(progress, _) => {
+                if let Some(from_start) = run.serial.as_mut().and_then(|page| page.restart_if_changed()) {
+                    **progress = from_start;
+                    return Ok(());
+                }
                 let counts = count_rows(&result, progress.operation().now_s());
                 run.costs.counts.rows += counts.rows;
                 run.costs.counts.tombstones += counts.tombstones;
@@ -343,6 +359,8 @@ impl Coordinator {
         let replicas = ranges.read().replicas(token);
         run.count_arrival(&self.context, replicas.contains(&view.local_index));
         if run.level().is_serial() && !command.is_scan() {
+            let mut command = command;
+            run.serial.iter().for_each(|page| page.enlarge(&mut command));
             return self.proposer.read_serial(&view, run, command, turn);
         }
         // Uses the liveness of the newest view: the read may have waited for its earlier commands.

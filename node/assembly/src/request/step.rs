@@ -44,8 +44,20 @@ impl Dispatcher {
         turn: &mut WorkBatch,
         then: impl FnOnce(&Coordinator, Gather, &mut WorkBatch) + Send + 'static,
     ) {
-        let orders: Vec<Order> =
-            gather.awaited().map(|to| Order { to, leg: 0, fence, work: Work::Serve(request.clone()) }).collect();
+        self.step_with(gather, fence, &Work::Serve(request.clone()), trace, turn, then);
+    }
+
+    /// Like [`Dispatcher::step`], for any kind of work.
+    pub(super) fn step_with(
+        &self,
+        gather: Gather,
+        fence: Fence,
+        work: &Work,
+        trace: Option<TraceKey>,
+        turn: &mut WorkBatch,
+        then: impl FnOnce(&Coordinator, Gather, &mut WorkBatch) + Send + 'static,
+    ) {
+        let orders: Vec<Order> = gather.awaited().map(|to| Order { to, leg: 0, fence, work: work.clone() }).collect();
         if orders.is_empty() {
             return turn.ended.push(Ended::Step(Box::new(gather), Box::new(then)));
         }

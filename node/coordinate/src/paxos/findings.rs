@@ -5,6 +5,7 @@ use starling_message::{Accepted, Ballot, Payload, Promise, Proposal};
 use starling_planted::{Bug, is_planted};
 use starling_repair::reconcile::reconcile;
 use starling_ring::HostId;
+use starling_storage::merge::merge_partition;
 use starling_storage::model::{Mutation, ReadCommand, ReadResult};
 
 /// Maximum number of origins in a proposal's history. A proposer that was overtaken by more writes than this cannot learn what
@@ -97,12 +98,38 @@ impl Findings {
 
     /// The merged data of the replicas; `None` if an answer has none or is damaged.
     pub fn data(&self, command: &ReadCommand) -> Option<ReadResult> {
-        let mut answers = self.promises.iter().map(|(_, promise)| ReadResult::decode(&promise.data.as_ref()?.0).ok());
         if self.has_same_data() {
-            return answers.next()?;
+            return self.answers().next()?.map(|(_, answer)| answer);
         }
-        let answers = answers.enumerate().map(|(index, answer)| Some((index, answer?))).collect::<Option<_>>()?;
-        Some(reconcile(command, answers).result)
+        Some(reconcile(command, self.answers().collect::<Option<_>>()?).result)
+    }
+
+    /// The data of each replica, with the index of its promise.
+    fn answers(&self) -> impl Iterator<Item = Option<(usize, ReadResult)>> {
+        let promises = self.promises.iter().enumerate();
+        promises.map(|(index, (_, promise))| Some((index, ReadResult::decode(&promise.data.as_ref()?.0).ok()?)))
+    }
+
+    /// The read repair that the merged data needs: a mutation with all that any replica lacks, and the replicas that lack
+    /// nothing. `None` if no replica lacks anything, or an answer is damaged.
+    pub fn repair(&self, command: &ReadCommand) -> Option<(Mutation, Vec<HostId>)> {
+        if self.has_same_data() {
+            return None;
+        }
+        let diffs = reconcile(command, self.answers().collect::<Option<_>>()?).diffs;
+        let is_complete = |index: &usize| diffs.iter().all(|(lacking, _)| lacking != index);
+        let complete = (0..self.promises.len()).filter(is_complete).map(|index| self.promises[index].0).collect();
+        let partition = diffs.into_iter().flat_map(|(_, partitions)| partitions).reduce(|mut all, next| {
+            merge_partition(&mut all, next);
+            all
+        })?;
+        Some((Mutation { table: command.table, issue_stamp: 0, partition }, complete))
+    }
+
+    /// A number that changes with each decided write: its origin. The previous proposal must not be unfinished.
+    pub fn last_write(&self) -> Ballot {
+        let (history, forgotten) = self.history();
+        history.last().copied().unwrap_or(forgotten)
     }
 
     /// The stored outcome of a request id.

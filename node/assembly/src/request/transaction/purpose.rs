@@ -21,6 +21,7 @@ use crate::request::call::ClientCall;
 use crate::request::client::{ClientResponse, ColumnMetadata, RowsMetadata};
 use crate::request::counter::CounterCall;
 use crate::request::read::ReadRun;
+use crate::request::serial_page::Version;
 use crate::request::shard::Ended;
 use crate::request::turn::WorkBatch;
 use crate::traces::TraceKey;
@@ -163,6 +164,9 @@ impl Round {
 impl Proposer {
     /// Evaluates the transaction on the data of a quorum, after all earlier decided writes have reached a quorum.
     pub(super) fn decide(&self, mut round: Box<Round>, findings: &Findings, turn: &mut WorkBatch) {
+        if let Transaction { purpose: Purpose::Read(run, _), table, key, .. } = &mut *round.transaction {
+            run.note_version(Version { key: key.clone(), table: table.table, last_write: findings.last_write() });
+        }
         let is_clean = findings.is_clean();
         let (outcome, mutations) = match self.evaluate(&round, findings) {
             Ok(Decision::New(outcome, mutations)) => (outcome, mutations),

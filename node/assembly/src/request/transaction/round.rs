@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering;
 
 use starling_coordinate::paxos::outcome::Outcome;
 use starling_coordinate::paxos::{Findings, Previous, time_s};
-use starling_coordinate::{Gather, Voters};
+use starling_coordinate::{Gather, Voters, Work};
 use starling_cql_lite::protocol::error::CqlError;
 use starling_message::{
     Ballot, Fence, PartitionAnswer, PartitionRequest, PartitionStep, Payload, Prepare, Proposal, ReplicaRequest,
@@ -211,7 +211,32 @@ impl Proposer {
                 }
             }
         }
-        self.decide(round, &findings, turn);
+        self.repair_and_decide(round, findings, turn);
+    }
+
+    /// Brings the data that the round has read to a quorum, before anything depends on it. A plain write may have reached only
+    /// one replica, and a later round with other replicas would miss it.
+    fn repair_and_decide(&self, round: Box<Round>, findings: Findings, turn: &mut WorkBatch) {
+        // A counter update depends only on the shard that Paxos writes.
+        let repairs = round.transaction.table.options.repairs_reads()
+            && !matches!(round.transaction.purpose, Purpose::Count(_))
+            && !is_planted(Bug::SerialReadWithoutRepair);
+        let repair = round.setting.command.as_ref().filter(|_| repairs).and_then(|command| findings.repair(command));
+        let Some((mutation, complete)) = repair else { return self.decide(round, &findings, turn) };
+        self.context.metrics.read_repairs.fetch_add(1, Ordering::Relaxed);
+        let gather = Gather::quorum(&round.setting.voters, &complete, round.until_ms(self.dispatcher.now_ms()));
+        let work = Work::Mutate { encoded: mutation.encode(), mutation: None, forward_to: Vec::new() };
+        self.dispatcher.step_with(
+            gather,
+            round.setting.fence,
+            &work,
+            round.trace(),
+            turn,
+            move |this, gather, turn| match gather.is_met() {
+                true => this.proposer.decide(round, &findings, turn),
+                false => this.proposer.retry(round.transaction, &gather, turn),
+            },
+        );
     }
 
     /// Has a proposal accepted and committed. `outcome` is what it means for the client; `None` if it is an earlier round's.
@@ -289,6 +314,13 @@ impl Proposer {
         }
         if let Some((replica, position)) = gather.stale {
             self.log.fetch_if_newer(replica, position);
+        }
+        if let Some(Err(error)) = gather
+            .rejected
+            .filter(|_| transaction.retries >= QUICK_RETRIES)
+            .map(|to| self.context.clock.check_can_outbid(to))
+        {
+            return self.fail(transaction, error, turn);
         }
         transaction.retries += 1;
         if !matches!(transaction.purpose, Purpose::Finish) {
