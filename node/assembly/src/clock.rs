@@ -2,7 +2,7 @@
 //! it to coordinate.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 
 use parking_lot::Mutex;
 use starling_cql_lite::protocol::error::CqlError;
@@ -53,6 +53,8 @@ pub struct NodeClock {
     beyond: AtomicU64,
     /// Number of requests refused because of the clock.
     refused: AtomicU64,
+    /// Whether the last timestamp was too far ahead of the wall clock at the last tick.
+    is_waiting: AtomicBool,
     opening: Mutex<Opening>,
 }
 
@@ -109,6 +111,7 @@ impl NodeClock {
             raising: Mutex::new(()),
             beyond: AtomicU64::new(0),
             refused: AtomicU64::new(0),
+            is_waiting: AtomicBool::new(false),
             opening: Mutex::new(Opening::NotYet),
         }
     }
@@ -214,6 +217,17 @@ impl NodeClock {
         stamp <= self.reachable() + self.max_skew_us
     }
 
+    /// Checks that this clock can soon issue a ballot above one that a replica has promised.
+    pub(super) fn check_can_outbid(&self, ballot: Stamp) -> Result<(), CqlError> {
+        if self.is_plausible(ballot) {
+            return Ok(());
+        }
+        let wait_s = ballot.saturating_sub(self.reachable()).div_ceil(1_000_000);
+        Err(self.refuse(&format!(
+            "conditional writes were made while the clocks were ahead, and later ones have to wait for {wait_s} s more"
+        )))
+    }
+
     /// The timestamp that would be issued next, without issuing it.
     pub(super) fn peek(&self) -> Stamp {
         self.hybrid.last().saturating_add(1).max(u64::try_from(self.platform.wall_us()).unwrap_or(0))
@@ -264,6 +278,7 @@ impl NodeClock {
             self.ask_for_clocks(view, now_us);
         }
         let verdict = self.judge(now_us, wall_us);
+        self.log_wait(wall_us);
         self.open_if_compared(verdict);
     }
 
@@ -349,8 +364,24 @@ impl NodeClock {
     }
 
     fn refuse_beyond(&self, by_us: u64) -> CqlError {
-        let by_s = by_us as f64 / 1e6;
-        self.refuse(&format!("its clock is {by_s:.1} s behind what the cluster has come to"))
+        self.refuse(&self.describe_wait(by_us))
+    }
+
+    fn describe_wait(&self, by_us: u64) -> String {
+        let (by_s, wait_s) = (by_us as f64 / 1e6, by_us.saturating_sub(self.max_skew_us).div_ceil(1_000_000));
+        format!(
+            "its clock is {by_s:.1} s behind timestamps that the cluster has used, and catches up with them in {wait_s} s"
+        )
+    }
+
+    /// Logs when the node begins and ends to wait for its wall clock.
+    fn log_wait(&self, wall_us: i64) {
+        let beyond_us = self.hybrid.beyond_us(wall_us);
+        match (self.is_waiting.swap(beyond_us.is_some(), Ordering::Relaxed), beyond_us) {
+            (false, Some(by_us)) => tracing::error!("this node coordinates nothing: {}", self.describe_wait(by_us)),
+            (true, None) => tracing::info!("this node's clock has caught up with the cluster's timestamps"),
+            _ => {}
+        }
     }
 
     /// The error for a request refused because of the clock; drivers try another node. Nothing was done.

@@ -12,6 +12,7 @@ use crate::stub::HashForm;
 
 use super::MerkleTrees;
 use super::leaf::{TABLES, tree_key};
+use super::marks::put_mark;
 
 /// The horizons of a table, in seconds since 1970.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -38,7 +39,7 @@ impl MerkleTrees<'_> {
         Ok(self.horizons(table)?.purge_before_s)
     }
 
-    /// Raises the purge horizon; it never goes back.
+    /// Raises the purge horizon. Only [`Purger::forget_horizon`](crate::store::Purger::forget_horizon) takes it back.
     ///
     /// # Errors
     /// If the disk fails.
@@ -53,6 +54,15 @@ impl MerkleTrees<'_> {
             }
         }
         Ok(())
+    }
+
+    /// Forgets the purge horizon, and marks the whole table as dirty, so that its leaves count all tombstones again.
+    pub(crate) fn forget_purge_horizon(&self, table: TableRef) -> Result<(), StoreError> {
+        let _raising = self.shared.trees.raising.lock();
+        let mut batch = Batch::new();
+        put_mark(&mut batch, table, 0, &[], Some(&[]));
+        put_horizons(&mut batch, table, Horizons { form: self.horizons(table)?.form, ..NONE });
+        Ok(self.shared.engine.write(batch, Durability::NoSync)?)
     }
 
     pub(super) fn raise_leaves_horizon(
@@ -72,14 +82,18 @@ impl MerkleTrees<'_> {
     }
 
     fn put_horizons(&self, table: TableRef, horizons: Horizons) -> Result<(), StoreError> {
-        let mut value = Vec::new();
-        put_signed(&mut value, horizons.purge_before_s);
-        put_signed(&mut value, horizons.leaves_s);
-        value.extend((horizons.form == HashForm::Stubs).then_some(HAS_STUBS));
         let mut batch = Batch::new();
-        batch.put(Space::Trees, tree_key(TABLES, table, &[]), value);
+        put_horizons(&mut batch, table, horizons);
         Ok(self.shared.engine.write(batch, Durability::NoSync)?)
     }
+}
+
+fn put_horizons(batch: &mut Batch, table: TableRef, horizons: Horizons) {
+    let mut value = Vec::new();
+    put_signed(&mut value, horizons.purge_before_s);
+    put_signed(&mut value, horizons.leaves_s);
+    value.extend((horizons.form == HashForm::Stubs).then_some(HAS_STUBS));
+    batch.put(Space::Trees, tree_key(TABLES, table, &[]), value);
 }
 
 fn decode(stored: &Bytes) -> Result<Horizons, FormatError> {

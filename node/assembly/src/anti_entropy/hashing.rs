@@ -53,6 +53,14 @@ impl Hasher {
         Ok(())
     }
 
+    /// Forgets a table's purge horizon, and all that was hashed at that horizon.
+    pub fn forget_horizon(&mut self, tick: &Tick, table: TableRef) -> Result<(), StoreError> {
+        let _no_purge = tick.context.purging.lock();
+        self.pass.take_if(|(pass, _)| pass.table() == table);
+        self.hashed_us.remove(&table);
+        tick.context.store.purger().forget_horizon(table)
+    }
+
     /// Forgets dropped tables, and records when the replicas of tables with moving ranges changed.
     pub fn follow_view(&mut self, tick: &Tick) {
         self.hashed_us.retain(|table, _| tick.context.store.check_table(*table).is_ok());

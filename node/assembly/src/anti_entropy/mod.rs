@@ -11,12 +11,13 @@
 //! | [`scrub`] and verify | `Scrubber` | `VerifyQueue` |
 //! | [`catch_up`] after a lost commit log tail | | `CatchUp` |
 //! | [`watermark_gossip`] | `WatermarkGossip` | |
+//! | [`clock_steps`] | `ClockSteps` | |
 //!
 //! # Lock order
 //!
 //! 1. The locks of the worker, the stream receiver and the stream sender guard the middle column. A step takes one of them,
 //!    and holds it while it waits for the disk.
-//! 2. `Context::purging`, while the stream sender reads a block. The sender may send repair requests meanwhile.
+//! 2. `Context::purging`, while the stream sender reads a block, or a purge horizon is taken back. The sender may send repair requests meanwhile.
 //! 3. The cache of `CatchUp`. Reads take it only while this node is catching up.
 //! 4. The leaf locks: the [`inbox`] and all other locks of the right column. No code holds two of them at once.
 //!
@@ -25,6 +26,7 @@
 //! filter (`which`) may run under a leaf lock, and must not call back into anti-entropy.
 
 mod catch_up;
+mod clock_steps;
 mod hashing;
 mod inbox;
 mod metrics;

@@ -8,6 +8,8 @@ use starling_message::TRANSACTIONS_SINCE;
 use starling_ring::HostId;
 use starling_storage::model::TableId;
 
+use super::clock_steps::ClockSteps;
+use super::hashing::Hasher;
 use super::tick::Tick;
 use crate::View;
 use crate::watermark::{CATCHING_UP, HoldBack, NEVER_IN_SYNC, NO_PEERS, REPAIR_DISABLED, TableTimes};
@@ -24,6 +26,7 @@ pub(crate) struct WatermarkGossip {
     holders: (LogPosition, Vec<Holders>),
     /// What has been unfinished in each table.
     holds: BTreeMap<TableId, HoldBack>,
+    clock_steps: ClockSteps,
 }
 
 /// The nodes that hold data of a keyspace.
@@ -37,7 +40,7 @@ struct Holders {
 impl WatermarkGossip {
     /// Publishes this node's in-sync time and reads the other nodes' times, if an update is due. `pairs_built_for` is
     /// the log entry that the list of repair pairs was built for.
-    pub fn step(&mut self, tick: &Tick, pairs_built_for: LogPosition) {
+    pub fn step(&mut self, tick: &Tick, pairs_built_for: LogPosition, hasher: &mut Hasher) {
         let Tick { view, context, shared, began_us, .. } = *tick;
         if began_us < self.next_update_us {
             return;
@@ -47,10 +50,11 @@ impl WatermarkGossip {
         let nodes = metadata.members.iter().chain(metadata.joining.iter().map(|joiner| &joiner.member));
         let mut gossiped = shared.log.published_level_at(nodes.map(|member| member.host_id));
         shared.catch_up.set_gossiped_catching_up(gossiped.values().any(|at_s| *at_s == Some(CATCHING_UP)));
+        self.follow_clock(tick, hasher);
         if !shared.resync.is_complete() {
             return shared.log.publish_level_at(CATCHING_UP);
         }
-        if context.clock.check().is_err() {
+        if began_us < self.clock_steps.settled_us || context.clock.check().is_err() {
             return;
         }
         let Some(now_s) = context.raise_floor() else { return };
@@ -58,7 +62,8 @@ impl WatermarkGossip {
         // The pairs are empty or outdated until they are built for this view; do not report that as "no peers".
         let has_pairs = pairs_built_for == metadata.position || !is_enabled;
         let no_peers_s = if is_enabled { NO_PEERS } else { REPAIR_DISABLED };
-        let own = has_pairs.then(|| self.held_back(tick, &in_sync_times(tick, &gossiped), no_peers_s, now_s));
+        let since_us = self.clock_steps.settled_us;
+        let own = has_pairs.then(|| self.held_back(tick, &in_sync_times(tick, &gossiped, since_us), no_peers_s, now_s));
         let earliest_s = own.as_ref().map_or(NEVER_IN_SYNC, |own| own.values().copied().min().unwrap_or(no_peers_s));
         let own_s = if is_enabled { earliest_s } else { REPAIR_DISABLED };
         shared.log.publish_level_at(own_s);
@@ -66,27 +71,50 @@ impl WatermarkGossip {
             let times = TableTimes::new(metadata.position, own.into_iter(), metadata.schema.next_table_id);
             shared.log.publish_table_times(times.encode());
         }
-        // A node also trusts a clock that only wins a tie. That is not enough here, because a watermark never goes back.
-        if metadata.members.len() > 1 && !context.clock.is_confirmed() {
+        if context.confirmed_now_s(view).is_none() {
             return;
         }
         let table_times = shared.log.published_table_times(gossiped.keys().copied());
         if self.holders.0 != metadata.position {
             self.holders = (metadata.position, holders(view));
         }
+        let believed = |at_s: u64| context.watermark.believed(at_s, now_s);
+        let holders = || self.holders.1.iter();
         let earliest =
-            || self.holders.1.iter().flat_map(|holders| holders.earliest_times(&table_times, metadata.position));
-        context.watermark.advance_tables(&context.store, earliest(), now_s);
+            || holders().flat_map(|holders| holders.earliest_times(&table_times, metadata.position, believed));
         gossiped.insert(context.local, Some(own_s));
+        let latest_s = earliest().map(|(_, at_s)| at_s).chain(gossiped.values().copied().min().flatten()).max();
+        if context.watermark.note_passed(&context.store, latest_s, now_s, context.clock.last_stamp()).is_err() {
+            return;
+        }
+        context.watermark.advance_tables(&context.store, earliest(), now_s);
         let all_repair = !gossiped.values().any(|at_s| *at_s == Some(REPAIR_DISABLED));
         context.watermark.note_change(all_repair.then(|| view.ranges_changed_at()), now_s);
         // A node that does not repair tells of its unfinished writes only in the times of the tables.
         let held = earliest().filter(|_| !all_repair && metadata.format_version >= TRANSACTIONS_SINCE);
         context.watermark.advance(
             &context.store,
-            gossiped.into_values().chain(held.map(|(_, at_s)| Some(at_s))),
+            gossiped.into_values().map(|at_s| at_s.map(believed)).chain(held.map(|(_, at_s)| Some(at_s))),
             now_s,
         );
+    }
+
+    /// After a step of the wall clock, withdraws the times that this node has gossiped.
+    fn follow_clock(&mut self, tick: &Tick, hasher: &mut Hasher) {
+        let Tick { view, context, shared, .. } = *tick;
+        if self.clock_steps.has_stepped(tick) {
+            self.holds.clear();
+            context.watermark.forget_observations();
+            let no_times =
+                TableTimes::new(view.metadata.position, std::iter::empty(), view.metadata.schema.next_table_id);
+            shared.log.publish_table_times(no_times.encode());
+            if context.config.settings.anti_entropy_enabled && shared.resync.is_complete() {
+                shared.log.publish_level_at(NEVER_IN_SYNC);
+            }
+        }
+        if let Err(error) = self.clock_steps.check_horizons(tick, hasher) {
+            tick.note_error(format!("cannot check the purge horizons: {error}"));
+        }
     }
 
     /// The time to gossip for each stored table. A table and its companions have the same, because Paxos writes to them together.
@@ -121,13 +149,14 @@ impl Holders {
         &self,
         published: &BTreeMap<HostId, TableTimes>,
         position: LogPosition,
+        believed: impl Fn(u64) -> u64,
     ) -> impl Iterator<Item = (TableId, u64)> {
         // Times for other replicas than this node knows say nothing. They could claim that a holder has no peers.
         let is_comparable = |times: &&TableTimes| (self.since..=position).contains(&times.position);
         let times: Option<Vec<&TableTimes>> =
             self.hosts.iter().map(|host| published.get(host).filter(is_comparable)).collect();
         self.tables.iter().map(move |table| {
-            (*table, times.iter().flatten().map(|times| times.of(*table)).min().unwrap_or(NEVER_IN_SYNC))
+            (*table, times.iter().flatten().map(|times| believed(times.of(*table))).min().unwrap_or(NEVER_IN_SYNC))
         })
     }
 }
@@ -148,8 +177,8 @@ fn holders(view: &View) -> Vec<Holders> {
 }
 
 /// For each table that this node repairs with other replicas: the oldest in-sync time of its pairs, in seconds since 1970.
-/// Results from before the node started do not count, because the wall clock may have been wrong then.
-fn in_sync_times(tick: &Tick, gossiped: &BTreeMap<HostId, Option<u64>>) -> BTreeMap<TableId, u64> {
+/// Results from before the node started, or before the monotonic time `since_us`, do not count: the wall clock may have been wrong then.
+fn in_sync_times(tick: &Tick, gossiped: &BTreeMap<HostId, Option<u64>>, since_us: u64) -> BTreeMap<TableId, u64> {
     if !tick.context.config.settings.anti_entropy_enabled {
         return BTreeMap::new();
     }
@@ -157,5 +186,6 @@ fn in_sync_times(tick: &Tick, gossiped: &BTreeMap<HostId, Option<u64>>) -> BTree
     let oldest = tick.shared.repairs.oldest_in_sync_us(runs_repair);
     let (wall_ms, now_us) = (tick.context.wall_ms(), tick.context.now().us);
     let wall_s = |at_us: u64| wall_ms.saturating_sub(now_us.saturating_sub(at_us) / 1_000) / 1_000;
-    oldest.into_iter().map(|(table, oldest_us)| (table, oldest_us.map_or(NEVER_IN_SYNC, wall_s))).collect()
+    let in_sync_s = |at_us: Option<u64>| at_us.filter(|at_us| *at_us >= since_us).map_or(NEVER_IN_SYNC, wall_s);
+    oldest.into_iter().map(|(table, oldest_us)| (table, in_sync_s(oldest_us))).collect()
 }

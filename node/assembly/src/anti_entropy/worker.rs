@@ -51,7 +51,7 @@ impl Worker {
     /// Takes a step of the job that `tick` names.
     pub fn step(&mut self, tick: &mut Tick) -> Step {
         if tick.shared.is_off(tick.view) || tick.is_starting() {
-            self.watermark.step(tick, self.planned_for);
+            self.watermark.step(tick, self.planned_for, &mut self.hasher);
             return Step::Idle(POLL_INTERVAL);
         }
         let mut step = Step::Waiting(POLL_INTERVAL);
@@ -89,7 +89,7 @@ impl Worker {
             self.triggers.schedule_suspect_tables(tick);
             self.returns.look(tick);
         }
-        self.watermark.step(tick, self.planned_for);
+        self.watermark.step(tick, self.planned_for, &mut self.hasher);
         Step::Idle(Duration::from_micros(self.next_upkeep_us - tick.began_us))
     }
 

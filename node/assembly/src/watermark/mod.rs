@@ -10,10 +10,12 @@
 //! and 2 gossip only one time for all tables. The earliest of those is the cluster's watermark, which holds for every table.
 
 mod hold_back;
+mod replay;
 mod table_times;
+mod wrong_clocks;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::atomic::{AtomicI64, Ordering};
+use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 
 use parking_lot::RwLock;
 use starling_cluster::LogPosition;
@@ -46,7 +48,7 @@ pub(super) const NO_PEERS: u64 = u64::MAX - 1;
 
 /// The time up to which all replicas have all writes, including deletions.
 pub(super) struct RepairWatermark {
-    /// In seconds since 1970. It never goes back, because replicas keep their data and stream it to new replicas.
+    /// In seconds since 1970. It goes back only after [`wrong_clocks`], because replicas keep their data and stream it to new replicas.
     at_s: AtomicI64,
     stored_s: AtomicI64,
     /// The watermarks of single tables, likewise.
@@ -55,7 +57,11 @@ pub(super) struct RepairWatermark {
     tables_stored_s: AtomicI64,
     /// A deletion may reach its first replica this many seconds after its timestamp, because clocks differ and requests
     /// take time.
-    margin_s: i64,
+    pub margin_s: i64,
+    /// The setting `max_clock_skew`, in seconds.
+    skew_s: i64,
+    /// The highest timestamp that this node has seen and a watermark has passed. The Paxos state up to this ballot may be purged.
+    passed: AtomicU64,
     /// This node refuses older ballots and logged batches, in seconds since 1970. No time that it gossips lets a watermark pass
     /// this. `i64::MIN` until its clock is trusted.
     floor_s: AtomicI64,
@@ -86,6 +92,8 @@ impl RepairWatermark {
             tables,
             tables_stored_s,
             margin_s,
+            skew_s: i64::try_from(settings.max_clock_skew.ms.div_ceil(1_000)).unwrap_or(i64::MAX),
+            passed: wrong_clocks::load_passed(store).into(),
             floor_s: AtomicI64::new(i64::MIN),
             swept: RwLock::default(),
             last_change: RwLock::default(),
@@ -103,7 +111,9 @@ impl RepairWatermark {
     /// it does not know what it has gossiped before its restart.
     pub fn floor(&self, table: TableId) -> Option<Stamp> {
         let floor_s = u64::try_from(self.floor_s.load(Ordering::SeqCst)).ok()?;
-        let watermark_s = self.tables.read().get(&table).map_or(0, |at_s| u64::try_from(*at_s).unwrap_or(0));
+        // These bugs leave a watermark in the future.
+        let is_ignored = is_planted(Bug::WatermarkStaysAhead) || is_planted(Bug::PurgeByTimeAlone);
+        let watermark_s = u64::try_from(self.of_table_s(table)).ok().filter(|_| !is_ignored).unwrap_or(0);
         Some(floor_s.max(watermark_s).saturating_mul(1_000_000))
     }
 
@@ -208,7 +218,7 @@ mod tests {
         assert_eq!(watermark_s(&[Some(1_000), Some(NO_PEERS)]), Some(990));
         assert_eq!(watermark_s(&[Some(1_000), None]), None, "one node has not gossiped a time");
         assert_eq!(watermark_s(&[Some(REPAIR_DISABLED); 2]), Some(2_990));
-        assert_eq!(watermark_s(&[Some(9_000)]), Some(2_990), "the node's clock is ahead");
+        assert_eq!(watermark_s(&[Some(3_002)]), Some(2_990), "the node's clock is ahead");
         assert_eq!(watermark_s(&[]), None);
     }
 }

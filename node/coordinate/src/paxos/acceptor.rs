@@ -65,9 +65,9 @@ pub fn commit(
     slot: &Slot,
     ballot: Ballot,
     proposal: &Proposal,
-    watermark_s: i64,
+    horizon_s: i64,
 ) -> Result<Vec<Mutation>, ReplicaFailure> {
-    let mut mutations = mutations_to_apply(proposal, watermark_s)?;
+    let mut mutations = mutations_to_apply(proposal, horizon_s)?;
     if mutations.iter().any(|mutation| mutation.partition.token != slot.token) {
         return Err(ReplicaFailure::Malformed);
     }
@@ -75,10 +75,10 @@ pub fn commit(
     Ok(mutations)
 }
 
-/// The mutations of a decided proposal. There are none if the repair watermark has passed it: all replicas have them, and
-/// writing them again could bring back data whose tombstones are purged.
-pub fn mutations_to_apply(proposal: &Proposal, watermark_s: i64) -> Result<Vec<Mutation>, ReplicaFailure> {
-    let mutations = proposal.mutations.iter().filter(|_| time_s(proposal.origin) >= watermark_s);
+/// The mutations of a decided proposal. There are none if it is older than `horizon_s`, which the repair watermark
+/// must have passed: all replicas have them, and writing them again could bring back data whose tombstones are purged.
+pub fn mutations_to_apply(proposal: &Proposal, horizon_s: i64) -> Result<Vec<Mutation>, ReplicaFailure> {
+    let mutations = proposal.mutations.iter().filter(|_| time_s(proposal.origin) >= horizon_s);
     mutations.map(|mutation| Mutation::decode(&mutation.0).map_err(|_| ReplicaFailure::Malformed)).collect()
 }
 

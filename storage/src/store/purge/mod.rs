@@ -72,6 +72,16 @@ impl Purger {
         Purger { shared, inboxes: Inboxes::default() }
     }
 
+    /// Forgets a purge horizon that a wrong clock has moved into the future. It would hide new tombstones from repair. The
+    /// caller must abandon any pass that hashes the table.
+    ///
+    /// # Errors
+    /// If the disk fails.
+    pub fn forget_horizon(&self, table: TableRef) -> Result<(), StoreError> {
+        self.inboxes.set_scanned(table, i64::MIN);
+        self.shared.trees().forget_purge_horizon(table)
+    }
+
     /// The part of the purge index in which writes are recorded.
     pub(super) fn inboxes(&self) -> &Inboxes {
         &self.inboxes

@@ -87,8 +87,8 @@ impl RowApplier {
         let Some(Accepted { is_decided: true, proposal: Some(proposal), .. }) = accepted else {
             return Ok(mutation.into());
         };
-        let mut mutations =
-            acceptor::mutations_to_apply(&proposal, self.context.watermark.of_table_s(mutation.table.id))?;
+        let horizon_s = self.context.replay_horizon_s(view, mutation.table.id, &proposal)?;
+        let mut mutations = acceptor::mutations_to_apply(&proposal, horizon_s)?;
         let token = mutation.partition.token;
         mutations.push(mutation);
         Ok(Write::Group(Group { token, mutations, epoch: u64::MAX }))

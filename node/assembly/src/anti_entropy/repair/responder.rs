@@ -12,8 +12,8 @@ use super::super::tick::Tick;
 use super::applier::Waiter;
 use crate::context::Context;
 
-/// How far a peer's purge horizon may be ahead of this node's clock, in seconds. Clocks differ, but a horizon further
-/// in the future would hide new deletions from repair.
+/// How far a peer's purge horizon may be ahead of this node's clock while that clock is wrong, in seconds. A horizon in the future
+/// hides new deletions from repair.
 const HORIZON_AHEAD_MAX_S: i64 = 3_600;
 
 /// Handles the first request of a session. The response is `Ready` once the table's tree covers all writes that are
@@ -56,6 +56,10 @@ pub(crate) fn compare(
         // A third replica or a purge has raised this node's horizon since it responded `Ready`.
         return Ok(Some(SyncAnswer::Ready(own_s)));
     }
+    if own_s < scope.purge_before_s {
+        // This node has taken back a horizon that was in the future.
+        return Ok(Some(SyncAnswer::Refused(ReplicaFailure::Behind)));
+    }
     match answer(&context.store, scope, request) {
         Ok(reply) if reply.apply.is_empty() => {
             tick.bytes += reply.answer.row_bytes();
@@ -87,5 +91,7 @@ pub(crate) fn on_in_sync(tick: &Tick, pair: Pair, age_ms: u64) {
 /// Whether this node may adopt a peer's purge horizon. That cannot be undone: a horizon never goes back, even if
 /// `gc_grace_seconds` is raised.
 pub(super) fn is_plausible_horizon(context: &Context, purge_before_s: i64) -> bool {
-    purge_before_s <= context.platform.wall_us().div_euclid(1_000_000) + HORIZON_AHEAD_MAX_S
+    let limit_us =
+        context.clock.trusted_wall_us().unwrap_or_else(|| context.platform.wall_us() + HORIZON_AHEAD_MAX_S * 1_000_000);
+    purge_before_s <= limit_us.div_euclid(1_000_000)
 }

@@ -222,9 +222,9 @@ impl Session {
         self.protocol.as_ref().expect(HAS_PROTOCOL).scope()
     }
 
-    /// Whether this node's purge horizon was raised after the session began comparing.
+    /// Whether this node's purge horizon has changed after the session began comparing.
     fn is_horizon_stale(&self, context: &Context) -> Result<bool, SessionEnd> {
-        Ok(self.scope().purge_before_s < context.store.trees().purge_horizon_s(self.pair.table)?)
+        Ok(self.scope().purge_before_s != context.store.trees().purge_horizon_s(self.pair.table)?)
     }
 
     fn send_prepare(&mut self, tick: &mut Tick, now_us: u64) -> Result<(), SessionEnd> {

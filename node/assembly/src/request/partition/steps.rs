@@ -81,7 +81,7 @@ impl PartitionLocks {
         self.context.store.check_table(job.table()).map_err(refused)?;
         let table = view.table(job.table().id).ok_or(ReplicaFailure::Behind)?;
         let execution = Execution { locks: self, view, table, job, may_wait };
-        let watermark_s = || self.context.watermark.of_table_s(table.table.id);
+        let horizon_s = |proposal| self.context.replay_horizon_s(view, table.table.id, proposal);
         let mutations = match &job.request.step {
             PartitionStep::Prepare(prepare) => return execution.prepare(prepare),
             PartitionStep::Count { .. } => return execution.count(jobs),
@@ -95,12 +95,12 @@ impl PartitionLocks {
                 };
                 acceptor::check_accept(&state, execution.floor(*ballot)?, *ballot).map_err(rejected)?;
                 match decides {
-                    true => acceptor::commit(&slot, *ballot, proposal, watermark_s())?,
+                    true => acceptor::commit(&slot, *ballot, proposal, horizon_s(proposal)?)?,
                     false => vec![acceptor::accept(&slot, *ballot, proposal)?],
                 }
             }
             PartitionStep::Commit { ballot, proposal } => {
-                acceptor::commit(&execution.slot()?, *ballot, proposal, watermark_s())?
+                acceptor::commit(&execution.slot()?, *ballot, proposal, horizon_s(proposal)?)?
             }
             PartitionStep::Release { ballot, is_clean: true } => vec![acceptor::release(&execution.slot()?, *ballot)],
             PartitionStep::Release { .. } => Vec::new(),
@@ -123,7 +123,7 @@ impl Execution<'_> {
     /// The ballot that all others must exceed. Does not vote on a ballot from the future, which would block the partition until then.
     fn floor(&self, ballot: Ballot) -> Result<Ballot, Stop> {
         let context = &self.locks.context;
-        let floor = context.watermark.floor(self.table.table.id).filter(|_| context.clock.is_plausible(ballot));
+        let floor = context.watermark.ballot_floor(self.table.table.id).filter(|_| context.clock.is_plausible(ballot));
         Ok(floor.ok_or(ReplicaFailure::CatchingUp)?)
     }
 

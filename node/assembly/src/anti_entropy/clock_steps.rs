@@ -1,0 +1,54 @@
+//! Notices when this node's wall clock is set to another time, and takes back the purge horizons that it has left in the future.
+//!
+//! Repair measures by the monotonic clock. After a step forwards, an old result would seem to cover writes that came later. So the
+//! repair watermark uses only sessions that began after the last step.
+
+use starling_planted::{Bug, is_planted};
+use starling_storage::store::StoreError;
+
+use super::hashing::Hasher;
+use super::tick::Tick;
+
+/// The steps of the wall clock. Times are microseconds.
+#[derive(Default)]
+pub(crate) struct ClockSteps {
+    /// The wall clock minus the monotonic clock, since the last step.
+    lead_us: Option<i64>,
+    /// The monotonic time by which all requests with timestamps from before the last step have ended.
+    pub settled_us: u64,
+    /// Whether the purge horizons were checked since the start and the last step.
+    has_checked_horizons: bool,
+}
+
+impl ClockSteps {
+    /// Returns whether the clock has moved by more than `max_clock_skew` since the last step.
+    pub fn has_stepped(&mut self, tick: &Tick) -> bool {
+        let context = tick.context;
+        let now_us = context.now().us;
+        let lead_us = context.platform.wall_us().saturating_sub_unsigned(now_us);
+        if self.lead_us.get_or_insert(lead_us).abs_diff(lead_us) <= context.config.settings.max_clock_skew.ms * 1_000 {
+            return false;
+        }
+        let settled_us = now_us + context.watermark.margin_s.unsigned_abs() * 1_000_000;
+        *self = ClockSteps { lead_us: Some(lead_us), settled_us, has_checked_horizons: false };
+        true
+    }
+
+    /// Takes back the horizons that are in the future, once the clock is trusted.
+    pub fn check_horizons(&mut self, tick: &Tick, hasher: &mut Hasher) -> Result<(), StoreError> {
+        if self.has_checked_horizons || is_planted(Bug::WatermarkStaysAhead) {
+            return Ok(());
+        }
+        let Some(now_s) = tick.context.raise_floor() else { return Ok(()) };
+        for table in tick.view.stored_tables() {
+            let horizon_s = tick.context.store.trees().purge_horizon_s(table.table)?;
+            if tick.context.watermark.is_ahead(horizon_s, now_s) {
+                hasher.forget_horizon(tick, table.table)?;
+                let (table, ahead_s) = (tick.view.table_name(table.table.id), horizon_s - now_s);
+                tracing::warn!(%table, ahead_s, "tombstones were purged while the clocks were ahead; repair hashes the table again");
+            }
+        }
+        self.has_checked_horizons = true;
+        Ok(())
+    }
+}

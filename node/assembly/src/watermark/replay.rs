@@ -1,0 +1,31 @@
+//! Decides whether a replica writes the mutations of a decided proposal that it gets late, by a repeated commit or by repair.
+
+use starling_coordinate::paxos::time_s;
+use starling_message::{Proposal, ReplicaFailure};
+use starling_planted::{Bug, is_planted};
+use starling_storage::model::TableId;
+
+use crate::View;
+use crate::context::Context;
+use crate::request::replica::storage_failure;
+
+impl Context {
+    /// The time before which a proposal's mutations are left out, in seconds since 1970. All replicas have such mutations, and
+    /// writing them again could bring back data whose tombstones are purged. `table` is the user's table or one of its companions.
+    ///
+    /// # Errors
+    /// If this proposal would be left out, but the watermark may have followed a wrong clock.
+    pub fn replay_horizon_s(&self, view: &View, table: TableId, proposal: &Proposal) -> Result<i64, ReplicaFailure> {
+        let (origin_s, watermark_s) = (time_s(proposal.origin), self.watermark.of_table_s(table));
+        if origin_s >= watermark_s || is_planted(Bug::WatermarkStaysAhead) {
+            return Ok(watermark_s);
+        }
+        let owner = view.user_tables().find(|owner| owner.with_companions().any(|stored| stored.id == table));
+        let owner = owner.ok_or(ReplicaFailure::Behind)?;
+        // The stored horizon is later if `gc_grace_seconds` was raised.
+        let purged_s = self.store.trees().purge_horizon_s(owner.table).map_err(|error| storage_failure(&error))?;
+        let horizon_s = watermark_s.saturating_sub(owner.options.gc_grace_s.into()).max(purged_s).min(watermark_s);
+        let is_sound = || self.confirmed_now_s(view).is_some_and(|now_s| !self.watermark.is_ahead(watermark_s, now_s));
+        if origin_s < horizon_s && !is_sound() { Err(ReplicaFailure::CatchingUp) } else { Ok(horizon_s) }
+    }
+}

@@ -1,0 +1,86 @@
+//! The way back for watermarks that have followed wrong clocks into the future.
+//!
+//! Nodes can only compare their clocks with each other. If most clocks are ahead, the watermarks follow them. Once the clocks are
+//! corrected, such a watermark would claim that every new write has reached all replicas. So the node forgets its watermarks, and
+//! repair establishes them again. It still refuses the ballots whose Paxos state it may have purged.
+
+use std::sync::atomic::Ordering;
+
+use starling_ordering::time::Stamp;
+use starling_planted::{Bug, is_planted};
+use starling_storage::engine::Durability;
+use starling_storage::model::TableId;
+use starling_storage::store::{Store, StoreError};
+
+use super::{NEVER_IN_SYNC, NO_PEERS, RepairWatermark, TABLES_KEY, WATERMARK_KEY, watermark_s};
+
+/// Key of the highest timestamp that a watermark has passed.
+const PASSED_KEY: &[u8] = b"node/passed_stamp";
+
+pub(super) fn load_passed(store: &Store) -> Stamp {
+    let stored = store.meta().get(PASSED_KEY).ok().flatten();
+    stored.and_then(|value| Some(Stamp::from_be_bytes(value[..].try_into().ok()?))).unwrap_or(0)
+}
+
+impl RepairWatermark {
+    /// Whether a watermark or a purge horizon is later than any good clock can have made it. Times are seconds since 1970.
+    pub fn is_ahead(&self, at_s: i64, now_s: i64) -> bool {
+        at_s > now_s.saturating_sub(self.margin_s).saturating_add(self.skew_s).saturating_add(1)
+    }
+
+    /// A gossiped in-sync time, unless it is in the future: then a wrong clock has measured it, and it proves nothing.
+    pub fn believed(&self, at_s: u64, now_s: i64) -> u64 {
+        let is_future = at_s < NO_PEERS && at_s > now_s.saturating_add(self.margin_s).unsigned_abs();
+        if is_future { NEVER_IN_SYNC } else { at_s }
+    }
+
+    /// Forgets all watermarks if one of them is ahead of a trusted clock. Returns by how many seconds the clock has gone back at least.
+    pub fn forget_if_ahead(&self, store: &Store, now_s: i64) -> Option<i64> {
+        let latest_s = self.tables.read().values().copied().fold(self.at_s.load(Ordering::Relaxed), i64::max);
+        if !self.is_ahead(latest_s, now_s) || is_planted(Bug::WatermarkStaysAhead) {
+            return None;
+        }
+        self.tables.write().clear();
+        [&self.at_s, &self.stored_s, &self.tables_stored_s]
+            .iter()
+            .for_each(|at_s| at_s.store(i64::MIN, Ordering::Relaxed));
+        self.forget_observations();
+        // If the write fails, the next start forgets them again.
+        let _ = store.meta().put_all(&[(WATERMARK_KEY, None), (TABLES_KEY, None)], Durability::NoSync);
+        Some(latest_s.saturating_add(self.margin_s).saturating_sub(now_s))
+    }
+
+    /// Forgets the times of the last sweeps and of the last change of replicas, because the clock that measured them was set.
+    pub fn forget_observations(&self) {
+        self.swept.write().clear();
+        *self.last_change.write() = None;
+    }
+
+    /// Stores the highest timestamp that the watermarks are about to pass. `gossiped_s` is the latest time that a watermark will
+    /// follow, and `last` the latest timestamp that this node has seen.
+    ///
+    /// # Errors
+    /// If the disk fails. The watermarks must then stay.
+    pub fn note_passed(
+        &self,
+        store: &Store,
+        gossiped_s: Option<u64>,
+        now_s: i64,
+        last: Stamp,
+    ) -> Result<(), StoreError> {
+        let at_s =
+            watermark_s([gossiped_s].into_iter(), now_s, self.margin_s).and_then(|at_s| u64::try_from(at_s).ok());
+        let passed = last.min(at_s.unwrap_or(0).saturating_mul(1_000_000));
+        if passed > self.passed.load(Ordering::SeqCst) {
+            store.meta().put_all(&[(PASSED_KEY, Some(&passed.to_be_bytes()))], Durability::NoSync)?;
+            self.passed.store(passed, Ordering::SeqCst);
+        }
+        Ok(())
+    }
+
+    /// Like [`RepairWatermark::floor`], for ballots. A lower ballot than one that is purged could be acknowledged, and then lose to
+    /// the data of that ballot.
+    pub fn ballot_floor(&self, table: TableId) -> Option<Stamp> {
+        Some(self.floor(table)?.max(self.passed.load(Ordering::SeqCst)))
+    }
+}
