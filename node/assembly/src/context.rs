@@ -1,7 +1,7 @@
 //! What all parts of a node share: settings, store, clock, the [`Platform`], and the newest view of the cluster.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
 
 use parking_lot::{Mutex, RwLock};
 use starling_cluster::LogPosition;
@@ -18,6 +18,7 @@ use super::background::NodeJob;
 use super::clock::NodeClock;
 use super::metrics::RequestMetrics;
 use super::platform::{Platform, WritePlace};
+use super::snapshot_cut::SnapshotCut;
 use super::statistics::Statistics;
 use super::traces::Traces;
 use super::watermark::RepairWatermark;
@@ -38,6 +39,7 @@ pub(super) struct Context {
     /// Locked while some partitions are purged. Ranges are not copied to new replicas meanwhile, so that whoever copies
     /// knows that no tombstone of them is purged before all is copied.
     pub purging: Mutex<()>,
+    pub cut: SnapshotCut,
     /// Counters of clients' requests.
     pub metrics: RequestMetrics,
     pub statistics: Statistics,
@@ -46,6 +48,8 @@ pub(super) struct Context {
     pub live_settings: RwLock<Settings>,
     /// The duration from which a request counts as slow, in microseconds.
     pub slow_us: AtomicU64,
+    /// Replicas cut their answers to clients' reads at this size, in bytes, if the statement's own limit is higher.
+    pub answer_bytes_max: AtomicU32,
     /// Chooses what is written to the audit log; `None` if there is none.
     pub audit: Option<AuditFilter>,
     /// The newest view; `None` before the node is a member of a cluster.
@@ -73,6 +77,7 @@ impl Context {
             traces: Traces::default(),
             live_settings: RwLock::new(config.settings.clone()),
             slow_us: AtomicU64::new(slow_us(&config.settings)),
+            answer_bytes_max: AtomicU32::new(u32::MAX),
             local,
             config,
             store,
@@ -81,6 +86,7 @@ impl Context {
             started_s,
             watermark,
             purging: Mutex::new(()),
+            cut: SnapshotCut::default(),
             metrics,
             audit,
             view,
@@ -130,8 +136,21 @@ impl Context {
     /// Raises the [floor](RepairWatermark::floor) of ballots. Returns the time in seconds since 1970; `None` if the clock is wrong.
     pub fn raise_floor(&self) -> Option<i64> {
         let now_s = self.clock.trusted_wall_us()?.div_euclid(1_000_000);
+        if let Some(by_s) = self.watermark.forget_if_ahead(&self.store, now_s) {
+            tracing::error!(
+                "the clocks have gone back by at least {by_s} s, so repair establishes the watermarks again. If the clocks were \
+                 ahead, values with a TTL, tombstones, hints and snapshots may have been removed that much too early"
+            );
+        }
         self.watermark.raise_floor(now_s);
         Some(now_s)
+    }
+
+    /// The time in seconds since 1970, if this node trusts its clock and another node's clock agrees. A node also trusts a clock
+    /// that only wins a tie, which is not enough to remove data.
+    pub fn confirmed_now_s(&self, view: &View) -> Option<i64> {
+        let now_s = self.clock.trusted_wall_us()?.div_euclid(1_000_000);
+        (view.metadata.members.len() <= 1 || self.clock.is_confirmed()).then_some(now_s)
     }
 
     /// The monotonic time.
@@ -154,7 +173,18 @@ impl Context {
 
     /// Sends a message stamped with this node's hybrid logical clock, so that the receiver's next timestamps are later.
     pub fn send(&self, to: Destination, message: PeerMessage) {
+        if self.cut.is_marking() {
+            return self.send_marked(to, message);
+        }
         self.platform.send(to, self.clock.stamped(message));
+    }
+
+    #[cold]
+    fn send_marked(&self, to: Destination, message: PeerMessage) {
+        match self.cut.mark(&to, message) {
+            Some(message) => self.platform.send(to, self.clock.stamped(message)),
+            None => tracing::warn!("a message to another node cannot be encoded"),
+        }
     }
 }
 

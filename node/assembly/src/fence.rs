@@ -5,7 +5,8 @@
 //!
 //! A snapshot counts as such a change, so that a node that was away takes its checkpoint before it gets later writes by
 //! hints, repair or read repair. Requests of clients are fenced by a snapshot only from the view after the snapshot's
-//! first, so that they do not wait while the live replicas take their checkpoints. A node that comes back causes a new view.
+//! first, so that they are not begun anew while the live replicas take their checkpoints. A node that comes back causes a new view.
+//! From format version 7 on, [`snapshot_cut`](super::snapshot_cut) keeps all later messages from a node that has no checkpoint.
 
 use starling_cluster::LogPosition;
 use starling_message::{Fence, ReplicaAnswer, ReplicaFailure};

@@ -13,6 +13,7 @@
 //! - [`clock`]: timestamps (hybrid logical clock), and whether this node's clock is good enough to coordinate.
 //! - [`bootstrap`]: reports the ranges that this node has become a complete replica of.
 //! - [`indexing`]: builds, sweeps and verifies this node's secondary indexes.
+//! - [`snapshot_checkpoints`] and [`snapshot_cut`] take this node's part of a snapshot; [`restore`] merges such parts.
 //! - [`watermark`]: the repair watermark, which decides when tombstones may be purged.
 //! - [`handoff`] (hinted handoff), [`anti_entropy`] (repair in the background), [`resync`] (catching up after a lost
 //!   end of the commit log): bring replicas up to date that have missed writes.
@@ -38,8 +39,10 @@ mod member_lines;
 mod platform;
 mod purging;
 mod request;
+pub mod restore;
 mod resync;
 mod snapshot_checkpoints;
+mod snapshot_cut;
 pub mod statistics;
 pub mod traces;
 mod view;
@@ -213,6 +216,12 @@ impl Node {
         self.context.clock.is_open()
     }
 
+    /// Has replicas cut their answers to this node's reads at so many bytes. The simulation uses it, so that small data is read in
+    /// several parts.
+    pub fn limit_answers(&self, bytes: u32) {
+        self.context.answer_bytes_max.store(bytes, Ordering::Relaxed);
+    }
+
     /// The node's hybrid logical clock.
     pub fn clock(&self) -> &NodeClock {
         &self.context.clock
@@ -336,7 +345,13 @@ impl Node {
         let Stamped { stamp, message } = stamped;
         // A stamp beyond the allowed clock skew is counted and not adopted.
         let _ = self.context.clock.observe(stamp);
+        self.take_message(from, message);
+    }
+
+    #[inline]
+    fn take_message(&self, from: HostId, message: PeerMessage) {
         match message {
+            PeerMessage::AfterSnapshot(marked) => self.on_marked_message(from, marked),
             PeerMessage::Request { coordinator, reply_to, fence, request } => match request {
                 ReplicaRequest::Partition(_) | ReplicaRequest::BatchLog(_) => {
                     self.coordinator.on_request(coordinator, reply_to, fence, request)
@@ -351,6 +366,7 @@ impl Node {
             PeerMessage::Gossip { .. } | PeerMessage::Cluster(..) => {
                 self.log.on_message(from, message);
                 // They may have waited for an entry that has just come.
+                self.release_marked_messages();
                 self.coordinator.resume_parked();
             }
         }
@@ -418,6 +434,7 @@ impl Node {
         let is_leaving = self.view().is_some_and(|view| view.is_leaving());
         let has_duties = is_leaving && (self.has_clients.load(Ordering::Relaxed) || self.keeps_writes());
         self.log.tick(has_duties);
+        self.release_marked_messages();
         self.bootstrap.tick();
         self.anti_entropy.observe_load();
         self.context.clock.tick(self.view().as_deref());

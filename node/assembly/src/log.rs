@@ -97,6 +97,8 @@ impl EpochLog {
             is_halted: AtomicBool::new(false),
             has_untrimmed_checkpoints,
         };
+        // Other nodes may still lack the checkpoint that this node took before its restart.
+        log.cluster.lock().metadata().into_iter().for_each(|metadata| log.context.cut.begin(metadata));
         // Builds the first view from the stored log.
         log.update(|cluster, _| log.announce_checkpoints(cluster));
         log
@@ -209,6 +211,7 @@ impl EpochLog {
         self.update(|cluster, now_ms| {
             cluster.set_duties(has_duties);
             cluster.tick(now_ms, &mut random);
+            self.context.cut.follow_gossip(cluster);
         });
     }
 

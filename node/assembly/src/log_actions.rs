@@ -79,6 +79,7 @@ impl EpochLog {
                 && after.last_snapshot() > before.position
             {
                 has_new_snapshot = true;
+                self.context.cut.begin(after);
                 self.actions.lock().is_paused = true;
                 let mut take = || self.take_checkpoints(before, after);
                 MutexGuard::unlocked(cluster, || self.context.platform.wait_for_disk(&mut take));

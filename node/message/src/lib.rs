@@ -1,6 +1,7 @@
 //! Messages between nodes. Pure. docs/FORMATS.md describes their encoding.
 
 mod admin;
+mod after_snapshot;
 mod inbox;
 mod trace;
 mod transaction;
@@ -12,6 +13,7 @@ use starling_ring::{HostId, Token};
 use uuid::Uuid;
 
 pub use admin::AdminMessage;
+pub use after_snapshot::{AfterSnapshot, CUTS_SINCE};
 pub use inbox::Inbox;
 use starling_cluster::LogPosition;
 use starling_cluster::message::ClusterTraffic;
@@ -347,6 +349,9 @@ pub enum PeerMessage {
     /// A message about a traced request.
     #[serde(with = "VariantSince::<6>")]
     Trace(TraceMessage),
+    /// A message about data from a node that has begun its checkpoint for a snapshot.
+    #[serde(with = "VariantSince::<7>")]
+    AfterSnapshot(AfterSnapshot),
 }
 
 impl From<ClusterTraffic> for PeerMessage {
@@ -430,6 +435,7 @@ impl PeerMessage {
             PeerMessage::Request { request: ReplicaRequest::Partition(_), .. } => 9,
             PeerMessage::Request { request: ReplicaRequest::BatchLog(_), .. } => 10,
             PeerMessage::Trace(_) => 11,
+            PeerMessage::AfterSnapshot(enclosed) => enclosed.kind(),
         }
     }
 
@@ -447,6 +453,7 @@ impl PeerMessage {
             } if rows.0.len() > DATA_LANE_BYTES_MAX => Lane::Bulk,
             // A message about a traced request must arrive before that request or its answer.
             PeerMessage::Request { .. } | PeerMessage::Answer { .. } | PeerMessage::Trace(_) => Lane::Data,
+            PeerMessage::AfterSnapshot(enclosed) => enclosed.lane(),
         }
     }
 }

@@ -25,6 +25,9 @@ pub(crate) fn run(bytes: &[u8]) {
         PeerMessage::Answer { answer: ReplicaAnswer::Data(data), .. } => {
             let _ = ReadResult::decode(&data.0);
         }
+        PeerMessage::AfterSnapshot(marked) => {
+            let _ = marked.open();
+        }
         _ => {}
     }
     let Ok(again) = codec::encode(&message) else { panic!("a message that was read cannot be written") };

@@ -46,6 +46,7 @@ pub(super) fn routes(node: Arc<Node>, world: Arc<World>) -> (Router, Router) {
         .route("/v1/restore", get(restore_progress).post(restore));
     let internal = Router::new()
         .route("/internal/snapshots", get(own_checkpoints))
+        .route(snapshots::PREPARE_PATH, post(prepare))
         .route("/internal/snapshots/file", get(file))
         .route("/internal/restore", get(unfinished_restores).post(resume));
     (public.with_state(backups.clone()), internal.with_state(backups))
@@ -81,6 +82,10 @@ async fn take(State(backups): Shared, RawQuery(query): RawQuery, headers: Header
         Box::pin(async move { snapshots::take_and_seal(node, world, new, patience(query.as_deref())?).await })
     })
     .await
+}
+
+async fn prepare(State(backups): Shared) -> Response {
+    answer::<()>(Ok(snapshots::prepare(backups.world.clone()).await.map(|()| Value::Null).map_err(failed)))
 }
 
 async fn progress(State(backups): Shared, RawQuery(query): RawQuery) -> Response {

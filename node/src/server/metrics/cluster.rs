@@ -21,6 +21,11 @@ pub(super) fn write(page: &mut Page<'_>, node: &Node) -> fmt::Result {
     )?;
     page.counter("gossip_rounds", "Gossip rounds that this node began.", node.log.gossip_rounds())?;
     page.bounded("operations_parked", "Operations that wait for the log, to begin anew.", node.depths().parked)?;
+    page.bounded(
+        "snapshot_held_bytes",
+        "Messages that wait until this node has taken its checkpoint.",
+        node.held_for_snapshot(),
+    )?;
     page.counter(
         "operations_begun_anew",
         "Operations that began anew, because the owners of their data had changed.",

@@ -4,18 +4,26 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
-use axum::http::StatusCode;
+use axum::http::{Method, StatusCode};
 use serde_json::{Value, json};
 use starling_assembly::{CheckpointProgress, Node, NodeStatus};
 use starling_cluster::snapshots::{ClusterSnapshot, NewSnapshot, check_location, place_of};
 use starling_cluster::{ChangeRequest, Metadata};
+use starling_message::CUTS_SINCE;
 use starling_ring::HostId;
+use tokio::task::JoinSet;
 
-use crate::server::archive::{Archive, status};
+use crate::server::archive::{Archive, on_thread, status};
 use crate::server::metrics::moment;
 use crate::server::operations::changes::{Refused, change};
 use crate::server::world::World;
 
+/// The route by which other nodes call [`prepare`].
+pub(crate) const PREPARE_PATH: &str = "/internal/snapshots/prepare";
+/// Maximum time to wait for the flushes before a snapshot.
+const PREPARE_TIMEOUT: Duration = Duration::from_secs(5);
+/// Memtables up to this size are not flushed before a snapshot: their commit log is copied within milliseconds.
+const UNFLUSHED_BYTES_MAX: u64 = 8 << 20;
 /// Maximum time to wait until all live members have their checkpoints.
 const CHECKPOINTS_TIMEOUT: Duration = Duration::from_secs(30);
 /// Interval between checks whether all live members have their checkpoints.
@@ -99,7 +107,7 @@ pub async fn take_and_seal(
     patience: Duration,
 ) -> Result<Value, Refused> {
     let (name, has_location) = (new.name.clone(), new.to.is_some());
-    let taken = take(node.clone(), new, patience).await;
+    let taken = take(node.clone(), &world, new, patience).await;
     if has_location || taken.is_err() {
         world.uploads.backup_failures.fetch_add(u64::from(has_location && taken.is_err()), Ordering::Relaxed);
         return taken;
@@ -121,12 +129,37 @@ pub(crate) async fn wait_until_sealed(node: &Arc<Node>, world: &Arc<World>, name
     }
 }
 
+/// Flushes large memtables, so that this node's checkpoint is quick. Requests between nodes wait while it is taken.
+///
+/// # Errors
+/// If the disk fails.
+pub(crate) async fn prepare(world: Arc<World>) -> Result<(), String> {
+    let is_large = world.store.engine().size().unflushed_bytes > UNFLUSHED_BYTES_MAX;
+    on_thread(move || if is_large { world.store.flush().map_err(|error| error.to_string()) } else { Ok(()) }).await?
+}
+
+/// Has all live nodes [`prepare`]. A node that fails to do so only takes longer for its checkpoint.
+async fn prepare_all(node: &Arc<Node>, world: &Arc<World>) {
+    let Some(log) = node.log.status().filter(|log| log.metadata.format_version >= CUTS_SINCE) else { return };
+    let mut calls = JoinSet::new();
+    for host in log.nodes.iter().filter(|other| other.alive).map(|other| other.host_id) {
+        let (node, world) = (node.clone(), world.clone());
+        calls.spawn(async move {
+            match host == node.host_id() {
+                true => _ = prepare(world).await,
+                false => _ = world.relay.call(&node, host, &Method::POST, PREPARE_PATH, PREPARE_TIMEOUT).await,
+            }
+        });
+    }
+    let _ = tokio::time::timeout(PREPARE_TIMEOUT, calls.join_all()).await;
+}
+
 /// Takes a snapshot. When this returns, every live member has its checkpoint. If the request
 /// has a backup location (`to`), the members upload their checkpoints afterwards.
 ///
 /// # Errors
 /// If the snapshot cannot be created, or a live member does not take its checkpoint in time.
-async fn take(node: Arc<Node>, new: NewSnapshot, patience: Duration) -> Result<Value, Refused> {
+async fn take(node: Arc<Node>, world: &Arc<World>, new: NewSnapshot, patience: Duration) -> Result<Value, Refused> {
     let name = new.name.clone();
     if let Some(to) = &new.to {
         check_location(to).map_err(|error| Refused::new(StatusCode::BAD_REQUEST, error))?;
@@ -134,6 +167,7 @@ async fn take(node: Arc<Node>, new: NewSnapshot, patience: Duration) -> Result<V
             .await
             .map_err(|error| Refused::new(StatusCode::CONFLICT, error))?;
     }
+    prepare_all(&node, world).await;
     let metadata = change(&node, ChangeRequest::take_snapshot(new)).await?;
     let at = metadata.snapshots.iter().find(|snapshot| snapshot.name == name).map(|snapshot| snapshot.position);
     let Some(position) = at else {

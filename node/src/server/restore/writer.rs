@@ -5,16 +5,14 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use parking_lot::{Condvar, Mutex};
+use starling_assembly::Node;
 use starling_assembly::client::{ClientResponse, ClientSink, ClientTicket};
-use starling_assembly::{Node, for_each_logged_batch};
+use starling_assembly::restore::{full_scan, logged_parts, read_merged};
 use starling_catalog::schema::Table;
 use starling_coordinate::counter::combine_shards;
 use starling_cql_lite::protocol::error::CqlError;
-use starling_repair::reconcile;
-use starling_ring::Token;
-use starling_storage::model::{Mutation, Partition, ReadCommand, ReadResult, ReadTarget, TableRef};
-use starling_storage::store::{Store, StoreError};
-use starling_storage::stub;
+use starling_storage::model::{Partition, ReadCommand, TableRef};
+use starling_storage::store::Store;
 
 use super::progress::Tracker;
 use super::resume::{TableProgress, Unfinished};
@@ -23,8 +21,6 @@ use super::split::{split, split_off_half};
 /// Maximum number of writes in flight. A higher value restores faster, but leaves less capacity for clients. Sensible
 /// range: 16 to 1,024.
 const IN_FLIGHT_MAX: usize = 128;
-/// Size of a page that is read from the checkpoints, in bytes.
-const PAGE_BYTES: u32 = 1 << 20;
 /// Larger partitions and rows are split into mutations of this size, in bytes.
 const MUTATION_BYTES_MAX: usize = 512 << 10;
 /// Interval at which the progress is recorded. A resumed restore repeats the writes since then.
@@ -133,12 +129,7 @@ impl<'a> Writer<'a> {
 
     /// Writes a table's part of the batches that were in a node's batch log when the snapshot was taken.
     fn replay_batches(&mut self, checkpoint: &Store, source: &Table, target: &Arc<Table>) -> Result<(), String> {
-        let mut partitions = Vec::new();
-        for_each_logged_batch(checkpoint, |batch, _| {
-            let mutations = batch.mutations.iter().filter_map(|mutation| Mutation::decode(&mutation.0).ok());
-            partitions
-                .extend(mutations.filter(|mutation| mutation.table == source.table).map(|mutation| mutation.partition));
-        })?;
+        let partitions = logged_parts(checkpoint, source.table)?;
         for piece in partitions.into_iter().flat_map(|partition| split(partition, MUTATION_BYTES_MAX)) {
             self.wait_for(IN_FLIGHT_MAX - 1, target)?;
             self.write(piece, 1, target);
@@ -198,88 +189,4 @@ impl<'a> Writer<'a> {
 /// Whether the coordinator has refused a write because of `max_mutation_size`. The protocol has no error code for that.
 fn is_too_large(error: &CqlError) -> bool {
     matches!(error, CqlError::Invalid(message) if message.contains("too large for the maximum size"))
-}
-
-/// The command that reads the first page of a full table scan.
-fn full_scan(table: TableRef, has_clustering: bool) -> ReadCommand {
-    ReadCommand {
-        table,
-        has_clustering,
-        // Read tombstones of any age, because another checkpoint may still hold the data that they delete.
-        gc_grace_s: u32::MAX,
-        target: ReadTarget::TokenRange { start: Token::MIN, end: Token::MAX },
-        slices: Vec::new(),
-        reversed: false,
-        row_limit: u32::MAX,
-        per_partition_limit: u32::MAX,
-        size_limit_bytes: PAGE_BYTES,
-        now_s: 0,
-        resume: None,
-        narrowing: None,
-    }
-}
-
-/// Reads one page from every checkpoint and merges the pages. The merge must happen before the write: a tombstone that
-/// only one checkpoint has may be old enough for the replicas to purge it at once, and the deleted data from another
-/// checkpoint would then come back.
-fn read_merged(checkpoints: &[Store], command: &ReadCommand) -> Result<ReadResult, StoreError> {
-    let pages = checkpoints.iter().map(|checkpoint| checkpoint.read(command)).collect::<Result<Vec<_>, _>>()?;
-    let mut merged = reconcile(command, pages.into_iter().enumerate().collect()).result;
-    // This cluster may write an older format version than the cluster that took the snapshot.
-    merged.partitions.iter_mut().for_each(stub::replace_by_tombstones);
-    Ok(merged)
-}
-
-#[cfg(test)]
-mod tests {
-    use bytes::Bytes;
-    use starling_storage::engine::Durability;
-    use starling_storage::engine::memory::{MemoryEngine, MemorySettings};
-    use starling_storage::model::{
-        Cell, CellContent, ColumnData, ColumnId, Deletion, Expiry, Marker, Mutation, Row, TableId,
-    };
-    use starling_storage::store::StoreSettings;
-
-    use super::*;
-
-    const TABLE: TableRef = TableRef { id: TableId(1_024), incarnation: 0 };
-
-    fn checkpoint(row: Row) -> Store {
-        let store = Store::open(Arc::new(MemoryEngine::new(MemorySettings::default())), StoreSettings::default());
-        let store = store.expect("an empty engine");
-        let key = Bytes::from_static(b"key");
-        let rows = vec![(Bytes::new(), row)];
-        let (deletion, range_tombstones, static_row) = (None, Vec::new(), None);
-        let partition = Partition { token: Token::from_key(&key), key, deletion, range_tombstones, static_row, rows };
-        store.commit(&[Mutation { table: TABLE, issue_stamp: 0, partition }], Durability::Sync).expect("it is open");
-        store
-    }
-
-    #[test]
-    fn a_stub_is_restored_as_a_tombstone() {
-        let row = |content: CellContent| {
-            let cells = vec![Cell { path: None, timestamp_us: 1, content }];
-            Row { columns: vec![ColumnData { column: ColumnId(1), deletion: None, cells }], ..Row::default() }
-        };
-        let stub = CellContent::Live { value: vec![7; 8].into(), expiry: Some(Expiry { ttl_s: 0, expires_at_s: 9 }) };
-        let page = read_merged(&[checkpoint(row(stub))], &full_scan(TABLE, false)).expect("the checkpoint is readable");
-        assert_eq!(
-            page.partitions[0].rows[0].1,
-            row(CellContent::Tombstone { local_deletion_time_s: 9, issue_stamp: 0 })
-        );
-    }
-
-    #[test]
-    fn a_row_deleted_in_one_checkpoint_is_not_resurrected_by_another() {
-        let marker = Some(Marker { timestamp_us: 1, expiry: None });
-        let written = checkpoint(Row { marker, deletion: None, columns: Vec::new() });
-        let deletion = Some(Deletion { timestamp_us: 2, local_deletion_time_s: 1, issue_stamp: 0 });
-        let deleted = checkpoint(Row { marker: None, deletion, columns: Vec::new() });
-        let page = read_merged(&[deleted, written], &full_scan(TABLE, false)).expect("the checkpoints are readable");
-        let [partition] = &page.partitions[..] else { panic!("{page:?}") };
-        assert_eq!(
-            partition.rows.iter().map(|(_, row)| (row.marker, row.deletion)).collect::<Vec<_>>(),
-            [(None, deletion)]
-        );
-    }
 }

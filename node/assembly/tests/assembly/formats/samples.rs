@@ -16,9 +16,9 @@ use starling_cql_lite::ast::Permission;
 use starling_cql_lite::parser::parse_statement;
 use starling_format::FormatVersion;
 use starling_message::{
-    ClockMessage, ClusterMessage, Fence, JoinAnswer, LiveData, LiveReadRequest, OperationId, Payload, PeerMessage,
-    ReplicaAnswer, ReplicaFailure, ReplicaRequest, ReplyTo, SenderState, Stamped, StreamPart, StreamRequest,
-    StreamWanted, SyncAnswer, SyncAsk, SyncMessage,
+    AfterSnapshot, CUTS_SINCE, ClockMessage, ClusterMessage, Fence, JoinAnswer, LiveData, LiveReadRequest, OperationId,
+    Payload, PeerMessage, ReplicaAnswer, ReplicaFailure, ReplicaRequest, ReplyTo, SenderState, Stamped, StreamPart,
+    StreamRequest, StreamWanted, SyncAnswer, SyncAsk, SyncMessage,
 };
 use starling_ordering::paxos::{Acceptance, AcceptorReply, Ballot};
 use starling_repair::sync::{
@@ -407,7 +407,9 @@ pub fn messages(version: FormatVersion) -> Vec<(String, Stamped)> {
     let streams = if version >= RANGES_MOVE_SINCE { streams() } else { Vec::new() };
     let admin = [super::admin::messages(version), super::traces::messages(version)].concat();
     let all = [requests(version), gossip(), log_messages(version), clocks.collect(), comparisons(), streams, admin];
-    let all = all.concat();
+    let mut all = all.concat();
+    let marked = AfterSnapshot::enclose(LogPosition::ZERO.next(), &all[0]).filter(|_| version >= CUTS_SINCE);
+    all.extend(marked.map(PeerMessage::AfterSnapshot));
     let stamped = |message| Stamped { stamp: 1_790_000_000_000_000, message };
     all.into_iter().map(|message| (name(&message), stamped(message))).collect()
 }
@@ -416,6 +418,7 @@ pub fn messages(version: FormatVersion) -> Vec<(String, Stamped)> {
 pub const NAMES: &[&str] = &[
     "admin request",
     "admin response",
+    "after snapshot",
     "answer applied",
     "answer data",
     "answer digest",
@@ -512,6 +515,7 @@ fn name(message: &PeerMessage) -> String {
         PeerMessage::Sync(message) => comparison_name(message),
         PeerMessage::Admin(message) => super::admin::name(message),
         PeerMessage::Trace(message) => super::traces::name(message),
+        PeerMessage::AfterSnapshot(_) => "after snapshot",
     }
     .into()
 }
