@@ -20,7 +20,7 @@ pub struct Arguments {
     /// What is simulated.
     #[arg(long, value_name = "NAME", value_enum, default_value_t = Scenario::Data)]
     pub scenario: Scenario,
-    /// Simulated seconds of faults and load per seed; 100 of them, 40 in the scenario `log`, 15 in `transactions` and `indexes`.
+    /// Simulated seconds of faults and load per seed; 100 in the scenario `data`, 40 in `log`, 20 in `mixed`, else 15.
     #[arg(long, value_name = "S")]
     seconds: Option<u64>,
     /// No faults, and one client: what is planted must not show.
@@ -66,6 +66,8 @@ pub enum Scenario {
     Transactions,
     /// Whole nodes; queries by index and vector searches, while indexes are created and dropped.
     Indexes,
+    /// Whole nodes; each seed draws any of the workloads, operations and faults.
+    Mixed,
 }
 
 impl Scenario {
@@ -75,6 +77,7 @@ impl Scenario {
             Scenario::Log => "log",
             Scenario::Transactions => "transactions",
             Scenario::Indexes => "indexes",
+            Scenario::Mixed => "mixed",
         }
     }
 }
@@ -115,6 +118,7 @@ pub fn scenario_of(ground: Ground) -> Scenario {
         Ground::Log => Scenario::Log,
         Ground::Transactions => Scenario::Transactions,
         Ground::Indexes => Scenario::Indexes,
+        Ground::Mixed => Scenario::Mixed,
     }
 }
 
@@ -145,6 +149,7 @@ impl Arguments {
             Scenario::Data => 100,
             Scenario::Log => 40,
             Scenario::Transactions | Scenario::Indexes => 15,
+            Scenario::Mixed => 20,
         })
     }
 
@@ -156,6 +161,9 @@ impl Arguments {
                 focus.name(),
                 scenario_of(focus.scenario()).name()
             ));
+        }
+        if self.calm && self.scenario == Scenario::Mixed {
+            return Some("the scenario `mixed` has no runs without faults".into());
         }
         match self.plant {
             Some(_) if !CAN_BE_PLANTED => Some("this build cannot plant bugs: build it with --features planted".into()),
@@ -193,6 +201,7 @@ impl Arguments {
             Scenario::Log => LogWorld::new(seed, &options).run(seconds),
             Scenario::Transactions => World::with_transactions(seed, options).run(seconds),
             Scenario::Indexes => World::with_indexes(seed, options).run(seconds),
+            Scenario::Mixed => World::mixed(seed, options).run(seconds),
         }
     }
 

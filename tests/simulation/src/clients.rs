@@ -11,15 +11,15 @@ use crate::ddl::{Element, Step};
 use crate::oracle::Outcome;
 use crate::random::Random;
 use crate::shape::Shape;
-use crate::wide::{self, ModelClient};
+use crate::wide::ModelClient;
 
 /// The operation that a client has under way. Traces print these names.
 #[derive(Clone, Debug)]
 pub enum ClientOperation {
     /// None: think time.
     Thinking,
-    /// Creating the keyspace and the tables.
-    Setup { step: usize },
+    /// Creating the keyspace, or a table of the workload with this index.
+    Setup { workload: usize },
     /// Raising the replication factor.
     Replicating,
     /// Writing (or deleting) a register.
@@ -46,11 +46,11 @@ pub enum ClientOperation {
     Recalling { key: i32 },
     /// A request whose clock stamp is minutes ahead of all clocks.
     Misleading,
-    /// An attempt of a request of the scenario `transactions`.
+    /// A request on a table with conditional writes.
     Transacting,
-    /// A schema change in the scenarios `transactions` and `indexes`.
+    /// A schema change that its workload remembers.
     Administering,
-    /// A write or a page of a query in the scenario `indexes`.
+    /// A write or a page of a query on a table with indexes.
     Indexing,
 }
 
@@ -77,6 +77,10 @@ impl ClientOperation {
 
 /// A client.
 pub struct Client {
+    /// The index of its workload.
+    pub workload: usize,
+    /// Whether a script has it send one request.
+    pub is_scripted: bool,
     pub session: Session,
     pub operation: ClientOperation,
     /// Number of the request under way, or 0. Responses to earlier requests are ignored.
@@ -99,6 +103,8 @@ impl Client {
     pub fn new(random: &mut Random) -> Self {
         let think = random.between(20_000, 120_000);
         Client {
+            workload: 0,
+            is_scripted: false,
             session: Session::default(),
             operation: ClientOperation::Thinking,
             request: 0,
@@ -115,24 +121,13 @@ impl Client {
 /// `gc_grace_seconds` of the tables with deletions: less than a machine may be away.
 pub const GC_GRACE_S: u32 = 30;
 
-/// The statement of a setup step; `None` after the last one.
-pub fn setup(shape: &Shape, step: usize) -> Option<String> {
-    if let Some(profile) = &shape.transactions {
-        return profile.setup(shape, step);
-    }
-    if let Some(profile) = &shape.indexes {
-        return profile.setup(shape, step);
-    }
-    match step {
-        0 => Some(format!("CREATE KEYSPACE sim WITH replication = {}", shape.replication(shape.replicas))),
-        1 => Some("CREATE TABLE sim.registers (k int PRIMARY KEY, v bigint)".into()),
-        2 => Some("CREATE TABLE sim.scratch (k int PRIMARY KEY, v bigint)".into()),
-        3 | 4 => Some(format!("{} AND gc_grace_seconds = {GC_GRACE_S}", wide::SETUP[step - 3])),
-        5 => Some("CREATE TABLE sim.lists (k int PRIMARY KEY, l list<bigint>)".into()),
-        6 => Some("CREATE TABLE sim.diaries (k int PRIMARY KEY, v bigint)".into()),
-        _ => None,
-    }
-}
+/// The tables of the registers and lists.
+pub const TABLES: [&str; 4] = [
+    "CREATE TABLE sim.registers (k int PRIMARY KEY, v bigint)",
+    "CREATE TABLE sim.scratch (k int PRIMARY KEY, v bigint)",
+    "CREATE TABLE sim.lists (k int PRIMARY KEY, l list<bigint>)",
+    "CREATE TABLE sim.diaries (k int PRIMARY KEY, v bigint)",
+];
 
 /// The statement that raises the replication factor.
 pub fn replicate(shape: &Shape) -> ClientRequest {
@@ -279,7 +274,9 @@ pub fn list_read(response: &ClientResponse) -> Result<Vec<i64>, String> {
 pub fn response_summary(response: &ClientResponse) -> String {
     match response {
         ClientResponse::Error(error) => error.to_string(),
-        ClientResponse::Rows { .. } => format!("{:?}", read_value(response)),
+        ClientResponse::Rows { page, .. } => {
+            format!("{} rows, {:?}", page.row_count(), read_value(response).ok().flatten())
+        }
         _ => "done".into(),
     }
 }

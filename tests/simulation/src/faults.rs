@@ -2,6 +2,7 @@
 
 use std::sync::atomic::Ordering;
 
+use crate::features::Feature;
 use crate::nemesis::{self, Fault};
 use crate::network::Weather;
 use crate::world::{Event, Phase, World};
@@ -18,10 +19,16 @@ impl World {
         let pause_us = self.random.between(least_us, most_us);
         self.after(pause_us, Event::Nemesis);
         let fault = nemesis::draw(&mut self.random, &self.shape, self.machines.len()).at_pace(self.shape.pace);
+        self.cause(fault);
+    }
+
+    /// Gives a fault its number, and injects it unless `--skip-faults` leaves it out.
+    pub(crate) fn cause(&mut self, fault: Fault) {
         self.faults += 1;
-        if self.options.skipped_faults.contains(&self.faults) {
+        if self.phase != Phase::Faults || self.options.skipped_faults.contains(&self.faults) {
             return;
         }
+        fault.feature().into_iter().for_each(|feature| self.note(feature));
         self.trace_event(4, self.faults, 0);
         let (now, number) = (self.now(), self.faults);
         self.trace.add_line(now, format_args!("fault {number}: {fault:?}"));
@@ -60,12 +67,38 @@ impl World {
                 self.after(for_us, Event::DiskFast { node });
             }
             Fault::Damage { node } => self.machines[node].damage(),
-            Fault::Wipe { node, back_after_us } if self.shape.may_lose_disk && !self.has_lost_disk() => {
-                self.wipe(node, back_after_us);
+            Fault::Wipe { node, back_after_us } if self.may_wipe(node) => self.wipe(node, back_after_us),
+            Fault::WrongClocks { nodes, ahead_us, for_us } => {
+                let (restarts, spread_us) = (self.random.one_in(3), self.random.pick(&[1, 500_000, 3_000_000]));
+                for node in nodes {
+                    self.machines[node].clock.ahead_us.store(ahead_us, Ordering::Relaxed);
+                    let delay_us = for_us + self.random.below(spread_us);
+                    self.after(delay_us, Event::CorrectClock { node, restarts });
+                }
             }
             Fault::Clock { node, ahead_us } => self.machines[node].clock.ahead_us.store(ahead_us, Ordering::Relaxed),
             Fault::DiskError { .. } | Fault::DiskFull { .. } | Fault::Wipe { .. } => {}
         }
+    }
+
+    /// Sets a machine's clock to the true time, perhaps while its node is down.
+    pub(crate) fn correct_clock(&mut self, node: usize, restarts: bool) {
+        let now = self.now();
+        self.trace.add_line(now, format_args!("the clock of node {node} is corrected"));
+        if restarts && matches!(self.phase, Phase::Setup | Phase::Faults) {
+            self.power_cycle(&[node], 300_000);
+        }
+        self.machines[node].clock.ahead_us.store(0, Ordering::Relaxed);
+    }
+
+    /// One disk may be lost. In the scenario `mixed` its node must be a member that can be replaced.
+    fn may_wipe(&self, node: usize) -> bool {
+        let host = self.machines[node].host_id;
+        let can_replace = |metadata: std::sync::Arc<starling_cluster::Metadata>| {
+            metadata.can_move_ranges() && metadata.member(host).is_some() && !metadata.leaving.contains(&host)
+        };
+        let is_possible = self.shape.mix.is_none() || self.newest_metadata().is_some_and(can_replace);
+        self.shape.may_lose_disk && !self.has_lost_disk() && is_possible
     }
 
     /// Replaces a machine's disk by an empty one. The node that starts there replaces the last one, or must be refused.
@@ -73,6 +106,7 @@ impl World {
         if self.machines[node].life.is_some() {
             self.crash(node);
         }
+        self.note(Feature::LostDisk);
         self.by_host.remove(&self.machines[node].host_id);
         // Before all nodes are upgraded, a cluster with tables cannot change its members.
         let can_change = self.newest_metadata().is_some_and(|metadata| metadata.can_move_ranges());
@@ -90,7 +124,11 @@ impl World {
         for &node in nodes {
             if self.machines[node].life.is_some() {
                 self.crash(node);
-                let longer_us = if std::mem::take(&mut self.shape.stays_away) { LONG_AWAY_US } else { 0 };
+                let longer_us = if self.phase != Phase::Setup && std::mem::take(&mut self.shape.stays_away) {
+                    LONG_AWAY_US
+                } else {
+                    0
+                };
                 self.after(back_after_us + longer_us / self.shape.pace, Event::Start { node });
             }
         }

@@ -5,13 +5,14 @@
 //! node process on it, `network` and `nemesis` inject faults, `clients` and `load` generate the workload, and `oracle`
 //! checks the invariants. `hot_path` counts what requests cost, and `log` simulates the epoch log alone: membership and schema without data.
 //! `transactions` has the clients and oracles for conditional writes, counters and logged batches, and `indexes` those for
-//! queries by index.
+//! queries by index. `workloads` lists all workloads, and `mixed` runs any of them together.
 
 mod actions;
 mod clients;
 mod convergence;
 mod ddl;
 mod faults;
+mod features;
 mod focus;
 pub mod hot_path;
 pub mod indexes;
@@ -20,6 +21,7 @@ mod load;
 pub mod log;
 mod machine;
 mod members;
+mod mixed;
 mod model_clients;
 mod moved_ranges;
 mod nemesis;
@@ -36,8 +38,10 @@ mod trace;
 pub mod transactions;
 mod violations;
 mod wide;
+mod workloads;
 mod world;
 
+pub use features::Feature;
 pub use focus::Focus;
 pub use panics::has_overflow_checks;
 pub use strike::{Role, Strike};

@@ -8,6 +8,7 @@ use starling_ring::ConsistencyLevel;
 
 use crate::clients::{self, ClientOperation};
 use crate::ddl;
+use crate::features::Feature;
 use crate::focus::Focus;
 use crate::machine::Machine;
 use crate::oracle::{Outcome, hints, levels};
@@ -24,42 +25,29 @@ impl World {
             let missing = hints::missing(&self.machines, &self.by_host, &self.moved_ranges);
             missing.into_iter().for_each(|missing| self.violation(missing));
         }
-        if self.shape.transactions.is_some() && !matches!(self.phase, Phase::Setup | Phase::Convergence) {
-            return self.transaction_step(client);
-        }
-        if self.indexes.is_some() && !matches!(self.phase, Phase::Setup | Phase::Convergence) {
-            return self.index_step(client);
-        }
         // A read at ONE may be answered by a new replica that has no data yet.
-        let is_asked = self.clients.iter().any(|client| client.request != 0);
-        let is_idle = self.phase == Phase::Convergence && (self.has_replicas || client > 0 || is_asked);
-        if is_idle || self.phase == Phase::Setup && !self.all_ready() {
-            self.after(100_000, Event::ClientStep { client });
-            return;
+        let is_asked = || self.clients.iter().any(|client| client.request != 0);
+        let replicates = self.phase == Phase::Convergence && !self.has_replicas && client == 0 && !is_asked();
+        if let Some(node) = replicates.then(|| self.pick_node(client)).flatten() {
+            return self.send_request(client, node, ClientOperation::Replicating, clients::replicate(&self.shape));
         }
-        let open: Vec<usize> = (0..self.machines.len()).filter(|&n| self.is_open(n)).collect();
-        if open.is_empty() {
-            self.after(200_000, Event::ClientStep { client });
-            return;
+        if self.phase == Phase::Convergence || self.phase == Phase::Setup && !self.all_ready() {
+            return self.after(100_000, Event::ClientStep { client });
         }
-        let mut node = open[self.random.below(open.len() as u64) as usize];
-        let is_skipped = self.phase == Phase::Faults && {
-            self.operations_begun += 1;
-            self.options.skipped_operations.contains(&self.operations_begun)
-        };
-        if is_skipped {
-            let (low, high) = self.clients[client].think_us;
-            self.after((low + high) / 2, Event::ClientStep { client });
-            return;
+        self.workload_step(client);
+    }
+
+    /// Lets a client of the registers send its next request, or wait.
+    pub(crate) fn register_step(&mut self, client: usize) {
+        let Some(mut node) = self.pick_node(client) else { return self.idle(client) };
+        if self.skips_operation() {
+            return self.think(client);
         }
-        let (operation, body) = match self.next_model_request(client) {
-            Some(body) => (ClientOperation::Owning, body),
-            None => self.next_operation(client),
-        };
+        let (operation, body) =
+            if self.phase == Phase::Final { self.final_operation() } else { self.draw_operation(client) };
         if let Some(only) = read_your_writes::only_coordinator(&operation, client, self.shape.nodes) {
-            if !open.contains(&only) {
-                self.after(200_000, Event::ClientStep { client });
-                return;
+            if !self.is_open(only) {
+                return self.idle(client);
             }
             node = only;
         }
@@ -69,7 +57,7 @@ impl World {
 
     /// Whether all nodes are back, and have finished the work that the faults have left them.
     fn has_healed(&self) -> bool {
-        self.all_ready() && self.hints_are_delivered() && self.is_settled() && self.unfinished_transactions().is_none()
+        self.all_ready() && self.hints_are_delivered() && self.is_settled() && self.unfinished_workload().is_none()
     }
 
     /// Sends a client's request to its coordinator.
@@ -100,44 +88,28 @@ impl World {
         life.is_some_and(|life| !is_end || life.node.clock().metrics().is_trusted)
     }
 
-    fn next_operation(&mut self, client: usize) -> (ClientOperation, ClientRequest) {
-        match self.phase {
-            Phase::Setup => {
-                let step = if let ClientOperation::Setup { step } = self.clients[client].operation { step } else { 0 };
-                let text = clients::setup(&self.shape, step).unwrap_or_default();
-                (ClientOperation::Setup { step }, clients::plain(&text))
-            }
-            Phase::Faults | Phase::Healing => self.draw_operation(client),
-            Phase::Convergence => (ClientOperation::Replicating, clients::replicate(&self.shape)),
-            Phase::Final => {
-                let has_lost_disk = self.has_lost_disk();
-                // Writes at ONE may be lost with a disk.
-                while has_lost_disk && self.shape.levels(self.next_final_key).read == ConsistencyLevel::All {
-                    self.next_final_key += 1;
-                }
-                let list = self.next_final_key - self.shape.keys - 1;
-                if (0..=self.oracle.lists.current()).contains(&list) {
-                    let level = if has_lost_disk { ConsistencyLevel::Quorum } else { ConsistencyLevel::All };
-                    let began = self.oracle.lists.now();
-                    return (ClientOperation::ReadingList { key: list, began }, clients::read_list(list, level));
-                }
-                let key = self.next_final_key.min(self.shape.keys);
-                let level = if has_lost_disk { self.shape.levels(key).read } else { ConsistencyLevel::All };
-                let floor = self.oracle.registers.floor(key);
-                (ClientOperation::Reading { key, floor }, clients::read(key, level))
-            }
+    /// The next read after the replicas have converged.
+    fn final_operation(&mut self) -> (ClientOperation, ClientRequest) {
+        let has_lost_disk = self.has_lost_disk();
+        // Writes at ONE may be lost with a disk.
+        while has_lost_disk && self.shape.levels(self.next_final_key).read == ConsistencyLevel::All {
+            self.next_final_key += 1;
         }
+        let list = self.next_final_key - self.shape.keys - 1;
+        if (0..=self.oracle.lists.current()).contains(&list) {
+            let level = if has_lost_disk { ConsistencyLevel::Quorum } else { ConsistencyLevel::All };
+            let began = self.oracle.lists.now();
+            return (ClientOperation::ReadingList { key: list, began }, clients::read_list(list, level));
+        }
+        let key = self.next_final_key.min(self.shape.keys);
+        let level = if has_lost_disk { self.shape.levels(key).read } else { ConsistencyLevel::All };
+        let floor = self.oracle.registers.floor(key);
+        (ClientOperation::Reading { key, floor }, clients::read(key, level))
     }
 
     /// Whether every register and every list has been read in the end.
-    pub(crate) fn is_all_read(&self) -> bool {
-        if self.shape.transactions.is_some() {
-            return self.transactions_are_done();
-        }
-        if let Some(indexes) = &self.indexes {
-            return indexes.is_done();
-        }
-        self.phase == Phase::Final && self.next_final_key > self.shape.keys + 1 + self.oracle.lists.current()
+    pub(crate) fn registers_are_read(&self) -> bool {
+        self.next_final_key > self.shape.keys + 1 + self.oracle.lists.current()
     }
 
     fn note_begin(&mut self, operation: &ClientOperation, body: &ClientRequest) {
@@ -163,7 +135,8 @@ impl World {
             .all(|m| m.is_wiped || m.has_left || m.is_resynced() && m.life.as_ref().is_some_and(|l| l.ready))
     }
 
-    fn next_timestamp(&mut self) -> i64 {
+    /// An unused timestamp at the true time.
+    pub(crate) fn next_timestamp(&mut self) -> i64 {
         self.last_timestamp = (crate::platform::EPOCH_US + self.now() as i64).max(self.last_timestamp + 1);
         self.last_timestamp
     }
@@ -270,27 +243,31 @@ impl World {
         }
         let asking = &mut self.clients[client];
         asking.request = 0;
-        let think_us = asking.think_us;
         let operation = std::mem::replace(&mut asking.operation, ClientOperation::Thinking);
         self.operations += u64::from(!matches!(operation, ClientOperation::Thinking | ClientOperation::Setup { .. }));
-        if self.indexes.is_some() && matches!(operation, ClientOperation::Indexing | ClientOperation::Administering) {
-            return self.index_answered(client, response);
+        let (now, answer) = (self.now(), || response.map_or_else(|| "nothing".to_owned(), clients::response_summary));
+        self.trace.add_line(
+            now,
+            format_args!("client {client} is answered: {}", std::fmt::from_fn(|f| f.write_str(&answer()))),
+        );
+        match operation {
+            ClientOperation::Replicating => self.register_answered(client, operation, response),
+            _ => self.workload_answered(client, operation, response),
         }
-        if matches!(operation, ClientOperation::Transacting | ClientOperation::Administering) {
-            return self.transaction_answered(client, response);
-        }
-        let now = self.now();
-        let answer = response.map_or_else(|| "nothing".to_owned(), clients::response_summary);
-        self.trace.add_line(now, format_args!("client {client} is answered: {answer}"));
-        if let ClientOperation::Setup { step } = operation {
-            return self.setup_answered(client, step, response);
-        }
+    }
+
+    /// Checks the response to a request on registers, lists or wide partitions, and schedules the client's next step.
+    pub(crate) fn register_answered(
+        &mut self,
+        client: usize,
+        operation: ClientOperation,
+        response: Option<&ClientResponse>,
+    ) {
         self.check_not_failed_by_joiner(&operation, response);
         if let Some(problem) = self.check_response(client, operation, response) {
             self.violation(problem);
         }
-        let pause_us = self.random.between(think_us.0, think_us.1);
-        self.after(pause_us, Event::ClientStep { client });
+        self.think(client);
     }
 
     /// Passes a completed operation to its oracle. Returns what is wrong with the response.
@@ -325,11 +302,13 @@ impl World {
             ClientOperation::Truncating { number } => {
                 let outcome = self.write_outcome(9, number as u64, response, ddl::outcome);
                 self.oracle.truncations.truncate_ends(number, outcome);
+                self.note_if(outcome, Feature::Truncate);
                 None
             }
             ClientOperation::Changing { element, step } => {
                 let outcome = self.write_outcome(7, step as u64, response, ddl::outcome);
                 self.side.answered(element, step, outcome);
+                self.note_if(outcome, Feature::AlterTable);
                 None
             }
             ClientOperation::Reading { key, floor } => {
@@ -415,25 +394,6 @@ impl World {
         let problem = sets.iter().find_map(|set| levels::problem(&self.shape, &self.machines, set, level, holds));
         if let Some(problem) = problem {
             self.violation(format!("register {key}, {timestamp}: {problem}"));
-        }
-    }
-
-    fn setup_answered(&mut self, client: usize, step: usize, response: Option<&ClientResponse>) {
-        let made = match response {
-            Some(ClientResponse::Error(starling_cql_lite::protocol::error::CqlError::AlreadyExists { .. })) => true,
-            Some(ClientResponse::Error(_)) | None => false,
-            Some(_) => true,
-        };
-        let step = if made { step + 1 } else { step };
-        if clients::setup(&self.shape, step).is_some() {
-            self.clients[client].operation = ClientOperation::Setup { step };
-            self.after(200_000, Event::ClientStep { client });
-            return;
-        }
-        self.begin_faults();
-        for client in 0..self.clients.len() {
-            let pause_us = self.random.below(500_000);
-            self.after(pause_us, Event::ClientStep { client });
         }
     }
 }

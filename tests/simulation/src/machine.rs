@@ -63,6 +63,11 @@ fn node_config(shape: &Shape) -> NodeConfig {
         settings.read_request_timeout = Duration { ms: profile.timeout_ms };
         settings.range_request_timeout = Duration { ms: 2 * profile.timeout_ms };
     }
+    if let Some(mix) = &shape.mix {
+        settings.write_request_timeout = Duration { ms: mix.timeout_ms };
+        settings.read_request_timeout = Duration { ms: mix.timeout_ms };
+        settings.range_request_timeout = Duration { ms: 2 * mix.timeout_ms };
+    }
     let anti_entropy_rows_per_step = shape.hashed_rows;
     // From one row to all of a range.
     let stream_part_bytes = 64 * shape.hashed_rows;
@@ -90,6 +95,8 @@ pub struct Machine {
     config: NodeConfig,
     cluster_config: ClusterConfig,
     index_settings: IndexSettings,
+    /// The size at which replicas cut their answers to its node, in bytes.
+    answer_bytes: Option<u32>,
     seed: u64,
     /// End of a pause: events of the node are delayed until then.
     pub paused_until_us: u64,
@@ -147,6 +154,7 @@ impl Machine {
             config: node_config(shape),
             cluster_config: cluster_config(shape),
             index_settings: shape.indexes.as_ref().map(|profile| profile.settings).unwrap_or_default(),
+            answer_bytes: shape.mix.as_ref().and_then(|mix| mix.answer_bytes),
             seed: random.bits(),
             paused_until_us: 0,
             disk_delay_us: 0,
@@ -216,6 +224,7 @@ impl Machine {
         let config = self.config.clone();
         let ceiling = store.get_meta(CEILING_KEY)?.and_then(|b| b[..].try_into().ok()).map_or(0, u64::from_be_bytes);
         let node = Node::new(config, cluster, store.clone(), platform.clone(), SHARDS, first_sequence, ceiling);
+        self.answer_bytes.into_iter().for_each(|bytes| node.limit_answers(bytes));
         self.life = Some(Life {
             node: Arc::new(node),
             platform,

@@ -2,6 +2,7 @@
 
 use starling_cluster::{ChangeRequest, MemberState, Metadata};
 
+use crate::features::Feature;
 use crate::machine::Machine;
 use crate::world::{Event, Phase, World};
 
@@ -48,7 +49,7 @@ impl World {
         let leaves = staying[self.random.below(staying.len() as u64) as usize];
         let left = staying.iter().filter(|member| member.datacenter == leaves.datacenter).count() - 1;
         let open: Vec<usize> = (0..self.machines.len()).filter(|node| self.machines[*node].is_ready()).collect();
-        let replicas = if self.shape.gets_replicas { 4 } else { self.shape.replicas.max(2) };
+        let replicas = self.shape.replicas_max().max(2);
         if left < replicas || open.is_empty() {
             return;
         }
@@ -59,6 +60,24 @@ impl World {
             life.node.clone().log.change(ChangeRequest::begin_leave_if_enough_stay(leaves.host_id), Box::new(|_| ()));
         }
         self.carry_out(node);
+    }
+
+    /// A running node's view of the cluster.
+    pub(crate) fn view_of(&self, node: usize) -> Option<std::sync::Arc<starling_assembly::View>> {
+        self.machines[node].life.as_ref()?.node.view()
+    }
+
+    /// Whether a node knows that the rolling upgrade has ended.
+    pub(crate) fn knows_upgrade(&self, node: usize) -> bool {
+        self.view_of(node).is_some_and(|view| view.metadata.format_version == starling_format::FormatVersion::NEWEST)
+    }
+
+    /// Restarts a node with the new release, unless it runs that release already.
+    pub(crate) fn upgrade(&mut self, node: usize) {
+        if self.machines[node].install_new_release() {
+            self.note(Feature::Upgrade);
+            self.power_cycle(&[node], 200_000);
+        }
     }
 
     /// The newest metadata of all running nodes.

@@ -2,28 +2,22 @@
 
 use starling_assembly::client::{ClientRequest, ClientResponse};
 
-use crate::clients::Client;
-use crate::focus::Focus;
+use crate::clients::{Client, ClientOperation};
 use crate::platform::EPOCH_US;
 use crate::random::Random;
 use crate::shape::{Clocks, Shape};
 use crate::wide::{ClockError, ModelClient};
 use crate::world::{Phase, World};
 
-/// Gives wide partitions to every second client. The first one creates the tables and uses registers.
-pub fn with_model_clients(mut clients: Vec<Client>, shape: &Shape, random: &mut Random) -> Vec<Client> {
-    // These clients also write and read at TWO, and two of four replicas need not overlap.
-    if shape.focus == Some(Focus::FourReplicas) {
-        return clients;
-    }
+/// Gives wide partitions to the clients of the workload with this index.
+pub fn give_models(clients: &mut [Client], workload: Option<usize>, shape: &Shape, random: &mut Random) {
+    let has_good_clocks = shape.clocks == Clocks::Good && shape.mix.as_ref().is_none_or(|mix| mix.clock_error_s == 0);
     // Four times the error of good clocks.
-    let clock_error = if shape.clocks == Clocks::Good { ClockError::Within(20_000) } else { ClockError::Unknown };
-    for (number, client) in clients.iter_mut().enumerate().skip(1).step_by(2) {
-        let model_client =
-            ModelClient::new(number as i32, shape.datacenters, shape.loses_single_copies(), clock_error, random);
+    let clock_error = if has_good_clocks { ClockError::Within(20_000) } else { ClockError::Unknown };
+    for (number, client) in clients.iter_mut().enumerate().filter(|(_, client)| Some(client.workload) == workload) {
+        let model_client = ModelClient::new(number as i32, shape, clock_error, random);
         client.model_client = Some(if shape.is_calm { model_client.plain() } else { model_client });
     }
-    clients
 }
 
 impl World {
@@ -32,8 +26,17 @@ impl World {
         EPOCH_US + self.now() as i64
     }
 
-    /// The next request on wide partitions; `None` if the client has none, or all have been read.
-    pub(crate) fn next_model_request(&mut self, client: usize) -> Option<ClientRequest> {
+    /// Lets a client send its next request on wide partitions, or wait.
+    pub(crate) fn model_step(&mut self, client: usize) {
+        let node = self.pick_node(client).filter(|_| !self.skips_operation());
+        match node.and_then(|node| Some((node, self.next_model_request(client)?))) {
+            Some((node, body)) => self.send_request(client, node, ClientOperation::Owning, body),
+            None => self.idle(client),
+        }
+    }
+
+    /// The next request on wide partitions; `None` if all have been read.
+    fn next_model_request(&mut self, client: usize) -> Option<ClientRequest> {
         let (now_us, has_lost_disk) = (self.exact_us(), self.has_lost_disk());
         let model_client = self.clients[client].model_client.as_mut()?;
         match self.phase {

@@ -53,6 +53,7 @@ impl World {
             return;
         }
         self.indexes.iter_mut().for_each(|indexes| indexes.observe(&view));
+        self.note_membership(&view.metadata);
         self.fire_join_triggers(node, &view.metadata);
         let machine = &self.machines[node];
         let local = machine.host_id;

@@ -1,5 +1,6 @@
 //! The nemesis, which draws the faults: network partitions, crashes, pauses, disk and clock faults.
 
+use crate::features::Feature;
 use crate::network::Weather;
 use crate::random::Random;
 use crate::shape::{Clocks, Shape};
@@ -35,9 +36,28 @@ pub enum Fault {
     Wipe { node: usize, back_after_us: u64 },
     /// A wall clock is set to this offset from the true time.
     Clock { node: usize, ahead_us: i64 },
+    /// Several wall clocks are set to this offset for a while, and are then corrected one after the other.
+    WrongClocks { nodes: Vec<usize>, ahead_us: i64, for_us: u64 },
 }
 
 impl Fault {
+    /// The kind of the fault. The end of a fault has none, and a lost disk counts only if the cluster may lose one.
+    pub fn feature(&self) -> Option<Feature> {
+        Some(match self {
+            Fault::Heal | Fault::Wipe { .. } => return None,
+            Fault::Partition { .. } | Fault::Cut { .. } | Fault::Weather(_) | Fault::Slow { .. } => {
+                Feature::NetworkFaults
+            }
+            Fault::Pause { .. } => Feature::Pauses,
+            Fault::Crash { .. } | Fault::CrashMany { .. } => Feature::Crashes,
+            Fault::DiskError { .. } | Fault::DiskFull { .. } | Fault::DiskSlow { .. } | Fault::Damage { .. } => {
+                Feature::DiskFaults
+            }
+            Fault::Clock { .. } => Feature::ClockJumps,
+            Fault::WrongClocks { .. } => Feature::WrongClocks,
+        })
+    }
+
     /// The same fault, with its duration divided by `pace`.
     pub fn at_pace(mut self, pace: u64) -> Self {
         if let Fault::Pause { for_us, .. }
@@ -56,9 +76,14 @@ impl Fault {
 
 /// Draws the next fault of a cluster that has so many machines by now.
 pub fn draw(random: &mut Random, shape: &Shape, nodes: usize) -> Fault {
-    if let Some(fault) = shape.focus.and_then(|focus| focus.fault(random, nodes)) {
-        return fault;
+    if let Some(mix) = &shape.mix {
+        return mix.fault(random, shape, nodes);
     }
+    shape.focus.and_then(|focus| focus.fault(random, nodes)).unwrap_or_else(|| draw_any(random, shape, nodes))
+}
+
+/// Draws a fault of any kind.
+pub fn draw_any(random: &mut Random, shape: &Shape, nodes: usize) -> Fault {
     let node = random.below(nodes as u64) as usize;
     match random.below(27) {
         0..=2 => Fault::Partition { side: some_of(random, nodes), one_way: random.one_in(3) },

@@ -4,7 +4,7 @@ use std::process::ExitCode;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use parking_lot::Mutex;
-use starling_planted::Bug;
+use starling_planted::{Bug, Scenario};
 use starling_simulation::{Focus, Report, RunOptions};
 
 use crate::arguments::{Arguments, scenario_of, why_left_out};
@@ -30,6 +30,9 @@ pub fn find_all(arguments: &Arguments) -> ExitCode {
             None => line!("{}: NOT FOUND in {count} seeds", bug.name()),
         }
         missed += u64::from(first.is_none());
+        if bug.scenario() == Scenario::Mixed {
+            continue;
+        }
         if let Some(report) = first_failure(arguments, bug, true, seeds.start, seeds.start + CALM_SEEDS) {
             line!("{}: SHOWS WITHOUT FAULTS at seed {}", bug.name(), report.seed);
             early += 1;

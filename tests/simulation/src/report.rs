@@ -3,10 +3,13 @@
 use std::process::ExitCode;
 
 use starling_simulation::transactions::Totals;
-use starling_simulation::{Report, indexes};
+use starling_simulation::{Feature, Report, indexes};
 use xxhash_rust::xxh3::xxh3_64;
 
-use crate::arguments::Arguments;
+use crate::arguments::{Arguments, Scenario};
+
+/// In a run of the scenario `mixed` with so many seeds, all pairs of features must meet.
+const SEEDS_FOR_ALL_PAIRS: usize = 1_000;
 
 /// Prints the trace of a seed, its line of JSON and its violations.
 pub fn print_seed(arguments: &Arguments, report: &Report) {
@@ -24,6 +27,7 @@ pub fn print_seed(arguments: &Arguments, report: &Report) {
             "reads_in_turn": report.reads_in_turn,
             "faults": report.faults,
             "messages": report.messages,
+            "features": report.features.iter().map(|feature| format!("{feature:?}")).collect::<Vec<_>>(),
             "trace": format!("{:016x}", report.trace),
         });
         for (name, count) in scenario_counts(std::slice::from_ref(report)) {
@@ -71,6 +75,16 @@ fn transaction_counts(reports: &[Report]) -> Vec<(&'static str, u64)> {
     counts.into_iter().filter(|_| !totals.is_empty()).collect()
 }
 
+/// Prints how many pairs of features have met, and which have not. Returns whether enough have met for so many seeds.
+fn print_pairs(reports: &[Report]) -> bool {
+    let (unmet, all) = (Feature::unmet_pairs(reports), Feature::pairs().len());
+    line!("pairs of features that have met: {} of {all}", all - unmet.len());
+    if !unmet.is_empty() && reports.len() > 1 {
+        line!("never met: {unmet:?}");
+    }
+    unmet.is_empty() || reports.len() < SEEDS_FOR_ALL_PAIRS
+}
+
 /// Prints the summary of all seeds.
 pub fn print_end(arguments: &Arguments, reports: &[Report]) -> ExitCode {
     let sum = |of: fn(&Report) -> u64| reports.iter().map(of).sum::<u64>();
@@ -89,11 +103,12 @@ pub fn print_end(arguments: &Arguments, reports: &[Report]) -> ExitCode {
         }
         line!("{line}");
     }
+    let have_met = arguments.scenario != Scenario::Mixed || print_pairs(reports);
     let counts: String = scenario_counts(reports).iter().map(|(name, count)| format!("{name}: {count}, ")).collect();
     line!(
         "seeds: {}, violations: {violations}, cluster-hours: {hours:.2}, operations: {operations}, \
          {counts}faults: {faults}, trace: {trace:016x}",
         reports.len()
     );
-    if violations == 0 { ExitCode::SUCCESS } else { ExitCode::FAILURE }
+    if violations == 0 && have_met { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }

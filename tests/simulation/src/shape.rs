@@ -3,6 +3,7 @@
 use starling_ring::ConsistencyLevel;
 
 use crate::focus::Focus;
+use crate::mixed::Mix;
 use crate::random::Random;
 use crate::transactions::Profile;
 use crate::world::PURGE_US;
@@ -58,9 +59,13 @@ pub struct Shape {
     pub pace: u64,
     /// The kind of trouble that the run concentrates on.
     pub focus: Option<Focus>,
-    /// Set in the scenario `transactions`.
+    /// The replication factors change at any time, to any number from 0 to 4.
+    pub alters_replication: bool,
+    /// Set in the scenario `mixed`.
+    pub mix: Option<Mix>,
+    /// Set if there are conditional writes, counters and logged batches.
     pub transactions: Option<Profile>,
-    /// Set in the scenario `indexes`.
+    /// Set if there are queries by index.
     pub indexes: Option<crate::indexes::Profile>,
 }
 
@@ -97,6 +102,8 @@ impl Shape {
             changes_members: !is_calm && !may_lose_disk && random.clone().below(9) % 3 == 1,
             pace: 1,
             focus: None,
+            alters_replication: false,
+            mix: None,
             transactions: None,
             indexes: None,
         };
@@ -115,13 +122,36 @@ impl Shape {
     /// Time between two purges of a node, in microseconds.
     pub fn purge_interval_us(&self) -> u64 {
         let purges = self.transactions.as_ref().is_some_and(Profile::purges)
-            || self.indexes.as_ref().is_some_and(crate::indexes::Profile::purges);
+            || self.indexes.as_ref().is_some_and(crate::indexes::Profile::purges)
+            || self.mix.as_ref().is_some_and(|mix| mix.purges);
         if purges { PURGE_US / self.pace } else { PURGE_US }
     }
 
-    /// Whether this is one of the scenarios with many short runs: `transactions` or `indexes`.
+    /// Whether this is one of the scenarios with many short runs: `transactions`, `indexes` or `mixed`.
     pub fn is_short(&self) -> bool {
-        self.transactions.is_some() || self.indexes.is_some()
+        self.transactions.is_some() || self.indexes.is_some() || self.mix.is_some()
+    }
+
+    /// The load lasts so many times as long as usual.
+    pub fn stretch(&self) -> u64 {
+        self.mix.as_ref().map(Mix::stretch).or(self.transactions.as_ref().map(|profile| profile.stretch)).unwrap_or(1)
+    }
+
+    /// By how many seconds most clocks may be ahead under load. Values with a TTL and tombstones then go that much too early.
+    pub fn clock_lead_s(&self) -> i64 {
+        self.mix.as_ref().map_or(0, |mix| mix.clock_error_s.max(0))
+    }
+
+    /// The highest replication factor that a datacentre may get.
+    pub fn replicas_max(&self) -> usize {
+        let is_raised = self.gets_replicas || self.alters_replication && self.datacenters == 1;
+        self.replicas.max(if is_raised {
+            4
+        } else if self.alters_replication {
+            3
+        } else {
+            0
+        })
     }
 
     /// Whether the replication factor goes up and down during the faults. That needs four members that stay.
@@ -134,6 +164,7 @@ impl Shape {
     pub fn copies_of(&self, key: i32) -> usize {
         match self.levels(key).write {
             ConsistencyLevel::One => 1,
+            _ if self.alters_replication => 1,
             _ => self.replicas * self.datacenters / 2 + 1,
         }
     }
@@ -151,7 +182,12 @@ impl Shape {
 
     /// The CQL replication map, with this replication factor in each datacentre.
     pub fn replication(&self, factor: usize) -> String {
-        let factors = (1..=self.datacenters).map(|number| format!("'datacenter{number}': {factor}"));
+        Shape::replication_of(&vec![factor; self.datacenters])
+    }
+
+    /// The CQL replication map with these replication factors, by datacentre.
+    pub fn replication_of(factors: &[usize]) -> String {
+        let factors = factors.iter().zip(1..).map(|(factor, number)| format!("'datacenter{number}': {factor}"));
         let factors: Vec<String> = factors.collect();
         format!("{{'class': 'NetworkTopologyStrategy', {}}}", factors.join(", "))
     }

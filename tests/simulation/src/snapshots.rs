@@ -9,7 +9,9 @@ use parking_lot::Mutex;
 use starling_assembly::CheckpointProgress;
 use starling_cluster::snapshots::NewSnapshot;
 use starling_cluster::{ChangeRequest, LogPosition, Metadata};
+use starling_storage::store::Store;
 
+use crate::features::Feature;
 use crate::oracle::snapshots::{self, Held};
 use crate::world::{Event, Phase, World};
 
@@ -28,15 +30,22 @@ pub(crate) enum SnapshotRun {
     Unknown,
 }
 
-fn name_of(number: usize) -> String {
+/// The checkpoints of a snapshot.
+pub(crate) struct Restorable {
+    pub name: String,
+    /// When the snapshot was requested, in simulated microseconds.
+    pub requested_us: u64,
+    pub checkpoints: Vec<Store>,
+}
+
+pub(crate) fn name_of(number: usize) -> String {
     format!("simulated-{number}")
 }
 
 impl World {
     /// Requests a snapshot at `node`, or else at the first node that serves clients.
     pub(crate) fn request_snapshot(&mut self, node: Option<usize>) {
-        // The oracle of snapshots needs the registers.
-        if self.phase != Phase::Faults || self.shape.is_short() {
+        if self.phase != Phase::Faults {
             return;
         }
         let can_be_taken = self.newest_metadata().is_some_and(|metadata| metadata.can_move_ranges());
@@ -57,6 +66,7 @@ impl World {
             life.node.clone().log.change(ChangeRequest::take_snapshot(new), Box::new(done));
         }
         self.snapshots.push(SnapshotRun::Requested { node, life: self.machines[node].lives, floors, outcome });
+        self.snapshot_requests_us.push(self.now());
         self.after(POLL_INTERVAL_US, Event::PollSnapshot { number });
         self.carry_out(node);
     }
@@ -88,7 +98,29 @@ impl World {
             (newest_us < Some(*floor) && !is_damaged).then_some(problem)
         });
         problem.into_iter().for_each(|problem| self.violation(problem));
+        self.note(Feature::Snapshot);
         self.snapshots[number] = SnapshotRun::Taken { machines, last_timestamp: self.last_timestamp };
+    }
+
+    /// Opens the checkpoints of each snapshot that a restore would accept. Nodes that were away have taken theirs by now.
+    pub(crate) fn restorable_snapshots(&self) -> Vec<Restorable> {
+        let Some(metadata) = self.newest_metadata() else { return Vec::new() };
+        let open = |(number, requested_us): (usize, &u64)| {
+            let snapshot = metadata.snapshots.iter().find(|snapshot| snapshot.name == name_of(number))?;
+            let nodes = metadata.snapshot_nodes(snapshot);
+            let machines = self.machines.iter().filter(|machine| nodes.contains(&machine.host_id));
+            let checkpoints: Vec<Store> =
+                machines.filter_map(|machine| snapshots::open(machine, &snapshot.name)).collect();
+            // One checkpoint of three replicas may be missing, or may lack the end of its commit log.
+            let lacking = nodes.len() - checkpoints.len() + usize::from(self.shape.is_periodic);
+            let spare = usize::from(self.shape.replicas >= 3 && !self.shape.alters_replication);
+            (lacking <= spare).then(|| Restorable {
+                name: snapshot.name.clone(),
+                requested_us: *requested_us,
+                checkpoints,
+            })
+        };
+        self.snapshot_requests_us.iter().enumerate().filter_map(open).collect()
     }
 
     /// Checks that no checkpoint has got a write that began after its snapshot was complete.

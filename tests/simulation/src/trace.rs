@@ -63,6 +63,9 @@ impl fmt::Display for MessageSummary<'_> {
             PeerMessage::Clock(message) => write!(f, "{message:?}"),
             PeerMessage::Admin(message) => write!(f, "{message:?}"),
             PeerMessage::Trace(message) => write!(f, "{message:?}"),
+            PeerMessage::AfterSnapshot(marked) => marked
+                .open()
+                .map_or(Ok(()), |message| write!(f, "after {}: {}", marked.snapshot, MessageSummary(&message))),
             PeerMessage::Sync(message) => write!(f, "{message:?}"),
             PeerMessage::Answer { reply_to, answer } => write!(f, "{reply_to:?} {answer:?}"),
         }

@@ -14,12 +14,14 @@ use starling_ring::HostId;
 
 use crate::clients::Client;
 use crate::ddl::SideSchema;
+use crate::features::Feature;
 use crate::focus::Focus;
 use crate::indexes::{self, Indexes};
 use crate::joiners::JoinTrigger;
 use crate::machine::Machine;
-use crate::model_clients::with_model_clients;
+use crate::model_clients::give_models;
 use crate::moved_ranges::MovedRanges;
+use crate::nemesis::Fault;
 use crate::network::Network;
 use crate::oracle::Oracle;
 use crate::panics;
@@ -29,6 +31,7 @@ use crate::snapshots::SnapshotRun;
 use crate::strike::Strike;
 use crate::trace::Trace;
 use crate::transactions::{Totals, Transactions, Wiretap};
+use crate::workloads::{RegisterLoad, Running, WideLoad, Workload};
 
 /// Interval of a node's cluster tick, in microseconds.
 pub(crate) const CLUSTER_TICK_US: u64 = 100_000;
@@ -72,6 +75,8 @@ pub struct Report {
     pub transactions: Option<Totals>,
     /// Counts of the completed operations, in the scenario `indexes`.
     pub indexes: Option<indexes::Totals>,
+    /// The features that have taken effect.
+    pub features: BTreeSet<Feature>,
     /// Hash over every event: equal traces are equal runs.
     pub trace: u64,
     /// The trace as text, if [`RunOptions::with_lines`] is set.
@@ -140,6 +145,8 @@ pub(crate) enum Event {
     ClientTimesOut { client: usize, request: u64, is_lost: bool },
     CompareReplicas,
     Nemesis,
+    Fault(Fault),
+    CorrectClock { node: usize, restarts: bool },
     Operator,
     Upgrade { node: usize },
     CrashJoiner { node: usize },
@@ -187,12 +194,14 @@ pub struct World {
     pub(crate) by_host: HashMap<HostId, usize>,
     pub(crate) network: Network,
     pub(crate) clients: Vec<Client>,
+    pub(crate) workloads: Vec<Running>,
+    pub(crate) features: BTreeSet<Feature>,
     pub(crate) oracle: Oracle,
     pub(crate) side: SideSchema,
     pub(crate) transactions: Transactions,
-    /// Set in the scenario `indexes`.
+    /// Set if there are queries by index.
     pub(crate) indexes: Option<Indexes>,
-    /// Set in the scenarios `transactions` and `indexes`, and with a focus.
+    /// Set in all scenarios but `data`, and with a focus.
     pub(crate) wiretap: Option<Wiretap>,
     pub(crate) trace: Trace,
     pub(crate) phase: Phase,
@@ -200,11 +209,15 @@ pub struct World {
     pub(crate) has_replicas: bool,
     /// Comparison rounds since the replicas became equal, start of the last one in microseconds, and rows sent until then.
     pub(crate) rounds_when_equal: (u32, u64, u64),
+    /// Start of the setup, in simulated microseconds.
+    pub(crate) setup_at_us: u64,
     /// End of the faults, in simulated microseconds.
     pub(crate) end_us: u64,
     seconds: u64,
     pub(crate) last_timestamp: i64,
     pub(crate) snapshots: Vec<SnapshotRun>,
+    /// When each snapshot was requested, in simulated microseconds.
+    pub(crate) snapshot_requests_us: Vec<u64>,
     pub(crate) join_triggers: Vec<JoinTrigger>,
     pub(crate) moved_ranges: MovedRanges,
     pub(crate) next_request: u64,
@@ -237,24 +250,35 @@ impl World {
             // Long enough for every replica to have the previous write.
             clients.iter_mut().for_each(|client| client.think_us = (30_000, 90_000));
         }
-        let clients = with_model_clients(clients, &shape, &mut random);
-        World::assemble(seed, options, shape, machines, clients, random)
+        // Every second client has wide partitions, unless a focus needs many requests on registers.
+        if shape.focus != Some(Focus::FourReplicas) {
+            clients.iter_mut().skip(1).step_by(2).for_each(|client| client.workload = 1);
+        }
+        give_models(&mut clients, Some(1), &shape, &mut random);
+        World::assemble(
+            seed,
+            options,
+            shape,
+            (machines, clients, vec![Box::new(RegisterLoad), Box::new(WideLoad)]),
+            random,
+        )
     }
 
     pub(crate) fn assemble(
         seed: u64,
         options: RunOptions,
         shape: Shape,
-        machines: Vec<Machine>,
-        clients: Vec<Client>,
+        (machines, clients, workloads): (Vec<Machine>, Vec<Client>, Vec<Box<dyn Workload>>),
         random: Random,
     ) -> Self {
         let by_host = machines.iter().enumerate().map(|(n, m)| (m.host_id, n)).collect();
         World {
             seed,
             transactions: Transactions::new(&shape),
-            indexes: None,
-            wiretap: shape.focus.map(|_| Wiretap::default()),
+            indexes: shape.indexes.clone().map(Indexes::new),
+            wiretap: (shape.is_short() || shape.focus.is_some()).then(Wiretap::default),
+            workloads: Running::all(workloads, &shape),
+            features: BTreeSet::new(),
             has_replicas: !shape.gets_replicas,
             shape,
             trace: Trace::new(options.with_lines),
@@ -272,10 +296,12 @@ impl World {
             side: SideSchema::default(),
             phase: Phase::Setup,
             rounds_when_equal: (0, 0, 0),
+            setup_at_us: 1_000_000,
             end_us: u64::MAX,
             seconds: 0,
             last_timestamp: 0,
             snapshots: Vec::new(),
+            snapshot_requests_us: Vec::new(),
             join_triggers: Vec::new(),
             moved_ranges: MovedRanges::default(),
             next_request: 0,
@@ -327,6 +353,7 @@ impl World {
             messages: self.messages,
             transactions: self.transaction_totals(),
             indexes: self.indexes.as_ref().map(|indexes| indexes.totals),
+            features: self.features,
             trace: self.trace.digest(),
             lines: self.trace.into_lines(),
         }
@@ -334,12 +361,12 @@ impl World {
 
     /// Schedules the start of the nodes and the setup. Load and faults will last for `seconds`.
     pub(crate) fn begin(&mut self, seconds: u64) {
-        self.seconds = seconds * self.transactions.profile.stretch;
+        self.seconds = seconds * self.shape.stretch();
         plant(self.options.plant);
         for node in 0..self.machines.len() {
             self.after(node as u64 * 5_000, Event::Start { node });
         }
-        self.after(1_000_000, Event::ClientStep { client: 0 });
+        self.at(self.setup_at_us, Event::ClientStep { client: 0 });
     }
 
     /// Handles the next event. Returns false if there is none.
@@ -355,7 +382,7 @@ impl World {
 
     /// Whether the final checks have ended.
     pub(crate) fn is_over(&mut self) -> bool {
-        self.is_all_read() && self.model_clients_are_done() && self.is_healthy()
+        self.phase == Phase::Final && self.unchecked_workload().is_none() && self.is_healthy()
     }
 
     /// Checks the time limits of setup and recovery.
@@ -370,11 +397,11 @@ impl World {
                 .health_problem()
                 .or_else(kept)
                 .or_else(|| self.movement_problem())
-                .or_else(|| self.unfinished_transactions())
+                .or_else(|| self.unfinished_workload())
                 .or_else(|| self.unpurged_companion())
                 .or_else(|| self.convergence_problem())
                 .or_else(|| self.unbuilt_index())
-                .unwrap_or_else(|| "reads at ALL are not answered".into());
+                .unwrap_or_else(|| format!("the final reads of {:?} are not answered", self.unchecked_workload()));
             self.violation(format!("after all faults had ended, it did not come good: {problem}"));
         }
     }
@@ -389,7 +416,7 @@ impl World {
         if self.shape.changes_members {
             self.after(3_000_000, Event::Operator);
         }
-        if self.shape.is_upgraded && self.shape.transactions.is_some() {
+        if self.shape.is_upgraded && self.shape.is_short() {
             // The rolling upgrade takes the first tenth of the run.
             let nodes = self.shape.nodes;
             (0..nodes).for_each(|node| {
@@ -399,7 +426,9 @@ impl World {
         if self.options.strike.is_some() {
             self.add_machine();
         }
-        if !self.shape.is_calm {
+        if let Some(mix) = self.shape.mix.clone() {
+            self.begin_mix(&mix);
+        } else if !self.shape.is_calm {
             // Drawn from the seed, so that later draws do not change.
             self.after(self.seed % 9 * 10_000_000, Event::Snapshot { node: None });
         }
@@ -444,7 +473,7 @@ impl World {
             let steps = if self.random.one_in(2) { 1 } else { SYNC_STEPS };
             run_anti_entropy(&running, steps);
         }
-        if self.indexes.is_some() {
+        if self.indexes.is_some() || self.shape.mix.is_some() {
             self.maintain_indexes(node);
         }
         if self.random.one_in(10) {
@@ -511,6 +540,8 @@ impl World {
             Event::CheckLevel { key, timestamp, began_at } => self.check_level(key, timestamp, began_at),
             Event::CompareReplicas => self.compare_replicas(),
             Event::Nemesis => self.nemesis(),
+            Event::Fault(fault) => self.cause(fault),
+            Event::CorrectClock { node, restarts } => self.correct_clock(node, restarts),
             Event::Operator => self.operator_step(),
             Event::Upgrade { node } => self.upgrade(node),
             Event::CrashJoiner { node } => self.crash_joiner(node),

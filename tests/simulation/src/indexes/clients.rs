@@ -23,10 +23,9 @@ use crate::oracle::Outcome;
 use crate::platform::EPOCH_US;
 use crate::random::Random;
 use crate::transactions::{Envelope, Step, Treatment};
+use crate::workloads::IndexLoad;
 use crate::world::{Event, Phase, RunOptions, World};
 
-/// How long a client waits that has nothing to do, in microseconds.
-const IDLE_US: u64 = 200_000;
 /// For how long after the faults clients go on with queries, in microseconds. Replicas that are back are most stale then.
 const AFTERMATH_US: u64 = 2_000_000;
 /// Maximum number of pages of a query, far more than there are rows.
@@ -70,6 +69,20 @@ pub struct Indexes {
 }
 
 impl Indexes {
+    /// The state before the first request.
+    pub fn new(profile: Profile) -> Self {
+        Indexes {
+            profile,
+            ending: Ending::default(),
+            totals: Totals::default(),
+            model: Model::default(),
+            tasks: BTreeMap::new(),
+            timestamps: BTreeSet::new(),
+            filled: 0,
+            incarnation: 0,
+        }
+    }
+
     /// Takes note of a node's new view of the cluster.
     pub fn observe(&mut self, view: &View) {
         self.incarnation = self.incarnation.max(incarnation(view));
@@ -133,41 +146,25 @@ impl World {
     pub fn with_indexes(seed: u64, options: RunOptions) -> Self {
         let mut random = Random::new(seed);
         let (shape, profile) = draw_shape(&mut random, &options);
-        let mut world = World::of_shape(seed, options, shape, profile.clients, random);
-        world.indexes = Some(Indexes {
-            profile,
-            ending: Ending::default(),
-            totals: Totals::default(),
-            model: Model::default(),
-            tasks: BTreeMap::new(),
-            timestamps: BTreeSet::new(),
-            filled: 0,
-            incarnation: 0,
-        });
-        world
+        World::of_shape(seed, options, shape, (Box::new(IndexLoad), profile.clients), random)
     }
 
     /// Lets a client send its next request, or wait.
     pub(crate) fn index_step(&mut self, client: usize) {
         let Some(mut state) = self.indexes.take() else { return };
-        let open: Vec<usize> = (0..self.machines.len()).filter(|node| self.is_open(*node)).collect();
-        let node = (!open.is_empty()).then(|| self.random.pick(&open));
+        let node = self.pick_node(client);
         let request = node.and_then(|node| match state.tasks.remove(&client) {
             Some(Task::Reading(reading)) => Some(self.next_page(&state, node, reading)),
             _ if self.phase == Phase::Final => self.final_request(&mut state, client, node),
             _ => self.draw_request(&mut state, node),
         });
         if let Some((node, (task, body))) = node.zip(request) {
-            if let ClientRequest::Query { text, .. } = &body {
-                let now = self.now();
-                self.trace.add_line(now, format_args!("client {client}: {text}"));
-            }
             let is_ddl = matches!(task, Task::Changing | Task::Truncating);
             let operation = if is_ddl { ClientOperation::Administering } else { ClientOperation::Indexing };
             state.tasks.insert(client, task);
-            self.send_request(client, node, operation, body);
+            self.send_statement(client, node, operation, body);
         } else {
-            self.after(IDLE_US, Event::ClientStep { client });
+            self.idle(client);
         }
         self.indexes = Some(state);
     }
@@ -302,12 +299,6 @@ impl World {
     ) -> Result<(), String> {
         let (now, page) = (self.now(), response.and_then(page_of));
         let is_success = response.is_some_and(|response| !matches!(response, ClientResponse::Error(_)));
-        let answer = match (page, response) {
-            (Some(page), _) => format!("{} rows", page.row_count()),
-            (None, Some(response)) => clients::response_summary(response),
-            (None, None) => "nothing".to_owned(),
-        };
-        self.trace.add_line(now, format_args!("client {client} is answered: {answer}"));
         self.trace_event(17, page.map_or(0, Page::row_count) as u64, u64::from(is_success));
         self.acknowledged += u64::from(is_success);
         let is_changed = response.map(ddl::outcome) == Some(Outcome::Acknowledged) && self.phase != Phase::Final;

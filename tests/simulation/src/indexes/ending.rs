@@ -62,7 +62,7 @@ impl World {
         client: usize,
         node: usize,
     ) -> Option<(Task, ClientRequest)> {
-        if client > 0 {
+        if !self.is_first_client(client) {
             return None;
         }
         let (ending, now_s) = (&mut state.ending, self.now_s() + AHEAD_S);
@@ -98,10 +98,14 @@ impl World {
         None
     }
 
-    /// The names of the indexes that a node knows.
+    /// The names of the indexes of the table `items` that a node knows.
     pub(super) fn index_names(&self, node: usize) -> Vec<String> {
         let Some(view) = self.machines[node].life.as_ref().and_then(|life| life.node.view()) else { return Vec::new() };
-        view.user_tables().flat_map(|table| &table.indexes).map(|index| index.name.clone()).collect()
+        view.user_tables()
+            .filter(|table| table.name == "items")
+            .flat_map(|table| &table.indexes)
+            .map(|index| index.name.clone())
+            .collect()
     }
 
     /// The first index that a node is still building.

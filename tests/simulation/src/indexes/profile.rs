@@ -17,7 +17,8 @@ const DEFAULT_GC_GRACE_S: u32 = 864_000;
 #[derive(Clone, Debug)]
 pub struct Profile {
     pub(super) table: Table,
-    pub(super) clients: usize,
+    /// The number of clients.
+    pub clients: usize,
     /// A bit for each of the table's indexes: whether it exists before the load begins.
     first_indexes: u64,
     /// How many writes in 1,000 miss a replica, in addition to the network's faults.
@@ -44,39 +45,56 @@ impl Profile {
         self.gc_grace_s == SHORT_GC_GRACE_S
     }
 
-    /// The statement of a setup step; `None` after the last one.
-    pub fn setup(&self, shape: &Shape, step: usize) -> Option<String> {
-        let keyspace = format!("CREATE KEYSPACE sim WITH replication = {}", shape.replication(shape.replicas));
+    fn drawn(random: &mut Random, options: &RunOptions) -> Self {
+        let (is_calm, is_plain) = (options.is_calm, options.is_calm && options.plant.is_some());
+        Profile {
+            table: Table { inserts_collections: !is_plain, ..Table::drawn(random) },
+            clients: if is_plain { 1 } else { random.between(3, 5) as usize },
+            first_indexes: random.bits() | random.bits(),
+            missed: if is_calm { 0 } else { random.pick(&[100, 500, 900]) },
+            straggling: if is_calm { 0 } else { random.pick(&[0, 10, 40]) },
+            truncates: !is_calm && random.one_in(4),
+            is_plain,
+            gc_grace_s: if random.one_in(5) { SHORT_GC_GRACE_S } else { DEFAULT_GC_GRACE_S },
+            timeout_ms: if is_calm { 2_000 } else { random.pick(&[400, 400, 1_000]) },
+            rows_per_step: random.pick(&[1, 2, 5, 64]),
+            settings: IndexSettings {
+                rows_per_lookup: random.pick(&[4, 20, 100_000, 100_000]),
+                entries_before_scan: random.pick(&[2, 1_024, 1_024]),
+                sweep_changes_min: random.pick(&[2, 16]),
+                sweep_interval_min_s: 2,
+                vector_block_bytes: random.pick(&[1, 150, 32 << 10]),
+            },
+        }
+    }
+
+    /// The profile in the scenario `mixed`. It has fewer clients, because other workloads run too.
+    pub fn mixed(random: &mut Random, shape: &Shape) -> Self {
+        let drawn = Profile::drawn(random, &RunOptions::default());
+        // Clocks that are ahead end short TTLs and a short grace too early, by design.
+        let has_short_ttls = shape.clock_lead_s() == 0;
+        let purges = has_short_ttls && shape.mix.as_ref().is_some_and(|mix| mix.purges);
+        Profile {
+            table: Table { has_short_ttls, ..drawn.table },
+            clients: random.between(1, 3) as usize,
+            missed: if shape.replicas < 3 { drawn.missed / 20 } else { drawn.missed },
+            gc_grace_s: if purges { SHORT_GC_GRACE_S } else { DEFAULT_GC_GRACE_S },
+            ..drawn
+        }
+    }
+
+    /// The statements that create the table and its first indexes.
+    pub fn setup(&self) -> Vec<String> {
         let is_first = |number: usize| number < PERMANENT_INDEXES || (self.first_indexes >> number) & 1 == 1;
         let indexes = self.table.indexes().into_iter().enumerate().filter(|(number, _)| is_first(*number));
-        let indexes = indexes.map(|(_, index)| index.create);
-        [keyspace, self.table.create(self.gc_grace_s)].into_iter().chain(indexes).nth(step)
+        [self.table.create(self.gc_grace_s)].into_iter().chain(indexes.map(|(_, index)| index.create)).collect()
     }
 }
 
 /// Draws the cluster of a seed.
 pub(super) fn draw_shape(random: &mut Random, options: &RunOptions) -> (Shape, Profile) {
     let mut shape = Shape::drawn(random, options.is_calm);
-    let (is_calm, is_plain) = (options.is_calm, options.is_calm && options.plant.is_some());
-    let mut profile = Profile {
-        table: Table { inserts_collections: !is_plain, ..Table::drawn(random) },
-        clients: if is_plain { 1 } else { random.between(3, 5) as usize },
-        first_indexes: random.bits() | random.bits(),
-        missed: if is_calm { 0 } else { random.pick(&[100, 500, 900]) },
-        straggling: if is_calm { 0 } else { random.pick(&[0, 10, 40]) },
-        truncates: !is_calm && random.one_in(4),
-        is_plain,
-        gc_grace_s: if random.one_in(5) { SHORT_GC_GRACE_S } else { DEFAULT_GC_GRACE_S },
-        timeout_ms: if is_calm { 2_000 } else { random.pick(&[400, 400, 1_000]) },
-        rows_per_step: random.pick(&[1, 2, 5, 64]),
-        settings: IndexSettings {
-            rows_per_lookup: random.pick(&[4, 20, 100_000, 100_000]),
-            entries_before_scan: random.pick(&[2, 1_024, 1_024]),
-            sweep_changes_min: random.pick(&[2, 16]),
-            sweep_interval_min_s: 2,
-            vector_block_bytes: random.pick(&[1, 150, 32 << 10]),
-        },
-    };
+    let mut profile = Profile::drawn(random, options);
     if let Some(focus) = options.focus {
         shape = focus.narrow(shape);
         (profile.first_indexes, profile.rows_per_step, profile.settings.sweep_changes_min) = (u64::MAX, 1, 2);

@@ -174,6 +174,8 @@ pub struct Table {
     pub similarity: Similarity,
     /// Whether INSERT gives the set and the map values.
     pub inserts_collections: bool,
+    /// Whether values expire during the load.
+    pub has_short_ttls: bool,
 }
 
 impl Table {
@@ -185,6 +187,7 @@ impl Table {
             is_descending: random.one_in(3),
             similarity: random.pick(&[Similarity::Cosine, Similarity::DotProduct, Similarity::Euclidean]),
             inserts_collections: true,
+            has_short_ttls: true,
         }
     }
 

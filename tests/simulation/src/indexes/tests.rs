@@ -14,6 +14,7 @@ const TABLE: Table = Table {
     is_descending: false,
     similarity: Similarity::Euclidean,
     inserts_collections: true,
+    has_short_ttls: true,
 };
 const NOW_S: i64 = EPOCH_US / 1_000_000;
 const WINDOW: Window = Window { began_us: 100, ended_us: 200, now_s: NOW_S, incarnations: (0, 0) };

@@ -45,6 +45,7 @@ impl LogWorld {
             | Fault::DiskSlow { .. }
             | Fault::Damage { .. }
             | Fault::Wipe { .. }
+            | Fault::WrongClocks { .. }
             | Fault::Clock { .. } => unreachable!("links and power alone are drawn"),
         }
     }

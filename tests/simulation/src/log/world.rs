@@ -208,6 +208,7 @@ impl LogWorld {
             steps: 0,
             messages: self.messages,
             transactions: None,
+            features: Default::default(),
             indexes: None,
             trace: self.trace.digest(),
             lines: self.trace.into_lines(),

@@ -59,7 +59,7 @@ impl<'a> Disk<'a> {
         let table = view.table(mutation.table.id).filter(|table| table.table == mutation.table);
         let Some(table) = table else { return false };
         // It may have expired before its replica was back.
-        if table.options.gc_grace_s <= GC_GRACE_S {
+        if table.options.gc_grace_s <= 2 * GC_GRACE_S {
             return false;
         }
         let token = mutation.partition.token;

@@ -34,7 +34,7 @@ pub fn problem(
         ConsistencyLevel::One => lacks(count(None), 1),
         ConsistencyLevel::EachQuorum => (0..shape.datacenters).find_map(|datacenter| {
             let (held, total) = count(Some(datacenter));
-            lacks((held, total), quorum(total))
+            lacks((held, total), quorum(total).min(total))
         }),
         _ => None,
     }

@@ -34,11 +34,16 @@ pub fn held(machines: &[Machine], holders: &[usize], name: &str, key: i32) -> He
     held
 }
 
+/// Opens a machine's checkpoint, if it has one.
+pub fn open(machine: &Machine, name: &str) -> Option<Store> {
+    let engine: Arc<dyn Engine> = Arc::new(machine.engine.open_checkpoint(name)?);
+    Store::open(engine, StoreSettings::default()).ok()
+}
+
 /// `None` if the machine has no such checkpoint, or is no replica of the key according to the checkpoint's own metadata. A
 /// former replica deletes a range at some later time, so a snapshot must not depend on its copy.
 fn read(machine: &Machine, name: &str, key: i32) -> Option<Result<ReadResult, StoreError>> {
-    let engine: Arc<dyn Engine> = Arc::new(machine.engine.open_checkpoint(name)?);
-    let store = Store::open(engine, StoreSettings::default()).ok()?;
+    let store = open(machine, name)?;
     let metadata = StoredLog::load(store.scan_meta(journal::PREFIX, None, usize::MAX).ok()?).ok()?.metadata?;
     let (keyspace, topology) = (metadata.schema.keyspaces.get("sim")?, metadata.topology().ok()?);
     let key = Bytes::copy_from_slice(&key.to_be_bytes());

@@ -11,20 +11,16 @@ use super::load::{Load, Situation, home_of};
 use super::profile::{Profile, draw_shape};
 use super::reply::Reply;
 use super::request::{Request, Work};
-use super::wiretap::Wiretap;
 use crate::clients::{Client, ClientOperation};
 use crate::machine::Machine;
 use crate::random::Random;
 use crate::shape::Shape;
+use crate::workloads::{IDLE_US, TransactionLoad, Workload};
 use crate::world::{Event, Phase, RunOptions, World};
 
-/// The first format version with transactions.
-const FORMAT_SINCE: u8 = 6;
 /// New requests get no id while so many wait for a retry. Each of them overlaps all operations until it succeeds, which
 /// the linearizability check pays for.
 const RETRIES_MAX: usize = 4;
-/// How long a client waits that has nothing to do, in microseconds.
-const IDLE_US: u64 = 200_000;
 /// How long a client takes to turn to another node, in microseconds.
 const NEXT_NODE_US: u64 = 20_000;
 
@@ -81,15 +77,20 @@ impl World {
     pub fn with_transactions(seed: u64, options: RunOptions) -> Self {
         let mut random = Random::new(seed);
         let (shape, profile) = draw_shape(&mut random, &options);
-        World::of_shape(seed, options, shape, profile.clients, random)
+        World::of_shape(seed, options, shape, (Box::new(TransactionLoad), profile.clients), random)
     }
 
-    pub(crate) fn of_shape(seed: u64, options: RunOptions, shape: Shape, clients: usize, mut random: Random) -> Self {
+    /// A world with one workload and so many clients.
+    pub(crate) fn of_shape(
+        seed: u64,
+        options: RunOptions,
+        shape: Shape,
+        (workload, clients): (Box<dyn Workload>, usize),
+        mut random: Random,
+    ) -> Self {
         let machines = Machine::all(&mut random, &shape);
         let clients = (0..clients).map(|_| Client::new(&mut random)).collect();
-        let mut world = World::assemble(seed, options, shape, machines, clients, random);
-        world.wiretap = Some(Wiretap::default());
-        world
+        World::assemble(seed, options, shape, (machines, clients, vec![workload]), random)
     }
 
     /// Lets a client send its next request, or wait.
@@ -97,11 +98,10 @@ impl World {
         if self.phase == Phase::Final {
             self.advance_ending();
         }
-        let open: Vec<usize> = (0..self.machines.len()).filter(|node| self.is_open(*node)).collect();
-        let node = (!open.is_empty()).then(|| self.random.pick(&open));
+        let node = self.pick_node(client);
         match node.and_then(|node| Some((node, self.next_call(node)?))) {
             Some((node, call)) => self.attempt(client, node, call),
-            None => self.after(IDLE_US, Event::ClientStep { client }),
+            None => self.idle(client),
         }
     }
 
@@ -159,11 +159,6 @@ impl World {
         self.send_request(client, node, operation, message);
     }
 
-    fn knows_upgrade(&self, node: usize) -> bool {
-        let view = self.machines[node].life.as_ref().and_then(|life| life.node.view());
-        view.is_some_and(|view| view.metadata.format_version.number() >= FORMAT_SINCE)
-    }
-
     /// Records the end of a client's attempt, and schedules the client's next step.
     pub(crate) fn transaction_answered(&mut self, client: usize, response: Option<&ClientResponse>) {
         let Some(flight) = self.transactions.flights.remove(&client) else { return };
@@ -201,8 +196,7 @@ impl World {
         if is_open && !state.retries.contains(&flight.call) {
             state.retries.push_back(flight.call);
         }
-        // Further clients belong to a script, and send one request each.
-        if client < state.profile.clients {
+        if !self.clients[client].is_scripted {
             // A driver tries the next node at once if one refuses because of its clock.
             let pause_us = if is_misdirected { NEXT_NODE_US } else { self.pause_us(is_open) };
             self.after(pause_us, Event::ClientStep { client });
@@ -238,12 +232,5 @@ impl World {
             }
         };
         Some(problem.to_owned())
-    }
-
-    /// Restarts a node with the new release, unless it runs that release already.
-    pub(crate) fn upgrade(&mut self, node: usize) {
-        if self.machines[node].install_new_release() {
-            self.power_cycle(&[node], 200_000);
-        }
     }
 }

@@ -43,7 +43,6 @@ pub(super) struct Ending {
 impl World {
     /// The first work that has to finish before the replicas can converge.
     pub(crate) fn unfinished_transactions(&self) -> Option<String> {
-        self.shape.transactions.as_ref()?;
         if let Some(call) = self.transactions.open_call() {
             let reply = call.attempts.iter().rev().find_map(|attempt| attempt.end.as_ref());
             return Some(format!("{:?} does not succeed: {reply:?}", call.request));
@@ -78,7 +77,8 @@ impl World {
                 let (calls, first_final) = (&self.transactions.calls, self.transactions.ending.first_final);
                 let problem = partitions::problem(calls)
                     .or_else(|| counters::problem(calls, first_final))
-                    .or_else(|| batches::problem(calls, first_final));
+                    .or_else(|| batches::problem(calls, first_final))
+                    .or_else(|| self.restore_problem());
                 problem.into_iter().for_each(|problem| self.violation(problem));
                 if self.awaits_purge() { Stage::Purge } else { Stage::Done }
             }

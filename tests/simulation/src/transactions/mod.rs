@@ -16,6 +16,7 @@ mod partitions;
 mod profile;
 mod reply;
 mod request;
+mod restores;
 mod script;
 mod wiretap;
 

@@ -12,13 +12,19 @@ use super::request::Work;
 
 /// The first partition whose history is not linearizable.
 pub(super) fn problem(calls: &[Call]) -> Option<String> {
+    problem_with(calls, |_| None)
+}
+
+/// Like [`problem`], with one more entry for each partition.
+pub(super) fn problem_with(calls: &[Call], further: impl Fn(i32) -> Option<Entry>) -> Option<String> {
     let mut histories: BTreeMap<i32, Vec<Entry>> = BTreeMap::new();
     for call in calls {
         if let Work::Partition(key, operation) = &call.request.work {
             histories.entry(*key).or_default().extend(entry(call, operation));
         }
     }
-    histories.iter().find_map(|(key, history)| {
+    histories.iter_mut().find_map(|(key, history)| {
+        history.extend(further(*key));
         linearizability::check(history).err().map(|problem| format!("the history of partition {key} {problem}"))
     })
 }

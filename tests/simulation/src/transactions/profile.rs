@@ -95,16 +95,30 @@ impl Profile {
         self.gc_grace_s == SHORT_GC_GRACE_S
     }
 
-    /// The statement of a setup step; `None` after the last one.
-    pub fn setup(&self, shape: &Shape, step: usize) -> Option<String> {
-        let table = match step {
-            0 => return Some(format!("CREATE KEYSPACE sim WITH replication = {}", shape.replication(shape.replicas))),
-            1 => "sim.ledger (k int, c int, version bigint static, v bigint, l list<bigint>, PRIMARY KEY (k, c))",
-            2 => "sim.parts (k int, c int, v bigint, PRIMARY KEY (k, c))",
-            3 if !shape.is_upgraded => return Some(self.create_counters()),
-            _ => return None,
-        };
-        Some(format!("CREATE TABLE {table} WITH gc_grace_seconds = {}", self.gc_grace_s))
+    /// The profile in the scenario `mixed`. It has fewer clients, because other workloads run too.
+    pub fn mixed(random: &mut Random, shape: &Shape) -> Self {
+        let (drawn, clients) = (Profile::drawn(random, &RunOptions::default()), random.between(2, 8));
+        let (purges, timeout_ms) =
+            shape.mix.as_ref().map_or((false, drawn.timeout_ms), |mix| (mix.purges, mix.timeout_ms));
+        Profile {
+            clients: clients as usize,
+            stretch: shape.stretch(),
+            beat_us: clients * shape.stretch() * 30_000,
+            gc_grace_s: if purges { SHORT_GC_GRACE_S } else { DEFAULT_GC_GRACE_S },
+            timeout_ms,
+            awaits_purge: false,
+            ..drawn
+        }
+    }
+
+    /// The statements that create the tables.
+    pub fn setup(&self, shape: &Shape) -> Vec<String> {
+        let tables = [
+            "sim.ledger (k int, c int, version bigint static, v bigint, l list<bigint>, PRIMARY KEY (k, c))",
+            "sim.parts (k int, c int, v bigint, PRIMARY KEY (k, c))",
+        ];
+        let tables = tables.map(|table| format!("CREATE TABLE {table} WITH gc_grace_seconds = {}", self.gc_grace_s));
+        tables.into_iter().chain((!shape.is_upgraded).then(|| self.create_counters())).collect()
     }
 
     pub(super) fn create_counters(&self) -> String {

@@ -19,6 +19,8 @@ use crate::clients::Client;
 use crate::platform::EPOCH_US;
 use crate::random::Random;
 use crate::shape::Shape;
+use crate::snapshots;
+use crate::workloads::TransactionLoad;
 use crate::world::{Phase, RunOptions, World};
 
 /// How long a script waits for a condition before it fails, in simulated microseconds.
@@ -79,8 +81,13 @@ impl Script {
             ..Shape::drawn(&mut random, true)
         };
         let with_lines = std::env::var_os("STARLING_SCRIPT_TRACE").is_some();
-        let mut world =
-            World::of_shape(layout.seed, RunOptions { with_lines, ..RunOptions::default() }, shape, 1, random);
+        let mut world = World::of_shape(
+            layout.seed,
+            RunOptions { with_lines, ..RunOptions::default() },
+            shape,
+            (Box::new(TransactionLoad), 1),
+            random,
+        );
         if layout.has_remote_node {
             world.machines[layout.nodes - 1].datacenter = "remote".into();
         }
@@ -129,7 +136,7 @@ impl Script {
     pub fn retry(&mut self, node: usize, Ticket { call, .. }: Ticket) -> Ticket {
         let world = &mut self.world;
         let attempt = world.transactions.calls[call].attempts.len();
-        world.clients.push(Client::new(&mut world.random));
+        world.clients.push(Client { is_scripted: true, ..Client::new(&mut world.random) });
         world.attempt(world.clients.len() - 1, node, call);
         Ticket { call, attempt }
     }
@@ -217,6 +224,22 @@ impl Script {
     /// Sets a node's wall clock so many microseconds ahead of the true time.
     pub fn set_clock(&mut self, node: usize, ahead_us: i64) {
         self.world.machines[node].clock.ahead_us.store(ahead_us, Ordering::Relaxed);
+    }
+
+    /// Asks a node for a snapshot, and does not wait for it.
+    pub fn take_snapshot(&mut self, node: usize) {
+        self.world.request_snapshot(Some(node));
+    }
+
+    /// Stops all nodes, and replaces their disks by their checkpoints of the first snapshot. The oracles know nothing of that, so
+    /// the script has to check the data itself, and must not call [`Script::finish`].
+    pub fn roll_back(&mut self) {
+        for node in 0..self.world.machines.len() {
+            self.crash(node);
+            let machine = &mut self.world.machines[node];
+            machine.engine =
+                Arc::new(machine.engine.open_checkpoint(&snapshots::name_of(0)).expect("each node has a checkpoint"));
+        }
     }
 
     /// Makes a node's disk full, or gives the space back.

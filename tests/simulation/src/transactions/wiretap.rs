@@ -124,8 +124,10 @@ impl World {
         let Some(envelope) = self.envelope(from, to, message) else { return };
         let treatment = match self.wiretap.as_mut().and_then(|wiretap| wiretap.rule.as_mut()) {
             Some(rule) => rule(&envelope),
-            None if self.indexes.is_some() => self.treat_for_indexes(&envelope),
-            None => self.draw_treatment(&envelope),
+            None => match self.shape.focus.filter(|_| self.phase == Phase::Faults && !self.shape.is_short()) {
+                Some(focus) => focus.treat(&mut self.random, &envelope),
+                None => self.treat_for_workloads(&envelope),
+            },
         };
         if treatment != Treatment::Deliver {
             let now = self.now();
@@ -158,6 +160,7 @@ impl World {
                 Step::of(request)
             }
             PeerMessage::Answer { reply_to, .. } => steps.get(&(to, *reply_to)).copied().unwrap_or(Step::Write),
+            PeerMessage::AfterSnapshot(marked) => return self.envelope(from, to, &marked.open()?),
             PeerMessage::Sync(_) => Step::Repair,
             PeerMessage::Cluster(..) => Step::Log,
             PeerMessage::Gossip { .. } | PeerMessage::Clock(_) | PeerMessage::Admin(_) | PeerMessage::Trace(_) => {
@@ -167,12 +170,8 @@ impl World {
         Some(Envelope { from, to, step, is_answer: matches!(message, PeerMessage::Answer { .. }) })
     }
 
-    fn draw_treatment(&mut self, envelope: &Envelope) -> Treatment {
-        if let Some(focus) =
-            self.shape.focus.filter(|_| self.phase == Phase::Faults && self.shape.transactions.is_none())
-        {
-            return focus.treat(&mut self.random, envelope);
-        }
+    /// Loses and delays the messages of writes and serial reads, and kills nodes at them.
+    pub(crate) fn treat_for_transactions(&mut self, envelope: &Envelope) -> Treatment {
         let Profile { loss, straggling, kill_one_in, timeout_ms, .. } = self.transactions.profile;
         if self.phase != Phase::Faults || !envelope.step.is_of_transaction() {
             return Treatment::Deliver;

@@ -21,6 +21,7 @@ use super::write_generator::{GeneratedWrite, WriteGenerator};
 use crate::clients::write_outcome;
 use crate::oracle::Outcome;
 use crate::random::Random;
+use crate::shape::Shape;
 
 /// Number of partitions in use at a time.
 const PARTITIONS: usize = 3;
@@ -90,9 +91,10 @@ enum ModelOperation {
 /// A client that uses wide partitions.
 pub struct ModelClient {
     clock_error: ClockError,
-    datacenters: usize,
-    /// A replica may lose its last acknowledged writes.
-    loses_single_copies: bool,
+    /// The combinations of consistency levels that hold in this cluster.
+    levels: Vec<&'static PartitionLevels>,
+    /// By how much most clocks may be ahead, in microseconds.
+    clock_lead_us: i64,
     /// Partitions in use; in the end also those put aside.
     partitions: Vec<Partition>,
     left: VecDeque<Partition>,
@@ -112,17 +114,11 @@ pub struct ModelClient {
 
 impl ModelClient {
     /// A client with this number; no other client uses the same partitions.
-    pub fn new(
-        number: i32,
-        datacenters: usize,
-        loses_single_copies: bool,
-        clock_error: ClockError,
-        random: &mut Random,
-    ) -> Self {
+    pub fn new(number: i32, shape: &Shape, clock_error: ClockError, random: &mut Random) -> Self {
         let mut client = ModelClient {
             clock_error,
-            datacenters,
-            loses_single_copies,
+            levels: PartitionLevels::choices(shape),
+            clock_lead_us: shape.clock_lead_s() * 1_000_000,
             partitions: Vec::new(),
             left: VecDeque::new(),
             next_partition: number * 1_000_000,
@@ -147,7 +143,7 @@ impl ModelClient {
         Partition {
             number,
             size,
-            levels: PartitionLevels::drawn(random, self.datacenters, self.loses_single_copies),
+            levels: random.pick(&self.levels),
             model: Model::new(table, size),
             is_dated: self.clock_error == ClockError::Unknown || !random.one_in(4),
             is_heavy: !size.is_large() && random.one_in(25),
@@ -437,7 +433,7 @@ impl ModelClient {
         page: &starling_query::plan::Page,
     ) -> Result<(), String> {
         let (earliest_s, latest_s) = dated_s.map_or_else(|| self.seconds_until(now_us), |s| (s, s));
-        let now = TimeWindow { earliest_s, latest_s, stubs_before_s: stubs_before_s(now_us) };
+        let now = TimeWindow { earliest_s, latest_s, stubs_before_s: stubs_before_s(now_us + self.clock_lead_us) };
         let asked = &mut self.partitions[partition];
         let wrong = |problem: String, progress: &Progress| {
             let page = progress.pages;
@@ -466,7 +462,11 @@ impl ModelClient {
         (now_s, now_us): (i64, i64),
         page: &starling_query::plan::Page,
     ) -> Result<(), String> {
-        let now = TimeWindow { earliest_s: now_s, latest_s: now_s, stubs_before_s: stubs_before_s(now_us) };
+        let now = TimeWindow {
+            earliest_s: now_s,
+            latest_s: now_s,
+            stubs_before_s: stubs_before_s(now_us + self.clock_lead_us),
+        };
         let partitions = &mut self.partitions;
         let checked = read.check(page, now, |place, check| {
             let partition = &mut partitions[place];

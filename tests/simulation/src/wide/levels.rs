@@ -4,6 +4,7 @@ use starling_ring::ConsistencyLevel;
 use starling_ring::ConsistencyLevel::{All, EachQuorum, LocalQuorum, One, Quorum, Two};
 
 use crate::random::Random;
+use crate::shape::Shape;
 
 /// Levels that may be combined in one partition.
 #[derive(Debug, PartialEq, Eq)]
@@ -35,15 +36,16 @@ const SEVERAL_DATACENTERS: [PartitionLevels; 3] = [
 ];
 
 impl PartitionLevels {
-    /// Draws the levels of a partition.
-    pub fn drawn(random: &mut Random, datacenters: usize, loses_single_copies: bool) -> &'static PartitionLevels {
-        // QUORUM most often, as ALL fails while a node is down.
-        if datacenters > 1 {
-            let place = random.below(SEVERAL_DATACENTERS.len() as u64) as usize;
-            return &SEVERAL_DATACENTERS[place];
+    /// The combinations that hold in a cluster. Those with QUORUM are repeated, as ALL fails while a node is down.
+    pub fn choices(shape: &Shape) -> Vec<&'static PartitionLevels> {
+        if shape.datacenters > 1 {
+            return SEVERAL_DATACENTERS.iter().collect();
         }
-        // The last combination writes at ONE, which a replica with periodic syncs may lose.
-        &ONE_DATACENTER[[0, 0, 0, 1, 1, 2, 3][random.below(if loses_single_copies { 6 } else { 7 }) as usize]]
+        // Two of four replicas need not overlap. The factor that `gets_replicas` raises is only read at ALL.
+        let has_many_replicas = shape.replicas > 3 || shape.alters_replication;
+        // A replica with periodic syncs may lose a write at ONE.
+        let holds = |place: &usize| !(*place == 0 && has_many_replicas || *place == 3 && shape.loses_single_copies());
+        [0, 0, 0, 1, 1, 2, 3].into_iter().filter(holds).map(|place| &ONE_DATACENTER[place]).collect()
     }
 
     /// Draws the level of a write.

@@ -3,6 +3,7 @@
 mod coverage;
 mod indexes;
 mod log;
+mod mixed;
 mod movement_pace;
 #[cfg(feature = "planted")]
 mod planted;

@@ -8,7 +8,11 @@ use starling_simulation::{Focus, Report, RunOptions, World, has_overflow_checks}
 /// The number of seeds within which a bug must be found. A bug that one of 20 seeds finds escapes 200 seeds once in 28,000
 /// searches. Seeds of the log are much cheaper, so its bugs may be rarer.
 fn seeds_max(bug: Bug) -> u64 {
-    if bug.scenario() == Scenario::Log { 1_000 } else { 200 }
+    match bug.scenario() {
+        Scenario::Log => 1_000,
+        Scenario::Mixed => 500,
+        _ => 200,
+    }
 }
 
 fn run(seed: u64, scenario: Scenario, options: RunOptions) -> Report {
@@ -18,6 +22,7 @@ fn run(seed: u64, scenario: Scenario, options: RunOptions) -> Report {
         Scenario::Log => LogWorld::new(seed, &options).run(40),
         Scenario::Transactions => World::with_transactions(seed, options).run(15),
         Scenario::Indexes => World::with_indexes(seed, options).run(15),
+        Scenario::Mixed => World::mixed(seed, options).run(20),
     }
 }
 
@@ -32,6 +37,11 @@ fn check_bug(bug: Bug) -> Report {
         panic!("{name} was not found in {seeds} seeds: an oracle is broken, or the bug needs a focus (src/focus.rs)")
     };
     println!("{name}: found in seed {}", found.seed);
+    if bug.scenario() == Scenario::Mixed {
+        let control = run(found.seed, Scenario::Mixed, RunOptions::default());
+        assert!(control.violations.is_empty(), "the seed fails without {name}: {control:?}");
+        return found;
+    }
     if let Some(focus) = Focus::of(bug) {
         let control = run(found.seed, bug.scenario(), RunOptions { focus: Some(focus), ..RunOptions::default() });
         assert!(control.violations.is_empty(), "the focus {} fails without {name}: {control:?}", focus.name());
@@ -84,4 +94,9 @@ fn bugs_in_transactions_are_found() {
 #[test]
 fn bugs_in_indexes_are_found() {
     check(|bug| bug.scenario() == Scenario::Indexes);
+}
+
+#[test]
+fn bugs_where_features_meet_are_found_without_a_focus() {
+    check(|bug| bug.scenario() == Scenario::Mixed);
 }

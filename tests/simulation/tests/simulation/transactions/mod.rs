@@ -11,6 +11,8 @@ mod power;
 mod round_trips;
 mod schema;
 mod seeds;
+mod snapshots;
+mod wrong_clocks;
 
 use starling_simulation::transactions::model::{Answer, Contents, Operation};
 use starling_simulation::transactions::{Envelope, Increment, Layout, Reply, Request, Script, Step, Treatment, Work};

@@ -1,0 +1,175 @@
+//! The scenario `mixed` (swarm testing): each seed draws which workloads, operations and faults are on, and how often they come.
+//! Any of them can meet any other, and the oracles of all workloads stay on.
+
+use std::sync::atomic::Ordering;
+
+use crate::clients::Client;
+use crate::features::Feature;
+use crate::machine::Machine;
+use crate::model_clients::give_models;
+use crate::nemesis::{self, Fault};
+use crate::random::Random;
+use crate::shape::Shape;
+use crate::workloads::{WORKLOADS, Workload};
+use crate::world::{Event, RunOptions, World};
+
+/// Faults and the operator's pauses take a third of their usual time, because a run is short.
+const PACE: u64 = 3;
+/// The kinds of faults that a seed switches on and off.
+const FAULTS: [Feature; 5] =
+    [Feature::NetworkFaults, Feature::Pauses, Feature::Crashes, Feature::DiskFaults, Feature::ClockJumps];
+/// The weight of a kind of fault that is as frequent as in the other scenarios.
+const WEIGHT_MAX: u64 = 4;
+/// Range of the time at which the clocks that were wrong at the first start are corrected, in microseconds. The setup comes after it.
+const FIRST_CORRECTION_US: (u64, u64) = (6_000_000, 9_000_000);
+
+/// The choices of a seed, on top of the cluster's [`Shape`].
+#[derive(Clone, Debug)]
+pub struct Mix {
+    /// The weight of each kind of fault in [`FAULTS`]; 0 switches it off.
+    weights: [u64; FAULTS.len()],
+    /// The timeout of reads and writes, in milliseconds.
+    pub timeout_ms: u64,
+    /// Replicas cut their answers at this size, in bytes.
+    pub answer_bytes: Option<u32>,
+    /// Whether tombstones are purged within seconds.
+    pub purges: bool,
+    /// By how many seconds any number of clocks will be wrong together; negative if they are behind.
+    pub clock_error_s: i64,
+    /// By how many seconds clocks are ahead at the first start.
+    first_lead_s: i64,
+    /// The number of snapshots at random times.
+    snapshots: u64,
+}
+
+impl Mix {
+    fn drawn(random: &mut Random) -> Self {
+        let clock_error_s =
+            if random.one_in(5) { random.between(8, 25) as i64 * random.pick(&[1, 1, 1, -1]) } else { 0 };
+        Mix {
+            weights: FAULTS.map(|_| random.pick(&[0, 0, 1, 2, WEIGHT_MAX])),
+            timeout_ms: random.pick(&[300, 400, 700, 2_000]),
+            answer_bytes: random.one_in(3).then(|| random.pick(&[1, 100, 400])),
+            purges: random.one_in(if clock_error_s == 0 { 6 } else { 2 }),
+            clock_error_s,
+            first_lead_s: if random.one_in(5) { random.pick(&[60, 3_600, 365 * 86_400]) } else { 0 },
+            snapshots: random.pick(&[0, 1, 3, 6]),
+        }
+    }
+
+    /// Purging, and the recovery from wrong clocks, need a longer run.
+    pub fn stretch(&self) -> u64 {
+        if self.purges || self.clock_error_s != 0 { 2 } else { 1 }
+    }
+
+    /// Draws the next fault among the kinds that are on.
+    pub fn fault(&self, random: &mut Random, shape: &Shape, nodes: usize) -> Fault {
+        if shape.may_lose_disk && random.one_in(4) {
+            return Fault::Wipe {
+                node: random.below(nodes as u64) as usize,
+                back_after_us: random.between(200_000, 15_000_000),
+            };
+        }
+        loop {
+            let fault = nemesis::draw_any(random, shape, nodes);
+            let kind = FAULTS.iter().position(|kind| Some(*kind) == fault.feature());
+            if kind.is_none_or(|kind| random.below(WEIGHT_MAX) < self.weights[kind]) {
+                return fault;
+            }
+        }
+    }
+}
+
+fn draw_shape(random: &mut Random) -> Shape {
+    let (drawn, mix, has_two_datacenters) = (Shape::drawn(random, false), Mix::drawn(random), random.one_in(3));
+    let shape = Shape {
+        nodes: if has_two_datacenters { 6 } else { drawn.nodes.min(5) },
+        datacenters: if has_two_datacenters { 2 } else { 1 },
+        is_upgraded: random.one_in(5),
+        changes_members: random.one_in(3),
+        // A member that is never replaced would stop all range movements.
+        replaces_lost: drawn.may_lose_disk,
+        gets_replicas: false,
+        // The repair watermark advances only as fast as the replicas are repaired.
+        compare_interval_ms: if mix.purges { 6_000 } else { drawn.compare_interval_ms },
+        hashed_rows: 4 * drawn.hashed_rows,
+        fault_pause_us: (200_000, random.between(1_000_000, 6_000_000)),
+        pace: PACE,
+        mix: Some(mix),
+        ..drawn
+    };
+    match random.one_in(8) && shape.nodes == 5 && shape.replicas == 3 {
+        true => Shape { replicas: 5, ..shape },
+        false => shape,
+    }
+}
+
+/// All nodes, the first seed alone, or any of the nodes.
+fn draw_nodes(random: &mut Random, nodes: usize) -> Vec<usize> {
+    match random.below(5) {
+        0 => vec![0],
+        1 => (0..nodes).filter(|_| !random.one_in(3)).collect(),
+        _ => (0..nodes).collect(),
+    }
+}
+
+impl World {
+    /// The cluster of a seed of the scenario `mixed`. A planted bug does not change what the seed draws.
+    pub fn mixed(seed: u64, options: RunOptions) -> Self {
+        let mut random = Random::new(seed);
+        let (shape, drawn) = loop {
+            let mut shape = draw_shape(&mut random);
+            let mut drawn: Vec<(Box<dyn Workload>, usize)> = Vec::new();
+            for draw in WORKLOADS {
+                drawn.extend(random.one_in(2).then(|| draw(&mut random, &mut shape)));
+            }
+            // Some workload has to create the keyspace before the faults begin, and has to check the data.
+            let is_early = |workload: &dyn Workload| !shape.is_upgraded || !workload.needs_upgrade();
+            if drawn.iter().any(|(workload, _)| is_early(&**workload) && !workload.setup(&shape).is_empty()) {
+                break (shape, drawn);
+            }
+        };
+        let machines = Machine::all(&mut random, &shape);
+        let numbers =
+            drawn.iter().enumerate().flat_map(|(workload, (_, clients))| std::iter::repeat_n(workload, *clients));
+        let mut clients: Vec<Client> =
+            numbers.map(|workload| Client { workload, ..Client::new(&mut random) }).collect();
+        let workloads: Vec<Box<dyn Workload>> = drawn.into_iter().map(|(workload, _)| workload).collect();
+        let wide = workloads.iter().position(|workload| workload.feature() == Feature::WidePartitions);
+        give_models(&mut clients, wide, &shape, &mut random);
+        let mut world = World::assemble(seed, options, shape, (machines, clients, workloads), random);
+        world.set_first_clocks();
+        world
+    }
+
+    /// Lets clocks be far ahead until just before the setup, as before the first step of NTP.
+    fn set_first_clocks(&mut self) {
+        let Some(lead_s) = self.shape.mix.as_ref().map(|mix| mix.first_lead_s).filter(|lead_s| *lead_s > 0) else {
+            return;
+        };
+        let restarts = self.random.one_in(2);
+        for node in draw_nodes(&mut self.random, self.machines.len()) {
+            self.machines[node].clock.ahead_us.store(lead_s * 1_000_000, Ordering::Relaxed);
+            let at_us = self.random.between(FIRST_CORRECTION_US.0, FIRST_CORRECTION_US.1);
+            self.at(at_us, Event::CorrectClock { node, restarts });
+            self.features.insert(Feature::WrongFirstClocks);
+        }
+        self.setup_at_us = FIRST_CORRECTION_US.1 + 1_000_000;
+    }
+
+    /// Schedules the snapshots and the wrong clocks of a mix, when the load begins.
+    pub(crate) fn begin_mix(&mut self, mix: &Mix) {
+        let run_us = self.end_us - self.now();
+        for _ in 0..mix.snapshots {
+            let delay_us = self.random.below(run_us);
+            self.after(delay_us, Event::Snapshot { node: None });
+        }
+        if mix.clock_error_s != 0 {
+            let (nodes, ahead_us) = (draw_nodes(&mut self.random, self.machines.len()), mix.clock_error_s * 1_000_000);
+            let (delay_us, for_us) = (self.random.below(run_us / 4), self.random.between(1_000_000, run_us / 2));
+            self.after(delay_us, Event::Fault(Fault::WrongClocks { nodes, ahead_us, for_us }));
+        }
+        self.features.extend(mix.answer_bytes.map(|_| Feature::SmallAnswers));
+        self.features.extend(self.shape.is_periodic.then_some(Feature::PeriodicLog));
+    }
+}
