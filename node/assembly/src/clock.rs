@@ -1,6 +1,7 @@
 //! This node's hybrid logical clock: issues timestamps, and decides whether this node's wall clock is good enough for
 //! it to coordinate.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 
@@ -10,12 +11,17 @@ use starling_message::{ClockMessage, Destination, PeerMessage, Stamped};
 use starling_ordering::time::{ClockError, ClockSettings, HybridClock, PeerClocks, Stamp, Verdict};
 use starling_planted::{Bug, is_planted};
 use starling_ring::HostId;
+use starling_storage::engine::Durability;
+use starling_storage::store::Store;
 
 use super::View;
 use super::platform::Platform;
 
 /// Key of the stored clock ceiling, an upper bound of all timestamps issued so far. The value has 8 bytes, big endian.
 pub const CEILING_KEY: &[u8] = b"node/clock_ceiling";
+
+/// Key of a recent timestamp that this node has adopted. Unlike the ceiling, it is not synced, and no write waits for it.
+const SEEN_KEY: &[u8] = b"node/seen_stamp";
 
 /// Interval between comparisons with other nodes' clocks, in microseconds. A shorter one notices a wrong clock sooner.
 /// Sensible: 0.1 to 60 s.
@@ -53,6 +59,10 @@ pub struct NodeClock {
     beyond: AtomicU64,
     /// Number of requests refused because of the clock.
     refused: AtomicU64,
+    /// The timestamp that more than half of the compared nodes have reached. This node may lack it, after a start with an empty disk.
+    cluster_stamp: AtomicU64,
+    /// The value of [`SEEN_KEY`], or the ceiling if that is higher.
+    seen_stored: AtomicU64,
     /// Whether the last timestamp was too far ahead of the wall clock at the last tick.
     is_waiting: AtomicBool,
     opening: Mutex<Opening>,
@@ -71,6 +81,8 @@ enum Opening {
 #[derive(Default)]
 struct Peers {
     clocks: PeerClocks,
+    /// The latest timestamp of each node, as of its last answer.
+    stamps: BTreeMap<HostId, Stamp>,
     verdict: Verdict,
     /// Whether some other member is alive.
     has_company: bool,
@@ -98,7 +110,9 @@ pub struct ClockMetrics {
 
 impl NodeClock {
     /// The clock of a node that starts with this stored ceiling.
-    pub(super) fn new(platform: Arc<dyn Platform>, max_skew_us: u64, ceiling: Stamp) -> Self {
+    pub(super) fn new(platform: Arc<dyn Platform>, store: &Store, max_skew_us: u64, ceiling: Stamp) -> Self {
+        let seen = store.meta().get(SEEN_KEY).ok().flatten().and_then(|value| value[..].try_into().ok());
+        let ceiling = ceiling.max(seen.map_or(0, Stamp::from_be_bytes));
         let settings = ClockSettings { max_skew_us, ceiling_step_us: (max_skew_us / 2).min(CEILING_STEP_US_MAX) };
         let ceiling = if is_planted(Bug::ClockRestartsInPast) { 0 } else { ceiling };
         NodeClock {
@@ -111,6 +125,8 @@ impl NodeClock {
             raising: Mutex::new(()),
             beyond: AtomicU64::new(0),
             refused: AtomicU64::new(0),
+            cluster_stamp: AtomicU64::new(0),
+            seen_stored: AtomicU64::new(ceiling),
             is_waiting: AtomicBool::new(false),
             opening: Mutex::new(Opening::NotYet),
         }
@@ -126,7 +142,7 @@ impl NodeClock {
         let (now_us, wall_us) = (self.platform.monotonic_us(), self.platform.wall_us());
         let peers = self.peers.lock();
         ClockMetrics {
-            is_trusted: self.is_as_judged(now_us, wall_us) && self.hybrid.beyond_us(wall_us).is_none(),
+            is_trusted: self.is_as_judged(now_us, wall_us) && self.beyond_us(wall_us).is_none(),
             ahead_us: peers.clocks.ahead_us(now_us, wall_us),
             drawn_us: self.hybrid.last().saturating_sub(u64::try_from(wall_us).unwrap_or(0)),
             compared: peers.clocks.known(),
@@ -198,7 +214,38 @@ impl NodeClock {
                 return Err(self.refuse(&format!("its clock {verdict}")));
             }
         }
-        self.hybrid.beyond_us(wall_us).map_or(Ok(()), |by_us| Err(self.refuse_beyond(by_us)))
+        self.beyond_us(wall_us).map_or(Ok(()), |by_us| Err(self.refuse_beyond(by_us)))
+    }
+
+    /// How far the cluster's timestamps are ahead of the wall clock, in microseconds, if that is more than the allowed skew. A write
+    /// with an earlier timestamp would be acknowledged, and then lose to the stored data.
+    fn beyond_us(&self, wall_us: i64) -> Option<u64> {
+        let latest = self.hybrid.last().max(self.cluster_stamp.load(Ordering::Relaxed));
+        Some(latest.saturating_sub(u64::try_from(wall_us).unwrap_or(0))).filter(|by_us| *by_us > self.max_skew_us)
+    }
+
+    /// Takes the timestamp that a node has sent with its wall clock.
+    pub(super) fn note_stamp(&self, from: HostId, stamp: Stamp) {
+        let mut peers = self.peers.lock();
+        peers.stamps.insert(from, stamp);
+        self.set_cluster_stamp(&peers);
+    }
+
+    fn set_cluster_stamp(&self, peers: &Peers) {
+        let mut stamps: Vec<Stamp> = peers.stamps.values().copied().collect();
+        stamps.sort_unstable();
+        self.cluster_stamp.store(stamps.iter().rev().nth(stamps.len() / 2).copied().unwrap_or(0), Ordering::Relaxed);
+    }
+
+    /// Stores the latest timestamp if it has advanced, so that a restart does not forget how late the stored data is.
+    pub(super) fn store_seen(&self, store: &Store) {
+        let last = self.hybrid.last();
+        // If the write fails, the next call tries again.
+        if last > self.seen_stored.load(Ordering::Relaxed)
+            && store.meta().put_all(&[(SEEN_KEY, Some(&last.to_be_bytes()))], Durability::NoSync).is_ok()
+        {
+            self.seen_stored.store(last, Ordering::Relaxed);
+        }
     }
 
     /// The wall clock's time in microseconds since 1970, if it agrees with the other nodes' clocks.
@@ -376,7 +423,7 @@ impl NodeClock {
 
     /// Logs when the node begins and ends to wait for its wall clock.
     fn log_wait(&self, wall_us: i64) {
-        let beyond_us = self.hybrid.beyond_us(wall_us);
+        let beyond_us = self.beyond_us(wall_us);
         match (self.is_waiting.swap(beyond_us.is_some(), Ordering::Relaxed), beyond_us) {
             (false, Some(by_us)) => tracing::error!("this node coordinates nothing: {}", self.describe_wait(by_us)),
             (true, None) => tracing::info!("this node's clock has caught up with the cluster's timestamps"),
@@ -401,6 +448,8 @@ impl NodeClock {
         peers.next_ask_us = now_us + if peers.clocks.known() == 0 { ASK_SOON_US } else { ASK_EVERY_US };
         let members = view.topology().members();
         peers.clocks.forget(now_us, |host| view.topology().index_of(host).is_some());
+        peers.stamps.retain(|host, _| view.topology().index_of(*host).is_some());
+        self.set_cluster_stamp(&peers);
         let others =
             members.iter().enumerate().filter(|(index, m)| m.host_id != view.local && view.is_alive(*index as u16));
         let others: Vec<HostId> = others.map(|(_, member)| member.host_id).collect();

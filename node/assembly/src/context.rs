@@ -67,7 +67,7 @@ impl Context {
         platform: Arc<dyn Platform>,
         clock_ceiling: Stamp,
     ) -> Self {
-        let clock = NodeClock::new(platform.clone(), config.settings.max_clock_skew.ms * 1_000, clock_ceiling);
+        let clock = NodeClock::new(platform.clone(), &store, config.settings.max_clock_skew.ms * 1_000, clock_ceiling);
         let started_s = u32::try_from(platform.wall_us() / 1_000_000).unwrap_or(0);
         let watermark = RepairWatermark::new(&store, &config.settings);
         let audit = config.settings.has_audit_log().then(|| AuditFilter::new(&config.settings.audit_logging_options));

@@ -56,7 +56,8 @@ use starling_cluster::Cluster;
 use starling_coordinate::ReplicaResponse;
 use starling_cql_lite::protocol::error::{CqlError, WriteType};
 use starling_message::{
-    AdminMessage, Destination, PeerMessage, ReplicaAnswer, ReplicaFailure, ReplicaRequest, ReplyTo, Stamped,
+    AdminMessage, ClockMessage, Destination, PeerMessage, ReplicaAnswer, ReplicaFailure, ReplicaRequest, ReplyTo,
+    Stamped,
 };
 use starling_ordering::time::Stamp;
 use starling_query::plan::{TableMutation, WriteOperation};
@@ -345,6 +346,9 @@ impl Node {
         let Stamped { stamp, message } = stamped;
         // A stamp beyond the allowed clock skew is counted and not adopted.
         let _ = self.context.clock.observe(stamp);
+        if let PeerMessage::Clock(ClockMessage::Answer { .. }) = message {
+            self.context.clock.note_stamp(from, stamp);
+        }
         self.take_message(from, message);
     }
 

@@ -95,7 +95,7 @@ impl World {
     fn may_wipe(&self, node: usize) -> bool {
         let host = self.machines[node].host_id;
         let can_replace = |metadata: std::sync::Arc<starling_cluster::Metadata>| {
-            metadata.can_move_ranges() && metadata.member(host).is_some() && !metadata.leaving.contains(&host)
+            metadata.can_move_ranges() && metadata.member(host).is_some() && !self.machines[node].is_asked_to_leave
         };
         let is_possible = self.shape.mix.is_none() || self.newest_metadata().is_some_and(can_replace);
         self.shape.may_lose_disk && !self.has_lost_disk() && is_possible

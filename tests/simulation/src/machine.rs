@@ -108,6 +108,8 @@ pub struct Machine {
     pub has_lost_disk: bool,
     /// Its node replaces the one that ran here before its disk was lost.
     pub replaces: bool,
+    /// The operator has asked its node to leave.
+    pub is_asked_to_leave: bool,
     /// Its node has left the cluster for good.
     pub has_left: bool,
     /// Its commit log is synced periodically, not with each batch (`commitlog_sync: periodic`).
@@ -161,6 +163,7 @@ impl Machine {
             is_wiped: false,
             has_lost_disk: false,
             replaces: false,
+            is_asked_to_leave: false,
             has_left: false,
             is_periodic: shape.is_periodic && number + 1 == shape.nodes
                 || shape.transactions.as_ref().is_some_and(|profile| profile.is_all_periodic),

@@ -50,9 +50,11 @@ impl World {
         let left = staying.iter().filter(|member| member.datacenter == leaves.datacenter).count() - 1;
         let open: Vec<usize> = (0..self.machines.len()).filter(|node| self.machines[*node].is_ready()).collect();
         let replicas = self.shape.replicas_max().max(2);
-        if left < replicas || open.is_empty() {
+        // A member that has lost its disk is replaced instead.
+        let Some(leaving) = self.by_host.get(&leaves.host_id).filter(|_| left >= replicas && !open.is_empty()) else {
             return;
-        }
+        };
+        self.machines[*leaving].is_asked_to_leave = true;
         let node = open[self.random.below(open.len() as u64) as usize];
         let now = self.now();
         self.trace.add_line(now, format_args!("{} is to leave, says node {node}", leaves.host_id));

@@ -3,11 +3,12 @@
 use starling_cql_lite::protocol::error::CqlError;
 use starling_ring::ConsistencyLevel::All;
 use starling_simulation::transactions::model::Operation;
-use starling_simulation::transactions::{Layout, Reply, Script, Step};
+use starling_simulation::transactions::{Layout, Reply, Script, Step, Treatment};
 
 use super::{APPLIED, cql, dropping, increment, is_not_applied, on_key, read};
 
 const NODES: [usize; 3] = [0, 1, 2];
+const LEAD_US: i64 = 100_000_000;
 const YEAR_US: i64 = 365 * 86_400 * 1_000_000;
 
 fn set_clocks(script: &mut Script, ahead_us: i64) {
@@ -83,26 +84,53 @@ fn repair_spreads_a_deletion_after_the_correction() {
     script.finish();
 }
 
-/// After a restart, only the coordinator remembers the timestamps that it has issued.
+fn assert_refused(reply: &Reply, reason: &str) {
+    let is_refused = matches!(reply, Reply::Error(CqlError::IsBootstrapping(message)) if message.contains(reason));
+    assert!(is_refused, "the write would lose to the earlier one, and has got {reply:?}");
+}
+
 #[test]
-fn a_conditional_write_waits_for_the_ballots_of_the_wrong_clocks() {
-    const LEAD_US: i64 = 100_000_000;
+fn writes_wait_for_the_timestamps_of_the_wrong_clocks() {
     for is_purged in [false, true] {
         let mut script = cluster_ahead_by(LEAD_US);
         assert_eq!(script.ask(0, on_key(Operation::Overwrite(0, 2))), APPLIED);
         if is_purged {
             purge_ahead(&mut script, LEAD_US);
-            script.run_for(2_000);
         }
+        script.run_for(4_000);
         set_clocks(&mut script, 0);
         restart_all(&mut script);
-        match script.ask(1, on_key(Operation::Overwrite(0, 3))) {
-            Reply::Error(CqlError::IsBootstrapping(message)) => assert!(message.contains("were ahead"), "{message}"),
-            other => panic!("the write would lose to the earlier one, and has got {other:?}"),
-        }
+        assert_refused(&script.ask(1, on_key(Operation::Overwrite(0, 3))), "catches up with them in");
         script.run_for(LEAD_US as u64 / 1_000);
         assert_eq!(script.ask(1, on_key(Operation::Overwrite(0, 4))), APPLIED);
         assert_eq!(read(&mut script, 0).value(0), Some(4));
         script.finish();
     }
+}
+
+#[test]
+fn a_new_node_waits_too() {
+    let mut script = cluster_ahead_by(LEAD_US);
+    assert_eq!(script.ask(0, cql("INSERT INTO sim.parts (k, c, v) VALUES (1, 1, 1)").at(All)), Reply::Done);
+    set_clocks(&mut script, 0);
+    let new = script.add_node();
+    script.start(&[new]);
+    assert_refused(
+        &script.ask(new, cql("UPDATE sim.parts SET v = 2 WHERE k = 1 AND c = 1")),
+        "catches up with them in",
+    );
+}
+
+/// The nodes lose power before they have stored the timestamp, so only their promises remind them of it.
+#[test]
+fn a_ballot_from_the_future_gets_an_error_that_names_the_cause() {
+    let mut script = cluster_ahead_by(LEAD_US);
+    script.intercept(|message| if message.is_answer { Treatment::KillAfterSending } else { Treatment::Deliver });
+    script.begin(0, on_key(Operation::Overwrite(0, 2)));
+    script.run_until("the other nodes have promised", |script| script.node(1).is_none() && script.node(2).is_none());
+    script.deliver_all();
+    script.crash(0);
+    set_clocks(&mut script, 0);
+    script.start(&[1, 2]);
+    assert_refused(&script.ask(1, on_key(Operation::Overwrite(0, 3))), "while the clocks were ahead");
 }
