@@ -12,6 +12,7 @@ use std::fmt::Debug;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use starling_planted::{Bug, is_planted};
 use starling_ring::Token;
 
 use crate::model::{ColumnId, Marker, Row, Slice};
@@ -101,11 +102,20 @@ pub fn nomination(rank: i64) -> Row {
     Row { marker: Some(Marker { timestamp_us: rank, expiry: None }), ..Row::default() }
 }
 
-/// Extracts the terms under which a value is indexed. The same input must always give the same terms.
+/// The term of a value that is newer than this replica's schema, so that its real terms cannot be computed yet. Every lookup
+/// nominates the rows with this term. A sweep replaces it by the real terms once the schema has arrived.
+pub const UNKNOWN_TERM: &[u8] = b"\xFEunknown";
+
+/// Extracts the terms under which a value is indexed. The same input must always give the same terms, or else [`UNKNOWN_TERM`].
 pub trait Terms: Debug + Send + Sync {
     /// Calls `found` with each term of one value. `path` and `value` are those of a cell. For a key column, `value` is
     /// the partition key or the composed clustering key.
     fn terms(&self, path: Option<&[u8]>, value: &[u8], found: &mut dyn FnMut(&[u8]));
+
+    /// Whether values can have [`UNKNOWN_TERM`]. The answer must not change during the life of an index.
+    fn may_be_unknown(&self) -> bool {
+        false
+    }
 }
 
 /// Where an index takes its values from.
@@ -132,4 +142,11 @@ pub struct IndexDefinition {
     pub terms: Arc<dyn Terms>,
     /// Whether it answers [`Lookup::Nearest`]. Such an index stores codes of its vectors instead of terms.
     pub is_vector: bool,
+}
+
+impl IndexDefinition {
+    /// Whether [`UNKNOWN_TERM`] stands for any term in this index.
+    pub(crate) fn has_unknown_terms(&self) -> bool {
+        self.terms.may_be_unknown() && !is_planted(Bug::IndexTermsOfOlderType)
+    }
 }

@@ -13,7 +13,7 @@ use super::sweep::EntryCheck;
 use super::values::{TableScan, Values, key_after};
 use super::vectors::{VectorCheck, needed_mark};
 use crate::engine::{Batch, Durability, Snapshot, Space};
-use crate::index::{IndexDefinition, IndexId};
+use crate::index::{IndexDefinition, IndexId, UNKNOWN_TERM};
 use crate::key;
 use crate::model::TableRef;
 use crate::store::{Indexer, StoreError};
@@ -149,9 +149,13 @@ impl Indexer {
             if !progress.covers(&row_key, &key::successor(&row_key), i64::MAX) {
                 continue;
             }
+            let has = |entry: &[u8]| snapshot.get(Space::Indexes, entry).map(|found| found.is_some());
             let is_found = match definition.is_vector {
                 true => vectors.is_indexed(&row_key)?,
-                false => snapshot.get(Space::Indexes, &entry)?.is_some(),
+                false => {
+                    has(&entry)?
+                        || definition.has_unknown_terms() && has(&state.index.entry(UNKNOWN_TERM, &row_key, &[]))?
+                }
             };
             if !is_found {
                 entries.push(entry);

@@ -1,7 +1,8 @@
 //! The entries of secondary indexes. docs/INDEXES.md describes the design, docs/FORMATS.md the keys.
 //!
 //! One invariant makes lookups complete: outside the key ranges that an index's state lists as unindexed, every value that
-//! is alive has its entries. Further entries do no harm, because each hit is checked against its row.
+//! is alive has its entries, or its row has an entry for [`crate::index::UNKNOWN_TERM`]. Further entries do no harm, because each
+//! hit is checked against its row.
 //!
 //! - [`write`] adds entries to the batches of writes and streams.
 //! - [`candidates`] answers lookups, with [`walk`] over the entries and [`values`] of the table.

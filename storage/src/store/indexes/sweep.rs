@@ -5,6 +5,7 @@
 
 use std::sync::atomic::Ordering;
 
+use bytes::Bytes;
 use starling_planted::{Bug, is_planted};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
@@ -14,7 +15,7 @@ use super::maintain::IndexRules;
 use super::state::IndexState;
 use super::values::{NEVER, Place, Values};
 use crate::engine::{Batch, Durability, Snapshot, Space};
-use crate::index::IndexDefinition;
+use crate::index::{IndexDefinition, UNKNOWN_TERM};
 use crate::key;
 use crate::store::{Indexer, StoreError};
 
@@ -37,7 +38,7 @@ pub(super) struct Sweep {
     /// Number of entries that were kept, and the estimated number of those that are stale.
     pub kept: u64,
     pub kept_stale: u64,
-    /// Whether a kept entry was seen whose value will expire.
+    /// Whether a kept entry was seen whose value will expire, or whose term is not known yet.
     pub has_expiring: bool,
 }
 
@@ -74,7 +75,7 @@ impl Sweep {
     fn is_stale(&mut self, rows: &mut EntryCheck<'_>, entry: &[u8], rules: &IndexRules) -> Result<bool, StoreError> {
         let needed_until_s = rows.needed_until_s(entry)?;
         let is_stale = needed_until_s <= rules.expired_s;
-        self.has_expiring |= !is_stale && needed_until_s != NEVER;
+        self.has_expiring |= !is_stale && (needed_until_s != NEVER || rows.is_unknown(entry));
         Ok(is_stale)
     }
 
@@ -85,7 +86,7 @@ impl Sweep {
         chunk: &[Vec<u8>],
         rules: &IndexRules,
     ) -> Result<bool, StoreError> {
-        if self.is_full || chunk.len() <= 2 * SAMPLE_ENTRIES {
+        if self.is_full || chunk.len() <= 2 * SAMPLE_ENTRIES || chunk.iter().any(|entry| rows.is_unknown(entry)) {
             return Ok(true);
         }
         let (mut sampled, mut stale) = (0, 0);
@@ -109,11 +110,18 @@ pub(super) struct EntryCheck<'a> {
     /// The engine key of the last row, and the entries that the row needs.
     row_key: Vec<u8>,
     needed: Vec<(Vec<u8>, i64)>,
+    /// How the entries of [`UNKNOWN_TERM`] begin, if the index can have any.
+    unknown: Option<Vec<u8>>,
 }
 
 impl<'a> EntryCheck<'a> {
     pub fn new(values: Values<'a>, index: IndexRef) -> Self {
-        EntryCheck { values, index, row_key: Vec::new(), needed: Vec::new() }
+        let unknown = values.definition.has_unknown_terms().then(|| index.term_key(UNKNOWN_TERM, &[]));
+        EntryCheck { values, index, row_key: Vec::new(), needed: Vec::new(), unknown }
+    }
+
+    fn is_unknown(&self, entry: &[u8]) -> bool {
+        self.unknown.as_ref().is_some_and(|start| entry.starts_with(start))
     }
 
     /// When the last value that needs an entry expires, in seconds since 1970; `i64::MIN` if no value needs the entry.
@@ -132,8 +140,13 @@ impl<'a> EntryCheck<'a> {
             }
             self.row_key = row_key;
         }
-        let found = self.needed.binary_search_by(|(needed, _)| needed.as_slice().cmp(entry));
-        Ok(found.map_or(i64::MIN, |at| self.needed[at].1))
+        let until_s = |entry: &[u8]| {
+            let found = self.needed.binary_search_by(|(needed, _)| needed.as_slice().cmp(entry));
+            found.map_or(i64::MIN, |at| self.needed[at].1)
+        };
+        // A write may have had a newer schema than this check. So any entry may belong to a value whose terms are unknown here.
+        let unknown = self.unknown.as_ref().map(|start| [start, keys::position(&self.row_key)].concat());
+        Ok(until_s(entry).max(unknown.map_or(i64::MIN, |unknown| until_s(&unknown))))
     }
 }
 
@@ -187,14 +200,18 @@ impl Indexer {
         let snapshot = self.shared.engine.snapshot()?;
         let mut rows = EntryCheck::new(Values::new(&*snapshot, &self.shared.filter, definition), state.index);
         let (mut batch, mut expired_s) = (Batch::new(), i64::MIN);
+        let mut removed = 0;
         for entry in entries {
             let needed_until_s = rows.needed_until_s(entry)?;
             if needed_until_s <= rules.expired_s {
                 expired_s = expired_s.max(needed_until_s);
+                if rows.is_unknown(entry) {
+                    rows.needed.iter().for_each(|(real, _)| batch.put(Space::Indexes, real.clone(), Bytes::new()));
+                }
                 batch.delete(Space::Indexes, entry.clone());
+                removed += 1;
             }
         }
-        let removed = batch.operations().len() as u64;
         if expired_s > i64::MIN {
             state.change(&mut batch, |progress| progress.expired_s = progress.expired_s.max(expired_s));
         }

@@ -81,7 +81,7 @@ impl<'a> Place<'a> {
 pub(super) struct Values<'a> {
     snapshot: &'a dyn Snapshot,
     filter: &'a HeaderFilter,
-    definition: &'a IndexDefinition,
+    pub definition: &'a IndexDefinition,
     /// The header that was read last, and its key.
     header: Header,
     header_key: Vec<u8>,

@@ -2,6 +2,8 @@
 //!
 //! A term is the value's order-preserving encoding, after the analyser if the index has one. Clustering components and the
 //! cell paths of sets and maps have that encoding already. The empty value has the empty term.
+//!
+//! A replica can get a value with a new field before it learns of the ALTER TYPE. Such a value has [`UNKNOWN_TERM`].
 
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -9,7 +11,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 use starling_cql_lite::ordered;
 use starling_cql_lite::types::CqlType;
-use starling_storage::index::{IndexDefinition, Source, Terms};
+use starling_cql_lite::value::ValueError;
+use starling_storage::index::{IndexDefinition, Source, Terms, UNKNOWN_TERM};
 use starling_storage::key::{self, ComponentSpec};
 
 use super::{Analyzer, Index, IndexTarget};
@@ -32,7 +35,10 @@ impl Index {
         };
         let is_vector = self.similarity().is_some();
         let place = if is_vector { Place::Nowhere } else { place };
-        let terms = ColumnTerms { place, cql_type: self.term_type(table).clone(), analyzer: self.analyzer().cloned() };
+        let cql_type = self.term_type(table).clone();
+        // Paths and clustering keys are encoded by the coordinator. The type of a partition key cannot get new fields.
+        let can_grow = matches!(place, Place::Value | Place::Entry) && has_user_type(&cql_type);
+        let terms = ColumnTerms { place, cql_type, can_grow, analyzer: self.analyzer().cloned() };
         IndexDefinition { id: self.id, source, terms: Arc::new(terms), is_vector }
     }
 
@@ -102,6 +108,8 @@ enum Place {
 struct ColumnTerms {
     place: Place,
     cql_type: CqlType,
+    /// Whether ALTER TYPE can add fields to the values that this index has to encode.
+    can_grow: bool,
     analyzer: Option<Analyzer>,
 }
 
@@ -109,9 +117,15 @@ impl Terms for ColumnTerms {
     fn terms(&self, path: Option<&[u8]>, value: &[u8], found: &mut dyn FnMut(&[u8])) {
         let path = path.unwrap_or_default();
         match &self.place {
-            Place::Value => self.analyse(&encoded(&self.cql_type, value), found),
+            Place::Value => match self.encoded_if_known(value) {
+                Some(ordered) => self.analyse(&ordered, found),
+                None => found(UNKNOWN_TERM),
+            },
             Place::Path => self.analyse(path, found),
-            Place::Entry => found(&entry(path, &encoded(&self.cql_type, value))),
+            Place::Entry => match self.encoded_if_known(value) {
+                Some(ordered) => found(&entry(path, &ordered)),
+                None => found(UNKNOWN_TERM),
+            },
             Place::KeyComponent(position) => {
                 if let Some(component) = key_component(value, *position) {
                     self.analyse(&encoded(&self.cql_type, component), found);
@@ -128,9 +142,21 @@ impl Terms for ColumnTerms {
             Place::Nowhere => {}
         }
     }
+
+    fn may_be_unknown(&self) -> bool {
+        self.can_grow
+    }
 }
 
 impl ColumnTerms {
+    /// The order-preserving encoding of a value; `None` if the value does not fit this replica's version of the type.
+    fn encoded_if_known<'a>(&self, wire: &'a [u8]) -> Option<Cow<'a, [u8]>> {
+        match try_encoded(&self.cql_type, wire) {
+            Err(ValueError::Invalid(_)) if self.can_grow => None,
+            ordered => Some(ordered.unwrap_or(Cow::Borrowed(wire))),
+        }
+    }
+
     /// Reports the terms of a value that has the order-preserving encoding. For text, that encoding is the text itself.
     fn analyse(&self, ordered: &[u8], found: &mut dyn FnMut(&[u8])) {
         if let Some(analyzer) = &self.analyzer
@@ -145,14 +171,19 @@ impl ColumnTerms {
 
 /// The order-preserving encoding of a value. A value that has no such encoding is its own term.
 fn encoded<'a>(cql_type: &CqlType, wire: &'a [u8]) -> Cow<'a, [u8]> {
+    try_encoded(cql_type, wire).unwrap_or(Cow::Borrowed(wire))
+}
+
+fn try_encoded<'a>(cql_type: &CqlType, wire: &'a [u8]) -> Result<Cow<'a, [u8]>, ValueError> {
     if wire.is_empty() || matches!(cql_type, CqlType::Text | CqlType::Ascii | CqlType::Blob) {
-        return Cow::Borrowed(wire);
+        return Ok(Cow::Borrowed(wire));
     }
     let mut term = Vec::with_capacity(wire.len() + 1);
-    match ordered::encode(cql_type, wire, &mut term) {
-        Ok(()) => Cow::Owned(term),
-        Err(_) => Cow::Borrowed(wire),
-    }
+    ordered::encode(cql_type, wire, &mut term).map(|()| Cow::Owned(term))
+}
+
+fn has_user_type(cql_type: &CqlType) -> bool {
+    cql_type.fields().is_some() || cql_type.inner_types().into_iter().any(has_user_type)
 }
 
 /// Joins the terms of a key and a value. The key's length comes first, so that different entries have different terms.

@@ -9,6 +9,7 @@ mod counters;
 mod descriptions;
 mod generated;
 mod index_terms;
+mod indexed_user_types;
 mod indexes;
 mod keyspaces;
 mod options;
