@@ -185,5 +185,8 @@ fn size_bytes(mutation: &Mutation) -> usize {
     };
     let tombstones: usize = range_tombstones.iter().map(|t| 96 + t.start.len() + t.end.len()).sum();
     let rows: usize = rows.iter().map(|(clustering, fragment)| 32 + clustering.len() + row(fragment)).sum();
-    256 + key.len() + tombstones + static_row.as_ref().map_or(0, row) + rows
+    256 + key.len().max(mutation.partition.repeated_key_bytes())
+        + tombstones
+        + static_row.as_ref().map_or(0, row)
+        + rows
 }

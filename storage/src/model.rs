@@ -143,7 +143,17 @@ pub struct Partition {
     pub rows: Vec<(Bytes, Row)>,
 }
 
+/// Maximum of [`Partition::repeated_key_bytes`] for a mutation that is applied atomically.
+pub const REPEATED_KEY_BYTES_MAX: usize = 16 << 20;
+
 impl Partition {
+    /// Size of the copies of the partition key that a write of this fragment stores, in bytes: one copy for each row and for each
+    /// range deletion.
+    #[inline]
+    pub fn repeated_key_bytes(&self) -> usize {
+        self.key.len().saturating_mul(self.rows.len() + self.range_tombstones.len())
+    }
+
     /// A partition without any data.
     pub fn empty(token: Token, key: Bytes) -> Self {
         Partition { token, key, deletion: None, range_tombstones: Vec::new(), static_row: None, rows: Vec::new() }

@@ -5,6 +5,7 @@ use std::sync::atomic::Ordering;
 use bytes::Bytes;
 use starling_planted::{Bug, is_planted};
 
+use super::indexes::EntryRoom;
 use super::purge::dropped_columns;
 use super::shards::LockedShard;
 use super::tables::Tables;
@@ -15,8 +16,11 @@ use crate::format::fragment;
 use crate::header::Header;
 use crate::hints::Hint;
 use crate::key;
-use crate::model::Mutation;
+use crate::model::{Mutation, Partition, REPEATED_KEY_BYTES_MAX};
 use crate::trees::CommitMarks;
+
+/// Size of the repeated partition keys in one piece of a mutation that is too large for a batch, in bytes.
+const PIECE_KEY_BYTES: usize = 2 << 20;
 
 /// The outcome of a batch: all mutations not listed here were applied.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -60,11 +64,13 @@ struct Gathered<'a> {
     commit_marks: CommitMarks<'a>,
     /// Keys with many fragments, to be folded.
     hot_keys: Vec<(Space, Bytes)>,
+    entry_room: EntryRoom,
 }
 
 impl Store {
     /// Applies mutations in one atomic batch. Fragments are written without a read, and merged by the engine later.
-    /// Mutations of outdated tables are refused, the others applied.
+    /// Mutations of outdated tables are refused, the others applied. A mutation above [`REPEATED_KEY_BYTES_MAX`], which only
+    /// a repair or a restore can bring, follows the batch in several pieces.
     pub fn commit(&self, mutations: &[Mutation], durability: Durability) -> Result<Committed, StoreError> {
         self.commit_each(mutations.iter(), durability)
     }
@@ -76,18 +82,23 @@ impl Store {
         durability: Durability,
     ) -> Result<Committed, StoreError> {
         let mut committed = Committed::default();
-        let (mut hints, mut must_sync) = (Vec::new(), false);
+        let (mut hints, mut too_large, mut must_sync) = (Vec::new(), Vec::new(), false);
         let mut guards = self.shared.shards.lock_of(writes.clone().filter_map(|write| match write.into() {
             WriteRef::Apply(mutation) => Some(mutation.partition.token),
             WriteRef::Group(group) => Some(group.token),
             WriteRef::Hint(_) | WriteRef::Record(_) => None,
         }));
         let mut batch = Batch::new();
-        let mut gathered = Gathered { commit_marks: self.shared.trees.commit_marks(), hot_keys: Vec::new() };
+        let commit_marks = self.shared.trees.commit_marks();
+        let mut gathered = Gathered { commit_marks, hot_keys: Vec::new(), entry_room: EntryRoom::default() };
         {
             let tables = self.shared.tables.read();
-            for (index, write) in writes.enumerate() {
+            for (index, write) in writes.clone().enumerate() {
                 let added = match write.into() {
+                    WriteRef::Apply(mutation) if mutation.partition.repeated_key_bytes() > REPEATED_KEY_BYTES_MAX => {
+                        too_large.push((index, mutation));
+                        Ok(())
+                    }
                     WriteRef::Apply(mutation) => {
                         self.add_if_current(&tables, mutation, &mut guards, &mut batch, &mut gathered)
                     }
@@ -116,19 +127,12 @@ impl Store {
                 }
             }
         }
+        if gathered.entry_room.has_overflowed {
+            writes.map(Into::into).try_for_each(|write| self.write_entries(write))?;
+        }
         let kept = (!hints.is_empty()).then(|| self.hints.add(&hints, &mut batch, &mut committed.refused));
         if !batch.is_empty() {
-            let durability = if must_sync { Durability::Sync } else { durability };
-            let is_synced = !is_planted(Bug::LoseUnsyncedTail);
-            let written = self.shared.engine.write(batch, if is_synced { durability } else { Durability::NoSync });
-            if written.is_err() {
-                guards.iter_mut().for_each(LockedShard::touch_all);
-            }
-            match written {
-                Err(EngineError::Io(_)) if is_planted(Bug::IgnoreDiskError) => {}
-                Err(EngineError::Full(_)) if is_planted(Bug::IgnoreFullDisk) => {}
-                written => written?,
-            }
+            self.write_batch(batch, if must_sync { Durability::Sync } else { durability }, &mut guards)?;
         }
         if let Some(kept) = kept {
             kept.written();
@@ -137,7 +141,68 @@ impl Store {
         gathered.commit_marks.written();
         drop(guards);
         self.folds.add(gathered.hot_keys);
+        for (index, mutation) in too_large {
+            self.commit_in_pieces(index, mutation, durability, &mut committed)?;
+        }
         Ok(committed)
+    }
+
+    fn write_batch(
+        &self,
+        batch: Batch,
+        durability: Durability,
+        guards: &mut [LockedShard<'_>],
+    ) -> Result<(), EngineError> {
+        let is_synced = !is_planted(Bug::LoseUnsyncedTail);
+        let written = self.shared.engine.write(batch, if is_synced { durability } else { Durability::NoSync });
+        if written.is_err() {
+            guards.iter_mut().for_each(LockedShard::touch_all);
+        }
+        match written {
+            Err(EngineError::Io(_)) if is_planted(Bug::IgnoreDiskError) => Ok(()),
+            Err(EngineError::Full(_)) if is_planted(Bug::IgnoreFullDisk) => Ok(()),
+            written => written,
+        }
+    }
+
+    /// Writes the index entries of a write ahead of its batch, which has no room for them.
+    #[cold]
+    fn write_entries(&self, write: WriteRef<'_>) -> Result<(), EngineError> {
+        let mutations = match write {
+            WriteRef::Apply(mutation) => std::slice::from_ref(mutation),
+            WriteRef::Group(group) => &group.mutations,
+            WriteRef::Hint(_) | WriteRef::Record(_) => &[],
+        };
+        mutations.iter().try_for_each(|mutation| self.indexer.write_entries(mutation.table, &mutation.partition))
+    }
+
+    /// Commits the mutation with this index in batches of its own, the deletions first.
+    #[cold]
+    fn commit_in_pieces(
+        &self,
+        index: usize,
+        mutation: &Mutation,
+        durability: Durability,
+        committed: &mut Committed,
+    ) -> Result<(), StoreError> {
+        let Mutation { table, issue_stamp, ref partition } = *mutation;
+        let empty = || Partition::empty(partition.token, partition.key.clone());
+        let count = (PIECE_KEY_BYTES / partition.key.len().max(1)).max(1);
+        let ranges = partition
+            .range_tombstones
+            .chunks(count)
+            .map(|ranges| Partition { range_tombstones: ranges.to_vec(), ..empty() });
+        let rows = partition.rows.chunks(count).map(|rows| Partition { rows: rows.to_vec(), ..empty() });
+        let head = Partition { deletion: partition.deletion, static_row: partition.static_row.clone(), ..empty() };
+        for partition in std::iter::once(head).chain(ranges).chain(rows) {
+            let piece = self.commit(&[Mutation { table, issue_stamp, partition }], durability)?;
+            if let Some((_, refusal)) = piece.refused.first() {
+                committed.refused.push((index, *refusal));
+                committed.refused.sort_unstable_by_key(|(index, _)| *index);
+                break;
+            }
+        }
+        Ok(())
     }
 
     /// Refuses all groups from before this epoch, in which the replicas of a range have changed. When this returns, no such
@@ -192,7 +257,7 @@ impl Store {
         mutation: &Mutation,
         mut locked: Option<&mut LockedShard<'_>>,
         batch: &mut Batch,
-        Gathered { commit_marks, hot_keys }: &mut Gathered<'_>,
+        Gathered { commit_marks, hot_keys, entry_room }: &mut Gathered<'_>,
     ) {
         let partition = &mutation.partition;
         let mut merge =
@@ -210,7 +275,7 @@ impl Store {
             locked.touch(&prefix, mutation);
         }
         self.purger.inboxes().note_write(batch, mutation.table, &prefix, partition);
-        tables.indexes.note_write(batch, mutation.table, &prefix, partition);
+        tables.indexes.note_write(batch, entry_room, mutation.table, &prefix, partition);
         if let Some(header) = Header::of(partition) {
             // Before the write, so that reads that follow it look up the header.
             self.shared.filter.insert(&prefix);

@@ -331,7 +331,7 @@ impl Streams {
         guards.iter_mut().for_each(LockedShard::touch_all);
         let mut marked = self.marks_of(ranges);
         if let [(table, _)] = ranges {
-            self.shared.tables.read().indexes.note_streamed(&mut marked, *table, &batch);
+            self.indexer.note_streamed(&mut marked, *table, &batch)?;
         }
         marked.append(batch);
         self.shared.engine.write(marked, Durability::NoSync)?;

@@ -206,7 +206,8 @@ impl CommitMarks<'_> {
             drop(leaves);
             self.put(table, cycle, position, None, batch);
             let mut unknown = self.marks.unknown.lock();
-            if unknown.len() < UNKNOWN_MAX {
+            // A long position counts as several, so that long keys cannot fill the memory.
+            if unknown.len() * (1 + position.len() / 1_024) < UNKNOWN_MAX {
                 unknown.push((table, Bytes::copy_from_slice(position)));
             }
             return;

@@ -9,6 +9,7 @@ mod groups;
 mod hints;
 mod indexes;
 mod keys;
+mod large_indexed_rows;
 mod limits;
 mod live;
 mod memory_store;

@@ -7,9 +7,10 @@ use std::sync::atomic::Ordering;
 use bytes::Bytes;
 use starling_ring::Token;
 
-use super::keys;
+use super::keys::{self, IndexRef};
 use super::state::IndexState;
 use super::sweep::EntryCheck;
+use super::terms::RowTerms;
 use super::values::{TableScan, Values, key_after};
 use super::vectors::{VectorCheck, needed_mark};
 use crate::engine::{Batch, Durability, Snapshot, Space};
@@ -43,11 +44,50 @@ pub struct IndexCheck {
     pub stale: usize,
 }
 
+/// A row whose entries may take several steps.
+#[derive(Debug)]
+pub(super) struct UnfinishedRow {
+    key: Vec<u8>,
+    terms: RowTerms,
+    /// Number of terms that earlier steps have handled.
+    done: usize,
+}
+
 /// The entries that a part of a table needs.
+#[derive(Default)]
 struct Needed {
     entries: Vec<Vec<u8>>,
+    size_bytes: usize,
     /// The engine key at which the rest of the range begins; `None` if the range is done.
     rest: Option<Vec<u8>>,
+    /// The row with which the rest begins, if only a part of its entries is listed.
+    unfinished: Option<UnfinishedRow>,
+}
+
+impl Needed {
+    fn add(&mut self, entry: Vec<u8>) {
+        self.size_bytes += entry.len();
+        self.entries.push(entry);
+    }
+
+    /// Adds the entries of a row that are needed after `expired_s`, until the step is full.
+    fn add_row(&mut self, index: IndexRef, mut row: UnfinishedRow, expired_s: i64) {
+        for (term, expires_s) in row.terms.iter_from(row.done) {
+            if expires_s > expired_s {
+                self.add(index.entry(term, &row.key, &[]));
+            }
+            row.done += 1;
+            if self.size_bytes >= STEP_BYTES_MAX {
+                break;
+            }
+        }
+        self.unfinished = (row.done < row.terms.len()).then_some(row);
+    }
+
+    /// Ends the step before this engine key, or within the unfinished row.
+    fn stop_before(self, key: Vec<u8>) -> Needed {
+        Needed { rest: Some(self.unfinished.as_ref().map_or(key, |row| row.key.clone())), ..self }
+    }
 }
 
 impl Indexer {
@@ -60,8 +100,14 @@ impl Indexer {
     ) -> Result<(), StoreError> {
         let mut progress = state.progress.lock().clone();
         let Some((start, end)) = progress.unindexed.first() else { return Ok(()) };
-        let needed =
-            self.needed_entries(&*self.shared.engine.snapshot()?, definition, state, (start, end), rows_max)?;
+        let unfinished = state.unfinished_row.lock().take();
+        let needed = self.needed_entries(
+            &*self.shared.engine.snapshot()?,
+            (definition, state),
+            (start, end),
+            rows_max,
+            unfinished,
+        )?;
         match needed.rest.filter(|rest| rest < end) {
             Some(rest) => progress.unindexed[0].0 = rest,
             None => _ = progress.unindexed.remove(0),
@@ -71,6 +117,7 @@ impl Indexer {
         batch.put(Space::Indexes, state.index.state_key(), progress.encode());
         self.shared.engine.write(batch, Durability::NoSync)?;
         *state.progress.lock() = progress;
+        *state.unfinished_row.lock() = needed.unfinished;
         state.changes.fetch_add(added, Ordering::Relaxed);
         self.shared.stats.index_entries_built.fetch_add(added, Ordering::Relaxed);
         Ok(())
@@ -90,16 +137,18 @@ impl Indexer {
     ) -> Result<IndexVerification, StoreError> {
         let _work = self.work.lock();
         let (definition, state) = self.index(table, id)?;
-        let missing = self.missing_entries(&definition, &state, resume, rows_max)?;
-        let count = missing.entries.len();
-        if count > 0 {
-            self.shared.engine.write(batch_of(missing.entries), Durability::Sync)?;
-            self.shared.stats.index_entries_missing.fetch_add(count as u64, Ordering::Relaxed);
-        }
-        if missing.rest.is_none() {
+        let mut count = 0;
+        let rest = self.find_missing((&definition, &state), resume, rows_max, &mut |entries| {
+            let written = entries.len();
+            self.shared.engine.write(batch_of(entries), Durability::Sync)?;
+            self.shared.stats.index_entries_missing.fetch_add(written as u64, Ordering::Relaxed);
+            count += written;
+            Ok(())
+        })?;
+        if rest.is_none() {
             state.wants_full_sweep.store(true, Ordering::Relaxed);
         }
-        Ok(IndexVerification { resume: missing.rest.map(Bytes::from), missing: count })
+        Ok(IndexVerification { resume: rest.map(Bytes::from), missing: count })
     }
 
     /// Compares a whole index with its table in one call, and changes nothing. Values that have expired at `now_s` are stale.
@@ -112,9 +161,10 @@ impl Indexer {
         let is_built = state.progress.lock().unindexed.is_empty();
         let (mut check, mut resume) = (IndexCheck { is_built, ..IndexCheck::default() }, Some(Vec::new()));
         while let Some(start) = resume {
-            let missing = self.missing_entries(&definition, &state, &start, usize::MAX)?;
-            check.missing += missing.entries.len();
-            resume = missing.rest;
+            resume = self.find_missing((&definition, &state), &start, usize::MAX, &mut |entries| {
+                check.missing += entries.len();
+                Ok(())
+            })?;
         }
         let (snapshot, (start, end)) = (self.shared.engine.snapshot()?, state.index.entries());
         let values = Values::new(&*snapshot, &self.shared.filter, &definition);
@@ -131,69 +181,84 @@ impl Indexer {
         Ok(check)
     }
 
-    /// The caller must hold `Indexer::work`, so that the progress does not change.
-    fn missing_entries(
+    /// Passes the missing entries of the next rows to `found`, in parts. Returns the engine key at which the rest of the table
+    /// begins. The caller must hold `Indexer::work`, so that the progress does not change.
+    fn find_missing(
         &self,
-        definition: &IndexDefinition,
-        state: &IndexState,
+        (definition, state): (&IndexDefinition, &IndexState),
         resume: &[u8],
         rows_max: usize,
-    ) -> Result<Needed, StoreError> {
+        found: &mut impl FnMut(Vec<Vec<u8>>) -> Result<(), StoreError>,
+    ) -> Result<Option<Vec<u8>>, StoreError> {
         let (start, end) = key::token_range(state.index.table, Token::MIN, Token::MAX);
         let (snapshot, progress) = (self.shared.engine.snapshot()?, state.progress.lock().clone());
-        let needed = self.needed_entries(&*snapshot, definition, state, (resume.max(&start[..]), &end), rows_max)?;
         let mut vectors = VectorCheck::new(&*snapshot, Values::new(&*snapshot, &self.shared.filter, definition), state);
-        let mut entries = Vec::new();
-        for entry in needed.entries {
-            let row_key = keys::engine_key(&entry)?;
-            if !progress.covers(&row_key, &key::successor(&row_key), i64::MAX) {
-                continue;
-            }
-            let has = |entry: &[u8]| snapshot.get(Space::Indexes, entry).map(|found| found.is_some());
-            let is_found = match definition.is_vector {
-                true => vectors.is_indexed(&row_key)?,
-                false => {
-                    has(&entry)?
-                        || definition.has_unknown_terms() && has(&state.index.entry(UNKNOWN_TERM, &row_key, &[]))?
+        let has = |entry: &[u8]| snapshot.get(Space::Indexes, entry).map(|found| found.is_some());
+        let (range, mut unfinished) = ((resume.max(&start[..]), &end[..]), None);
+        loop {
+            let needed = self.needed_entries(&*snapshot, (definition, state), range, rows_max, unfinished)?;
+            let mut missing = Vec::new();
+            for entry in needed.entries {
+                let row_key = keys::engine_key(&entry)?;
+                if !progress.covers(&row_key, &key::successor(&row_key), i64::MAX) {
+                    continue;
                 }
-            };
-            if !is_found {
-                entries.push(entry);
+                let is_found = match definition.is_vector {
+                    true => vectors.is_indexed(&row_key)?,
+                    false => {
+                        has(&entry)?
+                            || definition.has_unknown_terms() && has(&state.index.entry(UNKNOWN_TERM, &row_key, &[]))?
+                    }
+                };
+                if !is_found {
+                    missing.push(entry);
+                }
+            }
+            if !missing.is_empty() {
+                found(missing)?;
+            }
+            unfinished = needed.unfinished;
+            if unfinished.is_none() {
+                return Ok(needed.rest);
             }
         }
-        Ok(Needed { entries, rest: needed.rest })
     }
 
+    /// The entries of the next rows of a range, or the next entries of the unfinished row with which that range begins.
     fn needed_entries(
         &self,
         snapshot: &dyn Snapshot,
-        definition: &IndexDefinition,
-        state: &IndexState,
+        (definition, state): (&IndexDefinition, &IndexState),
         range: (&[u8], &[u8]),
         rows_max: usize,
+        unfinished: Option<UnfinishedRow>,
     ) -> Result<Needed, StoreError> {
         let generation = state.generation();
         let expired_s = state.progress.lock().expired_s;
+        let mut needed = Needed::default();
+        if let Some(row) = unfinished {
+            let after = key_after(definition.source, &row.key);
+            needed.add_row(state.index, row, expired_s);
+            return Ok(needed.stop_before(after));
+        }
         let mut scan = TableScan::new(snapshot, definition.source, range, true)?;
         let mut values = Values::new(snapshot, &self.shared.filter, definition);
-        let (mut entries, mut rows, mut size_bytes) = (Vec::new(), 0, 0);
+        let mut rows = 0;
         while let Some(place) = scan.next_place()? {
-            let needed = match definition.is_vector {
-                true => Vec::from_iter(needed_mark(&mut values, state.index, generation, place)?),
-                false => values.entries(state.index, place)?,
-            };
-            for (entry, expires_s) in needed {
-                if expires_s > expired_s {
-                    size_bytes += entry.len();
-                    entries.push(entry);
-                }
+            if !definition.is_vector {
+                let row = UnfinishedRow { key: place.key.to_vec(), terms: values.terms(place)?, done: 0 };
+                needed.add_row(state.index, row, expired_s);
+            } else if let Some((mark, expires_s)) = needed_mark(&mut values, state.index, generation, place)?
+                && expires_s > expired_s
+            {
+                needed.add(mark);
             }
             rows += 1;
-            if rows >= rows_max || size_bytes + values.read_bytes >= STEP_BYTES_MAX {
-                return Ok(Needed { entries, rest: Some(key_after(definition.source, place.key)) });
+            if rows >= rows_max || needed.size_bytes + values.read_bytes >= STEP_BYTES_MAX {
+                return Ok(needed.stop_before(key_after(definition.source, place.key)));
             }
         }
-        Ok(Needed { entries, rest: None })
+        Ok(needed)
     }
 }
 

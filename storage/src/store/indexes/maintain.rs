@@ -116,6 +116,7 @@ impl Indexer {
         if progress.expired_s > rules.now_s {
             // A sweep ran while the clock was ahead. Lookups would have to scan until that time has come.
             *progress = Progress { generations: progress.generations.clone(), ..Progress::unbuilt(state.index.table) };
+            *state.unfinished_row.lock() = None;
         }
         let is_built = progress.unindexed.is_empty();
         drop(progress);

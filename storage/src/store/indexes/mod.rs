@@ -18,6 +18,7 @@ mod maintain;
 mod nominations;
 mod state;
 mod sweep;
+mod terms;
 mod values;
 mod vectors;
 mod walk;
@@ -31,6 +32,7 @@ use parking_lot::Mutex;
 
 pub use build::{IndexCheck, IndexVerification};
 pub use maintain::{IndexRules, IndexStep};
+pub(super) use write::EntryRoom;
 
 use super::{Refusal, Shared, StoreError};
 use crate::engine::{Batch, Direction, Durability, Engine, Space};

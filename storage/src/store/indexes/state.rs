@@ -8,6 +8,7 @@ use parking_lot::Mutex;
 use starling_planted::{Bug, is_planted};
 use starling_ring::Token;
 
+use super::build::UnfinishedRow;
 use super::keys::{IndexRef, position};
 use super::maintain::Schedule;
 use super::vectors::Generations;
@@ -36,6 +37,9 @@ pub(super) struct IndexState {
     /// The next sweep is due at once, and checks every entry.
     pub wants_full_sweep: AtomicBool,
     pub schedule: Mutex<Schedule>,
+    /// The row at the start of the first unindexed range, if the build has written a part of its entries. Used only under
+    /// `Indexer::work`.
+    pub unfinished_row: Mutex<Option<UnfinishedRow>>,
 }
 
 /// The stored state of an index.
@@ -65,6 +69,7 @@ impl IndexState {
             changes: AtomicU64::new(1),
             wants_full_sweep: AtomicBool::new(false),
             schedule: Mutex::default(),
+            unfinished_row: Mutex::default(),
         })
     }
 

@@ -5,7 +5,6 @@
 
 use std::sync::atomic::Ordering;
 
-use bytes::Bytes;
 use starling_planted::{Bug, is_planted};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
@@ -13,6 +12,7 @@ use super::build::STEP_BYTES_MAX;
 use super::keys::{self, IndexRef};
 use super::maintain::IndexRules;
 use super::state::IndexState;
+use super::terms::RowTerms;
 use super::values::{NEVER, Place, Values};
 use crate::engine::{Batch, Durability, Snapshot, Space};
 use crate::index::{IndexDefinition, UNKNOWN_TERM};
@@ -107,9 +107,9 @@ impl Sweep {
 pub(super) struct EntryCheck<'a> {
     values: Values<'a>,
     index: IndexRef,
-    /// The engine key of the last row, and the entries that the row needs.
+    /// The engine key of the last row, and the terms of that row.
     row_key: Vec<u8>,
-    needed: Vec<(Vec<u8>, i64)>,
+    needed: RowTerms,
     /// How the entries of [`UNKNOWN_TERM`] begin, if the index can have any.
     unknown: Option<Vec<u8>>,
 }
@@ -117,7 +117,7 @@ pub(super) struct EntryCheck<'a> {
 impl<'a> EntryCheck<'a> {
     pub fn new(values: Values<'a>, index: IndexRef) -> Self {
         let unknown = values.definition.has_unknown_terms().then(|| index.term_key(UNKNOWN_TERM, &[]));
-        EntryCheck { values, index, row_key: Vec::new(), needed: Vec::new(), unknown }
+        EntryCheck { values, index, row_key: Vec::new(), needed: RowTerms::default(), unknown }
     }
 
     fn is_unknown(&self, entry: &[u8]) -> bool {
@@ -128,25 +128,26 @@ impl<'a> EntryCheck<'a> {
     pub fn needed_until_s(&mut self, entry: &[u8]) -> Result<i64, StoreError> {
         let row_key = keys::engine_key(entry)?;
         if row_key != self.row_key {
-            self.needed = match self.values.entries(self.index, Place::at(&row_key)) {
+            self.needed = match self.values.terms(Place::at(&row_key)) {
                 // The row may become readable again.
                 Err(error) if error.is_damage() => return Ok(NEVER),
                 needed => needed?,
             };
             if is_planted(Bug::SweepLiveEntry) {
                 // As if each row had only one term, and a value with a TTL had expired.
-                self.needed.truncate(1);
-                self.needed.retain(|(_, expires_s)| *expires_s == NEVER);
+                let all = std::mem::take(&mut self.needed);
+                all.iter_from(0)
+                    .take(1)
+                    .filter(|term| term.1 == NEVER)
+                    .for_each(|term| self.needed.push(term.0, NEVER));
             }
             self.row_key = row_key;
         }
-        let until_s = |entry: &[u8]| {
-            let found = self.needed.binary_search_by(|(needed, _)| needed.as_slice().cmp(entry));
-            found.map_or(i64::MIN, |at| self.needed[at].1)
-        };
+        let mut term = Vec::new();
+        keys::term_of(entry, &mut term)?;
         // A write may have had a newer schema than this check. So any entry may belong to a value whose terms are unknown here.
-        let unknown = self.unknown.as_ref().map(|start| [start, keys::position(&self.row_key)].concat());
-        Ok(until_s(entry).max(unknown.map_or(i64::MIN, |unknown| until_s(&unknown))))
+        let unknown_s = self.unknown.as_ref().map_or(i64::MIN, |_| self.needed.expires_s(UNKNOWN_TERM));
+        Ok(self.needed.expires_s(&term).max(unknown_s))
     }
 }
 
@@ -206,7 +207,7 @@ impl Indexer {
             if needed_until_s <= rules.expired_s {
                 expired_s = expired_s.max(needed_until_s);
                 if rows.is_unknown(entry) {
-                    rows.needed.iter().for_each(|(real, _)| batch.put(Space::Indexes, real.clone(), Bytes::new()));
+                    self.write_terms(state.index, &rows.row_key, rows.needed.iter_from(0).map(|(term, _)| term))?;
                 }
                 batch.delete(Space::Indexes, entry.clone());
                 removed += 1;

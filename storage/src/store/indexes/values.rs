@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 
-use super::keys::IndexRef;
+use super::terms::RowTerms;
 use crate::canonical::{PurgeTimes, reduce_row};
 use crate::engine::{Direction, Snapshot, Space};
 use crate::format::Stored;
@@ -147,16 +147,14 @@ impl<'a> Values<'a> {
         Ok(is_found)
     }
 
-    /// The entries of the values at a place, ascending, each with the time until which it is needed.
-    pub fn entries(&mut self, index: IndexRef, place: Place<'_>) -> Result<Vec<(Vec<u8>, i64)>, StoreError> {
-        let (definition, mut entries) = (self.definition, Vec::new());
+    /// The terms of the values at a place, sorted.
+    pub fn terms(&mut self, place: Place<'_>) -> Result<RowTerms, StoreError> {
+        let (definition, mut terms) = (self.definition, RowTerms::default());
         self.visit(place, &mut |value| {
-            let mut add = |term: &[u8]| entries.push((index.entry(term, place.key, &[]), value.expires_s));
-            definition.terms.terms(value.path, value.bytes, &mut add);
+            definition.terms.terms(value.path, value.bytes, &mut |term| terms.push(term, value.expires_s));
         })?;
-        entries.sort_unstable_by(|a, b| a.0.cmp(&b.0).then(b.1.cmp(&a.1)));
-        entries.dedup_by(|later, first| later.0 == first.0);
-        Ok(entries)
+        terms.sort();
+        Ok(terms)
     }
 
     fn decoded<T: Stored>(&mut self, space: Space, place: Place<'_>) -> Result<Option<T>, StoreError> {

@@ -6,11 +6,11 @@ use std::sync::atomic::Ordering;
 use bytes::Bytes;
 use starling_planted::{Bug, is_planted};
 
-use super::keys::position;
+use super::keys::{IndexRef, position};
 use super::state::{IndexState, KeyRange};
 use super::values::{cells, row_expires_s};
 use super::{Indexes, LocalIndex};
-use crate::engine::{Batch, BatchOperation, Durability, Space};
+use crate::engine::{Batch, BatchOperation, Durability, Engine, EngineError, Space};
 use crate::format::Stored;
 use crate::header::Header;
 use crate::index::{IndexDefinition, Source};
@@ -21,43 +21,151 @@ use crate::store::{Indexer, StoreError};
 /// The changes that a deletion counts for: it may add a stale entry, and takes away a live one.
 const DELETION_CHANGES: u64 = 2;
 
+/// Size of the index entries in one batch, in bytes. An entry repeats the key of its row, so a small write can have far more.
+const BATCH_ENTRY_BYTES_MAX: usize = 2 << 20;
+
+/// Counts the entries in a batch of writes.
+#[derive(Default)]
+pub(in crate::store) struct EntryRoom {
+    used_bytes: usize,
+    /// Whether entries were left out of the batch. All entries must then be written before it: see [`Indexer::write_entries`].
+    pub has_overflowed: bool,
+}
+
+/// Takes entries. It computes an entry only if it has a use for it.
+trait Sink {
+    fn put(&mut self, entry: impl FnOnce() -> Vec<u8>);
+}
+
+/// Adds entries to a batch of writes while there is room.
+struct InBatch<'a>(&'a mut Batch, &'a mut EntryRoom);
+
+impl Sink for InBatch<'_> {
+    fn put(&mut self, entry: impl FnOnce() -> Vec<u8>) {
+        let InBatch(batch, room) = self;
+        if room.used_bytes < BATCH_ENTRY_BYTES_MAX {
+            let entry = entry();
+            room.used_bytes += entry.len();
+            batch.put(Space::Indexes, entry, Bytes::new());
+        } else {
+            room.has_overflowed = true;
+        }
+    }
+}
+
+/// Writes any number of entries in batches of their own, without a sync.
+struct EntryWriter<'a> {
+    engine: &'a dyn Engine,
+    batch: Batch,
+    /// Nothing is written after the first error.
+    result: Result<(), EngineError>,
+}
+
+impl<'a> EntryWriter<'a> {
+    fn new(engine: &'a dyn Engine) -> Self {
+        EntryWriter { engine, batch: Batch::new(), result: Ok(()) }
+    }
+
+    fn finish(self) -> Result<(), EngineError> {
+        if self.batch.is_empty() { self.result } else { self.engine.write(self.batch, Durability::NoSync) }
+    }
+}
+
+impl Sink for EntryWriter<'_> {
+    fn put(&mut self, entry: impl FnOnce() -> Vec<u8>) {
+        if self.result.is_ok() {
+            self.batch.put(Space::Indexes, entry(), Bytes::new());
+        }
+        if self.batch.size_bytes() >= BATCH_ENTRY_BYTES_MAX {
+            self.result = self.engine.write(std::mem::take(&mut self.batch), Durability::NoSync);
+        }
+    }
+}
+
 impl Indexes {
     /// Adds the entries for a write to the partition with this engine prefix. The caller must hold the partition's shard lock
     /// until the batch is written.
     pub(in crate::store) fn note_write(
         &self,
         batch: &mut Batch,
+        room: &mut EntryRoom,
         table: TableRef,
         prefix: &[u8],
         partition: &Partition,
     ) {
         for LocalIndex { definition, state } in self.of(table) {
-            match definition {
-                Some(definition) if definition.is_vector => add_marks(batch, definition, state, prefix, partition),
-                Some(definition) => add_entries(batch, definition, state, prefix, partition),
-                None => state.invalidate(batch),
-            }
-        }
-    }
-
-    /// Adds the entries for a batch of streamed rows and headers. The caller must hold all shard locks until both batches are
-    /// written.
-    pub(in crate::store) fn note_streamed(&self, batch: &mut Batch, table: TableRef, streamed: &Batch) {
-        if self.of(table).is_empty() || is_planted(Bug::StreamWithoutIndexing) {
-            return;
-        }
-        for operation in streamed.operations() {
-            // Reads of a value that does not decode fail, with or without entries.
-            if let BatchOperation::Merge(space, key, value) = operation
-                && let Ok((prefix_length, partition)) = streamed_partition(*space, key, value)
-            {
-                self.note_write(batch, table, &key[..prefix_length], &partition);
+            let Some(definition) = definition else {
+                state.invalidate(batch);
+                continue;
+            };
+            let changes = add(&mut InBatch(batch, room), definition, state, prefix, partition);
+            if changes > 0 {
+                state.changes.fetch_add(changes, Ordering::Relaxed);
             }
         }
     }
 }
 
 impl Indexer {
+    /// Adds the entries for a batch of streamed rows and headers, or writes them at once if they are many. The caller must hold
+    /// all shard locks until both batches are written.
+    pub(in crate::store) fn note_streamed(
+        &self,
+        batch: &mut Batch,
+        table: TableRef,
+        streamed: &Batch,
+    ) -> Result<(), EngineError> {
+        if self.shared.tables.read().indexes.of(table).is_empty() || is_planted(Bug::StreamWithoutIndexing) {
+            return Ok(());
+        }
+        let mut room = EntryRoom::default();
+        for operation in streamed.operations() {
+            // Reads of a value that does not decode fail, with or without entries.
+            if let BatchOperation::Merge(space, key, value) = operation
+                && let Ok((prefix_length, partition)) = streamed_partition(*space, key, value)
+            {
+                self.shared.tables.read().indexes.note_write(
+                    batch,
+                    &mut room,
+                    table,
+                    &key[..prefix_length],
+                    &partition,
+                );
+                if room.has_overflowed {
+                    self.write_entries(table, &partition)?;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Writes all entries of a partition's fragment, a few at a time. The caller must hold the partition's shard lock until the
+    /// fragment is written too. The commit log then has the entries before the fragment, and entries without a value do no harm.
+    pub(in crate::store) fn write_entries(&self, table: TableRef, partition: &Partition) -> Result<(), EngineError> {
+        // A copy, so that a schema change does not wait for these writes.
+        let indexes = self.shared.tables.read().indexes.of(table).to_vec();
+        let prefix = key::partition_prefix(table, partition.token, &partition.key);
+        let mut writer = EntryWriter::new(&*self.shared.engine);
+        for LocalIndex { definition, state } in &indexes {
+            if let Some(definition) = definition {
+                add(&mut writer, definition, state, &prefix, partition);
+            }
+        }
+        writer.finish()
+    }
+
+    /// Writes the entries of these terms for a row, a few at a time.
+    pub(super) fn write_terms<'t>(
+        &self,
+        index: IndexRef,
+        row_key: &[u8],
+        terms: impl Iterator<Item = &'t [u8]>,
+    ) -> Result<(), EngineError> {
+        let mut writer = EntryWriter::new(&*self.shared.engine);
+        terms.for_each(|term| writer.put(|| index.entry(term, row_key, &[])));
+        writer.finish()
+    }
+
     /// Durably records that these parts of a table are about to get rows without entries. The caller must hold
     /// `Indexer::work` until the rows are there, so that the build cannot pass them too early.
     pub(in crate::store) fn mark_unindexed(&self, table: TableRef, ranges: &[KeyRange]) -> Result<(), StoreError> {
@@ -66,6 +174,7 @@ impl Indexer {
         }
         let mut batch = Batch::new();
         for LocalIndex { definition, state } in self.shared.tables.read().indexes.of(table) {
+            *state.unfinished_row.lock() = None;
             match definition {
                 Some(_) => state.change(&mut batch, |progress| progress.add_unindexed(ranges)),
                 None => state.invalidate(&mut batch),
@@ -88,17 +197,31 @@ fn streamed_partition(space: Space, key: &Bytes, value: &Bytes) -> Result<(usize
     Ok((parsed.prefix_length, partition))
 }
 
-fn add_entries(
-    batch: &mut Batch,
+/// Passes on the entries or marks of a fragment, and returns the number of changes that it counts for.
+fn add(
+    sink: &mut impl Sink,
     definition: &IndexDefinition,
     state: &IndexState,
     prefix: &[u8],
     partition: &Partition,
-) {
+) -> u64 {
+    match definition.is_vector {
+        true => add_marks(sink, definition, state, prefix, partition),
+        false => add_entries(sink, definition, state, prefix, partition),
+    }
+}
+
+fn add_entries(
+    sink: &mut impl Sink,
+    definition: &IndexDefinition,
+    state: &IndexState,
+    prefix: &[u8],
+    partition: &Partition,
+) -> u64 {
     let mut added = 0;
     let mut add = |clustering: &[u8], path: Option<&[u8]>, value: &[u8]| {
         definition.terms.terms(path, value, &mut |term| {
-            batch.put(Space::Indexes, state.index.entry(term, prefix, clustering), Bytes::new());
+            sink.put(|| state.index.entry(term, prefix, clustering));
             added += 1;
         });
     };
@@ -123,25 +246,22 @@ fn add_entries(
     let deletions = usize::from(partition.deletion.is_some())
         + partition.range_tombstones.len()
         + rows().filter(|row| has_deletion(row, definition.source)).count();
-    let changes = added + DELETION_CHANGES * deletions as u64;
-    if changes > 0 {
-        state.changes.fetch_add(changes, Ordering::Relaxed);
-    }
+    added + DELETION_CHANGES * deletions as u64
 }
 
 /// Marks the rows whose vector is written or deleted. A sweep finds those under a wider deletion by sampling.
 fn add_marks(
-    batch: &mut Batch,
+    sink: &mut impl Sink,
     definition: &IndexDefinition,
     state: &IndexState,
     prefix: &[u8],
     partition: &Partition,
-) {
+) -> u64 {
     let mut changes = u64::from(partition.deletion.is_some()) + partition.range_tombstones.len() as u64;
     let generation = state.generation();
     let mut mark = |clustering: &[u8], row: &Row, column: ColumnId| {
         if row.deletion.is_some() || row.columns.iter().any(|data| data.column == column) {
-            batch.put(Space::Indexes, state.index.mark(generation, &[position(prefix), clustering]), Bytes::new());
+            sink.put(|| state.index.mark(generation, &[position(prefix), clustering]));
             changes += 1;
         }
     };
@@ -150,7 +270,7 @@ fn add_marks(
         Source::StaticColumn(column) => partition.static_row.iter().for_each(|row| mark(&[], row, column)),
         Source::Clustering | Source::PartitionKey => debug_assert!(false, "key columns have no vector indexes"),
     }
-    state.changes.fetch_add(changes, Ordering::Relaxed);
+    changes
 }
 
 /// Whether a fragment of a row has a deletion that may make entries of this source stale.

@@ -20,12 +20,14 @@ pub struct Analyzer {
 impl Analyzer {
     /// The tokens of a text. Without a delimiter there is exactly one token; with a delimiter, no token is empty.
     pub fn tokens(&self, text: &str) -> Vec<String> {
-        match self.delimiter {
-            Some(delimiter) => {
-                text.split(delimiter).filter(|part| !part.is_empty()).map(|part| self.fold(part)).collect()
-            }
-            None => vec![self.fold(text)],
-        }
+        self.split(text).map(|part| self.fold(part)).collect()
+    }
+
+    /// The tokens of a text before they are [folded](Analyzer::fold).
+    pub fn split<'a>(&self, text: &'a str) -> impl Iterator<Item = &'a str> + use<'a> {
+        let parts = self.delimiter.map(|delimiter| text.split(delimiter).filter(|part| !part.is_empty()));
+        let whole = parts.is_none().then_some(text);
+        parts.into_iter().flatten().chain(whole)
     }
 
     /// Applies the case, normalisation and ASCII options to a text, without splitting it.

@@ -162,7 +162,7 @@ impl ColumnTerms {
         if let Some(analyzer) = &self.analyzer
             && let Ok(text) = std::str::from_utf8(ordered)
         {
-            analyzer.tokens(text).iter().for_each(|token| found(token.as_bytes()));
+            analyzer.split(text).for_each(|part| found(analyzer.fold(part).as_bytes()));
         } else {
             found(ordered);
         }

@@ -14,6 +14,7 @@ use super::attributes::Attributes;
 use super::cells::check_cells;
 use super::list_state::ListStates;
 use super::statement::{self, Modification};
+use super::stored_size::StoredSize;
 use super::write::{self, RequestTimestamp, WriteTimes};
 use crate::plan::errors::invalid;
 use crate::plan::expressions::term::Terms;
@@ -148,6 +149,7 @@ pub(crate) struct Merged {
     places: HashMap<(TableRef, Bytes), usize>,
     rows: usize,
     cells: usize,
+    size: StoredSize,
 }
 
 impl Merged {
@@ -158,6 +160,7 @@ impl Merged {
     pub fn add(&mut self, table: &Arc<Table>, mutation: Mutation) -> Result<(), CqlError> {
         self.cells += write::cells_in(&mutation.partition);
         check_cells(self.cells)?;
+        self.size.add(table, &mutation.partition)?;
         self.rows += (mutation.partition.rows.len() + mutation.partition.range_tombstones.len()).max(1);
         if self.rows > BATCH_ROWS_MAX {
             return Err(invalid(format!("Batch too large: it writes more than {BATCH_ROWS_MAX} rows")));

@@ -15,5 +15,6 @@ pub(crate) mod json_insert;
 pub(crate) mod list_state;
 pub(crate) mod pending;
 pub(crate) mod statement;
+mod stored_size;
 pub(crate) mod working_list;
 pub(crate) mod write;

@@ -14,6 +14,7 @@ use super::cells::{Writer, check_cells};
 use super::constraints;
 use super::list_state::ListStates;
 use super::statement::{Action, Modification};
+use super::stored_size::StoredSize;
 use crate::plan::errors::invalid;
 use crate::plan::restrictions::clustering;
 use crate::plan::restrictions::locate::{self, PRODUCT_MAX};
@@ -77,11 +78,18 @@ pub(crate) fn mutations(
     times: WriteTimes,
     lists: &ListStates,
 ) -> Result<Vec<Mutation>, CqlError> {
-    if !modification.checks_constraints {
-        return unchecked_mutations(modification, environment, times, lists);
-    }
     let mutations = unchecked_mutations(modification, environment, times, lists)?;
-    constraints::check(modification, &mutations)?;
+    let table = &modification.info.table;
+    // One row without indexes takes about as much as its values, which have limits of their own.
+    let is_one_row =
+        matches!(&mutations[..], [only] if only.partition.rows.len() + only.partition.range_tombstones.len() <= 1);
+    if !is_one_row || !table.indexes.is_empty() {
+        let mut size = StoredSize::default();
+        mutations.iter().try_for_each(|mutation| size.add(table, &mutation.partition))?;
+    }
+    if modification.checks_constraints {
+        constraints::check(modification, &mutations)?;
+    }
     Ok(mutations)
 }
 

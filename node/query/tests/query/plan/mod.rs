@@ -26,6 +26,7 @@ mod reads;
 mod relations;
 mod replicas;
 mod sorting;
+mod stored_sizes;
 mod support;
 mod user_types;
 mod values;

@@ -1,0 +1,50 @@
+//! The terms of one row. An entry repeats the row's key, which may be long, so a row's entries are never all in memory.
+
+use std::ops::Range;
+
+use super::keys::TERM_BYTES_MAX;
+
+/// With more terms than this, duplicates are removed before the list grows.
+const DEDUPLICATED_MIN: usize = 1 << 16;
+
+/// The terms of a row as they are stored, each with the time until which its entry is needed, in seconds since 1970.
+#[derive(Debug, Default)]
+pub(super) struct RowTerms {
+    bytes: Vec<u8>,
+    /// Where each term is in `bytes`, and its time.
+    terms: Vec<(Range<usize>, i64)>,
+}
+
+impl RowTerms {
+    pub fn push(&mut self, term: &[u8], expires_s: i64) {
+        if self.terms.len() >= DEDUPLICATED_MIN && self.terms.len() == self.terms.capacity() {
+            self.sort();
+            self.terms.reserve(self.terms.len());
+        }
+        let start = self.bytes.len();
+        self.bytes.extend_from_slice(term.get(..TERM_BYTES_MAX).unwrap_or(term));
+        self.terms.push((start..self.bytes.len(), expires_s));
+    }
+
+    /// Sorts the terms. Of equal terms it keeps the term that expires last.
+    pub fn sort(&mut self) {
+        let term = |range: &Range<usize>| &self.bytes[range.clone()];
+        self.terms.sort_unstable_by(|a, b| term(&a.0).cmp(term(&b.0)).then(b.1.cmp(&a.1)));
+        self.terms.dedup_by(|later, first| term(&later.0) == term(&first.0));
+    }
+
+    pub fn len(&self) -> usize {
+        self.terms.len()
+    }
+
+    /// The terms from this position on.
+    pub fn iter_from(&self, position: usize) -> impl Iterator<Item = (&[u8], i64)> {
+        self.terms[position..].iter().map(|(range, expires_s)| (&self.bytes[range.clone()], *expires_s))
+    }
+
+    /// The time of a term; `i64::MIN` if the row does not have it. The terms must be sorted.
+    pub fn expires_s(&self, term: &[u8]) -> i64 {
+        let found = self.terms.binary_search_by(|(range, _)| self.bytes[range.clone()].cmp(term));
+        found.map_or(i64::MIN, |at| self.terms[at].1)
+    }
+}

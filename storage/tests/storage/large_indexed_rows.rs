@@ -1,0 +1,166 @@
+//! Long keys and large indexed collections: the batches stay small, and the work grows only with the size of the data.
+#![allow(clippy::unwrap_used, reason = "a test panics where it fails")]
+
+use std::sync::Arc;
+use std::sync::atomic::AtomicUsize;
+use std::sync::atomic::Ordering::Relaxed;
+
+use bytes::Bytes;
+use starling_ring::Token;
+use starling_storage::engine::memory::{MemoryEngine, MemorySettings};
+use starling_storage::engine::{Batch, Durability, Engine, EngineError, EngineSize, Snapshot, Space};
+use starling_storage::index::{IndexDefinition, IndexId, Source, Terms};
+use starling_storage::model::*;
+use starling_storage::store::stream::Streamed;
+use starling_storage::store::{IndexStep, Store};
+
+use crate::common::*;
+use crate::indexes::{rules, settle, stored_keys};
+use crate::suite::{open, stream};
+
+const INDEX: IndexId = IndexId(0);
+const LONG_KEY: [u8; 4_000] = [7; 4_000];
+/// With the long key, their entries take 20 MB.
+const ELEMENTS: u32 = 5_000;
+const BATCH_BYTES_MAX: usize = 5 << 20;
+
+/// Notes the size of the largest batch.
+struct MeasuringEngine {
+    inner: MemoryEngine,
+    largest_bytes: AtomicUsize,
+}
+
+impl Engine for MeasuringEngine {
+    fn write(&self, batch: Batch, durability: Durability) -> Result<(), EngineError> {
+        self.largest_bytes.fetch_max(batch.size_bytes(), Relaxed);
+        self.inner.write(batch, durability)
+    }
+
+    fn get(&self, space: Space, key: &[u8]) -> Result<Option<Bytes>, EngineError> {
+        self.inner.get(space, key)
+    }
+
+    fn snapshot(&self) -> Result<Box<dyn Snapshot + '_>, EngineError> {
+        self.inner.snapshot()
+    }
+
+    fn sync(&self) -> Result<(), EngineError> {
+        self.inner.sync()
+    }
+
+    fn flush(&self) -> Result<(), EngineError> {
+        self.inner.flush()
+    }
+
+    fn compact(&self) -> Result<(), EngineError> {
+        self.inner.compact()
+    }
+
+    fn size(&self) -> EngineSize {
+        self.inner.size()
+    }
+
+    fn failure(&self) -> Option<EngineError> {
+        self.inner.failure()
+    }
+}
+
+/// The elements of a set are its terms.
+#[derive(Debug)]
+struct Elements;
+
+impl Terms for Elements {
+    fn terms(&self, path: Option<&[u8]>, _: &[u8], found: &mut dyn FnMut(&[u8])) {
+        found(path.unwrap());
+    }
+}
+
+fn new_store() -> (Arc<MeasuringEngine>, Store) {
+    let inner = MemoryEngine::new(MemorySettings { seed: 1, flush_one_in: 0, compact_one_in: 0 });
+    let engine = Arc::new(MeasuringEngine { inner, largest_bytes: AtomicUsize::new(0) });
+    (engine.clone(), open(&(engine as Arc<dyn Engine>)))
+}
+
+fn define(store: &Store, terms: Arc<dyn Terms>) {
+    let definition = IndexDefinition { id: INDEX, source: Source::Column(ColumnId(1)), terms, is_vector: false };
+    store.indexer().set_indexes(vec![(TABLE, definition)]);
+}
+
+/// A write that replaces the set in column 1.
+fn set_of(key: &[u8], elements: impl Iterator<Item = u32>, timestamp_us: i64) -> Mutation {
+    let content = CellContent::Live { value: Bytes::new(), expiry: None };
+    let cell = |element: u32| Cell {
+        path: Some(element.to_be_bytes().to_vec().into()),
+        timestamp_us,
+        content: content.clone(),
+    };
+    let deletion = Some(Deletion { timestamp_us: timestamp_us - 1, local_deletion_time_s: NOW_S, issue_stamp: 0 });
+    let columns = vec![ColumnData { column: ColumnId(1), deletion, cells: elements.map(cell).collect() }];
+    let rows = vec![(Bytes::new(), Row { columns, ..Row::default() })];
+    let partition = Partition { rows, ..Partition::empty(Token::from_key(key), Bytes::copy_from_slice(key)) };
+    Mutation { table: TABLE, issue_stamp: 0, partition }
+}
+
+fn assert_is_exact(store: &Store, entries: u32) {
+    let check = store.indexer().check(TABLE, INDEX, NOW_S).unwrap();
+    assert_eq!((check.is_built, check.entries, check.missing, check.stale), (true, entries as usize, 0, 0));
+}
+
+#[test]
+fn the_entries_of_a_large_row_are_written_in_parts() {
+    let large = [set_of(&LONG_KEY, 0..ELEMENTS, 1)];
+    for way in ["write", "stream", "build", "verification"] {
+        let (engine, store) = new_store();
+        if way != "build" {
+            define(&store, Arc::new(Elements));
+            settle(&store, NOW_S);
+        }
+        if way == "stream" {
+            let (_, source) = new_store();
+            source.commit(&large, Durability::Sync).unwrap();
+            stream(&source, &store, &[(Token::MIN, Token::MAX)], Streamed::All, 1 << 20);
+        } else {
+            store.commit(&large, Durability::Sync).unwrap();
+        }
+        if way == "build" {
+            define(&store, Arc::new(Elements));
+            settle(&store, NOW_S);
+        } else if way == "verification" {
+            let mut batch = Batch::new();
+            stored_keys(&store).into_iter().skip(1).for_each(|key| batch.delete(Space::Indexes, key));
+            engine.inner.write(batch, Durability::NoSync).unwrap();
+            assert_eq!(store.indexer().verify(TABLE, INDEX, &[], 100).unwrap().missing, ELEMENTS as usize);
+        }
+        assert_is_exact(&store, ELEMENTS);
+        assert!(engine.largest_bytes.load(Relaxed) < BATCH_BYTES_MAX, "{way}: {:?} bytes", engine.largest_bytes);
+    }
+}
+
+#[test]
+fn a_build_that_is_interrupted_within_a_row_begins_that_row_again() {
+    let (engine, store) = new_store();
+    store.commit(&[set_of(&LONG_KEY, 0..ELEMENTS, 1)], Durability::Sync).unwrap();
+    define(&store, Arc::new(Elements));
+    assert_eq!(store.indexer().maintain(&rules(NOW_S, 256)), Ok(IndexStep::Built));
+    assert!(!store.indexer().status(TABLE, INDEX).unwrap().is_built);
+    let store = open(&(engine as Arc<dyn Engine>));
+    define(&store, Arc::new(Elements));
+    settle(&store, NOW_S);
+    assert_is_exact(&store, ELEMENTS);
+}
+
+#[test]
+fn a_repair_of_many_rows_under_a_long_key_is_written_in_parts() {
+    let (engine, store) = new_store();
+    let mut repair = set_of(&LONG_KEY, 0..1, 1);
+    let row = repair.partition.rows[0].1.clone();
+    repair.partition.rows = (0..ELEMENTS).map(|number| (number.to_be_bytes().to_vec().into(), row.clone())).collect();
+    repair.partition.static_row = Some(row);
+    let repair = [repair];
+    assert!(store.commit(&repair, Durability::Sync).unwrap().refused.is_empty());
+    assert!(engine.largest_bytes.load(Relaxed) < BATCH_BYTES_MAX, "{:?} bytes", engine.largest_bytes);
+    let all = ReadCommand::of_stored(TABLE, true, ReadTarget::TokenRange { start: Token::MIN, end: Token::MAX });
+    assert!(store.read(&all).unwrap().partitions == [repair[0].partition.clone()]);
+    store.set_tables(&[], TABLE.id.0 + 1);
+    assert_eq!(store.commit(&repair, Durability::Sync).unwrap().refused.len(), 1);
+}
