@@ -1,9 +1,10 @@
 //! Long keys and large indexed collections: the batches stay small, and the work grows only with the size of the data.
 #![allow(clippy::unwrap_used, reason = "a test panics where it fails")]
 
-use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
 use std::sync::atomic::Ordering::Relaxed;
+use std::sync::{Arc, OnceLock, Weak, mpsc};
+use std::time::Duration;
 
 use bytes::Bytes;
 use starling_ring::Token;
@@ -163,4 +164,72 @@ fn a_repair_of_many_rows_under_a_long_key_is_written_in_parts() {
     assert!(store.read(&all).unwrap().partitions == [repair[0].partition.clone()]);
     store.set_tables(&[], TABLE.id.0 + 1);
     assert_eq!(store.commit(&repair, Durability::Sync).unwrap().refused.len(), 1);
+}
+
+/// As [`Elements`], and counts the elements that it is asked about.
+#[derive(Debug, Default)]
+struct Counted(AtomicUsize);
+
+impl Terms for Counted {
+    fn terms(&self, path: Option<&[u8]>, value: &[u8], found: &mut dyn FnMut(&[u8])) {
+        self.0.fetch_add(1, Relaxed);
+        Elements.terms(path, value, found);
+    }
+}
+
+#[test]
+fn a_sweep_reads_a_large_collection_only_a_few_times() {
+    const SETS: u32 = 3;
+    let ((_, store), counted) = (new_store(), Arc::new(Counted::default()));
+    define(&store, counted.clone());
+    // First a sweep that takes samples, and a day later a full sweep.
+    for (round, now_s) in [(0, NOW_S), (1, NOW_S + 10), (2, NOW_S + 100_000)] {
+        let elements = round * ELEMENTS..(round + 1) * ELEMENTS;
+        let sets = (0..SETS).map(|key| set_of(&key.to_be_bytes(), elements.clone(), 10 * i64::from(round)));
+        store.commit(&Vec::from_iter(sets), Durability::NoSync).unwrap();
+        counted.0.store(0, Relaxed);
+        settle(&store, now_s);
+        let reads = counted.0.load(Relaxed) / (SETS * ELEMENTS) as usize;
+        assert!(reads <= 4, "round {round}: each set was read {reads} times");
+        let keys = stored_keys(&store);
+        assert_eq!(keys.len(), (SETS * ELEMENTS) as usize + 1, "round {round}");
+        assert_eq!(store.indexer().verify(TABLE, INDEX, &[], 100).unwrap().missing, 0);
+    }
+}
+
+/// As [`Elements`]. When the countdown ends, another thread writes the element 1 again, and that write must not have to wait.
+#[derive(Debug, Default)]
+struct Interrupted {
+    countdown: AtomicUsize,
+    store: OnceLock<Weak<Store>>,
+}
+
+impl Terms for Interrupted {
+    fn terms(&self, path: Option<&[u8]>, value: &[u8], found: &mut dyn FnMut(&[u8])) {
+        if self.countdown.fetch_update(Relaxed, Relaxed, |left| left.checked_sub(1)) == Ok(1) {
+            let (store, (sender, receiver)) = (self.store.get().unwrap().upgrade().unwrap(), mpsc::channel());
+            std::thread::spawn(move || {
+                sender.send(store.commit(&[set_of(b"key", 1..2, 30)], Durability::NoSync).is_ok())
+            });
+            assert_eq!(receiver.recv_timeout(Duration::from_secs(60)), Ok(true), "the sweep holds the shard's lock");
+        }
+        Elements.terms(path, value, found);
+    }
+}
+
+#[test]
+fn a_write_during_the_check_of_its_row_does_not_wait_and_keeps_its_entry() {
+    // The sweep reads the row once to find the stale entry, and once more before it removes that entry.
+    for read in [1, 2] {
+        let (store, terms) = (Arc::new(new_store().1), Arc::new(Interrupted::default()));
+        terms.store.get_or_init(|| Arc::downgrade(&store));
+        define(&store, terms.clone());
+        settle(&store, NOW_S);
+        store.commit(&[set_of(b"key", 1..2, 10), set_of(b"key", 2..3, 20)], Durability::NoSync).unwrap();
+        terms.countdown.store(read, Relaxed);
+        settle(&store, NOW_S + 10);
+        assert_eq!(terms.countdown.load(Relaxed), 0);
+        settle(&store, NOW_S + 20);
+        assert_is_exact(&store, 1);
+    }
 }

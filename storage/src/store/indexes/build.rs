@@ -9,7 +9,7 @@ use starling_ring::Token;
 
 use super::keys::{self, IndexRef};
 use super::state::IndexState;
-use super::sweep::EntryCheck;
+use super::sweep::{Entry, EntryCheck};
 use super::terms::RowTerms;
 use super::values::{TableScan, Values, key_after};
 use super::vectors::{VectorCheck, needed_mark};
@@ -172,11 +172,11 @@ impl Indexer {
             VectorCheck::new(&*snapshot, values, &state).count(&mut check, now_s)?;
             return Ok(check);
         }
-        let mut rows = EntryCheck::new(values, state.index);
+        let mut rows = EntryCheck::new(values);
         let mut entries = snapshot.cursor_uncached(Space::Indexes, &start, &end)?;
         while entries.advance()? {
             check.entries += 1;
-            check.stale += usize::from(rows.needed_until_s(entries.key())? <= now_s);
+            check.stale += usize::from(rows.needed_until_s(&Entry::of(entries.key())?)? <= now_s);
         }
         Ok(check)
     }

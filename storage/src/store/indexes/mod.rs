@@ -9,13 +9,14 @@
 //! - [`vectors`] has the parts in which vector indexes differ.
 //! - [`maintain`] schedules the background work: [`build`], [`sweep`], and deleting dropped indexes.
 //!
-//! Lock order: `Indexer::work`, the shards, `Shared::tables`, the progress of an index.
+//! Lock order: `Indexer::work`, the shards, `Shared::tables`, the progress of an index, its [`rewrites`].
 
 mod build;
 mod candidates;
 mod keys;
 mod maintain;
 mod nominations;
+mod rewrites;
 mod state;
 mod sweep;
 mod terms;

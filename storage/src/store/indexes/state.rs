@@ -11,6 +11,7 @@ use starling_ring::Token;
 use super::build::UnfinishedRow;
 use super::keys::{IndexRef, position};
 use super::maintain::Schedule;
+use super::rewrites::Rewrites;
 use super::vectors::Generations;
 use crate::engine::{Batch, Space};
 use crate::format::wire::{Reader, put_bytes, put_signed, put_varint};
@@ -37,6 +38,7 @@ pub(super) struct IndexState {
     /// The next sweep is due at once, and checks every entry.
     pub wants_full_sweep: AtomicBool,
     pub schedule: Mutex<Schedule>,
+    pub rewrites: Rewrites,
     /// The row at the start of the first unindexed range, if the build has written a part of its entries. Used only under
     /// `Indexer::work`.
     pub unfinished_row: Mutex<Option<UnfinishedRow>>,
@@ -69,6 +71,7 @@ impl IndexState {
             changes: AtomicU64::new(1),
             wants_full_sweep: AtomicBool::new(false),
             schedule: Mutex::default(),
+            rewrites: Rewrites::default(),
             unfinished_row: Mutex::default(),
         })
     }

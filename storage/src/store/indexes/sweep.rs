@@ -2,7 +2,11 @@
 //!
 //! Checking an entry takes a lookup of its row, which costs far more than walking over the entry. So a sweep walks the index in
 //! chunks and checks a sample of each. It checks a whole chunk only if a third of the sample is stale.
+//!
+//! The entries of a large collection are spread over many chunks. So the sweep postpones the entries of large rows, and later reads
+//! each such row once for all its entries. No row is read while a shard is locked.
 
+use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
 
 use starling_planted::{Bug, is_planted};
@@ -11,8 +15,9 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 use super::build::STEP_BYTES_MAX;
 use super::keys::{self, IndexRef};
 use super::maintain::IndexRules;
+use super::rewrites::Watch;
 use super::state::IndexState;
-use super::terms::RowTerms;
+use super::terms::{RowTerms, TermList};
 use super::values::{NEVER, Place, Values};
 use crate::engine::{Batch, Durability, Snapshot, Space};
 use crate::index::{IndexDefinition, UNKNOWN_TERM};
@@ -23,6 +28,63 @@ use crate::store::{Indexer, StoreError};
 const SAMPLE_ENTRIES: usize = 32;
 /// Number of entries that are removed while the writes to their shard wait.
 const REMOVED_PER_LOCK: usize = 64;
+/// A row is large if it has more terms or more bytes than this.
+const SMALL_ROW_TERMS_MAX: usize = 64;
+const SMALL_ROW_BYTES_MAX: usize = 4 << 10;
+/// The postponed entries are checked when their terms and the keys of their rows have this size, in bytes.
+const POSTPONED_BYTES_MAX: usize = 8 << 20;
+/// Approximate memory for a large row besides its key and its postponed terms, in bytes.
+const POSTPONED_ROW_BYTES: usize = 96;
+
+/// Entries, as the terms of each row by its engine key.
+type EntriesByRow = BTreeMap<Vec<u8>, TermList>;
+
+/// The parts of an entry.
+#[derive(Debug)]
+pub(super) struct Entry {
+    /// The engine key of the row or partition.
+    row_key: Vec<u8>,
+    term: Vec<u8>,
+}
+
+impl Entry {
+    pub fn of(key: &[u8]) -> Result<Entry, StoreError> {
+        let mut term = Vec::new();
+        keys::term_of(key, &mut term)?;
+        Ok(Entry { row_key: keys::engine_key(key)?, term })
+    }
+}
+
+/// The rows that were found to be large, and their entries that are still to be checked.
+#[derive(Debug, Default)]
+struct Postponed {
+    rows: EntriesByRow,
+    /// It is reset only when all rows are checked.
+    size_bytes: usize,
+}
+
+impl Postponed {
+    fn add_row(&mut self, row_key: &[u8]) {
+        if !self.rows.contains_key(row_key) {
+            self.rows.insert(row_key.to_vec(), TermList::default());
+            self.size_bytes += POSTPONED_ROW_BYTES + row_key.len();
+        }
+    }
+
+    /// Postpones an entry if its row is known to be large. Returns whether it did.
+    fn take(&mut self, entry: &Entry) -> bool {
+        let Some(terms) = self.rows.get_mut(&entry.row_key) else { return false };
+        self.size_bytes += terms.push(&entry.term);
+        true
+    }
+
+    /// Removes the entries of large rows from a chunk, and postpones them.
+    fn take_from(&mut self, chunk: &mut Vec<Vec<u8>>) {
+        if !self.rows.is_empty() {
+            chunk.retain(|key| !Entry::of(key).is_ok_and(|entry| self.take(&entry)));
+        }
+    }
+}
 
 /// A sweep in flight.
 #[derive(Debug)]
@@ -32,7 +94,8 @@ pub(super) struct Sweep {
     /// The key at which the next chunk begins, or the position in a vector index; `None` after the last chunk.
     pub next: Option<Vec<u8>>,
     /// The entries of the present chunk that are still to be checked, in descending order of their rows.
-    unchecked: Vec<Vec<u8>>,
+    unchecked: Vec<Entry>,
+    postponed: Postponed,
     /// Varies the samples from one sweep to the next.
     pub seed: u64,
     /// Number of entries that were kept, and the estimated number of those that are stale.
@@ -44,11 +107,68 @@ pub(super) struct Sweep {
 
 impl Sweep {
     pub fn new(start: Vec<u8>, is_full: bool, seed: u64) -> Sweep {
-        Sweep { is_full, next: Some(start), unchecked: Vec::new(), seed, kept: 0, kept_stale: 0, has_expiring: false }
+        let (unchecked, postponed) = (Vec::new(), Postponed::default());
+        Sweep { is_full, next: Some(start), unchecked, postponed, seed, kept: 0, kept_stale: 0, has_expiring: false }
     }
 
     pub fn is_done(&self) -> bool {
-        self.next.is_none() && self.unchecked.is_empty()
+        self.next.is_none() && self.unchecked.is_empty() && self.postponed.rows.is_empty()
+    }
+
+    /// Checks the next entries, and returns the stale entries among them.
+    fn find_stale(
+        &mut self,
+        snapshot: &dyn Snapshot,
+        index: IndexRef,
+        rows: &mut EntryCheck<'_>,
+        rules: &IndexRules,
+    ) -> Result<EntriesByRow, StoreError> {
+        if self.unchecked.is_empty() {
+            if self.next.is_none() || self.postponed.size_bytes >= POSTPONED_BYTES_MAX {
+                return self.check_postponed(rows, rules);
+            }
+            let mut chunk = self.read_chunk(snapshot, index, rules.rows_per_step)?;
+            let unknown = rows.values.definition.has_unknown_terms().then(|| index.term_key(UNKNOWN_TERM, &[]));
+            let has_unknown = unknown.is_some_and(|start| chunk.iter().any(|key| key.starts_with(&start)));
+            self.postponed.take_from(&mut chunk);
+            if !has_unknown && !self.is_worth_checking(rows, &mut chunk, rules)? {
+                return Ok(EntriesByRow::new());
+            }
+            self.unchecked = chunk.iter().map(|key| Entry::of(key)).collect::<Result<_, _>>()?;
+            self.unchecked.sort_by(|a, b| b.row_key.cmp(&a.row_key));
+        }
+        let mut stale = EntriesByRow::new();
+        while let Some(entry) = self.unchecked.pop() {
+            if !self.postponed.take(&entry) && self.is_stale(rows, &entry, rules)? {
+                stale.entry(entry.row_key).or_default().push(&entry.term);
+            }
+            if rows.values.read_bytes >= STEP_BYTES_MAX {
+                break;
+            }
+        }
+        Ok(stale)
+    }
+
+    /// Checks the postponed entries of the next large rows, and returns the stale entries among them.
+    fn check_postponed(&mut self, rows: &mut EntryCheck<'_>, rules: &IndexRules) -> Result<EntriesByRow, StoreError> {
+        let mut stale = EntriesByRow::new();
+        while rows.values.read_bytes < STEP_BYTES_MAX
+            && let Some((row_key, terms)) = self.postponed.rows.pop_first()
+        {
+            if terms.is_empty() {
+                continue;
+            }
+            rows.read(&row_key)?;
+            let mut found = TermList::default();
+            terms.iter().filter(|term| self.is_term_stale(rows, term, rules)).for_each(|term| _ = found.push(term));
+            if !found.is_empty() {
+                stale.insert(row_key, found);
+            }
+        }
+        if self.postponed.rows.is_empty() {
+            self.postponed.size_bytes = 0;
+        }
+        Ok(stale)
     }
 
     fn read_chunk(
@@ -72,29 +192,42 @@ impl Sweep {
         Ok(chunk)
     }
 
-    fn is_stale(&mut self, rows: &mut EntryCheck<'_>, entry: &[u8], rules: &IndexRules) -> Result<bool, StoreError> {
-        let needed_until_s = rows.needed_until_s(entry)?;
-        let is_stale = needed_until_s <= rules.expired_s;
-        self.has_expiring |= !is_stale && (needed_until_s != NEVER || rows.is_unknown(entry));
-        Ok(is_stale)
+    /// Checks an entry against its row. If that row is large, its further entries will be postponed.
+    fn is_stale(&mut self, rows: &mut EntryCheck<'_>, entry: &Entry, rules: &IndexRules) -> Result<bool, StoreError> {
+        rows.read(&entry.row_key)?;
+        if rows.is_large {
+            self.postponed.add_row(&entry.row_key);
+        }
+        Ok(self.is_term_stale(rows, &entry.term, rules))
     }
 
-    /// Whether a chunk has enough stale entries to be checked in full.
+    /// Checks a term against the row that was read last.
+    fn is_term_stale(&mut self, rows: &EntryCheck<'_>, term: &[u8], rules: &IndexRules) -> bool {
+        let needed_until_s = rows.term_needed_until_s(term);
+        let is_stale = needed_until_s <= rules.expired_s;
+        self.has_expiring |= !is_stale && (needed_until_s != NEVER || rows.is_unknown(term));
+        is_stale
+    }
+
+    /// Whether a chunk has enough stale entries to be checked in full. Postpones the entries of the large rows that it finds.
     fn is_worth_checking(
         &mut self,
         rows: &mut EntryCheck<'_>,
-        chunk: &[Vec<u8>],
+        chunk: &mut Vec<Vec<u8>>,
         rules: &IndexRules,
     ) -> Result<bool, StoreError> {
-        if self.is_full || chunk.len() <= 2 * SAMPLE_ENTRIES || chunk.iter().any(|entry| rows.is_unknown(entry)) {
+        if self.is_full || chunk.len() <= 2 * SAMPLE_ENTRIES {
             return Ok(true);
         }
         let (mut sampled, mut stale) = (0, 0);
         for part in chunk.chunks(chunk.len().div_ceil(SAMPLE_ENTRIES)) {
-            let entry = &part[(xxh3_64_with_seed(&part[0], self.seed) % part.len() as u64) as usize];
-            sampled += 1;
-            stale += usize::from(self.is_stale(rows, entry, rules)?);
+            let entry = Entry::of(&part[(xxh3_64_with_seed(&part[0], self.seed) % part.len() as u64) as usize])?;
+            if !self.postponed.rows.contains_key(&entry.row_key) {
+                sampled += 1;
+                stale += usize::from(self.is_stale(rows, &entry, rules)?);
+            }
         }
+        self.postponed.take_from(chunk);
         let is_worth = 3 * stale >= sampled;
         if !is_worth {
             self.kept_stale += (chunk.len() * stale / sampled) as u64;
@@ -106,48 +239,58 @@ impl Sweep {
 /// Checks entries against their rows.
 pub(super) struct EntryCheck<'a> {
     values: Values<'a>,
-    index: IndexRef,
-    /// The engine key of the last row, and the terms of that row.
+    /// The engine key of the row that was read last.
     row_key: Vec<u8>,
-    needed: RowTerms,
-    /// How the entries of [`UNKNOWN_TERM`] begin, if the index can have any.
-    unknown: Option<Vec<u8>>,
+    /// The terms of that row; `None` if it is damaged.
+    terms: Option<RowTerms>,
+    is_large: bool,
 }
 
 impl<'a> EntryCheck<'a> {
-    pub fn new(values: Values<'a>, index: IndexRef) -> Self {
-        let unknown = values.definition.has_unknown_terms().then(|| index.term_key(UNKNOWN_TERM, &[]));
-        EntryCheck { values, index, row_key: Vec::new(), needed: RowTerms::default(), unknown }
-    }
-
-    fn is_unknown(&self, entry: &[u8]) -> bool {
-        self.unknown.as_ref().is_some_and(|start| entry.starts_with(start))
+    pub fn new(values: Values<'a>) -> Self {
+        EntryCheck { values, row_key: Vec::new(), terms: None, is_large: false }
     }
 
     /// When the last value that needs an entry expires, in seconds since 1970; `i64::MIN` if no value needs the entry.
-    pub fn needed_until_s(&mut self, entry: &[u8]) -> Result<i64, StoreError> {
-        let row_key = keys::engine_key(entry)?;
-        if row_key != self.row_key {
-            self.needed = match self.values.terms(Place::at(&row_key)) {
-                // The row may become readable again.
-                Err(error) if error.is_damage() => return Ok(NEVER),
-                needed => needed?,
-            };
-            if is_planted(Bug::SweepLiveEntry) {
-                // As if each row had only one term, and a value with a TTL had expired.
-                let all = std::mem::take(&mut self.needed);
-                all.iter_from(0)
-                    .take(1)
-                    .filter(|term| term.1 == NEVER)
-                    .for_each(|term| self.needed.push(term.0, NEVER));
-            }
-            self.row_key = row_key;
+    pub fn needed_until_s(&mut self, entry: &Entry) -> Result<i64, StoreError> {
+        self.read(&entry.row_key)?;
+        Ok(self.term_needed_until_s(&entry.term))
+    }
+
+    fn read(&mut self, row_key: &[u8]) -> Result<(), StoreError> {
+        if *row_key == *self.row_key {
+            return Ok(());
         }
-        let mut term = Vec::new();
-        keys::term_of(entry, &mut term)?;
+        let bytes_before = self.values.read_bytes;
+        self.terms = match self.values.terms(Place::at(row_key)) {
+            Err(error) if error.is_damage() => None,
+            terms => Some(terms?),
+        };
+        self.is_large = self.values.read_bytes - bytes_before > SMALL_ROW_BYTES_MAX
+            || self.terms.as_ref().is_some_and(|terms| terms.len() > SMALL_ROW_TERMS_MAX);
+        if is_planted(Bug::SweepLiveEntry)
+            && let Some(terms) = &mut self.terms
+        {
+            // As if each row had only one term, and a value with a TTL had expired.
+            let all = std::mem::take(terms);
+            all.iter_from(0).take(1).filter(|term| term.1 == NEVER).for_each(|term| terms.push(term.0, NEVER));
+        }
+        row_key.clone_into(&mut self.row_key);
+        Ok(())
+    }
+
+    /// As [`EntryCheck::needed_until_s`], for a term of the row that was read last.
+    fn term_needed_until_s(&self, term: &[u8]) -> i64 {
+        // A damaged row may become readable again.
+        let Some(terms) = &self.terms else { return NEVER };
         // A write may have had a newer schema than this check. So any entry may belong to a value whose terms are unknown here.
-        let unknown_s = self.unknown.as_ref().map_or(i64::MIN, |_| self.needed.expires_s(UNKNOWN_TERM));
-        Ok(self.needed.expires_s(&term).max(unknown_s))
+        let unknown_s = if self.is_unknown(UNKNOWN_TERM) { terms.expires_s(UNKNOWN_TERM) } else { i64::MIN };
+        terms.expires_s(term).max(unknown_s)
+    }
+
+    /// Whether a term stands for terms that could not be computed.
+    fn is_unknown(&self, term: &[u8]) -> bool {
+        term == UNKNOWN_TERM && self.values.definition.has_unknown_terms()
     }
 }
 
@@ -160,66 +303,77 @@ impl Indexer {
         sweep: &mut Sweep,
         rules: &IndexRules,
     ) -> Result<(), StoreError> {
-        let snapshot = self.shared.engine.snapshot()?;
-        let mut rows = EntryCheck::new(Values::new(&*snapshot, &self.shared.filter, definition), state.index);
-        if sweep.unchecked.is_empty() {
-            let mut chunk = sweep.read_chunk(&*snapshot, state.index, rules.rows_per_step)?;
-            if !sweep.is_worth_checking(&mut rows, &chunk, rules)? {
-                return Ok(());
-            }
-            chunk.sort_by_cached_key(|entry| std::cmp::Reverse(keys::engine_key(entry).ok()));
-            sweep.unchecked = chunk;
+        let stale = {
+            let snapshot = self.shared.engine.snapshot()?;
+            let mut rows = EntryCheck::new(Values::new(&*snapshot, &self.shared.filter, definition));
+            sweep.find_stale(&*snapshot, state.index, &mut rows, rules)?
+        };
+        let mut by_shard: BTreeMap<usize, EntriesByRow> = BTreeMap::new();
+        for (row_key, terms) in stale {
+            let shard = self.shared.shards.number_of(key::parse_engine_key(&row_key)?.token);
+            by_shard.entry(shard).or_default().insert(row_key, terms);
         }
-        let mut stale = vec![Vec::new(); self.shared.shards.count()];
-        while let Some(entry) = sweep.unchecked.pop() {
-            if sweep.is_stale(&mut rows, &entry, rules)? {
-                stale[self.shared.shards.number_of(key::parse_engine_key(&keys::engine_key(&entry)?)?.token)]
-                    .push(entry);
-            }
-            if rows.values.read_bytes >= STEP_BYTES_MAX {
-                break;
-            }
-        }
-        for (shard, entries) in stale.iter().enumerate() {
-            for entries in entries.chunks(REMOVED_PER_LOCK) {
-                let _writes_wait = self.shared.shards.recent(shard);
-                sweep.kept -= self.remove_if_stale(definition, state, entries, rules)?;
-            }
+        for (shard, entries) in by_shard {
+            sweep.kept -= self.remove_if_stale((definition, state), shard, &entries, rules)?;
         }
         Ok(())
     }
 
-    /// Removes the entries that are still stale, and returns their number. It checks each entry again, because a write may have
-    /// made it live. The caller must hold the lock of the entries' shard.
+    /// Removes the entries of a shard that are still stale, and returns their number. A write may have made an entry live since
+    /// its check. So it checks each entry again, and watches the writes from then on.
     fn remove_if_stale(
         &self,
-        definition: &IndexDefinition,
-        state: &IndexState,
-        entries: &[Vec<u8>],
+        (definition, state): (&IndexDefinition, &IndexState),
+        shard: usize,
+        entries: &EntriesByRow,
         rules: &IndexRules,
     ) -> Result<u64, StoreError> {
+        let watch = {
+            let _writes_wait = self.shared.shards.recent(shard);
+            state.rewrites.watch()
+        };
         let snapshot = self.shared.engine.snapshot()?;
-        let mut rows = EntryCheck::new(Values::new(&*snapshot, &self.shared.filter, definition), state.index);
-        let (mut batch, mut expired_s) = (Batch::new(), i64::MIN);
-        let mut removed = 0;
-        for entry in entries {
-            let needed_until_s = rows.needed_until_s(entry)?;
-            if needed_until_s <= rules.expired_s {
-                expired_s = expired_s.max(needed_until_s);
-                if rows.is_unknown(entry) {
-                    self.write_terms(state.index, &rows.row_key, rows.needed.iter_from(0).map(|(term, _)| term))?;
+        let mut rows = EntryCheck::new(Values::new(&*snapshot, &self.shared.filter, definition));
+        let (mut stale, mut removed) = (Vec::new(), 0);
+        for (row_key, terms) in entries {
+            rows.read(row_key)?;
+            for term in terms.iter() {
+                let needed_until_s = rows.term_needed_until_s(term);
+                if needed_until_s > rules.expired_s {
+                    continue;
                 }
-                batch.delete(Space::Indexes, entry.clone());
-                removed += 1;
+                if rows.is_unknown(term) {
+                    let real = rows.terms.iter().flat_map(|terms| terms.iter_from(0));
+                    self.write_terms(state.index, row_key, real.map(|(term, _)| term))?;
+                }
+                stale.push((state.index.entry(term, row_key, &[]), needed_until_s));
+                if stale.len() >= REMOVED_PER_LOCK {
+                    removed += self.remove_unless_written(state, shard, &watch, std::mem::take(&mut stale))?;
+                }
             }
         }
+        Ok(removed + self.remove_unless_written(state, shard, &watch, stale)?)
+    }
+
+    /// Removes the stale entries that the watch has not seen, and returns their number. Each entry comes with the time until which
+    /// it was needed.
+    fn remove_unless_written(
+        &self,
+        state: &IndexState,
+        shard: usize,
+        watch: &Watch<'_>,
+        mut stale: Vec<(Vec<u8>, i64)>,
+    ) -> Result<u64, StoreError> {
+        let _writes_wait = self.shared.shards.recent(shard);
+        stale.retain(|(entry, _)| !watch.has_seen(entry));
+        let Some(expired_s) = stale.iter().map(|(_, needed_until_s)| *needed_until_s).max() else { return Ok(0) };
+        let (mut batch, removed) = (Batch::new(), stale.len() as u64);
+        stale.into_iter().for_each(|(entry, _)| batch.delete(Space::Indexes, entry));
         if expired_s > i64::MIN {
             state.change(&mut batch, |progress| progress.expired_s = progress.expired_s.max(expired_s));
         }
-        if removed > 0 {
-            self.shared.engine.write(batch, Durability::NoSync)?;
-            self.shared.stats.index_entries_swept.fetch_add(removed, Ordering::Relaxed);
-        }
+        self.shared.engine.write(batch, Durability::NoSync)?;
+        self.shared.stats.index_entries_swept.fetch_add(removed, Ordering::Relaxed);
         Ok(removed)
     }
 }

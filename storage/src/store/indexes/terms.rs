@@ -7,6 +7,34 @@ use super::keys::TERM_BYTES_MAX;
 /// With more terms than this, duplicates are removed before the list grows.
 const DEDUPLICATED_MIN: usize = 1 << 16;
 
+/// Terms of entries, each after its length in two bytes.
+#[derive(Debug, Default)]
+pub(super) struct TermList(Vec<u8>);
+
+impl TermList {
+    /// Adds a term, and returns the number of bytes that it takes.
+    pub fn push(&mut self, term: &[u8]) -> usize {
+        let term = term.get(..TERM_BYTES_MAX).unwrap_or(term);
+        self.0.extend_from_slice(&(term.len() as u16).to_be_bytes());
+        self.0.extend_from_slice(term);
+        2 + term.len()
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    pub fn iter(&self) -> impl Iterator<Item = &[u8]> {
+        let mut rest = &self.0[..];
+        std::iter::from_fn(move || {
+            let (length, tail) = rest.split_first_chunk::<2>()?;
+            let (term, tail) = tail.split_at(usize::from(u16::from_be_bytes(*length)));
+            rest = tail;
+            Some(term)
+        })
+    }
+}
+
 /// The terms of a row as they are stored, each with the time until which its entry is needed, in seconds since 1970.
 #[derive(Debug, Default)]
 pub(super) struct RowTerms {

@@ -221,7 +221,11 @@ fn add_entries(
     let mut added = 0;
     let mut add = |clustering: &[u8], path: Option<&[u8]>, value: &[u8]| {
         definition.terms.terms(path, value, &mut |term| {
-            sink.put(|| state.index.entry(term, prefix, clustering));
+            sink.put(|| {
+                let entry = state.index.entry(term, prefix, clustering);
+                state.rewrites.note(&entry);
+                entry
+            });
             added += 1;
         });
     };
