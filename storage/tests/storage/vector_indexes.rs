@@ -66,7 +66,7 @@ fn scanned(store: &Store, id: u32, (vector, similarity): (&Bytes, Similarity), c
         };
         for row in rows {
             let stored = row.cell(COLUMN).map(|cell| cell.value).filter(|value| !value.is_empty());
-            let score = stored.map(|stored| similarity.score(vector, stored)).filter(|score| !score.is_nan());
+            let score = stored.map(|stored| similarity.search_score(vector, stored)).filter(|score| !score.is_nan());
             let ranked =
                 |score| (Reverse(rank(score)), partition.token, partition.key.clone(), row.clustering.to_vec());
             found.extend(score.map(ranked));

@@ -109,10 +109,10 @@ impl NearestOrder {
 }
 
 impl NearestQuery {
-    /// The rank of a row's vector; higher is nearer. `None` if the vector has no score, like an empty value, or a zero vector
-    /// under cosine similarity.
+    /// The rank of a row's vector; higher is nearer. `None` if the vector has no score, like an empty value, a vector with an
+    /// infinite component, or a zero vector under cosine similarity.
     pub fn rank_of(&self, vector: &[u8]) -> Option<i64> {
-        let score = (vector.len() == self.vector.len()).then(|| self.similarity.score(&self.vector, vector))?;
+        let score = (vector.len() == self.vector.len()).then(|| self.similarity.search_score(&self.vector, vector))?;
         (!score.is_nan()).then(|| rank(score))
     }
 }

@@ -105,3 +105,20 @@ fn a_search_on_a_masked_column_counts_as_a_restriction() {
     let prepared = db.prepare("SELECT k FROM t ORDER BY v ANN OF [1, 0] LIMIT 1").unwrap();
     assert_eq!(prepared.masked().unwrap().1, ["v"]);
 }
+
+#[test]
+fn vectors_beyond_the_range_of_32_bit_arithmetic_are_ranked_correctly() {
+    let vectors = ["[1, 0]", "[Infinity, 0]", "[1e-30, 1e-29]", "[1e30, 1e29]", "[NaN, 0]", "[-1, 1]", "[3e38, -3e38]"];
+    for (similarity, wanted, nearest) in [
+        ("cosine", "[1, 0]", ["0", "3", "6", "2", "5"]),
+        ("cosine", "[1e-30, 0]", ["0", "3", "6", "2", "5"]),
+        ("dot_product", "[4, 4.5]", ["3", "0", "5", "2", "6"]),
+    ] {
+        let mut replicas = replicas(similarity);
+        for (k, vector) in vectors.iter().enumerate() {
+            replicas.write(BOTH, &format!("UPDATE $ SET v = {vector} WHERE k = {k} AND c = 0"));
+        }
+        let found = replicas.select(&format!("SELECT k FROM t ORDER BY v ANN OF {wanted} LIMIT 9"), Style::default());
+        assert_eq!(found.unwrap(), nearest, "{similarity} of {wanted}");
+    }
+}

@@ -1,6 +1,6 @@
 //! Scalar quantisation with an error bound. A code yields a score that its vector cannot exceed.
 //!
-//! The bound holds for [`Similarity::score`] as it is computed, including its rounding to 32 bits.
+//! The bound holds for [`Similarity::search_score`] as it is computed, including its rounding to 32 bits.
 
 use std::ops::RangeInclusive;
 
@@ -164,7 +164,7 @@ mod tests {
         fn no_score_exceeds_its_bound((query, stored) in vectors()) {
             for similarity in SIMILARITIES {
                 let Some(probe) = Probe::new(&query, similarity) else { continue };
-                let (score, bound) = (similarity.score(&query, &stored), probe.score_max(&encode(&stored)));
+                let (score, bound) = (similarity.search_score(&query, &stored), probe.score_max(&encode(&stored)));
                 prop_assert!(rank(score) <= rank(bound), "{:?}: {} exceeds {}", similarity, score, bound);
             }
         }

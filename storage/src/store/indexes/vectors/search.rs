@@ -175,7 +175,7 @@ impl<'a> Nearest<'a> {
         let (now_s, vector, similarity, mut found) = (self.now_s, self.vector, self.similarity, None);
         self.values.visit(place, &mut |value| {
             if now_s < value.expires_s && !value.bytes.is_empty() {
-                found = Some(rank(similarity.score(vector, value.bytes)));
+                found = Some(rank(similarity.search_score(vector, value.bytes)));
             }
         })?;
         self.wasted_lookups += u64::from(place.stored.is_none() && found.is_none());
