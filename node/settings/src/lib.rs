@@ -9,6 +9,7 @@ mod environment;
 mod file;
 mod list;
 mod listed;
+mod machine_memory;
 #[cfg(test)]
 mod manual;
 mod memory;
@@ -29,6 +30,7 @@ pub use list::{
     StorageEncryptionOptions,
 };
 pub use listed::Listed;
+use machine_memory::MachineMemory;
 use starling_catalog::system::Listing;
 pub use units::{Duration, Size, UnitError};
 use value::Group;
@@ -62,8 +64,9 @@ impl Settings {
             |name: &str| (name, 0).to_socket_addrs().ok()?.map(|found| found.ip()).min_by_key(IpAddr::is_ipv6);
         let rack_properties =
             file.and_then(|path| std::fs::read_to_string(path.with_file_name("cassandra-rackdc.properties")).ok());
-        let read =
-            Self::read(&text, &Surroundings { resolve: &resolve, rack_properties }, environment::of_process(), flags);
+        let container_limit = MachineMemory::of_process().container_limit;
+        let surroundings = Surroundings { resolve: &resolve, rack_properties, container_limit };
+        let read = Self::read(&text, &surroundings, environment::of_process(), flags);
         match file {
             Some(path) => read.with_context(|| format!("settings {}", path.display())),
             None => read,
@@ -104,7 +107,7 @@ impl Settings {
             given.push((*key).to_owned());
         }
         let is_given = |key: &str| given.iter().any(|given| given == key);
-        settings.fit_memory(is_given);
+        settings.fit_memory(surroundings.container_limit, is_given);
         settings.streaming_cpu_limit_enabled |=
             is_given("streaming_cpu_percent") && !is_given("streaming_cpu_limit_enabled");
         let ignored = file.finish(&settings, &given)?;

@@ -3,30 +3,74 @@
 use anyhow::{Result, bail};
 
 use super::Settings;
+use super::machine_memory::MachineMemory;
 use super::units::{Size, gib, mib};
 
 /// A node with less would have no room for the largest requests.
 const LIMIT_MIN: Size = mib(512);
+/// From this much memory on, the default sizes use only a small part of it.
+const LARGE_MEMORY: Size = gib(4);
 
 impl Settings {
     /// Sets the sizes that are not set by themselves. The rest, six sixteenths, is for all that has bounds of its own, and for
     /// the operating system's cache, which counts against a container's limit too.
-    pub(super) fn fit_memory(&mut self, is_set: impl Fn(&str) -> bool) {
-        let Some(limit) = self.memory_limit else { return };
-        let sixteenths = |count: u64| Size { bytes: limit.bytes / 16 * count };
-        if !is_set("block_cache_size") {
-            self.block_cache_size = sixteenths(6);
+    ///
+    /// Without `memory_limit`, the limit of a small container takes its place. That limit only lowers the defaults, because the
+    /// node may share its cgroup with other processes.
+    pub(super) fn fit_memory(&mut self, container_limit: Option<Size>, is_set: impl Fn(&str) -> bool) {
+        let may_grow = self.memory_limit.is_some();
+        let Some(limit) = self.memory_limit.or(container_limit.filter(|limit| *limit < LARGE_MEMORY)) else { return };
+        if !may_grow {
+            self.memory_limit = Some(limit.max(LIMIT_MIN));
         }
-        if !is_set("row_cache_size") {
-            self.row_cache_size = sixteenths(1);
+        let sixteenths = |count: u64| Size { bytes: limit.bytes / 16 * count }.max(mib(1));
+        for (key, size, count) in [
+            ("block_cache_size", &mut self.block_cache_size, 6),
+            ("row_cache_size", &mut self.row_cache_size, 1),
+            ("memtable_size", &mut self.memtable_size, 2),
+        ] {
+            if !is_set(key) && (may_grow || sixteenths(count) < *size) {
+                *size = sixteenths(count);
+            }
         }
-        if !is_set("memtable_size") {
-            self.memtable_size = sixteenths(2);
-        }
-        if !is_set("native_transport_max_request_data_in_flight") {
+        if may_grow && !is_set("native_transport_max_request_data_in_flight") {
             let default = Settings::default().native_transport_max_request_data_in_flight;
             self.native_transport_max_request_data_in_flight = sixteenths(1).clamp(default, gib(64));
         }
+    }
+
+    /// A warning for the log if this process's container has less memory than the node needs or is set to use.
+    pub fn memory_warning(&self) -> Option<String> {
+        self.warning_for(MachineMemory::of_process())
+    }
+
+    /// A line for the log if the container's limit has sized the caches, or if they use little of a large machine.
+    pub fn memory_advice(&self) -> Option<String> {
+        self.advice_for(MachineMemory::of_process())
+    }
+
+    fn warning_for(&self, machine: MachineMemory) -> Option<String> {
+        let container = machine.container_limit?;
+        let reason = match self.memory_limit? {
+            _ if container < LIMIT_MIN => format!("a node needs at least {LIMIT_MIN}"),
+            // The kernel rounds a limit down to whole pages.
+            limit if limit.bytes > container.bytes + mib(1).bytes => format!("memory_limit is {limit}"),
+            _ => return None,
+        };
+        Some(format!("the container's memory limit is {container}, but {reason}: the kernel may kill this node"))
+    }
+
+    fn advice_for(&self, machine: MachineMemory) -> Option<String> {
+        let cache = self.block_cache_size;
+        if let Some(limit) = self.memory_limit {
+            let line = format!("the container's memory limit is {limit}, and the block cache has {cache}");
+            return (machine.container_limit == Some(limit)).then_some(line);
+        }
+        let available = machine.total.into_iter().chain(machine.container_limit).min()?;
+        (available >= LARGE_MEMORY && cache == Settings::default().block_cache_size).then(|| {
+            let available_gib = available.bytes >> 30;
+            format!("the block cache has only {cache} of {available_gib}GiB of memory: set memory_limit to let the node use more")
+        })
     }
 
     pub(super) fn check_memory(&self) -> Result<()> {
@@ -40,6 +84,7 @@ impl Settings {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::file::Surroundings;
 
     fn sizes(text: &str, environment: &[(&str, &str)]) -> [Size; 3] {
         let environment = environment.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned()));
@@ -58,5 +103,41 @@ mod tests {
         assert_eq!(sizes(file, &[("STARLING_MEMTABLE_SIZE", "128MiB")]), [mib(256), mib(128), mib(512)]);
         let too_small = Settings::from_parts("memory_limit: 100MiB", std::iter::empty());
         assert_eq!(too_small.unwrap_err().to_string(), "line 1: memory_limit is 100MiB: a node needs at least 512MiB");
+    }
+
+    fn in_container(text: &str, limit: Size) -> (Settings, MachineMemory) {
+        let surroundings = Surroundings { container_limit: Some(limit), ..Surroundings::NONE };
+        let (settings, _) =
+            Settings::read(text, &surroundings, std::iter::empty(), &Vec::new()).expect("valid settings");
+        (settings, MachineMemory { total: Some(gib(64)), container_limit: Some(limit) })
+    }
+
+    #[test]
+    fn a_container_lowers_the_defaults() {
+        let caches = |text: &str, limit: Size| {
+            let (settings, _) = in_container(text, limit);
+            [settings.block_cache_size, settings.row_cache_size, settings.memtable_size]
+        };
+        assert_eq!(caches("", mib(512)), [mib(192), mib(32), mib(64)]);
+        assert_eq!(caches("", mib(256)), [mib(96), mib(16), mib(32)]);
+        assert_eq!(caches("", gib(1)), [mib(256), mib(64), mib(128)]);
+        assert_eq!(caches("", gib(32)), [mib(256), mib(128), mib(128)]);
+        assert_eq!(caches("block_cache_size: 256MiB", mib(512)), [mib(256), mib(32), mib(64)]);
+        assert_eq!(caches("memory_limit: 1GiB", gib(2)), [mib(384), mib(64), mib(128)]);
+    }
+
+    #[test]
+    fn the_log_says_when_the_sizes_do_not_suit_the_machine() {
+        let lines = |text: &str, limit: Size| {
+            let (settings, machine) = in_container(text, limit);
+            [settings.warning_for(machine), settings.advice_for(machine)].map(Option::unwrap_or_default)
+        };
+        assert_eq!(lines("", mib(512)), ["", "the container's memory limit is 512MiB, and the block cache has 192MiB"]);
+        assert!(lines("", mib(256))[0].contains("is 256MiB, but a node needs at least 512MiB"));
+        assert!(lines("memory_limit: 2GiB", gib(1))[0].contains("is 1GiB, but memory_limit is 2GiB"));
+        assert!(lines("", gib(32))[1].contains("only 256MiB of 32GiB"));
+        assert!(lines("", gib(128))[1].contains("only 256MiB of 64GiB"));
+        assert_eq!(lines("memory_limit: 8GiB", gib(32)), ["", ""]);
+        assert_eq!(lines("block_cache_size: 8GiB", gib(32)), ["", ""]);
     }
 }

@@ -39,6 +39,11 @@ pub fn run_node_ignoring(settings: Settings, ignored: &[String]) -> Result<()> {
         tracing::warn!("these settings of Cassandra have no meaning here, and are ignored: {}", ignored.join(", "));
     }
     starling_settings::environment_warnings().iter().for_each(|warning| tracing::warn!("{warning}"));
+    match (settings.memory_warning(), settings.memory_advice()) {
+        (Some(warning), _) => tracing::warn!("{warning}"),
+        (None, Some(advice)) => tracing::info!("{advice}"),
+        (None, None) => {}
+    }
     descriptors::raise_limit();
     let runtime = runtime()?;
     let has_name = settings.node_name.is_some();

@@ -10,8 +10,8 @@ use std::net::IpAddr;
 use anyhow::{Result, bail};
 use serde_json::{Map, Value};
 
-use crate::Settings;
 use crate::value::{Group, from_yaml};
+use crate::{Settings, Size};
 
 /// An unknown key is taken for a misspelling of a known key that is at least this similar, on a scale from 0 to 1.
 const SIMILARITY_MIN: f64 = 0.7;
@@ -25,10 +25,13 @@ pub(crate) struct Surroundings<'a> {
     pub resolve: &'a dyn Fn(&str) -> Option<IpAddr>,
     /// The text of `cassandra-rackdc.properties` beside the file, if there is one.
     pub rack_properties: Option<String>,
+    /// The memory limit of the process's cgroup.
+    pub container_limit: Option<Size>,
 }
 
 impl Surroundings<'_> {
-    pub const NONE: Surroundings<'static> = Surroundings { resolve: &|_| None, rack_properties: None };
+    pub const NONE: Surroundings<'static> =
+        Surroundings { resolve: &|_| None, rack_properties: None, container_limit: None };
 }
 
 /// A settings file while it is being translated to this node's settings.

@@ -7,7 +7,8 @@ const CASSANDRA_YAML: &str = include_str!("cassandra.yaml");
 
 fn load(text: &str, rack_properties: Option<&str>) -> Result<(Settings, Vec<String>), String> {
     let resolve = |name: &str| (name == "localhost").then_some([127, 0, 0, 1].into());
-    let surroundings = Surroundings { resolve: &resolve, rack_properties: rack_properties.map(str::to_owned) };
+    let surroundings =
+        Surroundings { resolve: &resolve, rack_properties: rack_properties.map(str::to_owned), container_limit: None };
     Settings::read(text, &surroundings, std::iter::empty(), &Flags::new()).map_err(|error| error.to_string())
 }
 
