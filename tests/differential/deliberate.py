@@ -268,6 +268,7 @@ RULES = [
     ),
     Rule("a duration of zero as JSON", "hash", value_rules.hashes(r"to_?json\(", "duration")),
     Rule(OLD_VALUE, "stored rows", write_rules.reads_untested_row),
+    Rule("several additions to one cell in a conditional statement or batch", "stored rows", write_rules.adds_twice),
     Rule("the rows of a query by index", "frozen and analysed", query_rules.looks_into_frozen_with_analyser),
     Rule("a decimal that a write computes from an integer literal", "scale", value_rules.stores_further_zero),
     Rule("a tuple in JSON that lacks its last fields", "accepted", outcomes(ACCEPTED, ".*Tuple is missing items")),

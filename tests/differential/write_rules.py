@@ -69,6 +69,16 @@ def reads_untested_row(found: Difference) -> bool:
     return is_conditional and _tests_only_statics(found) and values(is_computed)(found)
 
 
+def adds_twice(found: Difference) -> bool:
+    """Whether only numbers and texts differ that a conditional write adds to more than once."""
+
+    def is_added_to_twice(column: Column, *_: bytes | None) -> bool:
+        additions = re.findall(rf'\b{column.name}"? (?:\+= |= "?{column.name}"? \+ )', found.step.text)
+        return len(additions) > 1 and "<" not in column.type
+
+    return found.aspect == "stored rows" and " IF " in found.step.text and values(is_added_to_twice)(found)
+
+
 def pads_key_after_new_field(found: Difference) -> bool:
     def has_further_nulls(column: Column, ours: bytes | None, theirs: bytes | None) -> bool:
         added = len(ours or b"") - len(theirs or b"")

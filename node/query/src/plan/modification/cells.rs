@@ -95,10 +95,16 @@ impl Writer {
                 let data = ColumnData { column: column.id, deletion: changed.deletion, cells: changed.cells };
                 cells += data.cells.len();
                 check_cells(cells)?;
+                // A sum includes the earlier changes of its cell, so it replaces them even if it is the smaller value.
+                let is_sum = || matches!(assignment.change, Change::Increase(_));
                 if last_reader.is_some_and(|(last, _)| position < last) {
+                    if is_sum() {
+                        list = WorkingList::new(&[]);
+                    }
                     list.apply(&data);
                 }
                 match columns.last_mut() {
+                    Some(last) if last.column == data.column && is_sum() => *last = data,
                     Some(last) if last.column == data.column => merge_column(last, data),
                     _ => columns.push(data),
                 }

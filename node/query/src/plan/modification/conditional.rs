@@ -11,12 +11,12 @@ use starling_ordering::time::Stamp;
 use starling_ring::Token;
 use starling_storage::model::{Mutation, Partition, ReadCommand, ReadResult, ReadTarget, Slice};
 
-use super::assignment::Change;
 use super::batch::Merged;
 use super::conditional_result::{self, Rejection};
 use super::expectation::Expectations;
 use super::list_state::ListStates;
 use super::statement::{Action, Modification};
+use super::sums::Sums;
 use super::write::{self, RequestTimestamp, WriteTimes};
 use crate::plan::errors::invalid;
 use crate::plan::names::TableInfo;
@@ -102,7 +102,7 @@ impl ConditionalWrite {
             is_masked: false,
         };
         // Refuses invalid values before the coordinator disturbs other writers of the partition.
-        write.mutation(&ListStates::unread(), context.stamp, context.now_s)?;
+        write.mutation(ListStates::unread(), context.stamp, context.now_s)?;
         Ok(write)
     }
 
@@ -151,15 +151,12 @@ impl ConditionalWrite {
         let mut lists = ListStates::default();
         if let Some(partition) = partition.filter(|_| self.steps.iter().any(|step| step.modification.reads_lists())) {
             lists.add_partition(self.table(), &partition, now_s)?;
-            let modifications = self.steps.iter().map(|step| &step.modification);
-            let assignments =
-                modifications.flat_map(|modification| modification.regular.iter().chain(&modification.statics));
-            let increases = assignments.filter(|assignment| matches!(assignment.change, Change::Increase(_)));
-            for column in increases.map(|assignment| assignment.column).collect::<BTreeSet<usize>>() {
+            let increased = self.steps.iter().flat_map(|step| step.modification.increased_columns());
+            for column in increased.collect::<BTreeSet<usize>>() {
                 lists.add_values(self.table(), &partition, self.info.column(column), now_s)?;
             }
         }
-        self.mutation(&lists, ballot, now_s).map(Verdict::Apply)
+        self.mutation(lists, ballot, now_s).map(Verdict::Apply)
     }
 
     /// The client's result: the column `[applied]`, and after a rejection the values that were found. `rejected_on` is the
@@ -192,15 +189,15 @@ impl ConditionalWrite {
         Some(partition)
     }
 
-    fn mutation(&self, lists: &ListStates, ballot: Stamp, now_s: i64) -> Result<Option<Mutation>, CqlError> {
+    fn mutation(&self, mut lists: ListStates, ballot: Stamp, now_s: i64) -> Result<Option<Mutation>, CqlError> {
         let ballot_us = micros(ballot);
         let given = RequestTimestamp::Ballot;
         let times = WriteTimes { given, stamp: ballot, now_s, clock_s: ballot_us.div_euclid(1_000_000) };
         let entropy = Entropy::new(self.entropy);
-        let mut merged = Merged::default();
+        let (mut merged, mut sums) = (Merged::default(), Sums::default());
         for Step { modification, values, row } in &self.steps {
             let environment = Environment { values, now_us: self.now_us, position_us: ballot_us, entropy: &entropy };
-            for mut mutation in write::mutations(modification, &environment, times, lists)? {
+            for mut mutation in write::mutations(modification, &environment, times, &lists)? {
                 // A key such as now() differs each time it is evaluated. Write to the row that the conditions are about.
                 (mutation.partition.token, mutation.partition.key) = (self.token, self.key.clone());
                 if let (Some(row), [(clustering, _)]) = (row, mutation.partition.rows.as_mut_slice()) {
@@ -212,8 +209,13 @@ impl ConditionalWrite {
                 if modification.action == Action::Delete && (row.is_none() || self.info.clustering.is_empty()) {
                     backdate_deletions(&mut mutation.partition);
                 }
+                sums.take_from(modification, &mut mutation, &mut lists);
                 merged.add(self.table(), mutation)?;
             }
+        }
+        if !sums.is_empty() {
+            let partition = sums.into_partition(Partition::empty(self.token, self.key.clone()));
+            merged.add(self.table(), Mutation { table: self.table().table, issue_stamp: ballot, partition })?;
         }
         Ok(merged.into_mutations().pop().map(|only| only.mutation))
     }

@@ -67,11 +67,16 @@ impl ListStates {
         let rows = live_rows(partition, now_s).map(|row| (Some(Bytes::copy_from_slice(row.clustering)), row));
         for (clustering, row) in statics.into_iter().chain(rows) {
             if let Some(value) = column_value(column, &row)? {
-                let element = Part { key: Bytes::new(), value, timestamp_us: i64::MIN, ttl_s: None };
-                self.lists.insert((table.table, partition.key.clone(), clustering, column.id), vec![element]);
+                self.set_value(table.table, &partition.key, clustering, column.id, value);
             }
         }
         Ok(())
+    }
+
+    /// Sets the value from which the next addition to a cell starts.
+    pub fn set_value(&mut self, table: TableRef, key: &Bytes, row: Option<Bytes>, column: ColumnId, value: Bytes) {
+        let element = Part { key: Bytes::new(), value, timestamp_us: i64::MIN, ttl_s: None };
+        self.lists.insert((table, key.clone(), row, column), vec![element]);
     }
 
     fn add_row(

@@ -320,6 +320,12 @@ impl Modification {
         if self.is_deletion { "deletions" } else { "updates" }
     }
 
+    /// Indices of the columns that the statement adds to, as in `v = v + 1`. Counters and collections are not among them.
+    pub fn increased_columns(&self) -> impl Iterator<Item = usize> {
+        let assignments = self.regular.iter().chain(&self.statics);
+        assignments.filter(|own| matches!(own.change, Change::Increase(_))).map(|own| own.column)
+    }
+
     /// Whether the statement depends on the contents of lists in regular columns.
     pub fn reads_lists_of_rows(&self) -> bool {
         self.regular.iter().any(|assignment| assignment.reads_list(&self.info))

@@ -287,3 +287,30 @@ fn a_constraint_tests_the_result_of_an_addition() {
     assert!(db.attempt(take, &[]).unwrap_err().to_string().contains("It should be v >= 0"));
     assert_eq!(db.rows("SELECT v FROM stock"), ["1"]);
 }
+
+/// Cassandra 5.0 keeps the greatest of the sums, and so loses additions.
+#[test]
+fn all_additions_to_one_cell_count() {
+    let mut db = Db::new(&["CREATE TABLE a (k int, c int, s int static, v int, t text, PRIMARY KEY (k, c))"]);
+    let update = |assignments: &str, c: i32| format!("UPDATE a SET {assignments} WHERE k = 1 AND c = {c}");
+    for (statements, expected) in [
+        (vec![("v = v + -10", 1), ("v = v + 10", 1)], ["5|100|'a'", "5|7|null"]),
+        (vec![("v = v + 1", 1), ("v = v + 2", 2), ("v = v + -30", 1), ("v = v + 2", 2)], ["5|71|'a'", "5|11|null"]),
+        (
+            vec![("s = s + -1, t = t + 'z'", 1), ("s = s + -1, t = t + 'x'", 2), ("t = t + 'b'", 1)],
+            ["3|100|'azb'", "3|7|null"],
+        ),
+        (vec![("v = v + -10, v = v + -10, v = v + 1", 1)], ["5|81|'a'", "5|7|null"]),
+        (vec![("v = v + 10, v = v + -20", 1), ("t = 'b'", 1), ("v = v + -1", 1)], ["5|89|'b'", "5|7|null"]),
+        // Against a plain write of the cell, the sum follows the rules for equal timestamps.
+        (vec![("v = v + 1", 1), ("v = null", 1), ("v = v + 1", 2), ("v = 3", 2)], ["5|null|'a'", "5|8|null"]),
+    ] {
+        db.run("INSERT INTO a (k, c, s, v, t) VALUES (1, 1, 5, 100, 'a')");
+        db.run("INSERT INTO a (k, c, v) VALUES (1, 2, 7)");
+        let conditional = statements.iter().map(|(assignments, c)| format!("{} IF EXISTS;", update(assignments, *c)));
+        let text: String = conditional.collect();
+        let cql = if statements.len() == 1 { text } else { format!("BEGIN BATCH {text} APPLY BATCH") };
+        assert_eq!(db.attempt(&cql, &[]).unwrap(), "true", "{cql}");
+        assert_eq!(db.rows("SELECT s, v, t FROM a WHERE k = 1"), expected, "{cql}");
+    }
+}
