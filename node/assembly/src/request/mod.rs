@@ -20,6 +20,7 @@ pub mod call;
 pub mod client;
 pub mod coordinator;
 mod counter;
+mod described;
 mod dispatcher;
 pub mod file_latency;
 mod logged_batch;

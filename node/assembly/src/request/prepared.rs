@@ -35,6 +35,8 @@ pub struct Entry {
     /// Whether the result's columns have changed since the statement was first prepared: a client may know the old
     /// ones.
     pub has_new_columns: bool,
+    /// The position from which on the cache has had the statement with its present columns.
+    pub columns_since: LogPosition,
     pub statistics: Option<Arc<StatementStats>>,
 }
 
@@ -78,22 +80,28 @@ impl PreparedStatements {
         PreparedStatements { entries: RwLock::default(), max: max.max(1), max_bytes, evicted: AtomicU64::new(0) }
     }
 
-    /// Prepares a statement and caches it. `before`: the cache entry that it replaces after a change of the schema.
+    /// Prepares a statement and caches it.
     pub fn prepare(
         &self,
         view: &View,
         statements: &Statements,
         keyspace: Option<Arc<str>>,
         text: &str,
-        before: Option<&Entry>,
     ) -> Result<(StatementId, Entry), CqlError> {
         let (keyspace, prepared) = parse_qualified(view, keyspace, text)?;
         let id = statement_id(keyspace.as_deref(), text);
-        let has_new_columns = before.is_some_and(|b| b.has_new_columns || b.prepared.columns != prepared.columns);
+        let position = view.metadata.position;
+        let (has_new_columns, columns_since) = match self.get(&id) {
+            Some(before) if before.prepared.columns == prepared.columns => {
+                (before.has_new_columns, before.columns_since)
+            }
+            before => (before.is_some(), position),
+        };
         let metadata_id = metadata_id(&prepared);
         let statistics = statements.of(text, &prepared);
-        let (text, prepared, position) = (Arc::from(text), Arc::new(prepared), view.metadata.position);
-        let entry = Entry { keyspace, text, prepared, metadata_id, position, has_new_columns, statistics };
+        let (text, prepared) = (Arc::from(text), Arc::new(prepared));
+        let entry =
+            Entry { keyspace, text, prepared, metadata_id, position, has_new_columns, columns_since, statistics };
         self.put(id, entry.clone())?;
         Ok((id, entry))
     }
@@ -104,7 +112,7 @@ impl PreparedStatements {
         if entry.position == view.metadata.position {
             return Ok(entry);
         }
-        let (_, entry) = self.prepare(view, statements, entry.keyspace.clone(), &entry.text, Some(&entry))?;
+        let (_, entry) = self.prepare(view, statements, entry.keyspace.clone(), &entry.text)?;
         Ok(entry)
     }
 
@@ -268,6 +276,7 @@ mod tests {
             metadata_id,
             position: LogPosition::FIRST,
             has_new_columns: false,
+            columns_since: LogPosition::FIRST,
             statistics: None,
         }
     }

@@ -123,8 +123,11 @@ impl QueryProcessor {
                 note(call, |draft| draft.add_text(&text));
                 session.with_grants(view, |_| Ok(()))?;
                 let keyspace = keyspace.or_else(|| session.keyspace());
-                let (id, Entry { prepared, metadata_id, .. }) =
-                    self.prepared.prepare(view, statements, keyspace, &text, None)?;
+                let (id, entry) = self.prepared.prepare(view, statements, keyspace, &text)?;
+                if !entry.columns_are_known() {
+                    session.described.lock().note(id, entry.position);
+                }
+                let Entry { prepared, metadata_id, .. } = entry;
                 call.take().respond(&self.context, ClientResponse::Prepared { id, metadata_id, prepared });
                 Ok(())
             }
@@ -134,7 +137,13 @@ impl QueryProcessor {
                 call.statement = entry.statistics.take();
                 parameters.descriptions = match metadata_id {
                     Some(known) if *known != entry.metadata_id[..] => ColumnMetadata::Changed(entry.metadata_id),
-                    None if !entry.columns_are_known() => ColumnMetadata::Full,
+                    None if parameters.descriptions == ColumnMetadata::Omitted && !entry.columns_are_known() => {
+                        if !session.described.lock().is_since(&id, entry.columns_since) {
+                            return Err(CqlError::unprepared(id));
+                        }
+                        // Some drivers keep the columns of their first PREPARE, and prefer those in a response.
+                        ColumnMetadata::Full
+                    }
                     _ => parameters.descriptions,
                 };
                 self.run(view, call, session, &entry.prepared, parameters)

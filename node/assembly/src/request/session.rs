@@ -9,6 +9,7 @@ use starling_cluster::LogPosition;
 use starling_cql_lite::protocol::error::CqlError;
 
 use super::super::View;
+use super::described::Described;
 
 /// State of a client's connection.
 #[derive(Default)]
@@ -17,6 +18,7 @@ pub struct Session {
     login: Mutex<Login>,
     /// Where the client is.
     address: Option<IpAddr>,
+    pub(super) described: Mutex<Described>,
 }
 
 /// Whether somebody has logged in.

@@ -17,10 +17,19 @@ async fn prepare(client: &mut Client, text: &str) -> PreparedStatement {
     }
 }
 
+async fn execute(client: &mut Client, id: &Bytes, skip_metadata: bool) -> Response {
+    let parameters = QueryParameters { skip_metadata, ..QueryParameters::new(ConsistencyLevel::One) };
+    client.ask(&Request::Execute { id, result_metadata_id: &[], parameters }).await
+}
+
+/// Whether a client that relies on the columns from PREPARE is told to prepare the statement again.
+async fn must_prepare(client: &mut Client, id: &Bytes) -> bool {
+    matches!(execute(client, id, true).await, Response::Error(CqlError::Unprepared { id: named, .. }) if named == *id)
+}
+
 /// Runs a prepared statement for a client that knows its columns. Returns the columns if they were sent anyway.
 async fn columns_sent(client: &mut Client, id: &Bytes) -> Option<Vec<String>> {
-    let parameters = QueryParameters { skip_metadata: true, ..QueryParameters::new(ConsistencyLevel::One) };
-    match client.ask(&Request::Execute { id, result_metadata_id: &[], parameters }).await {
+    match execute(client, id, true).await {
         Response::Rows(rows) => Some(rows.metadata.columns?.into_iter().map(|column| column.name).collect()),
         other => panic!("{other:?}"),
     }
@@ -35,17 +44,53 @@ async fn result_metadata_is_skipped_only_if_the_client_has_the_current_columns()
     let key = prepare(&mut client, "SELECT k FROM ks.t").await;
     assert_eq!(columns_sent(&mut client, &one.id).await, None);
     client.query("ALTER TABLE ks.t ADD a int").await;
+    prepare(&mut client, "SELECT * FROM ks.t").await;
     let expected = ["k", "a", "v"].map(str::to_owned).to_vec();
     assert_eq!(columns_sent(&mut client, &all.id).await, Some(expected));
     assert_eq!(columns_sent(&mut client, &one.id).await, None);
     // Recreate the column with the same name and a different type.
     client.query("DROP TABLE ks.t").await;
     client.query("CREATE TABLE ks.t (k int PRIMARY KEY, v text)").await;
+    prepare(&mut client, "SELECT v FROM ks.t").await;
     assert_eq!(columns_sent(&mut client, &one.id).await, Some(vec!["v".to_owned()]));
     client.query("CREATE TABLE ks.u (k int PRIMARY KEY)").await;
     // The new columns are still sent after the next schema change.
     assert_eq!(columns_sent(&mut client, &one.id).await, Some(vec!["v".to_owned()]));
     assert_eq!(columns_sent(&mut client, &key.id).await, None);
+}
+
+#[tokio::test]
+async fn every_connection_prepares_again_after_the_columns_have_changed() {
+    let served = serve(NodeConfig::default()).await;
+    let (mut first, mut second) = (served.client().await, served.client().await);
+    first.query("CREATE TYPE ks.pair (a int)").await;
+    first.query("CREATE TABLE ks.c (k int PRIMARY KEY, v int, p frozen<pair>)").await;
+    for (text, changes) in [
+        ("SELECT * FROM ks.c", &["ALTER TABLE ks.c ADD a int"][..]),
+        ("SELECT * FROM ks.c", &["ALTER TABLE ks.c DROP a"]),
+        ("SELECT * FROM ks.c", &["ALTER TABLE ks.c RENAME k TO id"]),
+        ("SELECT v FROM ks.c", &["ALTER TABLE ks.c DROP v", "ALTER TABLE ks.c ADD v float"]),
+        ("SELECT p FROM ks.c", &["ALTER TYPE ks.pair ADD b int"]),
+    ] {
+        let id = prepare(&mut first, text).await.id;
+        prepare(&mut second, text).await;
+        for change in changes {
+            first.query(change).await;
+        }
+        assert_eq!(prepare(&mut first, text).await.id, id, "drivers refuse another id");
+        assert!(!must_prepare(&mut first, &id).await, "{changes:?}");
+        // A driver shares its prepared statements among its connections, including those that it opens later.
+        for client in [&mut second, &mut served.client().await] {
+            assert!(must_prepare(client, &id).await, "{changes:?}");
+            assert!(must_prepare(client, &id).await, "requests that were sent together are all refused");
+            assert!(matches!(execute(client, &id, false).await, Response::Rows(_)), "the response has the columns");
+            prepare(client, text).await;
+            assert!(!must_prepare(client, &id).await, "{changes:?}");
+        }
+    }
+    let id = prepare(&mut second, "SELECT * FROM ks.c").await.id;
+    first.query("ALTER TABLE ks.c WITH comment = 'the same columns'").await;
+    assert!(!must_prepare(&mut second, &id).await);
 }
 
 #[tokio::test]
