@@ -104,14 +104,14 @@ pub(super) fn checked_legs(
     write: WriteOperation,
     level: ConsistencyLevel,
 ) -> Result<(Vec<WriteLeg>, Vec<String>), CqlError> {
-    let tables = (write.is_batch && write.mutations.len() > 1).then(|| table_names(&write));
+    let extent = (write.is_batch && write.mutations.len() > 1).then(|| BatchExtent::of(&write));
     if level == ConsistencyLevel::Any || level.is_serial() {
         write.mutations.iter().try_for_each(|part| check_counter_level(level, &part.table))?;
     }
     let legs = write.mutations.into_iter().map(|mutation| write_leg(context, view, mutation, level));
     let legs = legs.collect::<Result<Vec<WriteLeg>, CqlError>>()?;
     let warnings =
-        tables.map_or(Ok(Vec::new()), |tables| check_batch(&context.config.settings, &legs, write.kind, &tables))?;
+        extent.map_or(Ok(Vec::new()), |extent| check_batch(&context.config.settings, &legs, write.kind, &extent))?;
     if !legs.is_empty() {
         call.count_arrival(context, locality(context.local, &legs));
     }
@@ -216,12 +216,37 @@ pub(super) fn with_planted_bug(requirement: Requirement, view: &View) -> Require
     requirement
 }
 
-/// Refuses a batch of several partitions that is too large, and returns the warnings for the client. A batch of one partition is limited by
-/// the size of a mutation instead.
-fn check_batch(settings: &Settings, legs: &[WriteLeg], kind: WriteType, tables: &str) -> Result<Vec<String>, CqlError> {
+/// Where a batch of several mutations writes.
+struct BatchExtent {
+    /// The names of the tables, as warnings show them.
+    tables: String,
+    /// Number of partitions. As in Cassandra, one key is one partition in all tables of a keyspace: they have the same replicas.
+    partitions: usize,
+}
+
+impl BatchExtent {
+    fn of(write: &WriteOperation) -> BatchExtent {
+        let places = write.mutations.iter().map(|part| (&part.mutation.partition.key, &part.table.keyspace));
+        BatchExtent { tables: table_names(write), partitions: places.collect::<BTreeSet<_>>().len() }
+    }
+}
+
+/// Refuses a batch of several mutations that is too large, and returns the warnings for the client. A batch of one partition may be as
+/// large as a mutation.
+fn check_batch(
+    settings: &Settings,
+    legs: &[WriteLeg],
+    kind: WriteType,
+    extent: &BatchExtent,
+) -> Result<Vec<String>, CqlError> {
+    let BatchExtent { tables, partitions } = extent;
     let size: usize = legs.iter().map(|leg| leg.encoded.len()).sum();
     let warn = settings.batch_size_warn_threshold.bytes as usize;
     let max = settings.batch_size_fail_threshold.bytes as usize;
+    if *partitions == 1 {
+        let max = max.max(settings.max_mutation_size.bytes as usize);
+        return if size > max { Err(too_large(size, max)) } else { Ok(Vec::new()) };
+    }
     if size > max {
         return Err(CqlError::Invalid(format!("Batch too large: {size} bytes, at most {max} are allowed")));
     }
@@ -232,11 +257,10 @@ fn check_batch(settings: &Settings, legs: &[WriteLeg], kind: WriteType, tables: 
             size - warn
         ));
     }
-    if kind != WriteType::Batch && legs.len() > settings.unlogged_batch_across_partitions_warn_threshold as usize {
+    if kind != WriteType::Batch && *partitions > settings.unlogged_batch_across_partitions_warn_threshold as usize {
         warnings.push(format!(
-            "Unlogged batch covering {} partitions detected against {tables}. You should use a logged batch for \
-             atomicity, or asynchronous writes for performance.",
-            legs.len()
+            "Unlogged batch covering {partitions} partitions detected against {tables}. You should use a logged batch \
+             for atomicity, or asynchronous writes for performance."
         ));
     }
     Ok(warnings)

@@ -187,6 +187,42 @@ async fn batches_above_the_size_thresholds_get_a_warning_or_fail() {
 }
 
 #[tokio::test]
+async fn one_key_in_several_tables_of_a_keyspace_is_one_partition_of_a_batch() {
+    let settings = Settings {
+        batch_size_warn_threshold: Size { bytes: 1_000 },
+        batch_size_fail_threshold: Size { bytes: 10_000 },
+        max_mutation_size: Size { bytes: 100_000 },
+        unlogged_batch_across_partitions_warn_threshold: 2,
+        ..Settings::default()
+    };
+    let served = serve(settings.into()).await;
+    let mut client = served.client().await;
+    for table in ["ks.u", "other.u"] {
+        client.query(&format!("CREATE TABLE {table} (k int PRIMARY KEY, v blob)")).await;
+    }
+    let mut outcome = async |kind: &str, places: &[(&str, i32)], bytes: usize| {
+        let value = "00".repeat(bytes);
+        let insert = |(table, k): &(&str, i32)| format!("INSERT INTO {table} (k, v) VALUES ({k}, 0x{value});");
+        let inserts: String = places.iter().map(insert).collect();
+        client.send(&query(&format!("BEGIN {kind} BATCH {inserts} APPLY BATCH"))).await;
+        let frame = client.frame().await.1;
+        match frame.response {
+            Response::Error(error) => error.to_string(),
+            _ => frame.warnings.concat(),
+        }
+    };
+    for kind in ["", "UNLOGGED"] {
+        assert_eq!(outcome(kind, &[("ks.t", 1), ("ks.u", 1)], 40_000).await, "");
+        let refusal = outcome(kind, &[("ks.t", 1), ("ks.u", 1)], 60_000).await;
+        assert!(refusal.ends_with("too large for the maximum size of 100000"), "{refusal}");
+        for second in [("ks.u", 2), ("other.u", 1)] {
+            assert!(outcome(kind, &[("ks.t", 1), second], 40_000).await.starts_with("Batch too large"), "{second:?}");
+        }
+    }
+    assert_eq!(outcome("UNLOGGED", &[("ks.t", 1), ("ks.u", 1), ("ks.t", 2), ("ks.u", 2)], 1).await, "");
+}
+
+#[tokio::test]
 async fn dropping_a_nonexistent_object_succeeds_only_with_if_exists() {
     let served = serve(NodeConfig::default()).await;
     let mut client = served.client().await;
