@@ -5,7 +5,11 @@ use starling_cql_lite::protocol::error::CqlError;
 use starling_ordering::time::Stamp;
 
 use super::errors::invalid;
+use super::expressions::built_bytes::BuiltBytes;
 use super::variables::Variable;
+
+/// Maximum size that named values may gain because several bind markers have the same name, in bytes.
+const REPEATED_BYTES_MAX: usize = 32 << 20;
 
 /// The value of one bind marker.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -40,9 +44,19 @@ impl BoundValues {
                 variables.len(),
                 values.len()
             ))),
-            BoundValues::Named(values) => variables.iter().map(|variable| by_name(&values, variable)).collect(),
+            BoundValues::Named(values) => by_names(&values, variables),
         }
     }
+}
+
+fn by_names(named: &[(String, BoundValue)], variables: &[Variable]) -> Result<Vec<BoundValue>, CqlError> {
+    let values = variables.iter().map(|variable| by_name(named, variable)).collect::<Result<Vec<_>, _>>()?;
+    let size = |value: &BoundValue| if let BoundValue::Value(bytes) = value { bytes.len() } else { 0 };
+    let sent_bytes: usize = named.iter().map(|(_, value)| size(value)).sum();
+    if values.iter().map(size).sum::<usize>() > sent_bytes + REPEATED_BYTES_MAX {
+        return Err(invalid(format!("The statement repeats more than {REPEATED_BYTES_MAX} bytes of named values")));
+    }
+    Ok(values)
 }
 
 fn by_name(values: &[(String, BoundValue)], variable: &Variable) -> Result<BoundValue, CqlError> {
@@ -84,6 +98,15 @@ pub(crate) struct Environment<'a> {
     pub position_us: i64,
     /// See [`BindContext::entropy`].
     pub entropy: &'a Entropy,
+    /// Memory of the values that the terms have computed.
+    pub built: BuiltBytes,
+}
+
+impl<'a> Environment<'a> {
+    /// An environment in which nothing is computed yet.
+    pub fn new(values: &'a [BoundValue], now_us: i64, position_us: i64, entropy: &'a Entropy) -> Self {
+        Environment { values, now_us, position_us, entropy, built: BuiltBytes::default() }
+    }
 }
 
 /// Converts a stamp to a write timestamp.
@@ -94,7 +117,7 @@ pub(crate) fn micros(stamp: Stamp) -> i64 {
 impl BindContext {
     /// What terms are evaluated with for these values.
     pub(crate) fn environment<'a>(&self, values: &'a [BoundValue], entropy: &'a Entropy) -> Environment<'a> {
-        Environment { values, now_us: self.now_us, position_us: micros(self.stamp), entropy }
+        Environment::new(values, self.now_us, micros(self.stamp), entropy)
     }
 }
 

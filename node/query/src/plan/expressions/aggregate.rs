@@ -98,7 +98,8 @@ impl Accumulator {
                     _ => key > *best,
                 });
                 if better {
-                    self.best = Some((key, value.clone()));
+                    // A copy, because the value shares its memory with a whole answer of a replica.
+                    self.best = Some((key, Bytes::copy_from_slice(value)));
                 }
             }
             AggregateKind::Sum | AggregateKind::Avg => {
@@ -116,6 +117,11 @@ impl Accumulator {
             }
         }
         Ok(())
+    }
+
+    /// Size of the smallest or greatest value so far, in bytes; 0 for the other aggregates.
+    pub fn held_bytes(&self) -> usize {
+        self.best.as_ref().map_or(0, |(_, value)| value.len())
     }
 
     /// The result over all added values.

@@ -9,6 +9,7 @@ use starling_cql_lite::protocol::error::CqlError;
 use starling_cql_lite::types::CqlType;
 use starling_cql_lite::value::Duration;
 
+use super::composite::check_built;
 use super::decimal;
 use super::function::ms_of;
 use super::number::{Number, integer_bytes, is_numeric};
@@ -67,7 +68,7 @@ pub(crate) fn minus_one(cql_type: &CqlType) -> Result<Bytes, CqlError> {
 /// Evaluates an operation on values in wire format. Null if an operand other than a string is empty.
 ///
 /// # Errors
-/// `FunctionFailure` if the result cannot be computed, as after a division by zero.
+/// `FunctionFailure` if the result cannot be computed, as after a division by zero; `Invalid` for a text that is too long.
 pub(crate) fn evaluate(
     operator: ArithmeticOperator,
     left: (&[u8], &CqlType),
@@ -80,7 +81,10 @@ pub(crate) fn evaluate(
     }
     let computed = match result {
         CqlType::Timestamp | CqlType::Date => moved(operator, left, right.0),
-        CqlType::Ascii | CqlType::Text => Ok(Bytes::from([left.0, right.0].concat())),
+        CqlType::Ascii | CqlType::Text => {
+            check_built(left.0.len() + right.0.len())?;
+            Ok(Bytes::from([left.0, right.0].concat()))
+        }
         _ => match (Number::decode(left.1, left.0), Number::decode(right.1, right.0)) {
             (Ok(Some(a)), Ok(Some(b))) => number(operator, a, b, result),
             (Err(error), _) | (_, Err(error)) => Err(error),

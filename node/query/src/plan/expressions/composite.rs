@@ -236,6 +236,14 @@ impl Composite {
     }
 }
 
+/// Refuses to build a value of more than [`BUILT_BYTES_MAX`].
+pub(crate) fn check_built(size_bytes: usize) -> Result<(), CqlError> {
+    if size_bytes > BUILT_BYTES_MAX {
+        return Err(invalid(format!("A value of more than {BUILT_BYTES_MAX} bytes would be built")));
+    }
+    Ok(())
+}
+
 /// Collects the elements of a value, and refuses more than [`BUILT_BYTES_MAX`].
 pub(crate) fn gather(
     values: impl Iterator<Item = Result<Option<Bytes>, CqlError>>,
@@ -244,9 +252,7 @@ pub(crate) fn gather(
     for value in values {
         let value = value?;
         size += value.as_ref().map_or(0, Bytes::len);
-        if size > BUILT_BYTES_MAX {
-            return Err(invalid(format!("A value of more than {BUILT_BYTES_MAX} bytes would be built")));
-        }
+        check_built(size)?;
         gathered.push(value);
     }
     Ok(gathered)

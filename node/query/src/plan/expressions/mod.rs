@@ -2,6 +2,7 @@
 
 pub(crate) mod aggregate;
 pub(crate) mod arithmetic;
+pub(crate) mod built_bytes;
 pub(crate) mod cast;
 pub(crate) mod collection_function;
 pub(crate) mod composite;

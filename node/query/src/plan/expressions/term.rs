@@ -234,29 +234,27 @@ impl Term {
                 Some(BoundValue::Unset) => Ok(TermValue::Unset),
                 None => Err(invalid(format!("No value for bind marker {index}"))),
             },
-            Term::Call(function, arguments) => {
+            Term::Call(function, arguments) => computed(environment, || {
                 let mut values = Vec::with_capacity(arguments.len());
                 for argument in arguments {
                     values.push(argument.evaluate_optional(environment)?);
                 }
-                let value = function.evaluate(&values, environment.now_us, environment.entropy)?;
-                Ok(value.map_or(TermValue::Null, TermValue::Value))
-            }
-            Term::Arithmetic(operation) => {
+                function.evaluate(&values, environment.now_us, environment.entropy)
+            }),
+            Term::Arithmetic(operation) => computed(environment, || {
                 let left = operation.left.0.evaluate_optional(environment)?;
                 let right = operation.right.0.evaluate_optional(environment)?;
                 let (Some(left), Some(right)) = (left, right) else {
-                    return Ok(TermValue::Null);
+                    return Ok(None);
                 };
-                let value = arithmetic::evaluate(
+                arithmetic::evaluate(
                     operation.operator,
                     (&left, &operation.left.1),
                     (&right, &operation.right.1),
                     &operation.result,
-                )?;
-                Ok(value.map_or(TermValue::Null, TermValue::Value))
-            }
-            Term::Composite(composite) => composite.evaluate(environment).map(TermValue::Value),
+                )
+            }),
+            Term::Composite(composite) => computed(environment, || composite.evaluate(environment).map(Some)),
         }
     }
 
@@ -268,6 +266,14 @@ impl Term {
             TermValue::Unset => Err(invalid("Invalid unset value for argument in call to function")),
         }
     }
+}
+
+/// Computes the value of a term within the limit on memory.
+fn computed(
+    environment: &Environment<'_>,
+    build: impl FnOnce() -> Result<Option<Bytes>, CqlError>,
+) -> Result<TermValue, CqlError> {
+    Ok(environment.built.count(build)?.map_or(TermValue::Null, TermValue::Value))
 }
 
 /// Encodes a literal in the wire format of its receiver's type.

@@ -196,7 +196,7 @@ impl ConditionalWrite {
         let entropy = Entropy::new(self.entropy);
         let (mut merged, mut sums) = (Merged::default(), Sums::default());
         for Step { modification, values, row } in &self.steps {
-            let environment = Environment { values, now_us: self.now_us, position_us: ballot_us, entropy: &entropy };
+            let environment = Environment::new(values, self.now_us, ballot_us, &entropy);
             for mut mutation in write::mutations(modification, &environment, times, &lists)? {
                 // A key such as now() differs each time it is evaluated. Write to the row that the conditions are about.
                 (mutation.partition.token, mutation.partition.key) = (self.token, self.key.clone());

@@ -9,6 +9,7 @@ use starling_storage::model::{Partition, Row};
 
 use super::condition::Precondition;
 use super::statement::Modification;
+use crate::plan::errors::invalid;
 use crate::plan::expressions::term::Terms;
 use crate::plan::keys::{ClusteringLayout, DecodedClustering};
 use crate::plan::names::TableInfo;
@@ -19,6 +20,21 @@ use crate::plan::selection::row::{RowShape, RowValues};
 use crate::plan::selection::selector::{EvaluationContext, Selector};
 use crate::plan::values::{Entropy, Environment, TermValue};
 use crate::plan::variables::Variables;
+
+/// Maximum size that a result may gain because each row repeats the partition key and the static columns, in bytes.
+const REPEATED_BYTES_MAX: usize = 32 << 20;
+
+/// Refuses a result whose rows would repeat too much. `partition` has only the partition key and the static columns.
+fn check_repeated(partition: &RowValues, rows: usize, shown: &[usize]) -> Result<(), CqlError> {
+    let size_bytes: usize = shown.iter().filter_map(|index| partition.value(*index)).map(Bytes::len).sum();
+    if size_bytes.saturating_mul(rows.saturating_sub(1)) > REPEATED_BYTES_MAX {
+        return Err(invalid(format!(
+            "The batch was not applied, and its result would repeat more than {REPEATED_BYTES_MAX} bytes of static \
+             columns and keys"
+        )));
+    }
+    Ok(())
+}
 
 fn boolean(value: bool) -> Option<Bytes> {
     Some(Bytes::from_static(if value { &[1] } else { &[0] }))
@@ -73,11 +89,11 @@ impl Rejection<'_> {
         let (shape, layout) = (RowShape::new(info, &fetched), ClusteringLayout::new(info));
         let entropy = Entropy::default();
         let (masks, constants) = self.masks(&shown, &entropy)?;
-        let around =
-            EvaluationContext { constants: &constants, aggregates: &[], now_us: self.now_us, entropy: &entropy };
         let (mut values, mut cells) = (RowValues::default(), Vec::new());
         values.set_partition(&shape, partition, statics.as_ref())?;
+        check_repeated(&values, rows.len(), &shown)?;
         for row in rows {
+            let around = EvaluationContext::new(&constants, &[], self.now_us, &entropy);
             values.set_row(&shape, &layout, row.as_ref(), &mut DecodedClustering::default())?;
             cells.push(boolean(false));
             for index in &shown {
@@ -139,7 +155,7 @@ impl Rejection<'_> {
         let selectors = shown.iter().copied().map(Selector::Column).collect();
         let mut clause = SelectClause { selectors, ..SelectClause::default() };
         let masks = masks(&mut Terms { info: self.info, variables: &mut Variables::new(0) }, &mut clause)?;
-        let environment = Environment { values: &[], now_us: self.now_us, position_us: 0, entropy };
+        let environment = Environment::new(&[], self.now_us, 0, entropy);
         Ok((masks, clause.bind_constants(&environment)?))
     }
 }

@@ -5,7 +5,7 @@ use starling_cql_lite::protocol::error::CqlError;
 use starling_cql_lite::types::CqlType;
 use starling_storage::model::Slice;
 
-use super::locate::{Use, alternatives, check_product, operand};
+use super::locate::{Use, alternatives, check_key_bytes, check_product, operand, product_bytes};
 use super::operand::Operand;
 use super::relation::{Condition, End};
 use super::restriction::Restrictions;
@@ -41,7 +41,7 @@ fn excluded_slices(
     prefixes: &[Vec<u8>],
     environment: &Environment<'_>,
 ) -> Result<Vec<Slice>, CqlError> {
-    let mut holes = Vec::new();
+    let (mut holes, mut holes_bytes) = (Vec::new(), 0);
     for exclusion in &restrictions.exclusions {
         let (Some(position), Some(values)) = (exclusion.clustering_position(info), exclusion.excluded_values()) else {
             continue;
@@ -58,10 +58,17 @@ fn excluded_slices(
         let complete = position + exclusion.columns.len() == layout.len();
         for values in excluded {
             let own = compose(layout, position, &values)?;
+            holes_bytes += product_bytes(extent(&parents), (1, own.len()));
+            check_key_bytes(holes_bytes)?;
             holes.extend(parents.iter().map(|parent| slices::point(&[parent.as_slice(), &own].concat(), complete)));
         }
     }
     Ok(slices::normalize(holes))
+}
+
+/// The number of encoded keys, and their total size in bytes.
+fn extent(keys: &[Vec<u8>]) -> (usize, usize) {
+    (keys.len(), keys.iter().map(Vec::len).sum())
 }
 
 /// Encodes the values of neighbouring clustering columns, the first of which is at `position`.
@@ -89,6 +96,11 @@ fn selected_slices(
     };
     let lower = end_components(info, layout, depth, lower.as_ref(), environment)?;
     let upper = end_components(info, layout, depth, upper.as_ref(), environment)?;
+    if prefixes.len() > 1 {
+        let components = [&lower, &upper].into_iter().flatten().flat_map(|(components, _)| components);
+        let ends_bytes = components.map(|component| component.composed.len()).sum();
+        check_key_bytes(product_bytes(extent(prefixes), (1, ends_bytes)))?;
+    }
     let mut all = Vec::new();
     for prefix in prefixes {
         let mut found = vec![slices::point(prefix, false)];
@@ -119,7 +131,10 @@ pub(crate) fn clustering_prefixes(
         for values in alternatives(info, columns, choice, environment, Use::Key)? {
             options.push(compose(layout, depth, &values)?);
         }
-        check_product(prefixes.len(), options.len(), "clustering keys")?;
+        if prefixes.len() > 1 || options.len() > 1 {
+            check_product(prefixes.len(), options.len(), "clustering keys")?;
+            check_key_bytes(product_bytes(extent(&prefixes), extent(&options)))?;
+        }
         prefixes = prefixes
             .iter()
             .flat_map(|prefix| options.iter().map(|option| [prefix.as_slice(), option.as_slice()].concat()))

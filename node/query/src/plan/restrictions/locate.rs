@@ -20,6 +20,12 @@ use crate::plan::values::{BoundValue, Environment, TermValue};
 /// Maximum number of partitions, and of clustering slices, that the IN restrictions of a statement may select together.
 pub(crate) const PRODUCT_MAX: usize = 10_000;
 
+/// Maximum size of the keys that the IN restrictions of a statement may select together, in bytes. Each combination has a copy of
+/// all its components.
+const PRODUCT_BYTES_MAX: usize = 32 << 20;
+/// Maximum number of elements in a list that is bound to IN, including repeated ones. Each takes up to 200 bytes of memory.
+const LISTED_MAX: usize = 500_000;
+
 /// What the value of a restriction is used for; this determines the error messages.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Use {
@@ -135,6 +141,9 @@ fn elements(list: &Bytes) -> Result<Vec<Bytes>, CqlError> {
     let mut elements = Elements::new(list, 1).map_err(|error| damaged(&error))?;
     let mut all = Vec::new();
     while let Some(element) = elements.next_element().map_err(|error| damaged(&error))? {
+        if all.len() == LISTED_MAX {
+            return Err(invalid(format!("The list of an IN restriction has more than {LISTED_MAX} values")));
+        }
         all.push(list.slice_ref(element));
     }
     Ok(all)
@@ -159,6 +168,9 @@ pub(crate) fn partition_keys(
         values.sort_unstable();
         values.dedup();
         check_product(products.len(), values.len(), "partition keys")?;
+        let earlier_bytes = products.iter().flatten().map(Bytes::len).sum();
+        let own_bytes = values.iter().map(|(_, value)| value.len()).sum();
+        check_key_bytes(product_bytes((products.len(), earlier_bytes), (values.len(), own_bytes)))?;
         products = products
             .iter()
             .flat_map(|product| {
@@ -190,6 +202,20 @@ pub(crate) fn check_product(left: usize, right: usize, what: &str) -> Result<(),
     let product = left.saturating_mul(right);
     if product > PRODUCT_MAX {
         return Err(invalid(format!("The IN restrictions name {product} {what}, more than {PRODUCT_MAX}")));
+    }
+    Ok(())
+}
+
+/// The size of all keys that combine one of the `left` parts with one of the `right` parts. Each side is given as the number of its
+/// parts and their total size, in bytes.
+pub(crate) fn product_bytes(left: (usize, usize), right: (usize, usize)) -> usize {
+    left.0.saturating_mul(right.1).saturating_add(right.0.saturating_mul(left.1))
+}
+
+/// Refuses restrictions whose keys would take this many bytes, if that is too much.
+pub(crate) fn check_key_bytes(size_bytes: usize) -> Result<(), CqlError> {
+    if size_bytes > PRODUCT_BYTES_MAX {
+        return Err(invalid(format!("The restrictions name keys of more than {PRODUCT_BYTES_MAX} bytes together")));
     }
     Ok(())
 }

@@ -10,7 +10,7 @@ use starling_storage::model::Partition;
 use super::page::{EncodedPage, Page, put_cell};
 use super::read::ReadOperation;
 use super::row::RowValues;
-use super::selector::{EvaluationContext, Selector};
+use super::selector::EvaluationContext;
 use crate::plan::errors::invalid;
 use crate::plan::expressions::aggregate::Accumulator;
 use crate::plan::restrictions::locate::order_bytes;
@@ -19,9 +19,18 @@ use crate::plan::values::Entropy;
 /// Size of a cell besides its value, for the limits on a page, in bytes.
 const CELL_OVERHEAD_BYTES: usize = 4;
 
-/// Maximum size of the computed values in one row, in bytes: each selector may copy a large value. Twice the largest
-/// mutation.
+/// By how much a result row may be larger than the values that it is made of, in bytes: each selector may copy a large
+/// value. Twice the largest mutation.
 const ROW_BUILT_BYTES_MAX: usize = 32 << 20;
+
+/// Maximum size of the keys by which a result is sorted, in bytes. They need not be selected, so the page's limit misses them.
+const SORT_KEY_BYTES_MAX: usize = 32 << 20;
+
+/// Number of cells from which on they are encoded. Until then a null takes eight times its size in the page.
+const LISTED_CELLS_MAX: usize = 1 << 16;
+
+/// The values by which a row is sorted, in an encoding whose byte order is their order.
+type SortKey = Vec<Option<Vec<u8>>>;
 
 /// The rows of a page so far.
 #[derive(Debug)]
@@ -33,8 +42,9 @@ pub(crate) struct Output {
     cells: Vec<Option<Bytes>>,
     rows: u32,
     size_bytes: usize,
-    /// One key per row, if the rows are to be sorted.
-    sort_keys: Vec<Vec<Option<Vec<u8>>>>,
+    /// All rows with their encoded cells, if the rows are to be sorted.
+    unsorted: Vec<(SortKey, Vec<u8>)>,
+    sort_key_bytes: usize,
     group: Option<Group>,
     has_grouped: bool,
     entropy: Entropy,
@@ -58,7 +68,8 @@ impl Output {
             cells: Vec::new(),
             rows: 0,
             size_bytes: 0,
-            sort_keys: Vec::new(),
+            unsorted: Vec::new(),
+            sort_key_bytes: 0,
             group: None,
             has_grouped: false,
             // A seed different from the one for constants, so that random values differ.
@@ -95,7 +106,7 @@ impl Output {
     #[inline]
     pub fn push_encoded(&mut self, write: impl FnOnce(&mut Vec<u8>) -> Result<(), CqlError>) -> Result<(), CqlError> {
         if !self.cells.is_empty() {
-            self.cells.drain(..).for_each(|cell| put_cell(&mut self.encoded, cell.as_deref()));
+            encode(&mut self.cells, &mut self.encoded);
         }
         let before = self.encoded.len();
         write(&mut self.encoded)?;
@@ -117,36 +128,46 @@ impl Output {
         values: &RowValues,
         aggregates: &[Option<Bytes>],
     ) -> Result<(), CqlError> {
-        if !operation.plan.sort.is_empty() {
-            let info = &operation.plan.info;
-            let key = |column: usize| -> Result<Option<Vec<u8>>, CqlError> {
-                values.value(column).map(|value| order_bytes(&info.column(column).cql_type, value)).transpose()
-            };
-            let keys: Result<Vec<_>, CqlError> = operation.plan.sort.iter().map(|sort| key(sort.column)).collect();
-            self.sort_keys.push(keys?);
-        }
-        let around = EvaluationContext {
-            constants: &operation.constants,
-            aggregates,
-            now_us: operation.now_us,
-            entropy: &self.entropy,
-        };
+        let around = EvaluationContext::new(&operation.constants, aggregates, operation.now_us, &self.entropy);
         // The row of aggregates over no rows has only nulls, and they are not masked.
-        let values = &*if values.is_absent() { Cow::Borrowed(values) } else { shown(operation, values, &around)? };
-        let mut built_bytes = 0;
+        let visible = &*if values.is_absent() { Cow::Borrowed(values) } else { shown(operation, values, &around)? };
+        let mut row_bytes = 0;
         for selector in &operation.plan.clause.selectors {
-            let cell = selector.evaluate(values, &around)?;
-            let size = cell.as_ref().map_or(0, Bytes::len);
-            if !matches!(selector, Selector::Column(_)) {
-                built_bytes += size;
-            }
-            if built_bytes > ROW_BUILT_BYTES_MAX {
-                return Err(invalid(format!("A row of more than {ROW_BUILT_BYTES_MAX} bytes would be built")));
-            }
-            self.size_bytes += CELL_OVERHEAD_BYTES + size;
+            let cell = selector.evaluate(visible, &around)?;
+            row_bytes += CELL_OVERHEAD_BYTES + cell.as_ref().map_or(0, Bytes::len);
+            check_row_size(row_bytes, values)?;
             self.cells.push(cell);
         }
+        self.size_bytes += row_bytes;
         self.rows += 1;
+        if !operation.plan.sort.is_empty() {
+            self.keep_for_sorting(operation, values, row_bytes)?;
+        } else if self.cells.len() >= LISTED_CELLS_MAX {
+            encode(&mut self.cells, &mut self.encoded);
+            self.encoded_rows = self.rows;
+        }
+        Ok(())
+    }
+
+    /// Moves the row that was just added to the rows that wait to be sorted.
+    fn keep_for_sorting(
+        &mut self,
+        operation: &ReadOperation,
+        values: &RowValues,
+        row_bytes: usize,
+    ) -> Result<(), CqlError> {
+        let info = &operation.plan.info;
+        let part = |column: usize| -> Result<Option<Vec<u8>>, CqlError> {
+            values.value(column).map(|value| order_bytes(&info.column(column).cql_type, value)).transpose()
+        };
+        let key = operation.plan.sort.iter().map(|sort| part(sort.column)).collect::<Result<SortKey, _>>()?;
+        self.sort_key_bytes += key.iter().flatten().map(Vec::len).sum::<usize>();
+        if self.sort_key_bytes > SORT_KEY_BYTES_MAX {
+            return Err(invalid(format!("The rows would be sorted by more than {SORT_KEY_BYTES_MAX} bytes of keys")));
+        }
+        let mut row = Vec::with_capacity(row_bytes);
+        encode(&mut self.cells, &mut row);
+        self.unsorted.push((key, row));
         Ok(())
     }
 
@@ -173,13 +194,7 @@ impl Output {
         let Some(last) = operation.plan.grouping.as_ref().and_then(|grouping| grouping.last.as_ref()) else {
             return Ok(None);
         };
-        let around = EvaluationContext {
-            constants: &operation.constants,
-            aggregates: &[],
-            now_us: operation.now_us,
-            entropy: &self.entropy,
-        };
-        last.evaluate(values, &around)
+        last.evaluate(values, &EvaluationContext::new(&operation.constants, &[], operation.now_us, &self.entropy))
     }
 
     /// Starts a group with its first row.
@@ -202,18 +217,16 @@ impl Output {
     /// Adds a row to the present group.
     pub fn add_to_group(&mut self, operation: &ReadOperation, values: &RowValues) -> Result<(), CqlError> {
         let Some(group) = &mut self.group else { return Ok(()) };
-        let around = EvaluationContext {
-            constants: &operation.constants,
-            aggregates: &[],
-            now_us: operation.now_us,
-            entropy: &self.entropy,
-        };
-        let values = &*shown(operation, values, &around)?;
+        let around = || EvaluationContext::new(&operation.constants, &[], operation.now_us, &self.entropy);
+        let values = &*shown(operation, values, &around())?;
+        let mut held_bytes = 0;
         for (aggregate, accumulator) in operation.plan.clause.aggregates.iter().zip(&mut group.accumulators) {
             match &aggregate.argument {
                 None => accumulator.add(Some(&Bytes::new()))?,
-                Some(argument) => accumulator.add(argument.evaluate(values, &around)?.as_ref())?,
+                Some(argument) => accumulator.add(argument.evaluate(values, &around())?.as_ref())?,
             }
+            held_bytes += accumulator.held_bytes();
+            check_row_size(held_bytes, values)?;
         }
         Ok(())
     }
@@ -247,22 +260,38 @@ impl Output {
         }
         let width = plan.clause.columns.len();
         if !plan.sort.is_empty() {
-            self.sort(operation, width);
+            self.sort(operation);
         }
         let rest = Page { width, cells: std::mem::take(&mut self.cells), paging_state: None };
         let encoded_rows = std::mem::take(&mut self.encoded_rows) as usize;
         Ok(EncodedPage { encoded: std::mem::take(&mut self.encoded), encoded_rows, rest })
     }
 
-    fn sort(&mut self, operation: &ReadOperation, width: usize) {
+    fn sort(&mut self, operation: &ReadOperation) {
+        debug_assert!(self.cells.is_empty() && self.encoded.is_empty());
         let descending: Vec<bool> = operation.plan.sort.iter().map(|sort| sort.descending).collect();
-        let rows: Vec<Vec<Option<Bytes>>> = self.cells.chunks(width.max(1)).map(<[_]>::to_vec).collect();
-        debug_assert_eq!(self.sort_keys.len(), rows.len());
-        let mut keyed: Vec<_> = std::mem::take(&mut self.sort_keys).into_iter().zip(rows).collect();
-        keyed.sort_by(|a, b| compare_keys(&a.0, &b.0, &descending, operation.plan.reversed));
-        keyed.truncate(operation.limit.map_or(usize::MAX, |limit| limit as usize));
-        self.cells = keyed.into_iter().flat_map(|(_, row)| row).collect();
+        let mut rows = std::mem::take(&mut self.unsorted);
+        rows.sort_by(|a, b| compare_keys(&a.0, &b.0, &descending, operation.plan.reversed));
+        rows.truncate(operation.limit.map_or(usize::MAX, |limit| limit as usize));
+        self.encoded_rows = rows.len() as u32;
+        for (_, row) in rows {
+            self.encoded.extend_from_slice(&row);
+        }
     }
+}
+
+/// Moves cells to the end of encoded rows.
+fn encode(cells: &mut Vec<Option<Bytes>>, encoded: &mut Vec<u8>) {
+    cells.drain(..).for_each(|cell| put_cell(encoded, cell.as_deref()));
+}
+
+/// Refuses a result row of this size if it is too much larger than the `values` that it is made of.
+#[inline]
+fn check_row_size(size_bytes: usize, values: &RowValues) -> Result<(), CqlError> {
+    if size_bytes > ROW_BUILT_BYTES_MAX && size_bytes > ROW_BUILT_BYTES_MAX + values.size_bytes() {
+        return Err(invalid(format!("A row of more than {ROW_BUILT_BYTES_MAX} bytes would be built")));
+    }
+    Ok(())
 }
 
 /// The values that the client may see. Grouping, sorting and filters have used the others before.

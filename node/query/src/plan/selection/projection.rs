@@ -1,6 +1,8 @@
 //! Copies the selected values of a packed row straight into the page. This serves the most common SELECT: plain columns, without
 //! filters, functions, groups or sorting.
 
+use std::collections::BTreeSet;
+
 use starling_catalog::schema::ColumnKind;
 use starling_cql_lite::protocol::error::CqlError;
 use starling_cql_lite::types::CqlType;
@@ -47,10 +49,13 @@ pub(crate) enum Found<'a> {
 }
 
 impl Projection {
-    /// `None` if any selector needs more than a copy.
+    /// `None` if any selector needs more than a copy, or if a column is selected twice: the size of such a row has to be checked.
     pub fn new(info: &TableInfo, selectors: &[Selector]) -> Option<Projection> {
         let index_of = |selector: &Selector| if let Selector::Column(index) = selector { Some(*index) } else { None };
         let selected: Vec<usize> = selectors.iter().map(index_of).collect::<Option<_>>()?;
+        if selected.iter().collect::<BTreeSet<_>>().len() < selected.len() {
+            return None;
+        }
         let mut regular = Vec::new();
         for column in selected.iter().map(|index| info.column(*index)).filter(|c| c.kind == ColumnKind::Regular) {
             let cql_type = &column.cql_type;
@@ -63,7 +68,6 @@ impl Projection {
             }
         }
         regular.sort_unstable_by_key(|(id, _)| *id);
-        regular.dedup_by_key(|(id, _)| *id);
         let field = |&index: &usize| match info.column(index).kind {
             ColumnKind::PartitionKey(_) | ColumnKind::Static => Field::Partition(index),
             ColumnKind::Clustering { position, .. } => Field::Clustering(position),

@@ -103,6 +103,11 @@ impl RowValues {
         }
     }
 
+    /// Size of all values, in bytes.
+    pub fn size_bytes(&self) -> usize {
+        self.cells.iter().flatten().map(|cell| cell.value.len()).sum()
+    }
+
     /// Whether no row has been set.
     pub fn is_absent(&self) -> bool {
         self.cells.is_empty()

@@ -12,6 +12,7 @@ use super::row::RowValues;
 use crate::plan::errors::invalid;
 use crate::plan::expressions::aggregate::{Accumulator, AggregateKind};
 use crate::plan::expressions::arithmetic;
+use crate::plan::expressions::built_bytes::BuiltBytes;
 use crate::plan::expressions::composite::{self, BUILT_BYTES_MAX, gather};
 use crate::plan::expressions::function::Function;
 use crate::plan::values::{Entropy, TermValue};
@@ -83,20 +84,41 @@ pub(crate) struct EvaluationContext<'a> {
     pub now_us: i64,
     /// Source of random numbers.
     pub entropy: &'a Entropy,
+    /// Memory of the values that the expressions have computed.
+    built: BuiltBytes,
+}
+
+impl<'a> EvaluationContext<'a> {
+    /// A context for one row.
+    pub fn new(constants: &'a [TermValue], aggregates: &'a [Option<Bytes>], now_us: i64, entropy: &'a Entropy) -> Self {
+        EvaluationContext { constants, aggregates, now_us, entropy, built: BuiltBytes::default() }
+    }
 }
 
 impl Selector {
     /// Value of the expression for a row.
     pub fn evaluate(&self, row: &RowValues, around: &EvaluationContext<'_>) -> Result<Option<Bytes>, CqlError> {
+        match self {
+            Selector::Column(column) => Ok(row.value(*column).cloned()),
+            _ => around.built.count(|| self.compute(row, around)),
+        }
+    }
+
+    /// A part of this expression's value. The part of a computed value is copied, so that the rest can be freed.
+    fn detach(&self, part: Option<Bytes>) -> Option<Bytes> {
+        if matches!(self, Selector::Column(_)) { part } else { part.as_deref().map(Bytes::copy_from_slice) }
+    }
+
+    fn compute(&self, row: &RowValues, around: &EvaluationContext<'_>) -> Result<Option<Bytes>, CqlError> {
         Ok(match self {
             Selector::Column(column) => row.value(*column).cloned(),
             Selector::Metadata(metadata) => metadata.evaluate(row, around.constants)?,
             Selector::CollectionSelection(base, pick) => match base.0.evaluate(row, around)? {
-                Some(wire) => element_selector::pick(&base.1, &wire, pick, around.constants)?,
+                Some(wire) => base.0.detach(element_selector::pick(&base.1, &wire, pick, around.constants)?),
                 None => None,
             },
             Selector::Field(base, position) => match base.evaluate(row, around)? {
-                Some(wire) => element_selector::field(&wire, *position)?,
+                Some(wire) => base.detach(element_selector::field(&wire, *position)?),
                 None => None,
             },
             Selector::Json(members) => {

@@ -1,9 +1,9 @@
 //! Short statements that would build, read or write far more than their bytes.
 
 use bytes::Bytes;
-use starling_query::plan::BoundValue;
+use starling_query::plan::{BoundValue, BoundValues};
 
-use super::support::{Db, text};
+use super::support::{Db, int, list_of_ints, text};
 
 fn large(count: usize) -> BoundValue {
     let mut list = Vec::with_capacity(4 + 4 * count);
@@ -35,6 +35,117 @@ fn one_value_named_many_times() {
     let document = (0..20).map(|n| format!("t AS t{n}")).collect::<Vec<_>>().join(", ");
     let error = refused(&db, &format!("JSON {document}"));
     assert!(error.starts_with("The value takes more than ") && error.ends_with(" bytes as JSON"), "{error}");
+}
+
+fn repeated(what: &str, times: usize) -> String {
+    vec![what; times].join(", ")
+}
+
+fn numbers(count: i32) -> String {
+    (0..count).map(|number| number.to_string()).collect::<Vec<_>>().join(", ")
+}
+
+#[test]
+fn a_selection_cannot_multiply_a_value_without_bound() {
+    let mut db = Db::new(&["CREATE TABLE h (k text, c text, s text static, t text, l list<text>, PRIMARY KEY (k, c))"]);
+    let (key, megabyte) = (text(&"k".repeat(60_000)), text(&"x".repeat(1 << 20)));
+    let values = [key.clone(), key, megabyte.clone(), megabyte.clone(), megabyte];
+    db.write("INSERT INTO h (k, c, s, t, l) VALUES (?, ?, ?, ?, [?])", &values).unwrap();
+    for selector in ["k", "c", "s", "t", "l", "(text) t", "max(t)", "min(l)", "collection_max(l)", "(t, t)"] {
+        let error = refused(&db, &repeated(selector, 1_000));
+        assert_eq!(error, "A row of more than 33554432 bytes would be built", "{selector}");
+    }
+    // The aggregates hold their values even if the result is small.
+    let counts = repeated("collection_count(max(l))", 100);
+    assert_eq!(refused(&db, &counts), "A row of more than 33554432 bytes would be built");
+    assert_eq!(refused(&db, &vec!["t"; 20].join(" + ")), "A value of more than 16777216 bytes would be built");
+    // Each level holds its first element while the second one is computed.
+    let large = format!("to_json([{}])", repeated("t", 12));
+    let nested = (0..8).fold("t".to_owned(), |inner, _| format!("CAST(collection_count([{large}, {inner}]) AS text)"));
+    assert_eq!(refused(&db, &nested), "The statement would compute more than 67108864 bytes at once");
+    let rows = db.select_paged(&format!("SELECT {} FROM h", repeated("t", 20)), &[], Some(10)).unwrap().rows;
+    assert_eq!((rows.len(), rows[0].len()), (1, 20));
+}
+
+#[test]
+fn a_row_that_is_large_by_itself_is_selected() {
+    let mut db = Db::new(&["CREATE TABLE h (k int PRIMARY KEY, a blob, b blob, c blob)"]);
+    for column in ["a", "b", "c"] {
+        let value = BoundValue::Value(Bytes::from(vec![1; 12 << 20]));
+        db.write(&format!("UPDATE h SET {column} = ? WHERE k = 1"), &[value]).unwrap();
+    }
+    assert_eq!(db.select_paged("SELECT * FROM h", &[], Some(10)).unwrap().rows.len(), 1);
+}
+
+#[test]
+fn rows_of_many_cells_keep_their_order() {
+    let mut db = Db::new(&["CREATE TABLE h (k int, c int, v int, PRIMARY KEY (k, c))"]);
+    db.run(&format!("UPDATE h SET v = 1 WHERE k IN (1, 2) AND c IN ({})", numbers(50)));
+    let select = format!("SELECT {} FROM h WHERE k IN (1, 2)", repeated("c", 2_000));
+    for (order, expected) in
+        [("", Vec::from_iter((0..50).chain(0..50))), ("ORDER BY c", (0..100).map(|n| n / 2).collect())]
+    {
+        let row = |c: i32| vec![Some(Bytes::copy_from_slice(&c.to_be_bytes())); 2_000];
+        assert!(db.select(&format!("{select} {order}")).unwrap().rows.into_iter().eq(expected.into_iter().map(row)));
+    }
+}
+
+#[test]
+fn terms_cannot_multiply_a_value_without_bound() {
+    let db = Db::new(&["CREATE TABLE h (k text PRIMARY KEY, t text)"]);
+    let bind = |cql: &str| {
+        let named = BoundValues::Named(vec![("a".to_owned(), text(&"x".repeat(1 << 20)))]);
+        db.prepare(cql).unwrap().bind(named, &db.context()).map(drop).map_err(|error| error.to_string())
+    };
+    for cql in [
+        format!("SELECT k FROM h WHERE k IN ({})", repeated(":a", 100)),
+        format!("SELECT k FROM h WHERE t IN ({}) ALLOW FILTERING", repeated(":a", 100)),
+    ] {
+        assert_eq!(bind(&cql).unwrap_err(), "The statement repeats more than 33554432 bytes of named values");
+    }
+    assert_eq!(bind("SELECT k FROM h WHERE t IN (:a, :a) ALLOW FILTERING"), Ok(()));
+    // Each level doubles the backslashes, so that a term has 2 MiB.
+    let doubled = (0..10).fold(format!("'{}'", "\\".repeat(2 << 10)), |inner, _| format!("to_json({inner})"));
+    let error = bind(&format!("SELECT k FROM h WHERE k IN ({})", repeated(&doubled, 40))).unwrap_err();
+    assert_eq!(error, "The statement would compute more than 67108864 bytes at once");
+}
+
+#[test]
+fn long_keys_multiplied_by_in() {
+    let db = Db::new(&["CREATE TABLE h (p text, q int, a int, b text, PRIMARY KEY ((p, q), a, b))"]);
+    let (long, many) = (text(&"x".repeat(60_000)), list_of_ints(&Vec::from_iter(0..1_000)));
+    let error = |restrictions: &str, values: &[BoundValue]| {
+        db.bind(&format!("SELECT * FROM h WHERE {restrictions}"), values).map(drop).unwrap_err().to_string()
+    };
+    let message = "The restrictions name keys of more than 33554432 bytes together";
+    assert_eq!(error("q IN ? AND p = ?", &[many.clone(), long.clone()]), message);
+    for operator in ["=", ">", "!="] {
+        let restrictions = format!("p = 'p' AND q = 1 AND a IN ? AND b {operator} ?");
+        assert_eq!(error(&restrictions, &[many.clone(), long.clone()]), message, "{operator}");
+    }
+    let same = list_of_ints(&vec![1; 500_001]);
+    assert_eq!(error("p = 'p' AND q IN ?", &[same]), "The list of an IN restriction has more than 500000 values");
+}
+
+#[test]
+fn long_keys_that_are_sorted_but_not_selected() {
+    let mut db = Db::new(&["CREATE TABLE h (k int, c text, PRIMARY KEY (k, c))"]);
+    for k in 0..600 {
+        db.write("INSERT INTO h (k, c) VALUES (?, ?)", &[int(k), text(&"x".repeat(60_000))]).unwrap();
+    }
+    let error = db.select(&format!("SELECT k FROM h WHERE k IN ({}) ORDER BY c", numbers(600))).map(drop).unwrap_err();
+    assert_eq!(error.to_string(), "The rows would be sorted by more than 33554432 bytes of keys");
+}
+
+#[test]
+fn a_static_column_repeated_by_a_failed_batch() {
+    let mut db = Db::new(&["CREATE TABLE h (k int, c int, s text static, v int, PRIMARY KEY (k, c))"]);
+    db.write("UPDATE h SET s = ? WHERE k = 1", &[text(&"x".repeat(1 << 20))]).unwrap();
+    db.run(&format!("UPDATE h SET v = 1 WHERE k = 1 AND c IN ({})", numbers(40)));
+    let update = |c: i32| format!("UPDATE h SET v = 3 WHERE k = 1 AND c = {c} IF v = 2 AND s = 'a';");
+    let batch = format!("BEGIN BATCH {} APPLY BATCH", (0..40).map(update).collect::<String>());
+    let error = db.attempt(&batch, &[]).map(drop).unwrap_err().to_string();
+    assert!(error.starts_with("The batch was not applied, and its result would repeat more than 33554432"), "{error}");
 }
 
 #[test]
