@@ -4,6 +4,8 @@
 //! not read yet. A connection may hold at most twice as much of a pool as is still free. A single connection can
 //! therefore use two thirds of a pool, and with any number of connections some memory is left for the next connection.
 //! Clients that send half a frame or do not read their responses cannot lock out other clients.
+//!
+//! A response with a very large row would never fit into its pool. One such oversized response at a time is held beside the pools.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -14,6 +16,9 @@ pub(super) const SMALL_RESPONSE_BYTES: usize = 16 << 10;
 /// A connection has few unread responses if they take at most this many bytes. A higher value spares slow clients
 /// OVERLOADED errors, but every connection may exceed the pool by this much.
 const LITTLE_UNREAD_BYTES: usize = 64 << 10;
+
+/// A page of up to this many bytes of rows is allowed however small the budget is. That is a full page with a last row of 32 MiB.
+const PAGE_BYTES_ALLOWED: usize = 40 << 20;
 
 /// One of the three pools of the budget.
 #[derive(Default)]
@@ -59,6 +64,8 @@ pub struct Budget {
     receiving: Pool,
     in_flight: Pool,
     unread: Pool,
+    /// Size of the oversized response that is not written yet, in bytes; 0 if there is none.
+    oversized_bytes: AtomicUsize,
 }
 
 impl Budget {
@@ -71,6 +78,7 @@ impl Budget {
             receiving: Pool::new(6 * part),
             in_flight: Pool::new(5 * part),
             unread: Pool::new(5 * part),
+            oversized_bytes: AtomicUsize::new(0),
         }
     }
 
@@ -106,7 +114,23 @@ impl Budget {
 
     /// Memory of unread responses, in bytes.
     pub fn unread_bytes(&self) -> usize {
-        self.unread.used_bytes()
+        self.unread.used_bytes() + self.oversized_bytes.load(Ordering::Acquire)
+    }
+
+    /// Maximum size of the rows in one response, in bytes.
+    pub(super) fn page_limit_bytes(&self) -> usize {
+        (self.limit_bytes / 2).max(PAGE_BYTES_ALLOWED)
+    }
+
+    /// A response of more than this many bytes fits into its pool only if the pool is almost empty, or never.
+    pub(super) fn oversized_from_bytes(&self) -> usize {
+        self.unread.limit_bytes / 2
+    }
+
+    /// Takes the place for an oversized response. `false` if the response is not oversized, or another one has the place.
+    pub(super) fn try_take_oversized(&self, bytes: usize) -> bool {
+        bytes > self.oversized_from_bytes()
+            && self.oversized_bytes.compare_exchange(0, bytes, Ordering::AcqRel, Ordering::Acquire).is_ok()
     }
 
     /// Takes memory for a request of a connection whose in-flight requests already hold `held_bytes`. `false` if there
@@ -143,6 +167,14 @@ impl Budget {
     /// Releases the memory of a response that was written to the socket or dropped.
     pub(super) fn written(&self, bytes: usize) {
         self.unread.release(bytes);
+    }
+
+    /// As [`Budget::written`], for responses of which `oversized_bytes` belong to an oversized one.
+    pub(super) fn written_with(&self, bytes: usize, oversized_bytes: usize) {
+        self.written(bytes - oversized_bytes);
+        if oversized_bytes > 0 {
+            self.oversized_bytes.store(0, Ordering::Release);
+        }
     }
 }
 

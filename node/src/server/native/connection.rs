@@ -254,7 +254,8 @@ impl Drop for Connection {
         self.server.in_flight.fetch_sub(*self.in_flight.get_mut(), Ordering::Relaxed);
         let budget = &self.server.budget;
         budget.end(*self.bytes_in_flight.get_mut());
-        budget.written(self.outgoing.get_mut().unread_bytes());
+        let outgoing = self.outgoing.get_mut();
+        budget.written_with(outgoing.unread_bytes(), outgoing.oversized_bytes + outgoing.oversized_in_writing_bytes);
     }
 }
 
@@ -336,9 +337,13 @@ impl Connection {
         responses::write(frames, head, response);
         let mut added = frames.len() - before;
         let estimate = self.response_bytes_estimate.load(Ordering::Relaxed);
-        self.response_bytes_estimate.store(added.max(estimate - estimate / 16), Ordering::Relaxed);
+        // An estimate above the pool's size would delay the next requests, although they need not wait for the pool.
+        let expected = added.min(self.budget().oversized_from_bytes());
+        self.response_bytes_estimate.store(expected.max(estimate - estimate / 16), Ordering::Relaxed);
         if !response.is_of_a_read() {
             self.budget().take_for_response(added);
+        } else if self.budget().try_take_oversized(added) {
+            outgoing.oversized_bytes = added;
         } else if !self.budget().try_take_for_response(held, added) {
             frames.truncate(before);
             let message = "This response was dropped because clients have too many unread responses on this node";
@@ -357,8 +362,9 @@ impl Connection {
     fn written(&self, size_bytes: usize) {
         let mut outgoing = self.outgoing.lock();
         outgoing.in_writing_bytes = 0;
+        let oversized_bytes = std::mem::take(&mut outgoing.oversized_in_writing_bytes);
         drop(outgoing);
-        self.budget().written(size_bytes);
+        self.budget().written_with(size_bytes, oversized_bytes);
         self.room.notify_one();
     }
 
@@ -370,12 +376,12 @@ impl Connection {
 
     /// Drops the queued responses and ends reader and writer, because nothing reaches the client any more.
     fn abort(&self) {
-        let unsent = {
+        let (unsent, oversized_bytes) = {
             let mut outgoing = self.outgoing.lock();
             outgoing.is_closed = true;
-            std::mem::take(outgoing.frames())
+            (std::mem::take(outgoing.frames()), std::mem::take(&mut outgoing.oversized_bytes))
         };
-        self.budget().written(unsent.len());
+        self.budget().written_with(unsent.len(), oversized_bytes);
         drop(unsent);
         self.broken.send_replace(true);
         self.room.notify_one();
@@ -511,7 +517,12 @@ impl ClientSink for Connection {
             // The clock's latest timestamp is not earlier than anything that the response reports.
             head.stamp = Some(self.server.node.clock().last_stamp());
         }
-        self.append_response(&head, &response);
+        let (size_bytes, limit_bytes) = (responses::page_bytes(&response), self.budget().page_limit_bytes());
+        if size_bytes > limit_bytes && response.is_of_a_read() {
+            self.append_response(&head, &responses::too_large(size_bytes, limit_bytes));
+        } else {
+            self.append_response(&head, &response);
+        }
         drop(response);
         self.end((request >> 18) as usize);
     }

@@ -48,6 +48,10 @@ pub(super) struct Outgoing {
     last_batch_bytes: usize,
     /// Bytes that the writer has taken but not yet written to the socket.
     pub(super) in_writing_bytes: usize,
+    /// The part of the waiting frames that is an oversized response, in bytes. The budget counts it separately.
+    pub(super) oversized_bytes: usize,
+    /// The same for the frames that the writer has taken.
+    pub(super) oversized_in_writing_bytes: usize,
     /// Whether no more frames are accepted.
     pub(super) is_closed: bool,
 }
@@ -91,6 +95,7 @@ impl Outgoing {
     pub(super) fn take(&mut self) -> Batch {
         let frames = std::mem::take(&mut self.frames);
         (self.in_writing_bytes, self.last_batch_bytes) = (frames.len(), frames.len());
+        self.oversized_in_writing_bytes = std::mem::take(&mut self.oversized_bytes);
         Batch { frames, plain_bytes: std::mem::take(&mut self.plain_bytes), framing: self.framing }
     }
 }

@@ -2,6 +2,7 @@
 
 use bytes::BytesMut;
 use starling_assembly::client::{self, ClientResponse, ColumnMetadata, StatementId};
+use starling_cql_lite::protocol::error::CqlError;
 use starling_cql_lite::protocol::metadata::ColumnSpec;
 use starling_cql_lite::protocol::response::{
     Prepared, ResponseHead, write_error, write_prepared, write_schema_change, write_set_keyspace, write_void,
@@ -11,6 +12,25 @@ use starling_cql_lite::types::CqlType;
 use starling_query::plan::{self, Page, ResultColumn, Variable};
 
 use super::events::schema_change;
+
+/// The size of the values in a response with rows, in bytes; 0 for other responses.
+pub fn page_bytes(response: &ClientResponse) -> usize {
+    let listed = |page: &Page| page.cells.iter().flatten().map(|cell| cell.len()).sum::<usize>();
+    match response.without_warnings() {
+        ClientResponse::Rows { page, .. } => listed(page),
+        ClientResponse::EncodedRows { page, .. } => page.encoded.len() + listed(&page.rest),
+        _ => 0,
+    }
+}
+
+/// The error for a page that is too large. It is not OVERLOADED, because a retry would fail again.
+#[cold]
+pub fn too_large(size_bytes: usize, limit_bytes: usize) -> ClientResponse {
+    ClientResponse::Error(CqlError::Invalid(format!(
+        "A page of {size_bytes} bytes is larger than the limit of {limit_bytes} bytes: select fewer columns, or raise \
+         native_transport_max_request_data_in_flight to twice the page's size"
+    )))
+}
 
 /// Appends a response.
 pub fn write(out: &mut BytesMut, head: &ResponseHead<'_>, response: &ClientResponse) {

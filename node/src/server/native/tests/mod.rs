@@ -9,6 +9,7 @@ pub(super) mod fixture;
 mod framings;
 mod gated_engine;
 mod hostile;
+mod large_rows;
 mod overload;
 mod permissions;
 mod request_ids;
