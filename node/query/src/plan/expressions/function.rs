@@ -143,6 +143,13 @@ pub(crate) fn is_from_json(name: &QualifiedName) -> bool {
     ["fromjson", "from_json"].iter().any(|known| name.name.name.eq_ignore_ascii_case(known))
 }
 
+/// The type of a literal such as `[1, 2]` with this many elements, if the function takes it as a vector instead of a list.
+pub(crate) fn vector_argument(name: &QualifiedName, elements: usize) -> Option<CqlType> {
+    let function = CollectionFunction::named(&name.name.name.to_ascii_lowercase())?;
+    let dimension = u16::try_from(elements).ok().filter(|dimension| *dimension > 0)?;
+    matches!(function, CollectionFunction::Similarity(_)).then(|| CqlType::Vector(Box::new(CqlType::Float), dimension))
+}
+
 /// Functions whose types depend on the type of their first argument.
 fn by_own_type(
     name: &str,

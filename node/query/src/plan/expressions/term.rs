@@ -137,10 +137,7 @@ impl Terms<'_> {
         call: &ast::FunctionCall,
         wanted: Option<&CqlType>,
     ) -> Result<(Function, Vec<Term>), CqlError> {
-        let mut types = Vec::with_capacity(call.arguments.len());
-        for argument in &call.arguments {
-            types.push(self.natural_type(argument)?);
-        }
+        let mut types = self.argument_types(call)?;
         let mut function = function::resolve(&call.name, &types, wanted, self.info)?;
         if wanted.is_some_and(|wanted| !assignable(&function.returns, wanted)) {
             // Literals can have other types than their natural ones: `abs(-5)` may be a bigint or a double.
@@ -161,6 +158,15 @@ impl Terms<'_> {
         Ok((function, arguments))
     }
 
+    /// The types from which a call's function is resolved.
+    fn argument_types(&mut self, call: &ast::FunctionCall) -> Result<Vec<Option<CqlType>>, CqlError> {
+        let type_of = |argument: &ast::Term| match &argument.kind {
+            TermKind::List(elements) => Ok(function::vector_argument(&call.name, elements.len())),
+            _ => self.natural_type(argument),
+        };
+        call.arguments.iter().map(type_of).collect()
+    }
+
     /// Type of a term regardless of its context; `None` if only the receiver determines it.
     pub fn natural_type(&mut self, term: &ast::Term) -> Result<Option<CqlType>, CqlError> {
         Ok(match &term.kind {
@@ -170,8 +176,8 @@ impl Terms<'_> {
             }
             TermKind::Function(call) if function::is_from_json(&call.name) => None,
             TermKind::Function(call) => {
-                let types: Result<Vec<_>, _> = call.arguments.iter().map(|a| self.natural_type(a)).collect();
-                Some(function::resolve(&call.name, &types?, None, self.info)?.returns)
+                let types = self.argument_types(call)?;
+                Some(function::resolve(&call.name, &types, None, self.info)?.returns)
             }
             TermKind::Arithmetic { operator, left, right } => {
                 match (self.natural_type(left)?, self.natural_type(right)?) {

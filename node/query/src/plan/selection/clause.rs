@@ -9,7 +9,9 @@ use starling_cql_lite::types::CqlType;
 use super::cell_metadata::{CellMetadata, MetadataKind};
 use super::element_selector::{CollectionSelection, element_types, field_type, key_receiver};
 use super::selector::{Aggregate, ArithmeticSelector, Selector};
-use super::selector_type::{counts_rows, element_type_list, literal_elements, natural_type, takes_type};
+use super::selector_type::{
+    argument_types, counts_rows, element_type_list, literal_elements, natural_type, takes_type,
+};
 use super::title::{term_title, type_title};
 use crate::plan::errors::{invalid, unsupported};
 use crate::plan::expressions::aggregate::AggregateKind;
@@ -401,9 +403,8 @@ impl SelectClause {
             return Ok(Typed { selector, cql_type, name: format!("system.{plain}({})", inner.name) });
         }
         // Resolves the argument types first, so that bind markers and literals get the types that the function expects.
-        let types: Result<Vec<Option<CqlType>>, CqlError> =
-            arguments.iter().map(|argument| natural_type(terms, argument)).collect();
-        let function = function::resolve(name, &types?, wanted, terms.info)?;
+        let types = argument_types(terms, name, arguments)?;
+        let function = function::resolve(name, &types, wanted, terms.info)?;
         let mut selectors = Vec::with_capacity(arguments.len());
         let mut names = Vec::with_capacity(arguments.len());
         for (position, argument) in arguments.iter().enumerate() {

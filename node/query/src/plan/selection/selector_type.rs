@@ -39,10 +39,7 @@ pub(crate) fn natural_type(terms: &mut Terms<'_>, selector: &ast::Selector) -> R
         }
         SelectorKind::Function { name, arguments } => {
             let plain = name.name.name.to_ascii_lowercase();
-            let mut types = Vec::with_capacity(arguments.len());
-            for argument in arguments {
-                types.push(natural_type(terms, argument)?);
-            }
+            let types = argument_types(terms, name, arguments)?;
             match (AggregateKind::named(&plain), types.first()) {
                 (Some(kind), Some(Some(argument))) => Some(kind.result_type(&plain, argument)?),
                 (Some(_), _) => None,
@@ -69,6 +66,23 @@ pub(crate) fn natural_type(terms: &mut Terms<'_>, selector: &ast::Selector) -> R
         }
         SelectorKind::UserType(_) => None,
     })
+}
+
+/// The types from which a call's function is resolved.
+pub(crate) fn argument_types(
+    terms: &mut Terms<'_>,
+    name: &ast::QualifiedName,
+    arguments: &[ast::Selector],
+) -> Result<Vec<Option<CqlType>>, CqlError> {
+    let mut types = Vec::with_capacity(arguments.len());
+    for argument in arguments {
+        let vector = match &argument.kind {
+            SelectorKind::List(elements) => function::vector_argument(name, elements.len()),
+            _ => None,
+        };
+        types.push(if vector.is_some() { vector } else { natural_type(terms, argument)? });
+    }
+    Ok(types)
 }
 
 /// Whether a call means `count(*)`: `count_rows()`, or `count` of a constant.

@@ -57,6 +57,15 @@ fn similarities_of_vectors() {
     assert_eq!(of("similarity_cosine(v, [-1, 0.0001])"), "0.0");
     assert_eq!(of("similarity_euclidean(v, [1, 1])"), "0.5");
     assert_eq!(of("similarity_dot_product(v, v)"), "1.0");
+    for function in ["similarity_cosine", "similarity_euclidean", "similarity_dot_product"] {
+        for literal in ["[1.0, 1.0]", "[3, 4]"] {
+            let expected = of(&format!("{function}(v, {literal})"));
+            assert_eq!(of(&format!("{function}({literal}, v)")), expected);
+            assert_eq!(of(&format!("{function}({literal}, [1, 0])")), expected);
+        }
+    }
+    assert!(db.prepare("SELECT similarity_cosine([1, 2, 3], v) FROM f").is_err());
+    assert!(db.prepare("SELECT k FROM f WHERE k = CAST(similarity_cosine([1, 2], ?) AS int)").is_ok());
 }
 
 #[test]
