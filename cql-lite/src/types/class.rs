@@ -9,12 +9,21 @@ impl CqlType {
     /// `org.apache.cassandra.db.marshal.ListType(org.apache.cassandra.db.marshal.Int32Type)`.
     pub fn class_name(&self) -> String {
         let mut out = String::new();
-        write_class(self, &mut out);
+        write_class(self, true, &mut out);
+        out
+    }
+
+    /// The class name without `FrozenType`, for the protocol. Freezing does not change how a value is encoded, and gocql does not
+    /// know that class.
+    pub(super) fn unfrozen_class_name(&self) -> String {
+        let mut out = String::new();
+        write_class(self, false, &mut out);
         out
     }
 }
 
-fn write_class(ty: &CqlType, out: &mut String) {
+fn write_class(ty: &CqlType, shows_frozen: bool, out: &mut String) {
+    let ty = if shows_frozen { ty } else { ty.unfrozen() };
     let (name, parts): (&str, Vec<&CqlType>) = match ty {
         CqlType::Custom(class) => {
             out.push_str(class);
@@ -23,7 +32,7 @@ fn write_class(ty: &CqlType, out: &mut String) {
         CqlType::Vector(element, dimension) => {
             out.push_str(PACKAGE);
             out.push_str("VectorType(");
-            write_class(element, out);
+            write_class(element, shows_frozen, out);
             out.push_str(&format!(" , {dimension})"));
             return;
         }
@@ -32,7 +41,7 @@ fn write_class(ty: &CqlType, out: &mut String) {
             out.push_str(&format!("UserType({keyspace},{}", hex(name)));
             for (field, ty) in fields {
                 out.push_str(&format!(",{}:", hex(field)));
-                write_class(ty, out);
+                write_class(ty, shows_frozen, out);
             }
             out.push(')');
             return;
@@ -49,7 +58,7 @@ fn write_class(ty: &CqlType, out: &mut String) {
     if !parts.is_empty() {
         for (i, part) in parts.into_iter().enumerate() {
             out.push(if i == 0 { '(' } else { ',' });
-            write_class(part, out);
+            write_class(part, shows_frozen, out);
         }
         out.push(')');
     }

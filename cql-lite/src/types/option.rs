@@ -54,7 +54,7 @@ impl CqlType {
                 }
                 _ => {
                     out.put_u16(CUSTOM);
-                    put_string(out, &scalar.class_name());
+                    put_string(out, &scalar.unfrozen_class_name());
                 }
             },
         }

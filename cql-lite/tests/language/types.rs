@@ -142,6 +142,12 @@ fn options_as_cassandra_sends_them() {
     assert!(duration.ends_with(b"org.apache.cassandra.db.marshal.DurationType"));
     let vector = wire("vector<float, 3>");
     assert!(vector.ends_with(b"VectorType(org.apache.cassandra.db.marshal.FloatType , 3)"));
+    for (frozen, open) in [
+        ("vector<frozen<list<int>>, 2>", "vector<list<int>, 2>"),
+        ("vector<frozen<tuple<int, frozen<set<text>>>>, 2>", "vector<tuple<int, set<text>>, 2>"),
+    ] {
+        assert_eq!(wire(frozen), wire(open), "gocql cannot parse FrozenType");
+    }
 }
 
 #[test]
