@@ -5,6 +5,7 @@ use starling_cql_lite::protocol::error::CqlError;
 use starling_cql_lite::types::CqlType;
 
 use super::UserTypes;
+use super::class_names::spelled_out;
 use super::error::invalid;
 
 /// Resolves a type name in a statement about `keyspace`, whose types are `types`.
@@ -19,7 +20,7 @@ pub fn resolve_type(keyspace: &str, types: &UserTypes, type_name: &TypeName) -> 
 /// User-defined types in the result have no fields yet.
 pub(super) fn normalised(keyspace: &str, types: &UserTypes, type_name: &TypeName) -> Result<CqlType, CqlError> {
     check_names(keyspace, types, type_name)?;
-    resolve(type_name, false)
+    resolve(&spelled_out(type_name), false)
 }
 
 fn resolve(type_name: &TypeName, frozen: bool) -> Result<CqlType, CqlError> {
@@ -102,6 +103,7 @@ pub(super) fn check_column_type(cql_type: &CqlType) -> Result<(), CqlError> {
 /// # Errors
 /// `Invalid`, which names the type.
 pub fn check_supported(column: &str, type_name: &TypeName) -> Result<(), CqlError> {
+    let type_name = &spelled_out(type_name);
     let what = match &type_name.kind {
         TypeNameKind::Named(_) if is_native(type_name, "empty") => "empty",
         TypeNameKind::Custom(_) => "custom",

@@ -5,6 +5,7 @@ pub mod describe;
 pub mod name;
 
 mod alter_table;
+mod class_names;
 mod column_type;
 mod compact_storage;
 mod compaction;

@@ -259,3 +259,37 @@ fn a_schema_dump_with_dropped_columns_loads() {
     }
     assert_eq!(session.table("t").columns.iter().map(|column| &column.name).collect::<Vec<_>>(), ["k", "a"]);
 }
+
+#[test]
+fn types_may_be_given_as_class_names() {
+    let mut session = Session::new();
+    session.run("CREATE TABLE t (k 'org.apache.cassandra.db.marshal.UTF8Type' PRIMARY KEY)");
+    assert_eq!(session.table("t").columns[0].cql_type.to_string(), "text");
+    for (number, (given, expected)) in [
+        ("'LongType()'", "bigint"),
+        ("'org.apache.cassandra.db.marshal.DateType'", "timestamp"),
+        ("'SimpleDateType'", "date"),
+        ("'ListType(ListType(Int32Type))'", "list<frozen<list<int>>>"),
+        ("list<'org.apache.cassandra.db.marshal.Int32Type'>", "list<int>"),
+        ("'MapType(UTF8Type, FrozenType(SetType(UUIDType)))'", "map<text, frozen<set<uuid>>>"),
+        ("frozen<'ListType(BytesType)'>", "frozen<list<blob>>"),
+        ("'TupleType(Int32Type, ListType(Int32Type))'", "frozen<tuple<int, frozen<list<int>>>>"),
+        ("'VectorType(FloatType, 3)'", "vector<float, 3>"),
+    ]
+    .into_iter()
+    .enumerate()
+    {
+        session.run(&format!("ALTER TABLE t ADD c{number} {given}"));
+        assert_eq!(session.table("t").column(&format!("c{number}")).unwrap().cql_type.to_string(), expected);
+        session.run(&format!("CREATE TYPE u{number} (field {given})"));
+    }
+    for (given, message) in [
+        ("list<'CounterColumnType'>", "Counters are not allowed inside collections"),
+        ("'SetType(DurationType)'", "Durations are not allowed inside sets"),
+        ("list<'ListType(Int32Type)'>", "Non-frozen collections are not allowed inside collections"),
+        ("'ReversedType(Int32Type)'", "the custom type is not supported"),
+        ("list<'DynamicCompositeType(a => UTF8Type)'>", "the custom type is not supported"),
+    ] {
+        assert_refused(&mut session, &format!("ALTER TABLE t ADD wrong {given}"), INVALID, message);
+    }
+}
