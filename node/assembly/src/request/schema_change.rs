@@ -8,7 +8,7 @@ use starling_catalog::auth::Grants;
 use starling_catalog::auth::needed::check_schema_change;
 use starling_catalog::schema::change::{ChangeContext, SchemaEffect};
 use starling_cluster::{ChangeError, ChangeRequest, Metadata};
-use starling_cql_lite::ast::{QualifiedName, Statement};
+use starling_cql_lite::ast::{Constant, ConstantKind, Position, QualifiedName, Statement, TableChange, Term, TermKind};
 use starling_cql_lite::protocol::error::CqlError;
 use starling_ring::ConsistencyLevel;
 use uuid::Uuid;
@@ -37,6 +37,7 @@ impl QueryProcessor {
         let slot = effect.clone();
         let datacenters: BTreeMap<String, usize> =
             view.topology().datacenters().iter().map(|d| (d.name.clone(), d.members.len())).collect();
+        let statement = with_time_of_drop(statement, self.context.platform.wall_us());
         let summary = summary(&statement, keyspace.as_deref());
         let is_truncation = matches!(*statement, Statement::Truncate(_));
         let may_lose_tables =
@@ -78,6 +79,18 @@ impl QueryProcessor {
         self.log.change(request, Box::new(listener));
         Ok(())
     }
+}
+
+/// Gives an ALTER TABLE ... DROP without USING TIMESTAMP the present time, for the record of dropped columns.
+fn with_time_of_drop(mut statement: Arc<Statement>, now_us: i64) -> Arc<Statement> {
+    if matches!(*statement, Statement::AlterTable(_))
+        && let Statement::AlterTable(alter) = Arc::make_mut(&mut statement)
+        && let TableChange::Drop { timestamp: timestamp @ None, .. } = &mut alter.change
+    {
+        let now = Constant { kind: ConstantKind::Integer, text: now_us.to_string() };
+        *timestamp = Some(Term { kind: TermKind::Constant(now), position: Position::default() });
+    }
+    statement
 }
 
 /// Describes a statement for people who read the log.

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use starling_cql_lite::ast::{AlterTable, ColumnDefinition, Identifier, Property, TableChange};
+use starling_cql_lite::ast::{AlterTable, ColumnDefinition, Identifier, Property, TableChange, Term, TermKind};
 use starling_cql_lite::protocol::error::CqlError;
 
 use super::change::{ChangeType, SchemaOutcome, target_keyspace, with_table};
@@ -33,9 +33,8 @@ pub(super) fn alter(
     let mut warnings = Vec::new();
     match &alter.change {
         TableChange::Add { if_not_exists, columns } => add(&mut table, &owner.types, columns, *if_not_exists, masks)?,
-        // USING TIMESTAMP is in schemas that are dumped from Cassandra. All values of the column are dropped regardless.
-        TableChange::Drop { if_exists, columns, timestamp: _ } => {
-            drop(&mut table, columns, *if_exists)?;
+        TableChange::Drop { if_exists, columns, timestamp } => {
+            drop(&mut table, columns, *if_exists, timestamp.as_ref())?;
             compact_storage::check_after_drop(before, &table)?;
         }
         TableChange::Rename { if_exists, names } => rename(&mut table, names, *if_exists)?,
@@ -110,15 +109,22 @@ fn add(
 
 /// Drops columns. The id of a dropped column is never used again, so that its old values stay hidden even if a column
 /// with the same name is added later.
-fn drop(table: &mut Table, columns: &[Identifier], if_exists: bool) -> Result<(), CqlError> {
+///
+/// All values are dropped, whatever the `timestamp` is: it only goes into the record of dropped columns. A node adds its own time to
+/// a client's statement that has none.
+fn drop(table: &mut Table, columns: &[Identifier], if_exists: bool, timestamp: Option<&Term>) -> Result<(), CqlError> {
+    let dropped_us = timestamp.map(microseconds).transpose()?;
     let names: BTreeSet<&str> = columns.iter().map(|column| column.name.as_str()).collect();
     for name in names {
-        match table.column(name) {
+        match table.column(name).cloned() {
             Some(column) if column.kind.is_primary_key() => {
                 return Err(invalid(format!("Cannot drop PRIMARY KEY column {name}")));
             }
-            Some(_) => {
+            Some(column) => {
                 check_not_indexed(table, name, "drop")?;
+                if let Some(dropped_us) = dropped_us {
+                    table.note_dropped(&column, dropped_us);
+                }
                 if table.is_counter() {
                     table.dropped_counters.insert(name.to_owned());
                 }
@@ -134,6 +140,11 @@ fn drop(table: &mut Table, columns: &[Identifier], if_exists: bool) -> Result<()
         }
     }
     Ok(())
+}
+
+fn microseconds(timestamp: &Term) -> Result<i64, CqlError> {
+    let number = if let TermKind::Constant(constant) = &timestamp.kind { constant.text.parse().ok() } else { None };
+    number.ok_or_else(|| invalid(format!("Invalid timestamp {timestamp}")))
 }
 
 fn rename(table: &mut Table, names: &[(Identifier, Identifier)], if_exists: bool) -> Result<(), CqlError> {

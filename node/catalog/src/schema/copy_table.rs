@@ -42,6 +42,7 @@ pub(super) fn copy(
         dropped_counters: BTreeSet::new(),
         ..target.types.resolve_columns(source).map_err(invalid)?
     };
+    table.forget_dropped();
     counters::check_options(&table)?;
     let mut warnings = table_options::warnings(&properties, &table.options);
     if !copy.with_indexes {

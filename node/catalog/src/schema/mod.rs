@@ -16,6 +16,7 @@ mod counters;
 pub mod create_statement;
 pub(crate) mod create_table;
 mod delta;
+mod dropped;
 pub(crate) mod error;
 mod given_property;
 mod index;
@@ -45,6 +46,7 @@ pub use compact_storage::EMPTY_TYPE;
 pub use companion::Companion;
 pub use constraint::{Comparison, Constraint, Pattern};
 pub use delta::SchemaDelta;
+pub use dropped::DroppedColumn;
 pub use index::{Analyzer, Index, IndexClass, IndexTarget, SasiMode};
 pub use mask::{ColumnMask, MaskFunctions};
 pub use speculative_retry::SpeculativeRetry;
@@ -126,7 +128,7 @@ pub struct TableOptions {
     /// `default_time_to_live` in seconds; 0 if rows do not expire.
     pub default_ttl_s: u32,
     /// Other options that differ from their defaults, as CQL text by name. Most of them are only stored and shown
-    /// (compaction, caching, ...).
+    /// (compaction, caching, ...). The record of the table's [dropped columns](Table::dropped_columns) is kept here too.
     pub texts: BTreeMap<String, String>,
 }
 

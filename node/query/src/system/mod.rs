@@ -91,6 +91,7 @@ pub fn rows(table: &Table, view: &ClusterView<'_>) -> Vec<Partition> {
         ("system_schema", "keyspaces") => schema_rows::keyspaces(view.schema, &mut builder),
         ("system_schema", "tables") => schema_rows::tables(view.schema, &mut builder),
         ("system_schema", "column_masks") => schema_rows::column_masks(view.schema, &mut builder),
+        ("system_schema", "dropped_columns") => schema_rows::dropped_columns(view.schema, &mut builder),
         ("system_schema", "indexes") => schema_rows::indexes(view.schema, &mut builder),
         ("system_schema", "types") => schema_rows::types(view.schema, &mut builder),
         ("system_schema", "columns") => schema_rows::columns(view.schema, &mut builder),

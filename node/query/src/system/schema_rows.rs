@@ -9,7 +9,7 @@ use starling_catalog::system::is_virtual_only;
 use starling_cql_lite::types::CqlType;
 
 use super::partitions::PartitionsBuilder;
-use super::wire::{boolean, double, int, list, position, text, text_map, text_set, uuid};
+use super::wire::{boolean, double, int, list, position, text, text_map, text_set, timestamp, uuid};
 
 /// `system_schema.keyspaces`.
 pub fn keyspaces(schema: &Schema, builder: &mut PartitionsBuilder<'_>) {
@@ -34,6 +34,22 @@ pub fn columns(schema: &Schema, builder: &mut PartitionsBuilder<'_>) {
     for table in listed(schema).flat_map(|keyspace| keyspace.tables.values()) {
         for column in &table.listed_columns() {
             builder.row(column_row(table, column));
+        }
+    }
+}
+
+/// `system_schema.dropped_columns`.
+pub fn dropped_columns(schema: &Schema, builder: &mut PartitionsBuilder<'_>) {
+    for table in listed(schema).flat_map(|keyspace| keyspace.tables.values()) {
+        for column in table.dropped_columns() {
+            builder.row([
+                ("keyspace_name", text(&table.keyspace)),
+                ("table_name", text(&table.name)),
+                ("column_name", text(column.name)),
+                ("dropped_time", timestamp(column.dropped_us / 1_000)),
+                ("kind", text(column.kind)),
+                ("type", text(column.type_name)),
+            ]);
         }
     }
 }

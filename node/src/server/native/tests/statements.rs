@@ -223,6 +223,36 @@ async fn one_key_in_several_tables_of_a_keyspace_is_one_partition_of_a_batch() {
 }
 
 #[tokio::test]
+async fn dropped_columns_are_listed() {
+    let served = serve(NodeConfig::default()).await;
+    let mut client = served.client().await;
+    for cql in [
+        "CREATE TYPE ks.pair (a int, b text)",
+        "CREATE TABLE ks.d (k int, c int, \"A b\" int, s set<text> static, p list<frozen<pair>>, PRIMARY KEY (k, c))",
+        "ALTER TABLE ks.d DROP (\"A b\", p)",
+        "ALTER TABLE ks.d DROP s USING TIMESTAMP 5000",
+        "ALTER TABLE ks.d ADD s int",
+        "ALTER TABLE ks.d WITH comment = 'other options'",
+        "DROP TYPE ks.pair",
+        "CREATE TABLE ks.copy LIKE ks.d",
+    ] {
+        client.query(cql).await;
+    }
+    let mut listed = async |filter: &str| {
+        let from = "FROM system_schema.dropped_columns WHERE keyspace_name = 'ks'";
+        let cql = format!("SELECT table_name, column_name, kind, type {from} AND {filter} ALLOW FILTERING");
+        let Response::Rows(rows) = client.query(&cql).await else { panic!("no rows") };
+        let texts = rows.rows.iter().flatten().flatten().map(|cell| String::from_utf8_lossy(cell));
+        texts.collect::<Vec<_>>().join("|")
+    };
+    assert_eq!(listed("dropped_time = 5").await, "d|s|static|set<text>");
+    assert_eq!(
+        listed("dropped_time > '2020-01-01'").await,
+        "d|A b|regular|int|d|p|regular|list<frozen<tuple<int, text>>>"
+    );
+}
+
+#[tokio::test]
 async fn dropping_a_nonexistent_object_succeeds_only_with_if_exists() {
     let served = serve(NodeConfig::default()).await;
     let mut client = served.client().await;
