@@ -7,7 +7,7 @@ use starling_cql_lite::types::CqlType;
 use super::create_statement::{create_index, create_keyspace, create_table, create_type};
 use super::error::invalid;
 use super::name::quote_name;
-use super::{Index, Keyspace, Schema, Table};
+use super::{Column, Index, Keyspace, Schema, Table};
 
 /// The result of DESCRIBE CLUSTER.
 #[derive(Clone, Copy, Debug)]
@@ -196,7 +196,18 @@ fn keyspace_row(keyspace: &Keyspace) -> Vec<String> {
 }
 
 fn type_row(keyspace: &Keyspace, name: &str, user_type: &CqlType) -> Vec<String> {
-    row(&keyspace.name, "type", name, Some(create_type(&keyspace.name, user_type)))
+    let mut described = user_type.clone();
+    // ALTER TYPE can add a collection that is not frozen, but CREATE TABLE refuses such a type for a column that is not frozen. A
+    // field is stored as one value in any case, so the frozen collection means the same.
+    let is_open = |column: &Column| matches!(&column.cql_type, CqlType::Udt { name: own, .. } if own == name);
+    if let CqlType::Udt { fields, .. } = &mut described
+        && keyspace.tables.values().any(|table| table.columns.iter().any(is_open))
+    {
+        for (_, field) in fields.iter_mut().filter(|(_, field)| field.is_multi_cell()) {
+            *field = field.clone().freeze();
+        }
+    }
+    row(&keyspace.name, "type", name, Some(create_type(&keyspace.name, &described)))
 }
 
 fn index_row(table: &Table, index: &Index) -> Vec<String> {

@@ -31,6 +31,27 @@ fn what_is_described_can_be_made_again() {
 }
 
 #[test]
+fn a_type_that_got_a_collection_after_its_use_can_be_made_again() {
+    let mut session = Session::new();
+    for cql in [
+        "CREATE TYPE u (a int)",
+        "CREATE TYPE w (l list<int>)",
+        "CREATE TABLE t (k int PRIMARY KEY, v u, f frozen<w>)",
+        "ALTER TYPE u ADD z list<int>",
+        "ALTER TYPE u ADD m map<int, frozen<set<int>>>",
+    ] {
+        session.run(cql);
+    }
+    let rows = session.describe("DESCRIBE SCHEMA").unwrap();
+    let mut again = Session { schema: Schema::empty(), statements: 0, datacenters: session.datacenters.clone() };
+    for row in &rows {
+        again.run(&row[3]);
+    }
+    assert_eq!(again.describe("DESCRIBE SCHEMA").unwrap(), rows);
+    assert!(session.describe("DESCRIBE TYPE w").unwrap()[0][3].contains(" l list<int>"), "other types stay as written");
+}
+
+#[test]
 fn collections_that_are_not_frozen_are_described_after_the_other_columns() {
     let mut session = Session::new();
     session
