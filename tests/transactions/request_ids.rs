@@ -48,6 +48,35 @@ fn a_retry_through_another_node_repeats_the_first_outcome() {
     assert!(was_applied(&run(&cluster, 3, 6, &insert(20))), "a new id is a new request");
 }
 
+/// The row is larger than `max_mutation_size`, so an outcome that had all of it could not be written.
+#[test]
+fn a_false_condition_does_not_store_a_large_row() {
+    let mut cluster = Cluster::new("request-ids-large");
+    let mut node = cluster.prepare(&[]);
+    node.set_environment("STARLING_MAX_MUTATION_SIZE", "1MiB");
+    cluster.add_prepared(node);
+    let large = "x".repeat(700_000);
+    let setup = [
+        "CREATE KEYSPACE ks WITH replication = {'class': 'SimpleStrategy', 'replication_factor': 1}".to_owned(),
+        "CREATE TABLE ks.t (k int PRIMARY KEY, version int, unset int, a text, b map<int, text>)".to_owned(),
+        format!("UPDATE ks.t SET version = 1, a = '{large}' WHERE k = 1"),
+        format!("UPDATE ks.t SET b = {{1: '{large}', 2: ''}} WHERE k = 1"),
+        format!("UPDATE ks.t SET b = {{1: '{large}', 2: ''}} WHERE k = 2"),
+    ];
+    setup.iter().for_each(|statement| _ = run(&cluster, 0, 0, statement));
+    // In the second row, only a column that the result does not show makes the row exist.
+    for (id, condition) in [(1, "k = 1 IF version = 2"), (2, "k = 2 IF unset = 2")] {
+        let update = format!("UPDATE ks.t SET version = 3 WHERE {condition}");
+        let first = run(&cluster, 0, id, &update);
+        assert!(!was_applied(&first) && first[0].len() == 2, "{first:?}");
+        assert_eq!(run(&cluster, 0, id, &update), first);
+    }
+    let insert = "INSERT INTO ks.t (k) VALUES (1) IF NOT EXISTS";
+    assert_eq!(run(&cluster, 0, 3, insert)[0].len(), 6);
+    let retried = run(&cluster, 0, 3, insert);
+    assert!(!was_applied(&retried) && retried[0].len() == 1, "the values are too large to be kept");
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_request_without_a_quorum_can_be_repeated_once_the_quorum_is_back() {
     let mut cluster = three_nodes("request-ids-quorum", 3, &TABLES);

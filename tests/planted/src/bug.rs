@@ -230,7 +230,7 @@ bugs! {
     /// A sweep keeps the code of a vector that was replaced.
     KeepOldCode = "keep-old-code", Indexes, Interleaving, "vector search: a row is ranked by its old vector";
     /// A replica that has not learned of ALTER TYPE ADD indexes a value with the new field under a term that no lookup asks for.
-    IndexTermsOfOlderType = "index-terms-of-older-type", Indexes, Interleaving, "index: a write is newer than the schema";
+    IndexTermsOfOlderType = "index-terms-of-older-type", Mixed, Interleaving, "index: a write is newer than the schema";
 }
 
 impl Bug {

@@ -26,6 +26,10 @@ use crate::request::shard::Ended;
 use crate::request::turn::WorkBatch;
 use crate::traces::TraceKey;
 
+/// Maximum size of the values that are stored with the request id of a false condition, in bytes. If they are larger, a retry
+/// answers only that the write was not applied.
+const SHOWN_BYTES_MAX: usize = 64 << 10;
+
 /// What a transaction is for.
 pub(super) enum Purpose {
     /// A conditional write. `now_s` is the client's time for TTLs, if it has sent one.
@@ -218,6 +222,11 @@ impl Proposer {
                 };
                 let record = |id| match &outcome {
                     Outcome::Applied(_) if *covers_level => round.record(id, &Outcome::Applied(None)),
+                    Outcome::Rejected(data, _) => {
+                        let shown = Some(write.shown_part(data, *now_s))
+                            .filter(|shown| shown.encode().len() <= SHOWN_BYTES_MAX);
+                        round.record(id, &Outcome::Rejected(shown.unwrap_or_default(), *now_s))
+                    }
                     outcome => round.record(id, outcome),
                 };
                 let mutations = mutation.into_iter().chain(request_id.map(record).transpose()?).collect();

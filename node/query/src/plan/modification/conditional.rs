@@ -168,15 +168,25 @@ impl ConditionalWrite {
         let Some(partition) = rejected_on.and_then(|current| self.visible(current, now_s)) else {
             return Ok(conditional_result::only_applied(rejected_on.is_none()));
         };
-        let rejection = Rejection {
+        self.rejection().result(&partition, now_s)
+    }
+
+    /// The data of a rejection without the values that [`ConditionalWrite::result`] does not show. It gives the same result.
+    pub fn shown_part(&self, rejected_on: &ReadResult, now_s: i64) -> ReadResult {
+        let mut data = rejected_on.clone();
+        data.partitions.iter_mut().for_each(|partition| self.rejection().remove_hidden_values(partition, now_s));
+        data
+    }
+
+    fn rejection(&self) -> Rejection<'_> {
+        Rejection {
             info: &self.info,
             statements: self.steps.iter().map(|step| &*step.modification).collect(),
             rows: self.expectations.rows().map(|row| &row[..]).collect(),
             is_batch: self.is_batch,
             is_masked: self.is_masked,
             now_us: self.now_us,
-        };
-        rejection.result(&partition, now_s)
+        }
     }
 
     /// The partition without the cells of dropped columns.

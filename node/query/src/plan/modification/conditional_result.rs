@@ -5,7 +5,8 @@ use starling_catalog::schema::ColumnKind;
 use starling_cql_lite::protocol::error::CqlError;
 use starling_cql_lite::types::CqlType;
 use starling_storage::live::{is_live, live_rows, live_static_row};
-use starling_storage::model::{Partition, Row};
+use starling_storage::model::{Cell, CellContent, ColumnId, Partition, Row};
+use starling_storage::stub::is_stub;
 
 use super::condition::Precondition;
 use super::statement::Modification;
@@ -108,6 +109,24 @@ impl Rejection<'_> {
         let columns: Vec<ResultColumn> = std::iter::once(applied_column()).chain(described).collect();
         let page = Page { width: columns.len(), cells, paging_state: None };
         Ok((columns, page))
+    }
+
+    /// Shrinks each column that the result does not show to one live cell with an empty value. That cell may be all that makes its
+    /// row exist.
+    pub fn remove_hidden_values(&self, partition: &mut Partition, now_s: i64) {
+        let shown: Vec<ColumnId> = self.shown_columns().into_iter().map(|index| self.info.column(index).id).collect();
+        let rows = partition.static_row.iter_mut().chain(partition.rows.iter_mut().map(|(_, row)| row));
+        for data in rows.flat_map(|row| &mut row.columns).filter(|data| !shown.contains(&data.column)) {
+            let emptied = data.cells.drain(..).find_map(|cell| match cell.content {
+                CellContent::Live { expiry, .. }
+                    if expiry.is_none_or(|expiry| !is_stub(&expiry) && now_s < expiry.expires_at_s) =>
+                {
+                    Some(Cell { content: CellContent::Live { value: Bytes::new(), expiry }, ..cell })
+                }
+                _ => None,
+            });
+            data.cells.extend(emptied);
+        }
     }
 
     fn preconditions(&self) -> impl Iterator<Item = &Precondition> {
