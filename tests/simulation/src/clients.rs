@@ -52,6 +52,8 @@ pub enum ClientOperation {
     Administering,
     /// A write or a page of a query on a table with indexes.
     Indexing,
+    /// A plain read or write that its workload remembers.
+    Plain,
 }
 
 impl ClientOperation {
@@ -71,6 +73,7 @@ impl ClientOperation {
                 | ClientOperation::Misleading
                 | ClientOperation::Transacting
                 | ClientOperation::Indexing
+                | ClientOperation::Plain
         )
     }
 }

@@ -19,6 +19,8 @@ pub enum Feature {
     Transactions,
     /// Queries by index, while indexes are created and dropped.
     Indexes,
+    /// Rows on a bare local quorum.
+    LocalQuorums,
     /// Plain and conditional writes on the same rows.
     PlainAndConditional,
     /// ALTER TYPE of an indexed column.

@@ -277,9 +277,9 @@ impl World {
         operation: ClientOperation,
         response: Option<&ClientResponse>,
     ) -> Option<String> {
-        use ClientOperation::{Administering, Indexing, Setup, Thinking, Transacting};
+        use ClientOperation::{Administering, Indexing, Plain, Setup, Thinking, Transacting};
         match operation {
-            Thinking | Setup { .. } | Transacting | Indexing | Administering => None,
+            Thinking | Setup { .. } | Transacting | Indexing | Plain | Administering => None,
             ClientOperation::Replicating => {
                 self.has_replicas |= self.write_outcome(15, 0, response, ddl::outcome) == Outcome::Acknowledged;
                 None

@@ -13,10 +13,13 @@ use starling_storage::store::Store;
 
 use crate::features::Feature;
 use crate::oracle::snapshots::{self, Held};
+use crate::transactions::{Envelope, Step, Treatment};
 use crate::world::{Event, Phase, World};
 
 /// Interval between checks whether all nodes have their checkpoints, in microseconds.
 const POLL_INTERVAL_US: u64 = 50_000;
+/// A node learns of a snapshot up to so many microseconds late.
+const LATE_US_MAX: u64 = 3_000_000;
 
 /// Progress of a snapshot.
 #[derive(Debug)]
@@ -67,8 +70,19 @@ impl World {
         }
         self.snapshots.push(SnapshotRun::Requested { node, life: self.machines[node].lives, floors, outcome });
         self.snapshot_requests_us.push(self.now());
+        if self.shape.mix.is_some() && !self.random.one_in(4) {
+            let late = self.random.below(self.machines.len() as u64) as usize;
+            self.late_for_snapshot = Some((late, self.now() + self.random.below(LATE_US_MAX))).filter(|_| late != node);
+        }
         self.after(POLL_INTERVAL_US, Event::PollSnapshot { number });
         self.carry_out(node);
+    }
+
+    /// Keeps the epoch log from the node that is to take its checkpoint late.
+    pub(crate) fn treat_for_snapshots(&self, message: &Envelope) -> Option<Treatment> {
+        let (late, until_us) = self.late_for_snapshot?;
+        (message.step == Step::Log && message.to == late && self.now() < until_us)
+            .then(|| Treatment::Delay(until_us - self.now()))
     }
 
     /// Checks whether a snapshot is complete, as the admin API does, and if so what it contains.

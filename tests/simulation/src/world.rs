@@ -218,6 +218,8 @@ pub struct World {
     pub(crate) snapshots: Vec<SnapshotRun>,
     /// When each snapshot was requested, in simulated microseconds.
     pub(crate) snapshot_requests_us: Vec<u64>,
+    /// The node that learns of the last snapshot late, and when it does, in simulated microseconds.
+    pub(crate) late_for_snapshot: Option<(usize, u64)>,
     pub(crate) join_triggers: Vec<JoinTrigger>,
     pub(crate) moved_ranges: MovedRanges,
     pub(crate) next_request: u64,
@@ -302,6 +304,7 @@ impl World {
             last_timestamp: 0,
             snapshots: Vec::new(),
             snapshot_requests_us: Vec::new(),
+            late_for_snapshot: None,
             join_triggers: Vec::new(),
             moved_ranges: MovedRanges::default(),
             next_request: 0,

@@ -126,7 +126,7 @@ impl World {
             Some(rule) => rule(&envelope),
             None => match self.shape.focus.filter(|_| self.phase == Phase::Faults && !self.shape.is_short()) {
                 Some(focus) => focus.treat(&mut self.random, &envelope),
-                None => self.treat_for_workloads(&envelope),
+                None => self.treat_for_snapshots(&envelope).unwrap_or_else(|| self.treat_for_workloads(&envelope)),
             },
         };
         if treatment != Treatment::Deliver {

@@ -3,6 +3,7 @@
 //! To add a workload, implement [`Workload`] and add a row to [`WORKLOADS`]. The scenario `mixed` then runs it together with
 //! all other workloads, operations and faults.
 
+mod names;
 mod orders;
 mod presets;
 mod replication;
@@ -37,6 +38,7 @@ pub(crate) const WORKLOADS: &[Draw] = &[
     WideLoad::drawn,
     TransactionLoad::drawn,
     IndexLoad::drawn,
+    names::Names::drawn,
     orders::Orders::drawn,
     user_types::UserTypes::drawn,
     replication::Replication::drawn,

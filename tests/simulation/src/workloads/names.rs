@@ -1,0 +1,118 @@
+//! Rows that are written once at LOCAL_QUORUM, and are read once, much later, in the same datacentre. One node misses the writes and
+//! their hints, and no read repairs it, so each row stays on a bare quorum while ranges move.
+
+use std::collections::BTreeMap;
+
+use starling_assembly::client::{ClientRequest, ClientResponse, Parameters};
+use starling_query::plan::BoundValues;
+use starling_ring::ConsistencyLevel::LocalQuorum;
+
+use super::Workload;
+use crate::clients::{self, ClientOperation};
+use crate::features::Feature;
+use crate::oracle::Outcome;
+use crate::random::Random;
+use crate::shape::Shape;
+use crate::transactions::{Envelope, Step, Treatment};
+use crate::world::{Phase, World};
+
+/// Maximum number of rows that are read in the end.
+const FINAL_READS: usize = 10;
+
+/// A row, and the datacentre that uses it.
+#[derive(Clone, Copy)]
+struct Name {
+    key: i64,
+    datacenter: usize,
+}
+
+enum Task {
+    Writing(Name),
+    Reading(Name),
+}
+
+#[derive(Default)]
+pub(super) struct Names {
+    /// The node that misses writes.
+    stale: usize,
+    tasks: BTreeMap<usize, Task>,
+    /// The rows that were acknowledged, and are not read yet.
+    unread: Vec<Name>,
+    last_key: i64,
+    /// The number of final reads that have succeeded.
+    checked: usize,
+}
+
+impl Names {
+    pub fn drawn(random: &mut Random, shape: &mut Shape) -> (Box<dyn Workload>, usize) {
+        (Box::new(Names { stale: random.below(shape.nodes as u64) as usize, ..Names::default() }), 2)
+    }
+
+    fn draw(&mut self, world: &mut World, datacenter: usize) -> Option<Task> {
+        if world.phase == Phase::Faults && !world.random.one_in(3) {
+            self.last_key += 1;
+            return Some(Task::Writing(Name { key: self.last_key, datacenter }));
+        }
+        let is_reading = world.phase == Phase::Faults || world.phase == Phase::Final && !self.is_done(world);
+        let oldest = self.unread.iter().position(|name| name.datacenter == datacenter).filter(|_| is_reading)?;
+        Some(Task::Reading(self.unread.remove(oldest)))
+    }
+}
+
+impl Workload for Names {
+    fn feature(&self) -> Feature {
+        Feature::LocalQuorums
+    }
+
+    fn setup(&self, _: &Shape) -> Vec<String> {
+        vec!["CREATE TABLE sim.names (k bigint PRIMARY KEY)".into()]
+    }
+
+    fn step(&mut self, world: &mut World, client: usize) {
+        let Some(node) = world.pick_node(client).filter(|_| !world.skips_operation()) else {
+            return world.idle(client);
+        };
+        let Some(task) = self.draw(world, node % world.shape.datacenters) else { return world.idle(client) };
+        let text = match task {
+            Task::Writing(name) => format!("INSERT INTO sim.names (k) VALUES ({})", name.key),
+            Task::Reading(name) => format!("SELECT k FROM sim.names WHERE k = {}", name.key),
+        };
+        self.tasks.insert(client, task);
+        let parameters = Parameters::new(LocalQuorum, BoundValues::NONE);
+        world.send_statement(client, node, ClientOperation::Plain, ClientRequest::Query { text, parameters });
+    }
+
+    fn answered(&mut self, world: &mut World, client: usize, _: ClientOperation, response: Option<&ClientResponse>) {
+        world.think(client);
+        match self.tasks.remove(&client) {
+            Some(Task::Writing(name)) if response.map(clients::write_outcome) == Some(Outcome::Acknowledged) => {
+                self.unread.push(name)
+            }
+            Some(Task::Reading(name)) => match response.and_then(|response| clients::read_value(response).ok()) {
+                Some(Some(_)) => self.checked += usize::from(world.phase == Phase::Final),
+                Some(None) => {
+                    world.violation(format!("a read at LOCAL_QUORUM misses the row {} of sim.names", name.key))
+                }
+                None => self.unread.push(name),
+            },
+            _ => {}
+        }
+    }
+
+    fn treat(&mut self, world: &mut World, message: &Envelope) -> Treatment {
+        // With fewer than three replicas, most writes would fail.
+        if world.phase != Phase::Faults || message.to != self.stale || message.is_answer || world.shape.replicas < 3 {
+            return Treatment::Deliver;
+        }
+        let is_writing = self.tasks.values().any(|task| matches!(task, Task::Writing(_)));
+        if message.step == Step::Hint || message.step == Step::Write && is_writing {
+            Treatment::Drop
+        } else {
+            Treatment::Deliver
+        }
+    }
+
+    fn is_done(&self, _: &World) -> bool {
+        self.checked >= FINAL_READS || self.unread.is_empty() && self.tasks.is_empty()
+    }
+}
