@@ -25,6 +25,7 @@ mod dispatcher;
 pub mod file_latency;
 mod logged_batch;
 pub mod metrics;
+mod newer_data;
 mod parked;
 pub mod partition;
 pub mod prepared;

@@ -22,6 +22,7 @@ use super::call::ClientCall;
 use super::client::{ClientResponse, ColumnMetadata, RowsMetadata};
 use super::coordinator::Coordinator;
 use super::metrics::Locality;
+use super::newer_data::retryable_if_newer;
 use super::serial_page::{SerialPage, Version};
 use super::shard::{Ended, InFlight, Shard};
 use super::transaction::check_format;
@@ -444,7 +445,7 @@ impl Coordinator {
                 match (outcome.and_then(|()| rows(&mut progress, descriptions)), warnings) {
                     (Ok(rows), None) => run.call.respond(context, rows),
                     (Ok(rows), Some(warnings)) => run.call.respond(context, rows.with_warnings(warnings)),
-                    (Err(error), _) => run.call.fail(context, error),
+                    (Err(error), _) => run.call.fail(context, retryable_if_newer(error)),
                 }
             }
             Purpose::Lists(pending, level) => match outcome {

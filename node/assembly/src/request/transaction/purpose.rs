@@ -20,6 +20,7 @@ use crate::context::Context;
 use crate::request::call::ClientCall;
 use crate::request::client::{ClientResponse, ColumnMetadata, RowsMetadata};
 use crate::request::counter::CounterCall;
+use crate::request::newer_data::retryable_if_newer;
 use crate::request::read::ReadRun;
 use crate::request::serial_page::Version;
 use crate::request::shard::Ended;
@@ -184,7 +185,7 @@ impl Proposer {
             }
             Err(error) => {
                 self.release(&round, is_clean, turn);
-                return self.fail(round.transaction, error, turn);
+                return self.fail(round.transaction, retryable_if_newer(error), turn);
             }
         };
         if mutations.is_empty() && is_clean && !matches!(round.transaction.purpose, Purpose::Finish) {
