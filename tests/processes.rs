@@ -22,6 +22,7 @@ mod kubernetes;
 mod lifecycle;
 mod log;
 mod membership;
+mod memory;
 mod metrics;
 mod migration;
 mod operators;

@@ -8,7 +8,7 @@ use bytes::{Bytes, BytesMut};
 use starling_cql_lite::protocol::CqlError;
 use starling_cql_lite::protocol::client::{Response, encode_request_with_payload};
 use starling_cql_lite::protocol::payload::Payload;
-use starling_cql_lite::protocol::request::{QueryParameters, Request};
+use starling_cql_lite::protocol::request::{BoundValue, QueryParameters, Request};
 use starling_ring::ConsistencyLevel;
 
 use crate::harness::{HANG_GUARD, take_response};
@@ -66,7 +66,14 @@ impl Client {
 
     /// Runs a statement.
     pub fn query(&mut self, cql: &str, level: ConsistencyLevel) -> Result<Cells, Failure> {
-        match self.ask(&Request::Query { query: cql, parameters: QueryParameters::new(level) }) {
+        self.query_bound(cql, &[], level)
+    }
+
+    /// Runs a statement with values for its markers, in wire format.
+    pub fn query_bound(&mut self, cql: &str, values: &[&[u8]], level: ConsistencyLevel) -> Result<Cells, Failure> {
+        let values = values.iter().map(|value| BoundValue::Bytes(value)).collect();
+        let parameters = QueryParameters { values, ..QueryParameters::new(level) };
+        match self.ask(&Request::Query { query: cql, parameters }) {
             Ok(Response::Error(error)) => Err(Failure::Error(error)),
             Ok(Response::Rows(rows)) => Ok(rows.rows),
             Ok(_) => Ok(Vec::new()),

@@ -7,6 +7,7 @@ use std::sync::{Arc, OnceLock, Weak, mpsc};
 use std::time::Duration;
 
 use bytes::Bytes;
+use parking_lot::Mutex;
 use starling_ring::Token;
 use starling_storage::engine::memory::{MemoryEngine, MemorySettings};
 use starling_storage::engine::{Batch, Durability, Engine, EngineError, EngineSize, Snapshot, Space};
@@ -29,10 +30,14 @@ const BATCH_BYTES_MAX: usize = 5 << 20;
 struct MeasuringEngine {
     inner: MemoryEngine,
     largest_bytes: AtomicUsize,
+    /// Runs once, before the next batch is written.
+    before_write: Mutex<Option<Box<dyn FnOnce() + Send>>>,
 }
 
 impl Engine for MeasuringEngine {
     fn write(&self, batch: Batch, durability: Durability) -> Result<(), EngineError> {
+        let before_write = self.before_write.lock().take();
+        before_write.into_iter().for_each(|run| run());
         self.largest_bytes.fetch_max(batch.size_bytes(), Relaxed);
         self.inner.write(batch, durability)
     }
@@ -78,7 +83,8 @@ impl Terms for Elements {
 
 fn new_store() -> (Arc<MeasuringEngine>, Store) {
     let inner = MemoryEngine::new(MemorySettings { seed: 1, flush_one_in: 0, compact_one_in: 0 });
-    let engine = Arc::new(MeasuringEngine { inner, largest_bytes: AtomicUsize::new(0) });
+    let engine =
+        Arc::new(MeasuringEngine { inner, largest_bytes: AtomicUsize::new(0), before_write: Mutex::default() });
     (engine.clone(), open(&(engine as Arc<dyn Engine>)))
 }
 
@@ -232,4 +238,23 @@ fn a_write_during_the_check_of_its_row_does_not_wait_and_keeps_its_entry() {
         settle(&store, NOW_S + 20);
         assert_is_exact(&store, 1);
     }
+}
+
+#[test]
+fn a_sweep_that_begins_during_a_commit_removes_what_that_commit_makes_stale() {
+    let (engine, store) = new_store();
+    let store = Arc::new(store);
+    define(&store, Arc::new(Elements));
+    store.commit(&[set_of(b"key", 1..2, 10)], Durability::NoSync).unwrap();
+    settle(&store, NOW_S);
+    let (sweeping, (sender, receiver)) = (store.clone(), mpsc::channel());
+    *engine.before_write.lock() = Some(Box::new(move || {
+        let sweep = std::thread::spawn(move || settle(&sweeping, NOW_S + 10));
+        // A sweep that does not wait for the commit ends meanwhile.
+        std::thread::sleep(Duration::from_millis(100));
+        sender.send(sweep).unwrap();
+    }));
+    store.commit(&[set_of(b"key", 2..3, 20)], Durability::NoSync).unwrap();
+    receiver.recv().unwrap().join().unwrap();
+    assert_is_exact(&store, 1);
 }

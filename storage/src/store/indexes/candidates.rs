@@ -15,7 +15,7 @@ use super::values::{Place, TableScan, Values, key_after};
 use super::vectors::Nearest;
 use super::walk::{EntryWalk, Hits, Wanted};
 use crate::engine::Snapshot;
-use crate::index::{IndexId, Lookup, Source, TermRange, UNKNOWN_TERM};
+use crate::index::{IndexId, Lookup, Source};
 use crate::model::ReadResult;
 use crate::store::read::EngineRead;
 use crate::store::{Indexer, Refusal, StoreError};
@@ -58,10 +58,7 @@ impl Indexer {
         let has_entries = is_covered && !definition.is_vector;
         let values = Values::new(&*snapshot, &self.shared.filter, &definition);
         let wanted = match lookup {
-            Lookup::Ranges(ranges) if definition.has_unknown_terms() => {
-                Wanted::ranges(&[&ranges[..], &[TermRange::only(UNKNOWN_TERM)]].concat())
-            }
-            Lookup::Ranges(ranges) => Wanted::ranges(ranges),
+            Lookup::Ranges(ranges) => Wanted::ranges(ranges, definition.has_unknown_terms()),
             Lookup::Containing(part) => Wanted::Containing(part.clone()),
             Lookup::Nearest { .. } if read.rows_max.is_some() => return Ok(None),
             Lookup::Nearest { vector, similarity } => {

@@ -179,6 +179,9 @@ impl Indexer {
         (schedule.swept_s, schedule.sweeps) = (Some(rules.now_s), schedule.sweeps + 1);
         if definition.is_vector {
             self.begin_packing(state)?;
+        } else {
+            // A commit in flight has counted its changes already, so this sweep has to see them.
+            self.shared.shards.wait_for_commits();
         }
         let start = if definition.is_vector { Vec::new() } else { state.index.entries().0 };
         Ok(Some(Sweep::new(start, is_full, schedule.sweeps)))

@@ -10,7 +10,7 @@ use bytes::Bytes;
 use super::keys::{self, IndexRef, TERM_BYTES_MAX, position};
 use super::state::{KeyRange, merged};
 use crate::engine::{Direction, Snapshot, Space};
-use crate::index::TermRange;
+use crate::index::{TermRange, UNKNOWN_TERM};
 use crate::key;
 use crate::store::StoreError;
 use crate::store::read::PositionedCursor;
@@ -27,8 +27,10 @@ pub(super) enum Wanted {
 }
 
 impl Wanted {
-    pub fn ranges(ranges: &[TermRange]) -> Wanted {
+    /// The terms in these ranges, and also [`UNKNOWN_TERM`] if the index can have it.
+    pub fn ranges(ranges: &[TermRange], has_unknown_terms: bool) -> Wanted {
         let mut ranges: Vec<_> = ranges.iter().filter(|range| range.contains(&range.start)).cloned().collect();
+        ranges.extend(has_unknown_terms.then(|| TermRange::only(UNKNOWN_TERM)));
         ranges.sort_unstable_by(|a, b| a.start.cmp(&b.start));
         ranges.dedup_by(|next, previous| {
             let overlaps = previous.contains(&next.start);

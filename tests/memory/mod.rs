@@ -1,0 +1,145 @@
+//! Statements that reach two limits of docs/manual/limits.md at once, on a node with the lowest `memory_limit`. Each statement
+//! succeeds within that memory or gets an error that names a limit, and the node starts again within that memory.
+
+use starling_cql_lite::protocol::CqlError;
+use starling_ring::ConsistencyLevel::One;
+
+use crate::harness::{Cluster, STREAMING_GUARD, wait_at_most};
+use crate::log::client::{Cells, Client, Failure};
+
+const LIMIT_MIB: u64 = 512;
+const KEY_BYTES_MAX: usize = 65_535;
+
+/// The first number in the short form of the tests, and the second number in the long form.
+fn scaled(short: usize, long: usize) -> usize {
+    if std::env::var_os("STARLING_FULL_TESTS").is_some() { long } else { short }
+}
+
+fn letters(count: usize) -> Vec<u8> {
+    vec![b'x'; count]
+}
+
+/// A list or set of the ints from 0 on, in wire format. With `width` 2, a map from each such int to itself.
+fn numbers(count: usize, width: usize) -> Vec<u8> {
+    let elements = (0..count as u32).flat_map(|number| [4, number].repeat(width));
+    std::iter::once(count as u32).chain(elements).flat_map(u32::to_be_bytes).collect()
+}
+
+/// A node with the table `ks.t`.
+struct SmallNode {
+    cluster: Cluster,
+    client: Client,
+}
+
+impl SmallNode {
+    fn start(name: &str, columns: &str) -> SmallNode {
+        let mut cluster = Cluster::new(name);
+        let mut node = cluster.prepare(&[]);
+        node.set_environment("STARLING_MEMORY_LIMIT", &format!("{LIMIT_MIB}MiB"));
+        for kind in ["READ", "WRITE", "RANGE"] {
+            node.set_environment(&format!("STARLING_{kind}_REQUEST_TIMEOUT"), "60s");
+        }
+        let client = Client::connect(cluster.add_prepared(node).address);
+        let mut node = SmallNode { cluster, client };
+        node.run("CREATE KEYSPACE ks WITH replication = {'class': 'SimpleStrategy', 'replication_factor': 1}", &[]);
+        node.run(&format!("CREATE TABLE ks.t ({columns})"), &[]);
+        node
+    }
+
+    fn run(&mut self, cql: &str, values: &[&[u8]]) -> Cells {
+        let rows = self.client.query_bound(cql, values, One).unwrap_or_else(|failure| panic!("{cql:.80}: {failure:?}"));
+        self.assert_is_within_limit(cql);
+        rows
+    }
+
+    fn refuse(&mut self, cql: &str, values: &[&[u8]], limit: &str) {
+        let failure = self.client.query_bound(cql, values, One).err();
+        let is_named = matches!(&failure, Some(Failure::Error(CqlError::Invalid(text))) if text.contains(limit));
+        assert!(is_named, "{cql:.80}: {failure:?}");
+        self.assert_is_within_limit(cql);
+    }
+
+    fn wait_until_built(&mut self, indexes: usize) {
+        let built = r#"SELECT index_name FROM system."IndexInfo""#;
+        wait_at_most(STREAMING_GUARD, "the indexes are built", || self.client.texts(built).len() == indexes);
+        self.assert_is_within_limit("the build");
+    }
+
+    fn assert_is_within_limit(&mut self, after: &str) {
+        let status = std::fs::read_to_string(format!("/proc/{}/status", self.cluster.node(0).pid().unwrap())).unwrap();
+        let peak = status.lines().find_map(|line| line.strip_prefix("VmHWM:")).unwrap();
+        let peak_mib = peak.split_whitespace().next().unwrap().parse::<u64>().unwrap() >> 10;
+        println!("{peak_mib} MiB after {after:.80}");
+        assert!(peak_mib < LIMIT_MIB, "{peak_mib} MiB after {after:.80}");
+    }
+
+    /// Kills the node, so that it has to replay its commit log, and counts the rows of a query.
+    fn count_after_restart(mut self, cql: &str) -> usize {
+        self.cluster.node(0).kill_and_restart();
+        self.client = Client::connect(self.cluster.address(0));
+        self.run(cql, &[]).len()
+    }
+}
+
+#[test]
+fn long_keys_with_large_indexed_collections() {
+    let mut node = SmallNode::start("memory-collections", "k text, c text, n int, s set<int>, PRIMARY KEY (k, c)");
+    node.run("CREATE INDEX ON ks.t (s)", &[]);
+    let (insert, limit) = ("INSERT INTO ks.t (k, c, s) VALUES (?, ?, ?)", "128 MiB of index entries");
+    node.refuse(insert, &[&letters(4_000), b"c", &numbers(100_000, 1)], limit);
+    node.refuse(insert, &[b"k", &letters(KEY_BYTES_MAX), &numbers(499_000, 1)], limit);
+    node.refuse(&format!("{insert} IF NOT EXISTS"), &[&letters(4_000), b"c", &numbers(100_000, 1)], limit);
+    node.run(insert, &[&letters(4_000), b"c", &numbers(32_000, 1)]);
+    node.run(insert, &[&letters(KEY_BYTES_MAX), &letters(KEY_BYTES_MAX), &numbers(1_000, 1)]);
+    assert_eq!(node.count_after_restart("SELECT n FROM ks.t WHERE s CONTAINS 999"), 2);
+}
+
+#[test]
+fn an_index_is_built_over_long_keys_with_large_collections() {
+    let mut node = SmallNode::start("memory-build", "k text PRIMARY KEY, n int, s set<int>");
+    node.run("INSERT INTO ks.t (k, s) VALUES (?, ?)", &[&letters(4_000), &numbers(scaled(100_000, 499_000), 1)]);
+    node.run("CREATE INDEX ON ks.t (s)", &[]);
+    node.wait_until_built(1);
+    assert_eq!(node.count_after_restart("SELECT n FROM ks.t WHERE s CONTAINS 99999"), 1);
+}
+
+#[test]
+fn many_cells_with_several_indexes() {
+    let mut node = SmallNode::start("memory-cells", "k int PRIMARY KEY, m map<int, int>");
+    for target in ["keys", "values", "entries"] {
+        node.run(&format!("CREATE INDEX ON ks.t ({target}(m))"), &[]);
+    }
+    node.run("INSERT INTO ks.t (k, m) VALUES (1, ?)", &[&numbers(scaled(100_000, 500_000), 2)]);
+    assert_eq!(node.count_after_restart("SELECT k FROM ks.t WHERE m[99999] = 99999"), 1);
+}
+
+#[test]
+fn long_keys_and_large_values_with_many_rows() {
+    let columns = "k blob, l int, c blob, d int, v blob, PRIMARY KEY ((k, l), c, d)";
+    let mut node = SmallNode::start("memory-rows", columns);
+    let (long, large, many) = (letters(65_000), letters(1 << 20), numbers(10_000, 1));
+    let rows = "UPDATE ks.t SET v = ? WHERE k = ? AND l = 0 AND c = ? AND d IN ?";
+    node.refuse(rows, &[b"v", &long, b"c", &many], "16 MiB of partition keys");
+    node.refuse(rows, &[&large, b"k", b"c", &many], "64 MiB of values");
+    node.refuse(rows, &[&large, b"k", b"c", &numbers(63, 1)], "maximum size of 16777216");
+    let partitions = "UPDATE ks.t SET v = ? WHERE k = ? AND l IN ? AND c = 0x00 AND d = 0";
+    node.refuse(partitions, &[&large, b"k", &many], "64 MiB of values");
+    node.run(partitions, &[&large, b"k", &numbers(63, 1)]);
+    // Zeros take twice the space in a stored key.
+    node.run(rows, &[b"v", &vec![0; 65_000], b"c", &numbers(250, 1)]);
+    assert_eq!(node.count_after_restart("SELECT d FROM ks.t"), 63 + 250);
+}
+
+#[test]
+fn many_columns_with_large_values_and_indexes() {
+    let names: Vec<String> = (0..1_000).map(|number| format!("v{number}")).collect();
+    let mut node =
+        SmallNode::start("memory-columns", &format!("k blob PRIMARY KEY, n int, {} blob", names.join(" blob, ")));
+    names[..scaled(8, 64)].iter().for_each(|name| _ = node.run(&format!("CREATE INDEX ON ks.t ({name})"), &[]));
+    let insert = format!("INSERT INTO ks.t (k, {}) VALUES (?{})", names.join(", "), ", ?".repeat(names.len()));
+    let (key, value) = (letters(KEY_BYTES_MAX), letters(16_000));
+    let values: Vec<&[u8]> = std::iter::once(&key[..]).chain(names.iter().map(|_| &value[..])).collect();
+    node.run(&insert, &values);
+    assert_eq!(node.run("SELECT * FROM ks.t WHERE v0 = ?", &[&value]).len(), 1);
+    assert_eq!(node.count_after_restart("SELECT n FROM ks.t"), 1);
+}
