@@ -81,7 +81,7 @@ impl Mix {
 }
 
 fn draw_shape(random: &mut Random) -> Shape {
-    let (drawn, mix, has_two_datacenters) = (Shape::drawn(random, false), Mix::drawn(random), random.one_in(3));
+    let (drawn, mix, has_two_datacenters) = (Shape::drawn(random, false), Mix::drawn(random), random.per_mille(400));
     let shape = Shape {
         nodes: if has_two_datacenters { 6 } else { drawn.nodes.min(5) },
         datacenters: if has_two_datacenters { 2 } else { 1 },

@@ -1,4 +1,4 @@
-//! Rows that are written once at LOCAL_QUORUM, and are read once, much later, in the same datacentre. One node misses the writes and
+//! Rows that are written once at LOCAL_QUORUM, and are read once, much later, in the same datacentre. One node of each misses the writes and
 //! their hints, and no read repairs it, so each row stays on a bare quorum while ranges move.
 
 use std::collections::BTreeMap;
@@ -33,7 +33,7 @@ enum Task {
 
 #[derive(Default)]
 pub(super) struct Names {
-    /// The node that misses writes.
+    /// The place of the node that misses writes, within each datacentre.
     stale: usize,
     tasks: BTreeMap<usize, Task>,
     /// The rows that were acknowledged, and are not read yet.
@@ -45,7 +45,13 @@ pub(super) struct Names {
 
 impl Names {
     pub fn drawn(random: &mut Random, shape: &mut Shape) -> (Box<dyn Workload>, usize) {
-        (Box::new(Names { stale: random.below(shape.nodes as u64) as usize, ..Names::default() }), 2)
+        (
+            Box::new(Names {
+                stale: random.below((shape.nodes / shape.datacenters) as u64) as usize,
+                ..Names::default()
+            }),
+            2,
+        )
     }
 
     fn draw(&mut self, world: &mut World, datacenter: usize) -> Option<Task> {
@@ -101,7 +107,9 @@ impl Workload for Names {
 
     fn treat(&mut self, world: &mut World, message: &Envelope) -> Treatment {
         // With fewer than three replicas, most writes would fail.
-        if world.phase != Phase::Faults || message.to != self.stale || message.is_answer || world.shape.replicas < 3 {
+        let has_spare = world.shape.replicas >= 3 || world.shape.alters_replication;
+        let is_stale = message.to / world.shape.datacenters == self.stale;
+        if world.phase != Phase::Faults || !is_stale || message.is_answer || !has_spare {
             return Treatment::Deliver;
         }
         let is_writing = self.tasks.values().any(|task| matches!(task, Task::Writing(_)));

@@ -13,7 +13,7 @@ use crate::shape::Shape;
 use crate::world::{Event, Phase, World};
 
 /// Range of the time between two changes, in microseconds.
-const PAUSE_US: (u64, u64) = (1_000_000, 8_000_000);
+const PAUSE_US: (u64, u64) = (1_000_000, 5_000_000);
 
 #[derive(Default)]
 pub(super) struct Replication {
@@ -45,12 +45,18 @@ impl Replication {
     }
 
     fn draw_factors(world: &mut World, now: &[(usize, usize)]) -> Vec<usize> {
+        if let [(first, _), (second, _)] = *now
+            && first != second
+            && world.random.one_in(2)
+        {
+            return vec![second.min(now[0].1), first.min(now[1].1)];
+        }
         // With fewer than three replicas, a lost disk or commit log loses acknowledged writes by design.
         let choices: &[usize] = match (now.len(), world.shape.may_lose_disk || world.shape.is_periodic) {
             (1, true) => &[3, 4],
             (1, false) => &[1, 2, 3, 4],
             (_, true) => &[0, 3],
-            (_, false) => &[0, 1, 1, 2, 2, 3, 3],
+            (_, false) => &[0, 1, 1, 1, 2, 3, 3, 3],
         };
         now.iter().map(|(_, members)| world.random.pick(choices).min(*members)).collect()
     }
