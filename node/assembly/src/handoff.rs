@@ -341,6 +341,8 @@ impl HintedHandoff {
             let there: Vec<HostId> = owners.into_iter().filter(|owner| is_alive(*owner)).collect();
             return if there.is_empty() { Route::Later } else { Route::To(there, fence) };
         }
+        // A member that is being replaced or removed stays an owner until its ranges have moved, and never answers.
+        let owners: Vec<HostId> = owners.into_iter().filter(|owner| !view.metadata.is_gone(*owner)).collect();
         if owners.is_empty() {
             return obsolete();
         }

@@ -10,7 +10,7 @@ use starling_ring::HostId;
 
 use super::super::Effort;
 use super::super::hashing::Hasher;
-use super::super::replicas::is_alive;
+use super::super::replicas::{is_alive, is_repair_awaited};
 use super::super::streaming::blocks_repair;
 use super::super::tick::Tick;
 use super::session::{Session, SessionEnd};
@@ -74,7 +74,8 @@ fn next_session(tick: &Tick, now_us: u64) -> Option<Session> {
     let Tick { view, context, shared, .. } = *tick;
     let hints =
         if context.config.settings.hinted_handoff_enabled { context.store.hints().pending() } else { Vec::new() };
-    let is_urgent = shared.catch_up.is_any_member_catching_up();
+    // Hints that go to new owners may wait for an owner that is down, and must not hold up a moving range.
+    let is_urgent = shared.catch_up.is_any_member_catching_up() || !hints.is_empty() && is_repair_awaited(view);
     let is_blocked = blocks_repair(tick);
     let may_begin = |pair: &Pair, overdue_us: u64| {
         let has_hints = hints.iter().any(|(target, _)| *target == pair.peer);

@@ -80,6 +80,23 @@ fn what_belongs_to_others_by_now_goes_to_them() {
     assert_eq!(lone.node.handoff.metrics.rerouted.load(Ordering::Relaxed), 1);
 }
 
+/// Node 3 misses a write, and is no replica any more when it is back. The only owner, node 2, is being removed by then.
+#[test]
+fn a_rerouted_hint_does_not_wait_for_a_member_that_is_gone() {
+    let mut lone = Lone::start();
+    let key = lone.key_of(2);
+    lone.decide("ALTER KEYSPACE k WITH replication = {'class': 'SimpleStrategy', 'replication_factor': 2}");
+    lone.bury(host(3));
+    lone.ask_at(ConsistencyLevel::One, INSERT, vec![key, 5], 1);
+    assert_eq!(lone.write_hints(), 1);
+    lone.decide("ALTER KEYSPACE k WITH replication = {'class': 'SimpleStrategy', 'replication_factor': 1}");
+    lone.revive(3);
+    lone.give_up(2);
+    let sent = delivered(&lone);
+    assert!(sent.is_empty(), "only the heir gets it, which is this node: {sent:?}");
+    assert!(lone.node.handoff.metrics.rerouted.load(Ordering::Relaxed) > 0);
+}
+
 #[test]
 fn what_was_truncated_meanwhile_stays_gone() {
     for statement in ["TRUNCATE k.t", "DROP TABLE k.t"] {

@@ -13,7 +13,7 @@ use starling_assembly::client::{
 use starling_assembly::{CommitTicket, Node, NodeConfig, PendingRead, Platform};
 use starling_catalog::schema::{ChangeContext, SchemaDelta};
 use starling_cluster::{
-    Change, Cluster, ClusterConfig, Entry, EntryId, Identity, Metadata, Records, StoredLog, journal,
+    Change, Cluster, ClusterConfig, Departure, Entry, EntryId, Identity, Metadata, Records, StoredLog, journal,
 };
 use starling_cql_lite::parser::parse_statement;
 use starling_message::{ClockMessage, ClusterMessage, Destination, PeerMessage, ReplicaFailure, SenderState, Stamped};
@@ -292,9 +292,19 @@ impl Lone {
 
     /// The cluster decides on a schema change, and the node learns it.
     pub fn decide(&mut self, text: &str) {
-        let entry = self.change(text);
-        self.learn(&entry);
-        self.metadata = self.metadata.apply(&entry).unwrap();
+        self.append(&self.change(text));
+    }
+
+    /// The cluster gives a member up, and its ranges begin to move to this node.
+    pub fn give_up(&mut self, number: u8) {
+        let heirs = member(number).tokens.iter().map(|token| (*token, host(1))).collect();
+        let departure = Departure { host: host(number), is_gone: true, heirs };
+        self.append(&entry_after(&self.metadata, Change::Departing(departure)));
+    }
+
+    fn append(&mut self, entry: &Entry) {
+        self.learn(entry);
+        self.metadata = self.metadata.apply(entry).unwrap();
         self.pass_ms(50);
         self.sent();
     }
