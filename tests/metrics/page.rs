@@ -44,6 +44,7 @@ pub const BOUNDED: &[&str] = &[
     "read_queue",
     "reclaim_queue",
     "read_threads_busy",
+    "snapshot_held_bytes",
     "spans_waiting",
     "statement_fingerprints",
     "traces_running",
