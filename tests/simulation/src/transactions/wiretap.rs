@@ -3,7 +3,7 @@
 
 use std::collections::HashMap;
 
-use starling_message::{BatchLogRequest, PartitionStep, PeerMessage, ReplicaRequest, ReplyTo};
+use starling_message::{BatchLogRequest, PartitionStep, PeerMessage, ReplicaRequest, ReplyTo, SyncAsk, SyncMessage};
 
 use super::profile::Profile;
 use crate::world::{Event, Phase, World};
@@ -78,6 +78,8 @@ pub struct Envelope {
     pub step: Step,
     /// Whether it goes from a replica to a coordinator.
     pub is_answer: bool,
+    /// Whether it is a request of a repair session, and not of streaming.
+    pub is_comparison: bool,
 }
 
 /// What happens to a message, in addition to the network's faults.
@@ -167,7 +169,8 @@ impl World {
                 Step::Gossip
             }
         };
-        Some(Envelope { from, to, step, is_answer: matches!(message, PeerMessage::Answer { .. }) })
+        let is_comparison = matches!(message, PeerMessage::Sync(SyncMessage::Ask { ask: SyncAsk::Compare(_), .. }));
+        Some(Envelope { from, to, step, is_answer: matches!(message, PeerMessage::Answer { .. }), is_comparison })
     }
 
     /// Loses and delays the messages of writes and serial reads, and kills nodes at them.

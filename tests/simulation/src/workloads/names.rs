@@ -1,5 +1,5 @@
-//! Rows that are written once at LOCAL_QUORUM, and are read once, much later, in the same datacentre. One node of each misses the writes and
-//! their hints, and no read repairs it, so each row stays on a bare quorum while ranges move.
+//! Rows that are written once at LOCAL_QUORUM, and are read once, much later, in the same datacentre. One node of each datacentre
+//! misses the writes and their hints, and no read repairs it, so each row stays on a bare quorum while ranges move.
 
 use std::collections::BTreeMap;
 
@@ -35,6 +35,8 @@ enum Task {
 pub(super) struct Names {
     /// The place of the node that misses writes, within each datacentre.
     stale: usize,
+    /// Whether that node is not repaired either, until the faults end.
+    misses_repairs: bool,
     tasks: BTreeMap<usize, Task>,
     /// The rows that were acknowledged, and are not read yet.
     unread: Vec<Name>,
@@ -45,13 +47,8 @@ pub(super) struct Names {
 
 impl Names {
     pub fn drawn(random: &mut Random, shape: &mut Shape) -> (Box<dyn Workload>, usize) {
-        (
-            Box::new(Names {
-                stale: random.below((shape.nodes / shape.datacenters) as u64) as usize,
-                ..Names::default()
-            }),
-            2,
-        )
+        let stale = random.below((shape.nodes / shape.datacenters) as u64) as usize;
+        (Box::new(Names { stale, misses_repairs: random.one_in(2), ..Names::default() }), 2)
     }
 
     fn draw(&mut self, world: &mut World, datacenter: usize) -> Option<Task> {
@@ -60,8 +57,8 @@ impl Names {
             return Some(Task::Writing(Name { key: self.last_key, datacenter }));
         }
         let is_reading = world.phase == Phase::Faults || world.phase == Phase::Final && !self.is_done(world);
-        let oldest = self.unread.iter().position(|name| name.datacenter == datacenter).filter(|_| is_reading)?;
-        Some(Task::Reading(self.unread.remove(oldest)))
+        let local: Vec<usize> = (0..self.unread.len()).filter(|at| self.unread[*at].datacenter == datacenter).collect();
+        (is_reading && !local.is_empty()).then(|| Task::Reading(self.unread.swap_remove(world.random.pick(&local))))
     }
 }
 
@@ -108,12 +105,13 @@ impl Workload for Names {
     fn treat(&mut self, world: &mut World, message: &Envelope) -> Treatment {
         // With fewer than three replicas, most writes would fail.
         let has_spare = world.shape.replicas >= 3 || world.shape.alters_replication;
-        let is_stale = message.to / world.shape.datacenters == self.stale;
-        if world.phase != Phase::Faults || !is_stale || message.is_answer || !has_spare {
-            return Treatment::Deliver;
-        }
-        let is_writing = self.tasks.values().any(|task| matches!(task, Task::Writing(_)));
-        if message.step == Step::Hint || message.step == Step::Write && is_writing {
+        let is_stale = |node: usize| node / world.shape.datacenters == self.stale;
+        let is_missed = match message.step {
+            Step::Hint => is_stale(message.to),
+            Step::Write => is_stale(message.to) && self.tasks.values().any(|task| matches!(task, Task::Writing(_))),
+            _ => self.misses_repairs && message.is_comparison && (is_stale(message.to) || is_stale(message.from)),
+        };
+        if world.phase == Phase::Faults && has_spare && is_missed && !message.is_answer {
             Treatment::Drop
         } else {
             Treatment::Deliver

@@ -45,18 +45,18 @@ impl Replication {
     }
 
     fn draw_factors(world: &mut World, now: &[(usize, usize)]) -> Vec<usize> {
-        if let [(first, _), (second, _)] = *now
-            && first != second
-            && world.random.one_in(2)
-        {
-            return vec![second.min(now[0].1), first.min(now[1].1)];
-        }
         // With fewer than three replicas, a lost disk or commit log loses acknowledged writes by design.
-        let choices: &[usize] = match (now.len(), world.shape.may_lose_disk || world.shape.is_periodic) {
+        let needs_three = world.shape.may_lose_disk || world.shape.is_periodic;
+        if now.len() == 2 && !needs_three && !world.random.one_in(3) {
+            // The datacentre with fewer replicas gets most of them.
+            let wanted = if now[0].0 < now[1].0 { [3, 1] } else { [1, 3] };
+            return wanted.iter().zip(now).map(|(factor, (_, members))| *factor.min(members)).collect();
+        }
+        let choices: &[usize] = match (now.len(), needs_three) {
             (1, true) => &[3, 4],
             (1, false) => &[1, 2, 3, 4],
             (_, true) => &[0, 3],
-            (_, false) => &[0, 1, 1, 1, 2, 3, 3, 3],
+            (_, false) => &[0, 1, 2, 3],
         };
         now.iter().map(|(_, members)| world.random.pick(choices).min(*members)).collect()
     }
