@@ -64,6 +64,9 @@ pub fn print(status: &Value) {
             "This node may have lost the end of its log: it answers no reads until it has caught up with its peers."
         );
     }
+    if let Some(problem) = status["clock_problem"].as_str() {
+        println!("This node refuses requests: {problem}.");
+    }
     if let Some(waiting_for) = status["waiting_for"].as_str() {
         println!("This node belongs to no cluster yet: {waiting_for}");
     }

@@ -52,8 +52,13 @@ impl Client {
 
     /// Makes all further statements carry this request id.
     pub fn with_request_id(mut self, id: u128) -> Client {
-        self.payload.request_id = Some(id);
+        self.set_request_id(id);
         self
+    }
+
+    /// As [`Client::with_request_id`], for a client that is in use.
+    pub fn set_request_id(&mut self, id: u128) {
+        self.payload.request_id = Some(id);
     }
 
     /// Whether the node has closed the connection. A driver notices that without sending a request.

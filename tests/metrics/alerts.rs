@@ -2,7 +2,6 @@
 //! make are checked there.
 
 use std::fs;
-use std::path::Path;
 use std::process::{Command, Stdio};
 
 use starling_driver::{ConsistencyLevel, Credentials, Session, SessionOptions};
@@ -10,6 +9,7 @@ use starling_driver::{ConsistencyLevel, Credentials, Session, SessionOptions};
 use super::page::BOUNDED;
 use super::{at, connect, first, make_table};
 use crate::harness::certificates::{Authority, For};
+use crate::harness::clock::WrongClock;
 use crate::harness::{Cluster, Exposition, Recording, admin_refused, http_get, program, wait_until};
 
 /// A recording of a cluster that is well.
@@ -242,19 +242,13 @@ fn files_that_cannot_be_written() {
 #[test]
 fn a_clock_that_is_set_wrong() {
     let mut cluster = Cluster::of("alerts-clock", 2);
-    let (library, ahead) = (cluster.folder().join("clock_ahead.so"), cluster.folder().join("ahead"));
-    let source = Path::new(&std::env::var_os("CARGO_MANIFEST_DIR").unwrap()).join("tests/metrics/clock_ahead.c");
-    let compiled = Command::new("cc").args(["-shared", "-fPIC", "-o"]).arg(&library).arg(source).status().unwrap();
-    assert!(compiled.success(), "cc: {compiled}");
-    let mut third = cluster.prepare(&[]);
-    third.set_environment("LD_PRELOAD", library.to_str().unwrap());
-    third.set_environment("CLOCK_AHEAD_FILE", ahead.to_str().unwrap());
-    let wrong = cluster.add_prepared(third).address;
+    let clock = WrongClock::new(&cluster);
+    let wrong = clock.add_node(&mut cluster).address;
     wait_until("both others' clocks are known", || {
         Exposition::of(wrong).value("starling_clocks_compared") == Some(2.0)
     });
     let mut recording = well(&cluster, 1);
-    fs::write(&ahead, "").unwrap();
+    clock.set_ahead();
     wait_until("it is noticed", || Exposition::of(wrong).value("starling_clock_trusted") == Some(0.0));
     recording.scrape(cluster.nodes(), 3, || ());
     recording.expect(&["StarlingClockWrong"]);

@@ -7,6 +7,7 @@ mod counters;
 mod request_ids;
 mod seats;
 mod stored_state;
+mod wrong_clocks;
 
 use std::net::Ipv4Addr;
 

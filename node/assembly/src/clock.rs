@@ -39,6 +39,10 @@ const ASKED_AT_A_TIME: usize = 3;
 const ACTIVE_FOR_US: i64 = 10_000_000;
 /// How far the ceiling is stored ahead at most, in microseconds: after a restart timestamps begin there.
 const CEILING_STEP_US_MAX: u64 = 1_000_000;
+/// A wait for the wall clock that is quicker than a restart of all nodes, in seconds.
+const SHORT_WAIT_S: u64 = 60;
+/// The highest value that the setting `max_clock_skew` accepts, in seconds.
+const SKEW_S_MAX: u64 = 3_600;
 /// Value of [`NodeClock::trusted_lead_us`] while the wall clock is not trusted.
 const DISTRUSTED: i64 = i64::MIN;
 
@@ -416,9 +420,25 @@ impl NodeClock {
 
     fn describe_wait(&self, by_us: u64) -> String {
         let (by_s, wait_s) = (by_us as f64 / 1e6, by_us.saturating_sub(self.max_skew_us).div_ceil(1_000_000));
+        let skew_s = (by_us + self.max_skew_us).div_ceil(1_000_000);
+        let remedy = match wait_s > SHORT_WAIT_S && skew_s <= SKEW_S_MAX {
+            true => format!(
+                ". If the clocks are right now, restart all nodes with max_clock_skew set to {skew_s}s to end the wait"
+            ),
+            false => String::new(),
+        };
         format!(
-            "its clock is {by_s:.1} s behind timestamps that the cluster has used, and catches up with them in {wait_s} s"
+            "its clock is {by_s:.1} s behind timestamps that the cluster has used, and catches up with them in {wait_s} s{remedy}"
         )
+    }
+
+    /// Why this node's clock keeps it from coordinating, if it does.
+    pub fn problem(&self) -> Option<String> {
+        let verdict = self.peers.lock().verdict;
+        match verdict {
+            Verdict::Wrong { .. } => Some(format!("its clock {verdict}")),
+            _ => self.beyond_us(self.platform.wall_us()).map(|by_us| self.describe_wait(by_us)),
+        }
     }
 
     /// Logs when the node begins and ends to wait for its wall clock.

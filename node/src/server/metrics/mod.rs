@@ -95,7 +95,8 @@ impl AdminSource for Source {
     fn status(&self) -> Value {
         match self.node.log.status() {
             Some(log) => {
-                let status = status::status_of(&log, self.node.view().as_deref(), self.node.resync.is_complete());
+                let mut status = status::status_of(&log, self.node.view().as_deref(), self.node.resync.is_complete());
+                status["clock_problem"] = self.node.clock().problem().into();
                 status::with_full_disks(status, &self.node, self.world.disk.is_low())
             }
             None => json!({ "cluster": null, "nodes": [], "waiting_for": self.node.log.waiting_reason() }),

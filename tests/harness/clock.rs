@@ -1,0 +1,41 @@
+//! Sets the wall clocks of nodes ten minutes ahead, and back.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use super::{Cluster, Node};
+
+/// A clock that some nodes of a cluster share. It is right until [`WrongClock::set_ahead`] is called.
+pub struct WrongClock {
+    library: PathBuf,
+    /// The clock is ahead while this file exists.
+    switch: PathBuf,
+}
+
+impl WrongClock {
+    /// Compiles the library that changes the clock.
+    pub fn new(cluster: &Cluster) -> WrongClock {
+        let library = cluster.folder().join("clock_ahead.so");
+        let source = Path::new(&std::env::var_os("CARGO_MANIFEST_DIR").unwrap()).join("tests/harness/clock_ahead.c");
+        let compiled = Command::new("cc").args(["-shared", "-fPIC", "-o"]).arg(&library).arg(source).status().unwrap();
+        assert!(compiled.success(), "cc: {compiled}");
+        WrongClock { library, switch: cluster.folder().join("ahead") }
+    }
+
+    /// Adds a node that uses this clock.
+    pub fn add_node<'a>(&self, cluster: &'a mut Cluster) -> &'a mut Node {
+        let mut node = cluster.prepare(&[]);
+        node.set_environment("LD_PRELOAD", self.library.to_str().unwrap());
+        node.set_environment("CLOCK_AHEAD_FILE", self.switch.to_str().unwrap());
+        cluster.add_prepared(node)
+    }
+
+    pub fn set_ahead(&self) {
+        fs::write(&self.switch, "").unwrap();
+    }
+
+    pub fn correct(&self) {
+        fs::remove_file(&self.switch).unwrap();
+    }
+}
