@@ -19,6 +19,7 @@ mod ledger;
 mod links;
 mod load;
 mod members;
+mod mixture;
 mod mount;
 mod power_cut;
 mod relay;
