@@ -22,7 +22,7 @@ pub const KEYSPACE: &str = "starling_bench";
 /// Port of hosts that are given without one.
 const PORT: u16 = 9042;
 
-/// Sends to another node what one refuses that is being stopped, as every driver does. All other failures are counted.
+/// Sends a request to another node if a node that is being stopped has refused it. All other failures are counted.
 #[derive(Debug)]
 struct RetryRefused;
 

@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU8, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU8, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use bytes::BytesMut;
@@ -83,6 +83,8 @@ pub struct Connection {
     room: Notify,
     /// Set once nothing can be sent to the client any more.
     broken: watch::Sender<bool>,
+    /// See [`Connection::hold_responses`].
+    holds_responses: AtomicBool,
 }
 
 /// Exponential backoff between the checks for free memory.
@@ -276,12 +278,14 @@ impl Connection {
             traces: Mutex::default(),
             room: Notify::new(),
             broken: watch::Sender::new(false),
+            holds_responses: AtomicBool::new(false),
         }
     }
 
     fn next_batch(&self) -> ToWrite {
         let mut outgoing = self.outgoing.lock();
         match (outgoing.is_empty(), outgoing.is_closed) {
+            (_, false) if self.holds_responses.load(Ordering::Relaxed) => ToWrite::Nothing,
             (false, _) => ToWrite::Batch(outgoing.take()),
             (true, false) => ToWrite::Nothing,
             (true, true) => ToWrite::End,
@@ -366,6 +370,12 @@ impl Connection {
         drop(outgoing);
         self.budget().written_with(size_bytes, oversized_bytes);
         self.room.notify_one();
+    }
+
+    /// While this is set, responses are queued and not sent. [`Connection::finish`] sends them in any case.
+    pub(super) fn hold_responses(&self, holds: bool) {
+        self.holds_responses.store(holds, Ordering::Relaxed);
+        self.wake.notify_one();
     }
 
     /// Accepts no more responses. Responses that are already queued are still sent.

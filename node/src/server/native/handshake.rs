@@ -6,6 +6,7 @@ use starling_cql_lite::protocol::payload::{
 };
 use starling_cql_lite::protocol::segment::SegmentFormat;
 
+use super::closing::LastRequests;
 use super::outgoing::Framing;
 
 /// The options of the SUPPORTED message. The protocol has no Snappy compression from version 5 on. The last three
@@ -29,6 +30,7 @@ pub(super) struct StartupOptions {
     /// Whether to refuse requests that exceed the limits with OVERLOADED, instead of applying backpressure.
     pub(super) throws_on_overload: bool,
     pub(super) wants_close_notice: bool,
+    pub(super) last_requests: LastRequests,
 }
 
 /// Checks the options of STARTUP.
@@ -60,5 +62,6 @@ pub(super) fn negotiate(version: u8, options: &[(&str, &str)]) -> Result<Startup
     let throws_on_overload =
         option("THROW_ON_OVERLOAD").is_some_and(|value| value == "1" || value.eq_ignore_ascii_case("true"));
     let wants_close_notice = option(CLOSE_NOTICE_OPTION) == Some(CLOSE_NOTICE_VERSION);
-    Ok(StartupOptions { framing, throws_on_overload, wants_close_notice })
+    let last_requests = LastRequests::for_driver(option("DRIVER_NAME").unwrap_or_default());
+    Ok(StartupOptions { framing, throws_on_overload, wants_close_notice, last_requests })
 }

@@ -21,12 +21,13 @@ use tokio::time::Instant;
 
 use super::backlog::Backlog;
 use super::budget::Reservation;
+use super::closing::LastRequests;
 use super::connection::{Backoff, Connection, FinishOnDrop, request_number};
 use super::inbound::{Broken, Inbound, Next};
 use super::outgoing::Framing;
 use super::spread::Job;
 use super::turns::Turn;
-use super::{NativeServer, ServerState, closing, cluster_creation, handshake, login, requests};
+use super::{NativeServer, ServerState, cluster_creation, handshake, login, requests};
 
 /// Size of a read from a connection with little traffic, in bytes; an idle connection holds no larger buffer.
 pub(super) const READ_BYTES_MIN: usize = 2 << 10;
@@ -65,8 +66,9 @@ pub(super) struct Reader {
     compression: Option<Compression>,
     throws_on_overload: bool,
     pub(super) wants_close_notice: bool,
+    pub(super) last_requests: LastRequests,
     /// Whether the client has registered for events.
-    is_registered: bool,
+    pub(super) is_registered: bool,
     state: watch::Receiver<ServerState>,
     broken: watch::Receiver<bool>,
     /// Memory reserved for a partly received frame.
@@ -101,6 +103,7 @@ impl Reader {
             compression: None,
             throws_on_overload: false,
             wants_close_notice: false,
+            last_requests: LastRequests::Refuse,
             is_registered: false,
             state: server.state.subscribe(),
             broken: connection.watch_broken(),
@@ -128,7 +131,7 @@ impl Reader {
             if self.is_admitted() != was_admitted {
                 return true;
             }
-            let closes_at = if self.is_registered { ServerState::Closed } else { ServerState::Closing };
+            let closes_at = self.closes_at();
             if *self.state.borrow_and_update() >= closes_at {
                 // Boxed, to keep the tasks of open connections small.
                 let _ = Box::pin(self.close_in_order(stream, buffer)).await;
@@ -414,8 +417,8 @@ impl Reader {
         };
         let is_traced = frame.tracing;
         let outcome = match frame.request {
-            request if requests::is_for_node(&request) && self.server.is_closed() => {
-                self.connection.append(|out| write_error(out, &head, &closing::refusal()));
+            request if self.last_requests.refuses(&request) && self.server.is_closed() => {
+                self.connection.append(|out| write_error(out, &head, &self.last_requests.refusal()));
                 Ok(())
             }
             Request::AuthResponse(token) if self.awaits_login => {
@@ -499,6 +502,7 @@ impl Reader {
         self.connection.facts.note_startup(head.version, options);
         self.throws_on_overload = negotiated.throws_on_overload;
         self.wants_close_notice = negotiated.wants_close_notice;
+        self.last_requests = negotiated.last_requests;
         match next {
             login::Next::Ready => {
                 if self.server.needs_login() {

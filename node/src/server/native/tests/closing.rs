@@ -5,8 +5,9 @@ use starling_cql_lite::protocol::client::Response;
 use starling_cql_lite::protocol::error::CqlError;
 use starling_cql_lite::protocol::event::Event;
 use starling_cql_lite::protocol::request::Request;
+use tokio::io::AsyncReadExt;
 
-use super::fixture::{query, serve};
+use super::fixture::{Client, TestNode, query, serve};
 use crate::server::lifecycle::drain::drain;
 
 #[tokio::test]
@@ -27,4 +28,28 @@ async fn clients_get_a_refusal_or_the_close_notice_and_then_the_event() {
         assert!(matches!(control.frame().await.1.response, Response::Event(Event::Status { up: false, .. })));
     };
     tokio::join!(drain(&served.server.node, &served.server), clients);
+}
+
+async fn driver(served: &TestNode, name: &str) -> Client {
+    let mut client = served.unstarted().await;
+    client.ask(&Request::Startup(vec![("CQL_VERSION", "3.0.0"), ("DRIVER_NAME", name)])).await;
+    client
+}
+
+#[tokio::test]
+async fn the_nodejs_driver_is_refused_with_unavailable() {
+    let served = serve(NodeConfig::default()).await;
+    let mut client = driver(&served, "Apache Cassandra Node.js Driver").await;
+    served.server.close();
+    let refusal = client.ask(&query("INSERT INTO ks.t (k, v) VALUES (1, 0x01)")).await;
+    assert!(matches!(refusal, Response::Error(CqlError::Unavailable { .. })), "{refusal:?}");
+}
+
+#[tokio::test]
+async fn the_last_requests_of_gocql_are_executed() {
+    let served = serve(NodeConfig::default()).await;
+    let mut client = driver(&served, "github.com/apache/cassandra-gocql-driver").await;
+    served.server.close();
+    assert_eq!(client.ask(&query("INSERT INTO ks.t (k, v) VALUES (1, 0x01)")).await, Response::Void);
+    assert_eq!(client.stream.read(&mut [0]).await.expect("an orderly end"), 0);
 }
