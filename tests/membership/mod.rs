@@ -2,6 +2,7 @@
 
 mod addresses;
 mod data_loss;
+mod interrupted_leave;
 mod jobs;
 mod joiners;
 mod seeds;

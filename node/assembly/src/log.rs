@@ -376,7 +376,7 @@ impl EpochLog {
                 }
             }
             ClusterAction::Waiting(reason) => tracing::warn!(reason, "not let in yet; asking again"),
-            ClusterAction::Fatal(reason) if cluster.has_left() => platform.on_left(reason),
+            ClusterAction::Fatal(reason) if cluster.is_end_of_decommission(&reason) => platform.on_left(reason),
             ClusterAction::Fatal(reason) => platform.on_fatal(reason),
         }
     }

@@ -93,13 +93,16 @@ impl Cluster {
     }
 }
 
+/// The start of the [`refusal`] for a node that has left.
+pub(super) const HAS_LEFT: &str = "this node has left the cluster";
+
 /// What to tell a node that is not admitted.
 pub(super) fn refusal(metadata: &Metadata, host: HostId) -> String {
     let (name, state) = (&metadata.cluster_name, metadata.member_state(host));
     match state {
-        MemberState::Left => format!(
-            "this node has left the cluster \"{name}\": to let it join as a new node, empty its data directory first"
-        ),
+        MemberState::Left => {
+            format!("{HAS_LEFT} \"{name}\": to let it join as a new node, empty its data directory first")
+        }
         MemberState::Replaced => format!(
             "this node was replaced by another one in the cluster \"{name}\": empty its data directory; it can then \
              join as a new node under another address"

@@ -6,6 +6,7 @@ use starling_ring::HostId;
 
 use super::Cluster;
 use super::message::ClusterMessage;
+use super::senders::HAS_LEFT;
 
 /// Interval between the messages to nodes that have not confirmed the stop, in milliseconds.
 const RESEND_MS: u64 = 100;
@@ -32,6 +33,12 @@ impl Cluster {
             unaware.iter().for_each(|host| members.send(*host, ClusterMessage::Announce));
         }
         unaware.is_empty()
+    }
+
+    /// Whether `reason`, for which this node has ended, is the normal end of a decommission. Once a leaving node has announced
+    /// its stop, the other nodes treat it as down, and may commit the last entry in its place.
+    pub fn is_end_of_decommission(&self, reason: &str) -> bool {
+        self.has_left() || self.stop.is_some() && reason.starts_with(HAS_LEFT)
     }
 
     /// Whether another node has announced its stop, and has not restarted since.

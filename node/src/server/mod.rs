@@ -67,7 +67,12 @@ pub fn runtime() -> std::io::Result<tokio::runtime::Runtime> {
 
 /// Prints the ready line once the node is ready; returns when the node has left its cluster or failed for good.
 async fn until_ended(node: &Running, has_name: bool) -> Result<()> {
-    print_line(&node.ready().await?);
+    match node.ready().await {
+        Ok(line) => print_line(&line),
+        // A node that was restarted during its decommission can finish it before it is ready.
+        Err(_) if node.has_left() && !node.had_left => {}
+        Err(error) => return Err(error),
+    }
     let reason = node.fatal().await;
     anyhow::ensure!(node.has_left(), "{reason}");
     if has_name {

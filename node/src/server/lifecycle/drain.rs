@@ -18,6 +18,8 @@ const PEERS_QUIET: Duration = Duration::from_millis(200);
 /// The kinds of messages that a client of another node waits for.
 const REQUEST_KINDS: [&str; 4] = ["mutate", "read", "partition", "batch_log"];
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
+/// Interval between checks whether this node is leaving the cluster.
+const LEAVING_POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Accepts no new clients and requests, lets running requests end, and closes the connections. The node goes on as a replica.
 pub async fn drain(node: &Node, native: &NativeServer) {
@@ -27,6 +29,14 @@ pub async fn drain(node: &Node, native: &NativeServer) {
     native.disconnect().await;
     wait_until("replicas to answer", REQUESTS_TIMEOUT, || node.operations() == 0).await;
     node.set_has_clients(false);
+}
+
+/// Drains the node once it has handed over its ranges. It leaves the cluster when the requests of its clients have ended.
+pub async fn drain_when_leaving(node: &Node, native: &NativeServer) {
+    while !node.is_handed_over() {
+        tokio::time::sleep(LEAVING_POLL_INTERVAL).await;
+    }
+    drain(node, native).await;
 }
 
 /// Makes the other nodes treat this node as down, and serves the requests that they had begun before.

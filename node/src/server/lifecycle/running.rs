@@ -19,13 +19,14 @@ use starling_storage::hints::HintLimits;
 use starling_storage::store::{Store, StoreSettings};
 use starling_storage::threads::{CommitterThreads, SyncMode};
 use tokio::signal::unix::{Signal, SignalKind, signal};
+use tokio::sync::Notify;
 use tokio::task::JoinHandle;
 use uuid::Uuid;
 
 use crate::server::audit_log::AuditLog;
 use crate::server::disk::disk_space::DiskSpace;
 use crate::server::jobs::JobThread;
-use crate::server::lifecycle::drain::{drain, drain_replica};
+use crate::server::lifecycle::drain::{drain, drain_replica, drain_when_leaving};
 use crate::server::lifecycle::{fresh_start, identity, lost_tail, seed_warnings, seeds};
 use crate::server::native::NativeServer;
 use crate::server::process::supervision::{self, spawn_essential};
@@ -53,6 +54,10 @@ pub struct Running {
     tasks: Vec<JoinHandle<()>>,
     /// The settings, if clients log in, so that there has to be a superuser.
     superuser: Option<Settings>,
+    /// Notified when the node has opened its ports for clients.
+    opened: Arc<Notify>,
+    /// Whether the node had left its cluster before this start.
+    pub(in crate::server) had_left: bool,
 }
 
 /// Starts a node. Returns once it listens for other nodes and for admin requests; [`Running::ready`] waits until it
@@ -108,7 +113,8 @@ pub async fn start_node(settings: Settings) -> Result<Running> {
     let ready_line = format!("ready host_id={} cql={cql} internode={internode} admin={admin_address}", node.host_id());
     let background = world.jobs.start(&reports)?;
     let (tasks, superuser) = (Vec::new(), settings.authenticator().needs_login().then(|| settings.clone()));
-    let mut running = Running { node, world, native, background, ready_line, tasks, superuser };
+    let (opened, had_left) = (Arc::default(), node.log.has_left());
+    let mut running = Running { node, world, native, background, ready_line, tasks, superuser, opened, had_left };
     running.watch_files_and_names(settings);
     running.spawn_timers();
     Ok(running)
@@ -242,7 +248,7 @@ fn identity_of(settings: &Settings, stored: &identity::Stored, seeds: Vec<Socket
 
 impl Running {
     fn spawn_timers(&mut self) {
-        let (node, world, native) = (self.node.clone(), self.world.clone(), self.native.clone());
+        let (node, world) = (self.node.clone(), self.world.clone());
         self.tasks.push(spawn_essential("gossip", async move {
             let mut interval = tokio::time::interval(CLUSTER_TICK);
             let mut ticks = 0u32;
@@ -251,11 +257,6 @@ impl Running {
                 node.on_cluster_time();
                 supervision::note_heartbeat();
                 tell_cluster(&node, &world.links);
-                if !native.is_closed() && node.is_handed_over() {
-                    // It leaves the cluster once the requests of its clients have ended.
-                    let (node, native) = (node.clone(), native.clone());
-                    tokio::spawn(async move { drain(&node, &native).await });
-                }
                 ticks = ticks.wrapping_add(1);
                 if ticks.is_multiple_of(2) {
                     node.log.publish_disk_full(world.disk.is_low());
@@ -268,6 +269,12 @@ impl Running {
                     }
                 }
             }
+        }));
+        let (node, native, opened) = (self.node.clone(), self.native.clone(), self.opened.clone());
+        self.tasks.push(spawn_essential("leaving", async move {
+            // Before that, the node has no clients, and leaves without a drain.
+            opened.notified().await;
+            drain_when_leaving(&node, &native).await;
         }));
         let (node, world) = (self.node.clone(), self.world.clone());
         self.tasks.push(spawn_essential("uploads", async move { world.uploads.run(node, world.store.clone()).await }));
@@ -297,6 +304,7 @@ impl Running {
         }
         self.native.open().await?;
         self.node.set_has_clients(true);
+        self.opened.notify_one();
         Ok(self.ready_line.clone())
     }
 
