@@ -2,6 +2,7 @@
 
 use std::fs;
 use std::os::unix::fs::MetadataExt;
+use std::process::Command;
 
 use super::{
     add_nodes, change, compact, create, files, flip_middle, insert, insert_large, keys, largest, metric, run,
@@ -99,6 +100,23 @@ fn a_hanging_store_fails_the_command_and_holds_up_no_other_backup() {
     wait_until("both backups are complete", || logged("backup is complete") == 2);
     assert_eq!(logged("backup has begun"), 2);
     admin_ok(address, &["verify-snapshot", "s3://bucket/backup/during"]);
+}
+
+#[test]
+fn a_hanging_directory_gets_no_further_calls_and_does_not_keep_the_node_from_exiting() {
+    let mut cluster = Cluster::of("backup-hanging-directory", 1);
+    let (address, location) = (cluster.address(0), cluster.folder().join("location"));
+    create(address, "ks", 1);
+    admin_ok(address, &["snapshot", "--name", "nightly", "--to", text(&location)]);
+    // Opening a named pipe blocks, as a call to a hanging network disk does.
+    let probe = location.join("nightly/probe");
+    fs::create_dir(&probe).unwrap();
+    assert!(Command::new("mkfifo").arg(probe.join("part.json")).status().unwrap().success());
+    let hangs = || http_get(address, "/v1/snapshots/check?name=nightly&patience=3").unwrap().1.contains("not respond");
+    assert!(hangs());
+    fs::remove_dir_all(probe).unwrap();
+    assert!(hangs(), "a new call would succeed, but the first calls still hang");
+    assert!(cluster.node(0).stop().success());
 }
 
 #[test]

@@ -22,9 +22,14 @@ pub use process::background::BackgroundThread;
 pub use process::logging::init_logging;
 pub use starling_links as links;
 
+use std::time::{Duration, Instant};
+
 use anyhow::Result;
 use process::{descriptors, logging, supervision, time_slices};
 use starling_settings::Settings;
+
+/// How long a node that has stopped waits for blocking calls.
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Runs a node until SIGTERM, SIGINT or SIGHUP, then lets running requests finish and stops it. Prints the ready line
 /// on standard output.
@@ -47,7 +52,7 @@ pub fn run_node_ignoring(settings: Settings, ignored: &[String]) -> Result<()> {
     descriptors::raise_limit();
     let runtime = runtime()?;
     let has_name = settings.node_name.is_some();
-    runtime.block_on(async {
+    let ended = runtime.block_on(async {
         let mut signals = StopSignals::listen()?;
         let node = start_node(settings).await?;
         let ended = tokio::select! {
@@ -57,7 +62,14 @@ pub fn run_node_ignoring(settings: Settings, ignored: &[String]) -> Result<()> {
         };
         node.stop().await;
         ended
-    })
+    });
+    // All data is synced by now. Dropping the runtime would wait for ever for a call to a backup directory that hangs.
+    let began = Instant::now();
+    runtime.shutdown_timeout(SHUTDOWN_TIMEOUT);
+    if began.elapsed() >= SHUTDOWN_TIMEOUT {
+        tracing::warn!("the node exits although a call to a file system has not returned; a backup directory may hang");
+    }
+    ended
 }
 
 /// A runtime for [`start_node`], whose threads get a busy core before background work does.

@@ -6,6 +6,8 @@
 
 pub(super) mod checkpoint;
 pub(super) mod coverage;
+#[cfg(feature = "rocksdb")]
+mod directory_calls;
 pub(super) mod manifest;
 #[cfg(not(feature = "rocksdb"))]
 mod no_store;

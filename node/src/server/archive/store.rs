@@ -6,17 +6,18 @@ use std::future::poll_fn;
 use std::ops::Range;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use object_store::local::LocalFileSystem;
 use object_store::path::Path as Key;
-use object_store::{Error, GetOptions, ObjectStore, ObjectStoreExt, WriteMultipart};
+use object_store::{Error, GetOptions, ListResult, ObjectStore, ObjectStoreExt, WriteMultipart};
 use reqwest::Url;
 use ring::digest::{Context, SHA256};
 
-use super::StoredFile;
 use super::manifest::{ManifestFile, hex};
+use super::{StoredFile, directory_calls};
 
 /// Size of the chunks in which files are uploaded, in bytes. Object stores require chunks of at least 5 MiB, and accept
 /// at most 10,000 chunks per file. Sensible range: 8 to 64 MiB.
@@ -36,7 +37,7 @@ const CLIENT_TIMEOUT: (&str, &str) = ("timeout", "24h");
 const ENV_PREFIXES: [&str; 3] = ["AWS_", "AZURE_", "GOOGLE_"];
 
 pub(in crate::server) struct Archive {
-    store: Box<dyn ObjectStore>,
+    store: Arc<dyn ObjectStore>,
     root: Key,
     place: String,
     is_directory: bool,
@@ -68,7 +69,7 @@ impl Archive {
             // By default it syncs neither files nor directories.
             store = Box::new(LocalFileSystem::new().with_fsync(true));
         }
-        Ok(Archive { store, root, place: place.trim_end_matches('/').to_owned(), is_directory })
+        Ok(Archive { store: store.into(), root, place: place.trim_end_matches('/').to_owned(), is_directory })
     }
 
     /// The snapshot's URL or path.
@@ -83,31 +84,33 @@ impl Archive {
 
     /// Whether the snapshot's location holds no files.
     pub async fn is_empty(&self) -> Result<bool, String> {
-        let found = request(0, self.store.list_with_delimiter(Some(&self.root))).await?;
+        let found = self.list_root().await?;
         Ok(found.objects.is_empty() && found.common_prefixes.is_empty())
     }
 
     /// The names of the checkpoints' directories.
     pub async fn list(&self) -> Result<Vec<String>, String> {
-        let found = request(0, self.store.list_with_delimiter(Some(&self.root))).await?;
+        let found = self.list_root().await?;
         Ok(found.common_prefixes.iter().filter_map(|directory| directory.filename().map(str::to_owned)).collect())
     }
 
     /// Looks a file up. Returns `None` if it does not exist.
     pub async fn find(&self, directory: &str, name: &str) -> Result<Option<StoredFile>, String> {
-        let found = async {
-            match self.store.head(&self.key(directory, name)).await {
+        let (store, key) = (self.store.clone(), self.key(directory, name));
+        let found = async move {
+            match store.head(&key).await {
                 Err(Error::NotFound { .. }) => Ok(None),
                 found => found.map(|found| Some(StoredFile { bytes: found.size, etag: found.e_tag })),
             }
         };
-        request(0, found).await
+        self.call(0, found).await
     }
 
     /// Reads a range of a file that is not empty. If the transfer breaks off, returns the bytes that have arrived.
     pub async fn read(&self, directory: &str, name: &str, range: Range<u64>) -> Result<Bytes, String> {
         let options = GetOptions { range: Some(range.into()), ..GetOptions::default() };
-        let mut body = request(0, self.store.get_opts(&self.key(directory, name), options)).await?.into_stream();
+        let (store, key) = (self.store.clone(), self.key(directory, name));
+        let mut body = self.call(0, async move { store.get_opts(&key, options).await }).await?.into_stream();
         let mut received = BytesMut::new();
         loop {
             let next = async { poll_fn(|context| body.as_mut().poll_next(context)).await.transpose() };
@@ -122,14 +125,15 @@ impl Archive {
 
     /// Writes a small file.
     pub async fn write(&self, directory: &str, name: &str, content: Bytes) -> Result<(), String> {
-        request(content.len() as u64, self.store.put(&self.key(directory, name), content.into())).await.map(|_| ())
+        let (store, key) = (self.store.clone(), self.key(directory, name));
+        self.call(content.len() as u64, async move { store.put(&key, content.into()).await }).await.map(|_| ())
     }
 
     /// Copies a file from another snapshot in the same location, without sending its content. In a file system, the copy
     /// is a hard link.
     pub async fn copy(&self, directory: &str, file: &ManifestFile, from: (&Archive, &str)) -> Result<(), String> {
-        let (from, to) = (from.0.key(directory, from.1), self.key(directory, &file.name));
-        request(file.bytes / COPY_SPEEDUP, self.store.copy(&from, &to)).await
+        let (store, from, to) = (self.store.clone(), from.0.key(directory, from.1), self.key(directory, &file.name));
+        self.call(file.bytes / COPY_SPEEDUP, async move { store.copy(&from, &to).await }).await
     }
 
     /// Uploads a file of the local checkpoint `from`, unless its content differs from the manifest. Calls `on_chunk` with
@@ -149,7 +153,8 @@ impl Archive {
             on_chunk(file.bytes);
             return Ok(());
         }
-        let upload = request(0, self.store.put_multipart(&self.key(directory, &file.name))).await?;
+        let (store, key) = (self.store.clone(), self.key(directory, &file.name));
+        let upload = self.call(0, async move { store.put_multipart(&key).await }).await?;
         let mut upload = WriteMultipart::new_with_chunk_size(upload, CHUNK_BYTES as usize);
         let in_flight_bytes = CHUNKS_IN_FLIGHT_MAX as u64 * CHUNK_BYTES;
         let sent = async {
@@ -171,6 +176,25 @@ impl Archive {
                 Err(error)
             }
         }
+    }
+
+    async fn list_root(&self) -> Result<ListResult, String> {
+        let (store, root) = (self.store.clone(), self.root.clone());
+        self.call(0, async move { store.list_with_delimiter(Some(&root)).await }).await
+    }
+
+    /// Starts a request that sends `size_bytes`, and waits for it.
+    async fn call<T: Send + 'static>(
+        &self,
+        size_bytes: u64,
+        call: impl Future<Output = Result<T, Error>> + Send + 'static,
+    ) -> Result<T, String> {
+        if !self.is_directory {
+            return request(size_bytes, call).await;
+        }
+        // All snapshots of a location hang together.
+        let place = Path::new(&self.place);
+        request(size_bytes, directory_calls::run(place.parent().unwrap_or(place), call)).await
     }
 
     fn key(&self, directory: &str, name: &str) -> Key {
