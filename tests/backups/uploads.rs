@@ -135,6 +135,20 @@ fn dropping_a_snapshot_ends_its_hanging_upload() {
     admin_ok(address, &["snapshot", "--name", "next", "--to", LOCATION]);
 }
 
+#[test]
+fn dropping_a_snapshot_aborts_its_multipart_upload() {
+    let (mut cluster, store) = with_store("backup-aborted", 1, &[]);
+    let address = cluster.address(0);
+    create(address, "ks", 1);
+    insert_large(address, "ks.t", 0..120);
+    compact(cluster.node(0));
+    store.objects().received_bytes_per_s = Some(30_000);
+    let _command = start_admin(&cluster, address, &["snapshot", "--name", "nightly", "--to", LOCATION]);
+    wait_until("a chunk is in flight", || metric(address, "starling_snapshot_stored_bytes_total") > 8e6);
+    admin_ok(address, &["clearsnapshot", "-t", "nightly"]);
+    wait_until("the upload is aborted", || store.objects().aborted == 1);
+}
+
 /// One chunk takes longer than the 30 s that the object store's client allows a request by default.
 #[test]
 fn an_upload_over_a_slow_link_finishes() {

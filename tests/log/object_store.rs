@@ -27,6 +27,8 @@ pub struct Objects {
     pub is_frozen: bool,
     /// Limits the rate at which each request's body is received.
     pub received_bytes_per_s: Option<usize>,
+    /// Number of multipart uploads that were aborted.
+    pub aborted: usize,
     pub uploaded_bytes: usize,
     pub downloaded_bytes: usize,
 }
@@ -186,6 +188,11 @@ impl Objects {
             "POST" => {
                 let of = "<InitiateMultipartUploadResult><UploadId>1</UploadId></InitiateMultipartUploadResult>";
                 plain("200 OK", of.into())
+            }
+            "DELETE" if argument("uploadId").is_some() => {
+                self.chunks.remove(&key);
+                self.aborted += 1;
+                plain("204 No Content", String::new())
             }
             _ => plain("405 Method Not Allowed", String::new()),
         }

@@ -12,9 +12,11 @@ use std::time::Duration;
 use bytes::{Bytes, BytesMut};
 use object_store::local::LocalFileSystem;
 use object_store::path::Path as Key;
-use object_store::{Error, GetOptions, ListResult, ObjectStore, ObjectStoreExt, WriteMultipart};
+use object_store::{Error, GetOptions, ListResult, MultipartUpload, ObjectStore, ObjectStoreExt};
 use reqwest::Url;
 use ring::digest::{Context, SHA256};
+use tokio::runtime::Handle;
+use tokio::task::JoinSet;
 
 use super::manifest::{ManifestFile, hex};
 use super::{StoredFile, directory_calls};
@@ -155,27 +157,18 @@ impl Archive {
         }
         let (store, key) = (self.store.clone(), self.key(directory, &file.name));
         let upload = self.call(0, async move { store.put_multipart(&key).await }).await?;
-        let mut upload = WriteMultipart::new_with_chunk_size(upload, CHUNK_BYTES as usize);
-        let in_flight_bytes = CHUNKS_IN_FLIGHT_MAX as u64 * CHUNK_BYTES;
-        let sent = async {
-            let mut sum = Context::new(&SHA256);
-            for start in (0..file.bytes).step_by(CHUNK_BYTES as usize) {
-                request(in_flight_bytes, upload.wait_for_capacity(CHUNKS_IN_FLIGHT_MAX)).await?;
-                let chunk;
-                (chunk, sum) = read_chunk(path.clone(), start..file.bytes.min(start + CHUNK_BYTES), sum).await?;
-                on_chunk(chunk.len() as u64);
-                upload.put(chunk);
-            }
-            file.check_sum(&hex(sum.finish()), &shown)
-        };
-        match sent.await {
-            Ok(()) => request(in_flight_bytes + CHUNK_BYTES, upload.finish()).await.map(|_| ()),
-            Err(error) => {
-                // Without an abort, the object store keeps the uploaded chunks and charges for them.
-                let _ = request(0, upload.abort()).await;
-                Err(error)
-            }
+        let mut upload =
+            OpenUpload { upload: Some(upload), chunks: JoinSet::new(), name: self.key(directory, &file.name) };
+        let mut sum = Context::new(&SHA256);
+        for start in (0..file.bytes).step_by(CHUNK_BYTES as usize) {
+            upload.wait_for_chunks(CHUNKS_IN_FLIGHT_MAX - 1).await?;
+            let chunk;
+            (chunk, sum) = read_chunk(path.clone(), start..file.bytes.min(start + CHUNK_BYTES), sum).await?;
+            on_chunk(chunk.len() as u64);
+            upload.put(chunk);
         }
+        file.check_sum(&hex(sum.finish()), &shown)?;
+        upload.complete().await
     }
 
     async fn list_root(&self) -> Result<ListResult, String> {
@@ -199,6 +192,53 @@ impl Archive {
 
     fn key(&self, directory: &str, name: &str) -> Key {
         self.root.clone().join(directory).join(name)
+    }
+}
+
+/// A multipart upload that is aborted if it fails or is cancelled. Without an abort, the object store keeps the uploaded chunks
+/// and charges for them.
+struct OpenUpload {
+    /// `None` once the upload is complete.
+    upload: Option<Box<dyn MultipartUpload>>,
+    chunks: JoinSet<Result<(), Error>>,
+    name: Key,
+}
+
+impl OpenUpload {
+    /// The size by which the time limit of each wait is chosen.
+    const IN_FLIGHT_BYTES: u64 = CHUNKS_IN_FLIGHT_MAX as u64 * CHUNK_BYTES;
+
+    fn put(&mut self, chunk: Bytes) {
+        self.chunks.spawn(self.upload.as_mut().expect("`complete` consumes the upload").put_part(chunk.into()));
+    }
+
+    /// Waits until at most `count` chunks are in flight.
+    async fn wait_for_chunks(&mut self, count: usize) -> Result<(), String> {
+        while self.chunks.len() > count {
+            request(Self::IN_FLIGHT_BYTES, async { self.chunks.join_next().await.unwrap_or(Ok(Ok(())))? }).await?;
+        }
+        Ok(())
+    }
+
+    async fn complete(mut self) -> Result<(), String> {
+        self.wait_for_chunks(0).await?;
+        request(Self::IN_FLIGHT_BYTES, self.upload.as_mut().expect("`complete` consumes the upload").complete())
+            .await?;
+        self.upload = None;
+        Ok(())
+    }
+}
+
+impl Drop for OpenUpload {
+    fn drop(&mut self) {
+        let (Some(mut upload), Ok(runtime)) = (self.upload.take(), Handle::try_current()) else { return };
+        let (mut chunks, name) = (std::mem::take(&mut self.chunks), self.name.to_string());
+        runtime.spawn(async move {
+            chunks.shutdown().await;
+            if let Err(error) = request(0, upload.abort()).await {
+                tracing::warn!("cannot abort the upload of {name}, so its chunks may remain in the location: {error}");
+            }
+        });
     }
 }
 
