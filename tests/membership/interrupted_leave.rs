@@ -3,7 +3,7 @@
 use std::net::TcpStream;
 
 use super::{count_rows, fill, log_text, wait_for_state};
-use crate::harness::{Cluster, admin_ok, wait_until};
+use crate::harness::{Cluster, admin, admin_ok, wait_until};
 use crate::log::client::Client;
 
 const HAS_LEFT: &str = "this node has left the cluster";
@@ -38,4 +38,17 @@ fn sigterm_at_the_end_of_a_decommission_logs_no_error() {
     assert!(cluster.node(1).stop().success());
     let log = log_text(&cluster.nodes()[1]);
     assert!(!log.contains("ERROR"), "{log}");
+}
+
+#[test]
+fn a_late_abort_opens_the_port_for_clients_again() {
+    let (mut cluster, _idle) = draining("drain-aborted", 2);
+    let second = cluster.address(1);
+    // On a slow machine the node has left already.
+    if admin(cluster.address(0), &["remove", "--abort", &second.to_string()]).status.success() {
+        wait_until("the port for clients is open", || TcpStream::connect((second, 9042)).is_ok());
+        assert_eq!(count_rows(second, "k"), 10);
+        admin_ok(second, &["decommission"]);
+    }
+    assert!(cluster.node(1).wait().success());
 }

@@ -4,6 +4,7 @@ use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use starling_assembly::Node;
+use starling_cluster::MemberState;
 use starling_links::Links;
 use starling_message::MESSAGE_KINDS;
 
@@ -24,6 +25,10 @@ const LEAVING_POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// Accepts no new clients and requests, lets running requests end, and closes the connections. The node goes on as a replica.
 pub async fn drain(node: &Node, native: &NativeServer) {
     native.close();
+    wait_for_clients(node, native).await;
+}
+
+async fn wait_for_clients(node: &Node, native: &NativeServer) {
     wait_until("client requests to end", REQUESTS_TIMEOUT, || native.in_flight.load(Ordering::Relaxed) == 0).await;
     // Clients turn to other nodes now, and need not wait for writes that some replica has not answered yet.
     native.disconnect().await;
@@ -32,11 +37,23 @@ pub async fn drain(node: &Node, native: &NativeServer) {
 }
 
 /// Drains the node once it has handed over its ranges. It leaves the cluster when the requests of its clients have ended.
+/// If the decommission is aborted before that, the node accepts clients again. Never returns.
 pub async fn drain_when_leaving(node: &Node, native: &NativeServer) {
-    while !node.is_handed_over() {
-        tokio::time::sleep(LEAVING_POLL_INTERVAL).await;
+    let stays = || node.view().is_some_and(|view| view.metadata.member_state(view.local) == MemberState::Normal);
+    loop {
+        while !node.is_handed_over() {
+            tokio::time::sleep(LEAVING_POLL_INTERVAL).await;
+        }
+        native.suspend();
+        wait_for_clients(node, native).await;
+        while !stays() {
+            tokio::time::sleep(LEAVING_POLL_INTERVAL).await;
+        }
+        if native.resume() {
+            node.set_has_clients(true);
+            tracing::info!("the decommission was aborted, so this node accepts clients again");
+        }
     }
-    drain(node, native).await;
 }
 
 /// Makes the other nodes treat this node as down, and serves the requests that they had begun before.

@@ -88,7 +88,24 @@ impl LastRequests {
 impl NativeServer {
     /// Stops accepting connections and requests.
     pub fn close(&self) {
+        self.is_closed_for_good.store(true, Ordering::Relaxed);
+        self.suspend();
+    }
+
+    /// Stops accepting connections and requests until [`NativeServer::resume`].
+    pub(in crate::server) fn suspend(&self) {
         self.advance(ServerState::Draining);
+    }
+
+    /// Accepts clients again, unless [`NativeServer::close`] was called. Returns whether it does.
+    pub(in crate::server) fn resume(&self) -> bool {
+        self.state.send_if_modified(|state| {
+            let may_open = !self.is_closed_for_good();
+            if may_open {
+                *state = ServerState::Open;
+            }
+            may_open
+        })
     }
 
     /// Closes the connections once their responses are sent, and tells drivers that this node is down.

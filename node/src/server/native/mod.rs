@@ -24,14 +24,14 @@ mod turns;
 
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use anyhow::{Context, Result};
 use budget::Budget;
 pub(in crate::server) use connection::Peer;
 use parking_lot::RwLock;
-use starling_assembly::Node;
+use starling_assembly::{Node, Platform};
 use starling_settings::{Authenticator, Authorizer, ClientEncryptionOptions, Settings};
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
 use tokio::runtime::Handle;
@@ -166,6 +166,8 @@ pub struct NativeServer {
     /// Limits how many large requests are decoded and planned at once.
     pub(in crate::server) large_requests: Arc<Semaphore>,
     pub(super) state: watch::Sender<ServerState>,
+    /// Whether the server will never open again. It is set before the change of `state` that announces it.
+    is_closed_for_good: AtomicBool,
     pub(super) passwords: Arc<Passwords>,
     logins: LoginRuntime,
     pub(super) authenticator: Authenticator,
@@ -211,6 +213,7 @@ impl NativeServer {
             budget: Arc::new(Budget::new(settings.native_transport_max_request_data_in_flight.bytes as usize)),
             large_requests: Arc::new(Semaphore::new(large_requests_max())),
             state: watch::Sender::new(ServerState::Open),
+            is_closed_for_good: AtomicBool::new(false),
             figures: NativeMetrics::default(),
             clients: clients::Clients::default(),
             spread_queue: spread::SpreadQueue::default(),
@@ -237,22 +240,47 @@ impl NativeServer {
         for listen_address in &self.listen_addresses {
             let address = listen_address.address;
             let listener = listen(address).with_context(|| format!("listening on TCP {address} (CQL)"))?;
-            let accepting = self.clone().accept(listener, listen_address.clone(), Handle::current());
+            let accepting = self.clone().keep_accepting(listener, listen_address.clone(), Handle::current());
             self.logins.handle.spawn(crate::server::process::supervision::essential("client connections", accepting));
         }
         self.open_quic()
     }
 
-    async fn accept(self: Arc<Self>, listener: TcpListener, listen_address: ListenAddress, runtime: Handle) {
+    /// Accepts connections whenever the server is open. The port is closed in between.
+    async fn keep_accepting(
+        self: Arc<Self>,
+        mut listener: TcpListener,
+        listen_address: ListenAddress,
+        runtime: Handle,
+    ) {
+        let (address, mut state) = (listen_address.address, self.state.subscribe());
+        loop {
+            self.accept(listener, &listen_address, &runtime).await;
+            let _ = state.wait_for(|state| *state == ServerState::Open || self.is_closed_for_good()).await;
+            if self.is_closed_for_good() {
+                return;
+            }
+            // This thread has no I/O driver.
+            let _entered = runtime.enter();
+            listener = match listen(address) {
+                Ok(listener) => listener,
+                Err(error) => {
+                    return self.world.on_fatal(format!("cannot listen on TCP {address} (CQL) again: {error}"));
+                }
+            };
+        }
+    }
+
+    async fn accept(self: &Arc<Self>, listener: TcpListener, listen_address: &ListenAddress, runtime: &Handle) {
         let mut state = self.state.subscribe();
         loop {
             let accepted = tokio::select! {
-                accepted = accept_into(&listener, &runtime) => accepted,
+                accepted = accept_into(&listener, runtime) => accepted,
                 _ = state.wait_for(|s| *s != ServerState::Open) => return,
             };
             match accepted {
                 Ok((stream, _)) if self.figures.connections.load(Ordering::Relaxed) < self.limits.connections => {
-                    self.serve(stream, &listen_address, &runtime);
+                    self.serve(stream, listen_address, runtime);
                 }
                 Ok(_) => {
                     self.figures.refused.fetch_add(1, Ordering::Relaxed);
@@ -321,6 +349,10 @@ impl NativeServer {
     /// Whether the server has stopped accepting connections and requests.
     pub fn is_closed(&self) -> bool {
         *self.state.borrow() != ServerState::Open
+    }
+
+    fn is_closed_for_good(&self) -> bool {
+        self.is_closed_for_good.load(Ordering::Relaxed)
     }
 
     /// Whether the node is about to create a new cluster, but is still waiting to see if an existing cluster contacts

@@ -45,7 +45,7 @@ impl NativeServer {
         loop {
             let incoming = tokio::select! {
                 incoming = endpoint.accept() => incoming,
-                _ = state.wait_for(|state| *state == ServerState::Closed) => None,
+                _ = state.wait_for(|state| *state == ServerState::Closed && self.is_closed_for_good()) => None,
             };
             let Some(incoming) = incoming else { return };
             if self.is_closed() {
