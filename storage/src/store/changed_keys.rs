@@ -2,6 +2,7 @@
 //! a second copy or a comparison.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::RangeBounds;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
 use bytes::Bytes;
@@ -106,15 +107,16 @@ impl ChangedKeys {
         }
     }
 
-    fn retain(&self, mut is_kept: impl FnMut(TableRef, Token, Token) -> bool) {
+    /// Forgets those of the ranges with keys in `among` for which `is_kept` does not hold.
+    fn retain(
+        &self,
+        among: impl RangeBounds<(TableRef, Token)>,
+        mut is_kept: impl FnMut(TableRef, Token, Token) -> bool,
+    ) {
         let mut ranges = self.ranges.write();
-        ranges.retain(|(table, end), range| {
-            let is_kept = is_kept(*table, range.start, *end);
-            if let Some(keys) = range.keys.get_mut().as_ref().filter(|_| !is_kept) {
-                self.size_bytes.fetch_sub(size_bytes(keys), Ordering::Relaxed);
-            }
-            is_kept
-        });
+        for (_, range) in ranges.extract_if(among, |(table, end), range| !is_kept(*table, range.start, *end)) {
+            self.size_bytes.fetch_sub(range.keys.into_inner().as_ref().map_or(0, size_bytes), Ordering::Relaxed);
+        }
         self.is_tracking.store(!ranges.is_empty(), Ordering::Relaxed);
     }
 }
@@ -132,7 +134,7 @@ impl Streams {
         if self.changed_keys().is_open(table, (start, end)) {
             return;
         }
-        self.changed_keys().retain(|of, from, to| of != table || to <= start || end <= from);
+        self.changed_keys().retain((table, start)..=(table, Token::MAX), |_, from, to| to <= start || end <= from);
         let range = ChangedRange { start, keys: Mutex::new(Some(BTreeSet::new())), is_closed: AtomicBool::new(false) };
         self.changed_keys().ranges.write().insert((table, end), range);
         self.changed_keys().is_tracking.store(true, Ordering::Relaxed);
@@ -149,7 +151,7 @@ impl Streams {
     /// Forgets the changed keys of all ranges but those for which `is_kept` holds, by table, first and last token.
     pub fn forget_changes(&self, is_kept: impl FnMut(TableRef, Token, Token) -> bool) {
         if self.changed_keys().is_tracking.load(Ordering::Relaxed) {
-            self.changed_keys().retain(is_kept);
+            self.changed_keys().retain(.., is_kept);
         }
     }
 

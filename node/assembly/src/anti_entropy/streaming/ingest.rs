@@ -84,7 +84,9 @@ impl StreamReceiver {
             block.next = StreamPosition::END;
         }
         stream.advance(block.next.clone());
+        self.queue.update(range, stream);
         self.buffer.ranges.insert(range);
+        shared.stream_progress.block_repair(range.table);
         self.failures = 0;
         // The source reads the next block while this node processes this one.
         self.request_next(tick);
@@ -123,7 +125,8 @@ impl StreamReceiver {
             checkpoints.push((range.key(), encoded));
         }
         tick.context.store.streams().ingest_stream(staged, &checkpoints).map_err(|error| error.to_string())?;
-        tick.shared.stream_progress.set_complete(self.complete_ranges());
+        let is_done = |range: &StreamedRange| self.streams.get(range).is_some_and(Stream::is_done);
+        tick.shared.stream_progress.add_complete(ranges.into_iter().filter(is_done));
         Ok(())
     }
 }

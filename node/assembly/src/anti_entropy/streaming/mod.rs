@@ -10,6 +10,7 @@
 
 mod ingest;
 mod progress;
+mod queue;
 mod range;
 mod receiver;
 mod sender;

@@ -6,7 +6,7 @@ use parking_lot::Mutex;
 use starling_cluster::LogPosition;
 use starling_query::system::TableTransfer;
 use starling_repair::schedule::Pair;
-use starling_ring::{HostId, Token};
+use starling_ring::HostId;
 use starling_storage::model::TableRef;
 
 use super::super::tick::Tick;
@@ -89,7 +89,7 @@ struct RangeSummary {
 
 impl RangeSummary {
     fn of(receiver: &StreamReceiver, table: TableRef) -> Self {
-        let first = StreamedRange { table, start: Token::MIN, end: Token::MIN, since: LogPosition::ZERO };
+        let first = StreamedRange::first_of(table);
         let (mut summary, mut copied, mut all) = (RangeSummary::default(), 0.0, 0.0);
         for (range, stream) in receiver.streams.range(first..).take_while(|(range, _)| range.table == table) {
             summary.sources.extend(stream.source.map_or_else(|| stream.sources.clone(), |source| vec![source]));
@@ -114,12 +114,20 @@ impl StreamProgress {
         *self.complete.lock() = ranges;
     }
 
+    pub(super) fn add_complete(&self, ranges: impl Iterator<Item = StreamedRange>) {
+        self.complete.lock().extend(ranges);
+    }
+
+    /// Blocks the repair of a table until the next call of [`StreamProgress::set_blocked_repairs`].
+    pub(super) fn block_repair(&self, table: TableRef) {
+        self.blocked_repairs.lock().tables.insert(table);
+    }
+
     /// Publishes the answers of [`blocks_repair`]. A copy without a live source blocks only the peers that have its data.
     pub(super) fn set_blocked_repairs(&self, tick: &Tick, receiver: &StreamReceiver) {
         let mut blocked = BlockedRepairs { planned_for: tick.view.metadata.position, ..BlockedRepairs::default() };
-        for (&StreamedRange { table, end, .. }, stream) in &receiver.streams {
+        for (&StreamedRange { table, end, .. }, stream) in receiver.queued(&receiver.queue.copies) {
             match stream.stalled_since_us {
-                _ if !stream.needs_full_copy() => {}
                 None => _ = blocked.tables.insert(table),
                 Some(since_us) if tick.began_us < since_us + STALLED_PATIENCE_US => {
                     let movement = tick.view.table_ranges(table.id).and_then(|ranges| ranges.movement(end));

@@ -28,6 +28,11 @@ impl StreamedRange {
         StreamedRange { table, start: movement.start, end: movement.end, since: movement.since }
     }
 
+    /// The lower bound of a table's ranges in the sort order.
+    pub(super) fn first_of(table: TableRef) -> Self {
+        StreamedRange { table, start: Token::MIN, end: Token::MIN, since: LogPosition::ZERO }
+    }
+
     /// Identifies the step of the movement. It is the same for all tables.
     pub(super) fn step(&self) -> (Token, Token, LogPosition) {
         (self.start, self.end, self.since)

@@ -18,6 +18,7 @@ use super::super::replicas::{is_alive, live_members, table_fence};
 use super::super::tick::{Tick, delete_stale_keys};
 use super::ingest::IngestBuffer;
 use super::progress::Transfer;
+use super::queue::RangeQueue;
 use super::range::{CHECKPOINT_PREFIX, Checkpoint, Stream, StreamedRange};
 use super::{IDLE_INTERVAL, RESPONSE_TIMEOUT_US};
 use crate::View;
@@ -31,6 +32,8 @@ const FIRST_RETRY_US: u64 = 20_000;
 /// Longest pause after a failure, in microseconds. A source that was not ready is asked again after this time too, in case
 /// its message that it is ready was lost.
 const RETRY_US: u64 = 1_000_000;
+/// Number of unfinished copies that every step may walk.
+const WALKED_COPIES_MAX: usize = 256;
 
 /// A request for a block that is in flight.
 #[derive(Debug)]
@@ -61,6 +64,7 @@ struct Prefetch {
 #[derive(Debug, Default)]
 pub(crate) struct StreamReceiver {
     pub(super) streams: BTreeMap<StreamedRange, Stream>,
+    pub(super) queue: RangeQueue,
     pub(super) buffer: IngestBuffer,
     /// Number of consecutive failures of all streams. It decides the length of the pause.
     pub(super) failures: u32,
@@ -72,6 +76,8 @@ pub(crate) struct StreamReceiver {
     postponed: BTreeMap<(TableRef, HostId), u64>,
     /// Monotonic time before which no request is sent, in microseconds.
     paused_until_us: u64,
+    /// Monotonic time at which the blocked repairs are published again, in microseconds.
+    publish_at_us: u64,
     /// The entry of the epoch log that the streams were planned for.
     planned_for: LogPosition,
     /// The members that were alive at the last step.
@@ -97,13 +103,21 @@ impl StreamReceiver {
                 }
                 self.request_next(tick)
             };
-        tick.shared.stream_progress.set_blocked_repairs(tick, self);
+        self.publish_blocked_repairs(tick);
         if has_worked {
             Step::Worked { bytes: tick.bytes, is_urgent: false }
         } else if self.streams.is_empty() {
             Step::Idle(IDLE_INTERVAL)
         } else {
             Step::Waiting(self.paused_until_us.checked_sub(tick.began_us).map_or(POLL_INTERVAL, Duration::from_micros))
+        }
+    }
+
+    /// Publishing walks all unfinished copies, so it is done only at intervals while there are many.
+    fn publish_blocked_repairs(&mut self, tick: &Tick) {
+        if self.queue.copies.len() <= WALKED_COPIES_MAX || tick.began_us >= self.publish_at_us {
+            self.publish_at_us = tick.began_us + POLL_INTERVAL.as_micros() as u64;
+            tick.shared.stream_progress.set_blocked_repairs(tick, self);
         }
     }
 
@@ -168,7 +182,7 @@ impl StreamReceiver {
             stream.stalled_since_us = is_stalled.then_some(stream.stalled_since_us.unwrap_or(tick.began_us));
             self.streams.insert(range, stream);
         }
-        self.paxos_tables = paxos_tables(view);
+        (self.queue, self.paxos_tables, self.publish_at_us) = (RangeQueue::of(&self.streams), paxos_tables(view), 0);
         delete_stale_keys(&context.store, CHECKPOINT_PREFIX, &self.streams.keys().map(StreamedRange::key).collect());
         shared.stream_progress.set_plan(self, context.now().us);
         shared.stream_progress.set_complete(self.complete_ranges());
@@ -289,19 +303,27 @@ impl StreamReceiver {
     }
 
     /// The ranges that have been received and ingested into their tables.
-    pub(super) fn complete_ranges(&self) -> BTreeSet<StreamedRange> {
+    fn complete_ranges(&self) -> BTreeSet<StreamedRange> {
         let done = self.streams.iter().filter(|(_, stream)| stream.is_done());
         done.map(|(range, _)| *range).filter(|range| !self.buffer.ranges.contains(range)).collect()
+    }
+
+    /// The streams of a part of the queue.
+    pub(super) fn queued<'a>(
+        &'a self,
+        ranges: &'a BTreeSet<StreamedRange>,
+    ) -> impl Iterator<Item = (&'a StreamedRange, &'a Stream)> {
+        ranges.iter().map(|range| (range, self.streams.get(range).expect("`replan` rebuilds the queue")))
     }
 
     /// The next range to stream. Changes go before full copies, because the source has to track them until then.
     pub(super) fn next_range(&self, now_us: u64) -> Option<(&StreamedRange, &Stream)> {
         let is_ready = |(range, stream): &(&StreamedRange, &Stream)| {
-            let is_due = !stream.is_done() && !stream.is_stalled() && now_us >= stream.paused_until_us;
+            debug_assert!(!stream.is_done(), "a finished stream leaves the queue");
+            let is_due = !stream.is_stalled() && now_us >= stream.paused_until_us;
             is_due && !(stream.is_joint && self.lacks_paxos_state(range))
         };
-        let mut ready = self.streams.iter().filter(is_ready);
-        ready.clone().find(|(_, stream)| stream.only_changed).or_else(|| ready.next())
+        self.queued(&self.queue.changes).chain(self.queued(&self.queue.copies)).find(is_ready)
     }
 
     /// Whether the Paxos state of a range has yet to arrive. That state tells which write a replica has applied, so it must not
@@ -357,6 +379,7 @@ impl StreamReceiver {
         if let Some(candidate) = candidate.filter(|_| may_switch) {
             self.failures = 0;
             stream.switch_source(*candidate);
+            self.queue.update(*range, stream);
         }
         stream.source.filter(|source| is_alive(*source))
     }
@@ -364,8 +387,8 @@ impl StreamReceiver {
     /// Whether the buffer has data and no further block is coming: the remaining ranges are no longer wanted, or their
     /// source is unavailable.
     fn should_flush(&self, now_us: u64) -> bool {
-        let is_stalled = now_us < self.paused_until_us || self.next_range(now_us).is_none();
-        !self.buffer.ranges.is_empty() && self.in_flight.is_none() && is_stalled
+        let is_stalled = || now_us < self.paused_until_us || self.next_range(now_us).is_none();
+        !self.buffer.ranges.is_empty() && self.in_flight.is_none() && is_stalled()
     }
 
     /// Counts a failure against the source of one range, and pauses.
@@ -394,7 +417,8 @@ impl StreamReceiver {
     }
 
     fn pause_changes(&mut self, table: TableRef, source: HostId, until_us: u64) {
-        for (_, stream) in self.streams.iter_mut().filter(|(range, _)| range.table == table) {
+        let from_table = self.streams.range_mut(StreamedRange::first_of(table)..);
+        for (_, stream) in from_table.take_while(|(range, _)| range.table == table) {
             if stream.source == Some(source) && stream.only_changed {
                 stream.paused_until_us = until_us;
             }
@@ -431,6 +455,7 @@ mod tests {
             (range(1), Stream::new(sources, false, LogPosition::ZERO, None)),
         ];
         let mut receiver = StreamReceiver { streams: streams.into(), ..StreamReceiver::default() };
+        receiver.queue = RangeQueue::of(&receiver.streams);
         receiver.buffer.ranges.insert(range(0));
         (receiver, range(1))
     }
@@ -458,6 +483,7 @@ mod tests {
         let source = HostId(Uuid::from_u128(1));
         let stream = receiver.streams.get_mut(&second).unwrap();
         (stream.source, stream.only_changed) = (Some(source), true);
+        receiver.queue = RangeQueue::of(&receiver.streams);
         receiver.wait_for_source(second.table, source, 7, 0);
         assert!(!receiver.on_source_ready(source, 8), "this response is for another request");
         assert!(receiver.next_range(1).is_none());
@@ -488,6 +514,7 @@ mod tests {
             (stream.source, stream.only_changed) =
                 if *range == copying { (Some(dead), false) } else { (Some(live), true) };
         }
+        receiver.queue = RangeQueue::of(&receiver.streams);
         let switches = (0..=u64::from(FAILURES_MAX)).any(|second| {
             let now_us = second * RETRY_US;
             // The other stream goes first, and its source is never ready.
@@ -503,6 +530,7 @@ mod tests {
         let (mut receiver, second) = half_streamed();
         assert!(!receiver.should_flush(0), "the second range follows");
         receiver.streams.remove(&second);
+        receiver.queue = RangeQueue::of(&receiver.streams);
         assert!(receiver.should_flush(0), "the second range is no longer wanted");
         assert!(receiver.complete_ranges().is_empty());
 

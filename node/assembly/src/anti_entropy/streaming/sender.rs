@@ -88,6 +88,7 @@ impl StreamSender {
         self.upcoming.clear();
         self.triggers.forget_dropped_tables(tick);
         context.store.streams().forget_changes(|table, _, end| is_source(view, table, end));
+        self.closed_in.retain(|(table, end), _| is_source(view, *table, *end));
         let is_receiving = |host| view.metadata.all_movements().any(|(_, movement)| movement.is_new_at(host));
         for (host, ended) in self.transfers.extract_if(.., |host, _| !is_receiving(*host)) {
             let (bytes, seconds) = (ended.bytes, ended.seconds(began_us));
@@ -144,7 +145,6 @@ impl StreamSender {
                 let movement = view.table_ranges(table.id).and_then(|ranges| ranges.movement(range.1));
                 if let Some(movement) = movement.filter(|movement| movement.is_joint) {
                     // If the movement was taken back since tracking ended, the tracked keys are incomplete.
-                    self.closed_in.retain(|(table, end), _| is_source(view, *table, *end));
                     if self.closed_in.insert((table, range.1), movement.since).is_some_and(|at| at != movement.since) {
                         store.streams().forget_changes(|of, _, end| (of, end) != (table, range.1));
                     }

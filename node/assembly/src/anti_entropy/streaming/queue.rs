@@ -1,0 +1,58 @@
+//! The ranges whose streams are unfinished. A join has a stream for each range of each table, so a step must not walk all streams.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::range::{Stream, StreamedRange};
+
+/// An index of the receiver's streams. Call [`RangeQueue::update`] whenever a stream has advanced or begins again.
+#[derive(Debug, Default)]
+pub(super) struct RangeQueue {
+    /// The ranges whose changes are being streamed.
+    pub changes: BTreeSet<StreamedRange>,
+    /// The ranges whose full copy is unfinished.
+    pub copies: BTreeSet<StreamedRange>,
+}
+
+impl RangeQueue {
+    pub fn of(streams: &BTreeMap<StreamedRange, Stream>) -> Self {
+        let mut queue = RangeQueue::default();
+        for (range, stream) in streams {
+            queue.update(*range, stream);
+        }
+        queue
+    }
+
+    pub fn update(&mut self, range: StreamedRange, stream: &Stream) {
+        self.changes.remove(&range);
+        self.copies.remove(&range);
+        if stream.needs_full_copy() {
+            self.copies.insert(range);
+        } else if !stream.is_done() {
+            self.changes.insert(range);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use starling_cluster::LogPosition;
+    use starling_ring::{HostId, Token};
+    use starling_storage::model::{TableId, TableRef};
+    use starling_storage::store::stream::StreamPosition;
+    use uuid::Uuid;
+
+    use super::*;
+
+    #[test]
+    fn a_range_is_queued_for_its_copy_then_for_its_changes_and_then_no_more() {
+        let table = TableRef { id: TableId(1), incarnation: 0 };
+        let range = StreamedRange { table, start: Token(0), end: Token(1), since: LogPosition::ZERO };
+        let sources = [1, 2].map(|number| HostId(Uuid::from_u128(number))).to_vec();
+        let (mut queue, mut stream) = (RangeQueue::default(), Stream::new(sources, false, LogPosition::ZERO, None));
+        for expected in [(1, 0), (0, 1), (0, 0)] {
+            queue.update(range, &stream);
+            assert_eq!((queue.copies.len(), queue.changes.len()), expected);
+            stream.advance(StreamPosition::END);
+        }
+    }
+}
