@@ -78,6 +78,30 @@ fn the_rate_of_a_joiner_can_be_changed_during_its_join() {
     join_with_a_limit_on(1, "stream-in");
 }
 
+/// The source has no limit, so it sends blocks of 4 MiB, and the joiner pauses for a minute after each.
+#[test]
+fn a_slow_joiner_fetches_one_block_ahead_and_follows_the_schema_during_its_pause() {
+    let mut cluster = Cluster::new("slow-joiner");
+    let prepare = |cluster: &Cluster| {
+        let mut node = cluster.prepare(&[]);
+        node.set_environment("STARLING_NUM_TOKENS", "2");
+        node
+    };
+    let first = cluster.add_prepared(prepare(&cluster)).address;
+    fill(first, "large", 1, 400, 100_000);
+    let mut joiner = prepare(&cluster);
+    joiner.set_environment("STARLING_ANTI_ENTROPY_THROTTLE", "64KiB");
+    joiner.begin();
+    let joiner = cluster.add_begun(joiner).address;
+    wait_for_state(first, joiner, "UJ");
+    let bytes = |node, way| Exposition::of(node).value(&format!("starling_stream_{way}_bytes_total")).unwrap();
+    wait_until("a large block has arrived", || bytes(joiner, "received") > 4e6);
+    run(first, "DROP KEYSPACE large");
+    cluster.node(1).wait_until_ready();
+    expect_logged(&cluster.nodes()[1], "streaming to this node");
+    assert!(bytes(first, "sent") - bytes(joiner, "received") < 4.5e6);
+}
+
 /// A joiner first sees all its sources as down, and sees one of them as down again while that source restarts.
 #[test]
 fn repair_does_not_fetch_the_rows_that_a_join_will_stream() {

@@ -142,6 +142,12 @@ impl AntiEntropy {
         }
     }
 
+    pub(super) fn step_throttled(&self, job: NodeJob) {
+        if job == NodeJob::StreamIn {
+            self.run(job, &self.receiver, StreamReceiver::step_throttled);
+        }
+    }
+
     fn run<T>(&self, job: NodeJob, state: &Mutex<T>, step: fn(&mut T, &mut Tick) -> Step) -> Step {
         let (shared, context, metrics) = (&self.shared, &self.shared.context, &self.metrics);
         // The lock comes first, so that jobs that share their state never see the view or the time go back.

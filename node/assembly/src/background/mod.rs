@@ -79,6 +79,11 @@ impl Node {
         }
     }
 
+    /// Lets a job follow the view during a long pause, without work that counts against its pace. Call it on the job's thread.
+    pub fn step_throttled(&self, job: NodeJob) {
+        self.anti_entropy.step_throttled(job);
+    }
+
     /// Tells operators how much work a job has left; `None` if it has none. Call it on the job's thread.
     pub fn job_progress(&self, job: NodeJob) -> Option<String> {
         match job {

@@ -25,6 +25,9 @@ pub trait Job: Send {
     /// and the next step follows after a pause.
     fn step(&mut self, must_stop: &dyn Fn() -> bool) -> anyhow::Result<Step>;
 
+    /// Called several times a second during a long pause for the job's pace.
+    fn step_throttled(&mut self) {}
+
     /// Tells operators how far the work is; `None` if there is none.
     fn progress(&self) -> Option<String> {
         None
@@ -122,6 +125,10 @@ fn throttled(node: &Node, cpu_percent: u64) -> Pace {
 impl Job for (Arc<Node>, NodeJob) {
     fn step(&mut self, _: &dyn Fn() -> bool) -> anyhow::Result<Step> {
         Ok(self.0.step(self.1))
+    }
+
+    fn step_throttled(&mut self) {
+        self.0.step_throttled(self.1);
     }
 
     fn progress(&self) -> Option<String> {

@@ -119,6 +119,7 @@ impl Slot {
             let pause = Duration::from_micros(pacer.next_step_us(pace).saturating_sub(began_us));
             if !pause.is_zero() {
                 if pause > REFRESH_INTERVAL {
+                    job.step_throttled();
                     self.publish_progress(job);
                 }
                 self.sleep("throttled", pause.min(REFRESH_INTERVAL));

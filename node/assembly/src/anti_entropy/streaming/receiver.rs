@@ -43,6 +43,8 @@ struct BlockRequest {
     number: u64,
     /// Monotonic time, in microseconds.
     sent_us: u64,
+    /// Whether the response has arrived and was counted, while the request was a prefetch.
+    is_counted: bool,
 }
 
 impl BlockRequest {
@@ -111,6 +113,15 @@ impl StreamReceiver {
         } else {
             Step::Waiting(self.paused_until_us.checked_sub(tick.began_us).map_or(POLL_INTERVAL, Duration::from_micros))
         }
+    }
+
+    /// Follows the view during a pause for the byte rate, which can last for a minute. Requests and receives nothing.
+    pub fn step_throttled(&mut self, tick: &mut Tick) -> Step {
+        if !tick.is_starting() {
+            self.follow_view(tick);
+            self.publish_blocked_repairs(tick);
+        }
+        Step::Waiting(POLL_INTERVAL)
     }
 
     /// Publishing walks all unfinished copies, so it is done only at intervals while there are many.
@@ -210,8 +221,9 @@ impl StreamReceiver {
 
     fn on_answer(&mut self, tick: &mut Tick, from: HostId, number: u64, answer: SyncAnswer) {
         let now_us = tick.context.now().us;
+        self.count_bytes(tick, number, &answer);
         if let Some(prefetch) = self.prefetch.as_mut().filter(|prefetch| prefetch.request.number == number) {
-            prefetch.answer = Some(answer);
+            (prefetch.answer, prefetch.request.is_counted) = (Some(answer), true);
             return;
         }
         if matches!(answer, SyncAnswer::Ready(_)) && self.on_source_ready(from, number) {
@@ -222,10 +234,6 @@ impl StreamReceiver {
         };
         match answer {
             SyncAnswer::Streamed(part) => {
-                let size_bytes = part.entries.0.len() as u64;
-                tick.bytes += size_bytes;
-                self.transfer.iter_mut().for_each(|transfer| transfer.bytes += size_bytes);
-                tick.metrics.stream_bytes_received.fetch_add(size_bytes, Ordering::Relaxed);
                 let written = self.on_block(tick, range, part);
                 self.restart_on_error(tick, written);
             }
@@ -241,6 +249,17 @@ impl StreamReceiver {
                     tick.note_error(format!("{} does not send its data: {other:?}", tick.view.node_name(from)));
                 }
             }
+        }
+    }
+
+    /// Counts a block against the byte rate when it arrives, even if it is dropped later.
+    fn count_bytes(&mut self, tick: &mut Tick, number: u64, answer: &SyncAnswer) {
+        let is_counted = self.in_flight.as_ref().is_some_and(|request| request.number == number && request.is_counted);
+        if let (SyncAnswer::Streamed(part), false) = (answer, is_counted) {
+            let size_bytes = part.entries.0.len() as u64;
+            tick.bytes += size_bytes;
+            self.transfer.iter_mut().for_each(|transfer| transfer.bytes += size_bytes);
+            tick.metrics.stream_bytes_received.fetch_add(size_bytes, Ordering::Relaxed);
         }
     }
 
@@ -264,7 +283,7 @@ impl StreamReceiver {
             }
             None => self.send_request(tick, range, source),
         };
-        if self.prefetch.is_none() {
+        if self.prefetch.is_none() && may_prefetch(tick) {
             let following = self.range_to_prefetch(&range, |host| is_alive(view, host));
             let request = following.and_then(|(range, source)| self.send_request(tick, range, source));
             self.prefetch = request.map(|request| Prefetch { request, answer: None });
@@ -281,7 +300,7 @@ impl StreamReceiver {
         let (number, table) = (tick.next_request_number(), (range.table.id.0, range.table.incarnation));
         let message = SyncMessage::Ask { number, table, purge_before_s: i64::MIN, fence, ask };
         tick.context.send(Destination::Host(source), PeerMessage::Sync(message));
-        Some(BlockRequest { range, source, number, sent_us: tick.context.now().us })
+        Some(BlockRequest { range, source, number, sent_us: tick.context.now().us, is_counted: false })
     }
 
     /// If received data could not be written, drops all state in memory and resumes at the checkpoints.
@@ -426,6 +445,11 @@ impl StreamReceiver {
     }
 }
 
+/// Below one block per second, a prefetch gains nothing, and its block may expire during the pauses.
+fn may_prefetch(tick: &Tick) -> bool {
+    tick.context.live_settings.read().anti_entropy_throttle.bytes >= tick.context.config.stream_part_bytes as u64
+}
+
 fn load_checkpoint(store: &Store, range: &StreamedRange) -> Option<Checkpoint> {
     record::decode(&store.meta().get(&range.key()).ok()??).ok()
 }
@@ -463,7 +487,13 @@ mod tests {
     #[test]
     fn requests_and_data_of_a_stream_are_forgotten_when_its_sources_change() {
         let (mut receiver, second) = half_streamed();
-        let request = |range| BlockRequest { range, source: HostId(Uuid::from_u128(1)), number: 7, sent_us: 0 };
+        let request = |range| BlockRequest {
+            range,
+            source: HostId(Uuid::from_u128(1)),
+            number: 7,
+            sent_us: 0,
+            is_counted: false,
+        };
         receiver.in_flight = Some(request(second));
         receiver.forget_outdated(|_, _| true);
         assert!(receiver.in_flight.is_some() && receiver.streams.len() == 2);
