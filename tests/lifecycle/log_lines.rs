@@ -25,6 +25,11 @@ fn each_event_of_a_member_has_one_line() {
     expect(&cluster, "is down: it does not answer", 1);
     cluster.node(2).resume();
     expect(&cluster, "is up", ups + 2);
+    let restarts = |cluster: &Cluster| first_log(cluster).matches(&format!("node {address} has restarted")).count();
+    let before = restarts(&cluster);
+    // The other nodes need not see it as down.
+    cluster.node(2).kill_and_restart();
+    wait_until("the restart is logged", || restarts(&cluster) > before);
     admin_ok(address, &["decommission"]);
     expect(&cluster, "has left", 1);
 }

@@ -36,6 +36,7 @@ impl ReturnWatch {
         let mut back: BTreeSet<HostId> = self.alive.difference(&before).copied().collect();
         for (host, generation) in &generations {
             if self.generations.get(host).is_some_and(|known| known != generation) {
+                tracing::info!(host_id = %host, "node {} has restarted", view.node_name(*host));
                 back.insert(*host);
                 shared.restarted_us.lock().insert(*host, now_us);
             }
