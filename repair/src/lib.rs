@@ -3,14 +3,15 @@
 
 pub mod delivery;
 mod difference;
+mod former_names;
 mod payload;
 pub mod reconcile;
 pub mod schedule;
-#[doc(hidden)]
-pub mod streaming_share;
 pub mod sync;
 mod truncate;
 
 pub use difference::difference;
+#[doc(hidden)]
+pub use former_names::streaming_share;
 pub use payload::Payload;
 pub use reconcile::{Reconciled, reconcile};

@@ -3,6 +3,6 @@
 #[path = "../../../storage/tests/storage/common/mod.rs"]
 mod common;
 mod delivery;
+mod former_names;
 mod reconcile;
-mod streaming_share;
 mod sync;
