@@ -213,6 +213,8 @@ impl World {
             NodeAction::Fatal(_) if self.machines[node].is_wiped => self.crash(node),
             NodeAction::Fatal(_) if self.is_leaving(node) => self.note_left(node),
             NodeAction::Fatal(reason) if self.has_expired(node, &reason) => self.note_left(node),
+            // The operator empties its disk, as the message says, and starts the replacement again.
+            NodeAction::Fatal(reason) if self.has_replacement_expired(node, &reason) => self.wipe(node, 1_000_000),
             // Others may still take the node that it replaces for alive: the operator tries again.
             NodeAction::Fatal(reason) if self.machines[node].replaces && reason.contains("is alive") => {
                 self.power_cycle(&[node], 3_000_000);

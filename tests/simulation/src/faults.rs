@@ -102,7 +102,7 @@ impl World {
     }
 
     /// Replaces a machine's disk by an empty one. The node that starts there replaces the last one, or must be refused.
-    fn wipe(&mut self, node: usize, back_after_us: u64) {
+    pub(crate) fn wipe(&mut self, node: usize, back_after_us: u64) {
         if self.machines[node].life.is_some() {
             self.crash(node);
         }

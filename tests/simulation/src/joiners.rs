@@ -1,7 +1,7 @@
 //! Aims crashes and snapshots at the short stages of a join, which faults at random times seldom hit.
 
 use starling_cluster::Metadata;
-use starling_ring::HostId;
+use starling_ring::{HostId, Member};
 
 use crate::focus::Focus;
 use crate::world::{Event, Phase, World};
@@ -85,5 +85,14 @@ impl World {
     /// clients' reads report that.
     pub(crate) fn has_expired(&self, node: usize, reason: &str) -> bool {
         self.shape.changes_members && node >= self.shape.nodes && reason.contains("is not a member")
+    }
+
+    /// Whether a replacing node was down for so long that the cluster has dropped it, and still has the member with its address.
+    pub(crate) fn has_replacement_expired(&self, node: usize, reason: &str) -> bool {
+        let machine = &self.machines[node];
+        let is_former =
+            |member: &Member| member.listen_address == machine.address.ip() && member.host_id != machine.host_id;
+        let is_unreplaced = self.newest_metadata().is_some_and(|metadata| metadata.members.iter().any(is_former));
+        self.shape.changes_members && machine.replaces && is_unreplaced && reason.contains("is not a member")
     }
 }
