@@ -252,10 +252,26 @@ impl NodeClock {
         }
     }
 
+    /// Stores the latest timestamp if the stored one is so old that a restarted node could issue timestamps below the stored data.
+    /// Call it before a write is acknowledged.
+    pub(super) fn store_seen_after_jump(&self, store: &Store) {
+        if self.hybrid.last().saturating_sub(self.seen_stored.load(Ordering::Relaxed)) > self.max_skew_us {
+            self.store_seen(store);
+        }
+    }
+
     /// The wall clock's time in microseconds since 1970, if it agrees with the other nodes' clocks.
     pub(super) fn trusted_wall_us(&self) -> Option<i64> {
         let (now_us, wall_us) = (self.platform.monotonic_us(), self.platform.wall_us());
         (self.is_as_judged(now_us, wall_us) || self.judge(now_us, wall_us) == Verdict::Trusted).then_some(wall_us)
+    }
+
+    /// The other nodes' time in microseconds since 1970, if they have shown that this node's clock is wrong.
+    pub(super) fn others_wall_us(&self) -> Option<i64> {
+        let (now_us, wall_us) = (self.platform.monotonic_us(), self.platform.wall_us());
+        let peers = self.peers.lock();
+        matches!(peers.verdict, Verdict::Wrong { .. })
+            .then(|| wall_us.saturating_sub(peers.clocks.ahead_us(now_us, wall_us)))
     }
 
     /// The highest timestamp that this clock would adopt now.
@@ -468,7 +484,11 @@ impl NodeClock {
         peers.next_ask_us = now_us + if peers.clocks.known() == 0 { ASK_SOON_US } else { ASK_EVERY_US };
         let members = view.topology().members();
         peers.clocks.forget(now_us, |host| view.topology().index_of(host).is_some());
-        peers.stamps.retain(|host, _| view.topology().index_of(*host).is_some());
+        // A single node may be the only one that had a wrong clock, so its timestamp counts only while it is alive.
+        let is_single = peers.stamps.len() == 1;
+        peers
+            .stamps
+            .retain(|host, _| view.topology().index_of(*host).is_some_and(|at| !is_single || view.is_alive(at)));
         self.set_cluster_stamp(&peers);
         let others =
             members.iter().enumerate().filter(|(index, m)| m.host_id != view.local && view.is_alive(*index as u16));

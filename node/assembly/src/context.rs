@@ -135,8 +135,16 @@ impl Context {
 
     /// Raises the [floor](RepairWatermark::floor) of ballots. Returns the time in seconds since 1970; `None` if the clock is wrong.
     pub fn raise_floor(&self) -> Option<i64> {
-        let now_s = self.clock.trusted_wall_us()?.div_euclid(1_000_000);
-        if let Some(by_s) = self.watermark.forget_if_ahead(&self.store, now_s) {
+        let Some(now_us) = self.clock.trusted_wall_us() else {
+            self.watermark.lower_floor(self.clock.others_wall_us()?.div_euclid(1_000_000));
+            return None;
+        };
+        let now_s = now_us.div_euclid(1_000_000);
+        // A node that has just started trusts its clock, even if it is behind.
+        let is_confirmed = self.view().is_some_and(|view| self.confirmed_now_s(&view).is_some());
+        let ahead_s = if is_confirmed { self.watermark.forget_if_ahead(&self.store, now_s) } else { None };
+        // A watermark in the past has removed nothing early. It is forgotten if `max_clock_skew` was raised.
+        if let Some(by_s) = ahead_s.filter(|by_s| *by_s > 0) {
             tracing::error!(
                 "the clocks have gone back by at least {by_s} s, so repair establishes the watermarks again. If the clocks were \
                  ahead, values with a TTL, tombstones, hints and snapshots may have been removed that much too early"

@@ -380,6 +380,9 @@ impl Node {
     /// promises, or failed.
     pub fn on_committed(&self, ticket: CommitTicket, outcome: Result<(), ReplicaFailure>) {
         let CommitTicket { coordinator, reply_to, hint_for, place } = ticket;
+        if outcome.is_ok() {
+            self.context.clock.store_seen_after_jump(&self.context.store);
+        }
         match (reply_to.operation.shard(), place) {
             (partition::SHARD, Some(place)) if coordinator == self.context.local => {
                 return self.coordinator.send_replies(self.coordinator.locks.on_committed(place, outcome));

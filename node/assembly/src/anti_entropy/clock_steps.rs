@@ -34,18 +34,22 @@ impl ClockSteps {
         true
     }
 
-    /// Takes back the horizons that are in the future, once the clock is trusted.
+    /// Takes back the horizons that are in the future, once another node has confirmed the clock.
     pub fn check_horizons(&mut self, tick: &Tick, hasher: &mut Hasher) -> Result<(), StoreError> {
         if self.has_checked_horizons || is_planted(Bug::WatermarkStaysAhead) {
             return Ok(());
         }
-        let Some(now_s) = tick.context.raise_floor() else { return Ok(()) };
+        let Some(now_s) = tick.context.confirmed_now_s(tick.view) else { return Ok(()) };
+        // A watermark in the future would set the horizons again.
+        tick.context.raise_floor();
         for table in tick.view.stored_tables() {
             let horizon_s = tick.context.store.trees().purge_horizon_s(table.table)?;
             if tick.context.watermark.is_ahead(horizon_s, now_s) {
                 hasher.forget_horizon(tick, table.table)?;
                 let (table, ahead_s) = (tick.view.table_name(table.table.id), horizon_s - now_s);
-                tracing::warn!(%table, ahead_s, "tombstones were purged while the clocks were ahead; repair hashes the table again");
+                if ahead_s > 0 {
+                    tracing::warn!(%table, ahead_s, "tombstones were purged while the clocks were ahead; repair hashes the table again");
+                }
             }
         }
         self.has_checked_horizons = true;

@@ -34,7 +34,7 @@ impl RepairWatermark {
         if is_future { NEVER_IN_SYNC } else { at_s }
     }
 
-    /// Forgets all watermarks if one of them is ahead of a trusted clock. Returns by how many seconds the clock has gone back at least.
+    /// Forgets all watermarks if one of them is ahead of a trusted clock. Returns by how many seconds it was later than `now_s`.
     pub fn forget_if_ahead(&self, store: &Store, now_s: i64) -> Option<i64> {
         let latest_s = self.tables.read().values().copied().fold(self.at_s.load(Ordering::Relaxed), i64::max);
         if !self.is_ahead(latest_s, now_s) || is_planted(Bug::WatermarkStaysAhead) {
@@ -47,7 +47,13 @@ impl RepairWatermark {
         self.forget_observations();
         // If the write fails, the next start forgets them again.
         let _ = store.meta().put_all(&[(WATERMARK_KEY, None), (TABLES_KEY, None)], Durability::NoSync);
-        Some(latest_s.saturating_add(self.margin_s).saturating_sub(now_s))
+        Some(latest_s.saturating_sub(now_s))
+    }
+
+    /// Takes back a floor that this node's wrong clock has set, given the other nodes' time. The node can then vote again.
+    pub fn lower_floor(&self, now_s: i64) {
+        let lowered = |floor_s: i64| (floor_s > now_s).then(|| now_s.saturating_sub(self.margin_s));
+        let _ = self.floor_s.fetch_update(Ordering::SeqCst, Ordering::SeqCst, lowered);
     }
 
     /// Forgets the times of the last sweeps and of the last change of replicas, because the clock that measured them was set.
