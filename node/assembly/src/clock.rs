@@ -117,7 +117,7 @@ impl NodeClock {
     pub(super) fn new(platform: Arc<dyn Platform>, store: &Store, max_skew_us: u64, ceiling: Stamp) -> Self {
         let seen = store.meta().get(SEEN_KEY).ok().flatten().and_then(|value| value[..].try_into().ok());
         let ceiling = ceiling.max(seen.map_or(0, Stamp::from_be_bytes));
-        let settings = ClockSettings { max_skew_us, ceiling_step_us: (max_skew_us / 2).min(CEILING_STEP_US_MAX) };
+        let settings = ClockSettings { max_skew_us, ceiling_step_us: ceiling_step_us(max_skew_us) };
         let ceiling = if is_planted(Bug::ClockRestartsInPast) { 0 } else { ceiling };
         NodeClock {
             platform,
@@ -501,6 +501,11 @@ impl NodeClock {
             self.platform.send(Destination::Host(host), self.stamped(ask));
         }
     }
+}
+
+/// How far ahead of the latest timestamp the ceiling is stored, in microseconds.
+pub fn ceiling_step_us(max_skew_us: u64) -> u64 {
+    (max_skew_us / 2).min(CEILING_STEP_US_MAX)
 }
 
 /// How far the wall clock is ahead of the monotonic one, in microseconds.

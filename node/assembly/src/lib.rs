@@ -68,7 +68,7 @@ use starling_storage::store::{Store, StoreError};
 
 pub use anti_entropy::{AntiEntropy, AntiEntropyMetrics, AntiEntropyStatus, Effort, PairStatus, RepairProgress};
 pub use batch_log::for_each_logged_batch;
-pub use clock::{CEILING_KEY, ClockMetrics, NodeClock};
+pub use clock::{CEILING_KEY, ClockMetrics, NodeClock, ceiling_step_us};
 pub use config::NodeConfig;
 pub use depths::{Depth, Depths};
 pub use handoff::{HandoffMetrics, HintedHandoff, PendingHints};

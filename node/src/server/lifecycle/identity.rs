@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
 use bytes::Bytes;
-use starling_assembly::CEILING_KEY;
+use starling_assembly::{CEILING_KEY, ceiling_step_us};
 use starling_cluster::{Metadata, StoredLog, StoredLogError, journal};
 use starling_format::{FormatVersion, record};
 use starling_ordering::time::Stamp;
@@ -32,12 +32,13 @@ pub struct Stored {
 }
 
 impl Stored {
-    /// How long to wait before this node may begin. Each start begins above the timestamps of the one before, up to half of
-    /// `max_skew_us` ahead of the clock: after several starts in a row, the node would take itself for one whose clock is wrong.
+    /// How long to wait before this node may begin. Each start begins up to one step of the ceiling above the timestamps
+    /// of the one before. After several starts in a row, the node would take itself for one whose clock is wrong.
     pub fn pause_before_start(&self, wall_us: i64, max_skew_us: u64) -> Duration {
         let ahead_us = self.clock_ceiling.saturating_sub(wall_us as u64);
         // If the clock was set back, waiting does not help.
-        let pause_us = if ahead_us > 2 * max_skew_us { 0 } else { ahead_us.saturating_sub(max_skew_us / 2) };
+        let allowed_us = max_skew_us - ceiling_step_us(max_skew_us);
+        let pause_us = if ahead_us > 2 * max_skew_us { 0 } else { ahead_us.saturating_sub(allowed_us) };
         Duration::from_micros(pause_us)
     }
 }
@@ -127,15 +128,17 @@ mod tests {
 
     #[test]
     fn a_node_waits_only_after_several_starts_in_a_row() {
-        let pause_ms = |ahead_us: u64| {
+        let pause_with = |ahead_us: u64, max_skew_us: u64| {
             let stored = Stored {
                 host_id: HostId(Uuid::nil()),
                 generation: 1,
                 log: StoredLog::default(),
                 clock_ceiling: 5_000_000 + ahead_us,
             };
-            stored.pause_before_start(5_000_000, 2_000_000).as_millis()
+            stored.pause_before_start(5_000_000, max_skew_us).as_millis()
         };
+        let pause_ms = |ahead_us: u64| pause_with(ahead_us, 2_000_000);
+        assert_eq!(pause_with(600_000_000, 602_000_000), 0, "max_clock_skew was raised to end the wait");
         assert_eq!([0, 1_000_000, 1_300_000, 2_000_000].map(pause_ms), [0, 0, 300, 1_000]);
         assert_eq!(pause_ms(60_000_000), 0, "the clock was set back");
     }

@@ -27,7 +27,11 @@ fn watermark_us(script: &Script) -> i64 {
 
 /// A cluster with Paxos state, whose clocks are ahead.
 fn cluster_ahead_by(lead_us: i64) -> Script {
-    let mut script = Script::new(Layout { purges: true, ..Layout::of(3) });
+    cluster_of_seed(Layout::of(3).seed, lead_us)
+}
+
+fn cluster_of_seed(seed: u64, lead_us: i64) -> Script {
+    let mut script = Script::new(Layout { seed, purges: true, ..Layout::of(3) });
     assert_eq!(script.ask(0, on_key(Operation::Insert(0, 1))), APPLIED);
     script.run_for(1_000);
     set_clocks(&mut script, lead_us);
@@ -84,9 +88,12 @@ fn repair_spreads_a_deletion_after_the_correction() {
     script.finish();
 }
 
+fn is_refused(reply: &Reply, reason: &str) -> bool {
+    matches!(reply, Reply::Error(CqlError::IsBootstrapping(message)) if message.contains(reason))
+}
+
 fn assert_refused(reply: &Reply, reason: &str) {
-    let is_refused = matches!(reply, Reply::Error(CqlError::IsBootstrapping(message)) if message.contains(reason));
-    assert!(is_refused, "the write would lose to the earlier one, and has got {reply:?}");
+    assert!(is_refused(reply, reason), "the write would lose to the earlier one, and has got {reply:?}");
 }
 
 #[test]
@@ -121,16 +128,21 @@ fn a_new_node_waits_too() {
     );
 }
 
-/// The nodes lose power before they have stored the timestamp, so only their promises remind them of it.
+/// The nodes lose power right after their promises. A node that has lost the timestamp with it is reminded only by its promise.
 #[test]
 fn a_ballot_from_the_future_gets_an_error_that_names_the_cause() {
-    let mut script = cluster_ahead_by(LEAD_US);
-    script.intercept(|message| if message.is_answer { Treatment::KillAfterSending } else { Treatment::Deliver });
-    script.begin(0, on_key(Operation::Overwrite(0, 2)));
-    script.run_until("the other nodes have promised", |script| script.node(1).is_none() && script.node(2).is_none());
-    script.deliver_all();
-    script.crash(0);
-    set_clocks(&mut script, 0);
-    script.start(&[1, 2]);
-    assert_refused(&script.ask(1, on_key(Operation::Overwrite(0, 3))), "while the clocks were ahead");
+    let reply_in = |seed: u64| {
+        let mut script = cluster_of_seed(seed, LEAD_US);
+        script.intercept(|message| if message.is_answer { Treatment::KillAfterSending } else { Treatment::Deliver });
+        script.begin(0, on_key(Operation::Overwrite(0, 2)));
+        script.run_until("the others have promised", |script| script.node(1).is_none() && script.node(2).is_none());
+        script.deliver_all();
+        script.crash(0);
+        set_clocks(&mut script, 0);
+        script.start(&[1, 2]);
+        script.ask(1, on_key(Operation::Overwrite(0, 3)))
+    };
+    let has_timestamp = |reply: &Reply| is_refused(reply, "catches up with them in");
+    let reply = (0..40).map(reply_in).find(|reply| !has_timestamp(reply)).expect("both nodes lose the timestamp");
+    assert_refused(&reply, "while the clocks were ahead");
 }
