@@ -1,5 +1,6 @@
-//! Keeps a page of a serial read atomic. A page that needs several commands is read in several rounds of Paxos, and a
-//! conditional write may be decided between two of them. The page is then read again, in larger parts.
+//! Keeps a page of a serial read from showing part of a conditional write. A page that needs several commands is read in several
+//! rounds of Paxos. If a conditional write is decided between two rounds, the page is read again, in larger parts. Plain writes
+//! between two rounds are not noticed.
 
 use bytes::Bytes;
 use starling_message::Ballot;

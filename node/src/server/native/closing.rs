@@ -43,7 +43,7 @@ const CLOSE_TIMEOUT: Duration = Duration::from_secs(3);
 
 const REFUSAL: &str = "This node is being stopped or drained and accepts no more requests; nothing was done";
 
-/// What happens to the requests that arrive after the server has closed.
+/// How a connection treats requests that arrive after the server has closed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum LastRequests {
     /// They are refused with IS_BOOTSTRAPPING, after which most drivers try another node.
@@ -186,7 +186,7 @@ impl Reader {
         executing.await
     }
 
-    /// Answers the requests in `buffer`, and those that arrive meanwhile.
+    /// Answers the requests in `buffer`, and any requests that arrive meanwhile.
     async fn answer_last_requests<R: AsyncRead + Unpin>(
         &mut self,
         stream: &mut R,
