@@ -4,6 +4,7 @@
 
 mod batches;
 mod counters;
+mod large_reads;
 mod request_ids;
 mod seats;
 mod stored_state;

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use parking_lot::{Mutex, MutexGuard};
 use starling_coordinate::paxos::time_s;
 use starling_message::{BatchLogRequest, LoggedBatch, OperationId, ReplicaAnswer, ReplicaFailure, ReplyTo};
-use starling_planted::{Bug, is_planted};
+use starling_planted::{Bug, Limit, is_planted, limit};
 use starling_ring::{HostId, Token};
 use starling_storage::committer::{Record, Write};
 use starling_storage::model::TableId;
@@ -92,7 +92,10 @@ impl Entry {
 pub fn for_each_logged_batch(store: &Store, mut visit: impl FnMut(LoggedBatch, usize)) -> Result<(), String> {
     let (mut after, mut result) = (None, Ok(()));
     loop {
-        let page = store.meta().scan(PREFIX, after.as_deref(), PAGE_ENTRIES).map_err(|error| error.to_string())?;
+        let page = store
+            .meta()
+            .scan(PREFIX, after.as_deref(), limit(Limit::BatchLogPage, PAGE_ENTRIES))
+            .map_err(|error| error.to_string())?;
         for (_, value) in &page {
             match LoggedBatch::decode(value) {
                 Ok(batch) => visit(batch, value.len()),
@@ -242,7 +245,7 @@ impl BatchLog {
         {
             return Err(ReplicaFailure::Gone);
         }
-        if state.size_bytes > 0 && state.size_bytes + value.len() > BYTES_MAX {
+        if state.size_bytes > 0 && state.size_bytes + value.len() > limit(Limit::BatchLogBytes, BYTES_MAX) {
             return Err(ReplicaFailure::Overloaded);
         }
         state.insert(batch, value.len(), None).is_replayed |= is_replayed;

@@ -1,7 +1,7 @@
 //! What all parts of a node share: settings, store, clock, the [`Platform`], and the newest view of the cluster.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use parking_lot::{Mutex, RwLock};
 use starling_cluster::LogPosition;
@@ -48,8 +48,6 @@ pub(super) struct Context {
     pub live_settings: RwLock<Settings>,
     /// The duration from which a request counts as slow, in microseconds.
     pub slow_us: AtomicU64,
-    /// Replicas cut their answers to clients' reads at this size, in bytes, if the statement's own limit is higher.
-    pub answer_bytes_max: AtomicU32,
     /// Chooses what is written to the audit log; `None` if there is none.
     pub audit: Option<AuditFilter>,
     /// The newest view; `None` before the node is a member of a cluster.
@@ -77,7 +75,6 @@ impl Context {
             traces: Traces::default(),
             live_settings: RwLock::new(config.settings.clone()),
             slow_us: AtomicU64::new(slow_us(&config.settings)),
-            answer_bytes_max: AtomicU32::new(u32::MAX),
             local,
             config,
             store,

@@ -11,7 +11,7 @@ use starling_coordinate::ReplicaResponse;
 use starling_message::{
     Destination, Fence, OperationId, Payload, PeerMessage, ReplicaFailure, ReplicaRequest, ReplyTo,
 };
-use starling_planted::{Bug, is_planted};
+use starling_planted::{Bug, Limit, is_planted, limit};
 use starling_repair::delivery::{DeliveryOutcome, DeliverySettings, HintDelivery};
 use starling_ring::{HostId, Token};
 use starling_storage::committer::Write;
@@ -272,7 +272,7 @@ impl HintedHandoff {
         });
         delivery.set_rate_limit(bytes_per_s_max);
         if let Some((from, count)) = delivery.to_read() {
-            let read = hints.read(target, from, count, READ_BYTES_MAX)?;
+            let read = hints.read(target, from, count, limit(Limit::HintReadBytes, READ_BYTES_MAX))?;
             if read.is_empty() && delivery.is_idle() {
                 // Whatever was counted is not there.
                 hints.remove(target, summary.first, 0, 0)?;

@@ -217,12 +217,6 @@ impl Node {
         self.context.clock.is_open()
     }
 
-    /// Has replicas cut their answers to this node's reads at so many bytes. The simulation uses it, so that small data is read in
-    /// several parts.
-    pub fn limit_answers(&self, bytes: u32) {
-        self.context.answer_bytes_max.store(bytes, Ordering::Relaxed);
-    }
-
     /// The node's hybrid logical clock.
     pub fn clock(&self) -> &NodeClock {
         &self.context.clock

@@ -1,5 +1,6 @@
 //! Merges the checkpoints of a snapshot into the data that a restore writes.
 
+use starling_planted::{Limit, limit};
 use starling_repair::reconcile;
 use starling_ring::Token;
 use starling_storage::model::{Mutation, Partition, ReadCommand, ReadResult, ReadTarget, TableRef};
@@ -23,7 +24,7 @@ pub fn full_scan(table: TableRef, has_clustering: bool) -> ReadCommand {
         reversed: false,
         row_limit: u32::MAX,
         per_partition_limit: u32::MAX,
-        size_limit_bytes: PAGE_BYTES,
+        size_limit_bytes: limit(Limit::RestoreBytes, PAGE_BYTES),
         now_s: 0,
         resume: None,
         narrowing: None,

@@ -10,7 +10,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use parking_lot::{Mutex, RwLock};
 use starling_cluster::{Cluster, LogPosition, Metadata};
 use starling_message::{AfterSnapshot, CUTS_SINCE, Destination, PeerMessage};
-use starling_planted::{Bug, is_planted};
+use starling_planted::{Bug, Limit, is_planted, limit};
 use starling_ring::HostId;
 
 use crate::{Depth, Node};
@@ -87,7 +87,7 @@ impl SnapshotCut {
         let mut held = self.held.lock();
         let (is_first, size_bytes) =
             (held.messages.is_empty(), held.size_bytes + message.size_bytes() + OVERHEAD_BYTES);
-        if is_first || size_bytes <= HELD_BYTES_MAX {
+        if is_first || size_bytes <= limit(Limit::HeldBytes, HELD_BYTES_MAX) {
             held.size_bytes = size_bytes;
             held.messages.push_back((from, now_us, message));
         }

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use bytes::Bytes;
+use starling_planted::{Limit, limit};
 use starling_storage::model::Mutation;
 use starling_storage::store::Store;
 use starling_storage::trees::Interval;
@@ -35,17 +36,17 @@ pub struct SyncReply {
 pub fn answer(store: &Store, scope: SyncScope, request: &CompareRequest) -> Result<SyncReply, SyncError> {
     let (answer, apply) = match request {
         CompareRequest::Spans(parts) => {
-            if parts.iter().map(|part| part.spans.len()).sum::<usize>() > SPANS_MAX {
+            if parts.iter().map(|part| part.spans.len()).sum::<usize>() > limit(Limit::RepairSpans, SPANS_MAX) {
                 return Err(SyncError::Malformed("too many spans"));
             }
             let different: Result<_, _> = parts.iter().map(|part| differing(store, scope, part)).collect();
             (CompareResponse::Spans(different?), Vec::new())
         }
         CompareRequest::Rows(parts) => {
-            if parts.iter().map(|part| part.digests.len()).sum::<usize>() > DIGESTS_MAX {
+            if parts.iter().map(|part| part.digests.len()).sum::<usize>() > limit(Limit::RepairDigests, DIGESTS_MAX) {
                 return Err(SyncError::Malformed("too many rows"));
             }
-            let mut room_bytes = ROWS_BYTES_MAX;
+            let mut room_bytes = limit(Limit::RepairBytes, ROWS_BYTES_MAX);
             let rows: Result<_, _> =
                 parts.iter().map(|part| rows_or_damage(store, scope, part, &mut room_bytes)).collect();
             (CompareResponse::Rows(rows?), Vec::new())
@@ -88,9 +89,12 @@ fn rows(store: &Store, scope: SyncScope, theirs: &RowsOf, room_bytes: &mut usize
             own.push((Bytes::copy_from_slice(item.position()), digest));
         }
         // The initiator may lack any number of rows. Those beyond the limit are found by the next request.
-        own.len() < MISSING_ROWS_MAX
+        own.len() < limit(Limit::RepairDigests, MISSING_ROWS_MAX)
     })?;
-    let mut cut_at = (own.len() == MISSING_ROWS_MAX).then(|| own.pop()).flatten().map(|(place, _)| place);
+    let mut cut_at = (own.len() == limit(Limit::RepairDigests, MISSING_ROWS_MAX))
+        .then(|| own.pop())
+        .flatten()
+        .map(|(place, _)| place);
     let mut unmatched: BTreeMap<u64, (u32, Digest)> =
         unmatched.into_values().map(|(number, digest)| (digest.place(), (number, digest))).collect();
     let mut wanted = Vec::new();
@@ -128,7 +132,7 @@ fn take(store: &Store, scope: SyncScope, sent: &[Sent]) -> Result<(CompareRespon
         let rows = decoded(std::slice::from_ref(rows))?;
         for partition in rows {
             if *wants_rest
-                && rest_bytes < ROWS_BYTES_MAX
+                && rest_bytes < limit(Limit::RepairBytes, ROWS_BYTES_MAX)
                 && let Some(own) = missing_from(store, scope, &partition)?
             {
                 let own = own.encode();
@@ -138,5 +142,5 @@ fn take(store: &Store, scope: SyncScope, sent: &[Sent]) -> Result<(CompareRespon
             apply.extend(without_empty_rows(partition));
         }
     }
-    Ok((CompareResponse::Taken(rest, rest_bytes >= ROWS_BYTES_MAX), mutations(scope, apply)))
+    Ok((CompareResponse::Taken(rest, rest_bytes >= limit(Limit::RepairBytes, ROWS_BYTES_MAX)), mutations(scope, apply)))
 }

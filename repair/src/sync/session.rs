@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::ops::Bound;
 
 use bytes::Bytes;
-use starling_planted::{Bug, is_planted};
+use starling_planted::{Bug, Limit, is_planted, limit};
 use starling_storage::model::{Mutation, Partition};
 use starling_storage::store::Store;
 use starling_storage::trees::Interval;
@@ -177,7 +177,7 @@ impl SyncSession {
 
     fn ask_spans(&mut self, store: &Store) -> Result<Option<CompareRequest>, SyncError> {
         let (mut parts, mut count, mut leaves) = (Vec::new(), 0, Vec::new());
-        while count + FAN_OUT <= SPANS_MAX {
+        while count + FAN_OUT <= limit(Limit::RepairSpans, SPANS_MAX) {
             let (interval, fan_out) = match self.tasks.front() {
                 Some(Task::Check(interval)) => (interval.clone(), 1),
                 Some(Task::Narrow(interval)) => (interval.clone(), FAN_OUT),
@@ -200,7 +200,7 @@ impl SyncSession {
         if parts.is_empty() {
             return Ok(None);
         }
-        debug_assert!(count <= SPANS_MAX, "the responder refuses a request with more spans");
+        debug_assert!(count <= limit(Limit::RepairSpans, SPANS_MAX), "the responder refuses a request with more spans");
         self.in_flight = Some(PendingRequest::Spans(parts.clone()));
         Ok(Some(CompareRequest::Spans(parts)))
     }
@@ -211,7 +211,7 @@ impl SyncSession {
             let (mut digests, mut positions, mut rest) = (Vec::new(), Vec::new(), None);
             let mut buffer = Vec::new();
             let visited = store.trees().visit_items(self.scope.table, &interval, self.scope.purge_before_s, |item| {
-                if count == DIGESTS_MAX {
+                if count == limit(Limit::RepairDigests, DIGESTS_MAX) {
                     rest = Some(Bytes::copy_from_slice(item.position()));
                     return false;
                 }
@@ -242,11 +242,17 @@ impl SyncSession {
                 parts.push(RowsOf { start: Payload(start.clone()), end: Payload(reached.clone()), digests });
                 asked.push((Interval { start, end: reached }, positions));
             }
-            if rest.is_some() || count == DIGESTS_MAX || parts.len() == SPANS_MAX {
+            if rest.is_some()
+                || count == limit(Limit::RepairDigests, DIGESTS_MAX)
+                || parts.len() == limit(Limit::RepairSpans, SPANS_MAX)
+            {
                 break;
             }
         }
-        debug_assert!(count <= DIGESTS_MAX, "the responder refuses a request with more digests");
+        debug_assert!(
+            count <= limit(Limit::RepairDigests, DIGESTS_MAX),
+            "the responder refuses a request with more digests"
+        );
         self.in_flight = Some(PendingRequest::Rows(asked));
         Ok(Some(CompareRequest::Rows(parts)))
     }
@@ -265,8 +271,8 @@ impl SyncSession {
         let mut outgoing = Outgoing::default();
         rest.into_iter().for_each(|rows| outgoing.add_rows(rows));
         while let Some(mut lacking) = self.lacking.pop_front() {
-            add_rows(store, self.scope, &mut lacking, &mut outgoing, ROWS_BYTES_MAX)?;
-            if outgoing.size_bytes >= ROWS_BYTES_MAX {
+            add_rows(store, self.scope, &mut lacking, &mut outgoing, limit(Limit::RepairBytes, ROWS_BYTES_MAX))?;
+            if outgoing.size_bytes >= limit(Limit::RepairBytes, ROWS_BYTES_MAX) {
                 if !lacking.is_empty() {
                     self.lacking.push_front(lacking);
                 }
@@ -352,7 +358,7 @@ impl SyncSession {
         let rows = self.received(&answer.rows)?;
         let mut rest_bytes = 0;
         for partition in &rows {
-            if rest_bytes >= ROWS_BYTES_MAX {
+            if rest_bytes >= limit(Limit::RepairBytes, ROWS_BYTES_MAX) {
                 self.is_incomplete = true;
                 break;
             }

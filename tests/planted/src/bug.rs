@@ -198,7 +198,7 @@ bugs! {
 
     /// The repair watermark stays in the future after the clocks were corrected, and commits leave out their mutations.
     WatermarkStaysAhead = "watermark-stays-ahead", Mixed, Interleaving, "acknowledged, and dropped after wrong clocks";
-    /// The parts of a serial read may show different conditional writes.
+    /// The parts of a page may show different states of their partition.
     SerialReadInParts = "serial-read-in-parts", Mixed, Interleaving, "Paxos: a read that is not atomic";
     /// A round of Paxos uses a plain write that only some of its replicas have, and does not repair the others.
     SerialReadWithoutRepair = "serial-read-without-repair", Mixed, Interleaving, "serial reads that go back";

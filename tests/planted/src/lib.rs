@@ -1,11 +1,16 @@
 //! Bugs that are planted on purpose, to show that the simulation's oracles see them.
 //!
 //! The code asks [`is_planted`] at the place that a bug would be. In a build without the feature `planted` the answer is
-//! a constant no, and the compiler leaves nothing of it.
+//! a constant no, and the compiler leaves nothing of it. In the same way, the code asks [`limit`] for the limits that the simulation
+//! makes small.
 
 mod bug;
+mod limits;
 
 pub use bug::{Bug, Needs, Scenario};
+#[cfg(feature = "small-limits")]
+pub use limits::shrink_limits;
+pub use limits::{Limit, limit};
 
 /// Whether bugs can be planted in this build.
 pub const CAN_BE_PLANTED: bool = cfg!(feature = "planted");

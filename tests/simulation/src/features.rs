@@ -43,6 +43,10 @@ pub enum Feature {
     Upgrade,
     /// A snapshot is taken.
     Snapshot,
+    /// A snapshot is restored.
+    Restore,
+    /// The cluster is rolled back to a snapshot.
+    Rollback,
     /// Partitions, and lost or slow messages.
     NetworkFaults,
     /// A node is paused.
@@ -61,6 +65,12 @@ pub enum Feature {
     WrongFirstClocks,
     /// Replicas answer with few rows at a time.
     SmallAnswers,
+    /// Repair, hints, commits and restores move little data at a time.
+    SmallMessages,
+    /// Queues and caches are soon full.
+    SmallQueues,
+    /// Hints, automatic snapshots and the history of Paxos are soon given up.
+    ShortRetention,
 }
 
 /// The pairs that never meet, because they lose acknowledged writes by design: a write at QUORUM may be on these two replicas only.

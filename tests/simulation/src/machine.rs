@@ -8,12 +8,13 @@ use starling_assembly::{CEILING_KEY, CommitTicket, LOST_TAIL_KEY, Node, NodeConf
 use starling_cluster::{Cluster, ClusterConfig, Identity, LogPosition, StoredLog, journal};
 use starling_format::FormatVersion;
 use starling_message::ReplicaFailure;
+use starling_planted::{Limit, limit};
 use starling_ring::{HostId, Member};
 use starling_settings::{Duration, Settings};
 use starling_storage::committer::{Committer, CommitterLimits, Pending, Write};
 use starling_storage::engine::memory::{MemoryEngine, MemorySettings};
 use starling_storage::engine::{Durability, Engine, EngineError, Space};
-use starling_storage::hints::Hint;
+use starling_storage::hints::{Hint, HintLimits};
 use starling_storage::model::{Mutation, ReadCommand, ReadResult, TableRef};
 use starling_storage::store::{IndexSettings, Refusal, Store, StoreError, StoreSettings};
 use uuid::Uuid;
@@ -95,8 +96,6 @@ pub struct Machine {
     config: NodeConfig,
     cluster_config: ClusterConfig,
     index_settings: IndexSettings,
-    /// The size at which replicas cut their answers to its node, in bytes.
-    answer_bytes: Option<u32>,
     seed: u64,
     /// End of a pause: events of the node are delayed until then.
     pub paused_until_us: u64,
@@ -156,7 +155,6 @@ impl Machine {
             config: node_config(shape),
             cluster_config: cluster_config(shape),
             index_settings: shape.indexes.as_ref().map(|profile| profile.settings).unwrap_or_default(),
-            answer_bytes: shape.mix.as_ref().and_then(|mix| mix.answer_bytes),
             seed: random.bits(),
             paused_until_us: 0,
             disk_delay_us: 0,
@@ -184,6 +182,13 @@ impl Machine {
         self.engine = Arc::new(MemoryEngine::new(MemorySettings { seed: random.bits(), ..self.engine_settings }));
     }
 
+    /// Replaces the disk of a stopped node by its checkpoint of a snapshot. Returns whether it has that checkpoint.
+    pub fn roll_back(&mut self, snapshot: &str) -> bool {
+        self.kept_hints.clear();
+        self.applied.clear();
+        self.engine.open_checkpoint(snapshot).map(|checkpoint| self.engine = Arc::new(checkpoint)).is_some()
+    }
+
     /// The newest format version that its release supports.
     pub fn newest_format(&self) -> FormatVersion {
         let is_old = self.lives <= self.old_lives && !self.has_lost_disk;
@@ -200,13 +205,20 @@ impl Machine {
     pub fn start(&mut self, now_us: &Arc<AtomicU64>, seed_node: SocketAddr) -> Result<(), StoreError> {
         self.lives += 1;
         let engine: Arc<dyn Engine> = self.engine.clone();
+        let usual = StoreSettings::default();
         let settings = StoreSettings {
             header_filter_bytes: 16 << 10,
             summed_leaves: 3,
             row_cache_bytes: self.row_cache_bytes,
             dead_run_rows_min: 1,
             indexes: self.index_settings,
-            ..StoreSettings::default()
+            fold_queue_max: limit(Limit::FoldQueue, usual.fold_queue_max),
+            known_leaves_max: limit(Limit::KnownLeaves, usual.known_leaves_max),
+            hints: HintLimits {
+                size_bytes_max: limit(Limit::HintBytes, usual.hints.size_bytes_max),
+                window_ms: limit(Limit::HintWindowMs, usual.hints.window_ms),
+            },
+            ..usual
         };
         let store = Arc::new(Store::open(engine, settings)?);
         if self.is_periodic && self.lives > 1 {
@@ -224,15 +236,18 @@ impl Machine {
         let config = ClusterConfig { format_version_max: self.newest_format(), ..self.cluster_config.clone() };
         let cluster = Cluster::new(config, identity, stored, now_ms);
         let first_sequence = generation << 36;
-        let config = self.config.clone();
+        let mut config = self.config.clone();
+        config.operations_per_shard_max = limit(Limit::Operations, config.operations_per_shard_max);
+        config.settings.auto_snapshot_ttl.ms = limit(Limit::AutoSnapshotMs, config.settings.auto_snapshot_ttl.ms);
+        let mut commits = CommitterLimits::default();
+        commits.batch_count_max = limit(Limit::CommitBatch, commits.batch_count_max);
         let ceiling = store.get_meta(CEILING_KEY)?.and_then(|b| b[..].try_into().ok()).map_or(0, u64::from_be_bytes);
         let node = Node::new(config, cluster, store.clone(), platform.clone(), SHARDS, first_sequence, ceiling);
-        self.answer_bytes.into_iter().for_each(|bytes| node.limit_answers(bytes));
         self.life = Some(Life {
             node: Arc::new(node),
             platform,
             store,
-            committer: Committer::new(CommitterLimits::default()),
+            committer: Committer::new(commits),
             written: Vec::new(),
             commit_is_due: false,
             wakes: vec![u64::MAX; usize::from(SHARDS)],
@@ -365,6 +380,7 @@ impl Machine {
         let position = life.node.view().map_or(LogPosition::ZERO, |view| view.metadata.position);
         let outcome = life.store.commit_each(batch.iter().map(|p| &p.write), durability);
         life.committer.complete(&batch);
+        life.platform.commits.leave(batch.len());
         for (index, pending) in batch.into_iter().enumerate() {
             let outcome = match &outcome {
                 Ok(committed) => match committed.refused.iter().find(|(i, _)| *i == index) {

@@ -5,6 +5,7 @@ use std::sync::atomic::Ordering;
 
 use crate::clients::Client;
 use crate::features::Feature;
+use crate::limits::SmallLimits;
 use crate::machine::Machine;
 use crate::model_clients::give_models;
 use crate::nemesis::{self, Fault};
@@ -30,8 +31,10 @@ pub struct Mix {
     weights: [u64; FAULTS.len()],
     /// The timeout of reads and writes, in milliseconds.
     pub timeout_ms: u64,
-    /// Replicas cut their answers at this size, in bytes.
-    pub answer_bytes: Option<u32>,
+    /// The limits that are small.
+    pub limits: SmallLimits,
+    /// Whether the cluster is rolled back to a snapshot after the final checks.
+    pub rolls_back: bool,
     /// Whether tombstones are purged within seconds.
     pub purges: bool,
     /// By how many seconds any number of clocks will be wrong together; negative if they are behind.
@@ -49,7 +52,8 @@ impl Mix {
         Mix {
             weights: FAULTS.map(|_| random.pick(&[0, 0, 1, 2, WEIGHT_MAX])),
             timeout_ms: random.pick(&[300, 400, 700, 2_000]),
-            answer_bytes: random.one_in(3).then(|| random.pick(&[1, 100, 400])),
+            limits: SmallLimits::drawn(random),
+            rolls_back: random.one_in(3),
             purges: random.one_in(if clock_error_s == 0 { 6 } else { 2 }),
             clock_error_s,
             first_lead_s: if random.one_in(5) { random.pick(&[60, 3_600, 365 * 86_400]) } else { 0 },
@@ -169,7 +173,7 @@ impl World {
             let (delay_us, for_us) = (self.random.below(run_us / 4), self.random.between(1_000_000, run_us / 2));
             self.after(delay_us, Event::Fault(Fault::WrongClocks { nodes, ahead_us, for_us }));
         }
-        self.features.extend(mix.answer_bytes.map(|_| Feature::SmallAnswers));
+        self.features.extend(&mix.limits.features);
         self.features.extend(self.shape.is_periodic.then_some(Feature::PeriodicLog));
     }
 }

@@ -2,13 +2,14 @@
 //! the event loop executes.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicI64, AtomicU64, AtomicUsize, Ordering};
 
 use parking_lot::Mutex;
 use starling_assembly::client::{ClientEvent, ClientResponse, ClientSink};
 use starling_assembly::{CommitTicket, PendingRead, Platform};
 use starling_cluster::Records;
 use starling_message::{Destination, ReplicaFailure, Stamped};
+use starling_planted::{Limit, limit};
 use starling_storage::committer::Write;
 use starling_storage::engine::Durability;
 use starling_storage::store::Store;
@@ -56,6 +57,10 @@ pub struct SimulatedPlatform {
     now_us: Arc<AtomicU64>,
     clock: Arc<Clock>,
     store: Arc<Store>,
+    /// The writes that wait for the committer.
+    pub commits: QueueLength,
+    /// The reads that wait for their turn.
+    pub reads: QueueLength,
 }
 
 /// Start of the simulated time: 2026-01-01, in microseconds since 1970.
@@ -70,6 +75,8 @@ impl SimulatedPlatform {
             now_us,
             clock,
             store,
+            commits: QueueLength::default(),
+            reads: QueueLength::default(),
         })
     }
 
@@ -106,11 +113,13 @@ impl Platform for SimulatedPlatform {
     }
 
     fn commit(&self, write: Write, ticket: CommitTicket) -> Result<(), ReplicaFailure> {
+        self.commits.enter(Limit::CommitQueue)?;
         self.push(NodeAction::Commit(Box::new(write), ticket));
         Ok(())
     }
 
     fn read_later(&self, read: PendingRead) -> Result<(), ReplicaFailure> {
+        self.reads.enter(Limit::ReadQueue)?;
         self.push(NodeAction::ReadLater(read));
         Ok(())
     }
@@ -138,5 +147,25 @@ impl Platform for SimulatedPlatform {
 impl ClientSink for SimulatedPlatform {
     fn respond(&self, request: u64, response: ClientResponse) {
         self.push(NodeAction::Respond(request, response));
+    }
+}
+
+/// The length of a queue whose entries are elsewhere.
+#[derive(Debug, Default)]
+pub struct QueueLength(AtomicUsize);
+
+impl QueueLength {
+    /// Counts a new entry, unless the queue is full.
+    fn enter(&self, capacity: Limit) -> Result<(), ReplicaFailure> {
+        if self.0.load(Ordering::Relaxed) >= limit(capacity, usize::MAX) {
+            return Err(ReplicaFailure::Overloaded);
+        }
+        self.0.fetch_add(1, Ordering::Relaxed);
+        Ok(())
+    }
+
+    /// Takes note that so many entries have left.
+    pub fn leave(&self, count: usize) {
+        self.0.fetch_sub(count, Ordering::Relaxed);
     }
 }

@@ -39,6 +39,8 @@ pub(crate) struct Restorable {
     /// When the snapshot was requested, in simulated microseconds.
     pub requested_us: u64,
     pub checkpoints: Vec<Store>,
+    /// Whether no node's checkpoint is missing.
+    pub is_complete: bool,
 }
 
 pub(crate) fn name_of(number: usize) -> String {
@@ -131,6 +133,7 @@ impl World {
             (lacking <= spare).then(|| Restorable {
                 name: snapshot.name.clone(),
                 requested_us: *requested_us,
+                is_complete: checkpoints.len() == nodes.len(),
                 checkpoints,
             })
         };

@@ -9,7 +9,7 @@ use starling_assembly::client::{ClientRequest, ClientResponse};
 use starling_assembly::{Node, PendingRead};
 use starling_cluster::LogPosition;
 use starling_format::FormatVersion;
-use starling_planted::{Bug, plant};
+use starling_planted::{Bug, plant, shrink_limits};
 use starling_ring::HostId;
 
 use crate::clients::Client;
@@ -334,11 +334,20 @@ impl World {
         self.at(self.now() + delay_us, event);
     }
 
+    /// Forgets all scheduled events, such as messages in flight.
+    pub(crate) fn forget_events(&mut self) {
+        self.queue.clear();
+        self.events.clear();
+    }
+
     /// Runs the seed: `seconds` of load and faults, then recovery and the final checks.
     pub fn run(mut self, seconds: u64) -> Report {
         self.begin(seconds);
-        let panic =
-            panics::catch(|| while self.oracle.violations.all().is_empty() && self.step() && !self.is_over() {});
+        let panic = panics::catch(|| {
+            while self.oracle.violations.all().is_empty() && self.step() && !self.is_over() {}
+            self.roll_back_if_drawn();
+        });
+        shrink_limits(&[]);
         if let Some(panic) = &panic {
             self.violation(panic.clone());
         }
@@ -366,6 +375,11 @@ impl World {
     pub(crate) fn begin(&mut self, seconds: u64) {
         self.seconds = seconds * self.shape.stretch();
         plant(self.options.plant);
+        let small = self.shape.mix.as_ref().map(|mix| mix.limits.values.clone()).unwrap_or_default();
+        shrink_limits(&small);
+        if !small.is_empty() {
+            self.trace.add_line(0, format_args!("small limits: {small:?}"));
+        }
         for node in 0..self.machines.len() {
             self.after(node as u64 * 5_000, Event::Start { node });
         }
@@ -454,7 +468,7 @@ impl World {
     }
 
     /// The first thing that has not recovered yet.
-    fn health_problem(&self) -> Option<String> {
+    pub(crate) fn health_problem(&self) -> Option<String> {
         crate::oracle::schema::unsettled(&self.machines).or_else(|| crate::oracle::quiescence::problem(&self.machines))
     }
 
@@ -515,6 +529,7 @@ impl World {
             Event::ReadTurn { node, life, read } if self.is_life(node, life) => {
                 self.reads_in_turn += 1;
                 if let Some(life) = &self.machines[node].life {
+                    life.platform.reads.leave(1);
                     life.node.clone().on_pending_read(&read);
                     self.carry_out(node);
                 }

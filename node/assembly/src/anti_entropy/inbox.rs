@@ -4,6 +4,7 @@ use std::collections::VecDeque;
 
 use parking_lot::Mutex;
 use starling_message::{Destination, PeerMessage, SyncAnswer, SyncMessage};
+use starling_planted::{Limit, limit};
 use starling_ring::HostId;
 
 use crate::context::Context;
@@ -19,7 +20,7 @@ impl SyncInbox {
     /// Queues a message. Returns false, and drops the message, if the inbox is full.
     pub fn offer(&self, from: HostId, message: SyncMessage, now_us: u64) -> bool {
         let mut queue = self.0.lock();
-        let has_room = queue.len() < INBOX_MAX;
+        let has_room = queue.len() < limit(Limit::RepairInbox, INBOX_MAX);
         if has_room {
             queue.push_back((from, message, now_us));
         }

@@ -6,6 +6,7 @@ use std::sync::atomic::Ordering;
 use parking_lot::Mutex;
 use starling_cluster::LogPosition;
 use starling_coordinate::WriteCoordination;
+use starling_planted::{Limit, limit};
 use starling_query::plan::TableMutation;
 use starling_ring::HostId;
 use starling_storage::model::Mutation;
@@ -85,7 +86,7 @@ impl Coordinator {
     pub(super) fn park(&self, from: HostId, position: LogPosition, operation: InFlight) {
         self.log.fetch_if_newer(from, position);
         let mut waiting = self.parked.waiting.lock();
-        if waiting.len() < PARKED_MAX {
+        if waiting.len() < limit(Limit::Parked, PARKED_MAX) {
             waiting.push((position, operation));
             return;
         }

@@ -105,7 +105,6 @@ impl ReadRun {
             Purpose::Lists(pending, _) => pending.next_command()?,
         };
         command.gc_grace_s = context.watermark.grace_s(command.table.id, command.gc_grace_s, command.now_s);
-        command.size_limit_bytes = command.size_limit_bytes.min(context.answer_bytes_max.load(Ordering::Relaxed));
         self.covered_to = None;
         match command.target {
             ReadTarget::TokenRange { start, end } => {
@@ -329,7 +328,12 @@ impl Coordinator {
                 let counts = count_rows(&result, progress.operation().now_s());
                 run.costs.counts.rows += counts.rows;
                 run.costs.counts.tombstones += counts.tombstones;
-                progress.feed_packed(result, run.covered_to)
+                progress.feed_packed(result, run.covered_to)?;
+                if progress.has_restarted() {
+                    run.costs.counts = Default::default();
+                    run.serial.iter_mut().for_each(|page| page.forget_parts());
+                }
+                Ok(())
             }
             Purpose::Lists(pending, _) => pending.feed(&result.into_result()),
         });

@@ -9,7 +9,7 @@ use starling_message::{
     Destination, Fence, LiveData, LiveReadRequest, Payload, PeerMessage, ReplicaAnswer, ReplicaFailure, ReplicaRequest,
     ReplyTo,
 };
-use starling_planted::{Bug, is_planted};
+use starling_planted::{Bug, Limit, is_planted, limit};
 use starling_ring::HostId;
 use starling_storage::engine::EngineError;
 use starling_storage::model::{DeadRows, Mutation, ReadCommand};
@@ -304,7 +304,11 @@ impl Replica {
 
 /// The mode of a read that has to be short.
 fn brief(command: &ReadCommand, live_only: bool) -> ReadMode {
-    ReadMode { rows_max: Some(BRIEF_ROWS_MAX), live_only: live_only && command.has_clustering, is_cached_only: false }
+    ReadMode {
+        rows_max: Some(limit(Limit::BriefRows, BRIEF_ROWS_MAX)),
+        live_only: live_only && command.has_clustering,
+        is_cached_only: false,
+    }
 }
 
 /// Translates a storage error for the coordinator. Logs unexpected ones.

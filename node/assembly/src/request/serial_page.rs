@@ -1,6 +1,5 @@
 //! Keeps a page of a serial read from showing part of a conditional write. A page that needs several commands is read in several
-//! rounds of Paxos. If a conditional write is decided between two rounds, the page is read again, in larger parts. Plain writes
-//! between two rounds are not noticed.
+//! rounds of Paxos. If a conditional write is decided between two rounds, the page is read again, in larger parts.
 
 use bytes::Bytes;
 use starling_message::Ballot;
@@ -46,6 +45,11 @@ impl SerialPage {
             command.per_partition_limit = command.per_partition_limit.saturating_mul(self.scale);
             command.size_limit_bytes = command.size_limit_bytes.saturating_mul(self.scale).min(PART_BYTES_MAX);
         }
+    }
+
+    /// Takes note that the page begins again for another reason.
+    pub fn forget_parts(&mut self) {
+        self.taken = None;
     }
 
     /// Takes note that the part in flight has ended. If its partition has changed since the previous part, returns the progress

@@ -12,6 +12,7 @@ use starling_coordinate::{
 };
 use starling_cql_lite::protocol::error::CqlError;
 use starling_message::{OperationId, ReplyTo};
+use starling_planted::{Limit, limit};
 use starling_ring::HostId;
 use starling_storage::packed::PackedRead;
 
@@ -221,7 +222,7 @@ impl Shard {
             unreachable!("only a write ends with the outcome of a write");
         };
         let size_bytes = write.size_bytes();
-        let has_room = self.settling_bytes + size_bytes <= SETTLING_BYTES_MAX;
+        let has_room = self.settling_bytes + size_bytes <= limit(Limit::SettlingBytes, SETTLING_BYTES_MAX);
         if write.awaits_others() && now_ms < write.deadline_ms() && has_room {
             self.settling_bytes += size_bytes;
             self.settling += 1;

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use starling_message::{Accepted, Ballot, Payload, Promise, Proposal};
-use starling_planted::{Bug, is_planted};
+use starling_planted::{Bug, Limit, is_planted, limit};
 use starling_repair::reconcile::reconcile;
 use starling_ring::HostId;
 use starling_storage::merge::merge_partition;
@@ -164,7 +164,8 @@ impl Findings {
     pub fn propose(&self, ballot: Ballot, datacenter: Option<String>, mutations: &[Mutation]) -> Proposal {
         let (history, forgotten) = self.history();
         let old = history.partition_point(|origin| origin.saturating_add(HISTORY_US) < ballot);
-        let (dropped, kept) = history.split_at(old.max((history.len() + 1).saturating_sub(HISTORY_MAX)));
+        let (dropped, kept) =
+            history.split_at(old.max((history.len() + 1).saturating_sub(limit(Limit::PaxosHistory, HISTORY_MAX))));
         Proposal {
             origin: ballot,
             datacenter,

@@ -77,8 +77,8 @@ impl World {
                 let (calls, first_final) = (&self.transactions.calls, self.transactions.ending.first_final);
                 let problem = partitions::problem(calls)
                     .or_else(|| counters::problem(calls, first_final))
-                    .or_else(|| batches::problem(calls, first_final))
-                    .or_else(|| self.restore_problem());
+                    .or_else(|| batches::problem(calls, first_final));
+                let problem = problem.or_else(|| self.restore_problem());
                 problem.into_iter().for_each(|problem| self.violation(problem));
                 if self.awaits_purge() { Stage::Purge } else { Stage::Done }
             }
@@ -88,7 +88,7 @@ impl World {
     }
 
     /// Queues a read of everything that a request has addressed.
-    fn queue_final_reads(&mut self, is_serial: bool) {
+    pub(super) fn queue_final_reads(&mut self, is_serial: bool) {
         let (mut keys, mut counters, mut places) = (BTreeSet::new(), BTreeSet::new(), BTreeSet::<i32>::new());
         for call in &self.transactions.calls {
             match &call.request.work {

@@ -17,6 +17,7 @@ mod profile;
 mod reply;
 mod request;
 mod restores;
+mod rollback;
 mod script;
 mod wiretap;
 
@@ -24,6 +25,7 @@ pub(crate) use clients::Transactions;
 pub(crate) use profile::Profile;
 pub use reply::Reply;
 pub use request::{Increment, Request, Work};
+pub(crate) use rollback::RolledBack;
 pub use script::{Layout, Script, Ticket};
 pub(crate) use wiretap::Wiretap;
 pub use wiretap::{Envelope, Step, Treatment};

@@ -19,7 +19,7 @@ use super::linearizability::{Entry, Visibility};
 use super::model::{Answer, Contents, Operation, Row};
 use super::partitions;
 use super::request::{Work, table_and_key};
-use crate::snapshots::Restorable;
+use crate::features::Feature;
 use crate::world::World;
 
 /// The restored partitions of a table, by key.
@@ -27,15 +27,17 @@ type Restored = BTreeMap<i32, Contents>;
 
 impl World {
     /// The first snapshot that is no consistent cut. Snapshots with damaged values are left to the oracles of disk faults.
-    pub(super) fn restore_problem(&self) -> Option<String> {
+    pub(super) fn restore_problem(&mut self) -> Option<String> {
         let metadata = self.newest_metadata()?;
         let tables = &metadata.schema.keyspaces.get("sim")?.tables;
         self.restorable_snapshots().iter().find_map(|snapshot| {
             let restore =
                 |name: &str| Some((format!("sim.{name}"), restored(&snapshot.checkpoints, tables.get(name)?)?));
             let data = BTreeMap::from([restore("ledger")?, restore("parts")?]);
-            let calls = &self.transactions.calls;
-            let problem = half_batch(calls, &data).or_else(|| no_prefix(calls, snapshot, &data["sim.ledger"]))?;
+            self.features.insert(Feature::Restore);
+            let (calls, ledger) = (&self.transactions.calls, &data["sim.ledger"]);
+            let contents = |key| Some(ledger.get(&key).cloned().unwrap_or_default());
+            let problem = half_batch(calls, &data).or_else(|| no_prefix(calls, snapshot.requested_us, contents))?;
             Some(format!("in a restore of the snapshot {}, {problem}", snapshot.name))
         })
     }
@@ -107,10 +109,14 @@ fn half_batch(calls: &[Call], data: &BTreeMap<String, Restored>) -> Option<Strin
 }
 
 /// Checks each partition like a plain read that began with the request for the snapshot, and never ended.
-fn no_prefix(calls: &[Call], snapshot: &Restorable, ledger: &Restored) -> Option<String> {
+pub(super) fn no_prefix(
+    calls: &[Call],
+    requested_us: u64,
+    contents: impl Fn(i32) -> Option<Contents>,
+) -> Option<String> {
     partitions::problem_with(calls, |key| {
-        let answer = Some(Answer::Contents(ledger.get(&key).cloned().unwrap_or_default()));
-        let (began, visibility) = (snapshot.requested_us, Visibility::PlainRead);
+        let answer = Some(Answer::Contents(contents(key)?));
+        let (began, visibility) = (requested_us, Visibility::PlainRead);
         Some(Entry { operation: Operation::Read, began, ended: None, answer, visibility })
     })
 }

@@ -236,9 +236,7 @@ impl Script {
     pub fn roll_back(&mut self) {
         for node in 0..self.world.machines.len() {
             self.crash(node);
-            let machine = &mut self.world.machines[node];
-            machine.engine =
-                Arc::new(machine.engine.open_checkpoint(&snapshots::name_of(0)).expect("each node has a checkpoint"));
+            assert!(self.world.machines[node].roll_back(&snapshots::name_of(0)), "each node has a checkpoint");
         }
     }
 

@@ -28,6 +28,8 @@ pub struct Page<'a> {
     pub now: TimeWindow,
     /// Whether reads at this level are monotonic: later reads return what this one did.
     pub settles: bool,
+    /// Whether the partition is within the size up to which a page shows each write whole.
+    pub is_atomic: bool,
 }
 
 fn fits(columns: &[Column], row: &Row, content: &Content) -> bool {
@@ -312,9 +314,9 @@ impl Model {
     }
 }
 
-/// Whether the read covers the whole partition in one page without limits, so that each replica was asked once.
+/// Whether the read covers the whole partition in one atomic page without limits.
 fn is_whole(read: &Read, page: &Page<'_>, keys: usize) -> bool {
     let Query::Rows { restriction, limit, least, .. } = &read.query else { return false };
     let is_unlimited = limit.is_none() && least.is_none() && read.page_size.is_none_or(|size| size as usize > keys + 1);
-    *restriction == Restriction::All && is_unlimited && !page.has_more
+    *restriction == Restriction::All && is_unlimited && !page.has_more && page.is_atomic
 }

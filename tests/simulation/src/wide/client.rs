@@ -5,6 +5,7 @@ use std::collections::VecDeque;
 use bytes::Bytes;
 use starling_assembly::client::{ClientRequest, ClientResponse, Parameters};
 use starling_cql_lite::protocol::error::CqlError;
+use starling_planted::Limit;
 use starling_query::plan::BoundValues;
 use starling_ring::ConsistencyLevel;
 
@@ -19,6 +20,7 @@ use super::restriction::PartitionSize;
 use super::table::Table;
 use super::write_generator::{GeneratedWrite, WriteGenerator};
 use crate::clients::write_outcome;
+use crate::limits::are_usual;
 use crate::oracle::Outcome;
 use crate::random::Random;
 use crate::shape::Shape;
@@ -441,7 +443,8 @@ impl ModelClient {
         };
         let answer = decode::answer(&read.query, page).map_err(|problem| wrong(problem, &progress))?;
         let has_more = page.paging_state.is_some();
-        let page_read = Page { answer: &answer, has_more, now, settles: asked.levels.settles(level) };
+        let is_atomic = are_usual(&[Limit::LargeAnswerBytes, Limit::AnswerRows]);
+        let page_read = Page { answer: &answer, has_more, now, settles: asked.levels.settles(level), is_atomic };
         let checked = asked.model.check(&read, &mut progress, &page_read);
         checked.map_err(|problem| wrong(problem, &progress))?;
         self.paging_state.clone_from(&page.paging_state);

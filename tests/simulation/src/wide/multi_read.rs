@@ -1,12 +1,15 @@
 //! Reads of several partitions at once (`p IN (...)`). The rows of each partition come together; the order of
 //! partitions is free.
 
+use starling_planted::Limit;
+
 use super::check::{Page, Progress};
 use super::decode::{self, QueryResult, Row};
 use super::model::{Model, TimeWindow};
 use super::reads::{Query, Read};
 use super::restriction::{PartitionSize, Restriction};
 use super::table::{Column, Table};
+use crate::limits::are_usual;
 use crate::random::Random;
 
 const COLUMNS: [Column; 4] = [Column::V, Column::M, Column::T, Column::S];
@@ -131,8 +134,10 @@ impl MultiRead {
         part.is_over = is_over;
         let (answer, number) = (QueryResult::Rows(rows), part.number);
         let (each, progress) = (&self.each, &mut part.progress);
+        // A query of several partitions goes on wherever an answer was cut.
+        let is_atomic = are_usual(&[Limit::AnswerBytes, Limit::AnswerRows]);
         let checked = at(part.place, &mut |model, settles| {
-            model.check(each, progress, &Page { answer: &answer, has_more: !is_over, now, settles })
+            model.check(each, progress, &Page { answer: &answer, has_more: !is_over, now, settles, is_atomic })
         });
         checked.map_err(|problem| format!("{number}: {problem}"))
     }

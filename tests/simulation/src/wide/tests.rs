@@ -65,7 +65,7 @@ fn check(model: &mut Model, read: &Read, settles: bool, pages: &[&[Row]]) -> Res
     for (number, rows) in pages.iter().enumerate() {
         let answer = QueryResult::Rows(rows.to_vec());
         let has_more = number + 1 < pages.len();
-        model.check(read, &mut progress, &Page { answer: &answer, has_more, now: NOW, settles })?;
+        model.check(read, &mut progress, &Page { answer: &answer, has_more, now: NOW, settles, is_atomic: true })?;
     }
     Ok(())
 }
@@ -205,7 +205,7 @@ fn counts_and_distinct_are_checked() {
     let mut some = model();
     let ask = |model: &mut Model, query: Query, answer: QueryResult| {
         let read = Read { query, text: String::new(), page_size: None };
-        let page = Page { answer: &answer, has_more: false, now: NOW, settles: true };
+        let page = Page { answer: &answer, has_more: false, now: NOW, settles: true, is_atomic: true };
         model.check(&read, &mut Progress::default(), &page).is_ok()
     };
     let count = || Query::Count { restriction: Restriction::All };

@@ -13,6 +13,7 @@ use starling_coordinate::paxos::{Claim, Turns};
 use starling_message::{
     Ballot, Fence, OperationId, PartitionRequest, PartitionStep, ReplicaAnswer, ReplicaFailure, ReplyTo,
 };
+use starling_planted::{Limit, limit};
 use starling_ring::{HostId, Token};
 use starling_storage::committer::{Group, Write};
 use starling_storage::model::{ReadCommand, ReadTarget, TableId, TableRef};
@@ -150,7 +151,7 @@ impl PartitionLocks {
     pub(super) fn submit(&self, job: Job) -> Vec<Reply> {
         let key = (job.table().id, job.request.token);
         let mut stripe = self.stripes[stripe_of(key.1)].lock();
-        if stripe.requests() >= STRIPE_REQUESTS_MAX {
+        if stripe.requests() >= limit(Limit::PartitionRequests, STRIPE_REQUESTS_MAX) {
             return vec![job.reply(ReplicaFailure::Overloaded.into())];
         }
         stripe.change(key, |lock| lock.turns.push(job.coordinator, job.claim(), job));

@@ -8,6 +8,7 @@ use starling_coordinate::paxos::{Slot, acceptor, outcome, timestamp_us};
 use starling_message::{
     Ballot, PartitionAnswer, PartitionStep, PaxosState, Payload, Prepare, Promise, ReplicaAnswer, ReplicaFailure,
 };
+use starling_planted::{Limit, limit};
 use starling_storage::canonical::newest_timestamp_us;
 use starling_storage::engine::EngineError;
 use starling_storage::model::{Mutation, Partition, ReadCommand, ReadResult, ReadTarget, TableRef};
@@ -133,7 +134,9 @@ impl Execution<'_> {
         let store = &self.locks.context.store;
         let found = match self.may_wait {
             true => store.read(command).map(Some),
-            false => store.read_cached(command, BRIEF_ROWS_MAX, false).map(|found| found.map(|found| found.result)),
+            false => store
+                .read_cached(command, limit(Limit::BriefRows, BRIEF_ROWS_MAX), false)
+                .map(|found| found.map(|found| found.result)),
         };
         match found {
             Ok(Some(result)) => Ok(result),

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use parking_lot::Mutex;
+use starling_planted::{Limit, limit};
 
 use super::purpose::Purpose;
 use super::{Proposer, Transaction};
@@ -69,7 +70,7 @@ impl Proposer {
     pub(super) fn enqueue(&self, mut transaction: Box<Transaction>, turn: &mut WorkBatch) {
         let key = transaction.lock_key();
         let mut stripe = self.queues.stripes[stripe_of(key.1)].lock();
-        if stripe.count >= STRIPE_TRANSACTIONS_MAX {
+        if stripe.count >= limit(Limit::Transactions, STRIPE_TRANSACTIONS_MAX) {
             drop(stripe);
             return self.fail(transaction, self.dispatcher.overloaded(), turn);
         }

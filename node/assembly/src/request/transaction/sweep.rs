@@ -11,6 +11,7 @@ use starling_catalog::schema::{Companion, Table};
 use starling_cluster::LogPosition;
 use starling_coordinate::paxos::{acceptor, time_s};
 use starling_message::Accepted;
+use starling_planted::{Limit, limit};
 use starling_ring::Token;
 use starling_storage::model::{Partition, Position, ReadCommand, ReadTarget, TableRef};
 
@@ -96,7 +97,11 @@ impl Sweep {
     fn next_page(&mut self, coordinator: &Coordinator, view: &View, table: &Arc<Table>) -> Option<()> {
         let all = ReadTarget::TokenRange { start: Token::MIN, end: Token::MAX };
         let command = ReadCommand::of_stored(table.companion(Companion::Paxos)?, false, all);
-        let command = ReadCommand { size_limit_bytes: PAGE_BYTES, resume: self.resume.take(), ..command };
+        let command = ReadCommand {
+            size_limit_bytes: limit(Limit::SweepBytes, PAGE_BYTES),
+            resume: self.resume.take(),
+            ..command
+        };
         let page = coordinator.context.store.read(&command).ok()?;
         self.resume = page.truncated_at;
         let timeout_ms = coordinator.context.config.settings.write_request_timeout.ms;
@@ -108,7 +113,7 @@ impl Sweep {
             let Accepted { ballot, proposal, .. } = acceptor::decode(&partition).ok()?.accepted?;
             let proposal = proposal?;
             self.oldest_s = self.oldest_s.min(time_s(proposal.origin));
-            if ballot < abandoned_before && self.finished < FINISHED_MAX {
+            if ballot < abandoned_before && self.finished < limit(Limit::SweepProposals, FINISHED_MAX) {
                 self.finished += 1;
                 let proposer = &coordinator.proposer;
                 coordinator.in_turn(|turn| proposer.finish_proposal(view, table, partition, proposal.datacenter, turn));

@@ -7,7 +7,7 @@
 use std::sync::Arc;
 
 use starling_cql_lite::protocol::error::CqlError;
-use starling_planted::{Bug, is_planted};
+use starling_planted::{Bug, Limit, is_planted};
 use starling_ring::Token;
 use starling_storage::index::Narrowing;
 use starling_storage::key;
@@ -41,7 +41,8 @@ impl ReadProgress {
     pub(super) fn begin_search(&mut self) {
         let Some(search) = self.operation.search.take() else { return };
         let wanted = self.limit_left.into_iter().chain(self.operation.page_size).min();
-        let batch = wanted.filter(|_| !self.operation.plan.combines_rows).unwrap_or(FETCH_ROWS).clamp(1, FETCH_ROWS);
+        let most = starling_planted::limit(Limit::AnswerRows, FETCH_ROWS);
+        let batch = wanted.filter(|_| !self.operation.plan.combines_rows).unwrap_or(most).clamp(1, most);
         let has_index = search.matching.is_some();
         let vectors = search.nearest.map(|query| VectorSearch::new(query, &self.operation, has_index));
         let matching = search.matching;

@@ -4,16 +4,19 @@
 mod best_rows;
 mod indexed;
 mod listing;
+mod one_answer;
 mod vector_search;
 mod walk;
 
 use bytes::Bytes;
 use starling_cql_lite::protocol::error::CqlError;
+use starling_planted::Limit;
 use starling_ring::Token;
 use starling_storage::model::{Partition, Position, ReadCommand, ReadResult, ReadTarget};
 use starling_storage::packed::PackedRead;
 
 use self::indexed::SearchProgress;
+use self::one_answer::Part;
 use super::output::Output;
 use super::page::{EncodedPage, Page};
 use super::paging::PagingState;
@@ -60,6 +63,8 @@ pub struct ReadProgress {
     has_hidden_rows: bool,
     /// The state of a read by index or of a vector search.
     search: Option<Box<SearchProgress>>,
+    /// Which part of the page the next command reads.
+    part: Part,
     state: State,
 }
 
@@ -117,6 +122,7 @@ impl ReadProgress {
             last_grouped: None,
             has_hidden_rows: false,
             search: None,
+            part: if operation.resume.is_none() { Part::First } else { Part::Further },
             state: if operation.targets.is_empty() { State::Done } else { State::Reading },
             operation,
         };
@@ -169,6 +175,7 @@ impl ReadProgress {
             }
             partition => partition.clone(),
         };
+        let (row_limit, size_limit_bytes) = self.part.limits(self.row_limit());
         Some(ReadCommand {
             table: plan.info.table.table,
             has_clustering: plan.layout.len() > 0,
@@ -176,9 +183,9 @@ impl ReadProgress {
             target,
             slices: self.operation.slices.clone(),
             reversed: plan.reversed,
-            row_limit: self.row_limit(),
+            row_limit,
             per_partition_limit: self.fetch_per_partition(),
-            size_limit_bytes: ANSWER_BYTES,
+            size_limit_bytes,
             now_s: self.operation.now_s,
             resume: self.resume.clone(),
             narrowing: None,
@@ -191,15 +198,16 @@ impl ReadProgress {
     }
 
     fn row_limit(&self) -> u32 {
+        let fetch_rows = starling_planted::limit(Limit::AnswerRows, FETCH_ROWS);
         if !self.is_plain() {
-            return FETCH_ROWS;
+            return fetch_rows;
         }
         if !self.operation.plan.sort.is_empty() {
-            return self.operation.limit.unwrap_or(u32::MAX).min(FETCH_ROWS);
+            return self.operation.limit.unwrap_or(u32::MAX).min(fetch_rows);
         }
         let page = match self.operation.page_size {
             Some(size) => size.saturating_sub(self.output.row_count()),
-            None => FETCH_ROWS,
+            None => fetch_rows,
         };
         self.limit_left.unwrap_or(u32::MAX).min(page).max(1)
     }
@@ -258,8 +266,12 @@ impl ReadProgress {
             }
         }
         let (rows_before, bytes_before) = (self.output.row_count(), self.output.size_bytes());
+        let listed_rows = read.rows.len() + read.result.partitions.first().map_or(0, |first| first.rows.len());
         self.take(read, covered_to)?;
-        if self.state == State::Reading && self.output.size_bytes() - bytes_before < SHARED_BYTES_MIN {
+        if self.state != State::Reading || self.restart_for_one_answer(listed_rows) {
+            return Ok(());
+        }
+        if self.output.size_bytes() - bytes_before < SHARED_BYTES_MIN {
             self.output.copy_rows_from(&self.operation, rows_before);
         }
         Ok(())
@@ -359,7 +371,7 @@ impl ReadProgress {
         let bytes = self.output.size_bytes();
         match self.operation.page_size {
             Some(size) if self.operation.plan.sort.is_empty() => {
-                Ok(self.output.row_count() >= size || bytes >= PAGE_BYTES)
+                Ok(self.output.row_count() >= size || bytes >= starling_planted::limit(Limit::PageBytes, PAGE_BYTES))
             }
             _ if bytes > UNPAGED_BYTES_MAX => {
                 Err(invalid(format!("The result is larger than {UNPAGED_BYTES_MAX} bytes: read it in pages")))
