@@ -426,6 +426,11 @@ impl WriteCoordination {
         self.logged = Some(Box::new(Logged { id, hosts, copies_min }));
     }
 
+    /// Whether the write has an entry in the batch log.
+    pub fn is_logged(&self) -> bool {
+        self.logged.is_some()
+    }
+
     fn unlog(&mut self, orders: &mut Vec<Order>) {
         let Some(logged) = self.logged.take() else { return };
         if self.legs.iter().all(|leg| leg.is_safe(logged.copies_min)) || is_planted(Bug::UnlogFailedBatch) {

@@ -74,6 +74,10 @@ impl SmallLimits {
                 }
             }
         }
+        // As with the usual limits, the rows of one repair message must fit into the committer's queue.
+        if small.values.iter().any(|(limit, _)| *limit == Limit::CommitQueue) {
+            small.values.push((Limit::RepairBytes, 1));
+        }
         small
     }
 }

@@ -105,6 +105,8 @@ pub struct Machine {
     pub is_wiped: bool,
     /// It has lost its disk at some time.
     pub has_lost_disk: bool,
+    /// A value on its disk was corrupted at some time.
+    pub was_damaged: bool,
     /// Its node replaces the one that ran here before its disk was lost.
     pub replaces: bool,
     /// The operator has asked its node to leave.
@@ -160,6 +162,7 @@ impl Machine {
             disk_delay_us: 0,
             is_wiped: false,
             has_lost_disk: false,
+            was_damaged: false,
             replaces: false,
             is_asked_to_leave: false,
             has_left: false,
@@ -304,7 +307,8 @@ impl Machine {
     }
 
     /// Corrupts a random value on the disk.
-    pub fn damage(&self) {
+    pub fn damage(&mut self) {
+        self.was_damaged = true;
         self.engine.corrupt_value(Space::Rows);
     }
 

@@ -2,6 +2,7 @@
 //! itself. Its disk is checked at once, as reads and comparisons would repair it.
 
 use std::collections::HashMap;
+use std::hash::{BuildHasherDefault, DefaultHasher};
 
 use starling_cluster::LogPosition;
 use starling_cluster::movements::{MovedRange, RangeMovement};
@@ -27,7 +28,8 @@ pub(crate) struct MovedRanges {
     /// The entry that was looked at last, by machine and life.
     seen: HashMap<(usize, u32), LogPosition>,
     /// What each machine held of a range when it learnt of the last step of its movement: it may become a source later.
-    held: HashMap<(usize, MovedRange), Vec<Mutation>>,
+    /// The hasher has no random key, because the order of the entries must be the same in each run.
+    held: HashMap<(usize, MovedRange), Vec<Mutation>, BuildHasherDefault<DefaultHasher>>,
     handovers: Vec<Handover>,
     /// The ranges that each machine begins to copy, and first clears.
     begun: HashMap<usize, Vec<MovedRange>>,

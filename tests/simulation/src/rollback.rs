@@ -40,11 +40,12 @@ impl World {
         self.features.insert(Feature::Rollback);
     }
 
-    /// Whether every member has its checkpoint. A joining node may lack it if joining nodes expire soon.
+    /// Whether every member has its checkpoint. The server refuses to start from a damaged checkpoint. A joining node may lack it if joining nodes expire soon.
     fn can_roll_back_to(&self, snapshot: &Restorable) -> bool {
         let has_checkpoint = |host| {
             let machine = self.machines.iter().find(|machine| machine.host_id == host);
-            machine.is_some_and(|machine| machine.engine.open_checkpoint(&snapshot.name).is_some())
+            machine
+                .is_some_and(|machine| !machine.was_damaged && machine.engine.open_checkpoint(&snapshot.name).is_some())
         };
         snapshot.is_complete
             && snapshot.checkpoints.iter().all(|checkpoint| {

@@ -26,6 +26,8 @@ use crate::context::Context;
 const COPIES: usize = 2;
 /// How long to wait for a node before the batch is sent to another one too, in milliseconds.
 const PATIENCE_MS: u64 = 300;
+/// A node gets one more millisecond for so many bytes of the batch.
+const BYTES_PER_MS: usize = 4 << 10;
 /// Pause after all nodes have refused the batch, in milliseconds.
 const PAUSE_MS: u64 = 50;
 /// Maximum number of batches that one tick replays.
@@ -126,7 +128,9 @@ impl LoggedBatches {
             return turn.ended.push(Ended::Write(logging.run, Err(error)));
         }
         // A node that is only slow gets more time when it is asked again.
-        let until_ms = logging.deadline_ms.min(now_ms + PATIENCE_MS * (1 + logging.asked / count) as u64);
+        let size_bytes: usize = logging.legs.iter().map(|leg| leg.encoded.len()).sum();
+        let patience_ms = PATIENCE_MS + (size_bytes / BYTES_PER_MS) as u64;
+        let until_ms = logging.deadline_ms.min(now_ms + patience_ms * (1 + logging.asked / count) as u64);
         let mut next = Vec::new();
         while next.len() < missing {
             let candidate = logging.candidates[logging.asked % count];

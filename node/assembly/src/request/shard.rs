@@ -222,7 +222,9 @@ impl Shard {
             unreachable!("only a write ends with the outcome of a write");
         };
         let size_bytes = write.size_bytes();
-        let has_room = self.settling_bytes + size_bytes <= limit(Limit::SettlingBytes, SETTLING_BYTES_MAX);
+        // A replay has to wait for the other replicas, or its batch would never leave the batch log.
+        let is_replay = write.is_logged() && matches!(run, WriteRun::Step(_));
+        let has_room = is_replay || self.settling_bytes + size_bytes <= limit(Limit::SettlingBytes, SETTLING_BYTES_MAX);
         if write.awaits_others() && now_ms < write.deadline_ms() && has_room {
             self.settling_bytes += size_bytes;
             self.settling += 1;

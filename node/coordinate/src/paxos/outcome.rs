@@ -20,7 +20,8 @@ const REJECTED: u8 = 1;
 /// The outcome of a conditional write or a counter update.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Outcome {
-    /// It is applied. The mutation is given if it may still have to be written at the client's consistency level.
+    /// It is applied. The mutation is given if it may still have to be written at the client's consistency level. A large
+    /// mutation is stored without its contents.
     Applied(Option<Mutation>),
     /// The condition was false on this data at this time, in seconds since 1970.
     Rejected(ReadResult, i64),

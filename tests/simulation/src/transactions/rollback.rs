@@ -51,7 +51,7 @@ impl RolledBack {
     /// Reads and changes each partition, and updates each counter, while a node is still down. These requests may fail.
     pub fn use_early(&mut self, world: &mut World) {
         for key in self.keys() {
-            let Some(contents) = read(world, key, 1) else { continue };
+            let Some(contents) = read(world, on_partition(world, key, Operation::Read)) else { continue };
             let write = Operation::Swap(0, contents.value(0), NEW_VALUE);
             let mut changed = contents.clone();
             changed.apply(&write);
@@ -90,7 +90,9 @@ impl RolledBack {
 
     fn partition_problem(&mut self, world: &mut World) -> Option<String> {
         for key in self.keys() {
-            let Some(contents) = read(world, key, ATTEMPTS) else {
+            // The snapshot may have left the partition's datacentre without replicas.
+            let serial = Request::new(Work::Partition(key, Operation::Read));
+            let Some(contents) = (0..ATTEMPTS).find_map(|_| read(world, serial.clone())) else {
                 return Some(format!("partition {key} cannot be read"));
             };
             if let Some(possible) = self.possible.get(&key).filter(|possible| !possible.contains(&contents)) {
@@ -133,12 +135,8 @@ fn on_partition(world: &World, key: i32, operation: Operation) -> Request {
     }
 }
 
-/// Reads a partition with Paxos, in so many attempts at most.
-fn read(world: &mut World, key: i32, attempts: usize) -> Option<Contents> {
-    (0..attempts).find_map(|_| match ask(world, on_partition(world, key, Operation::Read))? {
-        Reply::Answer(Answer::Contents(contents)) => Some(contents),
-        _ => None,
-    })
+fn read(world: &mut World, request: Request) -> Option<Contents> {
+    if let Reply::Answer(Answer::Contents(contents)) = ask(world, request)? { Some(contents) } else { None }
 }
 
 /// Whether the table of a request exists.

@@ -30,7 +30,7 @@ const OWN: ReplyTo = ReplyTo { operation: OperationId((SHARD as u64) << 56), leg
 
 /// Number of independent maps of locks, so that threads rarely meet.
 pub(super) const STRIPES: usize = 16;
-/// Maximum number of requests in one stripe. Further ones are refused as overloaded.
+/// Maximum number of requests in one stripe. Further rounds are refused as overloaded.
 const STRIPE_REQUESTS_MAX: usize = 4_096;
 /// Maximum number of counter updates that share one read and one write.
 const COUNTS_MAX: usize = 256;
@@ -151,7 +151,9 @@ impl PartitionLocks {
     pub(super) fn submit(&self, job: Job) -> Vec<Reply> {
         let key = (job.table().id, job.request.token);
         let mut stripe = self.stripes[stripe_of(key.1)].lock();
-        if stripe.requests() >= limit(Limit::PartitionRequests, STRIPE_REQUESTS_MAX) {
+        // Rounds that have begun get extra room. The waiting requests cannot be served until those rounds end.
+        let factor = if matches!(job.claim(), Claim::Continue(_) | Claim::End(_)) { 2 } else { 1 };
+        if stripe.requests() >= factor * limit(Limit::PartitionRequests, STRIPE_REQUESTS_MAX) {
             return vec![job.reply(ReplicaFailure::Overloaded.into())];
         }
         stripe.change(key, |lock| lock.turns.push(job.coordinator, job.claim(), job));

@@ -5,11 +5,11 @@ use std::sync::atomic::Ordering;
 use starling_coordinate::Gather;
 use starling_coordinate::paxos::outcome::Outcome;
 use starling_coordinate::paxos::time_s;
-use starling_cql_lite::protocol::error::WriteType;
+use starling_cql_lite::protocol::error::{CqlError, WriteType};
 use starling_message::{PartitionStep, Proposal, ReplicaRequest};
 use starling_query::plan::TableMutation;
 use starling_ring::{ConsistencyLevel, HostId};
-use starling_storage::model::Mutation;
+use starling_storage::model::{Mutation, Partition};
 
 use super::Proposer;
 use super::purpose::Purpose;
@@ -77,6 +77,12 @@ impl Proposer {
             |mutation: &Mutation| time_s(mutation.issue_stamp) < self.context.watermark.of_table_s(mutation.table.id);
         match outcome {
             Outcome::Applied(Some(mutation)) if !round.setting.covers_level && !is_everywhere(&mutation) => {
+                if mutation.partition == Partition::empty(mutation.partition.token, mutation.partition.key.clone()) {
+                    // The mutation was too large to be kept. The type SIMPLE says that it is decided, and may have missed its level.
+                    let (level, quorum) = (round.transaction.level, round.transaction.quorum);
+                    let error = CqlError::write_timeout(level, quorum, quorum + 1, WriteType::Simple);
+                    return self.fail(round.transaction, error, turn);
+                }
                 self.write_at_level(round, mutation, Vec::new(), None, turn);
             }
             outcome => self.end(round.transaction, Ok(outcome), turn),

@@ -30,6 +30,8 @@ use crate::traces::TraceKey;
 /// Maximum size of the values that are stored with the request id of a false condition, in bytes. If they are larger, a retry
 /// answers only that the write was not applied.
 const SHOWN_BYTES_MAX: usize = 64 << 10;
+/// Maximum size of a mutation that is kept with its request id, in bytes, so that a retry can write it at the client's level.
+const KEPT_MUTATION_BYTES_MAX: usize = 1 << 20;
 
 /// What a transaction is for.
 pub(super) enum Purpose {
@@ -166,6 +168,11 @@ impl Round {
     }
 }
 
+/// Whether a write's outcome is stored without the contents of its mutation. Older releases would take that for a write of nothing.
+fn is_too_large_to_keep(round: &Round, mutation: &Mutation) -> bool {
+    round.setting.view.metadata.format_version.number() >= 7 && mutation.encode().len() > KEPT_MUTATION_BYTES_MAX
+}
+
 impl Proposer {
     /// Evaluates the transaction on the data of a quorum, after all earlier decided writes have reached a quorum.
     pub(super) fn decide(&self, mut round: Box<Round>, findings: &Findings, turn: &mut WorkBatch) {
@@ -223,6 +230,10 @@ impl Proposer {
                 };
                 let record = |id| match &outcome {
                     Outcome::Applied(_) if *covers_level => round.record(id, &Outcome::Applied(None)),
+                    Outcome::Applied(Some(mutation)) if is_too_large_to_keep(round, mutation) => {
+                        let partition = Partition::empty(mutation.partition.token, mutation.partition.key.clone());
+                        round.record(id, &Outcome::Applied(Some(Mutation { partition, ..*mutation })))
+                    }
                     Outcome::Rejected(data, _) => {
                         let shown = Some(write.shown_part(data, *now_s))
                             .filter(|shown| shown.encode().len() <= SHOWN_BYTES_MAX);

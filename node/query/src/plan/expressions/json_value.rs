@@ -1,5 +1,7 @@
 //! Converts JSON to CQL values, by the same rules as Cassandra.
 
+use std::cell::Cell;
+
 use bytes::Bytes;
 use serde_json::value::RawValue;
 use starling_cql_lite::literal::{LiteralKind, literal_to_wire};
@@ -7,18 +9,37 @@ use starling_cql_lite::protocol::error::CqlError;
 use starling_cql_lite::types::CqlType;
 use starling_cql_lite::value::ValueError;
 
-use super::composite::assemble;
+use super::composite::{assemble, check_built};
 use super::json_document::{Json, Members, column_name, excerpt};
 use crate::plan::errors::invalid;
 
+/// The state of the conversion of one document.
+pub(crate) struct Conversion {
+    /// The value of the timestamp `"now"`, in milliseconds since 1970.
+    now_ms: i64,
+    /// Bytes that the lengths of fields have taken so far. A field takes 4 bytes even if the document leaves it out.
+    field_bytes: Cell<usize>,
+}
+
+impl Conversion {
+    pub fn at(now_ms: i64) -> Self {
+        Conversion { now_ms, field_bytes: Cell::new(0) }
+    }
+
+    fn count_fields(&self, fields: usize) -> Result<(), CqlError> {
+        self.field_bytes.set(self.field_bytes.get() + 4 * fields);
+        check_built(self.field_bytes.get())
+    }
+}
+
 /// Evaluates `from_json` for a document.
 pub(crate) fn from_json(cql_type: &CqlType, document: &str, now_ms: i64) -> Result<Option<Bytes>, CqlError> {
-    to_wire(cql_type, &Json::parse(document)?, now_ms)
+    to_wire(cql_type, &Json::parse(document)?, &Conversion::at(now_ms))
 }
 
 /// Converts a JSON value to wire format. A value that is made of other values may also be given as a string that contains
 /// its JSON.
-pub(crate) fn to_wire(cql_type: &CqlType, json: &Json<'_>, now_ms: i64) -> Result<Option<Bytes>, CqlError> {
+pub(crate) fn to_wire(cql_type: &CqlType, json: &Json<'_>, conversion: &Conversion) -> Result<Option<Bytes>, CqlError> {
     if matches!(json, Json::Null) {
         return Ok(None);
     }
@@ -27,7 +48,7 @@ pub(crate) fn to_wire(cql_type: &CqlType, json: &Json<'_>, now_ms: i64) -> Resul
     let elements = |element: &CqlType, items: &[&RawValue], what: &str| -> Result<Vec<Option<Bytes>>, CqlError> {
         items
             .iter()
-            .map(|item| match to_wire(element, &Json::of(item)?, now_ms)? {
+            .map(|item| match to_wire(element, &Json::of(item)?, conversion)? {
                 None => Err(invalid(format!("Invalid null element in {what}"))),
                 value => Ok(value),
             })
@@ -40,7 +61,7 @@ pub(crate) fn to_wire(cql_type: &CqlType, json: &Json<'_>, now_ms: i64) -> Resul
             Json::String(_) => {
                 Err(invalid(format!("Expected a document of type {cql_type}, but got {}", excerpt(text))))
             }
-            parsed => to_wire(cql_type, &parsed, now_ms),
+            parsed => to_wire(cql_type, &parsed, conversion),
         };
     }
     match (cql_type, json) {
@@ -60,41 +81,44 @@ pub(crate) fn to_wire(cql_type: &CqlType, json: &Json<'_>, now_ms: i64) -> Resul
                     json.shown()
                 )));
             }
+            conversion.count_fields(types.len())?;
             let fields: Result<Vec<_>, CqlError> =
-                types.iter().zip(items).map(|(ty, item)| to_wire(ty, &Json::of(item)?, now_ms)).collect();
+                types.iter().zip(items).map(|(ty, item)| to_wire(ty, &Json::of(item)?, conversion)).collect();
             assemble(cql_type, fields?).map(Some)
         }
         (CqlType::Map(key, value), Json::Object(entries)) => {
             let mut parts = Vec::with_capacity(2 * entries.len());
             for (name, item) in entries {
-                parts.push(map_key(key, name, now_ms)?);
-                match to_wire(value, &Json::of(item)?, now_ms)? {
+                parts.push(map_key(key, name, conversion)?);
+                match to_wire(value, &Json::of(item)?, conversion)? {
                     None => return Err(invalid("Invalid null value in map")),
                     value => parts.push(value),
                 }
             }
             assemble(cql_type, parts).map(Some)
         }
-        (CqlType::Udt { .. }, Json::Object(members)) => user_type(cql_type, members, now_ms).map(Some),
+        (CqlType::Udt { .. }, Json::Object(members)) => user_type(cql_type, members, conversion).map(Some),
         (CqlType::List(_) | CqlType::Vector(..), _) => Err(expected("a list")),
         (CqlType::Set(_), _) => Err(expected("a list (representing a set)")),
         (CqlType::Tuple(_), _) => Err(expected("a list representation of a tuple")),
         (CqlType::Map(..) | CqlType::Udt { .. }, _) => Err(expected("a map")),
         (CqlType::Timestamp, Json::String(text)) if is_now(text) => {
-            Ok(Some(Bytes::copy_from_slice(&now_ms.to_be_bytes())))
+            Ok(Some(Bytes::copy_from_slice(&conversion.now_ms.to_be_bytes())))
         }
         _ => scalar(cql_type, json).map(Some),
     }
 }
 
 /// Converts an object to a user-defined type. A field that the object lacks is null.
-fn user_type(cql_type: &CqlType, members: &Members<'_>, now_ms: i64) -> Result<Bytes, CqlError> {
-    let mut values = vec![None; cql_type.fields().map_or(0, <[_]>::len)];
+fn user_type(cql_type: &CqlType, members: &Members<'_>, conversion: &Conversion) -> Result<Bytes, CqlError> {
+    let fields = cql_type.fields().map_or(0, <[_]>::len);
+    conversion.count_fields(fields)?;
+    let mut values = vec![None; fields];
     for (key, item) in members {
         let name = column_name(key);
         let unknown = || invalid(format!("Unknown field '{name}' in value of user defined type {cql_type}"));
         let (position, field_type) = cql_type.field(&name).ok_or_else(unknown)?;
-        values[position] = to_wire(field_type, &Json::of(item)?, now_ms)?;
+        values[position] = to_wire(field_type, &Json::of(item)?, conversion)?;
     }
     assemble(cql_type, values)
 }
@@ -105,8 +129,8 @@ pub(crate) fn is_now(text: &str) -> bool {
 }
 
 /// Converts a map's key. JSON keys are strings; for other types the string contains JSON.
-fn map_key(key: &CqlType, name: &str, now_ms: i64) -> Result<Option<Bytes>, CqlError> {
-    match to_wire(key, &Json::String(name.to_owned()), now_ms)? {
+fn map_key(key: &CqlType, name: &str, conversion: &Conversion) -> Result<Option<Bytes>, CqlError> {
+    match to_wire(key, &Json::String(name.to_owned()), conversion)? {
         None => Err(invalid("Invalid null key in map")),
         key => Ok(key),
     }

@@ -1,8 +1,10 @@
 //! Computes the cells that a modification writes.
 
+use std::collections::HashSet;
+
 use bytes::Bytes;
 use starling_cql_lite::ast::ArithmeticOperator;
-use starling_cql_lite::collection::{all_elements, tuple_fields};
+use starling_cql_lite::collection::{Elements, all_elements, tuple_fields};
 use starling_cql_lite::protocol::error::CqlError;
 use starling_cql_lite::types::CqlType;
 use starling_cql_lite::value::ValueError;
@@ -12,6 +14,7 @@ use starling_storage::model::{Cell, CellContent, ColumnData, Deletion, Expiry};
 
 use super::assignment::{Assignment, Change};
 use super::counter;
+use super::sums::{check_summed, value_bytes};
 use super::working_list::WorkingList;
 use crate::plan::elements::{Part, field_path, path, positions_after, positions_before, set_cell};
 use crate::plan::errors::invalid;
@@ -82,7 +85,7 @@ impl Writer {
         lists: ListsOfRow<'_>,
     ) -> Result<Vec<ColumnData>, CqlError> {
         let mut columns: Vec<ColumnData> = Vec::with_capacity(assignments.len());
-        let mut cells = 0;
+        let (mut cells, mut summed_bytes) = (0, 0);
         for of_column in assignments.chunk_by(|a, b| a.column == b.column) {
             // The list has to be kept up to date until the last operation that looks at it.
             let last_reader = of_column.iter().enumerate().rfind(|(_, assignment)| assignment.reads_list(info));
@@ -97,6 +100,10 @@ impl Writer {
                 check_cells(cells)?;
                 // A sum includes the earlier changes of its cell, so it replaces them even if it is the smaller value.
                 let is_sum = || matches!(assignment.change, Change::Increase(_));
+                if is_sum() {
+                    summed_bytes += value_bytes(&data);
+                    check_summed(summed_bytes)?;
+                }
                 if last_reader.is_some_and(|(last, _)| position < last) {
                     if is_sum() {
                         list = WorkingList::new(&[]);
@@ -211,18 +218,17 @@ impl Writer {
                 Ok(values.filter_map(|(position, value)| Some(self.field(position, Some(shared(value?))))).collect())
             }
             CqlType::Set(element) => {
-                let keys = all_elements(wire, 1).map_err(failed)?.into_iter();
+                let keys = written_elements(wire, 1)?.into_iter();
                 keys.map(|key| set_cell(element, shared(key)).map(|(path, value)| self.live(Some(path), value)))
                     .collect()
             }
-            CqlType::Map(key_type, _) => all_elements(wire, 2)
-                .map_err(failed)?
+            CqlType::Map(key_type, _) => written_elements(wire, 2)?
                 .chunks_exact(2)
                 .filter_map(|pair| Some((pair.first()?, pair.get(1)?)))
                 .map(|(key, value)| Ok(self.live(Some(path(key_type, key, "Map key")?), shared(value))))
                 .collect(),
             _ => {
-                let elements = all_elements(wire, 1).map_err(failed)?;
+                let elements = written_elements(wire, 1)?;
                 let positions = positions_after(environment, elements.len());
                 Ok(elements
                     .into_iter()
@@ -234,23 +240,23 @@ impl Writer {
     }
 
     fn prepended(&self, wire: &Bytes, environment: &Environment<'_>) -> Result<Vec<Cell>, CqlError> {
-        let elements = all_elements(wire, 1).map_err(failed)?;
+        let elements = written_elements(wire, 1)?;
         let positions = positions_before(environment, elements.len());
         let live = |(element, position)| self.live(Some(position), wire.slice_ref(element));
         Ok(elements.into_iter().zip(positions).map(live).collect())
     }
 
     fn removed(&self, cql_type: &CqlType, wire: &[u8], list: &[Part]) -> Result<Vec<Cell>, CqlError> {
-        let elements = all_elements(wire, 1).map_err(failed)?;
+        let elements = written_elements(wire, 1)?;
         match cql_type {
             CqlType::Set(key) | CqlType::Map(key, _) => {
                 elements.into_iter().map(|element| Ok(self.tombstone(Some(path(key, element, "Map key")?)))).collect()
             }
-            _ => Ok(list
-                .iter()
-                .filter(|part| elements.contains(&&part.value[..]))
-                .map(|part| self.tombstone(Some(part.key.clone())))
-                .collect()),
+            _ => {
+                let unwanted: HashSet<&[u8]> = elements.into_iter().collect();
+                let found = list.iter().filter(|part| unwanted.contains(&part.value[..]));
+                Ok(found.map(|part| self.tombstone(Some(part.key.clone()))).collect())
+            }
         }
     }
 
@@ -301,6 +307,12 @@ pub(crate) fn check_cells(count: usize) -> Result<(), CqlError> {
         return Err(invalid(format!("More than {CELLS_MAX} columns and elements would be written at once")));
     }
     Ok(())
+}
+
+/// The elements of a collection, each entry of which becomes a cell. `per_entry` is 2 for a map, otherwise 1.
+fn written_elements(wire: &[u8], per_entry: usize) -> Result<Vec<&[u8]>, CqlError> {
+    check_cells(Elements::new(wire, per_entry).map_err(failed)?.remaining() / per_entry)?;
+    all_elements(wire, per_entry).map_err(failed)
 }
 
 /// The cells that are written to one column.

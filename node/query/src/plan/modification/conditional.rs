@@ -27,6 +27,9 @@ use crate::plan::selection::dropped_columns::DroppedColumns;
 use crate::plan::selection::page::Page;
 use crate::plan::values::{BindContext, BoundValue, Entropy, Environment, micros};
 
+/// Maximum size of the rows that a conditional batch reads, in bytes. The last row may exceed it.
+const READ_BYTES_MAX: u32 = 16 << 20;
+
 /// The outcome of a conditional write's conditions.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[allow(clippy::large_enum_variant, reason = "it is taken apart at once and never stored")]
@@ -131,7 +134,7 @@ impl ConditionalWrite {
             reversed: false,
             row_limit,
             per_partition_limit: row_limit,
-            size_limit_bytes: u32::MAX,
+            size_limit_bytes: if self.rows_to_read.len() > 1 { READ_BYTES_MAX } else { u32::MAX },
             now_s,
             resume: None,
             narrowing: None,
@@ -142,8 +145,16 @@ impl ConditionalWrite {
     /// count from `now_s`.
     ///
     /// # Errors
-    /// `Invalid` for an index beyond the end of a list; a server error if the result is damaged.
+    /// `Invalid` for an index beyond the end of a list, or if the rows were too large to be read; a server error if the result is
+    /// damaged.
     pub fn evaluate(&self, current: &ReadResult, ballot: Stamp, now_s: i64) -> Result<Verdict, CqlError> {
+        let read_up_to = current.truncated_at.as_ref().and_then(|position| position.clustering.as_ref());
+        if read_up_to.zip(self.rows_to_read.last()).is_some_and(|(read, needed)| read < needed) {
+            return Err(invalid(format!(
+                "The conditions of this batch need rows of more than {READ_BYTES_MAX} bytes, or too many deleted rows: \
+                 use conditions on fewer rows"
+            )));
+        }
         let partition = self.visible(current, now_s);
         if !self.expectations.are_met(&self.info, partition.as_deref(), now_s)? {
             return Ok(Verdict::Reject);
@@ -219,7 +230,7 @@ impl ConditionalWrite {
                 if modification.action == Action::Delete && (row.is_none() || self.info.clustering.is_empty()) {
                     backdate_deletions(&mut mutation.partition);
                 }
-                sums.take_from(modification, &mut mutation, &mut lists);
+                sums.take_from(modification, &mut mutation, &mut lists)?;
                 merged.add(self.table(), mutation)?;
             }
         }

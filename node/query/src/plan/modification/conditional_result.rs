@@ -5,7 +5,7 @@ use starling_catalog::schema::ColumnKind;
 use starling_cql_lite::protocol::error::CqlError;
 use starling_cql_lite::types::CqlType;
 use starling_storage::live::{is_live, live_rows, live_static_row};
-use starling_storage::model::{Cell, CellContent, ColumnId, Partition, Row};
+use starling_storage::model::{Cell, CellContent, ColumnId, Expiry, Partition, Row};
 use starling_storage::stub::is_stub;
 
 use super::condition::Precondition;
@@ -116,16 +116,15 @@ impl Rejection<'_> {
     pub fn remove_hidden_values(&self, partition: &mut Partition, now_s: i64) {
         let shown: Vec<ColumnId> = self.shown_columns().into_iter().map(|index| self.info.column(index).id).collect();
         let rows = partition.static_row.iter_mut().chain(partition.rows.iter_mut().map(|(_, row)| row));
-        for data in rows.flat_map(|row| &mut row.columns).filter(|data| !shown.contains(&data.column)) {
-            let emptied = data.cells.drain(..).find_map(|cell| match cell.content {
-                CellContent::Live { expiry, .. }
-                    if expiry.is_none_or(|expiry| !is_stub(&expiry) && now_s < expiry.expires_at_s) =>
-                {
-                    Some(Cell { content: CellContent::Live { value: Bytes::new(), expiry }, ..cell })
+        let is_alive = |expiry: &Expiry| !is_stub(expiry) && now_s < expiry.expires_at_s;
+        for data in rows.flat_map(|row| &mut row.columns) {
+            data.cells.retain(|cell| matches!(&cell.content, CellContent::Live { expiry, .. } if expiry.as_ref().is_none_or(is_alive)));
+            if !shown.contains(&data.column) {
+                data.cells.truncate(1);
+                if let Some(Cell { content: CellContent::Live { value, .. }, .. }) = data.cells.first_mut() {
+                    *value = Bytes::new();
                 }
-                _ => None,
-            });
-            data.cells.extend(emptied);
+            }
         }
     }
 

@@ -6,7 +6,7 @@ use starling_cql_lite::types::CqlType;
 
 use crate::plan::errors::invalid;
 use crate::plan::expressions::json_document::{Json, Members, check_length, column_name, excerpt};
-use crate::plan::expressions::json_value::to_wire;
+use crate::plan::expressions::json_value::{Conversion, to_wire};
 use crate::plan::expressions::term::{Term, Terms};
 use crate::plan::names::TableInfo;
 use crate::plan::values::{BoundValue, Environment, TermValue};
@@ -55,6 +55,7 @@ impl JsonInsert {
         })?;
         let mut named: Vec<_> = parsed.into_iter().map(|(name, value)| (column_name(&name), value)).collect();
         let mut values = Vec::with_capacity(self.columns.len());
+        let conversion = Conversion::at(environment.now_us.div_euclid(1_000));
         for (name, cql_type) in &self.columns {
             let at = named.iter().position(|(given, _)| given == name);
             let value = match at.map(|at| named.swap_remove(at).1) {
@@ -62,7 +63,7 @@ impl JsonInsert {
                 None => BoundValue::Null,
                 Some(json) => {
                     let wire = Json::of(json)
-                        .and_then(|json| to_wire(cql_type, &json, environment.now_us.div_euclid(1_000)))
+                        .and_then(|json| to_wire(cql_type, &json, &conversion))
                         .map_err(|error| invalid(format!("Error decoding JSON value for {name}: {error}")))?;
                     wire.map_or(BoundValue::Null, BoundValue::Value)
                 }

@@ -314,3 +314,45 @@ fn all_additions_to_one_cell_count() {
         assert_eq!(db.rows("SELECT s, v, t FROM a WHERE k = 1"), expected, "{cql}");
     }
 }
+
+#[test]
+fn a_batch_is_refused_if_its_conditions_need_too_much_data() {
+    let mut db = Db::new(&["CREATE TABLE large (k int, c int, n int, b blob, PRIMARY KEY (k, c))"]);
+    for c in 0..20 {
+        let values = [int(c), BoundValue::Value(vec![7; 1 << 20].into())];
+        db.write("INSERT INTO large (k, c, n, b) VALUES (0, ?, 1, ?)", &values).unwrap();
+    }
+    let mut update = |rows: i32| {
+        let updates: Vec<String> =
+            (0..rows).map(|c| format!("UPDATE large SET n = 1 WHERE k = 0 AND c = {c} IF n = 1")).collect();
+        db.attempt(&batch(&updates.iter().map(String::as_str).collect::<Vec<_>>()), &[])
+            .unwrap_or_else(|error| error.to_string())
+    };
+    assert_eq!(update(16), "true");
+    assert!(update(17).starts_with("The conditions of this batch need rows of more than 16777216 bytes"));
+}
+
+#[test]
+fn deleted_elements_are_not_kept_with_a_request_id() {
+    let mut db = Db::new(&["CREATE TABLE m (k int PRIMARY KEY, s set<int>)"]);
+    let deleted: Vec<String> = (1..1_000).map(|element| element.to_string()).collect();
+    db.run("UPDATE m SET s = s + {0} WHERE k = 0");
+    db.run(&format!("UPDATE m SET s = s - {{{}}} WHERE k = 0", deleted.join(", ")));
+    let write = db.bind_conditional("INSERT INTO m (k) VALUES (0) IF NOT EXISTS", &[]).unwrap();
+    let data = db.store.read(&write.read_command(START_S)).unwrap();
+    let shown = write.shown_part(&data, START_S);
+    assert!(data.encode().len() > 4_000 && shown.encode().len() < 100, "{shown:?}");
+    assert_eq!(write.result(Some(&shown), START_S).unwrap().1, write.result(Some(&data), START_S).unwrap().1);
+}
+
+#[test]
+fn many_additions_to_a_large_text_are_refused() {
+    let mut db = Db::new(&["CREATE TABLE texts (k int PRIMARY KEY, t text)"]);
+    db.write("INSERT INTO texts (k, t) VALUES (0, ?)", &[BoundValue::Value(vec![b'x'; 1 << 20].into())]).unwrap();
+    let statement = |additions: usize| {
+        format!("UPDATE texts SET {} WHERE k = 0 IF EXISTS", vec!["t = t + 'a'"; additions].join(", "))
+    };
+    let refusal = "The additions would compute values of more than 67108864 bytes: join the added texts";
+    let of_batch = batch(&[&*statement(10); 7]);
+    check(&mut db, &[(&statement(60), "true"), (&statement(70), refusal), (&of_batch, refusal)]);
+}

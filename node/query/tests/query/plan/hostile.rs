@@ -213,3 +213,19 @@ fn large_documents() {
     let error = db.write("UPDATE h SET l = from_json(?) WHERE k = 1", &[document]).unwrap_err().to_string();
     assert_eq!(error, "A JSON document of 2200016 bytes, at most 2097152 are allowed");
 }
+
+#[test]
+fn fields_that_a_json_document_leaves_out_count_as_built() {
+    let fields: Vec<String> = (0..1_000).map(|field| format!("f{field} int")).collect();
+    let mut db = Db::new(&[
+        &format!("CREATE TYPE wide ({})", fields.join(", ")),
+        "CREATE TABLE j (k int PRIMARY KEY, a list<frozen<wide>>, b list<frozen<wide>>)",
+    ]);
+    let list = |length: usize| format!("[{}]", vec!["{}"; length].join(","));
+    let insert = |length: usize| format!("INSERT INTO j JSON '{{\"k\": 1, \"a\": {0}, \"b\": {0}}}'", list(length));
+    db.run(&insert(100));
+    for cql in [insert(3_000), format!("UPDATE j SET a = fromJson('{}') WHERE k = 1", list(6_000))] {
+        let error = db.error(&cql);
+        assert!(error.contains("A value of more than 16777216 bytes would be built"), "{error}");
+    }
+}
