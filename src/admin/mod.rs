@@ -3,6 +3,7 @@
 
 mod audit;
 mod cidr_groups;
+mod clocks;
 mod control;
 mod encryption;
 mod endpoint;
@@ -84,6 +85,9 @@ enum AdminCommand {
     /// Let this node answer reads although it may have lost acknowledged writes in a power failure. Use this only if a replica
     /// that the node waits for is gone for good. Writes that only that replica had are lost.
     AcceptLoss,
+    /// Tell the cluster that its clocks are right now, after they were ahead. Nodes that refuse requests because of timestamps from
+    /// the future then work again. Correct the clocks of all nodes first.
+    AcceptClocks,
     #[command(flatten)]
     Control(control::ControlCommand),
     /// Take a snapshot of the whole cluster, and optionally copy it to a backup location.
@@ -281,6 +285,7 @@ fn carry_out(node: &Endpoint, command: &AdminCommand) -> Result<()> {
             node.post("/v1/level/accept_loss")?;
             println!("This node answers reads again.");
         }
+        AdminCommand::AcceptClocks => clocks::accept(node)?,
         AdminCommand::Remove { member, options } => {
             members::remove(node, Some(members::host_id_of(node, member)?), options)?;
         }

@@ -67,6 +67,7 @@ pub fn print(status: &Value) {
     if let Some(problem) = status["clock_problem"].as_str() {
         println!("This node refuses requests: {problem}.");
     }
+    super::clocks::print_lead(status);
     if let Some(waiting_for) = status["waiting_for"].as_str() {
         println!("This node belongs to no cluster yet: {waiting_for}");
     }

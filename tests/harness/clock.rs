@@ -1,4 +1,4 @@
-//! Sets the wall clocks of nodes ten minutes ahead, and back.
+//! Sets the wall clocks of nodes ahead, and back.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -9,7 +9,7 @@ use super::{Cluster, Node};
 /// A clock that some nodes of a cluster share. It is right until [`WrongClock::set_ahead`] is called.
 pub struct WrongClock {
     library: PathBuf,
-    /// The clock is ahead while this file exists.
+    /// The clock is ahead by the length of this file, in seconds.
     switch: PathBuf,
 }
 
@@ -31,8 +31,13 @@ impl WrongClock {
         cluster.add_prepared(node)
     }
 
+    /// Sets the clock ten minutes ahead.
     pub fn set_ahead(&self) {
-        fs::write(&self.switch, "").unwrap();
+        self.set_ahead_by(600);
+    }
+
+    pub fn set_ahead_by(&self, lead_s: u64) {
+        fs::File::create(&self.switch).unwrap().set_len(lead_s).unwrap();
     }
 
     pub fn correct(&self) {

@@ -77,7 +77,11 @@ impl Client {
     /// Runs a statement with values for its markers, in wire format.
     pub fn query_bound(&mut self, cql: &str, values: &[&[u8]], level: ConsistencyLevel) -> Result<Cells, Failure> {
         let values = values.iter().map(|value| BoundValue::Bytes(value)).collect();
-        let parameters = QueryParameters { values, ..QueryParameters::new(level) };
+        self.query_with(cql, QueryParameters { values, ..QueryParameters::new(level) })
+    }
+
+    /// Runs a statement with these parameters.
+    pub fn query_with(&mut self, cql: &str, parameters: QueryParameters<'_>) -> Result<Cells, Failure> {
         match self.ask(&Request::Query { query: cql, parameters }) {
             Ok(Response::Error(error)) => Err(Failure::Error(error)),
             Ok(Response::Rows(rows)) => Ok(rows.rows),

@@ -1,13 +1,15 @@
 //! All clocks are ahead, and are corrected. The cluster never acknowledges a write that it then drops.
 
 use std::fs;
+use std::time::{SystemTime, UNIX_EPOCH};
 
 use starling_cql_lite::protocol::CqlError;
+use starling_cql_lite::protocol::request::QueryParameters;
 use starling_ring::ConsistencyLevel::{All, One, Quorum, Serial};
 
 use super::{numbers, repeat_until_answered, wait_until_all_are_up};
 use crate::harness::clock::WrongClock;
-use crate::harness::{Cluster, Exposition, Node, admin_ok, wait_until};
+use crate::harness::{Cluster, Exposition, Node, admin_ok, admin_refused, wait_until};
 use crate::log::client::{Client, Failure};
 
 /// Three empty nodes whose clocks have been ahead since their first start.
@@ -68,31 +70,125 @@ fn conditional_writes_are_kept_after_the_clocks_were_ahead_at_the_first_start() 
     assert_eq!(numbers(cluster.address(1), "SELECT v FROM ks.names WHERE k = 1", Serial), [[1]]);
 }
 
-#[test]
-fn nodes_wait_for_timestamps_from_the_future_and_name_the_remedy() {
-    let (mut cluster, clock) = nodes_that_are_ahead("clocks-future-stamps");
-    repeat_until_answered(&mut create_table(&cluster), "INSERT INTO ks.names (k, v) VALUES (1, 1)", All);
-    clock.correct();
-    restart_all(&mut cluster);
+const COMMAND: &str = "starling admin accept-clocks";
+const HOUR_S: u64 = 3_600;
+const YEAR_S: u64 = 365 * 24 * HOUR_S;
+
+fn now_us() -> i64 {
+    SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_micros() as i64
+}
+
+/// Writes `round` in every way, each through another node than in the round before, and checks that it is kept. The driver's clock is
+/// `lead_s` ahead.
+fn write_round(cluster: &Cluster, round: i64, lead_s: u64) {
+    let address = |step: i64| cluster.address(((round + step) % 3) as usize);
+    let set = |key: i64| format!("UPDATE ks.names SET v = {round} WHERE k = {key}");
+    let run = |step, cql: &str| repeat_until_answered(&mut Client::connect(address(step)), cql, All);
+    (0..3).for_each(|step| _ = run(step, &set(1)));
+    let timestamp_us = Some(now_us() + lead_s as i64 * 1_000_000);
+    Client::connect(address(1))
+        .query_with(&set(2), QueryParameters { timestamp_us, ..QueryParameters::new(All) })
+        .unwrap();
+    run(2, &format!("{} IF v != {round}", set(3)));
+    run(0, &format!("BEGIN BATCH {}; {}; APPLY BATCH", set(4), set(5)));
+    assert_eq!(numbers(address(1), "SELECT v FROM ks.names WHERE k IN (1, 2, 3, 4, 5)", All), [[round]; 5]);
+
+    let count = "UPDATE ks.counts SET n = n + 1 WHERE k = 1";
+    Client::connect(address(0)).query(count, All).unwrap();
+    repeat_until_answered(&mut Client::connect(address(1)).with_request_id(round as u128), count, All);
+    assert_eq!(numbers(address(2), "SELECT n FROM ks.counts WHERE k = 1", All), [[2 * round]]);
+}
+
+fn wait_until_all_name_the_command(cluster: &Cluster) {
     for node in cluster.nodes() {
         wait_until("the node says why it refuses writes", || {
-            match Client::connect(node.address).query("INSERT INTO ks.names (k, v) VALUES (1, 2)", Quorum) {
-                Err(Failure::Error(CqlError::IsBootstrapping(reason))) => reason.contains("catches up with them in"),
+            match Client::connect(node.address).query("INSERT INTO ks.names (k, v) VALUES (1, -1)", Quorum) {
+                Err(Failure::Error(CqlError::IsBootstrapping(reason))) => reason.contains(COMMAND),
                 other => panic!("the write would lose to the stored one, but has ended with {other:?}"),
             }
         });
-        wait_until("it is logged", || log_of(node).contains("catches up with them in"));
-        wait_until("status says it", || admin_ok(node.address, &["status"]).contains("catches up with them in"));
+        wait_until("it is logged", || log_of(node).contains(COMMAND));
+        wait_until("status says it", || admin_ok(node.address, &["status"]).contains(COMMAND));
     }
+}
 
-    let status = admin_ok(cluster.address(0), &["status"]);
-    let skew = status.split_once("max_clock_skew set to ").unwrap().1.split(' ').next().unwrap();
-    (0..3).for_each(|node| cluster.node(node).set_environment("STARLING_MAX_CLOCK_SKEW", skew));
-    restart_all(&mut cluster);
-    let mut client = Client::connect(cluster.address(1));
-    repeat_until_answered(&mut client, "INSERT INTO ks.names (k, v) VALUES (1, 3)", All);
-    repeat_until_answered(&mut client, "UPDATE ks.names SET v = 4 WHERE k = 1 IF v = 3", All);
-    assert_eq!(numbers(cluster.address(2), "SELECT v FROM ks.names WHERE k = 1", All), [[4]]);
+fn assert_ttls_follow_the_wall_clock(cluster: &Cluster) {
+    let mut client = Client::connect(cluster.address(0));
+    repeat_until_answered(&mut client, "INSERT INTO ks.names (k, v) VALUES (6, 1) USING TTL 100", All);
+    repeat_until_answered(&mut client, "UPDATE ks.names USING TTL 100 SET v = 1 WHERE k = 7 IF v != 0", All);
+    let ttls = numbers(cluster.address(1), "SELECT CAST(ttl(v) AS bigint) FROM ks.names WHERE k IN (6, 7)", All);
+    assert!(ttls.len() == 2 && ttls.iter().all(|ttl| (40..=105).contains(&ttl[0])), "{ttls:?}");
+    let shown = repeat_until_answered(&mut client, "UPDATE ks.names SET v = 2 WHERE k = 6 IF v = 0", All);
+    assert!(shown[0].get(1).is_some_and(Option::is_some), "a condition sees a value that has not expired");
+}
+
+#[test]
+fn one_command_ends_the_wait_after_an_hour_and_after_a_year() {
+    let (mut cluster, clock) = nodes_that_are_ahead("clocks-accepted");
+    clock.set_ahead_by(HOUR_S);
+    let counts = "CREATE TABLE IF NOT EXISTS ks.counts (k bigint PRIMARY KEY, n counter)";
+    repeat_until_answered(&mut create_table(&cluster), counts, All);
+    assert!(admin_ok(cluster.address(0), &["accept-clocks"]).contains("Nothing was changed"));
+    for (round, lead_s) in [(1, HOUR_S), (4, YEAR_S)] {
+        clock.set_ahead_by(lead_s);
+        write_round(&cluster, round, lead_s);
+        clock.correct();
+        if lead_s == YEAR_S {
+            restart_all(&mut cluster);
+        }
+        wait_until_all_name_the_command(&cluster);
+
+        assert!(admin_ok(cluster.address(1), &["accept-clocks"]).contains("The clocks are accepted"));
+        write_round(&cluster, round + 1, 0);
+        assert_ttls_follow_the_wall_clock(&cluster);
+        assert!(admin_ok(cluster.address(2), &["accept-clocks"]).contains("Nothing was changed"));
+        restart_all(&mut cluster);
+        write_round(&cluster, round + 2, 0);
+        let status = admin_ok(cluster.address(0), &["status"]);
+        assert!(status.contains("s ahead of the clocks") && !status.contains(COMMAND), "{status}");
+        assert!((metric(&cluster.nodes()[2], "clock_timestamps_ahead_seconds") - lead_s as f64).abs() < 120.0);
+    }
+    let mut client = Client::connect(cluster.address(0));
+    repeat_until_answered(&mut client, "INSERT INTO ks.names (k, v) VALUES (8, 1) USING TIMESTAMP 7", All);
+    assert_eq!(numbers(cluster.address(1), "SELECT writetime(v) FROM ks.names WHERE k = 8", All), [[7]]);
+}
+
+#[test]
+fn the_command_is_refused_while_clocks_disagree_or_the_format_is_old() {
+    let mut cluster = Cluster::of("clocks-disagree", 1);
+    let clock = WrongClock::new(&cluster);
+    clock.add_node(&mut cluster);
+    wait_until_all_are_up(&cluster);
+    clock.set_ahead();
+    assert!(admin_refused(cluster.address(0), &["accept-clocks"]).contains("correct the clocks first"));
+
+    let mut old = Cluster::new("clocks-old-format");
+    let mut node = old.prepare(&[]);
+    node.set_environment("STARLING_FORMAT_VERSION_MAX", "6");
+    assert!(admin_refused(old.add_prepared(node).address, &["accept-clocks"]).contains("Upgrade all nodes first"));
+}
+
+#[test]
+fn a_backup_from_the_future_is_restored_only_after_the_command() {
+    let mut source = Cluster::new("clocks-backup");
+    let clock = WrongClock::new(&source);
+    clock.set_ahead_by(YEAR_S);
+    let address = clock.add_node(&mut source).address;
+    crate::backups::create(address, "ks", 1);
+    repeat_until_answered(&mut Client::connect(address), "INSERT INTO ks.t (k, v) VALUES (1, 'old')", All);
+    clock.correct();
+    admin_ok(address, &["accept-clocks"]);
+    admin_ok(address, &["snapshot", "--name", "ahead"]);
+    let backup = source.nodes()[0].data_dir.join("snapshots/ahead");
+
+    let target = Cluster::of("clocks-restore", 1);
+    let restore = ["restore", backup.to_str().unwrap()];
+    assert!(admin_refused(target.address(0), &restore).contains(COMMAND));
+    admin_ok(target.address(0), &["accept-clocks"]);
+    admin_ok(target.address(0), &restore);
+    let mut client = Client::connect(target.address(0));
+    repeat_until_answered(&mut client, "INSERT INTO ks.t (k, v) VALUES (1, 'new')", All);
+    assert_eq!(client.texts("SELECT v FROM ks.t"), [["new"]]);
 }
 
 #[test]

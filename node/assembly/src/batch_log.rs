@@ -69,7 +69,7 @@ fn note_oldest(oldest: &mut BTreeMap<TableId, i64>, times: impl IntoIterator<Ite
 }
 
 struct Entry {
-    /// When the batch was issued, in seconds since 1970.
+    /// The timestamp of the batch, in seconds since 1970.
     issued_s: i64,
     tables: Vec<u32>,
     size_bytes: usize,
@@ -169,6 +169,9 @@ impl BatchLog {
         let removed = in_flight.values().chain(failed).map(|(_, entry)| entry);
         let mut oldest = unsynced.clone();
         note_oldest(&mut oldest, state.entries.values().chain(removed).flat_map(Entry::times).chain(syncing.clone()));
+        for at_s in oldest.values_mut() {
+            *at_s = self.context.clock.stamp_time.issued_s(at_s.unsigned_abs() * 1_000_000);
+        }
         oldest
     }
 

@@ -67,7 +67,7 @@ impl Context {
     ) -> Self {
         let clock = NodeClock::new(platform.clone(), &store, config.settings.max_clock_skew.ms * 1_000, clock_ceiling);
         let started_s = u32::try_from(platform.wall_us() / 1_000_000).unwrap_or(0);
-        let watermark = RepairWatermark::new(&store, &config.settings);
+        let watermark = RepairWatermark::new(&store, &config.settings, clock.stamp_time.clone());
         let audit = config.settings.has_audit_log().then(|| AuditFilter::new(&config.settings.audit_logging_options));
         let (metrics, view, ranges_changed_epoch) = (RequestMetrics::default(), RwLock::new(None), AtomicU64::new(0));
         Context {

@@ -322,7 +322,9 @@ impl HintedHandoff {
         // than the hint by its timeout, and clocks differ.
         let config = &self.context.config;
         let margin_ms = config.settings.write_request_timeout.ms + config.settings.max_clock_skew.ms;
-        let age_ms = now_ms.saturating_sub(hint.created_ms) + margin_ms;
+        // A hint from the future was made by a wrong clock, so before the clocks were accepted.
+        let accepted_ms = self.context.clock.stamp_time.accepted_ms().filter(|_| hint.created_ms > now_ms + margin_ms);
+        let age_ms = now_ms.saturating_sub(accepted_ms.unwrap_or(hint.created_ms)) + margin_ms;
         if age_ms >= u64::from(table.options.gc_grace_s) * 1_000 {
             self.metrics.expired.fetch_add(1, Ordering::Relaxed);
             return Route::Nowhere;

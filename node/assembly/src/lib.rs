@@ -68,7 +68,7 @@ use starling_storage::store::{Store, StoreError};
 
 pub use anti_entropy::{AntiEntropy, AntiEntropyMetrics, AntiEntropyStatus, Effort, PairStatus, RepairProgress};
 pub use batch_log::for_each_logged_batch;
-pub use clock::{CEILING_KEY, ClockMetrics, NodeClock, ceiling_step_us};
+pub use clock::{CEILING_KEY, ClockFinding, ClockMetrics, ClockSurvey, NodeClock, ceiling_step_us, stored_stamp};
 pub use config::NodeConfig;
 pub use depths::{Depth, Depths};
 pub use handoff::{HandoffMetrics, HintedHandoff, PendingHints};
@@ -374,9 +374,8 @@ impl Node {
     /// promises, or failed.
     pub fn on_committed(&self, ticket: CommitTicket, outcome: Result<(), ReplicaFailure>) {
         let CommitTicket { coordinator, reply_to, hint_for, place } = ticket;
-        if outcome.is_ok() {
-            self.context.clock.store_seen_after_jump(&self.context.store);
-        }
+        let store_seen = || self.context.clock.store_seen_after_jump(&self.context.store);
+        let outcome = outcome.and_then(|()| store_seen().map_err(|error| storage_failure(&error)));
         match (reply_to.operation.shard(), place) {
             (partition::SHARD, Some(place)) if coordinator == self.context.local => {
                 return self.coordinator.send_replies(self.coordinator.locks.on_committed(place, outcome));

@@ -404,6 +404,7 @@ impl EpochLog {
                 let view = Arc::new(view);
                 previous.iter().for_each(|previous| crate::member_lines::log_changes(cluster, previous, &view));
                 let events = previous.map(|p| view.events_since(&p)).unwrap_or_default();
+                context.clock.adopt(&view.metadata.accepted_clocks);
                 context.set_view(view.clone());
                 context.clock.members_changed(&view);
                 events.into_iter().for_each(|event| context.platform.publish(event));

@@ -88,6 +88,7 @@ impl Metadata {
             // `plan_movements` ends them.
             Change::RangesMoved(_) => {}
             Change::RangesReset(ranges) => next.reset_ranges(ranges),
+            Change::ClocksAccepted(acceptance) => next.accepted_clocks.push(*acceptance),
             Change::SnapshotTaken(new) => next.snapshots.push(ClusterSnapshot::new(new, position, self)),
             Change::SnapshotStored(part) => {
                 let of = next.snapshots.iter_mut().find(|snapshot| snapshot.name == part.name);

@@ -12,6 +12,7 @@ use starling_format::FormatVersion;
 use starling_planted::{Bug, is_planted};
 use starling_ring::{HostId, Member, ReplicationStrategy};
 
+use super::accepted_clocks::ClockAcceptance;
 use super::data_loss::DataLoss;
 use super::entry::{Change, Departure, RolesChange, shortened};
 use super::movements::{FilledRanges, MovedRanges, RangeMovement};
@@ -387,6 +388,21 @@ impl ChangeRequest {
             }
             Ok(m.lost.contains(&host).then_some(Change::Readmitted(host)))
         })
+    }
+
+    /// Lets timestamps continue at `acceptance.stamp_us`, unless another acceptance has taken them that far.
+    pub fn accept_clocks(acceptance: ClockAcceptance) -> Self {
+        let ClockAcceptance { stamp_us, wall_us } = acceptance;
+        ChangeRequest::new(
+            format!("timestamps are {} s ahead", stamp_us.saturating_sub(wall_us) / 1_000_000),
+            move |m| {
+                if !m.can_accept_clocks() {
+                    return Err(invalid(format!("the clocks cannot be accepted yet: {TOO_OLD}")));
+                }
+                Ok((m.accepted_clocks.line().stamp_us(wall_us) < stamp_us)
+                    .then_some(Change::ClocksAccepted(acceptance)))
+            },
+        )
     }
 
     /// Raises the format version to `raised`, if all nodes of the cluster are in `known_by`: the nodes that know it.

@@ -10,6 +10,7 @@ use starling_format::{FormatVersion, Since, VariantSince};
 use starling_ring::{HostId, Member, Token};
 
 use super::LogPosition;
+use super::accepted_clocks::ClockAcceptance;
 use super::automatic_snapshots::NewAutomaticSnapshot;
 use super::movements::{FilledRanges, MovedRanges};
 use super::snapshots::{NewSnapshot, StoredPart};
@@ -110,6 +111,9 @@ pub enum Change {
     /// The movements of these ranges go back to their first step, because a new replica has stopped answering.
     #[serde(with = "VariantSince::<6>")]
     RangesReset(MovedRanges),
+    /// Timestamps continue above those that wrong clocks have left in the future.
+    #[serde(with = "VariantSince::<7>")]
+    ClocksAccepted(ClockAcceptance),
 }
 
 /// A change of roles, or a change of the schema that also changes permissions or takes an automatic snapshot.
@@ -155,6 +159,7 @@ impl Change {
             Change::RangesFilled(_) => "ranges-filled",
             Change::RangesMoved(_) => "ranges-moved",
             Change::RangesReset(_) => "ranges-reset",
+            Change::ClocksAccepted(_) => "clocks-accepted",
             Change::SnapshotTaken(_) => "snapshot",
             Change::SnapshotDropped(_) => "snapshot-dropped",
             Change::SnapshotStored(_) => "snapshot-stored",

@@ -6,6 +6,7 @@
 //! nodes. Gossip spreads each node's position, so that nodes that missed an entry fetch it. docs/EPOCH-LOG.md describes
 //! the protocol and why it is safe.
 
+mod accepted_clocks;
 mod acceptor;
 mod admission;
 mod announce;
@@ -53,6 +54,7 @@ use message::{ClusterMessage, ClusterTraffic, Destination, JoinAnswer, SenderSta
 use proposals::{Proposals, Requester};
 use upkeep::Upkeep;
 
+pub use accepted_clocks::{AcceptedClocks, ClockAcceptance, StampLine};
 pub use change::{ChangeError, ChangeRequest, TOO_OLD};
 pub use config::{ClusterConfig, Identity};
 pub use data_loss::DataLoss;

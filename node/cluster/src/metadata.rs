@@ -12,6 +12,7 @@ use starling_ring::{HostId, Member, Token};
 use uuid::Uuid;
 
 use super::LogPosition;
+use super::accepted_clocks::AcceptedClocks;
 use super::movements::RangeMovement;
 use super::ownership::RangeHistory;
 use super::snapshots::ClusterSnapshot;
@@ -66,6 +67,9 @@ pub struct Metadata {
     /// Who may log in, and do what.
     #[serde(with = "Since::<4>")]
     pub roles: Arc<Roles>,
+    /// How timestamps relate to the wall clocks, after those were ahead.
+    #[serde(with = "Since::<7>")]
+    pub accepted_clocks: AcceptedClocks,
 }
 
 /// A joining node.
@@ -156,6 +160,7 @@ impl Metadata {
             heirs: BTreeMap::new(),
             weights: BTreeMap::new(),
             roles: Arc::default(),
+            accepted_clocks: AcceptedClocks::default(),
         }
     }
 

@@ -213,9 +213,11 @@ impl Proposals {
         let draft = metadata.draft(position, &change).map_err(|error| refused(error.to_string()))?;
         let deciders = match &change {
             // A readmitted member is not alive yet, so the deciders stay.
-            Change::Schema(_) | Change::Roles(_) | Change::Addresses(_) | Change::Readmitted(_) => {
-                metadata.deciders.clone()
-            }
+            Change::Schema(_)
+            | Change::Roles(_)
+            | Change::Addresses(_)
+            | Change::Readmitted(_)
+            | Change::ClocksAccepted(_) => metadata.deciders.clone(),
             _ => members.choose_deciders(&draft),
         };
         if matches!(change, Change::Deciders) && deciders == metadata.deciders && !request.is_forced {

@@ -188,6 +188,23 @@ pub enum ClockMessage {
         /// The answering node's wall-clock time, in microseconds since 1970.
         wall_us: i64,
     },
+    /// Asks for a [`ClockReport`], for `starling admin accept-clocks`. It has the sender's monotonic time in microseconds.
+    #[serde(with = "VariantSince::<7>")]
+    Survey(u64),
+    /// The answer to `Survey`.
+    #[serde(with = "VariantSince::<7>")]
+    Report(ClockReport),
+}
+
+/// A node's wall clock and its highest timestamp.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ClockReport {
+    /// The time in the question.
+    pub asked_us: u64,
+    /// The node's wall-clock time, in microseconds since 1970.
+    pub wall_us: i64,
+    /// The highest timestamp that the node has used, or has needed to exceed.
+    pub highest: Stamp,
 }
 
 /// Messages of anti-entropy repair, between two replicas that compare a table.

@@ -61,6 +61,8 @@ pub enum Feature {
     ClockJumps,
     /// Any number of clocks are wrong together, and are corrected later.
     WrongClocks,
+    /// The operator accepts the clocks after they were far ahead.
+    AcceptedClocks,
     /// Clocks are far ahead at the first start.
     WrongFirstClocks,
     /// Replicas answer with few rows at a time.

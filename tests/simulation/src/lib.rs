@@ -11,6 +11,7 @@ mod actions;
 mod clients;
 mod convergence;
 mod ddl;
+mod far_clocks;
 mod faults;
 mod features;
 mod focus;

@@ -62,6 +62,7 @@ impl World {
 
     /// Sends a client's request to its coordinator.
     pub(crate) fn send_request(&mut self, client: usize, node: usize, operation: ClientOperation, body: ClientRequest) {
+        let body = self.with_kept_timestamp(body);
         self.next_request += 1;
         let request = self.next_request;
         let life = self.machines[node].lives;

@@ -55,7 +55,7 @@ impl Mix {
             limits: SmallLimits::drawn(random),
             rolls_back: random.one_in(3),
             purges: random.one_in(if clock_error_s == 0 { 6 } else { 2 }),
-            clock_error_s,
+            clock_error_s: crate::far_clocks::sometimes_far(random, clock_error_s),
             first_lead_s: if random.one_in(5) { random.pick(&[60, 3_600, 365 * 86_400]) } else { 0 },
             snapshots: random.pick(&[0, 1, 3, 6]),
         }
@@ -172,6 +172,7 @@ impl World {
             let (nodes, ahead_us) = (draw_nodes(&mut self.random, self.machines.len()), mix.clock_error_s * 1_000_000);
             let (delay_us, for_us) = (self.random.below(run_us / 4), self.random.between(1_000_000, run_us / 2));
             self.after(delay_us, Event::Fault(Fault::WrongClocks { nodes, ahead_us, for_us }));
+            self.after(delay_us, Event::AcceptClocks(None));
         }
         self.features.extend(&mix.limits.features);
         self.features.extend(self.shape.is_periodic.then_some(Feature::PeriodicLog));

@@ -39,7 +39,7 @@ impl World {
     /// Draws an operation on one of the client's own registers.
     pub(crate) fn draw_read_your_writes(&mut self, client: usize) -> (ClientOperation, ClientRequest) {
         if !self.shape.is_calm && self.random.one_in(40) {
-            let stamp = EPOCH_US as u64 + self.now() + FAR_AHEAD_US;
+            let stamp = EPOCH_US as u64 + self.now() + FAR_AHEAD_US + self.shape.clock_lead_s() as u64 * 2_000_000;
             return (ClientOperation::Misleading, clients::read_own(key_of(client, true), Some(stamp)));
         }
         let carries = self.random.one_in(2);

@@ -49,7 +49,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: The clock of {{ or $labels.pod $labels.instance }} is wrong
-          description: The node refuses requests until the clock is set right.
+          description: The node refuses requests until the clock is set right. If it is right, see `starling admin status`.
       - alert: StarlingDiskFull
         expr: starling_disk_low == 1
         labels: {severity: critical}

@@ -102,7 +102,8 @@ impl WatermarkGossip {
     /// After a step of the wall clock, withdraws the times that this node has gossiped.
     fn follow_clock(&mut self, tick: &Tick, hasher: &mut Hasher) {
         let Tick { view, context, shared, .. } = *tick;
-        context.clock.store_seen(&context.store);
+        // If the write fails, the next step tries again.
+        let _ = context.clock.store_seen(&context.store);
         if self.clock_steps.has_stepped(tick) {
             self.holds.clear();
             context.watermark.forget_observations();

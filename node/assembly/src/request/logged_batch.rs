@@ -4,7 +4,6 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use starling_coordinate::paxos::time_s;
 use starling_coordinate::{Gather, Replica, ReplicaPart, WriteCoordination, WriteLeg};
 use starling_cql_lite::protocol::error::{CqlError, WriteType};
 use starling_message::{BatchLogRequest, Fence, LoggedBatch, Payload, ReplicaFailure, ReplicaRequest, ReplyTo};
@@ -231,7 +230,7 @@ impl LoggedBatches {
         // A batch holds back the watermark only from nodes that hold data of its tables. Elsewhere, it expires like a hint.
         let horizon_s =
             self.context.watermark.of_table_s(table.table.id).saturating_sub(table.options.gc_grace_s.into());
-        if time_s(mutation.issue_stamp) < horizon_s {
+        if self.context.clock.stamp_time.issued_s(mutation.issue_stamp) < horizon_s {
             self.context.metrics.transactions.batch_parts_expired.fetch_add(1, Ordering::Relaxed);
             return Ok(None);
         }

@@ -160,10 +160,12 @@ impl QueryProcessor {
         let platform = &self.context.platform;
         let now_us = platform.wall_us();
         let stamp = if writes { self.context.clock.issue()? } else { 0 };
+        // A driver's timestamp would lose to the stored data while the cluster's timestamps are ahead of the wall clock.
+        let client_timestamp_us = parameters.timestamp_us.filter(|_| self.context.clock.stamp_us(now_us) == now_us);
         Ok(BindContext {
             now_us,
             now_s: parameters.now_s.unwrap_or_else(|| now_us.div_euclid(1_000_000)),
-            client_timestamp_us: parameters.timestamp_us,
+            client_timestamp_us,
             stamp,
             entropy: (u128::from(platform.random()) << 64) | u128::from(platform.random()),
             page_size: parameters.page_size,

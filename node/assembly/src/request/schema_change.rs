@@ -37,7 +37,7 @@ impl QueryProcessor {
         let slot = effect.clone();
         let datacenters: BTreeMap<String, usize> =
             view.topology().datacenters().iter().map(|d| (d.name.clone(), d.members.len())).collect();
-        let statement = with_time_of_drop(statement, self.context.platform.wall_us());
+        let statement = with_time_of_drop(statement, self.context.clock.stamp_now().cast_signed());
         let summary = summary(&statement, keyspace.as_deref());
         let is_truncation = matches!(*statement, Statement::Truncate(_));
         let may_lose_tables =

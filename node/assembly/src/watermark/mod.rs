@@ -15,6 +15,7 @@ mod table_times;
 mod wrong_clocks;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 
 use parking_lot::RwLock;
@@ -25,6 +26,8 @@ use starling_settings::Settings;
 use starling_storage::engine::Durability;
 use starling_storage::model::TableId;
 use starling_storage::store::Store;
+
+use crate::clock::StampTime;
 
 pub(crate) use hold_back::HoldBack;
 pub(crate) use table_times::TableTimes;
@@ -70,11 +73,12 @@ pub(super) struct RepairWatermark {
     swept: RwLock<BTreeMap<TableId, (LogPosition, i64)>>,
     /// The last change of any range's replicas, and a time after it, in seconds since 1970. `None` while a node does not repair.
     last_change: RwLock<Option<(LogPosition, i64)>>,
+    stamp_time: Arc<StampTime>,
 }
 
 impl RepairWatermark {
     /// Loads the stored watermark.
-    pub fn new(store: &Store, settings: &Settings) -> Self {
+    pub fn new(store: &Store, settings: &Settings, stamp_time: Arc<StampTime>) -> Self {
         let margin_ms = 2 * settings.max_clock_skew.ms + settings.write_request_timeout.ms;
         let margin_s = i64::try_from(margin_ms.div_ceil(1_000)).unwrap_or(i64::MAX);
         let stored = store.meta().get(WATERMARK_KEY).ok().flatten();
@@ -97,6 +101,7 @@ impl RepairWatermark {
             floor_s: AtomicI64::new(i64::MIN),
             swept: RwLock::default(),
             last_change: RwLock::default(),
+            stamp_time,
         }
     }
 
@@ -114,7 +119,7 @@ impl RepairWatermark {
         // These bugs leave a watermark in the future.
         let is_ignored = is_planted(Bug::WatermarkStaysAhead) || is_planted(Bug::PurgeByTimeAlone);
         let watermark_s = u64::try_from(self.of_table_s(table)).ok().filter(|_| !is_ignored).unwrap_or(0);
-        Some(floor_s.max(watermark_s).saturating_mul(1_000_000))
+        Some(self.stamp_time.stamp_at(floor_s.max(watermark_s)))
     }
 
     /// Takes the result of a sweep of a table's Paxos state.

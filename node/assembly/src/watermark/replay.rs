@@ -10,13 +10,21 @@ use crate::context::Context;
 use crate::request::replica::storage_failure;
 
 impl Context {
-    /// The time before which a proposal's mutations are left out, in seconds since 1970. All replicas have such mutations, and
-    /// writing them again could bring back data whose tombstones are purged. `table` is the user's table or one of its companions.
+    /// The time before which a proposal's mutations are left out, in seconds on the scale of its origin, which may be ahead of the wall
+    /// clock. All replicas have such mutations, and writing them again could bring back data whose tombstones are purged. `table` is
+    /// the user's table or one of its companions.
     ///
     /// # Errors
     /// If this proposal would be left out, but the watermark may have followed a wrong clock.
     pub fn replay_horizon_s(&self, view: &View, table: TableId, proposal: &Proposal) -> Result<i64, ReplicaFailure> {
-        let (origin_s, watermark_s) = (time_s(proposal.origin), self.watermark.of_table_s(table));
+        let origin_s = self.clock.stamp_time.issued_s(proposal.origin);
+        let horizon_s = self.wall_horizon_s(view, table, origin_s)?;
+        Ok(horizon_s.saturating_add(time_s(proposal.origin) - origin_s))
+    }
+
+    /// The same by the wall clock, for a proposal that was first made at `origin_s`.
+    fn wall_horizon_s(&self, view: &View, table: TableId, origin_s: i64) -> Result<i64, ReplicaFailure> {
+        let watermark_s = self.watermark.of_table_s(table);
         if origin_s >= watermark_s || is_planted(Bug::WatermarkStaysAhead) {
             return Ok(watermark_s);
         }

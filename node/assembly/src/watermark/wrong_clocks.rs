@@ -76,7 +76,7 @@ impl RepairWatermark {
     ) -> Result<(), StoreError> {
         let at_s =
             watermark_s([gossiped_s].into_iter(), now_s, self.margin_s).and_then(|at_s| u64::try_from(at_s).ok());
-        let passed = last.min(at_s.unwrap_or(0).saturating_mul(1_000_000));
+        let passed = last.min(self.stamp_time.stamp_at(at_s.unwrap_or(0)));
         if passed > self.passed.load(Ordering::SeqCst) {
             store.meta().put_all(&[(PASSED_KEY, Some(&passed.to_be_bytes()))], Durability::NoSync)?;
             self.passed.store(passed, Ordering::SeqCst);

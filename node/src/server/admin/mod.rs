@@ -101,6 +101,7 @@ pub async fn serve(address: SocketAddr, source: Source, access: Arc<Access>) -> 
         .route("/v1/repair", get(repair).post(begin_repair))
         .route("/v1/repair/progress", get(repair_progress))
         .route("/v1/level/accept_loss", post(accept_loss))
+        .route("/v1/clocks/accept", post(accept_clocks))
         .route("/v1/encryption", get(encryption))
         .route("/v1/cidr_groups", get(cidr_groups).post(set_cidr_group))
         .route("/v1/audit/verify", get(verify_audit_log))
@@ -262,6 +263,10 @@ async fn log(State(source): State<Source>, RawQuery(query): RawQuery) -> Respons
 
 async fn accept_loss(State(source): State<Source>, headers: HeaderMap) -> Response {
     change(&source, &headers, Ok(AdminChange::AcceptLoss)).await
+}
+
+async fn accept_clocks(State(source): State<Source>, headers: HeaderMap) -> Response {
+    change(&source, &headers, Ok(AdminChange::AcceptClocks)).await
 }
 
 async fn recover(State(source): State<Source>, headers: HeaderMap) -> Response {

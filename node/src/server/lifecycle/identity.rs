@@ -35,11 +35,14 @@ impl Stored {
     /// How long to wait before this node may begin. Each start begins up to one step of the ceiling above the timestamps
     /// of the one before. After several starts in a row, the node would take itself for one whose clock is wrong.
     pub fn pause_before_start(&self, wall_us: i64, max_skew_us: u64) -> Duration {
-        let ahead_us = self.clock_ceiling.saturating_sub(wall_us as u64);
+        let line = self.log.metadata.as_ref().map(|metadata| metadata.accepted_clocks.line()).unwrap_or_default();
+        let ahead_us = self.clock_ceiling.saturating_sub(line.stamp_us(wall_us) as u64);
         // If the clock was set back, waiting does not help.
         let allowed_us = max_skew_us - ceiling_step_us(max_skew_us);
-        let pause_us = if ahead_us > 2 * max_skew_us { 0 } else { ahead_us.saturating_sub(allowed_us) };
-        Duration::from_micros(pause_us)
+        if ahead_us > 2 * max_skew_us || ahead_us <= allowed_us {
+            return Duration::ZERO;
+        }
+        Duration::from_micros(line.wall_us((self.clock_ceiling - allowed_us).cast_signed()).abs_diff(wall_us))
     }
 }
 
@@ -138,7 +141,7 @@ mod tests {
             stored.pause_before_start(5_000_000, max_skew_us).as_millis()
         };
         let pause_ms = |ahead_us: u64| pause_with(ahead_us, 2_000_000);
-        assert_eq!(pause_with(600_000_000, 602_000_000), 0, "max_clock_skew was raised to end the wait");
+        assert_eq!(pause_with(600_000_000, 602_000_000), 0, "max_clock_skew covers the ceiling");
         assert_eq!([0, 1_000_000, 1_300_000, 2_000_000].map(pause_ms), [0, 0, 300, 1_000]);
         assert_eq!(pause_ms(60_000_000), 0, "the clock was set back");
     }

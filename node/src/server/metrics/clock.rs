@@ -23,6 +23,11 @@ pub(super) fn write(page: &mut Page<'_>, node: &Node) -> fmt::Result {
         "How far the hybrid clock is ahead of this node's wall clock.",
         clock.drawn_us as f64 / 1e6,
     )?;
+    page.gauge(
+        "clock_timestamps_ahead_seconds",
+        "How far timestamps are ahead of the wall clock after `starling admin accept-clocks`.",
+        node.clock().stamp_lead_us() as f64 / 1e6,
+    )?;
     page.gauge("clocks_compared", "Other nodes' clocks that this node's was compared with.", clock.compared as u64)?;
     page.counter("clock_refused", "Requests that were refused because of the clock.", clock.refused)?;
     page.counter(

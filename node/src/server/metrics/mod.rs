@@ -97,6 +97,7 @@ impl AdminSource for Source {
             Some(log) => {
                 let mut status = status::status_of(&log, self.node.view().as_deref(), self.node.resync.is_complete());
                 status["clock_problem"] = self.node.clock().problem().into();
+                status["timestamps_ahead_seconds"] = self.node.clock().stamp_lead_us().div_ceil(1_000_000).into();
                 status::with_full_disks(status, &self.node, self.world.disk.is_low())
             }
             None => json!({ "cluster": null, "nodes": [], "waiting_for": self.node.log.waiting_reason() }),

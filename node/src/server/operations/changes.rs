@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use axum::http::StatusCode;
 use serde_json::{Value, json};
-use starling_assembly::Node;
+use starling_assembly::{ClockFinding, ClockSurvey, Node};
 use starling_cluster::{ChangeError, ChangeRequest, MemberState, Metadata, RecoverError};
 use starling_ring::HostId;
 use tokio::sync::oneshot;
@@ -20,6 +20,9 @@ const CHANGE_TIMEOUT: Duration = Duration::from_secs(20);
 const LEAVE_TIMEOUT: Duration = Duration::from_secs(20);
 /// Interval between checks whether it has left.
 const LEAVE_POLL: Duration = Duration::from_millis(50);
+/// Maximum time to wait until all live nodes have reported their clocks, and the interval between the questions.
+const SURVEY_TIMEOUT: Duration = Duration::from_secs(10);
+const SURVEY_POLL: Duration = Duration::from_millis(100);
 
 /// A change that an operator can request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -43,6 +46,8 @@ pub enum AdminChange {
     Stay(Option<HostId>),
     /// Let this node answer reads although it may lack writes that it had acknowledged.
     AcceptLoss,
+    /// Let timestamps continue above those that wrong clocks have left in the future.
+    AcceptClocks,
 }
 
 /// The worst consequence of a member's leaving that the operator accepts.
@@ -82,7 +87,28 @@ pub async fn carry_out(node: Arc<Node>, change: AdminChange) -> Result<Value, Re
         AdminChange::Leave { host, is_forced } => leave(&node, host.unwrap_or(node.host_id()), is_forced).await,
         AdminChange::Stay(host) => stay(&node, host.unwrap_or(node.host_id())).await,
         AdminChange::AcceptLoss => accept_loss(node).await,
+        AdminChange::AcceptClocks => accept_clocks(&node).await,
     }
+}
+
+async fn accept_clocks(node: &Arc<Node>) -> Result<Value, Refused> {
+    let (survey, until) = (ClockSurvey::begin(node), Instant::now() + SURVEY_TIMEOUT);
+    let (is_changed, down) = loop {
+        match survey.poll(node) {
+            ClockFinding::Waiting(_) if Instant::now() < until => tokio::time::sleep(SURVEY_POLL).await,
+            ClockFinding::Waiting(silent) => {
+                return Err(not_made(&ChangeError::Later(format!("{} did not answer", silent.join(", ")))));
+            }
+            ClockFinding::Refused(error) => return Err(Refused::new(StatusCode::CONFLICT, error)),
+            ClockFinding::NothingAhead => break (false, Vec::new()),
+            ClockFinding::Ahead { change: request, down } => {
+                change(node, request).await?;
+                break (true, down);
+            }
+        }
+    };
+    let ahead_s = node.clock().stamp_lead_us().div_ceil(1_000_000);
+    Ok(json!({ "changed": is_changed, "timestamps_ahead_seconds": ahead_s, "down": down }))
 }
 
 async fn accept_loss(node: Arc<Node>) -> Result<Value, Refused> {

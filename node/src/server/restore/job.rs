@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use starling_assembly::Node;
+use starling_assembly::{Node, stored_stamp};
 use starling_cluster::{ChangeRequest, Metadata};
 use starling_storage::store::Store;
 use uuid::Uuid;
@@ -18,6 +18,7 @@ use super::{RestoreRequest, roles};
 use crate::server::archive::on_thread;
 use crate::server::archive::source::Source;
 use crate::server::operations::changes::change;
+use crate::server::process::clock;
 use crate::server::world::World;
 
 /// Subdirectories of the data directory for the downloads of restores and of verifications.
@@ -84,6 +85,11 @@ impl Job {
         selection.add_to(&now, record.uuid).map_err(|error| error.to_string())?;
         let stores = backup.load(selection.table_ids()).await?;
         self.check_coverage(&backup, &selection)?;
+        if now.can_accept_clocks() {
+            // A snapshot of some tables lacks the nodes' own records, but has the cluster's metadata.
+            let followed = backup.metadata.accepted_clocks.line().stamp_us(clock::wall_us()).unsigned_abs();
+            self.node.clock().check_restorable(stores.iter().map(stored_stamp).fold(followed, u64::max))?;
+        }
         let notes = self.notes(&backup, &selection, is_resumed);
         self.tracker.update(|progress| {
             (progress.notes, progress.checkpoints) = (notes, backup.checkpoints());

@@ -19,7 +19,7 @@ impl Write {
     /// Most writes change one or two columns, so that the cells of a row end up on different replicas.
     pub fn drawn(random: &mut Random, table: &Table) -> Self {
         let place = Place { k: below(random, table.partitions), c: Some(below(random, table.rows)) };
-        let ttls_s: &[i64] = if table.has_short_ttls { &[1, 2, 4, 1_000] } else { &[1_000] };
+        let ttls_s: &[i64] = if table.has_short_ttls { &[1, 2, 4, 1_000] } else { &[100_000_000] };
         let ttl_s = if random.one_in(6) { random.pick(ttls_s) } else { 0 };
         let static_row = Place { c: None, ..place };
         match random.below(40) {

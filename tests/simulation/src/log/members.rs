@@ -109,6 +109,7 @@ pub fn problem_of_change(before: &Metadata, entry: &Entry, after: &Metadata) -> 
         | Change::RangesFilled(_)
         | Change::RangesMoved(_)
         | Change::RangesReset(_)
+        | Change::ClocksAccepted(_)
         | Change::SnapshotTaken(_)
         | Change::SnapshotDropped(_)
         | Change::SnapshotStored(_) => {}

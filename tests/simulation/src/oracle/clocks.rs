@@ -1,17 +1,17 @@
-//! A received stamp moves no hybrid clock further ahead of its node's wall clock than the allowed skew, and a node that restarts
+//! A received stamp moves no hybrid clock further ahead of its node's stamp time than the allowed skew, and a node that restarts
 //! issues no stamp a second time.
 
-use starling_assembly::{CEILING_KEY, Platform as _};
+use starling_assembly::CEILING_KEY;
 
 use crate::machine::Machine;
 
 /// What is wrong with a node's hybrid clock after it received a stamp. `before`: its value until then.
 pub fn drawn_too_far(machine: &Machine, before: u64) -> Option<String> {
     let life = machine.life.as_ref()?;
-    let (last, wall_us) = (life.node.clock().last_stamp(), life.platform.wall_us());
-    let ahead_us = i128::from(last) - i128::from(wall_us);
+    let (last, now_us) = (life.node.clock().last_stamp(), life.node.clock().stamp_now());
+    let ahead_us = i128::from(last) - i128::from(now_us);
     let is_too_far = last > before && ahead_us > i128::from(machine.max_clock_skew_us());
-    is_too_far.then(|| format!("its hybrid clock was drawn {ahead_us} us past its wall clock"))
+    is_too_far.then(|| format!("its hybrid clock was drawn {ahead_us} us past its stamp time"))
 }
 
 /// What is wrong with a node's hybrid clock after a start. All stamps that it issued before are below the ceiling on its disk.

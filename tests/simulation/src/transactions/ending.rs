@@ -152,7 +152,7 @@ fn never_expires(partition: &Partition) -> bool {
 }
 
 /// Describes the first partition of a machine's companion tables that `is_wanted`.
-fn companion_data(machine: &Machine, is_wanted: fn(&Partition) -> bool) -> Option<String> {
+pub(super) fn companion_data(machine: &Machine, is_wanted: fn(&Partition) -> bool) -> Option<String> {
     let life = machine.life.as_ref()?;
     let view = life.node.view()?;
     let mut companions = view.stored_tables().filter(|table| view.user_tables().all(|user| user.table != table.table));

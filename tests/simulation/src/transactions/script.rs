@@ -226,6 +226,27 @@ impl Script {
         self.world.machines[node].clock.ahead_us.store(ahead_us, Ordering::Relaxed);
     }
 
+    /// Runs `starling admin accept-clocks` on a node, and gives the nodes a second to adopt the entry. Returns whether there was one.
+    ///
+    /// # Errors
+    /// If the command is refused.
+    pub fn accept_clocks(&mut self, node: usize) -> Result<bool, String> {
+        let command = self.world.begin_command(node).ok_or("the node is down")?;
+        for _ in 0..100 {
+            if let Some(outcome) = self.world.poll_command(command) {
+                self.run_for(1_000);
+                return outcome;
+            }
+            self.run_for(crate::far_clocks::POLL_US / 1_000);
+        }
+        Err("a node does not answer".into())
+    }
+
+    /// Whether any node has Paxos state or outcomes of requests.
+    pub fn has_companion_data(&self) -> bool {
+        self.world.machines.iter().any(|machine| super::ending::companion_data(machine, |_| true).is_some())
+    }
+
     /// Asks a node for a snapshot, and does not wait for it.
     pub fn take_snapshot(&mut self, node: usize) {
         self.world.request_snapshot(Some(node));

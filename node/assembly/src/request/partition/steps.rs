@@ -83,7 +83,7 @@ impl PartitionLocks {
         let table = view.table(job.table().id).ok_or(ReplicaFailure::Behind)?;
         let execution = Execution { locks: self, view, table, job, may_wait };
         let horizon_s = |proposal| self.context.replay_horizon_s(view, table.table.id, proposal);
-        let mutations = match &job.request.step {
+        let mut mutations = match &job.request.step {
             PartitionStep::Prepare(prepare) => return execution.prepare(prepare),
             PartitionStep::Count { .. } => return execution.count(jobs),
             PartitionStep::Accept { ballot, proposal, decides } => {
@@ -106,6 +106,8 @@ impl PartitionLocks {
             PartitionStep::Release { ballot, is_clean: true } => vec![acceptor::release(&execution.slot()?, *ballot)],
             PartitionStep::Release { .. } => Vec::new(),
         };
+        // The last mutation is the Paxos state.
+        mutations.last_mut().into_iter().for_each(|state| self.context.clock.stamp_time.expire_by_wall_clock(state));
         Ok(Effect { mutations, answers: vec![ReplicaAnswer::Applied], promised: None })
     }
 }
@@ -156,8 +158,9 @@ impl Execution<'_> {
         let slot = self.slot()?;
         let (state, floor) = (self.state(&slot)?, self.floor(prepare.ballot)?);
         let promised = prepare.promises.then_some(prepare.ballot);
-        let promise =
+        let mut promise =
             promised.map(|ballot| acceptor::promise(&slot, &state, floor, ballot)).transpose().map_err(rejected)?;
+        promise.iter_mut().for_each(|state| self.locks.context.clock.stamp_time.expire_by_wall_clock(state));
         let mut data = None;
         if let Some(command) = &prepare.command {
             let command = ReadCommand::decode(&command.0).map_err(|_| ReplicaFailure::Malformed)?;

@@ -4,7 +4,6 @@ use std::sync::atomic::Ordering;
 
 use starling_coordinate::Gather;
 use starling_coordinate::paxos::outcome::Outcome;
-use starling_coordinate::paxos::time_s;
 use starling_cql_lite::protocol::error::{CqlError, WriteType};
 use starling_message::{PartitionStep, Proposal, ReplicaRequest};
 use starling_query::plan::TableMutation;
@@ -73,8 +72,10 @@ impl Proposer {
         {
             self.context.metrics.transactions.repeated.fetch_add(1, Ordering::Relaxed);
         }
-        let is_everywhere =
-            |mutation: &Mutation| time_s(mutation.issue_stamp) < self.context.watermark.of_table_s(mutation.table.id);
+        let is_everywhere = |mutation: &Mutation| {
+            self.context.clock.stamp_time.issued_s(mutation.issue_stamp)
+                < self.context.watermark.of_table_s(mutation.table.id)
+        };
         match outcome {
             Outcome::Applied(Some(mutation)) if !round.setting.covers_level && !is_everywhere(&mutation) => {
                 if mutation.partition == Partition::empty(mutation.partition.token, mutation.partition.key.clone()) {

@@ -145,12 +145,14 @@ impl Transaction {
 
 impl Round {
     /// The mutation that stores an outcome under a request id.
-    fn record(&self, request_id: u128, outcome: &Outcome) -> Result<Mutation, CqlError> {
+    fn record(&self, context: &Context, request_id: u128, outcome: &Outcome) -> Result<Mutation, CqlError> {
         let Transaction { table, token, key, .. } = &*self.transaction;
         let table = table
             .companion(Companion::Requests)
             .ok_or_else(|| CqlError::Server("a companion table is missing".into()))?;
-        Ok(outcome.write(&outcome::slot(table, *token, key, request_id), self.setting.ballot))
+        let mut record = outcome.write(&outcome::slot(table, *token, key, request_id), self.setting.ballot);
+        context.clock.stamp_time.expire_by_wall_clock(&mut record);
+        Ok(record)
     }
 
     /// The outcome of an earlier attempt at this conditional write, if one has taken effect.
@@ -220,7 +222,8 @@ impl Proposer {
                 if let Some(outcome) = round.earlier_outcome(findings, *request_id)? {
                     return Ok(Decision::Known(outcome));
                 }
-                let (outcome, mutation) = match write.evaluate(&data, *ballot, *now_s)? {
+                let clock_s = self.context.clock.stamp_time.issued_s(*ballot);
+                let (outcome, mutation) = match write.evaluate_at(&data, *ballot, *now_s, clock_s)? {
                     Verdict::Apply(Some(_)) if self.follows(round, &data) => return Ok(Decision::Outbid),
                     Verdict::Apply(mutation) => {
                         let mutation = mutation.map(|mutation| Mutation { table: command.table, ..mutation });
@@ -229,17 +232,17 @@ impl Proposer {
                     Verdict::Reject => (Outcome::Rejected(data, *now_s), None),
                 };
                 let record = |id| match &outcome {
-                    Outcome::Applied(_) if *covers_level => round.record(id, &Outcome::Applied(None)),
+                    Outcome::Applied(_) if *covers_level => round.record(&self.context, id, &Outcome::Applied(None)),
                     Outcome::Applied(Some(mutation)) if is_too_large_to_keep(round, mutation) => {
                         let partition = Partition::empty(mutation.partition.token, mutation.partition.key.clone());
-                        round.record(id, &Outcome::Applied(Some(Mutation { partition, ..*mutation })))
+                        round.record(&self.context, id, &Outcome::Applied(Some(Mutation { partition, ..*mutation })))
                     }
                     Outcome::Rejected(data, _) => {
                         let shown = Some(write.shown_part(data, *now_s))
                             .filter(|shown| shown.encode().len() <= SHOWN_BYTES_MAX);
-                        round.record(id, &Outcome::Rejected(shown.unwrap_or_default(), *now_s))
+                        round.record(&self.context, id, &Outcome::Rejected(shown.unwrap_or_default(), *now_s))
                     }
-                    outcome => round.record(id, outcome),
+                    outcome => round.record(&self.context, id, outcome),
                 };
                 let mutations = mutation.into_iter().chain(request_id.map(record).transpose()?).collect();
                 Ok(Decision::New(outcome, mutations))
@@ -272,7 +275,7 @@ impl Proposer {
         for Increment { update, request_id, .. } in updates {
             if findings.outcome(*request_id).is_none() && seen.insert(*request_id) {
                 increments.add(update.clone());
-                mutations.push(round.record(*request_id, &Outcome::Applied(None))?);
+                mutations.push(round.record(&self.context, *request_id, &Outcome::Applied(None))?);
                 continue;
             }
             self.context.metrics.transactions.repeated.fetch_add(1, Ordering::Relaxed);

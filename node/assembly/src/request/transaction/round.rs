@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use starling_coordinate::paxos::outcome::Outcome;
-use starling_coordinate::paxos::{Findings, Previous, time_s};
+use starling_coordinate::paxos::{Findings, Previous};
 use starling_coordinate::{Gather, Voters, Work};
 use starling_cql_lite::protocol::error::CqlError;
 use starling_message::{
@@ -147,7 +147,7 @@ impl Proposer {
             self.context.clock.check_confirmed()?;
         }
         let ballot = if transaction.promises { self.context.clock.issue()? } else { self.context.clock.peek() };
-        let now_s = transaction.purpose.now_s().unwrap_or(time_s(ballot));
+        let now_s = transaction.purpose.now_s().unwrap_or_else(|| self.context.clock.stamp_time.issued_s(ballot));
         let live_replicas: Vec<HostId> =
             replicas.iter().filter(|replica| replica.alive).map(|replica| replica.host).collect();
         Ok(Some(Setting {

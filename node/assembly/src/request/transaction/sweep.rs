@@ -9,7 +9,7 @@ use std::sync::atomic::Ordering;
 use parking_lot::Mutex;
 use starling_catalog::schema::{Companion, Table};
 use starling_cluster::LogPosition;
-use starling_coordinate::paxos::{acceptor, time_s};
+use starling_coordinate::paxos::acceptor;
 use starling_message::Accepted;
 use starling_planted::{Limit, limit};
 use starling_ring::Token;
@@ -88,7 +88,8 @@ impl Sweep {
     fn begin(coordinator: &Coordinator, view: &View, table: &Table) -> Option<Sweep> {
         // No older proposal is accepted from now on, but one may be on its way to the disk.
         let now_s = coordinator.context.raise_floor()?;
-        let oldest_s = coordinator.locks.oldest_origin(table.table.id).map_or(now_s, time_s).min(now_s);
+        let issued_s = |origin| coordinator.context.clock.stamp_time.issued_s(origin);
+        let oldest_s = coordinator.locks.oldest_origin(table.table.id).map_or(now_s, issued_s).min(now_s);
         let replicas_since = view.table_ranges(table.table.id)?.history.last_change();
         Some(Sweep { replicas_since, oldest_s, resume: None, finished: 0 })
     }
@@ -105,15 +106,16 @@ impl Sweep {
         let page = coordinator.context.store.read(&command).ok()?;
         self.resume = page.truncated_at;
         let timeout_ms = coordinator.context.config.settings.write_request_timeout.ms;
-        let abandoned_before = coordinator.context.wall_ms().saturating_sub(timeout_ms) * 1_000;
+        let abandoned_before_us = (coordinator.context.wall_ms().saturating_sub(timeout_ms) * 1_000).cast_signed();
+        let stamp_time = &coordinator.context.clock.stamp_time;
         let unfinished = |partition: &Partition| {
             acceptor::is_unfinished(partition) && view.is_owner(table.table.id, partition.token)
         };
         for partition in page.partitions.into_iter().filter(unfinished) {
             let Accepted { ballot, proposal, .. } = acceptor::decode(&partition).ok()?.accepted?;
             let proposal = proposal?;
-            self.oldest_s = self.oldest_s.min(time_s(proposal.origin));
-            if ballot < abandoned_before && self.finished < limit(Limit::SweepProposals, FINISHED_MAX) {
+            self.oldest_s = self.oldest_s.min(stamp_time.issued_s(proposal.origin));
+            if stamp_time.issued_us(ballot) < abandoned_before_us && self.finished < limit(Limit::SweepProposals, FINISHED_MAX) {
                 self.finished += 1;
                 let proposer = &coordinator.proposer;
                 coordinator.in_turn(|turn| proposer.finish_proposal(view, table, partition, proposal.datacenter, turn));

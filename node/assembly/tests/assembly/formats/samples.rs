@@ -16,9 +16,9 @@ use starling_cql_lite::ast::Permission;
 use starling_cql_lite::parser::parse_statement;
 use starling_format::FormatVersion;
 use starling_message::{
-    AfterSnapshot, CUTS_SINCE, ClockMessage, ClusterMessage, Fence, JoinAnswer, LiveData, LiveReadRequest, OperationId,
-    Payload, PeerMessage, ReplicaAnswer, ReplicaFailure, ReplicaRequest, ReplyTo, SenderState, Stamped, StreamPart,
-    StreamRequest, StreamWanted, SyncAnswer, SyncAsk, SyncMessage,
+    AfterSnapshot, CUTS_SINCE, ClockMessage, ClockReport, ClusterMessage, Fence, JoinAnswer, LiveData, LiveReadRequest,
+    OperationId, Payload, PeerMessage, ReplicaAnswer, ReplicaFailure, ReplicaRequest, ReplyTo, SenderState, Stamped,
+    StreamPart, StreamRequest, StreamWanted, SyncAnswer, SyncAsk, SyncMessage,
 };
 use starling_ordering::paxos::{Acceptance, AcceptorReply, Ballot};
 use starling_repair::sync::{
@@ -122,8 +122,14 @@ pub fn metadata(version: FormatVersion) -> Metadata {
     if version.number() >= 6 {
         metadata.schema = schema_after(&[&STATEMENTS[..], &[MASK], &SINCE_VERSION_6].concat());
     }
+    if metadata.can_accept_clocks() {
+        metadata.accepted_clocks.push(ACCEPTED);
+    }
     metadata
 }
+
+const ACCEPTED: starling_cluster::ClockAcceptance =
+    starling_cluster::ClockAcceptance { stamp_us: 1_790_003_600_000_000, wall_us: 1_790_000_000_000_000 };
 
 fn masked() -> Schema {
     schema_after(&[&STATEMENTS[..], &[MASK]].concat())
@@ -223,6 +229,7 @@ fn changes(version: FormatVersion) -> Vec<Change> {
     if metadata(version).can_reset_movements() {
         changes.push(Change::RangesReset(BTreeMap::from([("shop".to_owned(), vec![movement().range()])])));
     }
+    changes.extend(metadata(version).can_accept_clocks().then_some(Change::ClocksAccepted(ACCEPTED)));
     changes
 }
 
@@ -403,7 +410,9 @@ pub fn messages(version: FormatVersion) -> Vec<(String, Stamped)> {
         ClockMessage::Ask { asked_us: 1 << 33 },
         ClockMessage::Answer { asked_us: 1 << 33, wall_us: 1_790_000_000_000_000 },
     ];
-    let clocks = clocks.into_iter().map(PeerMessage::Clock);
+    let report = ClockReport { asked_us: 1 << 33, wall_us: 1_790_000_000_000_000, highest: 1_790_003_600_000_000 };
+    let survey = [ClockMessage::Survey(1 << 33), ClockMessage::Report(report)];
+    let clocks = clocks.into_iter().chain(survey.into_iter().filter(|_| version.number() >= 7)).map(PeerMessage::Clock);
     let streams = if version >= RANGES_MOVE_SINCE { streams() } else { Vec::new() };
     let admin = [super::admin::messages(version), super::traces::messages(version)].concat();
     let all = [requests(version), gossip(), log_messages(version), clocks.collect(), comparisons(), streams, admin];
@@ -428,6 +437,8 @@ pub const NAMES: &[&str] = &[
     "answer stale",
     "clock answer",
     "clock ask",
+    "clock report",
+    "clock survey",
     "finished trace",
     "trace report",
     "trace watch",
@@ -512,6 +523,8 @@ fn name(message: &PeerMessage) -> String {
         PeerMessage::Cluster(_, message) => log_message_name(message),
         PeerMessage::Clock(ClockMessage::Ask { .. }) => "clock ask",
         PeerMessage::Clock(ClockMessage::Answer { .. }) => "clock answer",
+        PeerMessage::Clock(ClockMessage::Survey(_)) => "clock survey",
+        PeerMessage::Clock(ClockMessage::Report(_)) => "clock report",
         PeerMessage::Sync(message) => comparison_name(message),
         PeerMessage::Admin(message) => super::admin::name(message),
         PeerMessage::Trace(message) => super::traces::name(message),

@@ -105,7 +105,7 @@ impl ConditionalWrite {
             is_masked: false,
         };
         // Refuses invalid values before the coordinator disturbs other writers of the partition.
-        write.mutation(ListStates::unread(), context.stamp, context.now_s)?;
+        write.mutation(ListStates::unread(), context.stamp, context.now_s, context.now_s)?;
         Ok(write)
     }
 
@@ -148,6 +148,20 @@ impl ConditionalWrite {
     /// `Invalid` for an index beyond the end of a list, or if the rows were too large to be read; a server error if the result is
     /// damaged.
     pub fn evaluate(&self, current: &ReadResult, ballot: Stamp, now_s: i64) -> Result<Verdict, CqlError> {
+        self.evaluate_at(current, ballot, now_s, micros(ballot).div_euclid(1_000_000))
+    }
+
+    /// Like [`ConditionalWrite::evaluate`], for a ballot that may be ahead of the wall clock. Deletions get the time `clock_s`.
+    ///
+    /// # Errors
+    /// As for [`ConditionalWrite::evaluate`].
+    pub fn evaluate_at(
+        &self,
+        current: &ReadResult,
+        ballot: Stamp,
+        now_s: i64,
+        clock_s: i64,
+    ) -> Result<Verdict, CqlError> {
         let read_up_to = current.truncated_at.as_ref().and_then(|position| position.clustering.as_ref());
         if read_up_to.zip(self.rows_to_read.last()).is_some_and(|(read, needed)| read < needed) {
             return Err(invalid(format!(
@@ -167,7 +181,7 @@ impl ConditionalWrite {
                 lists.add_values(self.table(), &partition, self.info.column(column), now_s)?;
             }
         }
-        self.mutation(lists, ballot, now_s).map(Verdict::Apply)
+        self.mutation(lists, ballot, now_s, clock_s).map(Verdict::Apply)
     }
 
     /// The client's result: the column `[applied]`, and after a rejection the values that were found. `rejected_on` is the
@@ -210,10 +224,16 @@ impl ConditionalWrite {
         Some(partition)
     }
 
-    fn mutation(&self, mut lists: ListStates, ballot: Stamp, now_s: i64) -> Result<Option<Mutation>, CqlError> {
+    fn mutation(
+        &self,
+        mut lists: ListStates,
+        ballot: Stamp,
+        now_s: i64,
+        clock_s: i64,
+    ) -> Result<Option<Mutation>, CqlError> {
         let ballot_us = micros(ballot);
         let given = RequestTimestamp::Ballot;
-        let times = WriteTimes { given, stamp: ballot, now_s, clock_s: ballot_us.div_euclid(1_000_000) };
+        let times = WriteTimes { given, stamp: ballot, now_s, clock_s };
         let entropy = Entropy::new(self.entropy);
         let (mut merged, mut sums) = (Merged::default(), Sums::default());
         for Step { modification, values, row } in &self.steps {

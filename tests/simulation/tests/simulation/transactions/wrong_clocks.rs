@@ -1,9 +1,9 @@
 //! All clocks are far ahead for a while, and are then corrected.
 
 use starling_cql_lite::protocol::error::CqlError;
-use starling_ring::ConsistencyLevel::All;
+use starling_ring::ConsistencyLevel::{All, One};
 use starling_simulation::transactions::model::Operation;
-use starling_simulation::transactions::{Layout, Reply, Script, Step, Treatment};
+use starling_simulation::transactions::{Layout, Reply, Request, Script, Step, Treatment};
 
 use super::{APPLIED, cql, dropping, increment, is_not_applied, on_key, read};
 
@@ -128,10 +128,10 @@ fn a_new_node_waits_too() {
     );
 }
 
-/// The nodes lose power right after their promises. A node that has lost the timestamp with it is reminded only by its promise.
+/// The nodes lose power right after their promises.
 #[test]
-fn a_ballot_from_the_future_gets_an_error_that_names_the_cause() {
-    let reply_in = |seed: u64| {
+fn a_power_cut_does_not_forget_a_jump() {
+    for seed in 0..12 {
         let mut script = cluster_of_seed(seed, LEAD_US);
         script.intercept(|message| if message.is_answer { Treatment::KillAfterSending } else { Treatment::Deliver });
         script.begin(0, on_key(Operation::Overwrite(0, 2)));
@@ -140,9 +140,158 @@ fn a_ballot_from_the_future_gets_an_error_that_names_the_cause() {
         script.crash(0);
         set_clocks(&mut script, 0);
         script.start(&[1, 2]);
-        script.ask(1, on_key(Operation::Overwrite(0, 3)))
-    };
-    let has_timestamp = |reply: &Reply| is_refused(reply, "catches up with them in");
-    let reply = (0..40).map(reply_in).find(|reply| !has_timestamp(reply)).expect("both nodes lose the timestamp");
-    assert_refused(&reply, "while the clocks were ahead");
+        for node in [1, 2] {
+            assert!(
+                script.node(node).unwrap().clock().last_stamp() as i64 > script.now_us() + LEAD_US / 2,
+                "seed {seed}"
+            );
+        }
+        assert_refused(&script.ask(1, set_part(2)), COMMAND);
+    }
+}
+
+const COMMAND: &str = "starling admin accept-clocks";
+
+fn set_part(value: i64) -> Request {
+    cql(&format!("UPDATE sim.parts SET v = {value} WHERE k = 1 AND c = 1"))
+}
+
+/// Writes `value` with a driver's timestamp and with a condition, through different nodes, and checks that both are kept.
+fn assert_writes_are_kept(script: &mut Script, nodes: [usize; 2], value: i64) {
+    assert_eq!(script.ask(nodes[0], set_part(-value)), Reply::Done);
+    script.run_for(50);
+    assert_eq!(script.ask(nodes[1], Request { timestamp_us: Some(script.now_us()), ..set_part(value) }), Reply::Done);
+    assert_eq!(script.ask(nodes[0], on_key(Operation::Overwrite(0, value))), APPLIED);
+    assert_eq!(read(script, nodes[1]).value(0), Some(value));
+    let found =
+        script.ask(nodes[0], cql(&format!("SELECT v FROM sim.parts WHERE k = 1 AND v = {value} ALLOW FILTERING")));
+    assert!(matches!(&found, Reply::Rows(rows) if rows.len() == 1), "{value} is lost: {found:?}");
+}
+
+/// A cluster whose clocks were ahead while clients wrote, and are right now.
+fn corrected_cluster(lead_us: i64, is_purged: bool) -> Script {
+    let mut script = cluster_ahead_by(lead_us);
+    assert_eq!(script.ask(0, set_part(1).at(All)), Reply::Done);
+    assert_eq!(script.ask(0, on_key(Operation::Overwrite(0, 2))), APPLIED);
+    if is_purged {
+        purge_ahead(&mut script, lead_us);
+    }
+    set_clocks(&mut script, 0);
+    script.run_for(3_000);
+    script
+}
+
+#[test]
+fn the_command_ends_the_wait_also_a_second_time() {
+    for is_purged in [false, true] {
+        let mut script = corrected_cluster(36 * LEAD_US, is_purged);
+        assert_refused(&script.ask(1, set_part(2)), COMMAND);
+        assert_eq!(script.accept_clocks(1), Ok(true));
+        assert_writes_are_kept(&mut script, [0, 1], 3);
+        assert_eq!(script.accept_clocks(2), Ok(false));
+        restart_all(&mut script);
+        assert_writes_are_kept(&mut script, [1, 2], 4);
+
+        set_clocks(&mut script, YEAR_US);
+        script.run_for(3_000);
+        assert_eq!(script.ask(0, set_part(5)), Reply::Done);
+        assert_eq!(script.ask(0, on_key(Operation::Overwrite(0, 5))), APPLIED);
+        set_clocks(&mut script, 0);
+        script.run_for(3_000);
+        assert_refused(&script.ask(1, set_part(6)), COMMAND);
+        assert_eq!(script.accept_clocks(0), Ok(true));
+        assert_writes_are_kept(&mut script, [2, 0], 7);
+        script.finish();
+    }
+}
+
+#[test]
+fn the_wall_clock_catches_up_after_twice_the_lead() {
+    let mut script = corrected_cluster(LEAD_US / 5, false);
+    assert_eq!(script.accept_clocks(0), Ok(true));
+    let lead_us = |script: &Script| script.node(0).unwrap().clock().stamp_lead_us();
+    let step_ms = lead_us(&script) / 5_000;
+    for value in 10..20 {
+        assert!(lead_us(&script) > 0);
+        assert_writes_are_kept(&mut script, [value as usize % 3, 1], value);
+        script.run_for(step_ms);
+    }
+    assert_eq!(lead_us(&script), 0);
+    assert_writes_are_kept(&mut script, [0, 2], 20);
+    script.finish();
+}
+
+#[test]
+fn the_command_is_refused_while_the_clocks_disagree() {
+    let mut script = corrected_cluster(YEAR_US, false);
+    script.set_clock(2, YEAR_US);
+    assert!(script.accept_clocks(0).is_err_and(|error| error.contains("correct the clocks first")));
+}
+
+#[test]
+fn a_node_that_returns_with_later_timestamps_needs_the_command_again() {
+    let mut script = cluster_ahead_by(LEAD_US);
+    assert_eq!(script.ask(0, set_part(1).at(All)), Reply::Done);
+    script.crash(0);
+    script.crash(1);
+    script.crash(2);
+    script.set_clock(2, YEAR_US);
+    script.start(&[2]);
+    assert_eq!(script.ask(2, set_part(2).at(One)), Reply::Done);
+    script.crash(2);
+    set_clocks(&mut script, 0);
+    script.start(&[0, 1]);
+    assert_eq!(script.accept_clocks(0), Ok(true));
+    assert_writes_are_kept(&mut script, [0, 1], 3);
+    script.start(&[2]);
+    assert_refused(&script.ask(2, set_part(4)), COMMAND);
+    assert_eq!(script.accept_clocks(0), Ok(true));
+    assert_writes_are_kept(&mut script, [0, 2], 5);
+    script.finish();
+}
+
+#[test]
+fn nodes_that_were_down_or_are_new_follow_the_command() {
+    let mut script = corrected_cluster(YEAR_US, false);
+    script.crash(2);
+    script.run_for(15_000);
+    assert_eq!(script.accept_clocks(0), Ok(true));
+    script.start(&[2]);
+    let new = script.add_node();
+    script.start(&[new]);
+    assert_writes_are_kept(&mut script, [2, new], 3);
+    script.finish();
+}
+
+#[test]
+fn paxos_state_and_request_ids_expire_by_the_wall_clock() {
+    let mut script = Script::new(Layout { purges: true, ..Layout::of(3) });
+    set_clocks(&mut script, YEAR_US);
+    script.run_for(3_000);
+    assert_eq!(script.ask(0, set_part(1).at(All)), Reply::Done);
+    set_clocks(&mut script, 0);
+    script.run_for(3_000);
+    assert_eq!(script.accept_clocks(0), Ok(true));
+    assert_eq!(script.ask(0, on_key(Operation::Insert(0, 1)).with_id(1)), APPLIED);
+    assert_eq!(script.ask(1, on_key(Operation::Delete(0, None))), APPLIED);
+    assert_eq!(script.ask(2, increment(0).with_id(2)), Reply::Done);
+    assert!(script.has_companion_data());
+    script.run_for(660_000);
+    assert!(!script.has_companion_data());
+    assert_eq!(script.ask(0, on_key(Operation::Insert(0, 2))), APPLIED);
+    script.finish();
+}
+
+#[test]
+fn a_proposal_of_the_wrong_clocks_is_finished_and_releases_the_watermark() {
+    let mut script = cluster_ahead_by(YEAR_US);
+    script.intercept(dropping(|message| message.step == Step::Accept));
+    script.ask(0, on_key(Operation::Overwrite(0, 2)));
+    set_clocks(&mut script, 0);
+    script.deliver_all();
+    script.run_for(3_000);
+    assert_eq!(script.accept_clocks(1), Ok(true));
+    let accepted_us = script.now_us();
+    script.run_until("the watermarks advance", |script| watermark_us(script) > accepted_us);
+    script.finish();
 }

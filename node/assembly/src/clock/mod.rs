@@ -1,27 +1,34 @@
 //! This node's hybrid logical clock: issues timestamps, and decides whether this node's wall clock is good enough for
 //! it to coordinate.
 
+mod seen_stamp;
+mod stamp_time;
+mod survey;
+
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 
 use parking_lot::Mutex;
+use starling_cluster::AcceptedClocks;
+use starling_coordinate::paxos::timestamp_us;
 use starling_cql_lite::protocol::error::CqlError;
 use starling_message::{ClockMessage, Destination, PeerMessage, Stamped};
 use starling_ordering::time::{ClockError, ClockSettings, HybridClock, PeerClocks, Stamp, Verdict};
 use starling_planted::{Bug, is_planted};
 use starling_ring::HostId;
-use starling_storage::engine::Durability;
-use starling_storage::store::Store;
+use starling_storage::store::{Store, StoreError};
+
+pub use seen_stamp::stored_stamp;
+pub(crate) use stamp_time::StampTime;
+pub use survey::{ClockFinding, ClockSurvey};
 
 use super::View;
 use super::platform::Platform;
+use seen_stamp::SeenStamp;
 
 /// Key of the stored clock ceiling, an upper bound of all timestamps issued so far. The value has 8 bytes, big endian.
 pub const CEILING_KEY: &[u8] = b"node/clock_ceiling";
-
-/// Key of a recent timestamp that this node has adopted. Unlike the ceiling, it is not synced, and no write waits for it.
-const SEEN_KEY: &[u8] = b"node/seen_stamp";
 
 /// Interval between comparisons with other nodes' clocks, in microseconds. A shorter one notices a wrong clock sooner.
 /// Sensible: 0.1 to 60 s.
@@ -39,10 +46,8 @@ const ASKED_AT_A_TIME: usize = 3;
 const ACTIVE_FOR_US: i64 = 10_000_000;
 /// How far the ceiling is stored ahead at most, in microseconds: after a restart timestamps begin there.
 const CEILING_STEP_US_MAX: u64 = 1_000_000;
-/// A wait for the wall clock that is quicker than a restart of all nodes, in seconds.
-const SHORT_WAIT_S: u64 = 60;
-/// The highest value that the setting `max_clock_skew` accepts, in seconds.
-const SKEW_S_MAX: u64 = 3_600;
+/// Messages name `starling admin accept-clocks` if the wait for the wall clock is longer than this, in seconds.
+const SHORT_WAIT_S: u64 = 5;
 /// Value of [`NodeClock::trusted_lead_us`] while the wall clock is not trusted.
 const DISTRUSTED: i64 = i64::MIN;
 
@@ -50,12 +55,14 @@ const DISTRUSTED: i64 = i64::MIN;
 pub struct NodeClock {
     platform: Arc<dyn Platform>,
     hybrid: HybridClock,
+    /// The time that `hybrid` follows.
+    pub(crate) stamp_time: Arc<StampTime>,
     max_skew_us: u64,
     peers: Mutex<Peers>,
     /// Wall clock minus monotonic clock, in microseconds, when the wall clock was last found to be good; [`DISTRUSTED`]
     /// if it was not.
     trusted_lead_us: AtomicI64,
-    /// Wall-clock time of the last issued timestamp, in microseconds.
+    /// Stamp time of the last issued timestamp, in microseconds.
     issued_us: AtomicI64,
     /// Held while the ceiling is stored, so that one thread at a time does it.
     raising: Mutex<()>,
@@ -65,8 +72,9 @@ pub struct NodeClock {
     refused: AtomicU64,
     /// The timestamp that more than half of the compared nodes have reached. This node may lack it, after a start with an empty disk.
     cluster_stamp: AtomicU64,
-    /// The value of [`SEEN_KEY`], or the ceiling if that is higher.
-    seen_stored: AtomicU64,
+    seen: SeenStamp,
+    /// The highest ballot or restored timestamp that was too far ahead for this node to exceed it.
+    needed: AtomicU64,
     /// Whether the last timestamp was too far ahead of the wall clock at the last tick.
     is_waiting: AtomicBool,
     opening: Mutex<Opening>,
@@ -87,6 +95,8 @@ struct Peers {
     clocks: PeerClocks,
     /// The latest timestamp of each node, as of its last answer.
     stamps: BTreeMap<HostId, Stamp>,
+    /// The last answer of each node to a [`ClockSurvey`].
+    reports: BTreeMap<HostId, survey::Report>,
     verdict: Verdict,
     /// Whether some other member is alive.
     has_company: bool,
@@ -102,7 +112,7 @@ pub struct ClockMetrics {
     pub is_trusted: bool,
     /// Wall clock minus the median of the other nodes' wall clocks, in microseconds.
     pub ahead_us: i64,
-    /// How far the hybrid logical clock is ahead of the wall clock, in microseconds; 0 if it is not ahead.
+    /// How far the hybrid logical clock is ahead of the [stamp time](NodeClock::stamp_now), in microseconds; 0 if it is not ahead.
     pub drawn_us: u64,
     /// Number of other nodes' clocks that were compared.
     pub compared: usize,
@@ -115,10 +125,9 @@ pub struct ClockMetrics {
 impl NodeClock {
     /// The clock of a node that starts with this stored ceiling.
     pub(super) fn new(platform: Arc<dyn Platform>, store: &Store, max_skew_us: u64, ceiling: Stamp) -> Self {
-        let seen = store.meta().get(SEEN_KEY).ok().flatten().and_then(|value| value[..].try_into().ok());
-        let ceiling = ceiling.max(seen.map_or(0, Stamp::from_be_bytes));
+        let seen = SeenStamp::new(store, ceiling, platform.monotonic_us(), max_skew_us);
         let settings = ClockSettings { max_skew_us, ceiling_step_us: ceiling_step_us(max_skew_us) };
-        let ceiling = if is_planted(Bug::ClockRestartsInPast) { 0 } else { ceiling };
+        let ceiling = if is_planted(Bug::ClockRestartsInPast) { 0 } else { seen.stored() };
         NodeClock {
             platform,
             hybrid: HybridClock::new(settings, ceiling),
@@ -130,7 +139,9 @@ impl NodeClock {
             beyond: AtomicU64::new(0),
             refused: AtomicU64::new(0),
             cluster_stamp: AtomicU64::new(0),
-            seen_stored: AtomicU64::new(ceiling),
+            stamp_time: Arc::default(),
+            seen,
+            needed: AtomicU64::new(0),
             is_waiting: AtomicBool::new(false),
             opening: Mutex::new(Opening::NotYet),
         }
@@ -141,6 +152,33 @@ impl NodeClock {
         self.hybrid.last()
     }
 
+    /// The time that timestamps follow (the stamp time). It is the wall clock's time, or later after `starling admin accept-clocks`.
+    pub fn stamp_now(&self) -> Stamp {
+        u64::try_from(self.stamp_us(self.platform.wall_us())).unwrap_or(0)
+    }
+
+    /// How far the stamp time is ahead of the wall clock, in microseconds. The wall clock needs twice as long to catch up.
+    pub fn stamp_lead_us(&self) -> u64 {
+        let wall_us = self.platform.wall_us();
+        self.stamp_us(wall_us).abs_diff(wall_us)
+    }
+
+    /// The stamp time when the wall clock shows `wall_us`.
+    #[inline]
+    pub(super) fn stamp_us(&self, wall_us: i64) -> i64 {
+        self.stamp_time.line().stamp_us(wall_us)
+    }
+
+    /// Follows the acceptances in the newest metadata.
+    pub(super) fn adopt(&self, accepted: &AcceptedClocks) {
+        if self.stamp_time.adopt(accepted) && self.stamp_lead_us() > 0 {
+            tracing::warn!(
+                "the clocks were accepted: timestamps are {} s ahead, and replace the timestamps that drivers send",
+                self.stamp_lead_us() / 1_000_000
+            );
+        }
+    }
+
     /// The clock's figures, for the metrics page.
     pub fn metrics(&self) -> ClockMetrics {
         let (now_us, wall_us) = (self.platform.monotonic_us(), self.platform.wall_us());
@@ -148,7 +186,7 @@ impl NodeClock {
         ClockMetrics {
             is_trusted: self.is_as_judged(now_us, wall_us) && self.beyond_us(wall_us).is_none(),
             ahead_us: peers.clocks.ahead_us(now_us, wall_us),
-            drawn_us: self.hybrid.last().saturating_sub(u64::try_from(wall_us).unwrap_or(0)),
+            drawn_us: self.hybrid.last().saturating_sub(self.stamp_now()),
             compared: peers.clocks.known(),
             beyond: self.beyond.load(Ordering::Relaxed),
             refused: self.refused.load(Ordering::Relaxed),
@@ -191,7 +229,7 @@ impl NodeClock {
         if stamp <= self.hybrid.last() {
             return Ok(());
         }
-        let observed = self.hybrid.observe(self.platform.wall_us(), stamp);
+        let observed = self.hybrid.observe(self.stamp_us(self.platform.wall_us()), stamp);
         if observed.is_err() {
             self.beyond.fetch_add(1, Ordering::Relaxed);
         }
@@ -202,6 +240,9 @@ impl NodeClock {
     pub(super) fn follow_client(&self, stamp: Stamp) -> Result<(), CqlError> {
         self.observe(stamp).map_err(|error| match error {
             ClockError::Ahead { by_us } | ClockError::Behind { by_us } => {
+                if let Some(by_us) = self.beyond_us(self.platform.wall_us()) {
+                    return self.refuse_beyond(by_us);
+                }
                 let by_s = by_us as f64 / 1e6;
                 self.refuse(&format!("its clock is {by_s:.1} s behind the stamp that the request brings"))
             }
@@ -221,11 +262,12 @@ impl NodeClock {
         self.beyond_us(wall_us).map_or(Ok(()), |by_us| Err(self.refuse_beyond(by_us)))
     }
 
-    /// How far the cluster's timestamps are ahead of the wall clock, in microseconds, if that is more than the allowed skew. A write
+    /// How far the cluster's timestamps are ahead of the stamp time, in microseconds, if that is more than the allowed skew. A write
     /// with an earlier timestamp would be acknowledged, and then lose to the stored data.
     fn beyond_us(&self, wall_us: i64) -> Option<u64> {
         let latest = self.hybrid.last().max(self.cluster_stamp.load(Ordering::Relaxed));
-        Some(latest.saturating_sub(u64::try_from(wall_us).unwrap_or(0))).filter(|by_us| *by_us > self.max_skew_us)
+        Some(latest.saturating_sub(u64::try_from(self.stamp_us(wall_us)).unwrap_or(0)))
+            .filter(|by_us| *by_us > self.max_skew_us)
     }
 
     /// Takes the timestamp that a node has sent with its wall clock.
@@ -242,21 +284,17 @@ impl NodeClock {
     }
 
     /// Stores the latest timestamp if it has advanced, so that a restart does not forget how late the stored data is.
-    pub(super) fn store_seen(&self, store: &Store) {
-        let last = self.hybrid.last();
-        // If the write fails, the next call tries again.
-        if last > self.seen_stored.load(Ordering::Relaxed)
-            && store.meta().put_all(&[(SEEN_KEY, Some(&last.to_be_bytes()))], Durability::NoSync).is_ok()
-        {
-            self.seen_stored.store(last, Ordering::Relaxed);
-        }
+    pub(super) fn store_seen(&self, store: &Store) -> Result<(), StoreError> {
+        self.seen.store(store, self.hybrid.last(), self.platform.monotonic_us())
     }
 
     /// Stores the latest timestamp if the stored one is so old that a restarted node could issue timestamps below the stored data.
-    /// Call it before a write is acknowledged.
-    pub(super) fn store_seen_after_jump(&self, store: &Store) {
-        if self.hybrid.last().saturating_sub(self.seen_stored.load(Ordering::Relaxed)) > self.max_skew_us {
-            self.store_seen(store);
+    /// A write may be acknowledged only after this has succeeded.
+    pub(super) fn store_seen_after_jump(&self, store: &Store) -> Result<(), StoreError> {
+        if self.hybrid.last().saturating_sub(self.seen.stored()) > self.max_skew_us {
+            self.store_seen(store)
+        } else {
+            Ok(())
         }
     }
 
@@ -276,7 +314,7 @@ impl NodeClock {
 
     /// The highest timestamp that this clock would adopt now.
     pub(super) fn reachable(&self) -> Stamp {
-        u64::try_from(self.platform.wall_us()).unwrap_or(0) + self.max_skew_us
+        self.stamp_now() + self.max_skew_us
     }
 
     /// Whether a node with a good clock may have issued this timestamp by now.
@@ -289,22 +327,45 @@ impl NodeClock {
         if self.is_plausible(ballot) {
             return Ok(());
         }
-        let wait_s = ballot.saturating_sub(self.reachable()).div_ceil(1_000_000);
+        self.needed.fetch_max(ballot, Ordering::Relaxed);
+        let wait_s = self.wait_s(ballot);
         Err(self.refuse(&format!(
-            "conditional writes were made while the clocks were ahead, and later ones have to wait for {wait_s} s more"
+            "conditional writes were made while the clocks were ahead, and later ones have to wait for {wait_s} s more{}",
+            remedy(wait_s)
         )))
+    }
+
+    /// Checks that new writes would win over restored data whose timestamps go up to `stamp`.
+    ///
+    /// # Errors
+    /// A message for the operator. `starling admin accept-clocks` then lets timestamps continue above `stamp`.
+    pub fn check_restorable(&self, stamp: Stamp) -> Result<(), String> {
+        if self.is_plausible(stamp) {
+            return Ok(());
+        }
+        self.needed.fetch_max(stamp, Ordering::Relaxed);
+        let by_s = stamp.saturating_sub(self.reachable()).div_ceil(1_000_000);
+        Err(format!(
+            "the snapshot's timestamps are {by_s} s ahead of this cluster's, so new writes would lose to the restored data. Nothing \
+             was written. If the clocks are right now, run `starling admin accept-clocks`, and restore again"
+        ))
+    }
+
+    /// The time until this clock can adopt a timestamp, in seconds.
+    fn wait_s(&self, stamp: Stamp) -> u64 {
+        let until_us = self.stamp_time.line().wall_us(timestamp_us(stamp.saturating_sub(self.max_skew_us)));
+        u64::try_from(until_us.saturating_sub(self.platform.wall_us())).unwrap_or(0).div_ceil(1_000_000)
     }
 
     /// The timestamp that would be issued next, without issuing it.
     pub(super) fn peek(&self) -> Stamp {
-        self.hybrid.last().saturating_add(1).max(u64::try_from(self.platform.wall_us()).unwrap_or(0))
+        self.hybrid.last().saturating_add(1).max(self.stamp_now())
     }
 
     /// Adopts the write timestamp of stored data, unless it is more than half of the allowed skew ahead: clients choose it, and
     /// must not push the clock to where other nodes reject it. Returns whether later timestamps are greater.
     pub(super) fn follow_data(&self, timestamp: Stamp) -> bool {
-        let wall_us = u64::try_from(self.platform.wall_us()).unwrap_or(0);
-        timestamp <= self.hybrid.last().max(wall_us + self.max_skew_us / 2) && self.observe(timestamp).is_ok()
+        timestamp <= self.hybrid.last().max(self.stamp_now() + self.max_skew_us / 2) && self.observe(timestamp).is_ok()
     }
 
     /// Checks that another node's clock agrees with this one. A node also trusts its clock when it is alone or wins a tie, which is
@@ -322,15 +383,15 @@ impl NodeClock {
     /// Issues the timestamp of a client's write.
     pub(super) fn issue(&self) -> Result<Stamp, CqlError> {
         self.check()?;
-        let wall_us = self.platform.wall_us();
-        let mut issued = self.hybrid.issue(wall_us);
+        let stamp_us = self.stamp_us(self.platform.wall_us());
+        let mut issued = self.hybrid.issue(stamp_us);
         if issued == Err(ClockError::Ceiling) {
-            self.raise_ceiling(wall_us)?;
-            issued = self.hybrid.issue(wall_us);
+            self.raise_ceiling(stamp_us)?;
+            issued = self.hybrid.issue(stamp_us);
         }
         match issued {
             Ok(stamp) => {
-                self.issued_us.store(wall_us, Ordering::Relaxed);
+                self.issued_us.store(stamp_us, Ordering::Relaxed);
                 Ok(stamp)
             }
             Err(ClockError::Behind { by_us } | ClockError::Ahead { by_us }) => Err(self.refuse_beyond(by_us)),
@@ -353,11 +414,12 @@ impl NodeClock {
     /// the disk.
     pub fn keep_ceiling_ahead(&self) {
         let (now_us, wall_us) = (self.platform.monotonic_us(), self.platform.wall_us());
-        let rested_us = wall_us.saturating_sub(self.issued_us.load(Ordering::Relaxed));
+        let stamp_us = self.stamp_us(wall_us);
+        let rested_us = stamp_us.saturating_sub(self.issued_us.load(Ordering::Relaxed));
         let is_due = self.is_as_judged(now_us, wall_us) && (0..ACTIVE_FOR_US).contains(&rested_us);
-        if is_due && self.hybrid.ceiling_due(wall_us).is_some() {
+        if is_due && self.hybrid.ceiling_due(stamp_us).is_some() {
             // A write that needs a higher ceiling tries again itself, and reports the error to its client.
-            let _ = self.raise_ceiling(wall_us);
+            let _ = self.raise_ceiling(stamp_us);
         }
     }
 
@@ -368,6 +430,8 @@ impl NodeClock {
                 let answer = ClockMessage::Answer { asked_us, wall_us: self.platform.wall_us() };
                 self.platform.send(Destination::Host(from), self.stamped(PeerMessage::Clock(answer)));
             }
+            ClockMessage::Survey(asked_us) => self.answer_survey(from, asked_us),
+            ClockMessage::Report(report) => self.note_report(from, report),
             ClockMessage::Answer { asked_us, wall_us } => {
                 let now_us = self.platform.monotonic_us();
                 let taken = self.peers.lock().clocks.answered(from, asked_us, now_us, wall_us);
@@ -419,9 +483,9 @@ impl NodeClock {
     }
 
     /// Stores a higher ceiling. A restarted node begins above it, so that no timestamp is issued twice.
-    fn raise_ceiling(&self, wall_us: i64) -> Result<(), CqlError> {
+    fn raise_ceiling(&self, stamp_us: i64) -> Result<(), CqlError> {
         let _one = self.raising.lock();
-        let Some(ceiling) = self.hybrid.ceiling_due(wall_us) else { return Ok(()) };
+        let Some(ceiling) = self.hybrid.ceiling_due(stamp_us) else { return Ok(()) };
         let record = (CEILING_KEY.to_vec(), Some(ceiling.to_be_bytes().to_vec()));
         self.platform
             .persist(vec![record])
@@ -435,16 +499,10 @@ impl NodeClock {
     }
 
     fn describe_wait(&self, by_us: u64) -> String {
-        let (by_s, wait_s) = (by_us as f64 / 1e6, by_us.saturating_sub(self.max_skew_us).div_ceil(1_000_000));
-        let skew_s = (by_us + self.max_skew_us).div_ceil(1_000_000);
-        let remedy = match wait_s > SHORT_WAIT_S && skew_s <= SKEW_S_MAX {
-            true => format!(
-                ". If the clocks are right now, restart all nodes with max_clock_skew set to {skew_s}s to end the wait"
-            ),
-            false => String::new(),
-        };
+        let (by_s, wait_s) = (by_us as f64 / 1e6, self.wait_s(self.stamp_now().saturating_add(by_us)));
         format!(
-            "its clock is {by_s:.1} s behind timestamps that the cluster has used, and catches up with them in {wait_s} s{remedy}"
+            "its clock is {by_s:.1} s behind timestamps that the cluster has used, and catches up with them in {wait_s} s{}",
+            remedy(wait_s)
         )
     }
 
@@ -484,6 +542,7 @@ impl NodeClock {
         peers.next_ask_us = now_us + if peers.clocks.known() == 0 { ASK_SOON_US } else { ASK_EVERY_US };
         let members = view.topology().members();
         peers.clocks.forget(now_us, |host| view.topology().index_of(host).is_some());
+        peers.reports.retain(|host, _| view.topology().index_of(*host).is_some());
         // A single node may be the only one that had a wrong clock, so its timestamp counts only while it is alive.
         let is_single = peers.stamps.len() == 1;
         peers
@@ -500,6 +559,14 @@ impl NodeClock {
             let ask = PeerMessage::Clock(ClockMessage::Ask { asked_us: now_us });
             self.platform.send(Destination::Host(host), self.stamped(ask));
         }
+    }
+}
+
+/// The end of a message about a wait for the wall clock.
+fn remedy(wait_s: u64) -> &'static str {
+    match wait_s > SHORT_WAIT_S {
+        true => ". If the clocks are right now, run `starling admin accept-clocks` to end the wait",
+        false => "",
     }
 }
 
