@@ -6,11 +6,13 @@ use starling_assembly::client::ClientRequest;
 use starling_assembly::{ClockFinding, ClockSurvey};
 
 use crate::features::Feature;
+use crate::platform::EPOCH_US;
 use crate::random::Random;
 use crate::world::{Event, Phase, World};
 
+const DAY_S: i64 = 86_400;
 /// The leads that are too long to wait for, in seconds.
-const FAR_LEADS_S: [i64; 2] = [3_600, 365 * 86_400];
+const FAR_LEADS_S: [i64; 2] = [3_600, 365 * DAY_S];
 /// Interval between two polls of a survey, in microseconds.
 pub const POLL_US: u64 = 100_000;
 /// Range of the operator's pause between two commands, in microseconds.
@@ -33,6 +35,14 @@ impl World {
     /// Whether the clocks of this seed get so far ahead that the operator has to accept them.
     pub(crate) fn has_far_clocks(&self) -> bool {
         FAR_LEADS_S.contains(&self.shape.clock_lead_s())
+    }
+
+    /// Tells the oracle that a node whose clock was a year ahead may have let its earlier hints expire.
+    pub(crate) fn forget_expired_hints(&mut self, node: usize) {
+        let expired_ms = (EPOCH_US as u64 + self.now()) / 1_000 + DAY_S as u64 * 1_000;
+        if self.shape.clock_lead_s() > DAY_S {
+            self.machines[node].kept_hints.retain(|(hint, _)| hint.created_ms > expired_ms);
+        }
     }
 
     /// The operator runs the command now and then on any node, unless a clock is still far ahead. Mostly it has to change nothing.

@@ -85,6 +85,7 @@ impl World {
     pub(crate) fn correct_clock(&mut self, node: usize, restarts: bool) {
         let now = self.now();
         self.trace.add_line(now, format_args!("the clock of node {node} is corrected"));
+        self.forget_expired_hints(node);
         if restarts && matches!(self.phase, Phase::Setup | Phase::Faults) {
             self.power_cycle(&[node], 300_000);
         }
