@@ -7,16 +7,16 @@ use std::sync::{Arc, OnceLock, Weak, mpsc};
 use std::time::Duration;
 
 use bytes::Bytes;
-use parking_lot::Mutex;
 use starling_ring::Token;
 use starling_storage::engine::memory::{MemoryEngine, MemorySettings};
-use starling_storage::engine::{Batch, Durability, Engine, EngineError, EngineSize, Snapshot, Space};
+use starling_storage::engine::{Batch, Durability, Engine, Space};
 use starling_storage::index::{IndexDefinition, IndexId, Source, Terms};
 use starling_storage::model::*;
 use starling_storage::store::stream::Streamed;
 use starling_storage::store::{IndexStep, Store};
 
 use crate::common::*;
+use crate::hooked_engine::HookedEngine;
 use crate::indexes::{rules, settle, stored_keys};
 use crate::suite::{open, stream};
 
@@ -25,51 +25,6 @@ const LONG_KEY: [u8; 4_000] = [7; 4_000];
 /// With the long key, their entries take 20 MB.
 const ELEMENTS: u32 = 5_000;
 const BATCH_BYTES_MAX: usize = 5 << 20;
-
-/// Notes the size of the largest batch.
-struct MeasuringEngine {
-    inner: MemoryEngine,
-    largest_bytes: AtomicUsize,
-    /// Runs once, before the next batch is written.
-    before_write: Mutex<Option<Box<dyn FnOnce() + Send>>>,
-}
-
-impl Engine for MeasuringEngine {
-    fn write(&self, batch: Batch, durability: Durability) -> Result<(), EngineError> {
-        let before_write = self.before_write.lock().take();
-        before_write.into_iter().for_each(|run| run());
-        self.largest_bytes.fetch_max(batch.size_bytes(), Relaxed);
-        self.inner.write(batch, durability)
-    }
-
-    fn get(&self, space: Space, key: &[u8]) -> Result<Option<Bytes>, EngineError> {
-        self.inner.get(space, key)
-    }
-
-    fn snapshot(&self) -> Result<Box<dyn Snapshot + '_>, EngineError> {
-        self.inner.snapshot()
-    }
-
-    fn sync(&self) -> Result<(), EngineError> {
-        self.inner.sync()
-    }
-
-    fn flush(&self) -> Result<(), EngineError> {
-        self.inner.flush()
-    }
-
-    fn compact(&self) -> Result<(), EngineError> {
-        self.inner.compact()
-    }
-
-    fn size(&self) -> EngineSize {
-        self.inner.size()
-    }
-
-    fn failure(&self) -> Option<EngineError> {
-        self.inner.failure()
-    }
-}
 
 /// The elements of a set are its terms.
 #[derive(Debug)]
@@ -81,10 +36,9 @@ impl Terms for Elements {
     }
 }
 
-fn new_store() -> (Arc<MeasuringEngine>, Store) {
+fn new_store() -> (Arc<HookedEngine>, Store) {
     let inner = MemoryEngine::new(MemorySettings { seed: 1, flush_one_in: 0, compact_one_in: 0 });
-    let engine =
-        Arc::new(MeasuringEngine { inner, largest_bytes: AtomicUsize::new(0), before_write: Mutex::default() });
+    let engine = Arc::new(HookedEngine::new(Arc::new(inner)));
     (engine.clone(), open(&(engine as Arc<dyn Engine>)))
 }
 

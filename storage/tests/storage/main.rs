@@ -7,6 +7,7 @@ mod encryption;
 mod formats;
 mod groups;
 mod hints;
+mod hooked_engine;
 mod indexes;
 mod keys;
 mod large_indexed_rows;

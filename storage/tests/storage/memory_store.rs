@@ -2,18 +2,19 @@
 #![allow(clippy::unwrap_used, reason = "a test panics where it fails")]
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
+use std::sync::atomic::Ordering::Relaxed;
 
 use bytes::Bytes;
 use proptest::collection::vec;
 use proptest::prelude::*;
 use starling_ring::Token;
 use starling_storage::engine::memory::{MemoryEngine, MemorySettings};
-use starling_storage::engine::{Batch, Durability, Engine, EngineError, EngineSize, Snapshot, Space};
+use starling_storage::engine::{Batch, Durability, Engine, EngineError, Space};
 use starling_storage::model::*;
 use starling_storage::store::*;
 
 use crate::common::*;
+use crate::hooked_engine::HookedEngine;
 use crate::suite::*;
 
 fn engine(seed: u64) -> Arc<dyn Engine> {
@@ -95,8 +96,8 @@ proptest! {
         before in vec(mutation(), 1..10), meanwhile in vec((mutation(), 0..4u32), 1..6), seed in any::<u64>(),
     ) {
         let (meanwhile, passes): (Vec<_>, Vec<_>) = meanwhile.into_iter().unzip();
-        let intruding = Arc::new(IntrudingEngine::new(engine(seed)));
-        let engine: Arc<dyn Engine> = intruding.clone();
+        let hooked = Arc::new(HookedEngine::new(engine(seed)));
+        let engine: Arc<dyn Engine> = hooked.clone();
         let store = Arc::new(open(&engine));
         let mut mutations = before;
         mutations.extend(meanwhile.iter().cloned());
@@ -109,14 +110,14 @@ proptest! {
         let (start, end) = (Token::MIN, Token::MAX);
         let purge = PurgeCommand { table, gc_grace_s, now_s, start, end, resume: None, partitions_max: 9 };
         for (mutation, passes) in meanwhile.into_iter().zip(passes) {
-            intruding.passes.store(passes, Relaxed);
+            hooked.passes.store(passes, Relaxed);
             let (committer, intruder) = (store.clone(), mutation.clone());
-            *intruding.intruder.lock() = Some(Box::new(move || {
+            *hooked.after_snapshot.lock() = Some(Box::new(move || {
                 committer.commit(std::slice::from_ref(&intruder), Durability::NoSync).unwrap();
             }));
             store.purge(&purge).unwrap();
             // With few partitions a purge takes no more snapshots in which to interfere.
-            if let Some(intruder) = intruding.intruder.lock().take() {
+            if let Some(intruder) = hooked.after_snapshot.lock().take() {
                 intruder();
             }
             mutations.push(mutation);
@@ -172,70 +173,6 @@ fn tables_without_clustering_have_one_row() {
     assert_eq!(read_pages(&command, |command| store.read(command).unwrap()).len(), 3);
     let found = store.read(&command).unwrap();
     assert_eq!(found.truncated_at.map(|position| position.clustering), Some(None));
-}
-
-type Intruder = parking_lot::Mutex<Option<Box<dyn FnOnce() + Send>>>;
-
-/// An engine that runs a closure once, after a snapshot is taken or before a lookup.
-struct IntrudingEngine {
-    inner: Arc<dyn Engine>,
-    intruder: Intruder,
-    before: Intruder,
-    /// Number of snapshots to skip: a purge takes one to find a partition, then its own.
-    passes: AtomicU32,
-}
-
-impl IntrudingEngine {
-    fn new(inner: Arc<dyn Engine>) -> Self {
-        IntrudingEngine { inner, intruder: Default::default(), before: Default::default(), passes: AtomicU32::new(0) }
-    }
-
-    fn intrude(intruder: &Intruder) {
-        let intruder = intruder.lock().take();
-        if let Some(intruder) = intruder {
-            intruder();
-        }
-    }
-}
-
-impl Engine for IntrudingEngine {
-    fn write(&self, batch: Batch, durability: Durability) -> Result<(), EngineError> {
-        self.inner.write(batch, durability)
-    }
-
-    fn get(&self, space: Space, key: &[u8]) -> Result<Option<bytes::Bytes>, EngineError> {
-        Self::intrude(&self.before);
-        self.inner.get(space, key)
-    }
-
-    fn snapshot(&self) -> Result<Box<dyn Snapshot + '_>, EngineError> {
-        Self::intrude(&self.before);
-        let snapshot = self.inner.snapshot()?;
-        if self.passes.fetch_update(Relaxed, Relaxed, |left| left.checked_sub(1)).is_err() {
-            Self::intrude(&self.intruder);
-        }
-        Ok(snapshot)
-    }
-
-    fn sync(&self) -> Result<(), EngineError> {
-        self.inner.sync()
-    }
-
-    fn flush(&self) -> Result<(), EngineError> {
-        self.inner.flush()
-    }
-
-    fn compact(&self) -> Result<(), EngineError> {
-        self.inner.compact()
-    }
-
-    fn size(&self) -> EngineSize {
-        self.inner.size()
-    }
-
-    fn failure(&self) -> Option<EngineError> {
-        self.inner.failure()
-    }
 }
 
 /// A key that is read with many fragments is folded once, and its value stays the same.
@@ -337,8 +274,8 @@ fn a_key_queued_twice_is_folded_once() {
 /// Purges a partition that has these purgeable deletions of row 1, while the rows `written` are committed with their timestamps
 /// after the purge has taken its snapshot. Returns the store and the result.
 fn purge_during_writes(deleted: Partition, written: &[(u8, i64)]) -> (Arc<Store>, PurgeProgress) {
-    let intruding = Arc::new(IntrudingEngine::new(engine(1)));
-    let store = Arc::new(open(&(intruding.clone() as Arc<dyn Engine>)));
+    let hooked = Arc::new(HookedEngine::new(engine(1)));
+    let store = Arc::new(open(&(hooked.clone() as Arc<dyn Engine>)));
     let row = |&(number, timestamp_us): &(u8, i64)| {
         (clustering(number), Row { marker: Some(Marker { timestamp_us, expiry: None }), ..Row::default() })
     };
@@ -349,13 +286,13 @@ fn purge_during_writes(deleted: Partition, written: &[(u8, i64)]) -> (Arc<Store>
     };
     let (old, late) = (write(&[(1, 1)]), write(written));
     store.commit(&[old, Mutation { table: TABLE, issue_stamp: 0, partition: deleted }], Durability::NoSync).unwrap();
-    intruding.passes.store(1, Relaxed);
+    hooked.passes.store(1, Relaxed);
     let committer = store.clone();
-    *intruding.intruder.lock() = Some(Box::new(move || {
+    *hooked.after_snapshot.lock() = Some(Box::new(move || {
         committer.commit(std::slice::from_ref(&late), Durability::NoSync).unwrap();
     }));
     let progress = purge_all(&store, NOW_S, 10);
-    assert!(intruding.intruder.lock().is_none(), "the write came in between");
+    assert!(hooked.after_snapshot.lock().is_none(), "the write came in between");
     (store, progress)
 }
 
@@ -470,8 +407,8 @@ fn hot_keys_are_folded_without_a_read() {
 #[test]
 fn a_read_that_sees_a_row_sees_the_deletion_before_it() {
     for rows_read in [1, 2] {
-        let intruding = Arc::new(IntrudingEngine::new(engine(3)));
-        let engine: Arc<dyn Engine> = intruding.clone();
+        let hooked = Arc::new(HookedEngine::new(engine(3)));
+        let engine: Arc<dyn Engine> = hooked.clone();
         let store = Arc::new(open(&engine));
         let (token, key) = partition_of(0);
         let partition =
@@ -480,7 +417,7 @@ fn a_read_that_sees_a_row_sees_the_deletion_before_it() {
         command.target = ReadTarget::Partition { token, key: partition.key.clone() };
         command.slices = (1..=rows_read).map(|number| Slice::of_row(clustering(number))).collect();
         let committer = store.clone();
-        *intruding.before.lock() = Some(Box::new(move || {
+        *hooked.before_read.lock() = Some(Box::new(move || {
             let deletion = Deletion { timestamp_us: 9, local_deletion_time_s: NOW_S, issue_stamp: 0 };
             let deleted = Partition { deletion: Some(deletion), ..partition.clone() };
             let row = Row { marker: Some(Marker { timestamp_us: 5, expiry: None }), ..Row::default() };
