@@ -4,6 +4,7 @@
 mod addresses;
 pub mod balancer;
 pub mod certificates;
+pub mod cgroup;
 pub mod clock;
 mod exposition;
 pub mod namespace;

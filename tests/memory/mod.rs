@@ -1,14 +1,18 @@
 //! Statements that reach two limits of docs/manual/limits.md at once, on a node with the lowest `memory_limit`. Each statement
 //! succeeds within that memory or gets an error that names a limit, and the node starts again within that memory.
+//!
+//! The node runs in a cgroup with that limit if the machine allows it. The tests always check the node's peak resident memory.
 
 use starling_cql_lite::protocol::CqlError;
 use starling_ring::ConsistencyLevel::One;
 
-use crate::harness::{Cluster, STREAMING_GUARD, wait_at_most};
+use crate::harness::cgroup::MemoryCgroup;
+use crate::harness::{Cluster, Node, STREAMING_GUARD, admin_ok, skip, wait_at_most};
 use crate::log::client::{Cells, Client, Failure};
 
 const LIMIT_MIB: u64 = 512;
 const KEY_BYTES_MAX: usize = 65_535;
+const LONG_KEY_TABLE: &str = "k blob, c int, v blob, PRIMARY KEY (k, c)";
 
 /// The first number in the short form of the tests, and the second number in the long form.
 fn scaled(short: usize, long: usize) -> usize {
@@ -17,6 +21,10 @@ fn scaled(short: usize, long: usize) -> usize {
 
 fn letters(count: usize) -> Vec<u8> {
     vec![b'x'; count]
+}
+
+fn long_key(partition: u32) -> Vec<u8> {
+    [letters(65_000), partition.to_be_bytes().to_vec()].concat()
 }
 
 /// A list or set of the ints from 0 on, in wire format. With `width` 2, a map from each such int to itself.
@@ -29,18 +37,34 @@ fn numbers(count: usize, width: usize) -> Vec<u8> {
 struct SmallNode {
     cluster: Cluster,
     client: Client,
+    /// One for each node. They are dropped after the cluster, whose processes they hold.
+    cgroups: Vec<MemoryCgroup>,
+}
+
+/// Prepares the cluster's next node, to run in `cgroup` if there is one.
+fn prepare(cluster: &Cluster, cgroup: Option<&MemoryCgroup>) -> Node {
+    let mut node = cluster.prepare(&[]);
+    node.set_environment("STARLING_MEMORY_LIMIT", &format!("{LIMIT_MIB}MiB"));
+    for kind in ["READ", "WRITE", "RANGE"] {
+        node.set_environment(&format!("STARLING_{kind}_REQUEST_TIMEOUT"), "60s");
+    }
+    if let Some(cgroup) = cgroup {
+        cgroup.contain(&mut node);
+    }
+    node
 }
 
 impl SmallNode {
     fn start(name: &str, columns: &str) -> SmallNode {
+        SmallNode::start_in(MemoryCgroup::create(LIMIT_MIB).ok(), name, columns, |_| ())
+    }
+
+    fn start_in(cgroup: Option<MemoryCgroup>, name: &str, columns: &str, adjust: fn(&mut Node)) -> SmallNode {
         let mut cluster = Cluster::new(name);
-        let mut node = cluster.prepare(&[]);
-        node.set_environment("STARLING_MEMORY_LIMIT", &format!("{LIMIT_MIB}MiB"));
-        for kind in ["READ", "WRITE", "RANGE"] {
-            node.set_environment(&format!("STARLING_{kind}_REQUEST_TIMEOUT"), "60s");
-        }
+        let mut node = prepare(&cluster, cgroup.as_ref());
+        adjust(&mut node);
         let client = Client::connect(cluster.add_prepared(node).address);
-        let mut node = SmallNode { cluster, client };
+        let mut node = SmallNode { cluster, client, cgroups: Vec::from_iter(cgroup) };
         node.run("CREATE KEYSPACE ks WITH replication = {'class': 'SimpleStrategy', 'replication_factor': 1}", &[]);
         node.run(&format!("CREATE TABLE ks.t ({columns})"), &[]);
         node
@@ -65,12 +89,46 @@ impl SmallNode {
         self.assert_is_within_limit("the build");
     }
 
-    fn assert_is_within_limit(&mut self, after: &str) {
-        let status = std::fs::read_to_string(format!("/proc/{}/status", self.cluster.node(0).pid().unwrap())).unwrap();
-        let peak = status.lines().find_map(|line| line.strip_prefix("VmHWM:")).unwrap();
-        let peak_mib = peak.split_whitespace().next().unwrap().parse::<u64>().unwrap() >> 10;
-        println!("{peak_mib} MiB after {after:.80}");
-        assert!(peak_mib < LIMIT_MIB, "{peak_mib} MiB after {after:.80}");
+    /// Inserts the rows 0 to `count` into each of `partitions` partitions whose keys have 65 kB. The table is [`LONG_KEY_TABLE`].
+    fn fill_long_partitions(&mut self, partitions: u32, count: usize, value: &[u8]) {
+        let rows_per_write = ((8 << 20) / (KEY_BYTES_MAX + value.len())).min(count);
+        let update = format!("UPDATE ks.t SET v = ? WHERE k = ? AND c IN ({})", vec!["?"; rows_per_write].join(", "));
+        let numbers: Vec<[u8; 4]> = (0..count as u32).map(u32::to_be_bytes).collect();
+        for partition in 0..partitions {
+            let key = long_key(partition);
+            for rows in numbers.chunks(rows_per_write) {
+                let rows = rows.iter().cycle().take(rows_per_write).map(|number| &number[..]);
+                self.client
+                    .query_bound(&update, &[value, &key].into_iter().chain(rows).collect::<Vec<_>>(), One)
+                    .unwrap();
+            }
+        }
+        self.assert_is_within_limit("the writes");
+    }
+
+    fn compact(&mut self) {
+        admin_ok(self.cluster.address(0), &["compact"]);
+        self.assert_is_within_limit("the compaction");
+    }
+
+    /// Adds a second small node, which gets all rows by streaming.
+    fn add_replica(&mut self) {
+        self.run("ALTER KEYSPACE ks WITH replication = {'class': 'SimpleStrategy', 'replication_factor': 2}", &[]);
+        self.cgroups.extend(MemoryCgroup::create(LIMIT_MIB));
+        self.cluster.add_prepared(prepare(&self.cluster, self.cgroups.get(1)));
+        self.assert_is_within_limit("streaming");
+    }
+
+    fn assert_is_within_limit(&self, after: &str) {
+        for (index, node) in self.cluster.nodes().iter().enumerate() {
+            let status = std::fs::read_to_string(format!("/proc/{}/status", node.pid().unwrap())).unwrap();
+            let peak = status.lines().find_map(|line| line.strip_prefix("VmHWM:")).expect("a node that still runs");
+            let peak_mib = peak.split_whitespace().next().unwrap().parse::<u64>().unwrap() >> 10;
+            let cgroup_mib = self.cgroups.get(index).and_then(MemoryCgroup::peak_mib);
+            let in_cgroup = cgroup_mib.map(|mib| format!(" (cgroup with page cache: {mib} MiB)")).unwrap_or_default();
+            println!("node {index}: {peak_mib} MiB{in_cgroup} after {after:.80}");
+            assert!(peak_mib < LIMIT_MIB, "node {index}: {peak_mib} MiB after {after:.80}");
+        }
     }
 
     /// Kills the node, so that it has to replay its commit log, and counts the rows of a query.
@@ -142,4 +200,46 @@ fn many_columns_with_large_values_and_indexes() {
     node.run(&insert, &values);
     assert_eq!(node.run("SELECT * FROM ks.t WHERE v0 = ?", &[&value]).len(), 1);
     assert_eq!(node.count_after_restart("SELECT n FROM ks.t"), 1);
+}
+
+#[test]
+fn many_rows_under_a_long_partition_key() {
+    let (mut node, rows) = (SmallNode::start("memory-partition", LONG_KEY_TABLE), scaled(15_000, 60_000));
+    node.fill_long_partitions(1, rows, b"v");
+    node.compact();
+    assert_eq!(node.run("SELECT v FROM ks.t WHERE k = ? AND c = 7777", &[&long_key(0)]).len(), 1);
+    assert_eq!(node.run("SELECT c FROM ks.t WHERE k = ? ORDER BY c DESC", &[&long_key(0)]).len(), rows);
+    node.add_replica();
+    assert_eq!(node.count_after_restart("SELECT c FROM ks.t"), rows);
+}
+
+#[test]
+fn many_small_partitions_with_long_keys() {
+    let (mut node, partitions) = (SmallNode::start("memory-partitions", LONG_KEY_TABLE), scaled(2_000, 10_000));
+    node.fill_long_partitions(partitions as u32, 4, b"v");
+    node.compact();
+    assert_eq!(node.count_after_restart("SELECT c FROM ks.t LIMIT 100"), 100);
+}
+
+/// `.ci/summary` names this test, because it may be skipped.
+#[test]
+fn a_node_without_memory_limit_stays_within_its_container() {
+    let cgroup = match MemoryCgroup::create(LIMIT_MIB) {
+        Ok(cgroup) => cgroup,
+        Err(reason) => return skip("memory-container", &format!("no memory cgroup can be created: {reason}")),
+    };
+    let without_setting = |node: &mut Node| node.remove_environment("STARLING_MEMORY_LIMIT");
+    let mut node = SmallNode::start_in(Some(cgroup), "memory-container", LONG_KEY_TABLE, without_setting);
+    let log = std::fs::read_to_string(&node.cluster.node(0).stderr_path).unwrap();
+    assert!(log.contains("the container's memory limit is 512MiB, and the block cache has 192MiB"), "{log}");
+    // More data than memory, so that reading all of it fills the caches.
+    let rows = scaled(600, 6_000);
+    node.fill_long_partitions(1, rows, &letters(1 << 20));
+    node.compact();
+    for row in 0..rows as u32 {
+        let select = "SELECT v FROM ks.t WHERE k = ? AND c = ?";
+        assert_eq!(node.client.query_bound(select, &[&long_key(0), &row.to_be_bytes()], One).unwrap().len(), 1);
+    }
+    node.assert_is_within_limit("the reads");
+    assert_eq!(node.count_after_restart("SELECT c FROM ks.t LIMIT 10"), 10);
 }

@@ -21,10 +21,17 @@ pub const LAYERS: &[Layer] = &[
     Layer { package: "starling-ring", may_use: &[], never: IMPURE_CRATES },
     Layer { package: "starling-cql-lite", may_use: &["starling-ring"], never: IMPURE_CRATES },
     Layer { package: "starling-encryption", may_use: &[], never: &["tokio", "quinn", "axum", "rand"] },
+    Layer { package: "starling-file-index", may_use: &[], never: &["tokio", "quinn", "axum", "rand"] },
     Layer { package: "starling-rate-limiter", may_use: &[], never: &["tokio", "quinn", "axum", "rand"] },
     Layer {
         package: "starling-storage",
-        may_use: &["starling-encryption", "starling-planted", "starling-rate-limiter", "starling-ring"],
+        may_use: &[
+            "starling-encryption",
+            "starling-file-index",
+            "starling-planted",
+            "starling-rate-limiter",
+            "starling-ring",
+        ],
         never: &["tokio", "quinn", "axum", "rand"],
     },
     Layer {
@@ -285,6 +292,7 @@ pub const FORBIDDEN_WORDS: &[(&str, &str)] = &[
 /// Files with unsafe code, and the decision that allows it.
 pub const UNSAFE: &[(&str, &str)] = &[
     ("storage/encryption/src/environment.rs", "docs/decisions/0007-encryption-at-rest.md"),
+    ("storage/file_index/src/lib.rs", "docs/decisions/0014-data-files.md"),
     ("storage/rate_limiter/src/lib.rs", "docs/decisions/0008-rate-limiter.md"),
     ("node/time_slice/src/linux.rs", "docs/decisions/0009-time-slices.md"),
 ];

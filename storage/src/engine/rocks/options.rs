@@ -125,6 +125,7 @@ fn complete(mut options: Options, space: Space, settings: &RocksSettings, cache:
         options.set_memtable_prefix_bloom_ratio(MEMTABLE_BLOOM_RATIO);
     }
     options.set_block_based_table_factory(&blocks);
+    starling_file_index::limit_index(&mut options);
     options.set_compression_type(DBCompressionType::Lz4);
     options.set_write_buffer_size(memtable_bytes(space, settings));
     options.set_max_write_buffer_number(3);
