@@ -3,10 +3,14 @@
 use std::ffi::OsString;
 use std::path::PathBuf;
 
-use anyhow::Result;
+use anyhow::{Context, Result};
 use clap::builder::{OsStringValueParser, TypedValueParser};
 use clap::{Arg, ArgAction, ArgMatches, Args, Command, FromArgMatches, value_parser};
 use starling_node::settings::{Flags, Setting, Settings};
+
+/// Below this `memory_limit`, a node has no room for the freed memory that jemalloc keeps for reuse. With large values, that
+/// memory reaches 200 MiB.
+const TIGHT_MEMORY_BYTES: u64 = 1 << 30;
 
 /// Arguments of `starling node`.
 pub struct NodeArguments {
@@ -18,6 +22,9 @@ impl NodeArguments {
     /// Runs the node until it is stopped.
     pub fn run(&self) -> Result<()> {
         let (settings, ignored) = Settings::load_with_ignored(self.config.as_deref(), &self.flags)?;
+        if settings.memory_limit.is_some_and(|limit| limit.bytes < TIGHT_MEMORY_BYTES) {
+            starling_allocator::return_freed_memory_soon().context("cannot configure jemalloc")?;
+        }
         starling_node::server::run_node_ignoring(settings, &ignored)
     }
 }

@@ -144,6 +144,7 @@ pub const LAYERS: &[Layer] = &[
         never: &[],
     },
     Layer { package: "starling-time-slice", may_use: &[], never: IMPURE_CRATES },
+    Layer { package: "starling-allocator", may_use: &[], never: IMPURE_CRATES },
     Layer { package: "starling-cql-quic", may_use: &[], never: &["axum"] },
     Layer { package: "starling-driver-macros", may_use: &[], never: IMPURE_CRATES },
     Layer {
@@ -221,6 +222,7 @@ pub const LAYERS: &[Layer] = &[
             "starling-driver",
             "starling-shell",
             "starling-bench",
+            "starling-allocator",
         ],
         never: &[],
     },
@@ -294,6 +296,7 @@ pub const UNSAFE: &[(&str, &str)] = &[
     ("storage/encryption/src/environment.rs", "docs/decisions/0007-encryption-at-rest.md"),
     ("storage/file_index/src/lib.rs", "docs/decisions/0014-data-files.md"),
     ("storage/rate_limiter/src/lib.rs", "docs/decisions/0008-rate-limiter.md"),
+    ("node/allocator/src/lib.rs", "docs/decisions/0002-dependencies.md"),
     ("node/time_slice/src/linux.rs", "docs/decisions/0009-time-slices.md"),
 ];
 
