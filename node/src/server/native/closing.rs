@@ -9,15 +9,18 @@
 //!
 //! Drivers differ in which refusal they retry for a request that is not idempotent; see [`LastRequests`].
 
+use std::collections::HashSet;
 use std::future::ready;
+use std::net::IpAddr;
 use std::pin::pin;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use bytes::BytesMut;
+use bytes::{Bytes, BytesMut};
+use parking_lot::Mutex;
 use starling_assembly::client::ClientEvent;
 use starling_cql_lite::protocol::error::CqlError;
-use starling_cql_lite::protocol::request::Request;
+use starling_cql_lite::protocol::request::{BatchQuery, Request};
 use starling_cql_lite::protocol::response::{ResponseHead, write_error};
 use starling_ring::ConsistencyLevel;
 use tokio::io::AsyncRead;
@@ -41,6 +44,12 @@ const LINGER: Duration = Duration::from_secs(1);
 /// Time limit for closing a group of connections: more than `DELAY_MAX` and `LINGER` together.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(3);
 
+/// The stream id of the close notice.
+const CLOSE_NOTICE_STREAM: i16 = -1;
+/// gocql never uses this stream id. After an error with it, gocql closes the connection without another read from the socket,
+/// and passes the error to the requests that have no response.
+const GOCQL_CLOSE_STREAM: i16 = 0;
+
 const REFUSAL: &str = "This node is being stopped or drained and accepts no more requests; nothing was done";
 
 /// How a connection treats requests that arrive after the server has closed.
@@ -48,8 +57,11 @@ const REFUSAL: &str = "This node is being stopped or drained and accepts no more
 pub(super) enum LastRequests {
     /// They are refused with IS_BOOTSTRAPPING, after which most drivers try another node.
     Refuse,
-    /// They are refused with UNAVAILABLE. That is the only refusal after which the Node.js driver retries every request.
-    RefuseAsUnavailable,
+    /// As `Refuse`, but the connection [ends with UNPREPARED](Reader::ends_with_unprepared).
+    RefuseForJava,
+    /// They are refused with UNAVAILABLE, because the Node.js driver retries only idempotent requests after IS_BOOTSTRAPPING. The
+    /// connection [ends with UNPREPARED](Reader::ends_with_unprepared).
+    RefuseForNodeJs,
     /// They are executed, and their responses arrive together with the end of the connection. gocql retries only idempotent
     /// requests. For other drivers a refusal is safer: during the retry, the driver notices that the connection has ended.
     Execute,
@@ -59,29 +71,43 @@ impl LastRequests {
     /// Chooses by the option DRIVER_NAME of STARTUP.
     pub(super) fn for_driver(name: &str) -> Self {
         match name.to_ascii_lowercase() {
-            name if name.contains("node.js") => LastRequests::RefuseAsUnavailable,
+            name if name.contains("java driver") => LastRequests::RefuseForJava,
+            name if name.contains("node.js") => LastRequests::RefuseForNodeJs,
             name if name.contains("gocql") => LastRequests::Execute,
             _ => LastRequests::Refuse,
         }
     }
+}
 
-    pub(super) fn refuses(self, request: &Request<'_>) -> bool {
-        match self {
-            LastRequests::Refuse => requests::is_for_node(request),
-            // The Node.js driver does not retry a PREPARE that was refused.
-            LastRequests::RefuseAsUnavailable => {
-                requests::is_for_node(request) && !matches!(request, Request::Prepare { .. })
-            }
-            LastRequests::Execute => false,
+/// The client addresses with an odd number of gocql connections that have begun to close.
+#[derive(Default)]
+pub(super) struct GocqlTurns(Mutex<HashSet<Option<IpAddr>>>);
+
+impl GocqlTurns {
+    /// The time for which a connection collects requests before it closes.
+    ///
+    /// gocql has two connections to a node. The last responses on one connection let the application send again, so the other
+    /// connection must stay open until the application waits again. STARTUP does not tell which connections belong together, so
+    /// the connections from one address alternate between two delays.
+    fn next_delay(&self, address: Option<IpAddr>) -> Duration {
+        let mut addresses = self.0.lock();
+        if addresses.remove(&address) {
+            return DELAY_MAX;
         }
+        addresses.insert(address);
+        DELAY_MAX / 2
     }
+}
 
-    pub(super) fn refusal(self) -> CqlError {
-        let (message, consistency) = (REFUSAL.into(), ConsistencyLevel::One);
-        match self {
-            LastRequests::RefuseAsUnavailable => CqlError::Unavailable { message, consistency, required: 1, alive: 0 },
-            LastRequests::Refuse | LastRequests::Execute => CqlError::IsBootstrapping(message),
-        }
+/// The id of the first prepared statement of a request.
+fn prepared_id<'a>(request: &Request<'a>) -> Option<&'a [u8]> {
+    match request {
+        Request::Execute { id, .. } => Some(id),
+        Request::Batch(batch) => batch.statements.iter().find_map(|statement| match statement.query {
+            BatchQuery::Prepared(id) => Some(id),
+            BatchQuery::Text(_) => None,
+        }),
+        _ => None,
     }
 }
 
@@ -135,8 +161,45 @@ impl Reader {
             _ if self.is_registered => ServerState::Closed,
             // The server stays in this state until no request is in flight.
             LastRequests::Execute => ServerState::Draining,
-            LastRequests::Refuse | LastRequests::RefuseAsUnavailable => ServerState::Closing,
+            _ => ServerState::Closing,
         }
+    }
+
+    /// Whether a request is refused because the server has closed.
+    pub(super) fn refuses(&self, request: &Request<'_>) -> bool {
+        let is_exempt = match self.last_requests {
+            LastRequests::Execute => true,
+            // The Node.js driver does not retry a PREPARE that was refused.
+            LastRequests::RefuseForNodeJs => matches!(request, Request::Prepare { .. }) && !self.is_ending,
+            LastRequests::Refuse | LastRequests::RefuseForJava => false,
+        };
+        !is_exempt && requests::is_for_node(request) && self.server.is_closed()
+    }
+
+    /// The response to a request that is refused; `None` if the request gets no response.
+    pub(super) fn refusal(&self, request: &Request<'_>) -> Option<CqlError> {
+        let (message, consistency) = (REFUSAL.into(), ConsistencyLevel::One);
+        if self.ends_with_unprepared() {
+            if matches!(request, Request::Prepare { .. }) {
+                return None;
+            }
+            if let Some(id) = prepared_id(request) {
+                return Some(CqlError::Unprepared { message, id: Bytes::copy_from_slice(id) });
+            }
+        }
+        Some(match self.last_requests {
+            LastRequests::RefuseForNodeJs => CqlError::Unavailable { message, consistency, required: 1, alive: 0 },
+            _ => CqlError::IsBootstrapping(message),
+        })
+    }
+
+    /// Whether requests with a prepared statement are now refused with UNPREPARED, and a PREPARE gets no response.
+    ///
+    /// After any other refusal, the retry may succeed before the driver has noticed the end of this connection. The application's
+    /// next request may then be sent here, and fail. After UNPREPARED, the Java and Node.js drivers send a PREPARE on this
+    /// connection, and try another node only when that PREPARE fails with the connection.
+    fn ends_with_unprepared(&self) -> bool {
+        self.is_ending && matches!(self.last_requests, LastRequests::RefuseForJava | LastRequests::RefuseForNodeJs)
     }
 
     /// Answers every request that has arrived, and ends the connection.
@@ -147,18 +210,16 @@ impl Reader {
     ) -> Result<(), Close> {
         self.drain_backlog().await?;
         self.connection.wait_until_idle().await;
-        if let Some(version) = self.version.filter(|_| self.wants_close_notice) {
-            self.connection
-                .append(|out| write_error(out, &ResponseHead::new(version, -1), &LastRequests::Refuse.refusal()));
+        if self.wants_close_notice {
+            self.refuse_unanswered_requests(CLOSE_NOTICE_STREAM);
+        } else if self.last_requests == LastRequests::Execute {
+            let delay = self.server.gocql_turns.next_delay(self.connection.peer.address);
+            let _ = timeout(delay, read_until_quiet(stream, buffer, delay)).await;
+            self.execute_last_requests(stream, buffer).await?;
+            self.refuse_unanswered_requests(GOCQL_CLOSE_STREAM);
         } else {
-            let executes = self.last_requests == LastRequests::Execute;
-            // gocql has two connections to a node. If one closed earlier, the other would get its load and not fall quiet.
-            let quiet = if executes { DELAY_MAX } else { QUIET };
-            let _ = timeout(DELAY_MAX, read_until_quiet(stream, buffer, quiet)).await;
-            if executes {
-                self.execute_last_requests(stream, buffer).await?;
-                self.last_requests = LastRequests::Refuse;
-            }
+            let _ = timeout(DELAY_MAX, read_until_quiet(stream, buffer, QUIET)).await;
+            self.is_ending = true;
             self.answer_last_requests(stream, buffer).await?;
         }
         // Frees the buffer while the connection lingers.
@@ -167,6 +228,14 @@ impl Reader {
         // Closing a socket with unread bytes resets the connection, and the client may then lose the last responses.
         let _ = timeout(LINGER, tokio::io::copy(stream, &mut tokio::io::sink())).await;
         Ok(())
+    }
+
+    /// Sends an error that refuses every request without a response. No request may be in flight or start afterwards.
+    fn refuse_unanswered_requests(&self, stream: i16) {
+        if let Some(version) = self.version {
+            let refusal = CqlError::IsBootstrapping(REFUSAL.into());
+            self.connection.append(|out| write_error(out, &ResponseHead::new(version, stream), &refusal));
+        }
     }
 
     /// Executes the last requests. Their responses are held back, because each response lets the client send again.

@@ -168,6 +168,7 @@ pub struct NativeServer {
     pub(super) state: watch::Sender<ServerState>,
     /// Whether the server will never open again. It is set before the change of `state` that announces it.
     is_closed_for_good: AtomicBool,
+    gocql_turns: closing::GocqlTurns,
     pub(super) passwords: Arc<Passwords>,
     logins: LoginRuntime,
     pub(super) authenticator: Authenticator,
@@ -214,6 +215,7 @@ impl NativeServer {
             large_requests: Arc::new(Semaphore::new(large_requests_max())),
             state: watch::Sender::new(ServerState::Open),
             is_closed_for_good: AtomicBool::new(false),
+            gocql_turns: closing::GocqlTurns::default(),
             figures: NativeMetrics::default(),
             clients: clients::Clients::default(),
             spread_queue: spread::SpreadQueue::default(),

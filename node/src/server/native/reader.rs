@@ -67,6 +67,8 @@ pub(super) struct Reader {
     throws_on_overload: bool,
     pub(super) wants_close_notice: bool,
     pub(super) last_requests: LastRequests,
+    /// Whether the connection ends as soon as the received requests are refused.
+    pub(super) is_ending: bool,
     /// Whether the client has registered for events.
     pub(super) is_registered: bool,
     state: watch::Receiver<ServerState>,
@@ -104,6 +106,7 @@ impl Reader {
             throws_on_overload: false,
             wants_close_notice: false,
             last_requests: LastRequests::Refuse,
+            is_ending: false,
             is_registered: false,
             state: server.state.subscribe(),
             broken: connection.watch_broken(),
@@ -417,8 +420,10 @@ impl Reader {
         };
         let is_traced = frame.tracing;
         let outcome = match frame.request {
-            request if self.last_requests.refuses(&request) && self.server.is_closed() => {
-                self.connection.append(|out| write_error(out, &head, &self.last_requests.refusal()));
+            request if self.refuses(&request) => {
+                if let Some(refusal) = self.refusal(&request) {
+                    self.connection.append(|out| write_error(out, &head, &refusal));
+                }
                 Ok(())
             }
             Request::AuthResponse(token) if self.awaits_login => {

@@ -1,14 +1,18 @@
 //! The last frames that the clients of a drained node receive.
 
+use std::time::Duration;
+
 use starling_assembly::NodeConfig;
 use starling_cql_lite::protocol::client::Response;
 use starling_cql_lite::protocol::error::CqlError;
 use starling_cql_lite::protocol::event::Event;
-use starling_cql_lite::protocol::request::Request;
+use starling_cql_lite::protocol::request::{QueryParameters, Request};
+use starling_ring::ConsistencyLevel;
 use tokio::io::AsyncReadExt;
 
 use super::fixture::{Client, TestNode, query, serve};
 use crate::server::lifecycle::drain::drain;
+use crate::server::native::ServerState;
 
 #[tokio::test]
 async fn clients_get_a_refusal_or_the_close_notice_and_then_the_event() {
@@ -46,10 +50,44 @@ async fn the_nodejs_driver_is_refused_with_unavailable() {
 }
 
 #[tokio::test]
+async fn the_last_prepared_requests_of_java_and_nodejs_are_refused_with_unprepared() {
+    for name in ["Apache Cassandra Java Driver", "Apache Cassandra Node.js Driver"] {
+        let served = serve(NodeConfig::default()).await;
+        let mut client = driver(&served, name).await;
+        let prepare = Request::Prepare { query: "INSERT INTO ks.t (k, v) VALUES (1, 0x01)", keyspace: None };
+        let Response::Prepared(prepared) = client.ask(&prepare).await else { panic!("the statement is valid") };
+        served.server.state.send_replace(ServerState::Closing);
+        // Lets the connection begin to close.
+        tokio::time::sleep(Duration::from_millis(10)).await;
+        // This request gets no response.
+        client.send(&prepare).await;
+        let parameters = QueryParameters::new(ConsistencyLevel::One);
+        let refusal = client.ask(&Request::Execute { id: &prepared.id, result_metadata_id: &[], parameters }).await;
+        let Response::Error(CqlError::Unprepared { id, .. }) = refusal else { panic!("{name}: {refusal:?}") };
+        assert_eq!(id, prepared.id);
+        assert_eq!(client.stream.read(&mut [0]).await.expect("an orderly end"), 0);
+    }
+}
+
+#[tokio::test]
+async fn the_two_connections_of_gocql_close_at_different_times() {
+    let served = serve(NodeConfig::default()).await;
+    let (mut first, mut second) = (driver(&served, "gocql").await, driver(&served, "gocql").await);
+    served.server.close();
+    let remaining = tokio::select! {
+        _ = first.frame() => &mut second,
+        _ = second.frame() => &mut first,
+    };
+    assert_eq!(remaining.ask(&query("INSERT INTO ks.t (k, v) VALUES (1, 0x01)")).await, Response::Void);
+}
+
+#[tokio::test]
 async fn the_last_requests_of_gocql_are_executed() {
     let served = serve(NodeConfig::default()).await;
     let mut client = driver(&served, "github.com/apache/cassandra-gocql-driver").await;
     served.server.close();
     assert_eq!(client.ask(&query("INSERT INTO ks.t (k, v) VALUES (1, 0x01)")).await, Response::Void);
+    let (header, last) = client.frame().await;
+    assert!(matches!((header.stream, last.response), (0, Response::Error(CqlError::IsBootstrapping(_)))));
     assert_eq!(client.stream.read(&mut [0]).await.expect("an orderly end"), 0);
 }
