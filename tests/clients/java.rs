@@ -8,8 +8,12 @@ use super::run::{Client, carry_out};
 
 pub const JAVA: Client = Client { name: "java", variable: "TEST_CLIENTS_JAVA", command: run_script };
 
-/// The runner is compiled at set-up. The options make a virtual machine start quickly that runs for seconds only.
 fn run_script(folder: &OsStr) -> Command {
+    run_class(folder, "RunScript")
+}
+
+/// The classes are compiled at set-up. The options make a virtual machine start quickly that runs for seconds only.
+pub fn run_class(folder: &OsStr, class: &str) -> Command {
     let folder = Path::new(folder);
     let classes = format!("{}:{}", folder.join("classes").display(), folder.join("lib/*").display());
     let mut command = Command::new("java");
@@ -17,7 +21,7 @@ fn run_script(folder: &OsStr) -> Command {
         "-Dorg.slf4j.simpleLogger.defaultLogLevel=warn",
         "-cp",
         &classes,
-        "RunScript",
+        class,
     ]);
     command
 }

@@ -14,3 +14,4 @@ mod report;
 mod run;
 mod rust;
 mod script;
+mod stops;

@@ -126,7 +126,11 @@ func carryOutScript() error {
 }
 
 func main() {
-	if err := carryOutScript(); err != nil {
+	run := carryOutScript
+	if len(os.Args) > 1 && os.Args[1] == "append" {
+		run = appendUntilStopped
+	}
+	if err := run(); err != nil {
 		fmt.Fprintln(os.Stderr, err)
 		os.Exit(1)
 	}

@@ -12,13 +12,18 @@ final class Connection {
 
   private Connection() {}
 
-  /** Where the server does not speak the version or has not the compression, the driver refuses to connect. */
   static CqlSession open() {
+    return open("DefaultLoadBalancingPolicy");
+  }
+
+  /** Where the server does not speak the version or has not the compression, the driver refuses to connect. */
+  static CqlSession open(String loadBalancingPolicy) {
     Duration patient = Duration.ofSeconds(60);
     DriverConfigLoader config =
         DriverConfigLoader.programmaticBuilder()
             .withString(DefaultDriverOption.PROTOCOL_VERSION, "V" + System.getenv("TEST_PROTOCOL_VERSION"))
             .withString(DefaultDriverOption.PROTOCOL_COMPRESSION, System.getenv("TEST_COMPRESSION"))
+            .withString(DefaultDriverOption.LOAD_BALANCING_POLICY_CLASS, loadBalancingPolicy)
             .withString(DefaultDriverOption.REQUEST_CONSISTENCY, "QUORUM")
             .withDuration(DefaultDriverOption.REQUEST_TIMEOUT, patient)
             .withDuration(DefaultDriverOption.CONNECTION_CONNECT_TIMEOUT, patient)

@@ -27,7 +27,7 @@ function sslOptions() {
   return ca && { ca, cert: read('TEST_TLS_CERTIFICATE'), key: read('TEST_TLS_PRIVATE_KEY'), rejectUnauthorized: true };
 }
 
-async function connect() {
+async function connect(Policy = ToldRoutingKey) {
   const version = Number(process.env.TEST_PROTOCOL_VERSION);
   const compression = process.env.TEST_COMPRESSION ?? 'none';
   if (compression !== 'none') {
@@ -41,7 +41,7 @@ async function connect() {
     credentials: username && { username, password: process.env.TEST_PASSWORD },
     sslOptions: sslOptions(),
     policies: {
-      loadBalancing: new ToldRoutingKey(new policies.loadBalancing.DCAwareRoundRobinPolicy('datacenter1')),
+      loadBalancing: new Policy(new policies.loadBalancing.DCAwareRoundRobinPolicy('datacenter1')),
     },
     queryOptions: { consistency: types.consistencies.quorum },
     socketOptions: { readTimeout: 60_000, connectTimeout: 30_000 },
