@@ -169,7 +169,7 @@ impl<T> Committer<T> {
 }
 
 /// Approximate size of a mutation in memory, in bytes.
-fn size_bytes(mutation: &Mutation) -> usize {
+pub fn size_bytes(mutation: &Mutation) -> usize {
     let Partition { key, range_tombstones, static_row, rows, .. } = &mutation.partition;
     let row = |row: &Row| -> usize {
         let cells = row.columns.iter().flat_map(|column| &column.cells);

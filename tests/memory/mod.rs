@@ -4,7 +4,8 @@
 //! The node runs in a cgroup with that limit if the machine allows it. The tests always check the node's peak resident memory.
 
 use starling_cql_lite::protocol::CqlError;
-use starling_ring::ConsistencyLevel::One;
+use starling_cql_lite::protocol::error::WriteType;
+use starling_ring::ConsistencyLevel::{All, One};
 
 use crate::harness::cgroup::MemoryCgroup;
 use crate::harness::{Cluster, Node, STREAMING_GUARD, admin_ok, skip, wait_at_most};
@@ -106,16 +107,31 @@ impl SmallNode {
         self.assert_is_within_limit("the writes");
     }
 
+    /// Fills the caches and the memtable with the rows of another table.
+    fn fill_caches(&mut self) {
+        self.run("CREATE TABLE ks.filler (k int PRIMARY KEY, v blob)", &[]);
+        let (keys, value) = (|| (0..2_000_u32).map(u32::to_be_bytes), letters(64 << 10));
+        for key in keys() {
+            self.client.query_bound("INSERT INTO ks.filler (k, v) VALUES (?, ?)", &[&key, &value], One).unwrap();
+        }
+        for key in keys().flat_map(|key| [key, key]) {
+            self.client.query_bound("SELECT v FROM ks.filler WHERE k = ?", &[&key], One).unwrap();
+        }
+        self.assert_is_within_limit("the caches were filled");
+    }
+
     fn compact(&mut self) {
         admin_ok(self.cluster.address(0), &["compact"]);
         self.assert_is_within_limit("the compaction");
     }
 
-    /// Adds a second small node, which gets all rows by streaming.
+    /// Adds another small node, which gets all rows by streaming.
     fn add_replica(&mut self) {
-        self.run("ALTER KEYSPACE ks WITH replication = {'class': 'SimpleStrategy', 'replication_factor': 2}", &[]);
+        let nodes = self.cluster.nodes().len();
+        let replication = format!("{{'class': 'SimpleStrategy', 'replication_factor': {}}}", nodes + 1);
+        self.run(&format!("ALTER KEYSPACE ks WITH replication = {replication}"), &[]);
         self.cgroups.extend(MemoryCgroup::create(LIMIT_MIB));
-        self.cluster.add_prepared(prepare(&self.cluster, self.cgroups.get(1)));
+        self.cluster.add_prepared(prepare(&self.cluster, self.cgroups.get(nodes)));
         self.assert_is_within_limit("streaming");
     }
 
@@ -167,7 +183,10 @@ fn many_cells_with_several_indexes() {
     for target in ["keys", "values", "entries"] {
         node.run(&format!("CREATE INDEX ON ks.t ({target}(m))"), &[]);
     }
+    node.fill_caches();
     node.run("INSERT INTO ks.t (k, m) VALUES (1, ?)", &[&numbers(scaled(100_000, 500_000), 2)]);
+    node.run("SELECT JSON * FROM ks.t WHERE m[99999] = 99999", &[]);
+    node.run("UPDATE ks.t SET m[1] = 2 WHERE k = 1 IF m[1] = 1", &[]);
     assert_eq!(node.count_after_restart("SELECT k FROM ks.t WHERE m[99999] = 99999"), 1);
 }
 
@@ -182,6 +201,8 @@ fn long_keys_and_large_values_with_many_rows() {
     node.refuse(rows, &[&large, b"k", b"c", &numbers(63, 1)], "maximum size of 16777216");
     let partitions = "UPDATE ks.t SET v = ? WHERE k = ? AND l IN ? AND c = 0x00 AND d = 0";
     node.refuse(partitions, &[&large, b"k", &many], "64 MiB of values");
+    node.refuse(partitions, &[&letters(6_700), b"k", &many], "commit queue, which holds 64 MiB");
+    node.fill_caches();
     node.run(partitions, &[&large, b"k", &numbers(63, 1)]);
     // Zeros take twice the space in a stored key.
     node.run(rows, &[b"v", &vec![0; 65_000], b"c", &numbers(250, 1)]);
@@ -200,6 +221,46 @@ fn many_columns_with_large_values_and_indexes() {
     node.run(&insert, &values);
     assert_eq!(node.run("SELECT * FROM ks.t WHERE v0 = ?", &[&value]).len(), 1);
     assert_eq!(node.count_after_restart("SELECT n FROM ks.t"), 1);
+}
+
+#[test]
+fn conditions_on_many_large_rows() {
+    let mut node = SmallNode::start("memory-conditions", "k int, c int, v blob, PRIMARY KEY (k, c)");
+    let (rows, large) = (scaled(20, 300), letters(1 << 20));
+    (0..rows).for_each(|c| _ = node.run(&format!("INSERT INTO ks.t (k, c, v) VALUES (0, {c}, ?)"), &[&large]));
+    let batch = |rows: usize| {
+        let inserts: String =
+            (0..rows).map(|c| format!("INSERT INTO ks.t (k, c) VALUES (0, {c}) IF NOT EXISTS;")).collect();
+        format!("BEGIN BATCH {inserts} APPLY BATCH")
+    };
+    node.refuse(&batch(rows), &[], "rows of more than 16777216 bytes");
+    assert_eq!(node.run(&batch(16), &[]).len(), 16);
+    assert_eq!(node.count_after_restart("SELECT c FROM ks.t"), rows);
+}
+
+#[test]
+fn many_elements_that_take_few_bytes() {
+    let mut node = SmallNode::start("memory-elements", "k int PRIMARY KEY, l list<int>");
+    let empty_elements = [&3_900_000_u32.to_be_bytes()[..], &vec![0; 4 * 3_900_000]].concat();
+    node.refuse("UPDATE ks.t SET l = ? WHERE k = 0", &[&empty_elements], "500000 columns and elements");
+}
+
+#[test]
+fn large_conditional_writes_with_request_ids_at_all() {
+    let mut node = SmallNode::start("memory-request-ids", "k int PRIMARY KEY, v blob");
+    (0..2).for_each(|_| node.add_replica());
+    let (large, insert) = (letters(15 << 20), "INSERT INTO ks.t (k, v) VALUES (?, ?) IF NOT EXISTS");
+    for id in 0..scaled(2, 8) as u32 {
+        node.client.set_request_id(id.into());
+        let outcome = node.client.query_bound(insert, &[&id.to_be_bytes(), &large], All);
+        // If a busy machine makes the coordinator repeat its round, the write is decided but has an unknown level.
+        let is_decided = matches!(
+            &outcome,
+            Ok(_) | Err(Failure::Error(CqlError::WriteTimeout { write_type: WriteType::Simple, .. }))
+        );
+        assert!(is_decided, "{outcome:?}");
+        node.assert_is_within_limit(insert);
+    }
 }
 
 #[test]
@@ -231,7 +292,7 @@ fn a_node_without_memory_limit_stays_within_its_container() {
     let without_setting = |node: &mut Node| node.remove_environment("STARLING_MEMORY_LIMIT");
     let mut node = SmallNode::start_in(Some(cgroup), "memory-container", LONG_KEY_TABLE, without_setting);
     let log = std::fs::read_to_string(&node.cluster.node(0).stderr_path).unwrap();
-    assert!(log.contains("the container's memory limit is 512MiB, and the block cache has 192MiB"), "{log}");
+    assert!(log.contains("the container's memory limit is 512MiB, and the block cache has 96MiB"), "{log}");
     // More data than memory, so that reading all of it fills the caches.
     let rows = scaled(600, 6_000);
     node.fill_long_partitions(1, rows, &letters(1 << 20));

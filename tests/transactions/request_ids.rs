@@ -1,11 +1,12 @@
 //! A retry with a request id returns the first outcome, through any node.
 
+use starling_cql_lite::protocol::error::WriteType;
 use starling_driver::{CqlError, DriverError, QueryOptions, RequestId, Session, SessionOptions};
-use starling_ring::ConsistencyLevel::{Quorum, Serial};
+use starling_ring::ConsistencyLevel::{All, Quorum, Serial};
 
 use super::{numbers, repeat_until_answered, three_nodes, wait_until_all_are_up};
-use crate::harness::{Cluster, HANG_GUARD};
-use crate::log::client::{Cells, Client};
+use crate::harness::{Cluster, HANG_GUARD, wait_until};
+use crate::log::client::{Cells, Client, Failure};
 
 const TABLES: [&str; 2] = ["owners (k bigint PRIMARY KEY, v bigint)", "totals (k bigint PRIMARY KEY, total counter)"];
 const INCREMENT: &str = "UPDATE ks.totals SET total = total + 1 WHERE k = 1";
@@ -106,4 +107,22 @@ async fn a_request_without_a_quorum_can_be_repeated_once_the_quorum_is_back() {
         session.with_request_id(id).query(INCREMENT, &[], &patient).await.unwrap();
         assert_eq!(numbers(cluster.address(0), "SELECT total FROM ks.totals WHERE k = 1", Quorum), [[4]]);
     }
+}
+
+#[test]
+fn the_retry_of_a_large_write_at_all_says_that_it_is_decided() {
+    let cluster = three_nodes("request-ids-all", 3, &["t (k bigint PRIMARY KEY, v text)"]);
+    let mut client = Client::connect(cluster.address(0)).with_request_id(1);
+    let insert = "INSERT INTO ks.t (k, v) VALUES (1, ?) IF NOT EXISTS";
+    let large = vec![b'x'; 1_100_000];
+    wait_until("the write is decided, and a retry says so", || match client.query_bound(insert, &[&large], All) {
+        Ok(rows) => {
+            assert!(was_applied(&rows), "a retry does not run again");
+            false
+        }
+        Err(Failure::Error(CqlError::WriteTimeout { write_type, .. })) => write_type == WriteType::Simple,
+        Err(Failure::Error(error)) if (0x1000..0x2000).contains(&error.code()) => false,
+        Err(failure) => panic!("{failure:?}"),
+    });
+    assert_eq!(numbers(cluster.address(1), "SELECT k FROM ks.t WHERE k = 1", Serial), [[1]]);
 }

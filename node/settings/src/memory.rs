@@ -8,6 +8,8 @@ use super::units::{Size, gib, mib};
 
 /// A node with less would have no room for the largest requests.
 const LIMIT_MIN: Size = mib(512);
+/// Below this limit the caches get half their shares, because the largest statements take up to 250 MiB.
+const SMALL_MEMORY: Size = mib(768);
 /// From this much memory on, the default sizes use only a small part of it.
 const LARGE_MEMORY: Size = gib(4);
 
@@ -23,7 +25,8 @@ impl Settings {
         if !may_grow {
             self.memory_limit = Some(limit.max(LIMIT_MIN));
         }
-        let sixteenths = |count: u64| Size { bytes: limit.bytes / 16 * count }.max(mib(1));
+        let shared_bytes = if limit < SMALL_MEMORY { limit.bytes / 2 } else { limit.bytes };
+        let sixteenths = |count: u64| Size { bytes: shared_bytes / 16 * count }.max(mib(1));
         for (key, size, count) in [
             ("block_cache_size", &mut self.block_cache_size, 6),
             ("row_cache_size", &mut self.row_cache_size, 1),
@@ -118,11 +121,11 @@ mod tests {
             let (settings, _) = in_container(text, limit);
             [settings.block_cache_size, settings.row_cache_size, settings.memtable_size]
         };
-        assert_eq!(caches("", mib(512)), [mib(192), mib(32), mib(64)]);
-        assert_eq!(caches("", mib(256)), [mib(96), mib(16), mib(32)]);
+        assert_eq!(caches("", mib(512)), [mib(96), mib(16), mib(32)]);
+        assert_eq!(caches("", mib(256)), [mib(48), mib(8), mib(16)]);
         assert_eq!(caches("", gib(1)), [mib(256), mib(64), mib(128)]);
         assert_eq!(caches("", gib(32)), [mib(256), mib(128), mib(128)]);
-        assert_eq!(caches("block_cache_size: 256MiB", mib(512)), [mib(256), mib(32), mib(64)]);
+        assert_eq!(caches("block_cache_size: 256MiB", mib(512)), [mib(256), mib(16), mib(32)]);
         assert_eq!(caches("memory_limit: 1GiB", gib(2)), [mib(384), mib(64), mib(128)]);
     }
 
@@ -132,7 +135,7 @@ mod tests {
             let (settings, machine) = in_container(text, limit);
             [settings.warning_for(machine), settings.advice_for(machine)].map(Option::unwrap_or_default)
         };
-        assert_eq!(lines("", mib(512)), ["", "the container's memory limit is 512MiB, and the block cache has 192MiB"]);
+        assert_eq!(lines("", mib(512)), ["", "the container's memory limit is 512MiB, and the block cache has 96MiB"]);
         assert!(lines("", mib(256))[0].contains("is 256MiB, but a node needs at least 512MiB"));
         assert!(lines("memory_limit: 2GiB", gib(1))[0].contains("is 1GiB, but memory_limit is 2GiB"));
         assert!(lines("", gib(32))[1].contains("only 256MiB of 32GiB"));

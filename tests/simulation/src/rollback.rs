@@ -8,7 +8,7 @@ use crate::moved_ranges::MovedRanges;
 use crate::oracle;
 use crate::snapshots::Restorable;
 use crate::transactions::RolledBack;
-use crate::world::World;
+use crate::world::{Event, Phase, World};
 
 /// Time within which the cluster must recover, in microseconds.
 const RECOVERY_US: u64 = 180_000_000;
@@ -67,6 +67,9 @@ impl World {
         self.clients.clear();
         self.join_triggers.clear();
         (self.moved_ranges, self.wiretap, self.end_us) = (MovedRanges::default(), None, u64::MAX);
+        // No workload acts in this phase, and the operator accepts the clocks again if the snapshot has future timestamps.
+        self.phase = Phase::Convergence;
+        self.after(0, Event::AcceptClocks(None));
         for machine in &mut self.machines {
             (machine.has_left, machine.is_wiped) = (!machine.roll_back(snapshot), false);
         }

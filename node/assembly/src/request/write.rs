@@ -1,6 +1,6 @@
 //! Writes of clients: finds the replicas of each mutation, and checks the limits of batches.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use starling_catalog::schema::{Keyspace, Table};
 use starling_cluster::movements::RangeMovement;
@@ -10,6 +10,7 @@ use starling_planted::{Bug, is_planted};
 use starling_query::plan::{TableMutation, WriteOperation};
 use starling_ring::{ConsistencyLevel, HostId, ReplicationStrategy, Requirement, Token};
 use starling_settings::Settings;
+use starling_storage::committer::{self, CommitterLimits};
 
 use super::super::View;
 use super::super::context::Context;
@@ -112,10 +113,35 @@ pub(super) fn checked_legs(
     let legs = legs.collect::<Result<Vec<WriteLeg>, CqlError>>()?;
     let warnings =
         extent.map_or(Ok(Vec::new()), |extent| check_batch(&context.config.settings, &legs, write.kind, &extent))?;
+    if legs.len() > 1 {
+        check_queued_size(&legs)?;
+    }
     if !legs.is_empty() {
         call.count_arrival(context, locality(context.local, &legs));
     }
     Ok((legs, warnings))
+}
+
+/// Refuses mutations that do not fit into the commit queue of some replica together. That replica would take only some of them, also
+/// at each retry.
+fn check_queued_size(legs: &[WriteLeg]) -> Result<(), CqlError> {
+    let size = |leg: &WriteLeg| leg.mutation.as_ref().map_or(0, committer::size_bytes);
+    let max = CommitterLimits::default().bytes_max;
+    if legs.iter().map(size).sum::<usize>() <= max {
+        return Ok(());
+    }
+    let mut by_replica: BTreeMap<HostId, usize> = BTreeMap::new();
+    for leg in legs {
+        let size_bytes = size(leg);
+        leg.replicas.iter().for_each(|replica| *by_replica.entry(replica.host).or_default() += size_bytes);
+    }
+    match by_replica.into_values().max().filter(|size_bytes| *size_bytes > max) {
+        Some(size_bytes) => Err(CqlError::Invalid(format!(
+            "The write would take {size_bytes} bytes of a replica's commit queue, which holds {} MiB. Split the write",
+            max >> 20
+        ))),
+        None => Ok(()),
+    }
 }
 
 /// Refuses level ANY and the serial levels for a table of counters.

@@ -20,11 +20,9 @@ pub(super) fn spelled_out(type_name: &TypeName) -> TypeName {
         Kind::Custom(class) if class.contains("ReversedType") => return type_name.clone(),
         Kind::Custom(class) => {
             let class = class.replace("()", "");
-            let known = match class.strip_prefix("org.apache.cassandra.db.marshal.").unwrap_or(&class) {
-                // The class of timestamps before Cassandra 2.0.
-                "DateType" => Some(CqlType::Timestamp),
-                _ => CqlType::parse(&format!("'{class}'")).ok(),
-            };
+            // DateType was the class of timestamps before Cassandra 2.0.
+            let class = class.replace("DateType", "TimestampType").replace("SimpleTimestampType", "SimpleDateType");
+            let known = CqlType::parse(&format!("'{class}'")).ok();
             return known.and_then(|known| written(&known, type_name.position)).unwrap_or_else(|| type_name.clone());
         }
     };

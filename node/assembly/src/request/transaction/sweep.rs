@@ -115,7 +115,9 @@ impl Sweep {
             let Accepted { ballot, proposal, .. } = acceptor::decode(&partition).ok()?.accepted?;
             let proposal = proposal?;
             self.oldest_s = self.oldest_s.min(stamp_time.issued_s(proposal.origin));
-            if stamp_time.issued_us(ballot) < abandoned_before_us && self.finished < limit(Limit::SweepProposals, FINISHED_MAX) {
+            if stamp_time.issued_us(ballot) < abandoned_before_us
+                && self.finished < limit(Limit::SweepProposals, FINISHED_MAX)
+            {
                 self.finished += 1;
                 let proposer = &coordinator.proposer;
                 coordinator.in_turn(|turn| proposer.finish_proposal(view, table, partition, proposal.datacenter, turn));

@@ -269,6 +269,7 @@ fn types_may_be_given_as_class_names() {
         ("'LongType()'", "bigint"),
         ("'org.apache.cassandra.db.marshal.DateType'", "timestamp"),
         ("'SimpleDateType'", "date"),
+        ("'MapType(SimpleDateType, DateType)'", "map<date, timestamp>"),
         ("'ListType(ListType(Int32Type))'", "list<frozen<list<int>>>"),
         ("list<'org.apache.cassandra.db.marshal.Int32Type'>", "list<int>"),
         ("'MapType(UTF8Type, FrozenType(SetType(UUIDType)))'", "map<text, frozen<set<uuid>>>"),
@@ -292,4 +293,17 @@ fn types_may_be_given_as_class_names() {
     ] {
         assert_refused(&mut session, &format!("ALTER TABLE t ADD wrong {given}"), INVALID, message);
     }
+}
+
+#[test]
+fn a_vector_whose_class_name_does_not_fit_into_the_protocol_is_refused() {
+    let mut session = Session::new();
+    let fields: Vec<String> = (0..1_400).map(|field| format!("f{field} int")).collect();
+    session.run(&format!("CREATE TYPE wide ({})", fields.join(", ")));
+    assert_refused(
+        &mut session,
+        "CREATE TABLE t (k int PRIMARY KEY, v vector<frozen<wide>, 2>)",
+        INVALID,
+        "too many fields",
+    );
 }

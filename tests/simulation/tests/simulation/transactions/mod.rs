@@ -4,6 +4,7 @@
 mod batch_log;
 mod checker;
 mod every_message;
+mod limits;
 mod moving_ranges;
 mod oracles;
 mod paxos;
