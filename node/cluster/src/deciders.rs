@@ -40,6 +40,21 @@ pub fn choose(eligible: &[&Member], current: &[HostId], is_alive: impl Fn(HostId
     chosen.into_iter().collect()
 }
 
+/// Chooses the deciders of the next entry. If the usual number of them would have no live majority, only live members are chosen.
+/// But `current` deciders that need no change stay: the entry is decided only if a majority of them answers after all.
+pub(super) fn choose_next(eligible: &[&Member], current: &[HostId], is_alive: impl Fn(HostId) -> bool) -> Vec<HostId> {
+    let chosen = choose(eligible, current, &is_alive);
+    if chosen.iter().filter(|host| is_alive(**host)).count() >= majority(chosen.len()) {
+        return chosen;
+    }
+    let is_eligible = |host: &HostId| eligible.iter().any(|member| member.host_id == *host);
+    if current.len() == chosen.len() && current.iter().all(is_eligible) {
+        return current.to_vec();
+    }
+    let live: Vec<&Member> = eligible.iter().copied().filter(|member| is_alive(member.host_id)).collect();
+    if live.is_empty() { chosen } else { choose(&live, current, is_alive) }
+}
+
 /// Number of deciders that form a majority.
 pub fn majority(deciders: usize) -> usize {
     deciders / 2 + 1
@@ -71,6 +86,16 @@ mod tests {
             let eligible: Vec<&Member> = all.iter().collect();
             assert_eq!(choose(&eligible, &[], |_| true).len(), deciders);
         }
+    }
+
+    #[test]
+    fn a_proposer_that_sees_few_members_does_not_reduce_the_deciders() {
+        let all: Vec<Member> = (1..=5).map(|number| member(number, "a", "r")).collect();
+        let eligible: Vec<&Member> = all.iter().collect();
+        let (current, is_alive) = (choose(&eligible, &[], |_| true), |host: HostId| host.0.as_u128() <= 2);
+        assert_eq!(numbers(&choose_next(&eligible, &current, is_alive)), [1, 2, 3, 4, 5]);
+        // Once a decider has to go, a live majority comes first.
+        assert_eq!(numbers(&choose_next(&eligible[1..], &current, is_alive)), [2]);
     }
 
     #[test]

@@ -4,13 +4,13 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use starling_format::FormatVersion;
+use starling_ring::HostId;
 use starling_ring::gossip::{Delta, GossipMessage, Gossiper, LivenessEvent, StateKey};
-use starling_ring::{HostId, Member};
 use uuid::Uuid;
 
 use super::change::ChangeRequest;
 use super::data_loss::DataLoss;
-use super::deciders::{choose, majority};
+use super::deciders::choose_next;
 use super::message::{ClusterMessage, ClusterTraffic, Destination, SenderState};
 use super::movements::RangeMovement;
 use super::probes::Probes;
@@ -235,14 +235,7 @@ impl Membership {
 
     /// Chooses the deciders for the entry after `draft`, if possible so that a majority of them is alive.
     pub fn choose_deciders(&self, draft: &Metadata) -> Vec<HostId> {
-        let is_alive = |host: HostId| self.is_responsive(host);
-        let eligible = draft.eligible();
-        let chosen = choose(&eligible, &draft.deciders, is_alive);
-        if chosen.iter().filter(|host| is_alive(**host)).count() >= majority(chosen.len()) {
-            return chosen;
-        }
-        let live: Vec<&Member> = eligible.into_iter().filter(|member| is_alive(member.host_id)).collect();
-        if live.is_empty() { chosen } else { choose(&live, &draft.deciders, is_alive) }
+        choose_next(&draft.eligible(), &draft.deciders, |host| self.is_responsive(host))
     }
 
     /// Makes `metadata` the newest one. Returns the one before it.

@@ -166,6 +166,10 @@ impl Upkeep {
                 return Some(ChangeRequest::choose_deciders());
             }
         }
+        // Their number was reduced while too many members were down.
+        if members.choose_deciders(metadata).len() > metadata.deciders.len() {
+            return Some(ChangeRequest::choose_deciders());
+        }
         let is_expired =
             |snapshot: &&ClusterSnapshot| snapshot.expires_at_ms().is_some_and(|at_ms| at_ms <= members.wall_ms);
         let expired = metadata.snapshots.iter().find(is_expired);

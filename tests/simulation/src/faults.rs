@@ -2,6 +2,8 @@
 
 use std::sync::atomic::Ordering;
 
+use starling_planted::shrink_limits;
+
 use crate::features::Feature;
 use crate::nemesis::{self, Fault};
 use crate::network::Weather;
@@ -139,6 +141,7 @@ impl World {
         self.phase = Phase::Healing;
         let now = self.now();
         self.trace.add_line(now, format_args!("the world heals"));
+        self.shape.mix.iter().for_each(|mix| shrink_limits(&mix.limits.after_faults()));
         self.network.heal();
         self.network.weather = Weather::calm();
         for node in 0..self.machines.len() {

@@ -74,11 +74,14 @@ impl SmallLimits {
                 }
             }
         }
-        // As with the usual limits, the rows of one repair message must fit into the committer's queue.
-        if small.values.iter().any(|(limit, _)| *limit == Limit::CommitQueue) {
-            small.values.push((Limit::RepairBytes, 1));
-        }
         small
+    }
+
+    /// The limits that stay small after the faults. These queues get their usual size again: with a few places, the retries of hints
+    /// or of two coordinators alone would keep them full.
+    pub fn after_faults(&self) -> Vec<(Limit, u16)> {
+        let is_overload = |limit: Limit| matches!(limit, Limit::CommitQueue | Limit::PartitionRequests);
+        self.values.iter().copied().filter(|(limit, _)| !is_overload(*limit)).collect()
     }
 }
 

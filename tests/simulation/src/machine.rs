@@ -27,6 +27,8 @@ use crate::shape::{Clocks, Shape};
 
 const GENERATION_KEY: &[u8] = b"node/generation";
 const SHARDS: u8 = 2;
+/// A row cache must never fill up: which rows it evicts depends on a random hash key, so equal seeds would give different runs.
+const ROW_CACHE_BYTES: usize = 16 << 20;
 /// How long a joining node may be down before it is forgotten, in clusters whose members change, in milliseconds.
 const JOIN_EXPIRES_MS: u64 = 12_000;
 
@@ -168,7 +170,7 @@ impl Machine {
             has_left: false,
             is_periodic: shape.is_periodic && number + 1 == shape.nodes
                 || shape.transactions.as_ref().is_some_and(|profile| profile.is_all_periodic),
-            row_cache_bytes: if number == 0 { 32 << 10 } else { 0 },
+            row_cache_bytes: if number == 0 { ROW_CACHE_BYTES } else { 0 },
             old_lives: if shape.is_upgraded && number < shape.nodes { 1 + number as u32 % 3 } else { 0 },
             kept_hints: Vec::new(),
             applied: Vec::new(),

@@ -146,6 +146,14 @@ impl World {
         world
     }
 
+    /// Whether the seed has drawn the workload with this feature, or what [`Feature::BetweenDatacenters`] needs.
+    pub fn has_drawn(&self, feature: Feature) -> bool {
+        match feature {
+            Feature::BetweenDatacenters => self.shape.datacenters > 1 && self.has_drawn(Feature::AlterKeyspace),
+            _ => self.workloads.iter().any(|running| running.feature == feature),
+        }
+    }
+
     /// Lets clocks be far ahead until just before the setup, as before the first step of NTP.
     fn set_first_clocks(&mut self) {
         let Some(lead_s) = self.shape.mix.as_ref().map(|mix| mix.first_lead_s).filter(|lead_s| *lead_s > 0) else {

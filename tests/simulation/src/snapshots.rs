@@ -106,12 +106,15 @@ impl World {
         // A lost disk takes its checkpoint with it, and a commit log that is synced periodically may have lost its end.
         let lost_copies = missing.len() + (taken.len() - machines.len()) + usize::from(self.shape.is_periodic);
         let needed = floors.iter().filter(|(key, floor)| **floor > 0 && lost_copies < self.shape.copies_of(**key));
+        let held = snapshots::held(&self.machines, &machines, &name_of(number));
         let problem = needed.into_iter().find_map(|(key, floor)| {
-            let held = snapshots::held(&self.machines, &machines, &name_of(number), *key);
-            let Held { newest_us, is_damaged } = held;
+            let Held { newest_us, is_damaged } = held(*key);
             let problem =
                 format!("snapshot {number} has timestamp {newest_us:?} for key {key}, expected at least {floor}");
-            (newest_us < Some(*floor) && !is_damaged).then_some(problem)
+            // Clocks that are far ahead let replicas purge a tombstone at once.
+            let is_purged =
+                newest_us.is_none() && self.has_far_clocks() && self.oracle.registers.may_be_deleted(*key, *floor);
+            (newest_us < Some(*floor) && !is_damaged && !is_purged).then_some(problem)
         });
         problem.into_iter().for_each(|problem| self.violation(problem));
         self.note(Feature::Snapshot);
@@ -145,8 +148,9 @@ impl World {
         for (number, run) in std::mem::take(&mut self.snapshots).iter().enumerate() {
             self.snapshots.push(SnapshotRun::Unknown);
             let SnapshotRun::Taken { machines, last_timestamp } = run else { continue };
+            let held = snapshots::held(&self.machines, machines, &name_of(number));
             for key in 0..=self.shape.keys {
-                let newest_us = snapshots::held(&self.machines, machines, &name_of(number), key).newest_us;
+                let newest_us = held(key).newest_us;
                 if newest_us > Some(*last_timestamp) {
                     self.violation(format!(
                         "snapshot {number} has timestamp {newest_us:?} for key {key}, expected at most {last_timestamp}"

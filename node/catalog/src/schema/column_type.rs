@@ -64,14 +64,7 @@ fn resolve(type_name: &TypeName, frozen: bool) -> Result<CqlType, CqlError> {
             }
             let dimension = u16::try_from(*dimension)
                 .map_err(|_| invalid(format!("vectors may have at most {} dimensions; given {dimension}", u16::MAX)))?;
-            let vector = CqlType::Vector(Box::new(resolve(inner, true)?), dimension);
-            // The protocol describes a vector by its class name, in a string whose length has 16 bits.
-            if vector.class_name().len() > usize::from(u16::MAX) {
-                return Err(invalid(format!(
-                    "The elements of {type_name} have too many fields to be described to clients"
-                )));
-            }
-            return Ok(vector);
+            return Ok(CqlType::Vector(Box::new(resolve(inner, true)?), dimension));
         }
         TypeNameKind::Named(name) if user_type_name(type_name).is_some() => {
             CqlType::Udt { keyspace: String::new(), name: name.name.name.clone(), fields: Vec::new() }

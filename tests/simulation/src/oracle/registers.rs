@@ -59,6 +59,12 @@ impl Registers {
         self.registers.get(&key).map_or(0, |r| r.floor)
     }
 
+    /// Whether a deletion at `floor` or later may have taken effect.
+    pub fn may_be_deleted(&self, key: i32, floor: i64) -> bool {
+        let mut later = self.registers.get(&key).into_iter().flat_map(|register| register.writes.range(floor..));
+        later.any(|(_, write)| write.deletes && write.outcome != Outcome::Refused)
+    }
+
     /// A read that began at this `floor` returned `value` (`None`: no such row). `is_steady`: later reads must return at least
     /// the same. Returns what is wrong with that.
     pub fn read_ends(&mut self, key: i32, floor: i64, value: Option<i64>, is_steady: bool) -> Option<String> {

@@ -12,7 +12,14 @@ pub fn unsettled(machines: &[Machine]) -> Option<String> {
         .collect();
     let first = positions.first()?;
     (first.is_none() || positions.iter().any(|position| position != first))
-        .then(|| format!("the nodes stand on {positions:?}"))
+        .then(|| format!("the nodes stand on {positions:?}; {}", voters(machines).unwrap_or_default()))
+}
+
+/// The voters, and the nodes that are alive, as the first running member sees them.
+fn voters(machines: &[Machine]) -> Option<String> {
+    let status = machines.iter().find_map(|machine| machine.life.as_ref()?.node.log.status())?;
+    let alive: Vec<_> = status.nodes.iter().filter(|node| node.alive).map(|node| node.host_id).collect();
+    Some(format!("voters: {:?}; alive: {alive:?}", status.metadata.deciders))
 }
 
 /// What is wrong with the final schema.

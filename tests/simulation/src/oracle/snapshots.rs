@@ -22,16 +22,19 @@ pub struct Held {
     pub is_damaged: bool,
 }
 
-/// Reads the register `key` from the checkpoints `name` of the machines with the indices `holders`.
-pub fn held(machines: &[Machine], holders: &[usize], name: &str, key: i32) -> Held {
-    let mut held = Held::default();
-    for result in holders.iter().filter_map(|holder| read(&machines[*holder], name, key)) {
-        match result {
-            Ok(result) => held.newest_us = held.newest_us.max(newest_of(&result)),
-            Err(_) => held.is_damaged = true,
+/// Opens the checkpoints `name` of the machines with the indices `holders`. The result reads a register from all of them.
+pub fn held(machines: &[Machine], holders: &[usize], name: &str) -> impl Fn(i32) -> Held + use<> {
+    let readers: Vec<_> = holders.iter().filter_map(|holder| reader(&machines[*holder], name)).collect();
+    move |key| {
+        let mut held = Held::default();
+        for result in readers.iter().filter_map(|read| read(key)) {
+            match result {
+                Ok(result) => held.newest_us = held.newest_us.max(newest_of(&result)),
+                Err(_) => held.is_damaged = true,
+            }
         }
+        held
     }
-    held
 }
 
 /// Opens a machine's checkpoint, if it has one.
@@ -40,18 +43,20 @@ pub fn open(machine: &Machine, name: &str) -> Option<Store> {
     Store::open(engine, StoreSettings::default()).ok()
 }
 
-/// `None` if the machine has no such checkpoint, or is no replica of the key according to the checkpoint's own metadata. A
-/// former replica deletes a range at some later time, so a snapshot must not depend on its copy.
-fn read(machine: &Machine, name: &str, key: i32) -> Option<Result<ReadResult, StoreError>> {
+/// Reads registers from a machine's checkpoint, if it has one. A read gives `None` if the machine is no replica of the key according
+/// to the checkpoint's own metadata. A former replica deletes a range at some later time, so a snapshot must not depend on its copy.
+fn reader(machine: &Machine, name: &str) -> Option<impl Fn(i32) -> Option<Result<ReadResult, StoreError>> + use<>> {
     let store = open(machine, name)?;
     let metadata = StoredLog::load(store.scan_meta(journal::PREFIX, None, usize::MAX).ok()?).ok()?.metadata?;
     let (keyspace, topology) = (metadata.schema.keyspaces.get("sim")?, metadata.topology().ok()?);
-    let key = Bytes::copy_from_slice(&key.to_be_bytes());
     let placement = metadata.range_replicas(&topology, "sim", &keyspace.replication).read;
-    if !placement.replicas(Token::from_key(&key)).contains(&topology.index_of(machine.host_id)?) {
-        return None;
-    }
-    let table = keyspace.tables.get("registers")?.table;
+    let (own, table) = (topology.index_of(machine.host_id)?, keyspace.tables.get("registers")?.table);
     store.set_tables(&[table], metadata.schema.next_table_id);
-    Some(store.read(&whole_partition(table, false, key)))
+    Some(move |key: i32| {
+        let key = Bytes::copy_from_slice(&key.to_be_bytes());
+        placement
+            .replicas(Token::from_key(&key))
+            .contains(&own)
+            .then(|| store.read(&whole_partition(table, false, key)))
+    })
 }

@@ -3,7 +3,7 @@
 
 use starling_planted::{Bug, Scenario};
 use starling_simulation::log::LogWorld;
-use starling_simulation::{Focus, Report, RunOptions, World, has_overflow_checks};
+use starling_simulation::{Feature, Focus, Report, RunOptions, World, has_overflow_checks};
 
 /// The number of seeds within which a bug must be found. A bug that one of 20 seeds finds escapes 200 seeds once in 28,000
 /// searches. Seeds of the log are much cheaper, so its bugs may be rarer.
@@ -30,10 +30,27 @@ fn run_with(bug: Bug, seed: u64) -> Report {
     run(seed, bug.scenario(), RunOptions { plant: Some(bug), focus: Focus::of(bug), ..RunOptions::default() })
 }
 
+/// Saves time: a mixed seed is not run if it lacks the workloads that can notice the bug.
+fn may_find(bug: Bug, seed: u64) -> bool {
+    let needed: &[Feature] = match bug {
+        Bug::MoveAcrossDatacenters => &[Feature::LocalQuorums, Feature::BetweenDatacenters],
+        Bug::IndexTermsOfOlderType => &[Feature::UserTypes],
+        Bug::SerialReadWithoutRepair => &[Feature::PlainAndConditional],
+        Bug::WatermarkStaysAhead | Bug::SerialReadInParts | Bug::SnapshotIsNoCut => &[Feature::Transactions],
+        _ => return true,
+    };
+    let world = World::mixed(seed, RunOptions::default());
+    needed.iter().all(|feature| world.has_drawn(*feature))
+}
+
 /// Checks that a seed fails because of the bug, and that the bug does no harm without faults. Returns the failing report.
 fn check_bug(bug: Bug) -> Report {
     let (name, seeds) = (bug.name(), seeds_max(bug));
-    let Some(found) = (0..seeds).map(|seed| run_with(bug, seed)).find(|report| report.has_found(bug)) else {
+    let Some(found) = (0..seeds)
+        .filter(|seed| may_find(bug, *seed))
+        .map(|seed| run_with(bug, seed))
+        .find(|report| report.has_found(bug))
+    else {
         panic!("{name} was not found in {seeds} seeds: an oracle is broken, or the bug needs a focus (src/focus.rs)")
     };
     println!("{name}: found in seed {}", found.seed);

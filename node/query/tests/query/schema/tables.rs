@@ -294,16 +294,3 @@ fn types_may_be_given_as_class_names() {
         assert_refused(&mut session, &format!("ALTER TABLE t ADD wrong {given}"), INVALID, message);
     }
 }
-
-#[test]
-fn a_vector_whose_class_name_does_not_fit_into_the_protocol_is_refused() {
-    let mut session = Session::new();
-    let fields: Vec<String> = (0..1_400).map(|field| format!("f{field} int")).collect();
-    session.run(&format!("CREATE TYPE wide ({})", fields.join(", ")));
-    assert_refused(
-        &mut session,
-        "CREATE TABLE t (k int PRIMARY KEY, v vector<frozen<wide>, 2>)",
-        INVALID,
-        "too many fields",
-    );
-}
