@@ -62,6 +62,12 @@ fn a_sum_of_many_rows_shows_plain_batches_whole() {
     check_transfers("large-sum", (5_200, 0), "SELECT sum(balance) FROM ks.accounts WHERE k = 0", Quorum);
 }
 
+/// The first answer ends at its size, and the large answer also needs a higher row limit.
+#[test]
+fn a_sum_of_many_wide_rows_shows_plain_batches_whole() {
+    check_transfers("large-both", (6_000, 300), "SELECT sum(balance) FROM ks.accounts WHERE k = 0", Quorum);
+}
+
 #[test]
 fn a_serial_read_beyond_the_large_answer_shows_conditional_batches_whole() {
     check_transfers("large-serial", (1_500, 4_000), "SELECT balance FROM ks.accounts WHERE k = 0", Serial);

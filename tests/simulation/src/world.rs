@@ -419,6 +419,7 @@ impl World {
                 .or_else(|| self.unpurged_companion())
                 .or_else(|| self.convergence_problem())
                 .or_else(|| self.unbuilt_index())
+                .or_else(|| self.unready_node())
                 .unwrap_or_else(|| format!("the final reads of {:?} are not answered", self.unchecked_workload()));
             self.violation(format!("after all faults had ended, it did not come good: {problem}"));
         }
@@ -466,6 +467,14 @@ impl World {
         let problem = crate::oracle::schema::problem(&self.machines, &self.side);
         problem.into_iter().for_each(|problem| self.violation(problem));
         true
+    }
+
+    /// The first node that does not serve clients, or has not recovered the end of its commit log.
+    fn unready_node(&self) -> Option<String> {
+        let mut members =
+            self.machines.iter().enumerate().filter(|(_, machine)| !machine.is_wiped && !machine.has_left);
+        let (node, machine) = members.find(|(_, machine)| !machine.is_ready() || !machine.is_resynced())?;
+        Some(format!("node {node} {}", if machine.is_ready() { "has not resynced" } else { "is not ready" }))
     }
 
     /// The first thing that has not recovered yet.

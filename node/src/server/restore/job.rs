@@ -86,7 +86,7 @@ impl Job {
         let stores = backup.load(selection.table_ids()).await?;
         self.check_coverage(&backup, &selection)?;
         if now.can_accept_clocks() {
-            // A snapshot of some tables lacks the nodes' own records, but has the cluster's metadata.
+            // The backup's cluster may have run on accepted clocks, and its nodes have stored their latest timestamps.
             let followed = backup.metadata.accepted_clocks.line().stamp_us(clock::wall_us()).unsigned_abs();
             self.node.clock().check_restorable(stores.iter().map(stored_stamp).fold(followed, u64::max))?;
         }

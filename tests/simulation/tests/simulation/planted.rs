@@ -115,5 +115,11 @@ fn bugs_in_indexes_are_found() {
 
 #[test]
 fn bugs_where_features_meet_are_found_without_a_focus() {
-    check(|bug| bug.scenario() == Scenario::Mixed);
+    check(|bug| bug.scenario() == Scenario::Mixed && bug != Bug::MoveAcrossDatacenters);
+}
+
+/// This search takes the longest, so it has a time limit of its own.
+#[test]
+fn the_bug_in_moves_between_datacenters_is_found_without_a_focus() {
+    check(|bug| bug == Bug::MoveAcrossDatacenters);
 }

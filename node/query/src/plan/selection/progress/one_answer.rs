@@ -9,7 +9,7 @@ use super::{ANSWER_BYTES, ReadProgress, State};
 
 /// Size at which a replica cuts off the large answer, in bytes. It holds a full page with its timestamps.
 const LARGE_ANSWER_BYTES: u32 = 5 << 20;
-/// If the first answer has ended at its row limit, the large answer may have so many times as many rows.
+/// The large answer may have so many times as many rows, unless the page size already says how many rows are needed.
 const ROW_FACTOR: u32 = 8;
 
 /// The part of a page that a command reads.
@@ -56,7 +56,9 @@ impl ReadProgress {
             return false;
         }
         *self = ReadProgress { has_hidden_rows: self.has_hidden_rows, ..ReadProgress::new(operation.clone()) };
-        let row_factor = if listed_rows >= self.row_limit() as usize { ROW_FACTOR } else { 1 };
+        let asks_for_page =
+            self.is_plain() && self.operation.page_size.is_some() && self.operation.plan.sort.is_empty();
+        let row_factor = if asks_for_page && listed_rows < self.row_limit() as usize { 1 } else { ROW_FACTOR };
         self.part = Part::Large { row_factor };
         true
     }
