@@ -106,13 +106,13 @@ impl World {
 
     /// Replaces a machine's disk by an empty one. The node that starts there replaces the last one, or must be refused.
     pub(crate) fn wipe(&mut self, node: usize, back_after_us: u64) {
+        // Before all nodes are upgraded, a cluster with tables cannot change its members. This node may be the only one that runs.
+        let can_change = self.newest_metadata().is_some_and(|metadata| metadata.can_move_ranges());
         if self.machines[node].life.is_some() {
             self.crash(node);
         }
         self.note(Feature::LostDisk);
         self.by_host.remove(&self.machines[node].host_id);
-        // Before all nodes are upgraded, a cluster with tables cannot change its members.
-        let can_change = self.newest_metadata().is_some_and(|metadata| metadata.can_move_ranges());
         self.machines[node].wipe(&mut self.random, self.shape.replaces_lost && can_change);
         self.by_host.insert(self.machines[node].host_id, node);
         self.after(back_after_us, Event::Start { node });
