@@ -25,7 +25,7 @@ pub fn print_lead(answer: &Value) {
     if let Some(ahead_s) = answer["timestamps_ahead_seconds"].as_u64().filter(|ahead_s| *ahead_s > 0) {
         println!(
             "Timestamps are {ahead_s} s ahead of the clocks, which catch up in {} s. Until then the server's timestamps replace \
-             those that drivers send.",
+             the drivers' timestamps.",
             2 * ahead_s
         );
     }

@@ -111,7 +111,7 @@ pub enum Change {
     /// The movements of these ranges go back to their first step, because a new replica has stopped answering.
     #[serde(with = "VariantSince::<6>")]
     RangesReset(MovedRanges),
-    /// Timestamps continue above those that wrong clocks have left in the future.
+    /// Timestamps continue above the future timestamps that wrong clocks have left.
     #[serde(with = "VariantSince::<7>")]
     ClocksAccepted(ClockAcceptance),
 }

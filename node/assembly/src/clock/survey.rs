@@ -36,7 +36,7 @@ pub struct ClockSurvey {
     began_us: u64,
 }
 
-/// What a [`ClockSurvey`] has found so far.
+/// The result of a [`ClockSurvey`] so far.
 #[derive(Debug)]
 pub enum ClockFinding {
     /// These live nodes have not answered yet.

@@ -46,7 +46,7 @@ pub enum AdminChange {
     Stay(Option<HostId>),
     /// Let this node answer reads although it may lack writes that it had acknowledged.
     AcceptLoss,
-    /// Let timestamps continue above those that wrong clocks have left in the future.
+    /// Let timestamps continue above the future timestamps that wrong clocks have left.
     AcceptClocks,
 }
 

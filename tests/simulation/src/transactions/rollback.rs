@@ -20,7 +20,7 @@ const ATTEMPTS: usize = 50;
 /// The value that is written after the rollback. The load writes positive values.
 const NEW_VALUE: i64 = -1;
 
-/// What the clients know of the data after a rollback.
+/// The expected data after a rollback.
 pub(crate) struct RolledBack {
     /// The calls of the run before the rollback.
     history: Vec<Call>,
