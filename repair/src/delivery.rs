@@ -10,6 +10,8 @@ use std::collections::VecDeque;
 
 use starling_storage::hints::StoredHint;
 
+use crate::pace::{Pace, Pacer};
+
 /// Settings of a delivery.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct DeliverySettings {
@@ -37,8 +39,6 @@ impl Default for DeliverySettings {
 
 /// Minimum rate, in bytes per second, so that few hints are delivered at once.
 const BYTES_PER_S_MIN: u64 = 256 << 10;
-/// Time for which unused rate is saved, in microseconds, as timers are not exact.
-const BURST_US: u64 = 100_000;
 /// Pause after a refusal, in microseconds.
 const REFUSED_PAUSE_US: u64 = 100_000;
 /// Delivered hints are removed in batches of this size, or when none are left: each removal leaves a range tombstone
@@ -97,9 +97,7 @@ pub struct HintDelivery {
     wanted_bytes_per_s: u64,
     /// Factor on the rate, from `BACKOFF_MIN` to 1: reduced by refusals and timeouts.
     backoff: f64,
-    /// Bytes that may be sent now (token bucket).
-    credit_bytes: f64,
-    credited_us: u64,
+    pacer: Pacer,
     paused_until_us: u64,
 }
 
@@ -116,10 +114,9 @@ impl HintDelivery {
             next: 0,
             under_way: 0,
             backoff: 1.0,
-            credit_bytes: bytes_per_s.min(settings.bytes_per_s_max) as f64 * BURST_US as f64 / 1e6,
+            pacer: Pacer::default(),
             settings,
-            credited_us: now_us,
-            paused_until_us: 0,
+            paused_until_us: now_us,
         }
     }
 
@@ -146,18 +143,16 @@ impl HintDelivery {
 
     /// The hints to send now, in order, including those that timed out.
     pub fn to_send(&mut self, now_us: u64) -> Vec<StoredHint> {
-        let pace = self.wanted_bytes_per_s.min(self.settings.bytes_per_s_max) as f64 * self.backoff / 1e6;
-        let passed_us = now_us.saturating_sub(self.credited_us) as f64;
-        self.credited_us = now_us;
-        self.credit_bytes =
-            (self.credit_bytes + passed_us * pace).min(BURST_US as f64 * pace).max(self.credit_bytes.min(0.0));
+        let bytes_per_s = self.wanted_bytes_per_s.min(self.settings.bytes_per_s_max) as f64 * self.backoff;
+        let pace = Pace { cpu_percent: None, bytes_per_s: Some(bytes_per_s as u64), pause_max_us: u64::MAX };
         let mut due = Vec::new();
-        if now_us < self.paused_until_us {
+        if now_us < self.paused_until_us.max(self.pacer.next_step_us(pace)) {
             return due;
         }
+        self.pacer.charge(pace, now_us, 0, 0);
         let timeout_us = self.settings.timeout_us;
         for slot in &mut self.slots {
-            if self.credit_bytes <= 0.0 {
+            if now_us < self.pacer.next_step_us(pace) {
                 break;
             }
             let hint = match &slot.state {
@@ -171,8 +166,7 @@ impl HintDelivery {
                 }
                 SlotState::Sent { .. } | SlotState::Done => continue,
             };
-            // The last hint may exceed the budget, as it may be larger than the budget ever gets.
-            self.credit_bytes -= slot.size_bytes as f64;
+            self.pacer.add_bytes(slot.size_bytes);
             slot.state = SlotState::Sent { at_us: now_us, hint: hint.clone() };
             due.push(hint);
         }

@@ -4,6 +4,7 @@
 pub mod delivery;
 mod difference;
 mod former_names;
+pub mod pace;
 mod payload;
 pub mod reconcile;
 pub mod schedule;

@@ -72,6 +72,18 @@ fn a_very_slow_replica_gets_a_lower_rate() {
 }
 
 #[test]
+fn a_large_hint_is_paid_for_at_the_present_limit() {
+    let mut delivery = HintDelivery::new(DeliverySettings { bytes_per_s_max: 1_000, ..SETTINGS }, 0, 0, 1);
+    let large = |number| StoredHint { number, created_ms: 1, mutation: Bytes::from(vec![0; 100_000]) };
+    delivery.add(vec![large(0), large(1)]);
+    assert_eq!(delivery.to_send(0).len(), 1);
+    delivery.ended(1_000, 0, DeliveryOutcome::Done);
+    assert_eq!(delivery.to_send(MINUTE_US).len(), 0, "the first hint takes 100 s at this rate");
+    delivery.set_rate_limit(10_000);
+    assert_eq!(delivery.to_send(MINUTE_US).len(), 1);
+}
+
+#[test]
 fn refused_and_timed_out_hints_are_sent_again() {
     let mut delivery = HintDelivery::new(SETTINGS, 0, 0, 1);
     delivery.add(hints(0, 2, 2));

@@ -1,4 +1,4 @@
-//! Keeps a job within a byte rate and a share of one core, by pauses between its steps.
+//! Keeps background work within a byte rate and a share of one core, by pauses between its steps.
 
 /// The limits of a job.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -25,8 +25,8 @@ impl Pace {
 /// the job's rate below its limit.
 const BURST_US: u64 = 100_000;
 
-/// The pacer of one job. It remembers work and not a deadline, so a new limit also applies to the current pause. Times are
-/// monotonic microseconds.
+/// The pacer of one job, or of the hints for one replica. It remembers work and not a deadline, so a new limit also applies to the
+/// current pause. Times are monotonic microseconds.
 #[derive(Debug, Default)]
 pub struct Pacer {
     /// The time from which the last step is paid for.
@@ -39,6 +39,11 @@ impl Pacer {
     /// Counts a step that began at `began_us`.
     pub fn charge(&mut self, pace: Pace, began_us: u64, cpu_us: u64, bytes: u64) {
         *self = Pacer { since_us: self.next_step_us(pace).max(began_us.saturating_sub(BURST_US)), cpu_us, bytes };
+    }
+
+    /// Adds bytes to the last step.
+    pub fn add_bytes(&mut self, bytes: u64) {
+        self.bytes += bytes;
     }
 
     /// The earliest time for the next step.

@@ -1,11 +1,9 @@
 //! The background jobs of a [`Node`]. A job takes one short [`Step`] at a time, and never sleeps. The server gives each job
 //! a thread and a [`Pacer`]; the simulation calls the steps itself.
 
-mod pace;
-
 use std::time::Duration;
 
-pub use pace::{Pace, Pacer};
+pub use starling_repair::pace::{Pace, Pacer};
 
 use crate::Node;
 
