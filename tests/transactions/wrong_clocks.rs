@@ -192,6 +192,31 @@ fn a_backup_from_the_future_is_restored_only_after_the_command() {
 }
 
 #[test]
+fn a_new_node_knows_the_timestamps_of_its_data_after_the_old_node_has_left() {
+    let mut cluster = Cluster::new("clocks-join");
+    let clock = WrongClock::new(&cluster);
+    clock.set_ahead_by(HOUR_S);
+    let old = clock.add_node(&mut cluster).address;
+    crate::backups::create(old, "ks", 1);
+    repeat_until_answered(&mut Client::connect(old), "INSERT INTO ks.t (k, v) VALUES (1, 'old')", All);
+    clock.correct();
+    let new = clock.add_node(&mut cluster).address;
+    admin_ok(old, &["decommission"]);
+    cluster.node(0).kill();
+    cluster.node(1).kill_and_restart();
+
+    let update = "INSERT INTO ks.t (k, v) VALUES (1, 'new')";
+    let refusal = Client::connect(new).query(update, All);
+    let names_the_command =
+        matches!(&refusal, Err(Failure::Error(CqlError::IsBootstrapping(reason))) if reason.contains(COMMAND));
+    assert!(names_the_command, "{refusal:?}");
+    assert!(admin_ok(new, &["accept-clocks"]).contains("The clocks are accepted"));
+    let mut client = Client::connect(new);
+    repeat_until_answered(&mut client, update, All);
+    assert_eq!(client.texts("SELECT v FROM ks.t"), [["new"]]);
+}
+
+#[test]
 fn a_node_that_starts_with_its_clock_ahead_still_votes() {
     let mut cluster = Cluster::of("clocks-one-ahead", 2);
     let clock = WrongClock::new(&cluster);

@@ -338,8 +338,9 @@ impl Node {
     /// Takes a message from another node.
     pub fn on_peer_message(&self, from: HostId, stamped: Stamped) {
         let Stamped { stamp, message } = stamped;
-        // A stamp beyond the allowed clock skew is counted and not adopted.
-        let _ = self.context.clock.observe(stamp);
+        if self.context.clock.observe(stamp).is_err() {
+            self.context.clock.inherit_if_joining(stamp, self.view().as_deref());
+        }
         if let PeerMessage::Clock(ClockMessage::Answer { .. }) = message {
             self.context.clock.note_stamp(from, stamp);
         }

@@ -97,6 +97,10 @@ impl World {
                 self.trace
                     .add_line(now, format_args!("node {to} <- node {from}: {}", MessageSummary(&message.message)));
                 let before = node.clock().last_stamp();
+                // A node that is no member yet takes over the sender's timestamp, however far ahead it is.
+                let is_member =
+                    node.view().is_some_and(|view| !view.is_expected && view.metadata.member(view.local).is_some());
+                let before = if is_member { before } else { before.max(message.stamp) };
                 let is_sync = matches!(message.message, PeerMessage::Sync(_));
                 let taken = self.options.strike.is_some().then(|| message.message.clone());
                 node.on_peer_message(host, message);

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 
 use parking_lot::Mutex;
-use starling_cluster::AcceptedClocks;
+use starling_cluster::{AcceptedClocks, MemberState};
 use starling_coordinate::paxos::timestamp_us;
 use starling_cql_lite::protocol::error::CqlError;
 use starling_message::{ClockMessage, Destination, PeerMessage, Stamped};
@@ -234,6 +234,19 @@ impl NodeClock {
             self.beyond.fetch_add(1, Ordering::Relaxed);
         }
         observed
+    }
+
+    /// Takes a timestamp that [`NodeClock::observe`] has rejected. A joining node adopts it anyway if a wrong clock must have issued it.
+    /// That node gets data with such timestamps, and has to know them even after the old members have left.
+    #[cold]
+    pub(super) fn inherit_if_joining(&self, stamp: Stamp, view: Option<&View>) {
+        let is_joining = view.is_none_or(|view| {
+            view.is_expected
+                || matches!(view.metadata.member_state(view.local), MemberState::Joining | MemberState::Unknown)
+        });
+        if is_joining && !self.is_plausible(stamp) {
+            self.hybrid.inherit(stamp);
+        }
     }
 
     /// Adopts the latest timestamp that a client has seen, so that what it does next is ordered after that.

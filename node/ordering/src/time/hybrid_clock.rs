@@ -107,6 +107,11 @@ impl HybridClock {
         Ok(())
     }
 
+    /// Adopts a timestamp however far ahead it is. No timestamp is issued until the wall clock is near it.
+    pub fn inherit(&self, stamp: Stamp) {
+        self.last.fetch_max(stamp, Ordering::Relaxed);
+    }
+
     /// How far the last timestamp is ahead of the wall clock, in microseconds, if that is more than the allowed skew;
     /// then no timestamps are issued.
     pub fn beyond_us(&self, wall_us: i64) -> Option<u64> {

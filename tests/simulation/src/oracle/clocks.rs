@@ -1,4 +1,4 @@
-//! A received stamp moves no hybrid clock further ahead of its node's stamp time than the allowed skew, and a node that restarts
+//! A received stamp moves no member's hybrid clock further ahead of its stamp time than the allowed skew, and a node that restarts
 //! issues no stamp a second time.
 
 use starling_assembly::CEILING_KEY;

@@ -264,6 +264,24 @@ fn nodes_that_were_down_or_are_new_follow_the_command() {
 }
 
 #[test]
+fn nodes_that_join_before_the_command_refuse_writes_even_without_the_old_nodes() {
+    let mut script = corrected_cluster(YEAR_US, false);
+    let new: Vec<usize> = (0..4).map(|_| script.add_node()).collect();
+    script.start(&new);
+    script.run_until("the nodes have joined", |script| !script.is_moving());
+    script.run_for(3_000);
+    new.iter().for_each(|node| assert_refused(&script.ask(*node, set_part(3)), COMMAND));
+
+    (0..7).for_each(|node| script.crash(node));
+    script.start(&new);
+    new.iter().for_each(|node| assert_refused(&script.ask(*node, set_part(3).at(One)), COMMAND));
+    script.start(&NODES);
+    assert_eq!(script.accept_clocks(new[0]), Ok(true));
+    assert_writes_are_kept(&mut script, [new[1], 0], 4);
+    script.finish();
+}
+
+#[test]
 fn paxos_state_and_request_ids_expire_by_the_wall_clock() {
     let mut script = Script::new(Layout { purges: true, ..Layout::of(3) });
     set_clocks(&mut script, YEAR_US);
