@@ -69,6 +69,10 @@ pub fn merge_deletion(into: &mut Option<Deletion>, other: Option<Deletion>) {
     keep_greater(into, other, compare_deletions);
 }
 
+/// Up to `INSERTED_MAX` elements are merged one by one into a vector that has at least `LARGE_MIN`.
+const INSERTED_MAX: usize = 4;
+const LARGE_MIN: usize = 8;
+
 /// Merges two ascending vectors without duplicates. Elements that compare equal are merged by `merge`.
 fn merge_sorted<T>(into: &mut Vec<T>, other: Vec<T>, compare: impl Fn(&T, &T) -> Ordering, merge: impl Fn(&mut T, T)) {
     let appends = match (into.last(), other.first()) {
@@ -87,6 +91,16 @@ fn merge_sorted<T>(into: &mut Vec<T>, other: Vec<T>, compare: impl Fn(&T, &T) ->
     if into.len() == other.len() && into.iter().zip(&other).all(|(a, b)| compare(a, b) == Ordering::Equal) {
         for (ours, theirs) in into.iter_mut().zip(other) {
             merge(ours, theirs);
+        }
+        return;
+    }
+    // An update of a large collection has few cells, and must not make a second copy of the collection.
+    if other.len() <= INSERTED_MAX && into.len() >= LARGE_MIN {
+        for theirs in other {
+            match into.binary_search_by(|ours| compare(ours, &theirs)) {
+                Ok(at) => merge(&mut into[at], theirs),
+                Err(at) => into.insert(at, theirs),
+            }
         }
         return;
     }

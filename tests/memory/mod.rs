@@ -184,7 +184,7 @@ fn many_cells_with_several_indexes() {
         node.run(&format!("CREATE INDEX ON ks.t ({target}(m))"), &[]);
     }
     node.fill_caches();
-    node.run("INSERT INTO ks.t (k, m) VALUES (1, ?)", &[&numbers(scaled(100_000, 500_000), 2)]);
+    node.run("INSERT INTO ks.t (k, m) VALUES (1, ?)", &[&numbers(500_000, 2)]);
     node.run("SELECT JSON * FROM ks.t WHERE m[99999] = 99999", &[]);
     node.run("UPDATE ks.t SET m[1] = 2 WHERE k = 1 IF m[1] = 1", &[]);
     assert_eq!(node.count_after_restart("SELECT k FROM ks.t WHERE m[99999] = 99999"), 1);

@@ -8,8 +8,11 @@ use std::ptr::null_mut;
 /// How long jemalloc keeps free pages for reuse. With 0, writes of large values are much slower.
 const DECAY_MS: isize = 1_000;
 
-/// Makes jemalloc return free pages within a second, instead of keeping them for ten seconds or longer. Call this before any thread
-/// starts: other threads may already have arenas, which would keep their setting.
+/// jemalloc serves allocations of at least this size from an arena of their own.
+const HUGE_BYTES: usize = 8 << 20;
+
+/// Makes jemalloc return free pages within a second, instead of keeping them for ten seconds or longer, and those of huge allocations
+/// at once. Call this before any thread starts: other threads may already have arenas, which would keep their setting.
 ///
 /// # Errors
 /// If jemalloc refuses the setting.
@@ -17,6 +20,9 @@ pub fn return_freed_memory_soon() -> io::Result<()> {
     // The default for new arenas, and then the arena of the main thread.
     set(c"arenas.dirty_decay_ms", DECAY_MS)?;
     set(c"arena.0.dirty_decay_ms", DECAY_MS)?;
+    // This creates the arena for huge allocations. It returns pages at once only if it is older than the background thread. A read of
+    // a large collection frees several times the memory that it needs at any moment.
+    drop(std::hint::black_box(Vec::<u8>::with_capacity(HUGE_BYTES)));
     // Without this thread, an idle arena keeps its pages. Some platforms have no such thread.
     _ = set(c"background_thread", true);
     Ok(())

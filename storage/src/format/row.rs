@@ -20,6 +20,9 @@ const CELL_COUNTER: u8 = 3;
 const CELL_PATH: u8 = 0x04;
 const CELL_OWN_TIMESTAMP: u8 = 0x08;
 
+/// Memory for up to this many cells is reserved before they are decoded. A vector that grows needs half as much again while it moves.
+const CELLS_RESERVED_MAX: usize = 1 << 19;
+
 pub(crate) fn put_deletion(out: &mut Vec<u8>, deletion: &Deletion) {
     put_signed(out, deletion.timestamp_us);
     put_signed(out, deletion.local_deletion_time_s);
@@ -179,7 +182,7 @@ pub(crate) fn column_head(reader: &mut Reader<'_>) -> Result<ColumnHead, FormatE
 
 fn column(reader: &mut Reader<'_>, base: i64) -> Result<ColumnData, FormatError> {
     let ColumnHead { column, deletion, cells: count } = column_head(reader)?;
-    let mut cells: Vec<Cell> = Vec::with_capacity(count.min(64));
+    let mut cells: Vec<Cell> = Vec::with_capacity(count.min(CELLS_RESERVED_MAX));
     for _ in 0..count {
         let next = cell(reader, base)?;
         check_ascending(cells.last().map(|c| &c.path), &next.path)?;

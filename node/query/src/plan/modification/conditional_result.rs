@@ -87,7 +87,7 @@ impl Rejection<'_> {
             (true, Some(_)) => rows.push(None),
             (false, _) => {}
         }
-        let (shape, layout) = (RowShape::new(info, &fetched), ClusteringLayout::new(info));
+        let (shape, layout) = (RowShape::new(info, &fetched, false), ClusteringLayout::new(info));
         let entropy = Entropy::default();
         let (masks, constants) = self.masks(&shown, &entropy)?;
         let (mut values, mut cells) = (RowValues::default(), Vec::new());

@@ -49,6 +49,8 @@ pub(crate) struct SelectClause {
     pub constants: Vec<Term>,
     /// Indices of the constants that are bounds of slices. Only these may be unset.
     pub slice_bounds: BTreeSet<usize>,
+    /// Whether an expression reads write times or TTLs.
+    pub reads_metadata: bool,
 }
 
 struct Typed {
@@ -248,6 +250,7 @@ impl SelectClause {
         };
         let (metadata, cql_type, name) = CellMetadata::prepare(terms, kind, inner, keep)?;
         self.slice_bounds.extend(metadata.slice_bounds().into_iter().flatten());
+        self.reads_metadata = true;
         Ok(Typed { selector: Selector::Metadata(metadata), cql_type, name })
     }
 

@@ -21,7 +21,7 @@ pub(crate) struct RawCell {
     pub timestamp_us: i64,
     /// Remaining time to live in seconds; `None` if it does not expire.
     pub ttl_s: Option<u32>,
-    /// The elements or fields of a value that is not frozen.
+    /// The elements or fields of a value that is not frozen, if the statement reads write times or TTLs.
     pub parts: Option<Box<[Part]>>,
 }
 
@@ -43,11 +43,13 @@ pub(crate) struct RowShape {
     columns: usize,
     key_components: usize,
     wants_clustering: bool,
+    /// Whether cells keep their [parts](RawCell::parts), which take far more memory than the value.
+    wants_parts: bool,
 }
 
 impl RowShape {
     /// Determines the sources of the `wanted` columns, given by index.
-    pub fn new(info: &TableInfo, wanted: &[usize]) -> RowShape {
+    pub fn new(info: &TableInfo, wanted: &[usize], wants_parts: bool) -> RowShape {
         let mut sources: Vec<(usize, Source)> = wanted
             .iter()
             .map(|&index| {
@@ -75,12 +77,13 @@ impl RowShape {
             columns: info.table.columns.len(),
             key_components: info.partition_key.len(),
             wants_clustering,
+            wants_parts,
         }
     }
 
     fn raw_cell(&self, index: usize, row: &LiveRow<'_>, column: ColumnId) -> Result<Option<RawCell>, CqlError> {
         match self.assembled.iter().find(|(other, _)| *other == index) {
-            Some((_, cql_type)) => assembled_cell(cql_type, row, column),
+            Some((_, cql_type)) => assembled_cell(cql_type, row, column, self.wants_parts),
             None => Ok(raw_cell(row, column)),
         }
     }
@@ -211,7 +214,7 @@ fn raw_cell(row: &LiveRow<'_>, column: ColumnId) -> Option<RawCell> {
 /// The value of a static or regular column in wire format; `None` if it is null.
 pub(crate) fn column_value(column: &Column, row: &LiveRow<'_>) -> Result<Option<Bytes>, CqlError> {
     let cell = match has_several_cells(&column.cql_type) {
-        true => assembled_cell(&column.cql_type, row, column.id)?,
+        true => assembled_cell(&column.cql_type, row, column.id, false)?,
         false => raw_cell(row, column.id),
     };
     Ok(cell.map(|cell| cell.value))
@@ -222,7 +225,12 @@ fn has_several_cells(cql_type: &CqlType) -> bool {
 }
 
 /// Assembles a counter, or a collection or user-defined type that is not frozen; without live cells it is null.
-fn assembled_cell(cql_type: &CqlType, row: &LiveRow<'_>, column: ColumnId) -> Result<Option<RawCell>, CqlError> {
+fn assembled_cell(
+    cql_type: &CqlType,
+    row: &LiveRow<'_>,
+    column: ColumnId,
+    wants_parts: bool,
+) -> Result<Option<RawCell>, CqlError> {
     if matches!(cql_type, CqlType::Counter) {
         let total = counter::total(row.cells_of(column))?;
         return Ok(total.map(|(value, timestamp_us)| RawCell { value, timestamp_us, ttl_s: None, parts: None }));
@@ -232,5 +240,5 @@ fn assembled_cell(cql_type: &CqlType, row: &LiveRow<'_>, column: ColumnId) -> Re
         return Ok(None);
     };
     let value = elements::assemble(cql_type, &parts)?;
-    Ok(Some(RawCell { value, timestamp_us, ttl_s: None, parts: Some(parts.into()) }))
+    Ok(Some(RawCell { value, timestamp_us, ttl_s: None, parts: wants_parts.then(|| parts.into()) }))
 }

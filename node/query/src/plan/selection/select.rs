@@ -147,7 +147,7 @@ pub(crate) fn prepare(
     Ok(SelectPlan {
         info: Arc::clone(info),
         layout: ClusteringLayout::new(info),
-        shape: RowShape::new(info, &columns),
+        shape: RowShape::new(info, &columns, clause.reads_metadata),
         dropped_columns: DroppedColumns::of(&info.table),
         needed_cells,
         projection: Projection::new(info, &clause.selectors).filter(|_| is_plain),
