@@ -178,14 +178,19 @@ fn rows(modification: &Modification, environment: &Environment<'_>, writer: &Wri
     let marker = (modification.action == Action::Insert && info.table.has_row_markers())
         .then_some(Marker { timestamp_us: writer.timestamp_us, expiry: writer.expiry });
     let columns = writer.columns(info, &modification.regular, environment, unread)?;
+    let row = (marker.is_some() || !columns.is_empty()).then_some(Row { marker, deletion: None, columns });
+    // The only row of such a partition has the empty clustering key.
+    if info.clustering.is_empty() {
+        fragment.rows = row.map_or_else(Vec::new, |row| vec![(Bytes::new(), row)]);
+        return Ok(fragment);
+    }
     let prefixes =
         clustering::clustering_prefixes(info, &modification.layout, &modification.restrictions, environment)?;
     // An empty IN selects no row, and the static columns are not written either.
     if prefixes.is_empty() {
         return Ok(blank());
     }
-    if marker.is_some() || !columns.is_empty() {
-        let row = Row { marker, deletion: None, columns };
+    if let Some(row) = row {
         check_cells(cells_of(&row).saturating_mul(prefixes.len()))?;
         let rows = repeat_n(row, prefixes.len());
         fragment.rows = prefixes.into_iter().map(Bytes::from).zip(rows).collect();
