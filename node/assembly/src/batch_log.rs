@@ -107,7 +107,7 @@ pub fn for_each_logged_batch(store: &Store, mut visit: impl FnMut(LoggedBatch, u
     }
 }
 
-fn key(id: u128) -> Bytes {
+pub(crate) fn key(id: u128) -> Bytes {
     [PREFIX, &id.to_be_bytes()].concat().into()
 }
 

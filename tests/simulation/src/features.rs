@@ -43,7 +43,7 @@ pub enum Feature {
     Upgrade,
     /// A snapshot is taken.
     Snapshot,
-    /// A snapshot is restored.
+    /// A table of a snapshot is restored into the running cluster.
     Restore,
     /// The cluster is rolled back to a snapshot.
     Rollback,

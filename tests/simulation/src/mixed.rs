@@ -42,7 +42,7 @@ pub struct Mix {
     /// By how many seconds clocks are ahead at the first start.
     first_lead_s: i64,
     /// The number of snapshots at random times.
-    snapshots: u64,
+    pub snapshots: u64,
 }
 
 impl Mix {

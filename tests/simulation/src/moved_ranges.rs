@@ -27,21 +27,21 @@ struct Handover {
 pub(crate) struct MovedRanges {
     /// The entry that was looked at last, by machine and life.
     seen: HashMap<(usize, u32), LogPosition>,
-    /// What each machine held of a range when it learnt of the last step of its movement: it may become a source later.
+    /// What each machine held of a keyspace's range when it learnt of the last step of its movement: it may become a source later.
     /// The hasher has no random key, because the order of the entries must be the same in each run.
-    held: HashMap<(usize, MovedRange), Vec<Mutation>, BuildHasherDefault<DefaultHasher>>,
+    held: HashMap<(usize, String, MovedRange), Vec<Mutation>, BuildHasherDefault<DefaultHasher>>,
     handovers: Vec<Handover>,
     /// The ranges that each machine begins to copy, and first clears.
-    begun: HashMap<usize, Vec<MovedRange>>,
+    begun: HashMap<(usize, String), Vec<MovedRange>>,
 }
 
 impl MovedRanges {
     /// Whether a machine has begun to copy the range of a token after this entry: what it had been sent before is gone.
-    pub fn has_begun_since(&self, node: usize, token: Token, position: LogPosition) -> bool {
+    pub fn has_begun_since(&self, node: usize, keyspace: &str, token: Token, position: LogPosition) -> bool {
         let is_since = |range: &MovedRange| {
             range.since > position && token <= range.end && (token > range.start || range.start == Token::MIN)
         };
-        self.begun.get(&node).is_some_and(|begun| begun.iter().any(is_since))
+        self.begun.get(&(node, keyspace.to_owned())).is_some_and(|begun| begun.iter().any(is_since))
     }
 }
 
@@ -60,8 +60,8 @@ impl World {
         let machine = &self.machines[node];
         let local = machine.host_id;
         let new = view.metadata.all_movements().filter(|(_, movement)| movement.is_new_at(local) && !movement.is_joint);
-        for range in new.map(|(_, movement)| movement.range()) {
-            let begun = self.moved_ranges.begun.entry(node).or_default();
+        for (keyspace, range) in new.map(|(keyspace, movement)| (keyspace, movement.range())) {
+            let begun = self.moved_ranges.begun.entry((node, keyspace.to_owned())).or_default();
             if !begun.contains(&range) {
                 begun.push(range);
             }
@@ -73,15 +73,21 @@ impl World {
             let range = movement.range();
             let held = &mut self.moved_ranges.held;
             // A range may be divided in the midst of the step.
-            let whole = held.iter().find(|((of, whole), _)| {
-                *of == node && whole.since == range.since && whole.start <= range.start && range.end <= whole.end
+            let whole = held.iter().find(|((of, name, whole), _)| {
+                *of == node
+                    && name == keyspace
+                    && whole.since == range.since
+                    && whole.start <= range.start
+                    && range.end <= whole.end
             });
             let part = whole.map(|(_, held)| held.iter().filter(|m| is_in(movement, m)).cloned().collect::<Vec<_>>());
-            held.entry((node, range)).or_insert_with(|| {
+            held.entry((node, keyspace.to_owned(), range)).or_insert_with(|| {
                 part.unwrap_or_else(|| {
                     // Ranges that it had once, and gave away, it has deleted.
                     let mut is_held = |mutation: &&Mutation| {
-                        let table = view.table(mutation.table.id).filter(|table| table.table == mutation.table);
+                        let table = view
+                            .table(mutation.table.id)
+                            .filter(|table| table.table == mutation.table && table.keyspace == keyspace);
                         is_in(movement, mutation) && table.is_some_and(|t| disk.holds(t.has_clustering(), mutation))
                     };
                     machine.applied.iter().filter(|mutation| is_held(mutation)).cloned().collect()
@@ -115,9 +121,9 @@ impl World {
     }
 
     /// What a new replica lacks of a range.
-    fn lacks_of(&self, node: usize, Handover { movement, source, .. }: &Handover) -> Option<String> {
+    fn lacks_of(&self, node: usize, Handover { keyspace, movement, source, .. }: &Handover) -> Option<String> {
         let range = movement.range();
-        let held = self.moved_ranges.held.get(&(*source, range))?;
+        let held = self.moved_ranges.held.get(&(*source, keyspace.clone(), range))?;
         let mut disk = Disk::of(&self.machines[node]);
         let missing = held.iter().find(|mutation| disk.lacks(mutation))?;
         Some(format!("node {node} counts as a replica of {range:?} and lacks what node {source} had: {missing:?}"))

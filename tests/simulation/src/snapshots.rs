@@ -7,8 +7,11 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 use starling_assembly::CheckpointProgress;
+use starling_assembly::restore::TableReader;
+use starling_catalog::schema::Table;
 use starling_cluster::snapshots::NewSnapshot;
 use starling_cluster::{ChangeRequest, LogPosition, Metadata};
+use starling_storage::model::Partition;
 use starling_storage::store::Store;
 
 use crate::features::Feature;
@@ -45,6 +48,20 @@ pub(crate) struct Restorable {
 
 pub(crate) fn name_of(number: usize) -> String {
     format!("simulated-{number}")
+}
+
+/// The data that a restore of a table writes, in order. `None` if a checkpoint is damaged.
+pub(crate) fn restored_parts(checkpoints: &[Store], table: &Table) -> Option<Vec<Partition>> {
+    checkpoints.iter().for_each(|checkpoint| checkpoint.set_tables(&[table.table], table.table.id.0 + 1));
+    let (mut reader, mut parts, mut position) = (TableReader::new(checkpoints, table).ok()?, Vec::new(), None);
+    loop {
+        let page = reader.page(position).ok()?;
+        parts.extend(page.partitions);
+        position = page.truncated_at;
+        if position.is_none() {
+            return Some(parts);
+        }
+    }
 }
 
 impl World {

@@ -153,6 +153,7 @@ pub(crate) enum Event {
     CrashJoiner { node: usize },
     Snapshot { node: Option<usize> },
     PollSnapshot { number: usize },
+    CarryOut { node: usize },
 }
 
 impl Event {
@@ -575,6 +576,7 @@ impl World {
             Event::Upgrade { node } => self.upgrade(node),
             Event::CrashJoiner { node } => self.crash_joiner(node),
             Event::Snapshot { node } => self.request_snapshot(node),
+            Event::CarryOut { node } => self.carry_out(node),
             Event::PollSnapshot { number } => self.poll_snapshot(number),
             Event::ClusterTick { .. }
             | Event::ShardTime { .. }

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use starling_assembly::restore::Selection;
 use starling_cluster::Metadata;
 use starling_ring::HostId;
 use starling_storage::model::TableId;
@@ -11,7 +12,6 @@ use starling_storage::store::Store;
 
 use super::progress::Tracker;
 use super::reader::{Checkpoint, Failure, Reader, Wanted};
-use super::schema::Selection;
 use crate::server::archive::checkpoint::Contents;
 use crate::server::archive::coverage;
 use crate::server::archive::manifest::{MANIFEST_FILE, SnapshotId};

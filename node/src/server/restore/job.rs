@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use starling_assembly::restore::Selection;
 use starling_assembly::{Node, stored_stamp};
 use starling_cluster::{ChangeRequest, Metadata};
 use starling_storage::store::Store;
@@ -12,7 +13,6 @@ use super::backup::Backup;
 use super::progress::Tracker;
 use super::reader::{Wanted, delete_downloads};
 use super::resume::Unfinished;
-use super::schema::Selection;
 use super::writer::Writer;
 use super::{RestoreRequest, roles};
 use crate::server::archive::on_thread;
@@ -39,7 +39,7 @@ impl Job {
         let backup =
             Backup::open(source, staging, self.world.clone(), self.tracker.clone(), &Wanted::Everything, false);
         let backup = backup.await?;
-        let selection = Selection::of(&backup.metadata.schema, &self.request)?;
+        let selection = Selection::of(&backup.metadata.schema, &self.request.table_choice())?;
         self.tracker.update(|progress| {
             (progress.checkpoints, progress.tables) = (backup.checkpoints(), selection.table_ids().len());
             progress.notes = backup.notes();
@@ -71,7 +71,7 @@ impl Job {
         let (metadata_only, is_forced) = (Wanted::Tables(Vec::new()), self.request.is_forced);
         let backup = Backup::open(source, staging, self.world.clone(), self.tracker.clone(), &metadata_only, is_forced);
         let mut backup = backup.await?;
-        let selection = Selection::of(&backup.metadata.schema, &self.request)?;
+        let selection = Selection::of(&backup.metadata.schema, &self.request.table_choice())?;
         if selection.table_ids().is_empty() && !self.request.has_roles {
             return Err("the snapshot has no tables".into());
         }

@@ -10,9 +10,6 @@ mod progress;
 mod reader;
 mod resume;
 mod roles;
-mod schema;
-mod split;
-mod user_types;
 mod writer;
 
 use std::path::PathBuf;
@@ -23,6 +20,7 @@ use axum::http::{Method, StatusCode};
 use parking_lot::Mutex;
 use serde_json::{Value, json};
 use starling_assembly::Node;
+use starling_assembly::restore::TableChoice;
 use starling_cluster::snapshots::check_location;
 use starling_ring::HostId;
 
@@ -63,6 +61,10 @@ pub struct RestoreRequest {
 }
 
 impl RestoreRequest {
+    fn table_choice(&self) -> TableChoice {
+        TableChoice { keyspace: self.keyspace.clone(), table: self.table.clone(), into: self.into.clone() }
+    }
+
     /// Requests with the same key write the same tables from the same source, so one can continue the other.
     fn key(&self) -> String {
         let source = self.folder.to_string_lossy();

@@ -4,13 +4,12 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
+use starling_assembly::restore::is_created_by;
 use starling_catalog::schema::Schema;
 use starling_ring::Token;
 use starling_storage::model::Position;
 use starling_storage::store::Store;
 use uuid::Uuid;
-
-use super::schema::is_created_by;
 
 /// Metadata key of the unfinished restores, as JSON, oldest first.
 const UNFINISHED_KEY: &[u8] = b"restore/unfinished";

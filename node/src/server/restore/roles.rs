@@ -2,10 +2,9 @@
 
 use std::sync::Arc;
 
+use starling_assembly::restore::Selection;
 use starling_catalog::auth::{Resource, Role, Roles};
 use starling_cluster::Metadata;
-
-use super::schema::Selection;
 
 /// Returns the cluster's roles with the `saved` roles added.
 ///

@@ -7,16 +7,14 @@ use std::time::{Duration, Instant};
 use parking_lot::{Condvar, Mutex};
 use starling_assembly::Node;
 use starling_assembly::client::{ClientResponse, ClientSink, ClientTicket};
-use starling_assembly::restore::{full_scan, logged_parts, read_merged};
+use starling_assembly::restore::{TableReader, split, split_off_half};
 use starling_catalog::schema::Table;
-use starling_coordinate::counter::combine_shards;
 use starling_cql_lite::protocol::error::CqlError;
-use starling_storage::model::{Partition, ReadCommand, TableRef};
+use starling_storage::model::{Partition, TableRef};
 use starling_storage::store::Store;
 
 use super::progress::Tracker;
 use super::resume::{TableProgress, Unfinished};
-use super::split::{split, split_off_half};
 
 /// Maximum number of writes in flight. A higher value restores faster, but leaves less capacity for clients. Sensible
 /// range: 16 to 1,024.
@@ -96,16 +94,13 @@ impl<'a> Writer<'a> {
         let recorded = self.record.tables.get(&id.0).filter(|table| table.incarnation == incarnation);
         let mut table = recorded.cloned().unwrap_or_else(|| TableProgress::new(incarnation));
         self.count(table.partitions, table.bytes);
-        let mut command = ReadCommand { resume: table.position(), ..full_scan(source.table, source.has_clustering()) };
+        let (mut reader, mut position) = (TableReader::new(checkpoints, source)?, table.position());
         let mut recorded_at = None::<Instant>;
         while !table.is_done {
             let page =
-                read_merged(checkpoints, &command).map_err(|error| format!("the snapshot cannot be read: {error}"))?;
-            for mut partition in page.partitions {
-                if source.is_counter() {
-                    combine_shards(&mut partition);
-                }
-                let is_new = command.resume.as_ref().is_none_or(|previous| previous.key != partition.key);
+                reader.page(position.clone()).map_err(|error| format!("the snapshot cannot be read: {error}"))?;
+            for partition in page.partitions {
+                let is_new = position.as_ref().is_none_or(|previous| previous.key != partition.key);
                 let mut size_bytes = 0;
                 for piece in split(partition, MUTATION_BYTES_MAX) {
                     self.wait_for(IN_FLIGHT_MAX - 1, target)?;
@@ -115,8 +110,8 @@ impl<'a> Writer<'a> {
                 table.bytes += size_bytes;
                 self.count(u64::from(is_new), size_bytes);
             }
-            command.resume = page.truncated_at;
-            table.advance_to(command.resume.as_ref());
+            position = page.truncated_at;
+            table.advance_to(position.as_ref());
             if table.is_done || recorded_at.is_none_or(|at| at.elapsed() >= RECORD_INTERVAL) {
                 self.wait_for(0, target)?;
                 self.record.tables.insert(id.0, table.clone());
@@ -124,17 +119,7 @@ impl<'a> Writer<'a> {
                 recorded_at = Some(Instant::now());
             }
         }
-        checkpoints.iter().try_for_each(|checkpoint| self.replay_batches(checkpoint, source, target))
-    }
-
-    /// Writes a table's part of the batches that were in a node's batch log when the snapshot was taken.
-    fn replay_batches(&mut self, checkpoint: &Store, source: &Table, target: &Arc<Table>) -> Result<(), String> {
-        let partitions = logged_parts(checkpoint, source.table)?;
-        for piece in partitions.into_iter().flat_map(|partition| split(partition, MUTATION_BYTES_MAX)) {
-            self.wait_for(IN_FLIGHT_MAX - 1, target)?;
-            self.write(piece, 1, target);
-        }
-        self.wait_for(0, target)
+        Ok(())
     }
 
     fn count(&self, partitions: u64, bytes: u64) {

@@ -130,7 +130,9 @@ impl Indexes {
 }
 
 fn incarnation(view: &View) -> u32 {
-    view.user_tables().find(|table| table.name == "items").map_or(0, |table| table.table.incarnation)
+    view.user_tables()
+        .find(|table| table.keyspace == "sim" && table.name == "items")
+        .map_or(0, |table| table.table.incarnation)
 }
 
 fn page_of(response: &ClientResponse) -> Option<&Page> {

@@ -102,7 +102,7 @@ impl World {
     pub(super) fn index_names(&self, node: usize) -> Vec<String> {
         let Some(view) = self.machines[node].life.as_ref().and_then(|life| life.node.view()) else { return Vec::new() };
         view.user_tables()
-            .filter(|table| table.name == "items")
+            .filter(|table| table.keyspace == "sim" && table.name == "items")
             .flat_map(|table| &table.indexes)
             .map(|index| index.name.clone())
             .collect()

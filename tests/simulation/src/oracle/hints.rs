@@ -29,11 +29,13 @@ pub fn missing(machines: &[Machine], by_host: &HashMap<HostId, usize>, moved_ran
     let mut disks: HashMap<usize, Disk<'_>> = HashMap::new();
     holders.flat_map(|machine| &machine.kept_hints).find_map(|(hint, position)| {
         let target = *by_host.get(&hint.target)?;
-        if moved_ranges.has_begun_since(target, hint.token, *position) {
+        let mutation = Mutation::decode(&hint.mutation).ok();
+        let view = machines[target].life.as_ref().and_then(|life| life.node.view());
+        let table = view.as_ref().zip(mutation.as_ref()).and_then(|(view, mutation)| view.table(mutation.table.id));
+        if table.is_some_and(|table| moved_ranges.has_begun_since(target, &table.keyspace, hint.token, *position)) {
             return None;
         }
         let disk = disks.entry(target).or_insert_with(|| Disk::of(&machines[target]));
-        let mutation = Mutation::decode(&hint.mutation).ok();
         mutation
             .as_ref()
             .is_none_or(|mutation| disk.lacks(mutation))

@@ -3,7 +3,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use starling_assembly::restore::{full_scan, logged_parts, read_merged};
 use starling_catalog::schema::Table;
 use starling_cql_lite::ordered;
 use starling_cql_lite::types::CqlType;
@@ -19,7 +18,7 @@ use super::linearizability::{Entry, Visibility};
 use super::model::{Answer, Contents, Operation, Row};
 use super::partitions;
 use super::request::{Work, table_and_key};
-use crate::features::Feature;
+use crate::snapshots::restored_parts;
 use crate::world::World;
 
 /// The restored partitions of a table, by key.
@@ -27,14 +26,13 @@ type Restored = BTreeMap<i32, Contents>;
 
 impl World {
     /// The first snapshot that is no consistent cut. Snapshots with damaged values are left to the oracles of disk faults.
-    pub(super) fn restore_problem(&mut self) -> Option<String> {
+    pub(super) fn restore_problem(&self) -> Option<String> {
         let metadata = self.newest_metadata()?;
         let tables = &metadata.schema.keyspaces.get("sim")?.tables;
         self.restorable_snapshots().iter().find_map(|snapshot| {
             let restore =
                 |name: &str| Some((format!("sim.{name}"), restored(&snapshot.checkpoints, tables.get(name)?)?));
             let data = BTreeMap::from([restore("ledger")?, restore("parts")?]);
-            self.features.insert(Feature::Restore);
             let (calls, ledger) = (&self.transactions.calls, &data["sim.ledger"]);
             let contents = |key| Some(ledger.get(&key).cloned().unwrap_or_default());
             let problem = half_batch(calls, &data).or_else(|| no_prefix(calls, snapshot.requested_us, contents))?;
@@ -44,19 +42,7 @@ impl World {
 }
 
 fn restored(checkpoints: &[Store], table: &Table) -> Option<Restored> {
-    checkpoints.iter().for_each(|checkpoint| checkpoint.set_tables(&[table.table], table.table.id.0 + 1));
-    let (mut parts, mut command) = (Vec::new(), full_scan(table.table, true));
-    loop {
-        let page = read_merged(checkpoints, &command).ok()?;
-        parts.extend(page.partitions);
-        command.resume = page.truncated_at;
-        if command.resume.is_none() {
-            break;
-        }
-    }
-    for checkpoint in checkpoints {
-        parts.extend(logged_parts(checkpoint, table.table).ok()?);
-    }
+    let parts = restored_parts(checkpoints, table)?;
     let mut merged: BTreeMap<i32, Partition> = BTreeMap::new();
     for part in parts {
         let key = i32::from_be_bytes(part.key[..].try_into().expect("the key is an int"));

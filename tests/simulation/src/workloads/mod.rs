@@ -7,6 +7,7 @@ mod names;
 mod orders;
 mod presets;
 mod replication;
+mod restore;
 mod user_types;
 
 use std::cell::RefCell;
@@ -42,6 +43,7 @@ pub(crate) const WORKLOADS: &[Draw] = &[
     orders::Orders::drawn,
     user_types::UserTypes::drawn,
     replication::Replication::drawn,
+    restore::Restore::drawn,
 ];
 
 /// Clients that use some tables, and the oracle that checks their responses. It reports problems with `World::violation`.

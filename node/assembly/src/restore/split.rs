@@ -3,7 +3,7 @@
 use starling_storage::model::{ColumnData, Partition, Row};
 
 /// Splits `partition` into pieces of at most `bytes_max` when encoded. A piece with a single cell may be larger.
-pub(super) fn split(partition: Partition, bytes_max: usize) -> Vec<Partition> {
+pub fn split(partition: Partition, bytes_max: usize) -> Vec<Partition> {
     let (mut pieces, mut open) = (Vec::new(), vec![partition]);
     while let Some(mut piece) = open.pop() {
         match (piece.encode().len() > bytes_max).then(|| split_off_half(&mut piece)).flatten() {
@@ -15,7 +15,7 @@ pub(super) fn split(partition: Partition, bytes_max: usize) -> Vec<Partition> {
 }
 
 /// Moves about half of `partition` into a new partition. Returns `None` if `partition` cannot be split.
-pub(super) fn split_off_half(partition: &mut Partition) -> Option<Partition> {
+pub fn split_off_half(partition: &mut Partition) -> Option<Partition> {
     let (token, key) = (partition.token, partition.key.clone());
     let mut half =
         Partition { token, key, deletion: None, range_tombstones: Vec::new(), static_row: None, rows: Vec::new() };

@@ -10,12 +10,22 @@ use starling_ring::{Placement, ReplicationStrategy, Token, Topology};
 use starling_storage::model::{TableId, TableRef};
 use uuid::Uuid;
 
-use super::RestoreRequest;
 use super::user_types::{add_types, with_types_of};
+
+/// The names that an operator has given to a restore. Without any, it restores all tables under their own names.
+#[derive(Clone, Debug, Default)]
+pub struct TableChoice {
+    /// Only the tables of this keyspace.
+    pub keyspace: Option<String>,
+    /// Only the table with this name.
+    pub table: Option<String>,
+    /// The keyspace that receives the tables.
+    pub into: Option<String>,
+}
 
 /// The keyspaces and tables of a snapshot that a restore request selects.
 #[derive(Clone, Debug)]
-pub(super) struct Selection {
+pub struct Selection {
     /// Each keyspace, reduced to the selected tables, with the name that it is restored under.
     keyspaces: Vec<(Arc<Keyspace>, String)>,
     has_whole_keyspaces: bool,
@@ -23,7 +33,7 @@ pub(super) struct Selection {
 
 impl Selection {
     /// Selects the tables that `request` names from the snapshot's schema.
-    pub fn of(schema: &Schema, request: &RestoreRequest) -> Result<Selection, String> {
+    pub fn of(schema: &Schema, request: &TableChoice) -> Result<Selection, String> {
         let users = schema.keyspaces.values().filter(|keyspace| !keyspace.is_virtual);
         let named = users.filter(|keyspace| request.keyspace.as_ref().is_none_or(|name| *name == keyspace.name));
         let mut keyspaces: Vec<Arc<Keyspace>> = named.cloned().collect();
@@ -125,7 +135,7 @@ impl Selection {
 }
 
 /// Whether [`Selection::add_to`] has created this table with this `uuid`.
-pub(super) fn is_created_by(table: &Table, uuid: Uuid) -> bool {
+pub fn is_created_by(table: &Table, uuid: Uuid) -> bool {
     table.uuid == table_uuid(uuid, table.table.id)
 }
 
