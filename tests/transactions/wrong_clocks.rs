@@ -200,19 +200,41 @@ fn a_new_node_knows_the_timestamps_of_its_data_after_the_old_node_has_left() {
     crate::backups::create(old, "ks", 1);
     repeat_until_answered(&mut Client::connect(old), "INSERT INTO ks.t (k, v) VALUES (1, 'old')", All);
     clock.correct();
-    let new = clock.add_node(&mut cluster).address;
-    admin_ok(old, &["decommission"]);
+    clock.add_node(&mut cluster);
+    assert_second_node_waits_after_the_first_has_left(cluster);
+}
+
+#[test]
+fn a_node_that_was_down_knows_the_timestamps_of_its_data_after_the_other_node_has_left() {
+    let mut cluster = Cluster::new("clocks-leave");
+    let clock = WrongClock::new(&cluster);
+    let old = clock.add_node(&mut cluster).address;
+    cluster.add_prepared(cluster.prepare(&[]));
+    crate::backups::create(old, "ks", 2);
+    (0..2).for_each(|node| cluster.node(node).kill());
+    clock.set_ahead_by(HOUR_S);
+    cluster.node(0).start();
+    repeat_until_answered(&mut Client::connect(old), "INSERT INTO ks.t (k, v) VALUES (1, 'old')", One);
+    clock.correct();
+    cluster.node(1).start();
+    wait_until_all_are_up(&cluster);
+    assert_second_node_waits_after_the_first_has_left(cluster);
+}
+
+fn assert_second_node_waits_after_the_first_has_left(mut cluster: Cluster) {
+    let new = cluster.address(1);
+    admin_ok(cluster.address(0), &["decommission", "--force"]);
     cluster.node(0).kill();
     cluster.node(1).kill_and_restart();
 
     let update = "INSERT INTO ks.t (k, v) VALUES (1, 'new')";
-    let refusal = Client::connect(new).query(update, All);
+    let refusal = Client::connect(new).query(update, One);
     let names_the_command =
         matches!(&refusal, Err(Failure::Error(CqlError::IsBootstrapping(reason))) if reason.contains(COMMAND));
     assert!(names_the_command, "{refusal:?}");
     assert!(admin_ok(new, &["accept-clocks"]).contains("The clocks are accepted"));
     let mut client = Client::connect(new);
-    repeat_until_answered(&mut client, update, All);
+    repeat_until_answered(&mut client, update, One);
     assert_eq!(client.texts("SELECT v FROM ks.t"), [["new"]]);
 }
 

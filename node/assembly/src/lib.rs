@@ -339,7 +339,7 @@ impl Node {
     pub fn on_peer_message(&self, from: HostId, stamped: Stamped) {
         let Stamped { stamp, message } = stamped;
         if self.context.clock.observe(stamp).is_err() {
-            self.context.clock.inherit_if_joining(stamp, self.view().as_deref());
+            self.context.clock.note_rejected(from, stamp, self.view().as_deref(), &self.context.store);
         }
         if let PeerMessage::Clock(ClockMessage::Answer { .. }) = message {
             self.context.clock.note_stamp(from, stamp);

@@ -97,10 +97,8 @@ impl World {
                 self.trace
                     .add_line(now, format_args!("node {to} <- node {from}: {}", MessageSummary(&message.message)));
                 let before = node.clock().last_stamp();
-                // A node that is no member yet takes over the sender's timestamp, however far ahead it is.
-                let is_member =
-                    node.view().is_some_and(|view| !view.is_expected && view.metadata.member(view.local).is_some());
-                let before = if is_member { before } else { before.max(message.stamp) };
+                self.machines[from].sent_stamp = message.stamp.max(self.machines[from].sent_stamp);
+                let inheritable = clocks::inheritable(&self.machines, to, message.stamp);
                 let is_sync = matches!(message.message, PeerMessage::Sync(_));
                 let taken = self.options.strike.is_some().then(|| message.message.clone());
                 node.on_peer_message(host, message);
@@ -110,7 +108,7 @@ impl World {
                 if is_sync {
                     run_anti_entropy(&node, SYNC_STEPS);
                 }
-                self.check_clock(to, before);
+                self.check_clock(to, before.max(inheritable));
                 if let Some(taken) = taken {
                     self.carry_out(to);
                     self.strike(to, &taken);

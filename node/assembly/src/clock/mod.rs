@@ -1,6 +1,7 @@
 //! This node's hybrid logical clock: issues timestamps, and decides whether this node's wall clock is good enough for
 //! it to coordinate.
 
+mod far_stamps;
 mod seen_stamp;
 mod stamp_time;
 mod survey;
@@ -10,7 +11,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 
 use parking_lot::Mutex;
-use starling_cluster::{AcceptedClocks, MemberState};
+use starling_cluster::AcceptedClocks;
 use starling_coordinate::paxos::timestamp_us;
 use starling_cql_lite::protocol::error::CqlError;
 use starling_message::{ClockMessage, Destination, PeerMessage, Stamped};
@@ -25,6 +26,7 @@ pub use survey::{ClockFinding, ClockSurvey};
 
 use super::View;
 use super::platform::Platform;
+use far_stamps::FarStamps;
 use seen_stamp::SeenStamp;
 
 /// Key of the stored clock ceiling, an upper bound of all timestamps issued so far. The value has 8 bytes, big endian.
@@ -73,6 +75,7 @@ pub struct NodeClock {
     /// The timestamp that more than half of the compared nodes have reached. This node may lack it, after a start with an empty disk.
     cluster_stamp: AtomicU64,
     seen: SeenStamp,
+    far_stamps: Mutex<FarStamps>,
     /// The highest ballot or restored timestamp that was too far ahead for this node to exceed it.
     needed: AtomicU64,
     /// Whether the last timestamp was too far ahead of the wall clock at the last tick.
@@ -141,6 +144,7 @@ impl NodeClock {
             cluster_stamp: AtomicU64::new(0),
             stamp_time: Arc::default(),
             seen,
+            far_stamps: Mutex::default(),
             needed: AtomicU64::new(0),
             is_waiting: AtomicBool::new(false),
             opening: Mutex::new(Opening::NotYet),
@@ -236,17 +240,20 @@ impl NodeClock {
         observed
     }
 
-    /// Takes a timestamp that [`NodeClock::observe`] has rejected. A joining node adopts it anyway if a wrong clock must have issued it.
-    /// That node gets data with such timestamps, and has to know them even after the old members have left.
+    /// Takes another node's timestamp that [`NodeClock::observe`] has rejected, and adopts it anyway once most members have reached it.
+    /// This node then has data with such timestamps or will get it, and has to know them even after those members have left.
     #[cold]
-    pub(super) fn inherit_if_joining(&self, stamp: Stamp, view: Option<&View>) {
-        let is_joining = view.is_none_or(|view| {
-            view.is_expected
-                || matches!(view.metadata.member_state(view.local), MemberState::Joining | MemberState::Unknown)
-        });
-        if is_joining && !self.is_plausible(stamp) {
-            self.hybrid.inherit(stamp);
+    pub(super) fn note_rejected(&self, from: HostId, stamp: Stamp, view: Option<&View>, store: &Store) {
+        if self.is_plausible(stamp) {
+            return;
         }
+        let mut far_stamps = self.far_stamps.lock();
+        far_stamps.note(from, stamp);
+        let Some(common) = view.and_then(|view| far_stamps.common(&view.metadata)) else { return };
+        drop(far_stamps);
+        self.hybrid.inherit(common);
+        // At once, because a member can leave within a fraction of a second. If this fails, the watermark job tries again.
+        let _ = self.store_seen_after_jump(store);
     }
 
     /// Adopts the latest timestamp that a client has seen, so that what it does next is ordered after that.

@@ -282,6 +282,39 @@ fn nodes_that_join_before_the_command_refuse_writes_even_without_the_old_nodes()
 }
 
 #[test]
+fn a_node_that_was_down_keeps_the_timestamps_of_the_other_nodes() {
+    let mut script = Script::new(Layout::of(3));
+    script.crash(2);
+    set_clocks(&mut script, YEAR_US);
+    script.run_for(15_000);
+    assert_eq!(script.ask(0, set_part(1)), Reply::Done);
+    set_clocks(&mut script, 0);
+    script.start(&[2]);
+    NODES.iter().for_each(|node| script.crash(*node));
+    script.start(&[2]);
+    assert_refused(&script.ask(2, set_part(2).at(One)), COMMAND);
+}
+
+#[test]
+fn a_join_does_not_spread_the_timestamps_of_a_single_node() {
+    let mut script = Script::new(Layout::of(3));
+    NODES.iter().for_each(|node| script.crash(*node));
+    script.set_clock(2, YEAR_US);
+    script.start(&[2]);
+    assert_eq!(script.ask(2, cql("UPDATE sim.parts SET v = 1 WHERE k = 2 AND c = 2").at(One)), Reply::Done);
+    script.set_clock(2, 0);
+    script.start(&[0, 1]);
+    let new = script.add_node();
+    script.start(&[new]);
+    script.run_until("the node has joined", |script| !script.is_moving());
+    script.run_for(5_000);
+    for node in [0, 1, new] {
+        assert_eq!(script.ask(node, set_part(2)), Reply::Done);
+    }
+    assert_refused(&script.ask(2, set_part(3)), COMMAND);
+}
+
+#[test]
 fn paxos_state_and_request_ids_expire_by_the_wall_clock() {
     let mut script = Script::new(Layout { purges: true, ..Layout::of(3) });
     set_clocks(&mut script, YEAR_US);
