@@ -1,5 +1,6 @@
 //! Merges the checkpoints of a snapshot into the data that a restore writes.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use starling_catalog::schema::Table;
@@ -9,7 +10,7 @@ use starling_repair::reconcile;
 use starling_ring::Token;
 use starling_storage::engine::Durability;
 use starling_storage::engine::memory::{MemoryEngine, MemorySettings};
-use starling_storage::model::{Mutation, Partition, Position, ReadCommand, ReadResult, ReadTarget, TableRef};
+use starling_storage::model::{Mutation, Position, ReadCommand, ReadResult, ReadTarget, TableRef};
 use starling_storage::store::{Store, StoreError, StoreSettings};
 use starling_storage::stub;
 
@@ -43,7 +44,7 @@ pub fn full_scan(table: TableRef, has_clustering: bool) -> ReadCommand {
 /// would come back if it arrived in a write of its own.
 pub struct TableReader<'a> {
     checkpoints: &'a [Store],
-    /// The table's parts of the logged batches.
+    /// The table's parts of the batches that were in the batch logs. They make each batch whole.
     logged: Store,
     command: ReadCommand,
     is_counter: bool,
@@ -61,12 +62,18 @@ impl<'a> TableReader<'a> {
     fn of_scan(checkpoints: &'a [Store], command: ReadCommand, is_counter: bool) -> Result<Self, String> {
         let engine = Arc::new(MemoryEngine::new(MemorySettings::default()));
         let logged = Store::open(engine, StoreSettings::default()).map_err(|error| error.to_string())?;
+        let (mut seen, mut committed) = (BTreeSet::new(), Ok(()));
         for checkpoint in checkpoints {
-            for partition in logged_parts(checkpoint, command.table)? {
-                let mutation = Mutation { table: command.table, issue_stamp: 0, partition };
-                logged.commit(&[mutation], Durability::NoSync).map_err(|error| error.to_string())?;
-            }
+            for_each_logged_batch(checkpoint, |batch, _| {
+                // Two nodes have a copy of each batch.
+                if batch.tables.contains(&command.table.id.0) && committed.is_ok() && seen.insert(batch.id) {
+                    let parts = batch.mutations.iter().filter_map(|mutation| Mutation::decode(&mutation.0).ok());
+                    let parts: Vec<Mutation> = parts.filter(|mutation| mutation.table == command.table).collect();
+                    committed = logged.commit(&parts, Durability::NoSync).map(drop);
+                }
+            })?;
         }
+        committed.map_err(|error| error.to_string())?;
         Ok(TableReader { checkpoints, logged, command, is_counter })
     }
 
@@ -88,25 +95,13 @@ impl<'a> TableReader<'a> {
     }
 }
 
-/// A table's parts of the batches that were in a node's batch log when it took its checkpoint. A restore writes them too, so that
-/// each batch is whole.
-///
-/// # Errors
-/// If the batch log cannot be read.
-pub fn logged_parts(checkpoint: &Store, table: TableRef) -> Result<Vec<Partition>, String> {
-    let mut partitions = Vec::new();
-    for_each_logged_batch(checkpoint, |batch, _| {
-        let mutations = batch.mutations.iter().filter_map(|mutation| Mutation::decode(&mutation.0).ok());
-        partitions.extend(mutations.filter(|mutation| mutation.table == table).map(|mutation| mutation.partition));
-    })?;
-    Ok(partitions)
-}
-
 #[cfg(test)]
 mod tests {
     use bytes::Bytes;
     use starling_message::{LoggedBatch, Payload};
-    use starling_storage::model::{Cell, CellContent, ColumnData, ColumnId, Deletion, Expiry, Marker, Row, TableId};
+    use starling_storage::model::{
+        Cell, CellContent, ColumnData, ColumnId, Deletion, Expiry, Marker, Partition, Row, TableId,
+    };
 
     use super::*;
     use crate::batch_log;

@@ -5,6 +5,6 @@ mod schema;
 mod split;
 mod user_types;
 
-pub use merge::{TableReader, full_scan, logged_parts};
+pub use merge::{TableReader, full_scan};
 pub use schema::{Selection, TableChoice, is_created_by};
 pub use split::{split, split_off_half};

@@ -32,17 +32,25 @@ pub(super) struct Unfinished {
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(super) struct TableProgress {
     /// The progress is void if the table was truncated since.
-    pub incarnation: u32,
+    incarnation: u32,
     pub is_done: bool,
     pub partitions: u64,
     pub bytes: u64,
+    /// Whether the written data includes the parts of logged batches. Release 3 wrote those parts after the table.
+    #[serde(default)]
+    has_logged_parts: bool,
     /// Token, partition key and clustering key up to which all writes are acknowledged.
     position: Option<(Token, Vec<u8>, Option<Vec<u8>>)>,
 }
 
 impl TableProgress {
     pub fn new(incarnation: u32) -> Self {
-        TableProgress { incarnation, ..TableProgress::default() }
+        TableProgress { incarnation, has_logged_parts: true, ..TableProgress::default() }
+    }
+
+    /// Whether a restore can continue from here. Otherwise it writes the table again.
+    pub fn is_valid_for(&self, incarnation: u32) -> bool {
+        self.incarnation == incarnation && self.has_logged_parts
     }
 
     pub fn position(&self) -> Option<Position> {
@@ -88,5 +96,17 @@ impl Unfinished {
             .meta()
             .put(UNFINISHED_KEY, &json)
             .map_err(|error| format!("cannot record the restore's progress: {error}"))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_table_that_release_3_has_begun_is_written_again() {
+        let valid = |json: &str| serde_json::from_str::<TableProgress>(json).expect("a record").is_valid_for(0);
+        assert!(!valid(r#"{"incarnation": 0, "is_done": true, "partitions": 1, "bytes": 9, "position": null}"#));
+        assert!(valid(&serde_json::to_string(&TableProgress::new(0)).expect("a record")));
     }
 }

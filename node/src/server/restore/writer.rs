@@ -91,7 +91,7 @@ impl<'a> Writer<'a> {
 
     fn write_table(&mut self, checkpoints: &[Store], source: &Table, target: &Arc<Table>) -> Result<(), String> {
         let TableRef { id, incarnation } = target.table;
-        let recorded = self.record.tables.get(&id.0).filter(|table| table.incarnation == incarnation);
+        let recorded = self.record.tables.get(&id.0).filter(|table| table.is_valid_for(incarnation));
         let mut table = recorded.cloned().unwrap_or_else(|| TableProgress::new(incarnation));
         self.count(table.partitions, table.bytes);
         let (mut reader, mut position) = (TableReader::new(checkpoints, source)?, table.position());

@@ -7,15 +7,15 @@ use std::sync::Arc;
 use bytes::Bytes;
 use parking_lot::Mutex;
 use starling_assembly::client::{ClientResponse, ClientSink, ClientTicket};
-use starling_assembly::restore::{Selection, TableChoice, full_scan, logged_parts, split};
-use starling_assembly::{Node, stored_stamp};
+use starling_assembly::restore::{Selection, TableChoice, full_scan, split};
+use starling_assembly::{Node, for_each_logged_batch, stored_stamp};
 use starling_catalog::schema::Table;
 use starling_cluster::{ChangeRequest, Metadata, StoredLog, journal};
 use starling_ring::Token;
 use starling_storage::canonical::canonical;
 use starling_storage::live::{live_rows, live_static_row};
 use starling_storage::merge::merge_partition;
-use starling_storage::model::{ColumnId, Partition, ReadCommand};
+use starling_storage::model::{ColumnId, Mutation, Partition, ReadCommand};
 use starling_storage::store::Store;
 use uuid::Uuid;
 
@@ -103,7 +103,7 @@ impl Restore {
             stored.clear();
             for checkpoint in &checkpoints {
                 stored.extend(whole_table(checkpoint, table)?);
-                stored.extend(logged_parts(checkpoint, table.table).ok()?);
+                stored.extend(logged_parts(checkpoint, table)?);
             }
         }
         let choice =
@@ -209,6 +209,13 @@ fn whole_table(store: &Store, table: &Table) -> Option<Vec<Partition>> {
             return Some(parts);
         }
     }
+}
+
+fn logged_parts(checkpoint: &Store, table: &Table) -> Option<Vec<Partition>> {
+    let mut mutations = Vec::new();
+    for_each_logged_batch(checkpoint, |batch, _| mutations.extend(batch.mutations)).ok()?;
+    let mutations = mutations.iter().filter_map(|mutation| Mutation::decode(&mutation.0).ok());
+    Some(mutations.filter(|mutation| mutation.table == table.table).map(|mutation| mutation.partition).collect())
 }
 
 fn live_items(parts: Vec<Partition>) -> BTreeSet<Item> {
