@@ -34,8 +34,8 @@ impl World {
                 |name: &str| Some((format!("sim.{name}"), restored(&snapshot.checkpoints, tables.get(name)?)?));
             let data = BTreeMap::from([restore("ledger")?, restore("parts")?]);
             let (calls, ledger) = (&self.transactions.calls, &data["sim.ledger"]);
-            let contents = |key| Some(ledger.get(&key).cloned().unwrap_or_default());
-            let problem = half_batch(calls, &data).or_else(|| no_prefix(calls, snapshot.requested_us, contents))?;
+            let read = |key| Some(snapshot_read(snapshot.requested_us, ledger.get(&key).cloned().unwrap_or_default()));
+            let problem = half_batch(calls, &data).or_else(|| partitions::problem_with(calls, read))?;
             Some(format!("in a restore of the snapshot {}, {problem}", snapshot.name))
         })
     }
@@ -94,15 +94,8 @@ fn half_batch(calls: &[Call], data: &BTreeMap<String, Restored>) -> Option<Strin
     })
 }
 
-/// Checks each partition like a plain read that began with the request for the snapshot, and never ended.
-pub(super) fn no_prefix(
-    calls: &[Call],
-    requested_us: u64,
-    contents: impl Fn(i32) -> Option<Contents>,
-) -> Option<String> {
-    partitions::problem_with(calls, |key| {
-        let answer = Some(Answer::Contents(contents(key)?));
-        let (began, visibility) = (requested_us, Visibility::PlainRead);
-        Some(Entry { operation: Operation::Read, began, ended: None, answer, visibility })
-    })
+/// A partition of a snapshot is checked like a plain read that began with the request for the snapshot, and never ended.
+pub(super) fn snapshot_read(requested_us: u64, contents: Contents) -> Entry {
+    let (answer, visibility) = (Some(Answer::Contents(contents)), Visibility::PlainRead);
+    Entry { operation: Operation::Read, began: requested_us, ended: None, answer, visibility }
 }

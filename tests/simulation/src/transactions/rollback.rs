@@ -10,7 +10,7 @@ use super::load::home_of;
 use super::model::{Answer, Contents, Operation};
 use super::reply::Reply;
 use super::request::{Increment, Request, Work};
-use super::{batches, counters, restores};
+use super::{batches, counters, partitions, restores};
 use crate::clients::Client;
 use crate::features::Feature;
 use crate::world::World;
@@ -100,7 +100,8 @@ impl RolledBack {
             }
             self.first.entry(key).or_insert(contents);
         }
-        restores::no_prefix(&self.history, self.requested_us, |key| self.first.get(&key).cloned())
+        let read = |key| Some(restores::snapshot_read(self.requested_us, self.first.get(&key)?.clone()));
+        partitions::problem_after_rollback(&self.history, read)
     }
 
     fn keys(&self) -> BTreeSet<i32> {
