@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use starling_ring::ConsistencyLevel::Quorum;
 
 use self::strikes::{STRIKES, Target};
-use self::workloads::{Numbers, Progress, SCHEMA, WORKLOADS, under_workloads};
+use self::workloads::{LIVE_DOCUMENT_BYTES, Numbers, Progress, SCHEMA, WORKLOADS, under_workloads};
 use super::draw::Draw;
 use super::load::make_tables;
 use super::rounds;
@@ -17,8 +17,11 @@ use crate::harness::namespace::within_network;
 use crate::harness::{Cluster, admin_ok, wait_until};
 use crate::log::client::Client;
 
-/// Memory, file descriptors and disk use may be this much higher in the last third of a run than in the second third.
+/// Memory and file descriptors may be this much higher in the last third of a run than in the second third.
 const GROWTH_MAX: f64 = 1.25;
+/// Disk use rises with each flush and falls with each compaction, so two periods cannot be compared. Each file has at most one version of
+/// a document, and RocksDB compacts when four flushed files lie on top of the compacted data. A full run writes each document 30 times or more.
+const COPIES_ON_DISK_MAX: f64 = 5.0;
 /// A shorter run is still filling its caches in the second third.
 const LEVEL_MINUTES: usize = 30;
 
@@ -52,20 +55,21 @@ struct Sample {
     at: Duration,
     /// In the order of [`RESOURCES`].
     values: [f64; RESOURCES.len()],
+    document_disk_bytes: f64,
 }
 
-const RESOURCES: [&str; 3] = ["bytes of memory", "file descriptors", "bytes of documents on disk"];
+const RESOURCES: [&str; 2] = ["bytes of memory", "file descriptors"];
 
 impl Sample {
     fn of(target: &Target, at: Duration) -> Sample {
         let metrics = target.metrics(0);
         let [memory, files] = ["starling_process_resident_memory_bytes", "starling_process_open_fds"];
-        let disk = metrics.sum("starling_table_disk_bytes", &[("table", "documents")]);
-        Sample { at, values: [metrics.value(memory).unwrap(), metrics.value(files).unwrap(), disk] }
+        let document_disk_bytes = metrics.sum("starling_table_disk_bytes", &[("table", "documents")]);
+        Sample { at, values: [metrics.value(memory).unwrap(), metrics.value(files).unwrap()], document_disk_bytes }
     }
 }
 
-/// Compares the highest use of each resource in the second and in the last third of the run.
+/// Compares the highest use of each resource in the second and in the last third of the run, and disk use with the live data.
 fn check_resources(samples: &[Sample], length: Duration, must_be_level: bool) {
     for (resource, name) in RESOURCES.iter().enumerate() {
         let [second, last] = [length / 3..length * 2 / 3, length * 2 / 3..Duration::MAX].map(|third| {
@@ -75,6 +79,10 @@ fn check_resources(samples: &[Sample], length: Duration, must_be_level: bool) {
         println!("mixture: node 0 used at most {second} {name} in the second third, and {last} in the last third");
         assert!(!must_be_level || last <= second * GROWTH_MAX, "the {name} keep growing");
     }
+    let copies =
+        samples.iter().map(|sample| sample.document_disk_bytes).fold(0.0, f64::max) / LIVE_DOCUMENT_BYTES as f64;
+    println!("mixture: the documents took at most {copies:.1} times their live size on the disk of node 0");
+    assert!(copies <= COPIES_ON_DISK_MAX, "overwritten documents stay on disk");
 }
 
 fn run_mixture() {

@@ -28,6 +28,8 @@ const ACCOUNTS: i64 = 8;
 const KEYS: i64 = 200;
 /// Size of a document, which does not compress.
 const DOCUMENT_BYTES: usize = 16 << 10;
+/// Size of the newest versions of all documents.
+pub const LIVE_DOCUMENT_BYTES: usize = KEYS as usize * DOCUMENT_BYTES;
 const PAUSE: Duration = Duration::from_millis(25);
 const TIMEOUT: Duration = Duration::from_secs(15);
 
