@@ -4,8 +4,8 @@
 use std::collections::HashMap;
 use std::hash::{BuildHasherDefault, DefaultHasher};
 
-use starling_cluster::LogPosition;
 use starling_cluster::movements::{MovedRange, RangeMovement};
+use starling_cluster::{LogPosition, Metadata};
 use starling_ring::{HostId, Token};
 use starling_storage::model::Mutation;
 
@@ -36,6 +36,17 @@ pub(crate) struct MovedRanges {
 }
 
 impl MovedRanges {
+    /// Records the ranges that a machine has begun to copy.
+    fn note_begun(&mut self, node: usize, local: HostId, metadata: &Metadata) {
+        let new = metadata.all_movements().filter(|(_, movement)| movement.is_new_at(local) && !movement.is_joint);
+        for (keyspace, range) in new.map(|(keyspace, movement)| (keyspace, movement.range())) {
+            let begun = self.begun.entry((node, keyspace.to_owned())).or_default();
+            if !begun.contains(&range) {
+                begun.push(range);
+            }
+        }
+    }
+
     /// Whether a machine has begun to copy the range of a token after this entry: what it had been sent before is gone.
     pub fn has_begun_since(&self, node: usize, keyspace: &str, token: Token, position: LogPosition) -> bool {
         let is_since = |range: &MovedRange| {
@@ -59,13 +70,7 @@ impl World {
         self.fire_join_triggers(node, &view.metadata);
         let machine = &self.machines[node];
         let local = machine.host_id;
-        let new = view.metadata.all_movements().filter(|(_, movement)| movement.is_new_at(local) && !movement.is_joint);
-        for (keyspace, range) in new.map(|(keyspace, movement)| (keyspace, movement.range())) {
-            let begun = self.moved_ranges.begun.entry((node, keyspace.to_owned())).or_default();
-            if !begun.contains(&range) {
-                begun.push(range);
-            }
-        }
+        self.moved_ranges.note_begun(node, local, &view.metadata);
         let is_gone = |host| view.metadata.is_gone(host);
         let handovers = &mut self.moved_ranges.handovers;
         let mut disk = Disk::of(machine);

@@ -240,22 +240,6 @@ impl NodeClock {
         observed
     }
 
-    /// Takes another node's timestamp that [`NodeClock::observe`] has rejected, and adopts it anyway once most members have reached it.
-    /// This node then has data with such timestamps or will get it, and has to know them even after those members have left.
-    #[cold]
-    pub(super) fn note_rejected(&self, from: HostId, stamp: Stamp, view: Option<&View>, store: &Store) {
-        if self.is_plausible(stamp) {
-            return;
-        }
-        let mut far_stamps = self.far_stamps.lock();
-        far_stamps.note(from, stamp);
-        let Some(common) = view.and_then(|view| far_stamps.common(&view.metadata)) else { return };
-        drop(far_stamps);
-        self.hybrid.inherit(common);
-        // At once, because a member can leave within a fraction of a second. If this fails, the watermark job tries again.
-        let _ = self.store_seen_after_jump(store);
-    }
-
     /// Adopts the latest timestamp that a client has seen, so that what it does next is ordered after that.
     pub(super) fn follow_client(&self, stamp: Stamp) -> Result<(), CqlError> {
         self.observe(stamp).map_err(|error| match error {
