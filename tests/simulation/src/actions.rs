@@ -22,10 +22,10 @@ impl World {
         self.trace_event(1, node as u64, 0);
         let now = self.now();
         self.trace.add_line(now, format_args!("node {node} starts"));
-        // A node whose only seed is itself would found a new cluster.
-        let is_lost_seed = node == 0 && self.machines[node].has_lost_disk;
         let is_seed = |machine: &Machine| !machine.has_left;
         let seeds: Vec<_> = self.machines.iter().filter(|machine| is_seed(machine)).map(|m| m.address).collect();
+        // A node whose only seed is itself would found a new cluster.
+        let is_lost_seed = seeds[0] == self.machines[node].address && self.machines[node].has_lost_disk;
         let seed_node = seeds[usize::from(is_lost_seed)];
         let now_us = self.now_us.clone();
         if let Err(error) = self.machines[node].start(&now_us, seed_node) {

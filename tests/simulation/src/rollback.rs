@@ -96,6 +96,7 @@ impl World {
         self.health_problem()
             .or_else(|| self.movement_problem())
             .or_else(|| closed.map(|node| format!("node {node} serves no clients")))
+            .or_else(|| self.unready_node())
             .or_else(|| oracle::hints::undelivered(&self.machines, &self.by_host))
             .or_else(|| self.unfinished_transactions())
             .or_else(|| self.unbuilt_index())

@@ -471,7 +471,7 @@ impl World {
     }
 
     /// The first node that does not serve clients, or has not recovered the end of its commit log.
-    fn unready_node(&self) -> Option<String> {
+    pub(crate) fn unready_node(&self) -> Option<String> {
         let mut members =
             self.machines.iter().enumerate().filter(|(_, machine)| !machine.is_wiped && !machine.has_left);
         let (node, machine) = members.find(|(_, machine)| !machine.is_ready() || !machine.is_resynced())?;
