@@ -89,7 +89,7 @@ mod tests {
 
     fn contents(writes: &[&Operation]) -> Contents {
         let mut contents = Contents::default();
-        writes.iter().for_each(|write| _ = contents.apply(write));
+        writes.iter().for_each(|write| contents.apply(write));
         contents
     }
 
