@@ -94,7 +94,7 @@ fn merge_sorted<T>(into: &mut Vec<T>, other: Vec<T>, compare: impl Fn(&T, &T) ->
         }
         return;
     }
-    // An update of a large collection has few cells, and must not make a second copy of the collection.
+    // An update of a large collection has few cells. If they replace existing cells, the collection is not copied.
     if other.len() <= INSERTED_MAX && into.len() >= LARGE_MIN {
         for theirs in other {
             match into.binary_search_by(|ours| compare(ours, &theirs)) {

@@ -27,7 +27,7 @@ struct Handover {
 pub(crate) struct MovedRanges {
     /// The entry that was looked at last, by machine and life.
     seen: HashMap<(usize, u32), LogPosition>,
-    /// What each machine held of a keyspace's range when it learnt of the last step of its movement: it may become a source later.
+    /// Each machine's data in a keyspace's range, as of the last step of the range's movement. Any machine may become a source later.
     /// The hasher has no random key, because the order of the entries must be the same in each run.
     held: HashMap<(usize, String, MovedRange), Vec<Mutation>, BuildHasherDefault<DefaultHasher>>,
     handovers: Vec<Handover>,
