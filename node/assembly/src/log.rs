@@ -142,6 +142,11 @@ impl EpochLog {
         cluster.waiting_reason().unwrap_or("no member has answered yet").to_string()
     }
 
+    /// Whether this node has answered a proposal for the next entry, and does not know the outcome yet.
+    pub fn has_undecided_proposal(&self) -> bool {
+        self.cluster.lock().has_undecided_proposal()
+    }
+
     /// Whether this node has handed over its data and left the cluster.
     pub fn has_left(&self) -> bool {
         self.cluster.lock().has_left()

@@ -84,9 +84,10 @@ impl Acceptor {
         Some(reply)
     }
 
-    /// Whether this node has accepted an entry at `next` whose outcome is unknown.
+    /// Whether this node has taken part in an unfinished proposal for `next`. A promise counts too: the proposer may have accepted its
+    /// own entry and stopped. That entry must not take effect hours later, when the proposer is back.
     pub fn has_undecided(&self, next: LogPosition) -> bool {
-        self.acceptance.as_ref().is_some_and(|(at, acceptance)| *at == next && acceptance.accepted.is_some())
+        self.acceptance.as_ref().is_some_and(|(at, _)| *at == next)
     }
 
     /// Whether this node may not decide yet, because it may have forgotten promises.

@@ -329,8 +329,8 @@ impl ChangeRequest {
         })
     }
 
-    /// Gets the entry decided that this node has accepted for `position`. The proposal itself changes nothing: Paxos
-    /// replaces it by the accepted entry. Does nothing once the position is decided.
+    /// Finishes an interrupted proposal for `position`. This request changes nothing, but Paxos replaces it by an entry that the
+    /// voters have accepted. Does nothing once the position is decided.
     pub(super) fn settle(position: LogPosition) -> Self {
         let make = move |m: &Metadata| Ok((m.position.next() == position).then_some(Change::Deciders));
         ChangeRequest { is_forced: true, ..ChangeRequest::new("settled".into(), make) }

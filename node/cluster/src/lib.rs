@@ -269,6 +269,11 @@ impl Cluster {
         self.log.has_majority()
     }
 
+    /// Whether this node has answered a proposal for the next entry, and does not know the outcome yet.
+    pub fn has_undecided_proposal(&self) -> bool {
+        self.log.acceptor.has_undecided(self.position().next())
+    }
+
     /// Number of queued changes.
     pub fn changes_waiting(&self) -> usize {
         self.proposals.waiting_count()

@@ -1,4 +1,4 @@
-//! Upkeep of the log: replaces dead deciders, gets accepted entries decided, forgets joining nodes that are down,
+//! Upkeep of the log: replaces dead deciders, finishes interrupted proposals, forgets joining nodes that are down,
 //! removes leaving members, drops expired snapshots, and raises the format version.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -19,7 +19,7 @@ use super::{LogPosition, Metadata, Random};
 
 /// Interval between the checks, in milliseconds.
 const LOOK_EVERY_MS: u64 = 1_000;
-/// How long an entry that this node has accepted may stay undecided before it is proposed again, in milliseconds. Up to
+/// How long a proposal that this node has answered may stay undecided before this node finishes it, in milliseconds. Up to
 /// as much again is added at random, so that the deciders do not all do it at once.
 const UNDECIDED_AFTER_MS: u64 = 3_000;
 

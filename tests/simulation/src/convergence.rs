@@ -33,7 +33,10 @@ impl World {
 
     /// Waits until the replicas are equal, then checks that comparing them again transfers nothing.
     pub(crate) fn compare_replicas(&mut self) {
-        let is_open = !self.has_replicas || !self.is_settled() || self.clients.iter().any(|client| client.request != 0);
+        let is_open = !self.has_replicas
+            || !self.is_settled()
+            || self.undecided_proposal().is_some()
+            || self.clients.iter().any(|client| client.request != 0);
         let nodes: Vec<_> =
             self.machines.iter().filter_map(|machine| Some(machine.life.as_ref()?.node.clone())).collect();
         // Reading all disks is expensive for scenarios with many short runs, so they wait for the repairs first.
@@ -67,9 +70,18 @@ impl World {
         self.after(CHECK_INTERVAL_US, Event::CompareReplicas);
     }
 
-    /// The first difference between replicas, or the comparisons that are still due.
+    /// The first node that knows of an interrupted change of the schema or the members. The change could still take effect.
+    fn undecided_proposal(&self) -> Option<String> {
+        let can_decide = |node: &Node| node.log.status().is_some_and(|status| status.has_majority);
+        let node = self.machines.iter().position(|machine| {
+            machine.life.as_ref().is_some_and(|life| life.node.log.has_undecided_proposal() && can_decide(&life.node))
+        })?;
+        Some(format!("node {node} does not finish a proposal for the epoch log"))
+    }
+
+    /// The first difference between replicas, an unfinished proposal, or the comparisons that are still due.
     pub(crate) fn convergence_problem(&self) -> Option<String> {
-        oracle::convergence::problem(&self.machines).or_else(|| {
+        oracle::convergence::problem(&self.machines).or_else(|| self.undecided_proposal()).or_else(|| {
             let mut nodes =
                 self.machines.iter().filter_map(|machine| Some(machine.life.as_ref()?.node.anti_entropy.status()));
             let status = nodes.find(|status| status.due > 0)?;

@@ -193,6 +193,28 @@ fn what_was_accepted_is_brought_to_an_end() {
     assert!(settled > 0, "no schedule left anything undecided");
 }
 
+/// The change could be a TRUNCATE, which would delete everything that was written while its proposer was down.
+#[test]
+fn an_entry_that_only_its_proposer_has_accepted_does_not_take_effect_at_its_return() {
+    let mut accepted_alone = 0;
+    for pause_ms in 0..12 {
+        let mut network = Network::formed(3, 3);
+        network.weather.delay_ms_max = 6;
+        network.create_keyspace(0, "k");
+        network.run_for(pause_ms);
+        let has_accepted = holds_undecided(&network, 0);
+        network.stop(0);
+        [1, 2].into_iter().for_each(|place| network.lose_letters_to(place));
+        accepted_alone += u32::from(has_accepted && !holds_undecided(&network, 1) && !holds_undecided(&network, 2));
+        network.run_for(10_000);
+        let schema = network.metadata(1).schema.clone();
+        network.start(0);
+        network.run_for(30_000);
+        assert_eq!(network.metadata(0).schema, schema, "after {pause_ms} ms");
+    }
+    assert!(accepted_alone > 0, "no schedule left the entry at its proposer alone");
+}
+
 /// What takes data away is refused while a member is away that would go on with it: the other side of a partition.
 #[test]
 fn what_needs_all_is_refused_while_one_is_away() {

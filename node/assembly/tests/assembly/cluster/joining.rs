@@ -44,7 +44,10 @@ fn nodes_join_all_at_once_in_any_weather() {
             network.add(identity(number));
         }
         network.run_until(240_000, |n| n.machines.iter().all(|m| m.is_ready));
-        network.run_until(30_000, |n| n.common_epoch() == Some(9));
+        // A voter finishes a proposal that takes long with an entry that changes nothing.
+        let fillers = |n: &Network| n.cluster(0).entries().filter(|entry| entry.summary == "settled").count() as u64;
+        network.run_until(30_000, |n| n.common_epoch() == Some(9 + fillers(n)));
+        assert!(seed % 2 == 1 || fillers(&network) == 0);
         assert!(network.machines.iter().all(|m| m.fatal.is_none()));
     }
 }
