@@ -255,6 +255,10 @@ fn candidates(view: &View, tables: &BTreeSet<TableId>, spread: usize) -> Vec<Rep
         let (is_remote, is_other) = (member.datacenter != own.datacenter, member.host_id != own.host_id);
         (!stays(member.host_id), !holds_all(*index), is_remote, is_other, member.rack == own.rack)
     });
+    // A snapshot lacks the batch logs of joining nodes, so they only make up for members that are down.
+    let (mut live, joining): (Vec<_>, Vec<_>) =
+        live.into_iter().partition(|(_, member)| view.metadata.member(member.host_id).is_some());
+    live.extend(joining.into_iter().take(COPIES.saturating_sub(live.len())));
     let replica = |(index, member): (u16, &starling_ring::Member)| {
         let (host, address) = (member.host_id, member.listen_address);
         Some(Replica {

@@ -3,6 +3,7 @@
 
 #![allow(clippy::unwrap_used)]
 
+mod batch_log;
 mod handoff;
 mod node;
 mod repair_sessions;

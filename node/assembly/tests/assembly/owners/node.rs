@@ -302,6 +302,20 @@ impl Lone {
         self.append(&entry_after(&self.metadata, Change::Departing(departure)));
     }
 
+    /// A fourth node begins to join, and this node sees it alive.
+    pub fn admit_joiner(&mut self) {
+        let member = Member { tokens: vec![Token(1)], ..member(3) };
+        let member = Member { host_id: host(4), listen_address: IpAddr::from([10, 0, 0, 4]), ..member };
+        self.append(&entry_after(&self.metadata, Change::Joining { member, replaces: None }));
+        let now_ms = self.played.monotonic_us() / 1_000;
+        self.others.lock().push(gossiper(4, 1, now_ms));
+        self.others.lock().iter_mut().for_each(|other| _ = other.set_members(now_ms, &[1, 2, 3, 4].map(host)));
+        self.pass_ms(5_000);
+        let view = self.node.view().unwrap();
+        assert!(view.is_alive(view.topology().index_of(host(4)).unwrap()));
+        self.sent();
+    }
+
     fn append(&mut self, entry: &Entry) {
         self.learn(entry);
         self.metadata = self.metadata.apply(entry).unwrap();
