@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use starling_ring::ConsistencyLevel::Quorum;
 
 use self::strikes::{STRIKES, Target};
-use self::workloads::{LIVE_DOCUMENT_BYTES, Numbers, Progress, SCHEMA, WORKLOADS, under_workloads};
+use self::workloads::{DOCUMENT_BYTES, LIVE_DOCUMENT_BYTES, Numbers, Progress, SCHEMA, WORKLOADS, under_workloads};
 use super::draw::Draw;
 use super::load::make_tables;
 use super::rounds;
@@ -22,6 +22,9 @@ const GROWTH_MAX: f64 = 1.25;
 /// Disk use rises with each flush and falls with each compaction, so two periods cannot be compared. Each file has at most one version of
 /// a document, and RocksDB compacts when four flushed files lie on top of the compacted data. A full run writes each document 30 times or more.
 const COPIES_ON_DISK_MAX: f64 = 5.0;
+/// After a compaction, a node's files may be this much larger than its live documents and lists, in bytes. That covers the small
+/// tables, the index, Paxos state and the epoch log. It does not depend on the length of the run, so slow growth exceeds it.
+const COMPACTED_REST_BYTES_MAX: f64 = (1 << 20) as f64;
 /// A shorter run is still filling its caches in the second third.
 const LEVEL_MINUTES: usize = 30;
 
@@ -85,6 +88,19 @@ fn check_resources(samples: &[Sample], length: Duration, must_be_level: bool) {
     assert!(copies <= COPIES_ON_DISK_MAX, "overwritten documents stay on disk");
 }
 
+/// Compacts node 0, and compares the size of all its data files with its live data.
+fn check_compacted_size(target: &Target) {
+    ["flush", "compact", "refreshsizeestimates"].iter().for_each(|command| _ = target.admin(0, &[command]));
+    let metrics = target.metrics(0);
+    let documents = metrics.sum("starling_table_rows", &[("table", "documents")]) * DOCUMENT_BYTES as f64;
+    let lists = metrics.sum("starling_table_disk_bytes", &[("table", "lists")]);
+    let rest = metrics.sum("starling_engine_sst_bytes", &[]) - documents - lists;
+    println!(
+        "mixture: after a compaction, node 0 has {documents} bytes of documents, {lists} of lists and {rest} others"
+    );
+    assert!(documents > 0.0 && rest <= COMPACTED_REST_BYTES_MAX, "dead data survives a compaction");
+}
+
 fn run_mixture() {
     let (minutes, mut draw) = (rounds(3, LEVEL_MINUTES), Draw::new());
     let length = Duration::from_secs(60 * minutes as u64);
@@ -115,6 +131,7 @@ fn run_mixture() {
         assert!(progress.count() >= 20 * minutes as i64, "too few {} to tell", workload.name);
     }
     Bounds::around(&progress, || ()).check(&target.cluster, "faults");
+    check_compacted_size(&target);
     target.admin(0, &["restore", &format!("{backups}/last"), "faults", "--into", "restored"]);
     backup.unwrap().check(&target.cluster, "restored");
     check_resources(&samples, length, minutes >= LEVEL_MINUTES);

@@ -27,7 +27,7 @@ const ACCOUNTS: i64 = 8;
 /// Keys of the batches and of the documents.
 const KEYS: i64 = 200;
 /// Size of a document, which does not compress.
-const DOCUMENT_BYTES: usize = 16 << 10;
+pub const DOCUMENT_BYTES: usize = 16 << 10;
 /// Size of the newest versions of all documents.
 pub const LIVE_DOCUMENT_BYTES: usize = KEYS as usize * DOCUMENT_BYTES;
 const PAUSE: Duration = Duration::from_millis(25);
