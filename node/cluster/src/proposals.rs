@@ -89,11 +89,13 @@ pub(super) struct Proposals {
     entries: u64,
     /// Whether `start_next` is running, which may be reached again from within.
     is_starting: bool,
+    /// When `tick` last ran, in monotonic milliseconds.
+    ticked_ms: u64,
 }
 
 impl Proposals {
     pub fn new() -> Self {
-        Proposals { waiting: VecDeque::new(), open: None, round: 0, entries: 0, is_starting: false }
+        Proposals { waiting: VecDeque::new(), open: None, round: 0, entries: 0, is_starting: false, ticked_ms: 0 }
     }
 
     pub fn is_busy(&self) -> bool {
@@ -138,10 +140,27 @@ impl Proposals {
         self.start_next(log, now_ms);
     }
 
+    /// Gives up the queued changes whose time has run out while this node was frozen. Their clients may have repeated them through
+    /// other nodes long ago. In a node that runs, a change that has waited in a long queue still gets one attempt.
+    fn give_up_after_pause(&mut self, members: &mut Membership, now_ms: u64) {
+        if now_ms < self.ticked_ms + members.config.change_timeout_ms {
+            return;
+        }
+        for pending in std::mem::take(&mut self.waiting) {
+            if now_ms < pending.deadline_ms {
+                self.waiting.push_back(pending);
+            } else {
+                let error = pending.given_up(members);
+                report(members, pending.requester, Err(error));
+            }
+        }
+    }
+
     fn start_next(&mut self, log: &mut LocalLog, now_ms: u64) {
         if std::mem::replace(&mut self.is_starting, true) {
             return;
         }
+        self.give_up_after_pause(&mut log.members, now_ms);
         while self.open.is_none() && log.members.metadata().is_some() && !log.members.is_stopped {
             let Some(pending) = self.waiting.pop_front() else { break };
             self.propose(log, now_ms, pending);
@@ -419,6 +438,8 @@ impl Proposals {
 
     /// Repeats unanswered messages, begins new attempts, and gives up changes whose time is up.
     pub fn tick(&mut self, log: &mut LocalLog, now_ms: u64, random: Random<'_>) {
+        self.give_up_after_pause(&mut log.members, now_ms);
+        self.ticked_ms = now_ms;
         self.note_gossiped_adoption(&log.members);
         self.finish_if_adopted(log, now_ms);
         match &self.open {

@@ -215,6 +215,19 @@ fn an_entry_that_only_its_proposer_has_accepted_does_not_take_effect_at_its_retu
     assert!(accepted_alone > 0, "no schedule left the entry at its proposer alone");
 }
 
+/// A queued DROP would otherwise drop the table that its client has meanwhile created again.
+#[test]
+fn a_change_that_was_queued_when_its_node_froze_does_not_take_effect_later() {
+    let mut network = Network::formed(3, 3);
+    let tickets = ["first", "queued"].map(|name| network.create_keyspace(0, name));
+    let frozen = network.machines[0].life.take();
+    network.run_for(60_000);
+    network.machines[0].life = frozen;
+    network.run_for(30_000);
+    assert!(tickets.iter().all(|ticket| network.done[ticket].is_err()));
+    assert!(network.metadata(1).schema.keyspaces.is_empty());
+}
+
 /// What takes data away is refused while a member is away that would go on with it: the other side of a partition.
 #[test]
 fn what_needs_all_is_refused_while_one_is_away() {
