@@ -250,15 +250,13 @@ fn candidates(view: &View, tables: &BTreeSet<TableId>, spread: usize) -> Vec<Rep
     let stays = |host: HostId| view.metadata.member(host).is_some() && !view.metadata.leaving.contains(&host);
     let rotated = (0..members.len()).map(|offset| (offset + spread % members.len()) % members.len());
     let mut live: Vec<(u16, _)> = rotated.map(|index| (index as u16, &members[index])).collect();
-    live.retain(|(index, _)| view.is_alive(*index) || *index == view.local_index);
+    // A snapshot lacks the batch logs of joining nodes, and a join that fails must not fail requests.
+    let is_member = |host: HostId| view.metadata.member(host).is_some();
+    live.retain(|(index, member)| view.is_alive(*index) && is_member(member.host_id) || *index == view.local_index);
     live.sort_by_cached_key(|(index, member)| {
         let (is_remote, is_other) = (member.datacenter != own.datacenter, member.host_id != own.host_id);
         (!stays(member.host_id), !holds_all(*index), is_remote, is_other, member.rack == own.rack)
     });
-    // A snapshot lacks the batch logs of joining nodes, so they only make up for members that are down.
-    let (mut live, joining): (Vec<_>, Vec<_>) =
-        live.into_iter().partition(|(_, member)| view.metadata.member(member.host_id).is_some());
-    live.extend(joining.into_iter().take(COPIES.saturating_sub(live.len())));
     let replica = |(index, member): (u16, &starling_ring::Member)| {
         let (host, address) = (member.host_id, member.listen_address);
         Some(Replica {

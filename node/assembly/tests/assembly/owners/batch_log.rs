@@ -28,16 +28,16 @@ fn asked_to_store(lone: &Lone) -> BTreeSet<HostId> {
 
 /// A snapshot has no checkpoint of a joining node, so a restore could have half of a batch that is stored there.
 #[test]
-fn a_joining_node_stores_no_batch_while_two_members_are_up() {
+fn a_joining_node_stores_no_batch() {
     let mut lone = Lone::start();
     lone.admit_joiner();
     assert_eq!(asked_to_store(&lone), [2, 3].map(host).into());
 }
 
 #[test]
-fn a_joining_node_stores_the_second_copy_if_only_one_member_is_up() {
+fn a_single_live_member_needs_no_joining_node_for_a_batch() {
     let mut lone = Lone::start();
     lone.admit_joiner();
     [2, 3].into_iter().for_each(|number| lone.bury(host(number)));
-    assert_eq!(asked_to_store(&lone), [host(4)].into());
+    assert_eq!(asked_to_store(&lone), BTreeSet::new());
 }
