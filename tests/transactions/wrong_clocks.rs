@@ -254,22 +254,58 @@ fn a_node_that_starts_with_its_clock_ahead_still_votes() {
     repeat_until_answered(&mut client, "UPDATE ks.names SET v = 2 WHERE k = 1 IF v IN (1, 2)", Quorum);
 }
 
-#[test]
-fn a_stopped_node_with_timestamps_from_the_future_stops_no_other_node() {
-    let mut cluster = Cluster::of("clocks-one-stamp", 1);
+/// A cluster with a table, whose nodes are all stopped. The last node has written a row alone, while its clock was ahead.
+fn stopped_after_a_write_from_the_future(name: &str, others: usize) -> (Cluster, WrongClock) {
+    let mut cluster = Cluster::of(name, others);
     let clock = WrongClock::new(&cluster);
     clock.add_node(&mut cluster);
     create_table(&cluster);
-    cluster.node(0).kill();
-    cluster.node(1).kill();
+    (0..=others).for_each(|node| cluster.node(node).kill());
     clock.set_ahead();
-    cluster.node(1).start();
-    repeat_until_answered(&mut Client::connect(cluster.address(1)), "INSERT INTO ks.names (k, v) VALUES (1, 1)", One);
+    cluster.node(others).start();
+    repeat_until_answered(
+        &mut Client::connect(cluster.address(others)),
+        "INSERT INTO ks.names (k, v) VALUES (1, 1)",
+        One,
+    );
+    cluster.node(others).kill();
     clock.correct();
-    cluster.node(0).start();
-    wait_until("node 0 waits", || log_of(&cluster.nodes()[0]).contains("catches up with them in"));
-    cluster.node(1).kill();
-    repeat_until_answered(&mut Client::connect(cluster.address(0)), "INSERT INTO ks.names (k, v) VALUES (2, 2)", One);
+    (cluster, clock)
+}
+
+#[test]
+fn one_node_of_three_with_timestamps_from_the_future_stops_no_other_node() {
+    let (mut cluster, _clock) = stopped_after_a_write_from_the_future("clocks-one-stamp", 2);
+    (0..3).for_each(|node| cluster.node(node).start());
+    wait_until_all_are_up(&cluster);
+    let mut client = Client::connect(cluster.address(0));
+    repeat_until_answered(&mut client, "INSERT INTO ks.names (k, v) VALUES (2, 2)", All);
+    cluster.node(2).kill();
+    repeat_until_answered(&mut client, "INSERT INTO ks.names (k, v) VALUES (3, 3)", Quorum);
+}
+
+/// With two members, and with three of which one stays down.
+#[test]
+fn a_node_keeps_the_timestamps_of_the_only_other_live_member() {
+    for others in [1, 2] {
+        let (mut cluster, _clock) = stopped_after_a_write_from_the_future(&format!("clocks-half-{others}"), others);
+        [others, 0].into_iter().for_each(|node| cluster.node(node).start());
+        wait_until("node 0 has adopted them", || metric(&cluster.nodes()[0], "clock_drawn_seconds") > 60.0);
+        cluster.node(others).kill();
+        cluster.node(0).kill_and_restart();
+        let update = "INSERT INTO ks.names (k, v) VALUES (1, 2)";
+        let refusal = Client::connect(cluster.address(0)).query(update, One);
+        assert!(
+            matches!(&refusal, Err(Failure::Error(CqlError::IsBootstrapping(reason))) if reason.contains(COMMAND)),
+            "{refusal:?}"
+        );
+
+        cluster.node(others).start();
+        assert!(admin_ok(cluster.address(0), &["accept-clocks"]).contains("The clocks are accepted"));
+        let mut client = Client::connect(cluster.address(0));
+        repeat_until_answered(&mut client, update, Quorum);
+        assert_eq!(numbers(cluster.address(0), "SELECT v FROM ks.names WHERE k = 1", Quorum), [[2]]);
+    }
 }
 
 #[test]

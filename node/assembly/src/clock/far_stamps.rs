@@ -1,13 +1,13 @@
-//! Finds the timestamp from the future that most members have reached. A single node's wrong clock must not stop the other nodes.
+//! Finds the timestamp from the future that half of the members have reached. So many nodes can have coordinated writes, because
+//! the clocks that are ahead win a tie. Fewer nodes with wrong clocks must not stop the other nodes.
 
 use std::collections::BTreeMap;
 
-use starling_cluster::Metadata;
 use starling_ordering::time::Stamp;
 use starling_ring::HostId;
 use starling_storage::store::Store;
 
-use super::NodeClock;
+use super::{NodeClock, Opening};
 use crate::View;
 
 /// The highest timestamp of each node that has sent one from far ahead.
@@ -20,30 +20,38 @@ impl FarStamps {
         *highest = stamp.max(*highest);
     }
 
-    /// The highest timestamp that more than half of the members have reached. Half are enough if one of them is leaving, because
-    /// that member hands its data to the other members.
-    fn common(&mut self, metadata: &Metadata) -> Option<Stamp> {
-        self.0.retain(|host, _| metadata.member(*host).is_some() && !metadata.is_gone(*host));
-        let members = metadata.members.iter().filter(|member| !metadata.is_gone(member.host_id)).count();
-        let is_leaving = self.0.keys().any(|host| metadata.leaving.contains(host));
-        let needed = if is_leaving { members.div_ceil(2) } else { members / 2 + 1 };
-        let mut stamps: Vec<Stamp> = self.0.values().copied().collect();
+    /// The highest timestamp that at least half of these nodes have reached.
+    fn of_half(&self, hosts: &[HostId]) -> Option<Stamp> {
+        let mut stamps: Vec<Stamp> = hosts.iter().filter_map(|host| self.0.get(host).copied()).collect();
         stamps.sort_unstable();
-        stamps.into_iter().rev().nth(needed - 1)
+        stamps.into_iter().rev().nth(hosts.len().div_ceil(2).checked_sub(1)?)
+    }
+
+    /// The timestamp to adopt. Half of the live members are enough, because the dead members may have reached it too, and may never
+    /// be able to tell. `knows_live` is false while this node starts, and has not seen all live members yet.
+    fn common(&mut self, view: &View, knows_live: bool) -> Option<Stamp> {
+        let all = view.metadata.members.iter().map(|member| member.host_id);
+        let mut members: Vec<HostId> = all.filter(|host| !view.metadata.is_gone(*host)).collect();
+        self.0.retain(|host, _| members.contains(host));
+        let of_all = self.of_half(&members);
+        members
+            .retain(|host| *host == view.local || view.topology().index_of(*host).is_some_and(|at| view.is_alive(at)));
+        of_all.max(self.of_half(&members).filter(|_| knows_live))
     }
 }
 
 impl NodeClock {
-    /// Takes another node's timestamp that [`NodeClock::observe`] has rejected, and adopts it anyway once most members have reached it.
-    /// This node then has data with such timestamps or will get it, and has to know them even after those members have left.
+    /// Takes another node's timestamp that [`NodeClock::observe`] has rejected, and adopts it anyway once half of the members have
+    /// reached it. This node then has data with such timestamps or will get it, and has to know them even after those members have left.
     #[cold]
     pub(crate) fn note_rejected(&self, from: HostId, stamp: Stamp, view: Option<&View>, store: &Store) {
         if self.is_plausible(stamp) {
             return;
         }
+        let knows_live = *self.opening.lock() != Opening::NotYet;
         let mut far_stamps = self.far_stamps.lock();
         far_stamps.note(from, stamp);
-        let Some(common) = view.and_then(|view| far_stamps.common(&view.metadata)) else { return };
+        let Some(common) = view.and_then(|view| far_stamps.common(view, knows_live)) else { return };
         drop(far_stamps);
         self.hybrid.inherit(common);
         // At once, because a member can leave within a fraction of a second. If this fails, the watermark job tries again.

@@ -113,9 +113,9 @@ fn widest_gap(reports: &BTreeMap<HostId, Report>) -> Option<(HostId, HostId, u64
 }
 
 impl NodeClock {
-    /// The highest timestamp that this node has used, or has needed to exceed.
+    /// The highest timestamp that this node has used, has needed to exceed, or waits for.
     fn highest(&self) -> Stamp {
-        self.hybrid.last().max(self.needed.load(Ordering::Relaxed))
+        self.hybrid.last().max(self.needed.load(Ordering::Relaxed)).max(self.cluster_stamp.load(Ordering::Relaxed))
     }
 
     pub(super) fn answer_survey(&self, to: HostId, asked_us: u64) {
