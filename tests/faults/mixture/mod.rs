@@ -22,9 +22,12 @@ const GROWTH_MAX: f64 = 1.25;
 /// Disk use rises with each flush and falls with each compaction, so two periods cannot be compared. Each file has at most one version of
 /// a document, and RocksDB compacts when four flushed files lie on top of the compacted data. A full run writes each document 30 times or more.
 const COPIES_ON_DISK_MAX: f64 = 5.0;
-/// After a compaction, a node's files may be this much larger than its live documents and lists, in bytes. That covers the small
-/// tables, the index, Paxos state and the epoch log. It does not depend on the length of the run, so slow growth exceeds it.
-const COMPACTED_REST_BYTES_MAX: f64 = (1 << 20) as f64;
+/// After a compaction, the tables of constant size and the index may take this much more than the live documents, in bytes. It does not
+/// depend on the length of the run, so slow growth exceeds it.
+const COMPACTED_EXCESS_BYTES_MAX: f64 = (512 << 10) as f64;
+/// The size of the files that `compact` leaves alone, in bytes. A node keeps up to 1 MiB of delivered hints for each of its four peers.
+/// The rest is for Paxos state, request ids, Merkle trees, the batch log and the epoch log.
+const OTHER_BYTES_MAX: f64 = (6 << 20) as f64;
 /// A shorter run is still filling its caches in the second third.
 const LEVEL_MINUTES: usize = 30;
 
@@ -88,17 +91,33 @@ fn check_resources(samples: &[Sample], length: Duration, must_be_level: bool) {
     assert!(copies <= COPIES_ON_DISK_MAX, "overwritten documents stay on disk");
 }
 
-/// Compacts node 0, and compares the size of all its data files with its live data.
-fn check_compacted_size(target: &Target) {
-    ["flush", "compact", "refreshsizeestimates"].iter().for_each(|command| _ = target.admin(0, &[command]));
-    let metrics = target.metrics(0);
-    let documents = metrics.sum("starling_table_rows", &[("table", "documents")]) * DOCUMENT_BYTES as f64;
-    let lists = metrics.sum("starling_table_disk_bytes", &[("table", "lists")]);
-    let rest = metrics.sum("starling_engine_sst_bytes", &[]) - documents - lists;
-    println!(
-        "mixture: after a compaction, node 0 has {documents} bytes of documents, {lists} of lists and {rest} others"
-    );
-    assert!(documents > 0.0 && rest <= COMPACTED_REST_BYTES_MAX, "dead data survives a compaction");
+/// The size of node 0's data files after a compaction, in bytes.
+#[derive(Debug)]
+struct Compacted {
+    live_documents: f64,
+    /// All tables except the lists, whose live data grows.
+    constant_tables: f64,
+    other: f64,
+}
+
+impl Compacted {
+    fn of(target: &Target) -> Compacted {
+        target.admin(0, &["compact"]);
+        target.admin(0, &["refreshsizeestimates"]);
+        let metrics = target.metrics(0);
+        let tables = metrics.sum("starling_table_disk_bytes", &[]);
+        Compacted {
+            live_documents: metrics.sum("starling_table_rows", &[("table", "documents")]) * DOCUMENT_BYTES as f64,
+            constant_tables: tables - metrics.sum("starling_table_disk_bytes", &[("table", "lists")]),
+            other: metrics.sum("starling_engine_sst_bytes", &[]) - tables,
+        }
+    }
+
+    fn check(&self) {
+        println!("mixture: {self:?}");
+        assert!(self.live_documents > 0.0 && self.constant_tables <= self.live_documents + COMPACTED_EXCESS_BYTES_MAX);
+        assert!(self.other <= OTHER_BYTES_MAX, "files outside the tables keep growing");
+    }
 }
 
 fn run_mixture() {
@@ -131,10 +150,11 @@ fn run_mixture() {
         assert!(progress.count() >= 20 * minutes as i64, "too few {} to tell", workload.name);
     }
     Bounds::around(&progress, || ()).check(&target.cluster, "faults");
-    check_compacted_size(&target);
+    let compacted = Compacted::of(&target);
     target.admin(0, &["restore", &format!("{backups}/last"), "faults", "--into", "restored"]);
     backup.unwrap().check(&target.cluster, "restored");
     check_resources(&samples, length, minutes >= LEVEL_MINUTES);
+    compacted.check();
 }
 
 /// `STARLING_FAULT_ROUNDS` is the length of the run, in minutes.
