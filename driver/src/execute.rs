@@ -314,9 +314,8 @@ async fn prepare_again(
     let request = Request::Prepare { query: statement.cql(), keyspace: None };
     let to = Destination { first: Some(host), partition: None, keyspace: statement.keyspace() };
     let (_, frame) = sender.send(&request, to).await?;
-    let preparation = Arc::new(preparation(frame)?);
-    statement.set_preparation(preparation.clone());
-    Ok(preparation)
+    statement.set_preparation(Arc::new(preparation(frame)?));
+    Ok(statement.preparation())
 }
 
 fn is_unprepared(frame: &ResponseFrame) -> bool {

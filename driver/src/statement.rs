@@ -33,6 +33,8 @@ struct Inner {
     keyspace: Option<String>,
     is_read: bool,
     is_deduplicated: bool,
+    /// Whether all bind markers count as blobs.
+    binds_bytes: bool,
     preparation: RwLock<Arc<Preparation>>,
 }
 
@@ -54,9 +56,26 @@ impl PreparedStatement {
             keyspace: keyspace.map(str::to_owned),
             is_read: is_read(cql),
             is_deduplicated: is_deduplicated(cql, &preparation.variables),
+            binds_bytes: false,
             preparation: RwLock::new(Arc::new(preparation)),
         };
         PreparedStatement { inner: Arc::new(inner) }
+    }
+
+    /// The same statement, with the type `blob` for every bind marker. A [`Value::Blob`] then reaches the server unchanged, as the wire
+    /// format of the marker's real type. With [`QueryResult::wire_rows`](crate::QueryResult::wire_rows), that copies values exactly.
+    #[must_use]
+    pub fn binding_bytes(&self) -> PreparedStatement {
+        let inner = Inner {
+            cql: self.inner.cql.clone(),
+            keyspace: self.inner.keyspace.clone(),
+            binds_bytes: true,
+            preparation: RwLock::new(self.preparation()),
+            ..*self.inner
+        };
+        let statement = PreparedStatement { inner: Arc::new(inner) };
+        statement.set_preparation(self.preparation());
+        statement
     }
 
     /// The statement's CQL text.
@@ -116,7 +135,11 @@ impl PreparedStatement {
         self.inner.preparation.read().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    pub(crate) fn set_preparation(&self, preparation: Arc<Preparation>) {
+    pub(crate) fn set_preparation(&self, mut preparation: Arc<Preparation>) {
+        if self.inner.binds_bytes {
+            let as_blob = |variable: &Column| Column { cql_type: crate::CqlType::Blob, ..variable.clone() };
+            Arc::make_mut(&mut preparation).variables = preparation.variables.iter().map(as_blob).collect();
+        }
         *self.inner.preparation.write().unwrap_or_else(PoisonError::into_inner) = preparation;
     }
 }

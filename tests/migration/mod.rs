@@ -155,6 +155,42 @@ fn another_starling_is_copied_and_copied_again_beside_an_application() {
 }
 
 #[test]
+fn awkward_tables_keep_their_bytes_and_a_refused_row_is_named() {
+    let source = node_with_logins("migration-awkward-source");
+    let migration = Migration::from(source.address(0), "migration-awkward", 0);
+    for statement in [
+        "CREATE TABLE shop.compact (k int PRIMARY KEY, v int) WITH COMPACT STORAGE",
+        "INSERT INTO shop.compact (k, v) VALUES (1, 2)",
+        "CREATE TABLE shop.pairs (k frozen<tuple<int, int>>, c decimal, v blob, d decimal, PRIMARY KEY (k, c))",
+        "INSERT INTO shop.pairs (k, c, d) VALUES ((1), 12.50, 12.50)",
+        "INSERT INTO shop.pairs (k, c) VALUES ((1, null), 1)",
+        "CREATE TABLE shop.limited (k int, c text, v int, PRIMARY KEY (k, c))",
+        "INSERT INTO shop.limited (k, c, v) VALUES (1, 'large', 500)",
+        "INSERT INTO shop.limited (k, c, v) VALUES (1, 'small', 5)",
+    ] {
+        migration.source.run(statement);
+    }
+    for row in 0..17 {
+        let insert = format!("INSERT INTO shop.pairs (k, c, v) VALUES ((2, 2), {row}, ?)");
+        let large = [Value::from(vec![7; 1 << 20])];
+        let (source, options) = (&migration.source, QueryOptions::default());
+        source.runtime.block_on(source.session.query(&insert, &large, &options)).unwrap();
+    }
+    migration.run(&["--schema-only"], 0);
+    migration.target.run("ALTER TABLE shop.limited ALTER v CHECK v < 100");
+    assert!(migration.run(&[], 1).contains("The target has refused 1 row: see starling-migrate.refused"));
+    let refused = std::fs::read_to_string(migration.cluster.folder().join("starling-migrate.refused")).unwrap();
+    assert!(refused.starts_with("shop.limited: the row k = 1 AND c = 'large' is refused"), "{refused}");
+    assert_eq!(migration.target.lines("SELECT v FROM shop.limited"), ["5"]);
+    for query in ["SELECT token(k), c, d FROM shop.pairs", "SELECT k, v, writetime(v) FROM shop.compact"] {
+        assert_eq!(migration.target.lines(query), migration.source.lines(query), "{query}");
+    }
+    migration.run(&["--verify", "shop.pairs", "shop.compact"], 0);
+    migration.target.run("UPDATE shop.pairs SET d = 12.5 WHERE k = (1) AND c = 12.5");
+    migration.run(&["--verify", "shop.pairs"], 1);
+}
+
+#[test]
 fn a_role_that_sees_masked_values_is_refused() {
     let source = node_with_logins("migration-masked-source");
     let migration = Migration::from(source.address(0), "migration-masked", 0);

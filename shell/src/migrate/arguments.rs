@@ -82,6 +82,10 @@ impl MigrateCommand {
         self.source.from_username.as_deref()
     }
 
+    pub(super) fn has_source_certificate(&self) -> bool {
+        self.source.from_tls_certificate.is_some()
+    }
+
     pub(super) async fn connect_to_source(&self) -> Result<Session, String> {
         let source = self.source.clone();
         let login = LoginArgs {

@@ -44,11 +44,11 @@ pub(super) fn groups<'a>(
     for (index, (slot, stored)) in slots.enumerate() {
         match (slot.storage, &stored.value) {
             (Storage::List | Storage::Counter, _) | (_, Value::Null) => {}
-            (Storage::Elements, Value::Set(elements)) => {
+            (Storage::Elements, Value::List(elements)) => {
                 for (times, element) in element_times(stored, elements.len())?.into_iter().zip(elements) {
                     match &mut groups.entry(times).or_insert_with(unset)[index] {
-                        Value::Set(group) => group.push(element.clone()),
-                        place => *place = Value::Set(vec![element.clone()]),
+                        Value::List(group) => group.push(element.clone()),
+                        place => *place = Value::List(vec![element.clone()]),
                     }
                 }
             }
@@ -70,21 +70,25 @@ pub(super) fn groups<'a>(
 
 #[test]
 fn cells_and_elements_are_grouped_by_their_times() {
-    use Value::{BigInt, Int, List, Null, Set, Unset};
-    let slots =
-        [Storage::Cell, Storage::Elements].map(|storage| Slot { selector: String::new(), storage, is_static: false });
+    use Value::{BigInt, Int, List, Null, Unset};
+    let slots = [Storage::Cell, Storage::Elements].map(|storage| Slot {
+        selector: String::new(),
+        storage,
+        is_static: false,
+        cql_type: starling_driver::CqlType::Int,
+    });
     let stored = [
         Stored { value: Int(7), write_time: BigInt(20), ttl: Null },
         Stored {
-            value: Set(vec![Int(1), Int(2), Int(3)]),
+            value: List(vec![Int(1), Int(2), Int(3)]),
             write_time: List(vec![BigInt(20), BigInt(10), BigInt(20)]),
             ttl: List(vec![Null, Int(60), Null]),
         },
     ];
     let found: Vec<(Times, Vec<Value>)> = groups(slots.iter().zip(&stored)).unwrap().into_iter().collect();
     let expected = [
-        (Times { written_us: 10, ttl_s: 60 }, vec![Unset, Set(vec![Int(2)])]),
-        (Times { written_us: 20, ttl_s: 0 }, vec![Int(7), Set(vec![Int(1), Int(3)])]),
+        (Times { written_us: 10, ttl_s: 60 }, vec![Unset, List(vec![Int(2)])]),
+        (Times { written_us: 20, ttl_s: 0 }, vec![Int(7), List(vec![Int(1), Int(3)])]),
     ];
     assert_eq!(found, expected);
 }

@@ -1,18 +1,21 @@
 //! Copies the tables one after the other, several token ranges at a time, and records the progress after each page.
 
 use std::collections::BTreeMap;
+use std::fs::{self, File};
+use std::io::Write;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Instant;
 
 use serde::{Deserialize, Serialize};
-use starling_driver::{Bytes, DriverError, PreparedStatement, Session, Uuid};
+use starling_driver::{Bytes, CqlError, DriverError, PreparedStatement, Session, Uuid};
 use tokio::sync::{Semaphore, mpsc};
 use tokio::task::JoinSet;
 
 use super::layout::{Layout, SelectedRow};
 use super::ranges::{RANGES, Scan, bounds};
 use super::writer::Writer;
-use super::{Clusters, MigrateCommand, counted, persevere};
+use super::{Clusters, MigrateCommand, counted, persevere, printable};
 use crate::copy::checkpoint::Checkpoint;
 use crate::copy::progress_bar;
 
@@ -20,6 +23,9 @@ use crate::copy::progress_bar;
 const WRITES_PER_RANGE: usize = 16;
 /// Maximum number of a partition's rows that one task writes.
 const ROWS_PER_WRITE: usize = 20;
+
+/// The first refused rows of a table are also printed.
+const PRINTED_MAX: u64 = 10;
 
 /// How far a range has been written.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -34,13 +40,22 @@ enum Position {
 #[derive(Debug, Default, Serialize, Deserialize)]
 struct TableProgress {
     rows: u64,
+    /// The rows that the target has refused. They are not among `rows`.
+    #[serde(default)]
+    refused: u64,
     ranges: BTreeMap<usize, Position>,
 }
 
-/// A range has reached a position, after this many more rows.
-type Step = (usize, Position, usize);
+/// A range has reached a position after this many more rows. The lines name those of the rows that the target has refused.
+type Step = (usize, Position, usize, Vec<String>);
 
-pub(super) async fn run(clusters: &Clusters, tables: &[Layout], command: &MigrateCommand) -> Result<(), String> {
+/// The file that names the refused rows.
+fn refusals_file(command: &MigrateCommand) -> PathBuf {
+    command.state_file.with_extension("refused")
+}
+
+/// Returns whether every row was copied.
+pub(super) async fn run(clusters: &Clusters, tables: &[Layout], command: &MigrateCommand) -> Result<bool, String> {
     for table in tables {
         table.check_target(&clusters.target).await?;
     }
@@ -58,9 +73,12 @@ pub(super) async fn run(clusters: &Clusters, tables: &[Layout], command: &Migrat
             counted(progress.values().map(|table| table.rows).sum(), "row"),
             path.display()
         );
+    } else {
+        // Mostly there is none.
+        let _ = fs::remove_file(refusals_file(command));
     }
     for table in tables {
-        let outcome = copy_table(clusters, table, command.parallel.into(), &mut progress, &mut checkpoint).await;
+        let outcome = copy_table(clusters, table, command, &mut progress, &mut checkpoint).await;
         checkpoint.save(&progress);
         let rows =
             outcome.map_err(|error| format!("{}: {error}\nRun the same command again to continue.", table.name))?;
@@ -68,8 +86,21 @@ pub(super) async fn run(clusters: &Clusters, tables: &[Layout], command: &Migrat
     }
     checkpoint.remove();
     let rows = counted(progress.values().map(|table| table.rows).sum(), "row");
-    say!("Copied {rows} in {:.1} s. Now run this command with --verify.", began.elapsed().as_secs_f64());
-    Ok(())
+    let (refused, seconds) = (progress.values().map(|table| table.refused).sum(), began.elapsed().as_secs_f64());
+    match refused {
+        0 => say!("Copied {rows} in {seconds:.1} s. Now run this command with --verify."),
+        _ => say!(
+            "Copied {rows} in {seconds:.1} s. The target has refused {}: see {}.",
+            counted(refused, "row"),
+            refusals_file(command).display()
+        ),
+    }
+    Ok(refused == 0)
+}
+
+fn record_refusal(path: &Path, line: &str) -> Result<(), String> {
+    let file = File::options().create(true).append(true).open(path);
+    file.and_then(|mut file| writeln!(file, "{line}")).map_err(|error| format!("{}: {error}", path.display()))
 }
 
 /// The progress is valid only for the same tables on both sides, and not for tables that were dropped and created again.
@@ -90,11 +121,11 @@ async fn identity(clusters: &Clusters, tables: &[Layout]) -> Result<String, Driv
 async fn copy_table(
     clusters: &Clusters,
     layout: &Layout,
-    parallel: usize,
+    command: &MigrateCommand,
     progress: &mut BTreeMap<String, TableProgress>,
     checkpoint: &mut Checkpoint,
-) -> Result<u64, DriverError> {
-    let name = layout.name.to_string();
+) -> Result<u64, Box<dyn std::error::Error>> {
+    let (name, parallel) = (layout.name.to_string(), command.parallel.into());
     let (steps, mut taken) = mpsc::channel(parallel);
     let copier = Arc::new(Copier {
         writer: Writer::prepare(clusters, layout).await?,
@@ -115,10 +146,17 @@ async fn copy_table(
     }
     drop(copier);
     while let Some(step) = taken.recv().await {
-        let (range, position, rows) = step.inspect_err(|_| bar.finish_and_clear())?;
+        let (range, position, rows, refused) = step.inspect_err(|_| bar.finish_and_clear())?;
         let table = progress.entry(name.clone()).or_default();
+        for line in refused.iter().map(|line| printable(&format!("{name}: {line}")).replace('\n', "?")) {
+            record_refusal(&refusals_file(command), &line)?;
+            table.refused += 1;
+            if table.refused <= PRINTED_MAX {
+                bar.suspend(|| eprintln!("{line}"));
+            }
+        }
         table.ranges.insert(range, position);
-        table.rows += rows as u64;
+        table.rows += (rows - refused.len()) as u64;
         bar.set_position(table.ranges.values().filter(|position| **position == Position::End).count() as u64);
         bar.set_message(format!("{name}: {}", counted(table.rows, "row")));
         if checkpoint.is_due() {
@@ -151,27 +189,53 @@ impl Copier {
                 Position::At(state) => scan.page(Some(Bytes::from(state))).await?,
                 Position::End => return Ok(()),
             };
-            self.write_page(&rows).await?;
+            let refused = self.write_page(&rows).await?;
             position = next.map_or(Position::End, |state| Position::At(state.to_vec()));
             // Nobody listens after another range has failed.
-            let _ = self.steps.send(Ok((range, position.clone(), rows.len()))).await;
+            let _ = self.steps.send(Ok((range, position.clone(), rows.len(), refused))).await;
         }
     }
 
-    async fn write_page(self: &Arc<Self>, rows: &[SelectedRow]) -> Result<(), DriverError> {
-        let (length, mut writes) = (self.writer.layout.partition_key_length, JoinSet::new());
+    /// Returns a line for each row that the target has refused.
+    async fn write_page(self: &Arc<Self>, rows: &[SelectedRow]) -> Result<Vec<String>, DriverError> {
+        let (length, mut writes, mut refused) = (self.writer.layout.partition_key_length, JoinSet::new(), Vec::new());
         let lost = |error| DriverError::Protocol(format!("a write has failed: {error}"));
         for partition in
             rows.chunk_by(|first, second| first.token == second.token && first.key[..length] == second.key[..length])
         {
             for (index, rows) in partition.chunks(ROWS_PER_WRITE).enumerate() {
                 if writes.len() == WRITES_PER_RANGE {
-                    writes.join_next().await.transpose().map_err(lost)?.transpose()?;
+                    refused
+                        .extend(writes.join_next().await.transpose().map_err(lost)?.transpose()?.into_iter().flatten());
                 }
                 let (copier, rows) = (self.clone(), rows.to_vec());
-                writes.spawn(async move { persevere(|| copier.writer.write(&rows, index == 0)).await });
+                writes.spawn(async move { copier.write_rows(&rows, index == 0).await });
             }
         }
-        writes.join_all().await.into_iter().collect()
+        for written in writes.join_all().await {
+            refused.extend(written?);
+        }
+        Ok(refused)
+    }
+
+    /// Writes rows of one partition. If the target refuses them, it writes each row alone, to find the wrong rows.
+    async fn write_rows(&self, rows: &[SelectedRow], with_statics: bool) -> Result<Vec<String>, DriverError> {
+        let blames_row =
+            |error: &DriverError| matches!(error, DriverError::Value(_) | DriverError::Server(CqlError::Invalid(_)));
+        match persevere(|| self.writer.write(rows, with_statics)).await {
+            Err(error) if blames_row(&error) => {}
+            written => return written.map(|()| Vec::new()),
+        }
+        let (mut refused, mut lacks_statics) = (Vec::new(), with_statics);
+        for row in rows.chunks(1) {
+            match persevere(|| self.writer.write(row, lacks_statics)).await {
+                Ok(()) => lacks_statics = false,
+                Err(error) if blames_row(&error) => {
+                    refused.push(format!("the row {} is refused: {error}", self.writer.layout.key_text(&row[0].key)));
+                }
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(refused)
     }
 }

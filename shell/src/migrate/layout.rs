@@ -4,6 +4,7 @@ use std::fmt;
 
 use starling_driver::{CqlError, CqlType, DriverError, Session, Value, WireRow};
 
+use super::wire;
 use crate::language::quoted;
 
 #[derive(Clone, Debug, PartialEq)]
@@ -49,9 +50,10 @@ pub(super) struct Slot {
     pub selector: String,
     pub storage: Storage,
     pub is_static: bool,
+    pub cql_type: CqlType,
 }
 
-/// A slot's value in one row. The write time and the TTL are lists if the slot has a cell for each element.
+/// A slot's value in one row: a blob, a list or map of blobs, or a counter. The write time and the TTL are lists if the slot has a cell for each element.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) struct Stored {
     pub value: Value,
@@ -62,7 +64,7 @@ pub(super) struct Stored {
 #[derive(Clone, Debug)]
 pub(super) struct SelectedRow {
     pub token: i64,
-    /// The partition key, and then the clustering key.
+    /// The bytes of the partition key, and then of the clustering key.
     pub key: Vec<Value>,
     pub slots: Vec<Stored>,
 }
@@ -87,6 +89,10 @@ impl Layout {
         columns.sort_by_key(|(name, kind, position, _)| (kind != "partition_key", *position, name.clone()));
         // A compact table lists hidden columns too, which SELECT leaves out.
         let visible = source.prepare(&format!("SELECT * FROM {}", name.cql())).await?.columns();
+        // If its clustering column is hidden, a compact table lists its regular columns as static.
+        let has_rows = columns
+            .iter()
+            .any(|(name, kind, ..)| kind == "clustering" && visible.iter().any(|column| column.name == *name));
         let mut layout =
             Layout { name, key: Vec::new(), partition_key_length: 0, slots: Vec::new(), types: Vec::new() };
         for (name, kind, _, type_name) in columns {
@@ -98,7 +104,12 @@ impl Layout {
                 layout.partition_key_length += usize::from(kind == "partition_key");
                 layout.key.push(quoted(&name));
             } else {
-                layout.add_slots(&quoted(&name), &column.cql_type, type_name.starts_with("frozen<"), kind == "static");
+                layout.add_slots(
+                    &quoted(&name),
+                    &column.cql_type,
+                    type_name.starts_with("frozen<"),
+                    kind == "static" && has_rows,
+                );
             }
         }
         Ok(match source.prepare(&layout.select()).await {
@@ -116,11 +127,11 @@ impl Layout {
         let storage = match cql_type {
             _ if is_frozen => Storage::Cell,
             CqlType::Udt { fields, .. } => {
-                let selectors = fields.iter().map(|(field, _)| format!("{column}.{}", quoted(field)));
-                return self.slots.extend(selectors.map(|selector| Slot {
-                    selector,
+                return self.slots.extend(fields.iter().map(|(field, cql_type)| Slot {
+                    selector: format!("{column}.{}", quoted(field)),
                     storage: Storage::Field,
                     is_static,
+                    cql_type: cql_type.clone(),
                 }));
             }
             CqlType::Set(_) | CqlType::Map(..) => Storage::Elements,
@@ -128,7 +139,7 @@ impl Layout {
             CqlType::Counter => Storage::Counter,
             _ => Storage::Cell,
         };
-        self.slots.push(Slot { selector: column.to_owned(), storage, is_static });
+        self.slots.push(Slot { selector: column.to_owned(), storage, is_static, cql_type: cql_type.clone() });
     }
 
     pub fn has_counters(&self) -> bool {
@@ -163,34 +174,46 @@ impl Layout {
         self.key[..key_length].iter().map(|column| format!("{column} = ?")).collect::<Vec<_>>().join(" AND ")
     }
 
-    /// Decodes a row of one of the SELECT statements.
-    pub fn decode(&self, wire: &WireRow) -> Result<SelectedRow, DriverError> {
-        let mut cells = self.types.iter().zip(wire);
-        // Only a list of TTLs may contain nulls.
-        let mut next = |is_time: bool| -> Result<Value, DriverError> {
+    /// The types of the primary key's columns.
+    pub fn key_types(&self) -> &[CqlType] {
+        &self.types[1..=self.key.len()]
+    }
+
+    /// Splits a row of one of the SELECT statements. Keys, cells and elements keep their bytes.
+    pub fn decode(&self, row: &WireRow) -> Result<SelectedRow, DriverError> {
+        let mut cells = self.types.iter().zip(row);
+        let mut next = |kept_as: Option<&CqlType>| -> Result<Value, DriverError> {
             let (cql_type, cell) =
                 cells.next().ok_or_else(|| DriverError::Protocol("a row lacks a column".to_owned()))?;
-            Ok(if is_time {
-                Value::decode_shown(cql_type, cell.as_deref())
-            } else {
-                Value::decode(cql_type, cell.as_deref())
-            }?)
-        };
-        let token = next(false)?.as_i64().ok_or_else(|| DriverError::Protocol("a token is no bigint".to_owned()))?;
-        let key = self.key.iter().map(|_| next(false)).collect::<Result<_, _>>()?;
-        let stored = |slot: &Slot| -> Result<Stored, DriverError> {
-            Ok(match slot.storage {
-                Storage::Counter => Stored { value: next(false)?, write_time: Value::Null, ttl: Value::Null },
-                _ => Stored { value: next(false)?, write_time: next(true)?, ttl: next(true)? },
+            Ok(match kept_as {
+                Some(CqlType::Blob) => cell.clone().map_or(Value::Null, Value::Blob),
+                // Only a list of TTLs may contain nulls.
+                _ => Value::decode_shown(kept_as.unwrap_or(cql_type), cell.as_deref())?,
             })
+        };
+        let token = next(None)?.as_i64().ok_or_else(|| DriverError::Protocol("a token is no bigint".to_owned()))?;
+        let key = self.key.iter().map(|_| next(Some(&CqlType::Blob))).collect::<Result<_, _>>()?;
+        let stored = |slot: &Slot| -> Result<Stored, DriverError> {
+            let kept_as = match slot.storage {
+                Storage::Counter => {
+                    return Ok(Stored { value: next(None)?, write_time: Value::Null, ttl: Value::Null });
+                }
+                Storage::Cell | Storage::Field => CqlType::Blob,
+                Storage::Elements | Storage::List => wire::elements_type(&slot.cql_type),
+            };
+            Ok(Stored { value: next(Some(&kept_as))?, write_time: next(None)?, ttl: next(None)? })
         };
         Ok(SelectedRow { token, key, slots: self.slots.iter().map(stored).collect::<Result<_, _>>()? })
     }
 
-    /// The partition key as a WHERE clause.
-    pub fn partition_text(&self, key: &[Value]) -> String {
-        let parts = self.key[..self.partition_key_length].iter().zip(key);
-        parts.map(|(column, value)| format!("{column} = {}", value.to_literal())).collect::<Vec<_>>().join(" AND ")
+    /// The beginning of a primary key as a WHERE clause. A value that is not valid for its type is shown as a blob.
+    pub fn key_text(&self, key: &[Value]) -> String {
+        let part = |((column, cql_type), value): ((&String, &CqlType), &Value)| {
+            let decoded = Value::decode(cql_type, Some(wire::bytes_of(value)));
+            format!("{column} = {}", decoded.as_ref().unwrap_or(value).to_literal())
+        };
+        let present = key.iter().take_while(|value| **value != Value::Null);
+        self.key.iter().zip(self.key_types()).zip(present).map(part).collect::<Vec<_>>().join(" AND ")
     }
 
     /// Fails unless the target has the table with the same key and column types.

@@ -26,14 +26,13 @@ fn elements(stored: &Stored) -> Result<Vec<(Times, &Value)>, DriverError> {
 pub(super) fn changes(source: &Stored, target: Option<&Stored>) -> Result<Changes, DriverError> {
     let (mut wanted, mut present) = (elements(source)?, target.map(elements).transpose()?.unwrap_or_default());
     let newest = |elements: &[(Times, &Value)]| elements.iter().map(|(times, _)| times.written_us).max();
-    // The literal makes NaN equal to itself.
-    let texts = |elements: &[(Times, &Value)]| elements.iter().map(|(_, value)| value.to_literal()).collect::<Vec<_>>();
-    let Some(newest_wanted) = newest(&wanted).filter(|_| texts(&wanted) != texts(&present)) else {
+    let values = |elements: &[(Times, &Value)]| elements.iter().map(|(_, value)| (*value).clone()).collect::<Vec<_>>();
+    let Some(newest_wanted) = newest(&wanted).filter(|_| values(&wanted) != values(&present)) else {
         return Ok(Changes::default());
     };
     present.retain(|(times, _)| times.written_us <= newest_wanted.saturating_add(NEWER_US));
     let mut deleted_at_us = None;
-    if texts(&wanted).ends_with(&texts(&present)) {
+    if values(&wanted).ends_with(&values(&present)) {
         wanted.truncate(wanted.len() - present.len());
     } else {
         let at_us = newest_wanted.max(newest(&present).unwrap_or(newest_wanted));

@@ -9,10 +9,12 @@ mod copy;
 mod counters;
 mod layout;
 mod lists;
+mod masks;
 mod plan;
 mod ranges;
 mod roles;
 mod verify;
+mod wire;
 mod writer;
 
 pub use arguments::MigrateCommand;
@@ -29,8 +31,8 @@ struct Clusters {
     target: Session,
 }
 
-/// Runs the migration and returns the exit code: 0 if it is complete or `--verify` finds no difference, 1 if `--verify` finds
-/// differences, 2 after any other failure.
+/// Runs the migration and returns the exit code: 0 if it is complete or `--verify` finds no difference, 1 if the target has
+/// refused rows or `--verify` finds differences, 2 after any other failure.
 pub fn migrate(command: &MigrateCommand) -> i32 {
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build().map_err(|error| error.to_string());
     match runtime.and_then(|runtime| runtime.block_on(run(command))) {
@@ -43,7 +45,7 @@ pub fn migrate(command: &MigrateCommand) -> i32 {
     }
 }
 
-/// Returns false if the clusters were compared and differ.
+/// Returns false if the target has refused rows, or if the clusters were compared and differ.
 async fn run(command: &MigrateCommand) -> Result<bool, String> {
     let clusters = Clusters { source: command.connect_to_source().await?, target: command.connect_to_target().await? };
     let hosts = |session: &Session| session.cluster().members().iter().map(|member| member.host_id).collect::<Vec<_>>();
@@ -65,10 +67,7 @@ async fn run(command: &MigrateCommand) -> Result<bool, String> {
     plan.create_schema(&clusters.target).await?;
     roles.create(&clusters.target).await?;
     say!("The schema{} in place.", if roles.count > 0 { " and the roles are" } else { " is" });
-    if !command.schema_only {
-        copy::run(&clusters, &plan.tables, command).await?;
-    }
-    Ok(true)
+    Ok(command.schema_only || copy::run(&clusters, &plan.tables, command).await?)
 }
 
 /// Repeats a request after failures that may pass, with growing pauses.

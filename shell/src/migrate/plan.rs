@@ -3,7 +3,7 @@
 use starling_driver::{DriverError, Session};
 
 use super::layout::{Layout, TableName};
-use super::{MigrateCommand, counted, persevere, printable};
+use super::{MigrateCommand, counted, masks, persevere, printable};
 use crate::language::quoted;
 
 /// The classes of custom indexes that Starling has, by the last part of their name in lower case.
@@ -65,7 +65,7 @@ impl Plan {
         for keyspace in &keyspaces {
             plan.add_keyspace(source, keyspace, command).await.map_err(failed)?;
         }
-        plan.check_masks(source, command.source_role()).await?;
+        masks::check(source, command, &plan.masked_tables()).await?;
         Ok(Plan { keyspaces, ..plan })
     }
 
@@ -119,27 +119,11 @@ impl Plan {
         Ok(())
     }
 
-    /// A role that sees masked values would copy those instead of the data.
-    async fn check_masks(&self, source: &Session, role: Option<&str>) -> Result<(), String> {
-        let Some(role) = role.map(super::roles::literal) else { return Ok(()) };
+    fn masked_tables(&self) -> Vec<&TableName> {
         let is_masked = |object: &&Object| object.kind == "table" && object.statement.contains(" MASKED WITH ");
-        for object in self.objects.iter().filter(is_masked) {
-            let Some(table) = self.tables.iter().find(|table| table.name.to_string() == object.name) else { continue };
-            let failed = |error: DriverError| format!("cannot check whether {role} sees masked values: {error}");
-            let roles =
-                source.query(&format!("LIST ROLES OF {role}"), &[], &Default::default()).await.map_err(failed)?;
-            if roles.rows().iter().any(|row| row.get("super").unwrap_or(false)) {
-                continue;
-            }
-            let query = format!("LIST UNMASK ON {} OF {role}", table.name.cql());
-            if source.query(&query, &[], &Default::default()).await.map_err(failed)?.rows().is_empty() {
-                return Err(format!(
-                    "{} has masked columns, so the role {role} needs the UNMASK permission on it",
-                    object.name
-                ));
-            }
-        }
-        Ok(())
+        let masked: Vec<&Object> = self.objects.iter().filter(is_masked).collect();
+        let names = self.tables.iter().map(|table| &table.name);
+        names.filter(|name| masked.iter().any(|object| object.name == name.to_string())).collect()
     }
 
     /// Success must mean that all data was copied or compared, so the user has to leave such tables out by name.
@@ -161,6 +145,7 @@ impl Plan {
         self.left_out.iter().for_each(|line| say!("- {}", printable(line)));
         say!("- deletions: a row that the target has, but the source no longer has, stays; --verify finds it");
         say!("- the TTL of a row that has only its primary key: such a row gets the table's default TTL");
+        say!("- a primary key that outlives its values: a row whose values all have a TTL vanishes with them");
         for table in self.tables.iter().filter(|table| table.has_counters()) {
             say!("- increments to {} that arrive while the counter is being copied; --verify finds them", table.name);
         }

@@ -7,12 +7,13 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::Arc;
 use std::time::Duration;
 
-use starling_driver::{Bytes, DriverError, PreparedStatement, Value};
+use starling_driver::{Bytes, CqlType, DriverError, PreparedStatement, Value};
 use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 
-use super::layout::{Layout, SelectedRow};
+use super::layout::{Layout, SelectedRow, Slot, Storage};
 use super::ranges::{RANGES, Scan, bounds};
+use super::wire::{bytes_of, canonical, sorted};
 use super::{Clusters, counted, printable};
 use crate::copy::progress_bar;
 
@@ -128,7 +129,10 @@ impl Comparer {
             if let Some(problem) = problem {
                 on_difference(
                     partition.token,
-                    format!("the partition {} {problem}", self.layout.partition_text(&partition.key)),
+                    format!(
+                        "the partition {} {problem}",
+                        self.layout.key_text(&partition.key[..self.layout.partition_key_length])
+                    ),
                 );
             }
             if order != Ordering::Greater {
@@ -174,13 +178,49 @@ impl<'a> Partitions<'a> {
                 return Ok(first.map(|(token, key)| Partition { token, key, digest: hasher.finish() }));
             };
             self.rows += 1;
-            row.key.iter().for_each(|value| format!("{value:?}").hash(&mut hasher));
-            row.slots
-                .iter()
-                .for_each(|stored| (format!("{:?}", stored.value), expiring(&stored.ttl)).hash(&mut hasher));
+            hash_row(self.scan.layout, &row, &mut hasher);
             first.get_or_insert((row.token, row.key));
         }
     }
+}
+
+/// Hashes the bytes of a row. Only bytes that a right copy can have in another spelling are brought into one form first.
+fn hash_row(layout: &Layout, row: &SelectedRow, hasher: &mut DefaultHasher) {
+    for (index, (value, cql_type)) in row.key.iter().zip(layout.key_types()).enumerate() {
+        hash_bytes(
+            value,
+            |bytes| (index >= layout.partition_key_length).then(|| canonical(cql_type, bytes)).flatten(),
+            hasher,
+        );
+    }
+    for (Slot { storage, cql_type, .. }, stored) in layout.slots.iter().zip(&row.slots) {
+        expiring(&stored.ttl).hash(hasher);
+        match (storage, cql_type, &stored.value) {
+            (Storage::Counter, _, count) => count.as_i64().hash(hasher),
+            (_, CqlType::List(element), Value::List(items)) => {
+                items.len().hash(hasher);
+                items.iter().for_each(|item| hash_bytes(item, |bytes| sorted(element, bytes), hasher));
+            }
+            (_, CqlType::Set(element), Value::List(items)) => {
+                items.len().hash(hasher);
+                items.iter().for_each(|item| hash_bytes(item, |bytes| canonical(element, bytes), hasher));
+            }
+            (_, CqlType::Map(keys, items), Value::Map(entries)) => {
+                entries.len().hash(hasher);
+                for (key, item) in entries {
+                    hash_bytes(key, |bytes| canonical(keys, bytes), hasher);
+                    hash_bytes(item, |bytes| sorted(items, bytes), hasher);
+                }
+            }
+            (_, _, cell) => hash_bytes(cell, |bytes| sorted(cql_type, bytes), hasher),
+        }
+    }
+}
+
+/// `respell` returns other bytes for the value, if it has some.
+fn hash_bytes(value: &Value, respell: impl Fn(&[u8]) -> Option<Bytes>, hasher: &mut DefaultHasher) {
+    let bytes = bytes_of(value);
+    (*value == Value::Null, respell(bytes).as_deref().unwrap_or(bytes)).hash(hasher);
 }
 
 /// The positions of the cells that have a TTL.

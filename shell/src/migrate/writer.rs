@@ -3,6 +3,7 @@
 use starling_driver::{Batch, BatchKind, DriverError, PreparedStatement, QueryOptions, Session, Value};
 
 use super::layout::{Layout, SelectedRow, Slot, Storage};
+use super::wire::{bound, bytes_of};
 use super::{Clusters, cells, counters, lists};
 
 /// The write time of a row that has only its primary key, in microseconds. CQL cannot read that time. With the lowest one, every
@@ -10,6 +11,8 @@ use super::{Clusters, cells, counters, lists};
 const KEY_ONLY_WRITTEN_US: i64 = 1;
 /// Maximum number of statements in one batch.
 const BATCH_STATEMENTS_MAX: usize = 100;
+/// A batch of several statements has at most this many bytes of values. A partition's part of a batch must fit into one mutation.
+const BATCH_BYTES_MAX: usize = 256 << 10;
 const USING: &str = "USING TIMESTAMP ? AND TTL ?";
 
 type Statement<'a> = (&'a PreparedStatement, Vec<Value>);
@@ -36,6 +39,20 @@ pub(super) struct Writer {
     insert: Option<PreparedStatement>,
 }
 
+async fn prepare(session: &Session, cql: &str) -> Result<PreparedStatement, DriverError> {
+    Ok(session.prepare(cql).await?.binding_bytes())
+}
+
+/// The first statements that fit into one batch; at least one.
+fn first_batch<'s, 'a>(statements: &'s [Statement<'a>]) -> &'s [Statement<'a>] {
+    let mut bytes = 0;
+    let fitting = statements.iter().take(BATCH_STATEMENTS_MAX).take_while(|(_, values)| {
+        bytes += values.iter().map(|value| bytes_of(value).len()).sum::<usize>();
+        bytes <= BATCH_BYTES_MAX
+    });
+    &statements[..fitting.count().max(1)]
+}
+
 impl Level {
     async fn prepare(clusters: &Clusters, layout: &Layout, is_static: bool) -> Result<Level, DriverError> {
         let key_length = if is_static { layout.partition_key_length } else { layout.key.len() };
@@ -46,10 +63,10 @@ impl Level {
         {
             if *storage == Storage::List {
                 let delete =
-                    target.prepare(&format!("DELETE {selector} FROM {table} USING TIMESTAMP ? WHERE {key}")).await?;
-                let prepend = target
-                    .prepare(&format!("UPDATE {table} {USING} SET {selector} = ? + {selector} WHERE {key}"))
-                    .await?;
+                    prepare(target, &format!("DELETE {selector} FROM {table} USING TIMESTAMP ? WHERE {key}")).await?;
+                let prepend =
+                    prepare(target, &format!("UPDATE {table} {USING} SET {selector} = ? + {selector} WHERE {key}"))
+                        .await?;
                 lists.push((index, delete, prepend));
                 continue;
             }
@@ -59,9 +76,9 @@ impl Level {
         }
         let using = if layout.has_counters() { "" } else { USING };
         let update = format!("UPDATE {table} {using} SET {} WHERE {key}", assignments.join(", "));
-        let update = if slots.is_empty() { None } else { Some(target.prepare(&update).await?) };
+        let update = if slots.is_empty() { None } else { Some(prepare(target, &update).await?) };
         let select = layout.select_row(key_length);
-        let (read_source, read_target) = (clusters.source.prepare(&select).await?, target.prepare(&select).await?);
+        let (read_source, read_target) = (prepare(&clusters.source, &select).await?, prepare(target, &select).await?);
         Ok(Level { key_length, slots, update, lists, read_source, read_target })
     }
 }
@@ -74,7 +91,7 @@ impl Writer {
         let markers = vec!["?"; columns.len()].join(", ");
         let insert = format!("INSERT INTO {} ({}) VALUES ({markers}) {USING}", layout.name.cql(), columns.join(", "));
         Ok(Writer {
-            insert: if layout.has_counters() { None } else { Some(clusters.target.prepare(&insert).await?) },
+            insert: if layout.has_counters() { None } else { Some(prepare(&clusters.target, &insert).await?) },
             statics: Level::prepare(clusters, layout, true).await?,
             regular: Level::prepare(clusters, layout, false).await?,
             clusters: clusters.clone(),
@@ -99,7 +116,10 @@ impl Writer {
             }
         }
         let options = QueryOptions::default().idempotent();
-        for chunk in statements.chunks(BATCH_STATEMENTS_MAX) {
+        let mut unsent = &statements[..];
+        while !unsent.is_empty() {
+            let chunk = first_batch(unsent);
+            unsent = &unsent[chunk.len()..];
             if let [(statement, values)] = chunk {
                 self.clusters.target.execute(statement, values, &options).await?;
                 continue;
@@ -131,16 +151,16 @@ impl Writer {
                 values.extend(
                     places.map(|place| std::mem::replace(&mut oldest[place], Value::Unset)).chain(times.bound()),
                 );
-                out.push((insert, values));
+                out.push((insert, bound(values)?));
             } else if level.lists.iter().all(|(slot, ..)| row.slots[*slot].value == Value::Null) {
                 values.extend(places.map(|_| Value::Unset).chain([Value::BigInt(KEY_ONLY_WRITTEN_US), Value::Unset]));
-                out.push((insert, values));
+                out.push((insert, bound(values)?));
             }
         }
         for (times, values) in
             groups.into_iter().filter(|(_, values)| values.iter().any(|value| *value != Value::Unset))
         {
-            let values = times.bound().into_iter().chain(values).chain(key.iter().cloned()).collect();
+            let values = bound(times.bound().into_iter().chain(values).chain(key.iter().cloned()))?;
             out.extend(level.update.as_ref().map(|update| (update, values)));
         }
         Ok(())
@@ -166,11 +186,11 @@ impl Writer {
         for (slot, delete, prepend) in &level.lists {
             let changes = lists::changes(&row.slots[*slot], present.as_ref().map(|present| &present.slots[*slot]))?;
             if let Some(at_us) = changes.deleted_at_us {
-                target.execute(delete, &[&[Value::BigInt(at_us)], key].concat(), &options).await?;
+                target.execute(delete, &bound([&[Value::BigInt(at_us)], key].concat())?, &options).await?;
             }
             for (times, elements) in changes.prepended {
                 target
-                    .execute(prepend, &[&times.bound()[..], &[Value::List(elements)], key].concat(), &options)
+                    .execute(prepend, &bound([&times.bound()[..], &[Value::List(elements)], key].concat())?, &options)
                     .await?;
             }
         }
@@ -189,7 +209,7 @@ impl Writer {
             .iter()
             .map(|slot| (&wanted.slots[*slot], present.as_ref().map(|present| &present.slots[*slot])));
         if let Some(amounts) = counters::differences(pairs) {
-            target.execute(update, &[&amounts[..], key].concat(), &QueryOptions::default()).await?;
+            target.execute(update, &bound([&amounts[..], key].concat())?, &QueryOptions::default()).await?;
         }
         Ok(())
     }
