@@ -59,6 +59,7 @@ impl Failure {
             _ if password::may_be_in(statement) => {}
             Some(mistake) => {
                 text += &caret(statement, mistake.offset, width).unwrap_or_default();
+                text.extend(statement.get(mistake.offset..).and_then(pasted_character));
                 text.extend(mistake.meant.iter().map(|meant| format!("\nDid you mean {meant}?")));
             }
             None if origin.is_some() => {
@@ -73,6 +74,19 @@ impl Failure {
         // The text may come from a file or from stored data, which must not be able to control the terminal.
         text.replace(|c: char| c.is_control() && c != '\n' && c != '\t', "?")
     }
+}
+
+/// Names a character at the beginning of `rest` that web pages and word processors put in the place of a plain one.
+fn pasted_character(rest: &str) -> Option<String> {
+    let character = rest.chars().next()?;
+    let (name, cure) = match character {
+        '\u{a0}' | '\u{202f}' => ("a no-break space", "replace it by a plain space"),
+        '\u{200b}'..='\u{200f}' | '\u{2060}' | '\u{feff}' => ("an invisible character", "delete it"),
+        '\u{2018}' | '\u{2019}' | '\u{201c}' | '\u{201d}' => ("a typographic quote", "replace it by ' or \""),
+        '\u{2013}' | '\u{2212}' => ("a dash", "replace it by -"),
+        _ => return None,
+    };
+    Some(format!("\nThis is {name} (U+{:04X}); {cure}.", u32::from(character)))
 }
 
 /// The name of an error as cqlsh prints it.

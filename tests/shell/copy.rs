@@ -69,7 +69,7 @@ fn counters_are_added_and_the_last_row_with_a_key_wins() {
     let script = b"COPY n FROM STDIN;\n1,5,\n1,-2,7\n\\.\nCOPY t FROM STDIN;\n1,[9],9\n1,[1],\n\\.\nCOPY nothing FROM STDIN;\nTRUNCATE t;\n\\.\n";
     let ended = ended(&mut shell.command(&[]), script);
     assert!(
-        ended.code == Some(1) && ended.stderr.starts_with("<stdin>:9: the table ks.nothing does not exist"),
+        ended.code == Some(1) && ended.stderr.contains("\n<stdin>:9: the table ks.nothing does not exist"),
         "{ended:?}"
     );
     assert_eq!(shell.rows("SELECT * FROM n"), [r#"{"k": 1, "a": 3, "b": 7}"#]);

@@ -97,19 +97,3 @@ fn a_file_that_is_unclear_is_refused_before_anything_is_written() {
     shell.ok("COPY t FROM 't.csv'");
     assert_eq!(shell.rows("SELECT day FROM t"), [r#"{"day": "2024-03-04"}"#]);
 }
-
-#[test]
-fn the_proposed_table_takes_its_file() {
-    let shell = Shell::start("copy-proposal", SCHEMA);
-    shell.write(
-        "My Orders.csv",
-        "Report\nShop;Order ID;Zip;Total;When;Paid\na;1;01234;1,5;13.02.2024 10:00;yes\na;3000000000;99999;2;;no\n",
-    );
-    let proposal = shell.ok("COPY FROM 'My Orders.csv'");
-    let columns = "    shop text,\n    order_id bigint,\n    zip text,\n    total double,\n    when timestamp,\n    paid boolean,\n";
-    assert!(
-        proposal.starts_with(&format!("CREATE TABLE my_orders (\n{columns}    PRIMARY KEY (shop, order_id)\n);\n")),
-        "{proposal}"
-    );
-    assert!(shell.ok(&format!("{proposal} COPY my_orders FROM 'My Orders.csv'")).starts_with("2 rows imported"));
-}

@@ -1,7 +1,9 @@
 //! The shell in scripts and at a terminal, and COPY.
 
 mod copy;
+mod copy_decisions;
 mod copy_files;
+mod copy_proposal;
 mod copy_resume;
 mod scripts;
 mod terminal;

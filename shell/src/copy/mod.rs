@@ -3,6 +3,7 @@
 pub(crate) mod checkpoint;
 mod export;
 mod import;
+mod keys;
 mod options;
 pub(crate) mod pace;
 mod propose;
@@ -10,6 +11,9 @@ mod read;
 #[cfg(test)]
 mod round_trip;
 mod statement;
+mod style;
+#[cfg(test)]
+mod styles_test;
 mod table;
 
 use std::collections::BTreeSet;
@@ -23,9 +27,12 @@ use tokio::task::JoinSet;
 
 use crate::error_text::Failure;
 use crate::input::Script;
+use crate::language::quoted;
 use crate::run::Shell;
 use options::Options;
 pub(crate) use options::option_names;
+use propose::{Input, Proposal};
+use read::Origin;
 use statement::CopyStatement;
 use table::Table;
 
@@ -80,21 +87,41 @@ pub(crate) async fn run(shell: &mut Shell, text: &str, script: &mut Script) -> R
     result
 }
 
-async fn run_with(shell: &mut Shell, text: &str, data: Option<&mut dyn std::io::Read>) -> Result<(), Failure> {
+async fn run_with(shell: &mut Shell, text: &str, mut data: Option<&mut dyn std::io::Read>) -> Result<(), Failure> {
     let statement = CopyStatement::parse(text)?;
-    let Some((keyspace, name)) = &statement.table else {
-        return propose::propose(&statement, &Options::of(&statement, "", &shell.settings.cqlshrc)?, data);
-    };
-    let keyspace = keyspace.as_deref().or(shell.session.keyspace());
-    let keyspace = keyspace.ok_or("no keyspace is in use; write keyspace.table, or run USE first")?.to_owned();
-    let options = Options::of(&statement, &format!("{keyspace}.{name}"), &shell.settings.cqlshrc)?;
+    let (keyspace, name) = statement.table.clone().unwrap_or_default();
+    let keyspace = keyspace.or_else(|| shell.session.keyspace().map(str::to_owned));
+    let section = format!("{}.{name}", keyspace.as_deref().unwrap_or_default());
+    let options = Options::of(&statement, &section, &shell.settings.cqlshrc)?;
+    let needs_proposal = statement.table.is_none() || options.creates_table;
+    if needs_proposal && statement.columns.is_some() {
+        return Err("a new table gets its columns from the file, so leave out the list of columns".into());
+    }
+    let input = needs_proposal.then(|| Input::new(statement.path.as_deref(), data.take())).transpose()?;
+    let name = input.as_ref().filter(|_| name.is_empty()).map_or(name, Input::table_name);
+    if let Some(input) = input.as_ref().filter(|_| !options.creates_table) {
+        let proposal = Proposal::of(input, &options)?;
+        print_decisions(&input.origin().name(), &proposal.decisions, &ProgressBar::hidden());
+        proposal.print(&quoted(&name));
+        return Ok(());
+    }
+    let keyspace = keyspace.ok_or("no keyspace is in use; write keyspace.table, or run USE first")?;
     let session = connect(shell).await?;
-    let table = Table::load(&session, &keyspace, name, &statement, options.keeps_times).await?;
+    // A resumed import has created its table already.
+    if let Some(input) = input.as_ref().filter(|_| !options.resumes) {
+        let (proposal, full_name) =
+            (Proposal::of(input, &options)?, format!("{}.{}", quoted(&keyspace), quoted(&name)));
+        session.cql(proposal.statement(&full_name).as_str(), ()).run().await?;
+        proposal.print(&full_name);
+    }
+    let table = Table::load(&session, &keyspace, &name, &statement, options.keeps_times).await?;
     let mut request = QueryOptions::default().consistency(shell.consistency);
     request.timeout_ms = options.timeout_ms;
     let job = Job { session, table, options, request };
     let summary = if statement.is_import {
-        import::import(&job, statement.path.as_deref(), data).await?
+        let files = statement.path.as_deref().map(import::files).transpose()?.unwrap_or_default();
+        let stdin = input.as_ref().map_or_else(|| Origin::of_stdin(data), Input::origin);
+        import::import(&job, &files, stdin).await?
     } else {
         export::export(&job, statement.path.as_deref()).await?
     };
@@ -102,6 +129,16 @@ async fn run_with(shell: &mut Shell, text: &str, data: Option<&mut dyn std::io::
         shell.tell(&summary);
     }
     Ok(())
+}
+
+/// Prints what was decided about a file, in one block on standard error.
+fn print_decisions(file: &str, decisions: &[String], bar: &ProgressBar) {
+    if !decisions.is_empty() {
+        // The lines quote the file, which must not be able to control the terminal.
+        let lines: String =
+            decisions.iter().map(|line| format!("\n  {}", line.replace(char::is_control, "?"))).collect();
+        bar.suspend(|| eprintln!("Note: this is how {file} is read:{lines}"));
+    }
 }
 
 /// Opens a session with all nodes. Behind a proxy or a forwarded port, it may have to use the shell's node for all of them.

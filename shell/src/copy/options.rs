@@ -4,6 +4,7 @@ use encoding_rs::{Encoding, UTF_8};
 
 use super::FileFormat;
 use super::statement::CopyStatement;
+use super::table::loosely;
 use crate::cqlshrc::Cqlshrc;
 use crate::input::text::encoding_named;
 use crate::language::suggest::nearest;
@@ -11,9 +12,13 @@ use crate::values::{DateOrder, Spelling, boolean, check_format};
 
 const FOR_BOTH: &str = "BOOLSTYLE DATETIMEFORMAT DECIMALSEP DELIMITER ENCODING ESCAPE FORMAT HEADER KEEPTIMES MAXATTEMPTS \
     MAXREQUESTS NULL QUOTE REQUESTTIMEOUT RESUME SPREADSHEET";
-const FOR_IMPORT: &str = "CHUNKSIZE DATEORDER ERRFILE INGESTRATE MAXBATCHSIZE MAXINSERTERRORS MAXPARSEERRORS MAXROWS SKIPCOLS \
+const FOR_IMPORT: &str = "CHUNKSIZE CREATE DATEORDER ERRFILE INGESTRATE MAXBATCHSIZE MAXINSERTERRORS MAXPARSEERRORS MAXROWS SKIPCOLS \
     SKIPNULLS SKIPROWS THOUSANDSSEP TTL UNESCAPE";
 const FOR_EXPORT: &str = "BEGINTOKEN ENDTOKEN GZIP MAXOUTPUTSIZE PAGESIZE PAGETIMEOUT";
+/// These can also be set for one column, as in `DECIMALSEP(price) = ','`.
+pub(super) const FOR_COLUMNS: [&str; 5] = ["BOOLSTYLE", "DATEORDER", "DATETIMEFORMAT", "DECIMALSEP", "THOUSANDSSEP"];
+/// The value of [`Options::quote`] for a file without quoting. UTF-8 never has this byte.
+pub(super) const NO_QUOTE: u8 = 0xff;
 /// These tune cqlsh's processes, or cut digits off numbers.
 const WITHOUT_EFFECT: &str = "CHILDTIMEOUT DOUBLEPRECISION FLOATPRECISION MAXBACKOFFATTEMPTS MAXINFLIGHTMESSAGES \
     MAXPENDINGCHUNKS MINBATCHSIZE NUMPROCESSES PREPAREDSTATEMENTS RATEFILE REPORTFREQUENCY";
@@ -33,7 +38,12 @@ pub(super) struct Options {
     pub quote: Option<u8>,
     pub escape: Option<u8>,
     pub null: String,
+    /// Whether `null` was set, and is not only the default.
+    pub has_null: bool,
     pub spelling: Spelling,
+    /// The columns that have options of their own.
+    pub column_spellings: Vec<(String, Spelling)>,
+    pub creates_table: bool,
     pub is_for_spreadsheets: bool,
     pub keeps_times: bool,
     pub resumes: bool,
@@ -72,7 +82,7 @@ impl Options {
                     .map_err(|problem| format!("{}: [{section}] {problem}", cqlshrc.path.display()))?;
             }
         }
-        for (name, value) in &statement.options {
+        for (name, value) in statement.options.iter().filter(|(name, _)| !name.contains('(')) {
             let (name, shown) = (if name == "nullval" { "null" } else { name }, name.to_uppercase());
             if applies(name) {
                 options.set(name, value)?;
@@ -84,6 +94,14 @@ impl Options {
                 return Err(format!("COPY has no option {shown}{}", meant.unwrap_or_default()));
             }
         }
+        for (name, value) in &statement.options {
+            if let Some((name, column)) = name.strip_suffix(')').and_then(|name| name.split_once('(')) {
+                options.set_for_column(statement.is_import, column, name, value)?;
+            }
+        }
+        if !statement.is_import && options.quote == Some(NO_QUOTE) {
+            return Err("COPY TO needs a QUOTE, because a value may contain the delimiter".to_owned());
+        }
         if !statement.is_import && options.encoding.is_some_and(|encoding| encoding != UTF_8) {
             return Err("COPY TO writes only UTF-8".to_owned());
         }
@@ -94,6 +112,32 @@ impl Options {
             return Err("DELIMITER must differ from QUOTE and ESCAPE".to_owned());
         }
         Ok(options)
+    }
+
+    /// What the options say about the spelling of a column.
+    pub fn spelling_of(&self, column: &str) -> &Spelling {
+        let own = self.column_spellings.iter().rfind(|(name, _)| loosely(name) == loosely(column));
+        own.map_or(&self.spelling, |(_, spelling)| spelling)
+    }
+
+    /// Whether SKIPCOLS means the field `name`. If it has the exact name of one of the file's fields, it means no similar field.
+    pub fn skips(&self, name: &str, all_names: &[String]) -> bool {
+        let means =
+            |skipped: &String| skipped == name || !all_names.contains(skipped) && loosely(skipped) == loosely(name);
+        self.skipped_columns.iter().any(means)
+    }
+
+    fn set_for_column(&mut self, is_import: bool, column: &str, name: &str, value: &str) -> Result<(), String> {
+        if !is_import || !FOR_COLUMNS.contains(&name.to_uppercase().as_str()) {
+            return Err(format!(
+                "only COPY FROM has options for one column, and only these: {}",
+                FOR_COLUMNS.join(", ")
+            ));
+        }
+        let mut own = Options { spelling: self.spelling_of(column).clone(), ..Options::default() };
+        own.set(name, value)?;
+        self.column_spellings.push((column.to_owned(), own.spelling));
+        Ok(())
     }
 
     fn set(&mut self, name: &str, value: &str) -> Result<(), String> {
@@ -118,9 +162,11 @@ impl Options {
             "gzip" => self.is_gzipped = Some(flag()?),
             "header" => self.has_header = Some(flag()?),
             "delimiter" => self.delimiter = character()?,
+            "quote" if value.is_empty() => self.quote = Some(NO_QUOTE),
             "quote" => self.quote = character()?,
             "escape" => self.escape = character()?,
-            "null" => self.null = value.to_owned(),
+            "null" => (self.null, self.has_null) = (value.to_owned(), true),
+            "create" => self.creates_table = flag()?,
             "decimalsep" => self.spelling.decimal_mark = character()?.map(char::from),
             "thousandssep" => self.spelling.thousands_mark = value.chars().next(),
             "boolstyle" => {

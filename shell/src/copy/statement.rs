@@ -6,7 +6,7 @@ use crate::error_text::Failure;
 use crate::language::suggest::Mistake;
 use crate::language::{Word, qualified_name, words};
 
-#[derive(Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct CopyStatement {
     /// The keyspace and the table; `None` asks for a proposal.
     pub table: Option<(Option<String>, String)>,
@@ -14,7 +14,7 @@ pub(super) struct CopyStatement {
     pub is_import: bool,
     /// `None` is standard input or output.
     pub path: Option<String>,
-    /// The names are in lower case.
+    /// The names are in lower case. An option for one column has a name such as `decimalsep(price)`.
     pub options: Vec<(String, String)>,
 }
 
@@ -50,7 +50,11 @@ impl<'a> Parser<'a> {
 
     fn option(&mut self) -> Result<(String, String), Failure> {
         use TokenKind as K;
-        let name = self.next("the name of an option", Word::name)?;
+        let mut name = self.next("the name of an option", Word::name)?;
+        if self.accept("(") {
+            name = format!("{name}({})", self.next("a column", Word::name)?);
+            self.next(")", |word| (word.kind == K::RightParen).then_some(()))?;
+        }
         self.next("=", |word| (word.kind == K::Eq).then_some(()))?;
         let sign = if self.accept("-") { "-" } else { "" };
         let is_value =

@@ -1,6 +1,6 @@
 //! The table of a COPY, and the fields that a file has for it.
 
-use starling_driver::{CqlType, Session};
+use starling_driver::{CqlType, DriverError, Session};
 
 use super::statement::CopyStatement;
 use crate::error_text::Failure;
@@ -55,6 +55,9 @@ pub(super) struct Table {
     pub is_listed: bool,
 }
 
+/// An import fills a primary key of one uuid column with this name itself, if the file has no field for it.
+pub(super) const GENERATED_KEY: &str = "copy_row_id";
+
 /// A row of `system_schema.columns`: the name, the kind, the position in the key, and the type.
 type Definition = (String, String, i32, String);
 
@@ -72,6 +75,42 @@ pub(super) fn loosely(name: &str) -> String {
     name.chars().filter(|c| !c.is_whitespace() && !"_-\"\u{feff}".contains(*c)).flat_map(char::to_lowercase).collect()
 }
 
+/// Whether a text can be the name of a field.
+pub(super) fn is_like_name(text: &str) -> bool {
+    text.trim().starts_with(char::is_alphabetic) && text.len() <= 64 && !text.contains(['@', '\n'])
+}
+
+/// Whether a first row may be a header: it has only names, and one of them is a column's or each shares a word with its column.
+pub(super) fn resembles_header(fields: &[Field], texts: &[&str]) -> bool {
+    let words = |name: &str| -> Vec<String> {
+        name.split(|c: char| !c.is_alphanumeric()).filter(|word| word.len() > 1).map(str::to_lowercase).collect()
+    };
+    let shares_word = |(field, text): (&Field, &&str)| words(text).iter().any(|word| words(&field.name).contains(word));
+    let names_column = |text: &&str| fields.iter().any(|field| loosely(&field.name) == loosely(text));
+    !texts.is_empty()
+        && texts.iter().all(|text| is_like_name(text))
+        && (texts.iter().any(names_column) || fields.iter().zip(texts).all(shares_word))
+}
+
+/// The columns of a table that statements can name, in the order of cqlsh: the key, and then the other columns by name.
+async fn definitions(session: &Session, keyspace: &str, table: &str) -> Result<Vec<Definition>, DriverError> {
+    let query = "SELECT column_name, kind, position, type FROM system_schema.columns WHERE keyspace_name = ? AND table_name = ?";
+    let mut all: Vec<Definition> = session.cql(query, (keyspace, table)).all().await?;
+    if all.is_empty() {
+        return Ok(all);
+    }
+    // A compact table lists hidden columns too. If its clustering column is hidden, it lists its regular columns as static.
+    let visible = session.prepare(&format!("SELECT * FROM {}.{}", quoted(keyspace), quoted(table))).await?.columns();
+    all.retain(|definition| visible.iter().any(|column| column.name == definition.0));
+    if all.iter().all(|column| role_of(column) != Role::Clustering) {
+        all.iter_mut()
+            .filter(|column| role_of(column) == Role::Static)
+            .for_each(|column| column.1 = "regular".to_owned());
+    }
+    all.sort_by_key(|column| (role_of(column).min(Role::Static), column.2, column.0.clone()));
+    Ok(all)
+}
+
 impl Table {
     pub async fn load(
         session: &Session,
@@ -81,14 +120,11 @@ impl Table {
         keeps_times: bool,
     ) -> Result<Table, Failure> {
         let name = format!("{}.{}", quoted(keyspace), quoted(table));
-        let query = "SELECT column_name, kind, position, type FROM system_schema.columns WHERE keyspace_name = ? AND table_name = ?";
-        let mut all: Vec<Definition> = session.cql(query, (keyspace, table)).all().await?;
+        let all = definitions(session, keyspace, table).await?;
         if all.is_empty() {
-            let hint = if statement.is_import { "; COPY FROM 'file', without a table, proposes one" } else { "" };
+            let hint = if statement.is_import { "; WITH CREATE = true creates it from the file" } else { "" };
             return Err(format!("the table {name} does not exist{hint}").into());
         }
-        // The order of cqlsh: the key, and then the other columns by name.
-        all.sort_by_key(|column| (role_of(column).min(Role::Static), column.2, column.0.clone()));
         let mut fields = chosen(&all, statement)?;
         for index in (0..fields.len()).filter(|_| keeps_times) {
             let Field { name, selector, role, .. } = fields[index].clone();
@@ -133,6 +169,13 @@ impl Table {
         self.fields.iter().any(|field| field.cql_type == CqlType::Counter)
     }
 
+    /// The index of the [`GENERATED_KEY`], if the table has such a key.
+    pub fn generated_key(&self) -> Option<usize> {
+        let mut key = self.fields.iter().enumerate().filter(|(_, field)| field.role.is_key());
+        let (index, field) = key.next().filter(|_| key.next().is_none())?;
+        (field.name.starts_with(GENERATED_KEY) && field.cql_type == CqlType::Uuid).then_some(index)
+    }
+
     /// The index of the field that a name in a file means: the one with exactly that name, or else the only similar one.
     pub fn field_named(&self, name: &str) -> Option<usize> {
         let mut similar = (0..self.fields.len()).filter(|index| loosely(&self.fields[*index].name) == loosely(name));
@@ -143,7 +186,10 @@ impl Table {
 
 /// The fields for the columns that the statement lists, or for all. Their types are not known yet.
 fn chosen(all: &[Definition], statement: &CopyStatement) -> Result<Vec<Field>, String> {
-    let names = statement.columns.clone().unwrap_or_else(|| all.iter().map(|column| column.0.clone()).collect());
+    let mut names = statement.columns.clone().unwrap_or_else(|| all.iter().map(|column| column.0.clone()).collect());
+    if statement.is_import && all[0].0.starts_with(GENERATED_KEY) && !names.contains(&all[0].0) {
+        names.push(all[0].0.clone());
+    }
     if let Some(missing) =
         all.iter().find(|column| statement.is_import && role_of(column).is_key() && !names.contains(&column.0))
     {

@@ -7,6 +7,7 @@ use chrono::{DateTime, NaiveTime};
 use starling_cql_lite::literal::LiteralKind;
 use starling_driver::{CqlType, Value};
 
+use super::epochs;
 use super::read::{Problem, Spelling, literal};
 
 const MONTHS: [&str; 12] = [
@@ -24,11 +25,7 @@ const MONTHS: [&str; 12] = [
     "december",
 ];
 
-/// The value of DATETIMEFORMAT for numbers of milliseconds since 1970.
-const MILLISECONDS: &str = "milliseconds";
-
-/// A smaller number is more likely to count seconds, or a spreadsheet's days, than milliseconds before March 1973.
-const MILLISECONDS_MIN: u64 = 100_000_000_000;
+const WEEKDAYS: [&str; 7] = ["monday", "tuesday", "wednesday", "thursday", "friday", "saturday", "sunday"];
 
 /// The meaning of `01/02/2024`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -59,9 +56,22 @@ fn month_named(name: &str) -> Option<usize> {
         .map(|index| index + 1)
 }
 
+/// The text after the name of a weekday, as in `Thu, 01 Feb 2024`.
+fn without_weekday(text: &str) -> &str {
+    let (name, rest) = text.split_at(text.find(|c: char| !c.is_ascii_alphabetic()).unwrap_or(text.len()));
+    let is_weekday = name.len() >= 3 && WEEKDAYS.iter().any(|day| day.starts_with(&name.to_ascii_lowercase()));
+    if is_weekday { rest.trim_start_matches([',', '.', ' ']) } else { text }
+}
+
+/// Whether a time has digits below a millisecond that are not zero. A timestamp cannot hold them.
+pub(crate) fn has_sub_milliseconds(text: &str) -> bool {
+    let fraction = text.split_once(':').and_then(|(_, time)| time.split_once(['.', ',']));
+    fraction.is_some_and(|(_, digits)| digits.bytes().take_while(u8::is_ascii_digit).skip(3).any(|digit| digit != b'0'))
+}
+
 /// The order that a date proves, as `13/02/2024` proves that the day comes first.
 pub(crate) fn order_of(text: &str) -> Option<DateOrder> {
-    let ([first, second, _], ..) = split_date(text.trim())?;
+    let ([first, second, _], ..) = split_date(without_weekday(text.trim()))?;
     match (first.parse::<u8>().ok()?, second.parse::<u8>().ok()?) {
         (13..=31, 1..=12) => Some(DateOrder::DayFirst),
         (1..=12, 13..=31) => Some(DateOrder::MonthFirst),
@@ -85,26 +95,29 @@ fn iso_time(text: &str) -> Option<String> {
 
 /// Checks the value of DATETIMEFORMAT.
 pub(crate) fn check_format(format: &str) -> Result<(), String> {
-    let is_valid = format == MILLISECONDS || format.contains('%') && StrftimeItems::new(format).parse().is_ok();
+    let is_valid =
+        epochs::unit_ns(format).is_some() || format.contains('%') && StrftimeItems::new(format).parse().is_ok();
     if is_valid {
         Ok(())
     } else {
-        Err(format!("DATETIMEFORMAT takes a pattern such as '%d/%m/%Y %H:%M', or '{MILLISECONDS}'"))
+        let units = "'seconds', 'milliseconds', 'microseconds' or 'nanoseconds'";
+        Err(format!("DATETIMEFORMAT takes a pattern such as '%d/%m/%Y %H:%M', or {units}"))
     }
 }
 
 /// Writes a timestamp in UTC. As in cqlsh, `%f` is the microseconds.
 pub(super) fn write(milliseconds: i64, format: &str, out: &mut String) {
-    let _ = match DateTime::from_timestamp_millis(milliseconds).filter(|_| format != MILLISECONDS) {
-        Some(moment) => write!(out, "{}", moment.format(&format.replace("%f", "%6f"))),
-        None => write!(out, "{milliseconds}"),
+    let _ = match (epochs::unit_ns(format), DateTime::from_timestamp_millis(milliseconds)) {
+        (Some(unit_ns), _) => write!(out, "{}", (i128::from(milliseconds) * 1_000_000).div_euclid(unit_ns)),
+        (None, Some(moment)) => write!(out, "{}", moment.format(&format.replace("%f", "%6f"))),
+        (None, None) => epochs::write_marked(milliseconds, out),
     };
 }
 
 /// The milliseconds since 1970 of a text in the format of DATETIMEFORMAT.
 fn by_format(text: &str, format: &str) -> Option<i64> {
-    if format == MILLISECONDS {
-        return text.parse().ok();
+    if let Some(unit_ns) = epochs::unit_ns(format) {
+        return text.parse::<i128>().ok()?.checked_mul(unit_ns)?.div_euclid(1_000_000).try_into().ok();
     }
     let mut parsed = Parsed::new();
     chrono::format::parse(&mut parsed, text, StrftimeItems::new(&format.replace(".%f", "%.f"))).ok()?;
@@ -123,22 +136,16 @@ impl Spelling {
         if *cql_type == CqlType::Time {
             return Ok(iso_time(text).and_then(|time| read(&time, cql_type)));
         }
-        let by_format = self.datetime_format.as_ref().and_then(|format| by_format(text, format));
+        let by_format = epochs::read_marked(text).or_else(|| by_format(text, self.datetime_format.as_ref()?));
         let moment = match (by_format, text.parse::<i64>()) {
             (Some(milliseconds), _) => Some(Value::Timestamp(milliseconds)),
-            (None, Ok(milliseconds)) if milliseconds.unsigned_abs() >= MILLISECONDS_MIN => {
-                Some(Value::Timestamp(milliseconds))
-            }
             (None, Ok(19_000_101..=21_001_231)) if text.len() == 8 => {
                 read(&format!("{}-{}-{}", &text[..4], &text[4..6], &text[6..]), &CqlType::Timestamp)
             }
-            (None, Ok(_)) => {
-                let fix = format!("set DATETIMEFORMAT = '%s' for seconds since 1970, or '{MILLISECONDS}'");
-                return Err(Problem::Ambiguous(format!("{text} can count days, seconds or milliseconds; {fix}")));
-            }
+            (None, Ok(number)) => Some(Value::Timestamp(epochs::milliseconds(text, number, self.counts_milliseconds)?)),
             (None, Err(_)) => match read(text, &CqlType::Timestamp) {
                 Some(moment) => Some(moment),
-                None => self.iso_moment(text)?.and_then(|text| read(&text, &CqlType::Timestamp)),
+                None => self.local_moment(text)?,
             },
         };
         Ok(match moment {
@@ -151,31 +158,45 @@ impl Spelling {
         })
     }
 
-    fn iso_moment(&self, text: &str) -> Result<Option<String>, Problem> {
-        let Some(([first, second, third], separator, rest)) = split_date(text) else { return Ok(None) };
-        let ambiguous = |problem: &str| Err(Problem::Ambiguous(format!("in '{text}', {problem}")));
-        let month = |part: &str| month_named(part).map_or(part.to_owned(), |month| month.to_string());
-        let (year, month, day) = if first.len() == 4 && month_named(first).is_none() {
-            (first, month(second), third)
-        } else if third.len() <= 2 {
-            return ambiguous("the year has no century; set a DATETIMEFORMAT such as '%d/%m/%y'");
-        } else {
-            let named = match (month_named(first), month_named(second)) {
-                (Some(_), _) => Some(DateOrder::MonthFirst),
-                (_, Some(_)) => Some(DateOrder::DayFirst),
-                _ => None,
-            };
-            // Only countries that write the day first use points.
-            let is_clear = separator == '.' || first.trim_start_matches('0') == second.trim_start_matches('0');
-            match named.or(self.date_order).or(is_clear.then_some(DateOrder::DayFirst)) {
-                Some(DateOrder::DayFirst) => (third, month(second), first),
-                Some(DateOrder::MonthFirst) => (third, month(first), second),
-                None => return ambiguous("either the day or the month can be first; set DATEORDER = 'DMY' or 'MDY'"),
-            }
+    /// Reads a date in another spelling than ISO 8601. A text that is no date in any reading is not ambiguous.
+    fn local_moment(&self, text: &str) -> Result<Option<Value>, Problem> {
+        let Some(([first, second, third], separator, rest)) = split_date(without_weekday(text)) else {
+            return Ok(None);
         };
         let time = rest.trim_start_matches([' ', ',', 'T']);
-        let time = if time.is_empty() { Some("0:0".to_owned()) } else { iso_time(time) };
-        Ok(time.map(|time| format!("{year}-{month}-{day} {time}")))
+        let Some(time) = (if time.is_empty() { Some("0:0".to_owned()) } else { iso_time(time) }) else {
+            return Ok(None);
+        };
+        let read = |year: &str, month: &str, day: &str| {
+            let month = month_named(month).map_or(month.to_owned(), |month| month.to_string());
+            literal(LiteralKind::String, &format!("{year}-{month}-{day} {time}"), &CqlType::Timestamp)
+        };
+        let ambiguous_if_date =
+            |year: &str, problem: &str| match read(year, first, second).or_else(|| read(year, second, first)) {
+                Some(_) => Err(Problem::Ambiguous(format!("in '{text}', {problem}"))),
+                None => Ok(None),
+            };
+        if first.len() == 4 && month_named(first).is_none() {
+            return Ok(read(first, second, third));
+        }
+        if third.len() == 2 && third.parse::<u8>().is_ok() {
+            return ambiguous_if_date("2000", "the year has no century; set a DATETIMEFORMAT such as '%d/%m/%y'");
+        }
+        let named = match (month_named(first), month_named(second)) {
+            (Some(_), _) => Some(DateOrder::MonthFirst),
+            (_, Some(_)) => Some(DateOrder::DayFirst),
+            _ => None,
+        };
+        // Only countries that write the day first use points.
+        let is_clear =
+            separator == '.' && !self.doubts_order || first.trim_start_matches('0') == second.trim_start_matches('0');
+        match named.or(self.date_order).or(is_clear.then_some(DateOrder::DayFirst)) {
+            Some(DateOrder::DayFirst) => Ok(read(third, second, first)),
+            Some(DateOrder::MonthFirst) => Ok(read(third, first, second)),
+            None => {
+                ambiguous_if_date(third, "either the day or the month can be first; set DATEORDER = 'DMY' or 'MDY'")
+            }
+        }
     }
 }
 
@@ -207,6 +228,17 @@ mod tests {
             (&unknown, "45323", "ambiguous"),
             (&unknown, "1706745600", "ambiguous"),
             (&unknown, "1706745600000", "2024-02-01 00:00:00"),
+            (&unknown, "1706745600000000", "ambiguous"),
+            (&unknown, "1706745600000000000", "ambiguous"),
+            (&unknown, "20240201130500", "ambiguous"),
+            (&unknown, "202402011305", "ambiguous"),
+            (&formatted("microseconds"), "1706745600000000", "2024-02-01 00:00:00"),
+            (&formatted("%Y%m%d%H%M"), "202402011305", "2024-02-01 13:05:00"),
+            (&unknown, "Thu, 01 Feb 2024 10:00:00 GMT", "2024-02-01 10:00:00"),
+            (&unknown, "not yet known", "invalid"),
+            (&unknown, "12 Main Street", "invalid"),
+            (&unknown, "10.0.0.1", "invalid"),
+            (&unknown, "555-123-4567", "invalid"),
             (&unknown, "02/02/2024", "2024-02-02 00:00:00"),
             (&unknown, "June 1 2024", "2024-06-01 00:00:00"),
             (&unknown, "2024-02-01T01:00:00+01:00", "2024-02-01 00:00:00"),

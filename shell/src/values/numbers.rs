@@ -46,16 +46,22 @@ pub(crate) fn decimal_mark_of(text: &str) -> Option<char> {
     plain.parse::<f64>().is_ok().then_some(mark)
 }
 
+/// The mark of a number such as `1,234`, where it can separate decimals or thousands.
+pub(crate) fn unsure_mark_of(text: &str) -> Option<char> {
+    if let Evidence::Unsure(mark) = evidence(text.trim()) { Some(mark) } else { None }
+}
+
 impl Spelling {
     /// The number with a decimal point and without other marks; `None` if its marks are in the wrong places.
-    pub(super) fn plain_number<'t>(&self, text: &'t str, is_integer: bool) -> Result<Option<Cow<'t, str>>, Problem> {
+    pub fn plain_number<'t>(&self, text: &'t str, is_integer: bool) -> Result<Option<Cow<'t, str>>, Problem> {
         if text.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'-' || byte == b'+') {
             return Ok(Some(text.into()));
         }
         let mark = match (self.decimal_mark.or(self.thousands_mark.map(other)), evidence(text)) {
             (Some(mark), _) | (None, Evidence::Mark(mark)) => mark,
             (None, Evidence::None) => '.',
-            (None, Evidence::Unsure(mark)) if !self.doubts_point && (mark == '.' || is_integer) => '.',
+            (None, Evidence::Unsure('.')) if !self.doubts_point && !is_integer => '.',
+            (None, Evidence::Unsure(',')) if !self.doubts_point && is_integer => '.',
             (None, Evidence::Unsure(mark)) => {
                 let problem = format!("in '{text}', the '{mark}' can separate decimals or thousands");
                 return Err(Problem::Ambiguous(format!("{problem}; set DECIMALSEP = '.' or ','")));
@@ -109,7 +115,7 @@ mod tests {
         for (text, expected) in [("1,234", Some(1234.into())), ("12.0", Some(12.into())), ("N/A", Some(Value::Null))] {
             assert_eq!(unknown.field(text, &CqlType::Int).ok(), expected, "{text}");
         }
-        for text in ["1.234", "1.23E+11", "2147483648"] {
+        for text in ["1.234", "1.000", "1.23E+11", "2147483648"] {
             assert!(unknown.field(text, &CqlType::Int).is_err(), "{text}");
         }
     }

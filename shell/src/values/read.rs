@@ -9,7 +9,7 @@ use super::dates::DateOrder;
 use super::{EMPTY_VALUE, FORMULA_STARTS};
 
 /// What programs write for a missing number or date. In a text column these are text.
-const NULL_WORDS: [&str; 8] = ["", "null", "na", "n/a", "#n/a", "\\n", "none", "nat"];
+const NULL_WORDS: [&str; 9] = ["", "null", "na", "n/a", "#n/a", "\\n", "none", "nat", "nan"];
 
 /// Why a text is not a value.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -28,6 +28,10 @@ pub(crate) struct Spelling {
     /// Whether `1.234` may mean 1234, as it may in a file with semicolons.
     pub doubts_point: bool,
     pub date_order: Option<DateOrder>,
+    /// Whether the column has dates of both orders, so that `01.02.2024` is unclear too.
+    pub doubts_order: bool,
+    /// Whether a number of the column has shown that its timestamps count milliseconds.
+    pub counts_milliseconds: bool,
     pub datetime_format: Option<String>,
     /// Further words for true and for false.
     pub booleans: Option<[String; 2]>,
@@ -44,6 +48,12 @@ pub(crate) fn boolean(text: &str) -> Option<bool> {
         "false" | "f" | "no" | "n" | "off" | "0" | "falsch" | "faux" | "falso" => Some(false),
         _ => None,
     }
+}
+
+/// Whether a text stands for null in a column that is not text.
+pub(crate) fn is_null_word(text: &str) -> bool {
+    let text = text.trim();
+    NULL_WORDS.iter().any(|word| text.eq_ignore_ascii_case(word))
 }
 
 pub(super) fn invalid(text: &str, cql_type: &CqlType) -> Problem {
@@ -74,13 +84,9 @@ impl Spelling {
                     text.strip_prefix('\'').filter(|rest| self.removes_guards && rest.starts_with(FORMULA_STARTS));
                 self.value(unguarded.unwrap_or(text), cql_type)
             }
-            _ => self.value(text, cql_type).or_else(|problem| {
-                if NULL_WORDS.iter().any(|word| text.trim().eq_ignore_ascii_case(word)) {
-                    Ok(Value::Null)
-                } else {
-                    Err(problem)
-                }
-            }),
+            _ => self
+                .value(text, cql_type)
+                .or_else(|problem| if is_null_word(text) { Ok(Value::Null) } else { Err(problem) }),
         }
     }
 

@@ -1,15 +1,12 @@
 //! Writes values as CSV and JSON, with all their digits. Writing to a `String` cannot fail, so those results are ignored.
 
 use std::fmt::Write;
-use std::ops::RangeInclusive;
 
 use starling_driver::Value;
 
+use super::epochs::{ORDINARY_MOMENTS, write_marked};
 use super::{EMPTY_VALUE, FORMULA_STARTS, dates};
 use crate::language::quoted;
-
-/// The years 1 to 9999, in milliseconds since 1970. Other programs cannot read other years, so those are written as numbers.
-const ORDINARY_MOMENTS: RangeInclusive<i64> = -62_135_596_800_000..=253_402_300_799_999;
 
 /// Writes a value without quotes around it. Collections are written as CQL literals.
 pub(crate) fn write_scalar(value: &Value, out: &mut String) {
@@ -19,7 +16,7 @@ pub(crate) fn write_scalar(value: &Value, out: &mut String) {
         Value::Int(number) => write!(out, "{number}"),
         Value::BigInt(number) | Value::Counter(number) => write!(out, "{number}"),
         Value::Float(_) | Value::Double(_) => out.write_str(&value.to_literal()),
-        Value::Timestamp(milliseconds) if !ORDINARY_MOMENTS.contains(milliseconds) => write!(out, "{milliseconds}"),
+        Value::Timestamp(milliseconds) if !ORDINARY_MOMENTS.contains(milliseconds) => write_marked(*milliseconds, out),
         Value::Timestamp(_) => write!(out, "{}+0000", value.to_display().trim_end_matches("000+0000")),
         Value::List(items) | Value::Vector(items) => write_all(items, "[]", out, write_literal),
         Value::Set(items) => write_all(items, "{}", out, write_literal),
@@ -75,7 +72,6 @@ pub(crate) fn write_json(value: &Value, out: &mut String) {
         Value::Float(number) => number.is_finite(),
         Value::Double(number) => number.is_finite(),
         Value::Varint(_) | Value::Decimal(_) => true,
-        Value::Timestamp(milliseconds) => !ORDINARY_MOMENTS.contains(milliseconds),
         _ => value.as_i64().is_some(),
     };
     let _ = match value {
@@ -83,7 +79,7 @@ pub(crate) fn write_json(value: &Value, out: &mut String) {
         Value::Null | Value::Unset => out.write_str("null"),
         Value::Boolean(truth) => write!(out, "{truth}"),
         Value::Text(text) => return write_json_string(text, out),
-        Value::Timestamp(_) => {
+        Value::Timestamp(milliseconds) if ORDINARY_MOMENTS.contains(milliseconds) => {
             write!(out, "\"{}Z\"", value.to_display().trim_end_matches("000+0000").replace(' ', "T"))
         }
         Value::List(items) | Value::Set(items) | Value::Tuple(items) | Value::Vector(items) => {
@@ -132,6 +128,15 @@ pub(crate) struct CsvStyle {
     pub guards_formulas: bool,
 }
 
+#[derive(Default)]
+struct WrittenRow {
+    /// The number of quoted fields.
+    quoted: usize,
+    /// The index of the last quoted field, if that has a line break and a delimiter.
+    with_lines: Option<usize>,
+    has_escape: bool,
+}
+
 impl CsvStyle {
     /// RFC 4180. Null is an empty field, and empty text is `""`.
     pub fn standard() -> CsvStyle {
@@ -147,7 +152,21 @@ impl CsvStyle {
         }
     }
 
-    pub fn write_row(&self, values: &[Value], out: &mut String) {
+    /// Returns whether the row has an escape character, which RFC 4180 does not have.
+    pub fn write_row(&self, values: &[Value], out: &mut String) -> bool {
+        let start = out.len();
+        let written = self.write_fields(values, None, out);
+        // The lines of one quoted field could be rows that have a stray quote. A second quoted field tells an import that they are not.
+        if let (1, Some(long)) = (written.quoted, written.with_lines) {
+            out.truncate(start);
+            self.write_fields(values, (0..values.len()).find(|at| *at != long && values[*at] != Value::Null), out);
+        }
+        written.has_escape && self.escape != self.quote
+    }
+
+    /// The field with the index `forced` is quoted even if it needs no quotes.
+    fn write_fields(&self, values: &[Value], forced: Option<usize>, out: &mut String) -> WrittenRow {
+        let mut written = WrittenRow::default();
         for (index, value) in values.iter().enumerate() {
             if index > 0 {
                 out.push(self.delimiter);
@@ -158,17 +177,21 @@ impl CsvStyle {
             }
             let start = out.len();
             self.write_value(value, out);
-            if self.needs_quotes(&out[start..]) {
+            if self.needs_quotes(&out[start..]) || forced == Some(index) {
                 let text = out.split_off(start);
                 out.push(self.quote);
                 for character in text.chars() {
                     out.extend((character == self.quote || character == self.escape).then_some(self.escape));
                     out.push(character);
                 }
+                written.has_escape |= out.len() > start + 1 + text.len();
+                written.quoted += 1;
+                written.with_lines = (text.contains('\n') && text.contains(self.delimiter)).then_some(index);
                 out.push(self.quote);
             }
         }
         out.push('\n');
+        written
     }
 
     fn write_value(&self, value: &Value, out: &mut String) {

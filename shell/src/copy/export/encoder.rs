@@ -8,8 +8,12 @@ use super::output::Output;
 use super::parquet::ParquetWriter;
 use crate::copy::FileFormat;
 use crate::copy::options::Options;
-use crate::copy::table::Field;
+use crate::copy::table::{Field, loosely, resembles_header};
 use crate::values::{CsvStyle, write_json_object};
+
+const ESCAPES_NOTE: &str = "quotes and backslashes in values are escaped by a backslash, as cqlsh expects. Python, pandas and most \
+    other programs misread that; for them, export WITH ESCAPE = '\"'.";
+const HEADER_NOTE: &str = "the first row looks like a header, so import this file WITH HEADER = false.";
 
 /// cqlsh's dialect, unless the options say otherwise.
 pub(in crate::copy) fn csv_style(options: &Options, path: Option<&str>) -> CsvStyle {
@@ -40,6 +44,10 @@ pub(in crate::copy) struct Encoder<'a> {
     rows: u64,
     values: Vec<Value>,
     text: String,
+    has_header: bool,
+    /// Whether the user has chosen the escape character.
+    knows_escape: bool,
+    notes: Vec<&'static str>,
 }
 
 impl<'a> Encoder<'a> {
@@ -51,11 +59,12 @@ impl<'a> Encoder<'a> {
         output: Output,
         written_rows: Option<u64>,
     ) -> Result<Self, String> {
-        let mut text = String::new();
+        let (mut text, has_header) =
+            (String::new(), options.has_header.unwrap_or(options.is_for_spreadsheets || options.keeps_times));
         if format == FileFormat::Csv && written_rows.is_none() {
             // Excel needs the BOM to recognise UTF-8.
             text.extend(options.is_for_spreadsheets.then_some('\u{feff}'));
-            if options.has_header.unwrap_or(options.is_for_spreadsheets || options.keeps_times) {
+            if has_header {
                 style.write_row(&fields.iter().map(|field| field.name.as_str().into()).collect::<Vec<_>>(), &mut text);
             }
         }
@@ -63,8 +72,19 @@ impl<'a> Encoder<'a> {
             FileFormat::Parquet => Sink::Parquet(Box::new(ParquetWriter::new(fields, output)?)),
             _ => Sink::Text(output),
         };
-        let mut encoder =
-            Encoder { fields, format, style, sink, rows: written_rows.unwrap_or(0), values: Vec::new(), text };
+        let (rows, knows_escape) = (written_rows.unwrap_or(0), options.escape.is_some());
+        let mut encoder = Encoder {
+            fields,
+            format,
+            style,
+            sink,
+            rows,
+            values: Vec::new(),
+            text,
+            has_header,
+            knows_escape,
+            notes: Vec::new(),
+        };
         encoder.write_text().map(|()| encoder)
     }
 
@@ -86,9 +106,25 @@ impl<'a> Encoder<'a> {
                 write_json_object(members, &mut self.text);
                 self.text.push('\n');
             }
-            _ => self.style.write_row(&self.values, &mut self.text),
+            _ => self.write_csv(),
         }
         self.write_text()
+    }
+
+    fn write_csv(&mut self) {
+        if self.style.write_row(&self.values, &mut self.text) && !std::mem::replace(&mut self.knows_escape, true) {
+            self.notes.push(ESCAPES_NOTE);
+        }
+        if self.rows == 1 && !self.has_header {
+            let shown: Vec<String> =
+                self.values.iter().filter(|value| **value != Value::Null).map(Value::to_display).collect();
+            let texts: Vec<&str> = shown.iter().map(String::as_str).collect();
+            let names =
+                texts.iter().filter(|text| self.fields.iter().any(|field| loosely(&field.name) == loosely(text)));
+            if names.count() * 2 > texts.len() || resembles_header(self.fields, &texts) {
+                self.notes.push(HEADER_NOTE);
+            }
+        }
     }
 
     fn write_text(&mut self) -> Result<(), String> {
@@ -104,14 +140,16 @@ impl<'a> Encoder<'a> {
         if let Sink::Text(output) = &mut self.sink { output.sync().map(Some) } else { Ok(None) }
     }
 
-    pub fn finish(mut self) -> Result<(), String> {
+    /// Returns what a reader of the file has to know.
+    pub fn finish(mut self) -> Result<Vec<&'static str>, String> {
         if self.format == FileFormat::Json {
             self.text.push_str(if self.rows == 0 { "[]\n" } else { "\n]\n" });
             self.write_text()?;
         }
         match self.sink {
-            Sink::Text(mut output) => output.sync().map(drop),
-            Sink::Parquet(writer) => writer.finish()?.sync().map(drop),
-        }
+            Sink::Text(mut output) => output.sync(),
+            Sink::Parquet(writer) => writer.finish()?.sync(),
+        }?;
+        Ok(self.notes)
     }
 }

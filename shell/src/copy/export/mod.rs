@@ -4,6 +4,7 @@ pub(super) mod encoder;
 pub(super) mod output;
 mod parquet;
 
+use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Instant;
@@ -23,6 +24,10 @@ use output::Output;
 
 /// The ring is also cut at this many even steps, so that a cluster with few tokens is read in parallel too.
 const EVEN_RANGES: i128 = 32;
+
+/// A file with one of these extensions would have another content than its name says.
+const FOREIGN_EXTENSIONS: [&str; 12] =
+    ["xlsx", "xls", "ods", "avro", "orc", "arrow", "feather", "xml", "zip", "zst", "bz2", "xz"];
 
 /// A token range that has not been written completely.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -99,10 +104,22 @@ impl Reader {
     }
 }
 
+fn format_of(job: &Job, path: Option<&str>) -> Result<FileFormat, String> {
+    let name = path.unwrap_or_default().to_lowercase();
+    let extension = name.trim_end_matches(".gz").rsplit_once('.').map(|(_, extension)| extension);
+    match (job.options.format.or(path.and_then(FileFormat::of_file)), extension) {
+        (None, Some(extension)) if FOREIGN_EXTENSIONS.contains(&extension) => Err(format!(
+            "COPY cannot write .{extension} files. It writes .csv, .tsv, .json, .jsonl and .parquet, each also as .gz. For Excel and \
+             LibreOffice, export to .csv WITH SPREADSHEET = true"
+        )),
+        (format, _) => Ok(format.unwrap_or(FileFormat::Csv)),
+    }
+}
+
 /// Returns the summary to print.
 pub(super) async fn export(job: &Job, path: Option<&str>) -> Result<String, Failure> {
     let (Job { session, table, options, request }, began) = (job, Instant::now());
-    let format = options.format.or(path.and_then(FileFormat::of_file)).unwrap_or(FileFormat::Csv);
+    let format = format_of(job, path)?;
     let file = path.map(expand_home);
     if file.is_none() && options.file_rows_max.is_some() {
         return Err("MAXOUTPUTSIZE needs a file".into());
@@ -134,12 +151,13 @@ pub(super) async fn export(job: &Job, path: Option<&str>) -> Result<String, Fail
     if !options.resumes {
         checkpoint.remove();
     }
-    let mut export = Export { job, format, path, files: 0, checkpoint };
+    let mut export = Export { job, format, path, files: 0, checkpoint, notes: BTreeSet::new() };
     if let Err(problem) = export.write_all(received, &mut progress).await {
         let state = if path.is_some() { "\nThe export has stopped, and its file is incomplete." } else { "" };
         return Err(export.checkpoint.with_hint(&format!("{}{state}", problem.message)).into());
     }
     export.checkpoint.remove();
+    export.notes.iter().for_each(|note| eprintln!("Note: {note}"));
     let files = if export.files > 1 { format!("{} files", export.files) } else { path.unwrap_or_default().to_owned() };
     Ok(format!("{} exported to {files} in {:.3} seconds.", rows_text(progress.rows), began.elapsed().as_secs_f64()))
 }
@@ -151,6 +169,8 @@ struct Export<'a> {
     /// The number of files that have been begun.
     files: u64,
     checkpoint: Checkpoint,
+    /// What a reader of the files has to know.
+    notes: BTreeSet<&'static str>,
 }
 
 impl<'a> Export<'a> {
@@ -193,7 +213,7 @@ impl<'a> Export<'a> {
                     .file_rows_max
                     .is_some_and(|rows_max| progress.rows > 0 && progress.rows.is_multiple_of(rows_max))
                 {
-                    encoder.finish()?;
+                    self.notes.extend(encoder.finish()?);
                     encoder = self.open(0, 0)?;
                 }
                 encoder.write(page.columns(), row)?;
@@ -217,7 +237,8 @@ impl<'a> Export<'a> {
         if progress.ranges.iter().any(Option::is_some) {
             return Err("a part of the table was not read".into());
         }
-        Ok(encoder.finish()?)
+        self.notes.extend(encoder.finish()?);
+        Ok(())
     }
 
     fn save(&mut self, encoder: &mut Encoder<'_>, progress: &mut Progress) -> Result<(), String> {

@@ -2,11 +2,15 @@
 
 use starling_driver::{CqlType, Value};
 
-use crate::copy::options::Options;
-use crate::copy::read::{CellKind, REJECTION_FIELDS, Record, Source};
+use crate::copy::options::{FOR_COLUMNS, Options};
+use crate::copy::read::{Cell, CellKind, REJECTION_FIELDS, Record, Source, field_for};
+use crate::copy::style::{Marks, Style};
 use crate::copy::table::{Table, loosely};
 use crate::language::suggest::nearest;
-use crate::values::{Problem, Spelling, decimal_mark_of, order_of};
+use crate::values::{Problem, Spelling};
+
+/// What PostgreSQL and MySQL write for null.
+const DUMP_NULL: &str = "\\N";
 
 /// What becomes of the cells with one name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -22,13 +26,10 @@ pub(in crate::copy) struct Converter<'a> {
     /// By the index of the name in the source.
     targets: Vec<Target>,
     /// By the index of the field.
-    spellings: Vec<Spelling>,
-    exact: Spelling,
-}
-
-/// The one thing that all items say; `None` if there are no items, or they disagree.
-fn unanimous<T: PartialEq>(mut items: impl Iterator<Item = T>) -> Option<T> {
-    items.next().filter(|first| items.all(|item| item == *first))
+    styles: Vec<Style>,
+    /// The words that can be null or text in a text column, because other columns use them for null.
+    unclear_words: Vec<String>,
+    decisions: Vec<String>,
 }
 
 /// Whether an export with KEEPTIMES has written this field.
@@ -36,14 +37,23 @@ fn is_time_field(name: &str) -> bool {
     name.starts_with("writetime(") || name.starts_with("ttl(")
 }
 
+fn unclear_null(word: &str) -> Problem {
+    let escapes = if word == DUMP_NULL { ". A dump of PostgreSQL or MySQL also needs UNESCAPE = true" } else { "" };
+    Problem::Ambiguous(format!(
+        "{word} can be null or text; set NULL = '{word}' for null, or NULL = '' for text{escapes}"
+    ))
+}
+
 impl<'a> Converter<'a> {
     /// Learns from the first records how the file spells numbers and dates. It fails if the file does not fit the table, or
     /// those records are ambiguous. The message goes after the file's name.
     pub fn new(table: &'a Table, options: &'a Options, source: &dyn Source, sample: &[Record]) -> Result<Self, String> {
-        let spelling = Spelling { doubts_point: source.doubts_point(), ..options.spelling.clone() };
-        let exact = Spelling { decimal_mark: Some('.'), thousands_mark: None, ..options.spelling.clone() };
-        let mut converter =
-            Converter { table, options, targets: Vec::new(), spellings: vec![spelling; table.fields.len()], exact };
+        let is_column = |name: &String| table.fields.iter().any(|field| loosely(&field.name) == loosely(name));
+        if let Some((name, _)) = options.column_spellings.iter().find(|(name, _)| !is_column(name)) {
+            return Err(format!(": an option names {name}, which is not among the columns"));
+        }
+        let (styles, unclear_words, decisions) = Default::default();
+        let mut converter = Converter { table, options, targets: Vec::new(), styles, unclear_words, decisions };
         converter.follow_names(source.names());
         converter.skip_extra_fields(source.names());
         let first = (options.skipped_rows as usize).min(sample.len());
@@ -51,7 +61,8 @@ impl<'a> Converter<'a> {
         if !sample.is_empty() {
             converter.check_names(source.names(), &sample).map_err(|problem| format!(": {problem}"))?;
         }
-        converter.learn(&sample);
+        converter.learn(&sample, source.doubts_point());
+        converter.check_text_columns(source.names(), &sample)?;
         for record in sample.iter().take(options.rows_max.map_or(usize::MAX, |rows| rows as usize)) {
             if let Err(Problem::Ambiguous(problem)) = converter.values(record, source.names()) {
                 return Err(format!(":{}: {problem}", record.line));
@@ -64,11 +75,23 @@ impl<'a> Converter<'a> {
         self.table.fields.len()
     }
 
+    /// What has been decided about the columns since the last call, in a line each.
+    pub fn take_decisions(&mut self) -> Vec<String> {
+        for (style, field) in self.styles.iter_mut().zip(&self.table.fields) {
+            self.decisions.extend(style.decisions.drain(..).map(|decision| format!("{}: {decision}", field.name)));
+        }
+        std::mem::take(&mut self.decisions)
+    }
+
+    /// The index of the field that the import has to fill with generated keys.
+    pub fn generated_key(&self) -> Option<usize> {
+        self.table.generated_key().filter(|index| !self.targets.contains(&Target::Field(*index)))
+    }
+
     fn follow_names(&mut self, names: &[String]) {
-        for name in &names[self.targets.len()..] {
-            let is_skipped = self.options.skipped_columns.iter().any(|skipped| loosely(skipped) == loosely(name));
-            self.targets.push(match self.table.field_named(name) {
-                _ if is_skipped => Target::Skipped,
+        for (index, name) in names.iter().enumerate().skip(self.targets.len()) {
+            self.targets.push(match field_for(self.table, names, index) {
+                _ if self.options.skips(name, names) => Target::Skipped,
                 Some(field) => Target::Field(field),
                 None if REJECTION_FIELDS.contains(&name.as_str()) => Target::Skipped,
                 // An index column or an empty column of a spreadsheet has no name.
@@ -80,12 +103,14 @@ impl<'a> Converter<'a> {
 
     /// If every column has its field, a further field cannot be a misspelt column.
     fn skip_extra_fields(&mut self, names: &[String]) {
-        if !(0..self.width()).all(|index| self.targets.contains(&Target::Field(index))) {
+        if !(0..self.width())
+            .all(|index| self.targets.contains(&Target::Field(index)) || self.generated_key() == Some(index))
+        {
             return;
         }
         for (target, name) in self.targets.iter_mut().zip(names) {
             if *target == Target::Unknown && !is_time_field(name) {
-                eprintln!("Note: the field {name:?} is not imported, because it is not among the columns.");
+                self.decisions.push(format!("the field {name:?} is not imported, because it is not among the columns"));
                 *target = Target::Skipped;
             }
         }
@@ -114,34 +139,77 @@ impl<'a> Converter<'a> {
         for (index, field) in self.table.fields.iter().enumerate() {
             let sources: Vec<usize> =
                 (0..names.len()).filter(|name| self.targets[*name] == Target::Field(index)).collect();
-            if sources.is_empty() && field.role.is_key() {
+            if sources.is_empty() && field.role.is_key() && self.generated_key() != Some(index) {
                 return Err(format!("it has no field for {}, which is in the primary key", field.name));
             }
-            if sources.iter().filter(|name| is_everywhere(**name)).count() > 1 {
-                return Err(format!("it has several fields for the column {}", field.name));
+            let rivals: Vec<&str> =
+                sources.into_iter().filter(|name| is_everywhere(*name)).map(|name| names[name].as_str()).collect();
+            if let [first, second, ..] = rivals[..] {
+                let fix = if first == second { "rename one of them" } else { "leave one of them out with SKIPCOLS" };
+                return Err(format!(
+                    "it has several fields for the column {}, '{first}' and '{second}'; {fix}",
+                    field.name
+                ));
             }
         }
         Ok(())
     }
 
-    /// One decimal mark holds for the whole file. The order of day and month is learnt for each column.
-    fn learn(&mut self, sample: &[&Record]) {
-        let texts = |is_wanted: &dyn Fn(usize) -> bool| -> Vec<&str> {
-            let cells = sample.iter().flat_map(|record| record.cells.iter().zip(&self.targets));
-            let wanted = cells.filter(|(cell, target)| {
-                cell.kind == CellKind::Text && matches!(target, Target::Field(field) if is_wanted(*field))
-            });
-            wanted.map(|(cell, _)| cell.text.as_str()).collect()
-        };
+    /// The cells of some records that go to one field of the table, each with its line.
+    fn cells_of<'r>(&self, field: usize, records: &[&'r Record]) -> Vec<(u64, &'r Cell)> {
+        let sources: Vec<usize> =
+            (0..self.targets.len()).filter(|index| self.targets[*index] == Target::Field(field)).collect();
+        let of_record =
+            |record: &'r Record| sources.iter().filter_map(move |index| Some((record.line, record.cells.get(*index)?)));
+        records.iter().flat_map(|record| of_record(record)).collect()
+    }
+
+    fn learn(&mut self, sample: &[&Record], doubts_point: bool) {
         let fields = &self.table.fields;
-        let mark =
-            unanimous(texts(&|field| fields[field].cql_type.is_numeric()).into_iter().filter_map(decimal_mark_of));
-        for (index, spelling) in self.spellings.iter_mut().enumerate() {
-            spelling.decimal_mark = spelling.decimal_mark.or(mark.filter(|_| spelling.thousands_mark.is_none()));
-            if matches!(fields[index].cql_type, CqlType::Date | CqlType::Timestamp) && spelling.date_order.is_none() {
-                spelling.date_order = unanimous(texts(&|field| field == index).into_iter().filter_map(order_of));
+        let cells_of = |field: usize| self.cells_of(field, sample).into_iter().map(|(_, cell)| cell).collect();
+        let columns: Vec<Vec<&Cell>> = (0..fields.len()).map(cells_of).collect();
+        let numeric = fields.iter().zip(&columns).filter(|(field, _)| field.cql_type.is_numeric());
+        let marks = Marks::of(numeric.flat_map(|(_, cells)| cells.iter().copied()));
+        for (field, cells) in fields.iter().zip(&columns) {
+            let spelling = Spelling { doubts_point, ..self.options.spelling_of(&field.name).clone() };
+            self.styles.push(Style::learn(&field.cql_type, spelling, marks, cells));
+        }
+        if !self.options.has_null {
+            let used = self.styles.iter().flat_map(|style| style.null_words.iter().cloned());
+            self.unclear_words = used.chain([DUMP_NULL.to_owned()]).collect();
+        }
+    }
+
+    /// Fails if a dump of PostgreSQL or MySQL may have escapes in its text, and notes unnamed fields that are left out.
+    fn check_text_columns(&mut self, names: &[String], sample: &[&Record]) -> Result<(), String> {
+        for index in
+            (0..names.len()).filter(|index| names[*index].is_empty() && self.targets[*index] == Target::Skipped)
+        {
+            let is_filled = |cell: &Cell| cell.kind != CellKind::Missing && !cell.text.trim().is_empty();
+            if sample.iter().any(|record| record.cells.get(index).is_some_and(is_filled)) {
+                self.decisions.push(format!("field {} is not imported, because it has no name", index + 1));
             }
         }
+        let is_dump = self.options.null == DUMP_NULL
+            || self.styles.iter().any(|style| style.null_words.iter().any(|word| word == DUMP_NULL));
+        let has_escape = |(_, cell): &(u64, &Cell)| {
+            cell.is_bare && ["\\t", "\\n", "\\r", "\\\\"].iter().any(|escape| cell.text.contains(escape))
+        };
+        for (index, field) in
+            self.table.fields.iter().enumerate().filter(|_| is_dump && !self.options.spelling.unescapes)
+        {
+            let Some((line, _)) = self.cells_of(index, sample).into_iter().find(has_escape) else { continue };
+            if !self.options.has_null {
+                return Err(format!(
+                    ":{line}: {}: the backslashes can be escapes, because the file has \\N for null. For a dump of PostgreSQL or MySQL, set \
+                     NULL = '\\N' AND UNESCAPE = true. To keep the backslashes, set only NULL = '\\N'",
+                    field.name
+                ));
+            }
+            self.decisions
+                .push(format!("{}: backslashes are kept. If they are escapes, set UNESCAPE = true", field.name));
+        }
+        Ok(())
     }
 
     /// One value for each field, which is unset if the record does not have the field. The error is the reason for rejecting it.
@@ -155,7 +223,7 @@ impl<'a> Converter<'a> {
         }
     }
 
-    fn values(&self, record: &Record, names: &[String]) -> Result<Vec<Value>, Problem> {
+    fn values(&mut self, record: &Record, names: &[String]) -> Result<Vec<Value>, Problem> {
         // A statement also takes a timestamp and a TTL.
         let mut values = Vec::with_capacity(self.width() + 2);
         values.resize(self.width(), Value::Unset);
@@ -165,15 +233,22 @@ impl<'a> Converter<'a> {
                 (_, Target::Unknown) => return Err(Problem::Invalid(self.unknown(name))),
                 (_, Target::Field(index)) => *index,
             };
-            let (cql_type, column) = (&self.table.fields[index].cql_type, &self.table.fields[index].name);
-            let value = match cell.kind {
-                CellKind::Null => Ok(Value::Null),
-                CellKind::Exact => self.exact.field(&cell.text, cql_type),
-                _ => self.spellings[index].field(&cell.text, cql_type),
-            };
+            let field = &self.table.fields[index];
+            let is_text = matches!(field.cql_type, CqlType::Text | CqlType::Ascii);
+            let value =
+                if is_text && cell.is_bare && cell.kind == CellKind::Text && self.unclear_words.contains(&cell.text) {
+                    Err(unclear_null(&cell.text))
+                } else {
+                    self.styles[index].read(cell)
+                };
             values[index] = value.map_err(|problem| match problem {
-                Problem::Invalid(reason) => Problem::Invalid(format!("{column}: {reason}")),
-                Problem::Ambiguous(reason) => Problem::Ambiguous(format!("{column}: {reason}")),
+                Problem::Invalid(reason) => Problem::Invalid(format!("{}: {reason}", field.name)),
+                Problem::Ambiguous(reason) => {
+                    let option = FOR_COLUMNS.iter().find(|option| reason.contains(**option));
+                    let hint =
+                        option.map(|option| format!(". For this column alone, write {option}({})", field.selector));
+                    Problem::Ambiguous(format!("{}: {reason}{}", field.name, hint.unwrap_or_default()))
+                }
             })?;
         }
         Ok(values)

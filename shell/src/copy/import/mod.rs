@@ -3,12 +3,12 @@
 
 pub(super) mod convert;
 mod rejects;
+mod rows;
 mod send;
+mod static_counters;
 mod writes;
 
 use std::collections::VecDeque;
-use std::io::Read;
-use std::ops::Range;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
@@ -16,18 +16,15 @@ use indicatif::ProgressBar;
 use serde::{Deserialize, Serialize};
 
 use super::checkpoint::Checkpoint;
-use super::options::Options;
-use super::read::{self, Origin, Record, Source};
-use super::{Job, progress_bar, rows_text};
+use super::read::{Origin, Source};
+use super::{Job, print_decisions, progress_bar, rows_text};
 use crate::cqlshrc::expand_home;
 use crate::error_text::Failure;
-use convert::Converter;
 use rejects::Rejects;
+use rows::{Chunk, Repeats, Rows};
 use send::{Sender, Sending};
-use writes::{Repetition, Write, Writes};
+use writes::{Repetition, Writes};
 
-/// A chunk ends after CHUNKSIZE rows, or about this many bytes of memory.
-const CHUNK_BYTES: usize = 4 << 20;
 const CHUNKS_IN_FLIGHT: usize = 3;
 
 /// How far the import has come. All earlier records have been written or rejected.
@@ -40,17 +37,6 @@ struct Progress {
     refused: u64,
 }
 
-#[derive(Default)]
-struct Chunk {
-    /// The line of each record, and its place in `raw`.
-    records: Vec<(u64, Range<usize>)>,
-    raw: String,
-    /// The indices of the records that could not be converted, with the reasons.
-    unreadable: Vec<(usize, String)>,
-    /// The number of the file's records up to the end of this chunk.
-    end: u64,
-}
-
 struct Import<'a> {
     job: &'a Job,
     writes: Writes,
@@ -58,13 +44,14 @@ struct Import<'a> {
     progress: Progress,
     checkpoint: Checkpoint,
     rejects: Rejects,
+    repeats: Repeats,
     began: Instant,
     /// The rows that this run has sent, for INGESTRATE.
     sent: u64,
 }
 
 /// The files that a path names: itself, or else a list with commas, whose items may have wildcards.
-fn files(path: &str) -> Result<Vec<PathBuf>, String> {
+pub(super) fn files(path: &str) -> Result<Vec<PathBuf>, String> {
     let mut found = Vec::new();
     for item in if expand_home(path).exists() { vec![path] } else { path.split(',').map(str::trim).collect() } {
         let path = expand_home(item);
@@ -80,10 +67,12 @@ fn files(path: &str) -> Result<Vec<PathBuf>, String> {
     Ok(found)
 }
 
-/// Returns the summary to print. It fails if any row was rejected.
-pub(super) async fn import(job: &Job, path: Option<&str>, data: Option<&mut dyn Read>) -> Result<String, Failure> {
+/// Returns the summary to print. It fails if any row was rejected. `stdin` is read if there are no files.
+pub(super) async fn import<'a>(job: &Job, files: &'a [PathBuf], stdin: Origin<'a>) -> Result<String, Failure> {
     let Job { table, options, .. } = job;
-    let files = path.map(files).transpose()?.unwrap_or_default();
+    if options.ttl.is_some_and(|ttl| ttl > 0) && table.has_counters() {
+        return Err("TTL does not work with counters: they cannot expire".into());
+    }
     let writes = Writes::prepare(job).await?;
     let error_file = options.error_file.as_deref().map_or(format!("{}.err", table.file_stem).into(), expand_home);
     let can_resume =
@@ -92,14 +81,15 @@ pub(super) async fn import(job: &Job, path: Option<&str>, data: Option<&mut dyn 
         files.iter().map(|file| file.metadata().ok().map(|data| (data.len(), data.modified().ok()))).collect();
     let parsing =
         (&options.spelling, options.delimiter, options.quote, options.escape, options.has_header, options.skipped_rows);
-    let identity = format!("{} {files:?} {versions:?} {parsing:?}", table.select());
+    let identity = format!("{} {files:?} {versions:?} {parsing:?} {:?}", table.select(), options.column_spellings);
     let mut checkpoint = Checkpoint::new(can_resume.then(|| error_file.with_extension("resume")), identity);
     let progress = if options.resumes { checkpoint.load()? } else { Progress::default() };
     let (sender, rejects) = (Sender::new(job, &writes), Rejects::new(error_file));
-    let mut import = Import { job, writes, sender, progress, checkpoint, rejects, began: Instant::now(), sent: 0 };
+    let (repeats, began) = (Repeats::default(), Instant::now());
+    let mut import = Import { job, writes, sender, progress, checkpoint, rejects, repeats, began, sent: 0 };
     let mut origins: Vec<Origin<'_>> = files.iter().map(|file| Origin::File(file)).collect();
     if origins.is_empty() {
-        origins.push(Origin::of_stdin(data));
+        origins.push(stdin);
     }
     for (index, origin) in origins.into_iter().enumerate().skip(import.progress.file) {
         if let Err(problem) = import.file(index, origin).await {
@@ -116,6 +106,7 @@ pub(super) async fn import(job: &Job, path: Option<&str>, data: Option<&mut dyn 
         (import.progress.file, import.progress.records) = (index + 1, 0);
     }
     import.checkpoint.remove();
+    import.repeats.warn();
     let summary = import.summary(false);
     if import.progress.unreadable + import.progress.refused > 0 { Err(summary.into()) } else { Ok(summary) }
 }
@@ -138,16 +129,12 @@ impl Import<'_> {
         let length = if let Origin::File(path) = origin { path.metadata().ok().map(|data| data.len()) } else { None };
         let bar = progress_bar(length.filter(|length| *length > 0));
         self.rejects.begin_file(index, &name, self.progress.records > 0);
-        let mut source = read::open(origin, options, Some(table), &bar)?;
-        let sample = read::sample(source.as_mut())?;
-        let converter =
-            Converter::new(table, options, source.as_ref(), &sample).map_err(|problem| format!("{name}{problem}"))?;
-        let mut rows =
-            Rows { source, sample: sample.into(), converter, record: Record::default(), count: 0, unreadable: None };
+        let mut rows = Rows::open(origin, table, options, &bar)?;
         let mut in_flight: VecDeque<(Chunk, Sending)> = VecDeque::new();
         let first = self.progress.records.max(options.skipped_rows);
         loop {
-            let (chunk, writes) = rows.next_chunk(first, options, &mut self.writes);
+            let (chunk, writes) = rows.next_chunk(first, options, &mut self.writes, &mut self.repeats);
+            print_decisions(&name, &rows.take_decisions(), &bar);
             let is_last = chunk.records.is_empty();
             self.keep_rate(chunk.records.len() - chunk.unreadable.len()).await;
             in_flight.push_back((chunk, self.sender.send(writes)));
@@ -209,62 +196,5 @@ impl Import<'_> {
             Some((.., option)) => Err(format!("more rows were rejected than {option} allows")),
             None => Ok(()),
         }
-    }
-}
-
-/// The records of one file.
-struct Rows<'a> {
-    source: Box<dyn Source + 'a>,
-    /// The first records, which have been read already.
-    sample: VecDeque<Record>,
-    converter: Converter<'a>,
-    record: Record,
-    count: u64,
-    /// Why the rest of the file cannot be read.
-    unreadable: Option<String>,
-}
-
-impl Rows<'_> {
-    fn advance(&mut self) -> bool {
-        let read = match self.sample.pop_front() {
-            Some(record) => {
-                self.record = record;
-                Ok(true)
-            }
-            None if self.unreadable.is_some() => Ok(false),
-            None => self.source.read(&mut self.record),
-        };
-        read.unwrap_or_else(|problem| {
-            self.unreadable = Some(problem);
-            false
-        })
-    }
-
-    /// Converts the next records, but not those before the one with the index `first`. The chunk is empty at the end.
-    fn next_chunk(&mut self, first: u64, options: &Options, writes: &mut Writes) -> (Chunk, Vec<Write>) {
-        let (mut chunk, mut planned) = (Chunk::default(), Vec::new());
-        let end = options.rows_max.map_or(u64::MAX, |rows| rows.saturating_add(options.skipped_rows));
-        let rows_max =
-            options.chunk_rows.unwrap_or(5_000).min(options.rows_per_second.map_or(u64::MAX, |rate| rate.div_ceil(10)));
-        let mut bytes = 0;
-        writes.follow_clock();
-        while (chunk.records.len() as u64) < rows_max && bytes < CHUNK_BYTES && self.count < end && self.advance() {
-            self.count += 1;
-            if self.count <= first {
-                continue;
-            }
-            let (index, start) = (chunk.records.len(), chunk.raw.len());
-            chunk.raw.push_str(&self.record.raw);
-            chunk.records.push((self.record.line, start..chunk.raw.len()));
-            // Values take several times the memory of their text.
-            bytes += 4 * self.record.raw.len() + 48 * self.converter.width();
-            let values = self.converter.convert(&self.record, self.source.names());
-            if let Err(reason) =
-                values.and_then(|values| writes.plan(values, index, self.record.raw.len(), &mut planned))
-            {
-                chunk.unreadable.push((index, reason));
-            }
-        }
-        (Chunk { end: self.count, ..chunk }, planned)
     }
 }

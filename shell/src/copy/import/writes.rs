@@ -6,6 +6,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use starling_driver::{DriverError, PreparedStatement, Session, Value};
 use starling_ring::Token;
 
+use super::static_counters::StaticCounters;
 use crate::copy::Job;
 use crate::copy::table::{Field, Role, Table};
 
@@ -43,6 +44,7 @@ pub(super) struct Writes {
     /// For a partition that has static values, but no row.
     only_statics: Option<Form>,
     has_counters: bool,
+    static_counters: StaticCounters,
     keeps_times: bool,
     skips_nulls: bool,
     ttl: Value,
@@ -101,6 +103,7 @@ impl Writes {
             whole_row: form(session, table, |role| role.is_key() || role.is_value()).await?,
             only_statics,
             has_counters: table.has_counters(),
+            static_counters: StaticCounters::default(),
             keeps_times: options.keeps_times,
             skips_nulls: options.skips_nulls || options.keeps_times || table.has_counters(),
             ttl: options.ttl.map_or(Value::Unset, Value::Int),
@@ -130,6 +133,9 @@ impl Writes {
         let is_needed = if has_row { Role::is_key } else { |role| role == Role::PartitionKey };
         if let Some((field, _)) = with_role(is_needed).find(|(_, value)| is_absent(value)) {
             return Err(format!("{} has no value, but it is in the primary key", field.name));
+        }
+        if self.has_counters {
+            self.static_counters.subtract_earlier(&self.fields, &mut values)?;
         }
         for value in values.iter_mut().filter(|value| self.skips_nulls && is_absent(value)) {
             *value = Value::Unset;

@@ -2,14 +2,18 @@
 
 use std::io::{BufRead, Read};
 
+use super::csv_header;
 use super::csv_layout::Layout;
-use super::csv_syntax::{Dialect, Split, is_blank};
+use super::csv_syntax::{Dialect, Split, is_blank, may_be_several_rows};
 use super::{CellKind, RECORD_BYTES_MAX, REJECTION_FIELDS, Record, Source};
-use crate::copy::options::Options;
-use crate::copy::table::{Table, loosely};
+use crate::copy::options::{NO_QUOTE, Options};
+use crate::copy::table::Table;
 
 /// At least this much text after the current record is in memory, to tell what its backslashes mean.
 const LOOKAHEAD_BYTES: usize = 256 << 10;
+
+const SET_QUOTE: &str =
+    "Set QUOTE = '' if quotes are ordinary characters in this file, or QUOTE = '\"' if they enclose fields";
 
 /// What is known about backslashes. cqlsh escapes with them, and other programs do not.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -38,6 +42,9 @@ pub(super) struct CsvSource<'a> {
     doubts_point: bool,
     /// Whether a file of rejected rows needs a BOM, so that the same ENCODING option does not misread it.
     marks_encoding: bool,
+    /// Whether the QUOTE option has said what quotes mean.
+    knows_quotes: bool,
+    decisions: Vec<String>,
 }
 
 impl<'a> CsvSource<'a> {
@@ -70,12 +77,14 @@ impl<'a> CsvSource<'a> {
             header: None,
             doubts_point: false,
             marks_encoding: options.encoding.is_some(),
+            knows_quotes: options.quote.is_some() || options.is_for_spreadsheets,
+            decisions: Vec::new(),
         };
         source.fill(2 * LOOKAHEAD_BYTES);
         // cqlsh writes no BOM.
         let is_from_spreadsheet =
             options.is_for_spreadsheets || has_bom && !source.buffer.starts_with(REJECTION_FIELDS[0]);
-        if options.escape.is_some() || is_from_spreadsheet {
+        if options.escape.is_some() || is_from_spreadsheet || quote == NO_QUOTE {
             source.backslashes = Backslashes::Decided;
         }
         let mut layout = Layout::find(&source.buffer, options, table, source.dialect.escape);
@@ -85,20 +94,31 @@ impl<'a> CsvSource<'a> {
             source.decide_backslashes();
             layout = if source.dialect.escape.is_some() { escaped } else { layout };
         }
-        (source.dialect, source.quotes_all) = (layout.dialect, layout.quotes_all);
-        source.doubts_point = layout.dialect.delimiter == b';' && options.delimiter.is_none();
-        source.advance(layout.skipped_bytes);
+        source.adopt(layout, options, table).map_err(|problem| format!("{file}: {problem}"))?;
+        Ok(source)
+    }
+
+    fn adopt(&mut self, layout: Layout, options: &Options, table: Option<&Table>) -> Result<(), String> {
+        (self.dialect, self.quotes_all) = (layout.dialect, layout.quotes_all);
+        self.doubts_point = layout.dialect.delimiter == b';' && options.delimiter.is_none();
+        self.advance(layout.skipped_bytes);
+        // Many programs write tabs between fields and never quote. They would not write a stray quote if they did.
+        if layout.mixes_quotes && self.dialect.delimiter == b'\t' && self.dialect.escape.is_none() && !self.knows_quotes
+        {
+            return Err(format!("some fields begin with a quote, and others have a quote inside. {SET_QUOTE}"));
+        }
         if layout.is_guess {
             let delimiter = char::from(layout.dialect.delimiter);
-            eprintln!("Note: several delimiters fit {file}, and {delimiter:?} is used. To use another, set DELIMITER");
+            self.decisions
+                .push(format!("several delimiters fit, and {delimiter:?} is used. To use another, set DELIMITER"));
         }
-        if layout.header.is_some() && (layout.titles > 0 || options.has_header.is_none() && table.is_some()) {
+        if layout.header.is_some() && (layout.titles > 0 || options.has_header.is_none()) {
             let above = if layout.titles > 0 { ", and the lines above it are skipped" } else { "" };
-            eprintln!("Note: line {} of {file} is the header{above}", source.line - 1);
+            self.decisions.push(format!("line {} is the header{above}", self.line - 1));
         }
-        source.names = names(layout.header.as_deref(), options, table);
-        source.header = layout.header;
-        Ok(source)
+        self.names = csv_header::names(&layout, options, table, &mut self.decisions)?;
+        self.header = layout.header;
+        Ok(())
     }
 
     /// Reads until the buffer has this many unused bytes. The last line gets a line end if it has none.
@@ -146,10 +166,8 @@ impl<'a> CsvSource<'a> {
             fits &= !split.has_doubled_quote && !split.has_needless_escape && record.problem.is_none();
         }
         if fits && (used == rest.len() || !self.is_at_end) {
-            eprintln!(
-                "Note: backslashes in {} are read as escapes, as cqlsh writes them. To keep them, set ESCAPE = '\"'",
-                self.file
-            );
+            self.decisions
+                .push("backslashes are escapes, as cqlsh writes them. To keep them, set ESCAPE = '\"'".to_owned());
             (self.dialect, self.backslashes) = (escaping, Backslashes::Guessed);
         } else {
             (self.dialect.escape, self.backslashes) = (None, Backslashes::Decided);
@@ -169,6 +187,12 @@ impl<'a> CsvSource<'a> {
             let place = || format!("{}:{}", self.file, self.line);
             match split {
                 Some(split) if is_undecided && rest[..split.length].contains('\\') => self.decide_backslashes(),
+                Some(split) if self.hides_rows(&split, &rest[..split.length]) => {
+                    return Err(format!(
+                        "{}: a field that begins with a quote goes on over lines that look like rows. {SET_QUOTE}",
+                        place()
+                    ));
+                }
                 Some(split) => {
                     self.backslashes =
                         if is_undecided && split.has_doubled_quote { Backslashes::Decided } else { self.backslashes };
@@ -184,12 +208,23 @@ impl<'a> CsvSource<'a> {
                     return match &self.unreadable {
                         Some(problem) => Err(format!("{}: {problem}", place())),
                         None if rest.is_empty() => Ok(None),
-                        None if self.is_at_end => Err(format!("{}: a quote in this row is never closed", place())),
+                        None if self.is_at_end => Err(format!(
+                            "{}: a quote in this row is never closed. Set QUOTE = '' if quotes are ordinary characters in this file",
+                            place()
+                        )),
                         None => Err(format!("{}: this row is longer than 40 MiB; a quote may not be closed", place())),
                     };
                 }
             }
         }
+    }
+
+    /// Whether the only quotes of a record may be ordinary characters in several rows.
+    fn hides_rows(&self, split: &Split, raw: &str) -> bool {
+        split.quoted_fields == 1
+            && !split.has_doubled_quote
+            && !self.knows_quotes
+            && may_be_several_rows(raw, self.dialect.delimiter, self.names.len())
     }
 
     fn problem_of(&self, record: &Record, split: &Split) -> Option<String> {
@@ -210,23 +245,6 @@ impl<'a> CsvSource<'a> {
             self.header.as_ref().is_some_and(is_header).then(|| "the row repeats the header".to_owned())
         }
     }
-}
-
-/// The names of a file's fields: those of its header, or else the table's columns in their order.
-fn names(header: Option<&[String]>, options: &Options, table: Option<&Table>) -> Vec<String> {
-    let Some(table) = table else { return header.unwrap_or_default().to_vec() };
-    let columns: Vec<String> = table.fields.iter().map(|field| field.name.clone()).collect();
-    let Some(header) = header else { return columns };
-    let is_known = |name: &String| {
-        table.field_named(name).is_some() || options.skipped_columns.iter().any(|each| loosely(each) == loosely(name))
-    };
-    // As in cqlsh, HEADER = true can skip a header with other names. No name may then contradict its position.
-    let agrees = |(index, name): (usize, &String)| table.field_named(name).is_none_or(|field| field == index);
-    let is_positional = header.len() == columns.len()
-        && !header.iter().all(is_known)
-        && options.has_header == Some(true)
-        && (table.is_listed || header.iter().enumerate().all(agrees));
-    if is_positional { columns } else { header.to_vec() }
 }
 
 impl Source for CsvSource<'_> {
@@ -253,13 +271,20 @@ impl Source for CsvSource<'_> {
         self.doubts_point
     }
 
+    fn has_types(&self) -> bool {
+        false
+    }
+
+    fn take_decisions(&mut self) -> Vec<String> {
+        std::mem::take(&mut self.decisions)
+    }
+
     fn rejection_header(&self) -> String {
-        let quote = char::from(self.dialect.quote);
         let quoted = |name: &String| {
             if name.chars().all(|c| c.is_alphanumeric() || "_#".contains(c)) {
                 name.clone()
             } else {
-                format!("{quote}{name}{quote}")
+                self.enclosed(name)
             }
         };
         let names: Vec<String> = REJECTION_FIELDS.map(str::to_owned).iter().chain(&self.names).map(quoted).collect();
@@ -272,11 +297,19 @@ impl Source for CsvSource<'_> {
             |c: char| c == quote || c == '\\' || c.is_control() || Some(c) == self.dialect.escape.map(char::from),
             " ",
         );
-        format!("{line}{separator}{quote}{reason}{quote}{separator}{raw}\n")
+        format!("{line}{separator}{}{separator}{raw}\n", self.enclosed(&reason))
     }
 }
 
 impl CsvSource<'_> {
+    /// A text as one field of a file of rejected rows.
+    fn enclosed(&self, text: &str) -> String {
+        match self.dialect.quote {
+            NO_QUOTE => text.replace(char::from(self.dialect.delimiter), " "),
+            quote => format!("{0}{text}{0}", char::from(quote)),
+        }
+    }
+
     fn separator(&self) -> String {
         format!("{}{}", char::from(self.dialect.delimiter), if self.dialect.skips_space { " " } else { "" })
     }

@@ -1,9 +1,9 @@
 //! Finds the delimiter and the header of a CSV file from its beginning.
 
 use super::csv_syntax::{Dialect, Split, is_blank};
-use super::{REJECTION_FIELDS, Record};
+use super::{REJECTION_FIELDS, Record, field_for};
 use crate::copy::options::Options;
-use crate::copy::table::{Table, loosely};
+use crate::copy::table::Table;
 
 /// Of delimiters that fit equally well, the first one wins: tabs and semicolons are rarer in values than commas are.
 const DELIMITERS: [u8; 4] = *b"\t;,|";
@@ -16,6 +16,10 @@ pub(super) struct Layout {
     pub dialect: Dialect,
     /// The names of the fields as the header has them, if there is one.
     pub header: Option<Vec<String>>,
+    /// The fields of the first record that is not blank.
+    pub first_record: Vec<String>,
+    /// The number of fields that most records have.
+    pub width: usize,
     /// The bytes before the first row of data.
     pub skipped_bytes: usize,
     /// The number of records above the header that are not empty.
@@ -24,6 +28,8 @@ pub(super) struct Layout {
     pub is_guess: bool,
     /// Whether each field is quoted, so that `""` is null.
     pub quotes_all: bool,
+    /// Whether some fields are quoted, although others have quotes as ordinary characters.
+    pub mixes_quotes: bool,
 }
 
 struct Candidate {
@@ -34,6 +40,10 @@ struct Candidate {
 
 fn texts<'r>(split: &Split, record: &'r Record) -> impl Iterator<Item = &'r str> {
     record.cells[..split.fields].iter().map(|cell| cell.text.trim()).filter(|text| !text.is_empty())
+}
+
+fn trimmed(split: &Split, record: &Record) -> Vec<String> {
+    record.cells[..split.fields].iter().map(|cell| cell.text.trim().to_owned()).collect()
 }
 
 impl Candidate {
@@ -56,25 +66,42 @@ impl Candidate {
             .unwrap_or_default()
     }
 
-    /// Whether a record can be a title above a header of this width: it has one text, or fewer fields.
+    /// Whether a record can be a title above a header of this width: it has fewer fields, or few texts at its beginning.
     fn is_title(&self, index: usize, width: usize) -> bool {
         let (_, split, record) = &self.records[index];
-        split.fields < width || texts(split, record).count() * 2 <= width
+        split.fields < width
+            || texts(split, record).count() * 2 <= width && record.cells[split.fields - 1].text.trim().is_empty()
     }
 
     /// The first record of which most fields name columns, if only titles stand above it.
     fn header_by_names(&self, table: &Table, options: &Options) -> Option<usize> {
-        let is_known = |name: &&str| {
-            table.field_named(name).is_some()
-                || REJECTION_FIELDS.contains(name)
-                || options.skipped_columns.iter().any(|skipped| loosely(skipped) == loosely(name))
-        };
         let is_header = |(_, split, record): &(usize, Split, Record)| {
-            let (known, all) = (texts(split, record).filter(is_known).count(), texts(split, record).count());
+            let names = trimmed(split, record);
+            let is_known = |index: &usize| {
+                let name = names[*index].as_str();
+                field_for(table, &names, *index).is_some()
+                    || REJECTION_FIELDS.contains(&name)
+                    || options.skips(name, &[])
+            };
+            let known = (0..names.len()).filter(is_known).count();
+            let all = (0..names.len()).filter(|index| !names[*index].is_empty() || is_known(index)).count();
             known * 2 > all && all * 2 > self.usual_width().0.min(table.fields.len())
         };
         let index = self.records.iter().take(HEADER_RECORDS_MAX).position(is_header)?;
         (0..index).all(|above| self.is_title(above, self.records[index].1.fields)).then_some(index)
+    }
+
+    /// How well the delimiter fits. Earlier parts count more.
+    fn score(&self, has_header: bool, table: Option<&Table>) -> (bool, bool, bool, bool, usize, usize) {
+        let (width, count) = self.usual_width();
+        let clean = self.records.iter().filter(|(_, _, record)| record.problem.is_none()).count();
+        let quoted: usize = self.records.iter().map(|(_, split, _)| split.quoted_fields).sum();
+        let quotes_fit =
+            self.records.iter().all(|(_, split, record)| !split.has_stray_quote && record.problem.is_none());
+        let has_width = |table: &Table| {
+            table.fields.len() == width || table.generated_key().is_some() && table.fields.len() == width + 1
+        };
+        (has_header, table.is_some_and(has_width), width > 1, quoted > 0 && quotes_fit, count + clean, quoted)
     }
 
     /// The first record that is no title.
@@ -99,22 +126,7 @@ impl Layout {
         let by_names = |each: &Candidate| {
             table.filter(|_| options.has_header != Some(false)).and_then(|table| each.header_by_names(table, options))
         };
-        let expected = table.map(|table| table.fields.len());
-        let score = |each: &Candidate| {
-            let (width, count) = each.usual_width();
-            let clean = each.records.iter().filter(|(_, _, record)| record.problem.is_none()).count();
-            let quoted: usize = each.records.iter().map(|(_, split, _)| split.quoted_fields).sum();
-            let quotes_fit =
-                each.records.iter().all(|(_, split, record)| !split.has_stray_quote && record.problem.is_none());
-            (
-                by_names(each).is_some(),
-                Some(width) == expected,
-                width > 1,
-                quoted > 0 && quotes_fit,
-                count + clean,
-                quoted,
-            )
-        };
+        let score = |each: &Candidate| each.score(by_names(each).is_some(), table);
         let mut candidates: Vec<_> = delimiters.into_iter().map(candidate).map(|each| (score(&each), each)).collect();
         // A file with one column counts as separated by commas, because semicolons suggest decimal commas.
         let is_default = |each: &Candidate| each.dialect.delimiter == b',' && each.usual_width().0 <= 1;
@@ -131,7 +143,11 @@ impl Layout {
         let is_needless = |text: &str| text != options.null && text.chars().all(char::is_alphanumeric);
         Layout {
             dialect: Dialect { skips_space, ..best.dialect },
-            header: cells.map(|cells| cells.iter().map(|cell| cell.text.trim().to_owned()).collect()),
+            header: header.map(|(_, split, record)| trimmed(split, record)),
+            first_record: best.records.first().map(|(_, split, record)| trimmed(split, record)).unwrap_or_default(),
+            width: best.usual_width().0,
+            mixes_quotes: rows.iter().any(|(_, split, _)| split.has_stray_quote)
+                && rows.iter().any(|(_, split, _)| split.quoted_fields > 0),
             skipped_bytes: start + header.map_or(0, |(end, ..)| *end),
             titles: index.unwrap_or(0),
             is_guess,

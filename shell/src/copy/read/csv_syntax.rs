@@ -49,6 +49,7 @@ impl Dialect {
             if !is_quoted && cell == null {
                 record.cells[split.fields].kind = CellKind::Null;
             }
+            record.cells[split.fields].is_bare = !is_quoted;
             split.fields += 1;
             split.quoted_fields += usize::from(is_quoted);
             if has_stray_text {
@@ -117,4 +118,16 @@ pub(super) fn is_blank(record: &Record, split: &Split) -> bool {
     record.cells[..split.fields]
         .iter()
         .all(|cell| cell.text.is_empty() || split.quoted_fields == 0 && cell.text.trim().is_empty())
+}
+
+/// Whether each line of a record is a row of `width` fields, if its quotes are ordinary characters. Commas are common in text, so
+/// the lines must then also have a number in the same field.
+pub(super) fn may_be_several_rows(raw: &str, delimiter: u8, width: usize) -> bool {
+    let lines = || raw.lines().filter(|line| !line.is_empty()).map(|line| line.split(char::from(delimiter)));
+    let is_number = |field: &str| field.trim().parse::<f64>().is_ok();
+    width > 1
+        && lines().nth(1).is_some()
+        && lines().all(|fields| fields.count() == width)
+        && (delimiter == b'\t'
+            || (0..width).any(|index| lines().all(|mut fields| fields.nth(index).is_some_and(is_number))))
 }

@@ -1,16 +1,39 @@
 //! The records of a JSON file: an array of objects, or objects one after the other, as in JSON Lines.
 
 use std::borrow::Cow;
-use std::io::BufRead;
+use std::collections::VecDeque;
+use std::io::{BufRead, Cursor};
 
 use serde::de::{Deserialize, Deserializer, MapAccess, Visitor};
 use serde_json::value::RawValue;
 
 use super::{CellKind, RECORD_BYTES_MAX, REJECTION_FIELDS, Record, Source};
+use crate::copy::table::Table;
 use crate::values::write_json_string;
 
 /// A file whose objects have more different keys than this is not a table.
 const NAMES_MAX: usize = 10_000;
+
+/// JSON has no such numbers, but Python writes them.
+const NON_FINITE: [&str; 3] = ["NaN", "Infinity", "-Infinity"];
+
+/// The text with quotes around the [`NON_FINITE`] numbers; `None` if it has none.
+fn with_quoted_non_finite(text: &str) -> Option<String> {
+    let (mut changed, mut rest) = (String::new(), text);
+    let (mut is_in_string, mut is_escaped) = (false, false);
+    while let Some(next) = rest.chars().next() {
+        if let Some(word) = NON_FINITE.iter().find(|word| !is_in_string && rest.starts_with(**word)) {
+            changed.extend(["\"", word, "\""]);
+            rest = &rest[word.len()..];
+            continue;
+        }
+        is_in_string ^= next == '"' && !is_escaped;
+        is_escaped = next == '\\' && !is_escaped;
+        changed.push(next);
+        rest = &rest[next.len_utf8()..];
+    }
+    (changed.len() > text.len()).then_some(changed)
+}
 
 /// Whether a text begins like JSON with objects.
 pub(super) fn begins(text: &[u8]) -> bool {
@@ -22,7 +45,8 @@ pub(super) fn begins(text: &[u8]) -> bool {
 pub(super) fn rejection(line: u64, reason: &str, raw: &str) -> String {
     let mut text = format!("{{\"{}\": {line}, \"{}\": ", REJECTION_FIELDS[0], REJECTION_FIELDS[1]);
     write_json_string(reason, &mut text);
-    let Ok(Members(members)) = serde_json::from_str(raw) else {
+    let valid = with_quoted_non_finite(raw);
+    let Ok(Members(members)) = serde_json::from_str(valid.as_deref().unwrap_or(raw)) else {
         text.push_str(", \"#text\": ");
         write_json_string(raw, &mut text);
         return text + "}\n";
@@ -127,12 +151,67 @@ pub(super) struct JsonSource<'a> {
     file: String,
     text: Box<dyn BufRead + 'a>,
     scanner: Scanner,
+    /// Records that were scanned ahead, each with its line.
+    ahead: VecDeque<(u64, Vec<u8>)>,
     names: Vec<String>,
+    decisions: Vec<String>,
+}
+
+/// Whether the members of an object are the fields of a row of the table.
+fn is_row(members: &[(Key<'_>, &RawValue)], table: &Table) -> bool {
+    let fields: Vec<Option<usize>> = members.iter().map(|(Key(name), _)| table.field_named(name)).collect();
+    let mut key = (0..table.fields.len()).filter(|index| table.fields[*index].role.is_key());
+    let has_key = fields.iter().any(Option::is_some) && key.all(|index| fields.contains(&Some(index)));
+    has_key || table.generated_key().is_some() && !fields.contains(&None)
 }
 
 impl<'a> JsonSource<'a> {
     pub fn new(file: &str, text: Box<dyn BufRead + 'a>) -> Self {
-        JsonSource { file: file.to_owned(), text, scanner: Scanner::default(), names: Vec::new() }
+        let (scanner, ahead) = (Scanner::default(), VecDeque::new());
+        JsonSource { file: file.to_owned(), text, scanner, ahead, names: Vec::new(), decisions: Vec::new() }
+    }
+
+    /// If the file is one object around an array of rows, as web services return them, goes on with that array.
+    pub fn find_wrapped_rows(&mut self, table: Option<&Table>) -> Result<(), String> {
+        for _ in 0..2 {
+            self.scan()?;
+            self.ahead.push_back((self.scanner.first_line, std::mem::take(&mut self.scanner.record)));
+            if self.scanner.is_in_array {
+                return Ok(());
+            }
+        }
+        let text =
+            String::from_utf8_lossy(if self.ahead[1].1.is_empty() { &self.ahead[0].1[..] } else { &[] }).into_owned();
+        let Ok(Members(members)) = serde_json::from_str(&text) else { return Ok(()) };
+        let is_array_of_objects =
+            |json: &str| json.strip_prefix('[').is_some_and(|rest| rest.trim_start().starts_with('{'));
+        let arrays: Vec<_> = members.iter().filter(|(_, value)| is_array_of_objects(value.get())).collect();
+        match arrays[..] {
+            _ if members.len() > 1 && table.is_some_and(|table| is_row(&members, table)) => {}
+            [(Key(name), rows)] => {
+                let others: Vec<&str> =
+                    members.iter().map(|(Key(other), _)| &**other).filter(|other| other != name).collect();
+                let left_out = if others.is_empty() {
+                    String::new()
+                } else {
+                    format!(", and the rest is left out: {}", others.join(", "))
+                };
+                self.decisions.push(format!("the rows are the objects in \"{name}\"{left_out}"));
+                let before = &text[..text.find(rows.get()).unwrap_or(0)];
+                self.scanner =
+                    Scanner { lines: self.ahead[0].0 - 1 + before.matches('\n').count() as u64, ..Scanner::default() };
+                self.text = Box::new(Cursor::new(rows.get().to_owned()));
+                self.ahead.clear();
+            }
+            _ if table.is_none() && members.iter().any(|(_, value)| value.get().starts_with(['[', '{'])) => {
+                return Err(format!(
+                    "{}: the file is one object with nested values, and not an array of rows. If it is one row, set FORMAT = 'jsonl'",
+                    self.file
+                ));
+            }
+            _ => {}
+        }
+        Ok(())
     }
 
     /// Leaves the next record in the scanner; nothing at the end of the file.
@@ -159,8 +238,10 @@ impl<'a> JsonSource<'a> {
     }
 
     fn fill(&mut self, text: &str, record: &mut Record) -> Result<(), String> {
-        let Members(members) =
-            serde_json::from_str(text).map_err(|error| format!("malformed JSON: {error} of the object"))?;
+        let parsed = serde_json::from_str(text);
+        let valid = parsed.is_err().then(|| with_quoted_non_finite(text)).flatten();
+        let Members(members) = (valid.as_deref().map_or(parsed, serde_json::from_str))
+            .map_err(|error| format!("malformed JSON: {error} of the object"))?;
         for (position, (Key(name), value)) in members.into_iter().enumerate() {
             let usual = self.names.get(position).filter(|usual| **usual == name).map(|_| position);
             let index =
@@ -177,7 +258,8 @@ impl<'a> JsonSource<'a> {
                 string if string.starts_with('"') => {
                     let Key(text) =
                         serde_json::from_str(string).map_err(|error| format!("malformed JSON: {error} of a string"))?;
-                    record.begin_cell(index, CellKind::Text).push_str(&text);
+                    let is_number = valid.is_some() && NON_FINITE.contains(&&*text);
+                    record.begin_cell(index, if is_number { CellKind::Exact } else { CellKind::Text }).push_str(&text);
                 }
                 other => record.begin_cell(index, CellKind::Exact).push_str(other),
             }
@@ -188,10 +270,15 @@ impl<'a> JsonSource<'a> {
 
 impl Source for JsonSource<'_> {
     fn read(&mut self, record: &mut Record) -> Result<bool, String> {
-        self.scan()?;
-        record.reset(self.scanner.first_line);
+        let ahead = self.ahead.pop_front();
+        if ahead.is_none() {
+            self.scan()?;
+        }
+        let (line, bytes) =
+            ahead.as_ref().map_or((self.scanner.first_line, &self.scanner.record), |(line, bytes)| (*line, bytes));
+        record.reset(line);
         let mut raw = std::mem::take(&mut record.raw);
-        raw.push_str(&String::from_utf8_lossy(&self.scanner.record));
+        raw.push_str(&String::from_utf8_lossy(bytes));
         record.problem = self.fill(&raw, record).err();
         record.raw = raw;
         Ok(!record.raw.is_empty())
@@ -199,5 +286,9 @@ impl Source for JsonSource<'_> {
 
     fn names(&self) -> &[String] {
         &self.names
+    }
+
+    fn take_decisions(&mut self) -> Vec<String> {
+        std::mem::take(&mut self.decisions)
     }
 }

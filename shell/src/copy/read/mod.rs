@@ -1,16 +1,19 @@
 //! Reads the records of a file, in any format, as fields of text.
 
 mod csv;
+mod csv_header;
 mod csv_layout;
 mod csv_syntax;
 mod json;
 mod parquet;
+mod parquet_types;
 
 use std::fs::File;
 use std::io::{self, BufRead, BufReader, IsTerminal, Read, Seek};
 use std::path::Path;
 
 use indicatif::ProgressBar;
+use starling_driver::CqlType;
 
 use super::FileFormat;
 use super::options::Options;
@@ -44,6 +47,8 @@ pub(super) enum CellKind {
 pub(super) struct Cell {
     pub kind: CellKind,
     pub text: String,
+    /// Whether it is a field of CSV without quotes. Only such a field can be a word for null, such as `NA`, in a text column.
+    pub is_bare: bool,
 }
 
 /// One row of a file. It is reused for the next row, to keep its memory.
@@ -72,7 +77,7 @@ impl Record {
             self.cells.resize_with(index + 1, Cell::default);
         }
         let cell = &mut self.cells[index];
-        cell.kind = kind;
+        (cell.kind, cell.is_bare) = (kind, false);
         cell.text.clear();
         &mut cell.text
     }
@@ -89,6 +94,19 @@ pub(super) trait Source {
     fn doubts_point(&self) -> bool {
         false
     }
+
+    /// Whether the format tells strings from numbers.
+    fn has_types(&self) -> bool {
+        true
+    }
+
+    /// The type that the file's schema gives the cells with this index.
+    fn declared_type(&self, _index: usize) -> Option<CqlType> {
+        None
+    }
+
+    /// What has been decided about the file since the last call, in a line each.
+    fn take_decisions(&mut self) -> Vec<String>;
 
     /// The beginning of a file of rejected rows.
     fn rejection_header(&self) -> String {
@@ -107,6 +125,8 @@ pub(super) enum Origin<'a> {
     Stdin,
     /// The lines after the statement, in a script that is itself the standard input.
     Script(&'a mut dyn Read),
+    /// A temporary file with the standard input, which can be read several times.
+    StoredStdin(&'a Path),
 }
 
 impl<'a> Origin<'a> {
@@ -131,14 +151,14 @@ pub(super) fn open<'a>(
 ) -> Result<Box<dyn Source + 'a>, String> {
     let name = origin.name();
     let failed = |error: io::Error| format!("{name}: {error}");
-    let (path, is_stdin) =
-        (if let Origin::File(path) = origin { Some(path) } else { None }, matches!(origin, Origin::Stdin));
+    let path = if let Origin::File(path) = origin { Some(path) } else { None };
+    let is_stdin = matches!(origin, Origin::Stdin | Origin::StoredStdin(_));
     let encoding = if matches!(origin, Origin::Script(_)) { Some(encoding_rs::UTF_8) } else { options.encoding };
-    if is_stdin && io::stdin().is_terminal() {
+    if matches!(origin, Origin::Stdin) && io::stdin().is_terminal() {
         eprintln!("Enter the rows, and then \\. on a line of its own.");
     }
     let opened = match origin {
-        Origin::File(path) => text::open(bar.wrap_read(File::open(path).map_err(failed)?)),
+        Origin::File(path) | Origin::StoredStdin(path) => text::open(bar.wrap_read(File::open(path).map_err(failed)?)),
         Origin::Stdin => text::open(io::stdin()),
         Origin::Script(data) => text::open(data),
     };
@@ -153,7 +173,7 @@ pub(super) fn open<'a>(
                 file.rewind().map(|()| file)
             }),
         };
-        return Ok(Box::new(parquet::ParquetSource::new(&name, file.map_err(failed)?, bar.clone())?));
+        return Ok(Box::new(parquet::ParquetSource::new(&name, file.map_err(failed)?, table, bar.clone())?));
     }
     let text = Text::new(&name, opened, encoding);
     let has_bom = text.has_bom;
@@ -163,9 +183,28 @@ pub(super) fn open<'a>(
     let is_json = named.map_or_else(|| json::begins(&beginning), |format| format != FileFormat::Csv);
     let text = BufReader::with_capacity(64 << 10, io::Cursor::new(beginning).chain(text));
     if is_json {
-        return Ok(Box::new(json::JsonSource::new(&name, Box::new(text))));
+        let mut source = json::JsonSource::new(&name, Box::new(text));
+        if named != Some(FileFormat::Jsonl) {
+            source.find_wrapped_rows(table)?;
+        }
+        return Ok(Box::new(source));
     }
     Ok(Box::new(csv::CsvSource::new(&name, Box::new(text), has_bom, options, table)?))
+}
+
+/// The name by which a table can have a column for a field that has no name, or the same name as an earlier field.
+pub(super) fn spare_name(names: &[String], index: usize) -> Option<String> {
+    let name = &names[index];
+    match names[..index].iter().filter(|earlier| *earlier == name).count() {
+        _ if name.is_empty() => Some(format!("column_{}", index + 1)),
+        0 => None,
+        earlier => Some(format!("{name}_{}", earlier + 1)),
+    }
+}
+
+/// The index of the table's field that the file's field with this index goes to.
+pub(super) fn field_for(table: &Table, names: &[String], index: usize) -> Option<usize> {
+    spare_name(names, index).and_then(|spare| table.field_named(&spare)).or_else(|| table.field_named(&names[index]))
 }
 
 /// The first records of a source.
