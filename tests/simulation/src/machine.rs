@@ -118,7 +118,7 @@ pub struct Machine {
     /// Its node has left the cluster for good.
     pub has_left: bool,
     /// Its commit log is synced periodically, not with each batch (`commitlog_sync: periodic`).
-    is_periodic: bool,
+    pub is_periodic: bool,
     /// Size of its node's row cache. Only the first machine has one: what is cached hides what happens to the disk below.
     row_cache_bytes: usize,
     /// How many of its first starts run the previous release.

@@ -410,6 +410,8 @@ impl World {
             self.violation("the cluster did not form, or its table was not made, in time".into());
         } else if self.phase == Phase::Faults && at_us >= self.end_us {
             self.begin_healing();
+        } else if self.all_wait_for_their_clocks(at_us) {
+            self.end_us = at_us;
         } else if at_us >= self.end_us.saturating_add(HEALING_US + self.purge_wait_us()) {
             let kept = || crate::oracle::hints::undelivered(&self.machines, &self.by_host);
             let problem = self

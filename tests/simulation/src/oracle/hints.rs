@@ -27,7 +27,8 @@ pub fn missing(machines: &[Machine], by_host: &HashMap<HostId, usize>, moved_ran
     // Hints on a lost disk are lost. A node that leaves gives them to the other replicas if the right one is down.
     let holders = machines.iter().filter(|machine| !machine.is_wiped && !machine.has_left);
     let mut disks: HashMap<usize, Disk<'_>> = HashMap::new();
-    holders.flat_map(|machine| &machine.kept_hints).find_map(|(hint, position)| {
+    let kept = || holders.clone().flat_map(|machine| &machine.kept_hints);
+    kept().find_map(|(hint, position)| {
         let target = *by_host.get(&hint.target)?;
         let mutation = Mutation::decode(&hint.mutation).ok();
         let view = machines[target].life.as_ref().and_then(|life| life.node.view());
@@ -36,9 +37,14 @@ pub fn missing(machines: &[Machine], by_host: &HashMap<HostId, usize>, moved_ran
             return None;
         }
         let disk = disks.entry(target).or_insert_with(|| Disk::of(&machines[target]));
-        mutation
-            .as_ref()
-            .is_none_or(|mutation| disk.lacks(mutation))
+        // A periodic commit log can lose a delivered hint. A resync brings it back only if the other replicas have the write by then.
+        // If they have missed it too, repair has to, and the check of convergence covers that.
+        let is_left_to_repair = || {
+            let is_missed_by_other =
+                kept().any(|(other, _)| other.target != hint.target && other.mutation == hint.mutation);
+            machines[target].is_periodic && machines[target].lives > 1 && is_missed_by_other
+        };
+        (mutation.as_ref().is_none_or(|mutation| disk.lacks(mutation)) && !is_left_to_repair())
             .then(|| format!("node {target} lacks what was kept for it since {} ms: {mutation:?}", hint.created_ms))
     })
 }
