@@ -186,6 +186,10 @@ fn awkward_tables_keep_their_bytes_and_a_refused_row_is_named() {
         assert_eq!(migration.target.lines(query), migration.source.lines(query), "{query}");
     }
     migration.run(&["--verify", "shop.pairs", "shop.compact"], 0);
+    let only_list = "id = 4 AND \"Part\" = 'only a list'";
+    let position = &migration.target.lines(&format!("SELECT position FROM shop.everything WHERE {only_list}"))[0];
+    migration.target.run(&format!("DELETE a_list FROM shop.everything WHERE {only_list} AND position = {position}"));
+    assert_eq!(migration.target.lines(&format!("SELECT id FROM shop.everything WHERE {only_list}")), ["4"]);
     migration.target.run("UPDATE shop.pairs SET d = 12.5 WHERE k = (1) AND c = 12.5");
     migration.run(&["--verify", "shop.pairs"], 1);
 }

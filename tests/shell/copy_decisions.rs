@@ -120,5 +120,20 @@ fn an_export_says_what_other_programs_would_misread() {
     );
     assert_eq!(shell.run("COPY t TO STDOUT WITH ESCAPE = '\"'").stderr, "");
     assert!(shell.error("COPY t TO 't.xlsx'").contains("SPREADSHEET = true") && !shell.has_file("t.xlsx"));
+    assert!(
+        shell.run("ALTER TABLE t ALTER v MASKED WITH DEFAULT; COPY t TO STDOUT").stderr.contains("masked values for v")
+    );
     assert!(shell.error("SELECT\u{a0}id FROM t").contains("a no-break space"));
+}
+
+#[test]
+fn rows_that_look_empty_or_like_a_directive_come_back() {
+    let shell = Shell::start(
+        "copy-empty-keys",
+        "CREATE TABLE t (k text, v text, PRIMARY KEY ((k, v))); CREATE TABLE u (k text PRIMARY KEY, v text)",
+    );
+    for (table, row) in [("t", "'', ''"), ("u", "'sep=', null")] {
+        shell.ok(&format!("INSERT INTO {table} (k, v) VALUES ({row}); COPY {table} TO 't.csv'; TRUNCATE {table}; COPY {table} FROM 't.csv'"));
+        assert_eq!(shell.rows(&format!("SELECT * FROM {table}")).len(), 1, "{row}");
+    }
 }

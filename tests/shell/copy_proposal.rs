@@ -49,6 +49,10 @@ fn codes_stay_text_and_equal_rows_stay_rows() {
     assert_eq!(exported, ["Ada,London", "Ada,London", "Bob,Rome"]);
     shell.ok("COPY t FROM 't.csv'");
     assert_eq!(shell.rows("SELECT * FROM t").len(), 3, "the same file adds nothing");
+    std::fs::create_dir(shell.cluster.folder().join("other")).unwrap();
+    shell.write("other/t.csv", shell.read("t.csv"));
+    shell.ok("COPY t FROM 'other/t.csv'");
+    assert_eq!(shell.rows("SELECT * FROM t").len(), 6);
     assert!(shell.error("COPY t FROM 't.csv' WITH CREATE = true").contains("AlreadyExists"));
 
     assert_eq!(
@@ -56,6 +60,11 @@ fn codes_stay_text_and_equal_rows_stay_rows() {
         ["0,a,b,c"]
     );
     assert_eq!(create(&shell, "t.csv", ",a\n0,x\n", "column_1, a").1, ["0,x"]);
+    assert_eq!(
+        create(&shell, "t.csv", "name,city\nAda,London,\nBob,Rome,\n", "name, city").1,
+        ["Ada,London", "Bob,Rome"]
+    );
+    assert_eq!(create(&shell, "t.csv", "id,v\n1,1.5\n2,1.100.200\n", "id, v").1, ["1,1.5", "2,1.100.200"]);
     assert_eq!(
         create(&shell, "t.json", r#"{"count": 2, "data": [{"id": 1, "v": "1.10"}, {"id": 2, "v": "7"}]}"#, "id, v").1,
         ["1,1.10", "2,7"]

@@ -172,7 +172,11 @@ impl Options {
             "boolstyle" => {
                 self.spelling.booleans = Some(list().try_into().map_err(|_| wrong("two words, as in 'yes,no'"))?)
             }
-            "datetimeformat" => self.spelling.datetime_format = Some(check_format(value).map(|()| value.to_owned())?),
+            "datetimeformat" => {
+                let format = if value.contains('%') { value.to_owned() } else { value.to_lowercase() };
+                check_format(&format)?;
+                self.spelling.datetime_format = Some(format);
+            }
             "dateorder" if value.eq_ignore_ascii_case("dmy") => self.spelling.date_order = Some(DateOrder::DayFirst),
             "dateorder" if value.eq_ignore_ascii_case("mdy") => self.spelling.date_order = Some(DateOrder::MonthFirst),
             "dateorder" => return Err(wrong("'DMY' or 'MDY'")),

@@ -1,6 +1,6 @@
 //! The table of a COPY, and the fields that a file has for it.
 
-use starling_driver::{CqlType, DriverError, Session};
+use starling_driver::{CqlError, CqlType, DriverError, Session};
 
 use super::statement::CopyStatement;
 use crate::error_text::Failure;
@@ -50,6 +50,8 @@ pub(super) struct Table {
     /// The selectors of the partition key, with commas.
     pub partition_key: String,
     pub keyspace: String,
+    /// The fields whose columns have a mask. It is loaded only for an export.
+    pub masked: Vec<String>,
     pub fields: Vec<Field>,
     /// Whether the statement lists the columns.
     pub is_listed: bool,
@@ -111,6 +113,15 @@ async fn definitions(session: &Session, keyspace: &str, table: &str) -> Result<V
     Ok(all)
 }
 
+async fn masked_columns(session: &Session, keyspace: &str, table: &str) -> Result<Vec<String>, DriverError> {
+    let query = "SELECT column_name FROM system_schema.column_masks WHERE keyspace_name = ? AND table_name = ?";
+    match session.cql(query, (keyspace, table)).all::<(String,)>().await {
+        // Servers without masks lack this table.
+        Err(DriverError::Server(CqlError::Invalid(_))) => Ok(Vec::new()),
+        rows => Ok(rows?.into_iter().map(|(name,)| name).collect()),
+    }
+}
+
 impl Table {
     pub async fn load(
         session: &Session,
@@ -140,10 +151,12 @@ impl Table {
             }
         }
         let key = all.iter().filter(|column| role_of(column) == Role::PartitionKey).map(|column| quoted(&column.0));
+        let masked = if statement.is_import { Vec::new() } else { masked_columns(session, keyspace, table).await? };
         let mut table = Table {
             file_stem: format!("import_{keyspace}_{table}"),
             partition_key: key.collect::<Vec<_>>().join(", "),
             keyspace: keyspace.to_owned(),
+            masked: masked.into_iter().filter(|name| fields.iter().any(|field| field.name == *name)).collect(),
             is_listed: statement.columns.is_some(),
             name,
             fields,

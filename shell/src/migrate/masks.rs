@@ -8,16 +8,17 @@ use super::roles::literal;
 
 pub(super) async fn check(source: &Session, command: &MigrateCommand, masked: &[&TableName]) -> Result<(), String> {
     let failed = |error: DriverError| format!("cannot check whether the source masks values: {error}");
-    let roles = match command.source_role() {
-        _ if masked.is_empty() => Vec::new(),
-        Some(role) => vec![role.to_owned()],
-        None if command.has_source_certificate() => roles_of_certificate(source).await.map_err(failed)?,
-        None => Vec::new(),
-    };
+    if masked.is_empty() {
+        return Ok(());
+    }
+    // A server that knows the certificate ignores the password.
+    let mut roles =
+        if command.has_source_certificate() { roles_of_certificate(source).await.map_err(failed)? } else { Vec::new() };
+    roles.extend(command.source_role().filter(|role| !roles.iter().any(|known| known == role)).map(str::to_owned));
     for role in &roles {
         let Some(table) = first_masked_for(source, &literal(role), masked).await.map_err(failed)? else { continue };
         let other_way = if roles.len() > 1 {
-            ". If the certificate is not that role's, log in with --from-username instead"
+            ". If the certificate is not that role's, log in with --from-username and without a certificate"
         } else {
             ""
         };
@@ -43,9 +44,9 @@ async fn roles_of_certificate(source: &Session) -> Result<Vec<String>, DriverErr
     for row in listed.rows().iter().filter(|row| row.get("login").unwrap_or(true)) {
         roles.push(row.get("role")?);
     }
-    let mapped: Vec<(String,)> =
-        source.cql("SELECT role FROM system_auth.identity_to_role", ()).all().await.unwrap_or_default();
-    roles.retain(|role| mapped.is_empty() || mapped.iter().any(|(other,)| other == role));
+    if let Ok(mapped) = source.cql("SELECT role FROM system_auth.identity_to_role", ()).all::<(String,)>().await {
+        roles.retain(|role| mapped.iter().any(|(other,)| other == role));
+    }
     Ok(roles)
 }
 

@@ -133,7 +133,8 @@ impl Writer {
         Ok(())
     }
 
-    /// CQL cannot tell whether a row was made by INSERT. Most are, so the oldest cells are inserted, and the others are updated.
+    /// CQL cannot tell whether a row was made by INSERT. Most are, so the oldest cells that do not expire are inserted, and the
+    /// other cells are updated.
     fn add_statements<'a>(
         &'a self,
         level: &'a Level,
@@ -147,13 +148,20 @@ impl Writer {
             let places =
                 (0..level.slots.len()).filter(|place| self.layout.slots[level.slots[*place]].storage == Storage::Cell);
             let mut values = key.to_vec();
-            if let Some((times, oldest)) = groups.iter_mut().next() {
+            if let Some((times, oldest)) = groups.iter_mut().min_by_key(|(times, _)| times.ttl_s != 0) {
                 values.extend(
                     places.map(|place| std::mem::replace(&mut oldest[place], Value::Unset)).chain(times.bound()),
                 );
                 out.push((insert, bound(values)?));
-            } else if level.lists.iter().all(|(slot, ..)| row.slots[*slot].value == Value::Null) {
-                values.extend(places.map(|_| Value::Unset).chain([Value::BigInt(KEY_ONLY_WRITTEN_US), Value::Unset]));
+            } else {
+                let mut of_lists = Vec::new();
+                for stored in level.lists.iter().map(|(slot, ..)| &row.slots[*slot]) {
+                    let length = if let Value::List(elements) = &stored.value { elements.len() } else { 0 };
+                    of_lists.extend(cells::element_times(stored, length)?);
+                }
+                let times = of_lists.into_iter().min_by_key(|times| (times.ttl_s != 0, times.written_us));
+                let using = times.map_or([Value::BigInt(KEY_ONLY_WRITTEN_US), Value::Unset], cells::Times::bound);
+                values.extend(places.map(|_| Value::Unset).chain(using));
                 out.push((insert, bound(values)?));
             }
         }

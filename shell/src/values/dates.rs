@@ -100,7 +100,7 @@ pub(crate) fn check_format(format: &str) -> Result<(), String> {
     if is_valid {
         Ok(())
     } else {
-        let units = "'seconds', 'milliseconds', 'microseconds' or 'nanoseconds'";
+        let units = "'days', 'seconds', 'milliseconds', 'microseconds' or 'nanoseconds'";
         Err(format!("DATETIMEFORMAT takes a pattern such as '%d/%m/%Y %H:%M', or {units}"))
     }
 }
@@ -117,10 +117,16 @@ pub(super) fn write(milliseconds: i64, format: &str, out: &mut String) {
 /// The milliseconds since 1970 of a text in the format of DATETIMEFORMAT.
 fn by_format(text: &str, format: &str) -> Option<i64> {
     if let Some(unit_ns) = epochs::unit_ns(format) {
-        return text.parse::<i128>().ok()?.checked_mul(unit_ns)?.div_euclid(1_000_000).try_into().ok();
+        return epochs::by_unit(text, unit_ns);
     }
     let mut parsed = Parsed::new();
     chrono::format::parse(&mut parsed, text, StrftimeItems::new(&format.replace(".%f", "%.f"))).ok()?;
+    // The library skips the name of a zone, and takes 24 for the year 24.
+    let is_other_zone =
+        format.contains("%Z") && parsed.offset().is_none() && !["UTC", "GMT"].iter().any(|zone| text.contains(zone));
+    if is_other_zone || parsed.year().is_some_and(|year| year < 100 && !text.contains(&format!("{year:04}"))) {
+        return None;
+    }
     let offset_s = parsed.offset().unwrap_or(0);
     let midnight = || {
         parsed.to_naive_date().ok().filter(|_| parsed.hour_mod_12().is_none()).map(|date| date.and_time(NaiveTime::MIN))
@@ -158,6 +164,16 @@ impl Spelling {
         })
     }
 
+    /// The order that DATETIMEFORMAT prescribes, also for dates that do not match it otherwise.
+    fn order_of_format(&self) -> Option<DateOrder> {
+        match self.datetime_format.as_deref()?.trim_start_matches(['%', '-']).chars().next()? {
+            _ if epochs::unit_ns(self.datetime_format.as_deref()?).is_some() => None,
+            'd' | 'e' => Some(DateOrder::DayFirst),
+            'm' => Some(DateOrder::MonthFirst),
+            _ => None,
+        }
+    }
+
     /// Reads a date in another spelling than ISO 8601. A text that is no date in any reading is not ambiguous.
     fn local_moment(&self, text: &str) -> Result<Option<Value>, Problem> {
         let Some(([first, second, third], separator, rest)) = split_date(without_weekday(text)) else {
@@ -190,7 +206,7 @@ impl Spelling {
         // Only countries that write the day first use points.
         let is_clear =
             separator == '.' && !self.doubts_order || first.trim_start_matches('0') == second.trim_start_matches('0');
-        match named.or(self.date_order).or(is_clear.then_some(DateOrder::DayFirst)) {
+        match named.or(self.order_of_format()).or(self.date_order).or(is_clear.then_some(DateOrder::DayFirst)) {
             Some(DateOrder::DayFirst) => Ok(read(third, second, first)),
             Some(DateOrder::MonthFirst) => Ok(read(third, first, second)),
             None => {
@@ -235,6 +251,11 @@ mod tests {
             (&formatted("microseconds"), "1706745600000000", "2024-02-01 00:00:00"),
             (&formatted("%Y%m%d%H%M"), "202402011305", "2024-02-01 13:05:00"),
             (&unknown, "Thu, 01 Feb 2024 10:00:00 GMT", "2024-02-01 10:00:00"),
+            (&formatted("microseconds"), "20240201130500", "ambiguous"),
+            (&formatted("days"), "19754", "2024-02-01 00:00:00"),
+            (&formatted("%m/%d/%Y"), "13.02.2024", "invalid"),
+            (&formatted("%d/%m/%Y"), "01/02/24", "ambiguous"),
+            (&formatted("%F %T %Z"), "2024-02-01 10:00:00 EST", "2024-02-01 15:00:00"),
             (&unknown, "not yet known", "invalid"),
             (&unknown, "12 Main Street", "invalid"),
             (&unknown, "10.0.0.1", "invalid"),

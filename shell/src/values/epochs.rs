@@ -15,12 +15,17 @@ const PLAIN_MILLISECONDS: Range<u64> = 100_000_000_000..10_000_000_000_000;
 const NEVER: RangeInclusive<i64> = 253_402_214_400_000..=253_402_300_799_999;
 
 /// The values of DATETIMEFORMAT that name a unit, with the unit in nanoseconds.
-const UNITS: [(&str, i128); 4] =
-    [("seconds", 1_000_000_000), ("milliseconds", 1_000_000), ("microseconds", 1_000), ("nanoseconds", 1)];
+const UNITS: [(&str, i128); 5] = [
+    ("days", 86_400_000_000_000),
+    ("seconds", 1_000_000_000),
+    ("milliseconds", 1_000_000),
+    ("microseconds", 1_000),
+    ("nanoseconds", 1),
+];
 
 /// The unit that a value of DATETIMEFORMAT names, in nanoseconds.
 pub(super) fn unit_ns(format: &str) -> Option<i128> {
-    UNITS.iter().find(|(name, _)| name.eq_ignore_ascii_case(format)).map(|(_, unit_ns)| *unit_ns)
+    UNITS.iter().find(|(name, _)| *name == format).map(|(_, unit_ns)| *unit_ns)
 }
 
 /// Writes the milliseconds of a year that is not ordinary. A sign and a leading zero tell an import that they are no microseconds.
@@ -46,6 +51,13 @@ fn compact_pattern(text: &str) -> Option<&'static str> {
     (has_century && NaiveDateTime::parse_from_str(text, pattern).is_ok()).then_some(pattern)
 }
 
+/// The milliseconds of a number in the unit that DATETIMEFORMAT names. `None` if the number clearly is in another unit.
+pub(super) fn by_unit(text: &str, unit_ns: i128) -> Option<i64> {
+    let milliseconds = text.parse::<i128>().ok()?.checked_mul(unit_ns)?.div_euclid(1_000_000).try_into().ok()?;
+    let is_likely = ORDINARY_MOMENTS.contains(&milliseconds) && compact_pattern(text).is_none();
+    (is_likely || unit_ns == 1_000_000).then_some(milliseconds)
+}
+
 /// Whether a number can only count milliseconds.
 pub(crate) fn proves_milliseconds(text: &str) -> bool {
     let is_plain = |number: i64| PLAIN_MILLISECONDS.contains(&number.unsigned_abs()) || NEVER.contains(&number);
@@ -68,7 +80,7 @@ pub(super) fn milliseconds(text: &str, number: i64, is_proven: bool) -> Result<i
             )
         }
         None if is_small => format!(
-            "{text} can count days, seconds or milliseconds; set DATETIMEFORMAT = 'seconds' or 'milliseconds' if it counts from 1970"
+            "{text} can count days, seconds or milliseconds; set DATETIMEFORMAT = 'days', 'seconds' or 'milliseconds' if it counts from 1970"
         ),
         None => format!(
             "{text} can count several units since 1970; set DATETIMEFORMAT = 'milliseconds', 'microseconds' or 'nanoseconds'"

@@ -219,6 +219,7 @@ impl CsvStyle {
             |c: char| c == self.delimiter || c == self.quote || c == self.escape || ";|\t\r\n\u{feff}".contains(c);
         text.is_empty()
             || text == self.null
+            || text.starts_with("sep=")
             || text.starts_with([' ', '\\'])
             || text.ends_with(' ')
             || text.contains(is_special)

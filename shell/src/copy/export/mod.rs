@@ -120,6 +120,10 @@ fn format_of(job: &Job, path: Option<&str>) -> Result<FileFormat, String> {
 pub(super) async fn export(job: &Job, path: Option<&str>) -> Result<String, Failure> {
     let (Job { session, table, options, request }, began) = (job, Instant::now());
     let format = format_of(job, path)?;
+    if !table.masked.is_empty() {
+        let columns = table.masked.join(", ").replace(char::is_control, "?");
+        eprintln!("Warning: unless your role has the UNMASK permission, the export has masked values for {columns}.");
+    }
     let file = path.map(expand_home);
     if file.is_none() && options.file_rows_max.is_some() {
         return Err("MAXOUTPUTSIZE needs a file".into());

@@ -2,7 +2,6 @@
 
 use std::collections::VecDeque;
 use std::ops::Range;
-use std::path::Path;
 
 use indicatif::ProgressBar;
 use starling_driver::{Uuid, Value};
@@ -60,7 +59,7 @@ pub(super) struct Rows<'a> {
     converter: Converter<'a>,
     /// The fields of the primary key. It is empty if repeated keys replace nothing, or cannot occur.
     key_fields: Vec<usize>,
-    /// The field that gets generated keys, and a hash of the file's name.
+    /// The field that gets generated keys, and a hash of the file's path.
     generated_key: Option<(usize, u64)>,
     decisions: Vec<String>,
     record: Record,
@@ -81,7 +80,7 @@ impl<'a> Rows<'a> {
         let sample = read::sample(source.as_mut())?;
         let converter =
             Converter::new(table, options, source.as_ref(), &sample).map_err(|problem| format!("{name}{problem}"))?;
-        let seed = xxh3_64(Path::new(&name).file_name().unwrap_or_default().as_encoded_bytes());
+        let seed = xxh3_64(std::fs::canonicalize(&name).unwrap_or(name.clone().into()).as_os_str().as_encoded_bytes());
         let generated_key = converter.generated_key().map(|index| (index, seed));
         let is_watched =
             |index: &usize| table.fields[*index].role.is_key() && generated_key.is_none() && !table.has_counters();

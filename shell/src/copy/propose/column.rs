@@ -7,7 +7,7 @@ use starling_driver::{CqlType, Value};
 
 use crate::copy::read::{Cell, CellKind};
 use crate::copy::style::{Marks, Style};
-use crate::values::{Problem, Spelling, has_sub_milliseconds, is_null_word};
+use crate::values::{Problem, Spelling, decimal_mark_of, has_sub_milliseconds, is_null_word};
 
 /// The first of these that keeps all values of a column is its type.
 const TYPES: [CqlType; 10] = [
@@ -35,6 +35,8 @@ struct Candidate {
     scales: BTreeSet<usize>,
     /// Whether a number has a last zero that a double would lose, as `1.10` has.
     has_last_zero: bool,
+    /// The decimal marks that the numbers prove.
+    marks: BTreeSet<char>,
     /// The words of a boolean column, in lower case.
     words: BTreeSet<String>,
 }
@@ -61,6 +63,7 @@ impl Profile {
             has_values: false,
             scales: BTreeSet::new(),
             has_last_zero: false,
+            marks: BTreeSet::new(),
             words: BTreeSet::new(),
         };
         let candidates = types.iter().map(candidate).collect();
@@ -142,7 +145,9 @@ impl Candidate {
     fn keeps_fraction(&mut self, cell: &Cell, value: &Value) -> bool {
         let (text, is_exact) = (cell.text.trim(), cell.kind == CellKind::Exact);
         let plain = if is_exact { Ok(Some(text.into())) } else { self.style.spelling.plain_number(text, false) };
-        let Ok(Some(plain)) = plain else { return false };
+        // `1.100.200` beside `1.5` is a version.
+        self.marks.extend(decimal_mark_of(text));
+        let (Ok(Some(plain)), 0..=1) = (plain, self.marks.len()) else { return false };
         let (digits, exponent) = plain.split_once(['e', 'E']).unwrap_or((&plain, ""));
         let (whole, fraction) =
             digits.split_once('.').map_or((digits, None), |(whole, fraction)| (whole, Some(fraction)));

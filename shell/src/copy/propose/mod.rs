@@ -122,7 +122,7 @@ impl Proposal {
             sample.iter().skip(options.skipped_rows as usize).filter(|record| record.problem.is_none()).collect();
         let doubts_point = source.doubts_point() || Marks::of(clean.iter().flat_map(|record| &record.cells)).has_comma;
         let mut profiles: Vec<Profile> = Vec::new();
-        for_each_record(source.as_mut(), &sample, options, |record, source| {
+        let malformed = for_each_record(source.as_mut(), &sample, options, |record, source| {
             for index in profiles.len()..source.names().len() {
                 let cells: Vec<&Cell> = clean.iter().filter_map(|record| record.cells.get(index)).collect();
                 let spelling = Spelling { doubts_point, ..options.spelling_of(&source.names()[index]).clone() };
@@ -132,6 +132,9 @@ impl Proposal {
         })?;
         let mut proposal =
             Proposal { table: Table::default(), remarks: Vec::new(), decisions: source.take_decisions() };
+        proposal
+            .remarks
+            .extend((malformed > 0).then(|| format!("An import will reject {} as malformed.", rows_text(malformed))));
         let names = source.names();
         let is_wanted = |index: &usize| {
             !options.skips(&names[*index], names) && (!names[*index].is_empty() || profiles[*index].has_values)
@@ -175,12 +178,14 @@ impl Proposal {
 }
 
 /// Calls `visit` with each well-formed record that the options select. `sample` has the records that were read already.
+/// Returns the number of malformed records.
 fn for_each_record(
     source: &mut dyn Source,
     sample: &[Record],
     options: &Options,
     mut visit: impl FnMut(&Record, &dyn Source),
-) -> Result<(), String> {
+) -> Result<u64, String> {
+    let mut malformed = 0;
     let (end, mut next) =
         (options.rows_max.map_or(u64::MAX, |rows| rows.saturating_add(options.skipped_rows)), Record::default());
     for number in 0..end {
@@ -189,11 +194,13 @@ fn for_each_record(
             None if source.read(&mut next)? => &next,
             None => break,
         };
-        if number >= options.skipped_rows && record.problem.is_none() {
-            visit(record, source);
+        match record.problem {
+            _ if number < options.skipped_rows => {}
+            Some(_) => malformed += 1,
+            None => visit(record, source),
         }
     }
-    Ok(())
+    Ok(malformed)
 }
 
 /// Converts the rows as an import would. Returns their number, and how many of the first columns are a key.

@@ -116,6 +116,11 @@ impl<'a> CsvSource<'a> {
             let above = if layout.titles > 0 { ", and the lines above it are skipped" } else { "" };
             self.decisions.push(format!("line {} is the header{above}", self.line - 1));
         }
+        if layout.header.is_some() && options.has_header.is_none() && options.skipped_rows > 0 {
+            self.decisions.push(
+                "SKIPROWS skips rows of data below the header. To count the header too, set HEADER = false".to_owned(),
+            );
+        }
         self.names = csv_header::names(&layout, options, table, &mut self.decisions)?;
         self.header = layout.header;
         Ok(())
@@ -250,7 +255,8 @@ impl<'a> CsvSource<'a> {
 impl Source for CsvSource<'_> {
     fn read(&mut self, record: &mut Record) -> Result<bool, String> {
         while let Some(split) = self.split_next(record)? {
-            if is_blank(record, &split) {
+            // A key can consist of empty texts.
+            if is_blank(record, &split) && (split.quoted_fields < 2 || self.quotes_all) {
                 continue;
             }
             record.problem = record.problem.take().or_else(|| self.problem_of(record, &split));

@@ -51,7 +51,7 @@ impl Candidate {
         let mut end = 0;
         let records = dialect.records(text, "").filter_map(|(split, record)| {
             end += split.length;
-            (!is_blank(&record, &split)).then_some((end, split, record))
+            (!is_blank(&record, &split) || split.quoted_fields > 1).then_some((end, split, record))
         });
         Candidate { dialect, records: records.take(RECORDS_MAX).collect() }
     }
@@ -106,7 +106,11 @@ impl Candidate {
 
     /// The first record that is no title.
     fn first_row(&self) -> Option<usize> {
-        let width = self.usual_width().0;
+        // Some programs end each row of data with a delimiter, but not the header.
+        let ends_empty =
+            |(_, split, record): &(usize, Split, Record)| record.cells[split.fields - 1].text.trim().is_empty();
+        let (width, last_rows) = (self.usual_width().0, &self.records[self.records.len() / 2..]);
+        let width = width - usize::from(width > 2 && last_rows.iter().all(ends_empty));
         (0..self.records.len()).find(|index| !self.is_title(*index, width))
     }
 }
