@@ -36,6 +36,7 @@ impl World {
         let is_open = !self.has_replicas
             || !self.is_settled()
             || self.undecided_proposal().is_some()
+            || self.hints_in_flight().is_some()
             || self.clients.iter().any(|client| client.request != 0);
         let nodes: Vec<_> =
             self.machines.iter().filter_map(|machine| Some(machine.life.as_ref()?.node.clone())).collect();
@@ -79,13 +80,25 @@ impl World {
         Some(format!("node {node} does not finish a proposal for the epoch log"))
     }
 
-    /// The first difference between replicas, an unfinished proposal, or the comparisons that are still due.
+    /// The first node that still delivers hints. Those for a former member go to all replicas, and can bring a write that none has.
+    /// While a member is down for good, their delivery may never end.
+    fn hints_in_flight(&self) -> Option<String> {
+        let delivers = |node: &Node| node.handoff.pending().iter().any(|pending| pending.is_under_way);
+        let node =
+            self.machines.iter().position(|machine| machine.life.as_ref().is_some_and(|life| delivers(&life.node)))?;
+        self.machines.iter().all(|machine| !machine.is_wiped).then(|| format!("node {node} still delivers hints"))
+    }
+
+    /// The first difference between replicas, unfinished work that can change the data, or the comparisons that are still due.
     pub(crate) fn convergence_problem(&self) -> Option<String> {
-        oracle::convergence::problem(&self.machines).or_else(|| self.undecided_proposal()).or_else(|| {
-            let mut nodes =
-                self.machines.iter().filter_map(|machine| Some(machine.life.as_ref()?.node.anti_entropy.status()));
-            let status = nodes.find(|status| status.due > 0)?;
-            Some(format!("{} of {} comparisons are due: {:?}", status.due, status.led, status.pairs))
-        })
+        oracle::convergence::problem(&self.machines)
+            .or_else(|| self.undecided_proposal())
+            .or_else(|| self.hints_in_flight())
+            .or_else(|| {
+                let mut nodes =
+                    self.machines.iter().filter_map(|machine| Some(machine.life.as_ref()?.node.anti_entropy.status()));
+                let status = nodes.find(|status| status.due > 0)?;
+                Some(format!("{} of {} comparisons are due: {:?}", status.due, status.led, status.pairs))
+            })
     }
 }
