@@ -309,7 +309,7 @@ impl Lone {
         self.append(&entry_after(&self.metadata, Change::Joining { member, replaces: None }));
         let now_ms = self.played.monotonic_us() / 1_000;
         self.others.lock().push(gossiper(4, 1, now_ms));
-        self.others.lock().iter_mut().for_each(|other| _ = other.set_members(now_ms, &[1, 2, 3, 4].map(host)));
+        self.others.lock().iter_mut().for_each(|other| other.set_members(now_ms, &[1, 2, 3, 4].map(host)));
         self.pass_ms(5_000);
         let view = self.node.view().unwrap();
         assert!(view.is_alive(view.topology().index_of(host(4)).unwrap()));
