@@ -45,8 +45,13 @@ impl Rows {
         self.run(&format!("CREATE TABLE IF NOT EXISTS disk.{table} (k int PRIMARY KEY, v text)"));
     }
 
+    /// Changes the schema. A node whose disk has just run full can count as down for some seconds, and nothing is changed meanwhile.
     pub fn run(&mut self, cql: &str) {
-        self.0.query(cql, One).unwrap_or_else(|failure| panic!("{cql}: {failure:?}"));
+        wait_until(cql, || match self.0.query(cql, One) {
+            Ok(_) => true,
+            Err(Failure::Error(CqlError::Unavailable { .. })) => false,
+            Err(failure) => panic!("{cql}: {failure:?}"),
+        });
     }
 
     pub fn insert(&mut self, table: &str, key: usize, level: ConsistencyLevel) -> Result<(), Failure> {
