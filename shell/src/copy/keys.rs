@@ -5,7 +5,7 @@ use std::collections::HashSet;
 use starling_driver::Value;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-/// The number of keys that are remembered. They take 72 MiB.
+/// The number of keys that are remembered. The full set takes 72 MiB.
 pub(super) const KEYS_MAX: usize = 7_000_000;
 
 /// A hash of some values. Another `seed` gives an independent hash.

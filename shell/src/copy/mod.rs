@@ -131,7 +131,7 @@ async fn run_with(shell: &mut Shell, text: &str, mut data: Option<&mut dyn std::
     Ok(())
 }
 
-/// Prints what was decided about a file, in one block on standard error.
+/// Prints the decisions about a file, in one block on standard error.
 fn print_decisions(file: &str, decisions: &[String], bar: &ProgressBar) {
     if !decisions.is_empty() {
         // The lines quote the file, which must not be able to control the terminal.

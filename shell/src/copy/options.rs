@@ -114,7 +114,7 @@ impl Options {
         Ok(options)
     }
 
-    /// What the options say about the spelling of a column.
+    /// The spelling that the options set for a column.
     pub fn spelling_of(&self, column: &str) -> &Spelling {
         let own = self.column_spellings.iter().rfind(|(name, _)| loosely(name) == loosely(column));
         own.map_or(&self.spelling, |(_, spelling)| spelling)

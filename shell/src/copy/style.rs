@@ -36,7 +36,7 @@ pub(super) struct Style {
     pub spelling: Spelling,
     /// For the numbers of JSON and Parquet.
     exact: Spelling,
-    /// What all columns of the file prove.
+    /// The decimal marks that the numeric columns of the whole file prove.
     file_marks: Marks,
     /// Whether the column has had a value that needed a decision. Later values must follow that decision.
     is_settled: bool,
@@ -48,7 +48,7 @@ pub(super) struct Style {
 }
 
 impl Style {
-    /// Learns from the column's cells at the beginning of the file. `spelling` has what the options say.
+    /// Learns from the column's cells at the beginning of the file. `spelling` comes from the options.
     pub fn learn(cql_type: &CqlType, spelling: Spelling, file_marks: Marks, sample: &[&Cell]) -> Style {
         let mut style = Style {
             cql_type: cql_type.clone(),
@@ -149,7 +149,7 @@ impl Style {
     }
 
     /// The decimal mark of a column whose numbers are all like `1.234`. Other columns do not decide it, because the columns of a file
-    /// can come from different programs. They only confirm a reading if the other reading gives no value of the column's type.
+    /// can come from different programs. Other columns only confirm a reading if the other reading gives no value of the column's type.
     fn mark_without_proof(&self, unsure: &[&Cell]) -> Option<char> {
         let mark = unsure_mark_of(&unsure.first()?.text)?;
         let is_integer = !matches!(self.cql_type, CqlType::Float | CqlType::Double | CqlType::Decimal);

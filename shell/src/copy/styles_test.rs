@@ -43,7 +43,7 @@ fn whole() -> impl Strategy<Value = i64> + Clone {
     ]
 }
 
-/// A file with commas between its fields has no thousands with points and no fraction. They would be the same text as an export's `1.234`.
+/// A file with commas between its fields has no thousands with points and no fraction. Such a number has the same text as an export's `1.234`.
 fn fractions(has_semicolons: bool) -> BoxedStrategy<Column> {
     let marks = select(vec![(".", ""), (".", ","), (",", ""), (",", "."), (",", " "), (".", "'")]);
     (marks, usize::from(!has_semicolons)..5)

@@ -40,13 +40,13 @@ enum Position {
 #[derive(Debug, Default, Serialize, Deserialize)]
 struct TableProgress {
     rows: u64,
-    /// The rows that the target has refused. They are not among `rows`.
+    /// The number of rows that the target has refused. `rows` does not count them.
     #[serde(default)]
     refused: u64,
     ranges: BTreeMap<usize, Position>,
 }
 
-/// A range has reached a position after this many more rows. The lines name those of the rows that the target has refused.
+/// A range has reached a position after this many more rows. Each line names a row that the target has refused.
 type Step = (usize, Position, usize, Vec<String>);
 
 /// The file that names the refused rows.

@@ -34,7 +34,7 @@ pub(super) fn write_marked(milliseconds: i64, out: &mut String) -> std::fmt::Res
     write!(out, "{}0{}", if milliseconds < 0 { '-' } else { '+' }, milliseconds.unsigned_abs())
 }
 
-/// Reads what [`write_marked`] has written.
+/// Reads a number that [`write_marked`] has written.
 pub(super) fn read_marked(text: &str) -> Option<i64> {
     let is_marked = text.starts_with("+0") || text.starts_with("-0");
     is_marked.then(|| text.parse().ok()).flatten().filter(|milliseconds| !ORDINARY_MOMENTS.contains(milliseconds))

@@ -80,7 +80,7 @@ impl World {
         Some(format!("node {node} does not finish a proposal for the epoch log"))
     }
 
-    /// The first node that still delivers hints. Those for a former member go to all replicas, and can bring a write that none has.
+    /// The first node that still delivers hints. Hints for a former member go to all replicas, and can bring a write that none has.
     /// While a member is down for good, their delivery may never end.
     fn hints_in_flight(&self) -> Option<String> {
         let delivers = |node: &Node| node.handoff.pending().iter().any(|pending| pending.is_under_way);

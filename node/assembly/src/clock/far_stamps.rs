@@ -1,4 +1,4 @@
-//! Finds the timestamp from the future that half of the members have reached. So many nodes can have coordinated writes, because
+//! Finds the timestamp from the future that half of the members have reached. Half of the nodes can coordinate writes, because
 //! the clocks that are ahead win a tie. Fewer nodes with wrong clocks must not stop the other nodes.
 
 use std::collections::BTreeMap;

@@ -140,7 +140,7 @@ impl<'a> Encoder<'a> {
         if let Sink::Text(output) = &mut self.sink { output.sync().map(Some) } else { Ok(None) }
     }
 
-    /// Returns what a reader of the file has to know.
+    /// Returns the notes to print about the file.
     pub fn finish(mut self) -> Result<Vec<&'static str>, String> {
         if self.format == FileFormat::Json {
             self.text.push_str(if self.rows == 0 { "[]\n" } else { "\n]\n" });

@@ -173,7 +173,7 @@ struct Export<'a> {
     /// The number of files that have been begun.
     files: u64,
     checkpoint: Checkpoint,
-    /// What a reader of the files has to know.
+    /// The notes to print about the exported files.
     notes: BTreeSet<&'static str>,
 }
 

@@ -9,7 +9,7 @@ use crate::copy::table::{Table, loosely};
 use crate::language::suggest::nearest;
 use crate::values::{Problem, Spelling};
 
-/// What PostgreSQL and MySQL write for null.
+/// The null marker in dumps of PostgreSQL and MySQL.
 const DUMP_NULL: &str = "\\N";
 
 /// What becomes of the cells with one name.
@@ -75,7 +75,7 @@ impl<'a> Converter<'a> {
         self.table.fields.len()
     }
 
-    /// What has been decided about the columns since the last call, in a line each.
+    /// The decisions about the columns since the last call, one line for each.
     pub fn take_decisions(&mut self) -> Vec<String> {
         for (style, field) in self.styles.iter_mut().zip(&self.table.fields) {
             self.decisions.extend(style.decisions.drain(..).map(|decision| format!("{}: {decision}", field.name)));

@@ -101,7 +101,7 @@ impl<'a> Rows<'a> {
         })
     }
 
-    /// What has been decided about the file since the last call, in a line each.
+    /// The decisions about the file since the last call, one line for each.
     pub fn take_decisions(&mut self) -> Vec<String> {
         [self.source.take_decisions(), std::mem::take(&mut self.decisions), self.converter.take_decisions()].concat()
     }

@@ -7,10 +7,10 @@ use starling_driver::{CqlType, Value};
 use crate::copy::keys;
 use crate::copy::table::{Field, Role};
 
-/// The number of static counters that one import can remember. They take 400 MiB.
+/// The number of static counters that one import can remember. The full map takes 400 MiB.
 const COUNTERS_MAX: usize = 14_000_000;
 
-/// What has been added to each static counter, by two hashes of its partition and its column.
+/// The amount that has been added to each static counter, by two hashes of its partition and its column.
 #[derive(Default)]
 pub(super) struct StaticCounters(HashMap<(u64, u64), i64>);
 

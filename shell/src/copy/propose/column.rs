@@ -41,7 +41,7 @@ struct Candidate {
     words: BTreeSet<String>,
 }
 
-/// What is known about one field of a file.
+/// The types that still fit one field of a file, after the rows that were read so far.
 pub(super) struct Profile {
     candidates: Vec<Candidate>,
     is_declared: bool,

@@ -89,9 +89,9 @@ impl Input {
 pub(super) struct Proposal {
     /// The columns in the order of the file, after a generated key.
     pub table: Table,
-    /// What the user should know about the table, in a line each.
+    /// The comments that are printed below the CREATE TABLE, one line for each.
     pub remarks: Vec<String>,
-    /// What was decided about the file.
+    /// The decisions about the file's format, such as its header.
     pub decisions: Vec<String>,
 }
 

@@ -10,7 +10,7 @@ use crate::values::{Problem, Spelling};
 
 const SET_HEADER: &str = "can be a header or a row of data; set HEADER = true or false";
 
-/// The names of a file's fields: those of its header, or else the table's columns in their order. It adds what it has decided
+/// The names of a file's fields: those of its header, or else the table's columns in their order. It adds its decisions
 /// to `decisions`.
 pub(super) fn names(
     layout: &Layout,

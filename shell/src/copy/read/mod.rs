@@ -105,7 +105,7 @@ pub(super) trait Source {
         None
     }
 
-    /// What has been decided about the file since the last call, in a line each.
+    /// The decisions about the file since the last call, one line for each.
     fn take_decisions(&mut self) -> Vec<String>;
 
     /// The beginning of a file of rejected rows.
