@@ -101,9 +101,9 @@ fn a_time_series_with_a_long_grace_stays_within_three_times_its_live_size() {
     check_time_series("steady-grace", LONG_GC_GRACE_S);
 }
 
-#[test]
-fn the_values_of_a_dropped_column_leave_the_disk() {
-    let replicas = Replicas::new("dropped-values", &[]);
+/// `then` runs between the write and the DROP.
+fn check_dropped_value_leaves_the_disk(name: &str, then: &str, rows_left: usize) {
+    let replicas = Replicas::new(name, &[]);
     let secret = "qJ7x2LpZ0vWk9RtY";
     let is_on_disk = || {
         let files = replicas.cluster.nodes().iter().flat_map(|node| data_files(&node.data_dir));
@@ -112,8 +112,19 @@ fn the_values_of_a_dropped_column_leave_the_disk() {
     };
     let mut client = Client::connect(replicas.cluster.address(0));
     client.query(&format!("INSERT INTO sync.rows (k, v) VALUES (1, '{secret}')"), ConsistencyLevel::All).unwrap();
+    client.query(then, ConsistencyLevel::All).unwrap();
     assert!(is_on_disk());
     replicas.change(&["ALTER TABLE sync.rows DROP v"]);
     wait_until("no file has the value", || !is_on_disk());
-    assert_eq!(client.query("SELECT k FROM sync.rows", ConsistencyLevel::All).unwrap().len(), 1);
+    assert_eq!(client.query("SELECT k FROM sync.rows", ConsistencyLevel::All).unwrap().len(), rows_left);
+}
+
+#[test]
+fn the_values_of_a_dropped_column_leave_the_disk() {
+    check_dropped_value_leaves_the_disk("dropped-values", "SELECT v FROM sync.rows", 1);
+}
+
+#[test]
+fn a_dropped_column_is_compacted_even_if_the_purge_finds_nothing_to_remove() {
+    check_dropped_value_leaves_the_disk("dropped-deleted", "DELETE FROM sync.rows WHERE k = 1", 0);
 }

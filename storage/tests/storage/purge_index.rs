@@ -224,6 +224,29 @@ fn the_values_of_a_dropped_column_are_removed_and_do_not_come_back() {
 }
 
 #[test]
+fn a_dropped_column_is_compacted_once_even_if_an_earlier_pass_has_removed_its_values() {
+    let store = open(&memory(1));
+    // Returns whether the pass has queued the compaction.
+    let finish = |mut pass: PurgePass, allowed_s: i64| {
+        while !pass.is_done() {
+            store.purge_some(&mut pass, allowed_s).unwrap();
+        }
+        let drops_columns = pass.drops_columns();
+        store.purger().compact_dropped_columns(&mut pass, store.reclaimer()).unwrap();
+        drops_columns && !pass.drops_columns()
+    };
+    let begin = || store.begin_purge(rules(NOW_S)).unwrap();
+    write(&store, 0..3, 0, None);
+    let in_flight = begin();
+    store.set_dropped_columns(HashMap::from([(TABLE.id, vec![ColumnId(1), ColumnId(2)])]));
+    assert!(!finish(in_flight, NOW_S));
+    assert_eq!(count_keys(&store, Space::Rows, b""), 0);
+    assert!(!finish(begin(), NOW_S - 1), "this pass is aborted");
+    assert!(finish(begin(), NOW_S));
+    assert!(!finish(begin(), NOW_S));
+}
+
+#[test]
 fn transient_table_is_purged_without_index_entries() {
     let store = open(&memory(1));
     store.set_transient_tables([TABLE.id]);

@@ -62,26 +62,29 @@ struct TableState {
     damaged: usize,
     /// Size of what was purged since the table was last compacted, in bytes.
     freed_bytes: u64,
-    /// Whether the pass in flight removes a dropped column, whose values have to leave the disk however small they are.
-    drops_column: bool,
+    /// Whether the last pass has ended too early to remove the values of a dropped column.
+    has_dropped_values: bool,
 }
 
 impl TableState {
     fn is_due(&self) -> bool {
-        self.begun_at.is_none_or(|begun_at| begun_at.elapsed() >= self.interval)
+        let interval = if self.has_dropped_values { INTERVAL_MIN.min(self.interval) } else { self.interval };
+        self.begun_at.is_none_or(|begun_at| begun_at.elapsed() >= interval)
     }
 
     /// Ends a pass, and has the table compacted if that is worth it.
-    fn end_pass(&mut self, pass: &PurgePass, store: &Store) -> Result<(), StoreError> {
+    fn end_pass(&mut self, pass: &mut PurgePass, store: &Store) -> Result<(), StoreError> {
         self.is_in_flight = false;
+        // These values have to leave the disk however small they are.
+        let queued = store.purger().compact_dropped_columns(pass, store.reclaimer());
+        self.has_dropped_values = pass.drops_columns();
+        queued?;
         self.freed_bytes += pass.freed_bytes();
         if pass.freed_bytes() == 0 {
             return Ok(());
         }
         let least_bytes = (store.size().disk_bytes / STORE_SHARE).clamp(COMPACTED_BYTES_MIN, COMPACTED_BYTES_MAX);
-        if self.drops_column
-            || self.freed_bytes >= least_bytes.max(store.reclaimer().table_file_bytes(pass.table()) / COMPACTED_SHARE)
-        {
+        if self.freed_bytes >= least_bytes.max(store.reclaimer().table_file_bytes(pass.table()) / COMPACTED_SHARE) {
             store.reclaimer().reclaim_space(pass.table(), Token::MIN, Token::MAX)?;
             self.freed_bytes = 0;
         }
@@ -105,7 +108,7 @@ impl Job for Purger {
         let state = self.tables.entry(pass.table()).or_default();
         let mut outcome = outcome.map(|progress| state.damaged += progress.damaged);
         if pass.is_done() {
-            outcome = outcome.and(state.end_pass(&pass, &self.world.store));
+            outcome = outcome.and(state.end_pass(&mut pass, &self.world.store));
         } else {
             self.passes.push_back(pass);
         }
@@ -131,16 +134,15 @@ impl Purger {
         for table in view.stored_tables() {
             let state = self.tables.entry(table.table).or_default();
             state.interval = pass_interval(table, self.interval);
-            let dropped_columns = (table.next_column_id as usize).saturating_sub(table.columns.len());
+            let dropped_columns = self.world.store.purger().dropped_column_count(table.table);
             if state.is_in_flight || !(state.is_due() || dropped_columns != state.dropped_columns) {
                 continue;
             }
             state.name = format!("{}.{}", table.keyspace, table.name);
-            state.drops_column = dropped_columns != state.dropped_columns;
             (state.begun_at, state.dropped_columns) = (Some(Instant::now()), dropped_columns);
             match self.node.begin_purge(table) {
                 Ok(pass) => {
-                    state.is_in_flight = true;
+                    (state.is_in_flight, state.has_dropped_values) = (true, false);
                     self.passes.push_back(pass);
                 }
                 Err(error) => outcome = outcome.and(failure(&state.name, error)),

@@ -4,6 +4,7 @@
 //! pass continues where this one stopped.
 
 use bytes::Bytes;
+use starling_ring::Token;
 
 use super::group::{Group, PARTITIONS_MAX, Target};
 use super::index::{Entry, Section};
@@ -12,8 +13,11 @@ use super::{PurgeProgress, scan};
 use crate::engine::{Batch, Durability, Space};
 use crate::key;
 use crate::model::TableRef;
-use crate::store::{Purger, StoreError};
+use crate::store::{Purger, Reclaimer, StoreError};
 use crate::trees::{Interval, TABLE_LENGTH};
+
+/// The byte that follows a [`Section::LastSweep`] record until the compaction after a dropped column is queued.
+const UNCOMPACTED: u8 = 1;
 
 /// What may be purged from a table. Times are in seconds since 1970.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -64,6 +68,9 @@ pub struct PurgePass {
     /// The scan that comes before the index, if the table is transient.
     scan: Option<TransientScan>,
     freed_bytes: u64,
+    /// The table's [`Section::LastSweep`] record without its flag, if the table has not been compacted since a column was dropped.
+    uncompacted_sweep: Option<Vec<u8>>,
+    is_aborted: bool,
 }
 
 impl PurgePass {
@@ -80,6 +87,11 @@ impl PurgePass {
     /// Size of the keys and values that the pass has removed so far, in bytes before compression.
     pub fn freed_bytes(&self) -> u64 {
         self.freed_bytes
+    }
+
+    /// Whether the table's files may still have values of a dropped column. That ends with [`Purger::compact_dropped_columns`].
+    pub fn drops_columns(&self) -> bool {
+        self.uncompacted_sweep.is_some()
     }
 
     fn enter(&mut self, stage: Stage, first: Section, last: Section) {
@@ -203,29 +215,66 @@ impl Purger {
         self.shared.check_table(rules.table)?;
         // Raise the horizon first, so that the Merkle trees do not count the data that is about to be purged.
         self.shared.trees().raise_purge_horizon(rules.table, rules.purge_before_s)?;
-        self.queue_sweep_if_needed(rules)?;
+        let uncompacted_sweep = self.queue_sweep_if_needed(rules)?;
         let (next_key, end_key) = (Vec::new(), Vec::new());
         let scan = self.inboxes.needs_scan(rules.table, rules.purge_before_s).then(|| TransientScan::new(rules));
-        let mut pass = PurgePass { rules, stage: Stage::Done, next_key, end_key, group: None, scan, freed_bytes: 0 };
+        let mut pass = PurgePass {
+            rules,
+            stage: Stage::Done,
+            next_key,
+            end_key,
+            group: None,
+            scan,
+            freed_bytes: 0,
+            uncompacted_sweep,
+            is_aborted: false,
+        };
         pass.enter_idle_inbox(self, Stage::IdleInbox);
         Ok(pass)
     }
 
+    /// The number of a table's dropped columns whose values are purged.
+    pub fn dropped_column_count(&self, table: TableRef) -> usize {
+        self.shared.tables.read().dropped_columns(table.id).len()
+    }
+
     /// Queues the whole table if it has data that the index does not know: the writes of an older release, or the values of
-    /// a column that was dropped since the last sweep.
-    fn queue_sweep_if_needed(&self, PurgeRules { table, may_be_downgraded, .. }: PurgeRules) -> Result<(), StoreError> {
-        let dropped = self.shared.tables.read().dropped_columns(table.id).len() as u64;
-        let (key, state) =
-            (Section::LastSweep.key(table, &[]), [&[u8::from(may_be_downgraded)][..], &dropped.to_be_bytes()]);
-        if self.shared.engine.get(Space::Trees, &key)?.is_some_and(|swept| swept == state.concat()) {
-            return Ok(());
+    /// a column that was dropped since the last sweep. Returns [`PurgePass::uncompacted_sweep`].
+    fn queue_sweep_if_needed(
+        &self,
+        PurgeRules { table, may_be_downgraded, .. }: PurgeRules,
+    ) -> Result<Option<Vec<u8>>, StoreError> {
+        let dropped = (self.dropped_column_count(table) as u64).to_be_bytes();
+        let (key, sweep) =
+            (Section::LastSweep.key(table, &[]), [&[u8::from(may_be_downgraded)][..], &dropped].concat());
+        let stored = self.shared.engine.get(Space::Trees, &key)?.unwrap_or_default();
+        let is_uncompacted = stored.len() > sweep.len() || *stored.get(1..).unwrap_or(&[0; 8]) != dropped;
+        if !stored.starts_with(&sweep) {
+            // Commits in flight may still write the dropped columns.
+            self.shared.shards.wait_for_commits();
+            let mut batch = Batch::new();
+            batch.put(Space::Trees, key, [&sweep[..], if is_uncompacted { &[UNCOMPACTED] } else { &[] }].concat());
+            Section::Inbox(!self.inboxes.uses_second(table)).add_interval(&mut batch, table, &Interval::ALL);
+            self.shared.engine.write(batch, Durability::NoSync)?;
         }
-        // Commits in flight may still write the dropped columns.
-        self.shared.shards.wait_for_commits();
+        Ok(is_uncompacted.then_some(sweep))
+    }
+
+    /// Queues the table's compaction if the pass [drops columns](PurgePass::drops_columns) and has run to its end. The pass
+    /// itself may have found no value: an earlier pass or a deletion can have removed it, and old files still have it then.
+    ///
+    /// # Errors
+    /// If the disk fails. The next pass then drops the columns again.
+    pub fn compact_dropped_columns(&self, pass: &mut PurgePass, reclaimer: &Reclaimer) -> Result<(), StoreError> {
+        let Some(sweep) = pass.uncompacted_sweep.clone().filter(|_| pass.is_done() && !pass.is_aborted) else {
+            return Ok(());
+        };
+        reclaimer.reclaim_space(pass.table(), Token::MIN, Token::MAX)?;
         let mut batch = Batch::new();
-        batch.put(Space::Trees, key, state.concat());
-        Section::Inbox(!self.inboxes.uses_second(table)).add_interval(&mut batch, table, &Interval::ALL);
-        Ok(self.shared.engine.write(batch, Durability::NoSync)?)
+        batch.put(Space::Trees, Section::LastSweep.key(pass.table(), &[]), sweep);
+        self.shared.engine.write(batch, Durability::NoSync)?;
+        pass.uncompacted_sweep = None;
+        Ok(())
     }
 
     /// Does the next step of a pass, which takes a few milliseconds. `purge_before_s` is the horizon that is allowed now. If it
@@ -241,7 +290,7 @@ impl Purger {
             stepped = stepped.and_then(|()| pass.step(self, &mut progress));
         }
         if !is_allowed || stepped.is_err() {
-            pass.stage = Stage::Done;
+            (pass.stage, pass.is_aborted) = (Stage::Done, true);
             pass.group.take().into_iter().for_each(|(mut group, _)| group.abandon(&self.shared));
         }
         self.shared.stats.purged(&progress);
