@@ -43,6 +43,23 @@ fn a_snapshot_is_restored_by_name_also_through_a_load_balancer() {
 }
 
 #[test]
+fn a_keyspace_without_tables_is_restored_with_its_types() {
+    let cluster = Cluster::of("restore-empty-keyspace", 1);
+    let address = cluster.address(0);
+    create(address, "ks", 1);
+    let create_empty = "CREATE KEYSPACE empty WITH replication = {'class': 'SimpleStrategy', 'replication_factor': 3}";
+    run(address, [create_empty, "CREATE TYPE empty.point (x int)"]);
+    admin_ok(address, &["snapshot", "--name", "all"]);
+    admin_ok(address, &["snapshot", "--name", "some", "ks"]);
+    for (words, types) in [(&["all"][..], 1), (&["some"], 0), (&["all", "empty"], 1), (&["all", "--into", "ks"], 0)] {
+        run(address, ["DROP KEYSPACE IF EXISTS ks", "DROP KEYSPACE IF EXISTS empty"]);
+        admin_ok(address, &[&["restore"], words].concat());
+        let query = "SELECT type_name FROM system_schema.types WHERE keyspace_name = 'empty'";
+        assert_eq!(Client::connect(address).query(query, Quorum).unwrap().len(), types, "{words:?}");
+    }
+}
+
+#[test]
 fn a_row_larger_than_a_mutation_is_restored_and_a_failed_table_does_not_stop_the_others() {
     let mut cluster = Cluster::of("restore-large-row", 1);
     let address = cluster.address(0);

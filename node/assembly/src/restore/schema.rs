@@ -42,7 +42,10 @@ impl Selection {
                 Arc::make_mut(keyspace).tables.retain(|table, _| table == name);
             }
         }
-        keyspaces.retain(|keyspace| !keyspace.tables.is_empty());
+        // A keyspace without tables still has its replication, types and grants.
+        if request.table.is_some() || request.into.is_some() && request.keyspace.is_none() {
+            keyspaces.retain(|keyspace| !keyspace.tables.is_empty());
+        }
         if keyspaces.is_empty() && request.keyspace.is_some() {
             let names = schema.tables().map(|table| format!("{}.{}", table.keyspace, table.name));
             return Err(format!("the snapshot has no such table; it has {}", names.collect::<Vec<_>>().join(", ")));
@@ -71,9 +74,14 @@ impl Selection {
         Some((keyspace, target))
     }
 
-    /// The selected keyspaces as they are defined in the snapshot.
+    /// The selected keyspaces that have tables, as they are defined in the snapshot.
     pub fn keyspaces(&self) -> impl Iterator<Item = &Keyspace> {
-        self.keyspaces.iter().map(|(keyspace, _)| &**keyspace)
+        self.keyspaces.iter().map(|(keyspace, _)| &**keyspace).filter(|keyspace| !keyspace.tables.is_empty())
+    }
+
+    /// Whether no keyspace is selected.
+    pub fn is_empty(&self) -> bool {
+        self.keyspaces.is_empty()
     }
 
     /// The names of the target keyspaces, for the description of the epoch log entry.
@@ -93,7 +101,9 @@ impl Selection {
                 None => Arc::new(new_keyspace(keyspace, name, &datacenters)?),
             };
             let mut target = Keyspace::clone(&target);
-            check_quorum(&target, &topology)?;
+            if !keyspace.tables.is_empty() {
+                check_quorum(&target, &topology)?;
+            }
             add_types(&mut target, keyspace, self.has_whole_keyspaces)?;
             for table in keyspace.tables.values() {
                 if let Some(existing) = target.tables.get(&table.name) {

@@ -75,6 +75,7 @@ impl Backup {
         for keyspace in metadata.schema.keyspaces.values_mut().filter(|_| !only.is_empty()) {
             Arc::make_mut(keyspace).tables.retain(|_, table| only.iter().any(|only| only.contains(&table.table.id)));
         }
+        metadata.schema.keyspaces.retain(|_, keyspace| only.is_empty() || !keyspace.tables.is_empty());
         Ok(Backup { reader, intact, damage, metadata })
     }
 

@@ -72,7 +72,7 @@ impl Job {
         let backup = Backup::open(source, staging, self.world.clone(), self.tracker.clone(), &metadata_only, is_forced);
         let mut backup = backup.await?;
         let selection = Selection::of(&backup.metadata.schema, &self.request.table_choice())?;
-        if selection.table_ids().is_empty() && !self.request.has_roles {
+        if selection.is_empty() && !self.request.has_roles {
             return Err("the snapshot has no tables".into());
         }
         if self.request.has_roles && backup.is_partial() {
