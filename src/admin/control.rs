@@ -15,7 +15,13 @@ pub enum ControlCommand {
     Flush(Tables),
     /// Compact tables on this node now, and wait until that is done.
     #[command(alias = "garbagecollect")]
-    Compact(Tables),
+    Compact {
+        #[command(flatten)]
+        tables: Tables,
+        /// Accepted for nodetool scripts. A compaction always writes files of a limited size.
+        #[arg(short, long, hide = true)]
+        split_output: bool,
+    },
     /// Measure this node's tables now, for tablestats and system.size_estimates.
     Refreshsizeestimates,
     /// List the settings that can be changed while the node runs, with their values.
@@ -90,7 +96,7 @@ pub fn run(node: &Endpoint, command: &ControlCommand) -> Result<()> {
             tables.queries().iter().try_for_each(|query| node.post(&format!("/v1/flush?{query}")).map(drop))?;
             println!("The memtables are flushed.");
         }
-        ControlCommand::Compact(tables) => {
+        ControlCommand::Compact { tables, .. } => {
             for query in tables.queries() {
                 let begun = node.post(&format!("/v1/compact?{query}"))?;
                 operations::follow(node, &begun, |_| Ok(()))?;

@@ -67,7 +67,12 @@ enum AdminCommand {
     #[command(alias = "statusbinary")]
     Ready,
     /// List the tokens of all nodes, in the order of the ring.
-    Ring(FormatArgument),
+    Ring {
+        /// Accepted for nodetool scripts. All keyspaces have the same tokens.
+        keyspace: Option<String>,
+        #[command(flatten)]
+        format: FormatArgument,
+    },
     #[command(flatten)]
     Fact(facts::FactCommand),
     #[command(flatten)]
@@ -79,7 +84,13 @@ enum AdminCommand {
     Hints(FormatArgument),
     /// List the ranges that are being streamed to this node.
     #[command(alias = "netstats")]
-    Transfers(FormatArgument),
+    Transfers {
+        /// Accepted for nodetool scripts. Sizes always have units.
+        #[arg(short = 'H', long, hide = true)]
+        human_readable: bool,
+        #[command(flatten)]
+        format: FormatArgument,
+    },
     /// Repair this node's ranges now, and wait until all their replicas are in sync. Repair also runs all the time by itself.
     Repair(repair::RepairArguments),
     /// Let this node answer reads although it may have lost acknowledged writes in a power failure. Use this only if a replica
@@ -253,8 +264,10 @@ fn carry_out(node: &Endpoint, command: &AdminCommand) -> Result<()> {
         AdminCommand::DropSnapshot(arguments) => snapshots::drop(node, arguments)?,
         AdminCommand::Restore(arguments) => restore::run(node, arguments)?,
         AdminCommand::VerifySnapshot(arguments) => restore::verify(node, arguments)?,
-        AdminCommand::Ring(format) => show(&node.get("/v1/ring")?, format.format, ring::print)?,
-        AdminCommand::Transfers(format) => show(&node.get("/v1/transfers")?, format.format, transfers::print)?,
+        AdminCommand::Ring { keyspace, format } => {
+            show(&ring::fetch(node, keyspace.as_deref())?, format.format, ring::print)?
+        }
+        AdminCommand::Transfers { format, .. } => show(&node.get("/v1/transfers")?, format.format, transfers::print)?,
         AdminCommand::Drain => {
             node.post("/v1/drain")?;
             println!("This node takes no more clients. It can be stopped.");

@@ -85,6 +85,25 @@ const UNSUPPORTED: [(&str, &str); 26] = [
     ("viewbuildstatus reloadtriggers", "materialized views and triggers are not supported"),
 ];
 
+/// A verb, a flag of that verb with one dash and several letters, and the flag's long form.
+const FLAGS: [(&str, &str, &str); 15] = [
+    ("repair", "-pr", "--partitioner-range"),
+    ("repair", "-full", "--full"),
+    ("repair", "-seq", "--sequential"),
+    ("repair", "-dcpar", "--dc-parallel"),
+    ("repair", "-local", "--in-local-dc"),
+    ("repair", "-os", "--optimise-streams"),
+    ("repair", "-iuk", "--ignore-unreplicated-keyspaces"),
+    ("repair", "-dc", "--in-dc"),
+    ("repair", "-hosts", "--in-hosts"),
+    ("repair", "-st", "--start-token"),
+    ("repair", "-et", "--end-token"),
+    ("snapshot", "-kt", "--kt-list"),
+    ("snapshot", "-kc", "--kt-list"),
+    ("snapshot", "-cf", "--table"),
+    ("snapshot", "-sf", "--skip-flush"),
+];
+
 /// Answers a verb that `starling admin` does not have; `None` if nodetool does not have it either.
 pub fn answer(verb: &str) -> Option<Result<String>> {
     let find = |table: &[(&str, &'static str)]| {
@@ -115,7 +134,8 @@ pub fn manual_table() -> String {
 pub fn respell(mut arguments: Vec<OsString>, is_verb: impl Fn(&str) -> bool) -> Vec<OsString> {
     let word =
         |arguments: &[OsString], index: usize| arguments.get(index).and_then(|word| word.to_str()).map(str::to_owned);
-    let is_repair = arguments.iter().any(|word| word == "repair");
+    let verbs: Vec<&str> =
+        ["repair", "snapshot"].into_iter().filter(|verb| arguments.iter().any(|word| word == verb)).collect();
     for index in 0..arguments.len() {
         let is_value = index > 0 && ["-p", "--password"].map(OsString::from).contains(&arguments[index - 1]);
         let has_host = word(&arguments, index + 1).is_some_and(|next| !next.starts_with('-') && !is_verb(&next));
@@ -124,12 +144,11 @@ pub fn respell(mut arguments: Vec<OsString>, is_verb: impl Fn(&str) -> bool) -> 
             _ if is_value => continue,
             Some("-h") if has_host => "--host",
             Some("-pw") => "--password",
-            Some("-pr") if is_repair => "--partitioner-range",
-            Some("-full") if is_repair => "--full",
-            Some("-seq") if is_repair => "--sequential",
-            Some("-dcpar") if is_repair => "--dc-parallel",
-            Some("-local") if is_repair => "--in-local-dc",
-            _ => continue,
+            Some(word) => match FLAGS.iter().find(|(verb, short, _)| *short == word && verbs.contains(verb)) {
+                Some((.., long)) => long,
+                None => continue,
+            },
+            None => continue,
         };
         arguments[index] = respelled.into();
     }

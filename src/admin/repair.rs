@@ -34,8 +34,14 @@ pub struct RepairArguments {
     #[arg(long)]
     full: bool,
     /// Accepted for nodetool scripts. Repair paces itself, and includes all datacenters.
-    #[arg(long, hide = true, aliases = ["dc-parallel", "in-local-dc"], overrides_with = "sequential")]
+    #[arg(long, hide = true, aliases = ["dc-parallel", "in-local-dc", "optimise-streams", "ignore-unreplicated-keyspaces"], overrides_with = "sequential")]
     sequential: bool,
+    /// Accepted for nodetool scripts. Repair paces itself.
+    #[arg(short, long, hide = true)]
+    job_threads: Option<u32>,
+    /// Accepted for nodetool scripts. The repair includes all of this node's ranges and all their replicas.
+    #[arg(long = "in-dc", hide = true, aliases = ["in-hosts", "start-token", "end-token"], allow_negative_numbers = true)]
+    limits: Vec<String>,
     /// First hash all of this node's data again, and report data that has changed without a write. Also check each index
     /// against its table, and write the missing entries.
     #[arg(long)]
@@ -55,6 +61,11 @@ enum RepairCommand {
 pub fn run(node: &Endpoint, arguments: &RepairArguments) -> Result<()> {
     if let Some(RepairCommand::Status { format }) = arguments.command {
         return show(&node.get("/v1/repair")?, format, print);
+    }
+    if !arguments.limits.is_empty() {
+        eprintln!(
+            "Datacenters, hosts and tokens do not limit a repair: it includes all of this node's ranges and their replicas."
+        );
     }
     for names in arguments.tables.queries() {
         if arguments.verify {

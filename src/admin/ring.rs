@@ -1,7 +1,18 @@
 //! The members' tokens, as `nodetool ring` prints them.
 #![allow(clippy::print_stdout, reason = "the command's output")]
 
+use anyhow::Result;
 use serde_json::Value;
+
+use super::{Endpoint, status};
+
+/// Fails if the keyspace does not exist.
+pub fn fetch(node: &Endpoint, keyspace: Option<&str>) -> Result<Value> {
+    if keyspace.is_some() {
+        status::fetch(node, keyspace)?;
+    }
+    node.get("/v1/ring")
+}
 
 pub fn print(ring: &Value) {
     let nodes = ring["nodes"].as_array().map_or(&[][..], Vec::as_slice);

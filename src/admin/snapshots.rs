@@ -22,6 +22,18 @@ pub struct SnapshotArguments {
     /// Include only these keyspaces and tables. By default, the snapshot includes all tables.
     #[arg(value_name = "KEYSPACE[.TABLE]")]
     of: Vec<String>,
+    /// Tables with commas between them, in nodetool's syntax.
+    #[arg(long, hide = true, value_delimiter = ',', conflicts_with = "of")]
+    kt_list: Vec<String>,
+    /// A table of the given keyspace, in nodetool's syntax.
+    #[arg(long, hide = true, alias = "column-family", requires = "of")]
+    table: Option<String>,
+    /// Accepted for nodetool scripts. A snapshot always includes the writes that are not flushed yet.
+    #[arg(long, hide = true)]
+    skip_flush: bool,
+    /// The nodes delete the snapshot after this time, such as 12h or 7d. An uploaded backup stays.
+    #[arg(long, value_name = "DURATION")]
+    ttl: Option<starling_node::settings::Duration>,
     /// The snapshot's name: letters, digits, hyphens, underscores and dots. The default is the current time in seconds
     /// since 1970.
     #[arg(short = 't', long, visible_alias = "tag")]
@@ -39,14 +51,28 @@ pub struct SnapshotArguments {
     patience: u64,
 }
 
+impl SnapshotArguments {
+    /// The keyspaces and tables to include.
+    fn included(&self) -> Result<Vec<String>> {
+        match (&self.table, &self.of[..]) {
+            (None, of) => Ok([of, &self.kt_list].concat()),
+            (Some(table), [keyspace]) => Ok(vec![format!("{keyspace}.{table}")]),
+            (Some(_), _) => bail!("--table needs exactly one keyspace"),
+        }
+    }
+}
+
 #[derive(Args)]
 pub struct DropArguments {
     /// The snapshot's name, as `starling admin snapshots` shows it.
-    #[arg(required_unless_present = "tag")]
+    #[arg(required_unless_present_any = ["tag", "all"])]
     name: Option<String>,
     /// The snapshot's name, in nodetool's syntax.
     #[arg(short = 't', long, hide = true, conflicts_with = "name")]
     tag: Option<String>,
+    /// Delete all snapshots, including those that DROP and TRUNCATE have taken. Uploaded backups stay.
+    #[arg(long, conflicts_with_all = ["name", "tag"])]
+    all: bool,
 }
 
 /// Takes a snapshot, and waits until it is complete. Fails unless a restore would accept the result.
@@ -56,13 +82,18 @@ pub fn take(node: &Endpoint, arguments: &SnapshotArguments) -> Result<()> {
         since.as_secs().to_string()
     });
     let to = arguments.to.as_deref().map(|to| format!("&to={}", escaped(to))).unwrap_or_default();
-    let of = escaped(&arguments.of.join(","));
-    let patience = arguments.patience;
-    let taken = node.post(&format!("/v1/snapshots?name={}{to}&of={of}&patience={patience}", validated_name(&name)?))?;
+    let (included, patience) = (arguments.included()?, arguments.patience);
+    let (of, ttl) = (escaped(&included.join(",")), arguments.ttl.map(|ttl| format!("&ttl={ttl}")).unwrap_or_default());
+    let taken =
+        node.post(&format!("/v1/snapshots?name={}{to}{ttl}&of={of}&patience={patience}", validated_name(&name)?))?;
+    let never_expires = |one: &Value| one["name"] == name && one["expires_at"].is_null();
+    if arguments.ttl.is_some() && listed(node)?.iter().any(never_expires) {
+        bail!("the snapshot {name} was taken without a TTL, because the node runs an older release");
+    }
     let addresses = |nodes: &Value| -> Vec<String> {
         nodes.as_array().into_iter().flatten().map(|node| plain(node).to_owned()).collect()
     };
-    let of = if arguments.of.is_empty() { String::new() } else { format!(" of {}", arguments.of.join(", ")) };
+    let of = if included.is_empty() { String::new() } else { format!(" of {}", included.join(", ")) };
     println!("Snapshot {name}{of} is kept by {}.", addresses(&taken["nodes"]).join(", "));
     let missing = addresses(&taken["missing"]);
     if !missing.is_empty() {
@@ -130,8 +161,23 @@ fn check_same_snapshot(answer: &Value, taken: &Value) -> Result<()> {
     Ok(())
 }
 
-/// Drops a snapshot.
+fn listed(node: &Endpoint) -> Result<Vec<Value>> {
+    Ok(node.get("/v1/snapshots")?["snapshots"].as_array().cloned().unwrap_or_default())
+}
+
+/// Drops one snapshot, or all.
 pub fn drop(node: &Endpoint, arguments: &DropArguments) -> Result<()> {
+    if arguments.all {
+        for name in listed(node)?.iter().map(|one| plain(&one["name"])) {
+            // The snapshot may have expired meanwhile, or a script may run this command on every node.
+            if let Err(error) = drop_named(node, name)
+                && listed(node)?.iter().any(|one| one["name"] == name)
+            {
+                return Err(error);
+            }
+        }
+        return Ok(());
+    }
     let name = arguments.name.as_ref().or(arguments.tag.as_ref()).map(String::as_str).unwrap_or_default();
     drop_named(node, name)
 }
@@ -160,7 +206,11 @@ pub fn print(answer: &Value) {
         let nodes = one["stored"].as_array().map_or(0, Vec::len);
         let to = one["to"].as_str().map(|to| format!("{to} ({nodes} nodes)")).unwrap_or_default();
         let expiry = one["expires_at"].as_str().and_then(|at| at.get(..19));
-        let to = expiry.map_or(to, |at| format!("(automatic, until {})", at.replace('T', " ")));
+        let to = match expiry.map(|at| at.replace('T', " ")) {
+            Some(at) if one["is_automatic"] == false => format!("{to} (until {at})").trim_start().to_owned(),
+            Some(at) => format!("(automatic, until {at})"),
+            None => to,
+        };
         let of: Vec<&str> = one["of"].as_array().into_iter().flatten().map(plain).collect();
         let of = if of.is_empty() { "all".to_owned() } else { of.join(", ") };
         let (name, entry) = (plain(&one["name"]), plain(&one["position"]));

@@ -25,6 +25,10 @@ fn the_everyday_verbs_of_nodetool_work() {
         ("compactionstats", "Compactions running"),
         ("refreshsizeestimates", "Measured 1 table."),
         ("repair -pr -full shop orders", "found them equal"),
+        ("repair -j 2 -dc datacenter1 -st -100 -et 100 shop", "found them equal"),
+        ("compact -s shop", "Compacted 1 table."),
+        ("ring shop", "Token"),
+        ("netstats -H", "Nothing is copied"),
         ("setcompactionthroughput 16", "compaction_throughput is 16MiB"),
         ("getcompactionthroughput", "16MiB per second"),
         ("setstreamthroughput -m 24", "anti_entropy_throttle is 24MiB"),
@@ -48,6 +52,8 @@ fn the_everyday_verbs_of_nodetool_work() {
     for (words, expected) in [
         (&["scrub"][..], "there is no scrub: use `starling admin repair --verify`"),
         (&["tablestats", "shop.nothing"], "shop.nothing is neither a table nor a keyspace"),
+        (&["ring", "nowhere"], "nowhere"),
+        (&["snapshot", "--table", "orders", "shop", "other"], "exactly one keyspace"),
         (&["flush", "nowhere"], "there is no keyspace nowhere"),
         (&["set", "num_tokens", "4"], "cannot be changed while the node runs"),
         (&["set", "streaming_cpu_percent", "0"], "streaming_cpu_percent"),
@@ -60,6 +66,31 @@ fn the_everyday_verbs_of_nodetool_work() {
         let output = Command::new(program()).args(["admin", "version", flag, &first.to_string()]).output().unwrap();
         assert!(String::from_utf8_lossy(&output.stdout).starts_with("ReleaseVersion"), "{output:?}");
     }
+}
+
+#[test]
+fn snapshots_take_the_flags_of_nodetool() {
+    let cluster = Cluster::of("verbs-snapshots", 1);
+    Client::of(&cluster).create_shop(1);
+    assert!(admin_text(&cluster, "snapshot -t listed -sf -kt shop.orders").contains("listed of shop.orders is kept"));
+    assert!(
+        admin_text(&cluster, "snapshot -t one --table orders --ttl 1d shop").contains("one of shop.orders is kept")
+    );
+    assert!(admin_text(&cluster, "listsnapshots").contains("(until 20"));
+    let names = || -> Vec<String> {
+        let listed = admin_json(&cluster, "listsnapshots");
+        listed["snapshots"].as_array().unwrap().iter().map(|one| one["name"].as_str().unwrap().to_owned()).collect()
+    };
+    // The snapshot may expire before the command has checked it.
+    Command::new(program())
+        .args(["admin", "snapshot", "-t", "brief", "--ttl", "3s", "--host"])
+        .arg(cluster.address(0).to_string())
+        .output()
+        .unwrap();
+    assert!(admin_text(&cluster, "log").contains("brief"));
+    wait_until("the snapshot has expired", || names() == ["listed", "one"]);
+    admin_text(&cluster, "clearsnapshot --all");
+    assert!(names().is_empty());
 }
 
 #[test]

@@ -47,9 +47,10 @@ impl ClusterSnapshot {
         tables.map(|&(id, incarnation)| TableRef { id: TableId(id), incarnation })
     }
 
-    /// When an automatic snapshot is dropped, in milliseconds since 1970; `None` for other snapshots.
+    /// When the snapshot is dropped, in milliseconds since 1970; `None` if it is kept.
     pub fn expires_at_ms(&self) -> Option<i64> {
-        self.automatic.as_ref().map(|automatic| self.at_ms.saturating_add_unsigned(automatic.ttl_ms))
+        let ttl_ms = self.automatic.as_ref().map(|automatic| automatic.ttl_ms).or(self.ttl_ms)?;
+        Some(self.at_ms.saturating_add_unsigned(ttl_ms))
     }
 }
 
@@ -112,6 +113,7 @@ impl Metadata {
             stored: BTreeSet::new(),
             nodes: BTreeSet::new(),
             automatic: Some(new.automatic.clone()),
+            ttl_ms: None,
         });
     }
 }

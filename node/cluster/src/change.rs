@@ -348,6 +348,9 @@ impl ChangeRequest {
             if !m.can_move_ranges() {
                 return Err(invalid(TOO_OLD_FOR_SNAPSHOTS.into()));
             }
+            if new.ttl_ms.is_some() && m.format_version.number() < 7 {
+                return Err(invalid(format!("a snapshot cannot have a TTL yet: {TOO_OLD}")));
+            }
             if m.snapshots.iter().any(|snapshot| snapshot.name == new.name) {
                 return Err(invalid(format!("there is a snapshot {} already", new.name)));
             }
@@ -415,6 +418,23 @@ impl ChangeRequest {
 
     pub(super) fn make(&self, metadata: &Metadata) -> Result<Option<Change>, Refusal> {
         (self.make)(metadata)
+    }
+
+    /// Makes a change of schema or roles on a copy of the metadata, and proposes nothing. The copy is good only for
+    /// further rehearsals, because it lacks the ownership of new keyspaces.
+    ///
+    /// # Errors
+    /// If the change would be refused.
+    pub fn rehearse(&self, metadata: &mut Metadata) -> Result<(), ChangeError> {
+        let change = self.make(metadata).map_err(|refusal| match refusal {
+            Refusal::Invalid(error) => ChangeError::Invalid(error),
+            Refusal::Later(reason) => ChangeError::Later(reason),
+        })?;
+        if let Some(change) = change {
+            let drafted = metadata.draft(metadata.position.next(), &change);
+            *metadata = drafted.map_err(|error| ChangeError::Invalid(CqlError::invalid(error.to_string())))?;
+        }
+        Ok(())
     }
 }
 

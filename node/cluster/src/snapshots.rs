@@ -53,6 +53,9 @@ pub struct ClusterSnapshot {
     /// Set if DROP or TRUNCATE has taken the snapshot.
     #[serde(with = "Since::<6>")]
     pub automatic: Option<Automatic>,
+    /// The [`NewSnapshot::ttl_ms`] of a requested snapshot.
+    #[serde(with = "Since::<7>")]
+    pub ttl_ms: Option<u64>,
 }
 
 impl Metadata {
@@ -95,6 +98,7 @@ impl ClusterSnapshot {
             stored: BTreeSet::new(),
             nodes: if lists_nodes { before.checkpoint_nodes() } else { BTreeSet::new() },
             automatic: None,
+            ttl_ms: new.ttl_ms,
         }
     }
 
@@ -119,6 +123,9 @@ pub struct NewSnapshot {
     pub to: Option<String>,
     /// The keyspaces and tables (`keyspace.table`) to include; empty means all tables.
     pub of: Vec<String>,
+    /// The nodes drop the snapshot after this many milliseconds; `None` keeps it. Its backup stays.
+    #[serde(with = "Since::<7>")]
+    pub ttl_ms: Option<u64>,
 }
 
 impl NewSnapshot {

@@ -65,6 +65,14 @@ fn patience(query: Option<&str>) -> Result<Duration, Refused> {
     Ok(Duration::from_secs(seconds).clamp(probe::SILENT_AFTER, probe::LIMIT_MAX))
 }
 
+/// The time after which a snapshot is dropped.
+fn ttl_ms(query: Option<&str>) -> Result<Option<u64>, Refused> {
+    let Some(text) = argument(query, "ttl") else { return Ok(None) };
+    let ttl = text.parse::<starling_settings::Duration>().ok().filter(|ttl| ttl.ms > 0);
+    let wrong = || Refused::new(StatusCode::BAD_REQUEST, "ttl must be a duration above zero, such as 12h or 7d");
+    Ok(Some(ttl.ok_or_else(wrong)?.ms))
+}
+
 fn failed(error: String) -> Refused {
     Refused::new(StatusCode::INTERNAL_SERVER_ERROR, error)
 }
@@ -78,8 +86,11 @@ async fn take(State(backups): Shared, RawQuery(query): RawQuery, headers: Header
     let of = of.iter().flat_map(|of| of.split(',')).filter(|name| !name.is_empty()).map(str::to_owned).collect();
     unless_from_web_page(&headers, || {
         tracing::info!(name, to, ?of, "an operator asks for a snapshot");
-        let (node, world, new) = (backups.node.clone(), backups.world.clone(), NewSnapshot { name, to, of });
-        Box::pin(async move { snapshots::take_and_seal(node, world, new, patience(query.as_deref())?).await })
+        let (node, world) = (backups.node.clone(), backups.world.clone());
+        Box::pin(async move {
+            let new = NewSnapshot { name, to, of, ttl_ms: ttl_ms(query.as_deref())? };
+            snapshots::take_and_seal(node, world, new, patience(query.as_deref())?).await
+        })
     })
     .await
 }

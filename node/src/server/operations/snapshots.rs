@@ -54,6 +54,7 @@ pub async fn list(node: Arc<Node>, world: Arc<World>) -> Value {
             "exclusive_bytes": checkpoints.map(|checkpoint| checkpoint.exclusive_bytes).sum::<u64>(),
             "at": moment(snapshot.at_ms),
             "expires_at": snapshot.expires_at_ms().map(moment),
+            "is_automatic": snapshot.automatic.is_some(),
             "to": snapshot.to,
             "of": snapshot.of,
             "stored": snapshot.stored.iter().map(|host| address(*host)).collect::<Vec<_>>(),

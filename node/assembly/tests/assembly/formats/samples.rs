@@ -111,6 +111,7 @@ pub fn metadata(version: FormatVersion) -> Metadata {
             stored: [host(2)].into(),
             nodes: (1..=2).filter(|_| version.number() >= 6).map(host).collect(),
             automatic: automatic(version),
+            ttl_ms: (version.number() >= 7).then_some(86_400_000),
         }];
         metadata.heirs = BTreeMap::from([(Token(2_000_000_014), host(1))]);
         metadata.weights = BTreeMap::from([(host(1), 2)]);
@@ -213,8 +214,8 @@ fn changes(version: FormatVersion) -> Vec<Change> {
         changes.push(Change::RangesFilled(FilledRanges { host: host(3), ranges: ranges.clone() }));
         changes.push(Change::RangesMoved(ranges));
         let (name, to) = ("nightly".to_owned(), Some("s3://bucket/backup".to_owned()));
-        let of = vec!["shop.orders".to_owned()];
-        changes.push(Change::SnapshotTaken(NewSnapshot { name: name.clone(), to, of }));
+        let (of, ttl_ms) = (vec!["shop.orders".to_owned()], (version.number() >= 7).then_some(86_400_000));
+        changes.push(Change::SnapshotTaken(NewSnapshot { name: name.clone(), to, of, ttl_ms }));
         changes.push(Change::SnapshotStored(StoredPart { name, host: host(1) }));
         changes.push(Change::SnapshotDropped("nightly".into()));
         let heirs = BTreeMap::from([(Token(-5), host(2)), (Token(7), host(3))]);
