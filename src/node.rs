@@ -21,11 +21,11 @@ pub struct NodeArguments {
 impl NodeArguments {
     /// Runs the node until it is stopped.
     pub fn run(&self) -> Result<()> {
-        let (settings, ignored) = Settings::load_with_ignored(self.config.as_deref(), &self.flags)?;
+        let (settings, remarks) = Settings::load_with_remarks(self.config.as_deref(), &self.flags)?;
         if settings.memory_limit.is_some_and(|limit| limit.bytes < TIGHT_MEMORY_BYTES) {
             starling_allocator::return_freed_memory_soon().context("cannot configure jemalloc")?;
         }
-        starling_node::server::run_node_ignoring(settings, &ignored)
+        starling_node::server::run_node_with_remarks(settings, &remarks)
     }
 }
 

@@ -24,6 +24,7 @@ pub use access::{Authenticator, Authorizer, Secret};
 use anyhow::{Context, Result, bail};
 pub use descriptor::Setting;
 pub use environment::environment_warnings;
+pub use file::Remarks;
 use file::{SettingsFile, Surroundings};
 pub use list::{
     AuditLoggingOptions, ClientEncryptionOptions, CommitlogSync, LogFormat, ServerEncryptionOptions, Settings,
@@ -56,6 +57,11 @@ impl Settings {
 
     /// As [`Settings::load`]. Also returns the file's keys that only Cassandra uses.
     pub fn load_with_ignored(file: Option<&Path>, flags: &Flags) -> Result<(Self, Vec<String>)> {
+        Self::load_with_remarks(file, flags).map(|(settings, remarks)| (settings, remarks.ignored))
+    }
+
+    /// As [`Settings::load`]. Also returns the remarks on the file.
+    pub fn load_with_remarks(file: Option<&Path>, flags: &Flags) -> Result<(Self, Remarks)> {
         let text = match file {
             Some(path) => std::fs::read_to_string(path).with_context(|| format!("settings file {}", path.display()))?,
             None => String::new(),
@@ -84,7 +90,7 @@ impl Settings {
         surroundings: &Surroundings<'_>,
         environment: impl Iterator<Item = (String, OsString)>,
         flags: &Flags,
-    ) -> Result<(Self, Vec<String>)> {
+    ) -> Result<(Self, Remarks)> {
         let (declared, variables) = (Self::declared(), environment::settings(environment)?);
         let mut file = SettingsFile::parse(text, surroundings)?;
         variables
@@ -110,8 +116,8 @@ impl Settings {
         settings.fit_memory(surroundings.container_limit, is_given);
         settings.streaming_cpu_limit_enabled |=
             is_given("streaming_cpu_percent") && !is_given("streaming_cpu_limit_enabled");
-        let ignored = file.finish(&settings, &given)?;
-        Ok((settings, ignored))
+        let remarks = file.finish(&settings, &given)?;
+        Ok((settings, remarks))
     }
 
     /// Sets one setting from the text of a flag or environment variable; a list may have several texts.
@@ -138,12 +144,13 @@ impl Settings {
         <Self as Group>::declared()
     }
 
-    /// All settings with their present values. Shows keys and certificates only by file name.
+    /// All settings with their present values. Shows keys and certificates only by file name, and no password.
     pub fn listing(&self) -> Listing {
         Settings {
             admin_address: Some(self.admin_address()),
             authenticator: Some(self.authenticator()),
             authorizer: Some(self.authorizer()),
+            otlp_endpoint: self.otlp_endpoint.as_deref().map(without_login),
             ..self.clone()
         }
         .values()
@@ -229,6 +236,14 @@ impl Settings {
     pub fn admin_address(&self) -> IpAddr {
         let fallback = if self.rpc_address.is_loopback() { self.rpc_address } else { Ipv4Addr::LOCALHOST.into() };
         self.admin_address.unwrap_or(fallback)
+    }
+}
+
+/// Replaces the user name and password of a URL.
+fn without_login(url: &str) -> String {
+    match url.split_once("://").and_then(|(scheme, rest)| Some((scheme, rest.rsplit_once('@')?.1))) {
+        Some((scheme, rest)) => format!("{scheme}://***@{rest}"),
+        None => url.to_owned(),
     }
 }
 

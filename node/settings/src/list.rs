@@ -317,6 +317,9 @@ settings! {
     /// URL to which [spans](tracing.md#opentelemetry) are sent by OTLP over HTTP, such as `http://localhost:4318`.
     otlp_endpoint: Option<String> = None;
 
+    /// HTTP headers for `otlp_endpoint`, as in `OTEL_EXPORTER_OTLP_HEADERS`: `authorization=Bearer%20TOKEN,x-team=shop`.
+    otlp_headers: Option<Secret> = None;
+
     /// Format of the log on standard error.
     log_format: LogFormat = LogFormat::Text;
 }

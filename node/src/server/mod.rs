@@ -26,7 +26,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::Result;
 use process::{descriptors, logging, supervision, time_slices};
-use starling_settings::Settings;
+use starling_settings::{Remarks, Settings};
 
 /// How long a node that has stopped waits for blocking calls.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(5);
@@ -39,7 +39,13 @@ pub fn run_node(settings: Settings) -> Result<()> {
 
 /// As [`run_node`], and logs the keys of the settings file that were ignored.
 pub fn run_node_ignoring(settings: Settings, ignored: &[String]) -> Result<()> {
+    run_node_with_remarks(settings, &Remarks { ignored: ignored.to_vec(), warnings: Vec::new() })
+}
+
+/// As [`run_node`], and logs the remarks on the settings file.
+pub fn run_node_with_remarks(settings: Settings, Remarks { ignored, warnings }: &Remarks) -> Result<()> {
     logging::init_logging_as(settings.log_format);
+    warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
     if !ignored.is_empty() {
         tracing::warn!("these settings of Cassandra have no meaning here, and are ignored: {}", ignored.join(", "));
     }

@@ -5,7 +5,7 @@ use std::net::IpAddr;
 use serde_json::Value;
 
 use super::{SettingsFile, Surroundings};
-use crate::Settings;
+use crate::{Setting, Settings, Size};
 
 /// The names of Cassandra's other settings, without the units that they had before version 4.1.
 const CASSANDRA_KEYS: &str = include_str!("cassandra_keys.txt");
@@ -38,6 +38,11 @@ fn modern_name(key: &str) -> (String, &'static str) {
     }
 }
 
+/// Cassandra reads a number also if it has quotes.
+fn whole_number(value: &Value) -> Option<u64> {
+    value.as_u64().or_else(|| value.as_str()?.trim().parse().ok())
+}
+
 impl SettingsFile<'_> {
     pub(super) fn translate(&mut self, surroundings: &Surroundings<'_>) {
         let declared = Settings::declared();
@@ -57,7 +62,11 @@ impl SettingsFile<'_> {
                 self.rename(&key, setting.key, value);
             } else if CASSANDRA_KEYS.split_whitespace().any(|known| known == key || known == name) {
                 self.ignored.push((key, value));
-            } else if let Some(number) = value.as_u64().filter(|_| !unit.is_empty() && keys.contains(&name.as_str())) {
+            } else if unit.is_empty() && name == "partition_size_warn_threshold" {
+                self.rename(&key, &name, value);
+            } else if let Some(number) =
+                whole_number(&value).filter(|_| !unit.is_empty() && keys.contains(&name.as_str()))
+            {
                 self.rename(&key, &name, format!("{number}{unit}").into());
             } else if !unit.is_empty() && keys.contains(&name.as_str()) {
                 self.complain(&key, format!("{key} has to be a number, because its name has the unit"));
@@ -65,7 +74,10 @@ impl SettingsFile<'_> {
                 self.complain_of_unknown(&key, CASSANDRA_KEYS.split_whitespace().chain(top_level()));
             }
         }
+        self.remove_quotes(&declared);
         self.translate_values();
+        self.translate_limits();
+        self.translate_audit_options();
         self.translate_seeds();
         self.read_rack_properties(surroundings.rack_properties.as_deref().unwrap_or_default());
     }
@@ -96,6 +108,56 @@ impl SettingsFile<'_> {
             } else {
                 self.complain_of_unknown(&key, keys.iter().copied());
             }
+        }
+    }
+
+    /// Turns `"8.5"` and `"true"` into a number and a boolean, for the settings of those types. Templates often write quotes.
+    fn remove_quotes(&mut self, declared: &[Setting]) {
+        for setting in declared.iter().filter(|setting| ["integer", "number", "boolean"].contains(&&*setting.kind)) {
+            let value = match setting.key.split_once('.') {
+                Some((group, member)) => self.values.get_mut(group).and_then(|group| group.get_mut(member)),
+                None => self.values.get_mut(setting.key),
+            };
+            if let Some(value) = value
+                && let Some(Ok(bare @ (Value::Number(_) | Value::Bool(_)))) =
+                    value.as_str().map(|text| text.to_lowercase().parse())
+            {
+                *value = bare;
+            }
+        }
+    }
+
+    /// Replaces the sizes that Cassandra allows and Starling does not.
+    fn translate_limits(&mut self) {
+        const MUTATION_SIZE_MAX: Size = Size { bytes: 32 << 20 };
+        let size = |value: &Value| value.as_str()?.parse::<Size>().ok();
+        if let Some(throttle) = self.values.get_mut("hinted_handoff_throttle")
+            && size(throttle) == Some(Size { bytes: 0 })
+        {
+            *throttle = "1GiB".into();
+        }
+        if let Some(limit) = self.values.get_mut("max_mutation_size")
+            && let Some(given) = size(limit).filter(|given| *given > MUTATION_SIZE_MAX)
+        {
+            *limit = MUTATION_SIZE_MAX.to_string().into();
+            let warning =
+                format!("max_mutation_size is {given}, but writes above {MUTATION_SIZE_MAX} are always refused");
+            self.warnings.push(("max_mutation_size", warning));
+        }
+    }
+
+    fn translate_audit_options(&mut self) {
+        const GROUP: &str = "audit_logging_options";
+        let Some(Value::Object(options)) = self.values.get_mut(GROUP) else { return };
+        if let Some(bytes) = options.get("max_log_size").and_then(whole_number) {
+            options.insert("max_log_size".to_owned(), format!("{bytes}B").into());
+        }
+        if options.get("enabled").is_some_and(|enabled| *enabled == true)
+            && !options.contains_key("included_categories")
+        {
+            let warning = "the audit log records logins and changes to roles and schema, but unlike in Cassandra no reads and \
+                           writes. Set audit_logging_options.included_categories: [] to record everything, or name the categories";
+            self.warnings.push((GROUP, warning.to_owned()));
         }
     }
 
@@ -156,12 +218,20 @@ impl SettingsFile<'_> {
         if !self.ignored.iter().any(|(key, value)| key == "endpoint_snitch" && is_gossiping(value)) {
             return;
         }
-        for (name, value) in text.lines().filter_map(|line| line.split_once(['=', ':'])) {
-            let key =
-                [("dc", "datacenter"), ("rack", "rack")].into_iter().find(|(property, _)| *property == name.trim());
-            if let Some((_, key)) = key {
-                self.values.entry(key).or_insert(value.trim().into());
+        // Of two equal names, the last one counts.
+        let property = |wanted: &str| {
+            let mut properties = text.lines().filter_map(|line| line.split_once(['=', ':']));
+            properties.rfind(|(name, _)| name.trim() == wanted).map(|(_, value)| value.trim())
+        };
+        for (name, key) in [("dc", "datacenter"), ("rack", "rack")] {
+            if let Some(value) = property(name) {
+                self.values.entry(key).or_insert(value.into());
             }
+        }
+        if property("dc_suffix").is_some_and(|suffix| !suffix.is_empty()) {
+            let warning = "dc_suffix in cassandra-rackdc.properties is ignored, as by Cassandra's GossipingPropertyFileSnitch: \
+                           put the datacenter's whole name into dc";
+            self.warnings.push(("datacenter", warning.to_owned()));
         }
     }
 }

@@ -34,6 +34,15 @@ impl Surroundings<'_> {
         Surroundings { resolve: &|_| None, rack_properties: None, container_limit: None };
 }
 
+/// The things that a node tells its operator about a valid settings file.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Remarks {
+    /// The keys that only Cassandra uses.
+    pub ignored: Vec<String>,
+    /// Sentences about keys that have another effect here than in Cassandra.
+    pub warnings: Vec<String>,
+}
+
 /// A settings file while it is being translated to this node's settings.
 pub(crate) struct SettingsFile<'a> {
     text: &'a str,
@@ -42,6 +51,8 @@ pub(crate) struct SettingsFile<'a> {
     spellings: Vec<(String, String)>,
     /// The keys of Cassandra that have no meaning here, with their values. A member of a group is named `group.member`.
     ignored: Vec<(String, Value)>,
+    /// Sentences about keys that have another effect here than in Cassandra, each with its key.
+    warnings: Vec<(&'static str, String)>,
     /// Each message with its line, if it has one.
     problems: Vec<(Option<usize>, String)>,
 }
@@ -52,8 +63,9 @@ impl<'a> SettingsFile<'a> {
     pub fn parse(text: &'a str, surroundings: &Surroundings<'_>) -> Result<Self> {
         let text = text.trim_start_matches('\u{feff}');
         let values = if text.trim().is_empty() { None } else { from_yaml::<Option<_>>(text)? };
-        let (spellings, ignored, problems) = Default::default();
-        let mut file = SettingsFile { text, values: values.unwrap_or_default(), spellings, ignored, problems };
+        let (spellings, ignored, warnings, problems) = Default::default();
+        let mut file =
+            SettingsFile { text, values: values.unwrap_or_default(), spellings, ignored, warnings, problems };
         // In cassandra.yaml, a key without a value means the default.
         file.values.retain(|_, value| !value.is_null());
         file.translate(surroundings);
@@ -72,6 +84,7 @@ impl<'a> SettingsFile<'a> {
     /// Forgets the file's value of a setting, even an invalid one.
     pub fn forget(&mut self, key: &str) {
         self.values.remove(key);
+        self.warnings.retain(|(about, _)| *about != key);
         if key == "seeds" {
             self.values.remove("seed_hosts");
         }
@@ -96,9 +109,8 @@ impl<'a> SettingsFile<'a> {
         Ok((serde_json::from_value(self.values.clone().into())?, self.values.keys().cloned().collect()))
     }
 
-    /// Fails with all problems of the file and of the final settings. `given` are the keys that any source has set. Returns the
-    /// keys that were ignored.
-    pub fn finish(mut self, settings: &Settings, given: &[String]) -> Result<Vec<String>> {
+    /// Fails with all problems of the file and of the final settings. `given` are the keys that any source has set.
+    pub fn finish(mut self, settings: &Settings, given: &[String]) -> Result<Remarks> {
         self.check_safeguards(settings, given);
         for problem in settings.problems() {
             // Such a message begins with the setting that it is about.
@@ -110,7 +122,10 @@ impl<'a> SettingsFile<'a> {
             line.map_or(message.clone(), |line| format!("line {line}: {message}"))
         };
         match &self.problems.iter().map(located).collect::<Vec<_>>()[..] {
-            [] => Ok(self.ignored.into_iter().map(|(key, _)| key).collect()),
+            [] => Ok(Remarks {
+                ignored: self.ignored.into_iter().map(|(key, _)| key).collect(),
+                warnings: self.warnings.into_iter().map(|(_, warning)| warning).collect(),
+            }),
             [only] => bail!("{only}"),
             all => bail!("{} problems:\n  {}", all.len(), all.join("\n  ")),
         }

@@ -6,6 +6,10 @@ use crate::{CommitlogSync, Flags};
 const CASSANDRA_YAML: &str = include_str!("cassandra.yaml");
 
 fn load(text: &str, rack_properties: Option<&str>) -> Result<(Settings, Vec<String>), String> {
+    load_with_remarks(text, rack_properties).map(|(settings, remarks)| (settings, remarks.ignored))
+}
+
+fn load_with_remarks(text: &str, rack_properties: Option<&str>) -> Result<(Settings, Remarks), String> {
     let resolve = |name: &str| (name == "localhost").then_some([127, 0, 0, 1].into());
     let surroundings =
         Surroundings { resolve: &resolve, rack_properties: rack_properties.map(str::to_owned), container_limit: None };
@@ -39,6 +43,42 @@ fn the_names_of_cassandra_3_are_read() {
 }
 
 #[test]
+fn values_that_cassandra_accepts_are_read() {
+    let text = "compaction_large_partition_warning_threshold: 10MiB\nhinted_handoff_throttle: 0KiB\nphi_convict_threshold: \"8.5\"\n\
+                read_request_timeout_in_ms: '7000'\nnum_tokens: '4'\ncluster_name: '1.10'\n\
+                audit_logging_options: {enabled: 'False', max_log_size: 17179869184}";
+    let (settings, remarks) = load_with_remarks(text, None).unwrap();
+    let audit = &settings.audit_logging_options;
+    let sizes = [settings.partition_size_warn_threshold, settings.hinted_handoff_throttle, audit.max_log_size];
+    assert_eq!(sizes.map(|size| size.bytes), [10 << 20, 1 << 30, 16 << 30]);
+    assert_eq!(
+        (settings.phi_convict_threshold, settings.read_request_timeout.ms, settings.num_tokens),
+        (8.5, 7_000, 4)
+    );
+    assert_eq!((settings.cluster_name.as_str(), audit.enabled, remarks), ("1.10", Some(false), Remarks::default()));
+}
+
+#[test]
+fn a_key_with_another_effect_than_in_cassandra_causes_a_warning() {
+    let warnings =
+        |text: &str| load_with_remarks(text, Some("dc=a\nrack=b\ndc_suffix=_x")).unwrap().1.warnings.join(" ");
+    assert!(warnings("max_mutation_size: 64MiB").contains("writes above 32MiB are always refused"));
+    assert!(warnings("audit_logging_options: {enabled: true}").contains("no reads and writes"));
+    assert!(warnings("endpoint_snitch: GossipingPropertyFileSnitch").contains("dc_suffix"));
+    assert_eq!(
+        warnings("max_mutation_size: 32MiB\naudit_logging_options: {enabled: true, included_categories: DDL}"),
+        ""
+    );
+}
+
+#[test]
+fn the_listing_shows_no_login_for_the_collector() {
+    let (settings, _) = load("otlp_endpoint: https://me:secret@host/path\notlp_headers: key=secret", None).unwrap();
+    let listing = format!("{:?}", settings.listing());
+    assert!(listing.contains("https://***@host/path") && !listing.contains("secret"), "{listing}");
+}
+
+#[test]
 fn seeds_may_be_one_text_with_names_and_ports() {
     let seeds =
         |text: &str| load(text, None).map(|(settings, _)| (settings.seeds.len(), settings.seed_hosts.join(" ")));
@@ -50,7 +90,7 @@ fn seeds_may_be_one_text_with_names_and_ports() {
 #[test]
 fn the_gossiping_snitch_takes_the_rack_from_its_properties() {
     let text = "endpoint_snitch: GossipingPropertyFileSnitch";
-    let (settings, _) = load(text, Some("# dc=old\ndc = east\nrack=b\n")).unwrap();
+    let (settings, _) = load(text, Some("dc=first\ndc = east\nrack=b\n# dc=old\n")).unwrap();
     assert_eq!((settings.datacenter.as_str(), settings.rack.as_str()), ("east", "b"));
     assert!(load(text, None).unwrap_err().contains("Set datacenter and rack"));
 }

@@ -4,7 +4,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
+use bytes::Bytes;
 use opentelemetry_proto::tonic::collector::trace::v1::{ExportTraceServiceRequest, ExportTraceServiceResponse};
 use opentelemetry_proto::tonic::common::v1::any_value::Value;
 use opentelemetry_proto::tonic::common::v1::{AnyValue, KeyValue};
@@ -12,7 +13,10 @@ use opentelemetry_proto::tonic::resource::v1::Resource;
 use opentelemetry_proto::tonic::trace::v1::{
     self as wire, ResourceSpans, ScopeSpans, Status, span::SpanKind, status::StatusCode,
 };
+use percent_encoding::percent_decode_str;
 use prost::Message;
+use reqwest::header::{CONTENT_TYPE, HeaderMap, HeaderName, HeaderValue, RETRY_AFTER};
+use reqwest::redirect::Policy;
 use starling_assembly::Depth;
 use starling_assembly::traces::Span;
 use starling_query::system::Fact;
@@ -25,8 +29,14 @@ const QUEUE_MAX: usize = 8_192;
 const BATCH_MAX: usize = 512;
 /// Pause after a batch that was not full, in which further spans gather.
 const BATCH_PAUSE: Duration = Duration::from_millis(200);
-/// Time limit for one request. A batch is not sent again.
+/// Time limit for one request.
 const TIMEOUT: Duration = Duration::from_secs(10);
+/// The HTTP statuses after which OTLP lets a batch be sent again, and how often that is done.
+const RETRIED_STATUSES: [u16; 4] = [429, 502, 503, 504];
+const RETRIES_MAX: u32 = 4;
+/// The first pause before a retry, which then doubles, and the longest pause that `Retry-After` can ask for.
+const RETRY_PAUSE_MIN: Duration = Duration::from_millis(500);
+const RETRY_PAUSE_MAX: Duration = Duration::from_secs(30);
 const PATH: &str = "/v1/traces";
 
 #[derive(Default)]
@@ -49,7 +59,8 @@ impl SpanExporter {
             // An error only means that the process has a provider already.
             let _ = rustls::crypto::ring::default_provider().install_default();
             let url = reqwest::Url::parse(&format!("{}{PATH}", endpoint.trim_end_matches(PATH).trim_end_matches('/')));
-            let client = reqwest::Client::builder().timeout(TIMEOUT).no_proxy().build()?;
+            let url = url.context("otlp_endpoint")?;
+            let client = client(&url, settings.otlp_headers.as_ref().map_or("", |headers| &headers.0))?;
             let attributes = [
                 ("service.name", "starling".into()),
                 ("service.namespace", settings.cluster_name.as_str().into()),
@@ -57,7 +68,7 @@ impl SpanExporter {
                 ("service.version", env!("CARGO_PKG_VERSION").into()),
             ];
             let resource = Resource { attributes: key_values(attributes), ..Resource::default() };
-            tokio::spawn(Collector { client, url: url.context("otlp_endpoint")?, resource }.run(spans, counts.clone()));
+            tokio::spawn(Collector { client, url, resource }.run(spans, counts.clone()));
         }
         Ok(SpanExporter { queue, counts })
     }
@@ -72,6 +83,24 @@ impl SpanExporter {
     pub fn depth(&self) -> Depth {
         Depth::new(QUEUE_MAX - self.queue.capacity(), QUEUE_MAX)
     }
+}
+
+/// The errors do not quote the headers, which are secret.
+fn client(url: &reqwest::Url, headers: &str) -> Result<reqwest::Client> {
+    let parse = |header: &str| {
+        let (name, value) = header.split_once('=')?;
+        let mut value = HeaderValue::from_bytes(&percent_decode_str(value.trim()).collect::<Vec<u8>>()).ok()?;
+        value.set_sensitive(true);
+        Some((name.trim().parse::<HeaderName>().ok()?, value))
+    };
+    let headers: Option<HeaderMap> = headers.split(',').filter(|header| !header.trim().is_empty()).map(parse).collect();
+    let headers = headers.context("otlp_headers has to be a list such as name=value,name=value")?;
+    // A redirect mostly leads to a login page, and would take the headers there.
+    let builder =
+        reqwest::Client::builder().timeout(TIMEOUT).no_proxy().redirect(Policy::none()).default_headers(headers);
+    // Plain HTTP must work on a machine without CA certificates.
+    let builder = if url.scheme() == "http" { builder.tls_certs_only([]) } else { builder };
+    builder.build().context("otlp_endpoint")
 }
 
 struct Collector {
@@ -104,14 +133,33 @@ impl Collector {
         let scope_spans = vec![ScopeSpans { spans, ..ScopeSpans::default() }];
         let resource_spans =
             vec![ResourceSpans { resource: Some(self.resource.clone()), scope_spans, ..ResourceSpans::default() }];
-        let request = self.client.post(self.url.clone()).header("content-type", "application/x-protobuf");
-        let response = request.body(ExportTraceServiceRequest { resource_spans }.encode_to_vec()).send().await;
-        let mut response =
-            response.and_then(reqwest::Response::error_for_status).map_err(reqwest::Error::without_url)?;
+        let mut response = self.post(ExportTraceServiceRequest { resource_spans }.encode_to_vec().into()).await?;
+        let is_page =
+            response.headers().get(CONTENT_TYPE).is_some_and(|kind| kind.as_bytes().starts_with(b"text/html"));
+        ensure!(response.status().is_success(), "it answers with the status {}", response.status());
+        ensure!(!is_page, "it answers with a web page");
         // The answer has a few bytes at most, so its first chunk is all of it.
         let answer =
             ExportTraceServiceResponse::decode(response.chunk().await?.unwrap_or_default()).unwrap_or_default();
         Ok(answer.partial_success.map_or(0, |partial| partial.rejected_spans.unsigned_abs()))
+    }
+
+    /// Sends a request, and repeats it a few times while the collector is busy.
+    async fn post(&self, body: Bytes) -> Result<reqwest::Response> {
+        let mut retries = 0;
+        loop {
+            let request = self.client.post(self.url.clone()).header(CONTENT_TYPE, "application/x-protobuf");
+            let response = request.body(body.clone()).send().await.map_err(reqwest::Error::without_url)?;
+            if retries == RETRIES_MAX || !RETRIED_STATUSES.contains(&response.status().as_u16()) {
+                return Ok(response);
+            }
+            let asked_s = response.headers().get(RETRY_AFTER).and_then(|seconds| seconds.to_str().ok()?.parse().ok());
+            tokio::time::sleep(
+                asked_s.map_or(RETRY_PAUSE_MIN * (1 << retries), Duration::from_secs).min(RETRY_PAUSE_MAX),
+            )
+            .await;
+            retries += 1;
+        }
     }
 }
 
@@ -142,4 +190,46 @@ fn key_values(facts: impl IntoIterator<Item = (&'static str, Fact)>) -> Vec<KeyV
         Some(KeyValue { key: key.to_owned(), value: Some(AnyValue { value: Some(value) }), ..KeyValue::default() })
     };
     facts.into_iter().filter_map(key_value).collect()
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use axum::response::{IntoResponse, Redirect, Response};
+
+    use super::*;
+
+    /// Sends a batch to a collector that gives these answers in turn, if the request has the token. Its login page answers 200.
+    async fn send_to(answers: Vec<Response>) -> Result<u64> {
+        let answers = Arc::new(parking_lot::Mutex::new(answers.into_iter()));
+        let answer = move |headers: HeaderMap| async move {
+            assert_eq!(headers["authorization"], "Bearer a=");
+            answers.lock().next().unwrap()
+        };
+        let routes = axum::Router::new().route(PATH, axum::routing::post(answer)).fallback(async || "");
+        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let url = reqwest::Url::parse(&format!("http://{}{PATH}", listener.local_addr().unwrap())).unwrap();
+        tokio::spawn(axum::serve(listener, routes).into_future());
+        let _ = rustls::crypto::ring::default_provider().install_default();
+        let client = client(&url, "x-team=shop, authorization=Bearer%20a=").unwrap();
+        Collector { client, url, resource: Resource::default() }.send(Vec::new()).await
+    }
+
+    fn status(code: u16) -> Response {
+        (reqwest::StatusCode::from_u16(code).unwrap(), [(RETRY_AFTER, "0")]).into_response()
+    }
+
+    #[tokio::test]
+    async fn a_busy_collector_is_asked_again_a_few_times() {
+        assert_eq!(send_to(vec![status(429), status(503), status(200)]).await.unwrap(), 0);
+        let error = send_to((0..=RETRIES_MAX).map(|_| status(503)).collect()).await.unwrap_err();
+        assert!(error.to_string().contains("503"), "{error}");
+    }
+
+    #[tokio::test]
+    async fn a_login_page_has_not_accepted_the_spans() {
+        for answer in [Redirect::to("/login").into_response(), axum::response::Html("Log in").into_response()] {
+            assert!(send_to(vec![answer]).await.unwrap_err().to_string().starts_with("it answers with"));
+        }
+    }
 }
