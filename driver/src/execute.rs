@@ -65,7 +65,7 @@ impl Session {
         let request = Request::Query { query: cql, parameters: parameters(&settings, &[]) };
         let to = Destination { keyspace, ..Destination::default() };
         let id = self.id_source.attach(|| is_deduplicated(cql, &[]))?;
-        let mut sender = Sender::new(self, settings.timeout_ms, kind).with_id(id);
+        let mut sender = Sender::new(self, settings.timeout_ms, kind).with_cql(cql).with_id(id);
         let sending = async {
             let (node, frame) = sender.send(&request, to).await?;
             self.finish(&node, frame, None).await
@@ -127,7 +127,7 @@ impl Session {
         let settings = options.with_defaults(&self.inner.defaults);
         let kind = RequestKind::new(statement.is_read(), settings.idempotent);
         let id = self.id_source.attach(|| statement.is_deduplicated())?;
-        let mut sender = Sender::new(self, settings.timeout_ms, kind).with_id(id);
+        let mut sender = Sender::new(self, settings.timeout_ms, kind).with_cql(statement.cql()).with_id(id);
         let span = span("EXECUTE", Some(statement.cql()), &settings);
         let result = self.send_prepared(&mut sender, statement, values, &settings).instrument(span).await;
         sender.conclude(result)

@@ -44,6 +44,9 @@
 //! | [`DriverError::OutcomeUnknown`] | An attempt may have taken effect, and no retry has found out whether it did. |
 //! | `Unavailable`, `Overloaded`, `Invalid`, [`DriverError::NoHostAvailable`] | Nothing was written. |
 //!
+//! Cassandra can answer `Unavailable` or `Overloaded` after it has applied a part of a write. So from a server other than Starling, these errors
+//! become `OutcomeUnknown` for a batch and for a write with IN or IF. For an UPDATE, `Overloaded` does too.
+//!
 //! A counter update with an id needs a quorum of all replicas, whatever its consistency level.
 //! [`Session::without_request_ids`] turns ids off, and [`Session::with_request_id`] sets one by hand. The driver does not
 //! recognise a counter update whose amount is a function call, unless it is in a counter batch.

@@ -99,13 +99,20 @@ pub(crate) struct Sender<'a> {
     may_have_run: Option<SocketAddr>,
     /// Present while the request carries a request id. Boxed, to keep the futures of other requests small.
     retries: Option<Box<Retries>>,
+    /// The statement's text; `None` for a batch.
+    cql: Option<&'a str>,
 }
 
 impl<'a> Sender<'a> {
     pub fn new(session: &'a Session, timeout_ms: u64, kind: RequestKind) -> Sender<'a> {
         let (inner, is_traced, began) = (&*session.inner, session.is_traced, Instant::now());
         let deadline = began + Duration::from_millis(timeout_ms);
-        Sender { inner, kind, is_traced, began, deadline, timeout_ms, may_have_run: None, retries: None }
+        Sender { inner, kind, is_traced, began, deadline, timeout_ms, may_have_run: None, retries: None, cql: None }
+    }
+
+    /// Marks the request as a single statement.
+    pub fn with_cql(self, cql: &'a str) -> Sender<'a> {
+        Sender { cql: Some(cql), ..self }
     }
 
     /// Gives the request an id, with which it is retried until its outcome is known.
@@ -168,9 +175,15 @@ impl<'a> Sender<'a> {
             let mut decision = RetryDecision::NextNode;
             match attempt {
                 Attempt::Answered(node, frame) => {
-                    decision = self.ask_policy(host.address, &frame.response, retries);
+                    let may_be_partial = self.may_be_partial(&node, &frame.response);
+                    decision = self.ask_policy(host.address, &frame.response, may_be_partial, retries);
                     match frame.response {
                         Response::Error(error) if decision != RetryDecision::Stop => retried = Some(error),
+                        Response::Error(error) if may_be_partial => {
+                            let reason =
+                                format!("a part of the write may have been applied before this error: {error}");
+                            return Err(DriverError::OutcomeUnknown { host: host.address, reason });
+                        }
                         _ => return Ok((node, frame)),
                     }
                     retries += 1;
@@ -199,14 +212,36 @@ impl<'a> Sender<'a> {
         })
     }
 
+    /// Whether the answer is a refusal that can follow a part of the write. Starling refuses before it writes. Cassandra checks
+    /// each partition of a batch or an IN, and each phase of a conditional write, only when it gets there. It can also find itself
+    /// overloaded after it has added to a counter.
+    fn may_be_partial(&self, node: &NodeConnection, response: &Response) -> bool {
+        let steps: &[&str] = match response {
+            Response::Error(CqlError::Unavailable { .. }) => &["begin", "in", "if"],
+            Response::Error(CqlError::Overloaded(_)) => &["begin", "in", "if", "update"],
+            _ => return false,
+        };
+        let has_steps = |cql: &str| {
+            let mut words = cql.split(|letter: char| !letter.is_alphanumeric() && letter != '_');
+            words.any(|word| steps.iter().any(|step| word.eq_ignore_ascii_case(step)))
+        };
+        self.kind != RequestKind::Read && !node.connection.is_to_starling() && self.cql.is_none_or(has_steps)
+    }
+
     /// Asks the retry policy about an answer, if that is an error after which a retry is safe.
-    fn ask_policy(&mut self, host: SocketAddr, response: &Response, retries: u32) -> RetryDecision {
+    fn ask_policy(
+        &mut self,
+        host: SocketAddr,
+        response: &Response,
+        may_be_partial: bool,
+        retries: u32,
+    ) -> RetryDecision {
         let (Response::Error(error), Some(policy)) = (response, &self.inner.connection_settings.tuning.retry_policy)
         else {
             return RetryDecision::Stop;
         };
-        let is_unknown = leaves_outcome_unknown(error);
-        let is_refusal = matches!(error, CqlError::Unavailable { .. } | CqlError::Overloaded(_));
+        let is_unknown = may_be_partial || leaves_outcome_unknown(error);
+        let is_refusal = !may_be_partial && matches!(error, CqlError::Unavailable { .. } | CqlError::Overloaded(_));
         if !(is_refusal || is_unknown && self.kind != RequestKind::Write) || retries >= POLICY_RETRIES_MAX {
             return RetryDecision::Stop;
         }

@@ -27,7 +27,7 @@ pub enum RetryDecision {
 /// A closure is a policy too.
 ///
 /// A policy cannot make the driver execute a write twice by accident. It is asked only after `Unavailable` and `Overloaded`,
-/// which mean that nothing was written, and after timeouts and failures of reads and of idempotent writes. A request is
+/// if they mean that nothing was written, and after timeouts and failures of reads and of idempotent writes. A request is
 /// retried at most 10 times, and within its time limit. Requests with a [request id](crate::RequestId) have their own retries.
 ///
 /// ```

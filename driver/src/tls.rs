@@ -11,7 +11,9 @@ use tokio_rustls::rustls::client::WebPkiServerVerifier;
 use tokio_rustls::rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use tokio_rustls::rustls::pki_types::pem::PemObject;
 use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
-use tokio_rustls::rustls::{self, ClientConfig, DigitallySignedStruct, RootCertStore, SignatureScheme, crypto};
+use tokio_rustls::rustls::{
+    self, CertificateError, ClientConfig, DigitallySignedStruct, RootCertStore, SignatureScheme, crypto,
+};
 
 use crate::error::DriverError;
 use crate::options::ContactPoint;
@@ -23,6 +25,7 @@ pub struct TlsOptions {
     config: Arc<ClientConfig>,
     verifier: Arc<WebPkiServerVerifier>,
     server_name: Option<ServerName<'static>>,
+    checks_name: bool,
 }
 
 impl fmt::Debug for TlsOptions {
@@ -58,6 +61,12 @@ impl TlsOptions {
         Ok(TlsOptions { server_name: Some(server_name), ..self })
     }
 
+    /// Accepts every certificate that the certificate authority has signed, whatever its names. That is for certificates without a
+    /// subjectAltName, such as keytool's. Anybody with a certificate of that authority can then pose as a node.
+    pub fn any_name(self) -> Self {
+        TlsOptions { checks_name: false, ..self }.with_names(Vec::new())
+    }
+
     fn with_roots(authority: &Path, identity: Option<(&Path, &Path)>) -> Result<Self, DriverError> {
         let mut roots = RootCertStore::empty();
         for certificate in certificates(authority)? {
@@ -79,7 +88,7 @@ impl TlsOptions {
             }
             None => builder.with_no_client_auth(),
         };
-        Ok(TlsOptions { config: Arc::new(config), verifier, server_name: None })
+        Ok(TlsOptions { config: Arc::new(config), verifier, server_name: None, checks_name: true })
     }
 
     /// Also accepts certificates for the host names of these contact points, unless [`TlsOptions::server_name`] is set.
@@ -90,8 +99,12 @@ impl TlsOptions {
         if self.server_name.is_some() || names.is_empty() {
             return self.clone();
         }
+        self.with_names(names)
+    }
+
+    fn with_names(&self, names: Vec<ServerName<'static>>) -> TlsOptions {
         let mut config = ClientConfig::clone(&self.config);
-        let verifier = NamesOrAddress { verifier: self.verifier.clone(), names };
+        let verifier = NamesOrAddress { verifier: self.verifier.clone(), names, checks_name: self.checks_name };
         config.dangerous().set_certificate_verifier(Arc::new(verifier));
         TlsOptions { config: Arc::new(config), ..self.clone() }
     }
@@ -133,6 +146,7 @@ impl TlsOptions {
 struct NamesOrAddress {
     verifier: Arc<WebPkiServerVerifier>,
     names: Vec<ServerName<'static>>,
+    checks_name: bool,
 }
 
 impl ServerCertVerifier for NamesOrAddress {
@@ -145,7 +159,13 @@ impl ServerCertVerifier for NamesOrAddress {
         now: UnixTime,
     ) -> Result<ServerCertVerified, rustls::Error> {
         let verify = |name: &ServerName<'_>| {
-            self.verifier.verify_server_cert(end_entity, intermediates, name, ocsp_response, now)
+            match self.verifier.verify_server_cert(end_entity, intermediates, name, ocsp_response, now) {
+                // rustls checks the name last, after the chain and the dates.
+                Err(rustls::Error::InvalidCertificate(
+                    CertificateError::NotValidForName | CertificateError::NotValidForNameContext { .. },
+                )) if !self.checks_name => Ok(ServerCertVerified::assertion()),
+                verified => verified,
+            }
         };
         let mut first_error = None;
         for name in &self.names {

@@ -213,6 +213,11 @@ impl Connection {
         self.agreement.takes_request_ids
     }
 
+    /// Whether the server has announced an extension of Starling.
+    pub fn is_to_starling(&self) -> bool {
+        self.agreement.takes_stamps || self.agreement.takes_request_ids
+    }
+
     /// The version of the native protocol.
     pub fn version(&self) -> u8 {
         self.channel.framing.version

@@ -5,7 +5,8 @@ use std::time::Duration;
 
 use starling_cql_lite::protocol::WriteType;
 use starling_driver::{
-    ConsistencyLevel, CqlError, DriverError, FailedAttempt, RetryDecision, Session, SessionBuilder, StandardRetries,
+    Batch, BatchKind, ConsistencyLevel, CqlError, DriverError, FailedAttempt, RetryDecision, Session, SessionBuilder,
+    StandardRetries,
 };
 
 use crate::stub::{Action, Stub};
@@ -61,6 +62,25 @@ async fn no_policy_repeats_a_write_that_may_have_been_made_unless_it_is_idempote
     assert!(session.cql("UPDATE", ()).idempotent().run().await.unwrap_err().is_outcome_unknown());
     assert!((0..3).any(|node| stub.asked(node).iter().filter(|text| *text == "QUERY UPDATE").count() == 11));
     assert_eq!(session.metrics().errors, 2);
+}
+
+#[tokio::test]
+async fn only_starling_is_trusted_to_refuse_a_batch_before_it_writes() {
+    let (message, consistency) = (String::new(), ConsistencyLevel::One);
+    let refusal = CqlError::Unavailable { message, consistency, required: 1, alive: 0 };
+    let mut batch = Batch::new(BatchKind::Unlogged);
+    batch.push("UPDATE");
+    let script = move |_: usize, _: &str| Action::Error(refusal.clone());
+    let starling = Stub::start_telling(TOKENS, &[0, 0, 0], script.clone()).await;
+    for (stub, is_starling) in [(starling, true), (Stub::start(TOKENS, script).await, false)] {
+        let session = builder(&stub).retry_policy(StandardRetries).connect().await.unwrap();
+        let errors = [
+            session.batch(&batch, &default()).await.unwrap_err(),
+            session.cql("UPDATE t SET l = l + [1] WHERE k IN (1, 2)", ()).run().await.unwrap_err(),
+        ];
+        assert!(errors.iter().all(|error| error.is_outcome_unknown() != is_starling), "{errors:?}");
+        assert_eq!(session.metrics().retries, if is_starling { 2 } else { 0 });
+    }
 }
 
 #[tokio::test]
