@@ -111,6 +111,13 @@ impl CqlType {
             (T::Map(a, x), T::Map(b, y)) => a.is_same_unfrozen(b) && x.is_same_unfrozen(y),
             (T::Vector(a, n), T::Vector(b, m)) => n == m && a.is_same_unfrozen(b),
             (T::Tuple(a), T::Tuple(b)) => a.len() == b.len() && a.iter().zip(b).all(|(a, b)| a.is_same_unfrozen(b)),
+            (
+                T::Udt { keyspace, name, fields },
+                T::Udt { keyspace: other_keyspace, name: other_name, fields: others },
+            ) => {
+                (keyspace, name, fields.len()) == (other_keyspace, other_name, others.len())
+                    && fields.iter().zip(others).all(|(a, b)| a.0 == b.0 && a.1.is_same_unfrozen(&b.1))
+            }
             (a, b) => a == b,
         }
     }

@@ -1,6 +1,6 @@
 //! Column types: resolves type names, and checks which types a column can have.
 
-use starling_cql_lite::ast::{QualifiedName, TypeName, TypeNameKind};
+use starling_cql_lite::ast::{Identifier, QualifiedName, TypeName, TypeNameKind};
 use starling_cql_lite::protocol::error::CqlError;
 use starling_cql_lite::types::CqlType;
 
@@ -20,7 +20,27 @@ pub fn resolve_type(keyspace: &str, types: &UserTypes, type_name: &TypeName) -> 
 /// User-defined types in the result have no fields yet.
 pub(super) fn normalised(keyspace: &str, types: &UserTypes, type_name: &TypeName) -> Result<CqlType, CqlError> {
     check_names(keyspace, types, type_name)?;
-    resolve(&spelled_out(type_name), false)
+    let mut type_name = TypeName::clone(&spelled_out(type_name));
+    qualify_user_types(keyspace, types, &mut type_name);
+    resolve(&type_name, false)
+}
+
+/// A quoted name such as `"date"` means the keyspace's own type, if there is one. With its keyspace, it cannot be taken for the
+/// built-in type.
+fn qualify_user_types(keyspace: &str, types: &UserTypes, type_name: &mut TypeName) {
+    let qualify = |inner: &mut TypeName| qualify_user_types(keyspace, types, inner);
+    match &mut type_name.kind {
+        TypeNameKind::Named(name) if name.name.quoted && types.get(&name.name.name).is_some() => {
+            name.keyspace = Some(Identifier { name: keyspace.to_owned(), ..name.name.clone() });
+        }
+        TypeNameKind::Named(_) | TypeNameKind::Custom(_) => {}
+        TypeNameKind::Frozen(inner)
+        | TypeNameKind::List(inner)
+        | TypeNameKind::Set(inner)
+        | TypeNameKind::Vector(inner, _) => qualify(inner),
+        TypeNameKind::Map(key, value) => [&mut **key, &mut **value].into_iter().for_each(qualify),
+        TypeNameKind::Tuple(elements) => elements.iter_mut().for_each(qualify),
+    }
 }
 
 fn resolve(type_name: &TypeName, frozen: bool) -> Result<CqlType, CqlError> {
