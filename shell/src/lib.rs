@@ -5,8 +5,10 @@ mod output;
 
 mod arguments;
 mod command;
+mod constraints;
 mod copy;
 mod cqlshrc;
+mod encodings;
 mod error_text;
 mod help;
 mod input;

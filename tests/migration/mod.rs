@@ -1,12 +1,14 @@
-//! `starling migrate`, from another Starling cluster and, in `make soak`, from a real Cassandra node.
+//! `starling migrate`, from another Starling cluster and, in `make soak`, from real Cassandra nodes.
+
+mod cassandra;
+mod checks;
 
 use std::net::Ipv4Addr;
 use std::process::{Command, Output};
 
 use starling_driver::{Batch, BatchKind, QueryOptions, Value};
 
-use crate::applications::installed_for_soak;
-use crate::harness::{Cluster, STREAMING_GUARD, installed, process, program, wait_at_most};
+use crate::harness::{Cluster, STREAMING_GUARD, process, program, wait_at_most};
 use crate::operators::{Client, settings_file};
 
 /// The role and password that Cassandra starts with.
@@ -48,6 +50,11 @@ impl Migration {
                 source.session.batch(&batch, &QueryOptions::default()).await.unwrap();
             }
         });
+        Migration::between(source_address, source, name)
+    }
+
+    /// Starts an empty target for a source.
+    fn between(source_address: Ipv4Addr, source: Client, name: &str) -> Migration {
         let cluster = node_with_logins(name);
         Migration { source_address, source, target: Client::connect(cluster.address(0), SUPERUSER), cluster }
     }
@@ -89,7 +96,7 @@ impl Migration {
         });
     }
 
-    /// Compares what `--verify` does not: write times, TTLs, the schema and the roles.
+    /// Compares the write times, the TTLs, the schema and the roles.
     fn check_details(&self) {
         let times = "writetime(an_int), writetime(a_text), writetime(a_list), writetime(a_set), writetime(a_map), writetime(home)";
         for query in [
@@ -97,6 +104,7 @@ impl Migration {
             "SELECT * FROM shop.visits",
             "SELECT id FROM shop.everything WHERE an_int = 7",
             "SELECT comment FROM system_schema.tables WHERE keyspace_name = 'shop'",
+            "SELECT dcs FROM system_auth.network_permissions WHERE role = 'roles/Shop App'",
             "LIST ALL PERMISSIONS OF 'Shop App'",
         ] {
             assert_eq!(self.target.lines(query), self.source.lines(query), "{query}");
@@ -164,6 +172,9 @@ fn awkward_tables_keep_their_bytes_and_a_refused_row_is_named() {
         "CREATE TABLE shop.pairs (k frozen<tuple<int, int>>, c decimal, v blob, d decimal, PRIMARY KEY (k, c))",
         "INSERT INTO shop.pairs (k, c, d) VALUES ((1), 12.50, 12.50)",
         "INSERT INTO shop.pairs (k, c) VALUES ((1, null), 1)",
+        "CREATE TYPE shop.\"date\" (day int)",
+        "CREATE TABLE shop.dated (k date PRIMARY KEY, open \"date\", closed list<frozen<\"date\">>)",
+        "INSERT INTO shop.dated (k, open, closed) VALUES ('2024-02-01', {day: 1}, [{day: 2}])",
         "CREATE TABLE shop.limited (k int, c text, v int, PRIMARY KEY (k, c))",
         "INSERT INTO shop.limited (k, c, v) VALUES (1, 'large', 500)",
         "INSERT INTO shop.limited (k, c, v) VALUES (1, 'small', 5)",
@@ -185,7 +196,7 @@ fn awkward_tables_keep_their_bytes_and_a_refused_row_is_named() {
     for query in ["SELECT token(k), c, d FROM shop.pairs", "SELECT k, v, writetime(v) FROM shop.compact"] {
         assert_eq!(migration.target.lines(query), migration.source.lines(query), "{query}");
     }
-    migration.run(&["--verify", "shop.pairs", "shop.compact"], 0);
+    migration.run(&["--verify", "shop.pairs", "shop.compact", "shop.dated"], 0);
     let only_list = "id = 4 AND \"Part\" = 'only a list'";
     let position = &migration.target.lines(&format!("SELECT position FROM shop.everything WHERE {only_list}"))[0];
     migration.target.run(&format!("DELETE a_list FROM shop.everything WHERE {only_list} AND position = {position}"));
@@ -210,34 +221,4 @@ fn a_role_that_sees_masked_values_is_refused() {
     let output =
         command.env("STARLING_FROM_PASSWORD", "app secret").env("STARLING_PASSWORD", "cassandra").output().unwrap();
     assert!(String::from_utf8_lossy(&output.stderr).contains("needs the UNMASK permission"), "{output:?}");
-}
-
-#[test]
-fn a_million_rows_come_over_from_cassandra_although_the_tool_is_killed() {
-    const EVENTS: i32 = 1_000_000;
-    let name = "migration";
-    let (Some(jars), Some(python)) =
-        (installed_for_soak(name, "TEST_CASSANDRA"), installed(name, "TEST_CLIENTS_PYTHON"))
-    else {
-        return;
-    };
-    let place = Cluster::new("migration-cassandra");
-    let mut command = Command::new(python);
-    command.args(["-B", "cassandra_node.py"]).arg(jars).arg(place.address(0).to_string());
-    command
-        .current_dir(std::env::var("CARGO_MANIFEST_DIR").unwrap() + "/tests/differential")
-        .env("TMPDIR", place.folder());
-    let mut cassandra = process::start(command, place.folder(), "cassandra");
-    cassandra.wait_until_printed("ready");
-
-    let migration = Migration::from(place.address(0), "migration-million", EVENTS);
-    migration.source.run("CREATE TABLE shop.custom (k int PRIMARY KEY, v 'DynamicCompositeType(a => UTF8Type)')");
-    assert!(migration.run(&["--dry-run"], 0).contains("- table shop.custom: the column v has the custom type"));
-    assert!(migration.run(&[], 2).contains("these tables cannot be copied: shop.custom"));
-    assert!(migration.run(&["--verify"], 2).contains("these tables cannot be compared: shop.custom"));
-    migration.source.run("DROP TABLE shop.custom");
-    migration.interrupt(&[]);
-    assert!(migration.run(&[], 0).contains("Continuing after "));
-    migration.check_details();
-    migration.check_that_one_changed_row_is_found(EVENTS);
 }

@@ -114,7 +114,8 @@ fn an_export_says_what_other_programs_would_misread() {
         "copy-export-notes",
         "CREATE TABLE t (id int PRIMARY KEY, v text); INSERT INTO t (id, v) VALUES (1, 'plain')",
     );
-    assert_eq!(shell.run("COPY t TO STDOUT").stderr, "");
+    let notes = shell.run("COPY t TO STDOUT").stderr;
+    assert!(notes.lines().count() == 1 && notes.contains("not their write times and TTLs"), "{notes}");
     assert!(
         shell.run("INSERT INTO t (id, v) VALUES (1, 'say \"hi\"'); COPY t TO STDOUT").stderr.contains("ESCAPE = '\"'")
     );
@@ -136,4 +137,22 @@ fn rows_that_look_empty_or_like_a_directive_come_back() {
         shell.ok(&format!("INSERT INTO {table} (k, v) VALUES ({row}); COPY {table} TO 't.csv'; TRUNCATE {table}; COPY {table} FROM 't.csv'"));
         assert_eq!(shell.rows(&format!("SELECT * FROM {table}")).len(), 1, "{row}");
     }
+}
+
+#[test]
+fn static_lists_constraints_and_odd_names_come_back_from_an_export() {
+    let shell = Shell::start(
+        "copy-awkward",
+        "CREATE TABLE t (k int, c int, tags list<int> STATIC, \"--\" int CHECK \"--\" > 0, v int NOT NULL, PRIMARY KEY (k, c)); \
+         UPDATE t SET tags = [1, 2] WHERE k IN (1, 2); INSERT INTO t (k, c, v) VALUES (1, 1, 1); \
+         INSERT INTO t (k, c, v) VALUES (1, 2, 2); UPDATE t SET \"--\" = 5 WHERE k = 1 AND c = 2; \
+         CREATE TABLE u (k int PRIMARY KEY, v int, \"ttl(v)\" int)",
+    );
+    let rows = || shell.ok("SELECT * FROM t");
+    let expected = rows();
+    for with in ["", "WITH KEEPTIMES = true"] {
+        shell.ok(&format!("COPY t TO 't.csv' {with}; TRUNCATE t; COPY t FROM 't.csv' {with}"));
+        assert_eq!(rows(), expected, "{with}");
+    }
+    assert!(shell.error("COPY u TO 'u.csv' WITH KEEPTIMES = true").contains("a column has that name"));
 }

@@ -3,6 +3,7 @@
 use starling_driver::{CqlError, CqlType, DriverError, Session};
 
 use super::statement::CopyStatement;
+use crate::constraints::Constraints;
 use crate::error_text::Failure;
 use crate::language::quoted;
 use crate::language::suggest::nearest;
@@ -52,6 +53,8 @@ pub(super) struct Table {
     pub keyspace: String,
     /// The fields whose columns have a mask. It is loaded only for an export.
     pub masked: Vec<String>,
+    /// They are loaded only for an import.
+    pub constraints: Constraints,
     pub fields: Vec<Field>,
     /// Whether the statement lists the columns.
     pub is_listed: bool,
@@ -74,7 +77,11 @@ fn role_of((_, kind, ..): &Definition) -> Role {
 
 /// A name without regard to letter case, spaces and underscores, as people vary it in a header.
 pub(super) fn loosely(name: &str) -> String {
-    name.chars().filter(|c| !c.is_whitespace() && !"_-\"\u{feff}".contains(*c)).flat_map(char::to_lowercase).collect()
+    let letters = name.chars().filter(|c| !c.is_whitespace() && !"_-\"\u{feff}".contains(*c));
+    // A name like `--` must not match an empty field.
+    Some(letters.flat_map(char::to_lowercase).collect())
+        .filter(|letters: &String| !letters.is_empty())
+        .unwrap_or_else(|| name.trim().to_owned())
 }
 
 /// Whether a text can be the name of a field.
@@ -141,6 +148,9 @@ impl Table {
             let Field { name, selector, role, .. } = fields[index].clone();
             for (function, time) in [("writetime", Role::WriteTime(index)), ("ttl", Role::Ttl(index))] {
                 let (name, selector) = (format!("{function}({name})"), format!("{function}({selector})"));
+                if role.is_value() && fields.iter().any(|field| field.name == name) {
+                    return Err(format!("KEEPTIMES needs a field called {name}, but a column has that name").into());
+                }
                 fields.extend(role.is_value().then_some(Field {
                     name,
                     selector,
@@ -153,6 +163,11 @@ impl Table {
         let key = all.iter().filter(|column| role_of(column) == Role::PartitionKey).map(|column| quoted(&column.0));
         let masked = if statement.is_import { Vec::new() } else { masked_columns(session, keyspace, table).await? };
         let mut table = Table {
+            constraints: if statement.is_import {
+                Constraints::read(session, &name).await?
+            } else {
+                Constraints::default()
+            },
             file_stem: format!("import_{keyspace}_{table}"),
             partition_key: key.collect::<Vec<_>>().join(", "),
             keyspace: keyspace.to_owned(),

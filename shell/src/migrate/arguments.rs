@@ -25,7 +25,7 @@ pub struct MigrateCommand {
     /// Only these keyspaces and tables. By default, all keyspaces except the system keyspaces.
     #[arg(value_name = "KEYSPACE[.TABLE]")]
     pub(super) names: Vec<String>,
-    /// Print what would be copied and what cannot be, and change nothing.
+    /// Print what would be copied and what cannot be, and change nothing. The exit code is 1 if the migration could not run.
     #[arg(long, conflicts_with = "verify")]
     pub(super) dry_run: bool,
     /// Copy nothing. Compare the data of both clusters, and name the partitions that differ.
@@ -37,6 +37,10 @@ pub struct MigrateCommand {
     /// Do not copy roles and permissions.
     #[arg(long)]
     pub(super) no_roles: bool,
+    /// Also copy tables with collections or user-defined types that are not frozen from Cassandra 4, which does not show their
+    /// write times and TTLs. Their elements get the lowest write time and the table's default TTL.
+    #[arg(long)]
+    pub(super) allow_collections_without_times: bool,
     /// Create keyspaces with this many replicas in each of the target's datacenters, instead of the source's replication.
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u8).range(1..))]
     pub(super) replication_factor: Option<u8>,
@@ -69,6 +73,10 @@ struct SourceLogin {
     /// The name in the nodes' certificates, if it is neither the given host name nor their address.
     #[arg(long, value_name = "NAME", requires = "from_tls_authority")]
     from_tls_name: Option<String>,
+    /// Accept the nodes' certificates whatever their names, if the certificate authority has signed them. Certificates without a
+    /// subjectAltName, such as keytool's, need this.
+    #[arg(long, requires = "from_tls_authority", conflicts_with = "from_tls_name")]
+    from_tls_any_name: bool,
     /// PEM file with the client's certificate.
     #[arg(long, value_name = "FILE", requires_all = ["from_tls_authority", "from_tls_private_key"])]
     from_tls_certificate: Option<PathBuf>,
@@ -96,14 +104,28 @@ impl MigrateCommand {
             tls_certificate: source.from_tls_certificate,
             tls_private_key: source.from_tls_private_key,
         };
-        self.connect("source", &self.from, &login, SOURCE_PASSWORD_VARIABLE).await
+        let session =
+            self.connect("source", &self.from, &login, source.from_tls_any_name, SOURCE_PASSWORD_VARIABLE).await;
+        session.map_err(|error| match error.contains("not valid for name") {
+            true => format!(
+                "{error}. Use --from-tls-name, or --from-tls-any-name for certificates without a subjectAltName"
+            ),
+            false => error,
+        })
     }
 
     pub(super) async fn connect_to_target(&self) -> Result<Session, String> {
-        self.connect("target", &self.to, &self.target, PASSWORD_VARIABLE).await
+        self.connect("target", &self.to, &self.target, false, PASSWORD_VARIABLE).await
     }
 
-    async fn connect(&self, side: &str, host: &str, login: &LoginArgs, variable: &str) -> Result<Session, String> {
+    async fn connect(
+        &self,
+        side: &str,
+        host: &str,
+        login: &LoginArgs,
+        takes_any_name: bool,
+        variable: &str,
+    ) -> Result<Session, String> {
         let failed = |error| format!("cannot connect to the {side}, {host}: {error}");
         let defaults = QueryOptions::default().consistency(self.consistency).page_size(self.page_size);
         let mut builder = Session::builder([host]).defaults(defaults.timeout_ms(TIMEOUT_MS));
@@ -114,6 +136,7 @@ impl MigrateCommand {
             builder = builder.credentials(role, password.ok_or(format!("set {variable} to the password of {role}"))?);
         }
         let tls: Option<TlsOptions> = login.tls().map_err(failed)?;
+        let tls = tls.map(|tls| if takes_any_name { tls.any_name() } else { tls });
         tls.into_iter().fold(builder, |builder, tls| builder.tls(tls)).connect().await.map_err(failed)
     }
 }

@@ -1,10 +1,17 @@
 //! Splits a row into groups of cells that have the same write time and TTL. One statement can write each group.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use starling_driver::{DriverError, Value};
 
 use super::layout::{Slot, Storage, Stored};
+
+/// The write time of data for which the source shows none, in microseconds. With the lowest one, every write and deletion by the
+/// application wins.
+pub(super) const UNKNOWN_WRITTEN_US: i64 = 1;
+/// The longest TTL that a statement can have: 20 years. The source can show more if its clock is behind that of the write.
+const TTL_MAX_S: i32 = 630_720_000;
 
 /// The write time and the TTL of a cell. A TTL of 0 means none, as in a statement.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -20,9 +27,20 @@ impl Times {
         Ok(Times { written_us: write_time.as_i64().ok_or_else(missing)?, ttl_s })
     }
 
-    /// The values for `USING TIMESTAMP ? AND TTL ?`.
-    pub fn bound(self) -> [Value; 2] {
-        [Value::BigInt(self.written_us), Value::Int(self.ttl_s)]
+    /// Gives these times to a field, or to each element of a collection.
+    pub fn for_each_cell_of(self, value: Value) -> Stored {
+        let repeated = |time: Value| match &value {
+            Value::List(elements) => Value::List(vec![time; elements.len()]),
+            Value::Map(entries) => Value::List(vec![time; entries.len()]),
+            _ => time,
+        };
+        Stored { write_time: repeated(Value::BigInt(self.written_us)), ttl: repeated(Value::Int(self.ttl_s)), value }
+    }
+
+    /// The values for `USING TIMESTAMP ? AND TTL ?`, for a cell that was read so long ago. A slow write must not prolong the TTL.
+    pub fn bound(self, age: Duration) -> [Value; 2] {
+        let left_s = self.ttl_s.saturating_sub(age.as_secs().try_into().unwrap_or(i32::MAX));
+        [Value::BigInt(self.written_us), Value::Int(if self.ttl_s == 0 { 0 } else { left_s.clamp(1, TTL_MAX_S) })]
     }
 }
 
@@ -91,4 +109,10 @@ fn cells_and_elements_are_grouped_by_their_times() {
         (Times { written_us: 20, ttl_s: 0 }, vec![Int(7), List(vec![Int(1), Int(3)])]),
     ];
     assert_eq!(found, expected);
+}
+
+#[test]
+fn the_time_since_the_read_is_taken_from_a_ttl() {
+    let left = |ttl_s: i32| Times { written_us: 1, ttl_s }.bound(Duration::from_secs(20))[1].clone();
+    assert_eq!([0, 5, 60].map(left), [0, 1, 40].map(Value::Int));
 }

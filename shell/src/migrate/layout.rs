@@ -1,13 +1,16 @@
 //! The columns of a table, and how its rows are selected with the write time and TTL of each cell.
 
 use std::fmt;
+use std::time::Instant;
 
 use starling_driver::{CqlError, CqlType, DriverError, Session, Value, WireRow};
 
+use super::cells::{Times, UNKNOWN_WRITTEN_US};
 use super::wire;
+use crate::encodings::has_several_encodings;
 use crate::language::quoted;
 
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, Default, PartialEq)]
 pub(super) struct TableName {
     pub keyspace: String,
     pub table: String,
@@ -67,9 +70,11 @@ pub(super) struct SelectedRow {
     /// The bytes of the partition key, and then of the clustering key.
     pub key: Vec<Value>,
     pub slots: Vec<Stored>,
+    /// When the row was requested. Its TTLs count from then.
+    pub read_at: Instant,
 }
 
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub(super) struct Layout {
     pub name: TableName,
     /// The selectors of the partition key, and then of the clustering key.
@@ -78,11 +83,38 @@ pub(super) struct Layout {
     pub slots: Vec<Slot>,
     /// The type of each column that [`Layout::select`] returns.
     pub types: Vec<CqlType>,
+    /// The columns whose type is user-defined and not frozen.
+    pub user_type_columns: Vec<String>,
+    /// The times that all fields and elements get, if the source does not show theirs.
+    pub assumed_times: Option<Times>,
 }
 
 impl Layout {
     /// The inner error says why the table cannot be copied.
-    pub async fn read(source: &Session, name: TableName) -> Result<Result<Layout, String>, DriverError> {
+    pub async fn read(
+        source: &Session,
+        name: TableName,
+        may_assume_times: bool,
+    ) -> Result<Result<Layout, String>, DriverError> {
+        let mut layout = match Layout::read_columns(source, name).await? {
+            Ok(layout) => layout,
+            refused => return Ok(refused),
+        };
+        let mut refusal = layout.read_types(source).await?.err();
+        if refusal.is_some() && layout.slots.iter().any(|slot| slot.storage != Storage::Cell) {
+            let query =
+                "SELECT default_time_to_live FROM system_schema.tables WHERE keyspace_name = ? AND table_name = ?";
+            let (ttl_s,): (i32,) = source.cql(query, (&layout.name.keyspace, &layout.name.table)).one().await?;
+            layout.assumed_times = Some(Times { written_us: UNKNOWN_WRITTEN_US, ttl_s });
+            let advice = "Cassandra 4 does not show the write times and TTLs in collections and user-defined types that are not frozen. \
+                          --allow-collections-without-times copies the values without them";
+            refusal = layout.read_types(source).await?.err().or((!may_assume_times).then(|| advice.to_owned()));
+        }
+        Ok(refusal.map_or(Ok(layout), Err))
+    }
+
+    /// Returns a layout without its `types`.
+    async fn read_columns(source: &Session, name: TableName) -> Result<Result<Layout, String>, DriverError> {
         let query = "SELECT column_name, kind, position, type FROM system_schema.columns WHERE keyspace_name = ? AND table_name = ?";
         let mut columns: Vec<(String, String, i32, String)> =
             source.cql(query, (&name.keyspace, &name.table)).all().await?;
@@ -93,8 +125,7 @@ impl Layout {
         let has_rows = columns
             .iter()
             .any(|(name, kind, ..)| kind == "clustering" && visible.iter().any(|column| column.name == *name));
-        let mut layout =
-            Layout { name, key: Vec::new(), partition_key_length: 0, slots: Vec::new(), types: Vec::new() };
+        let mut layout = Layout { name, ..Layout::default() };
         for (name, kind, _, type_name) in columns {
             let Some(column) = visible.iter().find(|column| column.name == name) else { continue };
             if type_name.starts_with('\'') {
@@ -105,28 +136,34 @@ impl Layout {
                 layout.key.push(quoted(&name));
             } else {
                 layout.add_slots(
-                    &quoted(&name),
+                    name,
                     &column.cql_type,
                     type_name.starts_with("frozen<"),
                     kind == "static" && has_rows,
                 );
             }
         }
-        Ok(match source.prepare(&layout.select()).await {
-            Ok(select) => {
-                Ok(Layout { types: select.columns().iter().map(|column| column.cql_type.clone()).collect(), ..layout })
-            }
-            Err(DriverError::Server(CqlError::Invalid(message) | CqlError::Syntax(message))) => Err(format!(
-                "the source cannot tell its write times, which for collections needs Cassandra 5.0: {message}"
-            )),
-            Err(error) => return Err(error),
-        })
+        Ok(Ok(layout))
     }
 
-    fn add_slots(&mut self, column: &str, cql_type: &CqlType, is_frozen: bool, is_static: bool) {
+    /// The inner error is the server's reason to refuse the SELECT.
+    async fn read_types(&mut self, session: &Session) -> Result<Result<(), String>, DriverError> {
+        match session.prepare(&self.select()).await {
+            Ok(select) => self.types = select.columns().iter().map(|column| column.cql_type.clone()).collect(),
+            Err(DriverError::Server(CqlError::Invalid(message) | CqlError::Syntax(message))) => {
+                return Ok(Err(format!("its write times cannot be read: {message}")));
+            }
+            Err(error) => return Err(error),
+        }
+        Ok(Ok(()))
+    }
+
+    fn add_slots(&mut self, name: String, cql_type: &CqlType, is_frozen: bool, is_static: bool) {
+        let column = quoted(&name);
         let storage = match cql_type {
             _ if is_frozen => Storage::Cell,
             CqlType::Udt { fields, .. } => {
+                self.user_type_columns.push(name);
                 return self.slots.extend(fields.iter().map(|(field, cql_type)| Slot {
                     selector: format!("{column}.{}", quoted(field)),
                     storage: Storage::Field,
@@ -139,11 +176,23 @@ impl Layout {
             CqlType::Counter => Storage::Counter,
             _ => Storage::Cell,
         };
-        self.slots.push(Slot { selector: column.to_owned(), storage, is_static, cql_type: cql_type.clone() });
+        self.slots.push(Slot { selector: column, storage, is_static, cql_type: cql_type.clone() });
     }
 
     pub fn has_counters(&self) -> bool {
         self.slots.iter().any(|slot| slot.storage == Storage::Counter)
+    }
+
+    /// Whether the target may store a clustering key, an element or a frozen set in other bytes than it gets.
+    pub fn may_be_respelled(&self) -> bool {
+        let has_keys = |slot: &Slot| slot.cql_type.has_sorted_parts();
+        self.key_types()[self.partition_key_length..].iter().any(has_several_encodings)
+            || self.slots.iter().any(has_keys)
+    }
+
+    /// Whether the SELECT statements return the slot's write time and TTL.
+    pub fn shows_times(&self, slot: &Slot) -> bool {
+        slot.storage == Storage::Cell || slot.storage != Storage::Counter && self.assumed_times.is_none()
     }
 
     fn token(&self) -> String {
@@ -151,9 +200,9 @@ impl Layout {
     }
 
     fn select(&self) -> String {
-        let with_times = |Slot { selector, storage, .. }: &Slot| match storage {
-            Storage::Counter => selector.clone(),
-            _ => format!("{selector}, writetime({selector}), ttl({selector})"),
+        let with_times = |slot: &Slot| match self.shows_times(slot) {
+            true => format!("{0}, writetime({0}), ttl({0})", slot.selector),
+            false => slot.selector.clone(),
         };
         let selectors: Vec<String> = self.key.iter().cloned().chain(self.slots.iter().map(with_times)).collect();
         format!("SELECT {}, {} FROM {}", self.token(), selectors.join(", "), self.name.cql())
@@ -180,7 +229,7 @@ impl Layout {
     }
 
     /// Splits a row of one of the SELECT statements. Keys, cells and elements keep their bytes.
-    pub fn decode(&self, row: &WireRow) -> Result<SelectedRow, DriverError> {
+    pub fn decode(&self, row: &WireRow, read_at: Instant) -> Result<SelectedRow, DriverError> {
         let mut cells = self.types.iter().zip(row);
         let mut next = |kept_as: Option<&CqlType>| -> Result<Value, DriverError> {
             let (cql_type, cell) =
@@ -201,9 +250,13 @@ impl Layout {
                 Storage::Cell | Storage::Field => CqlType::Blob,
                 Storage::Elements | Storage::List => wire::elements_type(&slot.cql_type),
             };
-            Ok(Stored { value: next(Some(&kept_as))?, write_time: next(None)?, ttl: next(None)? })
+            let value = next(Some(&kept_as))?;
+            Ok(match self.assumed_times.filter(|_| !self.shows_times(slot)) {
+                Some(times) => times.for_each_cell_of(value),
+                None => Stored { value, write_time: next(None)?, ttl: next(None)? },
+            })
         };
-        Ok(SelectedRow { token, key, slots: self.slots.iter().map(stored).collect::<Result<_, _>>()? })
+        Ok(SelectedRow { token, key, slots: self.slots.iter().map(stored).collect::<Result<_, _>>()?, read_at })
     }
 
     /// The beginning of a primary key as a WHERE clause. A value that is not valid for its type is shown as a blob.
@@ -218,9 +271,14 @@ impl Layout {
 
     /// Fails unless the target has the table with the same key and column types.
     pub async fn check_target(&self, target: &Session) -> Result<(), String> {
-        let found = Layout::read(target, self.name.clone()).await.map_err(|error| error.to_string());
+        let read = async {
+            let text = |error: DriverError| error.to_string();
+            let columns = Layout::read_columns(target, self.name.clone()).await.map_err(text)??;
+            let mut found = Layout { assumed_times: self.assumed_times, ..columns };
+            found.read_types(target).await.map_err(text)?.map(|()| found)
+        };
         let found =
-            found.flatten().map_err(|reason| format!("cannot use the target's table {}: {reason}", self.name))?;
+            read.await.map_err(|reason: String| format!("cannot use the target's table {}: {reason}", self.name))?;
         let is_same_type = |(ours, theirs): (&CqlType, &CqlType)| ours.is_same_unfrozen(theirs);
         let is_same = found.select() == self.select() && self.types.iter().zip(&found.types).all(is_same_type);
         is_same

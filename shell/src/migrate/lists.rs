@@ -3,7 +3,7 @@
 
 use starling_driver::{DriverError, Value};
 
-use super::cells::{Times, element_times};
+use super::cells::{Times, UNKNOWN_WRITTEN_US, element_times};
 use super::layout::Stored;
 
 /// An element on the target that is this much newer than all elements on the source was written by the application after the source
@@ -30,7 +30,10 @@ pub(super) fn changes(source: &Stored, target: Option<&Stored>) -> Result<Change
     let Some(newest_wanted) = newest(&wanted).filter(|_| values(&wanted) != values(&present)) else {
         return Ok(Changes::default());
     };
-    present.retain(|(times, _)| times.written_us <= newest_wanted.saturating_add(NEWER_US));
+    // Without the source's write times, an element that the application has appended to both lists would count as newer.
+    if newest_wanted != UNKNOWN_WRITTEN_US {
+        present.retain(|(times, _)| times.written_us <= newest_wanted.saturating_add(NEWER_US));
+    }
     let mut deleted_at_us = None;
     if values(&wanted).ends_with(&values(&present)) {
         wanted.truncate(wanted.len() - present.len());
@@ -71,6 +74,12 @@ mod tests {
         assert_eq!(prepended(&[(3, 20)]), [run(10, &[1, 2])]);
         assert_eq!(prepended(&[(1, 10), (2, 10), (3, 20)]), []);
         assert_eq!(prepended(&[(1, 10), (2, 10), (3, 20), (4, 9_000)]), [], "the application has appended meanwhile");
+    }
+
+    #[test]
+    fn a_list_without_write_times_does_not_repeat_the_elements_that_the_application_has_appended() {
+        let source = list(&[(1, UNKNOWN_WRITTEN_US), (2, UNKNOWN_WRITTEN_US)]);
+        assert_eq!(changes(&source, Some(&list(&[(2, 9_000)]))).unwrap().prepended, [run(UNKNOWN_WRITTEN_US, &[1])]);
     }
 
     #[test]

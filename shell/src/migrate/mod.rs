@@ -1,15 +1,18 @@
 //! `starling migrate`: copies schema, roles and data from one cluster to another over CQL. docs/manual/migration.md describes it.
 //!
-//! The [`plan`] and the [`roles`] are read and printed before anything is changed. The [`copy`] keeps each cell's write time, so
+//! The [`plan`] and the [`roles`] are read, checked by the target and printed before anything is changed. The [`copy`] keeps each cell's write time, so
 //! it never overwrites what the application has written to the target since. [`verify`] compares both clusters.
 
 mod arguments;
 mod cells;
 mod copy;
 mod counters;
+mod described;
+mod equality;
 mod layout;
 mod lists;
 mod masks;
+mod objects;
 mod plan;
 mod ranges;
 mod roles;
@@ -32,7 +35,7 @@ struct Clusters {
 }
 
 /// Runs the migration and returns the exit code: 0 if it is complete or `--verify` finds no difference, 1 if the target has
-/// refused rows or `--verify` finds differences, 2 after any other failure.
+/// refused rows, `--verify` finds differences or `--dry-run` finds an obstacle, 2 after any other failure.
 pub fn migrate(command: &MigrateCommand) -> i32 {
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build().map_err(|error| error.to_string());
     match runtime.and_then(|runtime| runtime.block_on(run(command))) {
@@ -45,7 +48,7 @@ pub fn migrate(command: &MigrateCommand) -> i32 {
     }
 }
 
-/// Returns false if the target has refused rows, or if the clusters were compared and differ.
+/// Returns false for the exit code 1.
 async fn run(command: &MigrateCommand) -> Result<bool, String> {
     let clusters = Clusters { source: command.connect_to_source().await?, target: command.connect_to_target().await? };
     let hosts = |session: &Session| session.cluster().members().iter().map(|member| member.host_id).collect::<Vec<_>>();
@@ -57,16 +60,22 @@ async fn run(command: &MigrateCommand) -> Result<bool, String> {
         plan.require_all_tables("compared")?;
         return verify::run(&clusters, &plan.tables, command.parallel.into()).await;
     }
-    let roles =
-        if command.no_roles { roles::Roles::default() } else { roles::read(&clusters.source, &mut plan).await? };
-    plan.print(roles.count);
+    if !command.no_roles {
+        roles::read(&clusters.source, &mut plan).await?;
+    }
+    let checked = plan.check(&clusters.target, !command.schema_only).await;
+    checked.map_err(|error| format!("the target cannot check the schema: {error}"))?;
+    let can_run = plan.print();
     if command.dry_run {
-        return Ok(true);
+        return Ok(can_run);
     }
     plan.require_all_tables("copied")?;
-    plan.create_schema(&clusters.target).await?;
-    roles.create(&clusters.target).await?;
-    say!("The schema{} in place.", if roles.count > 0 { " and the roles are" } else { " is" });
+    if !can_run {
+        return Err("nothing was changed, for the reasons above".to_owned());
+    }
+    objects::create(&clusters.target, &plan.missing()).await?;
+    let has_roles = plan.objects.iter().any(|object| object.id.0 == objects::Kind::Role);
+    say!("The schema{} in place.", if has_roles { " and the roles are" } else { " is" });
     Ok(command.schema_only || copy::run(&clusters, &plan.tables, command).await?)
 }
 

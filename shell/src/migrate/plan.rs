@@ -1,34 +1,33 @@
 //! What a migration copies of the source's schema, and what it cannot copy.
 
+use std::collections::HashSet;
+
 use starling_driver::{DriverError, Session};
 
+use super::described::{self, UserTypes};
 use super::layout::{Layout, TableName};
-use super::{MigrateCommand, counted, masks, persevere, printable};
+use super::objects::{self, Id, Kind, Object};
+use super::{MigrateCommand, counted, masks, printable};
+use crate::constraints::Constraints;
 use crate::language::quoted;
 
 /// The classes of custom indexes that Starling has, by the last part of their name in lower case.
 const INDEX_CLASSES: [&str; 3] = ["sai", "storageattachedindex", "sasiindex"];
-/// The beginnings of the statements that DESCRIBE returns, after which IF NOT EXISTS can follow.
-const CREATIONS: [&str; 5] =
-    ["CREATE KEYSPACE ", "CREATE TYPE ", "CREATE TABLE ", "CREATE INDEX ", "CREATE CUSTOM INDEX "];
 
 #[derive(Default)]
 pub(super) struct Plan {
     pub keyspaces: Vec<String>,
     pub tables: Vec<Layout>,
     /// In the order in which they can be created.
-    objects: Vec<Object>,
+    pub objects: Vec<Object>,
     /// One line for each thing that is not copied, with the reason.
     pub left_out: Vec<String>,
     /// The tables among those things.
     refused_tables: Vec<String>,
-}
-
-/// A keyspace, type, table or index.
-struct Object {
-    kind: String,
-    name: String,
-    statement: String,
+    /// One line for each other thing that would stop the migration.
+    obstacles: Vec<String>,
+    /// The objects that the target has already.
+    existing: HashSet<Id>,
 }
 
 /// `system` and the keyspaces that start with `system_` belong to the cluster itself.
@@ -78,40 +77,62 @@ impl Plan {
         let is_whole = command.names.is_empty() || command.names.iter().any(|name| name == keyspace);
         let query = "SELECT index_name, table_name FROM system_schema.indexes WHERE keyspace_name = ?";
         let indexes: Vec<(String, String)> = source.cql(query, (keyspace,)).all().await?;
+        let query = "SELECT type_name FROM system_schema.types WHERE keyspace_name = ?";
+        let types: Vec<String> = source.cql(query, (keyspace,)).all().await?.into_iter().map(|(name,)| name).collect();
         let mut described =
             source.query_pages(&format!("DESCRIBE KEYSPACE {}", quoted(keyspace)), &[], &Default::default());
+        // The keyspace, and its types so far.
+        let mut needs: Vec<Id> = Vec::new();
         while let Some(row) = described.next_row().await? {
-            let (kind, name): (String, String) = (row.get("type")?, row.get("name")?);
-            let name = name.strip_prefix('"').and_then(|name| name.strip_suffix('"')).unwrap_or(&name).to_owned();
-            let full_name = if kind == "keyspace" { name.clone() } else { format!("{keyspace}.{name}") };
-            let mut statement = if_not_exists(&row.get::<String>("create_statement")?);
-            let is_copied = |table: &str| self.tables.iter().any(|copied| copied.name.is(keyspace, table));
-            let refusal = match kind.as_str() {
+            let (kind, name): (String, String) = (row.get("type")?, described::unquoted(&row.get::<String>("name")?));
+            let (full_name, text) = (format!("{keyspace}.{name}"), row.get::<String>("create_statement")?);
+            let object = |kind: Kind, needs: &[Id]| {
+                let statement = described::runnable(&text, UserTypes { names: &types, columns: &[] });
+                Object { id: (kind, full_name.clone()), statement, needs: needs.to_vec() }
+            };
+            let found = match kind.as_str() {
                 "keyspace" => {
-                    statement = command.replication_factor.map_or(statement, |factor| replicated(keyspace, factor));
-                    None
+                    let statement = command.replication_factor.map(|factor| objects::replicated(keyspace, factor));
+                    let statement = statement.unwrap_or_else(|| described::runnable(&text, UserTypes::default()));
+                    Ok(Object { id: (Kind::Keyspace, name), statement, needs: Vec::new() })
                 }
-                "type" => None,
+                "type" => Ok(object(Kind::Type, &needs)),
                 "table" if !is_whole && !command.names.contains(&full_name) => continue,
                 "table" => {
                     let table = TableName { keyspace: keyspace.to_owned(), table: name };
-                    Layout::read(source, table).await?.map(|layout| self.tables.push(layout)).err()
+                    let read = Layout::read(source, table, command.allow_collections_without_times).await?;
+                    self.refused_tables.extend(read.is_err().then(|| full_name.clone()));
+                    self.tables.extend(read.iter().cloned());
+                    read.map(|layout| table_object(&layout, &text, &types, &needs))
                 }
-                "index" if !indexes.iter().any(|(index, table)| *index == name && is_copied(table)) => continue,
                 "index" => {
-                    foreign_index_class(&statement).map(|class| format!("Starling has no index of the class {class}"))
+                    let is_copied = |table: &str| self.tables.iter().any(|copied| copied.name.is(keyspace, table));
+                    let Some((_, table)) = indexes.iter().find(|(index, table)| *index == name && is_copied(table))
+                    else {
+                        continue;
+                    };
+                    match foreign_index_class(&text) {
+                        Some(class) => Err(format!("Starling has no index of the class {class}")),
+                        None => Ok(object(Kind::Index, &[(Kind::Table, format!("{keyspace}.{table}"))])),
+                    }
                 }
                 "materialized_view" => {
-                    Some("Starling has no materialized views; use an index or a second table".to_owned())
+                    Err("Starling has no materialized views; use an index or a second table".to_owned())
                 }
-                _ => Some("Starling has no user-defined functions".to_owned()),
+                _ => Err("Starling has no user-defined functions".to_owned()),
             };
-            self.refused_tables.extend((refusal.is_some() && kind == "table").then(|| full_name.clone()));
-            match refusal {
-                Some(reason) => self.left_out.push(format!("{} {full_name}: {reason}", kind.replace('_', " "))),
-                None => self.objects.push(Object { kind, name: full_name, statement }),
+            match found {
+                Ok(object) => {
+                    needs.extend(matches!(object.id.0, Kind::Keyspace | Kind::Type).then(|| object.id.clone()));
+                    self.objects.push(object);
+                }
+                Err(reason) => self.left_out.push(format!("{} {full_name}: {reason}", kind.replace('_', " "))),
             }
         }
+        self.add_triggers(source, keyspace).await
+    }
+
+    async fn add_triggers(&mut self, source: &Session, keyspace: &str) -> Result<(), DriverError> {
         let query = "SELECT table_name, trigger_name FROM system_schema.triggers WHERE keyspace_name = ?";
         for (table, trigger) in source.cql(query, (keyspace,)).all::<(String, String)>().await? {
             self.left_out.push(format!("trigger {trigger} on {keyspace}.{table}: Starling has no triggers"));
@@ -120,10 +141,10 @@ impl Plan {
     }
 
     fn masked_tables(&self) -> Vec<&TableName> {
-        let is_masked = |object: &&Object| object.kind == "table" && object.statement.contains(" MASKED WITH ");
+        let is_masked = |object: &&Object| object.id.0 == Kind::Table && object.statement.contains(" MASKED WITH ");
         let masked: Vec<&Object> = self.objects.iter().filter(is_masked).collect();
         let names = self.tables.iter().map(|table| &table.name);
-        names.filter(|name| masked.iter().any(|object| object.name == name.to_string())).collect()
+        names.filter(|name| masked.iter().any(|object| object.id.1 == name.to_string())).collect()
     }
 
     /// Success must mean that all data was copied or compared, so the user has to leave such tables out by name.
@@ -136,52 +157,88 @@ impl Plan {
         }
     }
 
-    pub fn print(&self, roles: u64) {
-        let count = |kind: &str| self.objects.iter().filter(|object| object.kind == kind).count() as u64;
-        let [keyspaces, tables, types] = ["keyspace", "table", "type"].map(|kind| counted(count(kind), kind));
-        let indexes = if count("index") == 1 { "1 index".to_owned() } else { format!("{} indexes", count("index")) };
-        say!("To copy: {keyspaces}, {tables}, {types}, {indexes} and {}.", counted(roles, "role"));
+    /// Finds out which objects the target would refuse. An index that it does not support is left out.
+    pub async fn check(&mut self, target: &Session, copies_rows: bool) -> Result<(), DriverError> {
+        self.existing = objects::existing(target).await?;
+        for table in self.tables.iter().filter(|_| copies_rows) {
+            if self.existing.contains(&(Kind::Table, table.name.to_string())) {
+                self.obstacles.extend(table.check_target(target).await.err());
+            }
+        }
+        let Some(refusals) = objects::check(target, &self.missing()).await? else {
+            say!("The target cannot check statements in advance, so the migration may stop at one of them.");
+            return Ok(());
+        };
+        for refusal in refusals {
+            if refusal.id.0 == Kind::Index && refusal.is_unsupported {
+                self.objects.retain(|object| object.id != refusal.id);
+                self.left_out.push(format!("index {}: {}", refusal.id.1, refusal.message));
+            } else {
+                self.obstacles.push(refusal.line());
+            }
+        }
+        Ok(())
+    }
+
+    /// The objects that the target lacks, and all grants.
+    pub fn missing(&self) -> Vec<&Object> {
+        self.objects.iter().filter(|object| !self.existing.contains(&object.id)).collect()
+    }
+
+    /// Prints the plan. Returns whether it can be carried out.
+    pub fn print(&self) -> bool {
+        let count = |kind: Kind| self.objects.iter().filter(|object| object.id.0 == kind).count() as u64;
+        let nouns = [(Kind::Keyspace, "keyspace"), (Kind::Table, "table"), (Kind::Type, "type"), (Kind::Role, "role")];
+        let [keyspaces, tables, types, roles] = nouns.map(|(kind, noun)| counted(count(kind), noun));
+        let indexes =
+            if count(Kind::Index) == 1 { "1 index".to_owned() } else { format!("{} indexes", count(Kind::Index)) };
+        say!("To copy: {keyspaces}, {tables}, {types}, {indexes} and {roles}.");
         say!("Cannot be copied:");
         self.left_out.iter().for_each(|line| say!("- {}", printable(line)));
         say!("- deletions: a row that the target has, but the source no longer has, stays; --verify finds it");
         say!("- the TTL of a row that has only its primary key: such a row gets the table's default TTL");
         say!("- a primary key that outlives its values: a row whose values all have a TTL vanishes with them");
-        for table in self.tables.iter().filter(|table| table.has_counters()) {
-            say!("- increments to {} that arrive while the counter is being copied; --verify finds them", table.name);
+        if self.tables.iter().any(Layout::may_be_respelled) {
+            say!(
+                "- the spelling of numbers in clustering keys, sets and the keys of maps (12.50 may become 12.5), and unsorted frozen sets"
+            );
         }
-    }
-
-    /// Creates what the target does not have yet.
-    pub async fn create_schema(&self, target: &Session) -> Result<(), String> {
-        let existing: Vec<(String,)> =
-            (target.cql("SELECT keyspace_name FROM system_schema.keyspaces", ()).all().await)
-                .map_err(|error| format!("cannot read the target's schema: {error}"))?;
-        for Object { kind, name, statement } in &self.objects {
-            let is_keyspace = kind == "keyspace";
-            if is_keyspace && existing.iter().any(|(existing,)| existing == name) {
-                continue;
+        for object in self.objects.iter().filter(|object| !Constraints::of(&object.statement).columns.is_empty()) {
+            say!(
+                "- rows of {} that violate its constraints, or have only a key despite NOT NULL: each such row is named",
+                object.id.1
+            );
+        }
+        for table in &self.tables {
+            if table.has_counters() {
+                say!(
+                    "- increments to {} that arrive while the counter is being copied; --verify finds them",
+                    table.name
+                );
             }
-            let advice = if is_keyspace { " Use --replication-factor, or create the keyspace yourself." } else { "" };
-            persevere(|| target.cql(statement.as_str(), ()).run())
-                .await
-                .map_err(|error| format!("the target refuses the {kind} {name}: {error}.{advice}\n{statement}"))?;
+            if table.assumed_times.is_some() {
+                say!(
+                    "- the write times and TTLs in the collections and user-defined types of {} that are not frozen: their elements \
+                     get the write time 1 and the table's default TTL",
+                    table.name
+                );
+            }
         }
-        Ok(())
+        let stops: Vec<String> =
+            self.require_all_tables("copied").err().into_iter().chain(self.obstacles.clone()).collect();
+        if !stops.is_empty() {
+            say!("The migration cannot run:");
+            stops.iter().for_each(|line| say!("- {}", printable(line)));
+        }
+        stops.is_empty()
     }
 }
 
-fn replicated(keyspace: &str, factor: u8) -> String {
-    let replication = format!("{{'class': 'NetworkTopologyStrategy', 'replication_factor': {factor}}}");
-    format!("CREATE KEYSPACE IF NOT EXISTS {} WITH replication = {replication}", quoted(keyspace))
-}
-
-/// Cassandra describes a compact table inside a comment, which is removed here.
-fn if_not_exists(described: &str) -> String {
-    let commented =
-        described.strip_prefix("/*").and_then(|text| text.get(text.find("CREATE TABLE")?..text.rfind("*/")?));
-    let statement = commented.unwrap_or(described);
-    let changed = |start: &&str| Some(format!("{start}IF NOT EXISTS {}", statement.strip_prefix(start)?));
-    CREATIONS.iter().find_map(changed).unwrap_or_else(|| statement.to_owned())
+fn table_object(layout: &Layout, described: &str, types: &[String], needs: &[Id]) -> Object {
+    let statement = described::runnable(described, UserTypes { names: types, columns: &layout.user_type_columns });
+    let has_clustering = layout.key.len() > layout.partition_key_length;
+    let statement = if has_clustering { statement } else { described::without_clustering_order(&statement) };
+    Object { id: (Kind::Table, layout.name.to_string()), statement, needs: needs.to_vec() }
 }
 
 /// The class of a custom index, if Starling does not have it.
@@ -192,10 +249,7 @@ fn foreign_index_class(statement: &str) -> Option<&str> {
 }
 
 #[test]
-fn described_statements_can_run_again() {
-    assert_eq!(if_not_exists("CREATE CUSTOM INDEX i ON t (v);"), "CREATE CUSTOM INDEX IF NOT EXISTS i ON t (v);");
-    let compact = "/*\nWarning: ...\n\nCREATE TABLE k.t (p int PRIMARY KEY) WITH COMPACT STORAGE;\n*/";
-    assert_eq!(if_not_exists(compact), "CREATE TABLE IF NOT EXISTS k.t (p int PRIMARY KEY) WITH COMPACT STORAGE;\n");
+fn only_unknown_index_classes_are_foreign() {
     assert_eq!(foreign_index_class("CREATE CUSTOM INDEX i ON t (v) USING 'SAI';"), None);
     assert_eq!(foreign_index_class("CREATE CUSTOM INDEX i ON t (v) USING 'com.x.Lucene';"), Some("com.x.Lucene"));
 }

@@ -1,5 +1,7 @@
 //! Cuts the ring into token ranges, and reads a range page by page.
 
+use std::time::Instant;
+
 use starling_driver::{Bytes, DriverError, PreparedStatement, QueryOptions, Session, Value};
 
 use super::layout::{Layout, SelectedRow};
@@ -27,8 +29,9 @@ impl Scan<'_> {
     pub async fn page(&self, position: Option<Bytes>) -> Result<(Vec<SelectedRow>, Option<Bytes>), DriverError> {
         let (options, bounds) =
             (QueryOptions { paging_state: position, ..QueryOptions::default() }, self.bounds.map(Value::BigInt));
-        let page = persevere(|| self.session.execute(self.select, &bounds, &options)).await?;
-        let rows = page.wire_rows().iter().map(|row| self.layout.decode(row)).collect::<Result<_, _>>()?;
+        let attempt = || async { Ok((Instant::now(), self.session.execute(self.select, &bounds, &options).await?)) };
+        let (read_at, page) = persevere(attempt).await?;
+        let rows = page.wire_rows().iter().map(|row| self.layout.decode(row, read_at)).collect::<Result<_, _>>()?;
         Ok((rows, page.paging_state().cloned()))
     }
 }

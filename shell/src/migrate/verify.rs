@@ -1,20 +1,16 @@
-//! Compares both clusters by a digest of each partition. The digest covers the values, and which of them have a TTL. It leaves out
-//! write times, which differ if the application writes to both clusters without timestamps of its own.
+//! Compares both clusters row by row, and names the partitions that differ. [`equality`] decides whether two rows are equal.
 
-use std::cmp::Ordering;
 use std::collections::VecDeque;
-use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::Arc;
 use std::time::Duration;
 
-use starling_driver::{Bytes, CqlType, DriverError, PreparedStatement, Value};
+use starling_driver::{Bytes, DriverError, PreparedStatement};
 use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 
-use super::layout::{Layout, SelectedRow, Slot, Storage};
+use super::layout::{Layout, SelectedRow};
 use super::ranges::{RANGES, Scan, bounds};
-use super::wire::{bytes_of, canonical, sorted};
-use super::{Clusters, counted, printable};
+use super::{Clusters, counted, equality, printable};
 use crate::copy::progress_bar;
 
 /// Maximum number of differing partitions in one range that are read again and named. Further ones are only counted.
@@ -33,8 +29,12 @@ pub(super) async fn run(clusters: &Clusters, tables: &[Layout], parallel: usize)
         let count = found.named.len() as u64 + found.unnamed;
         let verdict =
             if count == 0 { "equal".to_owned() } else { format!("{} with differences", counted(count, "partition")) };
-        say!("{}: {} on the source, {verdict}", layout.name, counted(found.rows, "row"));
-        (rows, differing) = (rows + found.rows, differing + count);
+        say!("{}: {} on the source, {verdict}", layout.name, counted(found.counts.rows, "row"));
+        if found.counts.with_other_write_times > 0 {
+            let rows = counted(found.counts.with_other_write_times, "row");
+            say!("{}: {rows} with equal values but other write times", layout.name);
+        }
+        (rows, differing) = (rows + found.counts.rows, differing + count);
     }
     match differing {
         0 => say!("The clusters are equal: {} in {}.", counted(rows, "row"), counted(tables.len() as u64, "table")),
@@ -44,8 +44,16 @@ pub(super) async fn run(clusters: &Clusters, tables: &[Layout], parallel: usize)
 }
 
 #[derive(Default)]
-struct Findings {
+struct Counts {
+    /// The rows on the source.
     rows: u64,
+    /// The equal rows whose write times differ. That happens if the application writes to both clusters without timestamps.
+    with_other_write_times: u64,
+}
+
+#[derive(Default)]
+struct Findings {
+    counts: Counts,
     /// A line for each partition that differs.
     named: Vec<String>,
     unnamed: u64,
@@ -73,9 +81,11 @@ async fn compare_table(clusters: &Clusters, layout: &Layout, parallel: usize) ->
     let (mut all, bar) = (Findings::default(), progress_bar(Some(RANGES as u64)));
     while let Some(found) = tasks.join_next().await {
         let found = found.map_err(|error| DriverError::Protocol(format!("a comparison has failed: {error}")))??;
-        (all.rows, all.unnamed) = (all.rows + found.rows, all.unnamed + found.unnamed);
+        all.counts.rows += found.counts.rows;
+        all.counts.with_other_write_times += found.counts.with_other_write_times;
+        all.unnamed += found.unnamed;
         all.named.extend(found.named);
-        bar.set_message(format!("{}: {}", layout.name, counted(all.rows, "row")));
+        bar.set_message(format!("{}: {}", layout.name, counted(all.counts.rows, "row")));
         bar.inc(1);
     }
     bar.finish_and_clear();
@@ -87,7 +97,7 @@ impl Comparer {
     async fn compare_range(self: Arc<Self>, range: usize) -> Result<Findings, DriverError> {
         let (mut found, mut suspects) = (Findings::default(), Vec::new());
         let turn = self.turns.acquire().await;
-        found.rows = self
+        found.counts = self
             .compare(bounds(range), |token, _| match suspects.len() {
                 NAMED_PER_RANGE_MAX => found.unnamed += 1,
                 _ => suspects.push(token),
@@ -104,127 +114,67 @@ impl Comparer {
         Ok(found)
     }
 
-    /// Calls `on_difference` with the token and a description of each partition that differs. Returns the number of source rows.
-    async fn compare(&self, bounds: [i64; 2], mut on_difference: impl FnMut(i64, String)) -> Result<u64, DriverError> {
-        let partitions = |session, select| Partitions::new(Scan { session, select, layout: &self.layout, bounds });
-        let mut sources = partitions(&self.clusters.source, &self.selects[0]);
-        let mut targets = partitions(&self.clusters.target, &self.selects[1]);
-        let (mut source, mut target) = tokio::try_join!(sources.next(), targets.next())?;
+    /// Calls `on_difference` with the token and a description of each partition that differs. Two partitions very rarely share a
+    /// token; they are then compared together.
+    async fn compare(
+        &self,
+        bounds: [i64; 2],
+        mut on_difference: impl FnMut(i64, String),
+    ) -> Result<Counts, DriverError> {
+        let rows = |session, select| Rows::new(Scan { session, select, layout: &self.layout, bounds });
+        let (mut sources, mut targets) =
+            (rows(&self.clusters.source, &self.selects[0]), rows(&self.clusters.target, &self.selects[1]));
+        // The token of the last pair of rows, and the last token that was reported.
+        let (mut counts, mut previous, mut reported) = (Counts::default(), None, None);
         loop {
-            let (order, partition) = match (&source, &target) {
-                (None, None) => return Ok(sources.rows),
-                (Some(ours), Some(theirs)) if ours.token == theirs.token => (Ordering::Equal, ours),
-                (Some(ours), theirs) if theirs.as_ref().is_none_or(|theirs| ours.token < theirs.token) => {
-                    (Ordering::Less, ours)
+            let (source, target) = tokio::try_join!(sources.token(), targets.token())?;
+            let Some(token) = source.into_iter().chain(target).min() else { return Ok(counts) };
+            let (source, target) = (sources.take(token), targets.take(token));
+            counts.rows += u64::from(source.is_some());
+            let is_first = previous.replace(token) != Some(token);
+            let (row, problem) = match (&source, &target) {
+                (Some(source), Some(target)) if equality::are_equal(&self.layout, source, target) => {
+                    counts.with_other_write_times +=
+                        u64::from(!equality::have_same_write_times(&self.layout, source, target));
+                    continue;
                 }
-                (_, Some(theirs)) | (Some(theirs), None) => (Ordering::Greater, theirs),
+                (Some(row), None) if is_first => (row, "is missing on the target"),
+                (None, Some(row)) if is_first => (row, "is only on the target"),
+                (Some(row), _) | (_, Some(row)) => (row, "differs"),
+                (None, None) => continue,
             };
-            let problem = match order {
-                Ordering::Less => Some("is missing on the target"),
-                Ordering::Greater => Some("is only on the target"),
-                Ordering::Equal => {
-                    target.as_ref().filter(|theirs| theirs.digest != partition.digest).map(|_| "differs")
-                }
-            };
-            if let Some(problem) = problem {
-                on_difference(
-                    partition.token,
-                    format!(
-                        "the partition {} {problem}",
-                        self.layout.key_text(&partition.key[..self.layout.partition_key_length])
-                    ),
-                );
-            }
-            if order != Ordering::Greater {
-                source = sources.next().await?;
-            }
-            if order != Ordering::Less {
-                target = targets.next().await?;
+            if reported.replace(token) != Some(token) {
+                let key = self.layout.key_text(&row.key[..self.layout.partition_key_length]);
+                on_difference(token, format!("the partition {key} {problem}"));
             }
         }
     }
 }
 
-/// The rows that have one token. Two partitions very rarely share a token; they are then compared together.
-struct Partition {
-    token: i64,
-    key: Vec<Value>,
-    digest: u64,
-}
-
-/// The partitions of a scan. It holds one page at a time, however large a partition is.
-struct Partitions<'a> {
+/// The rows of a scan. It holds one page at a time, however large a partition is.
+struct Rows<'a> {
     scan: Scan<'a>,
     page: VecDeque<SelectedRow>,
     position: Option<Bytes>,
     has_more: bool,
-    rows: u64,
 }
 
-impl<'a> Partitions<'a> {
+impl<'a> Rows<'a> {
     fn new(scan: Scan<'a>) -> Self {
-        Partitions { scan, page: VecDeque::new(), position: None, has_more: true, rows: 0 }
+        Rows { scan, page: VecDeque::new(), position: None, has_more: true }
     }
 
-    async fn next(&mut self) -> Result<Option<Partition>, DriverError> {
-        let (mut first, mut hasher): (Option<(i64, Vec<Value>)>, _) = (None, DefaultHasher::new());
-        loop {
-            while self.page.is_empty() && self.has_more {
-                let (rows, next) = self.scan.page(self.position.take()).await?;
-                (self.page, self.has_more, self.position) = (rows.into(), next.is_some(), next);
-            }
-            let Some(row) = self.page.pop_front_if(|row| first.as_ref().is_none_or(|(token, _)| *token == row.token))
-            else {
-                return Ok(first.map(|(token, key)| Partition { token, key, digest: hasher.finish() }));
-            };
-            self.rows += 1;
-            hash_row(self.scan.layout, &row, &mut hasher);
-            first.get_or_insert((row.token, row.key));
+    /// The token of the next row.
+    async fn token(&mut self) -> Result<Option<i64>, DriverError> {
+        while self.page.is_empty() && self.has_more {
+            let (rows, next) = self.scan.page(self.position.take()).await?;
+            (self.page, self.has_more, self.position) = (rows.into(), next.is_some(), next);
         }
+        Ok(self.page.front().map(|row| row.token))
     }
-}
 
-/// Hashes the bytes of a row. Only bytes that a right copy can have in another spelling are brought into one form first.
-fn hash_row(layout: &Layout, row: &SelectedRow, hasher: &mut DefaultHasher) {
-    for (index, (value, cql_type)) in row.key.iter().zip(layout.key_types()).enumerate() {
-        hash_bytes(
-            value,
-            |bytes| (index >= layout.partition_key_length).then(|| canonical(cql_type, bytes)).flatten(),
-            hasher,
-        );
+    /// The next row, if it has this token.
+    fn take(&mut self, token: i64) -> Option<SelectedRow> {
+        self.page.pop_front_if(|row| row.token == token)
     }
-    for (Slot { storage, cql_type, .. }, stored) in layout.slots.iter().zip(&row.slots) {
-        expiring(&stored.ttl).hash(hasher);
-        match (storage, cql_type, &stored.value) {
-            (Storage::Counter, _, count) => count.as_i64().hash(hasher),
-            (_, CqlType::List(element), Value::List(items)) => {
-                items.len().hash(hasher);
-                items.iter().for_each(|item| hash_bytes(item, |bytes| sorted(element, bytes), hasher));
-            }
-            (_, CqlType::Set(element), Value::List(items)) => {
-                items.len().hash(hasher);
-                items.iter().for_each(|item| hash_bytes(item, |bytes| canonical(element, bytes), hasher));
-            }
-            (_, CqlType::Map(keys, items), Value::Map(entries)) => {
-                entries.len().hash(hasher);
-                for (key, item) in entries {
-                    hash_bytes(key, |bytes| canonical(keys, bytes), hasher);
-                    hash_bytes(item, |bytes| sorted(items, bytes), hasher);
-                }
-            }
-            (_, _, cell) => hash_bytes(cell, |bytes| sorted(cql_type, bytes), hasher),
-        }
-    }
-}
-
-/// `respell` returns other bytes for the value, if it has some.
-fn hash_bytes(value: &Value, respell: impl Fn(&[u8]) -> Option<Bytes>, hasher: &mut DefaultHasher) {
-    let bytes = bytes_of(value);
-    (*value == Value::Null, respell(bytes).as_deref().unwrap_or(bytes)).hash(hasher);
-}
-
-/// The positions of the cells that have a TTL.
-fn expiring(ttl: &Value) -> Vec<usize> {
-    let ttls = if let Value::List(ttls) = ttl { &ttls[..] } else { std::slice::from_ref(ttl) };
-    (0..ttls.len()).filter(|index| ttls[*index] != Value::Null).collect()
 }

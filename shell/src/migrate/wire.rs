@@ -1,8 +1,8 @@
 //! Values as the bytes that the source has sent. Decoding and encoding them could change them: a tuple that lacks its last field
 //! would get a null there, and so become another key.
 
-use starling_cql_lite::collection::{encode_list, sort_parts};
-use starling_driver::{BigInt, Bytes, CqlType, DriverError, Value};
+use starling_cql_lite::collection::encode_list;
+use starling_driver::{Bytes, CqlType, DriverError, Value};
 
 /// The type that keeps the bytes of each element of a collection that is not frozen. A set becomes a list, which is not sorted again.
 pub(super) fn elements_type(collection: &CqlType) -> CqlType {
@@ -34,41 +34,4 @@ pub(super) fn bound(values: impl IntoIterator<Item = Value>) -> Result<Vec<Value
         }))
     };
     values.into_iter().map(blob).collect()
-}
-
-/// The bytes of a cell with its sets and maps sorted. Cassandra can store them unsorted, and Starling cannot.
-pub(super) fn sorted(cql_type: &CqlType, bytes: &[u8]) -> Option<Bytes> {
-    cql_type.has_sorted_parts().then(|| sort_parts(cql_type, bytes).ok()).flatten()
-}
-
-/// The same bytes for all spellings of a clustering key or of an element of a set, such as `12.5` and `12.50`. They name the same
-/// row or cell, and Starling returns one spelling for all of them.
-pub(super) fn canonical(cql_type: &CqlType, bytes: &[u8]) -> Option<Bytes> {
-    if !matches!(cql_type, CqlType::Decimal | CqlType::Varint | CqlType::Boolean | CqlType::Float | CqlType::Double)
-        && cql_type.is_native()
-    {
-        return None;
-    }
-    let mut value = Value::decode(cql_type, Some(bytes)).ok()?;
-    simplify(&mut value);
-    value.encode(cql_type).ok()?
-}
-
-fn simplify(value: &mut Value) {
-    match value {
-        Value::Decimal(number) if number.unscaled == BigInt::ZERO => number.scale = 0,
-        Value::Decimal(number) => {
-            while &number.unscaled % 10 == BigInt::ZERO && number.scale > i32::MIN {
-                (number.unscaled, number.scale) = (&number.unscaled / 10, number.scale - 1);
-            }
-        }
-        Value::Float(number) if number.is_nan() => *number = f32::NAN,
-        Value::Double(number) if number.is_nan() => *number = f64::NAN,
-        Value::List(items) | Value::Set(items) | Value::Tuple(items) | Value::Vector(items) => {
-            items.iter_mut().for_each(simplify)
-        }
-        Value::Map(entries) => entries.iter_mut().flat_map(|(key, value)| [key, value]).for_each(simplify),
-        Value::Udt(fields) => fields.iter_mut().for_each(|(_, value)| simplify(value)),
-        _ => {}
-    }
 }

@@ -1,14 +1,14 @@
 //! Writes the rows of one table to the target. Writing a row again changes nothing.
 
+use std::time::Instant;
+
 use starling_driver::{Batch, BatchKind, DriverError, PreparedStatement, QueryOptions, Session, Value};
 
 use super::layout::{Layout, SelectedRow, Slot, Storage};
 use super::wire::{bound, bytes_of};
 use super::{Clusters, cells, counters, lists};
+use crate::constraints::Constraints;
 
-/// The write time of a row that has only its primary key, in microseconds. CQL cannot read that time. With the lowest one, every
-/// deletion by the application wins.
-const KEY_ONLY_WRITTEN_US: i64 = 1;
 /// Maximum number of statements in one batch.
 const BATCH_STATEMENTS_MAX: usize = 100;
 /// A batch of several statements has at most this many bytes of values. A partition's part of a batch must fit into one mutation.
@@ -37,6 +37,8 @@ pub(super) struct Writer {
     regular: Level,
     /// Sets the regular columns that have one cell, and makes the row exist; `None` for counters.
     insert: Option<PreparedStatement>,
+    /// Whether the target has a NOT NULL column. An INSERT of some of a row's cells would lack it, so all cells are updated.
+    has_required: bool,
 }
 
 async fn prepare(session: &Session, cql: &str) -> Result<PreparedStatement, DriverError> {
@@ -91,6 +93,7 @@ impl Writer {
         let markers = vec!["?"; columns.len()].join(", ");
         let insert = format!("INSERT INTO {} ({}) VALUES ({markers}) {USING}", layout.name.cql(), columns.join(", "));
         Ok(Writer {
+            has_required: Constraints::read(&clusters.target, &layout.name.cql()).await?.has_required,
             insert: if layout.has_counters() { None } else { Some(prepare(&clusters.target, &insert).await?) },
             statics: Level::prepare(clusters, layout, true).await?,
             regular: Level::prepare(clusters, layout, false).await?,
@@ -141,16 +144,19 @@ impl Writer {
         row: &SelectedRow,
         out: &mut Vec<Statement<'a>>,
     ) -> Result<(), DriverError> {
-        let key = &row.key[..level.key_length];
+        let (key, age) = (&row.key[..level.key_length], row.read_at.elapsed());
         let mut groups =
             cells::groups(level.slots.iter().map(|index| (&self.layout.slots[*index], &row.slots[*index])))?;
-        if let Some(insert) = self.insert.as_ref().filter(|_| std::ptr::eq(level, &self.regular)) {
+        let has_cells =
+            !groups.is_empty() || level.lists.iter().any(|(slot, ..)| row.slots[*slot].value != Value::Null);
+        let is_inserted = std::ptr::eq(level, &self.regular) && !(self.has_required && has_cells);
+        if let Some(insert) = self.insert.as_ref().filter(|_| is_inserted) {
             let places =
                 (0..level.slots.len()).filter(|place| self.layout.slots[level.slots[*place]].storage == Storage::Cell);
             let mut values = key.to_vec();
             if let Some((times, oldest)) = groups.iter_mut().min_by_key(|(times, _)| times.ttl_s != 0) {
                 values.extend(
-                    places.map(|place| std::mem::replace(&mut oldest[place], Value::Unset)).chain(times.bound()),
+                    places.map(|place| std::mem::replace(&mut oldest[place], Value::Unset)).chain(times.bound(age)),
                 );
                 out.push((insert, bound(values)?));
             } else {
@@ -160,7 +166,8 @@ impl Writer {
                     of_lists.extend(cells::element_times(stored, length)?);
                 }
                 let times = of_lists.into_iter().min_by_key(|times| (times.ttl_s != 0, times.written_us));
-                let using = times.map_or([Value::BigInt(KEY_ONLY_WRITTEN_US), Value::Unset], cells::Times::bound);
+                let using =
+                    times.map_or([Value::BigInt(cells::UNKNOWN_WRITTEN_US), Value::Unset], |times| times.bound(age));
                 values.extend(places.map(|_| Value::Unset).chain(using));
                 out.push((insert, bound(values)?));
             }
@@ -168,7 +175,7 @@ impl Writer {
         for (times, values) in
             groups.into_iter().filter(|(_, values)| values.iter().any(|value| *value != Value::Unset))
         {
-            let values = bound(times.bound().into_iter().chain(values).chain(key.iter().cloned()))?;
+            let values = bound(times.bound(age).into_iter().chain(values).chain(key.iter().cloned()))?;
             out.extend(level.update.as_ref().map(|update| (update, values)));
         }
         Ok(())
@@ -181,7 +188,7 @@ impl Writer {
         key: &[Value],
     ) -> Result<Option<SelectedRow>, DriverError> {
         let result = session.execute(select, key, &QueryOptions::default()).await?;
-        result.wire_rows().first().map(|row| self.layout.decode(row)).transpose()
+        result.wire_rows().first().map(|row| self.layout.decode(row, Instant::now())).transpose()
     }
 
     /// These writes are not idempotent. After a failure, the caller starts again, and so reads the target again.
@@ -190,7 +197,7 @@ impl Writer {
             return Ok(());
         }
         let (target, key, options) = (&self.clusters.target, &row.key[..level.key_length], QueryOptions::default());
-        let present = self.read(target, &level.read_target, key).await?;
+        let (present, age) = (self.read(target, &level.read_target, key).await?, row.read_at.elapsed());
         for (slot, delete, prepend) in &level.lists {
             let changes = lists::changes(&row.slots[*slot], present.as_ref().map(|present| &present.slots[*slot]))?;
             if let Some(at_us) = changes.deleted_at_us {
@@ -198,7 +205,11 @@ impl Writer {
             }
             for (times, elements) in changes.prepended {
                 target
-                    .execute(prepend, &bound([&times.bound()[..], &[Value::List(elements)], key].concat())?, &options)
+                    .execute(
+                        prepend,
+                        &bound([&times.bound(age)[..], &[Value::List(elements)], key].concat())?,
+                        &options,
+                    )
                     .await?;
             }
         }

@@ -31,6 +31,7 @@ pub mod partition;
 pub mod prepared;
 pub mod processor;
 pub mod read;
+mod rehearsal;
 pub mod replica;
 mod roles;
 mod schema_change;

@@ -24,6 +24,7 @@ use super::client::{
 use super::coordinator::Coordinator;
 use super::metrics::OperationKind;
 use super::prepared::{self, Entry, PreparedStatements, STATEMENT_BYTES_MAX};
+use super::rehearsal;
 use crate::statistics::SAMPLE_ONE_IN;
 use crate::traces::{Description, Plan, TraceKey, TraceWish};
 
@@ -149,7 +150,13 @@ impl QueryProcessor {
                 self.run(view, call, session, &entry.prepared, parameters)
             }
             ClientRequest::Batch { kind, statements, parameters } => {
-                self.run_batch(view, call, session, kind, statements, &parameters)
+                let Some(texts) = rehearsal::statements_of(&statements) else {
+                    return self.run_batch(view, call, session, kind, statements, &parameters);
+                };
+                call.operation = OperationKind::Describe;
+                let answer = self.rehearse(view, session, &texts)?;
+                call.take().respond(&self.context, answer);
+                Ok(())
             }
         }
     }

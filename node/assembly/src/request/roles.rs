@@ -40,6 +40,17 @@ impl RolesStatement {
     }
 }
 
+/// The request for a change of roles that is only rehearsed, so that no password is hashed.
+pub(super) fn rehearsed_request(
+    view: &View,
+    session: &Session,
+    statement: Arc<Statement>,
+) -> Result<ChangeRequest, CqlError> {
+    let change = RolesStatement { actor: logged_in(view, session)?, keyspace: session.keyspace(), statement };
+    change::plain_password(&change.statement)?;
+    Ok(ChangeRequest::roles("", false, move |metadata: &Metadata| Ok(change.apply(metadata, Some(""))?.roles)))
+}
+
 impl QueryProcessor {
     /// Proposes a change of roles to the log. The client is answered once all live nodes know of it, and learns of those
     /// that do not, if something was taken away.

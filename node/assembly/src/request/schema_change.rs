@@ -27,14 +27,39 @@ impl QueryProcessor {
         session: &Session,
         statement: Arc<Statement>,
     ) -> Result<(), CqlError> {
+        session.with_grants(view, |grants| {
+            check_schema_change(grants, view.schema(), &statement, session.keyspace().as_deref())
+        })?;
+        let (call, effect) = (call.take(), Arc::new(Mutex::new((SchemaEffect::Nothing, Vec::new()))));
+        let request = self.schema_request(view, session, statement, effect.clone());
+        let context = self.context.clone();
+        let listener = move |outcome: Result<Arc<Metadata>, ChangeError>| {
+            let (effect, warnings) = std::mem::replace(&mut *effect.lock(), (SchemaEffect::Nothing, Vec::new()));
+            let response = match (outcome, effect) {
+                (Ok(_), SchemaEffect::Changed(change)) => ClientResponse::SchemaChange(change).with_warnings(warnings),
+                (Ok(_), SchemaEffect::Nothing | SchemaEffect::Truncated { .. }) => {
+                    ClientResponse::Void.with_warnings(warnings)
+                }
+                (Err(error), _) => ClientResponse::Error(refusal(error)),
+            };
+            call.respond(&context, response);
+        };
+        self.log.change(request, Box::new(listener));
+        Ok(())
+    }
+
+    /// The request for the epoch log. `slot` gets the effect and the warnings each time that the change is computed, which happens
+    /// again if other changes come first.
+    pub(super) fn schema_request(
+        &self,
+        view: &View,
+        session: &Session,
+        statement: Arc<Statement>,
+        slot: Arc<Mutex<(SchemaEffect, Vec<String>)>>,
+    ) -> ChangeRequest {
         let keyspace = session.keyspace();
-        session
-            .with_grants(view, |grants| check_schema_change(grants, view.schema(), &statement, keyspace.as_deref()))?;
-        let (actor, is_unrestricted, call) = (session.role(), session.is_unrestricted(), call.take());
+        let (actor, is_unrestricted) = (session.role(), session.is_unrestricted());
         let new_uuid = random_uuid(self.context.platform.random(), self.context.platform.random());
-        // Effect and warnings of the change, as last computed: it is computed again if other changes come first.
-        let effect = Arc::new(Mutex::new((SchemaEffect::Nothing, Vec::new())));
-        let slot = effect.clone();
         let datacenters: BTreeMap<String, usize> =
             view.topology().datacenters().iter().map(|d| (d.name.clone(), d.members.len())).collect();
         let statement = with_time_of_drop(statement, self.context.clock.stamp_now().cast_signed());
@@ -62,22 +87,7 @@ impl QueryProcessor {
         let request = if is_truncation { request.with_all() } else { request };
         let settings = &self.context.config.settings;
         let has_snapshot = may_lose_tables && settings.auto_snapshot;
-        let request =
-            if has_snapshot { request.with_automatic_snapshot(settings.auto_snapshot_ttl.ms) } else { request };
-        let context = self.context.clone();
-        let listener = move |outcome: Result<Arc<Metadata>, ChangeError>| {
-            let (effect, warnings) = std::mem::replace(&mut *effect.lock(), (SchemaEffect::Nothing, Vec::new()));
-            let response = match (outcome, effect) {
-                (Ok(_), SchemaEffect::Changed(change)) => ClientResponse::SchemaChange(change).with_warnings(warnings),
-                (Ok(_), SchemaEffect::Nothing | SchemaEffect::Truncated { .. }) => {
-                    ClientResponse::Void.with_warnings(warnings)
-                }
-                (Err(error), _) => ClientResponse::Error(refusal(error)),
-            };
-            call.respond(&context, response);
-        };
-        self.log.change(request, Box::new(listener));
-        Ok(())
+        if has_snapshot { request.with_automatic_snapshot(settings.auto_snapshot_ttl.ms) } else { request }
     }
 }
 

@@ -2,17 +2,20 @@
 
 use std::io::Write;
 
-use starling_driver::{Column, Value, WireRow};
+use starling_driver::{Bytes, Column, Value, WireRow};
 
 use super::output::Output;
 use super::parquet::ParquetWriter;
 use crate::copy::FileFormat;
 use crate::copy::options::Options;
-use crate::copy::table::{Field, loosely, resembles_header};
+use crate::copy::table::{Field, Role, loosely, resembles_header};
+use crate::encodings::has_usual_encoding;
 use crate::values::{CsvStyle, write_json_object};
 
 const ESCAPES_NOTE: &str = "quotes and backslashes in values are escaped by a backslash, as cqlsh expects. Python, pandas and most \
     other programs misread that; for them, export WITH ESCAPE = '\"'.";
+const KEY_NOTE: &str = "a row has a partition key in an unusual encoding. An import moves it to the partition with the usual \
+    encoding, where it can replace another row. `starling migrate` keeps such keys.";
 const HEADER_NOTE: &str = "the first row looks like a header, so import this file WITH HEADER = false.";
 
 /// cqlsh's dialect, unless the options say otherwise.
@@ -93,6 +96,12 @@ impl<'a> Encoder<'a> {
         for (column, cell) in columns.iter().zip(row) {
             let value = Value::decode_shown(&column.cql_type, cell.as_deref());
             self.values.push(value.map_err(|error| format!("a value of {} cannot be decoded: {error}", column.name))?);
+        }
+        let is_respelled = |((field, value), cell): ((&Field, &Value), &Option<Bytes>)| {
+            field.role == Role::PartitionKey && !has_usual_encoding(&field.cql_type, value, cell.as_deref())
+        };
+        if !self.notes.contains(&KEY_NOTE) && self.fields.iter().zip(&self.values).zip(row).any(is_respelled) {
+            self.notes.push(KEY_NOTE);
         }
         self.rows += 1;
         let members = self.fields.iter().map(|field| field.name.as_str()).zip(&self.values);

@@ -10,12 +10,13 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use serde::{Deserialize, Serialize};
-use starling_driver::{DriverError, PreparedStatement, QueryOptions, QueryResult, Session};
+use starling_driver::{CqlType, DriverError, PreparedStatement, QueryOptions, QueryResult, Session};
 use tokio::sync::{Semaphore, mpsc};
 use tokio::task::JoinSet;
 
 use super::checkpoint::Checkpoint;
 use super::pace::Attempts;
+use super::table::Role;
 use super::{FileFormat, Job, progress_bar, rows_text};
 use crate::cqlshrc::expand_home;
 use crate::error_text::Failure;
@@ -116,14 +117,34 @@ fn format_of(job: &Job, path: Option<&str>) -> Result<FileFormat, String> {
     }
 }
 
-/// Returns the summary to print.
-pub(super) async fn export(job: &Job, path: Option<&str>) -> Result<String, Failure> {
-    let (Job { session, table, options, request }, began) = (job, Instant::now());
-    let format = format_of(job, path)?;
+/// Tells the user what an import of this export will not bring back.
+fn announce_losses(Job { table, options, .. }: &Job) {
     if !table.masked.is_empty() {
         let columns = table.masked.join(", ").replace(char::is_control, "?");
         eprintln!("Warning: unless your role has the UNMASK permission, the export has masked values for {columns}.");
     }
+    if !options.keeps_times {
+        let cure = if table.has_counters() { "" } else { " KEEPTIMES = true keeps the times." };
+        return eprintln!(
+            "Note: an export has the values, but not their write times and TTLs, or unusual encodings.{cure}"
+        );
+    }
+    eprintln!("Note: an import of this export counts the TTLs from its own start, and does not bring back:");
+    eprintln!("  unusual encodings of values, such as a tuple that lacks its last fields");
+    eprintln!("  the TTL of a row that has only its primary key, or a primary key that outlives its values");
+    if table.fields.iter().any(|field| matches!((field.role, &field.cql_type), (Role::WriteTime(_), CqlType::List(_))))
+    {
+        eprintln!(
+            "  the times of single elements: a collection gets the latest write time of its elements. The import rejects a row if \
+             those elements have different TTLs"
+        );
+    }
+}
+
+/// Returns the summary to print.
+pub(super) async fn export(job: &Job, path: Option<&str>) -> Result<String, Failure> {
+    let (Job { session, table, options, request }, began) = (job, Instant::now());
+    let format = format_of(job, path)?;
     let file = path.map(expand_home);
     if file.is_none() && options.file_rows_max.is_some() {
         return Err("MAXOUTPUTSIZE needs a file".into());
@@ -155,6 +176,7 @@ pub(super) async fn export(job: &Job, path: Option<&str>) -> Result<String, Fail
     if !options.resumes {
         checkpoint.remove();
     }
+    announce_losses(job);
     let mut export = Export { job, format, path, files: 0, checkpoint, notes: BTreeSet::new() };
     if let Err(problem) = export.write_all(received, &mut progress).await {
         let state = if path.is_some() { "\nThe export has stopped, and its file is incomplete." } else { "" };

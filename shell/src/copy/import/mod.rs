@@ -5,7 +5,7 @@ pub(super) mod convert;
 mod rejects;
 mod rows;
 mod send;
-mod static_counters;
+mod statics;
 mod writes;
 
 use std::collections::VecDeque;
@@ -72,6 +72,12 @@ pub(super) async fn import<'a>(job: &Job, files: &'a [PathBuf], stdin: Origin<'a
     let Job { table, options, .. } = job;
     if options.ttl.is_some_and(|ttl| ttl > 0) && table.has_counters() {
         return Err("TTL does not work with counters: they cannot expire".into());
+    }
+    if !table.constraints.columns.is_empty() {
+        let columns = table.constraints.columns.join(", ").replace(char::is_control, "?");
+        eprintln!(
+            "Note: the table rejects rows that violate its constraints. A null leaves these columns as they are: {columns}."
+        );
     }
     let writes = Writes::prepare(job).await?;
     let error_file = options.error_file.as_deref().map_or(format!("{}.err", table.file_stem).into(), expand_home);

@@ -134,7 +134,7 @@ impl Shared {
     fn renew_timestamps(&self, writes: &mut [Write]) {
         let mut timestamp_us = now_us(&self.session);
         for write in writes {
-            if let [.., Value::BigInt(old), _] = &mut write.values[..] {
+            if let Some(Value::BigInt(old)) = write.values.get_mut(write.timestamp_index) {
                 timestamp_us = timestamp_us.max(*old) + 1;
                 *old = timestamp_us;
             }

@@ -6,9 +6,11 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use starling_driver::{DriverError, PreparedStatement, Session, Value};
 use starling_ring::Token;
 
-use super::static_counters::StaticCounters;
+use super::statics::Statics;
 use crate::copy::Job;
-use crate::copy::table::{Field, Role, Table};
+use crate::copy::table::{Field, Role};
+
+const USING: &str = "USING TIMESTAMP ? AND TTL ?";
 
 /// Whether a write of unknown outcome may be sent again.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -22,8 +24,9 @@ pub(super) enum Repetition {
 
 pub(super) struct Write {
     pub statement: PreparedStatement,
-    /// Except for counters, the last two are the timestamp and the TTL.
     pub values: Vec<Value>,
+    /// The index of the timestamp among the values. Counters have none.
+    pub timestamp_index: usize,
     /// The index of its record in the chunk.
     pub record: usize,
     /// About its size.
@@ -31,10 +34,11 @@ pub(super) struct Write {
     pub token: Option<Token>,
 }
 
-/// A statement, with the index of the field for each of its first markers.
+/// A statement, with the index of the field for each marker other than the timestamp and the TTL.
 struct Form {
     statement: PreparedStatement,
     fields: Vec<usize>,
+    is_update: bool,
 }
 
 pub(super) struct Writes {
@@ -44,9 +48,10 @@ pub(super) struct Writes {
     /// For a partition that has static values, but no row.
     only_statics: Option<Form>,
     has_counters: bool,
-    static_counters: StaticCounters,
+    statics: Statics,
     keeps_times: bool,
-    skips_nulls: bool,
+    /// The fields whose nulls are not written.
+    without_nulls: Vec<usize>,
     ttl: Value,
     /// Each row gets a later timestamp than the one before, so that the last of several rows with one key wins.
     timestamp_us: i64,
@@ -59,21 +64,28 @@ pub(super) fn now_us(session: &Session) -> i64 {
     Some(session.last_stamp()).filter(|stamp| *stamp > 0).unwrap_or_else(local).cast_signed()
 }
 
-async fn form(session: &Session, table: &Table, is_used: impl Fn(Role) -> bool) -> Result<Form, DriverError> {
+async fn form(Job { session, table, options, .. }: &Job, is_used: impl Fn(Role) -> bool) -> Result<Form, DriverError> {
     let mut fields: Vec<usize> = (0..table.fields.len()).filter(|index| is_used(table.fields[*index].role)).collect();
     let listed = |fields: &[usize], separator: &str, part: fn(&str) -> String| {
         fields.iter().map(|index| part(&table.fields[*index].selector)).collect::<Vec<_>>().join(separator)
     };
-    let cql = if table.has_counters() {
+    // An INSERT of only the static values, or of one of the parts that KEEPTIMES makes, would lack the NOT NULL columns.
+    let is_part =
+        !is_used(Role::Regular) || options.keeps_times && table.fields.iter().any(|field| field.role == Role::Regular);
+    let is_update = table.has_counters() || table.constraints.has_required && is_part;
+    let cql = if is_update {
         fields.sort_by_key(|index| table.fields[*index].role.is_key());
-        let (counters, key) = fields.split_at(fields.partition_point(|index| !table.fields[*index].role.is_key()));
-        let additions = listed(counters, ", ", |name| format!("{name} = {name} + ?"));
-        format!("UPDATE {} SET {additions} WHERE {}", table.name, listed(key, " AND ", |name| format!("{name} = ?")))
+        let (values, key) = fields.split_at(fields.partition_point(|index| !table.fields[*index].role.is_key()));
+        let changes = match table.has_counters() {
+            true => format!("SET {}", listed(values, ", ", |name| format!("{name} = {name} + ?"))),
+            false => format!("{USING} SET {}", listed(values, ", ", |name| format!("{name} = ?"))),
+        };
+        format!("UPDATE {} {changes} WHERE {}", table.name, listed(key, " AND ", |name| format!("{name} = ?")))
     } else {
         let (names, markers) = (listed(&fields, ", ", str::to_owned), listed(&fields, ", ", |_| "?".to_owned()));
-        format!("INSERT INTO {} ({names}) VALUES ({markers}) USING TIMESTAMP ? AND TTL ?", table.name)
+        format!("INSERT INTO {} ({names}) VALUES ({markers}) {USING}", table.name)
     };
-    Ok(Form { statement: session.prepare(&cql).await?, fields })
+    Ok(Form { statement: session.prepare(&cql).await?, fields, is_update })
 }
 
 fn is_absent(value: &Value) -> bool {
@@ -86,10 +98,11 @@ fn numbers(value: &Value) -> Vec<Option<i64>> {
 }
 
 impl Writes {
-    pub async fn prepare(Job { session, table, options, .. }: &Job) -> Result<Writes, DriverError> {
+    pub async fn prepare(job: &Job) -> Result<Writes, DriverError> {
+        let Job { session, table, options, .. } = job;
         let has = |role| table.fields.iter().any(|field| field.role == role);
         let only_statics = match has(Role::Static) {
-            true => Some(form(session, table, |role| matches!(role, Role::PartitionKey | Role::Static)).await?),
+            true => Some(form(job, |role| matches!(role, Role::PartitionKey | Role::Static)).await?),
             false => None,
         };
         let repetition = match table.fields.iter().any(|field| field.is_open_list) {
@@ -97,15 +110,19 @@ impl Writes {
             true => Repetition::WithNewTimestamp,
             false => Repetition::Safe,
         };
+        let skips_nulls = options.skips_nulls || options.keeps_times || table.has_counters();
+        let is_constrained = |field: &Field| table.constraints.columns.contains(&field.name);
         Ok(Writes {
             session: session.clone(),
             fields: table.fields.clone(),
-            whole_row: form(session, table, |role| role.is_key() || role.is_value()).await?,
+            whole_row: form(job, |role| role.is_key() || role.is_value()).await?,
             only_statics,
             has_counters: table.has_counters(),
-            static_counters: StaticCounters::default(),
+            statics: Statics::default(),
             keeps_times: options.keeps_times,
-            skips_nulls: options.skips_nulls || options.keeps_times || table.has_counters(),
+            without_nulls: (0..table.fields.len())
+                .filter(|index| skips_nulls || is_constrained(&table.fields[*index]))
+                .collect(),
             ttl: options.ttl.map_or(Value::Unset, Value::Int),
             timestamp_us: 0,
             repetition,
@@ -135,29 +152,32 @@ impl Writes {
             return Err(format!("{} has no value, but it is in the primary key", field.name));
         }
         if self.has_counters {
-            self.static_counters.subtract_earlier(&self.fields, &mut values)?;
+            self.statics.subtract_earlier(&self.fields, &mut values)?;
         }
-        for value in values.iter_mut().filter(|value| self.skips_nulls && is_absent(value)) {
-            *value = Value::Unset;
+        for index in &self.without_nulls {
+            if values[*index] == Value::Null {
+                values[*index] = Value::Unset;
+            }
         }
+        let groups = self.keeps_times.then(|| self.groups(&values, has_row)).transpose()?;
         let mut push = |is_row: bool, values: Vec<Value>, (timestamp_us, ttl): (i64, Value)| {
             let form = self.only_statics.as_ref().filter(|_| !is_row).unwrap_or(&self.whole_row);
             let mut values = match form.fields.iter().copied().eq(0..values.len()) {
                 true => values,
                 false => form.fields.iter().map(|index| values[*index].clone()).collect(),
             };
-            values.extend([timestamp_us.into(), ttl].into_iter().filter(|_| !self.has_counters));
+            let timestamp_index = if form.is_update { 0 } else { values.len() };
+            if !self.has_counters {
+                values.extend([timestamp_us.into(), ttl]);
+                values.rotate_right(if form.is_update { 2 } else { 0 });
+            }
             let token = form.statement.token(&values);
-            writes.push(Write { statement: form.statement.clone(), values, record, bytes, token });
+            writes.push(Write { statement: form.statement.clone(), values, timestamp_index, record, bytes, token });
         };
-        if !self.keeps_times {
+        let Some(groups) = groups else {
             push(has_row, values, (self.timestamp_us, self.ttl.clone()));
             return Ok(());
-        }
-        let mut groups = self.by_times(&values)?;
-        if has_row && groups.keys().all(|(is_row, ..)| !is_row) {
-            groups.insert((true, self.timestamp_us, self.ttl.as_i64()), Vec::new());
-        }
+        };
         for ((is_row, timestamp_us, ttl), members) in groups {
             let is_written = |index: usize| self.fields[index].role.is_key() || members.contains(&index);
             let values =
@@ -165,6 +185,26 @@ impl Writes {
             push(is_row, values.collect(), (timestamp_us, ttl.map_or(Value::Unset, Value::BigInt)));
         }
         Ok(())
+    }
+
+    /// The writes of a record with KEEPTIMES, each with its fields.
+    fn groups(&mut self, values: &[Value], has_row: bool) -> Result<BTreeMap<Times, Vec<usize>>, String> {
+        let mut groups: BTreeMap<Times, Vec<usize>> = BTreeMap::new();
+        let by_times = self.by_times(values)?;
+        if has_row && by_times.keys().all(|(is_row, ..)| !is_row) {
+            if self.whole_row.is_update {
+                return Err("the row has only its primary key, but the table has a NOT NULL column".to_owned());
+            }
+            groups.insert((true, self.timestamp_us, self.ttl.as_i64()), Vec::new());
+        }
+        for (times, members) in by_times {
+            for index in members {
+                if !self.statics.is_repeated_list(&self.fields, values, index, times.1)? {
+                    groups.entry(times).or_default().push(index);
+                }
+            }
+        }
+        Ok(groups)
     }
 
     /// Groups the fields that have values by whether they are regular columns, their write time, and their TTL. Each group is one
