@@ -22,6 +22,8 @@ LOG_CONFIGURATION = """<configuration>
   </appender>
   <root level="WARN"><appender-ref ref="console"/></root>
 </configuration>"""
+# The settings that Cassandra 4.1 lacks. The first allows expiry after 2038, as Starling does.
+SINCE_5 = {"storage_compatibility_mode": "NONE", "dynamic_data_masking_enabled": True}
 # Cassandra and its libraries use these internal packages of Java 17.
 OPENED_PACKAGES = {
     "java.base/java": "io lang lang.module lang.reflect math nio util util.concurrent util.concurrent.atomic",
@@ -34,14 +36,15 @@ OPENED_PACKAGES = {
 
 
 @contextlib.contextmanager
-def running(jars: Path, address: str, **more_settings: str) -> Iterator[None]:
+def running(jars: Path, address: str, **more_settings: object) -> Iterator[None]:
     """Starts a node that listens only on `address`. Afterwards the node is killed and its data is removed."""
     if _is_listening(address):
         raise RuntimeError(f"another server listens on {address}:{PORT}")
     with tempfile.TemporaryDirectory(prefix="starling-cassandra-") as name:
         directory = Path(name)
         # JSON is YAML.
-        (directory / "cassandra.yaml").write_text(json.dumps(_settings(address) | more_settings))
+        settings = _settings(address) | (SINCE_5 if any(jars.glob("cassandra-all-5.*")) else {}) | more_settings
+        (directory / "cassandra.yaml").write_text(json.dumps(settings))
         (directory / "logback.xml").write_text(LOG_CONFIGURATION)
         (directory / "hosts").write_text(f"{address} localhost {socket.gethostname()}\n")
         with (directory / "log").open("wb") as log:
@@ -70,15 +73,12 @@ def _settings(address: str) -> dict[str, object]:
         "num_tokens": 1,
         "commitlog_sync": "periodic",
         "commitlog_sync_period": "10s",
-        # Allows expiry after 2038, as Starling does.
-        "storage_compatibility_mode": "NONE",
         "auto_snapshot": False,
         "authenticator": "PasswordAuthenticator",
         "authorizer": "CassandraAuthorizer",
         "network_authorizer": "CassandraNetworkAuthorizer",
         # Without caches, a change of roles or permissions takes effect at once.
         **{f"{cache}_validity": "0ms" for cache in ("roles", "permissions", "credentials")},
-        "dynamic_data_masking_enabled": True,
         "sasi_indexes_enabled": True,
         # A busy machine must not turn an answer into a timeout.
         **{f"{kind}request_timeout": "60s" for kind in ("", "read_", "range_", "write_", "counter_write_")},
@@ -131,8 +131,9 @@ def _accepts_login(address: str) -> bool:
 
 
 if __name__ == "__main__":
-    # For other tests: `cassandra_node.py JARS ADDRESS` runs a node until this process is killed.
+    # For other tests: `cassandra_node.py JARS ADDRESS [SETTINGS_AS_JSON]` runs a node until this process is killed.
     # Without the caches, Cassandra would read the roles for each statement of a batch.
-    with running(Path(sys.argv[1]), sys.argv[2], roles_validity="2s", permissions_validity="2s"):
+    given = json.loads(sys.argv[3]) if sys.argv[3:] else {}
+    with running(Path(sys.argv[1]), sys.argv[2], roles_validity="2s", permissions_validity="2s", **given):
         print("ready", flush=True)
         signal.pause()

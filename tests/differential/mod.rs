@@ -1,11 +1,12 @@
 //! Differential testing: generated statements must get the same answers from Starling as from Apache Cassandra 5.0.
-//! README.md beside this file describes the generator and its options.
+//! Generated tables must also come back the same from COPY, migrate, restore and DESCRIBE. README.md beside this file describes the generator and its options.
 
 use std::ffi::OsStr;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use crate::harness::{Cluster, installed, process, skip};
+use crate::applications::installed_for_soak;
+use crate::harness::{Cluster, installed, process, program, skip};
 
 fn python_in_directory(python: &OsStr) -> Command {
     let directory = PathBuf::from(std::env::var_os("CARGO_MANIFEST_DIR").unwrap()).join("tests/differential");
@@ -52,4 +53,34 @@ fn generated_statements_get_the_answers_of_cassandra() {
     command.args(["compare.py", "--starling", &cluster.address(0).to_string()]);
     command.args(["--cassandra", &cluster.address(1).to_string(), "--start-cassandra"]).arg(Path::new(&jars));
     assert!(command.status().unwrap().success(), "the answers differ; the report is above");
+}
+
+/// Runs `round_trip.py` between two new nodes, or from Cassandra if its jars are given.
+fn make_round_trips(name: &str, schemas: u32, jars: Option<&OsStr>) {
+    let Some(python) = installed(name, "TEST_GENERATOR_PYTHON") else { return };
+    let mut clusters = ["source", "target"].map(|side| Cluster::new(&format!("{name}-{side}")));
+    for cluster in &mut clusters[usize::from(jars.is_some())..] {
+        let mut node = cluster.prepare(&[]);
+        node.set_environment("STARLING_AUTO_SNAPSHOT", "false");
+        cluster.add_prepared(node);
+    }
+    let [source, target] = [0, 1].map(|side| clusters[side].address(0).to_string());
+    let mut command = python_in_directory(&python);
+    command.args(["round_trip.py", "--source", &source, "--target", &target, "--schemas", &schemas.to_string()]);
+    command.arg("--binary").arg(program()).env("TMPDIR", clusters[0].folder());
+    if let Some(jars) = jars {
+        command.args(["--from-cassandra", "--start-cassandra"]).arg(jars);
+    }
+    assert!(command.status().unwrap().success(), "a tool has changed data without saying so; the report is above");
+}
+
+#[test]
+fn round_trips_bring_generated_tables_back() {
+    make_round_trips("trips", if std::env::var_os("STARLING_FULL_TESTS").is_some() { 2_000 } else { 30 }, None);
+}
+
+#[test]
+fn generated_tables_are_migrated_from_cassandra() {
+    let Some(jars) = installed_for_soak("trips-cassandra", "TEST_CASSANDRA") else { return };
+    make_round_trips("trips-cassandra", 2_000, Some(&jars));
 }

@@ -23,7 +23,7 @@ TIMEOUT_SECONDS = 120
 VERSION = 5
 HEADER = struct.Struct(">BBhBi")
 STARTUP, QUERY, PREPARE, EXECUTE, BATCH = 0x01, 0x07, 0x09, 0x0A, 0x0D
-AUTHENTICATE, AUTH_RESPONSE = 0x03, 0x0F
+READY, AUTHENTICATE, AUTH_RESPONSE = 0x02, 0x03, 0x0F
 WITH_VALUES, WITH_PAGE_SIZE, WITH_PAGING_STATE, WITH_TIMESTAMP, WITH_NOW = 0x01, 0x04, 0x08, 0x20, 0x100
 SEGMENT_CHECKSUM_BYTES = 4
 # No generated table has this many rows, so a result with more pages never ends.
@@ -32,7 +32,8 @@ PREPARATIONS_MAX = 3
 
 
 class Server:
-    """Runs steps in `keyspace`. `start_time` is the "now" of a scenario's first step, in seconds since 1970."""
+    """Runs steps in `keyspace`. `start_time` is the "now" of a scenario's first step, in seconds since 1970.
+    An empty `role` is for a server without logins."""
 
     def __init__(self, address: str, keyspace: str, start_time: int, role: str = SUPERUSER) -> None:
         self.keyspace = keyspace
@@ -86,6 +87,8 @@ class Server:
         self._socket.sendall(HEADER.pack(VERSION, 0, 0, STARTUP, body.tell()) + body.getvalue())
         *_, opcode, length = HEADER.unpack(self._read(HEADER.size))
         content = self._read(length)
+        if opcode == READY and not role:
+            return
         if opcode != AUTHENTICATE:
             raise ConnectionError(f"{self._address} refuses the connection or asks for no password: {content!r}")
         body = io.BytesIO()

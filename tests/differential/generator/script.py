@@ -52,9 +52,9 @@ class Script:
     def draft(self) -> Draft:
         return Draft(self.random, self.table, is_faulty=self.random.random() < SHARE_OF_FAULTY)
 
-    def fill(self, rows: int = 16) -> None:
+    def fill(self, rows: int = 16, **allowed: object) -> None:
         for _ in range(rows):
-            self.add_write(lambda draft: writes.insert(draft, Manner(self.timestamp), is_full=True))
+            self.add_write(lambda draft: writes.insert(draft, Manner(self.timestamp, **allowed), is_full=True))
         self._setup_length = len(self._steps)
 
     def add_write(self, generate: Callable[[Draft], str]) -> None:
@@ -73,7 +73,7 @@ class Script:
         share_of_writes: float = 0.35,
         share_of_conditions: float = 0.0,
         select: Callable[[Draft], str] = selects.select,
-        **allowed: bool,
+        **allowed: object,
     ) -> None:
         """Adds reads and writes. `allowed` is passed on to `Manner`."""
         for _ in range(count):

@@ -18,10 +18,12 @@ class Column:
     is_static: bool = False
     is_descending: bool = False
     mask: str | None = None
+    constraint: str | None = None
 
     def definition(self) -> str:
         mask = f" MASKED WITH {self.mask}" if self.mask else ""
-        return f"{self.name} {self.type}{' STATIC' * self.is_static}{mask}"
+        check = f" CHECK {self.constraint}" if self.constraint else ""
+        return f"{self.name} {self.type}{' STATIC' * self.is_static}{mask}{check}"
 
 
 @dataclass

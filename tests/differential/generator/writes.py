@@ -21,6 +21,8 @@ class Manner:
     is_conditional: bool = False
     may_delete: bool = True
     may_update: bool = True
+    # The TTLs that end during a scenario, in seconds.
+    short_ttls: tuple[int, ...] = (5, 30, 30, 100)
 
 
 def write(draft: Draft, manner: Manner) -> str:
@@ -124,7 +126,7 @@ def _using(
     has_counters = any(column.type.kind == "counter" for column in draft.table.others)
     options = []
     if draft.chance(chance_of_ttl) and not has_counters or draft.mistake(0.03):
-        legal = [0, 100_000, 630_720_000] + [5, 30, 30, 100] * may_expire
+        legal = [0, 100_000, 630_720_000] + list(manner.short_ttls) * may_expire
         seconds = draft.pick([-1, 630_720_001] if draft.mistake(0.3) else legal)
         options.append(f"TTL {term(seconds, 'i')}")
     if draft.chance(chance_of_timestamp) and not (has_counters or manner.is_conditional) or draft.mistake(0.03):
