@@ -5,7 +5,6 @@ mod output;
 
 mod arguments;
 mod command;
-mod constraints;
 mod copy;
 mod cqlshrc;
 mod encodings;
@@ -17,6 +16,7 @@ mod migrate;
 mod render;
 mod run;
 mod settings;
+mod table_rules;
 mod terminal;
 mod values;
 

@@ -6,6 +6,7 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use anyhow::{Context, Result, bail};
 use clap::Args;
+use clap::builder::NonEmptyStringValueParser;
 use serde_json::Value;
 use starling_node::cluster::snapshots::check_name;
 
@@ -23,7 +24,7 @@ pub struct SnapshotArguments {
     #[arg(value_name = "KEYSPACE[.TABLE]")]
     of: Vec<String>,
     /// Tables with commas between them, in nodetool's syntax.
-    #[arg(long, hide = true, value_delimiter = ',', conflicts_with = "of")]
+    #[arg(long, hide = true, value_delimiter = ',', conflicts_with = "of", value_parser = NonEmptyStringValueParser::new())]
     kt_list: Vec<String>,
     /// A table of the given keyspace, in nodetool's syntax.
     #[arg(long, hide = true, alias = "column-family", requires = "of")]
@@ -207,7 +208,9 @@ pub fn print(answer: &Value) {
         let to = one["to"].as_str().map(|to| format!("{to} ({nodes} nodes)")).unwrap_or_default();
         let expiry = one["expires_at"].as_str().and_then(|at| at.get(..19));
         let to = match expiry.map(|at| at.replace('T', " ")) {
-            Some(at) if one["is_automatic"] == false => format!("{to} (until {at})").trim_start().to_owned(),
+            Some(at) if one["is_automatic"] == false => {
+                format!("{to} (on the nodes until {at})").trim_start().to_owned()
+            }
             Some(at) => format!("(automatic, until {at})"),
             None => to,
         };

@@ -55,6 +55,7 @@ fn a_million_rows_come_over_from_cassandra_although_the_tool_is_killed() {
     assert!(migration.run(&["--verify"], 2).contains("these tables cannot be compared: shop.custom"));
     migration.source.run("DROP TABLE shop.custom");
     add_awkward_tables(&migration);
+    migration.source.run(r#"CREATE TABLE shop.vectors (k int PRIMARY KEY, v vector<"text", 2>)"#);
     let plan = migration.run(&["--dry-run"], 0);
     assert!(plan.contains("- index shop.words: ") && plan.contains("StandardAnalyzer"), "{plan}");
     migration.interrupt(&[]);
@@ -99,7 +100,8 @@ fn cassandra_4_is_copied_over_tls_with_a_certificate_of_keytool() {
     let run = |flags: &[&str], exit_code: i32| migration.run(&[&tls, flags].concat(), exit_code);
     let flag = "--allow-collections-without-times";
     assert!(run(&["--dry-run"], 1).contains(flag));
-    for _ in 0..2 {
+    for element in 0..4 {
+        migration.source.run(&format!("UPDATE shop.bags SET l = l + [{element}] WHERE k = 1"));
         assert!(
             run(&[flag], 0).contains("the write times and TTLs in the collections and user-defined types of shop.bags")
         );

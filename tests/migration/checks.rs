@@ -4,7 +4,7 @@ use std::process::Command;
 
 use super::{Migration, SUPERUSER, node_with_logins};
 use crate::harness::certificates::{Authority, For};
-use crate::harness::{Cluster, program};
+use crate::harness::{Cluster, program, wait_until};
 use crate::operators::{Client, settings_file};
 
 #[test]
@@ -23,24 +23,36 @@ fn a_dry_run_finds_all_that_would_stop_the_migration() {
         &create("shop"),
         &create("crm"),
         "CREATE TABLE shop.t (k int PRIMARY KEY, v int)",
-        "CREATE TABLE crm.t (k int PRIMARY KEY, v int)",
+        "CREATE TABLE crm.t (k int, c int, v int, PRIMARY KEY (k, c))",
+        "CREATE INDEX by_v ON crm.t (v)",
         "CREATE ROLE local WITH LOGIN = true AND PASSWORD = 'local secret' AND ACCESS TO DATACENTERS {'old'}",
         "GRANT SELECT ON shop.t TO local",
     ] {
         migration.source.run(statement);
     }
     migration.target.run(&create("crm"));
-    migration.target.run("CREATE TABLE crm.t (k int PRIMARY KEY, v text)");
+    migration.target.run("CREATE TABLE crm.t (k int, c int, v int STATIC, PRIMARY KEY (k, c))");
+    migration.target.run("CREATE INDEX by_v ON crm.t (c)");
+    let state_file = migration.cluster.folder().join("starling-migrate.resume");
+    std::fs::write(&state_file, r#"["another migration", {}]"#).unwrap();
     for (flags, exit_code) in [(&["--dry-run"][..], 1), (&[], 2)] {
         let printed = migration.run(flags, exit_code);
         let obstacles: Vec<&str> =
             printed.split_once("cannot run:").unwrap().1.lines().filter(|line| line.starts_with("- ")).collect();
-        let expected = ["- the table crm.t has other columns", "- keyspace shop: ", "- role local: "];
+        let expected = [
+            "- index crm.by_v: ",
+            "- the table crm.t has other columns",
+            "- starling-migrate.resume records",
+            "- keyspace shop: ",
+            "- role local: ",
+        ];
         assert!(
-            obstacles.len() == 3 && obstacles.iter().zip(expected).all(|(line, start)| line.starts_with(start)),
+            obstacles.len() == expected.len()
+                && obstacles.iter().zip(expected).all(|(line, start)| line.starts_with(start)),
             "{printed}"
         );
     }
+    std::fs::remove_file(state_file).unwrap();
     migration.target.run("DROP TABLE crm.t");
     migration.run(&["--dry-run", "--replication-factor", "1", "--no-roles"], 0);
     assert!(
@@ -49,6 +61,13 @@ fn a_dry_run_finds_all_that_would_stop_the_migration() {
     assert_eq!(migration.target.lines("LIST ROLES").len(), 1);
     migration.target.run("CREATE ROLE local");
     migration.run(&["--replication-factor", "1"], 0);
+    migration.target.run("CREATE ROLE reader WITH LOGIN = true AND PASSWORD = 'cassandra'");
+    let mut command = Command::new(program());
+    // The last argument is the role on the target.
+    command.args(migration.command(&[]).get_args().take(8)).args(["reader", "--dry-run", "--no-roles"]);
+    let output =
+        command.env("STARLING_FROM_PASSWORD", "cassandra").env("STARLING_PASSWORD", "cassandra").output().unwrap();
+    assert!(String::from_utf8_lossy(&output.stdout).contains("- the table shop.t cannot be written"), "{output:?}");
 }
 
 #[test]
@@ -116,4 +135,17 @@ fn a_login_by_certificate_cannot_copy_masked_values_and_a_nameless_certificate_n
     migration.source.run("GRANT UNMASK ON KEYSPACE shop TO readers");
     assert_eq!(run(trusting), (Some(0), String::new()));
     assert!(migration.target.lines("SELECT card FROM shop.everything").contains(&"1234567812345678".to_owned()));
+}
+
+#[test]
+fn a_row_with_not_null_columns_outlives_its_values_as_on_the_source() {
+    let source = node_with_logins("migration-required-source");
+    let migration = Migration::from(source.address(0), "migration-required", 0);
+    migration
+        .source
+        .run("CREATE TABLE shop.t (k int, c int, s int STATIC NOT NULL, v int NOT NULL, PRIMARY KEY (k, c))");
+    migration.source.run("INSERT INTO shop.t (k, c, s, v) VALUES (1, 1, 1, 1)");
+    migration.run(&["shop.t"], 0);
+    migration.target.run("UPDATE shop.t USING TTL 1 SET v = 2 WHERE k = 1 AND c = 1");
+    wait_until("the value has expired", || migration.target.lines("SELECT c, v FROM shop.t") == ["1 | null"]);
 }

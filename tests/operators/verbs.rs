@@ -76,7 +76,7 @@ fn snapshots_take_the_flags_of_nodetool() {
     assert!(
         admin_text(&cluster, "snapshot -t one --table orders --ttl 1d shop").contains("one of shop.orders is kept")
     );
-    assert!(admin_text(&cluster, "listsnapshots").contains("(until 20"));
+    assert!(admin_text(&cluster, "listsnapshots").contains("(on the nodes until 20"));
     let names = || -> Vec<String> {
         let listed = admin_json(&cluster, "listsnapshots");
         listed["snapshots"].as_array().unwrap().iter().map(|one| one["name"].as_str().unwrap().to_owned()).collect()

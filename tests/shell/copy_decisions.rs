@@ -119,7 +119,7 @@ fn an_export_says_what_other_programs_would_misread() {
     assert!(
         shell.run("INSERT INTO t (id, v) VALUES (1, 'say \"hi\"'); COPY t TO STDOUT").stderr.contains("ESCAPE = '\"'")
     );
-    assert_eq!(shell.run("COPY t TO STDOUT WITH ESCAPE = '\"'").stderr, "");
+    assert_eq!(shell.run("COPY t TO STDOUT WITH ESCAPE = '\"'").stderr, notes);
     assert!(shell.error("COPY t TO 't.xlsx'").contains("SPREADSHEET = true") && !shell.has_file("t.xlsx"));
     assert!(
         shell.run("ALTER TABLE t ALTER v MASKED WITH DEFAULT; COPY t TO STDOUT").stderr.contains("masked values for v")

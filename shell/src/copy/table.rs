@@ -3,10 +3,10 @@
 use starling_driver::{CqlError, CqlType, DriverError, Session};
 
 use super::statement::CopyStatement;
-use crate::constraints::Constraints;
 use crate::error_text::Failure;
 use crate::language::quoted;
 use crate::language::suggest::nearest;
+use crate::table_rules::TableRules;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Role {
@@ -50,11 +50,12 @@ pub(super) struct Table {
     pub file_stem: String,
     /// The selectors of the partition key, with commas.
     pub partition_key: String,
+    /// The names of the clustering columns, in their order.
+    pub clustering: Vec<String>,
     pub keyspace: String,
     /// The fields whose columns have a mask. It is loaded only for an export.
     pub masked: Vec<String>,
-    /// They are loaded only for an import.
-    pub constraints: Constraints,
+    pub rules: TableRules,
     pub fields: Vec<Field>,
     /// Whether the statement lists the columns.
     pub is_listed: bool,
@@ -163,13 +164,14 @@ impl Table {
         let key = all.iter().filter(|column| role_of(column) == Role::PartitionKey).map(|column| quoted(&column.0));
         let masked = if statement.is_import { Vec::new() } else { masked_columns(session, keyspace, table).await? };
         let mut table = Table {
-            constraints: if statement.is_import {
-                Constraints::read(session, &name).await?
-            } else {
-                Constraints::default()
-            },
+            rules: TableRules::read(session, &name).await?,
             file_stem: format!("import_{keyspace}_{table}"),
             partition_key: key.collect::<Vec<_>>().join(", "),
+            clustering: all
+                .iter()
+                .filter(|column| role_of(column) == Role::Clustering)
+                .map(|column| column.0.clone())
+                .collect(),
             keyspace: keyspace.to_owned(),
             masked: masked.into_iter().filter(|name| fields.iter().any(|field| field.name == *name)).collect(),
             is_listed: statement.columns.is_some(),

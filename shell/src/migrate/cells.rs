@@ -10,6 +10,8 @@ use super::layout::{Slot, Storage, Stored};
 /// The write time of data for which the source shows none, in microseconds. With the lowest one, every write and deletion by the
 /// application wins.
 pub(super) const UNKNOWN_WRITTEN_US: i64 = 1;
+/// Two cells may expire this many seconds apart. TTLs are whole seconds, and a write reaches two clusters at different moments.
+pub(super) const EXPIRY_TOLERANCE_S: u32 = 10;
 /// The longest TTL that a statement can have: 20 years. The source can show more if its clock is behind that of the write.
 const TTL_MAX_S: i32 = 630_720_000;
 
@@ -52,12 +54,12 @@ pub(super) fn element_times(stored: &Stored, elements: usize) -> Result<Vec<Time
     (0..elements).map(|index| Times::of(at(&stored.write_time, index), at(&stored.ttl, index))).collect()
 }
 
-/// For each group, oldest first: a value for every slot, which is unset if the slot has no cell in the group. Lists and counters are
-/// left out.
-pub(super) fn groups<'a>(
-    slots: impl ExactSizeIterator<Item = (&'a Slot, &'a Stored)>,
-) -> Result<BTreeMap<Times, Vec<Value>>, DriverError> {
-    let (count, mut groups) = (slots.len(), BTreeMap::<Times, Vec<Value>>::new());
+/// For each group, oldest first: a value for every slot, which is unset if the slot has no cell in the group.
+pub(super) type Groups = BTreeMap<Times, Vec<Value>>;
+
+/// Lists and counters are left out.
+pub(super) fn groups<'a>(slots: impl ExactSizeIterator<Item = (&'a Slot, &'a Stored)>) -> Result<Groups, DriverError> {
+    let (count, mut groups) = (slots.len(), Groups::new());
     let unset = || vec![Value::Unset; count];
     for (index, (slot, stored)) in slots.enumerate() {
         match (slot.storage, &stored.value) {

@@ -64,10 +64,7 @@ pub(super) async fn run(clusters: &Clusters, tables: &[Layout], command: &Migrat
         Checkpoint::new(Some(path.clone()), identity(clusters, tables).await.map_err(|error| error.to_string())?);
     let mut progress: BTreeMap<String, TableProgress> = BTreeMap::new();
     if path.exists() {
-        let other = |_| {
-            format!("{} records another migration. Remove the file, or name another with --state-file", path.display())
-        };
-        progress = checkpoint.load().map_err(other)?;
+        progress = checkpoint.load().map_err(|_| of_other_migration(path))?;
         say!(
             "Continuing after {}, as {} records.",
             counted(progress.values().map(|table| table.rows).sum(), "row"),
@@ -80,8 +77,9 @@ pub(super) async fn run(clusters: &Clusters, tables: &[Layout], command: &Migrat
     for table in tables {
         let outcome = copy_table(clusters, table, command, &mut progress, &mut checkpoint).await;
         checkpoint.save(&progress);
-        let rows =
-            outcome.map_err(|error| format!("{}: {error}\nRun the same command again to continue.", table.name))?;
+        let rows = outcome.map_err(|error| {
+            format!("{}: {error}\nOnce the cause is gone, run the same command again to continue.", table.name)
+        })?;
         say!("{}: {}", table.name, counted(rows, "row"));
     }
     checkpoint.remove();
@@ -96,6 +94,20 @@ pub(super) async fn run(clusters: &Clusters, tables: &[Layout], command: &Migrat
         ),
     }
     Ok(refused == 0)
+}
+
+fn of_other_migration(state_file: &Path) -> String {
+    format!("{} records another migration. Remove the file, or name another with --state-file", state_file.display())
+}
+
+/// Fails if there is a state file that this migration cannot continue from.
+pub(super) async fn check_state_file(clusters: &Clusters, tables: &[Layout], path: &Path) -> Result<(), String> {
+    if !path.exists() {
+        return Ok(());
+    }
+    // A table that the target lacks has no identity.
+    let mut checkpoint = Checkpoint::new(Some(path.to_owned()), identity(clusters, tables).await.unwrap_or_default());
+    checkpoint.load::<BTreeMap<String, TableProgress>>().map(drop).map_err(|_| of_other_migration(path))
 }
 
 fn record_refusal(path: &Path, line: &str) -> Result<(), String> {
@@ -128,7 +140,7 @@ async fn copy_table(
     let (name, parallel) = (layout.name.to_string(), command.parallel.into());
     let (steps, mut taken) = mpsc::channel(parallel);
     let copier = Arc::new(Copier {
-        writer: Writer::prepare(clusters, layout).await?,
+        writer: Writer::prepare(clusters, layout, layout.check_target(&clusters.target).await?).await?,
         select: clusters.source.prepare(&layout.select_range()).await?,
         source: clusters.source.clone(),
         turns: Semaphore::new(parallel),

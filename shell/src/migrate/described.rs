@@ -1,6 +1,8 @@
 //! Turns the statements of Cassandra's DESCRIBE into statements that can run. Cassandra leaves out the quotes of the names `true` and
 //! `false`, and of a user-defined type that has the name of a built-in type.
 
+use crate::table_rules::uncommented;
+
 /// The beginnings of the statements that DESCRIBE returns, after which IF NOT EXISTS can follow.
 const CREATIONS: [&str; 5] =
     ["CREATE KEYSPACE ", "CREATE TYPE ", "CREATE TABLE ", "CREATE INDEX ", "CREATE CUSTOM INDEX "];
@@ -11,15 +13,13 @@ const INDENT: &str = "    ";
 #[derive(Clone, Copy, Default)]
 pub(super) struct UserTypes<'a> {
     pub names: &'a [String],
-    /// The table's columns whose type is user-defined and not frozen.
+    /// The table's columns with a user-defined type that is described without `frozen`.
     pub columns: &'a [String],
 }
 
-/// Adds IF NOT EXISTS and the missing quotes. Cassandra describes a compact table inside a comment, which is removed.
+/// Adds IF NOT EXISTS and the missing quotes.
 pub(super) fn runnable(described: &str, types: UserTypes<'_>) -> String {
-    let commented =
-        described.strip_prefix("/*").and_then(|text| text.get(text.find("CREATE TABLE")?..text.rfind("*/")?));
-    let statement = with_quotes(commented.unwrap_or(described), types);
+    let statement = with_quotes(uncommented(described), types);
     let changed = |start: &&str| Some(format!("{start}IF NOT EXISTS {}", statement.strip_prefix(start)?));
     CREATIONS.iter().find_map(changed).unwrap_or(statement)
 }
@@ -46,7 +46,9 @@ fn with_quotes(statement: &str, types: UserTypes<'_>) -> String {
             _ if token == "true" || token == "false" => true,
             [.., "frozen", "<"] => is_type && after.starts_with('>'),
             ["CREATE", " ", "TYPE", " ", _, "."] => is_type,
-            [INDENT, column, " "] => is_type && types.columns.contains(&unquoted(column)),
+            [INDENT, column, " "] | [INDENT, column, .., "vector", "<"] => {
+                is_type && types.columns.contains(&unquoted(column))
+            }
             _ => false,
         };
         out.extend(if is_name { ["\"", token, "\""] } else { ["", token, ""] });

@@ -2,12 +2,10 @@
 
 use starling_driver::{Bytes, CqlType, Value};
 
+use super::cells::EXPIRY_TOLERANCE_S;
 use super::layout::{Layout, SelectedRow, Slot, Storage};
 use super::wire::bytes_of;
 use crate::encodings::{canonical, sorted};
-
-/// Two cells may expire this many seconds apart. TTLs are whole seconds, and a write reaches two clusters at different moments.
-const EXPIRY_TOLERANCE_S: f64 = 10.0;
 
 /// Returns other bytes that a right copy can have for a value, if there are some.
 type Respell = fn(&CqlType, &[u8]) -> Option<Bytes>;
@@ -62,7 +60,7 @@ fn is_same(cql_type: &CqlType, ours: &Value, theirs: &Value, respell: Respell) -
 fn expire_together(ours: &Value, theirs: &Value, later_s: f64) -> bool {
     match (ours, theirs) {
         (Value::Int(ours), Value::Int(theirs)) => {
-            (f64::from(*theirs) + later_s - f64::from(*ours)).abs() <= EXPIRY_TOLERANCE_S
+            (f64::from(*theirs) + later_s - f64::from(*ours)).abs() <= EXPIRY_TOLERANCE_S.into()
         }
         (Value::List(ours), Value::List(theirs)) => {
             ours.len() == theirs.len()

@@ -83,7 +83,9 @@ pub(super) struct Layout {
     pub slots: Vec<Slot>,
     /// The type of each column that [`Layout::select`] returns.
     pub types: Vec<CqlType>,
-    /// The columns whose type is user-defined and not frozen.
+    /// Whether each column of the primary key is in descending order.
+    pub descending: Vec<bool>,
+    /// The columns with a user-defined type that is not frozen, or is a vector's element.
     pub user_type_columns: Vec<String>,
     /// The times that all fields and elements get, if the source does not show theirs.
     pub assumed_times: Option<Times>,
@@ -115,10 +117,10 @@ impl Layout {
 
     /// Returns a layout without its `types`.
     async fn read_columns(source: &Session, name: TableName) -> Result<Result<Layout, String>, DriverError> {
-        let query = "SELECT column_name, kind, position, type FROM system_schema.columns WHERE keyspace_name = ? AND table_name = ?";
-        let mut columns: Vec<(String, String, i32, String)> =
+        let query = "SELECT column_name, kind, position, type, clustering_order FROM system_schema.columns WHERE keyspace_name = ? AND table_name = ?";
+        let mut columns: Vec<(String, String, i32, String, String)> =
             source.cql(query, (&name.keyspace, &name.table)).all().await?;
-        columns.sort_by_key(|(name, kind, position, _)| (kind != "partition_key", *position, name.clone()));
+        columns.sort_by_key(|(name, kind, position, ..)| (kind != "partition_key", *position, name.clone()));
         // A compact table lists hidden columns too, which SELECT leaves out.
         let visible = source.prepare(&format!("SELECT * FROM {}", name.cql())).await?.columns();
         // If its clustering column is hidden, a compact table lists its regular columns as static.
@@ -126,17 +128,24 @@ impl Layout {
             .iter()
             .any(|(name, kind, ..)| kind == "clustering" && visible.iter().any(|column| column.name == *name));
         let mut layout = Layout { name, ..Layout::default() };
-        for (name, kind, _, type_name) in columns {
+        for (name, kind, _, type_name, order) in columns {
             let Some(column) = visible.iter().find(|column| column.name == name) else { continue };
             if type_name.starts_with('\'') {
                 return Ok(Err(format!("the column {name} has the custom type {type_name}")));
             }
+            let is_user_type = |cql_type: &CqlType| matches!(cql_type.unfrozen(), CqlType::Udt { .. });
+            if is_user_type(&column.cql_type) && !type_name.starts_with("frozen<")
+                || has_vector_of(&column.cql_type, is_user_type)
+            {
+                layout.user_type_columns.push(name.clone());
+            }
             if ["partition_key", "clustering"].contains(&kind.as_str()) {
                 layout.partition_key_length += usize::from(kind == "partition_key");
                 layout.key.push(quoted(&name));
+                layout.descending.push(order == "desc");
             } else {
                 layout.add_slots(
-                    name,
+                    quoted(&name),
                     &column.cql_type,
                     type_name.starts_with("frozen<"),
                     kind == "static" && has_rows,
@@ -158,12 +167,10 @@ impl Layout {
         Ok(Ok(()))
     }
 
-    fn add_slots(&mut self, name: String, cql_type: &CqlType, is_frozen: bool, is_static: bool) {
-        let column = quoted(&name);
+    fn add_slots(&mut self, column: String, cql_type: &CqlType, is_frozen: bool, is_static: bool) {
         let storage = match cql_type {
             _ if is_frozen => Storage::Cell,
             CqlType::Udt { fields, .. } => {
-                self.user_type_columns.push(name);
                 return self.slots.extend(fields.iter().map(|(field, cql_type)| Slot {
                     selector: format!("{column}.{}", quoted(field)),
                     storage: Storage::Field,
@@ -269,20 +276,30 @@ impl Layout {
         self.key.iter().zip(self.key_types()).zip(present).map(part).collect::<Vec<_>>().join(" AND ")
     }
 
-    /// Fails unless the target has the table with the same key and column types.
-    pub async fn check_target(&self, target: &Session) -> Result<(), String> {
-        let read = async {
-            let text = |error: DriverError| error.to_string();
-            let columns = Layout::read_columns(target, self.name.clone()).await.map_err(text)??;
-            let mut found = Layout { assumed_times: self.assumed_times, ..columns };
-            found.read_types(target).await.map_err(text)?.map(|()| found)
-        };
+    /// Fails unless the target has the table with the same key and column types. Returns the target's layout.
+    pub async fn check_target(&self, target: &Session) -> Result<Layout, String> {
+        let found = Layout::read(target, self.name.clone(), self.assumed_times.is_some())
+            .await
+            .map_err(|error| error.to_string());
         let found =
-            read.await.map_err(|reason: String| format!("cannot use the target's table {}: {reason}", self.name))?;
+            found.flatten().map_err(|reason| format!("cannot use the target's table {}: {reason}", self.name))?;
         let is_same_type = |(ours, theirs): (&CqlType, &CqlType)| ours.is_same_unfrozen(theirs);
-        let is_same = found.select() == self.select() && self.types.iter().zip(&found.types).all(is_same_type);
+        let is_same_slot = |(ours, theirs): (&Slot, &Slot)| {
+            (&ours.selector, ours.storage, ours.is_static) == (&theirs.selector, theirs.storage, theirs.is_static)
+                && ours.cql_type.is_same_unfrozen(&theirs.cql_type)
+        };
+        let shape = |layout: &Layout| (layout.key.clone(), layout.partition_key_length, layout.slots.len());
+        let is_same = shape(self) == shape(&found)
+            && self.key_types().iter().zip(found.key_types()).all(is_same_type)
+            && self.slots.iter().zip(&found.slots).all(is_same_slot);
         is_same
-            .then_some(())
+            .then_some(found)
             .ok_or_else(|| format!("the table {} has other columns on the target than on the source", self.name))
     }
+}
+
+/// Whether the type is or contains a vector of such elements.
+fn has_vector_of(cql_type: &CqlType, is_element: fn(&CqlType) -> bool) -> bool {
+    matches!(cql_type, CqlType::Vector(element, _) if is_element(element))
+        || !is_element(cql_type) && cql_type.inner_types().into_iter().any(|inner| has_vector_of(inner, is_element))
 }

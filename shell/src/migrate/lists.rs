@@ -3,7 +3,7 @@
 
 use starling_driver::{DriverError, Value};
 
-use super::cells::{Times, UNKNOWN_WRITTEN_US, element_times};
+use super::cells::{EXPIRY_TOLERANCE_S, Times, UNKNOWN_WRITTEN_US, element_times};
 use super::layout::Stored;
 
 /// An element on the target that is this much newer than all elements on the source was written by the application after the source
@@ -18,30 +18,44 @@ pub(super) struct Changes {
     pub prepended: Vec<(Times, Vec<Value>)>,
 }
 
-fn elements(stored: &Stored) -> Result<Vec<(Times, &Value)>, DriverError> {
+type Element<'a> = (Times, &'a Value);
+
+/// Whether the last elements of `wanted` are `present`. An element does not count if the source has written it again with another TTL.
+fn ends_with(wanted: &[Element<'_>], present: &[Element<'_>]) -> bool {
+    let is_copy = |((ours, value), (theirs, copy)): (&Element<'_>, &Element<'_>)| {
+        let has_same_ttl =
+            (ours.ttl_s == 0) == (theirs.ttl_s == 0) && ours.ttl_s.abs_diff(theirs.ttl_s) <= EXPIRY_TOLERANCE_S;
+        value == copy && (has_same_ttl || ours.written_us <= theirs.written_us)
+    };
+    present.len() <= wanted.len() && wanted.iter().rev().zip(present.iter().rev()).all(is_copy)
+}
+
+fn elements(stored: &Stored) -> Result<Vec<Element<'_>>, DriverError> {
     let values = if let Value::List(values) = &stored.value { &values[..] } else { &[] };
     Ok(element_times(stored, values.len())?.into_iter().zip(values).collect())
 }
 
 pub(super) fn changes(source: &Stored, target: Option<&Stored>) -> Result<Changes, DriverError> {
     let (mut wanted, mut present) = (elements(source)?, target.map(elements).transpose()?.unwrap_or_default());
-    let newest = |elements: &[(Times, &Value)]| elements.iter().map(|(times, _)| times.written_us).max();
-    let values = |elements: &[(Times, &Value)]| elements.iter().map(|(_, value)| (*value).clone()).collect::<Vec<_>>();
-    let Some(newest_wanted) = newest(&wanted).filter(|_| values(&wanted) != values(&present)) else {
+    let written = |elements: &[Element<'_>]| elements.iter().map(|(times, _)| times.written_us).collect::<Vec<i64>>();
+    let Some(newest_wanted) = written(&wanted).into_iter().max() else { return Ok(Changes::default()) };
+    if wanted.len() == present.len() && ends_with(&wanted, &present) {
         return Ok(Changes::default());
-    };
+    }
     // Without the source's write times, an element that the application has appended to both lists would count as newer.
-    if newest_wanted != UNKNOWN_WRITTEN_US {
-        present.retain(|(times, _)| times.written_us <= newest_wanted.saturating_add(NEWER_US));
-    }
-    let mut deleted_at_us = None;
-    if values(&wanted).ends_with(&values(&present)) {
-        wanted.truncate(wanted.len() - present.len());
-    } else {
-        let at_us = newest_wanted.max(newest(&present).unwrap_or(newest_wanted));
-        wanted.iter_mut().for_each(|(times, _)| times.written_us = at_us.saturating_add(1));
-        deleted_at_us = Some(at_us);
-    }
+    let has_times = newest_wanted != UNKNOWN_WRITTEN_US;
+    present.retain(|(times, _)| !has_times || times.written_us <= newest_wanted.saturating_add(NEWER_US));
+    let newest_present = written(&present).into_iter().max();
+    let deleted_at_us = newest_present.filter(|_| !ends_with(&wanted, &present));
+    // No element may be hidden by this deletion, or by the deletion of an earlier copy.
+    let earliest_us = match deleted_at_us {
+        Some(at_us) => at_us.saturating_add(1),
+        None => {
+            wanted.truncate(wanted.len() - present.len());
+            written(&present).into_iter().min().filter(|_| !has_times).unwrap_or(i64::MIN)
+        }
+    };
+    wanted.iter_mut().for_each(|(times, _)| times.written_us = times.written_us.max(earliest_us));
     let runs = wanted.chunk_by(|first, second| first.0 == second.0).rev();
     let prepended = runs.map(|run| (run[0].0, run.iter().map(|(_, value)| (*value).clone()).collect())).collect();
     Ok(Changes { deleted_at_us, prepended })
@@ -79,12 +93,19 @@ mod tests {
     #[test]
     fn a_list_without_write_times_does_not_repeat_the_elements_that_the_application_has_appended() {
         let source = list(&[(1, UNKNOWN_WRITTEN_US), (2, UNKNOWN_WRITTEN_US)]);
-        assert_eq!(changes(&source, Some(&list(&[(2, 9_000)]))).unwrap().prepended, [run(UNKNOWN_WRITTEN_US, &[1])]);
+        assert_eq!(changes(&source, Some(&list(&[(2, 9_000)]))).unwrap().prepended, [run(9_000, &[1])]);
     }
 
     #[test]
     fn a_list_with_other_old_elements_is_replaced() {
         let found = changes(&list(&[(1, 10), (2, 20)]), Some(&list(&[(9, 15), (4, 9_000)]))).unwrap();
-        assert_eq!(found, Changes { deleted_at_us: Some(20), prepended: vec![run(21, &[1, 2])] });
+        assert_eq!(found, Changes { deleted_at_us: Some(15), prepended: vec![run(20, &[2]), run(16, &[1])] });
+    }
+
+    #[test]
+    fn a_list_that_was_written_again_without_its_ttl_is_replaced() {
+        let expiring = Stored { ttl: Value::List(vec![Value::Int(60)]), ..list(&[(1, 10)]) };
+        let found = changes(&list(&[(1, 20)]), Some(&expiring)).unwrap();
+        assert_eq!(found, Changes { deleted_at_us: Some(10), prepended: vec![run(20, &[1])] });
     }
 }

@@ -13,6 +13,7 @@ mod layout;
 mod lists;
 mod masks;
 mod objects;
+mod obstacles;
 mod plan;
 mod ranges;
 mod roles;
@@ -63,8 +64,8 @@ async fn run(command: &MigrateCommand) -> Result<bool, String> {
     if !command.no_roles {
         roles::read(&clusters.source, &mut plan).await?;
     }
-    let checked = plan.check(&clusters.target, !command.schema_only).await;
-    checked.map_err(|error| format!("the target cannot check the schema: {error}"))?;
+    let checked = plan.check(&clusters, command).await;
+    checked.map_err(|error| format!("cannot check the migration: {error}"))?;
     let can_run = plan.print();
     if command.dry_run {
         return Ok(can_run);

@@ -7,9 +7,9 @@ use starling_driver::{DriverError, Session};
 use super::described::{self, UserTypes};
 use super::layout::{Layout, TableName};
 use super::objects::{self, Id, Kind, Object};
-use super::{MigrateCommand, counted, masks, printable};
-use crate::constraints::Constraints;
+use super::{Clusters, MigrateCommand, copy, counted, masks, obstacles, printable};
 use crate::language::quoted;
+use crate::table_rules::TableRules;
 
 /// The classes of custom indexes that Starling has, by the last part of their name in lower case.
 const INDEX_CLASSES: [&str; 3] = ["sai", "storageattachedindex", "sasiindex"];
@@ -157,13 +157,17 @@ impl Plan {
         }
     }
 
-    /// Finds out which objects the target would refuse. An index that it does not support is left out.
-    pub async fn check(&mut self, target: &Session, copies_rows: bool) -> Result<(), DriverError> {
+    /// Finds out what would stop the migration. An index that the target does not support is left out.
+    pub async fn check(&mut self, clusters: &Clusters, command: &MigrateCommand) -> Result<(), DriverError> {
+        let target = &clusters.target;
         self.existing = objects::existing(target).await?;
-        for table in self.tables.iter().filter(|_| copies_rows) {
-            if self.existing.contains(&(Kind::Table, table.name.to_string())) {
-                self.obstacles.extend(table.check_target(target).await.err());
+        self.obstacles = obstacles::of_indexes(clusters, &self.objects).await?;
+        if !command.schema_only {
+            for table in &self.tables {
+                let exists = self.existing.contains(&(Kind::Table, table.name.to_string()));
+                self.obstacles.extend(obstacles::of_table(clusters, table, exists).await.err());
             }
+            self.obstacles.extend(copy::check_state_file(clusters, &self.tables, &command.state_file).await.err());
         }
         let Some(refusals) = objects::check(target, &self.missing()).await? else {
             say!("The target cannot check statements in advance, so the migration may stop at one of them.");
@@ -203,9 +207,9 @@ impl Plan {
                 "- the spelling of numbers in clustering keys, sets and the keys of maps (12.50 may become 12.5), and unsorted frozen sets"
             );
         }
-        for object in self.objects.iter().filter(|object| !Constraints::of(&object.statement).columns.is_empty()) {
+        for object in self.objects.iter().filter(|object| !TableRules::of(&object.statement).constrained.is_empty()) {
             say!(
-                "- rows of {} that violate its constraints, or have only a key despite NOT NULL: each such row is named",
+                "- rows of {} that violate its constraints, or have neither a NOT NULL value nor another value: each such row is named",
                 object.id.1
             );
         }
@@ -224,8 +228,11 @@ impl Plan {
                 );
             }
         }
-        let stops: Vec<String> =
-            self.require_all_tables("copied").err().into_iter().chain(self.obstacles.clone()).collect();
+        let refused = self
+            .refused_tables
+            .iter()
+            .map(|table| format!("table {table}: see above, or name the other tables as arguments"));
+        let stops: Vec<String> = refused.chain(self.obstacles.clone()).collect();
         if !stops.is_empty() {
             say!("The migration cannot run:");
             stops.iter().for_each(|line| say!("- {}", printable(line)));

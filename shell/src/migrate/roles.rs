@@ -65,7 +65,10 @@ async fn read_roles(source: &Session, plan: &mut Plan) -> Result<(), DriverError
             Some((on, id)) => plan.objects.extend(
                 permissions.iter().flatten().map(|granted| grant(&format!("{granted} ON {on}"), id.clone(), &role)),
             ),
-            None => plan.left_out.push(format!("the permissions of {role} on {resource}, which is not copied")),
+            None => plan.left_out.push(format!(
+                "the permissions of {role} on {}, which is not copied",
+                resource.trim_start_matches("data/").replace('/', ".")
+            )),
         }
     }
     let identities = sets_by_role(source, "SELECT role, {identity} FROM system_auth.identity_to_role").await?;

@@ -22,7 +22,12 @@ const RECHECK_PAUSE: Duration = Duration::from_secs(3);
 pub(super) async fn run(clusters: &Clusters, tables: &[Layout], parallel: usize) -> Result<bool, String> {
     let (mut rows, mut differing) = (0, 0);
     for layout in tables {
-        layout.check_target(&clusters.target).await?;
+        if layout.check_target(&clusters.target).await?.descending != layout.descending {
+            return Err(format!(
+                "the table {} has another clustering order on the target, so it cannot be compared",
+                layout.name
+            ));
+        }
         let found =
             compare_table(clusters, layout, parallel).await.map_err(|error| format!("{}: {error}", layout.name))?;
         found.named.iter().for_each(|line| say!("{}: {}", layout.name, printable(line)));

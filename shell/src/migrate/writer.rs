@@ -2,12 +2,14 @@
 
 use std::time::Instant;
 
-use starling_driver::{Batch, BatchKind, DriverError, PreparedStatement, QueryOptions, Session, Value};
+use starling_driver::{Batch, BatchKind, CqlError, DriverError, PreparedStatement, QueryOptions, Session, Value};
 
+use super::cells::Groups;
 use super::layout::{Layout, SelectedRow, Slot, Storage};
 use super::wire::{bound, bytes_of};
 use super::{Clusters, cells, counters, lists};
-use crate::constraints::Constraints;
+use crate::language::quoted;
+use crate::table_rules::TableRules;
 
 /// Maximum number of statements in one batch.
 const BATCH_STATEMENTS_MAX: usize = 100;
@@ -35,14 +37,28 @@ pub(super) struct Writer {
     pub layout: Layout,
     statics: Level,
     regular: Level,
-    /// Sets the regular columns that have one cell, and makes the row exist; `None` for counters.
-    insert: Option<PreparedStatement>,
-    /// Whether the target has a NOT NULL column. An INSERT of some of a row's cells would lack it, so all cells are updated.
+    /// The layout of the rows that are read from the target. It has the real write times, also if the source shows none.
+    target_layout: Layout,
+    /// Make a row exist, and set the slots in `inserted`. The first has the whole key. In a compact table, each further one lacks one
+    /// more clustering column. Counters have none.
+    inserts: Vec<PreparedStatement>,
+    /// The regular columns that have one cell; or the target's NOT NULL columns, if it `has_required` columns.
+    inserted: Vec<usize>,
     has_required: bool,
 }
 
 async fn prepare(session: &Session, cql: &str) -> Result<PreparedStatement, DriverError> {
     Ok(session.prepare(cql).await?.binding_bytes())
+}
+
+async fn read(
+    session: &Session,
+    select: &PreparedStatement,
+    layout: &Layout,
+    key: &[Value],
+) -> Result<Option<SelectedRow>, DriverError> {
+    let result = session.execute(select, key, &QueryOptions::default()).await?;
+    result.wire_rows().first().map(|row| layout.decode(row, Instant::now())).transpose()
 }
 
 /// The first statements that fit into one batch; at least one.
@@ -56,7 +72,12 @@ fn first_batch<'s, 'a>(statements: &'s [Statement<'a>]) -> &'s [Statement<'a>] {
 }
 
 impl Level {
-    async fn prepare(clusters: &Clusters, layout: &Layout, is_static: bool) -> Result<Level, DriverError> {
+    async fn prepare(
+        clusters: &Clusters,
+        layout: &Layout,
+        target_layout: &Layout,
+        is_static: bool,
+    ) -> Result<Level, DriverError> {
         let key_length = if is_static { layout.partition_key_length } else { layout.key.len() };
         let (target, table, key) = (&clusters.target, layout.name.cql(), layout.restriction(key_length));
         let (mut slots, mut assignments, mut lists) = (Vec::new(), Vec::new(), Vec::new());
@@ -79,26 +100,42 @@ impl Level {
         let using = if layout.has_counters() { "" } else { USING };
         let update = format!("UPDATE {table} {using} SET {} WHERE {key}", assignments.join(", "));
         let update = if slots.is_empty() { None } else { Some(prepare(target, &update).await?) };
-        let select = layout.select_row(key_length);
-        let (read_source, read_target) = (prepare(&clusters.source, &select).await?, prepare(target, &select).await?);
+        let read_source = prepare(&clusters.source, &layout.select_row(key_length)).await?;
+        let read_target = prepare(target, &target_layout.select_row(key_length)).await?;
         Ok(Level { key_length, slots, update, lists, read_source, read_target })
     }
 }
 
 impl Writer {
-    pub async fn prepare(clusters: &Clusters, layout: &Layout) -> Result<Writer, DriverError> {
-        let is_inserted = |slot: &&Slot| slot.storage == Storage::Cell && !slot.is_static;
-        let selectors = layout.slots.iter().filter(is_inserted).map(|slot| &slot.selector);
-        let columns: Vec<&str> = layout.key.iter().chain(selectors).map(String::as_str).collect();
-        let markers = vec!["?"; columns.len()].join(", ");
-        let insert = format!("INSERT INTO {} ({}) VALUES ({markers}) {USING}", layout.name.cql(), columns.join(", "));
+    pub async fn prepare(clusters: &Clusters, layout: &Layout, target_layout: Layout) -> Result<Writer, DriverError> {
+        let (table, rules) = (layout.name.cql(), TableRules::read(&clusters.target, &layout.name.cql()).await?);
+        let has_required = !rules.required.is_empty();
+        let is_inserted = |slot: &Slot| match has_required {
+            true => rules.required.iter().any(|name| quoted(name) == slot.selector),
+            false => slot.storage == Storage::Cell && !slot.is_static,
+        };
+        let inserted: Vec<usize> = (0..layout.slots.len()).filter(|index| is_inserted(&layout.slots[*index])).collect();
+        let shortest =
+            if rules.is_compact { layout.key.len().min(layout.partition_key_length + 1) } else { layout.key.len() };
+        let mut inserts = Vec::new();
+        for length in (shortest..=layout.key.len()).rev().filter(|_| !layout.has_counters()) {
+            let selectors = inserted.iter().map(|index| &layout.slots[*index].selector);
+            let columns: Vec<&str> = layout.key[..length].iter().chain(selectors).map(String::as_str).collect();
+            let (columns, markers) = (columns.join(", "), vec!["?"; columns.len()].join(", "));
+            inserts.push(
+                prepare(&clusters.target, &format!("INSERT INTO {table} ({columns}) VALUES ({markers}) {USING}"))
+                    .await?,
+            );
+        }
         Ok(Writer {
-            has_required: Constraints::read(&clusters.target, &layout.name.cql()).await?.has_required,
-            insert: if layout.has_counters() { None } else { Some(prepare(&clusters.target, &insert).await?) },
-            statics: Level::prepare(clusters, layout, true).await?,
-            regular: Level::prepare(clusters, layout, false).await?,
+            statics: Level::prepare(clusters, layout, &target_layout, true).await?,
+            regular: Level::prepare(clusters, layout, &target_layout, false).await?,
             clusters: clusters.clone(),
             layout: layout.clone(),
+            target_layout,
+            inserts,
+            inserted,
+            has_required,
         })
     }
 
@@ -136,8 +173,6 @@ impl Writer {
         Ok(())
     }
 
-    /// CQL cannot tell whether a row was made by INSERT. Most are, so the oldest cells that do not expire are inserted, and the
-    /// other cells are updated.
     fn add_statements<'a>(
         &'a self,
         level: &'a Level,
@@ -147,30 +182,8 @@ impl Writer {
         let (key, age) = (&row.key[..level.key_length], row.read_at.elapsed());
         let mut groups =
             cells::groups(level.slots.iter().map(|index| (&self.layout.slots[*index], &row.slots[*index])))?;
-        let has_cells =
-            !groups.is_empty() || level.lists.iter().any(|(slot, ..)| row.slots[*slot].value != Value::Null);
-        let is_inserted = std::ptr::eq(level, &self.regular) && !(self.has_required && has_cells);
-        if let Some(insert) = self.insert.as_ref().filter(|_| is_inserted) {
-            let places =
-                (0..level.slots.len()).filter(|place| self.layout.slots[level.slots[*place]].storage == Storage::Cell);
-            let mut values = key.to_vec();
-            if let Some((times, oldest)) = groups.iter_mut().min_by_key(|(times, _)| times.ttl_s != 0) {
-                values.extend(
-                    places.map(|place| std::mem::replace(&mut oldest[place], Value::Unset)).chain(times.bound(age)),
-                );
-                out.push((insert, bound(values)?));
-            } else {
-                let mut of_lists = Vec::new();
-                for stored in level.lists.iter().map(|(slot, ..)| &row.slots[*slot]) {
-                    let length = if let Value::List(elements) = &stored.value { elements.len() } else { 0 };
-                    of_lists.extend(cells::element_times(stored, length)?);
-                }
-                let times = of_lists.into_iter().min_by_key(|times| (times.ttl_s != 0, times.written_us));
-                let using =
-                    times.map_or([Value::BigInt(cells::UNKNOWN_WRITTEN_US), Value::Unset], |times| times.bound(age));
-                values.extend(places.map(|_| Value::Unset).chain(using));
-                out.push((insert, bound(values)?));
-            }
+        if std::ptr::eq(level, &self.regular) {
+            out.extend(self.insertion(row, &mut groups)?);
         }
         for (times, values) in
             groups.into_iter().filter(|(_, values)| values.iter().any(|value| *value != Value::Unset))
@@ -181,14 +194,55 @@ impl Writer {
         Ok(())
     }
 
-    async fn read(
-        &self,
-        session: &Session,
-        select: &PreparedStatement,
-        key: &[Value],
-    ) -> Result<Option<SelectedRow>, DriverError> {
-        let result = session.execute(select, key, &QueryOptions::default()).await?;
-        result.wire_rows().first().map(|row| self.layout.decode(row, Instant::now())).transpose()
+    /// CQL cannot tell whether a row was made by INSERT. Most are, so the oldest cells that do not expire are inserted. They are taken
+    /// out of `groups`, whose other cells are updated.
+    fn insertion(&self, row: &SelectedRow, groups: &mut Groups) -> Result<Option<Statement<'_>>, DriverError> {
+        let lacking = row.key.iter().rev().take_while(|value| **value == Value::Null).count();
+        let insert = self
+            .inserts
+            .get(lacking)
+            .ok_or_else(|| DriverError::Server(CqlError::invalid("it lacks a part of its key")))?;
+        let mut values = row.key[..row.key.len() - lacking].to_vec();
+        let mut times = groups.keys().min_by_key(|times| times.ttl_s != 0).copied();
+        if times.is_none() {
+            for stored in self.regular.lists.iter().map(|(slot, ..)| &row.slots[*slot]) {
+                let length = if let Value::List(elements) = &stored.value { elements.len() } else { 0 };
+                let of_list = cells::element_times(stored, length)?.into_iter();
+                times = of_list.chain(times).min_by_key(|times| (times.ttl_s != 0, times.written_us));
+            }
+        }
+        let mut written_us = times.map_or(cells::UNKNOWN_WRITTEN_US, |times| times.written_us);
+        if self.has_required {
+            let required = self.inserted.iter().map(|index| &row.slots[*index]);
+            // Only an UPDATE can have made such a row. If it has no cells at all, the target refuses the INSERT.
+            if times.is_some() && required.clone().any(|stored| stored.value == Value::Null) {
+                return Ok(None);
+            }
+            // These cells have their own times, so they are also updated, and the values of this INSERT must lose.
+            written_us = required
+                .clone()
+                .filter_map(|stored| stored.write_time.as_i64())
+                .fold(written_us, i64::min)
+                .saturating_sub(1);
+            values.extend(required.map(|stored| stored.value.clone()));
+        } else if let Some(oldest) = times.and_then(|times| groups.get_mut(&times)) {
+            let cells = self
+                .regular
+                .slots
+                .iter()
+                .zip(oldest)
+                .filter(|(index, _)| self.layout.slots[**index].storage == Storage::Cell);
+            values.extend(cells.map(|(_, value)| std::mem::replace(value, Value::Unset)));
+        } else {
+            values.extend(self.inserted.iter().map(|_| Value::Unset));
+        }
+        let [_, ttl] = times.map_or([Value::Unset, Value::Unset], |times| times.bound(row.read_at.elapsed()));
+        values.extend([Value::BigInt(written_us), ttl]);
+        Ok(Some((insert, bound(values)?)))
+    }
+
+    async fn read_target(&self, level: &Level, key: &[Value]) -> Result<Option<SelectedRow>, DriverError> {
+        read(&self.clusters.target, &level.read_target, &self.target_layout, key).await
     }
 
     /// These writes are not idempotent. After a failure, the caller starts again, and so reads the target again.
@@ -197,7 +251,7 @@ impl Writer {
             return Ok(());
         }
         let (target, key, options) = (&self.clusters.target, &row.key[..level.key_length], QueryOptions::default());
-        let (present, age) = (self.read(target, &level.read_target, key).await?, row.read_at.elapsed());
+        let (present, age) = (self.read_target(level, key).await?, row.read_at.elapsed());
         for (slot, delete, prepend) in &level.lists {
             let changes = lists::changes(&row.slots[*slot], present.as_ref().map(|present| &present.slots[*slot]))?;
             if let Some(at_us) = changes.deleted_at_us {
@@ -221,7 +275,7 @@ impl Writer {
         let (Clusters { source, target }, key) = (&self.clusters, &row.key[..level.key_length]);
         let Some(update) = &level.update else { return Ok(()) };
         let (wanted, present) =
-            tokio::try_join!(self.read(source, &level.read_source, key), self.read(target, &level.read_target, key))?;
+            tokio::try_join!(read(source, &level.read_source, &self.layout, key), self.read_target(level, key))?;
         let Some(wanted) = wanted else { return Ok(()) };
         let pairs = level
             .slots

@@ -65,6 +65,9 @@ fn without_weekday(text: &str) -> &str {
 
 /// Whether a time has digits below a millisecond that are not zero. A timestamp cannot hold them.
 pub(crate) fn has_sub_milliseconds(text: &str) -> bool {
+    if !text.as_bytes().contains(&b'.') && !text.as_bytes().contains(&b',') {
+        return false;
+    }
     let fraction = text.split_once(':').and_then(|(_, time)| time.split_once(['.', ',']));
     fraction.is_some_and(|(_, digits)| digits.bytes().take_while(u8::is_ascii_digit).skip(3).any(|digit| digit != b'0'))
 }

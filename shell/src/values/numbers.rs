@@ -57,7 +57,11 @@ impl Spelling {
         if text.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'-' || byte == b'+') {
             return Ok(Some(text.into()));
         }
-        let mark = match (self.decimal_mark.or(self.thousands_mark.map(other)), evidence(text)) {
+        let known_mark = self.decimal_mark.or(self.thousands_mark.map(other));
+        if known_mark == Some('.') && text.bytes().all(|byte| matches!(byte, b'0'..=b'9' | b'.' | b'-')) {
+            return Ok(Some(text.into()));
+        }
+        let mark = match (known_mark, evidence(text)) {
             (Some(mark), _) | (None, Evidence::Mark(mark)) => mark,
             (None, Evidence::None) => '.',
             (None, Evidence::Unsure('.')) if !self.doubts_point && !is_integer => '.',

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Hashable, Iterator
 from dataclasses import dataclass, replace
-from typing import NamedTuple
+from typing import NamedTuple, Optional
 
 from generator.tables import Column
 from server import Server
@@ -23,7 +23,7 @@ SCHEMA_COLUMNS = {
     "indexes": "*",
     "tables": "table_name, flags, comment, default_time_to_live, gc_grace_seconds",
 }
-Key = tuple[bytes, ...]
+Key = tuple[Optional[bytes], ...]
 
 
 class Cell(NamedTuple):
@@ -48,7 +48,7 @@ class Difference:
     target: object = None
 
     def __str__(self) -> str:
-        key = ", ".join(f"0x{part.hex()}" for part in self.key)
+        key = ", ".join("null" if part is None else f"0x{part.hex()}" for part in self.key)
         column = f" {self.column.definition()}" if self.column else ""
         return f"{self.kind} ({key}){column}: {str(self.source)[:300]} became {str(self.target)[:300]}"
 

@@ -110,6 +110,12 @@ def _write_rows(script: Script, is_altered: bool) -> None:
                 f"VALUES ({', '.join(draft.term(column.type) for column in table.primary_key)}){using}"
             )
         )
+    if "COMPACT STORAGE" in table.options and len(table.clustering) > 1:
+        # A compact table's row may lack its last clustering column.
+        short = table.primary_key[:-1] + table.others
+        script.add_write(
+            lambda draft: f"INSERT INTO t ({tables.names(short)}) VALUES ({', '.join(map(draft.term_for, short))})"
+        )
     large = [column for column in table.others if column.type.kind in (*TEXTS, "blob")][:1]
     for column in large if random.random() < 0.1 else []:
         wire = "".join(random.choices("ab,\n\"'\\ ", k=LARGE_BYTES)).encode()

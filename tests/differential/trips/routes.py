@@ -37,17 +37,18 @@ class Setup:
     def run(self, *arguments: str) -> subprocess.CompletedProcess[str]:
         """Runs the binary. Its `stdout` also has the standard error."""
         environment = os.environ | {"STARLING_FROM_PASSWORD": PASSWORD, "XDG_DATA_HOME": os.devnull}
-        return subprocess.run(
+        ended = subprocess.run(
             [self.binary, *arguments],
             stdin=subprocess.DEVNULL,
             stdout=subprocess.PIPE,
             stderr=subprocess.STDOUT,
-            encoding="utf-8",
-            errors="replace",
             cwd=self.directory,
             env=environment,
             timeout=TOOL_SECONDS_MAX,
         )
+        # In text mode, Python would change the line breaks.
+        ended.stdout = ended.stdout.decode(errors="replace")
+        return ended
 
 
 @dataclass
@@ -114,7 +115,7 @@ class Traveller(contextlib.ExitStack):
         """Creates the schema on the target from the shell's DESCRIBE. Returns whether that has worked."""
         described = self.setup.run("shell", self.setup.source, "-e", f'DESCRIBE KEYSPACE "{self.data.keyspace}"')
         script = self.setup.directory / f"{self.data.keyspace}.cql"
-        script.write_text(described.stdout, encoding="utf-8")
+        script.write_bytes(described.stdout.encode())
         self.findings.counts["trips by DESCRIBE"] += 1
         if self._has_failed("DESCRIBE", self.setup.run("shell", self.setup.target, "-f", script.name)):
             return False
@@ -173,10 +174,9 @@ class Traveller(contextlib.ExitStack):
                 words = announcement(Case(self.data, self._expected[0], difference, later > 0), printed)
                 self.findings.counts.update([f"announced as: {words}"] if words else [])
                 problems += [] if words else [f"after {later} s: {difference}"]
-                is_complete &= (
-                    later > 0 or difference.kind != "missing row" or words == MERGED and ended.returncode == 0
-                )
-        if ended and (ended.returncode == 0) != is_complete:
+                is_complete &= later > 0 or difference.kind != "missing row"
+        # If two partitions merge, a row can be missing without a rejection, or take the place of a rejected row.
+        if ended and MERGED not in printed and (ended.returncode == 0) != is_complete:
             problems.append(f"the exit code is {ended.returncode}, but {'no' if is_complete else 'a'} row is missing")
         if problems:
             self._report(

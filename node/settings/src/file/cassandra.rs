@@ -43,6 +43,15 @@ fn whole_number(value: &Value) -> Option<u64> {
     value.as_u64().or_else(|| value.as_str()?.trim().parse().ok())
 }
 
+/// Cassandra reads these words as booleans, also with quotes and in any letter case.
+pub(super) fn boolean(value: &Value) -> Option<bool> {
+    match value.as_str().map(str::to_lowercase).as_deref() {
+        Some("true" | "yes" | "on") => Some(true),
+        Some("false" | "no" | "off") => Some(false),
+        _ => value.as_bool(),
+    }
+}
+
 impl SettingsFile<'_> {
     pub(super) fn translate(&mut self, surroundings: &Surroundings<'_>) {
         let declared = Settings::declared();
@@ -118,10 +127,9 @@ impl SettingsFile<'_> {
                 Some((group, member)) => self.values.get_mut(group).and_then(|group| group.get_mut(member)),
                 None => self.values.get_mut(setting.key),
             };
-            if let Some(value) = value
-                && let Some(Ok(bare @ (Value::Number(_) | Value::Bool(_)))) =
-                    value.as_str().map(|text| text.to_lowercase().parse())
-            {
+            let Some(value) = value else { continue };
+            let number = value.as_str().and_then(|text| text.parse().ok()).map(Value::Number);
+            if let Some(bare) = number.or(boolean(value).map(Value::Bool)) {
                 *value = bare;
             }
         }

@@ -4,6 +4,7 @@
 use serde_json::Value;
 
 use super::SettingsFile;
+use super::cassandra::boolean;
 use crate::Settings;
 
 impl SettingsFile<'_> {
@@ -18,7 +19,7 @@ impl SettingsFile<'_> {
 
 /// What to do about a key whose value matters; `None` if the key can be ignored.
 fn advice(key: &str, value: &Value, settings: &Settings, given: &[String]) -> Option<&'static str> {
-    let is_on = *value == true || *value == "true";
+    let is_on = boolean(value) == Some(true);
     let class = value.get("class_name").unwrap_or(value).as_str().unwrap_or_default();
     let is_class = |name: &str| class.rsplit('.').next() == Some(name);
     let is_given = |key: &str| given.iter().any(|given| given == key);
@@ -68,7 +69,7 @@ fn advice(key: &str, value: &Value, settings: &Settings, given: &[String]) -> Op
         "transparent_data_encryption_options" => {
             let keys = &settings.storage_encryption_options;
             (
-                value["enabled"] == true && keys.keys_file.is_none() && keys.keys_command.is_none(),
+                boolean(&value["enabled"]) == Some(true) && keys.keys_file.is_none() && keys.keys_command.is_none(),
                 "set storage_encryption_options",
             )
         }

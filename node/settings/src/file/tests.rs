@@ -103,6 +103,8 @@ fn a_key_that_protects_the_data_is_not_ignored() {
         ("transparent_data_encryption_options: {enabled: true}", "transparent_data_encryption_options"),
         ("client_encryption_options: {enabled: true, protocol: TLSv1.3}", "protocol"),
         ("server_encryption_options: {require_endpoint_verification: true}", "require_endpoint_verification"),
+        ("transparent_data_encryption_options: {enabled: 'true'}", "transparent_data_encryption_options"),
+        ("cdc_enabled: 'Yes'", "cdc_enabled"),
         ("incremental_backups: true", "incremental_backups"),
         ("drop_keyspace_enabled: false", "drop_keyspace_enabled"),
         ("partitioner: org.apache.cassandra.dht.RandomPartitioner", "partitioner"),

@@ -68,8 +68,10 @@ fn patience(query: Option<&str>) -> Result<Duration, Refused> {
 /// The time after which a snapshot is dropped.
 fn ttl_ms(query: Option<&str>) -> Result<Option<u64>, Refused> {
     let Some(text) = argument(query, "ttl") else { return Ok(None) };
-    let ttl = text.parse::<starling_settings::Duration>().ok().filter(|ttl| ttl.ms > 0);
-    let wrong = || Refused::new(StatusCode::BAD_REQUEST, "ttl must be a duration above zero, such as 12h or 7d");
+    let ttl =
+        text.parse::<starling_settings::Duration>().ok().filter(|ttl| (1..=36_500 * 86_400_000).contains(&ttl.ms));
+    let wrong =
+        || Refused::new(StatusCode::BAD_REQUEST, "ttl must be a duration from 1ms to 36500d, such as 12h or 7d");
     Ok(Some(ttl.ok_or_else(wrong)?.ms))
 }
 

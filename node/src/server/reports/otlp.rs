@@ -95,6 +95,8 @@ fn client(url: &reqwest::Url, headers: &str) -> Result<reqwest::Client> {
     };
     let headers: Option<HeaderMap> = headers.split(',').filter(|header| !header.trim().is_empty()).map(parse).collect();
     let headers = headers.context("otlp_headers has to be a list such as name=value,name=value")?;
+    let has_two_logins = !url.username().is_empty() && headers.contains_key("authorization");
+    ensure!(!has_two_logins, "otlp_endpoint and otlp_headers both have a login: remove one of them");
     // A redirect mostly leads to a login page, and would take the headers there.
     let builder =
         reqwest::Client::builder().timeout(TIMEOUT).no_proxy().redirect(Policy::none()).default_headers(headers);

@@ -123,10 +123,15 @@ fn announce_losses(Job { table, options, .. }: &Job) {
         let columns = table.masked.join(", ").replace(char::is_control, "?");
         eprintln!("Warning: unless your role has the UNMASK permission, the export has masked values for {columns}.");
     }
+    if !table.rules.constrained.is_empty() {
+        eprintln!(
+            "Note: an import into such a table rejects the rows that violate its constraints, or lack a NOT NULL value."
+        );
+    }
     if !options.keeps_times {
         let cure = if table.has_counters() { "" } else { " KEEPTIMES = true keeps the times." };
         return eprintln!(
-            "Note: an export has the values, but not their write times and TTLs, or unusual encodings.{cure}"
+            "Note: an export has the values, but not their write times and TTLs, or unusual encodings like a varint with leading zeros.{cure}"
         );
     }
     eprintln!("Note: an import of this export counts the TTLs from its own start, and does not bring back:");

@@ -2,6 +2,7 @@
 //! in their order, so one number says how far the file has been imported.
 
 pub(super) mod convert;
+mod forms;
 mod rejects;
 mod rows;
 mod send;
@@ -73,8 +74,8 @@ pub(super) async fn import<'a>(job: &Job, files: &'a [PathBuf], stdin: Origin<'a
     if options.ttl.is_some_and(|ttl| ttl > 0) && table.has_counters() {
         return Err("TTL does not work with counters: they cannot expire".into());
     }
-    if !table.constraints.columns.is_empty() {
-        let columns = table.constraints.columns.join(", ").replace(char::is_control, "?");
+    if !table.rules.constrained.is_empty() {
+        let columns = table.rules.constrained.join(", ").replace(char::is_control, "?");
         eprintln!(
             "Note: the table rejects rows that violate its constraints. A null leaves these columns as they are: {columns}."
         );

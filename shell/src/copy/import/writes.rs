@@ -6,11 +6,10 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use starling_driver::{DriverError, PreparedStatement, Session, Value};
 use starling_ring::Token;
 
+use super::forms::{Form, Forms, is_absent};
 use super::statics::Statics;
 use crate::copy::Job;
 use crate::copy::table::{Field, Role};
-
-const USING: &str = "USING TIMESTAMP ? AND TTL ?";
 
 /// Whether a write of unknown outcome may be sent again.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -34,19 +33,10 @@ pub(super) struct Write {
     pub token: Option<Token>,
 }
 
-/// A statement, with the index of the field for each marker other than the timestamp and the TTL.
-struct Form {
-    statement: PreparedStatement,
-    fields: Vec<usize>,
-    is_update: bool,
-}
-
 pub(super) struct Writes {
     session: Session,
     fields: Vec<Field>,
-    whole_row: Form,
-    /// For a partition that has static values, but no row.
-    only_statics: Option<Form>,
+    forms: Forms,
     has_counters: bool,
     statics: Statics,
     keeps_times: bool,
@@ -64,34 +54,6 @@ pub(super) fn now_us(session: &Session) -> i64 {
     Some(session.last_stamp()).filter(|stamp| *stamp > 0).unwrap_or_else(local).cast_signed()
 }
 
-async fn form(Job { session, table, options, .. }: &Job, is_used: impl Fn(Role) -> bool) -> Result<Form, DriverError> {
-    let mut fields: Vec<usize> = (0..table.fields.len()).filter(|index| is_used(table.fields[*index].role)).collect();
-    let listed = |fields: &[usize], separator: &str, part: fn(&str) -> String| {
-        fields.iter().map(|index| part(&table.fields[*index].selector)).collect::<Vec<_>>().join(separator)
-    };
-    // An INSERT of only the static values, or of one of the parts that KEEPTIMES makes, would lack the NOT NULL columns.
-    let is_part =
-        !is_used(Role::Regular) || options.keeps_times && table.fields.iter().any(|field| field.role == Role::Regular);
-    let is_update = table.has_counters() || table.constraints.has_required && is_part;
-    let cql = if is_update {
-        fields.sort_by_key(|index| table.fields[*index].role.is_key());
-        let (values, key) = fields.split_at(fields.partition_point(|index| !table.fields[*index].role.is_key()));
-        let changes = match table.has_counters() {
-            true => format!("SET {}", listed(values, ", ", |name| format!("{name} = {name} + ?"))),
-            false => format!("{USING} SET {}", listed(values, ", ", |name| format!("{name} = ?"))),
-        };
-        format!("UPDATE {} {changes} WHERE {}", table.name, listed(key, " AND ", |name| format!("{name} = ?")))
-    } else {
-        let (names, markers) = (listed(&fields, ", ", str::to_owned), listed(&fields, ", ", |_| "?".to_owned()));
-        format!("INSERT INTO {} ({names}) VALUES ({markers}) {USING}", table.name)
-    };
-    Ok(Form { statement: session.prepare(&cql).await?, fields, is_update })
-}
-
-fn is_absent(value: &Value) -> bool {
-    matches!(value, Value::Null | Value::Unset)
-}
-
 /// The numbers in the value of `writetime` or `ttl`, which is a list for a collection.
 fn numbers(value: &Value) -> Vec<Option<i64>> {
     if let Value::List(items) = value { items.iter().map(Value::as_i64).collect() } else { vec![value.as_i64()] }
@@ -100,23 +62,17 @@ fn numbers(value: &Value) -> Vec<Option<i64>> {
 impl Writes {
     pub async fn prepare(job: &Job) -> Result<Writes, DriverError> {
         let Job { session, table, options, .. } = job;
-        let has = |role| table.fields.iter().any(|field| field.role == role);
-        let only_statics = match has(Role::Static) {
-            true => Some(form(job, |role| matches!(role, Role::PartitionKey | Role::Static)).await?),
-            false => None,
-        };
         let repetition = match table.fields.iter().any(|field| field.is_open_list) {
             has_list if table.has_counters() || has_list && options.keeps_times => Repetition::Never,
             true => Repetition::WithNewTimestamp,
             false => Repetition::Safe,
         };
         let skips_nulls = options.skips_nulls || options.keeps_times || table.has_counters();
-        let is_constrained = |field: &Field| table.constraints.columns.contains(&field.name);
+        let is_constrained = |field: &Field| table.rules.constrained.contains(&field.name);
         Ok(Writes {
             session: session.clone(),
             fields: table.fields.clone(),
-            whole_row: form(job, |role| role.is_key() || role.is_value()).await?,
-            only_statics,
+            forms: Forms::prepare(job).await?,
             has_counters: table.has_counters(),
             statics: Statics::default(),
             keeps_times: options.keeps_times,
@@ -142,15 +98,14 @@ impl Writes {
         writes: &mut Vec<Write>,
     ) -> Result<(), String> {
         self.timestamp_us += 1;
-        let with_role = |is_wanted: fn(Role) -> bool| {
-            self.fields.iter().zip(&values).filter(move |(field, _)| is_wanted(field.role))
+        let is_in_row = |(field, value): (&Field, &Value)| {
+            matches!(field.role, Role::Clustering | Role::Regular) && !is_absent(value)
         };
-        let has_row = self.only_statics.is_none()
-            || with_role(|role| matches!(role, Role::Clustering | Role::Regular)).any(|(_, value)| !is_absent(value));
-        let is_needed = if has_row { Role::is_key } else { |role| role == Role::PartitionKey };
-        if let Some((field, _)) = with_role(is_needed).find(|(_, value)| is_absent(value)) {
-            return Err(format!("{} has no value, but it is in the primary key", field.name));
-        }
+        let only_statics = self.forms.only_statics.as_ref().filter(|_| !self.fields.iter().zip(&values).any(is_in_row));
+        let form = match only_statics {
+            Some(form) => form.checked(&self.fields, &values)?,
+            None => self.forms.for_row(&self.fields, &values)?,
+        };
         if self.has_counters {
             self.statics.subtract_earlier(&self.fields, &mut values)?;
         }
@@ -159,9 +114,7 @@ impl Writes {
                 values[*index] = Value::Unset;
             }
         }
-        let groups = self.keeps_times.then(|| self.groups(&values, has_row)).transpose()?;
-        let mut push = |is_row: bool, values: Vec<Value>, (timestamp_us, ttl): (i64, Value)| {
-            let form = self.only_statics.as_ref().filter(|_| !is_row).unwrap_or(&self.whole_row);
+        let mut push = |form: &Form, values: Vec<Value>, (timestamp_us, ttl): (i64, Value)| {
             let mut values = match form.fields.iter().copied().eq(0..values.len()) {
                 true => values,
                 false => form.fields.iter().map(|index| values[*index].clone()).collect(),
@@ -174,43 +127,55 @@ impl Writes {
             let token = form.statement.token(&values);
             writes.push(Write { statement: form.statement.clone(), values, timestamp_index, record, bytes, token });
         };
-        let Some(groups) = groups else {
-            push(has_row, values, (self.timestamp_us, self.ttl.clone()));
+        if !self.keeps_times {
+            push(form, values, (self.timestamp_us, self.ttl.clone()));
             return Ok(());
-        };
-        for ((is_row, timestamp_us, ttl), members) in groups {
+        }
+        let groups = self.by_times(&values)?;
+        if let Some((marker, times)) =
+            only_statics.is_none().then(|| self.marker(form, &values, &groups)).transpose()?.flatten()
+        {
+            let is_kept = |index: usize| self.fields[index].role.is_key() || self.forms.marker.is_some();
+            push(marker, chosen(&values, is_kept), times);
+        }
+        for ((is_row, timestamp_us, ttl), mut members) in groups {
+            for index in members.clone() {
+                if self.statics.is_repeated_list(&self.fields, &values, index, timestamp_us)? {
+                    members.retain(|member| *member != index);
+                }
+            }
+            let form = self.forms.only_statics.as_ref().filter(|_| !is_row).unwrap_or(form);
             let is_written = |index: usize| self.fields[index].role.is_key() || members.contains(&index);
-            let values =
-                (0..values.len()).map(|index| if is_written(index) { values[index].clone() } else { Value::Unset });
-            push(is_row, values.collect(), (timestamp_us, ttl.map_or(Value::Unset, Value::BigInt)));
+            push(form, chosen(&values, is_written), (timestamp_us, ttl.map_or(Value::Unset, Value::BigInt)));
         }
         Ok(())
     }
 
-    /// The writes of a record with KEEPTIMES, each with its fields.
-    fn groups(&mut self, values: &[Value], has_row: bool) -> Result<BTreeMap<Times, Vec<usize>>, String> {
-        let mut groups: BTreeMap<Times, Vec<usize>> = BTreeMap::new();
-        let by_times = self.by_times(values)?;
-        if has_row && by_times.keys().all(|(is_row, ..)| !is_row) {
-            if self.whole_row.is_update {
-                return Err("the row has only its primary key, but the table has a NOT NULL column".to_owned());
-            }
-            groups.insert((true, self.timestamp_us, self.ttl.as_i64()), Vec::new());
+    /// The form and the times of the INSERT that makes a row exist, unless the writes of its `groups` do that.
+    fn marker<'f>(&'f self, row: &'f Form, values: &[Value], groups: &Groups) -> Result<Option<Marker<'f>>, String> {
+        let longest_ttl = groups
+            .keys()
+            .filter(|(is_row, ..)| *is_row)
+            .map(|(.., ttl)| *ttl)
+            .max_by_key(|ttl| ttl.filter(|ttl| *ttl > 0).unwrap_or(i64::MAX));
+        let Some(marker) = &self.forms.marker else {
+            return Ok(longest_ttl.is_none().then(|| (row, (self.timestamp_us, self.ttl.clone()))));
+        };
+        if let Some(index) = marker.fields.iter().find(|index| is_absent(&values[**index])) {
+            // An UPDATE has made this row.
+            return longest_ttl
+                .map(|_| None)
+                .ok_or_else(|| format!("{} has no value, but it is NOT NULL", self.fields[*index].name));
         }
-        for (times, members) in by_times {
-            for index in members {
-                if !self.statics.is_repeated_list(&self.fields, values, index, times.1)? {
-                    groups.entry(times).or_default().push(index);
-                }
-            }
-        }
-        Ok(groups)
+        // The values of this INSERT must lose against those with the real times.
+        let oldest_us = groups.keys().map(|(_, timestamp_us, _)| *timestamp_us).min().unwrap_or(self.timestamp_us);
+        Ok(Some((marker, (oldest_us.saturating_sub(1), longest_ttl.flatten().map_or(self.ttl.clone(), Value::BigInt)))))
     }
 
     /// Groups the fields that have values by whether they are regular columns, their write time, and their TTL. Each group is one
     /// INSERT, so the row itself expires with one of its values, and never outlives them all.
-    fn by_times(&self, values: &[Value]) -> Result<BTreeMap<Times, Vec<usize>>, String> {
-        let mut groups: BTreeMap<Times, Vec<usize>> = BTreeMap::new();
+    fn by_times(&self, values: &[Value]) -> Result<Groups, String> {
+        let mut groups: Groups = BTreeMap::new();
         for (index, field) in
             self.fields.iter().enumerate().filter(|(index, field)| field.role.is_value() && !is_absent(&values[*index]))
         {
@@ -237,4 +202,12 @@ impl Writes {
     }
 }
 
-type Times = (bool, i64, Option<i64>);
+/// The indices of fields, by whether they are regular columns, their write time, and their TTL.
+type Groups = BTreeMap<(bool, i64, Option<i64>), Vec<usize>>;
+/// A form with a write time and a TTL.
+type Marker<'f> = (&'f Form, (i64, Value));
+
+/// The values, of which those that are not kept become unset.
+fn chosen(values: &[Value], is_kept: impl Fn(usize) -> bool) -> Vec<Value> {
+    (0..values.len()).map(|index| if is_kept(index) { values[index].clone() } else { Value::Unset }).collect()
+}
