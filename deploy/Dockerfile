@@ -1,5 +1,5 @@
 # syntax=docker/dockerfile:1
-# docker build -f deploy/Dockerfile -t starling:0.1.0 .
+# docker build -f deploy/Dockerfile -t starling:0.1.4 .
 # The binary is built with profile-guided and link-time optimisation. `--build-arg BUILD=plain` builds a slower binary in less time.
 FROM rust:1.95-bookworm AS build
 RUN apt-get update && apt-get install -y --no-install-recommends libclang-dev busybox-static && rm -rf /var/lib/apt/lists/*
@@ -20,7 +20,7 @@ RUN --mount=type=cache,target=/usr/local/cargo/registry --mount=type=cache,targe
 
 # This base has only the C and C++ libraries and the CA certificates for TLS.
 FROM gcr.io/distroless/cc-debian12
-ARG VERSION=0.1.0
+ARG VERSION=0.1.4
 ARG REVISION=unknown
 LABEL org.opencontainers.image.title="Starling" \
       org.opencontainers.image.description="A leaderless database that speaks CQL" \

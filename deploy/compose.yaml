@@ -6,7 +6,7 @@
 name: starling
 
 x-node: &node
-  image: starling:0.1.0
+  image: starling:0.1.4
   restart: unless-stopped
   read_only: true
   stop_grace_period: 2m
