@@ -119,7 +119,7 @@ pub use starling_cql_lite::protocol::{ColumnSpec as Column, CqlError};
 pub use starling_cql_lite::types::CqlType;
 pub use starling_cql_lite::value::{Decimal, Duration, Value, ValueError};
 pub use starling_driver_macros::{FromRow, FromValue, ToValue, Values};
-pub use starling_ring::ConsistencyLevel;
+pub use starling_ring::{ConsistencyLevel, Member, Token};
 pub use statement::{Batch, PreparedStatement};
 pub use tls::TlsOptions;
 #[cfg(feature = "serde_json")]

@@ -35,6 +35,12 @@ pub enum Command {
     Clear,
     /// DESCRIBE ..., which the server answers.
     Describe(String),
+    /// `\d name`, with the DESCRIBE statement. At a terminal it leaves out the options that do not matter.
+    DescribeBriefly(String),
+    /// `\x`.
+    ToggleExpand,
+    /// `\timing`.
+    ToggleElapsed,
     /// TRACING [ON|OFF].
     Tracing(Option<bool>),
     /// ELAPSED [ON|OFF].
@@ -157,7 +163,12 @@ pub fn parse(line: &str) -> Result<Command, String> {
         ("SHOW", ["VERSION"]) => Ok(Command::ShowVersion),
         ("SHOW", ["HOST"]) => Ok(Command::ShowHost),
         ("SHOW", ["SESSION", id]) => id.parse().map(Command::ShowSession).map_err(|_| format!("{id} is not a UUID")),
-        ("SHOW", _) => Err("SHOW takes VERSION, HOST or SESSION with the id of a trace".to_owned()),
+        ("SHOW", ["TABLES"]) => parse("DESCRIBE TABLES"),
+        ("SHOW", ["DATABASES" | "KEYSPACES" | "SCHEMAS"]) => parse("DESCRIBE KEYSPACES"),
+        ("SHOW", ["CREATE", "TABLE", _] | ["COLUMNS", "FROM", _]) => parse(&format!("DESCRIBE TABLE {}", words[2])),
+        ("SHOW", _) => {
+            Err("SHOW takes VERSION, HOST or SESSION with the id of a trace. DESCRIBE shows the schema".to_owned())
+        }
         ("SOURCE", _) => path_of(rest).map(Command::Source),
         ("TRACING", [] | ["ON" | "OFF"]) => Ok(Command::Tracing(upper.first().map(|word| *word == "ON"))),
         ("ELAPSED", [] | ["ON" | "OFF"]) => Ok(Command::Elapsed(upper.first().map(|word| *word == "ON"))),
@@ -188,7 +199,15 @@ fn parse_short(line: &str) -> Result<Command, String> {
         ("?" | "h", topic) => parse(&format!("HELP {topic}")),
         ("l", "") => parse("DESCRIBE KEYSPACES"),
         ("d" | "dt", "") => parse("DESCRIBE TABLES"),
-        ("d", name) => parse(&format!("DESCRIBE {name}")),
+        ("d", name) => Ok(Command::DescribeBriefly(format!("DESCRIBE {name}"))),
+        ("d+", name) => parse(&format!("DESCRIBE {name}")),
+        ("x", "") => Ok(Command::ToggleExpand),
+        ("x", state) => parse(&format!("EXPAND {state}")),
+        ("timing", "") => Ok(Command::ToggleElapsed),
+        ("timing", state) => parse(&format!("ELAPSED {state}")),
+        ("i", file) => parse(&format!("SOURCE {file}")),
+        ("c" | "connect", _) => Err("to change the keyspace, write USE name;".to_owned()),
+        ("du", _) => Err("to list the roles, write LIST ROLES;".to_owned()),
         ("chart", "") => Ok(Command::Chart),
         ("watch", _) => {
             let mut numbers = rest.split_whitespace();
@@ -260,7 +279,10 @@ mod tests {
             ("tracing on", Command::Tracing(Some(true))),
             ("format JSONL", Command::Format(Some(Format::Jsonl))),
             ("login Ada 'it''s'", Command::Login("Ada".to_owned(), Some("it's".to_owned()))),
-            ("\\d ks.t", Command::Describe("DESCRIBE ks.t".to_owned())),
+            ("\\d ks.t", Command::DescribeBriefly("DESCRIBE ks.t".to_owned())),
+            ("show create table Ks.t", Command::Describe("DESCRIBE TABLE Ks.t".to_owned())),
+            ("\\x", Command::ToggleExpand),
+            ("\\timing off", Command::Elapsed(Some(false))),
             ("\\watch 0.5 3", Command::Watch(Duration::from_millis(500), Some(3))),
         ] {
             assert_eq!(parse(line), Ok(command), "{line}");

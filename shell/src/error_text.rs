@@ -18,11 +18,13 @@ pub(crate) struct Failure {
     pub message: String,
     /// The wrong place in the statement.
     pub mistake: Option<Mistake>,
+    /// A sentence that says what to write instead.
+    pub advice: Option<String>,
 }
 
 impl From<String> for Failure {
     fn from(message: String) -> Failure {
-        Failure { message, mistake: None }
+        Failure { message, ..Failure::default() }
     }
 }
 
@@ -60,7 +62,13 @@ impl Failure {
             Some(mistake) => {
                 text += &caret(statement, mistake.offset, width).unwrap_or_default();
                 text.extend(statement.get(mistake.offset..).and_then(pasted_character));
-                text.extend(mistake.meant.iter().map(|meant| format!("\nDid you mean {meant}?")));
+                text.extend(
+                    mistake
+                        .meant
+                        .iter()
+                        .filter(|_| self.advice.is_none())
+                        .map(|meant| format!("\nDid you mean {meant}?")),
+                );
             }
             None if origin.is_some() => {
                 for (number, line) in statement.lines().enumerate().take(LINES_SHOWN + 1) {
@@ -71,6 +79,7 @@ impl Failure {
             }
             None => {}
         }
+        text.extend(self.advice.iter().map(|advice| format!("\n{advice}")));
         // The text may come from a file or from stored data, which must not be able to control the terminal.
         text.replace(|c: char| c.is_control() && c != '\n' && c != '\t', "?")
     }

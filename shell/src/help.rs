@@ -37,6 +37,8 @@ pub(crate) fn help(wanted: Option<&str>) -> Result<String, String> {
         found.map(|topic| format!("\n{}: {}\n{}\n", topic.names[0], topic.summary, topic.body)).collect();
     match nearest(&wanted, parse(TEXT).flat_map(|topic| topic.names)) {
         _ if !text.is_empty() => Ok(text + "\n"),
+        // The topic ALTER also has ALTER TABLE.
+        _ if wanted.contains(' ') => help(wanted.rsplit_once(' ').map(|(first_words, _)| first_words)),
         Some(meant) => Err(format!("there is no help about {wanted}. Did you mean {meant}?")),
         None => Err(format!("there is no help about {wanted}; HELP lists the topics")),
     }
@@ -69,6 +71,7 @@ mod tests {
         assert!(
             help(Some("CREATE")).is_ok_and(|text| text.contains("CREATE KEYSPACE") && text.contains("CREATE INDEX"))
         );
+        assert!(help(Some("ALTER TABLE")).is_ok_and(|text| text.contains("ALTER TABLE name ADD")));
         assert!(help(Some("SELCT")).is_err_and(|text| text.ends_with("Did you mean SELECT?")));
         for name in command::SUPPORTED.iter().chain(crate::language::STATEMENT_WORDS).filter(|name| **name != "ADD") {
             assert!(help(Some(name)).is_ok(), "{name}");

@@ -40,10 +40,17 @@ pub struct Client {
     runtime: Runtime,
 }
 
+/// Splits `host:port` or `[address]:port`, as the line `ready` of a node prints them.
+fn with_port(host: &str) -> Option<(&str, u16)> {
+    let (host, port) = host.rsplit_once(':').filter(|(host, _)| host.ends_with(']') || !host.contains(':'))?;
+    Some((host, port.parse().ok()?))
+}
+
 impl Client {
     /// # Errors
     /// If the certificates cannot be read, or a password would be sent to another machine unencrypted.
     pub fn new(host: &str, port: u16, login: &LoginArgs) -> Result<Self> {
+        let (host, port) = with_port(host).unwrap_or((host, port));
         let host = host.trim_matches(['[', ']']);
         let mut tls = login.tls()?;
         let address: Option<IpAddr> = host.parse().ok();
@@ -111,4 +118,9 @@ async fn exchange(mut stream: impl AsyncRead + AsyncWrite + Unpin, request: &str
     ensure!(length.is_none_or(|length| length == body.len()), "the response was cut short");
     let (node, run) = (header("starling-node").and_then(|node| node.parse().ok()), header("starling-run"));
     Ok(Response { status, body: body.to_owned(), node, run: run.map(str::to_owned) })
+}
+
+#[test]
+fn a_host_may_have_a_port() {
+    assert_eq!(["db:1", "[::1]:2", "::1", "[::1]"].map(with_port), [Some(("db", 1)), Some(("[::1]", 2)), None, None]);
 }

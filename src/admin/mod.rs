@@ -38,7 +38,7 @@ use endpoint::Endpoint;
 #[derive(Args)]
 #[command(mut_args = |argument| argument.global(true).help_heading("Connection"))]
 pub struct AdminArguments {
-    /// Address or name of a node.
+    /// Address or name of a node, with or without a port.
     #[arg(long, value_name = "HOST", default_value = "127.0.0.1")]
     host: String,
     /// Port of the node's admin API.

@@ -1,5 +1,6 @@
 //! The shell in scripts and at a terminal, and COPY.
 
+mod advice;
 mod copy;
 mod copy_decisions;
 mod copy_files;

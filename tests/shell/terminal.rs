@@ -181,3 +181,30 @@ fn drop_asks_first_and_control_c_cancels() {
     terminal.expect_prompt();
     terminal.run("SELECT * FROM orders;", "(0 rows, ");
 }
+
+#[test]
+fn no_line_is_dropped_and_a_pasted_script_stops_at_its_error() {
+    let Some(terminal) = Terminal::start("terminal-pasting", 120, "") else { return };
+    let insert = |number: u32| format!("INSERT INTO orders (customer, number) VALUES ('bob', {number});\r");
+    terminal.type_in(&((0..30).map(insert).collect::<String>() + "SELECT count(*) AS total FROM orders;\r"));
+    terminal.expect("31\n\n(1 row, ");
+    terminal.expect_prompt();
+
+    let delete = "DELETE FROM orders WHERE customer = 'ada';";
+    terminal.type_in(&format!("\x1b[200~USE stagng;\n{delete}\x1b[201~\r"));
+    terminal.expect_end(&format!("Ctrl-C discards it.\n{PROMPT} {delete}"));
+    assert_eq!(terminal.shell.rows("SELECT number FROM orders WHERE customer = 'ada'").len(), 1);
+    terminal.type_in("\r");
+    terminal.wait_for("that the rest has run", |_| {
+        terminal.shell.rows("SELECT number FROM orders WHERE customer = 'ada'").is_empty()
+    });
+}
+
+#[test]
+fn a_table_and_a_trace_are_shown_briefly() {
+    let Some(terminal) = Terminal::start("terminal-briefly", 100, "") else { return };
+    terminal.run("ALTER TABLE orders WITH default_time_to_live = 600;", "s)");
+    terminal.run("\\d orders", ") WITH CLUSTERING ORDER BY (number ASC)\n    AND default_time_to_live = 600;");
+    terminal.run("TRACING ON", "Tracing is on.");
+    terminal.run("SELECT number FROM orders WHERE customer = 'ada';", "│ Request complete");
+}

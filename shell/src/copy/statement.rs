@@ -45,6 +45,7 @@ impl<'a> Parser<'a> {
         Failure {
             message: format!("COPY expects {what} here; see HELP COPY"),
             mistake: Some(Mistake { offset, meant: None }),
+            advice: None,
         }
     }
 

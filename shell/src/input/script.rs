@@ -79,6 +79,12 @@ impl Script {
         }
     }
 
+    /// The text after the last statement that was taken; nothing if it has only comments.
+    pub fn rest(&self) -> &str {
+        let rest = self.pending[self.offset..].trim();
+        if first_item(rest).is_some() { rest } else { "" }
+    }
+
     fn skip_pending(&mut self, count: usize) {
         self.line += lines_in(&self.pending.as_bytes()[self.offset..][..count]);
         self.offset += count;

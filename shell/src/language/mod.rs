@@ -4,6 +4,7 @@ pub(crate) mod complete;
 mod grammar;
 pub(crate) mod highlight;
 pub(crate) mod schema;
+pub(crate) mod sql;
 pub(crate) mod suggest;
 
 use starling_cql_lite::lexer::keyword::needs_quotes;
@@ -81,7 +82,7 @@ const BEFORE_TABLE: &[&str] = &["from", "into", "update", "table", "columnfamily
 
 /// The keyspace and the table that a statement is about. In a batch, that is the table which is named last before the word
 /// at `position`.
-fn table_of(words: &[Word<'_>], position: usize) -> Option<(Option<String>, String)> {
+pub(crate) fn table_of(words: &[Word<'_>], position: usize) -> Option<(Option<String>, String)> {
     let is_table = |at: &usize| words[at - 1].is_any(BEFORE_TABLE) && !words[*at].is_any(&["table", "if"]);
     let position = position.clamp(1, words.len().max(1));
     // SELECT and DELETE name their columns before their table.

@@ -1,4 +1,4 @@
-//! Tables that fit a terminal. Long values are wrapped, never cut. If the columns are too many, each row gets a line per column.
+//! Tables that fit a terminal. Long values are wrapped, and huge values are cut. If the columns are too many, each row gets a line per column.
 
 use starling_driver::{Column, Row, Value};
 use unicode_width::{UnicodeWidthChar, UnicodeWidthStr};
@@ -7,9 +7,12 @@ use super::{Screen, Style, printable};
 
 /// A column is not wrapped to less than this, so that a UUID stays in one line.
 const WRAPPED_WIDTH_MIN: usize = 36;
+/// A longer value is cut, unless EXPAND is on. In characters.
+const VALUE_LENGTH_MAX: usize = 4_000;
 
-pub(super) struct Fitted {
+pub(crate) struct Fitted {
     pub screen: Screen,
+    is_expanded: bool,
     is_vertical: bool,
     /// The widths that the columns would need for all values so far.
     needed: Vec<usize>,
@@ -24,10 +27,15 @@ struct Cell {
 }
 
 impl Cell {
-    fn of(value: &Value) -> Cell {
+    fn of(value: &Value, is_whole: bool) -> Cell {
         let is_number = super::chart::number(value).is_some();
         let style = if *value == Value::Null { Some(Style::Faint) } else { is_number.then_some(Style::Number) };
-        Cell { text: value.to_display(), style, is_number }
+        let mut text = value.to_display();
+        if let Some((end, _)) = text.char_indices().nth(VALUE_LENGTH_MAX).filter(|_| !is_whole) {
+            let more = format!("… ({} more characters; EXPAND ON shows all)", text[end..].chars().count());
+            text.replace_range(end.., &more);
+        }
+        Cell { text, style, is_number }
     }
 
     fn label(text: &str, style: Style) -> Cell {
@@ -36,8 +44,8 @@ impl Cell {
 }
 
 impl Fitted {
-    pub fn new(screen: Screen, is_vertical: bool) -> Fitted {
-        Fitted { screen, is_vertical, needed: Vec::new(), widths: Vec::new() }
+    pub fn new(screen: Screen, is_expanded: bool) -> Fitted {
+        Fitted { screen, is_expanded, is_vertical: is_expanded, needed: Vec::new(), widths: Vec::new() }
     }
 
     /// Renders a page whose first row has this number. The header is repeated only if a column has to grow.
@@ -45,12 +53,17 @@ impl Fitted {
         let names: Vec<Cell> = columns.iter().map(|column| Cell::label(&column.name, Style::Keyword)).collect();
         let types: Vec<Cell> =
             columns.iter().map(|column| Cell::label(&column.cql_type.to_string(), Style::Faint)).collect();
-        let rows: Vec<Vec<Cell>> = rows.iter().map(|row| row.values().iter().map(Cell::of).collect()).collect();
+        let rows: Vec<Vec<Cell>> = rows
+            .iter()
+            .map(|row| row.values().iter().map(|value| Cell::of(value, self.is_expanded)).collect())
+            .collect();
         self.needed.resize(columns.len(), 1);
         for cells in [&names, &types].into_iter().chain(&rows) {
             self.needed.iter_mut().zip(cells).for_each(|(needed, cell)| *needed = cell.text.width().max(*needed));
         }
-        let Some(widths) = fit(&self.needed, self.screen.width).filter(|_| !self.is_vertical) else {
+        // A result that has begun as a table stays one, and wraps the values that no longer fit.
+        let earlier = || Some(self.widths.clone()).filter(|widths| !widths.is_empty());
+        let Some(widths) = fit(&self.needed, self.screen.width).or_else(earlier).filter(|_| !self.is_vertical) else {
             self.is_vertical = true;
             return self.vertical(&names, &types, rows, first_number);
         };
@@ -159,6 +172,13 @@ mod tests {
         let header = "\n id  │ note\n int │ text\n";
         let expected = format!("{header}─────┼──────\n   7 │ 漢字\n   7 │ b\n{header}─────┼────────\n   7 │ longer\n");
         assert_eq!(shown(80, &["漢字", "b", "longer"]), expected);
+    }
+
+    #[test]
+    fn a_table_stays_a_table_and_a_huge_value_is_cut() {
+        assert!(!shown(30, &["short", &"x".repeat(50)]).contains("row 2"));
+        let cut = shown(80, &[&"é".repeat(VALUE_LENGTH_MAX + 25)]);
+        assert!(cut.matches('é').count() == VALUE_LENGTH_MAX && cut.contains("(25"), "{cut}");
     }
 
     #[test]

@@ -8,7 +8,7 @@ pub(crate) mod plain;
 use starling_driver::{Column, QueryResult, Value};
 
 use crate::values::{self, CsvStyle};
-use fitted::Fitted;
+pub(crate) use fitted::Fitted;
 
 /// How rows are printed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, clap::ValueEnum)]
@@ -68,13 +68,15 @@ pub(crate) struct Renderer {
     /// Present if the result goes to a terminal.
     fitted: Option<Fitted>,
     has_begun: bool,
+    /// Whether the rows are the lines of a tree, which must be aligned left.
+    pub is_tree: bool,
     pub rows: usize,
 }
 
 impl Renderer {
     pub fn new(format: Format, is_expanded: bool, screen: Option<Screen>) -> Renderer {
         let fitted = screen.map(|screen| Fitted::new(screen, is_expanded));
-        Renderer { format, is_expanded, fitted, has_begun: false, rows: 0 }
+        Renderer { format, is_expanded, fitted, has_begun: false, is_tree: false, rows: 0 }
     }
 
     pub fn page(&mut self, page: &QueryResult) -> String {
@@ -87,6 +89,7 @@ impl Renderer {
             (Format::Table, None) if self.is_expanded => {
                 text = format!("\n{}", plain::expanded(&shown_names(), rows, self.rows + 1))
             }
+            (Format::Table, None) if self.is_tree => text = format!("\n{}", plain::aligned_left(&shown_names(), rows)),
             (Format::Table, None) if is_first || !rows.is_empty() => {
                 text = format!("\n{}", plain::aligned(&shown_names(), rows))
             }

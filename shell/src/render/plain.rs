@@ -14,11 +14,20 @@ fn text(value: &Value) -> String {
 
 /// A table with one line per row. Column names are aligned left, values right.
 pub fn aligned(names: &[String], rows: &[Row]) -> String {
+    with_alignment(names, rows, CellAlignment::Right)
+}
+
+/// As [`aligned`], with the values aligned left.
+pub fn aligned_left(names: &[String], rows: &[Row]) -> String {
+    with_alignment(names, rows, CellAlignment::Left)
+}
+
+fn with_alignment(names: &[String], rows: &[Row], alignment: CellAlignment) -> String {
     let mut table = Table::new();
     table.load_style(STYLE);
     table.set_header(names.iter().map(Cell::new));
     for row in rows {
-        table.add_row(row.values().iter().map(|value| Cell::new(text(value)).set_alignment(CellAlignment::Right)));
+        table.add_row(row.values().iter().map(|value| Cell::new(text(value)).set_alignment(alignment)));
     }
     table.trim_fmt() + "\n"
 }

@@ -25,6 +25,10 @@ fn switch(setting: &mut bool, change: Option<bool>) -> &'static str {
     if *setting { "on" } else { "off" }
 }
 
+fn toggle(setting: &mut bool) -> &'static str {
+    switch(setting, Some(!*setting))
+}
+
 impl Shell {
     pub(super) async fn command(&mut self, command: Command, script: &mut Script, depth: usize) -> Result<(), Failure> {
         let message = match command {
@@ -45,6 +49,8 @@ impl Shell {
             }
             Command::Paging(change) => self.set_paging(change),
             Command::Expand(change) => format!("Expanded output is {}.", switch(&mut self.expand, change)),
+            Command::ToggleExpand => format!("Expanded output is {}.", toggle(&mut self.expand)),
+            Command::ToggleElapsed => format!("Elapsed time is {}.", toggle(&mut self.shows_elapsed)),
             Command::Tracing(change) => format!("Tracing is {}.", switch(&mut self.is_tracing, change)),
             Command::Elapsed(change) => format!("Elapsed time is {}.", switch(&mut self.shows_elapsed, change)),
             Command::Format(format) => {
@@ -60,17 +66,19 @@ impl Shell {
                 let mut script = Script::of_file(&expand_home(&path), self.settings.encoding)?;
                 return self.source(&mut script, depth).await;
             }
-            Command::Sample => {
-                let text = include_str!("sample.cql").to_owned();
-                self.source(&mut Script::of_text(Some("SAMPLE".to_owned()), text), depth).await?;
-                SAMPLE_HINT.to_owned()
-            }
+            Command::Sample => self.create_sample(depth).await?,
             Command::Clear => {
                 put!("\x1b[2J\x1b[H");
                 return Ok(());
             }
-            Command::Describe(statement) => return self.describe(&statement).await,
-            Command::Copy(statement) => return Box::pin(copy::run(self, &statement, script)).await,
+            Command::Describe(statement) => return self.describe(&statement, false).await,
+            Command::DescribeBriefly(statement) => return self.describe(&statement, true).await,
+            Command::Copy(statement) => {
+                self.is_copying = true;
+                let copied = Box::pin(copy::run(self, &statement, script)).await;
+                self.is_copying = false;
+                return copied;
+            }
             Command::Watch(pause, times) => return self.watch(pause, times).await,
             Command::Chart => return self.chart().await,
         };
@@ -116,6 +124,16 @@ impl Shell {
         }
         let ending = Box::pin(self.run_script(script, OnError::Stop, depth + 1)).await;
         if ending.has_failed { Err(Failure::default()) } else { Ok(()) }
+    }
+
+    /// The sample gets up to three replicas, so that it can still be read after a node was stopped.
+    async fn create_sample(&mut self, depth: usize) -> Result<String, Failure> {
+        let mut nodes: Vec<(String,)> = all_rows(&mut self.session, "SELECT data_center FROM system.local").await?;
+        nodes.extend(all_rows(&mut self.session, "SELECT data_center FROM system.peers").await?);
+        let smallest = nodes.iter().map(|node| nodes.iter().filter(|other| *other == node).count()).min();
+        let text = include_str!("sample.cql").replace("REPLICAS", &smallest.unwrap_or(1).min(3).to_string());
+        self.source(&mut Script::of_text(Some("SAMPLE".to_owned()), text), depth).await?;
+        Ok(SAMPLE_HINT.to_owned())
     }
 
     /// Keeps the keyspace. If the login fails, the old session stays.

@@ -15,7 +15,7 @@ fn text(row: &Row, column: &str) -> String {
 }
 
 impl Shell {
-    pub(super) async fn describe(&mut self, statement: &str) -> Result<(), Failure> {
+    pub(super) async fn describe(&mut self, statement: &str, is_brief: bool) -> Result<(), Failure> {
         if self.settings.format != Format::Table {
             return self.run_query(statement, Viewer::new(None)).await;
         }
@@ -31,7 +31,10 @@ impl Shell {
         let screen = self.screen();
         let has = |column| rows.first().is_some_and(|row| row.value(column).is_some());
         let shown = if has("create_statement") {
-            let shown: String = rows.iter().map(|row| format!("\n{}\n", text(row, "create_statement"))).collect();
+            let statements = rows.iter().map(|row| text(row, "create_statement"));
+            let shorten =
+                |statement: String| if is_brief && screen.is_some() { briefly(&statement) } else { statement };
+            let shown: String = statements.map(|statement| format!("\n{}\n", shorten(statement))).collect();
             // Comments and names are users' text, which must not be able to control the terminal.
             let safe = || shown.replace(|c: char| c.is_control() && c != '\n' && c != '\t', "?");
             screen.map_or(shown.clone(), |screen| if screen.has_colors { highlight(&safe()) } else { safe() })
@@ -45,6 +48,29 @@ impl Shell {
         };
         self.show_text(&(shown + "\n"))
     }
+}
+
+/// A CREATE TABLE with only the options that have an effect and are not at their default.
+fn briefly(statement: &str) -> String {
+    const SEPARATOR: &str = "\n    AND ";
+    const DEFAULTS: [(&str, &str); 6] = [
+        ("allow_auto_snapshot", "true"),
+        ("comment", "''"),
+        ("default_time_to_live", "0"),
+        ("gc_grace_seconds", "864000"),
+        ("read_repair", "'BLOCKING'"),
+        ("speculative_retry", "'99p'"),
+    ];
+    let Some((columns, options)) = statement.strip_suffix(';').and_then(|text| text.split_once("\n) WITH ")) else {
+        return statement.to_owned();
+    };
+    let matters = |option: &&str| {
+        option
+            .split_once(" = ")
+            .is_none_or(|(name, value)| DEFAULTS.iter().any(|default| default.0 == name && default.1 != value))
+    };
+    let kept: Vec<&str> = options.split(SEPARATOR).filter(matters).collect();
+    format!("{columns}\n){}{};", if kept.is_empty() { "" } else { " WITH " }, kept.join(SEPARATOR))
 }
 
 fn cluster(row: &Row) -> String {

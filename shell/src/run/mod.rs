@@ -1,5 +1,6 @@
 //! Runs statements and commands.
 
+mod advice;
 mod commands;
 mod describe;
 mod query;
@@ -56,6 +57,8 @@ pub(crate) struct Shell {
     last_select: Option<String>,
     /// Counts the changes of role, so that other sessions can follow them.
     pub logins: u64,
+    /// Stays true if Ctrl-C has interrupted a COPY.
+    pub is_copying: bool,
 }
 
 impl Shell {
@@ -73,6 +76,7 @@ impl Shell {
             capture: None,
             last_select: None,
             logins: 0,
+            is_copying: false,
             settings,
         })
     }
@@ -90,7 +94,7 @@ impl Shell {
             };
             let is_typed = self.settings.is_interactive && depth == 0;
             if is_typed && self.settings.asks_first && !is_confirmed(&item) {
-                eprintln!("Nothing more was run.");
+                eprintln!("It was not run.");
                 return ending;
             }
             let result = match item.is_command.then(|| command::parse(&item.text)) {
@@ -109,7 +113,7 @@ impl Shell {
             if on_error == OnError::Stop {
                 return ending;
             }
-            if !is_typed && (!self.session.is_connected() || output::has_failed()) {
+            if !self.session.is_connected() || output::has_failed() {
                 eprintln!("starling shell: the rest of the input is not run");
                 return ending;
             }
@@ -146,6 +150,10 @@ fn is_confirmed(item: &Item) -> bool {
         return true;
     }
     let statement: Vec<&str> = item.text.split_whitespace().collect();
+    if terminal::has_waiting_input() {
+        eprintln!("This statement needs a confirmation, but further input is waiting. Enter it again by itself.");
+        return false;
+    }
     let answer = terminal::ask(&format!("Really {}? [y/N] ", statement.join(" ")));
     answer.is_some_and(|answer| ["y", "yes"].contains(&answer.trim().to_lowercase().as_str()))
 }

@@ -30,7 +30,7 @@ impl Shell {
     }
 
     fn viewer(&self) -> Viewer {
-        Viewer::new(self.screen().filter(|_| self.page_rows.is_some()))
+        Viewer::new(self.screen().filter(|_| self.page_rows.is_some() && !terminal::has_waiting_input()))
     }
 
     /// Shows a part of a result, or appends it to the captured file. Returns whether the reader wants more.
@@ -61,6 +61,7 @@ impl Shell {
         self.session.set_tracing(false);
         let message = error.server().map(ToString::to_string).unwrap_or_default();
         let mut failure = Failure::of_statement(error, statement);
+        failure.advice = self.advice(statement, &message, failure.mistake.as_ref()).await;
         if failure.mistake.is_none()
             && Missing::in_message(&message).is_some()
             && let Ok(schema) = Schema::load(&mut self.session).await
@@ -81,6 +82,7 @@ impl Shell {
     pub(super) async fn run_query(&mut self, statement: &str, mut viewer: Viewer) -> Result<(), Failure> {
         let (format, screen) = (self.settings.format, self.screen());
         let mut renderer = Renderer::new(format, self.expand, screen);
+        renderer.is_tree = statement.get(..7).is_some_and(|word| word.eq_ignore_ascii_case("explain"));
         let (mut options, mut elapsed, mut traces) = (self.options(), Duration::ZERO, Vec::new());
         let has_rows = loop {
             let began = Instant::now();

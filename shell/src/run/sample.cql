@@ -1,5 +1,5 @@
 -- The planets and their larger moons. The figures are rounded.
-CREATE KEYSPACE IF NOT EXISTS sample WITH replication = {'class': 'NetworkTopologyStrategy', 'replication_factor': 1};
+CREATE KEYSPACE IF NOT EXISTS sample WITH replication = {'class': 'NetworkTopologyStrategy', 'replication_factor': REPLICAS};
 CREATE TABLE IF NOT EXISTS sample.planets (
     star text, position int, name text, diameter_km int, year_days double, has_rings boolean, PRIMARY KEY (star, position));
 CREATE TABLE IF NOT EXISTS sample.moons (

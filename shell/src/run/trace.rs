@@ -3,12 +3,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use starling_driver::{Row, Uuid, Value};
+use starling_driver::{Column, CqlType, Row, Uuid, Value};
 
 use super::Shell;
 use crate::error_text::Failure;
 use crate::language::schema::all_rows;
-use crate::render::plain;
+use crate::render::{Fitted, Screen, plain};
 
 /// Cassandra writes a trace after it has answered. The shell looks for it this often, [`PAUSE`] apart.
 const TRIES: u32 = 100;
@@ -17,6 +17,20 @@ const PAUSE: Duration = Duration::from_millis(50);
 const NAMES: [&str; 5] = ["activity", "timestamp", "source", "source_elapsed", "client"];
 
 type Trace = (Value, Option<std::time::SystemTime>, Value, Option<i32>, Value);
+
+/// Leaves out the timestamps and the client, which would leave no room for the activities.
+fn for_terminal(rows: &[Row], screen: Screen) -> String {
+    let shown = [(2, CqlType::Inet), (3, CqlType::Int), (0, CqlType::Text)];
+    let column = |(index, cql_type): &(usize, CqlType)| Column {
+        keyspace: String::new(),
+        table: String::new(),
+        name: NAMES[*index].to_owned(),
+        cql_type: cql_type.clone(),
+    };
+    let narrow =
+        |row: &Row| Row::new(Arc::default(), shown.iter().map(|(index, _)| row.values()[*index].clone()).collect());
+    Fitted::new(screen, false).page(&shown.each_ref().map(column), &rows.iter().map(narrow).collect::<Vec<_>>(), 1)
+}
 
 impl Shell {
     pub(super) async fn show_trace(&mut self, id: Uuid) -> Result<(), Failure> {
@@ -33,8 +47,11 @@ impl Shell {
         let lines = [first].into_iter().chain(events.iter().map(|event| event.values().to_vec())).chain([last]);
         let rows: Vec<Row> =
             lines.map(|values| Row::new(Arc::default(), [values, vec![client.clone()]].concat())).collect();
-        let text = format!("Tracing session: {id}\n\n{}", plain::aligned(&NAMES.map(str::to_owned), &rows));
-        self.tell(&text);
+        let table = match self.screen() {
+            Some(screen) => for_terminal(&rows, screen),
+            None => format!("\n{}", plain::aligned(&NAMES.map(str::to_owned), &rows)),
+        };
+        self.tell(&format!("Tracing session: {id}\n{table}"));
         Ok(())
     }
 

@@ -28,6 +28,11 @@ pub(crate) fn screen(has_colors: bool) -> Option<Screen> {
     (width >= 20 && height >= 3).then_some(Screen { width, height, has_colors })
 }
 
+/// Whether the user has typed or pasted further lines already. A question or a pager would take them for its own input.
+pub(crate) fn has_waiting_input() -> bool {
+    rustix::io::ioctl_fionread(std::io::stdin()).is_ok_and(|bytes| bytes > 0)
+}
+
 /// Asks a question at the prompt; `None` after Ctrl-C or Ctrl-D.
 pub(crate) fn ask(question: &str) -> Option<String> {
     DefaultEditor::new().and_then(|mut editor| editor.readline(question)).ok()
@@ -56,11 +61,13 @@ fn read_lines(
     shell: &mut Shell,
     editor: &mut Editor<Assistant, FileHistory>,
 ) -> Result<i32, String> {
+    // The statements that were entered together with one that has failed.
+    let mut unrun = String::new();
     loop {
         if let Some(assistant) = editor.helper_mut() {
             assistant.follow(runtime, shell);
         }
-        let text = match editor.readline(&prompt(shell)) {
+        let text = match editor.readline_with_initial(&prompt(shell), (std::mem::take(&mut unrun).as_str(), "")) {
             Ok(text) => text,
             Err(ReadlineError::Interrupted) => continue,
             Err(ReadlineError::Eof) if editor.helper().is_some_and(Assistant::is_inside_statement) => {
@@ -74,22 +81,33 @@ fn read_lines(
             // Failing to record the history must not end the shell.
             let _ = editor.add_history_entry(text.trim());
         }
-        if runtime.block_on(run_until_interrupted(shell, Script::of_text(None, text))) {
+        let mut script = Script::of_text(None, text);
+        if runtime.block_on(run_until_interrupted(shell, &mut script)) {
             return Ok(0);
+        }
+        unrun = script.rest().to_owned();
+        if !unrun.is_empty() && has_waiting_input() {
+            // Further input must not be appended to these statements.
+            eprintln!("The rest was not run:\n{}", std::mem::take(&mut unrun));
+        } else if !unrun.is_empty() {
+            eprintln!("The rest was not run. Enter runs it, and Ctrl-C discards it.");
         }
     }
 }
 
-/// Runs what was typed, and returns whether that was EXIT. Ctrl-C stops waiting for the result.
-async fn run_until_interrupted(shell: &mut Shell, mut script: Script) -> bool {
+/// Runs what was entered up to its first failure, and returns whether that was EXIT. Ctrl-C stops waiting for the result.
+async fn run_until_interrupted(shell: &mut Shell, script: &mut Script) -> bool {
     let is_exit = tokio::select! {
         biased;
         _ = tokio::signal::ctrl_c() => None,
-        ending = shell.run_script(&mut script, OnError::GoOn, 0) => Some(ending.is_exit),
+        ending = shell.run_script(script, OnError::Stop, 0) => Some(ending.is_exit),
     };
     is_exit.unwrap_or_else(|| {
         shell.session.set_tracing(false);
         eprintln!("\nCancelled. The server may still carry out a write that was sent.");
+        if std::mem::take(&mut shell.is_copying) {
+            eprintln!("To continue the COPY, repeat it WITH RESUME = true.");
+        }
         false
     })
 }

@@ -83,7 +83,10 @@ impl ClientCall {
 
     /// Sends the response to the client. The request is counted first, so that a client that has its answer finds it in
     /// the metrics.
-    pub fn respond(mut self, context: &Context, response: ClientResponse) {
+    pub fn respond(mut self, context: &Context, mut response: ClientResponse) {
+        if let ClientResponse::Error(CqlError::Unavailable { message, required, alive, .. }) = &mut response {
+            explain_unavailable(context, message, *required, *alive);
+        }
         let outcome = match &response {
             ClientResponse::Error(error) => RequestOutcome::from(error),
             _ => RequestOutcome::Success,
@@ -129,6 +132,25 @@ impl ClientCall {
     pub fn fail(self, context: &Context, error: CqlError) {
         self.respond(context, ClientResponse::Error(error));
     }
+}
+
+/// Adds the numbers of replicas and the nodes that are down to Cassandra's words, which name neither.
+#[cold]
+fn explain_unavailable(context: &Context, message: &mut String, required: u32, alive: u32) {
+    const NAMED_MAX: usize = 5;
+    let Some(view) = context.view().filter(|_| message.starts_with("Cannot achieve") && !message.contains(':')) else {
+        return;
+    };
+    let is_down = |host| view.topology().index_of(host).is_some_and(|index| !view.is_alive(index));
+    let down: Vec<_> = view.metadata.members.iter().filter(|member| is_down(member.host_id)).collect();
+    let named: Vec<String> = down.iter().take(NAMED_MAX).map(|member| member.listen_address.to_string()).collect();
+    let cause = match down.len() {
+        0 => "No node is down, so check the keyspace's replication factor".to_owned(),
+        1..=NAMED_MAX => format!("Down: {}", named.join(", ")),
+        count => format!("Down: {} and {} more", named.join(", "), count - NAMED_MAX),
+    };
+    let (noun, verb) = (if required == 1 { "replica" } else { "replicas" }, if alive == 1 { "is" } else { "are" });
+    *message += &format!(": it needs {required} {noun}, and {alive} {verb} available. {cause}");
 }
 
 impl Drop for ClientCall {

@@ -1,0 +1,129 @@
+//! Recognises SQL in a refused statement, and says what to write in CQL.
+
+use starling_cql_lite::lexer::TokenKind;
+
+use super::{Word, words};
+
+/// Phrases of SQL, with `|` between alternatives, and the advice for them. `#` stands for a number, and `"` for a quoted name.
+const PHRASES: [(&str, &str); 21] = [
+    ("join", "CQL has no JOIN. Store the columns that a query needs in one table, or run two queries."),
+    ("or", "CQL has no OR. For several values of one column, write column IN (a, b). Otherwise run two queries."),
+    ("union|intersect|except", "CQL cannot combine queries. Run them one after the other."),
+    ("( select", "CQL has no subqueries. Run the inner query first, and put its result into the outer query."),
+    ("having", "CQL has no HAVING. Filter the groups in your application."),
+    (
+        "offset|limit # ,",
+        "CQL has no OFFSET. Continue after the last row, as in WHERE ... AND id > 20, or use the driver's paging.",
+    ),
+    ("is null|is not", "CQL cannot search for null. Store a value that stands for it, or filter in your application."),
+    ("< >", "Write != for \"not equal\"."),
+    ("varchar ( #|char ( #|text ( #", "Text has no length in CQL: write text. To limit it, add CHECK LENGTH() <= 20."),
+    (
+        "decimal ( #|numeric ( #|int ( #|float ( #|timestamp ( #",
+        "Types have no size in CQL: leave out the parentheses.",
+    ),
+    (
+        "auto_increment|autoincrement|generated",
+        "CQL has no sequences. Give the column the type uuid, and insert uuid(); or timeuuid, and insert now().",
+    ),
+    ("foreign|references", "CQL has no foreign keys. Leave the clause out."),
+    (
+        "unique",
+        "Only the primary key is unique in CQL. To claim a value once, INSERT it IF NOT EXISTS into a table with that key.",
+    ),
+    ("default", "Columns have no defaults in CQL. Write the value in each INSERT."),
+    (
+        "create database",
+        "A database is a keyspace: CREATE KEYSPACE name WITH replication = {'class': 'NetworkTopologyStrategy', 'replication_factor': 3};",
+    ),
+    ("drop database", "A database is a keyspace: write DROP KEYSPACE."),
+    ("add column|drop column", "Leave out the word COLUMN."),
+    (") , (", "An INSERT writes one row in CQL. Repeat it for each row, or load a file with COPY."),
+    (
+        "start transaction|begin transaction|commit|rollback",
+        "CQL has no transactions of several statements. Use BEGIN BATCH ... APPLY BATCH, or a condition such as IF NOT EXISTS.",
+    ),
+    ("= \"|like \"", "Text goes in single quotes, as in 'Sun'. Double quotes are for names."),
+    ("`", "Names go in double quotes in CQL, and most names need none."),
+];
+
+/// Types of SQL, and the type of CQL for them.
+const TYPES: [(&str, &str); 9] = [
+    ("integer mediumint", "int"),
+    ("long", "bigint"),
+    ("string char nvarchar clob json jsonb", "text"),
+    ("bool", "boolean"),
+    ("datetime timestamptz", "timestamp"),
+    ("numeric number money", "decimal"),
+    ("real", "float"),
+    ("bytea binary varbinary", "blob"),
+    ("serial bigserial", "uuid, and insert uuid()"),
+];
+
+/// The parser can notice the error this many words after the beginning of a phrase, or one word before it.
+const PHRASE_WORDS_MAX: usize = 3;
+
+/// The advice for a syntax error at this offset, in bytes.
+pub(crate) fn for_syntax_error(statement: &str, offset: usize) -> Option<&'static str> {
+    let words = words(statement);
+    let at = words.iter().take_while(|word| word.start < offset).count();
+    // In `LEFT OUTER JOIN`, or after a table's alias, the error is further ahead of the word that tells.
+    let reach = |phrase: &str| if phrase == "join" { words.len() } else { words.len().min(at + 2) };
+    let is_near = |phrase: &str| {
+        (at.saturating_sub(PHRASE_WORDS_MAX)..reach(phrase)).any(|start| begins_with(&words[start..], phrase))
+    };
+    let found = PHRASES.iter().find(|(phrases, _)| phrases.split('|').any(is_near));
+    found.map(|(_, advice)| *advice).or_else(|| for_missing_clause(&words, at))
+}
+
+fn begins_with(words: &[Word<'_>], phrase: &str) -> bool {
+    phrase.split(' ').enumerate().all(|(index, wanted)| {
+        words.get(index).is_some_and(|word| match wanted {
+            "#" => word.text.starts_with(|letter: char| letter.is_ascii_digit()),
+            "\"" => word.kind == TokenKind::QuotedName,
+            "`" => word.text.starts_with('`'),
+            _ => word.text.eq_ignore_ascii_case(wanted),
+        })
+    })
+}
+
+/// `at` is the index of the word with the error.
+fn for_missing_clause(words: &[Word<'_>], at: usize) -> Option<&'static str> {
+    let (first, lacks) =
+        (words.first()?, |keyword: &str| at == words.len() && !words.iter().any(|word| word.is(keyword)));
+    Some(match first.text.to_ascii_lowercase().as_str() {
+        "insert" if words.get(at)?.is("values") && !words[..at].iter().any(|word| word.text == "(") => {
+            "An INSERT has to name its columns in CQL: INSERT INTO t (a, b) VALUES (1, 2)."
+        }
+        "update" if lacks("where") => "An UPDATE needs WHERE with the row's whole primary key.",
+        "delete" if lacks("where") => {
+            "A DELETE needs WHERE with the partition key. TRUNCATE deletes all rows of a table."
+        }
+        "select" if lacks("from") => "A SELECT needs FROM. To try an expression, select it FROM system.local.",
+        "create" if words.get(1)?.is("keyspace") && lacks("with") => {
+            "A keyspace needs its number of replicas: add WITH replication = {'class': 'NetworkTopologyStrategy', 'replication_factor': 3}"
+        }
+        _ => return None,
+    })
+}
+
+/// The advice for the server's message about a statement whose syntax is right.
+pub(crate) fn for_refusal(message: &str) -> Option<String> {
+    if let Some(name) = message.strip_prefix("Unknown type ").and_then(|name| name.rsplit('.').next()) {
+        let (_, cql) = TYPES.iter().find(|(names, _)| names.split(' ').any(|known| known == name))?;
+        return Some(format!("In CQL, write {cql}."));
+    }
+    let advice = match message {
+        _ if message.starts_with("No PRIMARY KEY") => {
+            "Every table needs a primary key, as in (id uuid PRIMARY KEY, ...)."
+        }
+        _ if message.starts_with("No keyspace has been specified") => {
+            "Write keyspace.table, or run USE first. \\l lists the keyspaces."
+        }
+        _ if message.to_lowercase().starts_with("order by is") => {
+            "ORDER BY works within one partition, on its clustering columns. For another order, write a second table that has it."
+        }
+        _ => return None,
+    };
+    Some(advice.to_owned())
+}

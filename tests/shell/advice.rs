@@ -1,0 +1,57 @@
+//! Somebody who writes SQL, or has stopped a node, is told what to do.
+
+use super::Shell;
+use crate::harness::{Cluster, wait_until};
+
+#[test]
+fn sql_gets_a_sentence_that_says_what_to_write_in_cql() {
+    let shell = Shell::start("shell-advice", "CREATE TABLE t (k int, c int, v text, PRIMARY KEY (k, c))");
+    for (statement, advice) in [
+        ("SELECT * FROM t a LEFT JOIN u b ON a.k = b.k", "no JOIN"),
+        ("SELECT * FROM t WHERE k = 1 OR k = 2", "column IN (a, b)"),
+        ("SELECT * FROM t WHERE k IN (SELECT k FROM t)", "no subqueries"),
+        ("SELECT * FROM t LIMIT 5 OFFSET 5", "no OFFSET"),
+        ("SELECT * FROM t WHERE v IS NULL", "cannot search for null"),
+        ("SELECT * FROM t WHERE v = \"Sun\"", "single quotes"),
+        ("SELECT * FROM t WHERE v = ‘Sun’", "typographic quote"),
+        ("SELECT * FROM t WHERE c <> 1", "Write !="),
+        ("SELECT `k` FROM t", "double quotes"),
+        ("SELECT 1", "FROM system.local"),
+        (
+            "SELECT * FROM t WHERE v = 'a'",
+            "by k, and then by c. To search by v without a scan: CREATE INDEX ON ks.t (v);",
+        ),
+        ("SELECT * FROM t ORDER BY c", "within one partition"),
+        ("SELECT * FROM t WHERE k = 1 ORDER BY v", "within one partition"),
+        ("CREATE TABLE u (k int PRIMARY KEY, v varchar(20))", "write text"),
+        ("CREATE TABLE u (k integer PRIMARY KEY)", "write int"),
+        ("CREATE TABLE u (k int PRIMARY KEY AUTO_INCREMENT)", "no sequences"),
+        ("CREATE TABLE u (k int PRIMARY KEY, v int DEFAULT 0)", "no defaults"),
+        ("CREATE TABLE u (k int)", "needs a primary key"),
+        ("CREATE DATABASE shop", "CREATE KEYSPACE name"),
+        ("CREATE KEYSPACE shop", "number of replicas"),
+        ("ALTER TABLE t ADD COLUMN w int", "Leave out the word COLUMN"),
+        ("INSERT INTO t VALUES (1, 2, 'a')", "name its columns"),
+        ("INSERT INTO t (k, c) VALUES (1, 2), (3, 4)", "one row"),
+        ("DELETE FROM t", "TRUNCATE"),
+        ("UPDATE t SET v = 'a'", "whole primary key"),
+        ("COMMIT", "BEGIN BATCH"),
+        ("SELECT * FORM t", "Did you mean FROM?"),
+    ] {
+        let error = shell.error(statement);
+        assert!(error.contains(advice), "{statement}: {error}");
+    }
+    assert!(shell.ok("SHOW TABLES\nSHOW CREATE TABLE t\n\\x\nHELP DROP TABLE").contains("CREATE TABLE ks.t"));
+    assert!(shell.ok("EXPLAIN SELECT * FROM t WHERE k = 1").contains("\n ├─ "));
+}
+
+#[test]
+fn the_sample_survives_a_stopped_node_and_an_error_names_that_node() {
+    let mut shell = Shell::on(Cluster::of("shell-unavailable", 2), "CONSISTENCY ALL\nSAMPLE");
+    shell.cluster.node(1).kill();
+    let expected = format!("it needs 2 replicas, and 1 is available. Down: {}", shell.cluster.address(1));
+    wait_until("the node is named", || {
+        shell.error("CONSISTENCY ALL\nSELECT * FROM sample.planets").contains(&expected)
+    });
+    assert!(shell.ok("SELECT * FROM sample.moons").contains("(13 rows)"));
+}
