@@ -3,6 +3,7 @@
 mod closed_cluster;
 mod indexes;
 mod ipv6;
+mod lessons;
 pub mod machine;
 #[path = "../../driver/examples/orders.rs"]
 #[allow(dead_code, reason = "whoever runs the example begins in its `main`")]
@@ -35,4 +36,17 @@ async fn the_drivers_example_reads_what_it_wrote() {
     let cluster = Cluster::of("documented-driver", 3);
     let total = orders::order(&cluster.address(0).to_string()).await.unwrap();
     assert_eq!(total.to_string(), "12.50");
+}
+
+#[test]
+fn the_image_the_chart_and_the_changelog_have_the_version_of_the_binary() {
+    let version = env!("CARGO_PKG_VERSION");
+    for (text, before) in [
+        (include_str!("../../deploy/Dockerfile"), "ARG VERSION="),
+        (include_str!("../../deploy/compose.yaml"), "image: starling:"),
+        (include_str!("../../deploy/kubernetes/starling/Chart.yaml"), "appVersion: \""),
+        (include_str!("../../CHANGELOG.md"), "\n## "),
+    ] {
+        assert!(text.split_once(before).unwrap().1.starts_with(version), "{before}");
+    }
 }
