@@ -53,8 +53,9 @@ impl Shell {
 /// A CREATE TABLE with only the options that have an effect and are not at their default.
 fn briefly(statement: &str) -> String {
     const SEPARATOR: &str = "\n    AND ";
-    const DEFAULTS: [(&str, &str); 6] = [
+    const DEFAULTS: [(&str, &str); 7] = [
         ("allow_auto_snapshot", "true"),
+        ("client_timestamps", "'honour'"),
         ("comment", "''"),
         ("default_time_to_live", "0"),
         ("gc_grace_seconds", "864000"),

@@ -7,7 +7,7 @@ from dataclasses import dataclass
 
 from .contents import Difference, Key, Rows, key_meaning
 from .datasets import DataSet
-from .meaning import meaning
+from .meaning import has_invalid_part, meaning
 
 WITHOUT_TIMES = "not their write times and TTLs"
 MERGED = "has a partition key in an unusual encoding"
@@ -88,6 +88,13 @@ def _lacks_required_value(case: Case) -> bool:
     )
 
 
+def _has_invalid_value(case: Case) -> bool:
+    values = [
+        (column.type, case.cells[column.name].value) for column in case.data.table.others if column.name in case.cells
+    ]
+    return case.difference.kind == "missing row" and any(has_invalid_part(*each) for each in values)
+
+
 def _has_only_key(case: Case) -> bool:
     return (
         case.is_later and case.difference.kind in ("missing row", "extra row") and bool(case.twins) and not case.cells
@@ -111,6 +118,7 @@ RULES: dict[str, Callable[[Case], bool]] = {
     "a primary key that outlives its values": _outlives_values,
     # migrate
     "the spelling of numbers in clustering keys": _is_respelled_by_starling,
+    " is refused: ": _has_invalid_value,
 }
 
 

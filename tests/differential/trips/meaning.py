@@ -44,6 +44,14 @@ def meaning(of: Type, data: bytes | None, keeps_scale: bool = True) -> Hashable:
     return {"varint": int.from_bytes(data, "big", signed=True), "boolean": data != b"\0"}.get(of.kind, data)
 
 
+def has_invalid_part(of: Type, data: bytes | None) -> bool:
+    """Whether an element or field is empty, although its type has no empty value. Cassandra does not always check that."""
+    if data is None or of.kind == "vector" or not of.parts:
+        return data == b"" and of.kind in ("date", "time", "tinyint", "smallint", "duration")
+    found = parts(data, 0 if of.kind in ("tuple", "user") else 4)
+    return any(has_invalid_part(of.parts[at % len(of.parts)], part) for at, part in enumerate(found))
+
+
 def _elements(vector: Type, data: bytes) -> Iterator[bytes]:
     innermost, body = vector, io.BytesIO(data)
     while innermost.kind == "vector":

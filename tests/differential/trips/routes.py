@@ -105,7 +105,8 @@ class Traveller(contextlib.ExitStack):
         if self._has_failed("migrate --dry-run", plan) or self._has_failed("migrate", copied, may_reject=True):
             return self._drop(self.target)
         self.compare_schema("migrate")
-        is_complete = self.compare_rows("migrate", plan.stdout, int(time.monotonic() - began) + 1, copied)
+        refusals = "".join(line for line in copied.stdout.splitlines() if " is refused: " in line)
+        is_complete = self.compare_rows("migrate", plan.stdout + refusals, int(time.monotonic() - began) + 1, copied)
         verified = self.setup.run(*command, "--verify")
         if verified.returncode != (0 if is_complete else 1):
             self._report("migrate --verify", f"the exit code is {verified.returncode}: {verified.stdout}")
