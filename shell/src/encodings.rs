@@ -13,11 +13,9 @@ pub(crate) fn has_several_encodings(cql_type: &CqlType) -> bool {
 
 /// Whether `bytes`, from which `value` was decoded, are the bytes that the value's text is read as.
 pub(crate) fn has_usual_encoding(cql_type: &CqlType, value: &Value, bytes: Option<&[u8]>) -> bool {
-    !has_several_encodings(cql_type) || {
-        let mut usual = value.clone();
-        simplify(&mut usual, true);
-        usual.encode(cql_type).is_ok_and(|encoded| encoded.as_deref() == bytes)
-    }
+    let mut usual = value.clone();
+    simplify(&mut usual, true);
+    usual.encode(cql_type).is_ok_and(|encoded| encoded.as_deref() == bytes)
 }
 
 /// The bytes of a cell with its sets and maps sorted. Cassandra can store them unsorted, and Starling cannot.

@@ -66,7 +66,7 @@ def run_round(arguments: argparse.Namespace, seeds: range, findings: Findings) -
             if not arguments.from_cassandra:
                 back_up_and_restore(setup)
             list(pool.map(take_other_routes, filled))
-        findings.counts["schemas that the source refuses"] += len(travellers) - len(filled)
+        findings.counts["schemas that the source refuses or cannot read"] += len(travellers) - len(filled)
     for traveller in travellers:
         findings.counts.update(traveller.findings.counts)
         findings.problems += traveller.findings.problems

@@ -156,3 +156,10 @@ fn static_lists_constraints_and_odd_names_come_back_from_an_export() {
     }
     assert!(shell.error("COPY u TO 'u.csv' WITH KEEPTIMES = true").contains("a column has that name"));
 }
+
+#[test]
+fn the_delimiter_is_found_although_the_first_row_is_huge() {
+    let shell = Shell::start("copy-huge-row", "CREATE TABLE t (id int PRIMARY KEY, v text)");
+    shell.write("t.tsv", format!("1\t\"{}\"\n", "a,b,c\n".repeat(200_000)));
+    assert!(shell.ok("COPY t FROM 't.tsv'").starts_with("1 row imported"));
+}

@@ -65,7 +65,7 @@ fn an_error_names_the_file_the_line_and_what_was_meant() {
     let piped = ended(&mut shell.command(&[]), b"\nSELECT * FROM notes\n  WHERE score = 1;").stderr;
     assert!(
         piped.starts_with("<stdin>:2: InvalidRequest: ")
-            && piped.ends_with("\n  SELECT * FROM notes\n    WHERE score = 1\n"),
+            && piped.contains("\n  SELECT * FROM notes\n    WHERE score = 1\nThe table finds rows by k"),
         "{piped}"
     );
     for (statement, meant) in [

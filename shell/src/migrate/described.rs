@@ -46,7 +46,7 @@ fn with_quotes(statement: &str, types: UserTypes<'_>) -> String {
             _ if token == "true" || token == "false" => true,
             [.., "frozen", "<"] => is_type && after.starts_with('>'),
             ["CREATE", " ", "TYPE", " ", _, "."] => is_type,
-            [INDENT, column, " "] | [INDENT, column, .., "vector", "<"] => {
+            [INDENT, column, " "] | [INDENT, column, .., "vector", "<"] if !after.starts_with('<') => {
                 is_type && types.columns.contains(&unquoted(column))
             }
             _ => false,
@@ -91,6 +91,7 @@ pub(super) fn unquoted(name: &str) -> String {
 fn described_statements_can_run_again() {
     let types = UserTypes { names: &["text".to_owned(), "list".to_owned()], columns: &["a\"b".to_owned()] };
     for (described, expected) in [
+        ("\n    \"a\"\"b\" list<vector<list, 2>>", "\n    \"a\"\"b\" list<vector<\"list\", 2>>"),
         ("CREATE CUSTOM INDEX i ON t (false);", "CREATE CUSTOM INDEX IF NOT EXISTS i ON t (\"false\");"),
         (
             "/*\nWarning: ...\n\nCREATE TABLE k.t (p int PRIMARY KEY) WITH COMPACT STORAGE;\n*/",

@@ -111,7 +111,7 @@ def _numbers(column: Column, data: bytes | None) -> tuple[int | None, ...]:
 def key_meaning(data: DataSet, key: Key) -> Hashable:
     """Two decimals that differ only in scale are the same clustering key, but not the same partition key."""
     columns, length = data.table.primary_key, len(data.table.partition_key)
-    return tuple(part and meaning(columns[at].type, part, keeps_scale=at < length) for at, part in enumerate(key))
+    return tuple(meaning(columns[at].type, part, keeps_scale=at < length) for at, part in enumerate(key))
 
 
 def differences(data: DataSet, source: Rows, target: Rows, ttl_slack: int) -> Iterator[Difference]:

@@ -22,7 +22,8 @@ def parts(data: bytes, skipped: int = 0) -> Iterator[bytes | None]:
 
 def meaning(of: Type, data: bytes | None, keeps_scale: bool = True) -> Hashable:
     """Without `keeps_scale`, 12.5 and 12.50 mean the same."""
-    if not data:
+    # An empty tuple is one that lacks all its fields.
+    if data is None or not data and of.kind not in ("tuple", "user"):
         return data
     if of.kind in ("tuple", "user"):
         found = [meaning(part_type, part, keeps_scale) for part_type, part in zip(of.parts, parts(data))]
@@ -45,7 +46,7 @@ def meaning(of: Type, data: bytes | None, keeps_scale: bool = True) -> Hashable:
 
 
 def has_invalid_part(of: Type, data: bytes | None) -> bool:
-    """Whether an element or field is empty, although its type has no empty value. Cassandra does not always check that."""
+    """Whether a part is empty, although its type has no empty value. Cassandra does not always check that."""
     if data is None or of.kind == "vector" or not of.parts:
         return data == b"" and of.kind in ("date", "time", "tinyint", "smallint", "duration")
     found = parts(data, 0 if of.kind in ("tuple", "user") else 4)

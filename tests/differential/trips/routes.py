@@ -12,7 +12,7 @@ from pathlib import Path
 from random import Random
 
 from server import Server
-from steps import PASSWORD, SUPERUSER
+from steps import PASSWORD, SUPERUSER, plain
 
 from . import contents
 from .announcements import MERGED, WITHOUT_TIMES, Case, announcement
@@ -79,13 +79,16 @@ class Traveller(contextlib.ExitStack):
         server.require(f'DROP KEYSPACE IF EXISTS "{self.data.keyspace}"')
 
     def fill(self) -> bool:
-        """Returns whether the source has accepted the table."""
+        """Returns whether the source has accepted the table, and can read it."""
         replication = "{'class': 'NetworkTopologyStrategy', 'datacenter1': 1}"
         self.source.require(f'CREATE KEYSPACE "{self.data.keyspace}" WITH replication = {replication}')
         self.source.require(f'USE "{self.data.keyspace}"')
         for at, step in enumerate(self.data.steps):
             if self.source.run(step).is_error and at < self.data.schema_length:
                 return False
+        # Cassandra can accept a malformed value, and then fail every read of it.
+        if self.setup.is_from_cassandra and self.source.run(plain(f"SELECT * FROM {self.data.name}")).is_error:
+            return False
         for later in (0, *LATER_SECONDS):
             self._expected[later] = contents.rows(self.source, self.data, HISTORY_SECONDS + later)
         self.findings.counts.update({"schemas": 1, "rows": len(self._expected[0])})

@@ -2,14 +2,14 @@
 
 use std::io::Write;
 
-use starling_driver::{Bytes, Column, Value, WireRow};
+use starling_driver::{Column, Value, WireRow};
 
 use super::output::Output;
 use super::parquet::ParquetWriter;
 use crate::copy::FileFormat;
 use crate::copy::options::Options;
 use crate::copy::table::{Field, Role, loosely, resembles_header};
-use crate::encodings::has_usual_encoding;
+use crate::encodings::{has_several_encodings, has_usual_encoding};
 use crate::values::{CsvStyle, write_json_object};
 
 const ESCAPES_NOTE: &str = "quotes and backslashes in values are escaped by a backslash, as cqlsh expects. Python, pandas and most \
@@ -50,6 +50,8 @@ pub(in crate::copy) struct Encoder<'a> {
     has_header: bool,
     /// Whether the user has chosen the escape character.
     knows_escape: bool,
+    /// The fields of the partition key that can have an unusual encoding, until a row has one.
+    watched_keys: Vec<usize>,
     notes: Vec<&'static str>,
 }
 
@@ -76,6 +78,7 @@ impl<'a> Encoder<'a> {
             _ => Sink::Text(output),
         };
         let (rows, knows_escape) = (written_rows.unwrap_or(0), options.escape.is_some());
+        let is_watched = |field: &Field| field.role == Role::PartitionKey && has_several_encodings(&field.cql_type);
         let mut encoder = Encoder {
             fields,
             format,
@@ -86,6 +89,7 @@ impl<'a> Encoder<'a> {
             text,
             has_header,
             knows_escape,
+            watched_keys: (0..fields.len()).filter(|index| is_watched(&fields[*index])).collect(),
             notes: Vec::new(),
         };
         encoder.write_text().map(|()| encoder)
@@ -97,10 +101,11 @@ impl<'a> Encoder<'a> {
             let value = Value::decode_shown(&column.cql_type, cell.as_deref());
             self.values.push(value.map_err(|error| format!("a value of {} cannot be decoded: {error}", column.name))?);
         }
-        let is_respelled = |((field, value), cell): ((&Field, &Value), &Option<Bytes>)| {
-            field.role == Role::PartitionKey && !has_usual_encoding(&field.cql_type, value, cell.as_deref())
+        let is_usual = |index: &usize| {
+            has_usual_encoding(&self.fields[*index].cql_type, &self.values[*index], row[*index].as_deref())
         };
-        if !self.notes.contains(&KEY_NOTE) && self.fields.iter().zip(&self.values).zip(row).any(is_respelled) {
+        if !self.watched_keys.iter().all(is_usual) {
+            self.watched_keys.clear();
             self.notes.push(KEY_NOTE);
         }
         self.rows += 1;

@@ -181,7 +181,6 @@ pub(super) async fn export(job: &Job, path: Option<&str>) -> Result<String, Fail
     if !options.resumes {
         checkpoint.remove();
     }
-    announce_losses(job);
     let mut export = Export { job, format, path, files: 0, checkpoint, notes: BTreeSet::new() };
     if let Err(problem) = export.write_all(received, &mut progress).await {
         let state = if path.is_some() { "\nThe export has stopped, and its file is incomplete." } else { "" };
@@ -232,11 +231,16 @@ impl<'a> Export<'a> {
             indicatif::ProgressBar::hidden()
         };
         bar.set_position(progress.ranges.iter().filter(|range| range.is_none()).count() as u64);
+        // An export that is refused needs no notes.
+        let mut is_announced = false;
         while let Some((index, page)) = pages.recv().await {
             let page = match page {
                 Ok(page) => page,
                 Err(error) => return self.save(&mut encoder, progress).map_err(Into::into).and(Err(error.into())),
             };
+            if !std::mem::replace(&mut is_announced, true) {
+                bar.suspend(|| announce_losses(self.job));
+            }
             for row in page.wire_rows() {
                 if self
                     .job

@@ -81,6 +81,12 @@ impl<'a> CsvSource<'a> {
             decisions: Vec::new(),
         };
         source.fill(2 * LOOKAHEAD_BYTES);
+        while !source.is_at_end
+            && source.buffer.len() < RECORD_BYTES_MAX
+            && !Layout::can_be_found(&source.buffer, quote)
+        {
+            source.fill(RECORD_BYTES_MAX.min(4 * source.buffer.len()));
+        }
         // cqlsh writes no BOM.
         let is_from_spreadsheet =
             options.is_for_spreadsheets || has_bom && !source.buffer.starts_with(REJECTION_FIELDS[0]);

@@ -116,6 +116,14 @@ impl Candidate {
 }
 
 impl Layout {
+    /// Whether the text has a whole record for each delimiter. Otherwise a wrong delimiter could win, by cutting a long field apart.
+    pub fn can_be_found(text: &str, quote: u8) -> bool {
+        let has_record = |delimiter, escape| {
+            Dialect { delimiter, quote, escape, skips_space: false }.records(text, "").next().is_some()
+        };
+        DELIMITERS.into_iter().all(|delimiter| has_record(delimiter, None) && has_record(delimiter, Some(b'\\')))
+    }
+
     pub fn find(text: &str, options: &Options, table: Option<&Table>, escape: Option<u8>) -> Layout {
         // Excel's way to name the delimiter.
         let (named, start) = match text.as_bytes() {
