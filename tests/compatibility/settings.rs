@@ -59,7 +59,7 @@ const VALUES: [&str; 46] = [
 const SECOND_NAMES: [(&str, &str); 1] = [("dc", "datacenter")];
 
 /// Settings whose values are never shown.
-const SECRET: [&str; 2] = ["auth_superuser_password", "storage_encryption_options.keys_command"];
+const SECRET: [&str; 3] = ["auth_superuser_password", "otlp_headers", "storage_encryption_options.keys_command"];
 
 /// What `system_views.settings` would show of this setting.
 fn shown(settings: &Settings, name: &str) -> Option<String> {

@@ -100,3 +100,14 @@ fn a_trace_arrives_in_jaeger_with_spans_from_three_nodes() {
     let found = jaeger.wait_for(QUERY_PORT, &format!("/api/traces/{TRACE_ID}"), is_complete);
     assert!(!found.to_string().contains("'ada'"), "values are left out");
 }
+
+#[test]
+fn a_collector_without_tls_needs_no_ca_certificates() {
+    let mut cluster = Cluster::new("spans-without-roots");
+    let mut node = cluster.prepare(&[]);
+    node.set_environment("STARLING_OTLP_ENDPOINT", &format!("http://{}:{OTLP_PORT}", node.address));
+    node.set_environment("SSL_CERT_FILE", "/dev/null");
+    node.set_environment("SSL_CERT_DIR", &cluster.folder().join("none").display().to_string());
+    cluster.add_prepared(node);
+    assert_eq!(Client::of(&cluster).lines("SELECT key FROM system.local"), ["local"]);
+}
