@@ -134,7 +134,7 @@ async fn rehearse(
         rows.push(count);
         count += 1;
         if *kind == Kind::Keyspace {
-            // If the keyspace is refused, this one stands in, so that its tables are checked too.
+            // If the keyspace is refused, a keyspace with one replica stands in, so that its tables are checked too.
             batch.push(format!("EXPLAIN {}", replicated(name, 1)));
             count += 1;
         }

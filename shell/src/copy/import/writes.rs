@@ -207,7 +207,7 @@ type Groups = BTreeMap<(bool, i64, Option<i64>), Vec<usize>>;
 /// A form with a write time and a TTL.
 type Marker<'f> = (&'f Form, (i64, Value));
 
-/// The values, of which those that are not kept become unset.
+/// Copies the values that are kept, and makes the other values unset.
 fn chosen(values: &[Value], is_kept: impl Fn(usize) -> bool) -> Vec<Value> {
     (0..values.len()).map(|index| if is_kept(index) { values[index].clone() } else { Value::Unset }).collect()
 }
