@@ -125,6 +125,6 @@ fn the_values_of_a_dropped_column_leave_the_disk() {
 }
 
 #[test]
-fn a_dropped_column_is_compacted_even_if_the_purge_finds_nothing_to_remove() {
+fn a_deleted_value_leaves_the_disk_when_its_column_is_dropped() {
     check_dropped_value_leaves_the_disk("dropped-deleted", "DELETE FROM sync.rows WHERE k = 1", 0);
 }
