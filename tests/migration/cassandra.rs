@@ -50,7 +50,7 @@ fn a_million_rows_come_over_from_cassandra_although_the_tool_is_killed() {
     let Some(_cassandra) = start_cassandra(&place, "TEST_CASSANDRA", "{}", None) else { return };
     let migration = Migration::from(place.address(0), "migration-million", EVENTS);
     migration.source.run("CREATE TABLE shop.custom (k int PRIMARY KEY, v 'DynamicCompositeType(a => UTF8Type)')");
-    assert!(migration.run(&["--dry-run"], 1).contains("- table shop.custom: the column v has the custom type"));
+    assert!(migration.run(&["--dry-run"], 0).contains("- table shop.custom: the column v has the custom type"));
     assert!(migration.run(&[], 2).contains("these tables cannot be copied: shop.custom"));
     assert!(migration.run(&["--verify"], 2).contains("these tables cannot be compared: shop.custom"));
     migration.source.run("DROP TABLE shop.custom");
@@ -99,7 +99,7 @@ fn cassandra_4_is_copied_over_tls_with_a_certificate_of_keytool() {
     assert!(migration.run(&tls[..2], 2).contains("--from-tls-any-name"));
     let run = |flags: &[&str], exit_code: i32| migration.run(&[&tls, flags].concat(), exit_code);
     let flag = "--allow-collections-without-times";
-    assert!(run(&["--dry-run"], 1).contains(flag));
+    assert!(run(&["--dry-run"], 0).contains(flag));
     for element in 0..4 {
         migration.source.run(&format!("UPDATE shop.bags SET l = l + [{element}] WHERE k = 1"));
         assert!(

@@ -25,7 +25,7 @@ pub struct MigrateCommand {
     /// Only these keyspaces and tables. By default, all keyspaces except the system keyspaces.
     #[arg(value_name = "KEYSPACE[.TABLE]")]
     pub(super) names: Vec<String>,
-    /// Print what would be copied and what cannot be, and change nothing. The exit code is 1 if the migration could not run.
+    /// Print what would be copied and what cannot be, and change nothing. The exit code is 1 if the target would refuse the migration.
     #[arg(long, conflicts_with = "verify")]
     pub(super) dry_run: bool,
     /// Copy nothing. Compare the data of both clusters, and name the partitions that differ.

@@ -66,12 +66,12 @@ async fn run(command: &MigrateCommand) -> Result<bool, String> {
     }
     let checked = plan.check(&clusters, command).await;
     checked.map_err(|error| format!("cannot check the migration: {error}"))?;
-    let can_run = plan.print();
+    let is_unhindered = plan.print();
     if command.dry_run {
-        return Ok(can_run);
+        return Ok(is_unhindered);
     }
     plan.require_all_tables("copied")?;
-    if !can_run {
+    if !is_unhindered {
         return Err("nothing was changed, for the reasons above".to_owned());
     }
     objects::create(&clusters.target, &plan.missing()).await?;

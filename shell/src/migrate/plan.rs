@@ -189,7 +189,8 @@ impl Plan {
         self.objects.iter().filter(|object| !self.existing.contains(&object.id)).collect()
     }
 
-    /// Prints the plan. Returns whether it can be carried out.
+    /// Prints the plan. Returns whether it has no obstacles. Tables that cannot be copied do not count, because scripts for release 3
+    /// expect the exit code 0 from such a dry run, and then leave those tables out.
     pub fn print(&self) -> bool {
         let count = |kind: Kind| self.objects.iter().filter(|object| object.id.0 == kind).count() as u64;
         let nouns = [(Kind::Keyspace, "keyspace"), (Kind::Table, "table"), (Kind::Type, "type"), (Kind::Role, "role")];
@@ -237,7 +238,7 @@ impl Plan {
             say!("The migration cannot run:");
             stops.iter().for_each(|line| say!("- {}", printable(line)));
         }
-        stops.is_empty()
+        self.obstacles.is_empty()
     }
 }
 
