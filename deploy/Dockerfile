@@ -36,7 +36,7 @@ COPY --from=build --chown=10001:10001 /image/folder /var/lib/starling
 ENV HOME=/home/starling STARLING_DATA_FILE_DIRECTORIES=/var/lib/starling
 USER 10001:10001
 VOLUME /var/lib/starling
-# Clients, other nodes, and the admin side.
+# Clients, other nodes, and the admin API.
 EXPOSE 9042 7000/udp 9180
 ENTRYPOINT ["starling"]
 CMD ["node"]

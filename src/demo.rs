@@ -25,7 +25,7 @@ pub struct DemoArguments {
     listen: Ipv4Addr,
 }
 
-/// Removes the temporary folder however the demo ends.
+/// Removes the temporary directory however the demo ends.
 struct Folder {
     path: PathBuf,
     temporary: bool,
@@ -44,7 +44,7 @@ impl Drop for Folder {
 /// Runs the demo until the shell is left or a signal comes.
 pub fn run(arguments: DemoArguments) -> Result<()> {
     let runtime = runtime()?;
-    // A signal counts from here on, so that one during the start leaves no folder behind either.
+    // A signal counts from here on, so that one during the start leaves no directory behind either.
     let mut signals = runtime.block_on(async { StopSignals::listen() })?;
     let folder = match arguments.data_dir {
         Some(path) => Folder { path, temporary: false },
@@ -124,6 +124,6 @@ async fn start(count: u8, listen: Ipv4Addr, folder: &Folder) -> Result<Vec<Runni
 
 fn temporary_folder() -> Result<PathBuf> {
     let path = std::env::temp_dir().join(format!("starling-demo-{}", std::process::id()));
-    std::fs::create_dir(&path).with_context(|| format!("temporary folder {}", path.display()))?;
+    std::fs::create_dir(&path).with_context(|| format!("temporary directory {}", path.display()))?;
     Ok(path)
 }

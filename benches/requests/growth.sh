@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # How cost grows with the number of nodes, connections, rows, rows of a partition, and tables: server CPU time per operation, as
-# lines of numbers and as one plot each, in the folder FOLDER. Clients and nodes share this machine.
+# lines of numbers and as one plot each, in the directory FOLDER. Clients and nodes share this machine.
 # Usage: benches/requests/growth.sh PATH_OF_STARLING FOLDER [nodes|connections|rows|partition|tables]...
 set -euo pipefail
 starling=$1

@@ -152,7 +152,7 @@ impl SessionBuilder {
         self
     }
 
-    /// Prefers the nodes of this datacentre.
+    /// Prefers the nodes of this datacenter.
     pub fn local_datacenter(mut self, name: impl Into<String>) -> Self {
         self.options.local_datacenter = Some(name.into());
         self

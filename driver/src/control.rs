@@ -55,7 +55,7 @@ impl Control {
         Ok((control, cluster))
     }
 
-    /// The datacentre of the node at the other end; `None` if the node is not in the metadata.
+    /// The datacenter of the node at the other end; `None` if the node is not in the metadata.
     pub fn datacenter<'c>(&self, cluster: &'c ClusterMap) -> Option<&'c str> {
         let of = |member: &&Member| crate::cluster::client_address(member) == self.address;
         cluster.members().iter().find(of).map(|member| member.datacenter.as_str())

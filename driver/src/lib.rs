@@ -1,7 +1,7 @@
 //! An asynchronous driver for Starling and Apache Cassandra, on tokio.
 //!
 //! A [`Session`] connects to the cluster and discovers its nodes. A prepared statement goes to the least busy replica of its
-//! partition in the local datacentre. A [`NodeSession`] talks to a single node instead, for tools that ask about that node.
+//! partition in the local datacenter. A [`NodeSession`] talks to a single node instead, for tools that ask about that node.
 //!
 //! | to | see |
 //! | --- | --- |

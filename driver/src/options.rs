@@ -76,7 +76,7 @@ pub struct SessionOptions {
     pub port: u16,
     /// Default keyspace, see [`Session::use_keyspace`](crate::Session::use_keyspace); none by default.
     pub keyspace: Option<String>,
-    /// Name of the local datacentre, whose nodes are preferred. By default the datacentre of the first node that
+    /// Name of the local datacenter, whose nodes are preferred. By default the datacenter of the first node that
     /// answers.
     pub local_datacenter: Option<String>,
     /// Time limit for opening one connection, including the protocol's handshake, and for resolving the name of one

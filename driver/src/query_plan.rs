@@ -12,18 +12,18 @@ use crate::host::{ConnectionSettings, Host};
 /// Cluster metadata together with the nodes' connections. Immutable: a request uses the same one from start to end.
 pub(crate) struct ClusterState {
     pub cluster: Arc<ClusterMap>,
-    /// The hosts in the order of [`ClusterMap::members`], each with whether it is in the local datacentre.
+    /// The hosts in the order of [`ClusterMap::members`], each with whether it is in the local datacenter.
     hosts: Vec<(Arc<Host>, bool)>,
 }
 
 /// The groups of nodes in a query plan, in this order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum PlanGroup {
-    /// Replicas of the partition in the local datacentre that are not suspect.
+    /// Replicas of the partition in the local datacenter that are not suspect.
     Replicas,
-    /// The other nodes of the local datacentre that are not suspect.
+    /// The other nodes of the local datacenter that are not suspect.
     Local,
-    /// The nodes of other datacentres that are not suspect.
+    /// The nodes of other datacenters that are not suspect.
     Remote,
     /// Suspect nodes, see [`Host::is_suspect`].
     Suspects,

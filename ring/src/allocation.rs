@@ -1,4 +1,4 @@
-//! Chooses the tokens of a joining member, so that ownership within its datacentre stays balanced.
+//! Chooses the tokens of a joining member, so that ownership within its datacenter stays balanced.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,7 +10,7 @@ use crate::{HostId, Member, Token};
 /// Number of tokens in the ring.
 const RING: u128 = 1 << 64;
 
-/// A member of the datacentre, with the ranges that it can give tokens from.
+/// A member of the datacenter, with the ranges that it can give tokens from.
 struct Owner {
     /// Number of tokens that it joined with. Its fair share of the ring is proportional to that.
     weight: u128,
@@ -23,7 +23,7 @@ struct Owner {
 ///
 /// The new member takes its fair share, in proportion to its tokens, from the members that own the most for theirs: for
 /// each token, a part of one range. The result depends on the arguments alone, and contains no token of another member.
-/// Racks do not matter: ownership is balanced over the datacentre, and the placement spreads replicas over racks.
+/// Racks do not matter: ownership is balanced over the datacenter, and the placement spreads replicas over racks.
 pub fn allocate_tokens(members: &[Member], datacenter: &str, _rack: &str, num_tokens: usize) -> Vec<Token> {
     allocate_tokens_by_weight(members, &weights_of(members), datacenter, num_tokens)
 }
@@ -56,7 +56,7 @@ pub fn allocate_tokens_by_weight(
     tokens
 }
 
-/// For the first member of a datacentre: evenly spread tokens, with an offset derived from its name.
+/// For the first member of a datacenter: evenly spread tokens, with an offset derived from its name.
 fn spread_evenly(datacenter: &str, num_tokens: usize, used: &mut BTreeSet<Token>, tokens: &mut Vec<Token>) {
     let offset = xxh3_64(datacenter.as_bytes());
     for i in 0..num_tokens {
@@ -106,7 +106,7 @@ fn cut(owners: &mut [Owner], need: u128, left: usize, used: &mut BTreeSet<Token>
     while used.contains(&token) {
         token = token.advanced_by(1);
         if token == end_of_range {
-            // All tokens after it belong to other datacentres: search before it, else give the range up.
+            // All tokens after it belong to other datacenters: search before it, else give the range up.
             token = first_free(start, length, used)?;
         }
     }

@@ -25,7 +25,7 @@ pub fn weights_of(members: &[Member]) -> Weights {
     members.iter().map(|member| (member.host_id, member.tokens.len())).collect()
 }
 
-/// Moves the tokens of the last member, which joins, until all members of its datacentre hold about equally much for their
+/// Moves the tokens of the last member, which joins, until all members of its datacenter hold about equally much for their
 /// number of tokens, with each of these strategies. The result depends on the arguments alone.
 ///
 /// The members are to have different tokens, as [`Topology::new`] wants it.
@@ -58,7 +58,7 @@ pub fn balance_tokens_by_weight(members: &mut [Member], weights: &Weights, strat
     members[last].tokens.sort_unstable();
 }
 
-/// Chooses who of its datacentre gets which tokens of a member that leaves, so that what it has goes to those that have the
+/// Chooses who of its datacenter gets which tokens of a member that leaves, so that what it has goes to those that have the
 /// least. Tokens that help nobody are left out: the next owners in the ring get their ranges. The result depends on the
 /// arguments alone.
 ///
@@ -104,7 +104,7 @@ fn give(members: &mut [Member], token: Token, heir: Option<HostId>) {
     }
 }
 
-/// The members of a datacentre, those first that have the least for their weight.
+/// The members of a datacenter, those first that have the least for their weight.
 fn least_loaded(
     members: &[Member],
     datacenter: &str,
@@ -127,7 +127,7 @@ fn weight(weights: &Weights, member: &Member) -> f64 {
     weights.get(&member.host_id).map_or(1.0, |weight| (*weight).max(1) as f64)
 }
 
-/// How far the loads in a datacentre are from equal. Large differences count for more than many small ones.
+/// How far the loads in a datacenter are from equal. Large differences count for more than many small ones.
 fn unevenness(
     members: &[Member],
     datacenter: &str,

@@ -76,7 +76,7 @@ impl ConsistencyLevel {
         matches!(self, ConsistencyLevel::Serial | ConsistencyLevel::LocalSerial)
     }
 
-    /// Whether only replicas in the coordinator's datacentre count.
+    /// Whether only replicas in the coordinator's datacenter count.
     pub fn is_datacenter_local(self) -> bool {
         matches!(self, ConsistencyLevel::LocalOne | ConsistencyLevel::LocalQuorum | ConsistencyLevel::LocalSerial)
     }

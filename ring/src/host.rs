@@ -71,7 +71,7 @@ pub struct Member {
     pub rpc_address: IpAddr,
     /// TCP port for CQL clients (9042).
     pub native_transport_port: u16,
-    /// Datacentre.
+    /// Datacenter.
     pub datacenter: String,
     /// Rack.
     pub rack: String,

@@ -13,14 +13,14 @@ use crate::{Token, Topology};
 pub enum ReplicationStrategy {
     /// `LocalStrategy`: each node has its own data, which is not replicated.
     Local,
-    /// `SimpleStrategy`: the next members on the ring, in any datacentre or rack.
+    /// `SimpleStrategy`: the next members on the ring, in any datacenter or rack.
     Simple {
         /// Number of replicas.
         replication_factor: u32,
     },
-    /// `NetworkTopologyStrategy`: a number of replicas in each datacentre, on as many racks as possible.
+    /// `NetworkTopologyStrategy`: a number of replicas in each datacenter, on as many racks as possible.
     NetworkTopology {
-        /// Number of replicas by datacentre.
+        /// Number of replicas by datacenter.
         datacenters: BTreeMap<String, u32>,
     },
 }

@@ -25,7 +25,7 @@ impl ReadCandidates {
     }
 }
 
-/// Sorts the live replicas that count for `requirement`: first the coordinator itself, then its rack, its datacentre,
+/// Sorts the live replicas that count for `requirement`: first the coordinator itself, then its rack, its datacenter,
 /// and the others. `spread`, a different number for each request, distributes requests among equally near replicas.
 ///
 /// Returns [`Unavailable`] if too few are alive.
@@ -71,7 +71,7 @@ pub fn read_candidates(
     Ok(ReadCandidates { contact_count: contact_count.min(ordered.len()), ordered })
 }
 
-/// 0: the coordinator itself, 1: its rack, 2: its datacentre, 3: elsewhere.
+/// 0: the coordinator itself, 1: its rack, 2: its datacenter, 3: elsewhere.
 fn distance(topology: &Topology, coordinator: u16, replica: u16) -> u8 {
     if coordinator == replica {
         return 0;

@@ -1,4 +1,4 @@
-//! How many responses a consistency level requires, and from which datacentres (Cassandra's `blockFor`).
+//! How many responses a consistency level requires, and from which datacenters (Cassandra's `blockFor`).
 
 use std::sync::Arc;
 
@@ -33,15 +33,15 @@ pub enum RequirementError {
 pub struct Unavailable {
     /// The requested level.
     pub level: ConsistencyLevel,
-    /// Live replicas required; for EACH_QUORUM, in the datacentre that has too few.
+    /// Live replicas required; for EACH_QUORUM, in the datacenter that has too few.
     pub required: u32,
     /// Live replicas, counted in the same way.
     pub alive: u32,
-    /// For EACH_QUORUM: the datacentre that has too few.
+    /// For EACH_QUORUM: the datacenter that has too few.
     pub datacenter: Option<String>,
 }
 
-/// The quorum of one datacentre, for EACH_QUORUM.
+/// The quorum of one datacenter, for EACH_QUORUM.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DatacenterQuorum {
     /// Name.
@@ -57,9 +57,9 @@ pub struct DatacenterQuorum {
 pub enum Scope {
     /// All replicas.
     Everywhere,
-    /// The replicas in the datacentre with this index; `None` if the coordinator's datacentre has no members.
+    /// The replicas in the datacenter with this index; `None` if the coordinator's datacenter has no members.
     Datacenter(Option<u16>),
-    /// All replicas, with a quorum in each datacentre.
+    /// All replicas, with a quorum in each datacenter.
     Each(Arc<[DatacenterQuorum]>),
 }
 
@@ -140,7 +140,7 @@ impl Requirement {
         local_datacenter: &str,
     ) -> Requirement {
         let factor = strategy.replication_factor();
-        // Other strategies ignore datacentres: the local quorum is the same number, of local responses.
+        // Other strategies ignore datacenters: the local quorum is the same number, of local responses.
         let local_factor = match strategy {
             ReplicationStrategy::NetworkTopology { datacenters } => {
                 datacenters.get(local_datacenter).copied().unwrap_or(0)
@@ -188,7 +188,7 @@ impl Requirement {
     }
 
     /// The requirement of a write while replicas are pending: one more response for each pending replica that counts,
-    /// so that both the old and the new replicas have a quorum. `pending`: the datacentres of the pending replicas.
+    /// so that both the old and the new replicas have a quorum. `pending`: the datacenters of the pending replicas.
     pub fn with_pending(mut self, pending: &[u16]) -> Requirement {
         if pending.is_empty() || self.level == ConsistencyLevel::Any {
             return self;
@@ -230,7 +230,7 @@ impl Requirement {
         &self.scope
     }
 
-    /// Whether responses from this datacentre count.
+    /// Whether responses from this datacenter count.
     pub fn counts(&self, datacenter: u16) -> bool {
         match &self.scope {
             Scope::Everywhere => true,
@@ -239,7 +239,7 @@ impl Requirement {
         }
     }
 
-    /// Checks that enough replicas are alive. `live`: the datacentres of the live replicas, with pending ones for a
+    /// Checks that enough replicas are alive. `live`: the datacenters of the live replicas, with pending ones for a
     /// write. ANY is always available, as a hint is sufficient.
     pub fn check_available(&self, live: impl Iterator<Item = u16> + Clone) -> Result<(), Unavailable> {
         let count = |index: Option<u16>| live.clone().filter(|&each| Some(each) == index).count();

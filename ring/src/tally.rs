@@ -22,13 +22,13 @@ impl Count {
 }
 
 /// The responses to one request. Each replica must be announced by [`Tally::contacted`], and may succeed or fail once.
-/// Replicas in datacentres that do not count are ignored.
+/// Replicas in datacenters that do not count are ignored.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Tally {
     requirement: Requirement,
     /// All responses that count.
     count: Count,
-    /// For EACH_QUORUM: by datacentre, in the order of the requirement. Else empty.
+    /// For EACH_QUORUM: by datacenter, in the order of the requirement. Else empty.
     each: Vec<Count>,
     has_hint: bool,
 }
@@ -48,12 +48,12 @@ impl Tally {
         &self.requirement
     }
 
-    /// A replica in this datacentre was contacted.
+    /// A replica in this datacenter was contacted.
     pub fn contacted(&mut self, datacenter: u16) {
         self.update(datacenter, |count| count.outstanding = count.outstanding.saturating_add(1));
     }
 
-    /// A contacted replica in this datacentre has succeeded.
+    /// A contacted replica in this datacenter has succeeded.
     pub fn succeeded(&mut self, datacenter: u16) {
         self.update(datacenter, |count| {
             count.outstanding = count.outstanding.saturating_sub(1);
@@ -61,7 +61,7 @@ impl Tally {
         });
     }
 
-    /// A contacted replica in this datacentre has failed, refused, or died.
+    /// A contacted replica in this datacenter has failed, refused, or died.
     pub fn failed(&mut self, datacenter: u16) {
         self.update(datacenter, |count| {
             count.outstanding = count.outstanding.saturating_sub(1);
@@ -107,7 +107,7 @@ impl Tally {
         self.has_hint && self.requirement.level() == ConsistencyLevel::Any
     }
 
-    /// Number of responses for CQL's timeout and failure errors. For EACH_QUORUM no datacentre counts for more than its
+    /// Number of responses for CQL's timeout and failure errors. For EACH_QUORUM no datacenter counts for more than its
     /// quorum.
     pub fn received(&self) -> u32 {
         match self.requirement.scope() {

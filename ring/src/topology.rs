@@ -1,4 +1,4 @@
-//! The topology as of a metadata epoch: an immutable snapshot of members, tokens, datacentres and racks.
+//! The topology as of a metadata epoch: an immutable snapshot of members, tokens, datacenters and racks.
 
 use std::collections::BTreeMap;
 
@@ -25,7 +25,7 @@ pub enum TopologyError {
     TooManyMembers(usize),
 }
 
-/// A datacentre: its members and racks, by index into [`Topology::members`].
+/// A datacenter: its members and racks, by index into [`Topology::members`].
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Datacenter {
     /// Name.
@@ -116,23 +116,23 @@ impl Topology {
         &self.ring
     }
 
-    /// Datacentres in order of name.
+    /// Datacenters in order of name.
     pub fn datacenters(&self) -> &[Datacenter] {
         &self.datacenters
     }
 
-    /// A datacentre's index into [`Topology::datacenters`].
+    /// A datacenter's index into [`Topology::datacenters`].
     pub fn datacenter_index(&self, name: &str) -> Option<u16> {
         let found = self.datacenters.binary_search_by(|dc| dc.name.as_str().cmp(name)).ok()?;
         u16::try_from(found).ok()
     }
 
-    /// A datacentre by name.
+    /// A datacenter by name.
     pub fn datacenter(&self, name: &str) -> Option<&Datacenter> {
         self.datacenters.get(usize::from(self.datacenter_index(name)?))
     }
 
-    /// The datacentre, as an index into [`Topology::datacenters`], of the member with this index.
+    /// The datacenter, as an index into [`Topology::datacenters`], of the member with this index.
     pub fn datacenter_of(&self, index: u16) -> Option<u16> {
         self.datacenter_of.get(usize::from(index)).copied()
     }
@@ -165,7 +165,7 @@ impl Topology {
         shares
     }
 
-    /// Like [`Topology::ownership`], within each datacentre by itself. The sum is 1 in each.
+    /// Like [`Topology::ownership`], within each datacenter by itself. The sum is 1 in each.
     pub fn datacenter_ownership(&self) -> Vec<f64> {
         let mut shares = vec![0.0; self.members.len()];
         for number in 0u16.. {

@@ -6,10 +6,10 @@ use std::ops::Range;
 use crate::{Token, Topology};
 
 /// After this many positions without a suitable member, the walk looks up the next suitable position. This is faster in
-/// large rings with small racks or datacentres.
+/// large rings with small racks or datacenters.
 const STEPS_MAX: usize = 32;
 
-/// The replicas required from a datacentre, or from the whole ring for SimpleStrategy.
+/// The replicas required from a datacenter, or from the whole ring for SimpleStrategy.
 struct Quota {
     /// Number of replicas, at most that of members with tokens.
     wanted: usize,
@@ -173,7 +173,7 @@ mod tests {
     use super::*;
     use crate::{HostId, Member};
 
-    /// Members of few racks of two datacentres, most of them in the first rack of the first.
+    /// Members of few racks of two datacenters, most of them in the first rack of the first.
     fn topology(places: &[(u8, u8, usize)], mut tokens: Vec<i64>) -> Topology {
         tokens.sort_by_key(|token| token.wrapping_mul(0x5851_F42D_4C95_7F2D));
         let members = places.iter().zip(0u128..).map(|(&(place, rack, count), number)| Member {

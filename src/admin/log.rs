@@ -46,7 +46,7 @@ fn print_deciders(log: &Value) {
     let alive = deciders.iter().filter(|decider| decider["alive"] == true).count();
     let can = if log["has_majority"] == true { "can" } else { "cannot" };
     println!(
-        "Deciders:  {alive} of {} alive, {} needed: membership and schema {can} be changed",
+        "Voters:    {alive} of {} alive, {} needed: membership and schema {can} be changed",
         deciders.len(),
         deciders.len() / 2 + 1
     );

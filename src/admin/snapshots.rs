@@ -41,7 +41,7 @@ pub struct SnapshotArguments {
     name: Option<String>,
     /// Also upload the snapshot to an object store, such as `s3://bucket/backup`, or to a directory that all nodes
     /// share.
-    #[arg(long, value_name = "URL_OR_FOLDER")]
+    #[arg(long, value_name = "URL_OR_DIRECTORY")]
     to: Option<String>,
     /// Delete the snapshot from the nodes' disks once it is uploaded, if a restore would accept the backup.
     #[arg(long, requires = "to")]

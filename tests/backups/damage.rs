@@ -202,10 +202,10 @@ fn a_snapshot_does_not_delete_the_snapshot_with_tmp_after_its_name() {
     assert_eq!(keys(address, "copy.t").len(), 3);
 }
 
-/// A write at LOCAL_QUORUM may be in no other datacentre, so a majority of all replicas is not enough.
+/// A write at LOCAL_QUORUM may be in no other datacenter, so a majority of all replicas is not enough.
 #[test]
-fn each_datacentre_needs_a_majority_of_its_replicas() {
-    let mut cluster = Cluster::new("backup-datacentres");
+fn each_datacenter_needs_a_majority_of_its_replicas() {
+    let mut cluster = Cluster::new("backup-datacenters");
     add_nodes(&mut cluster, 2, &[("STARLING_DATACENTER", "east")]);
     add_nodes(&mut cluster, 1, &[("STARLING_DATACENTER", "west")]);
     let (address, location) = (cluster.address(0), cluster.folder().join("location"));

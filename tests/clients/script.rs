@@ -9,7 +9,7 @@ pub fn path() -> PathBuf {
     folder().join("script.json")
 }
 
-/// This folder.
+/// This directory.
 pub fn folder() -> PathBuf {
     PathBuf::from(std::env::var_os("CARGO_MANIFEST_DIR").unwrap()).join("tests/clients")
 }

@@ -1,4 +1,4 @@
-//! Routes of the admin side, with the fields of their JSON.
+//! Routes of the admin API, with the fields of their JSON.
 
 use std::net::Ipv4Addr;
 

@@ -19,7 +19,7 @@ use starling_driver::{ConsistencyLevel, QueryOptions, Session, SessionOptions};
 
 use crate::harness::{Cluster, wait_until};
 
-/// One cluster for all that only a running node shows. The second node, in a datacentre of its own so that clients leave it
+/// One cluster for all that only a running node shows. The second node, in a datacenter of its own so that clients leave it
 /// alone, gives the first one a peer to tell of.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_keeps_its_statements_tables_routes_metrics_and_shell() {

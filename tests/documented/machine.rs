@@ -1,4 +1,4 @@
-//! Machines of a small network: each is a network namespace with a folder in place of `/etc/starling` and `/var/lib/starling`.
+//! Machines of a small network: each is a network namespace with a directory in place of `/etc/starling` and `/var/lib/starling`.
 
 use std::fs::{self, File};
 use std::io::{BufRead, BufReader};
@@ -49,7 +49,7 @@ impl Machine {
         self.address = address.to_owned();
     }
 
-    /// A text with this machine's folders.
+    /// A text with this machine's directories.
     pub fn own_paths(&self, text: &str) -> String {
         let (etc, data) = (self.folder.join("etc"), self.folder.join("data"));
         text.replace("/etc/starling", etc.to_str().unwrap()).replace("/var/lib/starling", data.to_str().unwrap())

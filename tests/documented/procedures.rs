@@ -1,4 +1,4 @@
-//! The procedures of the manual, carried out as they are written, with this test's addresses and folders.
+//! The procedures of the manual, carried out as they are written, with this test's addresses and directories.
 
 use std::path::PathBuf;
 use std::process::Command;
@@ -111,8 +111,8 @@ fn a_dead_node_is_replaced() {
 }
 
 #[test]
-fn a_datacentre_is_added() {
-    follow(&mut cluster("documented-datacentre", 3), page!("add-a-datacentre"));
+fn a_datacenter_is_added() {
+    follow(&mut cluster("documented-datacenter", 3), page!("add-a-datacenter"));
 }
 
 #[test]

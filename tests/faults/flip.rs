@@ -35,7 +35,7 @@ fn records(log: &[u8]) -> Vec<usize> {
     records
 }
 
-/// Files of a folder and those below it, by kind, which hold anything.
+/// Files of a directory and those below it, by kind, which hold anything.
 fn files_by_kind(folder: &Path, files: &mut BTreeMap<String, Vec<PathBuf>>) {
     for entry in fs::read_dir(folder).unwrap().map(Result::unwrap) {
         if entry.file_type().unwrap().is_dir() {

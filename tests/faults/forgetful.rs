@@ -3,9 +3,9 @@
 //! What is modelled, which is ext4 with `data=ordered` or worse:
 //! - A file's data are safe once the file was synced. Of the changes since then (writes and truncations, in their order) a
 //!   drawn number from the first on survives, and of the write after those a drawn number of whole sectors.
-//! - Entries of folders (create, rename, remove) are safe once a folder was synced, whichever one: there is one journal,
+//! - Entries of directories (create, rename, remove) are safe once a directory was synced, whichever one: there is one journal,
 //!   and its order is kept. Of the entries since then a drawn number from the first on survives. A file's sync saves no
-//!   entry, which ext4 would: who forgets to sync the folder loses the file.
+//!   entry, which ext4 would: who forgets to sync the directory loses the file.
 //! - An entry may survive without its file's data: the file is then empty, or shorter.
 //!
 //! What is not: sectors written out of order, and zeros or garbage in place of data that a length already covers. An
@@ -18,12 +18,12 @@ use std::time::{Duration, Instant, SystemTime};
 
 use super::draw::Draw;
 
-/// The folder that is mounted.
+/// The directory that is mounted.
 pub const ROOT: u64 = 1;
 /// What a disk writes whole or not at all.
 pub const SECTOR_BYTES: usize = 512;
 
-/// A name in a folder.
+/// A name in a directory.
 pub type Entry = (u64, OsString);
 
 /// A change of a file since it was synced.
@@ -45,7 +45,7 @@ impl Change {
     }
 }
 
-/// A change of the folders since one of them was synced.
+/// A change of the directories since one of them was synced.
 #[derive(Clone, Debug)]
 enum Journalled {
     Put(Entry, u64),
@@ -74,10 +74,10 @@ impl Journalled {
     }
 }
 
-/// A file or a folder.
+/// A file or a directory.
 #[derive(Clone, Debug)]
 pub struct Inode {
-    /// Whether it is a folder.
+    /// Whether it is a directory.
     pub is_folder: bool,
     /// Permissions.
     pub mode: u32,
@@ -95,7 +95,7 @@ pub struct Inode {
 pub struct Forgotten {
     /// Changes of files, those that were torn among them.
     pub changes: usize,
-    /// Changes of folders.
+    /// Changes of directories.
     pub entries: usize,
 }
 
@@ -114,7 +114,7 @@ pub struct Disk {
     pub sync_time: Duration,
     /// When the last sync of a write-ahead log that was done began.
     pub log_synced_at: Option<Instant>,
-    /// Syncs of files and folders that were done.
+    /// Syncs of files and directories that were done.
     pub syncs: usize,
 }
 
@@ -147,23 +147,23 @@ impl Disk {
         number
     }
 
-    /// The file or folder with this number.
+    /// The file or directory with this number.
     pub fn inode(&self, number: u64) -> Option<&Inode> {
         self.inodes.get(&number)
     }
 
-    /// What a name in a folder stands for.
+    /// What a name in a directory stands for.
     pub fn find(&self, folder: u64, name: &OsStr) -> Option<u64> {
         self.entries.get(&(folder, name.to_owned())).copied()
     }
 
-    /// What is in a folder.
+    /// What is in a directory.
     pub fn list(&self, folder: u64) -> Vec<(OsString, u64)> {
         let within = self.entries.range((folder, OsString::new())..).take_while(|((of, _), _)| *of == folder);
         within.map(|((_, name), number)| (name.clone(), *number)).collect()
     }
 
-    /// Makes a file or folder, unless the name is taken.
+    /// Makes a file or directory, unless the name is taken.
     pub fn make(&mut self, folder: u64, name: &OsStr, is_folder: bool, mode: u32) -> Option<u64> {
         let entry = (folder, name.to_owned());
         if self.entries.contains_key(&entry) {
@@ -180,7 +180,7 @@ impl Disk {
         self.sweep();
     }
 
-    /// Gives a file or folder another name, in place of what had it.
+    /// Gives a file or directory another name, in place of what had it.
     pub fn rename(&mut self, from: Entry, to: Entry) {
         if from != to {
             self.change(Journalled::Move(from, to));

@@ -28,7 +28,7 @@ pub struct Mounted {
 }
 
 impl Mounted {
-    /// Mounts an empty disk on a folder, which is made.
+    /// Mounts an empty disk on a directory, which is made.
     pub fn on(folder: &Path) -> Mounted {
         std::fs::create_dir_all(folder).unwrap();
         let disk = Arc::new(Mutex::new(Disk::new()));
@@ -49,7 +49,7 @@ impl Mounted {
     }
 }
 
-/// A folder as it was when it was opened.
+/// A directory as it was when it was opened.
 type Listing = Vec<(OsString, u64, FileType)>;
 
 struct Files {

@@ -80,7 +80,7 @@ fn boot_id_file(data_dir: &Path) -> PathBuf {
 
 impl Drop for Powered {
     fn drop(&mut self) {
-        // Before their folder is removed.
+        // Before their directory is removed.
         (0..self.cluster.nodes().len()).for_each(|index| self.cluster.node(index).kill());
         self.disks.clear();
     }

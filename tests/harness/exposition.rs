@@ -18,7 +18,7 @@ pub struct Exposition {
 impl Exposition {
     /// Fetches and parses the metrics page of the node at `address`.
     pub fn of(address: Ipv4Addr) -> Exposition {
-        let (code, text) = http_get(address, "/metrics").unwrap_or_else(|| panic!("{address} has no admin side"));
+        let (code, text) = http_get(address, "/metrics").unwrap_or_else(|| panic!("{address} has no admin API"));
         assert_eq!(code, 200);
         Exposition::parse(&text).unwrap_or_else(|error| panic!("{error}\n{text}"))
     }

@@ -42,7 +42,7 @@ pub struct Cluster {
 }
 
 impl Cluster {
-    /// Creates a cluster without nodes. `name` is the cluster's name and part of its folder's.
+    /// Creates a cluster without nodes. `name` is the cluster's name and part of its directory's.
     pub fn new(name: &str) -> Cluster {
         let folder = tempfile::Builder::new().prefix(&format!("starling-{name}-")).tempdir().unwrap();
         Cluster { nodes: Vec::new(), name: name.to_owned(), addresses: AddressBlock::claim(name), folder }
@@ -113,7 +113,7 @@ impl Cluster {
         self.nodes.iter().map(|node| node.address.to_string()).collect()
     }
 
-    /// The temporary folder with the data, logs and certificates of all nodes.
+    /// The temporary directory with the data, logs and certificates of all nodes.
     pub fn folder(&self) -> &Path {
         self.folder.path()
     }

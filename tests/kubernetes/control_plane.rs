@@ -56,7 +56,7 @@ fn write_credentials(folder: &Path) {
 }
 
 impl ControlPlane {
-    /// Starts it with the programs of a folder. It has the namespace `db`, which admits only restricted pods.
+    /// Starts it with the programs of a directory. It has the namespace `db`, which admits only restricted pods.
     pub fn start(programs: &Path, folder: &Path, network: Network) -> ControlPlane {
         let api = Api { port: PROXY_PORT };
         let mut plane =
@@ -131,7 +131,7 @@ impl ControlPlane {
         self.output_of(Command::new(self.programs.join(program)).args(arguments))
     }
 
-    /// Runs a user's commands in a folder.
+    /// Runs a user's commands in a directory.
     pub fn script(&self, script: &str, folder: &Path) {
         let path = format!("{}:{}", self.programs.display(), std::env::var("PATH").unwrap());
         self.succeed(Command::new("sh").args(["-ec", script]).current_dir(folder).env("PATH", path));

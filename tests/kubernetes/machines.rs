@@ -286,7 +286,7 @@ impl Shared {
         self.api.patch(&format!("{}/status", Self::path(pod)), &json!({ "status": told }));
     }
 
-    /// Makes a folder for each claim whose pod has a machine.
+    /// Makes a directory for each claim whose pod has a machine.
     fn provide_volumes(&self) {
         for claim in self.api.list("/api/v1/persistentvolumeclaims") {
             let metadata = &claim["metadata"];

@@ -85,7 +85,7 @@ impl Pod {
         ask().is_ok_and(|answer| answer.split(' ').nth(1) == Some("200"))
     }
 
-    /// A command in the pod's network, with these folders and files mounted, and names looked up in the file `hosts`.
+    /// A command in the pod's network, with these directories and files mounted, and names looked up in the file `hosts`.
     pub fn command(&self, mounts: &[(PathBuf, String)], hosts: &Path) -> Command {
         let mut script = format!(
             "mount -t tmpfs none /etc; mount -t tmpfs none /var/lib; ln -s {} /etc/hosts; \
@@ -131,7 +131,7 @@ impl Pod {
         self.process = Some(command.process_group(0).stdout(log.try_clone().unwrap()).stderr(log).spawn().unwrap());
     }
 
-    /// The folder with the contents of a volume.
+    /// The directory with the contents of a volume.
     fn volume(&self, api: Api, namespace: &str, volume: &Value) -> Result<PathBuf, String> {
         let find = |kind: &str, name: &Value| {
             let path = format!("/api/v1/namespaces/{namespace}/{kind}/{}", text(name));

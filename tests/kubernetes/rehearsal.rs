@@ -20,7 +20,7 @@ use crate::harness::{STREAMING_GUARD, installed, skip, wait_at_most};
 
 const POD: &str = "/api/v1/namespaces/db/pods/starling";
 
-/// Folder with the programs, and the Python that has the driver.
+/// Directory with the programs, and the Python that has the driver.
 const PROGRAMS: &str = "TEST_KUBERNETES";
 const DRIVER: &str = "TEST_CLIENTS_PYTHON";
 

@@ -29,7 +29,7 @@ fn a_node_that_is_not_ready_says_so_and_stops_in_order() {
     let mut node = cluster.prepare(&["--seed", "127.0.0.199"]);
     node.begin();
     let address = node.address;
-    wait_until("the admin side answers", || get(address, "/livez").is_some());
+    wait_until("the admin API answers", || get(address, "/livez").is_some());
     assert_eq!(get(address, "/livez"), Some((200, "ok\n".into())));
     let (code, body) = get(address, "/readyz").unwrap();
     assert_eq!(code, 503);

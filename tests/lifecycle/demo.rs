@@ -6,7 +6,7 @@ use std::process::{Child, Command, ExitStatus, Stdio};
 
 use crate::harness::{Cluster, program, wait_until};
 
-/// A demo with addresses, a folder for temporary files and a certificate authority of its own.
+/// A demo with addresses, a directory for temporary files and a certificate authority of its own.
 pub struct Demo {
     pub child: Child,
     output: PathBuf,

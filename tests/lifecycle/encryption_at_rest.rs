@@ -11,7 +11,7 @@ use crate::harness::{Cluster, Node, admin_ok, wait_until};
 /// A part of each value that `write` stores.
 const SECRET: &[u8] = b"value 1";
 
-/// Names of the files below a folder that hold it.
+/// Names of the files below a directory that hold it.
 fn telling(folder: &Path) -> Vec<String> {
     let mut names = Vec::new();
     for entry in fs::read_dir(folder).unwrap() {

@@ -119,7 +119,7 @@ fn a_node_without_a_cluster_has_no_log_and_can_change_none() {
     let mut node = cluster.prepare(&["--seed", "127.0.0.197"]);
     node.begin();
     let address = node.address;
-    wait_until("the admin side answers", || http(address, "GET", "/livez", "").is_some());
+    wait_until("the admin API answers", || http(address, "GET", "/livez", "").is_some());
     let (code, body) = http(address, "GET", "/v1/log", "").unwrap();
     assert!(code == 503 && body.contains("belongs to no cluster yet"), "{code} {body}");
     let refused = admin_refused(address, &["log", "recover"]);

@@ -1,4 +1,4 @@
-//! A second datacentre is added to a keyspace with data, gets it by itself, and serves it when the first one is lost.
+//! A second datacenter is added to a keyspace with data, gets it by itself, and serves it when the first one is lost.
 
 use starling_cql_lite::protocol::error::CqlError;
 use starling_ring::ConsistencyLevel::{self, EachQuorum, LocalQuorum, Quorum};
@@ -18,8 +18,8 @@ fn is_unavailable<T>(answer: &Result<T, Failure>) -> bool {
 }
 
 #[test]
-fn a_second_datacentre_fills_itself_and_survives_the_first() {
-    let mut cluster = Cluster::new("log-datacentres");
+fn a_second_datacenter_fills_itself_and_survives_the_first() {
+    let mut cluster = Cluster::new("log-datacenters");
     for datacenter in ["east", "east", "west", "west"] {
         cluster.add(&["--dc", datacenter]);
     }
@@ -37,7 +37,7 @@ fn a_second_datacentre_fills_itself_and_survives_the_first() {
     let mut west = Client::connect(addresses[2]);
     assert_eq!(count(&mut west, Quorum).unwrap(), ROWS);
     let is_moving = || addresses.iter().any(|node| Exposition::of(*node).value("starling_ranges_moving") != Some(0.0));
-    wait_until("the second datacentre has its data", || !is_moving());
+    wait_until("the second datacenter has its data", || !is_moving());
     assert_eq!(count(&mut west, EachQuorum).unwrap(), ROWS);
 
     cluster.node(0).kill();

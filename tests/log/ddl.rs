@@ -146,7 +146,7 @@ fn concurrent_schema_changes_while_nodes_are_killed_end_in_one_schema() {
     let ledger = Ledger::merged(ledgers);
     let took = started.elapsed();
 
-    // What was accepted somewhere and not decided is brought to an end by the deciders themselves within seconds.
+    // What was accepted somewhere and not decided is brought to an end by the voters themselves within seconds.
     let addresses: Vec<_> = cluster.nodes().iter().map(|node| node.address).collect();
     let mut settled = (Instant::now(), String::new());
     wait_until("the log has been at rest for ten seconds, the same on all nodes", || {

@@ -61,8 +61,8 @@ fn replacing_the_only_replica_needs_force() {
 }
 
 #[test]
-fn the_last_member_of_a_datacentre_leaves_only_with_force() {
-    let mut cluster = Cluster::of("loss-datacentre", 1);
+fn the_last_member_of_a_datacenter_leaves_only_with_force() {
+    let mut cluster = Cluster::of("loss-datacenter", 1);
     let second = cluster.add(&["--dc", "remote"]).address;
     let mut client = Client::connect(second);
     for statement in [

@@ -115,7 +115,7 @@ fn a_node_that_waits_for_its_cluster() {
     let mut cluster = Cluster::new("alerts-waiting");
     let mut node = cluster.prepare(&["--seed", "127.0.0.198"]);
     node.begin();
-    wait_until("the admin side answers", || http_get(node.address, "/livez").is_some());
+    wait_until("the admin API answers", || http_get(node.address, "/livez").is_some());
     cluster.add_begun(node);
     let mut recording = well(&cluster, 1);
     recording.scrape(cluster.nodes(), 10, || ());
@@ -212,7 +212,7 @@ fn a_certificate_that_expires_soon() {
 fn a_snapshot_that_cannot_be_stored() {
     let cluster = Cluster::of("alerts-snapshot", 1);
     let mut recording = well(&cluster, 1);
-    // Nobody can make a folder there.
+    // Nobody can make a directory there.
     let nowhere = "/proc/starling-backup";
     let mut storing = Command::new(program());
     storing.args(["admin", "--host", &first(&cluster).to_string(), "snapshot", "--to", nowhere]);
@@ -230,7 +230,7 @@ fn a_snapshot_that_cannot_be_stored() {
 fn files_that_cannot_be_written() {
     let cluster = Cluster::of("alerts-files", 1);
     let mut recording = well(&cluster, 1);
-    // Folders are where the next files would be.
+    // Directories are where the next files would be.
     let data = &cluster.nodes()[0].data_dir;
     (0..1_000).for_each(|number| _ = fs::create_dir(data.join(format!("{number:06}.sst"))));
     admin_refused(first(&cluster), &["drain"]);

@@ -57,7 +57,7 @@ fn a_node_that_waits_for_its_cluster_has_a_page() {
     let cluster = Cluster::new("metrics-waiting");
     let mut node = cluster.prepare(&["--seed", "127.0.0.198"]);
     node.begin();
-    wait_until("the admin side answers", || http_get(node.address, "/livez").is_some());
+    wait_until("the admin API answers", || http_get(node.address, "/livez").is_some());
     let page = Exposition::of(node.address);
     assert_eq!(page.value("starling_ready"), Some(0.0));
     assert_eq!(page.value("starling_members"), None, "it knows no cluster yet");

@@ -123,7 +123,7 @@ fn no_unfinished_or_unsafe_code() {
     assert_none("forbidden words", &complaints);
 }
 
-/// A checkout may be built in the target folder of another one, which cargo then takes for the same: a test finds its files by
+/// A checkout may be built in the target directory of another one, which cargo then takes for the same: a test finds its files by
 /// the variable that is set when it runs.
 #[test]
 fn no_test_keeps_the_folder_that_it_was_built_in() {

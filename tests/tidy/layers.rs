@@ -59,7 +59,7 @@ impl Manifest {
     }
 }
 
-/// The workspace's member folders.
+/// The workspace's member directories.
 pub fn members(text: &str) -> Vec<String> {
     let list = text.split("members = [").nth(1).and_then(|rest| rest.split(']').next()).unwrap_or("");
     list.split(',').map(|member| member.trim().trim_matches('"').to_owned()).filter(|m| !m.is_empty()).collect()

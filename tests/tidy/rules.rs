@@ -228,7 +228,7 @@ pub const LAYERS: &[Layer] = &[
     },
 ];
 
-/// Folders and files of pure code: time and randomness come in as arguments, actions go out as values.
+/// Directories and files of pure code: time and randomness come in as arguments, actions go out as values.
 pub const PURE: &[&str] = &[
     "format/src",
     "ring/src",
@@ -246,7 +246,7 @@ pub const PURE: &[&str] = &[
     "tests/simulation/src/wide",
 ];
 
-/// What lies in a pure folder without being pure.
+/// What lies in a pure directory without being pure.
 pub const NOT_PURE: &[(&str, &str)] = &[
     ("format/src/since.rs", "a thread's own variable carries the version past serde, which has no room for it"),
     ("storage/src/threads.rs", "drives the committers: a thread for each shard, and the clock of periodic syncs"),

@@ -1,4 +1,4 @@
-//! Data folders, packed in the repository.
+//! Data directories, packed in the repository.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -8,7 +8,7 @@ pub fn file(name: &str) -> PathBuf {
     PathBuf::from(std::env::var_os("CARGO_MANIFEST_DIR").unwrap()).join("tests/upgrade/released").join(name)
 }
 
-/// Packs the data folders in `folder` into one file.
+/// Packs the data directories in `folder` into one file.
 pub fn pack(folder: &Path, folders: &[String], into: &Path) {
     tar(&["--sort=name", "--owner=0", "--group=0", "--exclude=LOG*", "--exclude=LOCK", "-czf"], into, folder, folders);
 }

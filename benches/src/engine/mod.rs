@@ -79,7 +79,7 @@ pub struct EngineArgs {
     /// Seed of the sequence of keys.
     #[arg(long, default_value_t = 1)]
     pub seed: u64,
-    /// Folder in which a folder for the data is made, and removed at the end; the system's temporary one if not given.
+    /// Directory in which a directory for the data is made, and removed at the end; the system's temporary one if not given.
     #[arg(long, value_name = "DIR")]
     pub data_dir: Option<PathBuf>,
     /// Write the figures to a file as JSON.
@@ -134,7 +134,7 @@ impl CommitlogSync {
 pub fn run(args: &EngineArgs) -> Result<()> {
     let parent = args.data_dir.clone().unwrap_or_else(std::env::temp_dir);
     let folder = tempfile::Builder::new().prefix("starling-bench-engine-").tempdir_in(&parent);
-    let folder = folder.with_context(|| format!("no folder can be made in {}", parent.display()))?;
+    let folder = folder.with_context(|| format!("cannot create a directory in {}", parent.display()))?;
     let figures = measure(args, folder.path())?;
     println!("{}", line(args, &figures));
     if let Some(path) = &args.json {

@@ -48,7 +48,7 @@ pub struct FiguresArgs {
     /// Only this setting of `commitlog_sync`, instead of both.
     #[arg(long, value_enum, value_name = "MODE")]
     pub commitlog_sync: Option<CommitlogSync>,
-    /// Folder in which a folder for all data is made, and removed at the end; the system's temporary one if not given.
+    /// Directory in which a directory for all data is made, and removed at the end; the system's temporary one if not given.
     #[arg(long, value_name = "DIR")]
     pub data_dir: Option<PathBuf>,
     /// Write the figures of all lines to a file as JSON.
@@ -75,7 +75,7 @@ enum Subject {
 pub fn run(args: &FiguresArgs) -> Result<()> {
     let parent = args.data_dir.clone().unwrap_or_else(std::env::temp_dir);
     let folder = tempfile::Builder::new().prefix("starling-bench-figures-").tempdir_in(&parent);
-    let folder = folder.with_context(|| format!("no folder can be made in {}", parent.display()))?;
+    let folder = folder.with_context(|| format!("cannot create a directory in {}", parent.display()))?;
     let setup = Setup::new(args.first_address, folder.path())?;
     let modes = args.commitlog_sync.map_or(CommitlogSync::ALL.to_vec(), |only| vec![only]);
     let mut rows = Vec::new();

@@ -70,7 +70,7 @@ impl Drop for Server {
     }
 }
 
-/// Addresses and data folder of the servers.
+/// Addresses and data directory of the servers.
 pub struct Setup {
     first: u32,
     folder: PathBuf,

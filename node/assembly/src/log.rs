@@ -38,7 +38,7 @@ pub struct LogStatus {
     pub entries: Vec<Arc<Entry>>,
     /// The nodes of the cluster, former members last.
     pub nodes: Vec<NodeStatus>,
-    /// Whether a majority of the deciders is alive, so that membership and schema can be changed.
+    /// Whether a majority of the voters is alive, so that membership and schema can be changed.
     pub has_majority: bool,
 }
 
@@ -53,7 +53,7 @@ pub struct NodeStatus {
     pub standing: MemberState,
     /// Whether failure detection sees it alive.
     pub alive: bool,
-    /// Whether it is a decider: one of the nodes that vote on the next entry.
+    /// Whether it is a voter: one of the nodes that vote on the next entry.
     pub decides: bool,
     /// The last log entry that it has, as gossip reports it.
     pub position: Option<LogPosition>,
@@ -194,7 +194,7 @@ impl EpochLog {
         self.update(|cluster, now_ms| cluster.request_change(now_ms, number, change));
     }
 
-    /// Starts a new generation of the log after a majority of the deciders was lost for good.
+    /// Starts a new generation of the log after a majority of the voters was lost for good.
     ///
     /// # Errors
     /// If the majority is not lost, or if another node should do it.

@@ -82,7 +82,7 @@ pub struct View {
     pub local: HostId,
     /// Index of this node among the topology's members.
     pub local_index: u16,
-    /// Name of this node's datacentre.
+    /// Name of this node's datacenter.
     pub local_datacenter: String,
     /// The metadata (membership and schema) that the view was computed from.
     pub metadata: Arc<Metadata>,
@@ -237,7 +237,7 @@ impl View {
         self.layout.paxos_tables.contains(&id)
     }
 
-    /// Index of this node's datacentre in the topology.
+    /// Index of this node's datacenter in the topology.
     pub(super) fn local_datacenter_index(&self) -> u16 {
         self.topology().datacenter_of(self.local_index).expect("a view has its own node")
     }

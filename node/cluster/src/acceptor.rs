@@ -1,6 +1,6 @@
-//! Paxos acceptor: what this node promises and accepts, as a decider, for the next entry.
+//! Paxos acceptor: what this node promises and accepts, as a voter, for the next entry.
 //!
-//! A decider that lost the end of its commit log may have forgotten promises and acceptances. It does not take part in
+//! A voter that lost the end of its commit log may have forgotten promises and acceptances. It does not take part in
 //! decisions until these cannot matter any more.
 //!
 //! The forgotten ones concern at most the entry after the last one that it had adopted. That one had been accepted by
@@ -20,7 +20,7 @@ use super::{ClusterAction, LogPosition, journal};
 /// positions are recent.
 const TOLD_AFTER_MS: u64 = 10_000;
 
-/// What this node has promised and accepted as a decider.
+/// What this node has promised and accepted as a voter.
 pub(super) struct Acceptor {
     acceptance: Option<journal::Accepted>,
     /// Set while this node may have forgotten promises.
@@ -39,7 +39,7 @@ impl Acceptor {
         Acceptor { acceptance, forgetful: is_forgetful.then(Forgetful::default) }
     }
 
-    /// Lets `act` answer a Paxos message for the entry at `position`, if this node is a decider. The changed state is
+    /// Lets `act` answer a Paxos message for the entry at `position`, if this node is a voter. The changed state is
     /// stored before the answer is sent.
     pub fn decide(
         &mut self,

@@ -135,7 +135,7 @@ fn replaced_member(
         }
         if (&replaced.datacenter, &replaced.rack) != (&applicant.datacenter, &applicant.rack) {
             return Err(format!(
-                "{} is in datacentre {}, rack {}: who replaces it has to be there too",
+                "{} is in datacenter {}, rack {}: who replaces it has to be there too",
                 replaced.listen_address, replaced.datacenter, replaced.rack
             ));
         }

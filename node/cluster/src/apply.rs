@@ -50,7 +50,7 @@ impl Metadata {
         Ok(next)
     }
 
-    /// The metadata after `change`, still with the old deciders and ownership history.
+    /// The metadata after `change`, still with the old voters and ownership history.
     pub(super) fn draft(&self, position: LogPosition, change: &Change) -> Result<Metadata, NotApplicable> {
         let mut next = self.clone();
         next.position = position;

@@ -62,11 +62,11 @@ impl fmt::Debug for ChangeRequest {
 pub enum ChangeError {
     /// The change contradicts the schema or the membership; nothing was changed.
     Invalid(CqlError),
-    /// Too few deciders are alive; nothing was changed.
+    /// Too few voters are alive; nothing was changed.
     NoMajority {
-        /// Number of deciders that have to agree.
+        /// Number of voters that have to agree.
         required: usize,
-        /// Number of deciders that are alive.
+        /// Number of voters that are alive.
         alive: usize,
         /// Addresses of the others.
         away: String,
@@ -93,7 +93,7 @@ pub enum ChangeError {
     Overloaded,
     /// The change was proposed, and its outcome was not learnt in time: it may be made or not.
     Unknown {
-        /// Number of deciders that have to agree.
+        /// Number of voters that have to agree.
         required: usize,
     },
 }
@@ -321,7 +321,7 @@ impl ChangeRequest {
         })
     }
 
-    /// Records the addresses of `from`. Datacentre, rack and tokens stay as they are, because data is placed by them.
+    /// Records the addresses of `from`. Datacenter, rack and tokens stay as they are, because data is placed by them.
     pub(super) fn set_addresses(from: Member) -> Self {
         ChangeRequest::new(format!("{} at {}", from.host_id, from.listen_address), move |m| {
             let recorded = m.member(from.host_id).filter(|recorded| !same_addresses(recorded, &from));
@@ -336,7 +336,7 @@ impl ChangeRequest {
         ChangeRequest { is_forced: true, ..ChangeRequest::new("settled".into(), make) }
     }
 
-    /// Chooses the deciders again.
+    /// Chooses the voters again.
     pub(super) fn choose_deciders() -> Self {
         ChangeRequest::new("chosen anew".into(), |_| Ok(Some(Change::Deciders)))
     }

@@ -66,7 +66,7 @@ pub struct ClusterConfig {
     /// How long a starting node waits for members that do not answer before it accepts clients without them. 1,000 to
     /// 30,000.
     pub announce_patience_ms: u64,
-    /// How long a decider may be down before a live node replaces it. 10,000 to 3,600,000.
+    /// How long a voter may be down before a live node replaces it. 10,000 to 3,600,000.
     pub decider_replaced_after_ms: u64,
     /// How long a joining node may be down before it is forgotten, in a cluster without tables. 10,000 to 3,600,000.
     pub join_expires_ms: u64,
@@ -126,7 +126,7 @@ pub(super) fn mismatch(stored: &Metadata, identity: &Identity, config: &ClusterC
         ),
         None => refusal(stored, configured.host_id),
         Some(recorded) if recorded.datacenter != configured.datacenter || recorded.rack != configured.rack => format!(
-            "this node is recorded in datacentre {}, rack {}, not {}, {}: its data lies by that, set it back",
+            "this node is recorded in datacenter {}, rack {}, not {}, {}: its data lies by that, set it back",
             recorded.datacenter, recorded.rack, configured.datacenter, configured.rack
         ),
         Some(_) => return None,

@@ -81,7 +81,7 @@ impl Metadata {
         })
     }
 
-    /// The data that is lost if a live member hands over its ranges and leaves: that of keyspaces whose datacentres have
+    /// The data that is lost if a live member hands over its ranges and leaves: that of keyspaces whose datacenters have
     /// no other member.
     pub fn loss_by_leaving(&self, host: HostId) -> DataLoss {
         self.loss(host, |keyspace, _| (!self.keeps_member(keyspace, host), 0))
@@ -116,7 +116,7 @@ impl Metadata {
         DataLoss(losses)
     }
 
-    /// Whether a member other than `leaver` stays in a datacentre in which the keyspace has replicas.
+    /// Whether a member other than `leaver` stays in a datacenter in which the keyspace has replicas.
     fn keeps_member(&self, keyspace: &Keyspace, leaver: HostId) -> bool {
         let can_hold = |member: &Member| match &keyspace.replication {
             ReplicationStrategy::NetworkTopology { datacenters } => {

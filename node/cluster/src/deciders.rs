@@ -1,13 +1,13 @@
-//! Choice of the deciders: the members that decide the next entry of the log (Paxos acceptors).
+//! Choice of the voters: the members that decide the next entry of the log (Paxos acceptors).
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use starling_ring::{HostId, Member};
 
-/// Maximum number of deciders. More of them survive more failures, but each decision needs more answers.
+/// Maximum number of voters. More of them survive more failures, but each decision needs more answers.
 pub const DECIDERS_MAX: usize = 7;
 
-/// Number of deciders in a cluster of this size. Odd from three members on, as one more would not survive more
+/// Number of voters in a cluster of this size. Odd from three members on, as one more would not survive more
 /// failures. With two members both decide, so that decisions survive the loss of one disk.
 fn wanted(members: usize) -> usize {
     match members {
@@ -18,7 +18,7 @@ fn wanted(members: usize) -> usize {
     }
 }
 
-/// Chooses deciders among the `eligible` members: live ones first, spread over datacentres and then racks, and
+/// Chooses voters among the `eligible` members: live ones first, spread over datacenters and then racks, and
 /// otherwise preferably `current` ones. The result is in ascending order.
 pub fn choose(eligible: &[&Member], current: &[HostId], is_alive: impl Fn(HostId) -> bool) -> Vec<HostId> {
     let mut chosen: BTreeSet<HostId> = BTreeSet::new();
@@ -40,8 +40,8 @@ pub fn choose(eligible: &[&Member], current: &[HostId], is_alive: impl Fn(HostId
     chosen.into_iter().collect()
 }
 
-/// Chooses the deciders of the next entry. If the usual number of them would have no live majority, only live members are chosen.
-/// But `current` deciders that need no change stay: the entry is decided only if a majority of them answers after all.
+/// Chooses the voters of the next entry. If the usual number of them would have no live majority, only live members are chosen.
+/// But `current` voters that need no change stay: the entry is decided only if a majority of them answers after all.
 pub(super) fn choose_next(eligible: &[&Member], current: &[HostId], is_alive: impl Fn(HostId) -> bool) -> Vec<HostId> {
     let chosen = choose(eligible, current, &is_alive);
     if chosen.iter().filter(|host| is_alive(**host)).count() >= majority(chosen.len()) {
@@ -55,7 +55,7 @@ pub(super) fn choose_next(eligible: &[&Member], current: &[HostId], is_alive: im
     if live.is_empty() { chosen } else { choose(&live, current, is_alive) }
 }
 
-/// Number of deciders that form a majority.
+/// Number of voters that form a majority.
 pub fn majority(deciders: usize) -> usize {
     deciders / 2 + 1
 }
@@ -94,12 +94,12 @@ mod tests {
         let eligible: Vec<&Member> = all.iter().collect();
         let (current, is_alive) = (choose(&eligible, &[], |_| true), |host: HostId| host.0.as_u128() <= 2);
         assert_eq!(numbers(&choose_next(&eligible, &current, is_alive)), [1, 2, 3, 4, 5]);
-        // Once a decider has to go, a live majority comes first.
+        // Once a voter has to go, a live majority comes first.
         assert_eq!(numbers(&choose_next(&eligible[1..], &current, is_alive)), [2]);
     }
 
     #[test]
-    fn spread_over_datacentres_and_racks() {
+    fn spread_over_datacenters_and_racks() {
         let all: Vec<Member> = (1..=12)
             .map(|number| member(number, if number <= 8 { "a" } else { "b" }, ["x", "y"][(number % 2) as usize]))
             .collect();

@@ -29,7 +29,7 @@ pub struct EntryId {
     pub number: u64,
 }
 
-/// An entry of the epoch log, decided by the deciders that the entry before it names.
+/// An entry of the epoch log, decided by the voters that the entry before it names.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Entry {
     /// Position of the entry in the log.
@@ -66,11 +66,11 @@ pub enum Change {
     Leaving(HostId),
     /// Removes a leaving member.
     Left(HostId),
-    /// Changes the addresses of a member; its datacentre, rack and tokens stay.
+    /// Changes the addresses of a member; its datacenter, rack and tokens stay.
     Addresses(Member),
-    /// Changes the deciders only.
+    /// Changes the voters only.
     Deciders,
-    /// Begins a new generation of the log from one surviving node, after the majority of the deciders was lost for
+    /// Begins a new generation of the log from one surviving node, after the majority of the voters was lost for
     /// good. The members given up still own their ranges, and are refused until they are readmitted.
     Recovered {
         /// The members given up.
@@ -196,7 +196,7 @@ pub enum NotApplicable {
     /// The change contradicts the schema.
     #[error("{0}")]
     Schema(String),
-    /// The entry's deciders are not eligible members, too many, or none.
+    /// The entry's voters are not eligible members, too many, or none.
     #[error("entry names wrong deciders")]
     Deciders,
 }

@@ -136,7 +136,7 @@ impl Joining {
         let Some(metadata) = log.members.metadata().cloned() else { return };
         let tens = 1 + metadata.members.len() as u64 / 10;
         self.next_call_ms = now_ms + log.members.config.call_seeds_every_ms * tens;
-        // Without a majority of its known deciders alive, this node may have missed members that joined, or its own
+        // Without a majority of its known voters alive, this node may have missed members that joined, or its own
         // removal. The nodes at the seeds' addresses know.
         let is_alone = !log.has_majority();
         let calls_unknown = now_ms >= self.next_unknown_call_ms;

@@ -1,5 +1,5 @@
 //! The epoch log on a node's disk: a snapshot of the metadata, the entries after it, older entries for nodes that have
-//! to catch up, and this node's Paxos promises as a decider. Pure: it returns keys and values, which the caller writes
+//! to catch up, and this node's Paxos promises as a voter. Pure: it returns keys and values, which the caller writes
 //! atomically and synced.
 
 use std::collections::VecDeque;
@@ -35,7 +35,7 @@ const SNAPSHOT_EVERY_BYTES: usize = 1 << 20;
 /// Keys to put, or to remove if they have no value; to be written atomically.
 pub type Records = Vec<(Vec<u8>, Option<Vec<u8>>)>;
 
-/// What this node has promised and accepted as a decider, and for which position.
+/// What this node has promised and accepted as a voter, and for which position.
 pub type Accepted = (LogPosition, Acceptance<Entry>);
 
 /// The epoch log as read from disk.
@@ -43,7 +43,7 @@ pub type Accepted = (LogPosition, Acceptance<Entry>);
 pub struct StoredLog {
     /// The newest metadata; `None` if the node belongs to no cluster yet.
     pub metadata: Option<Metadata>,
-    /// The last promise and acceptance as a decider.
+    /// The last promise and acceptance as a voter.
     pub acceptance: Option<Accepted>,
     /// Whether the latest promises may be missing from the disk.
     pub is_forgetful: bool,

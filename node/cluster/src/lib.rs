@@ -2,7 +2,7 @@
 //! state machine of one node. Pure.
 //!
 //! Each change is an entry in a log with numbered epochs (the epoch log). Single-decree Paxos decides each entry, among
-//! the deciders (acceptors) that the entry before it names; any node can propose. Decided entries are sent to all
+//! the voters (acceptors) that the entry before it names; any node can propose. Decided entries are sent to all
 //! nodes. Gossip spreads each node's position, so that nodes that missed an entry fetch it. docs/EPOCH-LOG.md describes
 //! the protocol and why it is safe.
 
@@ -264,7 +264,7 @@ impl Cluster {
         self.log.members.gossiped_snapshot(host)
     }
 
-    /// Whether a majority of the deciders is alive, so that entries can be decided.
+    /// Whether a majority of the voters is alive, so that entries can be decided.
     pub fn has_majority(&self) -> bool {
         self.log.has_majority()
     }

@@ -21,7 +21,7 @@ pub(super) struct LocalLog {
     pub members: Membership,
     pub acceptor: Acceptor,
     pub journal: Journal,
-    /// Deciders before the last adopted entry; used by a planted bug only.
+    /// Voters before the last adopted entry; used by a planted bug only.
     previous_deciders: Vec<HostId>,
 }
 
@@ -136,13 +136,13 @@ impl LocalLog {
         position == next
     }
 
-    /// This node's own answer to `Prepare`; `None` if it is not a decider.
+    /// This node's own answer to `Prepare`; `None` if it is not a voter.
     pub fn promise(&mut self, position: LogPosition, ballot: Ballot) -> Option<AcceptorReply<Entry>> {
         debug_assert_eq!(position, self.members.position().next(), "a voter promises only for its next entry");
         self.acceptor.decide(&mut self.members, position, |acceptance| acceptance.on_prepare(ballot))
     }
 
-    /// This node's own answer to `Accept`; `None` if it is not a decider.
+    /// This node's own answer to `Accept`; `None` if it is not a voter.
     pub fn accept(&mut self, ballot: Ballot, entry: Entry) -> Option<AcceptorReply<Entry>> {
         // An entry that cannot be applied is never accepted, so that decided entries can always be applied.
         self.members.metadata()?.apply(&entry).ok()?;
@@ -155,7 +155,7 @@ impl LocalLog {
         })
     }
 
-    /// The nodes that a proposal needs answers from: the deciders that the last entry names.
+    /// The nodes that a proposal needs answers from: the voters that the last entry names.
     pub fn asked_deciders(&self) -> BTreeSet<HostId> {
         if is_planted(Bug::WrongDeciders) && !self.previous_deciders.is_empty() {
             return self.previous_deciders.iter().copied().collect();
@@ -163,7 +163,7 @@ impl LocalLog {
         self.members.deciders().iter().copied().collect()
     }
 
-    /// Whether a majority of the deciders is alive, so that entries can be decided.
+    /// Whether a majority of the voters is alive, so that entries can be decided.
     pub fn has_majority(&self) -> bool {
         let deciders = self.members.deciders();
         let own = self.members.host_id();

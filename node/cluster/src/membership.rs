@@ -233,7 +233,7 @@ impl Membership {
         value.and_then(|value| FormatVersion::new(*value.first()?)).unwrap_or_default().min(FormatVersion::NEWEST)
     }
 
-    /// Chooses the deciders for the entry after `draft`, if possible so that a majority of them is alive.
+    /// Chooses the voters for the entry after `draft`, if possible so that a majority of them is alive.
     pub fn choose_deciders(&self, draft: &Metadata) -> Vec<HostId> {
         choose_next(&draft.eligible(), &draft.deciders, |host| self.is_responsive(host))
     }

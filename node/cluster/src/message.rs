@@ -48,27 +48,27 @@ pub enum ClusterMessage {
     },
     /// The answer to `Join`.
     JoinAnswer(JoinAnswer),
-    /// Paxos phase 1, to a decider: promise not to accept anything below this ballot for the entry at `position`.
+    /// Paxos phase 1, to a voter: promise not to accept anything below this ballot for the entry at `position`.
     Prepare {
         /// Position that is to be decided.
         position: LogPosition,
         /// Ballot of the attempt.
         ballot: Ballot,
     },
-    /// Paxos phase 2, to a decider: accept this entry.
+    /// Paxos phase 2, to a voter: accept this entry.
     Accept {
         /// Ballot of the attempt.
         ballot: Ballot,
         /// The proposed entry, which contains its position.
         entry: Box<Entry>,
     },
-    /// A decider's answer to `Prepare` or `Accept`.
+    /// A voter's answer to `Prepare` or `Accept`.
     Answer {
         /// Position that is to be decided.
         position: LogPosition,
         /// Ballot of the attempt that is answered.
         ballot: Ballot,
-        /// The decider's promise, acceptance or refusal.
+        /// The voter's promise, acceptance or refusal.
         answer: Box<paxos::AcceptorReply<Entry>>,
     },
     /// Decided entries, in order.

@@ -138,7 +138,7 @@ impl MemberState {
 }
 
 impl Metadata {
-    /// The first metadata of a new cluster, with the founder as only member and decider.
+    /// The first metadata of a new cluster, with the founder as only member and voter.
     pub fn found(cluster_id: Uuid, cluster_name: String, founder: Member) -> Self {
         Metadata {
             cluster_id,
@@ -192,7 +192,7 @@ impl Metadata {
         members.chain(self.joining.iter().map(|joiner| &joiner.member))
     }
 
-    /// Members that can be deciders.
+    /// Members that can be voters.
     pub fn eligible(&self) -> Vec<&Member> {
         let is_gone = |host: &HostId| self.lost.contains(host) || self.is_being_replaced(*host);
         let stays = |host: &HostId| !is_gone(host) && !self.leaving.contains(host);

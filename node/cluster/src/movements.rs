@@ -31,7 +31,7 @@ pub const RANGES_MOVE_SINCE: FormatVersion = match FormatVersion::new(3) {
     None => FormatVersion::NEWEST,
 };
 
-/// The format version from which on one ALTER KEYSPACE can move replicas from one datacentre to another.
+/// The format version from which on one ALTER KEYSPACE can move replicas from one datacenter to another.
 const REDISTRIBUTION_SINCE: u8 = 7;
 
 /// Maximum number of ranges that one log entry names. The others follow in the next one.
@@ -87,7 +87,7 @@ impl RangeMovement {
     }
 
     /// Whether the replication was altered, and the range loses a replica. No new replica then takes the place of an old one,
-    /// because the two may be in different datacentres, whose local quorums both have to hold.
+    /// because the two may be in different datacenters, whose local quorums both have to hold.
     fn redistributes(&self) -> bool {
         self.from.replication != self.to.replication
             && self.from.hosts.iter().any(|old| !self.to.hosts.contains(old))
@@ -230,7 +230,7 @@ impl Metadata {
         Some(self.format_version) >= FormatVersion::new(6)
     }
 
-    /// Whether the format version is too old for this change of a keyspace's replication: it takes replicas from one datacentre,
+    /// Whether the format version is too old for this change of a keyspace's replication: it takes replicas from one datacenter,
     /// and gives replicas to another one.
     pub(super) fn is_too_old_to_alter(&self, keyspace: &Keyspace) -> bool {
         use ReplicationStrategy::NetworkTopology;

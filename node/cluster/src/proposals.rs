@@ -1,6 +1,6 @@
 //! Changes that this node proposes, one at a time. Each is attempted until its outcome is known or its time is up.
 //!
-//! A change fails for certain only if its entry was never sent to a decider for acceptance, or if another entry was
+//! A change fails for certain only if its entry was never sent to a voter for acceptance, or if another entry was
 //! decided at its position. Otherwise its outcome is unknown: it may still be decided.
 
 use std::collections::{BTreeSet, VecDeque};
@@ -22,7 +22,7 @@ use super::{ClusterAction, LogPosition, Metadata, Random, admission};
 
 /// Maximum number of queued changes; further ones are refused.
 pub const CHANGES_WAITING_MAX: usize = 128;
-/// Interval between repeated messages to deciders that have not answered, in milliseconds. A shorter one recovers
+/// Interval between repeated messages to voters that have not answered, in milliseconds. A shorter one recovers
 /// faster from lost messages and sends more of them.
 const RESEND_MS: u64 = 300;
 /// Maximum size of an encoded entry in bytes: a quarter of what the journal keeps for nodes that have to catch up.
@@ -46,9 +46,9 @@ struct PendingChange {
     deadline_ms: u64,
     /// The entry with this change for the next position.
     entry: Option<Entry>,
-    /// Whether that entry was sent to a decider for acceptance, so that it may be decided.
+    /// Whether that entry was sent to a voter for acceptance, so that it may be decided.
     is_exposed: bool,
-    /// Deciders that did not answer the last attempt.
+    /// Voters that did not answer the last attempt.
     silent: Vec<HostId>,
     /// What has to end first, if the change is not possible yet.
     blocked_by: Option<String>,
@@ -58,7 +58,7 @@ struct PendingChange {
 struct Attempt {
     proposer: Proposer<Entry>,
     position: LogPosition,
-    /// The entry that deciders are asked to accept; `None` until a majority has promised.
+    /// The entry that voters are asked to accept; `None` until a majority has promised.
     accepting: Option<Entry>,
     unanswered: BTreeSet<HostId>,
     until_ms: u64,
@@ -231,7 +231,7 @@ impl Proposals {
         let refused = |error: String| Refusal::Invalid(CqlError::Invalid(error));
         let draft = metadata.draft(position, &change).map_err(|error| refused(error.to_string()))?;
         let deciders = match &change {
-            // A readmitted member is not alive yet, so the deciders stay.
+            // A readmitted member is not alive yet, so the voters stay.
             Change::Schema(_)
             | Change::Roles(_)
             | Change::Addresses(_)
@@ -262,7 +262,7 @@ impl Proposals {
         Ok(Some(entry))
     }
 
-    /// Sends the attempt's present question to the deciders that have not answered it, and answers it as a decider
+    /// Sends the attempt's present question to the voters that have not answered it, and answers it as a voter
     /// itself.
     fn ask(&mut self, log: &mut LocalLog, now_ms: u64) {
         let own = log.members.host_id();
@@ -288,7 +288,7 @@ impl Proposals {
         }
     }
 
-    /// Takes a decider's answer to the attempt with this position and ballot.
+    /// Takes a voter's answer to the attempt with this position and ballot.
     pub fn on_reply(
         &mut self,
         log: &mut LocalLog,
@@ -511,7 +511,7 @@ fn needed_nodes(metadata: &Metadata) -> Vec<HostId> {
     admitted.filter(|host| metadata.member(*host).is_some() || metadata.holds_data(*host)).collect()
 }
 
-/// Probes the future deciders. Returns whether a majority of them has just answered, or no further answer can be expected.
+/// Probes the future voters. Returns whether a majority of them has just answered, or no further answer can be expected.
 /// Gossip calls a dead member alive for some seconds, and a log whose majority depends on that member would be stuck.
 fn have_answered(members: &mut Membership, now_ms: u64, deciders: &[HostId]) -> bool {
     let own = members.host_id();

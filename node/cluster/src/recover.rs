@@ -1,4 +1,4 @@
-//! Forced recovery after a majority of the deciders is lost for good: one surviving node begins a new generation of the
+//! Forced recovery after a majority of the voters is lost for good: one surviving node begins a new generation of the
 //! log.
 //!
 //! Entries that this node does not have are given up, and so are unreachable members, which are refused until they are
@@ -19,14 +19,14 @@ pub enum RecoverError {
     /// This node does not belong to a cluster.
     #[error("this node is not a member of a cluster yet")]
     NoMember,
-    /// A majority of the deciders is alive, so that no recovery is needed.
+    /// A majority of the voters is alive, so that no recovery is needed.
     #[error(
         "{alive} of the {deciders} nodes that decide are alive: that is a majority, and nothing has to be recovered"
     )]
     MajorityAlive {
-        /// Number of deciders.
+        /// Number of voters.
         deciders: usize,
-        /// Number of deciders that are alive.
+        /// Number of voters that are alive.
         alive: usize,
     },
     /// Another surviving node has later entries.

@@ -28,7 +28,7 @@ impl Metadata {
         Topology::new(self.epoch(), self.ring_nodes())
     }
 
-    /// Whether both have the same nodes with the same tokens, datacentres and racks in their rings.
+    /// Whether both have the same nodes with the same tokens, datacenters and racks in their rings.
     pub(super) fn has_ring_of(&self, other: &Metadata) -> bool {
         fn places(nodes: &[Member]) -> BTreeSet<(HostId, &[Token], &str, &str)> {
             let places = nodes.iter();
@@ -89,7 +89,7 @@ impl Metadata {
         self.heirs.retain(|token, _| tokens.contains(token));
     }
 
-    /// Chooses the tokens of a joining node so that all members of its datacentre have about equally much data.
+    /// Chooses the tokens of a joining node so that all members of its datacenter have about equally much data.
     pub(super) fn tokens_for(&self, member: &Member, num_tokens: usize) -> Vec<Token> {
         let (mut nodes, weights) = (self.later_nodes(), self.share_weights());
         let tokens = allocate_tokens_by_weight(&nodes, &weights, &member.datacenter, num_tokens);
@@ -127,7 +127,7 @@ impl Metadata {
         nodes.map(|node| (node.host_id, weight(node))).collect()
     }
 
-    /// The replications with which a datacentre is to be balanced.
+    /// The replications with which a datacenter is to be balanced.
     fn balanced_strategies(&self, datacenter: &str) -> Vec<ReplicationStrategy> {
         let in_datacenter = |factor: u32| ReplicationStrategy::NetworkTopology {
             datacenters: BTreeMap::from([(datacenter.to_owned(), factor)]),

@@ -1,4 +1,4 @@
-//! Upkeep of the log: replaces dead deciders, finishes interrupted proposals, forgets joining nodes that are down,
+//! Upkeep of the log: replaces dead voters, finishes interrupted proposals, forgets joining nodes that are down,
 //! removes leaving members, drops expired snapshots, and raises the format version.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -20,7 +20,7 @@ use super::{LogPosition, Metadata, Random};
 /// Interval between the checks, in milliseconds.
 const LOOK_EVERY_MS: u64 = 1_000;
 /// How long a proposal that this node has answered may stay undecided before this node finishes it, in milliseconds. Up to
-/// as much again is added at random, so that the deciders do not all do it at once.
+/// as much again is added at random, so that the voters do not all do it at once.
 const UNDECIDED_AFTER_MS: u64 = 3_000;
 
 /// A former member is contacted at every so many checks. Most are gone for good, and a machine that does not answer costs packets.
@@ -69,7 +69,7 @@ impl Upkeep {
             return;
         }
         if self.is_undecided_for_long(log, now_ms, random) {
-            // Paxos makes the proposal take over the entry that the deciders have accepted.
+            // Paxos makes the proposal take over the entry that the voters have accepted.
             proposals.request_first(log, now_ms, ChangeRequest::settle(metadata.position.next()));
         } else if is_first && let Some(change) = self.due_change(now_ms, &log.members, &metadata) {
             proposals.request_first(log, now_ms, change);

@@ -37,7 +37,7 @@ pub enum Work {
         mutation: Option<Mutation>,
         /// The encoded mutation, shared by all replicas.
         encoded: Bytes,
-        /// Other replicas of the receiver's datacentre, to which it forwards the mutation.
+        /// Other replicas of the receiver's datacenter, to which it forwards the mutation.
         forward_to: Vec<HostId>,
     },
     /// Read data.

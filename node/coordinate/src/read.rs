@@ -269,7 +269,7 @@ impl ReadCoordination {
         Some(())
     }
 
-    /// Asks a spare replica in place of one that is slow or has failed. If each datacentre needs answers of its own,
+    /// Asks a spare replica in place of one that is slow or has failed. If each datacenter needs answers of its own,
     /// `helps` says in which ones a spare is of use.
     fn turn_to_spare(&mut self, now: Instant, helps: impl Fn(u16) -> bool, orders: &mut Vec<Order>) -> bool {
         let anywhere = !matches!(self.requirement.scope(), Scope::Each(_));

@@ -16,7 +16,7 @@ pub struct Replica {
     pub host: HostId,
     /// Address for connections between nodes; errors show it.
     pub address: IpAddr,
-    /// Index of its datacentre in the topology.
+    /// Index of its datacenter in the topology.
     pub datacenter: u16,
     /// Whether failure detection sees it alive.
     pub alive: bool,
@@ -100,7 +100,7 @@ pub fn plan_read(
         if index == coordinator { 0 } else { host.map_or(0, |h| latencies.rank(h)) }
     };
     let best = candidates.ordered.iter().map(|&i| rank(i)).min().unwrap_or(0);
-    // EACH_QUORUM needs its contacts per datacentre, so only the spares may be reordered.
+    // EACH_QUORUM needs its contacts per datacenter, so only the spares may be reordered.
     let movable = match requirement.scope() {
         starling_ring::requirement::Scope::Each(_) => candidates.contact_count,
         _ => 0,

@@ -191,7 +191,7 @@ impl WriteCoordination {
         Ok(write)
     }
 
-    /// Sends one message to each replica in this datacentre, and one to each remote datacentre, where the receiver
+    /// Sends one message to each replica in this datacenter, and one to each remote datacenter, where the receiver
     /// forwards it. A replica that is reached through another is contacted directly if it does not answer: the other
     /// may have died with the message.
     fn send(&mut self, index: usize, now_ms: u64, orders: &mut Vec<Order>) {

@@ -27,7 +27,7 @@ pub fn open(dir: &Path) -> Result<(Issuer<'static, KeyPair>, Vec<u8>)> {
     let mode = fs::metadata(&path).with_context(|| path.display().to_string())?.permissions().mode();
     if mode & 0o077 != 0 {
         bail!(
-            "{} can be read by others (mode {:03o}): chmod 600 it, or remove the folder",
+            "{} can be read by others (mode {:03o}): chmod 600 it, or remove the directory",
             path.display(),
             mode & 0o777
         );
@@ -48,7 +48,7 @@ fn ensure(dir: &Path) -> Result<()> {
     if dir.join(CERTIFICATE_FILE).exists() {
         return Ok(());
     }
-    let parent = dir.parent().context("the folder has no parent")?;
+    let parent = dir.parent().context("the directory has no parent")?;
     fs::create_dir_all(parent)?;
     let temporary = parent.join(format!(".dev-ca-{}", uuid::Uuid::new_v4()));
     fs::DirBuilder::new().mode(0o700).create(&temporary)?;

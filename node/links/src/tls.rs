@@ -205,7 +205,7 @@ pub(super) fn newest_format(connection: &quinn::Connection, own: FormatVersion) 
     if is_newer { own } else { FormatVersion::OLDEST }
 }
 
-/// QUIC settings for use within and between datacentres. The defaults are for the Internet, with an initial round-trip
+/// QUIC settings for use within and between datacenters. The defaults are for the Internet, with an initial round-trip
 /// time of 333 ms.
 fn transport() -> Result<quinn::TransportConfig> {
     let mut ack_frequency = quinn::AckFrequencyConfig::default();

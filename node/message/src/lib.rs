@@ -94,7 +94,7 @@ pub enum ReplicaRequest {
     Mutate {
         /// The encoded `Mutation`.
         mutation: Payload,
-        /// Other replicas of the receiver's datacentre, to which it forwards the mutation; they answer the coordinator
+        /// Other replicas of the receiver's datacenter, to which it forwards the mutation; they answer the coordinator
         /// themselves.
         forward_to: Vec<HostId>,
     },
@@ -331,7 +331,7 @@ pub enum PeerMessage {
     /// A request to a replica.
     Request {
         /// The node that coordinates the request and gets the answer; not always the sender, because replicas forward
-        /// writes within a datacentre.
+        /// writes within a datacenter.
         coordinator: HostId,
         /// Where the answer belongs.
         reply_to: ReplyTo,

@@ -75,7 +75,7 @@ pub struct Prepare {
 pub struct Proposal {
     /// The ballot at which it was first proposed. That identifies it, and is the timestamp of its mutations.
     pub origin: Ballot,
-    /// The datacentre whose replicas decide it (LOCAL_SERIAL); `None` if all replicas do.
+    /// The datacenter whose replicas decide it (LOCAL_SERIAL); `None` if all replicas do.
     pub datacenter: Option<String>,
     /// The encoded `Mutation`s of the table and its companions. An empty proposal only ends the earlier rounds.
     pub mutations: Vec<Payload>,

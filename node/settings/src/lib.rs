@@ -180,7 +180,7 @@ impl Settings {
         self.audit_logging_options.enabled.unwrap_or(self.authenticator().needs_login())
     }
 
-    /// Folder of the audit log.
+    /// Directory of the audit log.
     pub fn audit_logs_dir(&self) -> PathBuf {
         self.audit_logging_options.audit_logs_dir.clone().unwrap_or_else(|| self.data_dir().join("audit"))
     }

@@ -249,7 +249,7 @@ settings! {
     /// Certificates for the links between nodes; without them a development authority is used.
     server_encryption_options: ServerEncryptionOptions = ServerEncryptionOptions::default();
 
-    /// Encryption of the files in the data folder.
+    /// Encryption of the files in the data directory.
     storage_encryption_options: StorageEncryptionOptions = StorageEncryptionOptions::default();
 
     /// Number of threads that write and sync the commit log.
@@ -375,7 +375,7 @@ settings! {
 }
 
 settings! {
-    /// Encryption of the files in the data folder.
+    /// Encryption of the files in the data directory.
     pub struct StorageEncryptionOptions, keys "storage_encryption_options.";
 
     /// File with the [encryption keys](security.md#encryption-at-rest), outside the data directory. Without keys, files

@@ -18,7 +18,7 @@ fn join(members: &mut Vec<Member>, datacenter: &str, rack: &str, num_tokens: usi
     });
 }
 
-/// The highest ratio of a member's ownership within its datacentre to its fair share.
+/// The highest ratio of a member's ownership within its datacenter to its fair share.
 fn worst_ratio(members: &[Member]) -> f64 {
     let topology = Topology::new(1, members.to_vec()).expect("distinct tokens");
     let owned = topology.datacenter_ownership();
@@ -34,7 +34,7 @@ fn worst_ratio(members: &[Member]) -> f64 {
 }
 
 #[test]
-fn one_datacentre_grows_evenly_to_a_hundred() {
+fn one_datacenter_grows_evenly_to_a_hundred() {
     let mut members = Vec::new();
     let mut worst: f64 = 0.0;
     for n in 0..100 {
@@ -47,7 +47,7 @@ fn one_datacentre_grows_evenly_to_a_hundred() {
 }
 
 #[test]
-fn datacentres_with_interleaved_joins_grow_evenly() {
+fn datacenters_with_interleaved_joins_grow_evenly() {
     for datacenters in 2..=3usize {
         let mut members = Vec::new();
         for n in 0..100usize {
@@ -56,7 +56,7 @@ fn datacentres_with_interleaved_joins_grow_evenly() {
             let rack = format!("rack{}", n % 3);
             join(&mut members, &format!("dc{pick}"), &rack, 16);
             let ratio = worst_ratio(&members);
-            assert!(ratio <= 1.15, "{ratio} at {} members of {datacenters} datacentres", n + 1);
+            assert!(ratio <= 1.15, "{ratio} at {} members of {datacenters} datacenters", n + 1);
         }
         let tokens: BTreeSet<Token> = members.iter().flat_map(|member| member.tokens.clone()).collect();
         assert_eq!(tokens.len(), 1600);
@@ -80,7 +80,7 @@ fn tokens_are_the_same_each_time_and_taken_ones_are_avoided() {
     let mut members = Vec::new();
     join(&mut members, "dc1", "r", 16);
     assert_eq!(allocate_tokens(&members, "dc1", "r", 16), allocate_tokens(&members, "dc1", "r", 16));
-    // Another datacentre has exactly the tokens that would be chosen.
+    // Another datacenter has exactly the tokens that would be chosen.
     let wanted = allocate_tokens(&members, "dc1", "r", 16);
     let mut other = members[0].clone();
     other.host_id = HostId(Uuid::from_u128(77));
@@ -117,13 +117,13 @@ fn are_about(tokens: &[Token], expected: &[Token]) -> bool {
 }
 
 #[test]
-fn the_first_of_a_datacentre_spreads_its_tokens_evenly() {
+fn the_first_of_a_datacenter_spreads_its_tokens_evenly() {
     let tokens = allocate_tokens(&[], "dc1", "r", 16);
     for pair in tokens.windows(2) {
         assert_eq!(pair[0].distance_to(pair[1]), 1 << 60);
     }
     assert_ne!(tokens, allocate_tokens(&[], "dc2", "r", 16), "the name decides where it starts");
-    // Another datacentre has all of these tokens: each moves on by one.
+    // Another datacenter has all of these tokens: each moves on by one.
     let taken = allocate_tokens(&[owner(1, "dc2", &tokens)], "dc1", "r", 16);
     let next: Vec<Token> = tokens.iter().map(|token| token.advanced_by(1)).collect();
     assert_eq!(taken, next);
@@ -172,7 +172,7 @@ fn a_taken_place_moves_a_cut_by_one() {
 fn a_range_whose_end_is_taken_is_cut_at_its_start() {
     // The first member owns almost 10 of 19 parts with 8 tokens, the second one the rest with 8. Two parts are needed
     // from the first in one piece, but its ranges are smaller. So all but one token of its largest range is taken,
-    // which begins at 0. That token belongs to another datacentre.
+    // which begins at 0. That token belongs to another datacenter.
     let first: Vec<Token> = (1..=8).map(|i| at(1249 * i + 2, 19_000)).collect();
     let second: Vec<Token> = (1..=8).map(|i| at(9_994 + (9_006 * i) / 8, 19_000)).collect();
     let last = first[0].advanced_by(u64::MAX);

@@ -94,7 +94,7 @@ fn unavailable_reports_what_counts() {
     let each = Requirement::for_write(EachQuorum, &strategy, &topology, "dc0").unwrap();
     let error = each.check_available(live.iter().copied()).unwrap_err();
     assert_eq!(error.to_string(), "Cannot achieve consistency level EACH_QUORUM in DC dc1");
-    // A quorum in one datacentre does not help another.
+    // A quorum in one datacenter does not help another.
     assert_eq!(each.check_available([0u16, 0, 1].into_iter()).unwrap_err().datacenter, Some("dc1".to_owned()));
     assert_eq!(each.check_available([0u16, 0, 1, 1].into_iter()), Ok(()));
     // A single node with a replication factor of 3: a quorum is still 2.
@@ -105,7 +105,7 @@ fn unavailable_reports_what_counts() {
 }
 
 #[test]
-fn each_quorum_counts_no_datacentre_twice() {
+fn each_quorum_counts_no_datacenter_twice() {
     let topology = topology(&[3, 3]);
     let requirement = Requirement::for_write(EachQuorum, &network(&[3, 3]), &topology, "dc0").unwrap();
     let mut tally = Tally::new(requirement);
@@ -121,7 +121,7 @@ fn each_quorum_counts_no_datacentre_twice() {
 }
 
 #[test]
-fn each_quorum_is_met_when_the_last_datacentre_has_its_own() {
+fn each_quorum_is_met_when_the_last_datacenter_has_its_own() {
     let topology = topology(&[3, 3]);
     let requirement = Requirement::for_write(EachQuorum, &network(&[3, 3]), &topology, "dc0").unwrap();
     let mut tally = Tally::new(requirement);
@@ -191,7 +191,7 @@ fn reads_ask_the_nearest_first() {
 }
 
 #[test]
-fn each_quorum_asks_every_datacentre_for_its_own_quorum() {
+fn each_quorum_asks_every_datacenter_for_its_own_quorum() {
     let topology = topology(&[3, 3]);
     let strategy = network(&[3, 1]);
     let requirement = Requirement::for_read(EachQuorum, &strategy, &topology, "dc0").unwrap();

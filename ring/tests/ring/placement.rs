@@ -106,7 +106,7 @@ fn a_topology_finds_its_parts() {
 }
 
 #[test]
-fn datacentres_are_owned_as_if_there_were_no_others() {
+fn datacenters_are_owned_as_if_there_were_no_others() {
     let quarter = 1i64 << 62;
     let members = vec![
         member(1, "a", "r", &[-quarter]),

@@ -181,7 +181,7 @@ class EncryptedFiles final : public rocksdb::FileSystemWrapper {
     IOStatus status = target()->GetChildrenFileAttributes(folder, options, result, debug);
     for (rocksdb::FileAttributes& file : *result) {
       std::optional<Cipher> cipher;
-      // Of a subfolder there is nothing to read.
+      // Of a subdirectory there is nothing to read.
       if (status.ok() && FindCipher(folder + "/" + file.name, &cipher, debug).ok() && cipher) {
         file.size_bytes -= std::min<uint64_t>(file.size_bytes, header_bytes_);
       }

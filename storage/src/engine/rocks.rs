@@ -108,7 +108,7 @@ pub struct RocksEngine {
 }
 
 impl RocksEngine {
-    /// Opens or creates the store in the folder `path`, and replays its log. Its files are not encrypted.
+    /// Opens or creates the store in the directory `path`, and replays its log. Its files are not encrypted.
     pub fn open(path: &Path, settings: &RocksSettings) -> Result<Self, EngineError> {
         Self::open_encrypted(path, settings, &Keys::default())
     }
@@ -218,7 +218,7 @@ impl RocksEngine {
         Ok(value.flatten().map(Bytes::from))
     }
 
-    /// The folder of the store.
+    /// The directory of the store.
     pub fn path(&self) -> &Path {
         &self.path
     }

@@ -44,7 +44,7 @@ fn tells(file: &[u8]) -> bool {
     [SECRET, digits.as_bytes()].iter().any(|secret| file.windows(secret.len()).any(|bytes| bytes == *secret))
 }
 
-/// Names of the files below a folder that hold the secret.
+/// Names of the files below a directory that hold the secret.
 fn telling(folder: &Path) -> Vec<String> {
     let mut names = Vec::new();
     for entry in std::fs::read_dir(folder).unwrap() {

@@ -31,7 +31,7 @@ fn keys() -> Keys {
     Keys::parse(&"a1".repeat(32)).unwrap()
 }
 
-/// An engine in a temporary folder, with encrypted files.
+/// An engine in a temporary directory, with encrypted files.
 fn with_engine<T>(run: impl FnOnce(Arc<dyn Engine>) -> T) -> T {
     let folder = tempfile::tempdir().unwrap();
     run(Arc::new(RocksEngine::open_encrypted(folder.path(), &small(), &keys()).unwrap()))

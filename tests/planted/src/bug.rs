@@ -61,15 +61,15 @@ macro_rules! bugs {
 }
 
 bugs! {
-    /// A promise is not stored: after a restart the decider has made none.
+    /// A promise is not stored: after a restart the voter has made none.
     ForgetPromise = "forget-promise", Log, Crash, "two schema changes at once";
-    /// A decider accepts whatever ballot asks.
+    /// A voter accepts whatever ballot asks.
     AcceptLowerBallot = "accept-lower-ballot", Log, Interleaving, "two schema changes at once";
-    /// A decider whose disk has lost the end of its log goes on deciding.
+    /// A voter whose disk has lost the end of its log goes on deciding.
     ForgetfulDecides = "forgetful-decides", Log, Crash, "a damaged log's end";
     /// A proposer proposes its own entry, whatever the promises say was accepted before.
     IgnoreAccepted = "ignore-accepted", Log, Interleaving, "two schema changes at once";
-    /// A proposer asks the deciders of the entry before the last.
+    /// A proposer asks the voters of the entry before the last.
     WrongDeciders = "wrong-deciders", Log, Interleaving, "two topology changes at once";
     /// A decided entry that arrives again is applied again.
     ApplyTwice = "apply-twice", Log, Interleaving, "one message, two effects";
@@ -204,7 +204,7 @@ bugs! {
     SerialReadWithoutRepair = "serial-read-without-repair", Mixed, Interleaving, "serial reads that go back";
     /// A node that has not taken its checkpoint yet acts on the messages of nodes that have.
     SnapshotIsNoCut = "snapshot-is-no-cut", Mixed, Interleaving, "a backup with half of a batch";
-    /// A new replica takes the place of an old replica in another datacentre, and the replicas that stay get nothing.
+    /// A new replica takes the place of an old replica in another datacenter, and the replicas that stay get nothing.
     MoveAcrossDatacenters = "move-across-datacenters", Mixed, Interleaving, "a local quorum that lacks data";
 
     /// The coordinator trusts the index: it does not apply the indexed predicate to the merged row.

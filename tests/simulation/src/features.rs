@@ -31,7 +31,7 @@ pub enum Feature {
     Truncate,
     /// Replication factors change.
     AlterKeyspace,
-    /// Replicas move from one datacentre to the other.
+    /// Replicas move from one datacenter to the other.
     BetweenDatacenters,
     /// A node joins.
     Join,

@@ -41,7 +41,7 @@ impl World {
         self.after(0, Event::Start { node });
     }
 
-    /// Lets a member leave whose datacentre keeps as many as there are replicas.
+    /// Lets a member leave whose datacenter keeps as many as there are replicas.
     fn let_leave(&mut self) {
         let Some(metadata) = self.newest_metadata() else { return };
         let stays = |member: &&starling_ring::Member| !metadata.leaving.contains(&member.host_id);

@@ -1,4 +1,4 @@
-//! The configuration that a seed draws for its cluster: nodes, datacentres, clock errors, frequency of faults.
+//! The configuration that a seed draws for its cluster: nodes, datacenters, clock errors, frequency of faults.
 
 use starling_ring::ConsistencyLevel;
 
@@ -25,7 +25,7 @@ pub struct Shape {
     pub nodes: usize,
     /// One, or two of equal size.
     pub datacenters: usize,
-    /// The replication factor in each datacentre: 1 to 3, or 5.
+    /// The replication factor in each datacenter: 1 to 3, or 5.
     pub replicas: usize,
     pub clocks: Clocks,
     /// Number of registers, less one.
@@ -142,7 +142,7 @@ impl Shape {
         self.mix.as_ref().map_or(0, |mix| mix.clock_error_s.max(0))
     }
 
-    /// The highest replication factor that a datacentre may get.
+    /// The highest replication factor that a datacenter may get.
     pub fn replicas_max(&self) -> usize {
         let is_raised = self.gets_replicas || self.alters_replication && self.datacenters == 1;
         self.replicas.max(if is_raised {
@@ -175,17 +175,17 @@ impl Shape {
         node > self.nodes / 2 && node < self.nodes
     }
 
-    /// The datacentre of a node.
+    /// The datacenter of a node.
     pub fn datacenter(&self, node: usize) -> String {
         format!("datacenter{}", node % self.datacenters + 1)
     }
 
-    /// The CQL replication map, with this replication factor in each datacentre.
+    /// The CQL replication map, with this replication factor in each datacenter.
     pub fn replication(&self, factor: usize) -> String {
         Shape::replication_of(&vec![factor; self.datacenters])
     }
 
-    /// The CQL replication map with these replication factors, by datacentre.
+    /// The CQL replication map with these replication factors, by datacenter.
     pub fn replication_of(factors: &[usize]) -> String {
         let factors = factors.iter().zip(1..).map(|(factor, number)| format!("'datacenter{number}': {factor}"));
         let factors: Vec<String> = factors.collect();

@@ -16,7 +16,7 @@ pub enum Role {
     Joiner,
     /// The member that data is copied from, after it has sent a part.
     Source,
-    /// The node that proposes an entry of the log, after a decider has answered it.
+    /// The node that proposes an entry of the log, after a voter has answered it.
     Proposer,
 }
 

@@ -22,7 +22,7 @@ const NOTED: [(&str, usize, Kind, f64); 6] = [
 const TOLERANCE: f64 = 0.05;
 /// Names the path that this program is to run under callgrind, instead of the test.
 const PATH: &str = "STARLING_COUNTED_PATH";
-/// Names the folder in which valgrind is installed.
+/// Names the directory in which valgrind is installed.
 const VALGRIND: &str = "TEST_VALGRIND";
 
 #[test]

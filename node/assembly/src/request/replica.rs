@@ -187,7 +187,7 @@ impl Replica {
         self.answer(read.coordinator, read.reply_to, answer);
     }
 
-    /// Forwards a write to the other replicas of this datacentre; they answer the coordinator themselves.
+    /// Forwards a write to the other replicas of this datacenter; they answer the coordinator themselves.
     fn forward(
         &self,
         coordinator: HostId,

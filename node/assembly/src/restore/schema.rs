@@ -173,7 +173,7 @@ fn new_keyspace(before: &Keyspace, name: &str, datacenters: &BTreeSet<String>) -
         && let Some(unknown) = wanted.keys().find(|datacenter| !datacenters.contains(*datacenter))
     {
         return Err(CqlError::Invalid(format!(
-            "keyspace {} had replicas in datacentre {unknown}, which this cluster does not have: first create the \
+            "keyspace {} had replicas in datacenter {unknown}, which this cluster does not have: first create the \
              keyspace {name} with the replication that you want",
             before.name
         )));

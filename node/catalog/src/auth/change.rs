@@ -32,7 +32,7 @@ pub struct RolesContext<'a> {
     pub schema: &'a Schema,
     /// Position of the log entry that makes the change.
     pub position: LogPosition,
-    /// The datacentres of the cluster.
+    /// The datacenters of the cluster.
     pub datacenters: &'a BTreeSet<String>,
     /// The role that makes it.
     pub actor: &'a str,

@@ -1,4 +1,4 @@
-//! What permissions apply to: data, functions, roles and the admin side, each a hierarchy.
+//! What permissions apply to: data, functions, roles and the admin API, each a hierarchy.
 
 use std::fmt;
 
@@ -25,7 +25,7 @@ pub enum Resource {
     AllFunctions,
     /// All functions of a keyspace.
     AllFunctionsIn(String),
-    /// The admin side: what JMX is to Cassandra.
+    /// The admin API: what JMX is to Cassandra.
     AllMbeans,
     /// All roles.
     AllRoles,
@@ -70,7 +70,7 @@ impl Resource {
             Named::AllMbeans => Resource::AllMbeans,
             Named::Mbean(name) | Named::Mbeans(name) => {
                 return Err(CqlError::invalid(format!(
-                    "Resource <mbean {name}> doesn't exist: permissions for the admin side are on ALL MBEANS"
+                    "Resource <mbean {name}> doesn't exist: permissions for the admin API are on ALL MBEANS"
                 )));
             }
             Named::AllRoles => Resource::AllRoles,

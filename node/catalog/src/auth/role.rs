@@ -26,7 +26,7 @@ pub struct Role {
     pub member_of: BTreeSet<String>,
     /// The permissions that were granted to it.
     pub permissions: BTreeMap<Resource, PermissionSet>,
-    /// The datacentres whose nodes it may use; empty for all.
+    /// The datacenters whose nodes it may use; empty for all.
     pub datacenters: BTreeSet<String>,
     /// Where it may log in from: names of groups of address ranges, or ranges; empty for everywhere.
     pub cidrs: BTreeSet<String>,

@@ -19,7 +19,7 @@ use crate::system::is_system_keyspace;
 pub struct ChangeContext<'a> {
     /// A random UUID for a new table.
     pub new_uuid: Uuid,
-    /// The datacentres of the cluster, with the number of nodes in each.
+    /// The datacenters of the cluster, with the number of nodes in each.
     pub datacenters: &'a BTreeMap<String, usize>,
 }
 

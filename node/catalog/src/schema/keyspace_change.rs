@@ -104,7 +104,7 @@ pub(super) fn alter(
     Ok(SchemaOutcome::keyspace(next, ChangeType::Updated, name).with_warnings(warnings))
 }
 
-/// Whether the replication factor rises, in total or in a datacentre.
+/// Whether the replication factor rises, in total or in a datacenter.
 fn adds_replicas(before: &ReplicationStrategy, after: &ReplicationStrategy) -> bool {
     use ReplicationStrategy::NetworkTopology;
     match (before, after) {

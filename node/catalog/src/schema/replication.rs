@@ -12,7 +12,7 @@ const REPLICATION_FACTOR: &str = "replication_factor";
 /// Maximum replication factor; no cluster has as many nodes.
 const MAX_REPLICATION_FACTOR: u32 = 10_000;
 
-/// Parses the option `replication` of a keyspace. `datacenters` has the number of nodes in each datacentre, and
+/// Parses the option `replication` of a keyspace. `datacenters` has the number of nodes in each datacenter, and
 /// `previous` is the replication before an ALTER. Adds warnings for the client to `warnings`.
 ///
 /// `Config`, worded as in Cassandra; `Invalid` for LocalStrategy.
@@ -84,7 +84,7 @@ fn network_topology(
     }
     if let Some(text) = options.get(REPLICATION_FACTOR) {
         let default = parse_factor(text)?;
-        // On ALTER, datacentres that are not named keep their factor, so that no replicas are removed by accident.
+        // On ALTER, datacenters that are not named keep their factor, so that no replicas are removed by accident.
         if let Some(ReplicationStrategy::NetworkTopology { datacenters: before }) = previous {
             for (name, factor) in before.iter().filter(|(name, _)| datacenters.contains_key(*name)) {
                 factors.entry(name.clone()).or_insert(*factor);
@@ -94,7 +94,7 @@ fn network_topology(
             factors.entry(name.clone()).or_insert(default);
         }
     }
-    // A factor of 0 excludes a datacentre.
+    // A factor of 0 excludes a datacenter.
     factors.retain(|_, factor| *factor > 0);
     if factors.is_empty() {
         return Err(config("Configuration for at least one datacenter must be present"));

@@ -8,7 +8,7 @@ use starling_ring::ConsistencyLevel::{self, *};
 use starling_ring::{HostId, Member, ReplicationStrategy, Requirement, Token, Topology};
 use uuid::Uuid;
 
-/// Replicas per datacentre.
+/// Replicas per datacenter.
 pub const LAYOUTS: &[&[usize]] = &[&[1], &[3], &[5], &[3, 3], &[2, 1], &[3, 2, 1]];
 
 /// Levels of plain writes.
@@ -85,7 +85,7 @@ impl Layout {
         Requirement::for_read(level, &self.strategy, &self.topology, "dc0").unwrap()
     }
 
-    /// Of the replicas in `set`, how many are in each datacentre.
+    /// Of the replicas in `set`, how many are in each datacenter.
     fn by_dc(&self, set: &[usize]) -> Vec<usize> {
         let mut counts = vec![0; self.sizes.len()];
         set.iter().for_each(|&i| counts[self.dc_of(i)] += 1);

@@ -1,4 +1,4 @@
-//! Coordination of writes and reads: every level, over one to three datacentres, with replicas dead, slow, failing
+//! Coordination of writes and reads: every level, over one to three datacenters, with replicas dead, slow, failing
 //! or behind; against a naive model.
 
 #![allow(clippy::unwrap_used)]

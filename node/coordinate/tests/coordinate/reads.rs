@@ -316,7 +316,7 @@ fn what_was_not_asked_for_is_no_answer() {
 }
 
 #[test]
-fn each_datacentre_turns_to_its_own_spares() {
+fn each_datacenter_turns_to_its_own_spares() {
     let layout = Layout::new(&[3, 3]);
     let mut reading = Reading::start(&layout, ConsistencyLevel::EachQuorum, 0, one_partition()).unwrap();
     let asked = reading.asked();

@@ -169,7 +169,7 @@ fn a_slow_repair_turns_to_a_spare_that_counts_in_its_place() {
         for replica in reading.asked() {
             assert_eq!(reading.answer(2, replica, &held(replica)), None);
         }
-        assert_eq!(reading.asked().len(), 2, "one repair in each datacentre");
+        assert_eq!(reading.asked().len(), 2, "one repair in each datacenter");
         assert_eq!(reading.answer(3, quick, &holding(0)), None);
         assert_eq!(reading.time(40), None);
         let spares: Vec<usize> = reading.asked().into_iter().filter(|i| *i != slow).collect();

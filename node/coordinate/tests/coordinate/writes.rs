@@ -78,7 +78,7 @@ fn each_case(check: impl Fn(&Layout, ConsistencyLevel, u32)) {
 }
 
 #[test]
-fn every_live_replica_is_asked_once_and_remote_datacentres_by_one_message() {
+fn every_live_replica_is_asked_once_and_remote_datacenters_by_one_message() {
     each_case(|layout, level, dead| {
         let mut orders = Vec::new();
         if start(layout, level, dead, 1, &mut orders).is_err() {
@@ -94,7 +94,7 @@ fn every_live_replica_is_asked_once_and_remote_datacentres_by_one_message() {
             if dc == 0 {
                 assert!(forward_to.is_empty());
             } else {
-                assert!(!remote.contains(&dc), "one message per remote datacentre");
+                assert!(!remote.contains(&dc), "one message per remote datacenter");
                 remote.push(dc);
             }
         }

@@ -1,4 +1,4 @@
-//! The development authority's folder.
+//! The development authority's directory.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt;

@@ -6,7 +6,7 @@ use starling_message::Destination;
 use crate::endpoint::{ANY_PORT, Endpoint, control, host, wait_until};
 use crate::stranger::{Stranger, attack, greeting_and_message};
 
-/// A node, and the folder of its authority.
+/// A node, and the directory of its authority.
 fn node() -> (tempfile::TempDir, Endpoint) {
     let folder = tempfile::tempdir().unwrap();
     let node = Endpoint::open(1, &folder.path().join("ca"));

@@ -36,7 +36,7 @@ pub const CQL_VERSION: &str = "3.4.7";
 pub const NATIVE_PROTOCOL_VERSION: &str = "5";
 /// The partitioner's class name in Cassandra, for clients.
 pub const PARTITIONER: &str = "org.apache.cassandra.dht.Murmur3Partitioner";
-/// The snitch's class name in Cassandra, for clients. This one takes datacentre and rack from each node's settings, as
+/// The snitch's class name in Cassandra, for clients. This one takes datacenter and rack from each node's settings, as
 /// here.
 pub const SNITCH: &str = "org.apache.cassandra.locator.GossipingPropertyFileSnitch";
 

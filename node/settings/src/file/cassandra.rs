@@ -219,7 +219,7 @@ impl SettingsFile<'_> {
         self.values.insert(key.to_owned(), seeds.into());
     }
 
-    /// Takes datacentre and rack from the file that GossipingPropertyFileSnitch reads.
+    /// Takes datacenter and rack from the file that GossipingPropertyFileSnitch reads.
     fn read_rack_properties(&mut self, text: &str) {
         let is_gossiping =
             |snitch: &Value| snitch.as_str().is_some_and(|class| class.ends_with("GossipingPropertyFileSnitch"));

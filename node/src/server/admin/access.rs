@@ -186,7 +186,7 @@ pub async fn check(
         Err(refusal) => refusal,
     };
     access.audit(&requester, operation, None, Outcome::Refused, Some(refusal.error.clone()));
-    tracing::warn!(from = %requester.address, "refused on the admin side: {}", refusal.error);
+    tracing::warn!(from = %requester.address, "refused through the admin API: {}", refusal.error);
     let mut response = (refusal.status, axum::Json(json!({ "error": refusal.error }))).into_response();
     if refusal.status == StatusCode::UNAUTHORIZED {
         let challenge = HeaderValue::from_static("Basic realm=\"Starling\", charset=\"UTF-8\"");

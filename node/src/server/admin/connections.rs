@@ -1,4 +1,4 @@
-//! Connections to the admin side, with TLS or without.
+//! Connections to the admin API, with TLS or without.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -41,7 +41,7 @@ pub async fn accept(listener: TcpListener, access: Arc<Access>, router: Router) 
                 });
             }
             Err(error) => {
-                tracing::warn!("a connection to the admin side cannot be accepted: {error}");
+                tracing::warn!("a connection to the admin API cannot be accepted: {error}");
                 tokio::time::sleep(ACCEPT_PAUSE).await;
             }
         }

@@ -301,7 +301,7 @@ async fn change(source: &Source, headers: &HeaderMap, change: Result<AdminChange
         Ok(change) => change,
         Err(refusal) => return refused(&refusal),
     };
-    tracing::info!("asked on the admin side: {change:?}");
+    tracing::info!("asked through the admin API: {change:?}");
     match source.change(change).await {
         Ok(done) => axum::Json(done).into_response(),
         Err(refusal) => refused(&refusal),

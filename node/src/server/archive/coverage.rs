@@ -28,7 +28,7 @@ pub fn ranges_of(metadata: &Metadata, host: HostId) -> Result<Ranges, String> {
 }
 
 /// Checks that `held` has a majority of the replicas of each range of these keyspaces. With NetworkTopologyStrategy it
-/// needs a majority in each datacentre, because a write at LOCAL_QUORUM may have reached no other datacentre.
+/// needs a majority in each datacenter, because a write at LOCAL_QUORUM may have reached no other datacenter.
 ///
 /// # Errors
 /// Names the nodes whose checkpoints would close the gaps.

@@ -125,7 +125,7 @@ impl Files {
     }
 }
 
-/// Checks all lines in a folder; with `head` also whether it begins and ends as it should.
+/// Checks all lines in a directory; with `head` also whether it begins and ends as it should.
 pub fn verify(folder: &Path, head: Option<&Head>) -> Result<Option<Checked>, Broken> {
     let broken = |number: u64, reason: String| Broken { number, reason };
     let files = files(folder).map_err(|error| broken(0, error.to_string()))?;

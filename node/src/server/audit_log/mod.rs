@@ -197,7 +197,7 @@ fn about_log(operation: &str, reason: Option<String>) -> AuditEvent {
     }
 }
 
-/// Checks a copy of the log in another folder.
+/// Checks a copy of the log in another directory.
 ///
 /// # Errors
 /// If a file cannot be read.

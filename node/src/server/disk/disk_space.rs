@@ -166,7 +166,7 @@ impl DiskSpace {
         }
     }
 
-    /// The folder on that disk.
+    /// The directory on that disk.
     pub fn folder(&self) -> &Path {
         &self.folder
     }

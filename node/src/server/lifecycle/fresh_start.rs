@@ -1,4 +1,4 @@
-//! Empties the data folder of a node that has left its cluster, so that it can join as a new one.
+//! Empties the data directory of a node that has left its cluster, so that it can join as a new one.
 
 use std::fs::{self, File};
 use std::io;
@@ -6,9 +6,9 @@ use std::path::Path;
 
 use anyhow::{Context, Result};
 
-/// File that is there while the folder is being emptied: what is left of the data must not be opened.
+/// File that is there while the directory is being emptied: what is left of the data must not be opened.
 const MARKER: &str = "being-emptied";
-/// What stays, besides folders (snapshots and the audit log).
+/// What stays, besides directories (snapshots and the audit log).
 const KEPT: [&str; 2] = [MARKER, crate::server::security::first_superuser::PASSWORD_FILE];
 
 /// Deletes the data in `folder`.

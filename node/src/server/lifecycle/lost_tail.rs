@@ -29,7 +29,7 @@ pub fn check(store: &Store, boot_id_file: &Path, is_periodic: bool) -> Result<bo
     Ok(is_lost)
 }
 
-/// Whether the end of the log was damaged. Beside data, promises as a decider may be missing, and the numbers of the last
+/// Whether the end of the log was damaged. Beside data, promises as a voter may be missing, and the numbers of the last
 /// starts.
 pub fn check_damage(store: &Store) -> Result<bool, StoreError> {
     if !store.engine().has_lost_tail() {

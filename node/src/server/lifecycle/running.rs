@@ -120,7 +120,7 @@ pub async fn start_node(settings: Settings) -> Result<Running> {
     Ok(running)
 }
 
-/// Opens the data folder. A node with a name that has left its cluster begins anew: whoever started it again wants it back.
+/// Opens the data directory. A node with a name that has left its cluster begins anew: whoever started it again wants it back.
 async fn open(settings: &Settings) -> Result<(Arc<Store>, identity::Stored)> {
     loop {
         let opening = settings.clone();
@@ -139,7 +139,7 @@ async fn open(settings: &Settings) -> Result<(Arc<Store>, identity::Stored)> {
 
 fn open_store(settings: &Settings) -> Result<Arc<Store>> {
     let dir = settings.data_dir();
-    std::fs::create_dir_all(dir).with_context(|| format!("data folder {}", dir.display()))?;
+    std::fs::create_dir_all(dir).with_context(|| format!("data directory {}", dir.display()))?;
     if dir.join("system_schema").is_dir() {
         bail!(
             "{} has the data of Cassandra, which Starling cannot open: choose another directory, and copy the data with \
@@ -148,7 +148,7 @@ fn open_store(settings: &Settings) -> Result<Arc<Store>> {
         );
     }
     fresh_start::end(dir)?;
-    let engine = open_engine(dir, settings).with_context(|| format!("data folder {}", dir.display()))?;
+    let engine = open_engine(dir, settings).with_context(|| format!("data directory {}", dir.display()))?;
     identity::check_format(engine.get(Space::Meta, journal::SNAPSHOT_KEY)?.as_deref())?;
     let hints = HintLimits { size_bytes_max: settings.max_hints_size.bytes, window_ms: settings.max_hint_window.ms };
     let store_settings = StoreSettings {

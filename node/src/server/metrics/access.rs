@@ -22,7 +22,7 @@ pub(super) fn write(page: &mut Page<'_>, native: &NativeServer, world: &World) -
     page.counter("native_logins_refused", "Logins that were refused.", logins.logins_refused.load(Ordering::Relaxed))?;
     page.counter(
         "passwords_wrong",
-        "Wrong passwords, also on the admin side.",
+        "Wrong passwords, also through the admin API.",
         passwords.failed.load(Ordering::Relaxed),
     )?;
     page.bounded("passwords", "Passwords that wait to be checked.", passwords.depth())?;

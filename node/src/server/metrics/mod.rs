@@ -123,7 +123,7 @@ impl AdminSource for Source {
     fn drain(&self) -> ChangeFuture {
         let (node, native, store) = (self.node.clone(), self.native.clone(), self.store.clone());
         Box::pin(async move {
-            tracing::info!("asked on the admin side to take no more clients");
+            tracing::info!("asked through the admin API to take no more clients");
             drain(&node, &native).await;
             // The next start then has no log to replay.
             let flushed = tokio::task::spawn_blocking(move || store.flush()).await;

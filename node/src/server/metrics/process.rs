@@ -31,7 +31,7 @@ pub(super) fn write(page: &mut Page<'_>, process: &Process) -> fmt::Result {
         page.gauge("process_threads", "Threads.", threads)?;
     }
     if let Ok(descriptors) = fs::read_dir("/proc/self/fd") {
-        // One of them is the folder that is being read.
+        // One of them is the directory that is being read.
         page.gauge("process_open_fds", "Open file descriptors.", descriptors.count().saturating_sub(1) as u64)?;
     }
     if let Some(limit) = read("/proc/self/limits").as_deref().and_then(descriptor_limit) {

@@ -27,7 +27,7 @@ const SURVEY_POLL: Duration = Duration::from_millis(100);
 /// A change that an operator can request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum AdminChange {
-    /// Recover the epoch log after the majority of its deciders was lost for good.
+    /// Recover the epoch log after the majority of its voters was lost for good.
     Recover,
     /// Accept a member again that was given up when the log was recovered.
     Readmit(HostId),

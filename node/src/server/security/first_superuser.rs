@@ -17,7 +17,7 @@ use tokio::sync::oneshot;
 
 use crate::server::security::passwords::{Passwords, random};
 
-/// The file with a random password, in the data folder.
+/// The file with a random password, in the data directory.
 pub(crate) const PASSWORD_FILE: &str = "superuser_password";
 /// Characters of a random password, which nobody mistakes for each other, and its length.
 const CHARACTERS: &[u8; 32] = b"abcdefghijkmnpqrstuvwxyz23456789";

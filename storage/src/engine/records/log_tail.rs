@@ -8,7 +8,7 @@ use starling_encryption::{DecryptedFile, Keys};
 
 use super::{BLOCK_BYTES, EngineError, RecordHeader};
 
-/// Checks the last block of each log and MANIFEST in the folder.
+/// Checks the last block of each log and MANIFEST in the directory.
 pub(super) fn check(folder: &Path, keys: &Keys) -> Result<(), EngineError> {
     let Ok(entries) = std::fs::read_dir(folder) else { return Ok(()) };
     for entry in entries.flatten() {

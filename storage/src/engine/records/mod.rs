@@ -19,7 +19,7 @@ const MASK: u32 = 0xA282_EAD8;
 /// CRC-32C, bits reversed.
 const POLYNOMIAL: u32 = 0x82F6_3B78;
 
-/// Finds damage in a store's folder that RocksDB would not report.
+/// Finds damage in a store's directory that RocksDB would not report.
 pub(super) fn check(folder: &Path, keys: &Keys) -> Result<(), EngineError> {
     manifest::check(folder, keys)?;
     log_tail::check(folder, keys)

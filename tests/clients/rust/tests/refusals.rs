@@ -22,7 +22,7 @@ fn a_missing_variable_is_named() {
 
 #[test]
 fn an_unknown_client_is_named() {
-    // Asked for now: the folder may be another than the one it was built in.
+    // Asked for now: the directory may be another than the one it was built in.
     let script = format!("{}/../script.json", std::env::var("CARGO_MANIFEST_DIR").unwrap());
     let output = run(&[
         ("TEST_SCRIPT", &script),

@@ -1,4 +1,4 @@
-//! libFuzzer around one target: `FUZZ_TARGET` names it. The seeds that the encoders make are written to the folder
+//! libFuzzer around one target: `FUZZ_TARGET` names it. The seeds that the encoders make are written to the directory
 //! `FUZZ_SEEDS_INTO` first.
 
 #![no_main]

@@ -60,7 +60,7 @@ impl LogWorld {
             if (is_ahead || self.options.focus.is_none()) && self.damage_log(node) {
                 self.cut_off_nodes_from(position);
             }
-            // Some stay away for so long that other members become deciders in their place.
+            // Some stay away for so long that other members become voters in their place.
             let long = if self.random.one_in(4) { 30_000_000 } else { 4_000_000 };
             let delay_us = self.random.between(50_000, long) / self.shape.restart_pace;
             self.after(delay_us, Event::Start { node });
@@ -85,7 +85,7 @@ impl LogWorld {
     }
 
     /// Leaves a node that has lost entries alone with the nodes that never had them, if there are any. Together they may be
-    /// a majority of the deciders, and must still not decide these entries again.
+    /// a majority of the voters, and must still not decide these entries again.
     fn cut_off_nodes_from(&mut self, position: Option<LogPosition>) {
         let position_of = |node: &usize| self.machines[*node].life.as_ref().map(|life| life.position());
         let (ahead, others): (Vec<usize>, Vec<usize>) =

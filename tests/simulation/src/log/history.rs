@@ -131,7 +131,7 @@ impl History {
         self.metadata.get(&same).or_else(|| self.metadata.get(base.filter(|base| base.epoch + 1 == position.epoch)?))
     }
 
-    /// The metadata before `position`, whose deciders decided that entry.
+    /// The metadata before `position`, whose voters decided that entry.
     pub fn predecessor(&self, position: LogPosition) -> Option<&Arc<Metadata>> {
         self.metadata.get(&LogPosition { epoch: position.epoch.checked_sub(1)?, ..position })
     }

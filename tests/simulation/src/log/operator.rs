@@ -139,7 +139,7 @@ impl LogWorld {
         self.machines[node].is_wiped || self.machines[node].is_held
     }
 
-    /// Whether the log keeps a majority of its deciders without `node`. Counts the deciders as of the last entry that
+    /// Whether the log keeps a majority of its voters without `node`. Counts the voters as of the last entry that
     /// another node has, as the newest may be known to `node` alone.
     fn can_go_on_without(&self, node: usize) -> bool {
         let is_left = |other: usize| other != node && !self.is_lost(other);

@@ -1,4 +1,4 @@
-//! Loss of a majority: most deciders are lost for good, the operator recovers the log on a survivor, and some lost
+//! Loss of a majority: most voters are lost for good, the operator recovers the log on a survivor, and some lost
 //! members come back.
 
 use starling_cluster::{ChangeRequest, LogPosition, MemberState, RecoverError, majority};

@@ -5,7 +5,7 @@ use starling_cluster::ClusterConfig;
 use crate::focus::Focus;
 use crate::random::Random;
 
-/// Faults of members besides crashes. Each seed has one kind, so that a majority of the deciders is lost only with
+/// Faults of members besides crashes. Each seed has one kind, so that a majority of the voters is lost only with
 /// `Recovery`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum MemberFault {
@@ -15,7 +15,7 @@ pub enum MemberFault {
     Leaves,
     /// Members lose their disks for good, and are replaced.
     Losses,
-    /// A majority of the deciders is lost for good, and the log is recovered.
+    /// A majority of the voters is lost for good, and the log is recovered.
     Recovery,
 }
 
@@ -132,7 +132,7 @@ impl Shape {
     }
 }
 
-/// How many members may be lost for good without a majority of the deciders being lost.
+/// How many members may be lost for good without a majority of the voters being lost.
 pub fn losable_members(members: usize) -> usize {
     match members {
         0..=2 => 0,

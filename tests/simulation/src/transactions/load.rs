@@ -26,7 +26,7 @@ pub(super) struct Situation<'a> {
     pub shape: &'a Shape,
     pub profile: &'a Profile,
     pub now_us: u64,
-    /// The datacentre of the coordinator.
+    /// The datacenter of the coordinator.
     pub datacenter: usize,
     /// Whether the coordinator knows the table of counters.
     pub has_counters: bool,
@@ -49,7 +49,7 @@ pub(super) struct Load {
     deletable: Option<(i32, i32)>,
 }
 
-/// The datacentre that uses a partition alone, with LOCAL_SERIAL; `None` if all use it, with SERIAL.
+/// The datacenter that uses a partition alone, with LOCAL_SERIAL; `None` if all use it, with SERIAL.
 pub(super) fn home_of(shape: &Shape, key: i32) -> Option<usize> {
     (shape.datacenters > 1).then(|| (key as usize % 3).checked_sub(1)).flatten()
 }
@@ -108,7 +108,7 @@ impl Load {
         let key = doubtful.map_or(key, |key| key as u64);
         let is_elsewhere = home_of(shape, key as i32).is_some_and(|home| home != datacenter);
         let key = if is_elsewhere { key - key % 3 + 1 + datacenter as u64 } else { key } as i32;
-        // With one datacentre the local levels are the same as the global ones, and may be mixed with them.
+        // With one datacenter the local levels are the same as the global ones, and may be mixed with them.
         let is_local = home_of(shape, key).is_some() || shape.datacenters == 1 && random.one_in(4);
         let (serial_level, quorum) = if is_local { (LocalSerial, LocalQuorum) } else { (Serial, Quorum) };
         let operation = if doubtful.is_some() { Operation::Read } else { self.draw_operation(random, key) };

@@ -90,7 +90,7 @@ impl RolledBack {
 
     fn partition_problem(&mut self, world: &mut World) -> Option<String> {
         for key in self.keys() {
-            // The snapshot may have left the partition's datacentre without replicas.
+            // The snapshot may have left the partition's datacenter without replicas.
             let serial = Request::new(Work::Partition(key, Operation::Read));
             let Some(contents) = (0..ATTEMPTS).find_map(|_| read(world, serial.clone())) else {
                 return Some(format!("partition {key} cannot be read"));

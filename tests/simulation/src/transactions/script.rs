@@ -26,7 +26,7 @@ use crate::world::{Phase, RunOptions, World};
 /// How long a script waits for a condition before it fails, in simulated microseconds.
 const PATIENCE_US: u64 = 120_000_000;
 
-/// The cluster of a script. All replicas are in one datacentre.
+/// The cluster of a script. All replicas are in one datacenter.
 #[derive(Clone, Copy, Debug)]
 pub struct Layout {
     /// Decides the tokens and the small delays.
@@ -39,7 +39,7 @@ pub struct Layout {
     pub is_periodic: bool,
     /// Whether tombstones are purged within seconds.
     pub purges: bool,
-    /// Whether the last node is in a datacentre of its own, which has no replicas.
+    /// Whether the last node is in a datacenter of its own, which has no replicas.
     pub has_remote_node: bool,
 }
 

@@ -16,7 +16,7 @@ pub struct PartitionLevels {
     settling: &'static [ConsistencyLevel],
 }
 
-/// Combinations for one datacentre with three replicas.
+/// Combinations for one datacenter with three replicas.
 const ONE_DATACENTER: [PartitionLevels; 4] = [
     PartitionLevels {
         writes: &[Quorum, Quorum, Two, All],
@@ -28,7 +28,7 @@ const ONE_DATACENTER: [PartitionLevels; 4] = [
     PartitionLevels { writes: &[One, Quorum], reads: &[All], settling: &[All] },
 ];
 
-/// Combinations for several datacentres. A read within one of them proves nothing about the others.
+/// Combinations for several datacenters. A read within one of them proves nothing about the others.
 const SEVERAL_DATACENTERS: [PartitionLevels; 3] = [
     PartitionLevels { writes: &[Quorum, All], reads: &[Quorum, All], settling: &[Quorum, All] },
     PartitionLevels { writes: &[EachQuorum], reads: &[LocalQuorum, Quorum, All], settling: &[All] },

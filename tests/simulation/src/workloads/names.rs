@@ -1,4 +1,4 @@
-//! Rows that are written once at LOCAL_QUORUM, and are read once, much later, in the same datacentre. One node of each datacentre
+//! Rows that are written once at LOCAL_QUORUM, and are read once, much later, in the same datacenter. One node of each datacenter
 //! misses the writes and their hints, and no read repairs it, so each row stays on a bare quorum while ranges move.
 
 use std::collections::BTreeMap;
@@ -19,7 +19,7 @@ use crate::world::{Phase, World};
 /// Maximum number of rows that are read in the end.
 const FINAL_READS: usize = 10;
 
-/// A row, and the datacentre that uses it.
+/// A row, and the datacenter that uses it.
 #[derive(Clone, Copy)]
 struct Name {
     key: i64,
@@ -33,7 +33,7 @@ enum Task {
 
 #[derive(Default)]
 pub(super) struct Names {
-    /// The place of the node that misses writes, within each datacentre.
+    /// The place of the node that misses writes, within each datacenter.
     stale: usize,
     /// Whether that node is not repaired either, until the faults end.
     misses_repairs: bool,

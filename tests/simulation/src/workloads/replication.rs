@@ -1,4 +1,4 @@
-//! ALTER KEYSPACE under load: the replication factors go up and down, and replicas move from one datacentre to the other. The
+//! ALTER KEYSPACE under load: the replication factors go up and down, and replicas move from one datacenter to the other. The
 //! oracles of the other workloads check that their consistency levels still hold.
 
 use starling_assembly::client::ClientResponse;
@@ -17,11 +17,11 @@ const PAUSE_US: (u64, u64) = (1_000_000, 5_000_000);
 
 #[derive(Default)]
 pub(super) struct Replication {
-    /// Whether the statement in flight takes replicas from one datacentre and gives replicas to the other.
+    /// Whether the statement in flight takes replicas from one datacenter and gives replicas to the other.
     redistributes: bool,
 }
 
-/// For each datacentre: its replication factor, and the number of its members that stay.
+/// For each datacenter: its replication factor, and the number of its members that stay.
 fn factors_and_members(shape: &Shape, metadata: &Metadata) -> Vec<(usize, usize)> {
     let Some(ReplicationStrategy::NetworkTopology { datacenters }) =
         metadata.schema.keyspaces.get("sim").map(|keyspace| &keyspace.replication)
@@ -48,7 +48,7 @@ impl Replication {
         // With fewer than three replicas, a lost disk or commit log loses acknowledged writes by design.
         let needs_three = world.shape.may_lose_disk || world.shape.is_periodic;
         if now.len() == 2 && !needs_three && !world.random.one_in(3) {
-            // The datacentre with fewer replicas gets most of them.
+            // The datacenter with fewer replicas gets most of them.
             let wanted = if now[0].0 < now[1].0 { [3, 1] } else { [1, 3] };
             return wanted.iter().zip(now).map(|(factor, (_, members))| *factor.min(members)).collect();
         }
@@ -103,7 +103,7 @@ impl Workload for Replication {
         world.after(pause_us, Event::ClientStep { client });
     }
 
-    /// The final reads at local levels and at ALL need replicas in each datacentre, and a member for each replica.
+    /// The final reads at local levels and at ALL need replicas in each datacenter, and a member for each replica.
     fn unfinished(&self, world: &World) -> Option<String> {
         let now = factors_and_members(&world.shape, &*world.newest_metadata()?);
         let is_wrong = now.iter().any(|(factor, members)| !(1..=*members).contains(factor));

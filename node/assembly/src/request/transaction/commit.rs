@@ -33,7 +33,7 @@ impl Proposer {
             applied_by.contains(&host) || deciding.is_some_and(|gather| gather.awaited().any(|other| other == host))
         };
         let Setting { voters, live_replicas, fence, ballot, all_vote, covers_level, .. } = &round.setting;
-        // Another datacentre may have its own rounds, which an empty proposal would disturb.
+        // Another datacenter may have its own rounds, which an empty proposal would disturb.
         let is_for_all = !proposal.mutations.is_empty() || matches!(round.transaction.purpose, Purpose::Finish);
         let is_voter = |host: HostId| voters.replicas.iter().any(|replica| replica.host == host);
         let others: Vec<HostId> = live_replicas

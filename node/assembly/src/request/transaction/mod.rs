@@ -46,7 +46,7 @@ pub(super) struct Transaction {
     table: Arc<Table>,
     token: Token,
     key: Bytes,
-    /// The datacentre whose replicas vote (LOCAL_SERIAL); `None` if all replicas do (SERIAL).
+    /// The datacenter whose replicas vote (LOCAL_SERIAL); `None` if all replicas do (SERIAL).
     datacenter: Option<String>,
     /// The consistency level of the commit.
     level: ConsistencyLevel,

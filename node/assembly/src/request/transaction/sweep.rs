@@ -128,7 +128,7 @@ impl Sweep {
 }
 
 impl Proposer {
-    /// Runs a round among the voters of the proposal. If its datacentre has no replicas any more, all replicas vote.
+    /// Runs a round among the voters of the proposal. If its datacenter has no replicas any more, all replicas vote.
     fn finish_proposal(
         &self,
         view: &View,

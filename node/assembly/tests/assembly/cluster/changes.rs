@@ -171,7 +171,7 @@ fn holds_undecided(network: &Network, place: usize) -> bool {
     acceptance.accepted.is_some() && position == network.cluster(place).position().next()
 }
 
-/// A proposer dies when deciders have accepted its entry: another brings it to an end, without anybody asking.
+/// A proposer dies when voters have accepted its entry: another brings it to an end, without anybody asking.
 #[test]
 fn what_was_accepted_is_brought_to_an_end() {
     let mut settled = 0;

@@ -260,7 +260,7 @@ fn deciders_are_never_chosen_so_that_too_few_are_alive() {
         let ticket = network.create_keyspace(0, "k");
         network.run_until(15_000, |n| n.done.contains_key(&ticket));
         network.done[&ticket].as_ref().unwrap();
-        // The member that returns becomes a decider again, without any other change.
+        // The member that returns becomes a voter again, without any other change.
         network.start(2);
         network.run_until(60_000, |n| n.metadata(0).deciders.len() == 2);
     }

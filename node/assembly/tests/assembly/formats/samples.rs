@@ -254,7 +254,7 @@ fn ballot() -> Ballot {
     Ballot { round: 1 << 40, proposer: host(2), life: 3 }
 }
 
-/// What a decider keeps.
+/// What a voter keeps.
 pub fn acceptance(version: FormatVersion) -> (LogPosition, Acceptance<Entry>) {
     let (_, entry) = entries(version).remove(2);
     (entry.position, Acceptance { promised: Some(ballot()), accepted: Some((ballot(), entry)) })
