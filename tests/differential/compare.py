@@ -1,6 +1,6 @@
 """Runs generated statements on Starling and on Apache Cassandra 5.0, and reports where the answers differ.
 
-The exit code is 0 if statements have run, and every difference is in the manual's table of deliberate differences.
+The exit code is 0 if statements have run, and every difference is in the manual's tables of deliberate differences.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""The rules that excuse a difference. Each names its row in the manual's table of deliberate differences."""
+"""The rules that excuse a difference. Each names its row in the manual's tables of deliberate differences."""
 
 from __future__ import annotations
 
@@ -19,13 +19,13 @@ ANSWERED = "|".join([ACCEPTED, *REFUSALS])
 ERRORS = "a statement that makes Cassandra fail internally"
 INFERENCE = "a type that Cassandra cannot infer, as in `SELECT 'a'` or `mask_hash(home.zip)`"
 TO_JSON = "the column name of `to_json` and `toJson`"
-UNUSED_VALUE = "an invalid value that a statement does not get to use, as after a failed condition or next to `IN ()`"
+UNUSED_VALUE = "an invalid value that is never used, for example after a failed condition or next to `IN ()`"
 HIDDEN_COLUMN = "INSERT JSON and failed conditional batches on a compact table without clustering columns"
 ODD_FILTERS = "a filter on clustering columns with only static columns selected; a range of a tuple as a filter"
 ODD_ARGUMENTS = "`to_date` of a date, `to_timestamp` of a timestamp; subtracting 9223372036854775808 from a counter"
-FAR_MOMENTS = "months added to a moment before 1582; a timeuuid for a moment outside the years 1582 to 5236"
+FAR_MOMENTS = "adding months to a time before 1582; a timeuuid for a time outside the years 1582 to 5236"
 SHORT_TUPLE = "a tuple that lacks its last fields, in a clustering key, a set or a map's key"
-OLD_VALUE = "`v = v + 1` or an operation on a list, in a row that the conditions are not about"
+OLD_VALUE = "`v = v + 1` or a list operation in a conditional batch, on a row that no condition tests"
 INT_AS_DATE = "an int in place of a date: in `to_timestamp`, `to_unix_timestamp`, `floor` and CAST, or plus a duration"
 NOT_PERMITTED = "a statement that is both invalid and not permitted"
 SURROGATES = "`mask_inner` and `mask_outer` of a character such as an emoji"
@@ -67,8 +67,12 @@ RULES = [
         "accepted",
         outcomes(ACCEPTED, "Invalid (ORDER BY with 2ndary indexes|Select on indexed columns and with IN clause)"),
     ),
-    Rule("the table of the variable in `BEGIN BATCH USING TIMESTAMP ?`", "table", write_rules.is_batch_timestamp),
-    Rule("failed conditions on static columns only", "key", write_rules.shows_first_row),
+    Rule(
+        "the table that PREPARE reports for the marker in `BEGIN BATCH USING TIMESTAMP ?`",
+        "table",
+        write_rules.is_batch_timestamp,
+    ),
+    Rule("the result of a failed write whose conditions test only static columns", "key", write_rules.shows_first_row),
     Rule(HIDDEN_COLUMN, "INSERT JSON", outcomes(ACCEPTED, "Invalid Undefined column name column1 ", "JSON")),
     Rule(HIDDEN_COLUMN, "a failed batch", write_rules.shows_hidden_column),
     Rule(
@@ -119,7 +123,7 @@ RULES = [
     Rule("the sign of a computed NaN", "value", value_rules.computes_nan),
     Rule(f"`token(k) = {query_rules.LOWEST_TOKEN}`", "rows", query_rules.selects_lowest_token),
     Rule(
-        "null as the bound of a range of clustering keys",
+        "null as the start or end of a range of clustering keys, as in `c > ?`",
         "refused",
         outcomes("Invalid Invalid null value in condition for column [ck]", ACCEPTED, r"[<>]=? \(?.*(null|\?|:m)"),
     ),
@@ -179,7 +183,11 @@ RULES = [
         outcomes(ACCEPTED, "Invalid Undefined column name", "^ALTER TABLE .* RENAME IF EXISTS"),
     ),
     Rule("the order of fields in a column name such as `m[{b: 1, a: 2}]`", "name", columns(value_rules.sorted_name)),
-    Rule("a date such as `'2020-1-5'`", "accepted", outcomes(ACCEPTED, r"Invalid Unable to coerce '\d{4}-\d-\d' to a")),
+    Rule(
+        "a date without leading zeros, such as `'2020-1-5'`",
+        "accepted",
+        outcomes(ACCEPTED, r"Invalid Unable to coerce '\d{4}-\d-\d' to a"),
+    ),
     Rule("INSERT JSON into a compact table without regular columns", "stored rows", write_rules.writes_json_key),
     Rule("a schema statement with several mistakes", "code", schema_rules.names_another_mistake),
     Rule("the default of the table option `compaction`", "DESCRIBE", values(schema_rules.same_but_default_compaction)),
@@ -190,7 +198,7 @@ RULES = [
     ),
     Rule("the name of a type such as `vector<list<int>, 2>`", "schema", values(schema_rules.same_but_frozen_elements)),
     Rule(
-        "replication without a replication factor",
+        "a keyspace without a replication factor",
         "refused",
         outcomes("ConfigurationError SimpleStrategy requires a replication_factor", ACCEPTED, "'SimpleStrategy'}"),
     ),
@@ -237,9 +245,13 @@ RULES = [
     Rule("`avg` of decimals", "value", value_rules.rounds_average),
     Rule("a float or double as text", "digits", values(value_rules.same_floats_as_text)),
     Rule("`CAST AS varint` of a float or double", "value", value_rules.casts_float_to_varint),
-    Rule("`floor` by months, from a start within a month", "value", value_rules.floors_by_months),
+    Rule("`floor` by months, with a start that is not the beginning of a month", "value", value_rules.floors_by_months),
     Rule(FAR_MOMENTS, "value", value_rules.computes_far_moment),
-    Rule("a bound boolean other than 0 or 1 in a clustering key", "value", values(value_rules.both_true)),
+    Rule(
+        "a boolean in a clustering key that a driver sends as a byte other than 0 or 1",
+        "value",
+        values(value_rules.both_true),
+    ),
     Rule(SHORT_TUPLE, "after ALTER TYPE", write_rules.pads_key_after_new_field),
     Rule("a JSON document that names a column twice, as `v` and `V`", "refused", write_rules.names_column_twice),
     Rule("an ALTER KEYSPACE that changes nothing", "result", schema_rules.alters_nothing),
@@ -304,7 +316,7 @@ RULES = [
     Rule(SURROGATES, "the mask of a column", mask_rules.masks_stored_surrogates),
     Rule(LONG_PADDING, "the mask of a column", mask_rules.has_long_padding),
     Rule("null in a selected list, as JSON", "value", value_rules.shows_null_element_as_text),
-    Rule("the time of `max_timeuuid` of a moment before 1970", "value", value_rules.rounds_timeuuid_up),
+    Rule("`max_timeuuid` of a time before 1970", "value", value_rules.rounds_timeuuid_up),
     Rule("the argument of `mask_replace` in DESCRIBE and `column_masks`", "the same mask", mask_rules.sets_same_mask),
     Rule(
         "`token()` of a masked partition key, next to a filter",

@@ -9,7 +9,7 @@ from steps import Effect
 
 def report(findings: Findings) -> str:
     lines = [_describe(group) for group in findings.commonest()]
-    lines.append("Deliberate differences, by their rows in docs/manual/cql.md:")
+    lines.append("Deliberate differences, by their rows in docs/manual/differences.md:")
     lines += [f"{findings.excused[rule.title]:7}  {rule.title}" for rule in deliberate.RULES]
     unexcused = sum(group.count for group in findings.groups.values())
     lines.append(

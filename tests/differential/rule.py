@@ -15,7 +15,7 @@ NOT_APPLIED = "accepted, not applied"
 
 @dataclass(frozen=True)
 class Rule:
-    # The first cell of the row in docs/manual/cql.md.
+    # The first cell of the row in docs/manual/differences.md.
     row: str
     name: str
     applies: Callable[[Difference], bool]

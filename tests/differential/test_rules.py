@@ -13,12 +13,12 @@ from generator import scenarios
 from steps import plain
 from unreached import UNREACHED
 
-MANUAL = Path(__file__).parents[2] / "docs/manual/cql.md"
+MANUAL = Path(__file__).parents[2] / "docs/manual/differences.md"
 
 
 def manual_rows() -> set[str]:
-    section = MANUAL.read_text(encoding="utf-8").split("## Where it differs on purpose")[1].split("\n## ")[0]
-    return {line.split(" | ")[0][2:] for line in section.splitlines() if line.startswith("| ")} - {"what", "---"}
+    lines = MANUAL.read_text(encoding="utf-8").splitlines()
+    return {line.split(" | ")[0][2:] for line in lines if line.startswith("| ")} - {"case", "---"}
 
 
 def is_excused(text: str, ours: Answer, theirs: Answer) -> bool:

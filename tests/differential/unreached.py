@@ -1,24 +1,24 @@
-"""The rows of the manual's table of deliberate differences that no rule names, with the reason for each."""
+"""The rows of the manual's tables of deliberate differences that no rule names, with the reason for each."""
 
 UNREACHED = {
     "needs several nodes or faults": [
-        "schema change while a member is away",
-        "schema change whose outcome is not known",
-        "durability",
+        "a schema change while a node is down",
+        "a schema change whose outcome is not known",
+        "when a write is acknowledged",
         "raising a replication factor",
     ],
     "depends on a server's clock or settings": [
-        "elements of a list with equal times",
+        "the order of list elements that are added at the same time",
         "a timestamp without a time zone",
-        "default timestamp of a write without one from its client",
-        'the request\'s own "now" (version 5)',
+        "the timestamp of a write if the client sends none",
+        "a request that sets `now_in_seconds` (protocol version 5)",
     ],
     "the generator has no such statement": [
         "ALTER KEYSPACE of `system_auth`, `system_traces`, `system_distributed`",
         "`ALTER TABLE ... DROP COMPACT STORAGE`",
         "a vector of counters",
         "a condition on a masked column",
-        "a bcrypt hash of cost 19 to 30",
+        "a password hash with a bcrypt cost of 19 to 30",
         "a user-defined type in the argument of `mask_replace`",
         "a batch over several partitions",
         "size of statements and results",
@@ -32,8 +32,8 @@ UNREACHED = {
         "a JSON number with a fraction or exponent in a decimal",
         "a bigint in arithmetic with a decimal",
         "`exp`, `log` and `log10` of decimals and varints",
-        "a row whose INSERT has expired, but that has older values",
-        "a bound set or map that is not sorted",
+        "a row whose INSERT has expired, but that still has values from earlier writes",
+        "a set or map that a driver sends unsorted",
         "a frozen collection or user-defined type in descending clustering order",
     ],
     "no run has met it, so it is reported until it gets a rule": [

@@ -53,6 +53,35 @@ fn the_tutorial_works() {
     namespace::within_network("documented::lessons::the_tutorial_works", run_tutorial);
 }
 
+/// Pipes CQL to the shell, so that a failed statement does not stop it. Returns the results and errors in order.
+fn pipe_to_shell(cluster: &Cluster, cql: &str) -> String {
+    std::fs::write(cluster.folder().join("block.cql"), cql).unwrap();
+    let mut command = Command::new("sh");
+    command.args(["-c", r#""$0" shell "$1" --request-timeout 120 < block.cql 2>&1"#]);
+    command.arg(program()).arg(cluster.address(0).to_string());
+    let output = command.current_dir(cluster.folder()).output().unwrap();
+    let printed = String::from_utf8_lossy(&output.stdout).into_owned();
+    assert_eq!(output.status.code(), Some(i32::from(cql.contains("-- fails with"))), "{cql}\n{printed}");
+    printed
+}
+
+#[test]
+fn the_examples_of_the_cql_reference_work() {
+    let cluster = Cluster::of("documented-cql", 1);
+    for page in [
+        include_str!("../../docs/manual/cql.md"),
+        include_str!("../../docs/manual/cql-types.md"),
+        include_str!("../../docs/manual/cql-functions.md"),
+    ] {
+        // Each block gets a shell of its own, so that the output of one block cannot satisfy the comments of another.
+        let mut last_use = "";
+        for (_, cql) in blocks(page).filter(|(language, _)| *language == "sql") {
+            check_comments(cql, &pipe_to_shell(&cluster, &format!("{last_use}\n{cql}")));
+            last_use = cql.lines().find(|line| line.starts_with("USE ")).unwrap_or(last_use);
+        }
+    }
+}
+
 #[test]
 fn the_examples_of_data_modelling_and_consistency_work() {
     let cluster = Cluster::of("documented-lessons", 3);
