@@ -1,5 +1,5 @@
 //! The purge horizon of a table, in seconds since 1970. Tombstones and expired cells from before the horizon may be
-//! purged, and no leaf counts them. Nothing newer is purged.
+//! purged, so the hashes of the leaves leave them out. Nothing newer is purged.
 
 use bytes::Bytes;
 
@@ -19,19 +19,20 @@ use super::marks::put_mark;
 pub(super) struct Horizons {
     /// The purge horizon.
     pub purge_before_s: i64,
-    /// All leaves with purgeable data from before this time have been marked as dirty. It follows the purge horizon.
+    /// Every leaf with data that became purgeable before this time has been marked as dirty. A rehash raises this time
+    /// to the purge horizon.
     pub leaves_s: i64,
-    /// All leaves that were hashed in another form have been marked as dirty.
+    /// The form in which rows are hashed. Every leaf whose sum depends on an earlier form has been marked as dirty.
     pub form: HashForm,
 }
 
-/// The last byte of the stored horizons, if the leaves are hashed with stubs.
+/// A flag byte that is appended to the stored horizons if the leaves are hashed in the form `HashForm::Stubs`.
 const HAS_STUBS: u8 = 1;
 
 const NONE: Horizons = Horizons { purge_before_s: i64::MIN, leaves_s: i64::MIN, form: HashForm::Values };
 
 impl MerkleTrees<'_> {
-    /// The purge horizon of a table, in seconds since 1970. No leaf counts older tombstones and expired cells.
+    /// The purge horizon of a table, in seconds since 1970. The hashes leave out older tombstones and expired cells.
     ///
     /// # Errors
     /// If the disk cannot be read.
@@ -39,7 +40,7 @@ impl MerkleTrees<'_> {
         Ok(self.horizons(table)?.purge_before_s)
     }
 
-    /// Raises the purge horizon. Only [`Purger::forget_horizon`](crate::store::Purger::forget_horizon) takes it back.
+    /// Raises the purge horizon. Only [`Purger::forget_horizon`](crate::store::Purger::forget_horizon) can lower it.
     ///
     /// # Errors
     /// If the disk fails.
@@ -56,7 +57,7 @@ impl MerkleTrees<'_> {
         Ok(())
     }
 
-    /// Forgets the purge horizon, and marks the whole table as dirty, so that its leaves count all tombstones again.
+    /// Resets the purge horizon, and marks the whole table as dirty, so that the hashes include all tombstones again.
     pub(crate) fn forget_purge_horizon(&self, table: TableRef) -> Result<(), StoreError> {
         let _raising = self.shared.trees.raising.lock();
         let mut batch = Batch::new();

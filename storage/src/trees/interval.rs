@@ -1,8 +1,8 @@
 //! Positions in a table, intervals between them, and the boundaries of leaves.
 //!
-//! A position is an engine key without its table: token, partition key and clustering key. Leaves are cut at the
-//! position with the fewest bits between two neighbouring rows, as in a binary trie over the keys. So replicas with the
-//! same rows have the same leaves without any coordination.
+//! A position is an engine key without its table: token, partition key and clustering key. The boundary between two
+//! leaves is the shortest bit string that separates the two neighbouring rows, as in a binary trie over the keys. So
+//! replicas with the same rows have the same leaves without any coordination.
 
 use bytes::Bytes;
 use starling_ring::Token;
@@ -26,7 +26,7 @@ impl Interval {
     /// A whole table.
     pub const ALL: Interval = Interval { start: Bytes::new(), end: Bytes::new() };
 
-    /// The tokens `start < token <= end`; `Token::MIN` includes the lowest.
+    /// The interval of the tokens `start < token <= end`. If `start` is `Token::MIN`, the interval includes that token.
     pub fn of_tokens(start: Token, end: Token) -> Self {
         let position = |after: Token| match after.0.checked_add(1) {
             Some(next) => Bytes::copy_from_slice(&((next as u64) ^ (1 << 63)).to_be_bytes()),
@@ -84,7 +84,7 @@ pub(crate) fn is_before_end(position: &[u8], end: &[u8]) -> bool {
     end.is_empty() || position < end
 }
 
-/// Table, incarnation and position.
+/// Builds an engine key from the table id, the incarnation and a position.
 pub(crate) fn engine_key(table: TableRef, position: &[u8]) -> Vec<u8> {
     let mut out = Vec::with_capacity(TABLE_LENGTH + position.len());
     put_engine_key(&mut out, table, position);
@@ -114,13 +114,13 @@ pub(crate) fn halfway(low: &[u8], end: &[u8]) -> Option<Bytes> {
 }
 
 /// The position with the fewest bits that is greater than `low` and not greater than `high`. `None` if `low` is not
-/// less than `high`, or they differ in trailing zeros only.
+/// less than `high`, or if the two differ only in trailing zeros.
 pub(crate) fn separator(low: &[u8], high: &[u8]) -> Option<Vec<u8>> {
     let at_low = |at: usize| low.get(at).copied().unwrap_or(0);
     let at = (0..high.len()).find(|&at| high[at] != at_low(at)).filter(|&at| high[at] > at_low(at))?;
     let common_bits = (high[at] ^ at_low(at)).leading_zeros();
     let mut between = high[..=at].to_vec();
-    // The common bits, and the first 1 that `low` does not have.
+    // Keep the bits that `low` and `high` share, and the first bit in which they differ. Clear the rest.
     between[at] &= !(0x7F_u8.checked_shr(common_bits).unwrap_or(0));
     Some(between)
 }

@@ -86,7 +86,7 @@ impl Item {
         Ok(Partition { token: parsed.token, key: parsed.key, deletion, range_tombstones, static_row, rows })
     }
 
-    /// The times of the item's row and static row, and of its partition and range tombstones.
+    /// The write and purge times of the item's row, static row, partition tombstone and range tombstones.
     fn times(&self) -> impl Iterator<Item = RowTimes> {
         let headers = self.header.iter();
         let ranges = headers.clone().flat_map(|header| header.range_tombstones.iter().map(|range| &range.deletion));
@@ -108,7 +108,7 @@ impl Item {
 /// The partition that is being read.
 struct OpenPartition {
     prefix: Vec<u8>,
-    /// The header with all its tombstones, including purgeable tombstones, because they still shadow rows.
+    /// The partition's header. It keeps the purgeable tombstones too, because they still shadow rows.
     header: Header,
 }
 
@@ -122,12 +122,12 @@ pub(crate) struct Items<'a> {
     open: Option<OpenPartition>,
     /// The first key of the interval.
     start: Vec<u8>,
-    /// Number of keys read, including those without data.
+    /// Number of keys read, including the keys that yielded no item because all their data is shadowed or purgeable.
     pub(crate) walked: usize,
 }
 
 impl<'a> Items<'a> {
-    /// Leaves out data that may be purged as of `purge_before_s`.
+    /// Starts to read an interval. The items omit the data that became purgeable before `purge_before_s`.
     pub(crate) fn new(
         snapshot: &'a dyn Snapshot,
         table: TableRef,

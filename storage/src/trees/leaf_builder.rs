@@ -19,7 +19,8 @@ pub(super) struct HashedRow {
 
 /// Collects rows in order, and ends each leaf where a binary trie over the rows' positions branches.
 pub(super) struct LeafBuilder {
-    /// Start of the current leaf, and its depth in the trie; 0 at a fixed boundary.
+    /// The start of the current leaf. `start_bits` is the depth of that position in the trie, or 0 if the position is a
+    /// fixed boundary, such as the start of a token range.
     start: Bytes,
     start_bits: usize,
     gathered: Vec<HashedRow>,
@@ -46,8 +47,8 @@ impl LeafBuilder {
         true
     }
 
-    /// Finds where to end the leaf: after the largest subtree of the trie that begins at the leaf's start and fits into
-    /// a leaf. Returns the number of rows in the leaf, and the position of the boundary.
+    /// Finds the end of the current leaf. The leaf gets the largest subtree of the trie that begins at the leaf's start
+    /// and has at most `ROWS_MAX` rows. Returns the number of rows in the leaf, and the position of its end.
     fn place_to_cut(&self) -> Option<(usize, Vec<u8>)> {
         let mut best: Option<(usize, usize, Vec<u8>)> = None;
         for (count, pair) in self.gathered.windows(2).enumerate() {
@@ -71,8 +72,8 @@ impl LeafBuilder {
         self.leaves.push((Interval { start, end }, leaf));
     }
 
-    /// Ends with an unreadable leaf, because the next row cannot be read. That leaf covers half of the remaining range,
-    /// so the unreadable part gets smaller with each attempt.
+    /// Call this if the next row cannot be read. Adds a last leaf that counts as unreadable, and returns all leaves.
+    /// That leaf covers half of the remaining range, so each further rehash narrows the unreadable part down.
     pub fn skip_unreadable(mut self, run_end: &Bytes, cycle: u64) -> Vec<(Interval, Leaf)> {
         let last = self.gathered.last().map_or(self.start.as_ref(), |row| &row.position);
         let end = halfway(last, run_end).unwrap_or_else(|| run_end.clone());

@@ -12,7 +12,7 @@ use super::interval::{Interval, TABLE_LENGTH};
 use super::items::{Item, Items};
 use super::leaf::{LEAVES, Leaf, tree_key};
 
-/// The range of keys of a table's leaves from `start` to before `end`; an empty `end` means the end of the table.
+/// The key range of the leaves that begin in `start..end`. An empty `end` means the end of the table.
 pub(super) fn leaf_keys(table: TableRef, start: &[u8], end: &[u8]) -> (Vec<u8>, Vec<u8>) {
     let last = match end.is_empty() {
         true => [&[LEAVES], key::incarnation_end(table).as_slice()].concat(),
@@ -88,7 +88,8 @@ pub(super) fn previous_leaf(
     Ok(if previous.advance()? { Some((position_of(previous.key()), Leaf::decode(previous.value())?)) } else { None })
 }
 
-/// Whether an interval can begin at `start`: a leaf begins there, or the leaf that contains `start` is empty.
+/// Whether leaves can be summed from `start` on. That needs a leaf boundary at `start`, or an empty leaf around
+/// `start`.
 pub(super) fn begins_at_leaf(snapshot: &dyn Snapshot, table: TableRef, start: &Bytes) -> Result<bool, StoreError> {
     if start.is_empty() {
         return Ok(true);
@@ -97,8 +98,8 @@ pub(super) fn begins_at_leaf(snapshot: &dyn Snapshot, table: TableRef, start: &B
     Ok(found.start == *start || leaf.rows == 0 && leaf.is_hashed)
 }
 
-/// Whether an interval can end at `end`: a leaf begins there, or the interval's last leaf is empty. `has_rows` says
-/// whether that last leaf has rows.
+/// Whether leaves can be summed up to `end`. That needs a leaf boundary at `end`, or an empty last leaf. `has_rows`
+/// says whether the last leaf before `end` has rows.
 pub(super) fn ends_at_leaf(
     snapshot: &dyn Snapshot,
     table: TableRef,
@@ -118,8 +119,8 @@ impl MerkleTrees<'_> {
     }
 
     /// Calls `visit` with the start and content of each leaf in an interval, in order. Returns false if the interval
-    /// does not begin and end at leaf boundaries, or a leaf has not been hashed; the visited leaves are meaningless
-    /// then.
+    /// does not begin and end at leaf boundaries, or if a leaf has not been hashed. The caller must then discard the
+    /// visited leaves.
     ///
     /// # Errors
     /// If the table is gone, or the disk cannot be read.

@@ -2,9 +2,10 @@
 //! per leaf and cycle.
 //!
 //! A mark is a dirty interval with a cycle number. A rehash begins a new cycle, waits for the commits in flight, and
-//! then removes only the marks of earlier cycles; concurrent writes add marks of the new cycle. The boundaries of
-//! leaves are looked up in the background and cached. A write whose leaf is not cached marks only its own row. Marks
-//! stay valid when leaf boundaries change.
+//! then removes only the marks of earlier cycles. Concurrent writes add marks of the new cycle, so their marks stay.
+//!
+//! The boundaries of leaves are looked up in the background and cached. The code calls a cached leaf *known*. A write
+//! whose leaf is not cached marks only its own row. Marks stay valid when leaf boundaries change.
 
 use std::collections::{BTreeMap, HashMap};
 use std::ops::Bound;
@@ -25,7 +26,7 @@ use super::leaf::{MARKS, put_tree_key, tree_key};
 
 /// Maximum number of written positions that wait for the look-up of their leaves.
 const UNKNOWN_MAX: usize = 4_096;
-/// Number of recent marks in the current batch that are checked to avoid duplicates.
+/// To avoid duplicates, a new mark is compared with this many of the latest marks in the same batch.
 const SAME_BATCH: usize = 8;
 /// Length of the cycle's number in a mark's key.
 const CYCLE_LENGTH: usize = 8;
@@ -39,7 +40,7 @@ struct KnownLeaf {
     marked_in: Option<Arc<AtomicU64>>,
 }
 
-/// The known leaves of one table.
+/// The current cycle and the cached leaves of one table.
 #[derive(Debug)]
 pub(super) struct TableMarks {
     cycle: AtomicU64,
@@ -47,7 +48,7 @@ pub(super) struct TableMarks {
     leaves: RwLock<BTreeMap<Box<[u8]>, KnownLeaf>>,
 }
 
-/// The known leaves of all tables.
+/// The cycles and the cached leaves of all tables.
 #[derive(Debug)]
 pub(crate) struct DirtyMarks {
     first_cycle: u64,
@@ -61,7 +62,7 @@ pub(crate) struct DirtyMarks {
 }
 
 impl DirtyMarks {
-    /// `first_cycle` must be above all cycles before the restart.
+    /// `first_cycle` must be higher than every cycle number that was used before the restart.
     pub(super) fn new(first_cycle: u64, known_max: usize) -> Self {
         DirtyMarks {
             first_cycle,
@@ -74,7 +75,8 @@ impl DirtyMarks {
         }
     }
 
-    /// Creates marks that record nothing until [`DirtyMarks::switch_on`], for a store without Merkle trees.
+    /// Creates the state for a store without Merkle trees. It records no marks until [`DirtyMarks::switch_on`] is
+    /// called.
     pub(super) fn off(first_cycle: u64, known_max: usize) -> Self {
         DirtyMarks { is_off: AtomicBool::new(true), ..DirtyMarks::new(first_cycle, known_max) }
     }
@@ -114,7 +116,8 @@ impl DirtyMarks {
 
     /// Drops tables that do not exist any more.
     pub(crate) fn retain(&self, is_kept: impl Fn(TableRef) -> bool) {
-        // `is_kept` may take a lock that commits hold when they call this module.
+        // Call `is_kept` without holding `self.tables`. It may take a lock that commits hold when they call this
+        // module, which would deadlock.
         let known: Vec<TableRef> = self.tables.read().keys().copied().collect();
         for table in known.into_iter().filter(|table| !is_kept(*table)) {
             if let Some(marks) = self.tables.write().remove(&table) {
@@ -124,7 +127,7 @@ impl DirtyMarks {
         }
     }
 
-    /// Takes the written positions whose leaves are not known.
+    /// Removes and returns the written positions whose leaves are not cached.
     pub(super) fn take_unknown(&self) -> Vec<(TableRef, Bytes)> {
         std::mem::take(&mut self.unknown.lock())
     }
@@ -136,8 +139,8 @@ impl DirtyMarks {
         find(&leaves, position).map(|(_, leaf)| leaf.marked_in.is_some())
     }
 
-    /// Caches the leaves in `learnt`, each with whether it has been hashed. First evicts the cached leaves that overlap
-    /// them or `replaced`.
+    /// Caches the leaves in `learnt`, which pairs each leaf's interval with whether the leaf has been hashed. First
+    /// evicts the cached leaves that overlap `replaced` or a new leaf.
     pub(super) fn learn(&self, table: TableRef, replaced: &Interval, learnt: &[(Interval, bool)]) {
         let marks = self.table(table);
         let mut leaves = marks.leaves.write();
@@ -167,12 +170,13 @@ impl DirtyMarks {
         }
     }
 
-    /// Number of known leaves.
+    /// Number of cached leaves.
     pub(super) fn known(&self) -> usize {
         self.known.load(Ordering::Relaxed)
     }
 
-    /// Begins to collect the marks of a commit. The caller must hold the commit's shard locks until it is written.
+    /// Begins to collect the marks of a commit. The caller must hold the commit's shard locks until the commit is
+    /// written.
     pub(crate) fn commit_marks(&self) -> CommitMarks<'_> {
         CommitMarks { marks: self, table: None, made: Vec::new() }
     }
@@ -206,7 +210,7 @@ impl CommitMarks<'_> {
             drop(leaves);
             self.put(table, cycle, position, None, batch);
             let mut unknown = self.marks.unknown.lock();
-            // A long position counts as several, so that long keys cannot fill the memory.
+            // A long position is queued only while the queue is short, so that long keys cannot fill the memory.
             if unknown.len() * (1 + position.len() / 1_024) < UNKNOWN_MAX {
                 unknown.push((table, Bytes::copy_from_slice(position)));
             }
@@ -278,8 +282,8 @@ impl CommitMarks<'_> {
     }
 }
 
-/// Adds a mark from `start` to `end`, or for the position `start` alone if `end` is `None`. Of several marks with the
-/// same start, the longest is kept.
+/// Adds a mark from `start` to `end`, or for the position `start` alone if `end` is `None`. If several marks of a cycle
+/// have the same start, the longest mark is kept.
 pub(super) fn put_mark(batch: &mut Batch, table: TableRef, cycle: u64, start: &[u8], end: Option<&[u8]>) {
     let mut key = Vec::with_capacity(1 + TABLE_LENGTH + CYCLE_LENGTH + start.len());
     put_tree_key(&mut key, MARKS, table, &cycle.to_be_bytes());
@@ -329,7 +333,7 @@ mod tests {
     use super::*;
     use crate::model::TableId;
 
-    /// Commits hold the lock of the store's tables, which `is_kept` takes too.
+    /// Guards against a deadlock: commits hold the lock of the store's tables, and `is_kept` takes that lock too.
     #[test]
     fn commits_are_not_blocked_while_tables_are_checked() {
         let marks = DirtyMarks::new(1, 100);

@@ -1,8 +1,11 @@
 //! Merkle trees for anti-entropy: stored on disk, and hashed again only where data has changed.
 //!
 //! Each table is divided into leaves of at most 128 rows. A leaf stores the sum of its row hashes, and the upper levels
-//! are computed on demand. Rows are hashed in canonical form at the table's purge horizon. The horizon only moves
-//! forward, and nothing newer than the horizon is purged, so compaction, expiry and purging do not change the sums.
+//! are computed on demand. A write marks its leaf as dirty, and a *rehash* later hashes the dirty leaves.
+//!
+//! Rows are hashed in canonical form, without the tombstones and expired cells that are older than the table's purge
+//! horizon. Nothing newer than the horizon is ever purged. So compaction, expiry and purging do not change the sums.
+//! The horizon moves only forward, except when it is reset after a wrong clock.
 
 mod horizon;
 mod interval;
@@ -38,9 +41,9 @@ use crate::store::{Shared, StoreError, StoreSettings, stored_tables};
 
 use leaf::{LEAVES, MARKS, TABLES};
 
-/// Key of the number of times that the store was opened with Merkle trees.
+/// Key of a counter: how often the store has been opened with Merkle trees enabled. Each opening starts a *life*.
 const LIVES_KEY: &[u8] = b"storage/trees";
-/// The value of that key after the first time.
+/// The counter's value after the first opening.
 const FIRST_LIFE: u32 = 1;
 
 /// Statistics of the Merkle trees since the store was opened.
@@ -77,7 +80,7 @@ pub(crate) fn open(
         + 1;
     let mut batch = Batch::new();
     if before.is_none() {
-        // Any stored trees are outdated, because writes did not mark them while they were disabled.
+        // Any stored trees are outdated, because writes add no dirty marks while the trees are disabled.
         batch.delete_range(Space::Trees, vec![LEAVES], vec![MARKS + 1]);
         mark_tables(&mut batch, &stored()?);
     }
@@ -131,7 +134,7 @@ pub(crate) fn mark_changed(batch: &mut Batch, trees: &TreeState, table: TableRef
     trees.commit_marks().touch_interval(table, interval, batch);
 }
 
-/// What the trees keep in memory.
+/// The in-memory state of the Merkle trees.
 pub(crate) struct TreeState {
     marks: DirtyMarks,
     sums: SumCache,
@@ -149,7 +152,7 @@ impl TreeState {
         self.marks.commit_marks()
     }
 
-    /// Forgets the tables that are not kept.
+    /// Drops the cached state of the tables for which `is_kept` returns false.
     pub fn retain(&self, is_kept: impl Fn(TableRef) -> bool) {
         self.marks.retain(&is_kept);
         self.sums.retain(&is_kept);
@@ -215,7 +218,8 @@ impl MerkleTrees<'_> {
         Ok(())
     }
 
-    /// Marks an interval as dirty in `cycle`. The first rehash that begins a later cycle hashes the interval.
+    /// Marks an interval as dirty, with the cycle number `cycle`. The next rehash with a higher cycle number hashes the
+    /// interval.
     fn mark_again(&self, table: TableRef, interval: &Interval, cycle: u64) -> Result<(), StoreError> {
         let mut batch = Batch::new();
         marks::put_mark(&mut batch, table, cycle, &interval.start, Some(interval.end.as_ref()));

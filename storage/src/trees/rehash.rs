@@ -16,7 +16,7 @@ use super::leaf_builder::{HashedRow, LeafBuilder, ROWS_JOINED_MAX};
 use super::lookup::{leaf_at, leaf_keys, next_leaf, position_of, previous_leaf};
 use super::marks::{Mark, marks_of, put_mark};
 
-/// Number of leaves that are checked in one step for data before the purge horizon.
+/// Number of leaves that one step checks for data that is older than the purge horizon.
 const LEAVES_LOOKED_AT: usize = 4_096;
 
 /// A rehash in flight: the update of one table's tree.
@@ -31,7 +31,7 @@ pub struct TreeRehash {
     cuts: Vec<Bytes>,
     /// Only marks of earlier cycles are processed.
     below_cycle: u64,
-    /// The leaves from this position on have not been checked yet for data older than the purge horizon.
+    /// The position of the next leaf to check for data that is older than the purge horizon; `None` if no leaf is left.
     expired_from: Option<Bytes>,
     /// Key of the current mark.
     resume: Vec<u8>,
@@ -42,7 +42,7 @@ pub struct TreeRehash {
 #[derive(Clone, Debug)]
 struct Reached {
     cycle: u64,
-    /// The marks of this cycle are hashed up to this position; `None` means up to the end of the table.
+    /// The dirty intervals of this cycle are hashed up to this position; `None` means up to the end of the table.
     to: Option<Bytes>,
 }
 
@@ -52,7 +52,7 @@ impl Reached {
     }
 }
 
-/// The result of one step.
+/// The result of one step of a rehash.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct RehashProgress {
     /// Rows read.
@@ -126,7 +126,7 @@ impl MerkleTrees<'_> {
             }
             next_leaf(&*snapshot, table, &[])?.is_none()
         };
-        // The form changes once, when the cluster is upgraded. That affects only the leaves with expiring cells.
+        // The hash form changes once, when the cluster is upgraded. That affects only the leaves with expiring cells.
         let changes_form = horizons.form == HashForm::Values && self.shared.hash_form() == HashForm::Stubs;
         let has_expired = changes_form || horizons.leaves_s < horizons.purge_before_s;
         if batch.is_empty() && !has_expired && !self.is_dirty(table)? {
@@ -143,7 +143,8 @@ impl MerkleTrees<'_> {
         // Commits in flight may still add marks of the previous cycle, so wait until they release their locks.
         self.shared.shards.wait_for_commits();
         if is_first {
-            // Replace all marks with one mark for the whole table, so that the table is not hashed once per cycle.
+            // Replace all marks with one mark for the whole table. Otherwise the table would be hashed once for each
+            // cycle that has marks.
             let mut batch = Batch::new();
             batch.delete_range(Space::Trees, marks_of(table, 0), marks_of(table, below_cycle));
             put_mark(&mut batch, table, 0, &[], Some(&[]));
@@ -287,7 +288,7 @@ impl MerkleTrees<'_> {
             let item = match items.next() {
                 Ok(Some(item)) => item,
                 Ok(None) => break,
-                // Unreadable data must not prevent the comparison of the rest.
+                // Unreadable data must not prevent the repair of the other rows.
                 Err(error) if error.is_damage() => {
                     (progress.damaged, progress.rows) = (progress.damaged + 1, progress.rows + items.walked.max(1));
                     return Ok(builder.skip_unreadable(&run.end, rehash.below_cycle));
@@ -332,7 +333,8 @@ impl MerkleTrees<'_> {
         Ok(())
     }
 
-    /// Checks the next leaves, and marks a leaf as dirty if its sum is out of date although it was not written.
+    /// Checks the next leaves, and marks a leaf as dirty if the purge horizon or the hash form has made its sum
+    /// outdated.
     fn mark_expired(&self, rehash: &mut TreeRehash) -> Result<(), StoreError> {
         let from = rehash.expired_from.take().unwrap_or_default();
         let snapshot = self.shared.engine.snapshot()?;

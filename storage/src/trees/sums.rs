@@ -15,7 +15,7 @@ use super::interval::{Interval, is_before_end};
 use super::leaf::Leaf;
 use super::lookup::{begins_at_leaf, ends_at_leaf, leaf_keys, position_of};
 
-/// A sum is cached if it covers at least this fraction (1/128) of `summed_leaves`.
+/// A sum is cached only if it covers at least `summed_leaves / PART_MIN` leaves.
 const PART_MIN: usize = 128;
 /// Maximum number of cached sums, about 150 bytes each. Beyond it the cache is cleared.
 const RUNS_MAX: usize = 32_768;
@@ -29,7 +29,7 @@ struct Run {
     ends_in_rows: bool,
 }
 
-/// The cached sums of all tables, by start. They do not overlap.
+/// The cached sums of all tables, by table and start position. Their intervals do not overlap.
 #[derive(Debug, Default)]
 struct Runs {
     /// Number of times that leaves have changed since the store was opened.
@@ -56,7 +56,7 @@ impl Runs {
     }
 }
 
-/// The cache of a store.
+/// A store's cache of sums.
 #[derive(Debug, Default)]
 pub(crate) struct SumCache(Mutex<Runs>);
 
@@ -91,7 +91,7 @@ impl SumCache {
             if runs.of.len() >= RUNS_MAX {
                 runs.of.clear();
             }
-            // A sum that starts earlier may overlap.
+            // Evict overlapping sums first, including a sum that starts before this run.
             runs.remove(table, &Interval { start: start.clone(), end: run.end.clone() });
             runs.of.insert((table, start), run);
         }

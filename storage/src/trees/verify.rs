@@ -14,7 +14,7 @@ use super::leaf::Leaf;
 use super::lookup::leaf_at;
 use super::marks::{Mark, marks_of};
 
-/// The result of one step.
+/// The result of one step of a verification.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct VerifyProgress {
     /// Rows read.
@@ -23,7 +23,7 @@ pub struct VerifyProgress {
     pub changed: Vec<Interval>,
     /// Leaves with unreadable data.
     pub damaged: usize,
-    /// Where to continue; `None`: the whole table is verified.
+    /// The position at which the next step continues; `None` if the whole table is verified.
     pub resume: Option<Bytes>,
 }
 
@@ -41,11 +41,13 @@ impl MerkleTrees<'_> {
         while progress.rows < rows_max {
             let form = self.horizons(table)?.form;
             let snapshot = self.shared.engine.snapshot()?;
-            // Read after the snapshot is taken, because the snapshot's data may have been purged up to this horizon.
+            // Read the horizon after taking the snapshot. An earlier value could be below the horizon up to which the
+            // snapshot's data was purged.
             let purge_before_s = self.purge_horizon_s(table)?;
             let (interval, leaf) = leaf_at(&*snapshot, table, &at)?;
             progress.rows += 1 + leaf.rows as usize;
-            // Until the leaves with expiring cells are marked for the store's form, they may hold stubs that they do not expect.
+            // After the store's hash form has changed, purging may put stubs into leaves whose sums still have the old
+            // form. So skip the leaves with expiring cells until a rehash has marked them as dirty.
             let has_valid_form = form == self.shared.hash_form() || leaf.purge_from_s == i64::MAX;
             if leaf.is_hashed && leaf.purge_from_s >= purge_before_s && has_valid_form {
                 match is_as_hashed(&*snapshot, table, &interval, &leaf, purge_before_s, form) {
@@ -90,8 +92,9 @@ fn is_as_hashed(
     Ok(sum == leaf.sum)
 }
 
-/// Whether an interval was written since it was hashed. Marks that begin inside the interval are checked first. Marks
-/// that begin before it take longer to find; they matter only after a mismatch or a deletion that covers many leaves.
+/// Whether a dirty mark overlaps an interval. The marks that begin inside the interval are checked first. The marks
+/// that begin before the interval take longer to find, and matter only after a mismatch or after a deletion that covers
+/// many leaves.
 fn is_dirty(snapshot: &dyn Snapshot, table: TableRef, interval: &Interval) -> Result<bool, StoreError> {
     let (first, last) = (marks_of(table, 0), marks_of(table, u64::MAX));
     let mut marks = snapshot.cursor(Space::Trees, &first, &last, Direction::Forward)?;

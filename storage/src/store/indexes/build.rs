@@ -1,6 +1,6 @@
 //! Scans a table for the entries that its index needs: to build the index, and to verify it.
 //!
-//! Both work from a snapshot while the table is written. That can only add a stale entry, which is harmless.
+//! The scan reads a snapshot while clients keep writing. At worst it adds a stale entry, which is harmless.
 
 use std::sync::atomic::Ordering;
 
@@ -25,7 +25,7 @@ pub(super) const STEP_BYTES_MAX: usize = 4 << 20;
 /// The result of one step of [`Indexer::verify`].
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct IndexVerification {
-    /// Where to continue; `None`: the table is done.
+    /// The key at which the next step continues; `None` if the whole table is verified.
     pub resume: Option<Bytes>,
     /// Number of entries that were missing, and have been written.
     pub missing: usize,
@@ -44,7 +44,7 @@ pub struct IndexCheck {
     pub stale: usize,
 }
 
-/// A row whose entries may take several steps.
+/// A row whose entries are being listed. A row with many terms takes several steps.
 #[derive(Debug)]
 pub(super) struct UnfinishedRow {
     key: Vec<u8>,
@@ -60,7 +60,7 @@ struct Needed {
     size_bytes: usize,
     /// The engine key at which the rest of the range begins; `None` if the range is done.
     rest: Option<Vec<u8>>,
-    /// The row with which the rest begins, if only a part of its entries is listed.
+    /// The first row of the rest of the range, if `entries` has only some of that row's entries.
     unfinished: Option<UnfinishedRow>,
 }
 
@@ -70,7 +70,7 @@ impl Needed {
         self.entries.push(entry);
     }
 
-    /// Adds the entries of a row that are needed after `expired_s`, until the step is full.
+    /// Adds a row's entries until the step reaches its size limit. Skips the values that have expired by `expired_s`.
     fn add_row(&mut self, index: IndexRef, mut row: UnfinishedRow, expired_s: i64) {
         for (term, expires_s) in row.terms.iter_from(row.done) {
             if expires_s > expired_s {
@@ -84,7 +84,7 @@ impl Needed {
         self.unfinished = (row.done < row.terms.len()).then_some(row);
     }
 
-    /// Ends the step before this engine key, or within the unfinished row.
+    /// Ends the step. The next step starts at the unfinished row if there is one, and otherwise at `key`.
     fn stop_before(self, key: Vec<u8>) -> Needed {
         Needed { rest: Some(self.unfinished.as_ref().map_or(key, |row| row.key.clone())), ..self }
     }
@@ -123,8 +123,8 @@ impl Indexer {
         Ok(())
     }
 
-    /// Checks that the next `rows_max` rows from `resume` on have their entries, and writes the missing entries. An empty
-    /// `resume` is the start of the table. The parts that are still to be built are not checked.
+    /// Checks that the next `rows_max` rows have their entries, and writes the missing entries. It starts at `resume`,
+    /// or at the start of the table if `resume` is empty. It skips the ranges that are not indexed yet.
     ///
     /// # Errors
     /// If the table or the index is gone, or the disk fails.
@@ -151,7 +151,8 @@ impl Indexer {
         Ok(IndexVerification { resume: rest.map(Bytes::from), missing: count })
     }
 
-    /// Compares a whole index with its table in one call, and changes nothing. Values that have expired at `now_s` are stale.
+    /// Compares a whole index with its table in one call, and changes nothing. An entry counts as stale if its value
+    /// has expired by `now_s`.
     ///
     /// # Errors
     /// If the table or the index is gone, or the disk fails.
@@ -181,8 +182,8 @@ impl Indexer {
         Ok(check)
     }
 
-    /// Passes the missing entries of the next rows to `found`, in parts. Returns the engine key at which the rest of the table
-    /// begins. The caller must hold `Indexer::work`, so that the progress does not change.
+    /// Calls `found` with the missing entries of the next rows, possibly several times. Returns the engine key at which
+    /// the rest of the table begins. The caller must hold `Indexer::work`, so that the progress does not change.
     fn find_missing(
         &self,
         (definition, state): (&IndexDefinition, &IndexState),
@@ -224,7 +225,8 @@ impl Indexer {
         }
     }
 
-    /// The entries of the next rows of a range, or the next entries of the unfinished row with which that range begins.
+    /// Computes the entries that the next rows of `range` need. If the previous step left an `unfinished` row, computes
+    /// only the next entries of that row.
     fn needed_entries(
         &self,
         snapshot: &dyn Snapshot,

@@ -1,8 +1,11 @@
 //! Answers a lookup with the keys of the rows that match on this replica.
 //!
-//! A walk over a range of terms has to visit all of them for each page, however few rows the page takes. A scan of the table
-//! stops when the page is full, but reads the rows between the matches. No statistics are kept to choose between the two.
-//! After a head start for the walk, both take turns, and the first to finish gives the answer.
+//! There are two ways to find those rows. A *walk* reads the index entries. For a range of terms it must visit every
+//! term for each page, even if the page is small. A *scan* reads the table. It stops when the page is full, but it also
+//! reads the rows that do not match.
+//!
+//! There are no statistics to choose between the two ways. The walk starts alone. If it does not finish soon, the walk
+//! and a scan take turns, and whichever finishes first gives the answer.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -22,20 +25,20 @@ use crate::store::{Indexer, Refusal, StoreError};
 
 /// Checking a hit against its row costs about as much as scanning this many rows.
 pub(super) const HIT_COST_ROWS: usize = 8;
-/// Entries and rows in one turn. An entry costs about a quarter of a row, so a lookup that the scan wins takes about 1.5 times
-/// as long as the scan alone.
+/// Number of entries that the walk reads in one turn, and of rows that the scan reads. An entry costs about a quarter
+/// as much as a row. So if the scan finishes first, the lookup takes about 1.5 times as long as the scan alone.
 const ENTRIES_PER_TURN: usize = 64;
 const ROWS_PER_TURN: usize = 32;
-/// Hits that a walk keeps beyond the row limit, because some may be stale.
+/// Number of hits that a walk keeps in addition to the row limit, because some hits may be stale.
 const SPARE_HITS: usize = 8;
-/// A walk is repeated with this many times as many hits if stale hits have left the page short. A walk over a range starts with
-/// that many, because repeating it is expensive.
+/// If stale hits leave the page short, the walk is repeated, and its limit of hits is multiplied by this factor. For a
+/// range of terms the first limit is multiplied too, because repeating that walk is expensive.
 const HITS_GROWTH: usize = 4;
 /// Size of the rows that one lookup reads before its answer is cut off, in bytes.
 const READ_BYTES_MAX: usize = 64 << 20;
 
 impl Indexer {
-    /// Answers a lookup. `None`: the read has a limit on its rows, and would exceed that limit.
+    /// Answers a lookup. Returns `None` if the lookup cannot be answered within `read.rows_max`.
     pub(in crate::store) fn read_candidates(
         &self,
         read: &EngineRead<'_>,
@@ -49,7 +52,7 @@ impl Indexer {
         if start >= end {
             return Ok(Some(ReadResult::default()));
         }
-        // Under the lock, so that the progress describes this snapshot.
+        // Take the snapshot while the progress is locked, so that the progress describes this snapshot.
         let progress = state.progress.lock();
         let is_covered = progress.covers(&start, &end, command.now_s) || is_planted(Bug::UseUnbuiltIndex);
         let snapshot = read.snapshot()?;
@@ -109,7 +112,7 @@ impl Indexer {
 }
 
 impl IndexState {
-    /// Counts a finished lookup. Stale entries that lookups keep hitting bring the next sweep closer.
+    /// Counts a finished lookup. Each stale hit counts as a change, so the next sweep starts sooner.
     fn note_lookup(&self, counter: &AtomicU64, stale_hits: u64) -> Result<(), Refusal> {
         if self.is_outdated.load(Ordering::SeqCst) {
             // The index was dropped meanwhile, so the lookup's snapshot may lack its entries.
@@ -134,7 +137,7 @@ struct Search<'a> {
     end: Vec<u8>,
     /// The engine key up to which the answer is complete; empty at first.
     last: Vec<u8>,
-    /// The work that is left until the answer is cut off, in scanned rows.
+    /// The remaining work budget, in scanned rows. The answer is cut off when the budget is used up.
     rows_left: usize,
     stale_hits: u64,
 }
@@ -151,7 +154,8 @@ impl<'a> Search<'a> {
         Ok(rest.is_none() || self.nominations.is_truncated())
     }
 
-    /// Completes the answer. Returns false if a scan of the table has overtaken the walk.
+    /// Answers from the index entries, and also scans the table if the walk is long. Returns true if the walk gave the
+    /// answer, and false if the scan finished first.
     fn by_entries(&mut self, hits_min: usize, entries_before_scan: usize) -> Result<bool, StoreError> {
         let is_equality = self.wanted.is_equality();
         let mut hits_max = if is_equality { hits_min } else { hits_min.saturating_mul(HITS_GROWTH) };
@@ -198,7 +202,7 @@ impl<'a> Search<'a> {
         Ok(false)
     }
 
-    /// Checks the hits that the scan has not passed against their rows.
+    /// Checks each hit against its row. Skips the hits whose rows the scan has already visited.
     fn check(&mut self, hits: &[Vec<u8>]) -> Result<(), StoreError> {
         for hit in &hits[hits.partition_point(|hit| *hit <= self.last)..] {
             if self.visit(Place::at(hit), HIT_COST_ROWS)? == Some(false) {
@@ -211,8 +215,8 @@ impl<'a> Search<'a> {
         Ok(())
     }
 
-    /// Nominates a place if it matches, and cuts the answer off there if a limit is reached. Returns whether it matches;
-    /// `None` if it is outside the command's slices.
+    /// Adds a row or partition to the answer if it matches. Ends the answer there if a limit is reached. Returns
+    /// whether the row or partition matches, or `None` if it is outside the command's slices.
     fn visit(&mut self, place: Place<'_>, cost_rows: usize) -> Result<Option<bool>, StoreError> {
         let (wanted, mut matches) = (self.wanted, None);
         if self.nominations.allows(place.key)? {

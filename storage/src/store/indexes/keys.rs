@@ -5,9 +5,9 @@ use crate::key::{self, KeyError};
 use crate::model::{TableId, TableRef};
 use crate::trees::TABLE_LENGTH;
 
-/// Longer terms are stored by their first so many bytes. This is part of the format.
+/// A longer term is truncated to this many bytes. The limit is part of the storage format.
 pub(super) const TERM_BYTES_MAX: usize = 256;
-/// Length of table, incarnation, index and kind, with which every key begins.
+/// Length of the prefix that every key has: table id, incarnation, index id and kind of key.
 const HEAD_LENGTH: usize = TABLE_LENGTH + 4 + 1;
 
 /// The kinds of keys.
@@ -40,7 +40,7 @@ impl IndexRef {
         key
     }
 
-    /// The key of the index's state, and its first key.
+    /// The key of the index's state. It sorts before all other keys of the index.
     pub(super) fn state_key(self) -> Vec<u8> {
         self.head(STATE, 0)
     }
@@ -50,7 +50,7 @@ impl IndexRef {
         (self.head(ENTRY, 0), self.head(BLOCK, 0))
     }
 
-    /// The key of a vector index's block that ends before this position. `None` stands for the end of the table.
+    /// The key of a block of a vector index. `end` is the first position after the block, or `None` for the last block.
     pub(super) fn block_key(self, end: Option<&[u8]>) -> Vec<u8> {
         end.map_or_else(|| self.head(LAST_BLOCK, 0), |end| [&self.head(BLOCK, 0)[..], end].concat())
     }
@@ -70,7 +70,7 @@ impl IndexRef {
         [&self.table.id.0.to_be_bytes()[..], &self.table.incarnation.to_be_bytes(), position].concat()
     }
 
-    /// The key that remains of a dropped index until its disk space is reclaimed.
+    /// The key of the marker that records a dropped index until its disk space is reclaimed.
     pub(super) fn dropped_key(self) -> Vec<u8> {
         self.head(DROPPED, 0)
     }
@@ -80,12 +80,12 @@ impl IndexRef {
         self.head(DROPPED + 1, 0)
     }
 
-    /// The key of the entry for a term of the row or partition whose engine key consists of these two parts.
+    /// The key of the entry for `term`. The engine key of the entry's row or partition is `prefix` followed by `rest`.
     pub(super) fn entry(self, term: &[u8], prefix: &[u8], rest: &[u8]) -> Vec<u8> {
         self.term_key(term.get(..TERM_BYTES_MAX).unwrap_or(term), &[position(prefix), rest])
     }
 
-    /// The key of a term, which is not shortened, followed by the parts of a position.
+    /// Builds a key from `term` and the concatenated parts of `position`. It does not truncate the term.
     pub(super) fn term_key(self, term: &[u8], position: &[&[u8]]) -> Vec<u8> {
         let zeros = term.iter().filter(|byte| **byte == 0).count();
         let mut key = self.head(ENTRY, term.len() + zeros + 2 + position.iter().map(|part| part.len()).sum::<usize>());
@@ -95,23 +95,23 @@ impl IndexRef {
     }
 }
 
-/// An engine key without its table and incarnation.
+/// The *position* of a row or partition: its engine key without the table id and the incarnation.
 pub(super) fn position(engine_key: &[u8]) -> &[u8] {
     engine_key.get(TABLE_LENGTH..).unwrap_or_default()
 }
 
-/// Splits an entry into the part that all entries of its term share, and its position.
+/// Splits an entry into two parts: the prefix that ends with the term, and the position of the row.
 pub(super) fn split(entry: &[u8]) -> Result<(&[u8], &[u8]), KeyError> {
     Ok(entry.split_at(key::escaped_end(entry, HEAD_LENGTH)?))
 }
 
-/// Replaces what is in `term` by the term of an entry.
+/// Copies the term of an entry into `term`, and overwrites the buffer's old contents.
 pub(super) fn term_of(entry: &[u8], term: &mut Vec<u8>) -> Result<(), KeyError> {
     term.clear();
     key::unescape_into(entry.get(HEAD_LENGTH..).unwrap_or_default(), 0x00, term).map(|_| ())
 }
 
-/// The engine key of the row or partition that an entry names.
+/// The engine key of the row or partition that an entry points to.
 pub(super) fn engine_key(entry: &[u8]) -> Result<Vec<u8>, KeyError> {
     let (head, position) = split(entry)?;
     Ok([&head[..TABLE_LENGTH], position].concat())

@@ -1,4 +1,4 @@
-//! Decides which background work each index needs, and gives the indexes a step in turn.
+//! Decides which background work each index needs. The indexes take turns, one step each.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -12,14 +12,17 @@ use crate::engine::{Batch, Compacted, Durability, Space};
 use crate::index::IndexDefinition;
 use crate::store::{Indexer, StoreError};
 
-/// An index with few changes is swept once in the time that this many entries per second take: about 0.5% of a core.
+/// Sets the sweep interval of an index with few changes: its number of entries divided by this rate. Such sweeps take
+/// about 0.5% of a core.
 const SWEPT_ENTRIES_PER_S: u64 = 20_000;
-/// Sampling leaves some deleted values in the index. So every entry is checked once a day, or at this rate if that takes longer.
+/// A sweep that only samples misses some stale entries. So a full sweep checks every entry once a day. For a very large
+/// index the interval is longer: its number of entries divided by `FULLY_SWEPT_ENTRIES_PER_S`.
 const FULL_SWEEP_INTERVAL_S: u64 = 86_400;
 const FULLY_SWEPT_ENTRIES_PER_S: u64 = 1_000;
-/// A vector index is swept after this many times fewer changes, because each search reads the rows that have changed.
+/// For a vector index, the number of changes that triggers a sweep is divided by this number. It needs earlier sweeps,
+/// because each search reads all rows that have changed since the last sweep.
 const VECTOR_CHANGES_DIVISOR: u64 = 16;
-/// The codes of a vector index take this many times as long to sweep as other entries.
+/// The time to sweep one code of a vector index, as a multiple of the time for an ordinary entry.
 const VECTOR_SWEEP_COST: u64 = 12;
 /// How long an index waits after a step has failed or was postponed, in seconds.
 const RETRY_INTERVAL_S: u64 = 5;
@@ -29,8 +32,8 @@ const RETRY_INTERVAL_S: u64 = 5;
 pub struct IndexRules {
     /// The present time, in seconds since 1970.
     pub now_s: i64,
-    /// The entries of values that have expired at this time are stale. It must not be after `now_s`. A lookup with an earlier
-    /// time than a removed entry's expiry has to scan the table.
+    /// A sweep may remove the entries of values that have expired by this time. The time must not be after `now_s`. If
+    /// a lookup's time is before the expiry of a removed entry, that lookup has to scan the table.
     pub expired_s: i64,
     /// Number of rows that a step indexes, or of entries that it sweeps.
     pub rows_per_step: usize,
@@ -54,23 +57,24 @@ pub enum IndexStep {
     Dropped,
 }
 
-/// The background work of one index since the store was opened.
+/// The state of one index's background work. It is not stored, so it starts afresh when the store is opened.
 #[derive(Debug, Default)]
 pub(super) struct Schedule {
-    /// Whether the commits that began without this index have ended.
+    /// Whether the build has waited for the commits that began before this index existed.
     has_waited: bool,
     failed_s: Option<i64>,
     sweep: Option<Sweep>,
     sweeps: u64,
-    /// When the last sweep began, or else when the index first had its turn, in seconds since 1970.
+    /// When the last sweep began, in seconds since 1970. Before the first sweep, it is the time at which the index was
+    /// first considered for a sweep.
     swept_s: Option<i64>,
     /// Whether the last sweep has seen values that will expire.
     has_expiring: bool,
 }
 
 impl Indexer {
-    /// Does one bounded step of building an index, of sweeping its stale entries, or of deleting a dropped index. Only one thread
-    /// may call it, again and again.
+    /// Does one bounded step of background work: builds an index, sweeps its stale entries, or deletes a dropped index.
+    /// Call it in a loop, from one thread only.
     ///
     /// # Errors
     /// If the disk fails or a row is damaged. The other indexes continue, and the failed index tries again after some seconds.
@@ -93,7 +97,8 @@ impl Indexer {
             };
             if step.is_err() {
                 schedule.failed_s = Some(rules.now_s);
-                // The failed sweep has used up the changes that made it due.
+                // A sweep resets the count of changes when it begins. Count one change, so that a failed sweep is
+                // repeated.
                 state.changes.fetch_add(1, Ordering::Relaxed);
             }
             if step != Ok(IndexStep::Idle) {
@@ -114,7 +119,8 @@ impl Indexer {
         let _work = self.work.lock();
         let mut progress = state.progress.lock();
         if progress.expired_s > rules.now_s {
-            // A sweep ran while the clock was ahead. Lookups would have to scan until that time has come.
+            // A sweep ran while the clock was ahead, and may have removed the entries of live values. Rebuild the
+            // index. Otherwise lookups would have to scan the table until the clock reaches `expired_s`.
             *progress = Progress { generations: progress.generations.clone(), ..Progress::unbuilt(state.index.table) };
             *state.unfinished_row.lock() = None;
         }
@@ -146,7 +152,8 @@ impl Indexer {
         Ok(IndexStep::Swept { is_late: self.has_many_changes(definition, state) })
     }
 
-    /// Whether the index may have twice as many entries as it needs, or a vector index has many marks.
+    /// Whether the index needs a sweep at once. An ordinary index does if half of its entries may be stale. A vector
+    /// index does if it has many marks.
     fn has_many_changes(&self, definition: &IndexDefinition, state: &IndexState) -> bool {
         let divisor = if definition.is_vector { VECTOR_CHANGES_DIVISOR } else { 1 };
         let changes_max =
@@ -222,7 +229,7 @@ impl Indexer {
         batch.put(Space::Indexes, end.clone(), Bytes::new());
         self.shared.engine.write(batch, Durability::NoSync)?;
         let file_bytes = self.shared.engine.range_bytes(Space::Indexes, &start, &end);
-        // An older snapshot would keep the compaction from dropping the entries.
+        // Wait for older snapshots first, because the compaction cannot drop entries that a snapshot can still read.
         let is_reclaimed = file_bytes == 0
             || self.shared.engine.wait_for_snapshots()
                 && self.shared.engine.compact_range(Space::Indexes, &start, &end, file_bytes)? == Compacted::All;

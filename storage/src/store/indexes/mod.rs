@@ -1,12 +1,16 @@
 //! The entries of secondary indexes. docs/INDEXES.md describes the design, docs/FORMATS.md the keys.
 //!
-//! One invariant makes lookups complete: outside the key ranges that an index's state lists as unindexed, every value that
-//! is alive has its entries, or its row has an entry for [`crate::index::UNKNOWN_TERM`]. Further entries do no harm, because each
-//! hit is checked against its row.
+//! An index maps *terms*, which are computed from a column's values, to rows. An *entry* is a term followed by the key
+//! of a row. A *hit* is an entry that a lookup finds. An entry is *stale* if its value was overwritten or deleted, or
+//! has expired. A *sweep* removes stale entries.
+//!
+//! Lookups miss no row because of one invariant: every live value has its entries, or its row has an entry for
+//! [`crate::index::UNKNOWN_TERM`]. The only exceptions are the key ranges that the index's state lists as unindexed.
+//! Stale entries do no harm, because a lookup checks each hit against its row.
 //!
 //! - [`write`] adds entries to the batches of writes and streams.
-//! - [`candidates`] answers lookups, with [`walk`] over the entries and [`values`] of the table.
-//! - [`vectors`] has the parts in which vector indexes differ.
+//! - [`candidates`] answers lookups. It reads entries with [`walk`], and the table with [`values`].
+//! - [`vectors`] has the code that is specific to vector indexes.
 //! - [`maintain`] schedules the background work: [`build`], [`sweep`], and deleting dropped indexes.
 //!
 //! Lock order: `Indexer::work`, the shards, `Shared::tables`, the progress of an index, its [`rewrites`].
@@ -49,9 +53,9 @@ pub struct IndexSettings {
     pub rows_per_lookup: usize,
     /// Number of entries that a lookup walks before it also begins to scan the table.
     pub entries_before_scan: usize,
-    /// Minimum number of changes to an index that make a sweep due at once.
+    /// A sweep starts early if an index has had many changes. This is the minimum number of changes for that.
     pub sweep_changes_min: u64,
-    /// Minimum time after which fewer changes, or expired values, make a sweep due, in seconds.
+    /// Minimum interval between the regular sweeps of an index that has few changes or expiring values, in seconds.
     pub sweep_interval_min_s: u64,
     /// Approximate maximum size of a vector index's block of codes, in bytes.
     pub vector_block_bytes: usize,
@@ -72,7 +76,7 @@ impl Default for IndexSettings {
 /// The state of an index on this replica.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct IndexStatus {
-    /// Whether lookups use the entries everywhere. Until then they scan the table.
+    /// Whether the whole table is indexed. Until then, a lookup in an unindexed range scans the table.
     pub is_built: bool,
     /// The share of the tokens that is indexed, from 0 to 1.
     pub done: f64,
@@ -82,11 +86,11 @@ pub struct IndexStatus {
     pub disk_bytes: u64,
 }
 
-/// The indexes of the schema, and those that still have stored data.
+/// The indexes of the schema, and the dropped indexes whose entries are not deleted yet.
 #[derive(Debug, Default)]
 pub(crate) struct Indexes {
     by_table: BTreeMap<TableRef, Vec<LocalIndex>>,
-    /// Whether the schema is known. Until then nothing is deleted.
+    /// Whether the schema has been loaded. No index is deleted before that.
     is_set: bool,
 }
 
@@ -98,8 +102,10 @@ struct LocalIndex {
 }
 
 impl Indexes {
-    /// Finds the stored indexes, with one seek for each. After a lost end of the commit log they are built again, because
-    /// an ingested file may have outlived the record that its rows are unindexed.
+    /// Finds the stored indexes, with one seek for each index.
+    ///
+    /// If the tail of the commit log was lost, all indexes are rebuilt. An ingested file may have survived the crash
+    /// while the record that marks its rows as unindexed did not.
     pub(super) fn load(engine: &dyn Engine, is_read_only: bool) -> Result<Indexes, StoreError> {
         let (mut indexes, mut forgotten) = (Indexes::default(), Batch::new());
         if is_read_only {
@@ -145,7 +151,7 @@ impl Indexes {
         }
     }
 
-    /// Has all entries of a table's indexes checked, because some of its rows were removed without a write.
+    /// Requests a full sweep of a table's indexes, because rows of the table were removed without a write.
     pub(super) fn request_full_sweep(&self, table: TableRef) {
         self.of(table).iter().for_each(|index| index.state.wants_full_sweep.store(true, Ordering::Relaxed));
     }
@@ -162,7 +168,8 @@ impl Indexes {
 /// Builds, sweeps, verifies and searches the secondary indexes of a store.
 pub struct Indexer {
     shared: Arc<Shared>,
-    /// The index that had the last step of background work. Locked during such a step, and while files are ingested.
+    /// The index that background work served last. This lock is held during each step of background work, and while
+    /// files are ingested.
     work: Mutex<Option<IndexRef>>,
 }
 
@@ -171,14 +178,15 @@ impl Indexer {
         Indexer { shared, work: Mutex::default() }
     }
 
-    /// Keeps builds and sweeps from running until the result is dropped.
+    /// Pauses builds and sweeps until the returned guard is dropped.
     pub(super) fn pause(&self) -> impl Sized {
         self.work.lock()
     }
 
-    /// Sets the indexes of all tables. Writes maintain them from now on. [`Indexer::maintain`] builds the new indexes,
-    /// and deletes the entries of all indexes that are not listed. Call it before `Store::set_tables`, or a new index counts as
-    /// dropped for a moment.
+    /// Sets the indexes of all tables. Writes maintain these indexes from now on. [`Indexer::maintain`] builds the new
+    /// indexes, and deletes the entries of all indexes that are not listed.
+    ///
+    /// Call this method before `Store::set_tables`. Otherwise a new index counts as dropped for a moment.
     pub fn set_indexes(&self, definitions: Vec<(TableRef, IndexDefinition)>) {
         self.shared.tables.write().indexes.set(definitions);
     }

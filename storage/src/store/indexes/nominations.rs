@@ -1,4 +1,5 @@
-//! Builds the answer to a lookup from engine keys in ascending order.
+//! Builds the answer to a lookup from engine keys in ascending order. The answer consists of *nominations*: the keys of
+//! the rows or partitions that match on this replica.
 
 use bytes::Bytes;
 

@@ -1,6 +1,6 @@
-//! Tells a sweep which entries were written again while it checked their rows, so that it can check them without a lock.
+//! Records which entries are written while a sweep checks their rows. The sweep can then read the rows without a lock.
 //!
-//! A stale entry becomes live only by a write that adds that same entry.
+//! This is enough because a stale entry becomes live again only if a write adds that same entry.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -13,7 +13,8 @@ const FILTER_WORDS: usize = 1 << 14;
 /// The entries of an index that were written during a [`Watch`].
 #[derive(Debug, Default)]
 pub(super) struct Rewrites {
-    /// The shard locks order its changes with the commits.
+    /// Whether a sweep is watching. Relaxed ordering is enough, because the shard locks order this flag with the
+    /// commits.
     is_watched: AtomicBool,
     /// A Bloom filter with one bit for each entry. It is empty until an entry is written.
     filter: Mutex<Vec<u64>>,
@@ -22,14 +23,14 @@ pub(super) struct Rewrites {
 /// Records the written entries until it is dropped.
 pub(super) struct Watch<'a>(&'a Rewrites);
 
-/// The word and the bit of an entry in the filter.
+/// The index of the filter's word for an entry, and the mask of the entry's bit in that word.
 fn place_of(entry: &[u8]) -> (usize, u64) {
     let hash = xxh3_64(entry);
     ((hash / 64) as usize % FILTER_WORDS, 1 << (hash % 64))
 }
 
 impl Rewrites {
-    /// Begins to record. The caller must hold `Indexer::work`, and the lock of the shard whose writes matter.
+    /// Starts recording written entries. The caller must hold `Indexer::work` and the lock of the shard that it sweeps.
     pub fn watch(&self) -> Watch<'_> {
         *self.filter.lock() = Vec::new();
         self.is_watched.store(true, Ordering::Relaxed);

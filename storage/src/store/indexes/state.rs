@@ -1,4 +1,4 @@
-//! What a replica knows about one of its indexes.
+//! The state of one index on this replica: build progress, counts of entries, and pending work.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -19,7 +19,7 @@ use crate::format::{FORMAT_VERSION, FormatError};
 use crate::key;
 use crate::model::TableRef;
 
-/// More unindexed ranges than this are merged into one, so that the stored state stays small.
+/// If there are more unindexed ranges than this, they are merged into one range, so that the stored state stays small.
 const UNINDEXED_MAX: usize = 256;
 
 /// The engine keys `start..end`.
@@ -28,10 +28,11 @@ pub(crate) type KeyRange = (Vec<u8>, Vec<u8>);
 #[derive(Debug)]
 pub(super) struct IndexState {
     pub index: IndexRef,
-    /// Changed only under `Indexer::work`. A change that gives up entries is made here before it is written; a change that
-    /// relies on new entries is made after they are written.
+    /// Changed only under `Indexer::work`. This copy in memory must never promise more entries than the disk has. So
+    /// update it before you remove entries, but after you write new entries.
     pub progress: Mutex<Progress>,
-    /// The table was written without this index, or the entries are being deleted. This state is never used again.
+    /// Set if a write to the table bypassed this index, or if the entries are being deleted. An outdated state is never
+    /// used again.
     pub is_outdated: AtomicBool,
     /// Approximate number of entries that may have become stale since the last sweep began.
     pub changes: AtomicU64,
@@ -39,8 +40,8 @@ pub(super) struct IndexState {
     pub wants_full_sweep: AtomicBool,
     pub schedule: Mutex<Schedule>,
     pub rewrites: Rewrites,
-    /// The row at the start of the first unindexed range, if the build has written a part of its entries. Used only under
-    /// `Indexer::work`.
+    /// The first row of the first unindexed range, if the build has written only some of that row's entries. Used only
+    /// under `Indexer::work`.
     pub unfinished_row: Mutex<Option<UnfinishedRow>>,
 }
 
@@ -49,15 +50,15 @@ pub(super) struct IndexState {
 pub(super) struct Progress {
     /// The parts of the table whose entries may be missing, ascending and disjoint.
     pub unindexed: Vec<KeyRange>,
-    /// The entries of values that expire up to this time may be missing, in seconds since 1970.
+    /// Values that expire by this time may have no entries any more, in seconds since 1970.
     pub expired_s: i64,
     /// Number of entries after the last sweep.
     pub entries: u64,
-    /// Estimated number of those entries that were not stale.
+    /// Estimated number of entries that were not stale after the last sweep.
     pub live_entries: u64,
-    /// When a sweep last checked every entry, or else when the first sweep ended, in seconds since 1970.
+    /// When the last full sweep ended, in seconds since 1970. The first sweep sets this time even if it only sampled.
     pub fully_swept_s: Option<i64>,
-    /// Only vector indexes advance their generations.
+    /// The generations that may have marks. Only vector indexes use them.
     pub generations: Generations,
 }
 
@@ -67,7 +68,7 @@ impl IndexState {
             index,
             progress: Mutex::new(progress),
             is_outdated: AtomicBool::new(false),
-            // The changes before a restart are not known.
+            // Changes from before a restart are not counted. Assume one change, so that the index is swept.
             changes: AtomicU64::new(1),
             wants_full_sweep: AtomicBool::new(false),
             schedule: Mutex::default(),
@@ -76,7 +77,8 @@ impl IndexState {
         })
     }
 
-    /// Deletes the stored state in a batch that changes the table without this index.
+    /// Marks the index as outdated, and makes `batch` delete its stored state. Call it if the batch changes the table
+    /// without updating this index.
     pub fn invalidate(&self, batch: &mut Batch) {
         self.is_outdated.store(true, Ordering::SeqCst);
         batch.delete(Space::Indexes, self.index.state_key());
@@ -108,7 +110,8 @@ impl Progress {
         }
     }
 
-    /// Whether all values in the engine keys `start..end` that are alive at `now_s` have their entries.
+    /// Whether the index is complete for the engine keys `start..end`: every value that is alive at `now_s` has its
+    /// entries.
     pub fn covers(&self, start: &[u8], end: &[u8], now_s: i64) -> bool {
         now_s >= self.expired_s && !self.unindexed.iter().any(|(from, to)| **from < *end && *start < **to)
     }
@@ -164,7 +167,7 @@ impl Progress {
     }
 }
 
-/// The same keys as ascending and disjoint ranges, none of which is empty.
+/// Sorts ranges, merges the ranges that overlap or touch, and drops the empty ranges.
 pub(super) fn merged(mut ranges: Vec<KeyRange>) -> Vec<KeyRange> {
     ranges.retain(|(start, end)| start < end);
     ranges.sort_unstable();

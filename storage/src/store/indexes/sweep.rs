@@ -1,4 +1,4 @@
-//! Removes stale entries: those whose value is overwritten, deleted or expired.
+//! Removes stale entries. An entry is stale if its value was overwritten or deleted, or has expired.
 //!
 //! Checking an entry takes a lookup of its row, which costs far more than walking over the entry. So a sweep walks the index in
 //! chunks and checks a sample of each. It checks a whole chunk only if a third of the sample is stale.
@@ -26,17 +26,17 @@ use crate::store::{Indexer, StoreError};
 
 /// Number of entries in the sample of a chunk. Chunks of up to twice as many entries are always checked in full.
 const SAMPLE_ENTRIES: usize = 32;
-/// Number of entries that are removed while the writes to their shard wait.
+/// Maximum number of entries that are removed while the shard is locked. Writes to the shard wait meanwhile.
 const REMOVED_PER_LOCK: usize = 64;
 /// A row is large if it has more terms or more bytes than this.
 const SMALL_ROW_TERMS_MAX: usize = 64;
 const SMALL_ROW_BYTES_MAX: usize = 4 << 10;
-/// The postponed entries are checked when their terms and the keys of their rows have this size, in bytes.
+/// The postponed entries are checked once their terms and row keys take this much memory, in bytes.
 const POSTPONED_BYTES_MAX: usize = 8 << 20;
 /// Approximate memory for a large row besides its key and its postponed terms, in bytes.
 const POSTPONED_ROW_BYTES: usize = 96;
 
-/// Entries, as the terms of each row by its engine key.
+/// Entries grouped by row: maps a row's engine key to the terms of its entries.
 type EntriesByRow = BTreeMap<Vec<u8>, TermList>;
 
 /// The parts of an entry.
@@ -59,7 +59,7 @@ impl Entry {
 #[derive(Debug, Default)]
 struct Postponed {
     rows: EntriesByRow,
-    /// It is reset only when all rows are checked.
+    /// Memory that the postponed entries take. It is reset only after all rows have been checked.
     size_bytes: usize,
 }
 
@@ -91,17 +91,18 @@ impl Postponed {
 pub(super) struct Sweep {
     /// Whether every entry is checked.
     pub is_full: bool,
-    /// The key at which the next chunk begins, or the position in a vector index; `None` after the last chunk.
+    /// The key at which the next chunk begins; `None` after the last chunk. For a vector index it is a row's position.
     pub next: Option<Vec<u8>>,
     /// The entries of the present chunk that are still to be checked, in descending order of their rows.
     unchecked: Vec<Entry>,
     postponed: Postponed,
     /// Varies the samples from one sweep to the next.
     pub seed: u64,
-    /// Number of entries that were kept, and the estimated number of those that are stale.
+    /// Number of entries that the sweep has kept, and an estimate of how many kept entries are stale.
     pub kept: u64,
     pub kept_stale: u64,
-    /// Whether a kept entry was seen whose value will expire, or whose term is not known yet.
+    /// Whether the sweep has kept an entry whose value will expire, or whose real term is not known yet. The index then
+    /// needs another sweep even without further writes.
     pub has_expiring: bool,
 }
 
@@ -251,7 +252,8 @@ impl<'a> EntryCheck<'a> {
         EntryCheck { values, row_key: Vec::new(), terms: None, is_large: false }
     }
 
-    /// When the last value that needs an entry expires, in seconds since 1970; `i64::MIN` if no value needs the entry.
+    /// The time until which an entry is needed, in seconds since 1970: the latest expiry of the values with its term.
+    /// `i64::MIN` if no value has that term.
     pub fn needed_until_s(&mut self, entry: &Entry) -> Result<i64, StoreError> {
         self.read(&entry.row_key)?;
         Ok(self.term_needed_until_s(&entry.term))
@@ -271,7 +273,7 @@ impl<'a> EntryCheck<'a> {
         if is_planted(Bug::SweepLiveEntry)
             && let Some(terms) = &mut self.terms
         {
-            // As if each row had only one term, and a value with a TTL had expired.
+            // The planted bug keeps only the first term of each row, and treats a value with a TTL as expired.
             let all = std::mem::take(terms);
             all.iter_from(0).take(1).filter(|term| term.1 == NEVER).for_each(|term| terms.push(term.0, NEVER));
         }
@@ -281,14 +283,15 @@ impl<'a> EntryCheck<'a> {
 
     /// As [`EntryCheck::needed_until_s`], for a term of the row that was read last.
     fn term_needed_until_s(&self, term: &[u8]) -> i64 {
-        // A damaged row may become readable again.
+        // Keep the entries of a damaged row, because the row may become readable again.
         let Some(terms) = &self.terms else { return NEVER };
-        // A write may have had a newer schema than this check. So any entry may belong to a value whose terms are unknown here.
+        // The write may have used a newer schema than this check does. If this check cannot compute the terms of a
+        // value, any entry of the row may belong to that value, and must stay.
         let unknown_s = if self.is_unknown(UNKNOWN_TERM) { terms.expires_s(UNKNOWN_TERM) } else { i64::MIN };
         terms.expires_s(term).max(unknown_s)
     }
 
-    /// Whether a term stands for terms that could not be computed.
+    /// Whether `term` is the placeholder for terms that could not be computed.
     fn is_unknown(&self, term: &[u8]) -> bool {
         term == UNKNOWN_TERM && self.values.definition.has_unknown_terms()
     }
@@ -319,8 +322,8 @@ impl Indexer {
         Ok(())
     }
 
-    /// Removes the entries of a shard that are still stale, and returns their number. A write may have made an entry live since
-    /// its check. So it checks each entry again, and watches the writes from then on.
+    /// Removes a shard's entries that are still stale, and returns their number. A write may have made an entry live
+    /// again since the first check. So this method starts to watch the writes, and then checks each entry once more.
     fn remove_if_stale(
         &self,
         (definition, state): (&IndexDefinition, &IndexState),
@@ -355,8 +358,8 @@ impl Indexer {
         Ok(removed + self.remove_unless_written(state, shard, &watch, stale)?)
     }
 
-    /// Removes the stale entries that the watch has not seen, and returns their number. Each entry comes with the time until which
-    /// it was needed.
+    /// Removes the stale entries that were not written since `watch` began, and returns their number. `stale` pairs
+    /// each entry with the time until which it was needed.
     fn remove_unless_written(
         &self,
         state: &IndexState,

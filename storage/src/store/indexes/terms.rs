@@ -1,4 +1,5 @@
-//! The terms of one row. An entry repeats the row's key, which may be long, so a row's entries are never all in memory.
+//! Holds the terms of one row. Each entry repeats the row's key, which may be long. So only a row's terms are kept in
+//! memory, and never all its entries.
 
 use std::ops::Range;
 
@@ -7,7 +8,7 @@ use super::keys::TERM_BYTES_MAX;
 /// With more terms than this, duplicates are removed before the list grows.
 const DEDUPLICATED_MIN: usize = 1 << 16;
 
-/// Terms of entries, each after its length in two bytes.
+/// A list of terms in one buffer. Each term has a length prefix of two bytes.
 #[derive(Debug, Default)]
 pub(super) struct TermList(Vec<u8>);
 
@@ -35,11 +36,12 @@ impl TermList {
     }
 }
 
-/// The terms of a row as they are stored, each with the time until which its entry is needed, in seconds since 1970.
+/// The terms of a row, truncated as in entries. Each term has the time at which its value expires, in seconds since
+/// 1970.
 #[derive(Debug, Default)]
 pub(super) struct RowTerms {
     bytes: Vec<u8>,
-    /// Where each term is in `bytes`, and its time.
+    /// For each term, its range in `bytes` and its expiry time.
     terms: Vec<(Range<usize>, i64)>,
 }
 
@@ -54,7 +56,7 @@ impl RowTerms {
         self.terms.push((start..self.bytes.len(), expires_s));
     }
 
-    /// Sorts the terms. Of equal terms it keeps the term that expires last.
+    /// Sorts the terms and removes duplicates. The remaining term gets the latest expiry time of its duplicates.
     pub fn sort(&mut self) {
         let term = |range: &Range<usize>| &self.bytes[range.clone()];
         self.terms.sort_unstable_by(|a, b| term(&a.0).cmp(term(&b.0)).then(b.1.cmp(&a.1)));
@@ -65,12 +67,12 @@ impl RowTerms {
         self.terms.len()
     }
 
-    /// The terms from this position on.
+    /// The terms with their expiry times, without the first `position` terms.
     pub fn iter_from(&self, position: usize) -> impl Iterator<Item = (&[u8], i64)> {
         self.terms[position..].iter().map(|(range, expires_s)| (&self.bytes[range.clone()], *expires_s))
     }
 
-    /// The time of a term; `i64::MIN` if the row does not have it. The terms must be sorted.
+    /// The expiry time of a term; `i64::MIN` if the row does not have the term. The terms must be sorted.
     pub fn expires_s(&self, term: &[u8]) -> i64 {
         let found = self.terms.binary_search_by(|(range, _)| self.bytes[range.clone()].cmp(term));
         found.map_or(i64::MIN, |at| self.terms[at].1)

@@ -17,10 +17,11 @@ use crate::stub::is_stub;
 
 /// The expiry of a value without a TTL.
 pub(super) const NEVER: i64 = i64::MAX;
-/// Number of rows that are read to learn how long a partition lives. A partition with more rows counts as alive.
+/// Maximum number of rows that are read to learn when a partition expires. A partition with more rows counts as never
+/// expiring.
 const PARTITION_ROWS_MAX: usize = 64;
 
-/// A cell or a key, as [`crate::index::Terms`] takes it.
+/// An indexed value, which is a cell or a key. [`crate::index::Terms`] computes terms from it.
 #[derive(Clone, Copy)]
 pub(super) struct Value<'a> {
     pub path: Option<&'a [u8]>,
@@ -44,7 +45,7 @@ pub(super) fn cells(row: &Row, column: ColumnId) -> impl Iterator<Item = Value<'
     })
 }
 
-/// When the marker and all cells of a row have expired; `None` if the row has only deletions.
+/// The time at which the last of a row's marker and cells expires; `None` if the row has only deletions.
 pub(super) fn row_expires_s(row: &Row) -> Option<i64> {
     let cells = row.columns.iter().flat_map(|data| &data.cells).filter_map(|cell| match &cell.content {
         CellContent::Live { expiry, .. } => expires_s(*expiry),
@@ -54,17 +55,19 @@ pub(super) fn row_expires_s(row: &Row) -> Option<i64> {
     cells.chain(row.marker.and_then(|marker| expires_s(marker.expiry))).max()
 }
 
-/// Whether an index of this source nominates whole partitions. Its engine keys are then those of partition headers.
+/// Whether an index on `source` points to whole partitions instead of rows. Its entries then have the engine keys of
+/// partition headers.
 pub(super) fn is_by_partition(source: Source) -> bool {
     matches!(source, Source::StaticColumn(_) | Source::PartitionKey)
 }
 
-/// The first engine key after a row or partition that an index of this source names.
+/// The first engine key after the given row. For an index that points to partitions, the first key after the partition.
 pub(super) fn key_after(source: Source, engine_key: &[u8]) -> Vec<u8> {
     if is_by_partition(source) { key::partition_end(engine_key) } else { [engine_key, &[0]].concat() }
 }
 
-/// A row or partition of the table: its engine key, and its stored value if a scan has found it.
+/// A *place* is a row or a partition of the table. It has the engine key, and also the stored value if a scan has
+/// already read that value.
 #[derive(Clone, Copy)]
 pub(super) struct Place<'a> {
     pub key: &'a [u8],
@@ -94,7 +97,7 @@ impl<'a> Values<'a> {
         Values { snapshot, filter, definition, header: Header::default(), header_key: Vec::new(), read_bytes: 0 }
     }
 
-    /// Calls `found` with the values at a place that no deletion shadows. They may have expired.
+    /// Calls `found` with each indexed value of a row or partition. Leaves out deleted values, but not expired values.
     pub fn visit(&mut self, place: Place<'_>, found: &mut dyn FnMut(Value<'_>)) -> Result<(), StoreError> {
         self.read_bytes += place.key.len();
         match self.definition.source {
@@ -116,7 +119,7 @@ impl<'a> Values<'a> {
         Ok(())
     }
 
-    /// Whether a place has a value that is alive at `now_s` and has a wanted term.
+    /// Whether a row or partition has a value that is alive at `now_s` and has a wanted term.
     pub fn has_term(
         &mut self,
         place: Place<'_>,
@@ -129,7 +132,8 @@ impl<'a> Values<'a> {
             definition.terms.terms(path, bytes, &mut |term| is_match = is_match || is_wanted(term));
             is_match
         };
-        // Keys are matched first, because it takes reads to learn whether they are alive.
+        // If the index is on a key column, match the key first. That needs no read, but checking that the row is alive
+        // does.
         let key_matches = match definition.source {
             Source::Clustering => Some(matches(None, &place.key[key::partition_length(place.key)?..])),
             Source::PartitionKey => Some(matches(None, &key::parse_engine_key(place.key)?.key)),
@@ -147,7 +151,7 @@ impl<'a> Values<'a> {
         Ok(is_found)
     }
 
-    /// The terms of the values at a place, sorted.
+    /// The sorted terms of a row or partition.
     pub fn terms(&mut self, place: Place<'_>) -> Result<RowTerms, StoreError> {
         let (definition, mut terms) = (self.definition, RowTerms::default());
         self.visit(place, &mut |value| {
@@ -178,7 +182,7 @@ impl<'a> Values<'a> {
         Ok(&self.header)
     }
 
-    /// A row without its shadowed data.
+    /// Reads a row, and removes the data that tombstones shadow.
     fn row(&mut self, place: Place<'_>) -> Result<Option<Row>, StoreError> {
         let Some(mut row) = self.decoded::<Row>(Space::Rows, place)? else { return Ok(None) };
         let (prefix, clustering) = place.key.split_at(key::partition_length(place.key)?);
@@ -187,7 +191,8 @@ impl<'a> Values<'a> {
         Ok(Some(row))
     }
 
-    /// When everything in a partition has expired, or a later time; `None` if it has only deletions.
+    /// An upper bound for the time at which all data of a partition has expired; `None` if the partition has only
+    /// deletions.
     fn partition_expires_s(&mut self, prefix: &[u8]) -> Result<Option<i64>, StoreError> {
         let mut latest_s = self.header(Place::at(prefix))?.static_row.as_ref().and_then(row_expires_s);
         let snapshot = self.snapshot;
@@ -203,10 +208,10 @@ impl<'a> Values<'a> {
     }
 }
 
-/// Lists the places of a table that may have values of an index, ascending.
+/// Lists the rows or partitions that may have indexed values, in ascending order.
 pub(super) struct TableScan<'a> {
     source: Source,
-    /// Over the rows, the headers, or both.
+    /// Cursors over the rows, over the partition headers, or over both.
     cursors: Vec<PositionedCursor<'a>>,
     /// The key of the last partition that was listed.
     partition: Vec<u8>,
@@ -214,7 +219,7 @@ pub(super) struct TableScan<'a> {
 }
 
 impl<'a> TableScan<'a> {
-    /// Scans the engine keys `start..end`. Background work does not fill the block cache.
+    /// Scans the engine keys `start..end`. With `is_background`, the scan does not fill the block cache.
     pub fn new(
         snapshot: &'a dyn Snapshot,
         source: Source,
@@ -236,7 +241,7 @@ impl<'a> TableScan<'a> {
         Ok(TableScan { source, cursors, partition: Vec::new(), has_begun: false })
     }
 
-    /// The next place; `None` at the end.
+    /// The next row or partition; `None` at the end.
     pub fn next_place(&mut self) -> Result<Option<Place<'_>>, StoreError> {
         let has_begun = std::mem::replace(&mut self.has_begun, true);
         if self.source != Source::PartitionKey {

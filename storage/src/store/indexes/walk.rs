@@ -1,7 +1,7 @@
-//! Finds the first rows, in token order, that the entries of some terms name.
+//! Walks the index entries of the wanted terms, and finds the first matching rows in token order.
 //!
-//! Entries are ordered by term first. So the walk visits each term of the lookup, seeks to the start of the read within the
-//! term, and keeps the lowest keys that it has seen.
+//! Entries are sorted by term first, and by row second. So the walk visits each wanted term, and seeks within that term
+//! to the row at which the read starts. It keeps only the lowest row keys that it has seen.
 
 use std::collections::BTreeSet;
 
@@ -74,7 +74,7 @@ impl Wanted {
     }
 }
 
-/// The last term before `end`, if there is such a term.
+/// The term that sorts immediately before `end`. Such a term exists only if `end` ends with a zero byte.
 fn strip_zero(end: &[u8]) -> Option<&[u8]> {
     end.strip_suffix(&[0])
 }
@@ -83,14 +83,14 @@ fn strip_zero(end: &[u8]) -> Option<&[u8]> {
 pub(super) struct Hits {
     /// Engine keys, ascending.
     pub keys: Vec<Vec<u8>>,
-    /// The engine key from which on there are further hits; `None` if there are none.
+    /// The engine key of the first hit that did not fit into `keys`; `None` if all hits fit.
     pub rest: Option<Vec<u8>>,
 }
 
 pub(super) struct EntryWalk<'a> {
     wanted: &'a Wanted,
     cursor: PositionedCursor<'a>,
-    /// The keys that are left to walk, descending.
+    /// The key ranges that are left to walk, in descending order.
     ranges: Vec<KeyRange>,
     /// The engine key at which the read starts.
     start: Vec<u8>,
@@ -98,14 +98,14 @@ pub(super) struct EntryWalk<'a> {
     buffer: Vec<u8>,
 }
 
-/// The lowest positions so far.
+/// The lowest row positions that the walk has found so far.
 struct Lowest {
     positions: BTreeSet<Vec<u8>>,
     count_max: usize,
     size_bytes: usize,
-    /// No position from this one on is kept; `None`: the end of the table.
+    /// Only positions below the ceiling are kept. `None` means the end of the table.
     ceiling: Option<Vec<u8>>,
-    /// Whether the ceiling is a hit that found no room.
+    /// Whether a hit was dropped for lack of room. The ceiling is then the position of the lowest dropped hit.
     has_overflowed: bool,
 }
 
@@ -122,7 +122,8 @@ impl Lowest {
 }
 
 impl<'a> EntryWalk<'a> {
-    /// Begins to look for the first `count_max` hits, at least one, in the engine keys `start..end`. That range must not be empty.
+    /// Starts a walk for the first `count_max` hits in the engine keys `start..end`. That range must not be empty. A
+    /// `count_max` of 0 counts as 1.
     pub fn new(
         snapshot: &'a dyn Snapshot,
         index: IndexRef,
@@ -163,7 +164,8 @@ impl<'a> EntryWalk<'a> {
         Ok(self.ranges.is_empty() || !self.cursor.valid)
     }
 
-    /// Keeps the present entry if it is among the lowest. Otherwise returns false, with the key to continue at in the buffer.
+    /// Keeps the cursor's entry if its position is among the lowest. Otherwise returns false, and leaves the key at
+    /// which the walk continues in `self.buffer`.
     fn take_entry(&mut self) -> Result<bool, StoreError> {
         let entry = self.cursor.cursor.key();
         let (term_key, found) = keys::split(entry)?;
@@ -178,7 +180,7 @@ impl<'a> EntryWalk<'a> {
         }
         term_key.clone_into(&mut self.buffer);
         if is_term_done {
-            // The key after the term's terminator.
+            // Incrementing the term's terminator gives the first key after all entries of the term.
             self.buffer[term_key.len() - 1] += 1;
         } else {
             self.buffer.extend_from_slice(position(&self.start));

@@ -1,5 +1,5 @@
-//! Adds index entries to the batch that writes their values. Nothing is read, so the entries of overwritten values stay
-//! until a sweep finds them.
+//! Adds index entries to the batch that writes their values. A write does not read the old value, so the entries of
+//! overwritten values stay until a sweep removes them.
 
 use std::sync::atomic::Ordering;
 
@@ -18,21 +18,23 @@ use crate::key;
 use crate::model::{CellContent, ColumnId, Partition, Row, TableRef};
 use crate::store::{Indexer, StoreError};
 
-/// The changes that a deletion counts for: it may add a stale entry, and takes away a live one.
+/// A deletion counts as two changes: the index may gain a stale entry, and it loses a live entry.
 const DELETION_CHANGES: u64 = 2;
 
-/// Size of the index entries in one batch, in bytes. An entry repeats the key of its row, so a small write can have far more.
+/// Maximum size of the index entries in one batch, in bytes. Each entry repeats the key of its row, so the entries of a
+/// small write can exceed this limit by far.
 const BATCH_ENTRY_BYTES_MAX: usize = 2 << 20;
 
-/// Counts the entries in a batch of writes.
+/// Tracks the size of the index entries in a batch of writes.
 #[derive(Default)]
 pub(in crate::store) struct EntryRoom {
     used_bytes: usize,
-    /// Whether entries were left out of the batch. All entries must then be written before it: see [`Indexer::write_entries`].
+    /// Whether some entries did not fit into the batch. The caller must then write all entries before the batch, with
+    /// [`Indexer::write_entries`].
     pub has_overflowed: bool,
 }
 
-/// Takes entries. It computes an entry only if it has a use for it.
+/// A destination for entries. `put` takes a closure, so that an entry is computed only if it will be written.
 trait Sink {
     fn put(&mut self, entry: impl FnOnce() -> Vec<u8>);
 }
@@ -107,8 +109,8 @@ impl Indexes {
 }
 
 impl Indexer {
-    /// Adds the entries for a batch of streamed rows and headers, or writes them at once if they are many. The caller must hold
-    /// all shard locks until both batches are written.
+    /// Adds the entries for the rows and headers in `streamed` to `batch`. If the entries do not fit, writes them to
+    /// the engine at once. The caller must hold all shard locks until `batch` and `streamed` are written.
     pub(in crate::store) fn note_streamed(
         &self,
         batch: &mut Batch,
@@ -120,7 +122,7 @@ impl Indexer {
         }
         let mut room = EntryRoom::default();
         for operation in streamed.operations() {
-            // Reads of a value that does not decode fail, with or without entries.
+            // Skip a value that cannot be decoded. Reading that value fails whether or not it has entries.
             if let BatchOperation::Merge(space, key, value) = operation
                 && let Ok((prefix_length, partition)) = streamed_partition(*space, key, value)
             {
@@ -139,10 +141,11 @@ impl Indexer {
         Ok(())
     }
 
-    /// Writes all entries of a partition's fragment, a few at a time. The caller must hold the partition's shard lock until the
-    /// fragment is written too. The commit log then has the entries before the fragment, and entries without a value do no harm.
+    /// Writes all entries for a write to one partition, in several batches. The caller must hold the partition's shard
+    /// lock until the data is written too. The entries then precede the data in the commit log. A crash in between
+    /// leaves only stale entries, which are harmless.
     pub(in crate::store) fn write_entries(&self, table: TableRef, partition: &Partition) -> Result<(), EngineError> {
-        // A copy, so that a schema change does not wait for these writes.
+        // Copy the list of indexes, so that a schema change does not wait for these writes.
         let indexes = self.shared.tables.read().indexes.of(table).to_vec();
         let prefix = key::partition_prefix(table, partition.token, &partition.key);
         let mut writer = EntryWriter::new(&*self.shared.engine);
@@ -154,7 +157,7 @@ impl Indexer {
         writer.finish()
     }
 
-    /// Writes the entries of these terms for a row, a few at a time.
+    /// Writes a row's entries for these terms, in several batches if they are large.
     pub(super) fn write_terms<'t>(
         &self,
         index: IndexRef,
@@ -166,8 +169,9 @@ impl Indexer {
         writer.finish()
     }
 
-    /// Durably records that these parts of a table are about to get rows without entries. The caller must hold
-    /// `Indexer::work` until the rows are there, so that the build cannot pass them too early.
+    /// Durably marks key ranges of a table as unindexed, before rows without entries are added to them. The caller must
+    /// hold `Indexer::work` until the rows are added. Otherwise the build could index the ranges before the rows
+    /// arrive.
     pub(in crate::store) fn mark_unindexed(&self, table: TableRef, ranges: &[KeyRange]) -> Result<(), StoreError> {
         if ranges.is_empty() || is_planted(Bug::StreamWithoutIndexing) {
             return Ok(());
@@ -184,7 +188,8 @@ impl Indexer {
     }
 }
 
-/// A stored row or header as a fragment of its partition, and the length of the partition's engine prefix.
+/// Decodes a stored row or header into a partition that has nothing else. Also returns the length of the partition's
+/// engine prefix.
 fn streamed_partition(space: Space, key: &Bytes, value: &Bytes) -> Result<(usize, Partition), StoreError> {
     let parsed = key::parse_engine_key(key)?;
     let mut partition = Partition::empty(parsed.token, parsed.key);
@@ -197,7 +202,8 @@ fn streamed_partition(space: Space, key: &Bytes, value: &Bytes) -> Result<(usize
     Ok((parsed.prefix_length, partition))
 }
 
-/// Passes on the entries or marks of a fragment, and returns the number of changes that it counts for.
+/// Sends the entries for a write to `sink`, or the marks if it is a vector index. Returns the number of changes to
+/// count towards the next sweep.
 fn add(
     sink: &mut impl Sink,
     definition: &IndexDefinition,
@@ -253,7 +259,8 @@ fn add_entries(
     added + DELETION_CHANGES * deletions as u64
 }
 
-/// Marks the rows whose vector is written or deleted. A sweep finds those under a wider deletion by sampling.
+/// Marks the rows whose vector is written or deleted. Partition and range deletions add no marks: a sweep finds their
+/// rows by sampling.
 fn add_marks(
     sink: &mut impl Sink,
     definition: &IndexDefinition,
@@ -277,7 +284,7 @@ fn add_marks(
     changes
 }
 
-/// Whether a fragment of a row has a deletion that may make entries of this source stale.
+/// Whether a write to a row has a deletion that may make entries of an index on `source` stale.
 fn has_deletion(row: &Row, source: Source) -> bool {
     let mut columns = row.columns.iter().filter(|data| match source {
         Source::Column(column) | Source::StaticColumn(column) => data.column == column,

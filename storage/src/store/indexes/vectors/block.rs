@@ -44,7 +44,7 @@ pub(super) struct Block {
 }
 
 impl Block {
-    /// The block that a position belongs into. The last block is empty if it is not stored.
+    /// Reads the block that covers a position. If no stored block covers it, returns an empty last block.
     pub fn around(snapshot: &dyn Snapshot, index: IndexRef, position: &[u8]) -> Result<Block, StoreError> {
         let (start, end) = index.blocks_from(position);
         let mut blocks = snapshot.cursor_uncached(Space::Indexes, &start, &end)?;
@@ -63,7 +63,8 @@ impl Block {
         records(&self.stored).collect()
     }
 
-    /// Replaces the block by these ascending records. They are split evenly into blocks of about `bytes_max` at most.
+    /// Replaces the block's contents with `records`, which must be sorted. If they exceed `bytes_max`, they are split
+    /// evenly into blocks of about that size or less.
     pub fn replace(&self, batch: &mut Batch, index: IndexRef, records: &[Record<'_>], bytes_max: usize) {
         let own_key = index.block_key(self.end.as_deref());
         if records.is_empty() {

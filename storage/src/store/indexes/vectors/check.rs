@@ -14,7 +14,7 @@ pub(in crate::store::indexes) struct VectorCheck<'a> {
     values: Values<'a>,
     index: IndexRef,
     generations: Generations,
-    /// The block of the last row.
+    /// The block of the row that was checked last.
     block: Option<Block>,
 }
 
@@ -41,7 +41,7 @@ impl<'a> VectorCheck<'a> {
         Ok(is_found)
     }
 
-    /// Counts the marks and codes, and those of them that belong to no vector that is alive at `now_s`.
+    /// Counts all marks and codes. Also counts the stale ones, which belong to no vector that is alive at `now_s`.
     pub fn count(&mut self, check: &mut IndexCheck, now_s: i64) -> Result<(), StoreError> {
         let (values, index) = (&mut self.values, self.index);
         let mut count = |position: &[u8], code: Option<&[u8]>| {

@@ -1,4 +1,5 @@
-//! Scalar quantisation with an error bound. A code yields a score that its vector cannot exceed.
+//! Scalar quantisation with an error bound. From a vector's code, a search computes an upper bound for the vector's
+//! score.
 //!
 //! The bound holds for [`Similarity::search_score`] as it is computed, including its rounding to 32 bits.
 
@@ -8,17 +9,18 @@ use crate::index::{Similarity, floats};
 
 /// Size of the scale, the error, the norm and the sum of squares, which precede the components.
 const HEAD_BYTES: usize = 16;
-/// Components are from -127 to 127, and are stored with this added.
+/// Components range from -127 to 127. This bias is added to store them as unsigned bytes.
 const BIAS: i16 = 128;
-/// Outside these norms, 32-bit arithmetic may overflow or underflow, and no bound is known.
+/// Scores have a bound only if the vector's norm is in this range. Outside it, 32-bit arithmetic may overflow or
+/// underflow.
 const BOUNDED_NORMS: RangeInclusive<f64> = 1e-12..=1e12;
-/// Covers the rounding of a code's own numbers, as a part of its norm.
+/// This fraction of the norm is added to the error bound, because the numbers in a code's head are rounded too.
 const ROUNDING: f64 = 1e-6;
 
 /// A vector that is rounded to integers.
 struct Quantised {
     components: Vec<i16>,
-    /// The value of the component 1.
+    /// A rounded component times this scale approximates the real component.
     scale: f32,
     /// The rounded vector is at most this far from the real vector. Infinite if the vector has no bound.
     error: f64,
@@ -59,7 +61,7 @@ pub(super) fn encode(wire: &[u8]) -> Vec<u8> {
     code
 }
 
-/// The vector of a search, prepared for comparing it with codes.
+/// The query vector of a search, prepared for comparison with codes.
 pub(super) struct Probe {
     similarity: Similarity,
     vector: Quantised,
@@ -70,10 +72,10 @@ pub(super) struct Probe {
 }
 
 impl Probe {
-    /// `None` if no scores can be bounded for this vector.
+    /// Returns `None` if codes give no upper bound for the scores of this query vector.
     pub fn new(wire: &[u8], similarity: Similarity) -> Option<Probe> {
         let dimensions = wire.len() / 4;
-        // The finest rounding at which a dot product fits into 32 bits.
+        // Choose the largest component with which a dot product still fits into 32 bits.
         let component_max = (i32::MAX as usize / 256 / dimensions.max(1)).min(i16::MAX as usize) as i16;
         let vector = (component_max >= BIAS).then(|| Quantised::new(wire, component_max))?;
         let is_bounded = vector.error.is_finite() && (vector.norm > 0.0 || similarity != Similarity::Cosine);
@@ -93,7 +95,8 @@ impl Probe {
         }
         let (query_scale, squares) = (f64::from(query.scale), f64::from(u32::from_be_bytes(word(3))));
         let dot = f64::from(dot_product(&query.components, components).wrapping_sub(self.bias_sum));
-        // The least square of the distance after both vectors are stretched by these factors, by the triangle inequality.
+        // A lower bound for the squared distance between the two vectors, after each is multiplied by its factor. It
+        // follows from the triangle inequality.
         let distance_min = |query_factor: f64, factor: f64| {
             let (a, b) = (query_scale * query_factor, scale * factor);
             let rounded = (a * a * query.squares + b * b * squares - 2.0 * a * b * dot).max(0.0).sqrt();
@@ -142,7 +145,8 @@ mod tests {
         vector.into_iter().flat_map(f32::to_be_bytes).collect()
     }
 
-    /// Pairs of components: unrelated, nearly equal, or exactly representable; and two scales from tiny to huge.
+    /// Generates two vectors whose components are unrelated, nearly equal, exactly representable or arbitrary. Each
+    /// vector is then scaled by a factor from tiny to huge.
     fn vectors() -> impl Strategy<Value = (Vec<u8>, Vec<u8>)> {
         let pairs = |pair: BoxedStrategy<(f32, f32)>| prop_oneof![vec(pair.clone(), 1..5), vec(pair, 1..300)];
         let pairs = prop_oneof![

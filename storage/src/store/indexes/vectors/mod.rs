@@ -1,12 +1,14 @@
 //! Vector indexes. docs/INDEXES.md describes the design.
 //!
-//! The index holds a [`code`] for each vector: a copy with one byte per dimension, and a bound on its error. Codes are packed
-//! into [`block`]s in token order. A [`search`] reads the blocks, and then only the rows whose codes allow a top score.
+//! The index holds a [`code`] for each vector. A code is a rounded copy of the vector with one byte per dimension, and
+//! a bound on the rounding error. Codes are packed into [`block`]s in token order. A [`search`] reads the blocks, and
+//! then reads only the rows whose codes show that they may be among the best.
 //!
 //! A write does not touch the blocks. It adds a *mark*: an entry whose term is the number of the present *generation*. A sweep
 //! starts a new generation, and [`pack`]s the rows with older marks into the blocks.
 //!
-//! Outside the unindexed ranges, every live vector has a mark in a listed generation, or its code in a block.
+//! Invariant: outside the unindexed ranges, every live vector has its code in a block, or has a mark in one of the
+//! generations that the index's state lists.
 
 mod block;
 mod check;
@@ -23,17 +25,17 @@ use super::keys::{IndexRef, position};
 use super::values::{Place, Values};
 use crate::store::StoreError;
 
-/// The generations that may have marks. Writes add theirs to the last one.
+/// The generations that may have marks. Writes add their marks to the last generation.
 pub(super) type Generations = RangeInclusive<u64>;
 
 impl IndexRef {
-    /// The key of a mark. `position` has the parts of an engine key after its table.
+    /// The key of a mark. The parts of `position` are concatenated to the row's position.
     pub(super) fn mark(self, generation: u64, position: &[&[u8]]) -> Vec<u8> {
         self.term_key(&generation.to_be_bytes(), position)
     }
 }
 
-/// The mark that indexes the vector at a place, and the time until which it is needed. `None` if the place has no vector.
+/// The mark for the vector of a row or partition, and the vector's expiry time. `None` if there is no vector.
 pub(super) fn needed_mark(
     values: &mut Values<'_>,
     index: IndexRef,
@@ -45,7 +47,7 @@ pub(super) fn needed_mark(
     Ok(expires_s.map(|expires_s| (index.mark(generation, &[position(place.key)]), expires_s)))
 }
 
-/// The code of the vector at a place, and the time until which the vector is alive. `None` if the place has no vector.
+/// The code for the vector of a row or partition, and the vector's expiry time. `None` if there is no vector.
 fn code_at(values: &mut Values<'_>, place: Place<'_>) -> Result<Option<(Vec<u8>, i64)>, StoreError> {
     let mut found = None;
     values.visit(place, &mut |value| {

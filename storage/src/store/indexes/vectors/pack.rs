@@ -1,6 +1,7 @@
 //! The sweep of a vector index: brings the codes of marked rows up to date, and removes the codes of vectors that are gone.
 //!
-//! It takes no lock on rows. A write after its snapshot leaves a mark in the new generation, which the sweep does not touch.
+//! The sweep does not lock rows. A write that its snapshot misses leaves a mark in the new generation, and the sweep
+//! does not touch that generation.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
@@ -20,14 +21,15 @@ use crate::store::indexes::sweep::Sweep;
 use crate::store::indexes::values::{NEVER, Place, Values};
 use crate::store::{Indexer, StoreError};
 
-/// One code in this many is checked against its row. Expired vectors and those under a range deletion have no marks.
+/// A sweep checks one of this many unmarked codes against its row. Sampling is needed because expiry and range
+/// deletions leave no marks.
 const SAMPLE_INTERVAL: usize = 32;
 
 /// The result of reading a row during a sweep.
 enum Found {
     Code(Vec<u8>),
     Nothing,
-    /// The row may become readable again.
+    /// The row is damaged. It may become readable again.
     Damage,
 }
 
@@ -37,7 +39,7 @@ struct Rows<'a> {
     index: IndexRef,
     rules: &'a IndexRules,
     has_expiring: bool,
-    /// The latest expiry of a vector that has counted as gone, in seconds since 1970.
+    /// The latest expiry time of the vectors that this step has treated as expired, in seconds since 1970.
     expired_s: i64,
 }
 
@@ -58,7 +60,7 @@ impl Rows<'_> {
         })
     }
 
-    /// Whether a third of a sample of the codes is stale.
+    /// Checks a sample of the codes, and returns whether at least a third of the sample is stale.
     fn are_many_stale(&mut self, records: &[Record<'_>], seed: u64) -> Result<bool, StoreError> {
         let mut stale = 0;
         for part in records.chunks(SAMPLE_INTERVAL) {
@@ -77,16 +79,17 @@ impl Indexer {
         if first == last {
             let mut batch = Batch::new();
             if progress.fully_swept_s.is_none() {
-                // An index whose state was lost has begun its generations anew.
+                // If the index's state was lost, its generations have restarted at 0. Delete the leftover marks of
+                // higher generations.
                 batch.delete_range(Space::Indexes, state.index.mark(last + 1, &[]), state.index.entries().1);
             }
             progress.generations = first..=last + 1;
             batch.put(Space::Indexes, state.index.state_key(), progress.encode());
-            // The log must have the new generation before it has a mark of that generation.
+            // The commit log must record the new generation before any mark of that generation.
             self.shared.engine.write(batch, Durability::NoSync)?;
             *state.progress.lock() = progress;
         } else {
-            // The new generation needs a sweep too.
+            // This sweep resumes the interrupted sweep. Count a change, so that the new generation is swept afterwards.
             state.changes.fetch_add(1, Ordering::Relaxed);
         }
         self.shared.shards.wait_for_commits();
@@ -148,8 +151,8 @@ impl Indexer {
     }
 }
 
-/// Reads the rows that have a mark of a generation, from `start` to the end of the block or of the step. Returns the position at
-/// which the next step begins.
+/// Reads the rows that have a mark in `generation`. It starts at `start`, and stops at the end of the block or at the
+/// step's limits. Returns the position at which the next step begins.
 fn read_marked(
     snapshot: &dyn Snapshot,
     rows: &mut Rows<'_>,

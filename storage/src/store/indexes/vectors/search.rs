@@ -1,4 +1,4 @@
-//! Finds the nearest vectors of a range. The result is exact: codes only decide which rows need not be read.
+//! Finds the nearest vectors in a key range. The result is exact: codes only decide which rows can be skipped.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeSet, BinaryHeap};
@@ -18,9 +18,11 @@ use crate::store::indexes::keys::{self, IndexRef, position};
 use crate::store::indexes::nominations::Nominations;
 use crate::store::indexes::values::{Place, TableScan, Values};
 
-/// Number of promising codes that are gathered before their rows are read, the most promising first.
+/// Number of candidate codes that a search collects before it reads their rows. It reads the row with the highest score
+/// bound first.
 const WAITING_MAX: usize = 4_096;
-/// Rows that a search may always look up for each wanted row, and in addition. With more lookups a scan may be cheaper.
+/// A search may look up `LOOKUPS_MIN` rows, plus `LOOKUPS_PER_ROW` for each row of its LIMIT, plus a share of the codes
+/// that it has compared. Beyond this budget it scans the table, which may be cheaper.
 const LOOKUPS_PER_ROW: usize = 8;
 const LOOKUPS_MIN: usize = 1_024;
 
@@ -32,7 +34,7 @@ pub(in crate::store::indexes) struct Nearest<'a> {
     count_max: usize,
     values: Values<'a>,
     nominations: Nominations<'a>,
-    /// The best rows so far with their engine keys. The best row is first, and of equal rows the first in token order.
+    /// The ranks and engine keys of the best rows so far, best first. Rows of equal rank are in token order.
     best: BTreeSet<(Reverse<i64>, Vec<u8>)>,
     /// Number of rows that were looked up, and of codes that were compared.
     lookups: usize,
@@ -44,7 +46,7 @@ pub(in crate::store::indexes) struct Nearest<'a> {
 /// Codes whose rows may be among the best.
 #[derive(Default)]
 struct Waiting {
-    /// The highest possible rank, and where the position is in `positions`.
+    /// For each code, the highest rank that its row can have, and the range of the row's position in `positions`.
     codes: Vec<(i64, Range<usize>)>,
     positions: Vec<u8>,
 }
@@ -71,7 +73,7 @@ impl<'a> Nearest<'a> {
         }
     }
 
-    /// Scores every row of a scan. It forgets the rows that were found before.
+    /// Discards the rows that were found so far, and scores every row of a scan.
     pub fn by_scan(&mut self, mut scan: TableScan<'_>) -> Result<(), StoreError> {
         self.best.clear();
         while let Some(place) = scan.next_place()? {
@@ -82,8 +84,9 @@ impl<'a> Nearest<'a> {
         Ok(())
     }
 
-    /// Searches the engine keys `start..end` by their marks and codes. Returns false if a scan has to do it: the codes are of no
-    /// use for this vector, or too many rows would have to be looked up.
+    /// Searches the engine keys `start..end` with the index's marks and codes. Returns false if the caller must scan
+    /// the table instead. That happens if codes give no bounds for this query vector, or if the search needs too many
+    /// lookups.
     pub fn by_codes(
         &mut self,
         snapshot: &dyn Snapshot,
@@ -135,7 +138,7 @@ impl<'a> Nearest<'a> {
         Ok(true)
     }
 
-    /// Nominates the best rows.
+    /// Builds the answer from the best rows.
     pub fn finish(mut self) -> Result<ReadResult, StoreError> {
         let mut best = Vec::from_iter(self.best);
         best.sort_unstable_by(|a, b| a.1.cmp(&b.1));
@@ -143,13 +146,14 @@ impl<'a> Nearest<'a> {
         Ok(self.nominations.finish())
     }
 
-    /// The lowest rank with which a row can be among the best. A row without a score never is.
+    /// The lowest rank that a row needs to be among the best. A row without a score is never among the best.
     fn rank_min(&self) -> i64 {
         let worst = self.best.last().filter(|_| self.best.len() >= self.count_max);
         worst.map_or(rank(f32::NEG_INFINITY), |(Reverse(worst), _)| *worst)
     }
 
-    /// Reads the rows of the waiting codes until no further row can be among the best. Returns false if the lookups are used up.
+    /// Reads the rows of the waiting codes until no further row can be among the best. Returns false if the budget of
+    /// lookups is used up.
     fn look_up_waiting(&mut self, index: IndexRef, waiting: &mut Waiting) -> Result<bool, StoreError> {
         let mut codes: BinaryHeap<_> = waiting.codes.drain(..).map(|(rank, at)| (rank, at.start, at.end)).collect();
         while let Some((_, start, end)) = codes.pop().filter(|(rank_max, ..)| *rank_max >= self.rank_min()) {
@@ -161,7 +165,7 @@ impl<'a> Nearest<'a> {
         Ok(true)
     }
 
-    /// Reads and scores a row. Returns false if the lookups are used up.
+    /// Reads and scores a row. Returns false if the budget of lookups is used up.
     fn look_up(&mut self, engine_key: &[u8]) -> Result<bool, StoreError> {
         if self.nominations.allows(engine_key)? {
             self.lookups += 1;
@@ -180,7 +184,7 @@ impl<'a> Nearest<'a> {
         })?;
         self.wasted_lookups += u64::from(place.stored.is_none() && found.is_none());
         if let Some(found) = found.filter(|found| *found >= self.rank_min()) {
-            // A row can be offered by its code and by two marks. The set keeps it once.
+            // A search can reach the same row through its code and through two marks. The set keeps the row once.
             self.best.insert((Reverse(found), place.key.to_vec()));
             if self.best.len() > self.count_max {
                 self.best.pop_last();
