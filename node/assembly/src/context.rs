@@ -34,7 +34,7 @@ pub(super) struct Context {
     pub clock: NodeClock,
     /// When this node started, by its wall clock, in seconds since 1970.
     pub started_s: u32,
-    /// The repair watermark: every write older than this has reached all its replicas.
+    /// The repair watermark: the replicas have exchanged every write that any of them had at this time.
     pub watermark: RepairWatermark,
     /// Locked while some partitions are purged. Ranges are not copied to new replicas meanwhile, so that whoever copies
     /// knows that no tombstone of them is purged before all is copied.

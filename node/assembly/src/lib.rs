@@ -289,8 +289,9 @@ impl Node {
         }
     }
 
-    /// All that was written before this time, in seconds since 1970, has reached every replica; 0 while it is not known.
-    /// A single table may be further: [`Node::table_watermark_s`].
+    /// The repair watermark of all tables, in seconds since 1970; 0 while it is not known. The replicas have exchanged
+    /// every write that any of them had at this time. A single table's watermark may be later:
+    /// [`Node::table_watermark_s`].
     pub fn settled_s(&self) -> u64 {
         u64::try_from(self.context.watermark.at_s()).unwrap_or(0)
     }

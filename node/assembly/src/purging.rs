@@ -20,8 +20,8 @@ const STEP_MIN_S: i64 = 1;
 const STEP_MAX_S: i64 = 86_400;
 
 impl Node {
-    /// The repair watermark of a table, in seconds since 1970; 0 while it is not known. Every earlier write has reached all its
-    /// replicas. `gc_grace_seconds` counts back from it.
+    /// The repair watermark of a table, in seconds since 1970; 0 while it is not known. The table's replicas have
+    /// exchanged every write that any of them had at this time. `gc_grace_seconds` counts back from the watermark.
     pub fn table_watermark_s(&self, table: TableId) -> u64 {
         u64::try_from(self.context.watermark.of_table_s(table)).unwrap_or(0)
     }

@@ -1,4 +1,7 @@
-//! Repair watermark: every write older than this has reached all its replicas.
+//! Repair watermark: the replicas of a table have exchanged every write that any of them had at this time.
+//!
+//! The watermark does not bound late writes. A write with an older timestamp can still reach its first replica
+//! afterwards, for example as a hint or with `USING TIMESTAMP`.
 //!
 //! A replica that was down may come back with data that was deleted meanwhile. The other replicas must still have the
 //! tombstones then, however long the outage was. So `gc_grace_seconds` counts back from the watermark, not from the
@@ -49,17 +52,18 @@ pub(super) const REPAIR_DISABLED: u64 = u64::MAX;
 /// Gossiped by a node whose tables have no other replicas.
 pub(super) const NO_PEERS: u64 = u64::MAX - 1;
 
-/// The time up to which all replicas have all writes, including deletions.
+/// The time up to which the replicas have exchanged the writes and deletions that any of them had.
 pub(super) struct RepairWatermark {
-    /// In seconds since 1970. It goes back only after [`wrong_clocks`], because replicas keep their data and stream it to new replicas.
+    /// The cluster's watermark, in seconds since 1970. It goes back only after [`wrong_clocks`]. A change of replicas
+    /// does not lower it, because replicas keep their data and stream it to new replicas.
     at_s: AtomicI64,
     stored_s: AtomicI64,
-    /// The watermarks of single tables, likewise.
+    /// The watermark of each table, in seconds since 1970.
     tables: RwLock<BTreeMap<TableId, i64>>,
-    /// When those were last stored, in seconds since 1970.
+    /// When the tables' watermarks were last stored, in seconds since 1970.
     tables_stored_s: AtomicI64,
-    /// A deletion may reach its first replica this many seconds after its timestamp, because clocks differ and requests
-    /// take time.
+    /// The watermark stays this many seconds behind the in-sync times. The margin allows for clock skew, and for the
+    /// time that a deletion normally takes to reach its first replica. A plain write can still arrive later.
     pub margin_s: i64,
     /// The setting `max_clock_skew`, in seconds.
     skew_s: i64,

@@ -1,8 +1,9 @@
 //! The way back for watermarks that have followed wrong clocks into the future.
 //!
-//! Nodes can only compare their clocks with each other. If most clocks are ahead, the watermarks follow them. Once the clocks are
-//! corrected, such a watermark would claim that every new write has reached all replicas. So the node forgets its watermarks, and
-//! repair establishes them again. It still refuses the ballots whose Paxos state it may have purged.
+//! Nodes can only compare their clocks with each other. If most clocks are ahead, the watermarks follow them. Once the
+//! clocks are corrected, new writes would be older than such a watermark, and would count as repaired. So the node
+//! forgets its watermarks, and repair establishes them again. The node still refuses the ballots whose Paxos state it
+//! may have purged.
 
 use std::sync::atomic::Ordering;
 

@@ -84,7 +84,7 @@ fn write_state(page: &mut Page<'_>, node: &Node, store: &Store) -> fmt::Result {
     page.counter("anti_entropy_cpu_seconds", "Time of a processor that it took.", cpu_s)?;
     page.gauge(
         "anti_entropy_settled_seconds",
-        "All that was written before this time, since 1970, has reached every replica. 0: not known yet.",
+        "Repair watermark, since 1970: replicas have exchanged the writes that they had by then. 0: not known yet.",
         node.settled_s(),
     )?;
     page.gauge(
@@ -135,7 +135,7 @@ fn write_tables(page: &mut Page<'_>, node: &Node) -> fmt::Result {
         )
     });
     let help =
-        "The table's repair watermark: older writes have reached all its replicas. Since 1970; 0: not known yet.";
+        "Repair watermark, since 1970: the table's replicas have exchanged what they had by then. 0: not known yet.";
     page.gauges("anti_entropy_table_watermark_seconds", help, watermarks)
 }
 
