@@ -1,4 +1,4 @@
-//! Most of the nodes that decide are dead: the schema cannot change, and data goes on wherever its replicas are alive.
+//! Most voters are dead: the schema cannot change, but reads and writes continue wherever their replicas are alive.
 
 use std::net::Ipv4Addr;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};

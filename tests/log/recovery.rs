@@ -1,4 +1,4 @@
-//! Most of the nodes that decide are lost for good: the log goes on from one survivor.
+//! Most voters are lost for good: one survivor recovers the epoch log.
 
 use std::net::Ipv4Addr;
 

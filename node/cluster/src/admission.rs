@@ -105,7 +105,7 @@ fn judge(log: &LocalLog, from: HostId, application: &Application) -> Verdict {
         return later(TOO_OLD_REFUSAL.into());
     }
     if !log.has_majority() {
-        return later("too few of the nodes that decide are alive".into());
+        return later("too few voters are alive".into());
     }
     let mut joining = metadata.joining.iter().map(|joiner| joiner.member.host_id);
     match joining.find(|joiner| joiner.is_namesake_of(from)) {
@@ -135,7 +135,7 @@ fn replaced_member(
         }
         if (&replaced.datacenter, &replaced.rack) != (&applicant.datacenter, &applicant.rack) {
             return Err(format!(
-                "{} is in datacenter {}, rack {}: who replaces it has to be there too",
+                "{} is in datacenter {}, rack {}: its replacement must be in the same datacenter and rack",
                 replaced.listen_address, replaced.datacenter, replaced.rack
             ));
         }

@@ -126,7 +126,8 @@ pub(super) fn mismatch(stored: &Metadata, identity: &Identity, config: &ClusterC
         ),
         None => refusal(stored, configured.host_id),
         Some(recorded) if recorded.datacenter != configured.datacenter || recorded.rack != configured.rack => format!(
-            "this node is recorded in datacenter {}, rack {}, not {}, {}: its data lies by that, set it back",
+            "this node is recorded in datacenter {}, rack {}, not {}, {}: restore the old datacenter and rack \
+             settings, because replica placement depends on them",
             recorded.datacenter, recorded.rack, configured.datacenter, configured.rack
         ),
         Some(_) => return None,

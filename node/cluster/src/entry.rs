@@ -42,7 +42,7 @@ pub struct Entry {
     pub summary: String,
     /// The change that the entry makes.
     pub change: Change,
-    /// The nodes that decide the next entry.
+    /// The voters: the members that vote on the next entry.
     pub deciders: Vec<HostId>,
 }
 

@@ -87,7 +87,7 @@ impl Membership {
         self.metadata.as_ref().map_or(LogPosition::ZERO, |m| m.position)
     }
 
-    /// The nodes that decide the next entry.
+    /// The voters: the members that vote on the next entry.
     pub fn deciders(&self) -> &[HostId] {
         self.metadata.as_ref().map_or(&[], |m| &m.deciders)
     }

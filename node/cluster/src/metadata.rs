@@ -29,7 +29,7 @@ pub struct Metadata {
     pub cluster_name: String,
     /// Position of the last entry that was applied.
     pub position: LogPosition,
-    /// The nodes that decide the next entry (Paxos acceptors).
+    /// The voters: the members that vote on the next entry (Paxos acceptors).
     pub deciders: Vec<HostId>,
     /// Members, which own token ranges, in order of host id.
     pub members: Vec<Member>,

@@ -21,7 +21,7 @@ pub enum RecoverError {
     NoMember,
     /// A majority of the voters is alive, so that no recovery is needed.
     #[error(
-        "{alive} of the {deciders} nodes that decide are alive: that is a majority, and nothing has to be recovered"
+        "{alive} of the {deciders} voters are alive: that is a majority, so the epoch log does not have to be recovered"
     )]
     MajorityAlive {
         /// Number of voters.

@@ -145,8 +145,8 @@ pub(super) fn refusal(error: ChangeError) -> CqlError {
         )),
         ChangeError::NoMajority { required, alive, away } => CqlError::Unavailable {
             message: format!(
-                "A change of schema or roles needs {required} of the nodes that decide about it, and only {alive} can be reached \
-                 ({away} cannot); nothing was changed"
+                "A change of schema or roles needs {required} of the cluster's voters, and only {alive} can be \
+                 reached ({away} cannot); nothing was changed"
             ),
             consistency: ConsistencyLevel::Serial,
             required: required as u32,

@@ -120,7 +120,8 @@ pub async fn start_node(settings: Settings) -> Result<Running> {
     Ok(running)
 }
 
-/// Opens the data directory. A node with a name that has left its cluster begins anew: whoever started it again wants it back.
+/// Opens the data directory. A node with a `node_name` that has left its cluster starts empty, because restarting such
+/// a node means that it should join again.
 async fn open(settings: &Settings) -> Result<(Arc<Store>, identity::Stored)> {
     loop {
         let opening = settings.clone();
@@ -219,7 +220,10 @@ fn rack_of(settings: &Settings, stored: &identity::Stored) -> String {
     let recorded = stored.log.metadata.as_ref().and_then(|metadata| metadata.node(stored.host_id));
     let Some(recorded) = recorded.filter(|_| !is_set) else { return wanted.clone() };
     if settings.zone.is_some() && *wanted != recorded.rack {
-        tracing::warn!("this node is in zone {wanted} now, and stays in rack {}: its data lies by that", recorded.rack);
+        tracing::warn!(
+            "this node is in zone {wanted} now, but stays in rack {}, because replica placement depends on the rack",
+            recorded.rack
+        );
     }
     recorded.rack.clone()
 }

@@ -49,6 +49,6 @@ fn write_log(page: &mut Page<'_>, node: &Node) -> fmt::Result {
     let alive = deciders.filter(|node| node.alive).count();
     let generation = log.metadata.position.generation.number();
     page.gauge("metadata_generation", "Generation of the log; one more with every recovery.", generation)?;
-    page.gauge("deciders", "Members that decide the next entry of the log.", log.metadata.deciders.len() as u64)?;
+    page.gauge("deciders", "Number of voters on the epoch log's next entry.", log.metadata.deciders.len() as u64)?;
     page.gauge("deciders_alive", "Those that this node sees alive, itself included.", alive as u64)
 }

@@ -236,8 +236,8 @@ async fn remove(node: &Arc<Node>, host: HostId, accepted: Accepted) -> Result<Va
         }
         if Instant::now() >= until {
             let error = format!(
-                "{host} is leaving, and has not left yet: its data is being moved to others, or too few of the nodes that \
-                 decide are alive; it goes on by itself, and `starling admin status` shows how far it is"
+                "{host} is leaving, and has not left yet: its data is still being streamed to other nodes, or too few \
+                 voters are alive; the removal continues by itself, and `starling admin status` shows its progress"
             );
             return Err(Refused::new(StatusCode::GATEWAY_TIMEOUT, error));
         }
@@ -290,8 +290,9 @@ fn not_made(error: &ChangeError) -> Refused {
         ChangeError::NoMajority { required, alive, away } => Refused::new(
             StatusCode::SERVICE_UNAVAILABLE,
             format!(
-                "{required} of the nodes that decide have to agree, and only {alive} can be reached ({away} cannot); \
-                 nothing was changed: start them again, or, if they are lost for good, run `starling admin log recover`"
+                "the change needs {required} of the cluster's voters, and only {alive} can be reached ({away} cannot); \
+                 nothing was changed: start the missing voters, or run `starling admin log recover` if they are lost \
+                 for good"
             ),
         ),
         ChangeError::Later(reason) => {
