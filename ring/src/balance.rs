@@ -25,8 +25,8 @@ pub fn weights_of(members: &[Member]) -> Weights {
     members.iter().map(|member| (member.host_id, member.tokens.len())).collect()
 }
 
-/// Moves the tokens of the last member, which joins, until all members of its datacenter hold about equally much for their
-/// number of tokens, with each of these strategies. The result depends on the arguments alone.
+/// Moves the tokens of the last member, which joins, until all members of its datacenter hold about equally much for
+/// their number of tokens, with each of these strategies. The result depends on the arguments alone.
 ///
 /// The members are to have different tokens, as [`Topology::new`] wants it.
 pub fn balance_tokens(members: &mut [Member], strategies: &[ReplicationStrategy]) {
@@ -58,9 +58,9 @@ pub fn balance_tokens_by_weight(members: &mut [Member], weights: &Weights, strat
     members[last].tokens.sort_unstable();
 }
 
-/// Chooses who of its datacenter gets which tokens of a member that leaves, so that what it has goes to those that have the
-/// least. Tokens that help nobody are left out: the next owners in the ring get their ranges. The result depends on the
-/// arguments alone.
+/// Assigns the tokens of a leaving member to other members of its datacenter, so that its data goes to the members that
+/// have the least data. A token that would not improve the balance is left out, and the next owner in the ring gets its
+/// range. The result depends on the arguments alone.
 ///
 /// `others` are the members that stay, and `heirs` those of them that may get tokens.
 pub fn pass_on_tokens(

@@ -13,8 +13,8 @@ use super::Endpoint;
 pub enum AuditCommand {
     /// Check that no line of the audit log was changed or cut out.
     Verify {
-        /// Check the files in this directory, such as a copy, instead of the node's log. Whether lines are missing at the end is
-        /// then not known.
+        /// Check the files in this directory, such as a copy, instead of the node's log. Whether lines are missing at
+        /// the end is then not known.
         #[arg(long, value_name = "DIR")]
         folder: Option<PathBuf>,
     },

@@ -19,8 +19,8 @@ use starling_driver::{ConsistencyLevel, QueryOptions, Session, SessionOptions};
 
 use crate::harness::{Cluster, wait_until};
 
-/// One cluster for all that only a running node shows. The second node, in a datacenter of its own so that clients leave it
-/// alone, gives the first one a peer to tell of.
+/// Checks everything that needs a running node, on one cluster. The second node gives the first node a peer to report.
+/// It is in a datacenter of its own, so that clients do not use it.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_keeps_its_statements_tables_routes_metrics_and_shell() {
     let mut cluster = Cluster::of("compatibility", 1);

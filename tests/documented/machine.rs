@@ -1,4 +1,5 @@
-//! Machines of a small network: each is a network namespace with a directory in place of `/etc/starling` and `/var/lib/starling`.
+//! Machines of a small network: each is a network namespace with a directory in place of `/etc/starling` and
+//! `/var/lib/starling`.
 
 use std::fs::{self, File};
 use std::io::{BufRead, BufReader};

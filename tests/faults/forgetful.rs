@@ -3,9 +3,9 @@
 //! What is modelled, which is ext4 with `data=ordered` or worse:
 //! - A file's data are safe once the file was synced. Of the changes since then (writes and truncations, in their order) a
 //!   drawn number from the first on survives, and of the write after those a drawn number of whole sectors.
-//! - Entries of directories (create, rename, remove) are safe once a directory was synced, whichever one: there is one journal,
-//!   and its order is kept. Of the entries since then a drawn number from the first on survives. A file's sync saves no
-//!   entry, which ext4 would: who forgets to sync the directory loses the file.
+//! - Directory changes (create, rename, remove) are safe once any directory was synced, because there is one ordered
+//!   journal. A random prefix of the later changes survives. Unlike on ext4, syncing a file does not save its directory
+//!   entry, so a program that forgets to sync the directory loses the file.
 //! - An entry may survive without its file's data: the file is then empty, or shorter.
 //!
 //! What is not: sectors written out of order, and zeros or garbage in place of data that a length already covers. An

@@ -85,7 +85,8 @@ impl Pod {
         ask().is_ok_and(|answer| answer.split(' ').nth(1) == Some("200"))
     }
 
-    /// A command in the pod's network, with these directories and files mounted, and names looked up in the file `hosts`.
+    /// A command in the pod's network, with these directories and files mounted, and names looked up in the file
+    /// `hosts`.
     pub fn command(&self, mounts: &[(PathBuf, String)], hosts: &Path) -> Command {
         let mut script = format!(
             "mount -t tmpfs none /etc; mount -t tmpfs none /var/lib; ln -s {} /etc/hosts; \

@@ -123,8 +123,8 @@ fn no_unfinished_or_unsafe_code() {
     assert_none("forbidden words", &complaints);
 }
 
-/// A checkout may be built in the target directory of another one, which cargo then takes for the same: a test finds its files by
-/// the variable that is set when it runs.
+/// A checkout may be built in the target directory of another one, which cargo then takes for the same: a test finds
+/// its files by the variable that is set when it runs.
 #[test]
 fn no_test_keeps_the_folder_that_it_was_built_in() {
     let built_in = concat!("env!(\"CARGO_", "MANIFEST_DIR\")");
@@ -216,4 +216,8 @@ fn pages_show_examples_as_they_are() {
     let differs = rules::SHOWN.iter().filter(|(page, source)| !documents::shows(&read(page), &read(source)));
     let complaints: Vec<String> = differs.map(|(page, source)| format!("{page} does not show {source}")).collect();
     assert_none("examples", &complaints);
+    for (page, _) in rules::SHOWN {
+        let listed = rules::SHOWN.iter().filter(|(other, _)| other == page).count();
+        assert_eq!(read(page).matches("```rust").count(), listed, "{page} has Rust code that is not in SHOWN");
+    }
 }

@@ -79,7 +79,7 @@ pub struct EngineArgs {
     /// Seed of the sequence of keys.
     #[arg(long, default_value_t = 1)]
     pub seed: u64,
-    /// Directory in which a directory for the data is made, and removed at the end; the system's temporary one if not given.
+    /// Parent of the temporary data directory, which is removed at the end. Default: the system's temporary directory.
     #[arg(long, value_name = "DIR")]
     pub data_dir: Option<PathBuf>,
     /// Write the figures to a file as JSON.

@@ -48,7 +48,7 @@ pub struct FiguresArgs {
     /// Only this setting of `commitlog_sync`, instead of both.
     #[arg(long, value_enum, value_name = "MODE")]
     pub commitlog_sync: Option<CommitlogSync>,
-    /// Directory in which a directory for all data is made, and removed at the end; the system's temporary one if not given.
+    /// Parent of the temporary data directory, which is removed at the end. Default: the system's temporary directory.
     #[arg(long, value_name = "DIR")]
     pub data_dir: Option<PathBuf>,
     /// Write the figures of all lines to a file as JSON.

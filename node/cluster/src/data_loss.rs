@@ -81,8 +81,8 @@ impl Metadata {
         })
     }
 
-    /// The data that is lost if a live member hands over its ranges and leaves: that of keyspaces whose datacenters have
-    /// no other member.
+    /// The data that is lost if a live member hands over its ranges and leaves. A keyspace is lost if its datacenters
+    /// have no other member.
     pub fn loss_by_leaving(&self, host: HostId) -> DataLoss {
         self.loss(host, |keyspace, _| (!self.keeps_member(keyspace, host), 0))
     }

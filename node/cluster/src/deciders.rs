@@ -40,8 +40,9 @@ pub fn choose(eligible: &[&Member], current: &[HostId], is_alive: impl Fn(HostId
     chosen.into_iter().collect()
 }
 
-/// Chooses the voters of the next entry. If the usual number of them would have no live majority, only live members are chosen.
-/// But `current` voters that need no change stay: the entry is decided only if a majority of them answers after all.
+/// Chooses the voters of the next entry. If the usual number of them would have no live majority, only live members are
+/// chosen. But `current` voters that need no change stay: the entry is decided only if a majority of them answers after
+/// all.
 pub(super) fn choose_next(eligible: &[&Member], current: &[HostId], is_alive: impl Fn(HostId) -> bool) -> Vec<HostId> {
     let chosen = choose(eligible, current, &is_alive);
     if chosen.iter().filter(|host| is_alive(**host)).count() >= majority(chosen.len()) {

@@ -230,8 +230,8 @@ impl Metadata {
         Some(self.format_version) >= FormatVersion::new(6)
     }
 
-    /// Whether the format version is too old for this change of a keyspace's replication: it takes replicas from one datacenter,
-    /// and gives replicas to another one.
+    /// Whether the format version is too old for this change of a keyspace's replication: it takes replicas from one
+    /// datacenter, and gives replicas to another one.
     pub(super) fn is_too_old_to_alter(&self, keyspace: &Keyspace) -> bool {
         use ReplicationStrategy::NetworkTopology;
         let was = self.schema.keyspaces.get(&keyspace.name).filter(|was| !was.tables.is_empty());

@@ -511,8 +511,9 @@ fn needed_nodes(metadata: &Metadata) -> Vec<HostId> {
     admitted.filter(|host| metadata.member(*host).is_some() || metadata.holds_data(*host)).collect()
 }
 
-/// Probes the future voters. Returns whether a majority of them has just answered, or no further answer can be expected.
-/// Gossip calls a dead member alive for some seconds, and a log whose majority depends on that member would be stuck.
+/// Probes the future voters. Returns whether a majority of them has just answered, or no further answer can be
+/// expected. Gossip calls a dead member alive for some seconds, and a log whose majority depends on that member would
+/// be stuck.
 fn have_answered(members: &mut Membership, now_ms: u64, deciders: &[HostId]) -> bool {
     let own = members.host_id();
     deciders.iter().filter(|host| **host != own).for_each(|host| members.probes.watch(now_ms, *host));

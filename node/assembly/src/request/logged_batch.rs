@@ -239,8 +239,9 @@ impl LoggedBatches {
     }
 }
 
-/// The nodes that may store a batch: this node, then those in other racks, in the same rack, and in other datacenters. Nodes that
-/// hold data of all its tables are preferred, because their logs hold back the repair watermarks. `spread` is a random number.
+/// The nodes that may store a batch: this node, then those in other racks, in the same rack, and in other datacenters.
+/// Nodes that hold data of all its tables are preferred, because their logs hold back the repair watermarks. `spread`
+/// is a random number.
 fn candidates(view: &View, tables: &BTreeSet<TableId>, spread: usize) -> Vec<Replica> {
     let (topology, members) = (view.topology(), view.topology().members());
     let own = &members[usize::from(view.local_index)];

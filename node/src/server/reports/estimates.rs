@@ -19,8 +19,8 @@ fn share(start: Token, end: Token) -> f64 {
     start.distance_to(end) as f64 / u64::MAX as f64
 }
 
-/// The ranges that end with a token of this node, in the ring of all nodes or in that of its datacenter. As in Cassandra, the
-/// range that wraps around is split in two at the lowest token.
+/// The ranges that end with a token of this node, in the ring of all nodes or in that of its datacenter. As in
+/// Cassandra, the range that wraps around is split in two at the lowest token.
 fn primary_ranges(view: &View, is_local: bool) -> Vec<(Token, Token)> {
     let topology = view.topology();
     let is_in_ring =

@@ -1,5 +1,6 @@
-//! Rows that are written once at LOCAL_QUORUM, and are read once, much later, in the same datacenter. One node of each datacenter
-//! misses the writes and their hints, and no read repairs it, so each row stays on a bare quorum while ranges move.
+//! Rows that are written once at LOCAL_QUORUM, and are read once, much later, in the same datacenter. One node of each
+//! datacenter misses the writes and their hints, and no read repairs it, so each row stays on a bare quorum while
+//! ranges move.
 
 use std::collections::BTreeMap;
 

@@ -1,5 +1,5 @@
-//! ALTER KEYSPACE under load: the replication factors go up and down, and replicas move from one datacenter to the other. The
-//! oracles of the other workloads check that their consistency levels still hold.
+//! ALTER KEYSPACE under load: the replication factors go up and down, and replicas move from one datacenter to the
+//! other. The oracles of the other workloads check that their consistency levels still hold.
 
 use starling_assembly::client::ClientResponse;
 use starling_cluster::Metadata;

@@ -1,4 +1,4 @@
-//! A voter that has lost the end of its log does not decide; where the others cannot go on without it, it is the one that
+//! A voter that has lost the end of its log does not vote. If the other voters have no majority without it, that voter
 //! recovers the log.
 
 use starling_cluster::ChangeError;
