@@ -102,7 +102,8 @@ settings! {
     /// Maximum number of client connections that use QUIC. Each can take 3 MiB for its buffers.
     native_transport_max_quic_connections: u32 = 256, in 1..=1_000_000;
 
-    /// Maximum size of a client's request. It must also be below 5/24 of `native_transport_max_request_data_in_flight`.
+    /// Maximum size of a client's request. If you raise it, set `native_transport_max_request_data_in_flight` to at
+    /// least five times this size, or the node may refuse to start.
     native_transport_max_frame_size: Size = mib(16), in mib(1)..=mib(256);
 
     /// Memory limit for the requests and unread answers of all clients together ([limits](limits.md)).
