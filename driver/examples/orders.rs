@@ -1,12 +1,19 @@
 //! Writes an order and reads it back: `cargo run -p starling-driver --example orders -- 127.0.0.1`
 #![allow(clippy::print_stdout, reason = "an example shows what it does")]
 
-use starling_driver::{ConsistencyLevel, Decimal, QueryOptions, Session, SessionOptions};
+use starling_driver::{Decimal, FromRow, Session, Values};
 
 const SCHEMA: [&str; 2] = [
-    "CREATE KEYSPACE IF NOT EXISTS shop WITH replication = {'class': 'NetworkTopologyStrategy', 'replication_factor': 3}",
+    "CREATE KEYSPACE IF NOT EXISTS shop
+     WITH replication = {'class': 'NetworkTopologyStrategy', 'replication_factor': 3}",
     "CREATE TABLE IF NOT EXISTS shop.orders (customer text, id timeuuid, total decimal, PRIMARY KEY (customer, id))",
 ];
+
+#[derive(FromRow, Values)]
+struct Order {
+    customer: String,
+    total: Decimal,
+}
 
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn std::error::Error>> {
@@ -15,20 +22,18 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
     Ok(())
 }
 
-/// Connects to one node, which names the others; writes an order, and reads the customer's last one.
+/// Writes an order, and returns the total of the customer's last order.
 pub async fn order(host: &str) -> Result<Decimal, Box<dyn std::error::Error>> {
-    let quorum = QueryOptions::default().consistency(ConsistencyLevel::Quorum);
-    let session = Session::connect([host], SessionOptions::default()).await?;
+    let session = Session::builder([host]).connect().await?;
     for statement in SCHEMA {
-        session.query(statement, &[], &quorum).await?;
+        session.cql(statement, ()).run().await?;
     }
 
-    let insert = session.prepare("INSERT INTO shop.orders (customer, id, total) VALUES (?, now(), ?)").await?;
-    let total: Decimal = "12.50".parse()?;
-    session.execute(&insert, &["ada".into(), total.into()], &quorum).await?;
+    let order = Order { customer: "ada".to_owned(), total: "12.50".parse()? };
+    let insert = "INSERT INTO shop.orders (customer, id, total) VALUES (:customer, now(), :total)";
+    session.cql(insert, &order).run().await?;
 
-    let select = "SELECT total FROM shop.orders WHERE customer = ? ORDER BY id DESC LIMIT 1";
-    let orders = session.query(select, &["ada".into()], &quorum).await?;
-    let last = orders.first().ok_or("ada has no orders")?;
-    Ok(last.get("total")?)
+    let select = "SELECT * FROM shop.orders WHERE customer = ? ORDER BY id DESC LIMIT 1";
+    let last: Order = session.cql(select, ("ada",)).one().await?;
+    Ok(last.total)
 }

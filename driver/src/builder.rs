@@ -62,6 +62,7 @@ pub(crate) struct Tuning {
     pub protocol_version: Option<ProtocolVersion>,
     pub compression: Compression,
     pub uses_quic: bool,
+    pub local_rack: Option<Arc<str>>,
     pub pool_size: usize,
     pub heartbeat: Option<Heartbeat>,
     pub speculation: Option<Speculation>,
@@ -76,6 +77,7 @@ impl Default for Tuning {
             protocol_version: None,
             compression: Compression::None,
             uses_quic: false,
+            local_rack: None,
             pool_size: 1,
             heartbeat: Some(Heartbeat { interval: Duration::from_secs(4), timeout: Duration::from_secs(7) }),
             speculation: None,
@@ -92,6 +94,7 @@ impl fmt::Debug for Tuning {
             .field("protocol_version", &self.protocol_version)
             .field("compression", &self.compression)
             .field("uses_quic", &self.uses_quic)
+            .field("local_rack", &self.local_rack)
             .field("pool_size", &self.pool_size)
             .field("heartbeat", &self.heartbeat)
             .field("speculation", &self.speculation)
@@ -155,6 +158,25 @@ impl SessionBuilder {
     /// Prefers the nodes of this datacenter.
     pub fn local_datacenter(mut self, name: impl Into<String>) -> Self {
         self.options.local_datacenter = Some(name.into());
+        self
+    }
+
+    /// Prefers the nodes in this rack of the local datacenter, for example to stay within an availability zone.
+    ///
+    /// A request goes first to the replicas in the rack, then to the datacenter's other replicas, and then to nodes
+    /// that are not replicas, again beginning with the rack. Retries and speculative reads follow the same order.
+    ///
+    /// Prepared conditional writes and counter updates ignore the rack if they have a request id, as they do by
+    /// default. All clients send those writes to the same replica, where the writes queue instead of competing.
+    ///
+    /// Connecting fails with [`DriverError::UnknownRack`] if the rack has no node; nodes that are down count. If the
+    /// rack's last node is removed later, the session logs a warning and uses the other racks.
+    ///
+    /// ```no_run
+    #[doc = include_str!("../examples/documented/rack.rs")]
+    /// ```
+    pub fn local_rack(mut self, name: impl Into<String>) -> Self {
+        self.tuning.local_rack = Some(name.into().into());
         self
     }
 
@@ -230,14 +252,14 @@ impl SessionBuilder {
     /// Connects to the cluster.
     ///
     /// # Errors
-    /// As [`Session::connect`].
+    /// As [`Session::connect`]; [`DriverError::UnknownRack`] if the preferred rack has no node.
     pub async fn connect(self) -> Result<Session, DriverError> {
         let settings = ConnectionSettings::new(&self.options, self.contact_points, self.tuning);
         Session::open(settings, self.options).await
     }
 
-    /// Connects to a single node: that of the first contact point which answers. Pools, retries and speculative execution
-    /// do not apply to it.
+    /// Connects to a single node: that of the first contact point which answers. Pools, retries, speculative execution
+    /// and the preferred rack do not apply to it.
     ///
     /// # Errors
     /// As [`Session::connect`].

@@ -63,7 +63,7 @@ pub enum DriverError {
     /// The result has no column of that name, or its value does not fit the Rust type asked for.
     #[error("column {0}")]
     Column(String),
-    /// The files of [`TlsOptions`](crate::TlsOptions) cannot be used.
+    /// The certificates or the key of [`TlsOptions`](crate::TlsOptions) cannot be used.
     #[error("{0}")]
     Tls(String),
     /// A contact point's host name cannot be resolved, or its port is invalid.
@@ -73,6 +73,17 @@ pub enum DriverError {
         contact_point: String,
         /// Why it cannot be used.
         reason: String,
+    },
+    /// No node of the local datacenter is in the [preferred rack](crate::SessionBuilder::local_rack).
+    #[error("no node of the datacenter {datacenter:?} is in the rack {rack:?}; its racks are {known_racks:?}")]
+    #[non_exhaustive]
+    UnknownRack {
+        /// The session's local datacenter.
+        datacenter: String,
+        /// The rack as given.
+        rack: String,
+        /// The racks that the datacenter has, sorted by name.
+        known_racks: Vec<String>,
     },
 }
 

@@ -177,6 +177,10 @@ impl Session {
     /// Runs a batch. The request goes to a replica of the first partition that is known from the values of its prepared
     /// statements.
     ///
+    /// ```no_run
+    #[doc = include_str!("../examples/documented/batch.rs")]
+    /// ```
+    ///
     /// # Errors
     /// As [`Session::execute`].
     pub async fn batch(&self, batch: &Batch, options: &QueryOptions) -> Result<QueryResult, DriverError> {

@@ -206,7 +206,8 @@ impl Host {
         *self.pool.write().unwrap_or_else(PoisonError::into_inner) = vec![connection];
     }
 
-    fn note(&self, opened: bool) {
+    /// Records whether an attempt to connect has succeeded. Each failure in a row doubles the backoff.
+    pub fn note(&self, opened: bool) {
         let mut failures = self.failures.write().unwrap_or_else(PoisonError::into_inner);
         if opened {
             *failures = Failures::default();

@@ -11,6 +11,7 @@
 //! | read rows as tuples and structs | [`trait@FromRow`], [`trait@FromValue`], [`RowStream`] |
 //! | write with `IF` | [`Conditional`] |
 //! | work with types that are known only at run time | [`Session::query`], [`Row`], [`Value`] |
+//! | look up tables, columns, types and indexes | [`Session::keyspace_metadata`], [`Session::table_metadata`] |
 //! | watch the driver | [`Session::metrics`]; each request has a `tracing` span `cql` at the level DEBUG |
 //!
 //! # Features
@@ -94,6 +95,7 @@ mod resolve;
 mod result;
 mod retry;
 mod retry_policy;
+mod schema;
 mod session;
 mod stamp;
 mod statement;
@@ -113,6 +115,9 @@ pub use pages::Pages;
 pub use request_id::{RequestId, RequestWithId};
 pub use result::{QueryResult, Row, WireRow};
 pub use retry_policy::{FailedAttempt, RetryDecision, RetryPolicy, StandardRetries};
+pub use schema::{
+    ClusteringOrder, ColumnKind, ColumnMetadata, IndexMetadata, KeyspaceMetadata, TableMetadata, UserTypeMetadata,
+};
 pub use session::Session;
 pub use starling_cql_lite::protocol::request::BatchKind;
 pub use starling_cql_lite::protocol::{ColumnSpec as Column, CqlError};

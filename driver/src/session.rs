@@ -13,7 +13,7 @@ use crate::follow::follow;
 use crate::host::ConnectionSettings;
 use crate::metrics::Counters;
 use crate::options::{ContactPoint, QueryOptions, SessionOptions};
-use crate::query_plan::ClusterState;
+use crate::query_plan::{ClusterState, check_rack};
 use crate::request_id::IdSource;
 use crate::resolve::resolve;
 use crate::stamp::HighestStamp;
@@ -71,6 +71,10 @@ impl Inner {
 
     pub fn set_cluster(&self, cluster: ClusterMap) {
         let mut cluster_state = self.cluster_state.write().unwrap_or_else(PoisonError::into_inner);
+        let check = |cluster| check_rack(cluster, &self.local_datacenter, &self.connection_settings);
+        if let (Ok(()), Err(error)) = (check(&cluster_state.cluster), check(&cluster)) {
+            tracing::warn!("requests now go to other racks: {error}");
+        }
         *cluster_state = Arc::new(ClusterState::new(
             cluster,
             Some(&cluster_state),
@@ -126,6 +130,7 @@ impl Session {
     ) -> Result<Session, DriverError> {
         let local_datacenter =
             options.local_datacenter.or_else(|| control.datacenter(&cluster).map(str::to_owned)).unwrap_or_default();
+        check_rack(&cluster, &local_datacenter, &connection_settings)?;
         let cluster_state = ClusterState::new(cluster, None, &local_datacenter, &connection_settings);
         let inner = Arc::new(Inner {
             connection_settings,

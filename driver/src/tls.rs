@@ -1,5 +1,6 @@
 //! Encrypted connections (TLS), and logging in with a certificate.
 
+use std::borrow::Cow;
 use std::fmt;
 use std::path::Path;
 use std::sync::Arc;
@@ -9,7 +10,7 @@ use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 use tokio_rustls::rustls::client::WebPkiServerVerifier;
 use tokio_rustls::rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use tokio_rustls::rustls::pki_types::pem::PemObject;
+use tokio_rustls::rustls::pki_types::pem::{self, PemObject};
 use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
 use tokio_rustls::rustls::{
     self, CertificateError, ClientConfig, DigitallySignedStruct, RootCertStore, SignatureScheme, crypto,
@@ -19,7 +20,10 @@ use crate::error::DriverError;
 use crate::options::ContactPoint;
 use crate::resolve::host_name;
 
-/// How connections are encrypted.
+/// The name that errors use for CA certificates that were given in memory.
+const CA_NAME: &str = "CA certificate";
+
+/// How connections are encrypted, over TCP and over QUIC. The `Debug` output contains no keys or certificates.
 #[derive(Clone)]
 pub struct TlsOptions {
     config: Arc<ClientConfig>,
@@ -41,7 +45,7 @@ impl TlsOptions {
     /// # Errors
     /// [`DriverError::Tls`] if the file cannot be read or has no certificate.
     pub fn new(authority: &Path) -> Result<Self, DriverError> {
-        TlsOptions::with_roots(authority, None)
+        TlsOptions::with_roots(&Pem::read(authority)?, None)
     }
 
     /// The same, and presents the certificate (a PEM file with its chain) with this private key.
@@ -49,7 +53,35 @@ impl TlsOptions {
     /// # Errors
     /// [`DriverError::Tls`] if a file cannot be read, or the key is not the certificate's.
     pub fn with_certificate(authority: &Path, certificate: &Path, private_key: &Path) -> Result<Self, DriverError> {
-        TlsOptions::with_roots(authority, Some((certificate, private_key)))
+        TlsOptions::with_roots(&Pem::read(authority)?, Some((&Pem::read(certificate)?, &Pem::read(private_key)?)))
+    }
+
+    /// As [`TlsOptions::new`], with one or more CA certificates as PEM text in memory.
+    ///
+    /// # Errors
+    /// [`DriverError::Tls`] if the text has no certificate, or a malformed certificate.
+    pub fn from_pem(ca: impl AsRef<[u8]>) -> Result<Self, DriverError> {
+        TlsOptions::with_roots(&Pem::named(CA_NAME, ca.as_ref()), None)
+    }
+
+    /// As [`TlsOptions::with_certificate`], with PEM text in memory. The private key must not be encrypted. If one text
+    /// contains both the certificate chain and the key, pass that text twice.
+    ///
+    /// ```no_run
+    #[doc = include_str!("../examples/documented/tls.rs")]
+    /// ```
+    ///
+    /// # Errors
+    /// [`DriverError::Tls`] if an input is malformed, or the key does not belong to the certificate. The message begins
+    /// with the name of the input: `CA certificate`, `client certificate` or `private key`.
+    pub fn from_pem_with_certificate(
+        ca: impl AsRef<[u8]>,
+        certificate: impl AsRef<[u8]>,
+        private_key: impl AsRef<[u8]>,
+    ) -> Result<Self, DriverError> {
+        let certificate = Pem::named("client certificate", certificate.as_ref());
+        let private_key = Pem::named("private key", private_key.as_ref());
+        TlsOptions::with_roots(&Pem::named(CA_NAME, ca.as_ref()), Some((&certificate, &private_key)))
     }
 
     /// Expects this name in all nodes' certificates, in place of their addresses.
@@ -67,24 +99,28 @@ impl TlsOptions {
         TlsOptions { checks_name: false, ..self }.with_names(Vec::new())
     }
 
-    fn with_roots(authority: &Path, identity: Option<(&Path, &Path)>) -> Result<Self, DriverError> {
+    fn with_roots(authority: &Pem<'_>, identity: Option<(&Pem<'_>, &Pem<'_>)>) -> Result<Self, DriverError> {
         let mut roots = RootCertStore::empty();
-        for certificate in certificates(authority)? {
-            roots.add(certificate).map_err(|error| wrong(&authority.display().to_string(), &error))?;
+        for certificate in authority.certificates()? {
+            roots.add(certificate).map_err(|error| authority.malformed_certificate(&error))?;
         }
         let provider = Arc::new(crypto::ring::default_provider());
         let verifier = WebPkiServerVerifier::builder_with_provider(Arc::new(roots), provider.clone()).build();
-        let verifier = verifier.map_err(|error| wrong(&authority.display().to_string(), &error))?;
+        let verifier = verifier.map_err(|error| wrong(&authority.name, &error))?;
         let builder = ClientConfig::builder_with_provider(provider)
             .with_safe_default_protocol_versions()
             .map_err(|error| wrong("TLS", &error))?
             .with_webpki_verifier(verifier.clone());
         let config = match identity {
             Some((certificate, key)) => {
-                let name = key.display().to_string();
-                let key = PrivateKeyDer::from_pem_file(key).map_err(|error| wrong(&name, &error))?;
-                let chain = certificates(certificate)?;
-                builder.with_client_auth_cert(chain, key).map_err(|error| wrong(&name, &error))?
+                let configured = builder.with_client_auth_cert(certificate.certificates()?, key.private_key()?);
+                configured.map_err(|error| match error {
+                    rustls::Error::InvalidCertificate(_) => certificate.malformed_certificate(&error),
+                    rustls::Error::InconsistentKeys(_) => {
+                        wrong(&key.name, &"the key does not belong to the first certificate of the client's chain")
+                    }
+                    _ => wrong(&key.name, &error),
+                })?
             }
             None => builder.with_no_client_auth(),
         };
@@ -200,11 +236,55 @@ impl ServerCertVerifier for NamesOrAddress {
     }
 }
 
-fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, DriverError> {
-    let name = path.display().to_string();
-    let read = CertificateDer::pem_file_iter(path).and_then(Iterator::collect::<Result<Vec<_>, _>>);
-    let found = read.map_err(|error| wrong(&name, &error))?;
-    if found.is_empty() { Err(wrong(&name, &"no certificate")) } else { Ok(found) }
+/// PEM text, with the name that errors use for it.
+struct Pem<'a> {
+    name: String,
+    text: Cow<'a, [u8]>,
+}
+
+impl<'a> Pem<'a> {
+    fn named(name: &str, text: &'a [u8]) -> Self {
+        Pem { name: name.to_owned(), text: text.into() }
+    }
+
+    fn read(path: &Path) -> Result<Self, DriverError> {
+        let name = path.display().to_string();
+        let text = std::fs::read(path).map_err(|error| wrong(&name, &pem::Error::Io(error)))?;
+        Ok(Pem { name, text: text.into() })
+    }
+
+    fn certificates(&self) -> Result<Vec<CertificateDer<'static>>, DriverError> {
+        let found: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(&self.text).collect();
+        let found = found.map_err(|error| self.malformed_pem(&error))?;
+        if found.is_empty() { Err(wrong(&self.name, &"no certificate in PEM format")) } else { Ok(found) }
+    }
+
+    fn private_key(&self) -> Result<PrivateKeyDer<'static>, DriverError> {
+        PrivateKeyDer::from_pem_slice(&self.text).map_err(|error| match error {
+            pem::Error::NoItemsFound => wrong(&self.name, &"no unencrypted private key in PEM format"),
+            error => self.malformed_pem(&error),
+        })
+    }
+
+    /// The parser's own messages quote the faulty line. If a key has lost its line breaks, that line is the whole key.
+    fn malformed_pem(&self, error: &pem::Error) -> DriverError {
+        let reason = match error {
+            pem::Error::MissingSectionEnd { .. } | pem::Error::IllegalSectionStart { .. } => {
+                "malformed PEM: BEGIN and END must each be on a line of their own"
+            }
+            pem::Error::Base64Decode(_) => "malformed PEM: invalid base64",
+            _ => "malformed PEM",
+        };
+        wrong(&self.name, &reason)
+    }
+
+    /// rustls calls every certificate a "peer certificate", which would wrongly point to the node.
+    fn malformed_certificate(&self, error: &rustls::Error) -> DriverError {
+        match error {
+            rustls::Error::InvalidCertificate(reason) => wrong(&self.name, &format!("invalid certificate: {reason}")),
+            _ => wrong(&self.name, error),
+        }
+    }
 }
 
 fn wrong(what: &str, reason: &dyn fmt::Display) -> DriverError {

@@ -54,6 +54,8 @@ fn logins_and_tls_keep_their_options() {
     let missing = Path::new("/no/such/file");
     assert!(matches!(TlsOptions::new(missing), Err(DriverError::Tls(_))));
     assert!(matches!(TlsOptions::with_certificate(missing, missing, missing), Err(DriverError::Tls(_))));
+    assert!(matches!(TlsOptions::from_pem(b""), Err(DriverError::Tls(_))));
+    assert!(matches!(TlsOptions::from_pem_with_certificate("", String::new(), vec![0_u8]), Err(DriverError::Tls(_))));
     let _: fn(TlsOptions, &str) -> Result<TlsOptions, DriverError> = TlsOptions::server_name;
     let _ = async |tls: TlsOptions, socket: tokio::net::TcpStream| tls.clone().connect(socket).await.is_ok();
 }

@@ -1,14 +1,15 @@
-//! As [`super::driver`], for the session builder, typed queries, request ids and sessions with one node.
+//! As [`super::driver`], for the session builder, typed queries, request ids, schema metadata and `NodeSession`.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::net::SocketAddr;
 use std::time::{Duration, SystemTime};
 
 use starling_driver::{
-    Batch, BatchKind, BigInt, Bytes, Cells, Column, Compression, Conditional, ConsistencyLevel, CqlError, CqlType,
-    DriverError, FailedAttempt, FromRow, FromValue, Json, Metrics, NodeSession, PreparedStatement, ProtocolVersion,
-    Query, QueryOptions, QueryResult, RequestId, RequestWithId, RetryDecision, RetryPolicy, Row, RowStream, Session,
-    SessionBuilder, SessionOptions, StandardRetries, Statement, TlsOptions, ToValue, Uuid, Value, ValueError, Values,
+    Batch, BatchKind, BigInt, Bytes, Cells, ClusteringOrder, Column, ColumnKind, ColumnMetadata, Compression,
+    Conditional, ConsistencyLevel, CqlError, CqlType, DriverError, FailedAttempt, FromRow, FromValue, IndexMetadata,
+    Json, KeyspaceMetadata, Metrics, NodeSession, PreparedStatement, ProtocolVersion, Query, QueryOptions, QueryResult,
+    RequestId, RequestWithId, RetryDecision, RetryPolicy, Row, RowStream, Session, SessionBuilder, SessionOptions,
+    StandardRetries, Statement, TableMetadata, TlsOptions, ToValue, UserTypeMetadata, Uuid, Value, ValueError, Values,
     WireRow,
 };
 
@@ -74,6 +75,11 @@ fn errors_of_typed_queries_have_a_known_outcome() {
     assert!(!errors.iter().any(DriverError::is_outcome_unknown));
 }
 
+const _: fn(DriverError) -> Option<(String, String, Vec<String>)> = |error| match error {
+    DriverError::UnknownRack { datacenter, rack, known_racks, .. } => Some((datacenter, rack, known_racks)),
+    _ => None,
+};
+
 // The functions below are never run. They must compile, and their futures must be `Send`.
 const _: () = {
     const fn is_sendable<A, B, F: Future + Send>(_: fn(A, B) -> F) {}
@@ -81,6 +87,7 @@ const _: () = {
     is_sendable(query);
     is_sendable(use_request_ids);
     is_sendable(use_one_node);
+    is_sendable(read_schema);
 };
 
 async fn build(tls: TlsOptions, time: Duration) -> Result<Session, DriverError> {
@@ -98,6 +105,7 @@ async fn build(tls: TlsOptions, time: Duration) -> Result<Session, DriverError> 
         .quic()
         .keyspace("ks")
         .local_datacenter("dc")
+        .local_rack("rack")
         .defaults(QueryOptions::default().serial_consistency(ConsistencyLevel::Serial))
         .protocol_version(ProtocolVersion::V5)
         .compression(Compression::Lz4)
@@ -155,4 +163,27 @@ async fn use_one_node(builder: SessionBuilder, address: SocketAddr) -> Result<Qu
     let _: (&str, Option<&str>, bool) = (node.cluster_name(), node.keyspace(), node.is_connected());
     let _: (Option<SocketAddr>, Option<u8>) = (node.address(), node.protocol_version());
     node.query("SELECT", &QueryOptions::default()).await
+}
+
+async fn read_schema(session: Session, name: String) -> Result<(), DriverError> {
+    let _: Vec<String> = session.keyspace_names().await?;
+    let _: Option<TableMetadata> = session.table_metadata(&name, "t").await?;
+    let keyspace: KeyspaceMetadata = session.keyspace_metadata(&name).await?.ok_or(DriverError::NoRows)?;
+    let _: (&String, bool, &BTreeMap<String, String>) =
+        (&keyspace.name, keyspace.durable_writes, &keyspace.replication);
+    let _: (&BTreeMap<String, TableMetadata>, &BTreeMap<String, UserTypeMetadata>) =
+        (&keyspace.tables, &keyspace.types);
+    let (table, user_type) = (&keyspace.tables["t"], &keyspace.types["u"]);
+    let _: (&String, &Vec<(String, String)>) = (&user_type.name, &user_type.fields);
+    let _: (&String, &Vec<ColumnMetadata>, &Vec<IndexMetadata>) = (&table.name, &table.columns, &table.indexes);
+    let _: [Option<&ColumnMetadata>; 3] =
+        [table.column("c"), table.partition_key().next(), table.clustering_key().next()];
+    let (column, index) = (&table.columns[0], &table.indexes[0]);
+    let _: (&String, &String, ColumnKind) = (&column.name, &column.cql_type, column.kind);
+    let _: (Option<usize>, Option<ClusteringOrder>) = (column.position, column.clustering_order);
+    let _: (&String, &String, &BTreeMap<String, String>) = (&index.name, &index.kind, &index.options);
+    let _: Option<&str> = index.target();
+    let _ = [ColumnKind::PartitionKey, ColumnKind::Clustering, ColumnKind::Static, ColumnKind::Regular];
+    let _ = [ClusteringOrder::Ascending, ClusteringOrder::Descending];
+    Ok(())
 }

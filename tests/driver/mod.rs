@@ -6,6 +6,9 @@ mod documented;
 #[allow(dead_code, reason = "whoever runs the example begins in its `main`")]
 mod example;
 mod quic;
+mod racks;
+mod schema;
+mod tls;
 mod typed;
 
 use starling_driver::{QueryOptions, Session, SessionBuilder};

@@ -12,12 +12,12 @@ use super::run;
 use crate::harness::certificates::{Authority, For};
 use crate::harness::{Cluster, wait_until_async};
 
-const PASSWORD: &str = "of the superuser";
+pub(super) const PASSWORD: &str = "of the superuser";
 const SCHEMA: &str = "CREATE KEYSPACE ks WITH replication = {'class': 'SimpleStrategy', 'replication_factor': 1};
     CREATE TABLE ks.t (k int PRIMARY KEY, v blob)";
 
 /// Starts a node with QUIC and logins. `more` are further `client_encryption_options`.
-fn start(cluster: &mut Cluster, more: &str, settings: &[(&str, &str)]) -> Authority {
+pub(super) fn start(cluster: &mut Cluster, more: &str, settings: &[(&str, &str)]) -> Authority {
     let authority = Authority::new(&cluster.folder().join("ca.crt"));
     let mut node = cluster.prepare(&[]);
     let [certificate, key] = ["node.crt", "node.key"].map(|file| cluster.folder().join(file));
