@@ -63,3 +63,20 @@ part_of_last() { # PART
     python3 -c 'import json, sys; print(int(float(sys.argv[1]) * json.load(open(sys.argv[2]))["throughput_per_s"]))' \
         "$1" "$folder/run.json"
 }
+
+# Repeats a load in windows of 15 s until the server's CPU time per operation is level: none of the last three windows is more than
+# 5% cheaper than the cheapest earlier window. A JVM needs minutes to compile its hot paths. Fails after ten minutes.
+# The command must take the arguments of `starling bench`, and write JSON_FILE.
+warm_up() { # NAME JSON_FILE COMMAND...
+    local window costs=()
+    for window in $(seq 40); do
+        "${@:3}" --skip-load --warmup 0 --duration 15 --seed $((1000 + window))
+        costs+=("$(python3 -c 'import json, sys; print(round(json.load(open(sys.argv[1]))["server_cpu_us_per_operation"], 1))' "$2")")
+        if python3 -c 'import sys; us = [float(cost) for cost in sys.argv[1:]]; sys.exit(len(us) < 4 or min(us[-3:]) < 0.95 * min(us[:-3]))' "${costs[@]}"; then
+            echo "$1 is warm. CPU us in each window: ${costs[*]}"
+            return
+        fi
+    done
+    echo "$1 still gets faster after ten minutes: ${costs[*]}" >&2
+    exit 1
+}

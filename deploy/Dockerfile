@@ -1,13 +1,19 @@
 # syntax=docker/dockerfile:1
 # docker build -f deploy/Dockerfile -t starling:0.1.4 .
 # The binary is built with profile-guided and link-time optimisation. `--build-arg BUILD=plain` builds a slower binary in less time.
-FROM rust:1.95-bookworm AS build
+
+# Debian with Rust and a C++ compiler.
+ARG BUILD_BASE=docker.io/library/rust:1.95-bookworm
+# Needs only the C and C++ libraries of the same Debian release, and the CA certificates for TLS.
+ARG RUNTIME_BASE=gcr.io/distroless/cc-debian12
+
+FROM ${BUILD_BASE} AS build
 RUN apt-get update && apt-get install -y --no-install-recommends libclang-dev busybox-static && rm -rf /var/lib/apt/lists/*
 # The optimised build merges its profiles with llvm-profdata.
-RUN rustup component add llvm-tools
+ARG BUILD=optimized
+RUN [ "$BUILD" != optimized ] || rustup component add llvm-tools
 WORKDIR /src
 COPY . .
-ARG BUILD=optimized
 # RocksDB takes long to compile; the caches keep it for the next build.
 RUN --mount=type=cache,target=/usr/local/cargo/registry --mount=type=cache,target=/target \
     export CARGO_TARGET_DIR=/target \
@@ -16,10 +22,9 @@ RUN --mount=type=cache,target=/usr/local/cargo/registry --mount=type=cache,targe
         plain) cargo build --release --locked --bin starling && install -D --strip /target/release/starling /image/starling ;; \
         *) echo "BUILD must be optimized or plain, not $BUILD" >&2; exit 1 ;; \
     esac \
-    && mkdir /image/folder
+    && mkdir /image/empty
 
-# This base has only the C and C++ libraries and the CA certificates for TLS.
-FROM gcr.io/distroless/cc-debian12
+FROM ${RUNTIME_BASE}
 ARG VERSION=0.1.4
 ARG REVISION=unknown
 LABEL org.opencontainers.image.title="Starling" \
@@ -31,8 +36,8 @@ COPY --from=build /image/starling /usr/local/bin/starling
 # The shell that runs `keys_command`. Tools such as cat and wget are built into it.
 COPY --from=build /bin/busybox /bin/sh
 COPY --from=build /usr/share/doc/busybox-static/copyright /usr/share/doc/busybox-static/copyright
-COPY --from=build --chown=10001:10001 /image/folder /home/starling
-COPY --from=build --chown=10001:10001 /image/folder /var/lib/starling
+COPY --from=build --chown=10001:10001 /image/empty /home/starling
+COPY --from=build --chown=10001:10001 /image/empty /var/lib/starling
 ENV HOME=/home/starling STARLING_DATA_FILE_DIRECTORIES=/var/lib/starling
 USER 10001:10001
 VOLUME /var/lib/starling

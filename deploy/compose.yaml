@@ -9,6 +9,8 @@ x-node: &node
   image: starling:0.1.4
   restart: unless-stopped
   read_only: true
+  # A node sizes its caches to fit this limit.
+  mem_limit: 768m
   stop_grace_period: 2m
   healthcheck:
     test: [CMD, starling, admin, ready]
@@ -21,7 +23,6 @@ x-settings: &settings
   STARLING_RPC_ADDRESS: 0.0.0.0
   STARLING_BROADCAST_RPC_ADDRESS: 127.0.0.1
   STARLING_ALLOW_REMOTE_CLIENTS: "true"
-  STARLING_MEMORY_LIMIT: 512MiB
 
 services:
   # Only this service builds the image: Docker refuses several builds of one tag at the same time.
@@ -57,5 +58,5 @@ volumes:
   data1:
   data2:
   data3:
-  # The authority of the nodes' certificates, which the first one makes.
+  # The certificate authority of the nodes, which the first node creates.
   home:

@@ -14,7 +14,7 @@ use crate::admin::nodetool;
 /// # Errors
 /// The outcome of a nodetool verb that has been answered without a node.
 pub fn parse<T: Parser>() -> Result<T, anyhow::Result<()>> {
-    let (command, mut words) = (without_markdown(T::command()), std::env::args_os().collect::<Vec<OsString>>());
+    let (command, mut words) = (definition::<T>(), std::env::args_os().collect::<Vec<OsString>>());
     let admin = command.find_subcommand("admin").filter(|_| words.get(1).is_some_and(|word| word == "admin"));
     let is_admin = admin.is_some();
     if let Some(admin) = admin {
@@ -30,6 +30,11 @@ pub fn parse<T: Parser>() -> Result<T, anyhow::Result<()>> {
         Some(answer) => Err(answer.map(|line| println!("{line}"))),
         None => error.exit(),
     }
+}
+
+/// The command line with its help texts as users see them.
+pub fn definition<T: Parser>() -> Command {
+    without_markdown(T::command())
 }
 
 fn without_markdown(command: Command) -> Command {

@@ -4,7 +4,9 @@ mod admin;
 mod command_line;
 mod demo;
 mod node;
+mod packaging;
 
+use std::path::PathBuf;
 use std::process::ExitCode;
 
 use clap::{Parser, Subcommand};
@@ -37,6 +39,14 @@ enum Command {
     Admin(Box<admin::AdminArguments>),
     /// Copy schema, roles and data from a Cassandra or Starling cluster.
     Migrate(Box<MigrateCommand>),
+    /// Print the script that completes these commands in your shell.
+    Completions {
+        /// The shell that will run the script.
+        shell: clap_complete::Shell,
+    },
+    /// Write the manual pages into a directory.
+    #[command(hide = true)]
+    ManualPages { directory: PathBuf },
 }
 
 fn main() -> ExitCode {
@@ -51,6 +61,10 @@ fn main() -> ExitCode {
         Command::Bench(arguments) => starling_bench::run(*arguments),
         Command::Admin(arguments) => admin::run(&arguments),
         Command::Migrate(arguments) => return exit_code(starling_shell::migrate(&arguments)),
+        Command::Completions { shell } => packaging::print_completions(command_line::definition::<Arguments>(), shell),
+        Command::ManualPages { directory } => {
+            packaging::write_manual_pages(command_line::definition::<Arguments>(), &directory)
+        }
     })
 }
 

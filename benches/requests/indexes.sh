@@ -4,8 +4,8 @@
 #   2. A write to a table with two indexes, against a write to the same table without indexes.
 # With ADDRESS and PID, another CQL database that already runs on this machine gets the same loads. Its keyspace starling_bench
 # is filled, and dropped at the end.
-# Usage: [ROUNDS=5] [DURATION=4] [ROWS=1000000] [WARMUP=60] [SYNC=batch] benches/requests/indexes.sh STARLING [ADDRESS PID]
-# WARMUP is for the other database: a JVM takes that many seconds to compile its hot paths.
+# Usage: [ROUNDS=5] [DURATION=4] [ROWS=1000000] [SYNC=batch] benches/requests/indexes.sh STARLING [ADDRESS PID]
+# The other database is warmed up until its CPU time per operation is level.
 # SYNC is Starling's commitlog_sync.
 set -euo pipefail
 starling=$1
@@ -61,6 +61,7 @@ run() { # starling|other WORKLOAD FILE [ARGUMENT...]
 
 compare() { # WORKLOAD...
     local round workload
+    if [ -n "$other_address" ]; then warm_up "other, $1," "$folder/fill.json" run other "$1" fill; fi
     for round in $(seq "${ROUNDS:-5}"); do
         for workload in "$@"; do
             settle
@@ -75,7 +76,7 @@ compare() { # WORKLOAD...
 
 fresh 1
 run starling by-index fill --warmup 0 --duration 1
-if [ -n "$other_address" ]; then run other by-index fill --warmup 0 --duration "${WARMUP:-60}"; fi
+if [ -n "$other_address" ]; then run other by-index fill --warmup 0 --duration 1; fi
 # The reads come first, because the writes change the tags.
 compare by-index by-keys by-key
 compare write-indexed write-plain

@@ -2,16 +2,17 @@
 # Compares one node of Starling with one node of another CQL database, which already runs on this machine. The two take turns.
 # WARNING: the script fills and drops the keyspace starling_bench of the other database.
 #
-# Usage: [SHAPES="SHAPE..."] [ROUNDS=N] [WARMUP=SECONDS] [DURATION=SECONDS] [SYNC=periodic] benches/requests/peer.sh STARLING ADDRESS PID
+# Usage: [SHAPES="SHAPE..."] [ROUNDS=N] [DURATION=SECONDS] [SYNC=periodic] benches/requests/peer.sh STARLING ADDRESS PID
 # ADDRESS and PID identify the other database. SYNC is Starling's commitlog_sync, and should be the same as the other database's.
+# Before each workload, the other database is warmed up until its CPU time per operation is level. Starling gets 15 s.
 #
 # Without SHAPES, the script measures reads and writes of single rows: the server's CPU time per operation at saturation, and the
-# p99 at half of that rate. The defaults are ROUNDS=5, WARMUP=90 and DURATION=4.
+# p99 at half of that rate. The defaults are ROUNDS=5 and DURATION=4.
 #
 # With SHAPES, such as "slice newest documents ycsb-a time-series", it measures each shape with 64 requests in flight on one
 # connection, and ends with a Markdown table of the medians. A shape is the name of a workload or the path of a .yaml workload file
 # that uses the keyspace starling_bench. `slice` reads 100 of 1,000 rows, and Starling also runs it on eight connections.
-# The defaults are ROUNDS=3, WARMUP=40 and DURATION=10.
+# The defaults are ROUNDS=3 and DURATION=10.
 #
 # What is counted for a shape: after each run, the script waits until the database is idle, so that its compactions do not disturb
 # the other database. The CPU time per operation is the user and system time of the whole server process, from the start of the run
@@ -48,20 +49,25 @@ print(f'{sys.argv[1]}: {run["throughput_per_s"]:.0f}/s, CPU {run["server_cpu_us_
 PYTHON
 }
 
+# Loads the data into both databases, and warms them up. A cold JVM is slow, so the timeout is long.
+prepare() { # NAME ARGUMENT...
+    run starling "${@:2}" --timeout-ms 60000 --warmup 0 --duration 15
+    wait_until_idle starling
+    run other "${@:2}" --timeout-ms 60000 --warmup 0 --duration 1
+    warm_up "other, $1," "$folder/run.json" run other "${@:2}" --timeout-ms 60000
+    wait_until_idle other
+}
+
 compare_single_rows() {
     local workload server round half
     for workload in read write; do
-        # A JVM takes this long to compile its hot paths.
-        for server in starling other; do
-            run $server --keys 1000000 --workload $workload --in-flight 128 --warmup 0 --duration "${WARMUP:-90}"
-        done
+        prepare $workload --keys 1000000 --workload $workload --in-flight 128
         for round in $(seq "${ROUNDS:-5}"); do
             for server in starling other; do
                 # Each run has keys of its own: those of the last one would all be cached.
                 measure saturated $server $workload --in-flight 128 --seed $((3 * round))
                 half=(--rate "$(part_of_last 0.5)" --in-flight 2000)
                 measure "half of that" $server $workload "${half[@]}" --seed $((3 * round + 1))
-                measure "half, in ticks" $server $workload "${half[@]}" --tick-us 500 --seed $((3 * round + 2))
             done
         done
     done
@@ -106,11 +112,7 @@ compare_shape() { # SHAPE
         *.yaml) load+=(--workload-file "$1") ;;
         *) load+=(--workload "$1") ;;
     esac
-    for server in starling other; do
-        # Loads the data and warms up. A JVM is slow until it has compiled its hot paths, so the timeout is long.
-        run $server "${load[@]}" --timeout-ms 60000 --warmup 0 --duration "${WARMUP:-40}"
-        wait_until_idle $server
-    done
+    prepare "$1" "${load[@]}"
     for round in $(seq "${ROUNDS:-3}"); do
         # Both databases get the same keys, and each round gets new keys.
         for server in starling other; do measure_shape "$1" $server 1 "${load[@]}" --seed $((2 * round)); done

@@ -4,10 +4,10 @@
 #   2. Three nodes: the rate of 100 clients on one partition, against the rate of one client without contention.
 #   3. One node: server CPU time of a conditional write and of a counter update. With ADDRESS and PID, also that of another
 #      CQL database that already runs on this machine. Its keyspace starling_bench is filled, and dropped at the end.
-# Usage: [ROUNDS=3] [DURATION=30] [KEYS=100000] [WARMUP=90] [SYNC=batch] benches/requests/transactions.sh STARLING [ADDRESS PID]
+# Usage: [ROUNDS=3] [DURATION=30] [KEYS=100000] [SYNC=batch] benches/requests/transactions.sh STARLING [ADDRESS PID]
 # ONE_NODE=1 skips the runs on three nodes.
 # A measured run of conditional writes follows 35 s of the same load, so that it includes the purging of the Paxos state.
-# WARMUP is for the other database: a JVM takes that many seconds to compile its hot paths.
+# The other database is warmed up until its CPU time per operation is level.
 # SYNC is Starling's commitlog_sync. Conditional writes and counter updates are synced under both values.
 set -euo pipefail
 starling=$1
@@ -34,8 +34,8 @@ run() { # FILE WORKLOAD [ARGUMENT...]
         --workload "${@:2}" >"$folder/bench.out" 2>&1 || { tail -n 3 "$folder/bench.out" >&2; exit 1; }
 }
 
-fill() { # WORKLOAD [SECONDS]
-    run fill "$1" --warmup 0 --duration "${2:-1}"
+fill() { # WORKLOAD
+    run fill "$1" --warmup 0 --duration 1
 }
 
 measure() { # NAME ROUND WARMUP DURATION WORKLOAD [ARGUMENT...]
@@ -65,7 +65,8 @@ for workload in conditional counter; do
     fill $workload
     if [ -n "$other_address" ]; then
         on_other
-        fill $workload "${WARMUP:-90}"
+        fill $workload
+        warm_up "other, $workload," "$folder/fill.json" run fill $workload
     fi
     for round in $(seq "${ROUNDS:-3}"); do
         on_starling 1

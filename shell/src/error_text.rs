@@ -1,5 +1,6 @@
 //! Formats errors for the user.
 
+use starling_cql_advice::place;
 use starling_driver::{CqlError, DriverError};
 use unicode_width::UnicodeWidthChar;
 
@@ -46,8 +47,9 @@ impl From<DriverError> for Failure {
 impl Failure {
     /// The failure of a statement, with the place of a syntax error.
     pub fn of_statement(error: DriverError, statement: &str) -> Failure {
-        let offset = error.server().and_then(|error| position(&error.to_string())).and_then(|at| offset(statement, at));
-        Failure { mistake: offset.map(|offset| suggest::for_syntax_error(statement, offset)), ..error.into() }
+        let offset = error.server().and_then(|error| place::offset(statement, &error.to_string()));
+        let mistake = offset.map(|offset| suggest::for_syntax_error(statement, offset, crate::command::SUPPORTED));
+        Failure { mistake, ..error.into() }
     }
 
     /// The text to print. `origin` is the name of the script, and the line on which the statement begins. A statement that
@@ -61,7 +63,8 @@ impl Failure {
             _ if password::may_be_in(statement) => {}
             Some(mistake) => {
                 text += &caret(statement, mistake.offset, width).unwrap_or_default();
-                text.extend(statement.get(mistake.offset..).and_then(pasted_character));
+                let pasted = statement.get(mistake.offset..).and_then(place::pasted_character);
+                text.extend(pasted.map(|sentence| format!("\n{sentence}")));
                 text.extend(
                     mistake
                         .meant
@@ -83,19 +86,6 @@ impl Failure {
         // The text may come from a file or from stored data, which must not be able to control the terminal.
         text.replace(|c: char| c.is_control() && c != '\n' && c != '\t', "?")
     }
-}
-
-/// Names a character at the beginning of `rest` that web pages and word processors put in the place of a plain one.
-fn pasted_character(rest: &str) -> Option<String> {
-    let character = rest.chars().next()?;
-    let (name, cure) = match character {
-        '\u{a0}' | '\u{202f}' => ("a no-break space", "replace it by a plain space"),
-        '\u{200b}'..='\u{200f}' | '\u{2060}' | '\u{feff}' => ("an invisible character", "delete it"),
-        '\u{2018}' | '\u{2019}' | '\u{201c}' | '\u{201d}' => ("a typographic quote", "replace it by ' or \""),
-        '\u{2013}' | '\u{2212}' => ("a dash", "replace it by -"),
-        _ => return None,
-    };
-    Some(format!("\nThis is {name} (U+{:04X}); {cure}.", u32::from(character)))
 }
 
 /// The name of an error as cqlsh prints it.
@@ -122,20 +112,6 @@ fn name(error: &CqlError) -> &'static str {
         0x2500 => "PreparedQueryNotFound",
         _ => "ServerError",
     }
-}
-
-/// Line (starting at 1) and column (starting at 0) from an error message that begins with `line L:C`.
-fn position(message: &str) -> Option<(usize, usize)> {
-    let (place, _) = message.strip_prefix("line ")?.split_once(' ')?;
-    let (line, column) = place.split_once(':')?;
-    Some((line.parse().ok()?, column.parse().ok()?))
-}
-
-/// The offset in bytes of a line and column.
-fn offset(statement: &str, (line, column): (usize, usize)) -> Option<usize> {
-    let start: usize = statement.split_inclusive('\n').take(line.checked_sub(1)?).map(str::len).sum();
-    let rest = &statement[start..];
-    rest.char_indices().map(|(at, _)| at).chain([rest.len()]).nth(column).map(|at| start + at)
 }
 
 /// The line with this offset, and a caret under that place.

@@ -75,7 +75,8 @@ fn errors_of_typed_queries_have_a_known_outcome() {
     assert!(!errors.iter().any(DriverError::is_outcome_unknown));
 }
 
-const _: fn(DriverError) -> Option<(String, String, Vec<String>)> = |error| match error {
+type Racks = (String, String, Vec<String>);
+const _: fn(DriverError) -> Option<Racks> = |error| match error {
     DriverError::UnknownRack { datacenter, rack, known_racks, .. } => Some((datacenter, rack, known_racks)),
     _ => None,
 };

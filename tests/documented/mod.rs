@@ -23,7 +23,12 @@ fn first_statements() -> &'static str {
 
 #[test]
 fn the_readme_writes_and_reads_a_row() {
-    let cluster = Cluster::of("documented-readme", 3);
+    // The demo has three nodes, and the Debian package has one.
+    [1, 3].into_iter().for_each(write_and_read_a_row);
+}
+
+fn write_and_read_a_row(nodes: usize) {
+    let cluster = Cluster::of("documented-readme", nodes);
     let host = cluster.address(0).to_string();
     let output = Command::new(program()).args(["shell", &host, "-e", first_statements()]).output().unwrap();
     let printed = String::from_utf8_lossy(&output.stdout);

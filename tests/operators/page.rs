@@ -10,11 +10,12 @@ use super::browser::Browser;
 use super::{Client, settings_file};
 use crate::harness::{Cluster, http, wait_until};
 
-const VIEWS: [&str; 6] = ["overview", "tables", "requests", "clients", "maintenance", "console"];
+const VIEWS: [&str; 7] = ["overview", "tables", "requests", "clients", "maintenance", "events", "console"];
 
 pub(super) fn open_view(browser: &Browser, cluster: &Cluster, view: &str) {
     browser.open(&format!("http://{}:9180/#{view}", cluster.address(0)));
-    let is_loaded = "return document.querySelector('[aria-current]')?.hash === '#' + arguments[0] \
+    let is_loaded = "const tab = { node: 'overview', table: 'tables' }[arguments[0].split('/')[0]] ?? arguments[0]; \
+                     return document.querySelector('[aria-current]')?.hash === '#' + tab && document.querySelector('#health h2') !== null \
                      && !document.body.innerText.includes('Loading…')";
     wait_until(&format!("{view} is loaded"), || browser.evaluate(is_loaded, view) == true);
 }
@@ -28,8 +29,10 @@ pub(super) fn first_row(browser: &Browser, panel: &str) -> String {
 
 /// Every view fits the window, wide and narrow, and raises no error.
 pub(super) fn check_every_view(browser: &Browser, cluster: &Cluster, state: &str) {
-    for view in VIEWS {
+    let node = format!("node/{}", super::admin_json(cluster, "status")["nodes"][0]["host_id"].as_str().unwrap());
+    for view in [node.as_str(), "table/shop/orders"].into_iter().chain(VIEWS) {
         open_view(browser, cluster, view);
+        let view = view.split('/').next().unwrap();
         for (width, is_dark) in [(1280, false), (1280, true), (390, false), (390, true)] {
             browser.emulate(width, is_dark);
             let used = browser.evaluate("return document.documentElement.scrollWidth", "");
@@ -66,6 +69,21 @@ fn the_console_runs_statements_and_200_tables_are_listed() {
     browser.wait_for_text("<b>bold</b>");
     run_in_console(&browser, "SELECT nothing FROM shop.orders");
     browser.wait_for_text("Undefined column name nothing");
+    for (statement, shown, marked) in [
+        ("SELECT /* 漢😀 */ nte FROM shop.orders", "Did you mean note?", Some("nte")),
+        ("SELECT * FROM shop.orders WHERE id = 1 OR id = 2", "CQL has no OR", Some("OR")),
+        ("SELECT * FROM shop.orders WHERE note = 'a'", "CREATE INDEX ON shop.orders (note);", None),
+        ("DESCRIBE shop.orders", "CREATE TABLE shop.orders (\n    customer text,", None),
+        ("ALTER ROLE nobody WITH PASSWORD = secret", "line 1:", None),
+        ("SELECT count(*) FROM shop.orders", "1 row in ", None),
+    ] {
+        run_in_console(&browser, statement);
+        browser.wait_for_text(shown);
+        assert_eq!(browser.evaluate("return document.querySelector('mark')?.textContent", "").as_str(), marked);
+    }
+    let recall = "const list = document.querySelector('[aria-label=History]'); list.selectedIndex = 2; list.onchange(); \
+                  return document.querySelector('textarea').value";
+    assert_eq!(browser.evaluate(recall, ""), "DESCRIBE shop.orders", "a statement with a password is not kept");
 
     (1..200).for_each(|number| drop(client.run(&format!("CREATE TABLE shop.t{number} (k int PRIMARY KEY, v text)"))));
     browser.open("about:blank");
@@ -74,6 +92,16 @@ fn the_console_runs_statements_and_200_tables_are_listed() {
     println!(
         "200 tables were shown {} ms after the navigation began.",
         browser.evaluate("return Math.round(performance.now())", "")
+    );
+    for first in ["shop.orders", "shop.t199"] {
+        browser.evaluate("document.querySelector('th button').click()", "");
+        assert!(first_row(&browser, "Tables").starts_with(first));
+    }
+    browser.evaluate("document.querySelector('tbody a').click()", "");
+    browser.wait_for_text("CREATE TABLE shop.t199 (");
+    assert_eq!(
+        browser.evaluate("return document.querySelector('#version').textContent", ""),
+        concat!("version ", env!("CARGO_PKG_VERSION"))
     );
 }
 

@@ -105,11 +105,21 @@ fn find_on_the_page(cluster: &Cluster, browser: &Browser) {
     }
 }
 
+fn point_at_the_start_of_a_chart(cluster: &Cluster, browser: &Browser) {
+    open_view(browser, cluster, "overview");
+    let point = "const chart = document.querySelector('.chart'); \
+                 chart?.dispatchEvent(new PointerEvent('pointermove', { clientX: 0 })); \
+                 const start = chart?.querySelector('text[text-anchor=start]').textContent; \
+                 return Boolean(chart?.previousSibling.textContent.endsWith(`at ${start}`))";
+    wait_until("the legend has the first values", || browser.evaluate(point, "") == true);
+}
+
 #[test]
 fn planted_problems_are_found_by_one_command_and_on_the_page() {
     let mut cluster = start_with_logins();
     let client = Client::connect(cluster.address(0), Some(("boss", "secret")));
     client.create_shop(3);
+    client.run("CREATE KEYSPACE scratch WITH replication = {'class': 'SimpleStrategy', 'replication_factor': 1}");
     client.run("CREATE ROLE greedy WITH LOGIN = true AND PASSWORD = 'more'");
     client.run("GRANT SELECT ON shop.orders TO greedy");
     plant_large_table(&client);
@@ -122,6 +132,7 @@ fn planted_problems_are_found_by_one_command_and_on_the_page() {
     if let Some(browser) = &browser {
         find_on_the_page(&cluster, browser);
         check_every_view(browser, &cluster, "healthy");
+        point_at_the_start_of_a_chart(&cluster, browser);
     }
     stop.store(true, Ordering::Relaxed);
     greedy.join().unwrap();
@@ -136,7 +147,13 @@ fn planted_problems_are_found_by_one_command_and_on_the_page() {
     if let Some(browser) = &browser {
         open_view(browser, &cluster, "overview");
         browser.wait_for_text("2 of 3 nodes up");
-        browser.wait_for_text(&format!("{}: it is down. Its figures are from", cluster.address(2)));
+        browser.wait_for_text(&format!("Node {} is down. Start it again", cluster.address(2)));
+        browser.wait_for_text("Keyspace scratch fails at every level");
+        let text = browser.evaluate("return document.body.innerText", "").to_string();
+        assert!(text.matches("is down").count() == 1 && text.contains("Its figures are from"), "{text}");
+        assert!(!text.contains("Keyspace shop"), "{text}");
+        open_view(browser, &cluster, "events");
+        browser.wait_for_text(&format!("problem began\tNode {} is down", cluster.address(2)));
         check_every_view(browser, &cluster, "down");
     }
 }

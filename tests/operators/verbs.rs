@@ -128,9 +128,10 @@ fn size_estimates_are_filled_and_wasteful_reads_warn_the_client() {
         ));
         client.run(&format!("DELETE FROM shop.orders WHERE customer = 'c0' AND id = {}", id + 2));
     }
+    client.run("UPDATE shop.orders SET note = null WHERE customer = 'c1' AND id = 1");
     wait_until("the table is measured", || {
         admin_text(&cluster, "refreshsizeestimates");
-        client.lines("SELECT rows, tombstones FROM system_views.table_stats") == ["200 | 100"]
+        client.lines("SELECT rows, tombstones, deleted_cells FROM system_views.table_stats") == ["200 | 100 | 1"]
     });
     for table in ["size_estimates WHERE", "table_estimates WHERE range_type = 'primary' AND"] {
         let query = format!(

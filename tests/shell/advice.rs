@@ -43,6 +43,7 @@ fn sql_gets_a_sentence_that_says_what_to_write_in_cql() {
     }
     assert!(shell.ok("SHOW TABLES\nSHOW CREATE TABLE t\n\\x\nHELP DROP TABLE").contains("CREATE TABLE ks.t"));
     assert!(shell.ok("EXPLAIN SELECT * FROM t WHERE k = 1").contains("\n ├─ "));
+    assert!(!shell.ok("EXPLAIN SELECT * FROM t WHERE k = 1").contains(" \n"));
 }
 
 #[test]

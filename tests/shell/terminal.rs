@@ -208,3 +208,45 @@ fn a_table_and_a_trace_are_shown_briefly() {
     terminal.run("TRACING ON", "Tracing is on.");
     terminal.run("SELECT number FROM orders WHERE customer = 'ada';", "│ Request complete");
 }
+
+#[test]
+fn tab_opens_a_menu_and_an_unfinished_statement_says_so() {
+    let Some(terminal) = Terminal::start("terminal-menu", 100, "") else { return };
+    terminal.wait_for("that the schema is loaded", |screen| {
+        let is_loaded = screen.ends_with("FROM orders");
+        terminal.type_in(if is_loaded { "" } else { "\x15SELECT * FROM ord\t" });
+        is_loaded
+    });
+    terminal.type_in("\x05\x15\x0cSELECT * FROM orders\r");
+    terminal.expect_end("orders\n... end the statement with ; or press Ctrl-C");
+    terminal.type_in("WHERE n\t");
+    terminal.wait_for("the menu", |screen| screen.contains("\nWHERE n\n  ") && screen.contains("number"));
+    terminal.type_in("\t");
+    terminal.wait_for("the first choice", |screen| screen.contains("WHERE note") && screen.contains("\n> note"));
+    terminal.type_in("\t= 1 ALLOW FILTERING;\r");
+    let screen = terminal.expect("(1 row, ");
+    assert!(screen.contains("orders\nWHERE number") && !screen.contains("> number"), "{screen}");
+}
+
+#[test]
+fn lines_after_a_failed_use_do_not_change_the_old_keyspace() {
+    let Some(terminal) = Terminal::start("terminal-failed-use", 120, "") else { return };
+    let delete = "DELETE FROM orders WHERE customer = 'ada';\r";
+    terminal.type_in(&format!("USE stagng;\r{delete}SELECT number FROM orders;\r"));
+    assert!(terminal.expect("(1 row, ").contains("Not run, because the last USE has failed"));
+    terminal.type_in(&format!("USE ks;\r{delete}SELECT number FROM orders;\r"));
+    terminal.expect("(0 rows, ");
+}
+
+#[test]
+fn keys_during_a_copy_leave_no_progress_bar_behind() {
+    let Some(terminal) = Terminal::start("terminal-bar", 120, "") else { return };
+    let file = terminal.shell.cluster.folder().join("orders.csv");
+    std::fs::write(&file, (0..200_000).map(|number| format!("bob,{number},x\n")).collect::<String>()).unwrap();
+    terminal.type_in(&format!("COPY orders FROM '{}' WITH INGESTRATE = 1000;\r", file.display()));
+    terminal.expect(" left");
+    terminal.type_in("\r\r\x03");
+    terminal.expect("WITH RESUME = true.");
+    let screen = terminal.expect_prompt();
+    assert!(!screen.contains(" left"), "{screen}");
+}

@@ -20,6 +20,7 @@ pub const LAYERS: &[Layer] = &[
     Layer { package: "starling-format", may_use: &[], never: IMPURE_CRATES },
     Layer { package: "starling-ring", may_use: &[], never: IMPURE_CRATES },
     Layer { package: "starling-cql-lite", may_use: &["starling-ring"], never: IMPURE_CRATES },
+    Layer { package: "starling-cql-advice", may_use: &["starling-cql-lite"], never: IMPURE_CRATES },
     Layer { package: "starling-encryption", may_use: &[], never: &["tokio", "quinn", "axum", "rand"] },
     Layer { package: "starling-file-index", may_use: &[], never: &["tokio", "quinn", "axum", "rand"] },
     Layer { package: "starling-rate-limiter", may_use: &[], never: &["tokio", "quinn", "axum", "rand"] },
@@ -129,6 +130,7 @@ pub const LAYERS: &[Layer] = &[
             "starling-cluster",
             "starling-coordinate",
             "starling-cql-lite",
+            "starling-cql-advice",
             "starling-cql-quic",
             "starling-format",
             "starling-links",
@@ -155,7 +157,7 @@ pub const LAYERS: &[Layer] = &[
     },
     Layer {
         package: "starling-shell",
-        may_use: &["starling-ring", "starling-cql-lite", "starling-driver"],
+        may_use: &["starling-ring", "starling-cql-lite", "starling-cql-advice", "starling-driver"],
         never: &[],
     },
     Layer {

@@ -1,21 +1,7 @@
-//! The names in the cluster's schema.
+//! Loads the names in the cluster's schema.
 
-use std::collections::BTreeMap;
-
+pub(crate) use starling_cql_advice::names::{Keyspace, Schema};
 use starling_driver::{ConsistencyLevel, DriverError, FromRow, NodeSession, QueryOptions};
-
-#[derive(Debug, Default)]
-pub(crate) struct Keyspace {
-    /// The tables with their columns.
-    pub tables: BTreeMap<String, Vec<String>>,
-    pub types: Vec<String>,
-    pub indexes: Vec<String>,
-}
-
-#[derive(Debug, Default)]
-pub(crate) struct Schema {
-    pub keyspaces: BTreeMap<String, Keyspace>,
-}
 
 /// All rows of a query on the node's own tables.
 pub(crate) async fn all_rows<T: FromRow>(session: &mut NodeSession, cql: &str) -> Result<Vec<T>, DriverError> {
@@ -32,35 +18,24 @@ pub(crate) async fn all_rows<T: FromRow>(session: &mut NodeSession, cql: &str) -
     }
 }
 
-impl Schema {
-    pub async fn load(session: &mut NodeSession) -> Result<Schema, DriverError> {
-        let mut schema = Schema::default();
-        for (name,) in all_rows(session, "SELECT keyspace_name FROM system_schema.keyspaces").await? {
-            schema.keyspace(name);
-        }
-        for source in ["system_schema", "system_virtual_schema"] {
-            let query = format!("SELECT keyspace_name, table_name, column_name FROM {source}.columns");
-            for (keyspace, table, column) in all_rows(session, &query).await? {
-                schema.keyspace(keyspace).tables.entry(table).or_default().push(column);
-            }
-        }
-        for (keyspace, name) in all_rows(session, "SELECT keyspace_name, type_name FROM system_schema.types").await? {
-            schema.keyspace(keyspace).types.push(name);
-        }
-        for (keyspace, name) in all_rows(session, "SELECT keyspace_name, index_name FROM system_schema.indexes").await?
-        {
-            schema.keyspace(keyspace).indexes.push(name);
-        }
-        Ok(schema)
+pub(crate) async fn load(session: &mut NodeSession) -> Result<Schema, DriverError> {
+    let mut schema = Schema::default();
+    for (name,) in all_rows(session, "SELECT keyspace_name FROM system_schema.keyspaces").await? {
+        schema.keyspace(name);
     }
-
-    fn keyspace(&mut self, name: String) -> &mut Keyspace {
-        self.keyspaces.entry(name).or_default()
+    for source in ["system_schema", "system_virtual_schema"] {
+        let query = format!("SELECT keyspace_name, table_name, column_name FROM {source}.columns");
+        for (keyspace, table, column) in all_rows(session, &query).await? {
+            schema.keyspace(keyspace).tables.entry(table).or_default().push(column);
+        }
     }
-
-    pub fn columns(&self, keyspace: Option<&str>, table: &str) -> Option<&[String]> {
-        Some(self.keyspaces.get(keyspace?)?.tables.get(table)?)
+    for (keyspace, name) in all_rows(session, "SELECT keyspace_name, type_name FROM system_schema.types").await? {
+        schema.keyspace(keyspace).types.push(name);
     }
+    for (keyspace, name) in all_rows(session, "SELECT keyspace_name, index_name FROM system_schema.indexes").await? {
+        schema.keyspace(keyspace).indexes.push(name);
+    }
+    Ok(schema)
 }
 
 #[cfg(test)]

@@ -7,6 +7,8 @@ use super::{Screen, Style, printable};
 
 /// A column is not wrapped to less than this, so that a UUID stays in one line.
 const WRAPPED_WIDTH_MIN: usize = 36;
+/// Columns of text are narrowed down to this width if the rows would not fit the screen vertically.
+const NARROW_WIDTH_MIN: usize = 10;
 /// A longer value is cut, unless EXPAND is on. In characters.
 const VALUE_LENGTH_MAX: usize = 4_000;
 
@@ -63,7 +65,18 @@ impl Fitted {
         }
         // A result that has begun as a table stays one, and wraps the values that no longer fit.
         let earlier = || Some(self.widths.clone()).filter(|widths| !widths.is_empty());
-        let Some(widths) = fit(&self.needed, self.screen.width).or_else(earlier).filter(|_| !self.is_vertical) else {
+        let fit_down_to = |text_width: usize| {
+            // A wrapped number would read as two numbers.
+            let number_width = |place: usize| {
+                rows.iter().map(|cells| &cells[place]).filter(|cell| cell.is_number).map(|cell| cell.text.width()).max()
+            };
+            let floors: Vec<usize> = (0..columns.len()).map(|place| number_width(place).unwrap_or(0)).collect();
+            fit(&self.needed, &floors, text_width, self.screen.width)
+        };
+        let narrow = || fit_down_to(NARROW_WIDTH_MIN).filter(|_| rows.len() * (columns.len() + 1) > self.screen.height);
+        let Some(widths) =
+            fit_down_to(WRAPPED_WIDTH_MIN).or_else(earlier).or_else(narrow).filter(|_| !self.is_vertical)
+        else {
             self.is_vertical = true;
             return self.vertical(&names, &types, rows, first_number);
         };
@@ -121,12 +134,13 @@ impl Fitted {
     }
 }
 
-/// The widths of the columns on a screen; `None` if they do not fit. The widest columns are narrowed first.
-fn fit(needed: &[usize], screen_width: usize) -> Option<Vec<usize>> {
+/// The widths of the columns on a screen; `None` if they do not fit. The widest columns are narrowed first, but no column below
+/// `width_min` or below its own floor.
+fn fit(needed: &[usize], floors: &[usize], width_min: usize, screen_width: usize) -> Option<Vec<usize>> {
     let room = (screen_width + 1).checked_sub(3 * needed.len())?;
-    let total = |limit: usize| needed.iter().map(|width| limit.min(*width)).sum::<usize>();
-    let limit = (WRAPPED_WIDTH_MIN..=room.max(WRAPPED_WIDTH_MIN)).rev().find(|limit| total(*limit) <= room)?;
-    Some(needed.iter().map(|width| limit.min(*width)).collect())
+    let widths = |limit: usize| needed.iter().zip(floors).map(move |(width, floor)| limit.min(*width).max(*floor));
+    let limit = (width_min..=room.max(width_min)).rev().find(|limit| widths(*limit).sum::<usize>() <= room)?;
+    Some(widths(limit).collect())
 }
 
 /// Splits a text into lines of at most this width, after a space where that is possible.
@@ -179,6 +193,21 @@ mod tests {
         assert!(!shown(30, &["short", &"x".repeat(50)]).contains("row 2"));
         let cut = shown(80, &[&"é".repeat(VALUE_LENGTH_MAX + 25)]);
         assert!(cut.matches('é').count() == VALUE_LENGTH_MAX && cut.contains("(25"), "{cut}");
+    }
+
+    #[test]
+    fn many_wide_rows_are_narrowed_and_numbers_stay_whole() {
+        let names = ["a", "b", "c"].map(|name| column(name, CqlType::Text));
+        let columns: Arc<[Column]> = names.into_iter().chain([column("n", CqlType::BigInt)]).collect();
+        let note = Value::from("some words of a longer text");
+        let row = Row::new(columns.clone(), vec![note.clone(), note.clone(), note, i64::MAX.into()]);
+        for (rows, is_vertical) in [(2, true), (20, false)] {
+            let mut fitted = Fitted::new(Screen { width: 70, height: 24, has_colors: false }, false);
+            let text = fitted.page(&columns, &vec![row.clone(); rows], 1);
+            assert_eq!(text.contains("─ row 1 ─"), is_vertical, "{text}");
+            assert_eq!(text.matches(&i64::MAX.to_string()).count(), rows, "{text}");
+            assert!(text.lines().all(|line| line.width() <= 70), "{text}");
+        }
     }
 
     #[test]

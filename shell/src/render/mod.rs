@@ -5,7 +5,7 @@ mod fitted;
 pub(crate) mod names;
 pub(crate) mod plain;
 
-use starling_driver::{Column, QueryResult, Value};
+use starling_driver::{Column, QueryResult, Row, Value};
 
 use crate::values::{self, CsvStyle};
 pub(crate) use fitted::Fitted;
@@ -57,8 +57,14 @@ pub(crate) struct Screen {
 }
 
 /// A name with its control characters escaped.
-fn printable(name: &str) -> String {
+pub(crate) fn printable(name: &str) -> String {
     Value::Text(name.to_owned()).to_display()
+}
+
+/// The server pads the lines of a tree for cqlsh.
+fn without_padding(columns: &[Column], row: &Row) -> Row {
+    let trim = |value: &Value| if let Value::Text(line) = value { line.trim_end().into() } else { value.clone() };
+    Row::new(columns.into(), row.values().iter().map(trim).collect())
 }
 
 /// Renders the pages of one result.
@@ -81,6 +87,9 @@ impl Renderer {
 
     pub fn page(&mut self, page: &QueryResult) -> String {
         let (columns, rows, is_first) = (page.columns(), page.rows(), !std::mem::replace(&mut self.has_begun, true));
+        let unpadded: Option<Vec<Row>> =
+            self.is_tree.then(|| rows.iter().map(|row| without_padding(columns, row)).collect());
+        let rows = unpadded.as_deref().unwrap_or(rows);
         let names = || columns.iter().map(|column| Value::Text(column.name.clone())).collect::<Vec<_>>();
         let shown_names = || columns.iter().map(|column| printable(&column.name)).collect::<Vec<_>>();
         let mut text = String::new();

@@ -9,6 +9,8 @@ use crate::cqlshrc::expand_home;
 use crate::error_text::Failure;
 use crate::input::Script;
 use crate::language::schema::all_rows;
+use crate::language::words;
+use crate::terminal::NoEcho;
 use crate::terminal::password;
 use crate::{copy, help};
 
@@ -75,6 +77,8 @@ impl Shell {
             Command::DescribeBriefly(statement) => return self.describe(&statement, true).await,
             Command::Copy(statement) => {
                 self.is_copying = true;
+                let uses_terminal = words(&statement).iter().any(|word| word.is_any(&["stdin", "stdout"]));
+                let _silence = (self.settings.is_interactive && !uses_terminal).then(NoEcho::begin);
                 let copied = Box::pin(copy::run(self, &statement, script)).await;
                 self.is_copying = false;
                 return copied;

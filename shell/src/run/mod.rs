@@ -12,7 +12,7 @@ use starling_driver::{ConsistencyLevel, NodeSession, QueryOptions};
 
 use crate::error_text::Failure;
 use crate::input::{Item, Script};
-use crate::language::words;
+use crate::language::{Word, quoted, table_of, words};
 use crate::render::{Format, Style};
 use crate::settings::Settings;
 use crate::{command, output, terminal};
@@ -59,6 +59,8 @@ pub(crate) struct Shell {
     pub logins: u64,
     /// Stays true if Ctrl-C has interrupted a COPY.
     pub is_copying: bool,
+    /// Whether the last USE at the prompt has failed.
+    has_use_failed: bool,
 }
 
 impl Shell {
@@ -77,6 +79,7 @@ impl Shell {
             last_select: None,
             logins: 0,
             is_copying: false,
+            has_use_failed: false,
             settings,
         })
     }
@@ -93,6 +96,10 @@ impl Shell {
                 }
             };
             let is_typed = self.settings.is_interactive && depth == 0;
+            if is_typed && let Some(refusal) = self.refusal_after_failed_use(&item) {
+                eprintln!("{refusal}");
+                return ending;
+            }
             if is_typed && self.settings.asks_first && !is_confirmed(&item) {
                 eprintln!("It was not run.");
                 return ending;
@@ -103,6 +110,9 @@ impl Shell {
                 Some(Ok(command)) => self.command(command, script, depth).await,
                 Some(Err(message)) => Err(message.into()),
             };
+            if is_typed && first_words(&item).first().is_some_and(|word| word.is("use")) {
+                self.has_use_failed = result.is_err();
+            }
             if let Err(failure) = &result {
                 self.report(failure, &item, script);
             }
@@ -118,6 +128,17 @@ impl Shell {
                 return ending;
             }
         }
+    }
+
+    /// Lines that were typed ahead, or pasted without bracketed paste, arrive one by one. After a failed USE, they must not change
+    /// the keyspace that was in use before.
+    fn refusal_after_failed_use(&self, item: &Item) -> Option<String> {
+        let keyspace = quoted(self.session.keyspace().filter(|_| self.has_use_failed)?);
+        may_change_current_keyspace(&first_words(item)).then(|| {
+            format!(
+                "Not run, because the last USE has failed. Run USE again, or USE {keyspace}; to stay in {keyspace}."
+            )
+        })
     }
 
     fn report(&self, failure: &Failure, item: &Item, script: &Script) {
@@ -143,10 +164,21 @@ impl Shell {
     }
 }
 
+fn first_words(item: &Item) -> Vec<Word<'_>> {
+    words(&item.text[..item.text.floor_char_boundary(200)])
+}
+
+fn may_change_current_keyspace(words: &[Word<'_>]) -> bool {
+    let [verb, object, ..] = words else { return false };
+    let is_change =
+        verb.is_any(&["insert", "update", "delete", "truncate", "create", "alter", "drop", "copy", "source"]);
+    let names_keyspace = matches!(table_of(words, 1), Some((Some(_), _)));
+    verb.is("begin") || is_change && !names_keyspace && !object.is_any(&["keyspace", "role", "user"])
+}
+
 /// Asks before a statement that destroys data.
 fn is_confirmed(item: &Item) -> bool {
-    let words = words(&item.text[..item.text.floor_char_boundary(200)]);
-    if !words.first().is_some_and(|word| word.is_any(&["drop", "truncate"])) {
+    if !first_words(item).first().is_some_and(|word| word.is_any(&["drop", "truncate"])) {
         return true;
     }
     let statement: Vec<&str> = item.text.split_whitespace().collect();

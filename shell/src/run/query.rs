@@ -7,7 +7,7 @@ use starling_driver::{DriverError, QueryOptions, QueryResult};
 
 use super::{FETCH_ROWS, Shell};
 use crate::error_text::Failure;
-use crate::language::schema::Schema;
+use crate::language::schema;
 use crate::language::suggest::{Missing, for_unknown_name};
 use crate::output;
 use crate::render::{self, Format, Renderer, Screen, Style};
@@ -64,7 +64,7 @@ impl Shell {
         failure.advice = self.advice(statement, &message, failure.mistake.as_ref()).await;
         if failure.mistake.is_none()
             && Missing::in_message(&message).is_some()
-            && let Ok(schema) = Schema::load(&mut self.session).await
+            && let Ok(schema) = schema::load(&mut self.session).await
         {
             failure.mistake = for_unknown_name(statement, &message, &schema, self.session.keyspace());
         }

@@ -1,12 +1,12 @@
 //! Connects the line editor to completion, highlighting and the live schema.
 
 use std::borrow::Cow;
-use std::cell::Cell;
+use std::cell::{Cell, RefCell};
 use std::sync::Arc;
 
 use rustyline::completion::{Completer, FilenameCompleter, Pair};
 use rustyline::highlight::{CmdKind, Highlighter};
-use rustyline::hint::Hinter;
+use rustyline::hint::{Hint, Hinter};
 use rustyline::validate::{ValidationContext, ValidationResult, Validator};
 use rustyline::{Context, Helper};
 use starling_driver::{DriverError, NodeSession, SessionBuilder, Uuid};
@@ -14,14 +14,19 @@ use tokio::runtime::Runtime;
 use tokio::sync::{Notify, watch};
 use tokio::task::JoinSet;
 
+use super::menu::Menu;
 use crate::input::is_complete;
 use crate::language::complete::{Completion, complete};
 use crate::language::highlight::highlight;
-use crate::language::schema::{Schema, all_rows};
+use crate::language::schema::{self, Schema, all_rows};
+use crate::render::Style;
 use crate::run::Shell;
 
 /// Longer input is not highlighted, because each key redraws all of it.
 const HIGHLIGHTED_BYTES_MAX: usize = 16 << 10;
+
+/// Stands on the new line after Enter inside a statement, until the user types.
+const CONTINUATION: &str = "... end the statement with ; or press Ctrl-C";
 
 pub(super) struct Assistant {
     has_colors: bool,
@@ -33,6 +38,7 @@ pub(super) struct Assistant {
     /// The shell's count of logins when that task was started.
     logins: Option<u64>,
     is_inside_statement: Cell<bool>,
+    menu: RefCell<Option<Menu>>,
 }
 
 impl Assistant {
@@ -45,6 +51,7 @@ impl Assistant {
             loader: JoinSet::new(),
             logins: None,
             is_inside_statement: Cell::new(false),
+            menu: RefCell::default(),
         }
     }
 
@@ -57,6 +64,7 @@ impl Assistant {
         }
         self.keyspace = shell.session.keyspace().map(str::to_owned);
         self.is_inside_statement.set(false);
+        self.menu.take();
         self.refresh.notify_one();
     }
 
@@ -87,27 +95,59 @@ async fn load_if_changed(session: &mut NodeSession, loaded: &mut Vec<(Uuid,)>) -
     if version == *loaded {
         return Ok(None);
     }
-    let schema = Schema::load(session).await?;
+    let schema = schema::load(session).await?;
     *loaded = version;
     Ok(Some(schema))
 }
 
 impl Helper for Assistant {}
 
+/// Text that is drawn after the input, and never becomes a part of it.
+pub(super) struct Note(String);
+
+impl Hint for Note {
+    fn display(&self) -> &str {
+        &self.0
+    }
+
+    fn completion(&self) -> Option<&str> {
+        None
+    }
+}
+
 impl Hinter for Assistant {
-    type Hint = String;
+    type Hint = Note;
+
+    fn hint(&self, text: &str, cursor: usize, _: &Context<'_>) -> Option<Note> {
+        let mut menu = self.menu.borrow_mut();
+        menu.take_if(|menu| !menu.is_open(text, cursor));
+        match &*menu {
+            Some(menu) => Some(Note(menu.draw(super::screen(false)?.width, self.has_colors))),
+            None => (self.is_inside_statement() && text.ends_with('\n'))
+                .then(|| Note(Style::Faint.paint_if(self.has_colors, CONTINUATION))),
+        }
+    }
 }
 
 impl Completer for Assistant {
     type Candidate = Pair;
 
+    /// Returns one candidate at most, unless it completes a path: the menu shows the others.
     fn complete(&self, text: &str, cursor: usize, _: &Context<'_>) -> rustyline::Result<(usize, Vec<Pair>)> {
+        let only = |(start, word): (usize, String)| (start, vec![Pair { display: word.clone(), replacement: word }]);
+        let mut menu = self.menu.borrow_mut();
+        if let Some(menu) = menu.as_mut().filter(|menu| menu.is_open(text, cursor)) {
+            menu.select_next();
+            return Ok(only(menu.replacement()));
+        }
         self.refresh.notify_one();
         match complete(text, cursor, &self.schema.borrow(), self.keyspace.as_deref()) {
             Completion::File => FilenameCompleter::new().complete_path(text, cursor),
-            Completion::Words(start, words) => {
-                let pair = |word: String| Pair { display: word.trim_end().to_owned(), replacement: word };
-                Ok((start, words.into_iter().map(pair).collect()))
+            Completion::Words(start, words) if words.len() > 1 => {
+                Ok(only(menu.insert(Menu::open(text, start, cursor, words)).replacement()))
+            }
+            Completion::Words(start, mut words) => {
+                Ok(words.pop().map_or((start, Vec::new()), |word| only((start, word))))
             }
         }
     }

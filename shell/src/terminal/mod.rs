@@ -2,11 +2,13 @@
 
 mod editor;
 mod history;
+mod menu;
 pub(crate) mod password;
 mod viewer;
 
 use std::io::IsTerminal;
 
+use rustix::termios::{LocalModes, OptionalActions, Termios, tcgetattr, tcsetattr};
 use rustyline::error::ReadlineError;
 use rustyline::history::FileHistory;
 use rustyline::{CompletionType, Config, DefaultEditor, Editor};
@@ -31,6 +33,26 @@ pub(crate) fn screen(has_colors: bool) -> Option<Screen> {
 /// Whether the user has typed or pasted further lines already. A question or a pager would take them for its own input.
 pub(crate) fn has_waiting_input() -> bool {
     rustix::io::ioctl_fionread(std::io::stdin()).is_ok_and(|bytes| bytes > 0)
+}
+
+/// Keeps the terminal from echoing keys until it is dropped. An echo would move the cursor away from a progress bar, and leave the
+/// bar's line behind. The keys are kept for the next prompt.
+pub(crate) struct NoEcho(Termios);
+
+impl NoEcho {
+    pub fn begin() -> Option<NoEcho> {
+        let before = tcgetattr(std::io::stdin()).ok()?;
+        let mut silent = before.clone();
+        silent.local_modes.remove(LocalModes::ECHO);
+        tcsetattr(std::io::stdin(), OptionalActions::Now, &silent).ok().map(|()| NoEcho(before))
+    }
+}
+
+impl Drop for NoEcho {
+    fn drop(&mut self) {
+        // This fails only if the terminal is gone.
+        let _ = tcsetattr(std::io::stdin(), OptionalActions::Now, &self.0);
+    }
 }
 
 /// Asks a question at the prompt; `None` after Ctrl-C or Ctrl-D.

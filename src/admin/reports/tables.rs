@@ -53,8 +53,18 @@ enum Order {
 }
 
 const NO_TABLES: &str = "There are no tables.";
-const COUNTS: [&str; 9] =
-    ["disk_bytes", "data_bytes", "partitions", "rows", "tombstones", "reads", "writes", "errors", "tombstones_read"];
+const COUNTS: [&str; 10] = [
+    "disk_bytes",
+    "data_bytes",
+    "partitions",
+    "rows",
+    "tombstones",
+    "deleted_cells",
+    "reads",
+    "writes",
+    "errors",
+    "tombstones_read",
+];
 const MAXIMA: [&str; 11] = [
     "largest_partition_bytes",
     "age_us",

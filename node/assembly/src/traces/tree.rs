@@ -12,6 +12,9 @@ use super::visit::{Visit, milliseconds, work_text};
 use crate::View;
 use crate::client::{ClientResponse, ColumnMetadata, RowsMetadata};
 
+/// Lines are padded to the longest line, but not beyond this many characters.
+const PADDED_WIDTH_MAX: usize = 1_000;
+
 /// The replicas of at most this many partitions are listed.
 const PARTITIONS_SHOWN: usize = 5;
 
@@ -78,9 +81,11 @@ impl Plan {
     pub fn into_response(self) -> ClientResponse {
         let mut lines = vec![self.line.clone()];
         self.draw_children("", &mut lines);
+        // cqlsh aligns every value right. Lines of equal length keep the tree's shape there.
+        let width = lines.iter().map(|line| line.chars().count()).max().unwrap_or(0).min(PADDED_WIDTH_MAX);
         let page = Page {
             width: 1,
-            cells: lines.into_iter().map(|line| Some(Bytes::from(line))).collect(),
+            cells: lines.into_iter().map(|line| Some(Bytes::from(format!("{line:width$}")))).collect(),
             paging_state: None,
         };
         ClientResponse::Rows {

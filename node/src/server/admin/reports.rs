@@ -10,6 +10,8 @@ use axum::routing::get;
 use serde_json::{Map, Value, json};
 use starling_assembly::View;
 use starling_catalog::schema::Table;
+use starling_catalog::schema::create_statement::{create_index, create_table};
+use starling_cql_advice::describe::briefly;
 use starling_query::plan::partition_key_of;
 use starling_query::system::{Fact, PARTITIONER, RELEASE_VERSION, SNITCH};
 use starling_ring::Token;
@@ -23,6 +25,9 @@ pub(super) fn routes(reports: Arc<Reports>) -> Router {
     Router::new()
         .route("/v1/reports/{name}", get(report))
         .route("/v1/info", get(info))
+        .route("/v1/health", get(health))
+        .route("/v1/events", get(events))
+        .route("/v1/schema", get(schema))
         .route("/v1/endpoints", get(endpoints))
         .route("/v1/ownership", get(ownership))
         .with_state(reports)
@@ -90,6 +95,30 @@ async fn info(State(reports): State<Arc<Reports>>) -> Response {
         }))
     };
     answer(tokio::task::spawn_blocking(build).await)
+}
+
+async fn health(State(reports): State<Arc<Reports>>) -> Response {
+    answer(tokio::task::spawn_blocking(move || Ok(json!({ "problems": reports.health.check(&reports) }))).await)
+}
+
+async fn events(State(reports): State<Arc<Reports>>) -> Response {
+    let build = move || Ok(json!({ "now": clock::wall_us() / 1_000, "rows": reports.health.events() }));
+    answer(tokio::task::spawn_blocking(build).await)
+}
+
+/// The statements that create one table and its indexes, and the replication of its keyspace.
+async fn schema(State(reports): State<Arc<Reports>>, RawQuery(query): RawQuery) -> Response {
+    let find = || {
+        let view = member_view(&reports)?;
+        let [table] = &named_tables(&view, query.as_deref())?[..] else {
+            return Err(Refused::new(StatusCode::BAD_REQUEST, "give keyspace and table"));
+        };
+        let indexes = table.indexes.iter().map(|index| create_index(table, index));
+        let statements: Vec<String> = [briefly(&create_table(table, false))].into_iter().chain(indexes).collect();
+        let keyspace = view.metadata.schema.keyspaces.get(&table.keyspace);
+        Ok(json!({ "statements": statements, "replication": keyspace.map(|found| found.replication.options()) }))
+    };
+    answer::<()>(Ok(find()))
 }
 
 pub(super) fn member_view(reports: &Reports) -> Result<Arc<View>, Refused> {

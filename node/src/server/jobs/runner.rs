@@ -108,6 +108,15 @@ impl JobBoard {
         };
         JOBS.iter().zip(&self.0).map(row).collect()
     }
+
+    /// The name and the last error of each job that has failed after this time, in milliseconds since 1970.
+    pub fn errors_since(&self, since_ms: i64) -> Vec<(&'static str, String)> {
+        let error = |(Entry(name, ..), slot): (&Entry, &Arc<Slot>)| {
+            let last = slot.status.lock().last_error.clone();
+            last.filter(|(_, at_ms)| *at_ms > since_ms).map(|(error, _)| (*name, error))
+        };
+        JOBS.iter().zip(&self.0).filter_map(error).collect()
+    }
 }
 
 impl Slot {

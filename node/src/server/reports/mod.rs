@@ -4,6 +4,7 @@
 //! Building a report reads only memory. What needs the disk is measured in the background, by the [`survey`].
 
 mod estimates;
+mod health;
 mod history;
 pub mod otlp;
 mod queues;
@@ -21,6 +22,7 @@ use starling_query::system::ReportRow;
 use super::jobs::Job;
 use super::native::NativeServer;
 use super::world::World;
+use health::Health;
 use history::History;
 pub(super) use survey::Survey;
 
@@ -33,13 +35,21 @@ pub struct Reports {
     pub(super) world: Arc<World>,
     pub(super) native: Arc<NativeServer>,
     pub(super) survey: Survey,
+    pub(super) health: Health,
     history: History,
 }
 
 impl Reports {
     /// Also lets the node's virtual tables find the reports.
     pub fn new(node: Arc<Node>, world: Arc<World>, native: Arc<NativeServer>) -> Arc<Reports> {
-        let reports = Arc::new(Reports { node, world, native, survey: Survey::default(), history: History::default() });
+        let reports = Arc::new(Reports {
+            node,
+            world,
+            native,
+            survey: Survey::default(),
+            health: Health::default(),
+            history: History::default(),
+        });
         let _ = reports.world.reports.set(Arc::downgrade(&reports));
         reports
     }
@@ -73,11 +83,12 @@ impl Reports {
         Box::new(move || reports.survey.tick(&reports.node, &reports.world.store))
     }
 
-    /// The job that samples the rates of requests.
+    /// The job that samples the rates of requests, and looks for problems.
     pub(super) fn sampling_job(self: &Arc<Self>) -> Box<dyn Job> {
         let sampling = self.clone();
         Box::new(move || {
             sampling.history.sample(sampling.node.metrics());
+            sampling.health.check(&sampling);
             sampling.native.clients.sample_rates();
             sampling.node.view().inspect(|view| sampling.node.statistics().statements.forget_dropped(view));
             Step::Idle(SAMPLE_INTERVAL)

@@ -38,8 +38,10 @@ pub struct Amount {
     /// Partitions with live data.
     pub partitions: u64,
     pub rows: u64,
-    /// Deleted or expired rows, deleted cells, and deletions of ranges and partitions.
+    /// Deleted or expired rows, and deletions of ranges and partitions. Reads count tombstones in the same way.
     pub tombstones: u64,
+    /// Cells of live rows that were deleted or set to null.
+    pub deleted_cells: u64,
 }
 
 #[derive(Clone, Debug)]
@@ -174,12 +176,13 @@ impl Survey {
         let scaled = |count: u64| read.map_or(count, |read| (count as f64 * share(Token::MAX) / read) as u64);
         let mut total = pass.total;
         pass.open.iter().for_each(|open| total.add(open.amount));
-        let Amount { bytes, partitions, rows, tombstones } = total;
+        let Amount { bytes, partitions, rows, tombstones, deleted_cells } = total;
         known.total = Amount {
             bytes: scaled(bytes),
             partitions: scaled(partitions),
             rows: scaled(rows),
             tombstones: scaled(tombstones),
+            deleted_cells: scaled(deleted_cells),
         };
         known.largest = pass.largest.clone();
         pass.open.iter().for_each(|open| rank(&mut known.largest, open));
@@ -256,9 +259,10 @@ impl Amount {
             amount.bytes += clustering.len() as u64;
             let is_alive = is_live(row, now_s);
             amount.rows += u64::from(is_alive);
-            amount.tombstones += if is_alive { deleted_cells } else { 1 };
+            amount.tombstones += u64::from(!is_alive);
+            amount.deleted_cells += if is_alive { deleted_cells } else { 0 };
         }
-        amount.tombstones += partition.static_row.as_ref().map_or(0, |row| amount.add_cells(row));
+        amount.deleted_cells += partition.static_row.as_ref().map_or(0, |row| amount.add_cells(row));
         amount.partitions = u64::from(amount.rows > 0 || live_static_row(partition, now_s).is_some());
         amount
     }
@@ -283,5 +287,6 @@ impl Amount {
         self.partitions += other.partitions;
         self.rows += other.rows;
         self.tombstones += other.tombstones;
+        self.deleted_cells += other.deleted_cells;
     }
 }

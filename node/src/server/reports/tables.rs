@@ -25,6 +25,7 @@ pub(super) fn table_stats(reports: &Reports, view: &View) -> Vec<ReportRow> {
             ("partitions", measured(found.total.partitions)),
             ("rows", measured(found.total.rows)),
             ("tombstones", measured(found.total.tombstones)),
+            ("deleted_cells", measured(found.total.deleted_cells)),
             ("largest_partition_bytes", measured(found.largest.first().map_or(0, |largest| largest.amount.bytes))),
             ("measured_at", found.at_ms.map(Fact::Time).into()),
             ("is_estimate", found.is_estimate.into()),

@@ -8,6 +8,7 @@ const TIMEOUT_MS = 20000;
 const remembered = new Map();
 
 /**
+ * The `cause` of an error is the node's answer.
  * @param {string} path
  * @param {object} [body] Makes the request a POST.
  * @param {number} [timeoutMs]
@@ -21,7 +22,7 @@ export async function ask(path, body, timeoutMs = TIMEOUT_MS) {
     throw new Error(body ? "The node did not answer, so the outcome is not known." : "The node that serves this page does not answer.");
   });
   const answer = await response.json().catch(() => ({}));
-  if (!response.ok) throw new Error(answer.error ?? `The node answered with status ${response.status}.`);
+  if (!response.ok) throw new Error(answer.error ?? `The node answered with status ${response.status}.`, { cause: answer });
   return answer;
 }
 
@@ -46,9 +47,9 @@ export async function askAll(path) {
  * @returns {any[]}
  */
 export function rowsOf(nodes, field = "rows") {
-  return nodes.flatMap(({ address, answer, at, error }) => {
+  return nodes.flatMap(({ address, hostId, answer, at, error }) => {
     const localTime = (/** @type {number} */ time) => time + at - answer.now;
-    return (answer?.[field] ?? []).map((row) => ({ ...row, node: address, isStale: Boolean(error), localTime }));
+    return (answer?.[field] ?? []).map((row) => ({ ...row, node: address, hostId, isStale: Boolean(error), localTime }));
   });
 }
 

@@ -1,6 +1,6 @@
 // The ring and the line charts, as SVG.
 
-import { element } from "./parts.js";
+import { element, percent } from "./parts.js";
 
 const COLOURS = 6;
 /** A line is interrupted where two points are further apart than this. */
@@ -19,18 +19,19 @@ function shape(tag, attributes, ...children) {
 
 /**
  * Draws each token range in the colour of the node whose token ends it.
- * @param {{address: string, state: string, tokens: string[]}[]} nodes
+ * @param {{address: string, host_id: string, state: string, tokens: string[]}[]} nodes
  * @returns {SVGElement}
  */
 export function ring(nodes) {
-  const tokens = nodes.flatMap((node, index) => node.tokens.map((token) => ({ at: Number(token) / 2 ** 64 + 0.5, node, index })));
+  const tokens = nodes.flatMap((node, index) => node.tokens.map((token) => ({ at: Number(token) / 2 ** 64 + 0.5, token, node, index })));
   tokens.sort((a, b) => a.at - b.at);
-  const arcs = tokens.map(({ at, node, index }, place) => {
+  const arcs = tokens.map(({ at, token, node, index }, place) => {
     const start = tokens.at(place - 1).at - (place === 0 ? 1 : 0);
     const dashes = { pathLength: 1, "stroke-dasharray": `${at - start} ${1 - at + start}`, "stroke-dashoffset": -start };
     const classes = `${colour(index)} ${node.state.startsWith("U") ? "" : "down"}`;
     const circle = { cx: 100, cy: 100, r: 84, transform: "rotate(-90 100 100)", class: classes, ...dashes };
-    return shape("circle", circle, shape("title", {}, node.address));
+    const title = `${node.address}: ${percent(at - start)} of the ring, up to the token ${token}`;
+    return shape("a", { href: `#node/${node.host_id}`, tabindex: -1 }, shape("circle", circle, shape("title", {}, title)));
   });
   const label = shape("text", { x: 100, y: 105 }, `${tokens.length} tokens`);
   return shape("svg", { viewBox: "0 0 200 200", class: "ring", role: "img", "aria-label": "The token ring" }, ...arcs, label);
@@ -67,8 +68,20 @@ export function lines(rows, series, format) {
     const steps = known.map((row, place) => `${isJoined(place) ? "L" : "M"}${x(row.time)} ${y(row[field])}h0`);
     return shape("path", { d: steps.join(""), class: className });
   });
-  const latest = (field) => (rows.at(-1)[field] === null ? "–" : format(rows.at(-1)[field]));
-  const legend = series.map(([title, field, className]) => element("span", { className }, `● ${title}: ${latest(field)}`));
-  const chart = shape("svg", { viewBox: `0 0 ${width} ${height}`, role: "img", "aria-label": "A chart over time" }, ...grid, ...times, ...paths);
-  return element("div", {}, element("div", { className: "legend" }, ...legend), chart);
+  const [legend, marker] = [element("div", { className: "legend" }), shape("line", { y1: top, y2: bottom, class: "marker" })];
+  const showValues = (row) => {
+    const values = series.map(([title, field, className]) => element("span", { className }, `● ${title}: ${row[field] === null ? "–" : format(row[field])}`));
+    legend.replaceChildren(...values, element("span", { className: "age" }, `at ${new Date(row.time).toLocaleTimeString()}`));
+    for (const end of ["x1", "x2"]) marker.setAttribute(end, x(row.time));
+  };
+  const box = { viewBox: `0 0 ${width} ${height}`, class: "chart", role: "img", "aria-label": "A chart over time" };
+  const chart = shape("svg", box, ...grid, ...times, ...paths, marker);
+  chart.onpointermove = ({ clientX }) => {
+    const bounds = chart.getBoundingClientRect();
+    const distance = (row) => Math.abs(x(row.time) - ((clientX - bounds.left) * width) / bounds.width);
+    showValues(rows.reduce((nearest, row) => (distance(row) < distance(nearest) ? row : nearest)));
+  };
+  chart.onpointerleave = () => showValues(rows.at(-1));
+  showValues(rows.at(-1));
+  return element("div", {}, legend, chart);
 }

@@ -13,7 +13,7 @@ use super::refused;
 use crate::server::operations::changes::Refused;
 
 const SCRIPT: &str = "text/javascript; charset=utf-8";
-const FILES: [(&str, &str, &str); 8] = [
+const FILES: [(&str, &str, &str); 12] = [
     ("/", "text/html; charset=utf-8", include_str!("index.html")),
     ("/page/style.css", "text/css; charset=utf-8", include_str!("style.css")),
     ("/page/main.js", SCRIPT, include_str!("main.js")),
@@ -21,6 +21,10 @@ const FILES: [(&str, &str, &str); 8] = [
     ("/page/parts.js", SCRIPT, include_str!("parts.js")),
     ("/page/charts.js", SCRIPT, include_str!("charts.js")),
     ("/page/views.js", SCRIPT, include_str!("views.js")),
+    ("/page/banner.js", SCRIPT, include_str!("banner.js")),
+    ("/page/details.js", SCRIPT, include_str!("details.js")),
+    ("/page/events.js", SCRIPT, include_str!("events.js")),
+    ("/page/panel.js", SCRIPT, include_str!("panel.js")),
     ("/page/console.js", SCRIPT, include_str!("console.js")),
 ];
 /// The page may load and contact only its own origin, no text can become markup, and no other page may frame it.
@@ -43,8 +47,9 @@ pub(super) fn routes() -> Router {
 /// of the same origin. But it has no password, and it cannot make a browser send an IP address as the host, or speak HTTP/1.0.
 pub(super) async fn refuse_rebinding(request: Request, next: Next) -> Response {
     let (path, headers) = (request.uri().path(), request.headers());
-    let shows_data =
-        ["/v1/reports/", "/v1/cluster/", super::console::PATH].iter().any(|prefix| path.starts_with(prefix));
+    let shows_data = ["/v1/reports/", "/v1/cluster/", "/v1/schema", "/v1/health", "/v1/events", super::console::PATH]
+        .iter()
+        .any(|prefix| path.starts_with(prefix));
     let has_logged_in = request.extensions().get::<super::access::LoggedIn>().is_some();
     let host = headers.get(header::HOST).and_then(|host| host.to_str().ok()).unwrap_or_default();
     if shows_data && !has_logged_in && request.version() != Version::HTTP_10 && !is_address(host) {

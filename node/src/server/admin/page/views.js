@@ -2,29 +2,25 @@
 
 import { ask, askAll, merge, rowsOf } from "./api.js";
 import { colour, lines, ring } from "./charts.js";
-import { age, bytes, count, duration, element, percent, table } from "./parts.js";
+import { ofAllNodes } from "./panel.js";
+import { age, bytes, count, duration, element, inSeconds, nodeLink, percent, table, tableLink } from "./parts.js";
 
-/**
- * `load` returns the panel's content, and the nodes that it has asked. `action` is a button's text and work.
- * @typedef {{title: string, note?: string, size?: string, action?: [string, () => Promise<any>], load: () => Promise<[Node, import("./api.js").NodeAnswer[]?]>}} Panel
- */
+/** @typedef {import("./panel.js").Panel} Panel */
 
 const STATES = { N: "normal", J: "joining", L: "leaving", X: "given up" };
 /** The samples of all nodes are merged in steps of this length. */
 const STEP_MS = 10000;
 
-const tableName = (row) => `${row.keyspace_name ?? row.keyspace}.${row.table_name ?? row.table}`;
+const ofNode = (row) => nodeLink(row.hostId, row.node);
 const client = (row) => row.address && `${row.address}:${row.port}`;
 const descending = (rows, value) => rows.sort((a, b) => value(b) - value(a));
 const byHostId = (nodes) => nodes.sort((a, b) => a.host_id.localeCompare(b.host_id));
 
-/** @type {(title: string, path: string, draw: (nodes: import("./api.js").NodeAnswer[]) => Node, more?: object) => Panel} */
-function ofAllNodes(title, path, draw, more = {}) {
-  const load = async () => {
-    const nodes = await askAll(path);
-    return [draw(nodes), nodes];
-  };
-  return { title, load, ...more };
+/** @type {(node: {state: string, disk_full: boolean}) => HTMLElement} */
+export function state(node) {
+  const isUp = node.state.startsWith("U");
+  const text = `${isUp ? "Up" : "Down"}, ${node.disk_full ? "disk full" : STATES[node.state[1]]}`;
+  return element("span", { className: isUp && !node.disk_full ? "good" : "bad" }, text);
 }
 
 /** @type {Panel["load"]} */
@@ -34,16 +30,11 @@ async function nodesPanel() {
     const known = nodes.find((other) => other.hostId === node.host_id);
     return { ...known?.answer, ...node, index, at: known?.at, isStale: Boolean(known?.error) };
   });
-  const state = (row) => {
-    const isUp = row.state.startsWith("U");
-    const text = `${isUp ? "Up" : "Down"}, ${row.disk_full ? "disk full" : STATES[row.state[1]]}`;
-    return element("span", { className: isUp && !row.disk_full ? "good" : "bad" }, text);
-  };
-  const address = (row) => element("span", { title: row.host_id }, element("span", { className: colour(row.index) }, "● "), row.address);
+  const address = (row) => element("span", { title: row.host_id }, element("span", { className: colour(row.index) }, "● "), nodeLink(row.host_id, row.address));
   const columns = [
     ["Address", address], ["State", state], ["Datacenter", "datacenter"], ["Rack", "rack"], ["Load", "load_bytes", bytes],
     ["Owns", "datacenter_share", percent], ["Free disk", "disk_free_bytes", bytes],
-    ["Uptime", "uptime_seconds", (seconds) => duration(seconds * 1e6)], ["As of", "at", age],
+    ["Uptime", "uptime_seconds", inSeconds], ["As of", "at", age],
   ];
   rows.sort((a, b) => `${a.datacenter} ${a.address}`.localeCompare(`${b.datacenter} ${b.address}`, "en", { numeric: true }));
   return [table(columns, rows, `This node belongs to no cluster yet: ${status.waiting_for}`), nodes];
@@ -82,7 +73,7 @@ function tablesTable(nodes) {
     min: ["at"],
   });
   const columns = [
-    ["Table", (row) => tableName(row) + (row.is_estimate ? " (estimated)" : "")], ["Data", "data_bytes", bytes], ["On disk", "disk_bytes", bytes],
+    ["Table", (row) => element("span", {}, tableLink(row), row.is_estimate ? " (estimated)" : "")], ["Data", "data_bytes", bytes], ["On disk", "disk_bytes", bytes],
     ["Rows", "rows", count], ["Tombstones", "tombstones", count], ["Largest partition", "largest_partition_bytes", bytes],
     ["Reads", "reads", count], ["Read p99", "read_p99_us", duration], ["Writes", "writes", count], ["Write p99", "write_p99_us", duration],
     ["Measured", "at", age],
@@ -90,43 +81,49 @@ function tablesTable(nodes) {
   return table(columns, descending(rows, (row) => row.data_bytes), "There are no tables yet.");
 }
 
+/** @type {(reported: any[]) => HTMLElement} */
+export function largestPartitions(reported) {
+  const rows = merge(reported, { by: ["keyspace_name", "table_name", "partition_key", "partition_token"], max: ["data_bytes", "rows", "tombstones"] });
+  const columns = [
+    ["Table", tableLink], ["Key", "partition_key", "code"], ["Data", "data_bytes", bytes], ["Rows", "rows", count],
+    ["Tombstones", "tombstones", count], ["Measured", (row) => row.localTime(row.measured_at), age],
+  ];
+  return table(columns, descending(rows, (row) => row.data_bytes).slice(0, 20), "No partition has been measured yet.");
+}
+
 const tables = [
   ofAllNodes("Tables", "reports/table_stats", tablesTable, {
     note: "Sums over all nodes, so each replica counts. Requests are counted since each node's start.",
     action: ["Measure now", () => askAll("reports/table_stats?refresh=true")],
   }),
-  ofAllNodes("Largest partitions", "reports/large_partitions", (nodes) => {
-    const rows = merge(rowsOf(nodes), { by: ["keyspace_name", "table_name", "partition_key", "partition_token"], max: ["data_bytes", "rows", "tombstones"] });
-    const columns = [
-      ["Table", tableName], ["Key", "partition_key", "code"], ["Data", "data_bytes", bytes], ["Rows", "rows", count],
-      ["Tombstones", "tombstones", count], ["Measured", (row) => row.localTime(row.measured_at), age],
-    ];
-    return table(columns, descending(rows, (row) => row.data_bytes).slice(0, 20), "No partition has been measured yet.");
-  }),
+  ofAllNodes("Largest partitions", "reports/large_partitions", (nodes) => largestPartitions(rowsOf(nodes))),
 ];
+
+/** @type {(reported: any[]) => HTMLElement} */
+export function statements(reported) {
+  const rows = merge(reported, { by: ["fingerprint"], sum: ["executions", "errors", "rows", "total_us"], max: ["max_us"] });
+  const columns = [
+    ["Statement", "statement", "code"], ["Total time", "total_us", duration], ["Executions", "executions", count],
+    ["Mean", (row) => Math.round(row.total_us / row.executions), duration], ["Longest", "max_us", duration], ["Rows", "rows", count], ["Errors", "errors", count],
+  ];
+  return table(columns, descending(rows, (row) => row.total_us).slice(0, 50), "No statement has run yet.");
+}
 
 const requests = [
   ofAllNodes("Hot partitions", "reports/hot_partitions", (nodes) => {
     const rows = merge(rowsOf(nodes), { by: ["kind", "keyspace_name", "table_name", "partition_key", "partition_token"], sum: ["per_second"] });
-    const columns = [["Table", tableName], ["Key", (row) => row.partition_key ?? `token ${row.partition_token}`, "code"], ["Kind", "kind"], ["Per second", "per_second", count]];
+    const columns = [["Table", tableLink], ["Key", (row) => row.partition_key ?? `token ${row.partition_token}`, "code"], ["Kind", "kind"], ["Per second", "per_second", count]];
     return table(columns, descending(rows, (row) => row.per_second).slice(0, 10), "No partition stands out.");
   }, { note: "Estimated from a sample of the last minute's requests." }),
   ofAllNodes("Slow requests", "reports/slow_requests?last=20", (nodes) => {
     const ended = (row) => row.localTime(row.ended_at);
     const columns = [
       ["Statement", "statement", "code"], ["Duration", "duration_us", duration], ["Outcome", "outcome"], ["Consistency", "consistency"],
-      ["Client", client], ["Role", "username"], ["Coordinator", "node"], ["Ended", ended, age],
+      ["Client", client], ["Role", "username"], ["Coordinator", ofNode], ["Ended", ended, age],
     ];
     return table(columns, descending(rowsOf(nodes), ended).slice(0, 20), "No request has taken longer than slow_query_log_timeout.");
   }),
-  ofAllNodes("Statements", "reports/statements", (nodes) => {
-    const rows = merge(rowsOf(nodes), { by: ["fingerprint"], sum: ["executions", "errors", "rows", "total_us"], max: ["max_us"] });
-    const columns = [
-      ["Statement", "statement", "code"], ["Total time", "total_us", duration], ["Executions", "executions", count],
-      ["Mean", (row) => row.total_us / row.executions, duration], ["Longest", "max_us", duration], ["Rows", "rows", count], ["Errors", "errors", count],
-    ];
-    return table(columns, descending(rows, (row) => row.total_us).slice(0, 50), "No statement has run yet.");
-  }, { note: "The 50 that have taken the most time since each node's start." }),
+  ofAllNodes("Statements", "reports/statements", (nodes) => statements(rowsOf(nodes)), { note: "The 50 that have taken the most time since each node's start." }),
 ];
 
 const clients = [
@@ -134,7 +131,7 @@ const clients = [
     const columns = [
       ["Client", client], ["Role", "username"], ["Driver", (row) => row.driver_name && `${row.driver_name} ${row.driver_version ?? ""}`],
       ["Per second", "requests_per_second", count], ["Requests", "request_count", count], ["In flight", "requests_in_flight", count],
-      ["Received", "sent_bytes", bytes], ["Transport", "transport"], ["Node", "node"], ["Connected", (row) => row.localTime(row.connected_at), age],
+      ["Received", "sent_bytes", bytes], ["Transport", "transport"], ["Node", ofNode], ["Connected", (row) => row.localTime(row.connected_at), age],
     ];
     return table(columns, descending(rowsOf(nodes), (row) => row.requests_per_second || row.request_count / 1e15), "No client is connected.");
   }, { note: "One row for each connection. The rate is that of the last 5 to 10 seconds." }),
@@ -158,15 +155,15 @@ const maintenance = [
   }),
   ofAllNodes("Hints", "hints", (nodes) => {
     const columns = [
-      ["Stored on", "node"], ["For", "address"], ["Hints", "hints", count], ["Size", "size_bytes", bytes],
+      ["Stored on", ofNode], ["For", "address"], ["Hints", "hints", count], ["Size", "size_bytes", bytes],
       ["Oldest", (row) => parsed(row.oldest), age], ["State", (row) => (row.delivering ? "being delivered" : "waiting")],
     ];
     return table(columns, rowsOf(nodes, "pending"), "No hints are waiting.");
   }, { size: "half" }),
   ofAllNodes("Streaming", "transfers", (nodes) => {
     const columns = [
-      ["To", "node"], ["Table", tableName], ["Done", (row) => row.percent_done / 100, percent], ["Received", "bytes", bytes],
-      ["Left", "seconds_left", (seconds) => duration(seconds * 1e6)],
+      ["To", ofNode], ["Table", tableLink], ["Done", (row) => row.percent_done / 100, percent], ["Received", "bytes", bytes],
+      ["Left", "seconds_left", inSeconds],
     ];
     return table(columns, rowsOf(nodes, "transfers"), "Nothing is being streamed.");
   }, { size: "half" }),
@@ -182,7 +179,7 @@ const maintenance = [
   }, { note: "The nodes on which a job is idle share one row." }),
   ofAllNodes("Compactions", "reports/compactions", (nodes) => {
     const columns = [
-      ["Node", "node"], ["Running", "compactions_running", count], ["Pending", "pending_bytes", bytes], ["Written", "written_bytes", bytes],
+      ["Node", ofNode], ["Running", "compactions_running", count], ["Pending", "pending_bytes", bytes], ["Written", "written_bytes", bytes],
       ["Writes stalled", "stalled_us", duration], ["Files by level", "files_by_level"],
     ];
     return table(columns, rowsOf(nodes), "No node has answered.");

@@ -23,24 +23,28 @@ const AMBIGUOUS: &[(&str, &[&str])] = &[
 ];
 const DESCRIBED: &[&str] = &["CLUSTER", "KEYSPACES", "TABLES", "TYPE", "TYPES"];
 
-pub(super) const TYPES: &str = "ascii bigint blob boolean counter date decimal double duration float frozen< inet int list< map< \
+/// The names of the built-in types, separated by spaces.
+pub const TYPES: &str = "ascii bigint blob boolean counter date decimal double duration float frozen< inet int list< map< \
     set< smallint text time timestamp timeuuid tinyint tuple< uuid varint vector<";
 
-pub(super) const FUNCTIONS: &str = "avg( cast( count( current_date( current_timestamp( from_json( max( min( now( \
+/// The most common functions, separated by spaces.
+pub const FUNCTIONS: &str = "avg( cast( count( current_date( current_timestamp( from_json( max( min( now( \
     similarity_cosine( sum( to_date( to_json( to_timestamp( token( ttl( uuid( writetime(";
 
-pub(super) const TABLE_OPTIONS: &str =
+/// The most common options of tables, separated by spaces.
+pub const TABLE_OPTIONS: &str =
     "comment compaction compression default_time_to_live gc_grace_seconds read_repair speculative_retry";
 
 /// A name that is no keyword.
 const ANY_NAME: &str = "zzzz";
 
-pub(super) fn all_keywords() -> impl Iterator<Item = &'static str> {
+/// All keywords and fixed phrases.
+pub fn all_keywords() -> impl Iterator<Item = &'static str> {
     KEYWORDS.split(", ")
 }
 
 /// The beginning of a statement.
-pub(super) struct Beginning<'a>(pub &'a str);
+pub struct Beginning<'a>(pub &'a str);
 
 impl Beginning<'_> {
     /// Whether the parser finds no mistake before the end of the text if this follows.
@@ -49,18 +53,22 @@ impl Beginning<'_> {
         parse_statement(&text).err().is_none_or(|error| error.line as usize > text.matches('\n').count())
     }
 
+    /// Whether a name can follow.
     pub fn accepts_name(&self) -> bool {
         self.accepts(ANY_NAME)
     }
 
+    /// Whether a type can follow.
     pub fn accepts_type(&self) -> bool {
         self.accepts("map<int, int>") && !self.accepts(&format!("{ANY_NAME}<int, int>"))
     }
 
+    /// Whether the name of a column can follow.
     pub fn accepts_column(&self) -> bool {
         ["=", ",", "FROM"].iter().any(|next| self.accepts(&format!("{ANY_NAME} {next}")))
     }
 
+    /// Whether a call of a function can follow.
     pub fn accepts_function(&self) -> bool {
         self.accepts(&format!("{ANY_NAME}(1)"))
     }

@@ -1,22 +1,25 @@
 //! The web page's console: runs one CQL statement with the permissions of the role that has logged in.
 
+mod advice;
+
 use std::sync::Arc;
+use std::time::Instant;
 
 use axum::extract::State;
 use axum::http::{HeaderMap, StatusCode, header};
-use axum::response::Response;
+use axum::response::{IntoResponse, Response};
 use axum::routing::post;
 use axum::{Extension, Json, Router};
 use parking_lot::Mutex;
 use serde::Deserialize;
 use serde_json::{Value, json};
 use starling_assembly::client::{ClientRequest, ClientResponse, ClientSink, ClientTicket, Parameters, Session};
+use starling_cql_advice::describe::briefly;
 use starling_cql_lite::value::Value as CqlValue;
 use starling_query::plan::BoundValues;
 use starling_ring::ConsistencyLevel;
 use tokio::sync::oneshot;
 
-use super::answer;
 use crate::server::operations::changes::Refused;
 use crate::server::reports::Reports;
 
@@ -64,28 +67,51 @@ async fn console(
             "statements are accepted only from this node's own page",
         ));
     }
-    answer::<()>(Ok(run(&reports, session, input).await))
+    let began = Instant::now();
+    let response = match run(&reports, session, &input).await {
+        Ok(response) => response,
+        Err(refusal) => return super::refused(&refusal),
+    };
+    let elapsed_us = began.elapsed().as_micros() as u64;
+    match to_json(response) {
+        Ok(mut answer) => {
+            answer["elapsed_us"] = elapsed_us.into();
+            Json(answer).into_response()
+        }
+        Err(message) => {
+            let view = reports.node.view();
+            // Finding a mistyped keyword parses the statement many times.
+            let explain =
+                move || advice::explain(&message, &input.statement, input.keyspace.as_deref(), view.as_deref());
+            let explained = tokio::task::spawn_blocking(explain).await.unwrap_or_default();
+            (StatusCode::BAD_REQUEST, Json(explained)).into_response()
+        }
+    }
 }
 
-async fn run(reports: &Reports, session: Arc<Session>, input: Input) -> Result<Value, Refused> {
+async fn run(reports: &Reports, session: Arc<Session>, input: &Input) -> Result<ClientResponse, Refused> {
     let wrong = |error: String| Refused::new(StatusCode::BAD_REQUEST, error);
     if !reports.node.is_ready() || reports.native.is_closed() {
         return Err(Refused::new(StatusCode::SERVICE_UNAVAILABLE, "this node serves no clients now"));
     }
     let level = ConsistencyLevel::ALL_LEVELS.into_iter().find(|level| level.name() == input.consistency);
     let level = level.ok_or_else(|| wrong(format!("{} is not a consistency level", input.consistency)))?;
-    let keyspace = input.keyspace.map(Arc::from);
+    let (text, keyspace) = (input.statement.clone(), input.keyspace.as_deref().map(Arc::from));
     let parameters = Parameters { page_size: Some(ROWS_MAX), keyspace, ..Parameters::new(level, BoundValues::NONE) };
     let ((sender, response), node) = (oneshot::channel(), reports.node.clone());
     let ticket = ClientTicket { sink: Arc::new(Waiting(Mutex::new(Some(sender)))), request: 0 };
     // Planning a large statement takes too long for a thread of the runtime.
     tokio::task::spawn_blocking(move || {
-        node.on_client_request(ticket, &session, ClientRequest::Query { text: input.statement, parameters })
+        node.on_client_request(ticket, &session, ClientRequest::Query { text, parameters })
     });
-    let response = response.await.map_err(|_| Refused::new(StatusCode::GATEWAY_TIMEOUT, "the outcome is not known"))?;
+    response.await.map_err(|_| Refused::new(StatusCode::GATEWAY_TIMEOUT, "the outcome is not known"))
+}
+
+/// The result, or the message of the error.
+fn to_json(response: ClientResponse) -> Result<Value, String> {
     let mut warnings = if let ClientResponse::Warned(_, warnings) = &response { warnings.clone() } else { Vec::new() };
     match response.without_warnings() {
-        ClientResponse::Error(error) => Err(wrong(error.to_string())),
+        ClientResponse::Error(error) => Err(error.to_string()),
         ClientResponse::SetKeyspace(keyspace) => Ok(json!({ "keyspace": keyspace })),
         ClientResponse::Rows { metadata, page, .. } => {
             warnings.extend(metadata.warnings());
@@ -101,9 +127,14 @@ async fn run(reports: &Reports, session: Arc<Session>, input: Input) -> Result<V
                 .iter()
                 .map(|column| json!({ "name": column.name, "type": column.cql_type.to_string() }))
                 .collect();
-            Ok(
-                json!({ "columns": heads, "rows": rows.collect::<Value>(), "has_more": page.paging_state.is_some(), "warnings": warnings }),
-            )
+            let (rows, has_more) = (rows.collect::<Value>(), page.paging_state.is_some());
+            let mut answer = json!({ "columns": heads, "rows": rows, "has_more": has_more, "warnings": warnings });
+            if let Some(place) = columns.iter().position(|column| column.name == "create_statement") {
+                let texts =
+                    page.rows().filter_map(|row| Some(String::from_utf8_lossy(row.get(place)?.as_ref()?).into_owned()));
+                answer["described"] = texts.map(|whole| json!({ "brief": briefly(&whole), "whole": whole })).collect();
+            }
+            Ok(answer)
         }
         _ => Ok(json!({ "warnings": warnings })),
     }

@@ -1,35 +1,37 @@
 //! Finds the word of a refused statement that is wrong, and the word that was probably meant.
 
-use super::grammar::Beginning;
-use super::schema::Schema;
-use super::{Word, quoted, table_of, words};
-use crate::command;
+use crate::grammar::Beginning;
+use crate::names::Schema;
+use crate::{Word, quoted, table_of, words};
 
 /// The parser runs once for each keyword, so longer statements get no suggestion.
 const STATEMENT_BYTES_MAX: usize = 64 << 10;
 
+/// The wrong word of a statement.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) struct Mistake {
+pub struct Mistake {
     /// The offset of the wrong word in the statement, in bytes.
     pub offset: usize,
+    /// The word that was probably meant.
     pub meant: Option<String>,
 }
 
 /// The candidate that a typing error would most easily turn into `typed`.
-pub(crate) fn nearest<'a>(typed: &str, candidates: impl IntoIterator<Item = &'a str>) -> Option<&'a str> {
+pub fn nearest<'a>(typed: &str, candidates: impl IntoIterator<Item = &'a str>) -> Option<&'a str> {
     let (typed, edits_max) = (typed.to_lowercase(), (typed.chars().count() / 3).clamp(1, 3));
     let distances = candidates.into_iter().map(|each| (strsim::osa_distance(&typed, &each.to_lowercase()), each));
     distances.filter(|(edits, _)| *edits <= edits_max && *edits < typed.len()).min().map(|(_, candidate)| candidate)
 }
 
-/// Looks for a mistyped keyword at the offset of a syntax error, or in the word before it.
-pub(crate) fn for_syntax_error(statement: &str, offset: usize) -> Mistake {
+/// Looks for a mistyped keyword at the offset of a syntax error, or in the word before it. `commands` are further words
+/// that can begin the input.
+pub fn for_syntax_error(statement: &str, offset: usize, commands: &[&'static str]) -> Mistake {
     let words = if statement.len() <= STATEMENT_BYTES_MAX { words(statement) } else { Vec::new() };
     let at = words.iter().take_while(|word| word.start <= offset).count();
     let mistyped = |at: usize| {
         let (word, previous) = (words[at], at.checked_sub(1).map_or("", |before| words[before].text));
         let mut keywords = Beginning(&statement[..word.start]).keywords(previous);
-        keywords.extend(command::SUPPORTED.iter().filter(|_| at == 0));
+        keywords.extend(commands.iter().filter(|_| at == 0));
         let firsts: Vec<&str> = keywords.iter().filter_map(|phrase| phrase.split(' ').next()).collect();
         let meant = nearest(word.text, firsts).filter(|meant| word.name().is_some() && !word.is(meant))?;
         Some(Mistake { offset: word.start, meant: Some(meant.to_owned()) })
@@ -39,13 +41,17 @@ pub(crate) fn for_syntax_error(statement: &str, offset: usize) -> Mistake {
 
 /// The kind of name that the server has reported as unknown.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Missing {
+pub enum Missing {
+    /// The name of a keyspace.
     Keyspace,
+    /// The name of a table.
     Table,
+    /// The name of a column.
     Column,
 }
 
 impl Missing {
+    /// `None` if the message is not about an unknown name.
     pub fn in_message(message: &str) -> Option<Missing> {
         let message = message.to_lowercase();
         let is_missing = ["not exist", "n't exist", "not found"].iter().any(|words| message.contains(words));
@@ -61,12 +67,7 @@ impl Missing {
 }
 
 /// Looks for the name that the server's message is about.
-pub(crate) fn for_unknown_name(
-    statement: &str,
-    message: &str,
-    schema: &Schema,
-    current: Option<&str>,
-) -> Option<Mistake> {
+pub fn for_unknown_name(statement: &str, message: &str, schema: &Schema, current: Option<&str>) -> Option<Mistake> {
     let (words, missing) = (words(statement), Missing::in_message(message)?);
     let mentioned: Vec<&str> = message.split([' ', '\'', '"', '.', ',']).collect();
     let mistake = |(at, word): (usize, &Word<'_>)| {
@@ -77,7 +78,7 @@ pub(crate) fn for_unknown_name(
             Missing::Keyspace | Missing::Table if is_qualifier || previous.is_any(&["use", "keyspace"]) => {
                 schema.keyspaces.keys().collect()
             }
-            Missing::Table if previous.text == "." || previous.is_any(super::BEFORE_TABLE) || at == 1 => {
+            Missing::Table if previous.text == "." || previous.is_any(crate::BEFORE_TABLE) || at == 1 => {
                 let qualifier = words[..at - 1].last().filter(|_| previous.text == ".").and_then(Word::name);
                 schema.keyspaces.get(qualifier.as_deref().or(current)?)?.tables.keys().collect()
             }
@@ -100,7 +101,13 @@ pub(crate) fn for_unknown_name(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::language::schema::example;
+
+    fn example() -> Schema {
+        let mut schema = Schema::default();
+        let columns = ["customer", "Total", "number"].map(str::to_owned).to_vec();
+        schema.keyspace("shop".to_owned()).tables.insert("orders".to_owned(), columns);
+        schema
+    }
 
     fn shown(statement: &str, mistake: Option<Mistake>) -> String {
         let Some(Mistake { offset, meant }) = mistake else { return String::new() };
@@ -116,7 +123,7 @@ mod tests {
             ("CONSISTENY ONE", "CONS", "CONSISTENY CONSISTENCY"),
             ("SELECT * FROM t banana", "banana", "banana "),
         ] {
-            let mistake = for_syntax_error(statement, statement.find(wrong).unwrap_or_default());
+            let mistake = for_syntax_error(statement, statement.find(wrong).unwrap_or_default(), &["CONSISTENCY"]);
             assert_eq!(shown(statement, Some(mistake)), expected);
         }
     }

@@ -2,10 +2,10 @@
 
 use starling_cql_lite::lexer::TokenKind;
 
-use super::{Word, words};
+use crate::{Word, words};
 
 /// Phrases of SQL, with `|` between alternatives, and the advice for them. `#` stands for a number, and `"` for a quoted name.
-const PHRASES: [(&str, &str); 21] = [
+const PHRASES: [(&str, &str); 22] = [
     ("join", "CQL has no JOIN. Store the columns that a query needs in one table, or run two queries."),
     ("or", "CQL has no OR. For several values of one column, write column IN (a, b). Otherwise run two queries."),
     ("union|intersect|except", "CQL cannot combine queries. Run them one after the other."),
@@ -36,6 +36,7 @@ const PHRASES: [(&str, &str); 21] = [
         "create database",
         "A database is a keyspace: CREATE KEYSPACE name WITH replication = {'class': 'NetworkTopologyStrategy', 'replication_factor': 3};",
     ),
+    ("show tables|show databases", "Write DESCRIBE TABLES or DESCRIBE KEYSPACES."),
     ("drop database", "A database is a keyspace: write DROP KEYSPACE."),
     ("add column|drop column", "Leave out the word COLUMN."),
     (") , (", "An INSERT writes one row in CQL. Repeat it for each row, or load a file with COPY."),
@@ -64,7 +65,7 @@ const TYPES: [(&str, &str); 9] = [
 const PHRASE_WORDS_MAX: usize = 3;
 
 /// The advice for a syntax error at this offset, in bytes.
-pub(crate) fn for_syntax_error(statement: &str, offset: usize) -> Option<&'static str> {
+pub fn for_syntax_error(statement: &str, offset: usize) -> Option<&'static str> {
     let words = words(statement);
     let at = words.iter().take_while(|word| word.start < offset).count();
     // In `LEFT OUTER JOIN`, or after a table's alias, the error is further ahead of the word that tells.
@@ -108,7 +109,7 @@ fn for_missing_clause(words: &[Word<'_>], at: usize) -> Option<&'static str> {
 }
 
 /// The advice for the server's message about a statement whose syntax is right.
-pub(crate) fn for_refusal(message: &str) -> Option<String> {
+pub fn for_refusal(message: &str) -> Option<String> {
     if let Some(name) = message.strip_prefix("Unknown type ").and_then(|name| name.rsplit('.').next()) {
         let (_, cql) = TYPES.iter().find(|(names, _)| names.split(' ').any(|known| known == name))?;
         return Some(format!("In CQL, write {cql}."));
@@ -118,7 +119,7 @@ pub(crate) fn for_refusal(message: &str) -> Option<String> {
             "Every table needs a primary key, as in (id uuid PRIMARY KEY, ...)."
         }
         _ if message.starts_with("No keyspace has been specified") => {
-            "Write keyspace.table, or run USE first. \\l lists the keyspaces."
+            "Write keyspace.table, or run USE first. DESCRIBE KEYSPACES lists the keyspaces."
         }
         _ if message.to_lowercase().starts_with("order by is") => {
             "ORDER BY works within one partition, on its clustering columns. For another order, write a second table that has it."

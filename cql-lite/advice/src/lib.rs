@@ -1,0 +1,13 @@
+//! Explains a refused CQL statement to the person who typed it: where the mistake is, and what to write instead.
+//! The shell and the web page's console share this crate.
+
+pub mod describe;
+pub mod filtering;
+pub mod grammar;
+pub mod names;
+pub mod place;
+pub mod sql;
+pub mod suggest;
+mod word;
+
+pub use word::{BEFORE_TABLE, STATEMENT_WORDS, Word, qualified_name, quoted, table_of, words};

@@ -1,0 +1,54 @@
+//! Explains a statement that has failed in the console, as the shell does.
+
+use serde_json::{Value, json};
+use starling_assembly::View;
+use starling_catalog::schema::{Column, Schema};
+use starling_cql_advice::suggest::{self, Missing};
+use starling_cql_advice::{filtering, names, place, sql, table_of, words};
+
+/// The answer to the console: the server's message, the position of the wrong word in characters, and a sentence of advice.
+/// `current` is the keyspace in use.
+pub(super) fn explain(message: &str, statement: &str, current: Option<&str>, view: Option<&View>) -> Value {
+    let schema = view.map(|view| &**view.schema());
+    let (mistake, advice) = match place::offset(statement, message) {
+        Some(offset) => {
+            let advice = sql::for_syntax_error(statement, offset).map(str::to_owned);
+            let pasted = || place::pasted_character(statement.get(offset..)?);
+            (Some(suggest::for_syntax_error(statement, offset, &[])), pasted().or(advice))
+        }
+        None if filtering::is_refusal(message) => {
+            (None, schema.and_then(|schema| key_advice(statement, current, schema)))
+        }
+        None => {
+            let known = Missing::in_message(message).and(schema).map(names_in);
+            let mistake = known.and_then(|known| suggest::for_unknown_name(statement, message, &known, current));
+            (mistake, sql::for_refusal(message))
+        }
+    };
+    let at = mistake.as_ref().and_then(|mistake| Some(statement.get(..mistake.offset)?.chars().count()));
+    let advice = advice.or_else(|| Some(format!("Did you mean {}?", mistake?.meant?)));
+    json!({ "error": message, "at": at, "advice": advice })
+}
+
+fn column_names(columns: &[Column]) -> Vec<String> {
+    columns.iter().map(|column| column.name.to_string()).collect()
+}
+
+fn names_in(schema: &Schema) -> names::Schema {
+    let mut known = names::Schema::default();
+    for (name, keyspace) in &schema.keyspaces {
+        let tables = keyspace.tables.iter().map(|(name, table)| (name.clone(), column_names(&table.columns)));
+        known.keyspace(name.clone()).tables = tables.collect();
+    }
+    known
+}
+
+fn key_advice(statement: &str, current: Option<&str>, schema: &Schema) -> Option<String> {
+    let words = words(statement);
+    let (keyspace, name) = table_of(&words, 1)?;
+    let table = schema.table(keyspace.as_deref().or(current)?, &name)?;
+    let (partition_key, clustering) = (column_names(table.partition_key()), column_names(table.clustering()));
+    let mut others = column_names(&table.columns);
+    others.retain(|name| !partition_key.contains(name) && !clustering.contains(name));
+    Some(filtering::advice(&words, &table.keyspace, &name, &filtering::Columns { partition_key, clustering, others }))
+}
