@@ -74,7 +74,7 @@ fn the_console_runs_statements_and_200_tables_are_listed() {
         ("SELECT * FROM shop.orders WHERE id = 1 OR id = 2", "CQL has no OR", Some("OR")),
         ("SELECT * FROM shop.orders WHERE note = 'a'", "CREATE INDEX ON shop.orders (note);", None),
         ("DESCRIBE shop.orders", "CREATE TABLE shop.orders (\n    customer text,", None),
-        ("ALTER ROLE nobody WITH PASSWORD = secret", "line 1:", None),
+        ("ALTER ROLE nobody WITH PASSWORD = 'secret' AND", "line 1:", None),
         ("SELECT count(*) FROM shop.orders", "1 row in ", None),
     ] {
         run_in_console(&browser, statement);

@@ -153,6 +153,7 @@ fn planted_problems_are_found_by_one_command_and_on_the_page() {
         assert!(text.matches("is down").count() == 1 && text.contains("Its figures are from"), "{text}");
         assert!(!text.contains("Keyspace shop"), "{text}");
         open_view(browser, &cluster, "events");
+        browser.wait_for_text(&format!("joined\tNode {}", cluster.address(2)));
         browser.wait_for_text(&format!("problem began\tNode {} is down", cluster.address(2)));
         check_every_view(browser, &cluster, "down");
     }

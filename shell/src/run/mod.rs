@@ -60,7 +60,7 @@ pub(crate) struct Shell {
     /// Stays true if Ctrl-C has interrupted a COPY.
     pub is_copying: bool,
     /// Whether the last USE at the prompt has failed.
-    has_use_failed: bool,
+    pub has_use_failed: bool,
 }
 
 impl Shell {

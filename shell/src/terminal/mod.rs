@@ -113,6 +113,8 @@ fn read_lines(
             eprintln!("The rest was not run:\n{}", std::mem::take(&mut unrun));
         } else if !unrun.is_empty() {
             eprintln!("The rest was not run. Enter runs it, and Ctrl-C discards it.");
+            // The user now decides about the rest.
+            shell.has_use_failed = false;
         }
     }
 }

@@ -5,6 +5,15 @@ import { age, element, table } from "./parts.js";
 
 const EVENTS_MAX = 200;
 
+/** The entries of the epoch log, with addresses in the place of host ids. Single steps of streaming are left out. @type {(log: any) => any[]} */
+function changesOf({ entries, nodes }) {
+  return entries.filter(({ kind }) => !kind.startsWith("ranges-")).map(({ proposed_at_ms: at, kind, summary }) => {
+    const node = nodes.find(({ host_id: hostId }) => summary.includes(hostId));
+    const text = node ? summary.replace(` at ${node.address}`, "").replace(node.host_id, `Node ${node.address}`) : summary;
+    return { at, hostId: node?.host_id, kind: kind === "deciders" ? "voters" : kind, text };
+  });
+}
+
 /** @type {import("./panel.js").Panel} */
 export const events = {
   title: "Events",
@@ -21,7 +30,7 @@ export const events = {
     }));
     const starts = infos.filter((node) => node.answer).map(({ hostId, address, answer, at }) => (
       { at: at - answer.uptime_seconds * 1000, hostId, kind: "start", text: `Node ${address} started, with version ${answer.version}` }));
-    const changes = log.entries.map((entry) => ({ at: entry.proposed_at_ms, kind: "change", text: entry.summary }));
+    const changes = changesOf(log);
     const rows = [...starts, ...changes, ...problems].filter((row) => !hostId || row.hostId === hostId);
     const columns = [["When", "at", age], ["Kind", "kind"], ["Event", "text", "text"]];
     return [table(columns, rows.reverse().sort((a, b) => b.at - a.at).slice(0, EVENTS_MAX), "Nothing has happened yet."), nodes];
