@@ -26,7 +26,7 @@ help:
 	@echo '.ci/run      those three, the lints and the licences'
 	@echo 'make soak    the long forms of the tests: hours'
 	@echo 'make build   the optimised binary: $(CARGO_TARGET_DIR)/release/starling'
-	@echo 'make dist    an archive and a Debian package of that binary, or of BINARY=PATH, in $(CARGO_TARGET_DIR)/dist'
+	@echo 'make dist    an archive and a Debian package with a smaller binary, in $(CARGO_TARGET_DIR)/packages'
 	@echo 'make perf    an optimised binary that rebuilds quickly, for experiments: $(CARGO_TARGET_DIR)/perf/starling'
 	@echo 'make check   formatting and lints only'
 	@echo 'make fmt     format the sources'
@@ -44,8 +44,9 @@ setup-build setup-test setup-lint setup-all:
 build: setup-build
 	$(CARGO) build --release --locked --bin starling
 
-dist: $(if $(BINARY),setup-build,build)
-	deploy/package/build "$(or $(BINARY),$(CARGO_TARGET_DIR)/release/starling)" "$(CARGO_TARGET_DIR)/dist"
+dist: setup-build
+	$(CARGO) build --profile dist --locked --bin starling
+	deploy/package/build "$(CARGO_TARGET_DIR)/dist/starling" "$(CARGO_TARGET_DIR)/packages"
 
 perf: setup-build
 	$(CARGO) build --profile perf --locked --bin starling

@@ -20,7 +20,9 @@ pub fn print_completions(mut command: Command, shell: Shell) -> Result<()> {
 pub fn write_manual_pages(command: Command, directory: &Path) -> Result<()> {
     let mut command = command.disable_help_subcommand(true);
     command.build();
-    write_pages(&command, directory).with_context(|| format!("cannot write into {}", directory.display()))
+    std::fs::create_dir_all(directory)
+        .and_then(|()| write_pages(&command, directory))
+        .with_context(|| format!("cannot write into {}", directory.display()))
 }
 
 fn write_pages(command: &Command, directory: &Path) -> std::io::Result<()> {

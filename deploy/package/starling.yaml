@@ -1,6 +1,6 @@
 # Settings of this Starling node. `man starling-node` lists the most common settings, and the manual's node.md lists all.
 # As it is, this file runs a single node that only programs on this machine can reach.
-data_file_directories: [/var/lib/starling/data]
+data_file_directories: [/var/lib/starling]
 
 # To join a cluster, set these before the first start. The nodes also need certificates from one certificate authority: see
 # procedures/closed-cluster.md in the manual, which is in /usr/share/doc/starling/docs/manual.

@@ -51,5 +51,32 @@ fn too_few_nodes_and_the_requests_that_fail_for_it_are_reported() {
     let read = client.session.cql("SELECT * FROM shop.orders", ()).consistency(starling_driver::ConsistencyLevel::All);
     client.runtime.block_on(read.run()).unwrap_err();
     let health = get(&cluster, "/v1/health").to_string();
-    assert!(health.contains("has failed requests") && health.contains("For 100% of its data"), "{health}");
+    assert!(
+        health.contains("has failed requests")
+            && health.contains("100% of its data has fewer than 2 running replicas. Add nodes"),
+        "{health}"
+    );
+}
+
+#[test]
+fn each_datacenter_is_checked_and_a_join_is_no_problem() {
+    let mut cluster = Cluster::of("health-datacenters", 1);
+    let client = Client::of(&cluster);
+    client.create_shop(1);
+    (0..50).for_each(|id| drop(client.run(&format!("INSERT INTO shop.orders (customer, id) VALUES ('c{id}', 1)"))));
+    cluster.add(&[]);
+    cluster.add(&["--dc", "west"]);
+    let events = get(&cluster, "/v1/cluster/events").to_string() + &get(&cluster, "/v1/cluster/health").to_string();
+    assert!(!events.contains("switched off"), "{events}");
+
+    for (name, replication) in [
+        ("local", "'NetworkTopologyStrategy', 'datacenter1': 2, 'west': 2"),
+        ("simple", "'SimpleStrategy', 'replication_factor': 3"),
+        ("zero", "'SimpleStrategy', 'replication_factor': 0"),
+    ] {
+        client.run(&format!("CREATE KEYSPACE k_{name} WITH replication = {{'class': {replication}}}"));
+    }
+    let in_west = ["local", "simple"].map(|name| format!("Keyspace k_{name} fails at LOCAL_QUORUM in west"));
+    wait_for_problems(&cluster, &[&in_west[0], &in_west[1], "Keyspace k_zero fails at every level"]);
+    assert!(get(&cluster, "/v1/health").to_string().contains("With a replication factor of 2,"));
 }

@@ -73,7 +73,7 @@ fn the_console_runs_statements_and_200_tables_are_listed() {
         ("SELECT /* 漢😀 */ nte FROM shop.orders", "Did you mean note?", Some("nte")),
         ("SELECT * FROM shop.orders WHERE id = 1 OR id = 2", "CQL has no OR", Some("OR")),
         ("SELECT * FROM shop.orders WHERE note = 'a'", "CREATE INDEX ON shop.orders (note);", None),
-        ("DESCRIBE shop.orders", "CREATE TABLE shop.orders (\n    customer text,", None),
+        ("/**/ DESCRIBE shop.orders", "CREATE TABLE shop.orders (\n    customer text,", None),
         ("ALTER ROLE nobody WITH PASSWORD = 'secret' AND", "line 1:", None),
         ("SELECT count(*) FROM shop.orders", "1 row in ", None),
     ] {
@@ -83,7 +83,7 @@ fn the_console_runs_statements_and_200_tables_are_listed() {
     }
     let recall = "const list = document.querySelector('[aria-label=History]'); list.selectedIndex = 2; list.onchange(); \
                   return document.querySelector('textarea').value";
-    assert_eq!(browser.evaluate(recall, ""), "DESCRIBE shop.orders", "a statement with a password is not kept");
+    assert_eq!(browser.evaluate(recall, ""), "/**/ DESCRIBE shop.orders", "a statement with a password is not kept");
 
     (1..200).for_each(|number| drop(client.run(&format!("CREATE TABLE shop.t{number} (k int PRIMARY KEY, v text)"))));
     browser.open("about:blank");

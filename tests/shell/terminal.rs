@@ -192,10 +192,14 @@ fn no_line_is_dropped_and_a_pasted_script_stops_at_its_error() {
 
     let delete = "DELETE FROM orders WHERE customer = 'ada';";
     terminal.type_in(&format!("\x1b[200~USE stagng;\n{delete}\x1b[201~\r"));
-    terminal.expect_end(&format!("Ctrl-C discards it.\n{PROMPT} {delete}"));
+    terminal.expect_end(&format!("The Up key brings it back.\n{PROMPT}"));
     assert_eq!(terminal.shell.rows("SELECT number FROM orders WHERE customer = 'ada'").len(), 1);
-    terminal.type_in("\r");
-    terminal.wait_for("that the rest has run", |_| {
+    terminal.type_in("\x1b[A");
+    terminal.expect_end(&format!("{PROMPT} {delete}"));
+
+    // A line that is typed ahead must not become a part of the comment before it.
+    terminal.type_in(&format!("\x15USE ks;\rSELECT nope FROM orders; SELECT * FROM orders; -- note\r{delete}\r"));
+    terminal.wait_for("that the last line has run", |_| {
         terminal.shell.rows("SELECT number FROM orders WHERE customer = 'ada'").is_empty()
     });
 }

@@ -12,7 +12,7 @@ use starling_driver::{ConsistencyLevel, NodeSession, QueryOptions};
 
 use crate::error_text::Failure;
 use crate::input::{Item, Script};
-use crate::language::{Word, quoted, table_of, words};
+use crate::language::{Word, quoted, words};
 use crate::render::{Format, Style};
 use crate::settings::Settings;
 use crate::{command, output, terminal};
@@ -60,7 +60,7 @@ pub(crate) struct Shell {
     /// Stays true if Ctrl-C has interrupted a COPY.
     pub is_copying: bool,
     /// Whether the last USE at the prompt has failed.
-    pub has_use_failed: bool,
+    has_use_failed: bool,
 }
 
 impl Shell {
@@ -134,7 +134,7 @@ impl Shell {
     /// the keyspace that was in use before.
     fn refusal_after_failed_use(&self, item: &Item) -> Option<String> {
         let keyspace = quoted(self.session.keyspace().filter(|_| self.has_use_failed)?);
-        may_change_current_keyspace(&first_words(item)).then(|| {
+        may_change_current_keyspace(&words(&item.text)).then(|| {
             format!(
                 "Not run, because the last USE has failed. Run USE again, or USE {keyspace}; to stay in {keyspace}."
             )
@@ -168,12 +168,25 @@ fn first_words(item: &Item) -> Vec<Word<'_>> {
     words(&item.text[..item.text.floor_char_boundary(200)])
 }
 
+/// Whether a statement may change a table, type or index whose keyspace it does not name.
 fn may_change_current_keyspace(words: &[Word<'_>]) -> bool {
     let [verb, object, ..] = words else { return false };
-    let is_change =
-        verb.is_any(&["insert", "update", "delete", "truncate", "create", "alter", "drop", "copy", "source"]);
-    let names_keyspace = matches!(table_of(words, 1), Some((Some(_), _)));
-    verb.is("begin") || is_change && !names_keyspace && !object.is_any(&["keyspace", "role", "user"])
+    // The target is the first name after the keywords.
+    let lacks_keyspace = |statement: &[Word<'_>]| {
+        let keywords = ["into", "table", "columnfamily", "type", "index", "if", "not", "exists"];
+        let marker = if verb.is("create") && object.is_any(&["index", "custom"]) { "on" } else { "from" };
+        let has_marker = marker == "on" || statement[0].is("delete");
+        let start = statement.iter().position(|word| has_marker && word.is(marker)).unwrap_or(0);
+        let mut target = statement[start + 1..].iter().skip_while(|word| word.is_any(&keywords));
+        target.nth(1).is_none_or(|next| next.text != ".")
+    };
+    if verb.is("begin") {
+        return (0..words.len())
+            .any(|at| words[at].is_any(&["insert", "update", "delete"]) && lacks_keyspace(&words[at..]));
+    }
+    let is_change = verb.is_any(&["insert", "update", "delete", "truncate", "create", "alter", "drop", "source"])
+        || verb.is("copy") && words.iter().any(|word| word.is("from"));
+    is_change && !object.is_any(&["keyspace", "role", "user"]) && lacks_keyspace(words)
 }
 
 /// Asks before a statement that destroys data.
@@ -195,6 +208,19 @@ mod tests {
     use super::*;
     use crate::stub::{Action, Stub};
     use crate::{LoginArgs, ShellArgs};
+
+    #[test]
+    fn only_changes_without_a_keyspace_depend_on_use() {
+        let changes = "DELETE a FROM t | DROP TABLE IF EXISTS t | TRUNCATE t | COPY t FROM 'a' | UPDATE t SET a.b = 1 | \
+            CREATE INDEX ON t (a) | BEGIN BATCH UPDATE k.t SET a = 1; INSERT INTO t (a) VALUES (1); APPLY BATCH";
+        let others = "SELECT * FROM t | COPY t TO STDOUT | CREATE TABLE IF NOT EXISTS k.t | CREATE TYPE k.t | DROP ROLE r | \
+            CREATE INDEX i ON k.t (a) | CREATE KEYSPACE k | BEGIN BATCH DELETE a FROM k.t; APPLY BATCH";
+        for (statements, expected) in [(changes, true), (others, false)] {
+            for statement in statements.split(" | ") {
+                assert_eq!(may_change_current_keyspace(&words(statement)), expected, "{statement}");
+            }
+        }
+    }
 
     #[tokio::test]
     async fn a_file_that_includes_itself_fails() -> Result<(), Box<dyn std::error::Error>> {

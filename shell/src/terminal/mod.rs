@@ -83,13 +83,11 @@ fn read_lines(
     shell: &mut Shell,
     editor: &mut Editor<Assistant, FileHistory>,
 ) -> Result<i32, String> {
-    // The statements that were entered together with one that has failed.
-    let mut unrun = String::new();
     loop {
         if let Some(assistant) = editor.helper_mut() {
             assistant.follow(runtime, shell);
         }
-        let text = match editor.readline_with_initial(&prompt(shell), (std::mem::take(&mut unrun).as_str(), "")) {
+        let text = match editor.readline(&prompt(shell)) {
             Ok(text) => text,
             Err(ReadlineError::Interrupted) => continue,
             Err(ReadlineError::Eof) if editor.helper().is_some_and(Assistant::is_inside_statement) => {
@@ -107,14 +105,13 @@ fn read_lines(
         if runtime.block_on(run_until_interrupted(shell, &mut script)) {
             return Ok(0);
         }
-        unrun = script.rest().to_owned();
-        if !unrun.is_empty() && has_waiting_input() {
-            // Further input must not be appended to these statements.
-            eprintln!("The rest was not run:\n{}", std::mem::take(&mut unrun));
-        } else if !unrun.is_empty() {
-            eprintln!("The rest was not run. Enter runs it, and Ctrl-C discards it.");
-            // The user now decides about the rest.
-            shell.has_use_failed = false;
+        // The rest does not go to the prompt, where lines that were typed ahead would be appended to it.
+        let rest = script.rest();
+        if password::may_be_in(rest) {
+            eprintln!("The rest was not run.");
+        } else if !rest.is_empty() {
+            let _ = editor.add_history_entry(rest);
+            eprintln!("The rest was not run. The Up key brings it back.");
         }
     }
 }

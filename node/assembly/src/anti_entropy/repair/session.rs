@@ -4,6 +4,7 @@ use std::mem::Discriminant;
 use std::time::Duration;
 
 use starling_cluster::LogPosition;
+use starling_cluster::MemberState;
 use starling_message::{
     Destination, Fence, OperationId, PeerMessage, ReplicaFailure, SyncAnswer, SyncAsk, SyncMessage,
 };
@@ -295,6 +296,10 @@ impl Session {
                 let waited_us = self.hashing_wait_since_us.map_or(0, |since_us| now_us.saturating_sub(since_us));
                 self.resend_at_us = now_us + waited_us.clamp(POLL_INTERVAL_MIN_US, POLL_INTERVAL_MAX_US);
                 self.wait_for_hashing(now_us)
+            }
+            // A joining node gives this answer until it has learnt that it is a member.
+            SyncAnswer::Off if tick.view.metadata.member_state(self.pair.peer) == MemberState::Joining => {
+                Err(aborted(PEER_BEHIND))
             }
             SyncAnswer::Off => Err(aborted("the other replica has anti-entropy switched off")),
             SyncAnswer::Refused(ReplicaFailure::Behind) => Err(aborted(PEER_BEHIND)),

@@ -15,6 +15,7 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 use starling_assembly::client::{ClientRequest, ClientResponse, ClientSink, ClientTicket, Parameters, Session};
 use starling_cql_advice::describe::briefly;
+use starling_cql_lite::lexer::Lexer;
 use starling_cql_lite::value::Value as CqlValue;
 use starling_query::plan::BoundValues;
 use starling_ring::ConsistencyLevel;
@@ -73,7 +74,10 @@ async fn console(
         Err(refusal) => return super::refused(&refusal),
     };
     let elapsed_us = began.elapsed().as_micros() as u64;
-    match to_json(response) {
+    let first = Lexer::new(&input.statement).next_token();
+    let is_describe =
+        ["desc", "describe"].iter().any(|word| input.statement[first.start..first.end].eq_ignore_ascii_case(word));
+    match to_json(response, is_describe) {
         Ok(mut answer) => {
             answer["elapsed_us"] = elapsed_us.into();
             Json(answer).into_response()
@@ -108,7 +112,7 @@ async fn run(reports: &Reports, session: Arc<Session>, input: &Input) -> Result<
 }
 
 /// The result, or the message of the error.
-fn to_json(response: ClientResponse) -> Result<Value, String> {
+fn to_json(response: ClientResponse, is_describe: bool) -> Result<Value, String> {
     let mut warnings = if let ClientResponse::Warned(_, warnings) = &response { warnings.clone() } else { Vec::new() };
     match response.without_warnings() {
         ClientResponse::Error(error) => Err(error.to_string()),
@@ -129,7 +133,7 @@ fn to_json(response: ClientResponse) -> Result<Value, String> {
                 .collect();
             let (rows, has_more) = (rows.collect::<Value>(), page.paging_state.is_some());
             let mut answer = json!({ "columns": heads, "rows": rows, "has_more": has_more, "warnings": warnings });
-            if let Some(place) = columns.iter().position(|column| column.name == "create_statement") {
+            if let Some(place) = columns.iter().position(|column| is_describe && column.name == "create_statement") {
                 let texts =
                     page.rows().filter_map(|row| Some(String::from_utf8_lossy(row.get(place)?.as_ref()?).into_owned()));
                 answer["described"] = texts.map(|whole| json!({ "brief": briefly(&whole), "whole": whole })).collect();

@@ -38,13 +38,13 @@ function schemaText(described) {
   return [element("pre", {}, brief), brief === whole ? "" : all];
 }
 
-/** @type {(answer: any, statement: string) => Node[]} */
-function result({ columns, rows, described, has_more: hasMore, elapsed_us: elapsed, warnings = [] }, statement) {
+/** @type {(answer: any) => Node[]} */
+function result({ columns, rows, described, has_more: hasMore, elapsed_us: elapsed, warnings = [] }) {
   const notes = warnings.map((warning) => element("p", { className: "problem" }, `Warning: ${warning}`));
   if (!columns) return [element("p", { className: "good" }, `Done in ${duration(elapsed)}.`), ...notes];
   const title = ({ name, type }) => element("span", {}, name, element("small", {}, type));
   const cells = columns.map((column, place) => [title(column), (row) => row[place] ?? element("i", {}, "null"), "code"]);
-  const shown = described && /^desc/i.test(statement) ? schemaText(described) : [table(cells, rows, "")];
+  const shown = described ? schemaText(described) : [table(cells, rows, "")];
   const more = hasMore ? " There may be more: use the shell for all of them." : "";
   return [...shown, element("p", { className: "note" }, `${rows.length} ${rows.length === 1 ? "row" : "rows"} in ${duration(elapsed)}.${more}`), ...notes];
 }
@@ -86,7 +86,7 @@ export function makeConsole() {
       const answer = await ask("console", { statement, consistency: level.value, keyspace }, TIMEOUT_MS);
       keyspace = answer.keyspace ?? keyspace;
       if (keyspace) hint.textContent = `Keyspace: ${keyspace}`;
-      const shown = element("div", {}, ...result(answer, statement));
+      const shown = element("div", {}, ...result(answer));
       sortTables(shown);
       output.replaceChildren(shown);
     } catch (error) {

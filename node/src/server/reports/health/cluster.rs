@@ -1,5 +1,7 @@
 //! The problems of the whole cluster: nodes that are down, and what no longer works without them.
 
+use std::collections::BTreeMap;
+
 use starling_assembly::{Node, View};
 use starling_catalog::schema::Keyspace;
 use starling_cluster::MemberState;
@@ -29,34 +31,59 @@ fn critical(summary: String, detail: String) -> Problem {
     Problem { summary, detail, severity: Severity::Critical, is_own: false, host_id: None }
 }
 
+/// A consistency level that a keyspace should serve.
+struct Level<'a> {
+    name: String,
+    /// Only the replicas in this datacenter count.
+    datacenter: Option<&'a str>,
+    factor: u32,
+    needed: usize,
+}
+
+/// The levels to check, weakest first.
+fn levels<'a>(view: &'a View, replication: &'a ReplicationStrategy) -> Vec<Level<'a>> {
+    let total = replication.replication_factor();
+    let mut local_factors: BTreeMap<&str, u32> = match replication {
+        ReplicationStrategy::NetworkTopology { datacenters } => {
+            datacenters.iter().map(|(name, factor)| (name.as_str(), *factor)).collect()
+        }
+        // SimpleStrategy ignores datacenters, so LOCAL_QUORUM needs a quorum of all replicas in one datacenter.
+        _ => view.topology().members().iter().map(|member| (member.datacenter.as_str(), total)).collect(),
+    };
+    local_factors.retain(|_, factor| *factor > 0);
+    let quorum = |name, datacenter, factor: u32| Level { name, datacenter, factor, needed: factor as usize / 2 + 1 };
+    let mut levels = vec![Level { name: "every level".to_owned(), datacenter: None, factor: total, needed: 1 }];
+    if local_factors.len() > 1 {
+        levels.extend(
+            local_factors
+                .into_iter()
+                .map(|(name, factor)| quorum(format!("LOCAL_QUORUM in {name}"), Some(name), factor)),
+        );
+    }
+    levels.push(quorum("QUORUM".to_owned(), None, total));
+    levels
+}
+
 /// The weakest consistency level that fails for a part of the keyspace.
 fn unavailability(view: &View, keyspace: &Keyspace) -> Option<Problem> {
-    let (placement, factor) = (view.placement(&keyspace.name)?, keyspace.replication.replication_factor());
-    if keyspace.is_virtual || factor == 0 {
-        return None;
-    }
-    let quorum = |factor: u32| factor as usize / 2 + 1;
-    let mut levels = vec![("at every level".to_owned(), None, 1)];
-    if let ReplicationStrategy::NetworkTopology { datacenters } = &keyspace.replication
-        && datacenters.len() > 1
-    {
-        let used = datacenters.iter().filter(|(_, factor)| **factor > 0);
-        levels.extend(used.map(|(name, factor)| (format!("at LOCAL_QUORUM in {name}"), Some(name), quorum(*factor))));
-    }
-    levels.push(("at QUORUM".to_owned(), None, quorum(factor)));
-    levels.into_iter().find_map(|(level, datacenter, needed)| {
-        let counts = |index: &&u16| {
-            let is_there = |name| view.topology().member(**index).is_some_and(|member| member.datacenter == name);
-            view.is_alive(**index) && datacenter.map(String::as_str).is_none_or(is_there)
+    let placement = view.placement(&keyspace.name).filter(|_| !keyspace.is_virtual)?;
+    levels(view, &keyspace.replication).into_iter().find_map(|Level { name, datacenter, factor, needed }| {
+        let is_there = |index: u16| {
+            datacenter.is_none_or(|name| view.topology().member(index).is_some_and(|member| member.datacenter == name))
         };
-        let failing = placement.ranges().filter(|(.., replicas)| replicas.iter().filter(counts).count() < needed);
-        let sizes = failing.map(|(start, end, _)| start.distance_to(end) as f64 / u64::MAX as f64);
-        let percent = (100.0 * sizes.reduce(|sum, size| sum + size)?).max(1.0);
         let running =
-            if needed == 1 { "no replica is".to_owned() } else { format!("fewer than {needed} replicas are") };
+            |replicas: &[u16]| replicas.iter().filter(|index| is_there(**index) && view.is_alive(**index)).count();
+        let failing = placement.ranges().filter(|(.., replicas)| running(replicas) < needed);
+        let shares = failing.map(|(start, end, _)| start.distance_to(end) as f64 / u64::MAX as f64);
+        let percent = (100.0 * shares.reduce(|sum, share| sum + share)?).max(1.0);
+        let has_too_few =
+            placement.ranges().any(|(.., replicas)| replicas.iter().filter(|index| is_there(**index)).count() < needed);
+        let remedy = if has_too_few { " Add nodes, or change the keyspace's replication." } else { "" };
+        let lacking =
+            if needed == 1 { "no running replica".to_owned() } else { format!("fewer than {needed} running replicas") };
         Some(critical(
-            format!("Keyspace {} fails {level}", keyspace.name),
-            format!("For {percent:.0}% of its data, {running} up. Its replication factor is {factor}."),
+            format!("Keyspace {} fails at {name}", keyspace.name),
+            format!("With a replication factor of {factor}, {percent:.0}% of its data has {lacking}.{remedy}"),
         ))
     })
 }
