@@ -1,5 +1,5 @@
-//! A node that is its own only seed answers drivers before it has founded its cluster. How soon is printed, and written down in
-//! docs/manual/figures.md: here only a hang fails.
+//! A node that is its own only seed answers drivers before it has created its cluster. The test prints how soon, and fails
+//! only if the node hangs.
 
 use std::time::{Duration, Instant};
 

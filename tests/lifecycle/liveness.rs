@@ -1,5 +1,4 @@
-//! Every node notices that another has died or returned, and takes no live node for dead. The printed times are for
-//! docs/manual/figures.md.
+//! Every node notices that another has died or returned, and takes no live node for dead. The test prints how long that takes.
 
 use std::time::{Duration, Instant};
 
