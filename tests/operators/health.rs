@@ -12,9 +12,11 @@ fn get(cluster: &Cluster, path: &str) -> Value {
 fn wait_for_problems(cluster: &Cluster, expected: &[&str]) {
     wait_until(&format!("the problems are {expected:?}"), || {
         let problems = get(cluster, "/v1/health")["problems"].take();
-        // Requests may fail while a node stops, which is reported for a minute.
+        // Requests and repair sessions may fail while a node stops, which is reported for a minute.
         let summaries = problems.as_array().unwrap().iter().map(|problem| problem["summary"].as_str().unwrap());
-        summaries.filter(|summary| !summary.ends_with("has failed requests")).eq(expected.iter().copied())
+        summaries
+            .filter(|summary| !summary.ends_with("has failed requests") && !summary.contains("in its job"))
+            .eq(expected.iter().copied())
     });
 }
 

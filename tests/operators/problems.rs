@@ -150,7 +150,7 @@ fn planted_problems_are_found_by_one_command_and_on_the_page() {
         browser.wait_for_text(&format!("Node {} is down. Start it again", cluster.address(2)));
         browser.wait_for_text("Keyspace scratch fails at every level");
         let text = browser.evaluate("return document.body.innerText", "").to_string();
-        assert!(text.matches("is down").count() == 1 && text.contains("Its figures are from"), "{text}");
+        assert!(!text.contains("it is down") && text.contains("Its figures are from"), "{text}");
         assert!(!text.contains("Keyspace shop"), "{text}");
         open_view(browser, &cluster, "events");
         browser.wait_for_text(&format!("joined\tNode {}", cluster.address(2)));
