@@ -248,7 +248,7 @@ pub const PURE: &[&str] = &[
     "tests/simulation/src/wide",
 ];
 
-/// What lies in a pure directory without being pure.
+/// The files in pure directories that need not be pure.
 pub const NOT_PURE: &[(&str, &str)] = &[
     ("format/src/since.rs", "a thread's own variable carries the version past serde, which has no room for it"),
     ("storage/src/threads.rs", "drives the committers: a thread for each shard, and the clock of periodic syncs"),

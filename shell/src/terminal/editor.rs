@@ -132,7 +132,7 @@ impl Hinter for Assistant {
 impl Completer for Assistant {
     type Candidate = Pair;
 
-    /// Returns one candidate at most, unless it completes a path: the menu shows the others.
+    /// Gives the editor only the word to insert, because our menu shows the choices. The editor itself lists the paths of files.
     fn complete(&self, text: &str, cursor: usize, _: &Context<'_>) -> rustyline::Result<(usize, Vec<Pair>)> {
         let only = |(start, word): (usize, String)| (start, vec![Pair { display: word.clone(), replacement: word }]);
         let mut menu = self.menu.borrow_mut();

@@ -1,4 +1,4 @@
-//! What permissions apply to: data, functions, roles and the admin API, each a hierarchy.
+//! The resources that permissions apply to: data, functions, roles and the admin API. Each kind forms a hierarchy.
 
 use std::fmt;
 

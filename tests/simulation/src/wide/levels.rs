@@ -28,7 +28,7 @@ const ONE_DATACENTER: [PartitionLevels; 4] = [
     PartitionLevels { writes: &[One, Quorum], reads: &[All], settling: &[All] },
 ];
 
-/// Combinations for several datacenters. A read within one of them proves nothing about the others.
+/// Combinations for several datacenters. A read in one datacenter proves nothing about the other datacenters.
 const SEVERAL_DATACENTERS: [PartitionLevels; 3] = [
     PartitionLevels { writes: &[Quorum, All], reads: &[Quorum, All], settling: &[Quorum, All] },
     PartitionLevels { writes: &[EachQuorum], reads: &[LocalQuorum, Quorum, All], settling: &[All] },

@@ -254,7 +254,7 @@ fn ballot() -> Ballot {
     Ballot { round: 1 << 40, proposer: host(2), life: 3 }
 }
 
-/// What a voter keeps.
+/// The record that a voter stores: its promise, and the entry that it has accepted.
 pub fn acceptance(version: FormatVersion) -> (LogPosition, Acceptance<Entry>) {
     let (_, entry) = entries(version).remove(2);
     (entry.position, Acceptance { promised: Some(ballot()), accepted: Some((ballot(), entry)) })
