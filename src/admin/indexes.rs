@@ -11,15 +11,18 @@ pub fn print(answer: &Value) {
         println!("There are no indexes.");
         return;
     }
-    println!("{:<40}  {:<32}  {:<14}  {:>12}  {:>10}", "Index", "On", "State", "Entries", "Size");
+    let search = if indexes.iter().any(|index| index["vector_search"].is_string()) { "  Vector search" } else { "" };
+    println!("{:<40}  {:<32}  {:<14}  {:>12}  {:>10}{search}", "Index", "On", "State", "Entries", "Size");
     for index in indexes {
         let text = |name: &str| index[name].as_str().unwrap_or_default();
         let state = match index["built"] == true {
             true => "built".to_owned(),
             false => format!("building {:.0}%", index["percent_built"].as_f64().unwrap_or_default().floor()),
         };
+        let search = index["vector_search"].as_str().map_or_else(String::new, |search| format!("  {search}"));
+        let recall = index["recall"].as_f64().map_or_else(String::new, |recall| format!(", recall {recall:.3}"));
         println!(
-            "{:<40}  {:<32}  {state:<14}  {:>12}  {:>10}",
+            "{:<40}  {:<32}  {state:<14}  {:>12}  {:>10}{search}{recall}",
             format!("{}.{}", text("keyspace"), text("index")),
             format!("{}({})", text("table"), text("column")),
             index["entries"].as_u64().unwrap_or_default(),

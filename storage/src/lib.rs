@@ -15,6 +15,7 @@ pub mod live;
 pub mod merge;
 pub mod model;
 pub mod packed;
+pub mod range_read;
 pub mod ranges;
 pub mod store;
 pub mod stub;

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use starling_ring::Token;
 
-use crate::index::Narrowing;
+use crate::index::{Narrowing, Search};
 
 /// Number of a table, unique for the life of the cluster; never used twice.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
@@ -263,7 +263,12 @@ impl ReadCommand {
 
     /// Whether the answer lists the candidates of an index instead of data. Such answers are never read-repaired.
     pub fn asks_for_candidates(&self) -> bool {
-        matches!(self.narrowing.as_deref(), Some(Narrowing::Candidates { .. }))
+        matches!(self.narrowing.as_deref(), Some(Narrowing::Candidates { .. } | Narrowing::Search(_)))
+    }
+
+    /// The search that the command asks for.
+    pub fn search(&self) -> Option<&Search> {
+        if let Some(Narrowing::Search(search)) = self.narrowing.as_deref() { Some(search) } else { None }
     }
 
     /// Whether it walks a range of tokens.

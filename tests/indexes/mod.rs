@@ -1,8 +1,10 @@
 //! Secondary indexes and vector search on real nodes.
 
 mod access;
+mod approximate;
 mod building;
 mod data_movement;
+mod planning;
 mod queries;
 mod reporting;
 mod upgrade;
@@ -69,8 +71,25 @@ fn wait_until_all_are_up(cluster: &Cluster) {
 
 /// Waits until a node has built the only index of the cluster.
 fn wait_until_built(address: Ipv4Addr) {
+    wait_until_all_built(address, 1);
+}
+
+fn wait_until_all_built(address: Ipv4Addr, indexes: usize) {
     let mut client = Client::connect(address);
-    wait_until("the index is built", || client.texts(r#"SELECT index_name FROM system."IndexInfo""#).len() == 1);
+    wait_until("the indexes are built", || {
+        client.texts(r#"SELECT index_name FROM system."IndexInfo""#).len() == indexes
+    });
+}
+
+/// Runs writes in batches of 50.
+fn write_all(address: Ipv4Addr, writes: impl Iterator<Item = String>) {
+    let writes: Vec<String> = writes.collect();
+    run(address, writes.chunks(50).map(|batch| format!("BEGIN UNLOGGED BATCH {} APPLY BATCH", batch.join("; "))));
+}
+
+/// The lines of an EXPLAIN statement's result.
+fn plan(address: Ipv4Addr, cql: &str) -> String {
+    Client::connect(address).texts(cql).concat().join("\n")
 }
 
 /// Lets every node check its indexes against its tables.

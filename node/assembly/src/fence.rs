@@ -13,6 +13,7 @@ use starling_message::{Fence, ReplicaAnswer, ReplicaFailure};
 use starling_ring::placement::Placement;
 use starling_ring::{HostId, Token};
 use starling_storage::model::{Mutation, ReadCommand, ReadTarget, TableId};
+use starling_storage::range_read::RangeRead;
 
 use super::View;
 use super::platform::WritePlace;
@@ -61,6 +62,21 @@ impl View {
                 let is_owner = within.into_iter().all(|(_, _, replicas)| replicas.contains(&self.local_index));
                 if is_owner { Ok(()) } else { Err(ReplicaAnswer::Stale(self.metadata.position)) }
             }
+        }
+    }
+
+    /// Checks whether this node may answer a read of several token ranges as a replica.
+    pub(super) fn check_ranges(&self, fence: Fence, coordinator: HostId, read: &RangeRead) -> Check {
+        self.check_coordinator(fence, coordinator)?;
+        let Some(ranges) = self.table_ranges(read.command.table.id) else { return Ok(()) };
+        self.check_changes(fence, changed_at(ranges, &read.command.target).max(self.fenced_snapshot))?;
+        let is_read = |from: Token, to: Token| {
+            read.ranges.get(read.ranges.partition_point(|(_, end)| *end <= from)).is_some_and(|(start, _)| *start < to)
+        };
+        let mut placed = ranges.read().ranges();
+        match placed.any(|(from, to, replicas)| !replicas.contains(&self.local_index) && is_read(from, to)) {
+            true => Err(ReplicaAnswer::Stale(self.metadata.position)),
+            false => Ok(()),
         }
     }
 

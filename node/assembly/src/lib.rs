@@ -73,7 +73,7 @@ pub use config::NodeConfig;
 pub use depths::{Depth, Depths};
 pub use handoff::{HandoffMetrics, HintedHandoff, PendingHints};
 pub use log::{ChangeListener, EpochLog, LogStatus, NodeStatus};
-pub use platform::{CommitTicket, HashListener, PendingRead, Platform, WritePlace};
+pub use platform::{CommitTicket, HashListener, PendingRanges, PendingRead, Platform, WritePlace};
 pub use request::processor::QueryProcessor;
 pub use request::replica::storage_failure;
 pub use request::{client, metrics};
@@ -410,7 +410,7 @@ impl Node {
         }
     }
 
-    /// Carries out a read that was deferred with [`Platform::read_later`].
+    /// Carries out a read that was deferred with [`Platform::read_later`] or [`Platform::search_later`].
     pub fn on_pending_read(&self, read: &PendingRead) {
         self.read_deferred(read, platform::Deferral::Long);
     }

@@ -3,6 +3,7 @@
 
 use std::sync::Arc;
 
+use parking_lot::Mutex;
 use starling_catalog::auth::password;
 use starling_cluster::{LogPosition, Records};
 use starling_cql_lite::protocol::error::CqlError;
@@ -12,6 +13,8 @@ use starling_ring::{HostId, Token};
 use starling_settings::audit::AuditEvent;
 use starling_storage::committer::Write;
 use starling_storage::model::{ReadCommand, TableId};
+use starling_storage::range_read::RangeRead;
+use starling_storage::store::RunningLookup;
 
 use super::background::NodeJob;
 use super::client::ClientEvent;
@@ -59,6 +62,23 @@ pub struct PendingRead {
     pub came_us: u64,
     /// The last entry of the log that this node had when it accepted the read.
     pub position: LogPosition,
+    /// Set for a read of several token ranges.
+    pub ranges: Option<Arc<PendingRanges>>,
+}
+
+impl PendingRead {
+    /// Whether this is a lookup that has done some of its steps. It holds memory and a snapshot while it waits.
+    pub fn has_begun(&self) -> bool {
+        self.ranges.as_ref().is_some_and(|ranges| ranges.lookup.lock().is_some())
+    }
+}
+
+/// A deferred read of several token ranges.
+#[derive(Debug)]
+pub struct PendingRanges {
+    pub(crate) read: Arc<RangeRead>,
+    /// The rest of a lookup, between two steps.
+    pub(crate) lookup: Mutex<Option<RunningLookup>>,
 }
 
 /// Why a read is deferred.
@@ -102,6 +122,10 @@ pub trait Platform: Send + Sync {
     fn read_later(&self, read: PendingRead) -> Result<(), ReplicaFailure>;
     /// The same for a short read that has to wait for the disk, and `Node::on_disk_read`.
     fn read_from_disk(&self, read: PendingRead) -> Result<(), ReplicaFailure> {
+        self.read_later(read)
+    }
+    /// The same for the next step of an index lookup or a vector search. Other reads must not wait for it.
+    fn search_later(&self, read: PendingRead) -> Result<(), ReplicaFailure> {
         self.read_later(read)
     }
     /// Does what waits for the disk, if possible while the caller goes on. One work at a time: the next one waits.

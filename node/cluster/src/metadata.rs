@@ -241,6 +241,11 @@ impl Metadata {
         Some(self.format_version) >= FormatVersion::new(5)
     }
 
+    /// Whether all nodes can read several token ranges in one request, plan their lookups, and keep approximate vector indexes.
+    pub fn can_read_ranges(&self) -> bool {
+        Some(self.format_version) >= FormatVersion::new(7)
+    }
+
     /// Whether user tables exist. The cluster may then hold data that a joining node would need.
     pub fn has_user_tables(&self) -> bool {
         self.schema.keyspaces.values().any(|k| !k.is_virtual && !k.tables.is_empty())

@@ -25,7 +25,7 @@ impl Default for SpeculationConfig {
 
 /// How many speculative reads may be sent, in tenths. Each answer allows a tenth of one, so that a cluster which is slow because it has
 /// too much to do gets little more. One that has overtaken the slow replica is given back: all reads may go round a replica that hangs.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 struct SpeculationBudget(u32);
 
 /// Speculative reads that may be sent at once, in tenths: more than are under way while a replica hangs.
@@ -65,7 +65,7 @@ struct Estimate {
 }
 
 /// Latency estimates of the replicas.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub struct Latencies {
     estimates: BTreeMap<HostId, Estimate>,
     speculation: SpeculationBudget,

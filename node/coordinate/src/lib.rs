@@ -7,6 +7,7 @@ mod gather;
 mod joint_tally;
 mod latency;
 pub mod paxos;
+mod ranges;
 mod read;
 mod received;
 mod replicas;
@@ -20,9 +21,11 @@ use starling_message::{Fence, LiveData, PartitionAnswer, ReplicaAnswer, ReplicaF
 use starling_ring::{HostId, Token};
 use starling_storage::model::{DeadRows, LiveRead, Mutation, ReadCommand, ReadResult};
 use starling_storage::packed::PackedRead;
+use starling_storage::range_read::{RangeAnswer, RangeRead};
 
 pub use gather::{Gather, Voters};
 pub use latency::{Latencies, SpeculationConfig};
+pub use ranges::{PlannedRange, RangeCoordination, RangeOutcome, Widening, Window, WindowPlan};
 pub use read::{Instant, ReadCoordination};
 pub use replicas::{ReadPlan, Replica, ReplicaPart, plan_joint_read, plan_read, replicas_of};
 pub use write::{WriteCoordination, WriteLeg};
@@ -60,6 +63,8 @@ pub enum Work {
     },
     /// Serve a request for a partition's lock or for the batch log.
     Serve(ReplicaRequest),
+    /// Read several token ranges.
+    ReadRanges(Arc<RangeRead>),
 }
 
 /// A request for one replica.
@@ -99,6 +104,8 @@ pub enum ReplicaResponse {
     Stale(LogPosition),
     /// Like `Data`, or like `LiveData` if it has dead rows, with rows that may still be encoded.
     Packed(PackedRead),
+    /// The rows or candidates of several token ranges.
+    Ranges(RangeAnswer),
 }
 
 impl From<ReplicaAnswer> for ReplicaResponse {
@@ -109,6 +116,8 @@ impl From<ReplicaAnswer> for ReplicaResponse {
             ReplicaAnswer::Failed(failure) => ReplicaResponse::Failed(failure),
             ReplicaAnswer::Stale(position) => ReplicaResponse::Stale(position),
             ReplicaAnswer::Partition(answer) => ReplicaResponse::Partition(answer),
+            ReplicaAnswer::Ranges(payload) => RangeAnswer::decode(&payload.0)
+                .map_or(ReplicaResponse::Failed(ReplicaFailure::Malformed), ReplicaResponse::Ranges),
             ReplicaAnswer::Data(payload) => packed(&payload.0, DeadRows::default()),
             ReplicaAnswer::LiveData(LiveData { data, dead_rows: count, dead_rows_sum: sum }) => {
                 packed(&data.0, DeadRows { count, sum })

@@ -123,6 +123,9 @@ pub enum ReplicaRequest {
     /// Store or remove a logged batch.
     #[serde(with = "VariantSince::<6>")]
     BatchLog(Box<BatchLogRequest>),
+    /// Read several token ranges, or look for candidates in them: the encoded `RangeRead`.
+    #[serde(with = "VariantSince::<7>")]
+    ReadRanges(Payload),
 }
 
 /// A read that needs only rows with something alive.
@@ -154,6 +157,9 @@ pub enum ReplicaAnswer {
     /// The answer to a [`PartitionRequest`].
     #[serde(with = "VariantSince::<6>")]
     Partition(Box<PartitionAnswer>),
+    /// The encoded `RangeAnswer`.
+    #[serde(with = "VariantSince::<7>")]
+    Ranges(Payload),
 }
 
 /// Data of a replica that has more rows there, of which nothing is alive.
@@ -441,7 +447,10 @@ impl PeerMessage {
     pub fn kind(&self) -> usize {
         match self {
             PeerMessage::Request { request: ReplicaRequest::Mutate { .. }, .. } => 0,
-            PeerMessage::Request { request: ReplicaRequest::Read { .. } | ReplicaRequest::ReadLive(_), .. } => 1,
+            PeerMessage::Request {
+                request: ReplicaRequest::Read { .. } | ReplicaRequest::ReadLive(_) | ReplicaRequest::ReadRanges(_),
+                ..
+            } => 1,
             PeerMessage::Request { request: ReplicaRequest::Hint { .. }, .. } => 6,
             PeerMessage::Answer { .. } => 2,
             PeerMessage::Gossip { .. } => 3,
@@ -465,7 +474,10 @@ impl PeerMessage {
             | PeerMessage::Admin(_) => Lane::Bulk,
             PeerMessage::Request { request: ReplicaRequest::Mutate { mutation: rows, .. }, .. }
             | PeerMessage::Answer {
-                answer: ReplicaAnswer::Data(rows) | ReplicaAnswer::LiveData(LiveData { data: rows, .. }),
+                answer:
+                    ReplicaAnswer::Data(rows)
+                    | ReplicaAnswer::Ranges(rows)
+                    | ReplicaAnswer::LiveData(LiveData { data: rows, .. }),
                 ..
             } if rows.0.len() > DATA_LANE_BYTES_MAX => Lane::Bulk,
             // A message about a traced request must arrive before that request or its answer.

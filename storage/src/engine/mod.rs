@@ -456,7 +456,7 @@ pub trait Engine: Send + Sync {
 }
 
 /// A consistent view of an engine.
-pub trait Snapshot {
+pub trait Snapshot: Send + Sync {
     /// The value under a key.
     fn get(&self, space: Space, key: &[u8]) -> Result<Option<Bytes>, EngineError>;
 
@@ -476,7 +476,7 @@ pub trait Snapshot {
 }
 
 /// Walks a range of keys in one direction.
-pub trait Cursor {
+pub trait Cursor: Send + Sync {
     /// Moves to the next entry; false at the end of the range.
     fn advance(&mut self) -> Result<bool, EngineError>;
 

@@ -5,6 +5,7 @@
 
 mod narrowing;
 pub(crate) mod partition;
+mod range_read;
 pub(crate) mod read;
 pub(crate) mod row;
 mod stored;

@@ -2,7 +2,9 @@
 
 use starling_ring::Token;
 
-use crate::index::{IndexId, Lookup, Narrowing, RowKeys, Similarity, TermRange};
+use crate::index::{
+    IndexId, IndexLookup, Lookup, Narrowing, PREDICATES_MAX, RowKeys, Search, SearchGoal, Similarity, TermRange,
+};
 
 use super::FormatError;
 use super::read::{put_slices, slices};
@@ -12,6 +14,13 @@ const LISTED: u8 = 0;
 const RANGES: u8 = 1;
 const CONTAINING: u8 = 2;
 const NEAREST: u8 = 3;
+/// Since format version 7.
+const SEARCH: u8 = 4;
+
+const GOAL_FEW: u8 = 0x01;
+const GOAL_NEAREST: u8 = 0x02;
+const HAS_PARTITION: u8 = 0x04;
+const HAS_DRIVER: u8 = 0x08;
 
 const RANGE_END: u8 = 0x01;
 
@@ -26,14 +35,25 @@ pub(super) fn put_narrowing(out: &mut Vec<u8>, narrowing: &Narrowing) {
                 put_slices(out, &rows.slices);
             }
         }
-        Narrowing::Candidates { index, lookup } => {
-            put_lookup(out, lookup);
-            put_varint(out, u64::from(index.0));
-        }
+        Narrowing::Candidates { index, lookup } => put_lookup(out, *index, lookup),
+        Narrowing::Search(search) => put_search(out, search),
     }
 }
 
-fn put_lookup(out: &mut Vec<u8>, lookup: &Lookup) {
+fn put_search(out: &mut Vec<u8>, Search { predicates, goal, partition, driver }: &Search) {
+    let (goal, nearest) = match goal {
+        SearchGoal::Page => (0, None),
+        SearchGoal::Few => (GOAL_FEW, None),
+        SearchGoal::Nearest(nearest) => (GOAL_NEAREST, Some(nearest)),
+    };
+    out.extend([SEARCH, goal | partition.as_ref().map_or(0, |_| HAS_PARTITION) | driver.map_or(0, |_| HAS_DRIVER)]);
+    put_varint(out, predicates.len() as u64);
+    predicates.iter().chain(nearest).for_each(|asked| put_lookup(out, asked.index, &asked.lookup));
+    partition.iter().for_each(|key| put_bytes(out, key));
+    out.extend(driver);
+}
+
+fn put_lookup(out: &mut Vec<u8>, index: IndexId, lookup: &Lookup) {
     match lookup {
         Lookup::Ranges(ranges) => {
             out.push(RANGES);
@@ -60,17 +80,47 @@ fn put_lookup(out: &mut Vec<u8>, lookup: &Lookup) {
             });
         }
     }
+    put_varint(out, u64::from(index.0));
 }
 
 pub(super) fn narrowing(reader: &mut Reader<'_>) -> Result<Narrowing, FormatError> {
-    let lookup = match reader.byte()? {
-        LISTED => return listed(reader).map(Narrowing::Listed),
+    match reader.byte()? {
+        LISTED => listed(reader).map(Narrowing::Listed),
+        SEARCH => search(reader).map(Narrowing::Search),
+        kind => lookup(kind, reader).map(|IndexLookup { index, lookup }| Narrowing::Candidates { index, lookup }),
+    }
+}
+
+fn search(reader: &mut Reader<'_>) -> Result<Search, FormatError> {
+    let flags = reader.flags(GOAL_FEW | GOAL_NEAREST | HAS_PARTITION | HAS_DRIVER)?;
+    let (count, malformed) = (reader.count(3)?, FormatError::Malformed("the predicates of a search"));
+    let mut next = |is_nearest: bool| match reader.byte()? {
+        kind if is_nearest == (kind == NEAREST) && count <= PREDICATES_MAX => lookup(kind, reader),
+        _ => Err(malformed),
+    };
+    let predicates = (0..count).map(|_| next(false)).collect::<Result<Vec<IndexLookup>, _>>()?;
+    let goal = match flags & (GOAL_FEW | GOAL_NEAREST) {
+        GOAL_NEAREST => SearchGoal::Nearest(next(true)?),
+        GOAL_FEW if count > 0 => SearchGoal::Few,
+        0 if count > 0 => SearchGoal::Page,
+        _ => return Err(malformed),
+    };
+    let partition = if flags & HAS_PARTITION != 0 { Some(reader.bytes()?) } else { None };
+    let driver = if flags & HAS_DRIVER != 0 { Some(reader.byte()?) } else { None };
+    if driver.is_some_and(|driver| usize::from(driver) >= count) {
+        return Err(malformed);
+    }
+    Ok(Search { predicates, goal, partition, driver })
+}
+
+fn lookup(kind: u8, reader: &mut Reader<'_>) -> Result<IndexLookup, FormatError> {
+    let lookup = match kind {
         RANGES => Lookup::Ranges(ranges(reader)?),
         CONTAINING => Lookup::Containing(reader.bytes()?),
         NEAREST => Lookup::Nearest { vector: reader.bytes()?, similarity: similarity(reader)? },
         _ => return Err(FormatError::Malformed("unknown kind of lookup")),
     };
-    Ok(Narrowing::Candidates { index: IndexId(reader.varint_u32()?), lookup })
+    Ok(IndexLookup { index: IndexId(reader.varint_u32()?), lookup })
 }
 
 fn listed(reader: &mut Reader<'_>) -> Result<Vec<RowKeys>, FormatError> {

@@ -3,10 +3,14 @@
 //! A replica only nominates keys. The coordinator reads the nominated rows at the request's consistency level and
 //! applies all predicates to the merged rows. Storage knows no CQL: [`Terms`] turns values into terms.
 
+mod search;
 mod similarity;
+mod union;
 
+pub use search::{IndexLookup, LookupPath, PREDICATES_MAX, Search, SearchGoal};
 pub(crate) use similarity::floats;
 pub use similarity::{Similarity, rank};
+pub use union::{Nominated, Redirect, unite};
 
 use std::fmt::Debug;
 use std::sync::Arc;
@@ -95,9 +99,12 @@ pub enum Narrowing {
     /// The answer is that of a scan which visits only these rows. They ascend by token and key, each partition at most
     /// once. The command's own slices apply too.
     Listed(Vec<RowKeys>),
+    /// Like `Candidates`, but the replica gets all indexed predicates and chooses how to find the rows. Since format version 7.
+    Search(Search),
 }
 
-/// The row that stands for a candidate. `rank` is 0, or the [`rank`] of a vector's score.
+/// The row that stands for a candidate. In a vector search, `rank` is the [`rank`] of the vector's score. Otherwise it is 0, or
+/// the negated mask of the [predicates](Search::predicates) that the row fails on this replica.
 pub fn nomination(rank: i64) -> Row {
     Row { marker: Some(Marker { timestamp_us: rank, expiry: None }), ..Row::default() }
 }
@@ -116,6 +123,20 @@ pub trait Terms: Debug + Send + Sync {
     fn may_be_unknown(&self) -> bool {
         false
     }
+
+    /// How a vector index searches approximately; `None` if it is exact. The answer must not change during the life of an index.
+    fn approximation(&self) -> Option<Approximation> {
+        None
+    }
+}
+
+/// The options of an approximate vector index.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Approximation {
+    /// The measure by which the index puts near vectors into the same list.
+    pub similarity: Similarity,
+    /// Whether small tables, small partitions and selective filters are searched approximately too.
+    pub is_forced: bool,
 }
 
 /// Where an index takes its values from.
@@ -145,6 +166,11 @@ pub struct IndexDefinition {
 }
 
 impl IndexDefinition {
+    /// The options of an approximate vector index; `None` for all other indexes.
+    pub fn approximation(&self) -> Option<Approximation> {
+        self.terms.approximation().filter(|_| self.is_vector)
+    }
+
     /// Whether [`UNKNOWN_TERM`] stands for any term in this index.
     pub(crate) fn has_unknown_terms(&self) -> bool {
         self.terms.may_be_unknown() && !is_planted(Bug::IndexTermsOfOlderType)

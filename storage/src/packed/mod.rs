@@ -4,6 +4,7 @@
 //! such a row without decoding it into a [`Row`](crate::model::Row), and copies its bytes into the response. The coordinator then
 //! takes the selected values from these bytes through a [`RowView`]. None of these steps allocates memory for a row.
 
+mod join;
 mod packer;
 mod summary;
 mod view;

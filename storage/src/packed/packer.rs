@@ -52,7 +52,7 @@ impl<'a> StoredRow<'a> {
     }
 
     /// The encoded row; `None` if the value is damaged or has another format.
-    pub(super) fn encoded(&self) -> Option<&'a [u8]> {
+    pub(crate) fn encoded(&self) -> Option<&'a [u8]> {
         self.value.get(STORED_HEAD_BYTES..).filter(|_| is_readable(self.value))
     }
 }

@@ -15,6 +15,7 @@ mod indexes;
 mod memory_read;
 mod meta;
 pub(crate) mod purge;
+mod range_read;
 pub(crate) mod read;
 mod recent;
 mod reclaim;
@@ -46,7 +47,9 @@ pub use checkpoint::Checkpointer;
 pub use commit::{Committed, WriteRef};
 pub use error::{Refusal, StoreError};
 pub use fold::Folds;
-pub use indexes::{IndexCheck, IndexRules, IndexSettings, IndexStatus, IndexStep, IndexVerification, Indexer};
+pub use indexes::{
+    IndexCheck, IndexRules, IndexSettings, IndexStatus, IndexStep, IndexVerification, Indexer, RunningLookup,
+};
 pub use memory_read::read_partitions;
 pub use meta::Meta;
 pub use purge::{PurgeCommand, PurgePass, PurgeProgress, PurgeRules, Purger};
@@ -331,9 +334,7 @@ impl Store {
             return Ok(None);
         }
         match command.narrowing.as_deref() {
-            Some(Narrowing::Candidates { index, lookup }) => {
-                return Ok(self.indexer.read_candidates(&read, *index, lookup)?.map(PackedRead::from));
-            }
+            Some(Narrowing::Candidates { .. } | Narrowing::Search(_)) => return self.read_candidates(command, mode),
             Some(Narrowing::Listed(listed)) if read.rows_max.is_some_and(|max| listed.len() > max as usize) => {
                 return Ok(None);
             }

@@ -74,7 +74,7 @@ impl<'a> EngineRead<'a> {
         if self.is_cached_only { self.engine.get_cached(Space::Rows, key) } else { self.engine.get(Space::Rows, key) }
     }
 
-    pub(super) fn snapshot(&self) -> Result<Box<dyn Snapshot + 'a>, EngineError> {
+    fn snapshot(&self) -> Result<Box<dyn Snapshot + 'a>, EngineError> {
         if self.is_cached_only { self.engine.snapshot_cached() } else { self.engine.snapshot() }
     }
 
@@ -83,7 +83,9 @@ impl<'a> EngineRead<'a> {
             ReadTarget::Partition { token, key } => self.partition(collector, *token, key),
             ReadTarget::TokenRange { start, end } => match self.command.narrowing.as_deref() {
                 Some(Narrowing::Listed(listed)) => self.listed(collector, listed, *start, *end),
-                Some(Narrowing::Candidates { .. }) | None => self.token_range(collector, *start, *end),
+                Some(Narrowing::Candidates { .. } | Narrowing::Search(_)) | None => {
+                    self.token_range(collector, *start, *end)
+                }
             },
         }
     }

@@ -33,6 +33,12 @@ pub struct StoreStats {
     pub index_vector_lookups: AtomicU64,
     /// Vector searches that scanned the table.
     pub index_vector_scans: AtomicU64,
+    /// Vector searches that were answered approximately, from the nearest lists.
+    pub index_vector_approximations: AtomicU64,
+    /// Rows that the exact repetitions of sampled approximate searches have found.
+    pub index_recall_expected: AtomicU64,
+    /// The rows among `index_recall_expected` that the approximate searches have found too.
+    pub index_recall_found: AtomicU64,
     /// Entries that index builds have written.
     pub index_entries_built: AtomicU64,
     /// Stale index entries that were removed.

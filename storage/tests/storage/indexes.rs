@@ -356,6 +356,23 @@ fn narrow_ranges_use_entries_and_wide_ranges_scan() {
     assert_eq!(store.stats().index_unbuilt_scans.load(Ordering::Relaxed), 0);
 }
 
+#[cfg(feature = "rocksdb")]
+#[test]
+fn a_range_of_many_entries_uses_them_if_a_scan_would_take_longer() {
+    use starling_storage::engine::rocks::{RocksEngine, RocksSettings};
+    let folder = tempfile::tempdir().unwrap();
+    let engine = Arc::new(RocksEngine::open(folder.path(), &RocksSettings::default()).unwrap());
+    // One lookup may scan 400 rows, of which about 8 match. In that time it walks only a part of the 1,200 entries.
+    let indexes = IndexSettings { rows_per_lookup: 400, ..IndexSettings::default() };
+    let store = Store::open(engine, StoreSettings { indexes, ..settings() }).unwrap();
+    commit(&store, (0..60_000u32).map(|number| write(number, &number.to_be_bytes(), 1, None)));
+    define(&store, 1);
+    settle(&store, NOW_S);
+    store.flush().unwrap();
+    let answer = store.read(&terms_from(&58_800u32.to_be_bytes(), 45)).unwrap();
+    assert_eq!(answer.partitions.len(), 45);
+}
+
 #[test]
 fn a_sweep_keeps_the_entries_of_concurrent_writes() {
     let indexes = IndexSettings { sweep_changes_min: 1, ..IndexSettings::default() };

@@ -1,5 +1,6 @@
 //! Tests of merging, formats, the store, hints and repair trees, on the memory engine and on RocksDB.
 
+mod approximate_indexes;
 mod committers;
 mod common;
 mod dead_runs;

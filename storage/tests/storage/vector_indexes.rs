@@ -8,6 +8,7 @@ use std::sync::atomic::Ordering;
 use bytes::Bytes;
 use proptest::collection::vec;
 use proptest::prelude::*;
+use starling_planted::{Limit, shrink_limits};
 use starling_ring::Token;
 use starling_storage::engine::{Batch, Durability, Engine, Space};
 use starling_storage::index::*;
@@ -18,7 +19,7 @@ use starling_storage::store::*;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use crate::common::*;
-use crate::indexes::{Padded, asking, command, commit, memory, rules, settle, stored_keys, write};
+use crate::indexes::{asking, command, commit, memory, rules, settle, stored_keys, write};
 use crate::suite::{open, purge_all, settings, stream};
 
 const COLUMN: ColumnId = ColumnId(1);
@@ -26,16 +27,32 @@ const COLUMN: ColumnId = ColumnId(1);
 const SOURCES: [Source; 2] = [Source::Column(COLUMN), Source::StaticColumn(COLUMN)];
 const SIMILARITIES: [Similarity; 3] = [Similarity::Cosine, Similarity::DotProduct, Similarity::Euclidean];
 
-/// Defines the first `count` indexes.
+/// The options of a vector index, which has no terms.
+#[derive(Debug)]
+pub struct Vectors(pub Option<Approximation>);
+
+impl Terms for Vectors {
+    fn terms(&self, _: Option<&[u8]>, _: &[u8], _: &mut dyn FnMut(&[u8])) {}
+
+    fn approximation(&self) -> Option<Approximation> {
+        self.0
+    }
+}
+
+/// Defines the first `count` indexes as exact ones.
 fn define(store: &Store, count: usize) {
+    define_as(store, count, None);
+}
+
+fn define_as(store: &Store, count: usize, options: Option<Approximation>) {
     let definition = |(id, source)| {
-        (TABLE, IndexDefinition { id: IndexId(id), source, terms: Arc::new(Padded(0)), is_vector: true })
+        (TABLE, IndexDefinition { id: IndexId(id), source, terms: Arc::new(Vectors(options)), is_vector: true })
     };
     store.set_indexes((0u32..).zip(SOURCES).take(count).map(definition).collect());
 }
 
 /// A pseudo-random vector in wire form.
-fn vector(number: u32, dimensions: u64) -> Bytes {
+pub fn vector(number: u32, dimensions: u64) -> Bytes {
     let component = |at| (xxh3_64_with_seed(&number.to_be_bytes(), at) % 2_001) as f32 / 1_000.0 - 1.0;
     (0..dimensions).flat_map(|at| component(at).to_be_bytes()).collect()
 }
@@ -129,8 +146,17 @@ fn event() -> impl Strategy<Value = Event> {
 }
 
 proptest! {
+    /// An approximate search reads all lists of so small a table.
     #[test]
-    fn searches_find_exactly_what_a_scan_finds(seed: u64, vector_block_bytes in 1..400usize, events in vec(event(), 1..60)) {
+    fn searches_find_exactly_what_a_scan_finds(
+        seed: u64,
+        (vector_block_bytes, list_vectors) in (1..400usize, 2..20u16),
+        options in proptest::option::weighted(0.6, (0..3usize, any::<bool>())),
+        events in vec(event(), 1..60),
+    ) {
+        shrink_limits(&[(Limit::ListVectors, list_vectors), (Limit::GroupLists, 2)]);
+        let options = options.map(|(number, is_forced)| Approximation { similarity: SIMILARITIES[number], is_forced });
+        let define = |store: &Store, count: usize| define_as(store, count, options);
         let (engine, defaults) = (memory(seed), IndexSettings::default());
         let indexes = IndexSettings { sweep_changes_min: 1, sweep_interval_min_s: 1, vector_block_bytes, ..defaults };
         let reopen = || Store::open(engine.clone(), StoreSettings { indexes, ..settings() }).unwrap();
@@ -246,8 +272,13 @@ fn a_search_scans_if_too_many_rows_are_marked_or_equally_near() {
 #[test]
 fn a_vector_index_stays_within_three_times_its_live_size() {
     const LIVE: u32 = 1_000;
-    for churn in ["overwritten", "deleted", "expired"] {
-        let store = indexed(3, 0);
+    let approximate = Some(Approximation { similarity: Similarity::Cosine, is_forced: false });
+    for (churn, options) in
+        ["overwritten", "deleted", "expired"].into_iter().flat_map(|churn| [(churn, None), (churn, approximate)])
+    {
+        let store = open(&(memory(3) as Arc<dyn Engine>));
+        define_as(&store, 1, options);
+        settle(&store, NOW_S);
         for round in 0..30u32 {
             let now_s = NOW_S + i64::from(round);
             for number in round * LIVE / 5..(round + 1) * LIVE / 5 {
@@ -265,9 +296,16 @@ fn a_vector_index_stays_within_three_times_its_live_size() {
 
 #[test]
 fn a_sweep_loses_no_concurrent_write() {
+    for options in [None, Some(Approximation { similarity: Similarity::Euclidean, is_forced: true })] {
+        write_and_search_during_sweeps(options);
+    }
+}
+
+fn write_and_search_during_sweeps(options: Option<Approximation>) {
+    shrink_limits(&[(Limit::ListVectors, 4)]);
     let indexes = IndexSettings { sweep_changes_min: 1, vector_block_bytes: 200, ..IndexSettings::default() };
     let store = Store::open(memory(4), StoreSettings { indexes, ..settings() }).unwrap();
-    define(&store, 1);
+    define_as(&store, 1, options);
     std::thread::scope(|scope| {
         let writer = scope.spawn(|| {
             let command = ReadCommand { row_limit: 1, ..read_all() };

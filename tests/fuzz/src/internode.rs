@@ -6,6 +6,7 @@ use starling_format::codec;
 use starling_links::hello::Greeting;
 use starling_message::{PeerMessage, ReplicaAnswer, ReplicaRequest, Stamped};
 use starling_storage::model::{Mutation, ReadCommand, ReadResult};
+use starling_storage::range_read::{RangeAnswer, RangeRead};
 
 pub(crate) fn run(bytes: &[u8]) {
     let _ = codec::decode::<Greeting>(bytes);
@@ -24,6 +25,12 @@ pub(crate) fn run(bytes: &[u8]) {
         }
         PeerMessage::Answer { answer: ReplicaAnswer::Data(data), .. } => {
             let _ = ReadResult::decode(&data.0);
+        }
+        PeerMessage::Request { request: ReplicaRequest::ReadRanges(read), .. } => {
+            let _ = RangeRead::decode(&read.0);
+        }
+        PeerMessage::Answer { answer: ReplicaAnswer::Ranges(answer), .. } => {
+            let _ = RangeAnswer::decode(&answer.0);
         }
         PeerMessage::AfterSnapshot(marked) => {
             let _ = marked.open();

@@ -229,6 +229,14 @@ bugs! {
     ForgetOldMarks = "forget-old-marks", Indexes, Crash, "vector search: a vector is lost in a restart";
     /// A sweep keeps the code of a vector that was replaced.
     KeepOldCode = "keep-old-code", Indexes, Interleaving, "vector search: a row is ranked by its old vector";
+    /// The coordinator unites the candidates of replicas that have chosen different indexes.
+    MixedDrivers = "mixed-drivers", Indexes, Interleaving, "index: replicas plan differently";
+    /// An exact vector search applies its filter on each replica, although other replicas may have newer cells.
+    FilterOnOneReplica = "filter-on-one-replica", Indexes, Interleaving, "vector search: only the merged row matches";
+    /// The split of a list leaves a vector out of both halves.
+    SplitLosesMember = "split-loses-member", Indexes, Interleaving, "vector search: a vector is lost in a split";
+    /// The coordinator takes a replica's silence about its later ranges for an answer without rows.
+    UnreadRangeIsEmpty = "unread-range-is-empty", Indexes, Interleaving, "scan: rows are skipped at a limit";
     /// A replica that has not learned of ALTER TYPE ADD indexes a value with the new field under a term that no lookup asks for.
     IndexTermsOfOlderType = "index-terms-of-older-type", Mixed, Interleaving, "index: a write is newer than the schema";
 }

@@ -15,6 +15,18 @@ pub enum Limit {
     PageBytes,
     /// Rows that a read walks before it moves to another thread.
     BriefRows,
+    /// Work in one step of an index lookup or vector search.
+    SearchStep,
+    /// Hits from which a replica judges how selective a predicate is.
+    ProbedHits,
+    /// Hits up to which a replica reads all rows of a vector search's filter.
+    SelectiveHits,
+    /// Vectors in a list of an approximate index.
+    ListVectors,
+    /// Lists in a group of an approximate index.
+    GroupLists,
+    /// Token ranges that a coordinator reads at a time.
+    WindowRanges,
     /// Bytes of rows in a message of a repair session.
     RepairBytes,
     /// Row digests in a message of a repair session.

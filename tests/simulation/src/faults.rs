@@ -141,7 +141,10 @@ impl World {
         self.phase = Phase::Healing;
         let now = self.now();
         self.trace.add_line(now, format_args!("the world heals"));
-        self.shape.mix.iter().for_each(|mix| shrink_limits(&mix.limits.after_faults()));
+        if let Some(mix) = &self.shape.mix {
+            let of_searches = self.shape.indexes.iter().flat_map(|profile| profile.limits.clone());
+            shrink_limits(&Vec::from_iter(mix.limits.after_faults().into_iter().chain(of_searches)));
+        }
         self.network.heal();
         self.network.weather = Weather::calm();
         for node in 0..self.machines.len() {

@@ -49,6 +49,8 @@ pub enum Focus {
     Contention,
     /// indexes: nodes restart during slow and frequent sweeps.
     Sweeps,
+    /// indexes: replicas miss writes of single columns, and queries combine those columns.
+    SplitRows,
 }
 
 impl Focus {
@@ -81,6 +83,7 @@ impl Focus {
             Bug::UnlogFailedBatch | Bug::ForgetBatchLog => Focus::Batches,
             Bug::GroupNotSynced => Focus::PowerCuts,
             Bug::ForgetOldMarks => Focus::Sweeps,
+            Bug::SplitMatch | Bug::MixedDrivers | Bug::FilterOnOneReplica => Focus::SplitRows,
             _ => return None,
         })
     }
@@ -95,7 +98,7 @@ impl Focus {
         match self {
             Focus::Rivals | Focus::Newcomers | Focus::LostDisks => Scenario::Log,
             Focus::Kills | Focus::Batches | Focus::PowerCuts | Focus::Contention => Scenario::Transactions,
-            Focus::Sweeps => Scenario::Indexes,
+            Focus::Sweeps | Focus::SplitRows => Scenario::Indexes,
             _ => Scenario::Data,
         }
     }

@@ -14,6 +14,7 @@ const ANSWERS: Choices = &[
     (Limit::LargeAnswerBytes, &[1, 500]),
     (Limit::PageBytes, &[1, 200]),
     (Limit::BriefRows, &[1, 3]),
+    (Limit::WindowRanges, &[1, 3]),
 ];
 const MESSAGES: Choices = &[
     (Limit::RepairBytes, &[1, 300]),
@@ -46,6 +47,22 @@ const RETENTION: Choices = &[
     (Limit::PaxosHistory, &[1, 2]),
     (Limit::AutoSnapshotMs, &[1_000, 3_000]),
 ];
+
+/// The limits of lookups and vector searches. The workload with indexes draws them, also in its own scenario.
+const SEARCHES: Choices = &[
+    (Limit::SearchStep, &[30, 200]),
+    (Limit::ProbedHits, &[1, 2, 4]),
+    (Limit::SelectiveHits, &[1, 4]),
+    (Limit::ListVectors, &[3, 8, 16]),
+    (Limit::GroupLists, &[2, 4]),
+];
+
+/// Makes about three quarters of the limits of searches small.
+pub fn draw_search_limits(random: &mut Random) -> Vec<(Limit, u16)> {
+    let mut small: Vec<(Limit, u16)> = SEARCHES.iter().map(|(limit, values)| (*limit, random.pick(values))).collect();
+    small.retain(|_| !random.one_in(4));
+    small
+}
 
 /// The groups of limits. Each is on in one of so many seeds, and then has about half of its limits small.
 const GROUPS: [(Feature, u64, Choices); 4] = [

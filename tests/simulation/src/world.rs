@@ -377,7 +377,8 @@ impl World {
     pub(crate) fn begin(&mut self, seconds: u64) {
         self.seconds = seconds * self.shape.stretch();
         plant(self.options.plant);
-        let small = self.shape.mix.as_ref().map(|mix| mix.limits.values.clone()).unwrap_or_default();
+        let mut small = self.shape.mix.as_ref().map(|mix| mix.limits.values.clone()).unwrap_or_default();
+        small.extend(self.shape.indexes.iter().flat_map(|profile| &profile.limits));
         shrink_limits(&small);
         if !small.is_empty() {
             self.trace.add_line(0, format_args!("small limits: {small:?}"));

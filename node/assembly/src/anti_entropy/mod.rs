@@ -259,6 +259,21 @@ impl AntiEntropy {
         Err(ReplicaFailure::CatchingUp.into())
     }
 
+    /// Like [`AntiEntropy::check_read`], for several token ranges.
+    pub(crate) fn check_ranges(
+        &self,
+        view: &View,
+        table: TableRef,
+        ranges: &[(Token, Token)],
+    ) -> Result<(), ReplicaAnswer> {
+        let has_caught_up = |(start, end): &(Token, Token)| self.has_caught_up(view, table, *start, *end);
+        if self.shared.resync.is_complete() || ranges.iter().all(has_caught_up) {
+            Ok(())
+        } else {
+            Err(ReplicaFailure::CatchingUp.into())
+        }
+    }
+
     /// See [`CatchUp::covers`].
     pub(crate) fn has_caught_up(&self, view: &View, table: TableRef, start: Token, end: Token) -> bool {
         self.shared.catch_up.covers(view, &self.shared.repairs, table, start, end)

@@ -130,6 +130,7 @@ impl Coordinator {
                 Ended::Write(run, outcome) => run.finish(self, outcome, &mut turn),
                 Ended::Step(gather, then) => then(self, *gather, &mut turn),
                 Ended::Read(run, outcome) => self.on_command_read(run, outcome, &mut turn),
+                Ended::Ranges(run, outcome) => self.on_ranges_read(run, outcome, &mut turn),
                 Ended::Stale(from, position, operation) => self.park(from, position, operation),
             }
         }

@@ -165,6 +165,7 @@ impl Dispatcher {
                         false => ReplicaRequest::Read { command, digest_only, is_resync: false },
                     }
                 }
+                Work::ReadRanges(read) => ReplicaRequest::ReadRanges(Payload(read.encode())),
                 Work::Serve(request) => request,
                 Work::Hint { .. } => continue,
             };
@@ -198,6 +199,19 @@ impl Dispatcher {
                 });
                 if let Err(answer) = taken {
                     self.deliver(reply_to, local, answer.into(), turn);
+                }
+            }
+            Work::ReadRanges(read) => {
+                let Some(view) = self.context.view() else { return };
+                if let Some(outcome) =
+                    self.parts.replica.read_ranges(&view, order.fence, (local, reply_to), read, turn.deferral())
+                {
+                    self.deliver(
+                        reply_to,
+                        local,
+                        outcome.map_or_else(ReplicaResponse::from, ReplicaResponse::Ranges),
+                        turn,
+                    );
                 }
             }
             Work::Serve(request) => self.reply(self.serve(local, reply_to, order.fence, request), turn),

@@ -77,7 +77,7 @@ impl Coordinator {
                 InFlight::Write(write, run) => self.write_anew(write, run),
                 // Neither is ever parked.
                 InFlight::Settling(_) | InFlight::Step(..) => {}
-                InFlight::Read(_, run) => self.read_anew(run),
+                InFlight::Read(_, run) | InFlight::Ranges(_, run) => self.read_anew(run),
             }
         }
     }
@@ -101,6 +101,7 @@ impl Coordinator {
             InFlight::Read(read, run) => {
                 self.in_turn(|turn| self.on_command_read(run, Err(read.timed_out()), turn));
             }
+            InFlight::Ranges(read, run) => self.in_turn(|turn| self.on_command_read(run, Err(read.timed_out()), turn)),
         }
     }
 

@@ -195,7 +195,8 @@ impl QueryProcessor {
         let bound = prepared.bind(values, &context)?;
         call.operation = OperationKind::of(&bound, prepared.is_batch());
         if let Some(explain) = prepared.explain {
-            let plan = Plan::of(&bound, parameters.consistency, view)
+            let probed = (explain == Explain::Plan).then(|| super::read::probe(&self.context, view, &bound)).flatten();
+            let plan = Plan::of(&bound, parameters.consistency, view, probed)
                 .ok_or_else(|| CqlError::invalid("This statement has no plan"))?;
             if explain == Explain::Plan {
                 call.operation = OperationKind::Describe;

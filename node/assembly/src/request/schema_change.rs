@@ -79,7 +79,10 @@ impl QueryProcessor {
                 }
             }
             let context = ChangeContext { new_uuid, datacenters: &datacenters };
-            let outcome = starling_query::ddl::apply(&metadata.schema, keyspace.as_deref(), &statement, &context)?;
+            let mut outcome = starling_query::ddl::apply(&metadata.schema, keyspace.as_deref(), &statement, &context)?;
+            if !metadata.can_read_ranges() {
+                outcome.schema.make_default_indexes_exact();
+            }
             let changed = outcome.effect != SchemaEffect::Nothing;
             *slot.lock() = (outcome.effect, outcome.warnings);
             Ok(changed.then_some(outcome.schema))

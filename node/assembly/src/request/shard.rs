@@ -8,7 +8,8 @@ use std::hash::{BuildHasherDefault, Hasher};
 
 use starling_cluster::LogPosition;
 use starling_coordinate::{
-    Gather, Instant, Latencies, Order, ReadCoordination, ReplicaResponse, SpeculationConfig, WriteCoordination,
+    Gather, Instant, Latencies, Order, RangeCoordination, RangeOutcome, ReadCoordination, ReplicaResponse,
+    SpeculationConfig, WriteCoordination,
 };
 use starling_cql_lite::protocol::error::CqlError;
 use starling_message::{OperationId, ReplyTo};
@@ -35,6 +36,8 @@ pub enum InFlight {
     Settling(WriteCoordination),
     /// One command of a read, and the read that it is part of.
     Read(Box<ReadCoordination>, Box<ReadRun>),
+    /// One command of a read that covers token ranges, and the read that it is part of.
+    Ranges(Box<RangeCoordination>, Box<ReadRun>),
     /// One step of a longer operation, and what follows it.
     Step(Box<Gather>, AfterStep),
 }
@@ -45,6 +48,8 @@ pub enum Ended {
     Write(WriteRun, Result<(), CqlError>),
     /// One command of a read has ended; the read may continue with another one.
     Read(Box<ReadRun>, Result<PackedRead, CqlError>),
+    /// The same for a command that covers token ranges.
+    Ranges(Box<ReadRun>, Result<Box<RangeOutcome>, CqlError>),
     /// One step of a longer operation has ended.
     Step(Box<Gather>, AfterStep),
     /// This replica reports that the owners of the data have changed, no later than at this position of the epoch log.
@@ -202,6 +207,10 @@ impl Shard {
                 let outcome = read.on_answer_packed(now, reply_to.leg, from, answer, &mut self.latencies, orders);
                 outcome.and_then(|outcome| self.end_read(id, outcome))
             }
+            InFlight::Ranges(read, _) => {
+                let outcome = read.on_answer(now, (reply_to.leg, from), answer, &mut self.latencies, orders);
+                outcome.and_then(|outcome| self.end_ranges(id, outcome))
+            }
             InFlight::Step(gather, _) => {
                 gather.on_answer(now.us / 1_000, from, answer).then(|| self.end_step(id)).flatten()
             }
@@ -256,6 +265,14 @@ impl Shard {
         }
     }
 
+    fn end_ranges(&mut self, id: u64, outcome: Result<RangeOutcome, CqlError>) -> Option<Ended> {
+        let InFlight::Ranges(read, mut run) = self.operations.remove(&id)?.operation else {
+            unreachable!("only a read of ranges ends with such an outcome");
+        };
+        run.note_ranges(&read);
+        Some(Ended::Ranges(run, outcome.map(Box::new)))
+    }
+
     fn end_step(&mut self, id: u64) -> Option<Ended> {
         match self.operations.remove(&id)?.operation {
             InFlight::Step(gather, then) => Some(Ended::Step(gather, then)),
@@ -267,7 +284,7 @@ impl Shard {
     pub fn take_joint_operations(&mut self, position: LogPosition) -> Vec<InFlight> {
         let taken = self.operations.extract_if(|_, slot| match &slot.operation {
             InFlight::Write(write, _) => write.is_joint_before(position),
-            InFlight::Read(_, run) => run.is_joint_before(position),
+            InFlight::Read(_, run) | InFlight::Ranges(_, run) => run.is_joint_before(position),
             InFlight::Settling(_) | InFlight::Step(..) => false,
         });
         taken.map(|(_, slot)| slot.operation).collect()
@@ -301,6 +318,9 @@ impl Shard {
                     let outcome = read.on_time(now, &mut self.latencies, &mut sends);
                     outcome.and_then(|outcome| self.end_read(id, outcome.map(PackedRead::from)))
                 }
+                InFlight::Ranges(read, _) => {
+                    read.on_time(now, &mut self.latencies, &mut sends).and_then(|outcome| self.end_ranges(id, outcome))
+                }
                 InFlight::Step(gather, _) => (now_ms >= gather.until_ms()).then(|| self.end_step(id)).flatten(),
             };
             match over {
@@ -324,7 +344,7 @@ impl InFlight {
     pub fn trace(&self) -> Option<TraceKey> {
         match self {
             InFlight::Write(_, run) => run.trace(),
-            InFlight::Read(_, run) => run.trace(),
+            InFlight::Read(_, run) | InFlight::Ranges(_, run) => run.trace(),
             InFlight::Settling(_) | InFlight::Step(..) => None,
         }
     }
@@ -334,6 +354,7 @@ impl InFlight {
         match self {
             InFlight::Write(write, _) | InFlight::Settling(write) => write.deadline_ms(),
             InFlight::Read(read, _) => read.deadline_ms(),
+            InFlight::Ranges(read, _) => read.deadline_ms(),
             InFlight::Step(gather, _) => gather.until_ms(),
         }
     }
@@ -342,6 +363,7 @@ impl InFlight {
         match self {
             InFlight::Write(write, _) | InFlight::Settling(write) => write.next_deadline_ms(),
             InFlight::Read(read, _) => read.next_deadline_ms(),
+            InFlight::Ranges(read, _) => read.next_deadline_ms(),
             InFlight::Step(gather, _) => gather.until_ms(),
         }
     }

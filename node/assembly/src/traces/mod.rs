@@ -220,7 +220,9 @@ impl Traces {
         let now_us = context.now().us;
         let finished = self.with_trace(reply_to.operation, |key, trace| {
             let at_us = now_us.saturating_sub(trace.began_us);
-            trace.open_visit(reply_to, from)?.answered = Some((at_us, visit::outcome_of(answer)));
+            let visit = trace.open_visit(reply_to, from)?;
+            visit.answered = Some((at_us, visit::outcome_of(answer)));
+            visit.path = if let ReplicaResponse::Ranges(answer) = answer { answer.path } else { None };
             trace.is_complete().then_some(key)
         });
         finished.flatten().into_iter().for_each(|key| self.finish(context, key));

@@ -4,8 +4,9 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use starling_message::ReplicaWork;
-use starling_query::plan::{EXPLAIN_COLUMN, Operation, Page, counted};
+use starling_query::plan::{EXPLAIN_COLUMN, Operation, Page, counted, path_text};
 use starling_ring::ConsistencyLevel;
+use starling_storage::index::LookupPath;
 
 use super::Trace;
 use super::visit::{Visit, milliseconds, work_text};
@@ -22,20 +23,26 @@ const PARTITIONS_SHOWN: usize = 5;
 pub(crate) struct Plan {
     line: String,
     children: Vec<Plan>,
+    /// At the root: the names of the indexes that the replicas choose from.
+    indexes: Vec<String>,
 }
 
 impl From<String> for Plan {
     fn from(line: String) -> Plan {
-        Plan { line, children: Vec::new() }
+        Plan { line, children: Vec::new(), indexes: Vec::new() }
     }
 }
 
 impl Plan {
-    /// `None` for statements that neither read nor write rows.
-    pub fn of(operation: &Operation, level: ConsistencyLevel, view: &View) -> Option<Plan> {
-        let (title, steps) = operation.explain()?;
-        let mut plan =
-            Plan { line: format!("{title} at {level}"), children: steps.into_iter().map(Plan::from).collect() };
+    /// `probed` says how this node would answer the first lookup. `None` for statements that neither read nor write rows.
+    pub fn of(operation: &Operation, level: ConsistencyLevel, view: &View, probed: Option<LookupPath>) -> Option<Plan> {
+        let (title, steps) = operation.explain_probed(probed)?;
+        let indexes = if let Operation::Read(read) = operation { read.index_names() } else { Vec::new() };
+        let mut plan = Plan {
+            line: format!("{title} at {level}"),
+            children: steps.into_iter().map(Plan::from).collect(),
+            indexes,
+        };
         let mut listed = Vec::new();
         operation.for_each_partition(|table, token, _| {
             let Some(placement) = view.placement(&table.keyspace).filter(|_| listed.len() < PARTITIONS_SHOWN) else {
@@ -59,8 +66,8 @@ impl Plan {
             by_replica.entry(visit.replica_name(view)).or_default().entry(visit.task).or_default().push(visit);
         }
         let replicas = by_replica.into_iter().map(|(name, tasks)| Plan {
-            line: format!("replica {name}"),
-            children: tasks.into_iter().map(|(task, visits)| summary(task, &visits).into()).collect(),
+            children: tasks.into_iter().map(|(task, visits)| summary(task, &visits, &self.indexes).into()).collect(),
+            ..format!("replica {name}").into()
         });
         let outcome = match (response.without_warnings(), trace.ended.map_or(0, |(at_us, _)| at_us)) {
             (ClientResponse::Rows { page, .. }, at_us) => {
@@ -70,7 +77,7 @@ impl Plan {
             (ClientResponse::Error(error), at_us) => format!("failed after {}: {error}", milliseconds(at_us)),
             (_, at_us) => format!("done in {}", milliseconds(at_us)),
         };
-        let mut run = Plan { line: outcome, children: replicas.collect() };
+        let mut run = Plan { children: replicas.collect(), ..outcome.into() };
         if trace.omitted_visits > 0 {
             run.children.push(format!("at least {} further requests are not counted", trace.omitted_visits).into());
         }
@@ -105,7 +112,7 @@ impl Plan {
 }
 
 /// One line for all visits of a replica with one task.
-fn summary(task: &str, visits: &[&Visit]) -> String {
+fn summary(task: &str, visits: &[&Visit], indexes: &[String]) -> String {
     let total = visits.iter().filter_map(|visit| visit.work).reduce(|mut sum, work| {
         if let Some(read) = work.read {
             let counts = sum.read.get_or_insert_default();
@@ -113,7 +120,13 @@ fn summary(task: &str, visits: &[&Visit]) -> String {
         }
         ReplicaWork { elapsed_us: sum.elapsed_us + work.elapsed_us, queued_us: sum.queued_us + work.queued_us, ..sum }
     });
-    let mut parts: Vec<String> = total.iter().map(work_text).collect();
+    let mut parts: Vec<String> = Vec::new();
+    for text in visits.iter().filter_map(|visit| Some(path_text(visit.path?, indexes))) {
+        if !parts.contains(&text) {
+            parts.push(text);
+        }
+    }
+    parts.extend(total.iter().map(work_text));
     let waits = visits.iter().filter_map(|visit| Some(visit.answered?.0.saturating_sub(visit.sent_us)));
     parts.extend(waits.reduce(u64::saturating_add).map(|us| format!("answered in {}", milliseconds(us))));
     let outcomes = visits.iter().map(|visit| visit.answered.map_or("no answer", |(_, outcome)| outcome));

@@ -4,6 +4,7 @@ use starling_coordinate::{ReplicaResponse, Work};
 use starling_message::{PartitionAnswer, PartitionStep, ReplicaFailure, ReplicaRequest, ReplicaWork, ReplyTo};
 use starling_query::plan::counted;
 use starling_ring::HostId;
+use starling_storage::index::LookupPath;
 
 use crate::View;
 
@@ -16,11 +17,13 @@ pub(super) struct Visit {
     /// When the answer arrived, and what it was.
     pub answered: Option<(u64, &'static str)>,
     pub work: Option<ReplicaWork>,
+    /// How the replica has answered a lookup.
+    pub path: Option<LookupPath>,
 }
 
 impl Visit {
     pub fn new(replica: HostId, reply_to: ReplyTo, task: &'static str, sent_us: u64) -> Visit {
-        Visit { replica, reply_to, task, sent_us, answered: None, work: None }
+        Visit { replica, reply_to, task, sent_us, answered: None, work: None, path: None }
     }
 
     /// The replica's address, or else its host id.
@@ -36,7 +39,8 @@ pub(super) fn task_of(work: &Work) -> &'static str {
         Work::Hint { .. } => "hint",
         Work::Read { digest_only: true, .. } => "digest read",
         Work::Read { command, .. } if command.asks_for_candidates() => "index lookup",
-        Work::Read { .. } => "data read",
+        Work::ReadRanges(read) if read.command.asks_for_candidates() => "index lookup",
+        Work::Read { .. } | Work::ReadRanges(_) => "data read",
         Work::Serve(ReplicaRequest::Partition(request)) => match request.step {
             PartitionStep::Prepare(_) => "Paxos prepare",
             PartitionStep::Accept { .. } => "Paxos accept",
@@ -51,7 +55,10 @@ pub(super) fn task_of(work: &Work) -> &'static str {
 pub(super) fn outcome_of(answer: &ReplicaResponse) -> &'static str {
     match answer {
         ReplicaResponse::Applied => "applied",
-        ReplicaResponse::Data(_) | ReplicaResponse::LiveData(_) | ReplicaResponse::Packed(_) => "data",
+        ReplicaResponse::Data(_)
+        | ReplicaResponse::LiveData(_)
+        | ReplicaResponse::Packed(_)
+        | ReplicaResponse::Ranges(_) => "data",
         ReplicaResponse::Digest(_) => "digest",
         ReplicaResponse::Partition(answer) => match **answer {
             PartitionAnswer::Promise(_) => "promised",

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use parking_lot::Mutex;
-use starling_message::{OperationId, ReadCounts, ReplicaWork, ReplyTo};
+use starling_message::{OperationId, ReplicaWork, ReplyTo};
 use starling_ring::HostId;
 use starling_storage::packed::PackedRead;
 
@@ -55,13 +55,13 @@ impl Watches {
         }
     }
 
-    /// Notes what a read has found. `now_s` is the read's time for TTLs.
+    /// Adds what a read has found in a partition or range. `now_s` is the read's time for TTLs.
     #[inline]
     pub fn note_read(&self, request: Request, found: &PackedRead, now_s: i64) {
         self.update(request, |watch| {
-            let counts = count_rows(found, now_s);
-            watch.work.read =
-                Some(ReadCounts { tombstones: counts.tombstones + u64::from(found.dead_rows.count), ..counts });
+            let (counts, sum) = (count_rows(found, now_s), watch.work.read.get_or_insert_default());
+            sum.rows += counts.rows;
+            sum.tombstones += counts.tombstones + u64::from(found.dead_rows.count);
         });
     }
 

@@ -47,7 +47,7 @@ pub use companion::Companion;
 pub use constraint::{Comparison, Constraint, Pattern};
 pub use delta::SchemaDelta;
 pub use dropped::DroppedColumn;
-pub use index::{Analyzer, Index, IndexClass, IndexTarget, SasiMode};
+pub use index::{Analyzer, Index, IndexClass, IndexTarget, SasiMode, VectorSearch};
 pub use mask::{ColumnMask, MaskFunctions};
 pub use speculative_retry::SpeculativeRetry;
 pub use table_options::{CLIENT_TIMESTAMPS, ClientTimestamps};

@@ -77,8 +77,11 @@ enum KindRecord {
 impl Schema {
     /// A feature of this schema that cannot be stored in a format version; `None` if there is none.
     pub fn feature_newer_than(&self, version: FormatVersion) -> Option<&'static str> {
-        if version.number() >= 6 {
+        if version.number() >= 7 {
             None
+        } else if version.number() == 6 {
+            let mut indexes = self.tables().flat_map(|table| &table.indexes);
+            indexes.any(|index| index.needs_version_7()).then_some("The option search of vector indexes")
         } else if self.keyspaces.values().any(|keyspace| !keyspace.types.is_empty()) {
             Some("User-defined types")
         } else if self.tables().flat_map(|table| &table.columns).any(|column| column.cql_type == CqlType::Counter) {

@@ -12,6 +12,7 @@ mod latencies;
 mod layout;
 mod random_reads;
 mod random_writes;
+mod ranges;
 mod reads;
 mod repairs;
 mod turns;

@@ -63,7 +63,7 @@ fn serve(order: &Order, held: &mut [i64]) -> ReplicaResponse {
         Work::Read { digest_only: true, .. } => ReplicaResponse::Digest(digest(&holding(*mine))),
         Work::Read { .. } => ReplicaResponse::Data(holding(*mine)),
         Work::Hint { .. } => ReplicaResponse::Hinted,
-        Work::Serve(_) => unreachable!("a read needs no lock"),
+        Work::Serve(_) | Work::ReadRanges(_) => unreachable!("a read needs no lock"),
         Work::Mutate { .. } => {
             *mine = version_in(std::slice::from_ref(&repair_of(order).partition)).max(*mine);
             ReplicaResponse::Applied

@@ -118,7 +118,7 @@ impl Reading {
             Work::Read { .. } => ReplicaResponse::Data(held.clone()),
             Work::Mutate { .. } => ReplicaResponse::Applied,
             Work::Hint { .. } => ReplicaResponse::Hinted,
-            Work::Serve(_) => unreachable!("a read needs no lock"),
+            Work::Serve(_) | Work::ReadRanges(_) => unreachable!("a read needs no lock"),
         };
         self.tell(now_ms, order.leg, replica, answer)
     }

@@ -110,7 +110,7 @@ fn those_behind_a_silent_forwarder_are_asked_directly() {
         .iter()
         .flat_map(|o| match &o.work {
             Work::Mutate { forward_to, .. } => forward_to.clone(),
-            Work::Read { .. } | Work::Hint { .. } | Work::Serve(_) => Vec::new(),
+            Work::Read { .. } | Work::Hint { .. } | Work::Serve(_) | Work::ReadRanges(_) => Vec::new(),
         })
         .collect();
     assert_eq!(passed_on.len(), 2);

@@ -2,8 +2,9 @@
 
 use std::collections::BTreeSet;
 
+use starling_catalog::schema::VectorSearch;
 use starling_cql_lite::protocol::error::WriteType;
-use starling_storage::index::Narrowing;
+use starling_storage::index::LookupPath;
 use starling_storage::model::ReadTarget;
 
 use super::operation::{Operation, WriteOperation};
@@ -15,12 +16,35 @@ pub fn counted(count: impl TryInto<u64>, noun: &str) -> String {
     format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
 }
 
+/// Says how a replica has answered a lookup. `indexes` are the [names of the indexes](ReadOperation::index_names).
+pub fn path_text(path: LookupPath, indexes: &[String]) -> String {
+    match path {
+        LookupPath::Entries(driver) => {
+            format!("by {}", indexes.get(usize::from(driver)).map_or("an index", String::as_str))
+        }
+        LookupPath::TableScan(_) => "by a scan of its table".to_owned(),
+        LookupPath::LeftToScan { .. } => "many rows match, so the coordinator scans".to_owned(),
+        LookupPath::TooMany => "the filter is not selective".to_owned(),
+        LookupPath::AllCodes => "exact, from the index".to_owned(),
+        LookupPath::AllRows => "exact, by a scan of the table".to_owned(),
+        LookupPath::FewRows => "exact, among the rows of a selective filter".to_owned(),
+        LookupPath::NearestLists => "approximate".to_owned(),
+    }
+}
+
 impl Operation {
     /// A title, and one line for each step. `None` for statements that neither read nor write rows.
     pub fn explain(&self) -> Option<(String, Vec<String>)> {
+        self.explain_probed(None)
+    }
+
+    /// Like [`Operation::explain`]. `probed` says how one node would answer the [first lookup](ReadOperation::first_lookup).
+    pub fn explain_probed(&self, probed: Option<LookupPath>) -> Option<(String, Vec<String>)> {
         let step = |text: &str| vec![text.to_owned()];
         Some(match self {
-            Operation::Read(read) => (format!("Read {}.{}", read.table().keyspace, read.table().name), read.steps()),
+            Operation::Read(read) => {
+                (format!("Read {}.{}", read.table().keyspace, read.table().name), read.steps(probed))
+            }
             Operation::Write(write) if write.kind == WriteType::Batch => {
                 (write.title("Write"), step("batch log: two nodes store the batch first"))
             }
@@ -51,7 +75,41 @@ impl WriteOperation {
 }
 
 impl ReadOperation {
-    fn steps(&self) -> Vec<String> {
+    /// The name of the index for each predicate that replicas get.
+    pub fn index_names(&self) -> Vec<String> {
+        let name = |id| self.table().indexes.iter().find(|index| index.id == id).map(|index| index.name.clone());
+        self.search
+            .iter()
+            .flat_map(|search| &search.predicates)
+            .map(|asked| name(asked.index).unwrap_or_default())
+            .collect()
+    }
+
+    fn index_steps(&self, probed: Option<LookupPath>) -> Vec<String> {
+        let mut names = self.index_names();
+        let all = names.join(", ");
+        let driver = match probed {
+            _ if names.is_empty() => return Vec::new(),
+            _ if self.is_vector_search() => return vec![format!("index: the replicas filter by {all}")],
+            Some(LookupPath::LeftToScan { rows_per_match }) => {
+                return vec![format!(
+                    "index: not used, because 1 in {} matches and a scan is cheaper",
+                    counted(rows_per_match, "row")
+                )];
+            }
+            Some(LookupPath::TableScan(_)) => {
+                return vec![format!("index: the replicas scan the table instead of reading {all}")];
+            }
+            Some(LookupPath::Entries(driver)) if usize::from(driver) < names.len() => names.remove(usize::from(driver)),
+            _ if names.len() == 1 => names.remove(0),
+            _ => return vec![format!("index: the replicas choose the most selective of {all}")],
+        };
+        let intersect = (!names.is_empty())
+            .then(|| format!("intersect: the replicas test the candidates against {}", names.join(", ")));
+        [format!("index: {driver} finds the candidates")].into_iter().chain(intersect).collect()
+    }
+
+    fn steps(&self, probed: Option<LookupPath>) -> Vec<String> {
         let (plan, info) = (&self.plan, &self.plan.info);
         let names = |columns: &mut dyn Iterator<Item = usize>| {
             columns.map(|column| info.column(column).name.as_str()).collect::<Vec<_>>().join(", ")
@@ -65,19 +123,20 @@ impl ReadOperation {
             };
             steps.push(format!("rows: {rows}{}", if plan.reversed { ", in reverse" } else { "" }));
         }
-        if let Some(Narrowing::Candidates { index, .. }) =
-            self.search.as_ref().and_then(|search| search.matching.as_deref())
-        {
-            let used = info.table.indexes.iter().filter(|known| known.id == *index);
-            steps.extend(used.map(|used| format!("index: {} finds the candidates", used.name)));
-        }
+        steps.extend(self.index_steps(probed));
         if !self.filters.is_empty() {
             let mut columns = plan.restrictions.filters.iter().flat_map(|filter| filter.columns.iter().copied());
             steps.push(format!("filter: the coordinator tests {} on each row", names(&mut columns)));
         }
-        steps.extend(
-            plan.nearest.iter().map(|nearest| format!("vector search: by {}", info.column(nearest.column).name)),
-        );
+        if let Some(nearest) = &plan.nearest {
+            let usual = if nearest.search == VectorSearch::Exact {
+                "exact"
+            } else {
+                "approximate where there are many vectors"
+            };
+            let how = probed.map_or_else(|| usual.to_owned(), |path| path_text(path, &[]));
+            steps.push(format!("vector search: by {}; {how}", info.column(nearest.column).name));
+        }
         if plan.aggregates() {
             steps.push(format!("aggregate: {}", if plan.grouping.is_some() { "by group" } else { "all rows" }));
         }

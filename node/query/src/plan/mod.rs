@@ -21,7 +21,7 @@ mod values;
 mod variables;
 
 pub(crate) use elements::virtual_table_cells;
-pub use explain::counted;
+pub use explain::{counted, path_text};
 pub use expressions::timeuuid;
 pub use key_text::{partition_key_of, partition_key_text};
 pub use modification::conditional::{ConditionalWrite, Verdict};

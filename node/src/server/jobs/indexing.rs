@@ -15,9 +15,18 @@ use crate::server::reports::Reports;
 
 /// Interval at which the job looks for work, and at the state of its builds.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
+/// For `ACTIVE_TIME` after a step, the job looks this often instead. Each vector search reads the rows that were written meanwhile.
+const ACTIVE_POLL_INTERVAL: Duration = Duration::from_millis(25);
+const ACTIVE_TIME: Duration = Duration::from_millis(250);
 
 pub fn job(reports: &Arc<Reports>) -> Box<dyn Job> {
-    Box::new(Indexer { reports: reports.clone(), builds: BTreeMap::new(), position: None, look_at: None })
+    Box::new(Indexer {
+        reports: reports.clone(),
+        builds: BTreeMap::new(),
+        position: None,
+        look_at: None,
+        worked_at: None,
+    })
 }
 
 struct Indexer {
@@ -28,6 +37,7 @@ struct Indexer {
     position: Option<LogPosition>,
     /// When `builds` is updated next; `None` if nothing was built since the last update.
     look_at: Option<Instant>,
+    worked_at: Option<Instant>,
 }
 
 impl Job for Indexer {
@@ -38,9 +48,11 @@ impl Job for Indexer {
             self.log_builds();
         }
         let step = self.reports.node.maintain_indexes(self.reports.world.disk.is_low());
+        let is_active = self.worked_at.is_some_and(|at| at.elapsed() < ACTIVE_TIME);
+        let pause = if is_active { ACTIVE_POLL_INTERVAL } else { POLL_INTERVAL };
         let is_urgent =
             match step.context("building, sweeping or deleting an index has failed, and will be tried again")? {
-                IndexStep::Idle if self.builds.is_empty() => return Ok(Step::Idle(POLL_INTERVAL)),
+                IndexStep::Idle if self.builds.is_empty() => return Ok(Step::Idle(pause)),
                 IndexStep::Idle => return Ok(Step::Waiting(POLL_INTERVAL)),
                 IndexStep::Built => {
                     self.look_at.get_or_insert_with(|| Instant::now() + POLL_INTERVAL);
@@ -50,6 +62,7 @@ impl Job for Indexer {
                 IndexStep::Swept { is_late } => is_late,
                 IndexStep::Dropped => true,
             };
+        self.worked_at = Some(Instant::now());
         Ok(Step::Worked { bytes: 0, is_urgent })
     }
 

@@ -362,6 +362,7 @@ impl Running {
         let closed = tokio::task::spawn_blocking(move || {
             drop(background);
             world.disk_readers.close();
+            world.searchers.close();
             world.readers.close();
             world.close_committers();
             world.store.sync().and_then(|()| lost_tail::stopped_in_order(&world.store))

@@ -216,6 +216,7 @@ impl Collector for NodeFigures {
         transactions::write(&mut page, &self.node)?;
         repair::write(&mut page, &self.node, &self.world.store)?;
         reads::write(&mut page, &self.node, &self.world.readers)?;
+        reads::write_of_searches(&mut page, &self.world.searchers)?;
         reads::write_of_disk(&mut page, &self.world.disk_readers)?;
         admin::write(&mut page, &self.world)?;
         access::write(&mut page, &self.native, &self.world)?;

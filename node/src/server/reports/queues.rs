@@ -12,7 +12,7 @@ use crate::server::world::read_pool::{DISK_WAITING_MAX, WAITING_MAX};
 /// Each queue is named like its metric.
 pub(super) fn queues(Reports { node, world, native, .. }: &Reports) -> Vec<ReportRow> {
     let (depths, commits, figures) = (node.depths(), world.commit_figures(), &native.figures);
-    let (long, disk) = (world.readers.read(), world.disk_readers.read());
+    let (long, search, disk) = (world.readers.read(), world.searchers.read(), world.disk_readers.read());
     let value = |counter: &AtomicU64| Some(counter.load(Ordering::Relaxed));
     let connections = Depth::new(figures.connections.load(Ordering::Relaxed), native.limits.connections);
     let requests = Depth::new(native.in_flight.load(Ordering::Relaxed), native.limits.requests);
@@ -29,6 +29,8 @@ pub(super) fn queues(Reports { node, world, native, .. }: &Reports) -> Vec<Repor
         ),
         ("read_queue", Depth::new(long.waiting, WAITING_MAX), Some(long.done), Some(long.refused)),
         ("read_threads_busy", Depth::new(long.running, long.threads), None, None),
+        ("search_queue", Depth::new(search.waiting, WAITING_MAX), Some(search.done), Some(search.refused)),
+        ("search_threads_busy", Depth::new(search.running, search.threads), None, None),
         ("disk_read_queue", Depth::new(disk.waiting, DISK_WAITING_MAX), Some(disk.done), Some(disk.refused)),
         ("disk_read_threads_busy", Depth::new(disk.running, disk.threads), None, None),
         ("paxos_requests", depths.transactions, None, None),

@@ -89,6 +89,8 @@ pub struct World {
     pub jobs: JobBoard,
     /// Threads of long reads.
     pub readers: ReadPool,
+    /// Threads of index lookups and vector searches.
+    pub searchers: ReadPool,
     /// Threads of short reads that wait for the disk.
     pub disk_readers: ReadPool,
     /// Of the data.
@@ -131,6 +133,9 @@ impl World {
             }
         };
         let readers = ReadPool::start("reader", default_threads(), WAITING_MAX, || {}, by_node(Node::on_pending_read))?;
+        let search = by_node(Node::on_pending_read);
+        let searchers =
+            ReadPool::start("searcher", default_threads(), WAITING_MAX, time_slices::wait_for_turns, search)?;
         let disk_threads = usize::from(settings.concurrent_reads);
         let (on_start, read) = (time_slices::wait_for_turns, by_node(Node::on_disk_read));
         let disk_readers = ReadPool::start("disk-reader", disk_threads, DISK_WAITING_MAX, on_start, read)?;
@@ -149,6 +154,7 @@ impl World {
             operations: Arc::default(),
             jobs: JobBoard::default(),
             readers,
+            searchers,
             disk_readers,
             uploads: Uploads::new(disk.folder().join("snapshots")),
             disk,
@@ -258,6 +264,10 @@ impl Platform for World {
 
     fn read_later(&self, read: PendingRead) -> Result<(), ReplicaFailure> {
         self.readers.submit(read)
+    }
+
+    fn search_later(&self, read: PendingRead) -> Result<(), ReplicaFailure> {
+        self.searchers.submit(read)
     }
 
     fn read_from_disk(&self, read: PendingRead) -> Result<(), ReplicaFailure> {

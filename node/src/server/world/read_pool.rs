@@ -1,5 +1,5 @@
-//! Thread pools for deferred reads of this replica: one for scans, long slices and the rest of reads of many partitions, and one
-//! for short reads that wait for the disk. The runtime's threads handle gossip, connections and other requests, which
+//! Thread pools for deferred reads of this replica: one for scans, long slices and the rest of reads of many partitions, one
+//! for the steps of index lookups and vector searches, and one for short reads that wait for the disk. The runtime's threads handle gossip, connections and other requests, which
 //! must not wait for them.
 
 use std::collections::VecDeque;
@@ -17,6 +17,9 @@ use starling_message::ReplicaFailure;
 pub const WAITING_MAX: usize = 4_096;
 /// The same for reads that wait for the disk: those of eight connections that send all they may. 4,096 to 65,536.
 pub const DISK_WAITING_MAX: usize = 32_768;
+/// Number of searches that take turns at a time. Each holds a snapshot and a few MiB at most. Further searches wait until one has
+/// ended. 8 to 128.
+pub const SEARCHES_MAX: usize = 32;
 
 /// A queue of reads, with the threads that execute them.
 pub struct ReadPool {
@@ -34,6 +37,9 @@ struct Queue {
 #[derive(Default)]
 struct State {
     waiting: VecDeque<PendingRead>,
+    /// The searches that wait for their next step. They take turns with the reads in `waiting`.
+    paused: VecDeque<PendingRead>,
+    is_turn_of_paused: bool,
     is_closed: bool,
     running: usize,
     threads: usize,
@@ -46,6 +52,8 @@ struct State {
 pub struct ReadPoolMetrics {
     /// Number of queued reads.
     pub waiting: usize,
+    /// Number of searches that wait for their next step.
+    pub paused: usize,
     /// Number of running reads.
     pub running: usize,
     /// Number of threads.
@@ -84,9 +92,18 @@ impl ReadPool {
         Ok(pool)
     }
 
-    /// Queues a read; fails if the queue is full.
+    /// Queues a read; fails if the queue is full. There is always room for the next step of a search.
     pub fn submit(&self, read: PendingRead) -> Result<(), ReplicaFailure> {
+        self.submit_as(read.has_begun(), read)
+    }
+
+    fn submit_as(&self, has_begun: bool, read: PendingRead) -> Result<(), ReplicaFailure> {
         let mut state = self.queue.state.lock();
+        if has_begun && !state.is_closed {
+            // No thread is woken: the caller is one of the pool's threads, and is about to take the next read.
+            state.paused.push_back(read);
+            return Ok(());
+        }
         if state.is_closed || state.waiting.len() >= self.waiting_max {
             state.refused += 1;
             return Err(ReplicaFailure::Overloaded);
@@ -102,6 +119,7 @@ impl ReadPool {
         let state = self.queue.state.lock();
         ReadPoolMetrics {
             waiting: state.waiting.len(),
+            paused: state.paused.len(),
             running: state.running,
             threads: state.threads,
             done: state.done,
@@ -132,6 +150,7 @@ impl Queue {
         let mut state = self.state.lock();
         state.is_closed = true;
         state.waiting.clear();
+        state.paused.clear();
         drop(state);
         self.wake.notify_all();
     }
@@ -152,7 +171,11 @@ impl Queue {
             if state.is_closed {
                 return None;
             }
-            if let Some(next) = state.waiting.pop_front() {
+            let is_paused_next =
+                state.is_turn_of_paused || state.waiting.is_empty() || state.paused.len() >= SEARCHES_MAX;
+            let paused = if is_paused_next { state.paused.pop_front() } else { None };
+            state.is_turn_of_paused = paused.is_none();
+            if let Some(next) = paused.or_else(|| state.waiting.pop_front()) {
                 state.running += 1;
                 return Some(next);
             }
@@ -196,6 +219,7 @@ mod tests {
             live_only: false,
             came_us: 0,
             position: LogPosition::ZERO,
+            ranges: None,
         }
     }
 
@@ -233,6 +257,24 @@ mod tests {
         assert_eq!(told.iter().take(wanted.len()).collect::<Vec<u64>>(), wanted);
         pool.close();
         assert!(pool.submit(read(0)).is_err());
+    }
+
+    #[test]
+    fn searches_take_turns_and_only_so_many_begin() {
+        let pool = ReadPool::start("searcher", 0, WAITING_MAX, || {}, |_| {}).expect("no threads");
+        (0..100).for_each(|number| pool.submit(read(number)).expect("room"));
+        // No search ever ends.
+        let steps = (0..1_000).map(|_| {
+            let next = pool.queue.next().expect("a search");
+            let number = next.reply_to.operation.0;
+            pool.submit_as(true, next).map(|()| number).expect("always room")
+        });
+        let steps: Vec<u64> = steps.collect();
+        assert_eq!(steps[..6], [0, 0, 1, 0, 2, 1]);
+        let mut last_turn = steps[1_000 - SEARCHES_MAX..].to_vec();
+        last_turn.sort_unstable();
+        assert_eq!(last_turn, Vec::from_iter(0..SEARCHES_MAX as u64));
+        assert_eq!((pool.read().paused, pool.read().waiting), (SEARCHES_MAX, 100 - SEARCHES_MAX));
     }
 
     #[test]

@@ -7,11 +7,13 @@ use std::sync::atomic::Ordering;
 use bytes::Bytes;
 use starling_ring::Token;
 
+use super::area::Area;
 use super::keys::{self, IndexRef};
+use super::scan::{TableScan, Way};
 use super::state::IndexState;
 use super::sweep::{Entry, EntryCheck};
 use super::terms::RowTerms;
-use super::values::{TableScan, Values, key_after};
+use super::values::{Values, key_after};
 use super::vectors::{VectorCheck, needed_mark};
 use crate::engine::{Batch, Durability, Snapshot, Space};
 use crate::index::{IndexDefinition, IndexId, UNKNOWN_TERM};
@@ -243,10 +245,11 @@ impl Indexer {
             needed.add_row(state.index, row, expired_s);
             return Ok(needed.stop_before(after));
         }
-        let mut scan = TableScan::new(snapshot, definition.source, range, true)?;
+        let area = Area::of_keys(state.index.table, [(range.0.to_vec(), range.1.to_vec())]);
+        let mut scan = TableScan::new(snapshot, definition.source, area, Way::Background)?;
         let mut values = Values::new(snapshot, &self.shared.filter, definition);
         let mut rows = 0;
-        while let Some(place) = scan.next_place()? {
+        while let Some((place, _)) = scan.next_place()? {
             if !definition.is_vector {
                 let row = UnfinishedRow { key: place.key.to_vec(), terms: values.terms(place)?, done: 0 };
                 needed.add_row(state.index, row, expired_s);

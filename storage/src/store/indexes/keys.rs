@@ -55,6 +55,19 @@ impl IndexRef {
         end.map_or_else(|| self.head(LAST_BLOCK, 0), |end| [&self.head(BLOCK, 0)[..], end].concat())
     }
 
+    /// A key of an approximate vector index. Such an index has no blocks, so its keys take their place.
+    pub(super) fn approximate_key(self, kind: u8, rest: &[u8]) -> Vec<u8> {
+        let mut key = self.head(BLOCK, 1 + rest.len());
+        key.push(kind);
+        key.extend_from_slice(rest);
+        key
+    }
+
+    /// The part of an [`IndexRef::approximate_key`] after its kind.
+    pub(super) fn approximate_rest(key: &[u8]) -> &[u8] {
+        key.get(HEAD_LENGTH + 1..).unwrap_or_default()
+    }
+
     /// The inverse of [`IndexRef::block_key`].
     pub(super) fn block_end(key: &[u8]) -> Option<&[u8]> {
         key.get(HEAD_LENGTH..).filter(|_| key[HEAD_LENGTH - 1] == BLOCK)

@@ -1,13 +1,14 @@
 //! Decides which background work each index needs. The indexes take turns, one step each.
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
 
-use super::LocalIndex;
 use super::state::{IndexState, Progress};
 use super::sweep::Sweep;
+use super::vectors::ListWork;
+use super::{IndexSettings, LocalIndex};
 use crate::engine::{Batch, Compacted, Durability, Space};
 use crate::index::IndexDefinition;
 use crate::store::{Indexer, StoreError};
@@ -48,7 +49,7 @@ pub enum IndexStep {
     Idle,
     /// Rows were indexed.
     Built,
-    /// Entries were swept.
+    /// Entries were swept, or an approximate vector index has had other work.
     Swept {
         /// Whether the next sweep of the index is due already.
         is_late: bool,
@@ -69,7 +70,36 @@ pub(super) struct Schedule {
     /// first considered for a sweep.
     swept_s: Option<i64>,
     /// Whether the last sweep has seen values that will expire.
-    has_expiring: bool,
+    pub has_expiring: bool,
+    pub lists: ListWork,
+}
+
+impl Schedule {
+    /// Begins a sweep if one is due, and returns whether it is a full sweep and the seed of its samples. `changes` counts what may
+    /// have become stale, and `is_late` says that it is much.
+    pub fn begin_sweep(
+        &mut self,
+        settings: &IndexSettings,
+        (definition, state): (&IndexDefinition, &IndexState),
+        (changes, is_late): (&AtomicU64, bool),
+        rules: &IndexRules,
+    ) -> Option<(bool, u64)> {
+        let Progress { entries, fully_swept_s, .. } = *state.progress.lock();
+        let has_passed = |since_s: i64, interval_s: u64| since_s.abs_diff(rules.now_s) >= interval_s.max(1);
+        let full_interval_s = FULL_SWEEP_INTERVAL_S.max(entries / FULLY_SWEPT_ENTRIES_PER_S);
+        let is_full = state.wants_full_sweep.swap(false, Ordering::Relaxed)
+            || fully_swept_s.is_some_and(|swept_s| has_passed(swept_s, full_interval_s));
+        let cost = if definition.is_vector { VECTOR_SWEEP_COST } else { 1 };
+        let interval_s = settings.sweep_interval_min_s.max(entries * cost / SWEPT_ENTRIES_PER_S);
+        let is_old = has_passed(*self.swept_s.get_or_insert(rules.now_s), interval_s);
+        let has_changed = self.has_expiring || changes.load(Ordering::Relaxed) > 0;
+        let is_due = is_full || fully_swept_s.is_none() || is_old && has_changed || is_late;
+        is_due.then(|| {
+            changes.store(0, Ordering::Relaxed);
+            (self.swept_s, self.sweeps) = (Some(rules.now_s), self.sweeps + 1);
+            (is_full, self.sweeps)
+        })
+    }
 }
 
 impl Indexer {
@@ -83,30 +113,34 @@ impl Indexer {
             let tables = self.shared.tables.read();
             tables.indexes.all().filter(|_| tables.indexes.is_set).cloned().collect()
         };
+        if self.sampler.lock().has_turn() && self.sample_recall(&indexes, rules)? {
+            return Ok(IndexStep::Swept { is_late: false });
+        }
         let last = *self.work.lock();
         indexes.sort_unstable_by_key(|index| (Some(index.state.index) <= last, index.state.index));
-        for LocalIndex { definition, state } in indexes {
+        for LocalIndex { definition, state } in &indexes {
             let mut schedule = state.schedule.lock();
             if schedule.failed_s.is_some_and(|failed_s| failed_s.abs_diff(rules.now_s) < RETRY_INTERVAL_S) {
                 continue;
             }
-            let step = match &definition {
-                None => self.delete_index(&state, &mut schedule, rules),
+            let step = match definition {
+                None => self.delete_index(state, &mut schedule, rules),
                 Some(_) if rules.is_disk_low => continue,
-                Some(definition) => self.maintain_index(definition, &state, &mut schedule, rules),
+                Some(definition) => self.maintain_index(definition, state, &mut schedule, rules),
             };
             if step.is_err() {
                 schedule.failed_s = Some(rules.now_s);
                 // A sweep resets the count of changes when it begins. Count one change, so that a failed sweep is
                 // repeated.
                 state.changes.fetch_add(1, Ordering::Relaxed);
+                state.unmarked_changes.fetch_add(1, Ordering::Relaxed);
             }
             if step != Ok(IndexStep::Idle) {
                 *self.work.lock() = Some(state.index);
                 return step;
             }
         }
-        Ok(IndexStep::Idle)
+        Ok(if self.sample_recall(&indexes, rules)? { IndexStep::Swept { is_late: false } } else { IndexStep::Idle })
     }
 
     fn maintain_index(
@@ -132,6 +166,9 @@ impl Indexer {
             }
             return self.build_some(definition, state, rules.rows_per_step).map(|()| IndexStep::Built);
         }
+        if let Some(approximation) = definition.approximation() {
+            return self.maintain_lists((definition, state), approximation.similarity, schedule, rules);
+        }
         let mut sweep = match schedule.sweep.take() {
             Some(sweep) => sweep,
             None => match self.begin_sweep_if_due(definition, state, schedule, rules)? {
@@ -149,16 +186,21 @@ impl Indexer {
         } else {
             schedule.sweep = Some(sweep);
         }
-        Ok(IndexStep::Swept { is_late: self.has_many_changes(definition, state) })
+        Ok(IndexStep::Swept { is_late: self.has_many_changes(definition, state, &state.changes) })
     }
 
     /// Whether the index needs a sweep at once. An ordinary index does if half of its entries may be stale. A vector
     /// index does if it has many marks.
-    fn has_many_changes(&self, definition: &IndexDefinition, state: &IndexState) -> bool {
+    pub(super) fn has_many_changes(
+        &self,
+        definition: &IndexDefinition,
+        state: &IndexState,
+        changes: &AtomicU64,
+    ) -> bool {
         let divisor = if definition.is_vector { VECTOR_CHANGES_DIVISOR } else { 1 };
         let changes_max =
             (state.progress.lock().live_entries / divisor).max(self.shared.settings.indexes.sweep_changes_min);
-        state.changes.load(Ordering::Relaxed) >= changes_max.max(1)
+        changes.load(Ordering::Relaxed) >= changes_max.max(1)
     }
 
     fn begin_sweep_if_due(
@@ -168,22 +210,10 @@ impl Indexer {
         schedule: &mut Schedule,
         rules: &IndexRules,
     ) -> Result<Option<Sweep>, StoreError> {
-        let Progress { entries, fully_swept_s, .. } = *state.progress.lock();
-        let has_passed = |since_s: i64, interval_s: u64| since_s.abs_diff(rules.now_s) >= interval_s.max(1);
-        let full_interval_s = FULL_SWEEP_INTERVAL_S.max(entries / FULLY_SWEPT_ENTRIES_PER_S);
-        let is_full = state.wants_full_sweep.swap(false, Ordering::Relaxed)
-            || fully_swept_s.is_some_and(|swept_s| has_passed(swept_s, full_interval_s));
-        let cost = if definition.is_vector { VECTOR_SWEEP_COST } else { 1 };
-        let interval_s = self.shared.settings.indexes.sweep_interval_min_s.max(entries * cost / SWEPT_ENTRIES_PER_S);
-        let is_old = has_passed(*schedule.swept_s.get_or_insert(rules.now_s), interval_s);
-        let has_changed = schedule.has_expiring || state.changes.load(Ordering::Relaxed) > 0;
-        let is_due =
-            is_full || fully_swept_s.is_none() || is_old && has_changed || self.has_many_changes(definition, state);
-        if !is_due {
-            return Ok(None);
-        }
-        state.changes.store(0, Ordering::Relaxed);
-        (schedule.swept_s, schedule.sweeps) = (Some(rules.now_s), schedule.sweeps + 1);
+        let (settings, is_late) =
+            (&self.shared.settings.indexes, self.has_many_changes(definition, state, &state.changes));
+        let due = schedule.begin_sweep(settings, (definition, state), (&state.changes, is_late), rules);
+        let Some((is_full, seed)) = due else { return Ok(None) };
         if definition.is_vector {
             self.begin_packing(state)?;
         } else {
@@ -191,7 +221,7 @@ impl Indexer {
             self.shared.shards.wait_for_commits();
         }
         let start = if definition.is_vector { Vec::new() } else { state.index.entries().0 };
-        Ok(Some(Sweep::new(start, is_full, schedule.sweeps)))
+        Ok(Some(Sweep::new(start, is_full, seed)))
     }
 
     fn end_sweep(&self, state: &IndexState, sweep: &Sweep, rules: &IndexRules) -> Result<(), StoreError> {

@@ -9,24 +9,26 @@
 //! Stale entries do no harm, because a lookup checks each hit against its row.
 //!
 //! - [`write`] adds entries to the batches of writes and streams.
-//! - [`candidates`] answers lookups. It reads entries with [`walk`], and the table with [`values`].
+//! - [`lookup`] answers lookups, in the steps of [`pace`].
+//! - [`area`] says which rows a read covers, [`scan`] lists them, and [`values`] reads their indexed values.
 //! - [`vectors`] has the code that is specific to vector indexes.
 //! - [`maintain`] schedules the background work: [`build`], [`sweep`], and deleting dropped indexes.
 //!
 //! Lock order: `Indexer::work`, the shards, `Shared::tables`, the progress of an index, its [`rewrites`].
 
+mod area;
 mod build;
-mod candidates;
 mod keys;
+mod lookup;
 mod maintain;
-mod nominations;
+mod pace;
 mod rewrites;
+mod scan;
 mod state;
 mod sweep;
 mod terms;
 mod values;
 mod vectors;
-mod walk;
 mod write;
 
 use std::collections::BTreeMap;
@@ -36,6 +38,7 @@ use std::sync::atomic::Ordering;
 use parking_lot::Mutex;
 
 pub use build::{IndexCheck, IndexVerification};
+pub use lookup::RunningLookup;
 pub use maintain::{IndexRules, IndexStep};
 pub(super) use write::EntryRoom;
 
@@ -65,7 +68,7 @@ impl Default for IndexSettings {
     fn default() -> Self {
         IndexSettings {
             rows_per_lookup: 100_000,
-            entries_before_scan: 1_024,
+            entries_before_scan: 128,
             sweep_changes_min: 256,
             sweep_interval_min_s: 5,
             vector_block_bytes: 32 << 10,
@@ -84,6 +87,8 @@ pub struct IndexStatus {
     pub entries: u64,
     /// Estimated size of the entries in files, in bytes.
     pub disk_bytes: u64,
+    /// The share of the nearest rows that recent samples of approximate searches have found; `None` before the first sample.
+    pub recall: Option<f64>,
 }
 
 /// The indexes of the schema, and the dropped indexes whose entries are not deleted yet.
@@ -171,11 +176,12 @@ pub struct Indexer {
     /// The index that background work served last. This lock is held during each step of background work, and while
     /// files are ingested.
     work: Mutex<Option<IndexRef>>,
+    sampler: Mutex<vectors::RecallSampler>,
 }
 
 impl Indexer {
     pub(super) fn new(shared: Arc<Shared>) -> Self {
-        Indexer { shared, work: Mutex::default() }
+        Indexer { shared, work: Mutex::default(), sampler: Mutex::default() }
     }
 
     /// Pauses builds and sweeps until the returned guard is dropped.
@@ -196,14 +202,21 @@ impl Indexer {
         let (_, state) = self.index(table, id).ok()?;
         let disk_bytes =
             self.shared.engine.range_bytes(Space::Indexes, &state.index.state_key(), &state.index.end_key());
+        let recall = state.recall.lock().share();
         let progress = state.progress.lock();
         let is_built = progress.unindexed.is_empty();
         let done = if is_built { 1.0 } else { progress.done(table) };
-        Some(IndexStatus { is_built, done, entries: progress.entries, disk_bytes })
+        Some(IndexStatus { is_built, done, entries: progress.entries, disk_bytes, recall })
     }
 
     fn index(&self, table: TableRef, id: IndexId) -> Result<(IndexDefinition, Arc<IndexState>), Refusal> {
-        let tables = self.shared.tables.read();
+        self.shared.index(table, id)
+    }
+}
+
+impl Shared {
+    fn index(&self, table: TableRef, id: IndexId) -> Result<(IndexDefinition, Arc<IndexState>), Refusal> {
+        let tables = self.tables.read();
         tables.check(table)?;
         let index = tables.indexes.of(table).iter().find(|index| index.state.index.id == id);
         let defined = index.and_then(|index| Some((index.definition.clone()?, index.state.clone())));

@@ -1,5 +1,6 @@
 //! The state of one index on this replica: build progress, counts of entries, and pending work.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
@@ -12,7 +13,7 @@ use super::build::UnfinishedRow;
 use super::keys::{IndexRef, position};
 use super::maintain::Schedule;
 use super::rewrites::Rewrites;
-use super::vectors::Generations;
+use super::vectors::{Generations, Recall};
 use crate::engine::{Batch, Space};
 use crate::format::wire::{Reader, put_bytes, put_signed, put_varint};
 use crate::format::{FORMAT_VERSION, FormatError};
@@ -36,6 +37,11 @@ pub(super) struct IndexState {
     pub is_outdated: AtomicBool,
     /// Approximate number of entries that may have become stale since the last sweep began.
     pub changes: AtomicU64,
+    /// For an approximate vector index: the number of signs that it has vectors which are gone without leaving a mark.
+    pub unmarked_changes: AtomicU64,
+    /// For an approximate vector index: the searches that sample its recall, and the hashes of areas too large for an exact search.
+    pub recall: Mutex<Recall>,
+    pub large_areas: Mutex<BTreeSet<u64>>,
     /// The next sweep is due at once, and checks every entry.
     pub wants_full_sweep: AtomicBool,
     pub schedule: Mutex<Schedule>,
@@ -70,6 +76,9 @@ impl IndexState {
             is_outdated: AtomicBool::new(false),
             // Changes from before a restart are not counted. Assume one change, so that the index is swept.
             changes: AtomicU64::new(1),
+            unmarked_changes: AtomicU64::new(1),
+            recall: Mutex::default(),
+            large_areas: Mutex::default(),
             wants_full_sweep: AtomicBool::new(false),
             schedule: Mutex::default(),
             rewrites: Rewrites::default(),

@@ -6,13 +6,15 @@ use super::terms::RowTerms;
 use crate::canonical::{PurgeTimes, reduce_row};
 use crate::engine::{Direction, Snapshot, Space};
 use crate::format::Stored;
+use crate::format::row::{ContentView, cell_view, column_head, row_head};
+use crate::format::wire::Reader;
 use crate::header::Header;
 use crate::index::{IndexDefinition, Source};
 use crate::key;
-use crate::model::{CellContent, ColumnId, Expiry, Row};
+use crate::model::{CellContent, ColumnId, Deletion, Expiry, Row};
+use crate::packed::{RowSummary, StoredRow};
 use crate::store::StoreError;
 use crate::store::filter::HeaderFilter;
-use crate::store::read::PositionedCursor;
 use crate::stub::is_stub;
 
 /// The expiry of a value without a TTL.
@@ -101,7 +103,7 @@ impl<'a> Values<'a> {
     pub fn visit(&mut self, place: Place<'_>, found: &mut dyn FnMut(Value<'_>)) -> Result<(), StoreError> {
         self.read_bytes += place.key.len();
         match self.definition.source {
-            Source::Column(column) => self.row(place)?.iter().flat_map(|row| cells(row, column)).for_each(found),
+            Source::Column(column) => self.visit_cells(place, column, found)?,
             Source::StaticColumn(column) => {
                 self.header(place)?.static_row.iter().flat_map(|row| cells(row, column)).for_each(found);
             }
@@ -114,6 +116,42 @@ impl<'a> Values<'a> {
                 if let Some(expires_s) = self.partition_expires_s(place.key)? {
                     found(Value { path: None, bytes: &key::parse_engine_key(place.key)?.key, expires_s });
                 }
+            }
+        }
+        Ok(())
+    }
+
+    /// Reads the cells of a regular column. A row without shadowed data is not decoded.
+    fn visit_cells(
+        &mut self,
+        place: Place<'_>,
+        column: ColumnId,
+        found: &mut dyn FnMut(Value<'_>),
+    ) -> Result<(), StoreError> {
+        let fetched = if place.stored.is_none() { self.snapshot.get(Space::Rows, place.key)? } else { None };
+        let Some(stored) = place.stored.or(fetched.as_deref()) else { return Ok(()) };
+        let row = StoredRow::borrowed(stored);
+        let summary = RowSummary::if_canonical_and_alive(&row, self.covering(place.key)?, &PurgeTimes::keep_all());
+        let Some(encoded) = summary.and(row.encoded()) else {
+            let row = self.row(Place { key: place.key, stored: Some(stored) })?;
+            row.iter().flat_map(|row| cells(row, column)).for_each(found);
+            return Ok(());
+        };
+        self.read_bytes += stored.len();
+        let mut reader = Reader::borrowing(encoded);
+        let row = row_head(&mut reader)?;
+        for _ in 0..row.columns {
+            let head = column_head(&mut reader)?;
+            for _ in 0..head.cells {
+                let cell = cell_view(&mut reader, row.base_us)?;
+                if let ContentView::Live { value, expiry } = cell.content
+                    && let Some(expires_s) = expires_s(expiry).filter(|_| head.column == column)
+                {
+                    found(Value { path: cell.path, bytes: value, expires_s });
+                }
+            }
+            if head.column >= column {
+                break;
             }
         }
         Ok(())
@@ -185,10 +223,14 @@ impl<'a> Values<'a> {
     /// Reads a row, and removes the data that tombstones shadow.
     fn row(&mut self, place: Place<'_>) -> Result<Option<Row>, StoreError> {
         let Some(mut row) = self.decoded::<Row>(Space::Rows, place)? else { return Ok(None) };
-        let (prefix, clustering) = place.key.split_at(key::partition_length(place.key)?);
-        let covering = if clustering.is_empty() { None } else { self.header(Place::at(prefix))?.covering(clustering) };
-        reduce_row(&mut row, covering, &PurgeTimes::keep_all());
+        reduce_row(&mut row, self.covering(place.key)?, &PurgeTimes::keep_all());
         Ok(Some(row))
+    }
+
+    /// The partition or range deletion that covers a row.
+    fn covering(&mut self, row_key: &[u8]) -> Result<Option<Deletion>, StoreError> {
+        let (prefix, clustering) = row_key.split_at(key::partition_length(row_key)?);
+        Ok(if clustering.is_empty() { None } else { self.header(Place::at(prefix))?.covering(clustering) })
     }
 
     /// An upper bound for the time at which all data of a partition has expired; `None` if the partition has only
@@ -205,60 +247,5 @@ impl<'a> Values<'a> {
             latest_s = latest_s.max(row.as_ref().and_then(row_expires_s));
         }
         Ok(Some(NEVER))
-    }
-}
-
-/// Lists the rows or partitions that may have indexed values, in ascending order.
-pub(super) struct TableScan<'a> {
-    source: Source,
-    /// Cursors over the rows, over the partition headers, or over both.
-    cursors: Vec<PositionedCursor<'a>>,
-    /// The key of the last partition that was listed.
-    partition: Vec<u8>,
-    has_begun: bool,
-}
-
-impl<'a> TableScan<'a> {
-    /// Scans the engine keys `start..end`. With `is_background`, the scan does not fill the block cache.
-    pub fn new(
-        snapshot: &'a dyn Snapshot,
-        source: Source,
-        (start, end): (&[u8], &[u8]),
-        is_background: bool,
-    ) -> Result<Self, StoreError> {
-        let spaces: &[Space] = match source {
-            Source::Column(_) | Source::Clustering => &[Space::Rows],
-            Source::StaticColumn(_) => &[Space::Headers],
-            Source::PartitionKey => &[Space::Rows, Space::Headers],
-        };
-        let mut cursors = Vec::new();
-        for space in spaces {
-            cursors.push(PositionedCursor::new(match is_background {
-                true => snapshot.cursor_uncached(*space, start, end)?,
-                false => snapshot.cursor(*space, start, end, Direction::Forward)?,
-            })?);
-        }
-        Ok(TableScan { source, cursors, partition: Vec::new(), has_begun: false })
-    }
-
-    /// The next row or partition; `None` at the end.
-    pub fn next_place(&mut self) -> Result<Option<Place<'_>>, StoreError> {
-        let has_begun = std::mem::replace(&mut self.has_begun, true);
-        if self.source != Source::PartitionKey {
-            let walk = &mut self.cursors[0];
-            if has_begun {
-                walk.advance()?;
-            }
-            return Ok(walk.valid.then(|| Place { key: walk.cursor.key(), stored: Some(walk.cursor.value()) }));
-        }
-        if has_begun {
-            let end = key::partition_end(&self.partition);
-            self.cursors.iter_mut().try_for_each(|walk| walk.skip_to(&end))?;
-        }
-        let Some(next) = self.cursors.iter().filter(|walk| walk.valid).map(|walk| walk.cursor.key()).min() else {
-            return Ok(None);
-        };
-        next[..key::partition_length(next)?].clone_into(&mut self.partition);
-        Ok(Some(Place::at(&self.partition)))
     }
 }

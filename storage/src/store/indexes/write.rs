@@ -269,6 +269,9 @@ fn add_marks(
     partition: &Partition,
 ) -> u64 {
     let mut changes = u64::from(partition.deletion.is_some()) + partition.range_tombstones.len() as u64;
+    if changes > 0 && definition.approximation().is_some() {
+        state.unmarked_changes.fetch_add(std::mem::take(&mut changes), Ordering::Relaxed);
+    }
     let generation = state.generation();
     let mut mark = |clustering: &[u8], row: &Row, column: ColumnId| {
         if row.deletion.is_some() || row.columns.iter().any(|data| data.column == column) {

@@ -4,9 +4,12 @@
 //! with some of them. A result has every row that must match, up to its limits, and only rows that may match. Where no write is
 //! in doubt the two are the same, and the model allows one result: that of a filter over all rows.
 
+use starling_planted::Limit;
+
 use super::model::{Model, Window};
 use super::query::{Found, Output, Query, Row, Test};
 use super::table::{Cell, Column, Place, Table, row_cells};
+use crate::limits::are_usual;
 
 /// Vectors whose nearness differs by less than this may come in either order: the server computes with 32 bits.
 const TOLERANCE: f64 = 1e-5;
@@ -49,8 +52,11 @@ impl Check<'_> {
     /// Checks the rows that the query has returned. Unless `is_complete`, a later page has failed. Returns whether the model
     /// was certain about every row, or else what is wrong.
     pub fn run(&self, found: &Found, is_complete: bool) -> Result<bool, String> {
-        let verdicts: Vec<(Place, Verdict)> =
+        let mut verdicts: Vec<(Place, Verdict)> =
             self.table.places().into_iter().map(|place| (place, self.matches(place))).collect();
+        if self.query.is_reversed {
+            verdicts.reverse();
+        }
         if self.query.limit.is_some_and(|limit| found.rows.len() > limit) {
             return Err(format!("{} rows are more than the limit", found.rows.len()));
         }
@@ -142,6 +148,20 @@ impl Check<'_> {
         rows.get(next).map_or(Ok(()), |row| Err(format!("{:?} is out of order, or returned twice", row.place)))
     }
 
+    /// An approximate search reads all lists of so small a table. But unless its filter is selective, each replica applies the
+    /// filter to its own cells. Such a search has to find a row only if one write has given it both its vector and its match.
+    fn must_be_searched(&self, place: Place) -> bool {
+        let write = |cell: Cell| self.model.only_write(place, cell, &self.window);
+        let is_written_with_vector = |(_, test): &(String, Test)| match test {
+            Test::Partitions(_) | Test::Rows(_) => true,
+            Test::Cells(cells, values) => cells.iter().filter_map(|cell| write(*cell)).any(|(number, value)| {
+                values.contains(&value) && write((Column::Vector, 0)).is_some_and(|(vector, _)| vector == number)
+            }),
+        };
+        let is_approximate = self.table.search == Some("approximate") && !are_usual(&[Limit::SelectiveHits]);
+        !is_approximate || self.query.predicates.iter().all(is_written_with_vector)
+    }
+
     /// Checks that the rows come nearest first, and that no other row is certain to be nearer than the last one.
     fn check_nearest(&self, rows: &[Row], verdicts: &[(Place, Verdict)], wanted: i32) -> Result<(), String> {
         let (cell, nearness) = ((Column::Vector, 0), |vector| self.table.similarity.nearness(wanted, vector));
@@ -156,6 +176,7 @@ impl Check<'_> {
         let needed = if self.query.limit == Some(rows.len()) { last + TOLERANCE } else { f64::NEG_INFINITY };
         let missing = verdicts.iter().find(|(place, verdict)| {
             *verdict == Verdict::Yes
+                && self.must_be_searched(*place)
                 && rows.iter().all(|row| row.place != *place)
                 && self.possible(*place, cell).into_iter().flatten().all(|vector| nearness(vector) > needed)
         });

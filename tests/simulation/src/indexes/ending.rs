@@ -78,7 +78,10 @@ impl World {
             }
             Stage::WithIndexes => {
                 ending.stage = Stage::Dropping;
-                state.totals.lookups = self.machines.iter().map(replicas::lookups).sum();
+                state.totals.lookups =
+                    self.machines.iter().map(|machine| replicas::count(machine, |stats| &stats.index_lookups)).sum();
+                let approximations = |machine| replicas::count(machine, |stats| &stats.index_vector_approximations);
+                state.totals.approximations = self.machines.iter().map(approximations).sum();
             }
             Stage::Dropping => match self.index_names(node).first() {
                 Some(name) => {

@@ -31,6 +31,8 @@ pub struct Totals {
     pub vector_searches: u64,
     /// Lookups that replicas have answered from index entries, since their last start.
     pub lookups: u64,
+    /// Vector searches that replicas have answered from their lists, since their last start.
+    pub approximations: u64,
     /// Rows that queries have returned.
     pub rows: u64,
     /// Acknowledged writes that one replica was made to miss.

@@ -116,6 +116,12 @@ impl Model {
         values
     }
 
+    /// The number of the write whose value a query must find in a cell, and that value; `None` if several are possible.
+    pub fn only_write(&self, place: Place, cell: Cell, window: &Window) -> Option<(usize, i32)> {
+        let [Some((_, version))] = self.visible(key(place, cell), window)[..] else { return None };
+        Some((version.write, version.value?))
+    }
+
     /// Records that a query has returned a value. Reads at QUORUM are monotonic, so later queries find no older value.
     pub fn learn(&mut self, place: Place, cell: Cell, value: i32, window: &Window) {
         let (lowest, highest) = window.incarnations;

@@ -1,8 +1,11 @@
 //! The configuration that a seed of this scenario draws, on top of the cluster's [`Shape`].
 
+use starling_planted::Limit;
 use starling_storage::store::IndexSettings;
 
 use super::table::{PERMANENT_INDEXES, Table};
+use crate::focus::Focus;
+use crate::limits::draw_search_limits;
 use crate::random::Random;
 use crate::shape::Shape;
 use crate::world::RunOptions;
@@ -37,6 +40,8 @@ pub struct Profile {
     pub rows_per_step: usize,
     /// Low limits, so that a small table has sweeps, and lookups that are cut off or turn to a scan.
     pub settings: IndexSettings,
+    /// Low limits, so that a small table has several lists of vectors, and searches that probe, plan and pause.
+    pub limits: Vec<(Limit, u16)>,
 }
 
 impl Profile {
@@ -57,6 +62,7 @@ impl Profile {
             is_plain,
             gc_grace_s: if random.one_in(5) { SHORT_GC_GRACE_S } else { DEFAULT_GC_GRACE_S },
             timeout_ms: if is_calm { 2_000 } else { random.pick(&[400, 400, 1_000]) },
+            limits: draw_search_limits(random),
             rows_per_step: random.pick(&[1, 2, 5, 64]),
             settings: IndexSettings {
                 rows_per_lookup: random.pick(&[4, 20, 100_000, 100_000]),
@@ -75,7 +81,7 @@ impl Profile {
         let has_short_ttls = shape.clock_lead_s() == 0;
         let purges = has_short_ttls && shape.mix.as_ref().is_some_and(|mix| mix.purges);
         Profile {
-            table: Table { has_short_ttls, ..drawn.table },
+            table: Table { has_short_ttls, search: drawn.table.search.filter(|_| !shape.is_upgraded), ..drawn.table },
             clients: random.between(1, 3) as usize,
             missed: if shape.replicas < 3 { drawn.missed / 20 } else { drawn.missed },
             gc_grace_s: if purges { SHORT_GC_GRACE_S } else { DEFAULT_GC_GRACE_S },
@@ -97,7 +103,12 @@ pub(super) fn draw_shape(random: &mut Random, options: &RunOptions) -> (Shape, P
     let mut profile = Profile::drawn(random, options);
     if let Some(focus) = options.focus {
         shape = focus.narrow(shape);
-        (profile.first_indexes, profile.rows_per_step, profile.settings.sweep_changes_min) = (u64::MAX, 1, 2);
+        profile.first_indexes = u64::MAX;
+        if focus == Focus::SplitRows {
+            (profile.missed, profile.table.has_split_rows) = (900, true);
+        } else {
+            (profile.rows_per_step, profile.settings.sweep_changes_min) = (1, 2);
+        }
     }
     // With fewer than three replicas, a replica that misses a write makes it fail.
     if shape.replicas < 3 && !random.one_in(4) {

@@ -9,6 +9,9 @@ use super::table::{
 };
 use crate::random::Random;
 
+/// The subject of the predicates on the partition key.
+const PARTITION_KEY: u64 = 5;
+
 /// What a predicate asks of a row.
 #[derive(Clone, Debug)]
 pub enum Test {
@@ -42,6 +45,8 @@ pub struct Query {
     pub limit: Option<usize>,
     pub per_partition_limit: Option<usize>,
     pub page_size: u32,
+    /// Whether ORDER BY reverses the rows of the named partition.
+    pub is_reversed: bool,
 }
 
 /// A row of a result. The result of `count(*)` is no such row.
@@ -62,18 +67,30 @@ pub struct Found {
 impl Query {
     /// Draws a query with at most `predicates_max` predicates, from 1 to 3.
     pub fn drawn(random: &mut Random, table: &Table, predicates_max: usize) -> Self {
-        let mut predicates = Vec::new();
-        if random.one_in(6) {
-            predicates.extend((predicates_max > 1 && random.one_in(2)).then(|| on_number(random, Column::A)));
-            let (output, limit) = (Output::Nearest(Column::Vector.draw(random)), Some(random.pick(&[1, 2, 3, 8])));
-            return Query { predicates, output, limit, per_partition_limit: None, page_size: 100 };
-        }
+        let (mut predicates, is_nearest) = (Vec::new(), random.one_in(4));
         // Each subject occurs once, because CQL refuses many pairs of restrictions on one column.
         let mut subjects: Vec<u64> = (0..if table.has_clustering() { 8 } else { 6 }).collect();
-        for _ in 0..random.pick(&[1, 1, 2, 2, 2, 3]).min(predicates_max) {
+        let names_partition = predicates_max > 1 && random.one_in(6);
+        if names_partition {
+            let k = below(random, table.partitions);
+            predicates.push((partition(k), Test::Partitions(vec![k])));
+            subjects.retain(|subject| *subject != PARTITION_KEY);
+        }
+        let count = if table.has_split_rows {
+            2
+        } else if is_nearest {
+            random.pick(&[0, 1, 1, 2]).min(predicates_max - 1)
+        } else {
+            random.pick(&[1, 1, 2, 2, 2, 3])
+        };
+        for _ in 0..count.min(predicates_max) {
             let bound = if random.one_in(3) { 2 } else { subjects.len() as u64 };
-            let subject = subjects.remove(random.below(bound) as usize);
+            let subject = subjects.remove(if table.has_split_rows { 0 } else { random.below(bound) as usize });
             predicates.push(draw_predicate(random, table, subject));
+        }
+        if is_nearest {
+            let (output, limit) = (Output::Nearest(Column::Vector.draw(random)), Some(random.pick(&[1, 2, 3, 8])));
+            return Query { predicates, output, limit, per_partition_limit: None, page_size: 100, is_reversed: false };
         }
         let output = random.pick(&[Output::Rows, Output::Rows, Output::Rows, Output::Keys, Output::Count]);
         let has_rows = output != Output::Count;
@@ -83,6 +100,7 @@ impl Query {
             limit: (has_rows && random.one_in(3)).then(|| random.pick(&[1, 2, 3, 6])),
             per_partition_limit: (has_rows && random.one_in(8)).then(|| random.pick(&[1, 2])),
             page_size: random.pick(&[1, 2, 3, 5, 100, 100, 100]),
+            is_reversed: names_partition && table.has_clustering() && random.one_in(2),
         }
     }
 
@@ -104,6 +122,9 @@ impl Query {
         }
         if let Output::Nearest(vector) = self.output {
             cql += &format!(" ORDER BY v ANN OF {}", Column::Vector.literal(vector));
+        }
+        if self.is_reversed {
+            cql += if table.is_descending { " ORDER BY c ASC" } else { " ORDER BY c DESC" };
         }
         cql.extend(self.per_partition_limit.map(|limit| format!(" PER PARTITION LIMIT {limit}")));
         cql.extend(self.limit.map(|limit| format!(" LIMIT {limit}")));
@@ -155,7 +176,7 @@ fn draw_predicate(random: &mut Random, table: &Table, subject: u64) -> (String, 
             }
             _ => (format!("m[{element}] = {value}"), Test::Cells(vec![(Column::Map, element)], vec![value])),
         },
-        5 => on_partition_key(random, table),
+        PARTITION_KEY => on_partition_key(random, table),
         6 => on_number(random, Column::Static),
         _ => {
             let (cql, rows) = compare(random, "c", table.rows);

@@ -1,9 +1,9 @@
 //! Runs each node's background work on its indexes, and checks its index entries against its table.
 
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use starling_storage::engine::EngineError;
-use starling_storage::store::{IndexStep, StoreError};
+use starling_storage::store::{IndexStep, StoreError, StoreStats};
 
 use crate::machine::Machine;
 use crate::world::{Phase, World};
@@ -29,9 +29,9 @@ pub fn incomplete(machine: &Machine, now_s: i64) -> Option<String> {
     })
 }
 
-/// The number of lookups that a machine has answered from index entries since it started.
-pub fn lookups(machine: &Machine) -> u64 {
-    machine.life.as_ref().map_or(0, |life| life.store.stats().index_lookups.load(Ordering::Relaxed))
+/// A counter of a machine's store. It counts since the machine's last start.
+pub fn count(machine: &Machine, counter: fn(&StoreStats) -> &AtomicU64) -> u64 {
+    machine.life.as_ref().map_or(0, |life| counter(life.store.stats()).load(Ordering::Relaxed))
 }
 
 fn is_excused(machine: &Machine, error: &StoreError) -> bool {

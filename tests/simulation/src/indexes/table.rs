@@ -172,10 +172,14 @@ pub struct Table {
     pub rows: i32,
     pub is_descending: bool,
     pub similarity: Similarity,
+    /// The option `search` of the vector index. The previous release does not know it.
+    pub search: Option<&'static str>,
     /// Whether INSERT gives the set and the map values.
     pub inserts_collections: bool,
     /// Whether values expire during the load.
     pub has_short_ttls: bool,
+    /// Whether all updates set one of the columns `a`, `b` and `v`, and all queries combine these columns.
+    pub has_split_rows: bool,
 }
 
 impl Table {
@@ -186,8 +190,10 @@ impl Table {
             rows,
             is_descending: random.one_in(3),
             similarity: random.pick(&[Similarity::Cosine, Similarity::DotProduct, Similarity::Euclidean]),
+            search: random.pick(&[None, Some("exact"), Some("approximate"), Some("approximate")]),
             inserts_collections: true,
             has_short_ttls: true,
+            has_split_rows: false,
         }
     }
 
@@ -213,7 +219,8 @@ impl Table {
             Similarity::Euclidean => "euclidean",
         };
         let sai = " USING 'sai'";
-        let nearest = format!("{sai} WITH OPTIONS = {{'similarity_function': '{function}'}}");
+        let search = self.search.map_or_else(String::new, |search| format!(", 'search': '{search}'"));
+        let nearest = format!("{sai} WITH OPTIONS = {{'similarity_function': '{function}'{search}}}");
         let sasi = " USING 'org.apache.cassandra.index.sasi.SASIIndex' WITH OPTIONS = {'mode': 'CONTAINS'}";
         let always = [
             ("by_a", "a", sai),

@@ -13,8 +13,10 @@ const TABLE: Table = Table {
     rows: 3,
     is_descending: false,
     similarity: Similarity::Euclidean,
+    search: None,
     inserts_collections: true,
     has_short_ttls: true,
+    has_split_rows: false,
 };
 const NOW_S: i64 = EPOCH_US / 1_000_000;
 const WINDOW: Window = Window { began_us: 100, ended_us: 200, now_s: NOW_S, incarnations: (0, 0) };
@@ -37,7 +39,14 @@ fn model_of(writes: &[(i32, Column, i32, Outcome)]) -> Model {
 /// Whether the keys of these rows are a valid result of `a = 1`.
 fn allows(model: &Model, window: Window, limit: Option<usize>, rows: &[i32]) -> bool {
     let predicates = vec![(String::new(), Test::Cells(vec![(Column::A, 0)], vec![1]))];
-    let query = Query { predicates, output: Output::Keys, limit, per_partition_limit: None, page_size: 100 };
+    let query = Query {
+        predicates,
+        output: Output::Keys,
+        limit,
+        per_partition_limit: None,
+        page_size: 100,
+        is_reversed: false,
+    };
     let rows = rows.iter().map(|c| Row { place: place(*c), cells: [].into() }).collect();
     Check { model, table: &TABLE, query: &query, window }.run(&Found { rows, count: None }, true).is_ok()
 }
@@ -74,7 +83,8 @@ fn truncated_rows_may_show_only_while_the_truncation_is_in_flight() {
 fn a_vector_search_must_return_the_nearest_rows_in_order() {
     let model = model_of(&[0, 1, 2].map(|c| (c, Column::Vector, c, Outcome::Acknowledged)));
     let (predicates, output) = (Vec::new(), Output::Nearest(3));
-    let query = Query { predicates, output, limit: Some(2), per_partition_limit: None, page_size: 100 };
+    let query =
+        Query { predicates, output, limit: Some(2), per_partition_limit: None, page_size: 100, is_reversed: false };
     let allows = |rows: &[i32]| {
         let rows = rows.iter().map(|c| Row { place: place(*c), cells: [((Column::Vector, 0), *c)].into() }).collect();
         let check = Check { model: &model, table: &TABLE, query: &query, window: WINDOW };

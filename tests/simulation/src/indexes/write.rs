@@ -22,6 +22,10 @@ impl Write {
         let ttls_s: &[i64] = if table.has_short_ttls { &[1, 2, 4, 1_000] } else { &[100_000_000] };
         let ttl_s = if random.one_in(6) { random.pick(ttls_s) } else { 0 };
         let static_row = Place { c: None, ..place };
+        if table.has_split_rows {
+            let column = random.pick(&[Column::A, Column::B, Column::Vector]);
+            return Write::update(random, table, place, &[column], 0);
+        }
         match random.below(40) {
             0..=7 => Write::insert(random, table, place, ttl_s),
             8 | 9 => Write::fill(random, table, place.k),

@@ -61,7 +61,7 @@ impl Step {
             }
             ReplicaRequest::BatchLog(_) => Step::RemoveBatch,
             ReplicaRequest::Mutate { .. } => Step::Write,
-            ReplicaRequest::Read { .. } | ReplicaRequest::ReadLive(_) => Step::Read,
+            ReplicaRequest::Read { .. } | ReplicaRequest::ReadLive(_) | ReplicaRequest::ReadRanges(_) => Step::Read,
             ReplicaRequest::Hint { .. } => Step::Hint,
         }
     }

@@ -21,6 +21,7 @@ fn run(seed: u64, scenario: Scenario, options: RunOptions) -> Report {
         Scenario::Data => World::new(seed, options).run(100),
         Scenario::Log => LogWorld::new(seed, &options).run(40),
         Scenario::Transactions => World::with_transactions(seed, options).run(15),
+        Scenario::Indexes if options.focus == Some(Focus::SplitRows) => World::with_indexes(seed, options).run(50),
         Scenario::Indexes => World::with_indexes(seed, options).run(15),
         Scenario::Mixed => World::mixed(seed, options).run(20),
     }

@@ -210,6 +210,8 @@ pub struct RequestMetrics {
     pub read_repairs: AtomicU64,
     /// Number of requests refused because too many were under way.
     pub overloaded: AtomicU64,
+    /// Number of rounds of scans, index queries and vector searches. A round asks its replicas in parallel.
+    pub range_rounds: AtomicU64,
     /// Number of deferred reads that were dropped because their time was up.
     pub late_reads: AtomicU64,
     /// Number of operations restarted because the owners of their data had changed.

@@ -246,6 +246,7 @@ impl PartitionLocks {
             live_only: false,
             came_us: self.context.now().us,
             position: jobs[0].fence.position,
+            ranges: None,
         };
         self.set_holder(key, Holder::Reading(jobs));
         let Err(failure) = self.context.platform.read_from_disk(read) else { return Vec::new() };

@@ -123,6 +123,10 @@ pub fn metadata(version: FormatVersion) -> Metadata {
     if version.number() >= 6 {
         metadata.schema = schema_after(&[&STATEMENTS[..], &[MASK], &SINCE_VERSION_6].concat());
     }
+    if metadata.can_read_ranges() {
+        let approximate = "CREATE INDEX ON \"Odd_Name\".\"T\" (b) USING 'sai'";
+        metadata.schema = schema_after(&[&STATEMENTS[..], &[MASK], &SINCE_VERSION_6, &[approximate]].concat());
+    }
     if metadata.can_accept_clocks() {
         metadata.accepted_clocks.push(ACCEPTED);
     }
@@ -295,6 +299,12 @@ fn requests(version: FormatVersion) -> Vec<PeerMessage> {
         let live = LiveData { data: payload("a result"), dead_rows: 300, dead_rows_sum: u128::MAX / 5 };
         all.push(answer(ReplicaAnswer::LiveData(live)));
     }
+    if metadata(version).can_read_ranges() {
+        all.extend([
+            request(ReplicaRequest::ReadRanges(payload("ranges"))),
+            answer(ReplicaAnswer::Ranges(payload("parts"))),
+        ]);
+    }
     if version >= starling_message::TRANSACTIONS_SINCE {
         all.extend(super::transactions::requests().into_iter().map(request));
         all.extend(super::transactions::answers().into_iter().map(answer));
@@ -435,6 +445,7 @@ pub const NAMES: &[&str] = &[
     "answer failed",
     "answer live-data",
     "answer partition",
+    "answer ranges",
     "answer stale",
     "clock answer",
     "clock ask",
@@ -474,6 +485,7 @@ pub const NAMES: &[&str] = &[
     "request partition",
     "request read",
     "request read-live",
+    "request read-ranges",
     "sync answer compared rows",
     "sync answer compared spans",
     "sync answer compared taken",
@@ -500,6 +512,7 @@ fn name(message: &PeerMessage) -> String {
             ReplicaRequest::Read { .. } => "request read",
             ReplicaRequest::Hint { .. } => "request hint",
             ReplicaRequest::ReadLive(_) => "request read-live",
+            ReplicaRequest::ReadRanges(_) => "request read-ranges",
             ReplicaRequest::Partition(_) => "request partition",
             ReplicaRequest::BatchLog(_) => "request batch-log",
         },
@@ -510,6 +523,7 @@ fn name(message: &PeerMessage) -> String {
             ReplicaAnswer::Failed(_) => "answer failed",
             ReplicaAnswer::Stale(_) => "answer stale",
             ReplicaAnswer::LiveData(_) => "answer live-data",
+            ReplicaAnswer::Ranges(_) => "answer ranges",
             ReplicaAnswer::Partition(_) => "answer partition",
         },
         PeerMessage::Gossip { message, .. } => match message {

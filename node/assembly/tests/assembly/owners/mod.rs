@@ -7,6 +7,7 @@ mod batch_log;
 mod handoff;
 mod node;
 mod repair_sessions;
+mod searches;
 mod speculation;
 
 use std::sync::atomic::Ordering;

@@ -53,6 +53,7 @@ struct Played {
     answers: Mutex<Vec<(u64, ClientResponse)>>,
     /// Hints that wait to be written.
     hints: Mutex<Vec<(Write, CommitTicket)>>,
+    searches: Mutex<Vec<PendingRead>>,
 }
 
 impl Platform for Played {
@@ -84,6 +85,10 @@ impl Platform for Played {
     fn read_later(&self, _: PendingRead) -> Result<(), ReplicaFailure> {
         Err(ReplicaFailure::Overloaded)
     }
+    fn search_later(&self, read: PendingRead) -> Result<(), ReplicaFailure> {
+        self.searches.lock().push(read);
+        Ok(())
+    }
     fn persist(&self, _: Records) -> Result<(), String> {
         Ok(())
     }
@@ -113,7 +118,7 @@ pub struct Lone {
     pub metadata: Metadata,
     played: Arc<Played>,
     others: Mutex<Vec<Gossiper>>,
-    store: Arc<Store>,
+    pub store: Arc<Store>,
 }
 
 fn entry_after(metadata: &Metadata, change: Change) -> Entry {
@@ -240,6 +245,13 @@ impl Lone {
     /// What was sent to other nodes since the last call, but gossip and clocks.
     pub fn sent(&self) -> Vec<(HostId, PeerMessage)> {
         std::mem::take(&mut *self.played.sent.lock())
+    }
+
+    /// Does one step of each search that waits for a thread. Returns their number.
+    pub fn step_searches(&self) -> usize {
+        let searches = std::mem::take(&mut *self.played.searches.lock());
+        searches.iter().for_each(|read| self.node.on_pending_read(read));
+        searches.len()
     }
 
     /// What clients were answered.

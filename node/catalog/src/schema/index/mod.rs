@@ -19,8 +19,8 @@ use starling_storage::model::ColumnId;
 
 use super::error::config;
 use super::name::quote_name;
-use super::{Keyspace, Table};
-use settings::Settings;
+use super::{Keyspace, Schema, Table};
+use settings::{SEARCH_OPTION, Settings};
 
 pub use analyzer::Analyzer;
 
@@ -96,7 +96,30 @@ pub enum SasiMode {
     Sparse,
 }
 
+/// The option `search` of a vector index.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum VectorSearch {
+    /// Always exact. So is every index that was created before format version 7.
+    #[default]
+    Exact,
+    /// Approximate, except in small tables, in small partitions and with selective filters.
+    Auto,
+    /// Approximate wherever possible.
+    Approximate,
+}
+
 impl Index {
+    /// How a vector index searches; `None` for all other indexes.
+    pub fn vector_search(&self) -> Option<VectorSearch> {
+        self.settings.similarity.map(|_| self.settings.search)
+    }
+
+    /// Whether the index cannot be stored before format version 7.
+    pub(super) fn needs_version_7(&self) -> bool {
+        self.settings.search != VectorSearch::Exact
+            || self.class == IndexClass::Sai && self.options.contains_key(SEARCH_OPTION)
+    }
+
     /// The analyser of a text index; `None` if the index compares values exactly.
     pub fn analyzer(&self) -> Option<&Analyzer> {
         self.settings.analyzer.as_ref()
@@ -126,6 +149,21 @@ impl Index {
 
     fn column_name<'a>(&self, table: &'a Table) -> &'a str {
         table.column_by_id(self.column).map_or("", |column| &column.name)
+    }
+}
+
+impl Schema {
+    /// Makes the vector indexes exact that do not have the option `search`, for a cluster that writes a format version below 7.
+    pub fn make_default_indexes_exact(&mut self) {
+        let is_default = |index: &Arc<Index>| index.needs_version_7() && !index.options.contains_key(SEARCH_OPTION);
+        let has_default = |table: &Arc<Table>| table.indexes.iter().any(is_default);
+        for keyspace in self.keyspaces.values_mut().filter(|keyspace| keyspace.tables.values().any(has_default)) {
+            for table in Arc::make_mut(keyspace).tables.values_mut().filter(|table| has_default(table)) {
+                for index in Arc::make_mut(table).indexes.iter_mut().filter(|index| is_default(index)) {
+                    Arc::make_mut(index).settings.search = VectorSearch::Exact;
+                }
+            }
+        }
     }
 }
 

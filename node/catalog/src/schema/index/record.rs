@@ -3,11 +3,12 @@
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
+use starling_format::Since;
 use starling_storage::index::IndexId;
 use starling_storage::model::ColumnId;
 
 use super::settings::Settings;
-use super::{Index, IndexClass, IndexTarget};
+use super::{Index, IndexClass, IndexTarget, VectorSearch};
 use crate::schema::Table;
 
 #[derive(PartialEq, Serialize, Deserialize)]
@@ -18,6 +19,9 @@ pub(in crate::schema) struct IndexRecord {
     target: IndexTarget,
     class_name: Option<String>,
     options: BTreeMap<String, String>,
+    /// A vector index without the option `search` is approximate only if it was created since format version 7.
+    #[serde(with = "Since::<7>")]
+    is_approximate: bool,
 }
 
 impl IndexRecord {
@@ -29,16 +33,20 @@ impl IndexRecord {
             target: index.target,
             class_name: index.class_name.clone(),
             options: index.options.clone(),
+            is_approximate: index.settings.search != VectorSearch::Exact,
         }
     }
 
     /// The index of this record. Fails if the table lacks its column, or if its class or options are not valid.
     pub fn into_index(self, table: &Table) -> Result<Index, String> {
-        let IndexRecord { id, name, column, target, class_name, options } = self;
+        let IndexRecord { id, name, column, target, class_name, options, is_approximate } = self;
         let column = table.column_by_id(ColumnId(column)).ok_or_else(|| format!("index {name} has no column"))?;
         let wrong = |error| format!("index {name}: {error}");
         let class = IndexClass::named(class_name.as_deref()).map_err(wrong)?;
-        let settings = Settings::of(class, column, target, &options).map_err(wrong)?;
+        let mut settings = Settings::of(class, column, target, &options).map_err(wrong)?;
+        if !is_approximate {
+            settings.search = VectorSearch::Exact;
+        }
         Ok(Index { id: IndexId(id), name, column: column.id, target, class, class_name, options, settings })
     }
 }

@@ -6,7 +6,7 @@ use starling_cql_lite::protocol::error::CqlError;
 use starling_cql_lite::types::CqlType;
 use starling_storage::index::Similarity;
 
-use super::{Analyzer, IndexClass, IndexTarget, SasiMode};
+use super::{Analyzer, IndexClass, IndexTarget, SasiMode, VectorSearch};
 use crate::schema::error::{config, invalid};
 use crate::schema::property::PropertyValue;
 use crate::schema::{Column, ColumnKind};
@@ -14,8 +14,10 @@ use crate::schema::{Column, ColumnKind};
 type Options = BTreeMap<String, String>;
 
 const SAI_TEXT_OPTIONS: [&str; 3] = ["case_sensitive", "normalize", "ascii"];
-const SAI_VECTOR_OPTIONS: [&str; 4] =
-    ["similarity_function", "maximum_node_connections", "construction_beam_width", "optimize_for"];
+/// Chooses between exact and approximate vector search. Since format version 7.
+pub(super) const SEARCH_OPTION: &str = "search";
+const SAI_VECTOR_OPTIONS: [&str; 5] =
+    [SEARCH_OPTION, "similarity_function", "maximum_node_connections", "construction_beam_width", "optimize_for"];
 /// The Java package of SASI's analysers.
 const SASI_ANALYZERS: &str = "org.apache.cassandra.index.sasi.analyzer.";
 
@@ -25,6 +27,8 @@ pub(super) struct Settings {
     pub analyzer: Option<Analyzer>,
     pub similarity: Option<Similarity>,
     pub mode: Option<SasiMode>,
+    /// `Exact` for an index that is not on a vector.
+    pub search: VectorSearch,
 }
 
 impl Settings {
@@ -66,7 +70,19 @@ fn sai(column: &Column, target: IndexTarget, options: &Options) -> Result<Settin
         }
         _ => None,
     };
-    Ok(Settings { analyzer, similarity, mode: None })
+    let search = if similarity.is_some() { sai_search(options)? } else { VectorSearch::Exact };
+    Ok(Settings { analyzer, similarity, mode: None, search })
+}
+
+fn sai_search(options: &Options) -> Result<VectorSearch, CqlError> {
+    match options.get(SEARCH_OPTION).map(|text| text.to_ascii_lowercase()).as_deref() {
+        None | Some("auto") => Ok(VectorSearch::Auto),
+        Some("exact") => Ok(VectorSearch::Exact),
+        Some("approximate") => Ok(VectorSearch::Approximate),
+        Some(other) => {
+            Err(invalid(format!("The option search must be 'auto', 'exact' or 'approximate', not '{other}'")))
+        }
+    }
 }
 
 fn sai_analyzer(column: &Column, target: IndexTarget, options: &Options) -> Result<Option<Analyzer>, CqlError> {
@@ -147,7 +163,7 @@ fn sasi(column: &Column, options: &Options) -> Result<Settings, CqlError> {
         Some("SPARSE") => SasiMode::Sparse,
         Some(other) => return Err(config(format!("Incorrect index mode: {other}"))),
     };
-    Ok(Settings { analyzer, similarity: None, mode: Some(mode) })
+    Ok(Settings { analyzer, mode: Some(mode), ..Settings::default() })
 }
 
 /// A boolean option of SASI, for which every text but `true` means false.

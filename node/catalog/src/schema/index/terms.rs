@@ -12,10 +12,10 @@ use bytes::Bytes;
 use starling_cql_lite::ordered;
 use starling_cql_lite::types::CqlType;
 use starling_cql_lite::value::ValueError;
-use starling_storage::index::{IndexDefinition, Source, Terms, UNKNOWN_TERM};
+use starling_storage::index::{Approximation, IndexDefinition, Source, Terms, UNKNOWN_TERM};
 use starling_storage::key::{self, ComponentSpec};
 
-use super::{Analyzer, Index, IndexTarget};
+use super::{Analyzer, Index, IndexTarget, VectorSearch};
 use crate::schema::{Column, ColumnKind, Table};
 
 impl Index {
@@ -38,7 +38,11 @@ impl Index {
         let cql_type = self.term_type(table).clone();
         // Paths and clustering keys are encoded by the coordinator. The type of a partition key cannot get new fields.
         let can_grow = matches!(place, Place::Value | Place::Entry) && has_user_type(&cql_type);
-        let terms = ColumnTerms { place, cql_type, can_grow, analyzer: self.analyzer().cloned() };
+        let approximate =
+            self.similarity().zip(self.vector_search()).filter(|(_, search)| *search != VectorSearch::Exact);
+        let approximation = approximate
+            .map(|(similarity, search)| Approximation { similarity, is_forced: search == VectorSearch::Approximate });
+        let terms = ColumnTerms { place, cql_type, can_grow, analyzer: self.analyzer().cloned(), approximation };
         IndexDefinition { id: self.id, source, terms: Arc::new(terms), is_vector }
     }
 
@@ -106,6 +110,7 @@ enum Place {
 
 #[derive(Debug)]
 struct ColumnTerms {
+    approximation: Option<Approximation>,
     place: Place,
     cql_type: CqlType,
     /// Whether ALTER TYPE can add fields to the values that this index has to encode.
@@ -114,6 +119,10 @@ struct ColumnTerms {
 }
 
 impl Terms for ColumnTerms {
+    fn approximation(&self) -> Option<Approximation> {
+        self.approximation
+    }
+
     fn terms(&self, path: Option<&[u8]>, value: &[u8], found: &mut dyn FnMut(&[u8])) {
         let path = path.unwrap_or_default();
         match &self.place {

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use starling_catalog::schema::{Analyzer, Index, IndexTarget, Table};
 use starling_cql_lite::types::CqlType;
-use starling_storage::index::{Lookup, Narrowing, TermRange};
+use starling_storage::index::{IndexLookup, Lookup, TermRange};
 use starling_storage::key;
 
 use super::pattern::{Anchor, Pattern};
@@ -54,7 +54,7 @@ pub(crate) fn analyzer_of<'a>(info: &'a TableInfo, restriction: &Restriction) ->
     index_for(info, column, restriction.demand.positive())?.analyzer()
 }
 
-/// Kinds of predicates, ordered by the number of rows that they usually match. There are no statistics.
+/// Kinds of predicates, ordered by the number of rows that they usually match. The replicas probe the indexes in this order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Breadth {
     OneValue,
@@ -75,7 +75,7 @@ pub(crate) fn candidates(
     info: &TableInfo,
     restriction: &Restriction,
     predicate: &Predicate,
-) -> Option<(Breadth, Narrowing)> {
+) -> Option<(Breadth, IndexLookup)> {
     let (index, table) = (index_of(info, restriction)?, &*info.table);
     let only = |value: &Bytes| TermRange::only(index.term(table, value));
     let element = |wanted: &Wanted| match wanted {
@@ -100,7 +100,7 @@ pub(crate) fn candidates(
             (Breadth::MapEntry, Lookup::Ranges(vec![TermRange::only(index.entry_term(table, key, value))]))
         }
     };
-    Some((breadth, Narrowing::Candidates { index: index.id, lookup }))
+    Some((breadth, IndexLookup { index: index.id, lookup }))
 }
 
 fn values_breadth(count: usize) -> Breadth {

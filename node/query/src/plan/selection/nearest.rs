@@ -1,12 +1,11 @@
 //! `ORDER BY v ANN OF ...`: checks and binds the ordering of a vector search.
 
-use std::sync::Arc;
-
 use bytes::Bytes;
+use starling_catalog::schema::VectorSearch;
 use starling_cql_lite::ast::{self, OrderingKind};
 use starling_cql_lite::protocol::error::CqlError;
 use starling_cql_lite::types::CqlType;
-use starling_storage::index::{IndexId, Lookup, Narrowing, Similarity, rank};
+use starling_storage::index::{IndexId, IndexLookup, Lookup, Similarity, rank};
 
 use super::select::SelectPlan;
 use crate::plan::errors::invalid;
@@ -26,6 +25,8 @@ pub(crate) struct NearestOrder {
     vector: Term,
     index: IndexId,
     similarity: Similarity,
+    /// The option `search` of the index.
+    pub search: VectorSearch,
 }
 
 /// A vector search with its values bound.
@@ -36,7 +37,7 @@ pub(crate) struct NearestQuery {
     /// LIMIT.
     pub limit: u32,
     /// Asks the replicas for their nearest rows.
-    pub narrowing: Arc<Narrowing>,
+    pub lookup: IndexLookup,
     vector: Bytes,
     similarity: Similarity,
 }
@@ -67,11 +68,13 @@ impl NearestOrder {
             return Err(invalid("ANN ordering is only supported on float vector indexes"));
         }
         let mut indexes = info.table.indexes_on(info.column(column).id);
-        let Some((index, similarity)) = indexes.find_map(|index| Some((index.id, index.similarity()?))) else {
+        let Some((index, similarity, search)) =
+            indexes.find_map(|index| Some((index.id, index.similarity()?, index.vector_search()?)))
+        else {
             return Err(invalid("ANN ordering by vector requires the column to be indexed"));
         };
         let vector = terms.prepare(vector, &Receiver::column(info, column))?;
-        Ok(Some(NearestOrder { column, vector, index, similarity }))
+        Ok(Some(NearestOrder { column, vector, index, similarity, search }))
     }
 
     /// Binds the vector. Like Cassandra, it checks the rest of the statement only now, not at PREPARE.
@@ -102,9 +105,8 @@ impl NearestOrder {
         if similarity == Similarity::Cosine && floats.all(|float| float == 0.0) {
             return Err(invalid("Zero vectors cannot be indexed or queried with cosine similarity"));
         }
-        let lookup = Lookup::Nearest { vector: vector.clone(), similarity };
-        let narrowing = Arc::new(Narrowing::Candidates { index, lookup });
-        Ok(NearestQuery { column, limit, narrowing, vector, similarity })
+        let lookup = IndexLookup { index, lookup: Lookup::Nearest { vector: vector.clone(), similarity } };
+        Ok(NearestQuery { column, limit, lookup, vector, similarity })
     }
 }
 

@@ -8,7 +8,7 @@ use starling_storage::model::{ReadTarget, Slice};
 
 use super::clause::ResultColumn;
 use super::paging::{self, PagingState};
-use super::search::{self, Search};
+use super::search::{self, Planning, Search};
 use super::select::SelectPlan;
 use super::targets;
 use crate::plan::errors::invalid;
@@ -80,8 +80,21 @@ impl ReadOperation {
     /// Filters all rows of the named partitions instead of asking an index. A serial read needs this, because lookups are not
     /// linearizable.
     pub fn read_partitions_whole(&mut self) {
-        if !self.is_scan() && !self.is_vector_search() {
-            self.search = None;
+        if !self.is_scan() {
+            self.search.iter_mut().for_each(|search| search.planning = Planning::Nobody);
+        }
+    }
+
+    /// Whether the read may ask an index.
+    pub fn has_search(&self) -> bool {
+        self.search.is_some()
+    }
+
+    /// Lets the replicas choose among the indexes, which they can since format version 7. `is_alone` says that one replica's
+    /// answer will probably meet the consistency level. It affects only the cost of the read.
+    pub fn let_replicas_plan(&mut self, is_alone: bool) {
+        for search in self.search.iter_mut().filter(|search| search.planning != Planning::Nobody) {
+            search.planning = Planning::Replicas { is_alone };
         }
     }
 

@@ -1,11 +1,9 @@
-//! Binds the filters of a SELECT, and chooses the index that finds its rows.
-
-use std::sync::Arc;
+//! Binds the filters of a SELECT, and lists the indexes that can find its rows.
 
 use starling_catalog::schema::ColumnKind;
 use starling_cql_lite::protocol::error::CqlError;
 use starling_planted::{Bug, is_planted};
-use starling_storage::index::Narrowing;
+use starling_storage::index::{IndexLookup, PREDICATES_MAX};
 
 use super::nearest::NearestQuery;
 use super::select::SelectPlan;
@@ -15,29 +13,39 @@ use crate::plan::restrictions::predicate::Predicate;
 use crate::plan::restrictions::relation::Restriction;
 use crate::plan::values::Environment;
 
-/// The index lookups of a read. At least one field is set.
+/// The index lookups of a read. It has a predicate or a vector.
 #[derive(Clone, Debug)]
 pub(crate) struct Search {
-    /// Asks for the rows that match one of the filters.
-    pub matching: Option<Arc<Narrowing>>,
+    /// The filters that an index answers, the probably most selective first.
+    pub predicates: Vec<IndexLookup>,
     /// `ORDER BY ... ANN OF`.
     pub nearest: Option<NearestQuery>,
+    pub planning: Planning,
 }
 
-/// Within a named partition, an index helps only if it tells the partition's rows apart. Lookups are in storage order only, and a
-/// vector search scores all rows of the partition.
+/// What the replicas can do for a search.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Planning {
+    /// Before format version 7, they get the first predicate alone, and answer only in storage order.
+    Coordinator,
+    /// They get all predicates, and choose among them.
+    Replicas {
+        /// Whether one replica's answer will probably meet the consistency level.
+        is_alone: bool,
+    },
+    /// The read is serial, so it filters and scores all rows of its partitions.
+    Nobody,
+}
+
+/// Within a named partition, an index helps only if it tells the partition's rows apart.
 fn may_use_index(plan: &SelectPlan, restriction: &Restriction) -> bool {
     let info = &plan.info;
     let is_of_rows =
         |&column: &usize| matches!(info.column(column).kind, ColumnKind::Regular | ColumnKind::Clustering { .. });
-    let has_rows_in_order = !info.clustering.is_empty() && !plan.reversed && plan.nearest.is_none();
-    !plan.restrictions.names_partitions() || has_rows_in_order && restriction.columns.iter().all(is_of_rows)
+    !plan.restrictions.names_partitions() || !info.clustering.is_empty() && restriction.columns.iter().all(is_of_rows)
 }
 
 /// Returns the filters, and the search if the read needs one.
-///
-/// All replicas are asked about the same single predicate. A row may match several predicates only after its cells from several
-/// replicas are merged, but the replica that holds the winning cell always matches the predicate on that cell.
 pub(crate) fn bind(
     plan: &SelectPlan,
     environment: &Environment<'_>,
@@ -53,12 +61,16 @@ pub(crate) fn bind(
         }
         filters.push(Filter::new(info, restriction, predicate)?);
     }
-    let matching = choices.into_iter().min_by_key(|((breadth, _), _)| *breadth).map(|((_, narrowing), place)| {
-        if is_planted(Bug::StaleMatch) && !restrictions.names_partitions() {
-            filters.remove(place);
-        }
-        Arc::new(narrowing)
-    });
+    choices.sort_by_key(|((breadth, _), _)| *breadth);
+    if let [(_, place)] = &choices[..]
+        && is_planted(Bug::StaleMatch)
+        && !restrictions.names_partitions()
+    {
+        filters.remove(*place);
+    }
+    let predicates: Vec<IndexLookup> =
+        choices.into_iter().take(PREDICATES_MAX).map(|((_, lookup), _)| lookup).collect();
     let nearest = plan.nearest.as_ref().map(|nearest| nearest.bind(plan, environment, limit)).transpose()?;
-    Ok((filters, (matching.is_some() || nearest.is_some()).then(|| Box::new(Search { matching, nearest }))))
+    let has_search = !predicates.is_empty() || nearest.is_some();
+    Ok((filters, has_search.then(|| Box::new(Search { predicates, nearest, planning: Planning::Coordinator }))))
 }

@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 use proptest::prelude::*;
+use starling_planted::{Limit, shrink_limits};
 use starling_query::plan::{Operation, ReadOperation, ReadProgress};
 use starling_storage::index::{Narrowing, nomination};
 use starling_storage::model::{Partition, Position, ReadCommand, ReadResult, ReadTarget};
@@ -38,7 +39,7 @@ fn write() -> impl Strategy<Value = (u8, String)> {
 
 /// A SELECT with an indexed predicate, and `$` for the table.
 fn query() -> impl Strategy<Value = String> {
-    (0..14_usize, 0..14_usize, 0..8_u8, 0..3_i32, 1..4_u32).prop_map(|(first, second, shape, v, limit)| {
+    (0..14_usize, 0..17_usize, 0..8_u8, 0..3_i32, 1..4_u32).prop_map(|(first, second, shape, v, limit)| {
         let indexed = [
             "s = #",
             "q = 1",
@@ -59,7 +60,8 @@ fn query() -> impl Strategy<Value = String> {
             "",
             "",
             "",
-            "",
+            " AND b = 1 AND m CONTAINS KEY 1",
+            " AND b IN (0, 2) AND x LIKE '%b%'",
             " AND b = 1",
             " AND b <= #",
             " AND plain != #",
@@ -70,9 +72,12 @@ fn query() -> impl Strategy<Value = String> {
             " AND p IN (0, 1, 2) AND q IN (0, 1)",
             " AND p IN (0, 1, 2) AND q IN (0, 1) AND c <= #",
             " AND p IN (0, 1, 2) AND q IN (0, 1) AND c != 1 AND b > 0",
+            " AND q = 1 AND b = #",
+            " AND q > 0 AND b >= #",
         ];
-        // The column `q` cannot be restricted twice.
-        let second = if indexed[first] == "q = 1" { second % 10 } else { second };
+        // The columns `q` and `x` cannot be restricted twice.
+        let second = if indexed[first] == "q = 1" { second % 11 } else { second };
+        let second = if indexed[first].starts_with('x') && others[second].contains('x') { 0 } else { second };
         let relations = format!("{}{}", indexed[first], others[second]).replace('#', &v.to_string());
         match shape {
             0 => format!("SELECT * FROM $ WHERE {relations} LIMIT {limit}"),
@@ -89,19 +94,36 @@ fn query() -> impl Strategy<Value = String> {
 }
 
 pub fn style() -> impl Strategy<Value = Style> {
-    (prop::option::of(1..4_u32), any::<bool>(), any::<bool>())
-        .prop_map(|(page_size, has_tiny_answers, is_moving)| Style { page_size, has_tiny_answers, is_moving })
+    const PLANNERS: &[&[usize]] = &[&[], &[0, 1], &[0, 2], &[2, 0], &[3]];
+    let planners = prop::sample::select(PLANNERS);
+    (prop::option::of(1..6_u32), any::<bool>(), any::<bool>(), planners).prop_map(
+        |(page_size, has_tiny_answers, is_moving, planners)| Style { page_size, has_tiny_answers, is_moving, planners },
+    )
+}
+
+/// Limits with which a few rows make the replicas probe, pause and split their lists.
+pub fn small_limits() -> impl Strategy<Value = Vec<(Limit, u16)>> {
+    let all = [
+        (Limit::ProbedHits, 1),
+        (Limit::ProbedHits, 2),
+        (Limit::SearchStep, 5),
+        (Limit::SelectiveHits, 3),
+        (Limit::ListVectors, 4),
+    ];
+    prop::sample::subsequence(all.to_vec(), 0..=all.len())
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(100))]
+    #![proptest_config(ProptestConfig::with_cases(300))]
 
     #[test]
     fn stale_and_split_replicas_give_the_answer_of_a_scan(
         writes in prop::collection::vec(write(), 10..60),
         queries in prop::collection::vec((query(), style()), 12),
         waited_s in 0..10_i64,
+        limits in small_limits(),
     ) {
+        shrink_limits(&limits);
         let mut replicas = Replicas::new(COLUMNS, &INDEXES);
         writes.iter().for_each(|(reached, cql)| replicas.write(*reached, cql));
         replicas.merged.now_s += waited_s;
@@ -110,9 +132,9 @@ proptest! {
             let expected = replicas.select(&query.replace('$', "u"), Style::default()).unwrap();
             let found = replicas.select(&query.replace('$', "t"), style).unwrap();
             prop_assert_eq!(found, expected, "{} with {:?}", query, style);
-            // Only the first rows of a named partition are read without an index.
+            // Unless a replica advises a scan, only the first rows of a named partition are read without an index.
             let scans = replicas.commands.borrow().iter().any(|command| command.is_scan() && command.narrowing.is_none());
-            prop_assert!(!scans, "{}", query);
+            prop_assert!(!scans || !style.planners.is_empty(), "{}", query);
         }
     }
 }

@@ -21,6 +21,7 @@ mod masks;
 mod memory;
 mod moments;
 mod more_functions;
+mod planned_reads;
 mod random;
 mod reads;
 mod relations;

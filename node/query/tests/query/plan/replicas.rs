@@ -10,9 +10,11 @@ use starling_query::plan::{BindContext, BoundValues, Operation, Page, ReadOperat
 use starling_ring::Token;
 use starling_storage::engine::Durability;
 use starling_storage::engine::memory::{MemoryEngine, MemorySettings};
+use starling_storage::index::{LookupPath, Nominated, Redirect, unite};
 use starling_storage::merge::merge_partition;
 use starling_storage::model::{Partition, ReadCommand, ReadResult, ReadTarget};
-use starling_storage::store::{IndexRules, IndexStep, Store, StoreSettings};
+use starling_storage::range_read::{RangeAnswer, RangeRead};
+use starling_storage::store::{IndexRules, IndexStep, ReadMode, Store, StoreSettings};
 
 use super::support::{Db, Rows};
 
@@ -27,15 +29,22 @@ pub struct Style {
     pub has_tiny_answers: bool,
     /// The ring is split at a token that changes from command to command, as if ranges were moving.
     pub is_moving: bool,
+    /// The stores that answer lookups and choose their own index, as since format version 7. With none, the coordinator chooses.
+    pub planners: &'static [usize],
 }
+
+/// The first replica; the second with unbuilt indexes; the second with built indexes; a replica that has all writes.
+const STORED_WRITES: [u8; 4] = [0b01, 0b10, 0b10, BOTH];
 
 pub struct Replicas {
     /// Has all writes, like the reconciled answers of the replicas.
     pub merged: Db,
-    stores: [Store; 2],
+    stores: [Store; 4],
     writes: i64,
     /// The commands of the last SELECT.
     pub commands: RefCell<Vec<ReadCommand>>,
+    /// How the first of the planners has answered each lookup of the last SELECT.
+    pub paths: RefCell<Vec<LookupPath>>,
 }
 
 impl Replicas {
@@ -44,16 +53,24 @@ impl Replicas {
         let mut merged = Db::new(&[&format!("CREATE TABLE t {columns}"), &format!("CREATE TABLE u {columns}")]);
         indexes.iter().for_each(|index| merged.ddl(&format!("CREATE INDEX ON t {index}")));
         let table = &merged.schema.keyspaces["ks"].tables["t"];
-        let stores = [(); 2].map(|()| {
+        let stores = [(); 4].map(|()| {
             let engine = Arc::new(MemoryEngine::new(MemorySettings::default()));
             let store = Store::open(engine, StoreSettings::default()).unwrap();
             store.set_indexes(table.indexes.iter().map(|index| (table.table, index.definition(table))).collect());
             store
         });
-        // The second replica never builds its indexes, so it finds its candidates by a scan.
-        let rules = IndexRules { now_s: merged.now_s, expired_s: merged.now_s, rows_per_step: 256, is_disk_low: false };
-        assert!((0..10_000).any(|_| stores[0].maintain_indexes(&rules).unwrap() == IndexStep::Idle));
-        Replicas { merged, stores, writes: 0, commands: RefCell::default() }
+        let replicas = Replicas { merged, stores, writes: 0, commands: RefCell::default(), paths: RefCell::default() };
+        replicas.settle();
+        replicas
+    }
+
+    /// Does the background work. The second store never builds its indexes, so it has to scan.
+    pub fn settle(&self) {
+        let now_s = self.merged.now_s;
+        let rules = IndexRules { now_s: now_s + self.writes, expired_s: now_s, rows_per_step: 256, is_disk_low: false };
+        for store in [0, 2, 3].map(|number| &self.stores[number]) {
+            assert!((0..10_000).any(|_| store.maintain_indexes(&rules).unwrap() == IndexStep::Idle));
+        }
     }
 
     /// Writes to both tables, for which the statement has `$`. Each write is newer than the one before.
@@ -66,7 +83,7 @@ impl Replicas {
             self.merged.commit(&operation);
             let Operation::Write(write) = operation else { panic!("not a write: {cql}") };
             let mutations: Vec<_> = write.mutations.iter().map(|mutation| mutation.mutation.clone()).collect();
-            for (_, store) in self.stores.iter().enumerate().filter(|(place, _)| replicas & (1 << place) != 0) {
+            for (store, _) in self.stores.iter().zip(STORED_WRITES).filter(|(_, stored)| replicas & stored != 0) {
                 store.commit(&mutations, Durability::NoSync).unwrap();
             }
         }
@@ -75,6 +92,7 @@ impl Replicas {
     /// The rows of all pages as text.
     pub fn select(&self, cql: &str, style: Style) -> Result<Vec<String>, CqlError> {
         self.commands.borrow_mut().clear();
+        self.paths.borrow_mut().clear();
         let mut all = Rows { columns: self.merged.prepare(cql)?.columns.clone(), rows: Vec::new(), pages: 0 };
         let mut paging_state = None;
         loop {
@@ -98,7 +116,10 @@ impl Replicas {
         self.select(cql, Style::default()).unwrap_or_else(|error| panic!("{cql}: {error}")).join(" ")
     }
 
-    fn page(&self, read: ReadOperation, style: Style) -> Result<Page, CqlError> {
+    fn page(&self, mut read: ReadOperation, style: Style) -> Result<Page, CqlError> {
+        if !style.planners.is_empty() {
+            read.let_replicas_plan(style.planners.len() == 1);
+        }
         let mut progress = ReadProgress::new(read);
         while let Some(mut command) = progress.next_command() {
             let number = self.commands.borrow().len();
@@ -115,18 +136,45 @@ impl Replicas {
                 covered_to = Some(*end);
             }
             let result = match command.asks_for_candidates() {
-                true => self.candidates(&command),
-                false => self.merged.store.read(&command).unwrap(),
+                true if style.planners.is_empty() => Ok(self.candidates(&command)),
+                true => self.planned_candidates(&command, style.planners),
+                false => Ok(self.merged.store.read(&command).unwrap()),
             };
             self.commands.borrow_mut().push(command);
-            progress.feed(result, covered_to)?;
+            match result {
+                Ok(result) => progress.feed(result, covered_to)?,
+                Err(redirect) => progress.redirect(redirect),
+            }
         }
         progress.finish()
     }
 
+    fn planned_candidates(&self, command: &ReadCommand, planners: &[usize]) -> Result<ReadResult, Redirect> {
+        let read = RangeRead::whole(Arc::new(command.clone()), planners.len() == 1).unwrap();
+        assert_eq!(RangeRead::decode(&read.encode()).as_ref(), Ok(&read));
+        let (last, mut answers) = (read.ranges[0].1, Vec::new());
+        for planner in planners {
+            let answer =
+                self.stores[*planner].read_ranges(&Arc::new(read.clone()), ReadMode::default()).unwrap().unwrap();
+            let mut answer = RangeAnswer::decode(&answer.encode()).unwrap();
+            let path = answer.path.unwrap();
+            self.paths.borrow_mut().extend(answers.is_empty().then_some(path));
+            match path {
+                LookupPath::LeftToScan { rows_per_match } => return Err(Redirect::Scan { rows_per_match }),
+                LookupPath::TooMany => return Err(Redirect::TooMany),
+                path => answers.push(Nominated {
+                    range_ends: vec![last],
+                    result: answer.parts.remove(0).into_result(),
+                    path,
+                }),
+            }
+        }
+        unite(answers, last, command.reversed, read.is_alone)
+    }
+
     /// The union of the replicas' candidates, up to where the shorter answer ends.
     fn candidates(&self, command: &ReadCommand) -> ReadResult {
-        let answers = self.stores.each_ref().map(|store| store.read(command).unwrap());
+        let answers = [0, 1].map(|number| self.stores[number].read(command).unwrap());
         let ends = answers.iter().filter_map(|answer| answer.truncated_at.clone());
         let truncated_at =
             ends.min_by_key(|end| (end.token, end.key.clone(), end.clustering.is_none(), end.clustering.clone()));

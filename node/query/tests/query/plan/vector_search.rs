@@ -1,12 +1,18 @@
 //! `ORDER BY ... ANN OF` returns exactly the nearest rows that match.
 
 use proptest::prelude::*;
+use starling_planted::shrink_limits;
 
-use super::indexed_reads::style;
+use super::indexed_reads::{small_limits, style};
 use super::replicas::{BOTH, Replicas, Style};
 
 fn replicas(similarity: &str) -> Replicas {
-    let index = format!("(v) USING 'sai' WITH OPTIONS = {{'similarity_function': '{similarity}'}}");
+    searching(similarity, "auto")
+}
+
+fn searching(similarity: &str, search: &str) -> Replicas {
+    let index =
+        format!("(v) USING 'sai' WITH OPTIONS = {{'similarity_function': '{similarity}', 'search': '{search}'}}");
     let columns =
         "(k int, c int, v vector<float, 2>, w vector<float, 2>, m map<text, int>, plain int, PRIMARY KEY (k, c))";
     Replicas::new(columns, &[&index, "(entries(m)) USING 'sai'"])
@@ -25,19 +31,27 @@ fn write() -> impl Strategy<Value = (u8, String)> {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(60))]
+    #![proptest_config(ProptestConfig::with_cases(150))]
 
     #[test]
     fn stale_replicas_give_the_best_scores_of_a_scan(
         writes in prop::collection::vec(write(), 20..120),
         similarity in prop::sample::select(vec!["cosine", "dot_product", "euclidean"]),
-        queries in prop::collection::vec((0..6_usize, 1..6_usize, style()), 6),
+        queries in prop::collection::vec((0..8_usize, 1..6_usize, style()), 10),
+        (limits, search) in (small_limits(), prop::sample::select(vec!["auto", "exact", "approximate"])),
     ) {
-        let mut replicas = replicas(similarity);
-        writes.iter().for_each(|(reached, cql)| replicas.write(*reached, cql));
+        shrink_limits(&limits);
+        let mut replicas = searching(similarity, search);
+        for (number, (reached, cql)) in writes.iter().enumerate() {
+            // An approximate search may miss a row whose cells are split over the replicas.
+            replicas.write(if search == "approximate" { BOTH } else { *reached }, cql);
+            if number % 25 == 0 {
+                replicas.settle();
+            }
+        }
         let score = |row: &String| row.split('|').next().unwrap().parse::<f32>().ok();
         for (filter, limit, style) in queries {
-            let filter = ["", "", "WHERE m['a'] = 1", "WHERE plain = 1", "WHERE k IN (1, 2)", "WHERE token(k) > 0"][filter];
+            let filter = ["", "", "WHERE m['a'] = 1", "WHERE plain = 1", "WHERE k IN (1, 2)", "WHERE token(k) > 0", "WHERE k IN (0, 1, 3) AND m['a'] = 0", "WHERE k = 2 AND c > 0"][filter];
             let select = format!("SELECT similarity_{similarity}(v, [3, 4]), k, c FROM $ {filter}");
             let all = replicas.select(&format!("{} ALLOW FILTERING", select.replace('$', "u")), Style::default()).unwrap();
             let mut best: Vec<f32> = all.iter().filter_map(score).collect();
@@ -74,6 +88,21 @@ fn a_filter_with_many_matches_is_applied_to_the_nearest_rows() {
     }
     assert_eq!(replicas.rows("SELECT k FROM t WHERE m['a'] = 1 ORDER BY v ANN OF [0, 0] LIMIT 2"), "1 2");
     assert_eq!(replicas.rows("SELECT k FROM t WHERE m['a'] = 0 ORDER BY v ANN OF [0, 0] LIMIT 2"), "0 10");
+}
+
+/// The nearest row has its vector on one replica and its match on the other, so only the merged row passes the filter.
+#[test]
+fn a_selective_filter_stays_exact_if_its_answer_is_cut_off() {
+    let mut replicas = searching("euclidean", "approximate");
+    for k in 1..20 {
+        replicas.write(0b11, &format!("UPDATE $ SET v = [{k}, 0], m['a'] = 1 WHERE k = {k} AND c = 0"));
+    }
+    replicas.write(0b01, "UPDATE $ SET v = [0, 0] WHERE k = 0 AND c = 0");
+    replicas.write(0b10, "UPDATE $ SET m['a'] = 1 WHERE k = 0 AND c = 0");
+    replicas.settle();
+    let style = Style { has_tiny_answers: true, planners: &[0, 2], ..Style::default() };
+    let rows = replicas.select("SELECT k FROM t WHERE m['a'] = 1 ORDER BY v ANN OF [0, 0] LIMIT 2", style);
+    assert_eq!(rows.unwrap(), ["0", "1"]);
 }
 
 #[test]

@@ -32,7 +32,13 @@ fn read(keyspace: &str, name: &str, columns: &[&str]) -> Vec<String> {
     let indexed = &fixture.schema.keyspaces["ks"].tables["t"];
     let indexes = Vec::from_iter(indexed.indexes.iter().map(|index| {
         let is_built = index.name != "t_a_idx";
-        let status = IndexStatus { is_built, done: if is_built { 1.0 } else { 0.125 }, entries: 3, disk_bytes: 70 };
+        let status = IndexStatus {
+            is_built,
+            done: if is_built { 1.0 } else { 0.125 },
+            entries: 3,
+            disk_bytes: 70,
+            recall: None,
+        };
         LocalIndex { table: indexed.clone(), index: index.clone(), status }
     }));
     let table = fixture.table(keyspace, name);

@@ -130,6 +130,7 @@ async fn a_deferred_read_is_dropped_after_its_timeout() {
         let reply_to = ReplyTo { operation: OperationId(1), leg: 0 };
         let command = Arc::new(scan());
         node.on_pending_read(&PendingRead {
+            ranges: None,
             coordinator,
             reply_to,
             command,

@@ -1,4 +1,4 @@
-//! The sweep of a vector index: brings the codes of marked rows up to date, and removes the codes of vectors that are gone.
+//! The sweep of an exact vector index: brings the codes of marked rows up to date, and removes the codes of vectors that are gone.
 //!
 //! The sweep does not lock rows. A write that its snapshot misses leaves a mark in the new generation, and the sweep
 //! does not touch that generation.
@@ -7,69 +7,19 @@ use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
 
 use starling_planted::{Bug, is_planted};
-use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::block::{Block, Record};
-use super::code_at;
+use super::code;
+use super::rows::{Found, Rows};
 use crate::engine::{Batch, Durability, Snapshot, Space};
 use crate::index::IndexDefinition;
 use crate::store::indexes::build::STEP_BYTES_MAX;
-use crate::store::indexes::keys::{self, IndexRef};
+use crate::store::indexes::keys;
 use crate::store::indexes::maintain::IndexRules;
 use crate::store::indexes::state::IndexState;
 use crate::store::indexes::sweep::Sweep;
-use crate::store::indexes::values::{NEVER, Place, Values};
+use crate::store::indexes::values::Values;
 use crate::store::{Indexer, StoreError};
-
-/// A sweep checks one of this many unmarked codes against its row. Sampling is needed because expiry and range
-/// deletions leave no marks.
-const SAMPLE_INTERVAL: usize = 32;
-
-/// The result of reading a row during a sweep.
-enum Found {
-    Code(Vec<u8>),
-    Nothing,
-    /// The row is damaged. It may become readable again.
-    Damage,
-}
-
-/// Reads the rows of one step.
-struct Rows<'a> {
-    values: Values<'a>,
-    index: IndexRef,
-    rules: &'a IndexRules,
-    has_expiring: bool,
-    /// The latest expiry time of the vectors that this step has treated as expired, in seconds since 1970.
-    expired_s: i64,
-}
-
-impl Rows<'_> {
-    fn read(&mut self, position: &[u8]) -> Result<Found, StoreError> {
-        Ok(match code_at(&mut self.values, Place::at(&self.index.engine_key_at(position))) {
-            Err(error) if error.is_damage() => Found::Damage,
-            Err(error) => return Err(error),
-            Ok(None) => Found::Nothing,
-            Ok(Some((_, expires_s))) if expires_s <= self.rules.expired_s => {
-                self.expired_s = self.expired_s.max(expires_s);
-                Found::Nothing
-            }
-            Ok(Some((code, expires_s))) => {
-                self.has_expiring |= expires_s != NEVER;
-                Found::Code(code)
-            }
-        })
-    }
-
-    /// Checks a sample of the codes, and returns whether at least a third of the sample is stale.
-    fn are_many_stale(&mut self, records: &[Record<'_>], seed: u64) -> Result<bool, StoreError> {
-        let mut stale = 0;
-        for part in records.chunks(SAMPLE_INTERVAL) {
-            let (position, code) = part[(xxh3_64_with_seed(part[0].0, seed) % part.len() as u64) as usize];
-            stale += usize::from(!matches!(self.read(position)?, Found::Code(found) if found == code));
-        }
-        Ok(stale > 0 && 3 * stale >= records.len().div_ceil(SAMPLE_INTERVAL))
-    }
-}
 
 impl Indexer {
     /// Starts a new generation of marks, unless a sweep was interrupted. The caller must hold `Indexer::work`.
@@ -108,7 +58,7 @@ impl Indexer {
         let (index, (old, new)) = (state.index, state.progress.lock().generations.clone().into_inner());
         let snapshot = self.shared.engine.snapshot()?;
         let values = Values::new(&*snapshot, &self.shared.filter, definition);
-        let mut rows = Rows { values, index, rules, has_expiring: false, expired_s: i64::MIN };
+        let mut rows = Rows::new(values, index, rules);
         let (block, mut batch) = (Block::around(&*snapshot, index, &start)?, Batch::new());
         let mut read = BTreeMap::new();
         sweep.next = read_marked(&*snapshot, &mut rows, (old, &start, &block), &mut read)?;
@@ -121,14 +71,14 @@ impl Indexer {
         unmarked.retain(|(position, _)| is_in_step(position) && !read.contains_key(*position));
         if sweep.is_full || rows.are_many_stale(&unmarked, sweep.seed)? {
             for (position, _) in unmarked {
-                read.insert(position.to_vec(), rows.read(position)?);
+                read.insert(position.to_vec(), rows.read(position)?.map(code::encode));
             }
         }
         let mut after: BTreeMap<&[u8], &[u8]> = before.iter().copied().collect();
         for (position, found) in &read {
             match found {
-                Found::Code(_) if is_planted(Bug::KeepOldCode) && after.contains_key(&position[..]) => {}
-                Found::Code(code) => _ = after.insert(position, code),
+                Found::Value(_) if is_planted(Bug::KeepOldCode) && after.contains_key(&position[..]) => {}
+                Found::Value(code) => _ = after.insert(position, code),
                 Found::Nothing => _ = after.remove(&position[..]),
                 Found::Damage => batch.put(Space::Indexes, index.mark(new, &[position]), Vec::new()),
             }
@@ -140,9 +90,7 @@ impl Indexer {
         }
         sweep.kept += after.iter().filter(|(position, _)| is_in_step(position)).count() as u64;
         sweep.has_expiring |= rows.has_expiring;
-        if rows.expired_s > i64::MIN {
-            state.change(&mut batch, |progress| progress.expired_s = progress.expired_s.max(rows.expired_s));
-        }
+        rows.record_expiry(state, &mut batch);
         if !batch.is_empty() {
             self.shared.engine.write(batch, Durability::NoSync)?;
             self.shared.stats.index_entries_swept.fetch_add(removed as u64, Ordering::Relaxed);
@@ -167,7 +115,7 @@ fn read_marked(
         if read.len() >= rows.rules.rows_per_step.max(1) || rows.values.read_bytes >= STEP_BYTES_MAX {
             return Ok(Some(position.to_vec()));
         }
-        read.insert(position.to_vec(), rows.read(position)?);
+        read.insert(position.to_vec(), rows.read(position)?.map(code::encode));
     }
     Ok(block.end.clone())
 }

@@ -1,195 +1,223 @@
-//! Finds the nearest vectors in a key range. The result is exact: codes only decide which rows can be skipped.
+//! Chooses how to search for the nearest vectors: exactly wherever that is cheap, and otherwise in the nearest lists.
+//!
+//! A replica may not reject a row by its own cells if other replicas answer too, because their cells may make the row match. An
+//! exact search therefore applies a filter only if the replica answers alone, or if the filter is on a key column. An approximate
+//! search always applies the filter.
 
-use std::cmp::Reverse;
-use std::collections::{BTreeSet, BinaryHeap};
-use std::ops::Range;
+use starling_planted::{Bug, is_planted};
+use starling_ring::Token;
+use xxhash_rust::xxh3::Xxh3Default;
 
-use bytes::Bytes;
-
-use super::Generations;
-use super::block::records;
 use super::code::Probe;
-use crate::engine::{Direction, Snapshot, Space};
-use crate::index::{Similarity, rank};
-use crate::model::{ReadCommand, ReadResult};
+use super::exact::{Compared, ExactSearch};
+use super::filter::{Filter, selective_hits};
+use super::lists::{ListSearch, Root, estimate_members};
+use super::nearest::Nearest;
+use crate::format::FormatError;
+use crate::index::{Lookup, LookupPath, Source};
+use crate::model::ReadResult;
 use crate::store::StoreError;
-use crate::store::indexes::candidates::HIT_COST_ROWS;
-use crate::store::indexes::keys::{self, IndexRef, position};
-use crate::store::indexes::nominations::Nominations;
-use crate::store::indexes::values::{Place, TableScan, Values};
+use crate::store::indexes::area::Area;
+use crate::store::indexes::lookup::{OpenIndex, Predicate, Reading};
+use crate::store::indexes::scan::Way;
 
-/// Number of candidate codes that a search collects before it reads their rows. It reads the row with the highest score
-/// bound first.
-const WAITING_MAX: usize = 4_096;
-/// A search may look up `LOOKUPS_MIN` rows, plus `LOOKUPS_PER_ROW` for each row of its LIMIT, plus a share of the codes
-/// that it has compared. Beyond this budget it scans the table, which may be cheaper.
-const LOOKUPS_PER_ROW: usize = 8;
-const LOOKUPS_MIN: usize = 1_024;
+/// A table or partition with up to so many vectors on this node is searched exactly.
+const EXACT_VECTORS_MAX: u64 = 10_000;
+/// In a large table, few lists have vectors of a given partition. So a partition is also searched exactly if its vectors are
+/// at most this many times the square root of the table's vectors.
+const EXACT_ROOT_FACTOR: u64 = 20;
+/// Number of large partitions that an index remembers, so that searches do not begin with an exact attempt each time.
+const LARGE_AREAS_MAX: usize = 1_024;
 
-/// A vector search on this replica.
-pub(in crate::store::indexes) struct Nearest<'a> {
-    vector: &'a [u8],
-    similarity: Similarity,
-    now_s: i64,
-    count_max: usize,
-    values: Values<'a>,
-    nominations: Nominations<'a>,
-    /// The ranks and engine keys of the best rows so far, best first. Rows of equal rank are in token order.
-    best: BTreeSet<(Reverse<i64>, Vec<u8>)>,
-    /// Number of rows that were looked up, and of codes that were compared.
-    lookups: usize,
-    codes: usize,
-    /// Number of lookups that a sweep would have saved.
-    pub wasted_lookups: u64,
+/// Finds the nearest rows that match the predicates.
+pub(in crate::store::indexes) async fn search<'a>(
+    reading: Reading<'a>,
+    index: &'a OpenIndex,
+    predicates: &'a [Predicate<'a>],
+) -> Result<(ReadResult, LookupPath), StoreError> {
+    let mut search = VectorSearch::new(reading, index, predicates, false)?;
+    let path = search.run().await?;
+    Ok((search.nearest.finish()?, path))
 }
 
-/// Codes whose rows may be among the best.
-#[derive(Default)]
-struct Waiting {
-    /// For each code, the highest rank that its row can have, and the range of the row's position in `positions`.
-    codes: Vec<(i64, Range<usize>)>,
-    positions: Vec<u8>,
+pub(super) struct VectorSearch<'a> {
+    pub nearest: Nearest<'a>,
+    predicates: &'a [Predicate<'a>],
+    /// The root of an approximate index.
+    root: Option<Root>,
+    /// Whether this search computes the exact answer that an approximate search is compared with.
+    is_reference: bool,
 }
 
-impl<'a> Nearest<'a> {
+impl<'a> VectorSearch<'a> {
     pub fn new(
-        command: &ReadCommand,
-        (vector, similarity): (&'a Bytes, Similarity),
-        values: Values<'a>,
-        nominations: Nominations<'a>,
-    ) -> Self {
-        let (now_s, count_max, best) = (command.now_s, command.row_limit.max(1) as usize, BTreeSet::new());
-        Nearest {
-            vector,
-            similarity,
-            now_s,
-            count_max,
-            values,
-            nominations,
-            best,
-            lookups: 0,
-            codes: 0,
-            wasted_lookups: 0,
-        }
+        reading: Reading<'a>,
+        index: &'a OpenIndex,
+        predicates: &'a [Predicate<'a>],
+        is_reference: bool,
+    ) -> Result<Self, StoreError> {
+        let Some((_, Lookup::Nearest { vector, similarity })) = reading.question.nearest else {
+            return Err(FormatError::Malformed("a vector search needs a vector").into());
+        };
+        let root =
+            index.definition.approximation().map(|_| Root::read(reading.snapshot, index.state.index)).transpose()?;
+        Ok(VectorSearch { nearest: Nearest::new(reading, index, vector, *similarity), predicates, root, is_reference })
     }
 
-    /// Discards the rows that were found so far, and scores every row of a scan.
-    pub fn by_scan(&mut self, mut scan: TableScan<'_>) -> Result<(), StoreError> {
-        self.best.clear();
-        while let Some(place) = scan.next_place()? {
-            if self.nominations.allows(place.key)? {
-                self.offer(place)?;
+    pub async fn run(&mut self) -> Result<LookupPath, StoreError> {
+        let Nearest { reading, index, .. } = self.nearest;
+        let probe = Probe::new(self.nearest.vector, self.nearest.similarity).filter(|_| index.definition.is_vector);
+        let has_codes = |range: &(Token, Token)| probe.is_some() && index.covers(reading.command(), *range);
+        let (with_codes, without): (Vec<_>, Vec<_>) = reading.read.ranges.iter().copied().partition(has_codes);
+        let applies_all = reading.read.is_alone || self.is_reference || is_planted(Bug::FilterOnOneReplica);
+        let mut path = LookupPath::AllRows;
+        if let Some(probe) = probe.filter(|_| !with_codes.is_empty()) {
+            path = self.by_index(&probe, &with_codes, applies_all).await?;
+        }
+        if !without.is_empty() {
+            let area = self.apply_filter(&without, applies_all || path == LookupPath::NearestLists).await?.0;
+            if self.has_selective_filter() {
+                self.by_rows_of_hits().await?;
+            } else {
+                self.nearest.by_scan(&area, self.way()).await?;
             }
         }
-        Ok(())
+        Ok(if without.is_empty() || path == LookupPath::NearestLists { path } else { LookupPath::AllRows })
     }
 
-    /// Searches the engine keys `start..end` with the index's marks and codes. Returns false if the caller must scan
-    /// the table instead. That happens if codes give no bounds for this query vector, or if the search needs too many
-    /// lookups.
-    pub fn by_codes(
+    async fn by_index(
         &mut self,
-        snapshot: &dyn Snapshot,
-        index: IndexRef,
-        generations: Generations,
-        (start, end): (&[u8], &[u8]),
-    ) -> Result<bool, StoreError> {
-        let Some(probe) = Probe::new(self.vector, self.similarity) else { return Ok(false) };
-        // An empty end is the end of the table.
-        let (start, end) = (position(start), Some(position(end)).filter(|end| !end.is_empty()));
-        let (first, last) = index.blocks_from(start);
-        let mut blocks = snapshot.cursor(Space::Indexes, &first, &last, Direction::Forward)?;
-        let (mut waiting, mut is_first, mut is_last) = (Waiting::default(), true, false);
-        while !is_last && blocks.advance()? {
-            is_last = end.is_some_and(|end| IndexRef::block_end(blocks.key()).is_none_or(|block_end| end <= block_end));
-            let rank_min = self.rank_min();
-            for record in records(blocks.value()) {
-                let (found, code) = record?;
-                if is_first && found < start || is_last && end.is_some_and(|end| end <= found) {
-                    continue;
-                }
-                self.codes += 1;
-                let rank_max = rank(probe.score_max(code));
-                if rank_max >= rank_min {
-                    let at = waiting.positions.len();
-                    waiting.positions.extend_from_slice(found);
-                    waiting.codes.push((rank_max, at..at + found.len()));
-                }
+        probe: &Probe,
+        tokens: &[(Token, Token)],
+        applies_all: bool,
+    ) -> Result<LookupPath, StoreError> {
+        let (index, similarity) = (self.nearest.index, self.nearest.similarity);
+        let options =
+            index.definition.approximation().filter(|options| options.similarity == similarity && !self.is_reference);
+        let lists = self
+            .root
+            .filter(|_| options.is_some())
+            .and_then(|root| ListSearch::new(root, self.nearest.vector, similarity));
+        let is_forced = lists.is_some() && options.is_some_and(|options| options.is_forced);
+        let (mut area, is_named) = self.apply_filter(tokens, applies_all || is_forced).await?;
+        if !is_forced {
+            if self.has_selective_filter() {
+                return self.by_hits(probe, &area).await;
             }
-            is_first = false;
-            if waiting.codes.len() >= WAITING_MAX && !self.look_up_waiting(index, &mut waiting)? {
-                return Ok(false);
+            let is_large = lists.is_some() && self.vectors() > EXACT_VECTORS_MAX;
+            let codes_max =
+                if is_large { EXACT_VECTORS_MAX.max(EXACT_ROOT_FACTOR * self.vectors().isqrt()) } else { u64::MAX };
+            if !is_large || self.may_be_small(&area, is_named, codes_max)? {
+                if let Some(path) = self.by_all_codes(probe, &area, codes_max).await? {
+                    return Ok(path);
+                }
+                let mut large = index.state.large_areas.lock();
+                if large.len() >= LARGE_AREAS_MAX {
+                    large.clear();
+                }
+                large.insert(hash_of(&area));
+            }
+            self.nearest.restart();
+            if !applies_all {
+                area = self.apply_filter(tokens, true).await?.0;
             }
         }
-        if !self.look_up_waiting(index, &mut waiting)? {
+        if let Some(lists) = lists.filter(|_| is_forced || !self.has_selective_filter())
+            && lists.run(&mut self.nearest, &area, is_forced).await?
+        {
+            return Ok(LookupPath::NearestLists);
+        }
+        self.by_hits(probe, &area).await
+    }
+
+    fn vectors(&self) -> u64 {
+        self.root.map_or(self.nearest.index.progress.entries, |root| root.members)
+    }
+
+    fn way(&self) -> Way {
+        if self.is_reference { Way::Background } else { Way::Forward }
+    }
+
+    fn has_selective_filter(&self) -> bool {
+        self.nearest.filter.as_ref().is_some_and(Filter::is_selective)
+    }
+
+    /// Gives the search its filter for these token ranges. Returns their area, and whether it consists of known partitions.
+    async fn apply_filter(
+        &mut self,
+        tokens: &[(Token, Token)],
+        applies_all: bool,
+    ) -> Result<(Area<'a>, bool), StoreError> {
+        let (reading, is_of_partitions) = (self.nearest.reading, self.nearest.is_of_partitions());
+        let is_applied = |predicate: &&Predicate<'_>| {
+            let is_on_key = matches!(predicate.index.definition.source, Source::PartitionKey | Source::Clustering);
+            (applies_all || is_on_key) && (predicate.is_of_partitions() || !is_of_partitions)
+        };
+        let predicates: Vec<&Predicate<'_>> = self.predicates.iter().filter(is_applied).collect();
+        let (mut area, mut is_named) = (reading.area(tokens, is_of_partitions)?, reading.question.partition.is_some());
+        for predicate in predicates
+            .iter()
+            .filter(|predicate| predicate.is_covered && predicate.is_of_partitions() && !is_of_partitions)
+        {
+            let walk = predicate.walk(reading, &reading.area(tokens, true)?)?;
+            let hits = walk.first_hits(reading, selective_hits(), 16 * selective_hits()).await?;
+            if let Some(hits) = hits.filter(|hits| hits.rest.is_none()) {
+                (area, is_named) = (area.within_partitions(&hits.positions), true);
+            }
+        }
+        self.nearest.filter = Filter::new(reading, predicates, (&area, is_of_partitions), self.vectors()).await?;
+        Ok((area, is_named))
+    }
+
+    /// Whether an exact search of an area in a large table is worth an attempt.
+    fn may_be_small(&self, area: &Area<'a>, is_named: bool, codes_max: u64) -> Result<bool, StoreError> {
+        let state = &self.nearest.index.state;
+        if state.large_areas.lock().contains(&hash_of(area)) {
             return Ok(false);
         }
-        for generation in generations {
-            let last = end.map_or_else(|| index.mark(generation + 1, &[]), |end| index.mark(generation, &[end]));
-            let mut marks =
-                snapshot.cursor(Space::Indexes, &index.mark(generation, &[start]), &last, Direction::Forward)?;
-            while marks.advance()? {
-                self.wasted_lookups += 1;
-                if !self.look_up(&keys::engine_key(marks.key())?)? {
-                    return Ok(false);
-                }
-            }
+        // A node's ranges are a part of its table, and an estimate is rough. So the estimate has to be well below the limit.
+        Ok(is_named || estimate_members(self.nearest.reading.snapshot, state.index, area)? < codes_max / 2)
+    }
+
+    /// The exact search of an area. `None` if the area has more than `codes_max` codes.
+    async fn by_all_codes(
+        &mut self,
+        probe: &Probe,
+        area: &Area<'a>,
+        codes_max: u64,
+    ) -> Result<Option<LookupPath>, StoreError> {
+        let way = self.way();
+        let exact = ExactSearch::new(&mut self.nearest, probe);
+        let compared = match self.root {
+            Some(_) => exact.by_members(area, usize::try_from(codes_max).unwrap_or(usize::MAX), way).await?,
+            None => exact.by_blocks(area).await?,
+        };
+        if compared == Compared::OverBudget {
+            self.nearest.by_scan(area, way).await?;
+            return Ok(Some(LookupPath::AllRows));
         }
-        Ok(true)
+        Ok((compared == Compared::All).then_some(LookupPath::AllCodes))
     }
 
-    /// Builds the answer from the best rows.
-    pub fn finish(mut self) -> Result<ReadResult, StoreError> {
-        let mut best = Vec::from_iter(self.best);
-        best.sort_unstable_by(|a, b| a.1.cmp(&b.1));
-        best.iter().try_for_each(|(Reverse(rank), key)| self.nominations.add(key, *rank))?;
-        Ok(self.nominations.finish())
-    }
-
-    /// The lowest rank that a row needs to be among the best. A row without a score is never among the best.
-    fn rank_min(&self) -> i64 {
-        let worst = self.best.last().filter(|_| self.best.len() >= self.count_max);
-        worst.map_or(rank(f32::NEG_INFINITY), |(Reverse(worst), _)| *worst)
-    }
-
-    /// Reads the rows of the waiting codes until no further row can be among the best. Returns false if the budget of
-    /// lookups is used up.
-    fn look_up_waiting(&mut self, index: IndexRef, waiting: &mut Waiting) -> Result<bool, StoreError> {
-        let mut codes: BinaryHeap<_> = waiting.codes.drain(..).map(|(rank, at)| (rank, at.start, at.end)).collect();
-        while let Some((_, start, end)) = codes.pop().filter(|(rank_max, ..)| *rank_max >= self.rank_min()) {
-            if !self.look_up(&index.engine_key_at(&waiting.positions[start..end]))? {
-                return Ok(false);
-            }
+    /// The exact search among the hits of a selective filter.
+    async fn by_hits(&mut self, probe: &Probe, area: &Area<'a>) -> Result<LookupPath, StoreError> {
+        match self.nearest.filter.as_mut().filter(|_| self.root.is_some()).map(Filter::take_hits) {
+            Some(hits) => ExactSearch::new(&mut self.nearest, probe).by_hits(area, &hits).await?,
+            None => self.by_rows_of_hits().await?,
         }
-        waiting.positions.clear();
-        Ok(true)
+        Ok(LookupPath::FewRows)
     }
 
-    /// Reads and scores a row. Returns false if the budget of lookups is used up.
-    fn look_up(&mut self, engine_key: &[u8]) -> Result<bool, StoreError> {
-        if self.nominations.allows(engine_key)? {
-            self.lookups += 1;
-            self.offer(Place::at(engine_key))?;
-        }
-        Ok(self.lookups <= LOOKUPS_MIN + self.count_max.saturating_mul(LOOKUPS_PER_ROW) + self.codes / HIT_COST_ROWS)
-    }
-
-    /// Keeps a row if it is among the best.
-    fn offer(&mut self, place: Place<'_>) -> Result<(), StoreError> {
-        let (now_s, vector, similarity, mut found) = (self.now_s, self.vector, self.similarity, None);
-        self.values.visit(place, &mut |value| {
-            if now_s < value.expires_s && !value.bytes.is_empty() {
-                found = Some(rank(similarity.search_score(vector, value.bytes)));
-            }
-        })?;
-        self.wasted_lookups += u64::from(place.stored.is_none() && found.is_none());
-        if let Some(found) = found.filter(|found| *found >= self.rank_min()) {
-            // A search can reach the same row through its code and through two marks. The set keeps the row once.
-            self.best.insert((Reverse(found), place.key.to_vec()));
-            if self.best.len() > self.count_max {
-                self.best.pop_last();
-            }
+    async fn by_rows_of_hits(&mut self) -> Result<(), StoreError> {
+        for position in self.nearest.filter.as_mut().map(Filter::take_hits).unwrap_or_default() {
+            self.nearest.look_up(&position, 0).await?;
         }
         Ok(())
     }
+}
+
+fn hash_of(area: &Area<'_>) -> u64 {
+    let mut hasher = Xxh3Default::new();
+    area.ranges.iter().flat_map(|(start, end)| [start, end]).for_each(|bound| hasher.update(bound));
+    hasher.digest()
 }

@@ -2,20 +2,23 @@
 //! scan. So filters, limits, groups and the paging state are those of a scan that skips the rows which no replica nominates.
 //!
 //! A partition that the query names is first read without the index, because most partitions fit into one short answer. The index
-//! finds the matches in the rest of a wider partition.
+//! finds the matches in the rest of a wider partition. If a replica finds that most rows match, the next rows are scanned instead.
 
 use std::sync::Arc;
 
 use starling_cql_lite::protocol::error::CqlError;
 use starling_planted::{Bug, Limit, is_planted};
 use starling_ring::Token;
-use starling_storage::index::Narrowing;
+use starling_storage::index::{IndexLookup, Narrowing, Redirect, Search, SearchGoal};
 use starling_storage::key;
 use starling_storage::model::{Position, ReadCommand, ReadResult, ReadTarget, Slice};
+use starling_storage::packed::PackedRead;
 
 use super::listing::{Listing, candidates};
 use super::vector_search::VectorSearch;
 use super::{FETCH_ROWS, ReadProgress, State};
+use crate::plan::selection::read::ReadOperation;
+use crate::plan::selection::search::Planning;
 
 /// Factor by which the number of rows per command grows while the page is not full.
 const GROWTH: u32 = 4;
@@ -25,10 +28,15 @@ const FILTERED_ROWS: u32 = 200;
 /// The state of a read by index or of a vector search.
 #[derive(Debug)]
 pub(super) struct SearchProgress {
-    /// Asks for the rows that match one of the filters.
-    matching: Option<Arc<Narrowing>>,
+    /// The filters that an index answers.
+    predicates: Vec<IndexLookup>,
+    planning: Planning,
+    /// The predicate that must find the rows, once replicas have disagreed on it.
+    driver: Option<u8>,
     /// Number of rows to ask for.
     batch: u32,
+    /// Number of rows to scan before the next lookup.
+    scanned_rows: u32,
     /// Index of the last named partition whose first rows were read without the index.
     filtered_target: Option<usize>,
     /// The candidates that the next command reads.
@@ -36,17 +44,43 @@ pub(super) struct SearchProgress {
     pub vectors: Option<VectorSearch>,
 }
 
+impl ReadOperation {
+    /// The first lookup of this read, as replicas that plan would get it; `None` if it needs no lookup.
+    pub fn first_lookup(&self) -> Option<ReadCommand> {
+        let mut operation = self.search.is_some().then(|| self.clone())?;
+        operation.let_replicas_plan(true);
+        let mut progress = ReadProgress::new(operation);
+        progress.search.as_mut()?.filtered_target = Some(progress.target);
+        progress.next_command().filter(ReadCommand::asks_for_candidates)
+    }
+}
+
 impl ReadProgress {
     #[cold]
     pub(super) fn begin_search(&mut self) {
         let Some(search) = self.operation.search.take() else { return };
-        let wanted = self.limit_left.into_iter().chain(self.operation.page_size).min();
+        let (operation, planning, mut predicates) = (&self.operation, search.planning, search.predicates);
+        let needs_planning = !operation.is_scan() && (operation.plan.reversed || search.nearest.is_some());
+        if planning == Planning::Nobody || planning == Planning::Coordinator && needs_planning {
+            predicates.clear();
+        }
+        let wanted = self.limit_left.into_iter().chain(operation.page_size).min();
         let most = starling_planted::limit(Limit::AnswerRows, FETCH_ROWS);
-        let batch = wanted.filter(|_| !self.operation.plan.combines_rows).unwrap_or(most).clamp(1, most);
-        let has_index = search.matching.is_some();
-        let vectors = search.nearest.map(|query| VectorSearch::new(query, &self.operation, has_index));
-        let matching = search.matching;
-        self.search = Some(Box::new(SearchProgress { matching, batch, filtered_target: None, listing: None, vectors }));
+        let batch = wanted.filter(|_| !operation.plan.combines_rows).unwrap_or(most).clamp(1, most);
+        let vectors = search.nearest.map(|query| VectorSearch::new(query, operation, predicates.len(), planning));
+        self.search = (vectors.is_some() || !predicates.is_empty()).then(|| {
+            let (driver, filtered_target, listing) = (None, None, None);
+            Box::new(SearchProgress {
+                predicates,
+                planning,
+                driver,
+                batch,
+                scanned_rows: 0,
+                filtered_target,
+                listing,
+                vectors,
+            })
+        });
     }
 
     #[cold]
@@ -58,63 +92,110 @@ impl ReadProgress {
             command.row_limit = search.batch.max(listing.count.saturating_add(1));
             return Some(command);
         }
-        if let Some(matching) = &search.matching {
-            if let ReadTarget::Partition { token, .. } = command.target {
-                if search.filtered_target != Some(self.target) {
-                    return Some(ReadCommand { row_limit: FILTERED_ROWS, ..command });
-                }
-                command.target = ReadTarget::TokenRange { start: Token(token.0.saturating_sub(1)), end: token };
+        let (goal, row_limit) = match search.vectors.as_ref().and_then(VectorSearch::question) {
+            Some(question) => question,
+            None if search.predicates.is_empty() => return Some(command),
+            None if search.scanned_rows > 0 => return Some(ReadCommand { row_limit: search.scanned_rows, ..command }),
+            None if !command.is_scan() && search.filtered_target != Some(self.target) => {
+                return Some(ReadCommand { row_limit: FILTERED_ROWS, ..command });
             }
-            command.narrowing = Some(Arc::clone(matching));
-            command.row_limit = search.batch;
+            None => (SearchGoal::Page, search.batch),
+        };
+        let mut partition = None;
+        if let ReadTarget::Partition { token, key } = command.target {
+            (command.target, partition) =
+                (ReadTarget::TokenRange { start: Token(token.0.saturating_sub(1)), end: token }, Some(key));
         }
-        if let Some(vectors) = &search.vectors {
-            vectors.narrow(&mut command);
+        let narrowing = if search.planning == Planning::Coordinator {
+            let IndexLookup { index, lookup } =
+                if let SearchGoal::Nearest(nearest) = goal { nearest } else { search.predicates.first()?.clone() };
+            Narrowing::Candidates { index, lookup }
+        } else {
+            Narrowing::Search(Search { predicates: search.predicates.clone(), goal, partition, driver: search.driver })
+        };
+        Some(ReadCommand { narrowing: Some(Arc::new(narrowing)), row_limit, ..command })
+    }
+
+    /// Takes the outcome of a lookup that has given no candidates. The read has not advanced.
+    #[cold]
+    pub fn redirect(&mut self, redirect: Redirect) {
+        let Some(search) = self.search.as_deref_mut() else { return };
+        match redirect {
+            Redirect::UseDriver(driver) => search.driver = Some(driver),
+            Redirect::TooMany => search.vectors.iter_mut().for_each(VectorSearch::ask),
+            Redirect::Scan { rows_per_match } => {
+                // A quarter more than the estimate, so that one scan usually fills the page.
+                let rows = search.batch.saturating_mul(rows_per_match).saturating_add(search.batch / 4);
+                search.scanned_rows = rows.clamp(1, starling_planted::limit(Limit::AnswerRows, FETCH_ROWS));
+            }
         }
-        Some(command)
     }
 
     #[cold]
-    pub(super) fn feed_search(&mut self, result: ReadResult, covered_to: Option<Token>) -> Result<(), CqlError> {
+    pub(super) fn feed_search(&mut self, read: PackedRead, covered_to: Option<Token>) -> Result<(), CqlError> {
         let Some(search) = self.search.as_deref_mut() else { return Ok(()) };
-        if result.truncated_at.is_some() && search.listing.is_some() {
-            search.grow();
-        }
+        let (is_truncated, is_scan) = (read.result.truncated_at.is_some(), self.operation.is_scan());
         if let Some(listing) = search.listing.take() {
-            self.feed_listed(listing, result, covered_to)?;
-        } else if let Some(vectors) = search.vectors.as_mut().filter(|vectors| vectors.expects(&result)) {
-            vectors.feed(result, self.scan_start, covered_to);
-        } else if search.matching.is_some() {
-            self.feed_matching(result, covered_to)?;
+            if is_truncated {
+                search.grow();
+            }
+            self.feed_listed(listing, read, covered_to)?;
+        } else if let Some(vectors) = search.vectors.as_mut().filter(|vectors| vectors.question().is_some()) {
+            let place = (self.target, self.scan_start, covered_to);
+            if let Some(few) = vectors.feed(read.into_result(), place) {
+                self.feed_candidates(few, covered_to)?;
+            }
+        } else if search.scanned_rows > 0 {
+            search.scanned_rows =
+                if is_truncated { 0 } else { search.scanned_rows.saturating_sub(read.row_count() as u32) };
+            if search.scanned_rows == 0 {
+                search.grow();
+            }
+            self.feed_rows(read, covered_to)?;
+        } else if search.predicates.is_empty()
+            || !is_scan && search.filtered_target.replace(self.target) != Some(self.target)
+        {
+            self.feed_rows(read, covered_to)?;
         } else {
-            self.feed_rows(result, covered_to)?;
+            self.feed_candidates(read.into_result(), covered_to)?;
         }
         self.continue_vector_search()
     }
 
-    /// Takes the candidates of a filter, or the first rows of a named partition.
-    fn feed_matching(&mut self, mut result: ReadResult, covered_to: Option<Token>) -> Result<(), CqlError> {
+    /// Takes the candidates of the filters.
+    fn feed_candidates(&mut self, mut result: ReadResult, covered_to: Option<Token>) -> Result<(), CqlError> {
         let Some(search) = self.search.as_deref_mut() else { return Ok(()) };
-        if let Some(ReadTarget::Partition { key, .. }) = self.operation.targets.get(self.target) {
-            if search.filtered_target.replace(self.target) != Some(self.target) {
-                return self.feed_rows(result, covered_to);
-            }
-            // A lookup covers all keys that have the partition's token, and it goes on after the last slice.
+        let (plan, is_reversed) = (&self.operation.plan, self.operation.plan.reversed);
+        if let Some(ReadTarget::Partition { key, .. }) = self.operation.targets.get(self.target)
+            && search.planning == Planning::Coordinator
+        {
+            // Such a lookup covers all keys that have the partition's token, and it goes on after the last slice.
             result.partitions.retain(|partition| partition.key == *key);
             result.truncated_at.take_if(|end| end.key != *key || ends_slices(end, &self.operation.slices));
         }
-        let ReadResult { partitions, truncated_at, .. } = result;
-        search.listing = Listing::new(candidates(partitions), truncated_at.clone(), covered_to);
-        if search.listing.is_some() {
+        let (mut candidates, mut until) = (candidates(result.partitions), result.truncated_at);
+        // Several replicas together may nominate more rows than the page needs.
+        if candidates.len() > search.batch as usize && !plan.combines_rows && !is_reversed {
+            candidates.truncate(search.batch as usize);
+            until = candidates.last().map(|last| last.position.clone());
+        }
+        search.listing = Listing::new(candidates, until.clone(), covered_to);
+        if let Some(listing) = &mut search.listing {
+            listing.is_reversed = is_reversed;
             return Ok(());
         }
-        self.feed_rows(ReadResult { truncated_at, ..ReadResult::default() }, covered_to)
+        self.feed_rows(ReadResult { truncated_at: until, ..ReadResult::default() }, covered_to)
     }
 
     /// Takes the rows of candidates. The answer may lack the last candidates: it was cut off, or their replicas have changed.
-    fn feed_listed(&mut self, listing: Listing, result: ReadResult, covered_to: Option<Token>) -> Result<(), CqlError> {
-        if listing.goes_on(result.truncated_at.as_ref(), covered_to) {
-            self.feed_rows(result, covered_to)?;
+    fn feed_listed(
+        &mut self,
+        listing: Listing,
+        mut read: PackedRead,
+        covered_to: Option<Token>,
+    ) -> Result<(), CqlError> {
+        if listing.goes_on(read.result.truncated_at.as_ref(), covered_to) {
+            self.feed_rows(read, covered_to)?;
             let rest = listing.rest(self.resume.as_ref(), covered_to);
             self.search.iter_mut().zip(rest).for_each(|(search, rest)| search.listing = Some(rest));
             return Ok(());
@@ -124,9 +205,11 @@ impl ReadProgress {
         }
         let is_last = is_planted(Bug::LimitCountsCandidates)
             && !self.operation.plan.combines_rows
+            && self.operation.per_partition_limit.is_none()
             && self.limit_left.is_some_and(|left| listing.count >= left);
         // No other row matches up to where the candidates end.
-        self.feed_rows(ReadResult { truncated_at: listing.until, ..result }, listing.covered_to)?;
+        read.result.truncated_at = listing.until;
+        self.feed_rows(read, listing.covered_to)?;
         if is_last && self.state == State::Reading {
             self.state = State::Done;
         }

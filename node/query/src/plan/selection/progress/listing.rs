@@ -15,7 +15,7 @@ pub(super) struct Candidate {
     pub rank: i64,
 }
 
-/// The candidates in an answer to [`Narrowing::Candidates`], in token order.
+/// The candidates in the answer to a lookup, in token order.
 pub(super) fn candidates(partitions: Vec<Partition>) -> Vec<Candidate> {
     let mut found = Vec::with_capacity(partitions.len());
     for Partition { token, key, static_row, rows, .. } in partitions {
@@ -44,6 +44,8 @@ pub(super) struct Listing {
     pub until: Option<Position>,
     /// The last token of the range in which the candidates were sought; `None`: the end of the read.
     pub covered_to: Option<Token>,
+    /// Whether the rows of a partition are read in descending order.
+    pub is_reversed: bool,
 }
 
 impl Listing {
@@ -64,13 +66,13 @@ impl Listing {
         if let Some(until) = until.as_mut().filter(|until| until.key == last.key && last.slices.is_empty()) {
             until.clustering = None;
         }
-        Some(Listing { rows: Arc::new(Narrowing::Listed(rows)), count, until, covered_to })
+        Some(Listing { rows: Arc::new(Narrowing::Listed(rows)), count, until, covered_to, is_reversed: false })
     }
 
     fn partitions(&self) -> &[RowKeys] {
         match &*self.rows {
             Narrowing::Listed(rows) => rows,
-            Narrowing::Candidates { .. } => &[],
+            Narrowing::Candidates { .. } | Narrowing::Search(_) => &[],
         }
     }
 
@@ -84,21 +86,24 @@ impl Listing {
 
     /// Whether rows are left to read after an answer. The answer ends at `truncated_at`, or else at `covered_to`.
     pub fn goes_on(&self, truncated_at: Option<&Position>, covered_to: Option<Token>) -> bool {
-        self.partitions().last().is_some_and(|last| is_unread(last, truncated_at, covered_to))
+        self.partitions().last().is_some_and(|last| self.is_unread(last, truncated_at, covered_to))
     }
 
     /// The partitions with rows that are left to read; `None` if there are none.
     pub fn rest(self, truncated_at: Option<&Position>, covered_to: Option<Token>) -> Option<Listing> {
-        let unread = self.partitions().iter().skip_while(|rows| !is_unread(rows, truncated_at, covered_to));
+        let unread = self.partitions().iter().skip_while(|rows| !self.is_unread(rows, truncated_at, covered_to));
         let rows: Vec<RowKeys> = unread.cloned().collect();
         (!rows.is_empty()).then(|| Listing { rows: Arc::new(Narrowing::Listed(rows)), ..self })
     }
-}
 
-fn is_unread(rows: &RowKeys, truncated_at: Option<&Position>, covered_to: Option<Token>) -> bool {
-    let Some(end) = truncated_at else { return covered_to.is_some_and(|covered| rows.token > covered) };
-    if rows.key != end.key {
-        return (rows.token, &rows.key) > (end.token, &end.key);
+    fn is_unread(&self, rows: &RowKeys, truncated_at: Option<&Position>, covered_to: Option<Token>) -> bool {
+        let Some(end) = truncated_at else { return covered_to.is_some_and(|covered| rows.token > covered) };
+        if rows.key != end.key {
+            return (rows.token, &rows.key) > (end.token, &end.key);
+        }
+        end.clustering.as_ref().is_some_and(|last| match self.is_reversed {
+            true => rows.slices.first().is_none_or(|slice| slice.start < *last),
+            false => rows.slices.last().is_none_or(|slice| slice.end > key::successor(last)),
+        })
     }
-    end.clustering.as_ref().is_some_and(|last| rows.slices.last().is_none_or(|slice| slice.end > key::successor(last)))
 }

@@ -149,6 +149,12 @@ impl ReadProgress {
         &self.operation
     }
 
+    /// Whether the read needs all rows, whatever they are.
+    pub fn reads_to_end(&self) -> bool {
+        let ReadOperation { plan, limit, page_size, .. } = &self.operation;
+        plan.nearest.is_some() || plan.aggregates() && plan.grouping.is_none() || limit.is_none() && page_size.is_none()
+    }
+
     /// The next command; `None` once the page is complete.
     ///
     /// A command for a token range may be executed for its first part only; then [`ReadProgress::feed`] needs the end
@@ -244,11 +250,7 @@ impl ReadProgress {
         if self.state != State::Reading {
             return Ok(());
         }
-        if self.search.is_some() {
-            self.feed_search(read.into_result(), covered_to)
-        } else {
-            self.feed_rows(read, covered_to)
-        }
+        if self.search.is_some() { self.feed_search(read, covered_to) } else { self.feed_rows(read, covered_to) }
     }
 
     /// Takes an answer that has rows, not candidates.

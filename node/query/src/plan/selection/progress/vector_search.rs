@@ -1,29 +1,30 @@
-//! Vector search, one range of replicas after the other.
+//! Vector search, in all token ranges at once, or in one named partition after the other.
 //!
 //! In a round, each replica nominates its `n` nearest rows. The candidates are read at the consistency level, filtered and
 //! scored again, the most promising first. A row that nobody has nominated ranks at most as high as the `n`th candidate, because
-//! the replica with its newest vector would have nominated it otherwise. So the range is finished once the last of the best rows
+//! the replica with its newest vector would have nominated it otherwise. So the search is finished once the last of the best rows
 //! has at least that rank. Until then, the next round asks for more.
 //!
 //! If few rows match the filters, it is cheaper to read all of them and keep the best.
 
 use std::cmp::Reverse;
-use std::sync::Arc;
 
+use starling_catalog::schema::{ColumnKind, VectorSearch as IndexSearch};
 use starling_cql_lite::protocol::error::CqlError;
-use starling_planted::{Bug, is_planted};
+use starling_planted::{Bug, Limit, is_planted, limit};
 use starling_ring::Token;
-use starling_storage::index::rank;
+use starling_storage::index::{SearchGoal, rank};
 use starling_storage::live::LiveRow;
-use starling_storage::model::{Partition, Position, ReadCommand, ReadResult};
+use starling_storage::model::{Partition, Position, ReadResult};
 
 use super::best_rows::{BestRows, check_size};
 use super::listing::{Candidate, Listing, candidates};
 use super::{Next, ReadProgress, State};
 use crate::plan::selection::nearest::NearestQuery;
 use crate::plan::selection::read::ReadOperation;
+use crate::plan::selection::search::Planning;
 
-/// An indexed filter counts as selective if it has fewer candidates than this in a range.
+/// An indexed filter counts as selective if it has at most so many candidates.
 const SELECTIVE_ROWS: u32 = 1_000;
 /// Number of rounds per range, after which the search reads all matching rows. Each round searches the range anew.
 const ROUNDS_MAX: u32 = 3;
@@ -38,8 +39,9 @@ pub(super) struct VectorSearch {
     query: NearestQuery,
     best: BestRows,
     stage: Stage,
-    /// Number of candidates in the first round of a range.
+    /// Number of candidates in the first round, and the number from which those of the later rounds grow.
     first_count: u32,
+    base_count: u32,
     /// Number of rounds in the present range that have not finished it.
     failed_rounds: u32,
 }
@@ -64,55 +66,70 @@ struct Round {
     read: usize,
     /// The highest rank that a row can have which is not a candidate; `None` if there is no such row.
     unlisted_rank: Option<i64>,
-    /// The range of the round: the values of [`ReadProgress::scan_start`] before and after it.
-    start: Option<Token>,
-    covered_to: Option<Token>,
+    place: Place,
 }
 
+/// What a round covers: the index of its target, and the values of [`ReadProgress::scan_start`] before and after it.
+type Place = (usize, Option<Token>, Option<Token>);
+
 impl VectorSearch {
-    /// `has_index`: whether an index finds the rows of one of the filters.
-    pub fn new(query: NearestQuery, operation: &ReadOperation, has_index: bool) -> VectorSearch {
-        let stage = match (operation.is_scan(), has_index) {
-            (false, _) => Stage::ReadAll,
-            (true, true) => Stage::ReadFew,
-            (true, false) => Stage::Ask,
+    /// `predicates` is the number of filters that an index answers.
+    pub fn new(query: NearestQuery, operation: &ReadOperation, predicates: usize, planning: Planning) -> VectorSearch {
+        let (plan, is_alone) = (&operation.plan, planning == Planning::Replicas { is_alone: true });
+        let has_planner = matches!(planning, Planning::Replicas { .. });
+        let has_many_vectors =
+            !plan.info.clustering.is_empty() && plan.info.column(query.column).kind == ColumnKind::Regular;
+        let stage = match predicates {
+            _ if !(operation.is_scan() || has_planner && has_many_vectors) => Stage::ReadAll,
+            // A replica that answers alone has all cells of its rows, so it can score the rows of a selective filter itself.
+            1.. if !is_alone => Stage::ReadFew,
+            _ => Stage::Ask,
         };
-        // Spare candidates cost only their keys, and save a round if some are stale or are rejected by a filter.
-        let first_count = (query.limit + 2) * if operation.filters.is_empty() { 2 } else { 8 };
-        VectorSearch { best: BestRows::new(query.limit), query, stage, first_count, failed_rounds: 0 }
+        // Spare candidates save a round if some are stale or are rejected by a filter.
+        let base_count = (query.limit + 2) * if operation.filters.is_empty() { 2 } else { 8 };
+        let is_approximate = plan.nearest.as_ref().is_some_and(|nearest| nearest.search != IndexSearch::Exact);
+        let is_filtered_by_replicas =
+            predicates == operation.filters.len() && (is_alone || is_approximate || predicates == 0);
+        let first_count =
+            if has_planner && is_filtered_by_replicas { query.limit + 2 + query.limit / 16 } else { base_count };
+        VectorSearch { best: BestRows::new(query.limit), query, stage, first_count, base_count, failed_rounds: 0 }
     }
 
     /// Number of candidates in the present round.
     fn count(&self) -> u32 {
-        (self.first_count * GROWTH.pow(self.failed_rounds)).min(CANDIDATES_MAX)
+        match self.failed_rounds {
+            0 => self.first_count,
+            failed => self.base_count * GROWTH.pow(failed),
+        }
+        .min(CANDIDATES_MAX)
     }
 
-    /// Adapts the command that looks for all matching rows to the present stage.
-    pub fn narrow(&self, command: &mut ReadCommand) {
+    /// What the next lookup asks for, with its row limit; `None` if the search reads all matching rows.
+    pub fn question(&self) -> Option<(SearchGoal, u32)> {
         match self.stage {
-            Stage::ReadFew => command.row_limit = SELECTIVE_ROWS,
-            Stage::Ask => {
-                command.narrowing = Some(Arc::clone(&self.query.narrowing));
-                command.row_limit = self.count();
-            }
-            Stage::Verify(_) | Stage::ReadAll => {}
+            // An answer that reaches its limit is cut off.
+            Stage::ReadFew => Some((SearchGoal::Few, limit(Limit::SelectiveHits, SELECTIVE_ROWS) + 1)),
+            Stage::Ask => Some((SearchGoal::Nearest(self.query.lookup.clone()), self.count())),
+            Stage::Verify(_) | Stage::ReadAll => None,
         }
     }
 
-    /// Whether [`VectorSearch::feed`] takes this answer. The other answers are those of a scan or of a read by index.
-    pub fn expects(&self, result: &ReadResult) -> bool {
-        match self.stage {
-            Stage::ReadFew => result.truncated_at.is_some(),
-            Stage::Ask => true,
-            Stage::Verify(_) | Stage::ReadAll => false,
-        }
+    /// Goes on with the nearest rows, because the filters are not selective.
+    pub fn ask(&mut self) {
+        self.stage = Stage::Ask;
     }
 
-    /// Takes the nearest rows of a range, or the news that the indexed filter is not selective.
-    pub fn feed(&mut self, result: ReadResult, start: Option<Token>, covered_to: Option<Token>) {
+    /// Takes the answer to the [question](VectorSearch::question). Returns it if it has the few rows of the filters, which the
+    /// caller then has to read.
+    pub fn feed(&mut self, result: ReadResult, place: Place) -> Option<ReadResult> {
         if matches!(self.stage, Stage::ReadFew) {
-            self.stage = Stage::Ask;
-            return;
+            let count: usize = result.partitions.iter().map(|partition| partition.rows.len().max(1)).sum();
+            // A replica also cuts off a selective filter's answer if the rows are large. The next lookup then gets the rest.
+            if count <= limit(Limit::SelectiveHits, SELECTIVE_ROWS) as usize {
+                return Some(result);
+            }
+            self.ask();
+            return None;
         }
         debug_assert!(result.truncated_at.is_none(), "the nearest rows are never cut off");
         let (count, unscored) = (self.count() as usize, rank(f32::NAN));
@@ -121,7 +138,8 @@ impl VectorSearch {
         waiting.sort_by_key(|candidate| Reverse(candidate.rank));
         waiting.truncate(count);
         let unlisted_rank = waiting.get(count - 1).map(|last| last.rank);
-        self.stage = Stage::Verify(Round { waiting, read: 0, unlisted_rank, start, covered_to });
+        self.stage = Stage::Verify(Round { waiting, read: 0, unlisted_rank, place });
+        None
     }
 }
 
@@ -168,13 +186,13 @@ impl ReadProgress {
         let Some(vectors) = &mut search.vectors else { return };
         let Stage::Verify(round) = &mut vectors.stage else { return };
         // Reading the last candidates has moved the position, and the next ones can be anywhere in the range.
-        (self.resume, self.scan_start) = (None, round.start);
+        let (target, start, covered_to) = round.place;
+        (self.target, self.resume, self.scan_start, self.state) = (target, None, start, State::Reading);
         let stops_early = is_planted(Bug::NearestStopsEarly) && round.read > 0;
         search.listing = round.next_listing(&vectors.best, vectors.query.limit).filter(|_| !stops_early);
         if search.listing.is_some() {
             return;
         }
-        let covered_to = round.covered_to;
         let is_finished = round.unlisted_rank.is_none_or(|unlisted| vectors.best.rank_to_beat() >= Some(unlisted));
         if is_finished || stops_early {
             (vectors.stage, vectors.failed_rounds) = (Stage::Ask, 0);

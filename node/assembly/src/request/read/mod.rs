@@ -1,5 +1,7 @@
 //! Reads of clients. A read runs as one or more commands, each at the consistency level, until the page is full.
 
+mod ranges;
+
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
@@ -15,6 +17,9 @@ use starling_ring::{ConsistencyLevel, ReplicationStrategy, Requirement, Token, U
 use starling_storage::model::{ReadCommand, ReadTarget, TableRef};
 use starling_storage::packed::PackedRead;
 
+pub(super) use ranges::probe;
+
+use self::ranges::{Rounds, same_replica_spans};
 use super::super::View;
 use super::super::context::Context;
 use super::super::view::{Ranges, token_of};
@@ -54,6 +59,8 @@ pub struct ReadRun {
     costs: ReadCosts,
     /// Set for a serial read of partitions.
     serial: Option<Box<SerialPage>>,
+    /// Set from the first command on that covers token ranges.
+    rounds: Option<Box<Rounds>>,
 }
 
 /// What a read is for.
@@ -98,7 +105,7 @@ impl ReadRun {
         self.is_joint && self.view.metadata.position < position
     }
 
-    /// The next command, limited to a token range with one set of replicas; `None` if the page is complete.
+    /// The next command; `None` if the page is complete. Before format version 7, it covers only tokens with one set of replicas.
     fn next_command(&mut self, context: &Context) -> Option<ReadCommand> {
         let mut command = match &self.purpose {
             Purpose::Rows(progress, _) => progress.next_command()?,
@@ -107,8 +114,12 @@ impl ReadRun {
         command.gc_grace_s = context.watermark.grace_s(command.table.id, command.gc_grace_s, command.now_s);
         self.covered_to = None;
         match command.target {
+            ReadTarget::TokenRange { .. } if self.view.metadata.can_read_ranges() => {}
             ReadTarget::TokenRange { start, end } => {
-                let end = end_of_same_replicas(&self.view, &self.keyspace, start, end);
+                let first =
+                    self.view.ranges(&self.keyspace).and_then(|ranges| same_replica_spans(ranges, start, end).next());
+                let end = first.map_or(end, |(_, end)| end);
+                context.metrics.range_rounds.fetch_add(1, Ordering::Relaxed);
                 command.target = ReadTarget::TokenRange { start, end };
                 self.covered_to = Some(end);
             }
@@ -135,20 +146,27 @@ impl ReadRun {
         Ok(())
     }
 
-    /// Whom to ask. `liveness` is the view that tells who is alive.
+    /// Whom to ask among the `replicas` of a token. `liveness` is the view that tells who is alive.
     fn plan(
         &self,
         liveness: &View,
         ranges: &Ranges,
-        token: Token,
+        (token, replicas): (Token, &[u16]),
         latencies: &Latencies,
         spread: u64,
     ) -> Result<ReadPlan, Unavailable> {
         let view = &*self.view;
         let Some(movement) = ranges.movement(token).filter(|movement| movement.is_joint) else {
             let is_alive = |index| liveness.is_alive(index);
-            let (topology, replicas) = (view.topology(), ranges.read().replicas(token));
-            return plan_read(topology, replicas, view.local_index, &self.requirement, latencies, spread, &is_alive);
+            return plan_read(
+                view.topology(),
+                replicas,
+                view.local_index,
+                &self.requirement,
+                latencies,
+                spread,
+                &is_alive,
+            );
         };
         let new = requirement_for(view, &movement.to.replication, self.requirement.level());
         let new = new.expect("whether a read may use a consistency level does not depend on the replication");
@@ -196,7 +214,8 @@ impl ReadRun {
     /// Reads of this node's own data may never wait, and so never meet a timer: the timeout is checked here.
     fn check_deadline(&self, now: Instant) -> Result<(), CqlError> {
         if now.us / 1_000 >= self.deadline_ms {
-            return Err(CqlError::read_timeout(self.requirement.level(), 0, self.requirement.required(), false));
+            let unanswered = || CqlError::read_timeout(self.requirement.level(), 0, self.requirement.required(), false);
+            return Err(self.rounds.as_ref().and_then(|rounds| rounds.timeout.clone()).unwrap_or_else(unanswered));
         }
         Ok(())
     }
@@ -234,6 +253,11 @@ impl Coordinator {
                 return call.fail(&self.context, error);
             }
             operation.read_partitions_whole();
+        }
+        if operation.has_search() && view.metadata.can_read_ranges() {
+            let required =
+                requirement(view, &operation.table().keyspace, level).map(|requirement| requirement.required());
+            operation.let_replicas_plan(required == Ok(1));
         }
         let is_lowered = is_planted(Bug::NearestAtOne) && operation.is_vector_search();
         let level = if is_lowered { ConsistencyLevel::One } else { level };
@@ -296,6 +320,7 @@ impl Coordinator {
         };
         let run = ReadRun {
             serial,
+            rounds: None,
             deadline_ms: call.began_us / 1_000 + timeout_ms,
             is_arrival_counted,
             call,
@@ -357,6 +382,12 @@ impl Coordinator {
         let Some(ranges) = view.ranges(&run.keyspace) else {
             return self.finish_read(run, Err(CqlError::invalid("the keyspace was dropped meanwhile")));
         };
+        // Uses the liveness of the newest view: the read may have waited for its earlier commands.
+        let newest = self.context.view().filter(|newest| newest.metadata.position == view.metadata.position);
+        let liveness = newest.as_ref().unwrap_or(&view);
+        if command.is_scan() && view.metadata.can_read_ranges() {
+            return self.read_ranges(run, command, (liveness, ranges), turn);
+        }
         let token = token_of(&command.target);
         if let Err(error) = run.follow_movement(ranges, token) {
             return self.finish_read(run, Err(error));
@@ -368,9 +399,6 @@ impl Coordinator {
             run.serial.iter().for_each(|page| page.enlarge(&mut command));
             return self.proposer.read_serial(&view, run, command, turn);
         }
-        // Uses the liveness of the newest view: the read may have waited for its earlier commands.
-        let current = self.context.view();
-        let liveness = current.as_ref().filter(|c| c.metadata.position == view.metadata.position).unwrap_or(&view);
         let fence = view.read_fence(ranges, &command.target);
         let trace = run.trace();
         if trace.is_none()
@@ -385,7 +413,7 @@ impl Coordinator {
         let mut orders = Vec::new();
         let started = {
             let mut shard = self.dispatcher.lock_shard(shard);
-            match run.plan(liveness, ranges, token, &shard.latencies, spread) {
+            match run.plan(liveness, ranges, (token, replicas), &shard.latencies, spread) {
                 Err(unavailable) => Err((run, errors::unavailable(unavailable))),
                 // A keyspace with a replication factor of 0 here has no replicas that could answer.
                 Ok(plan) if plan.contacts.is_empty() => {
@@ -500,16 +528,4 @@ fn requirement_for(
 /// time.
 fn lists_live_rows(view: &View, command: &ReadCommand, plan: &ReadPlan) -> bool {
     command.has_clustering && !command.is_scan() && plan.new_requirement.is_none() && view.metadata.can_read_live()
-}
-
-/// The furthest token up to `end` such that the range from `start` has one set of replicas. A range that needs its old and its
-/// new replicas is read alone: its neighbour may have the same replicas, but others of them are old or new.
-fn end_of_same_replicas(view: &View, keyspace: &str, start: Token, end: Token) -> Token {
-    let Some(ranges) = view.ranges(keyspace) else { return end };
-    let mut later = ranges.read().ranges().skip_while(|(_, to, _)| *to <= start);
-    let Some((_, first_end, replicas)) = later.next() else { return end };
-    let joint = |token| ranges.movement(token).filter(|movement| movement.is_joint).map(|movement| movement.end);
-    let is_same = |others: &[u16]| others.len() == replicas.len() && others.iter().all(|one| replicas.contains(one));
-    let same = later.take_while(|(from, to, others)| *from < end && is_same(others) && joint(*to) == joint(first_end));
-    same.last().map_or(first_end, |(_, to, _)| to).min(end)
 }

@@ -1,5 +1,7 @@
 //! This node as a replica: applies mutations and reads its own data, for any coordinator.
 
+mod ranges;
+
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
@@ -40,9 +42,8 @@ pub struct ReadReply {
 }
 
 /// What came of a read on the thread on which it arrived.
-#[allow(clippy::large_enum_variant, reason = "it is only returned, and nearly always of the large kind")]
-enum Attempt {
-    Found(PackedRead),
+enum Attempt<T = PackedRead> {
+    Found(T),
     Deferred(Deferral),
 }
 
@@ -87,6 +88,7 @@ impl Replica {
                 let reply = ReadReply { coordinator: from, reply_to, digest_only, live_only: true };
                 self.read_for(&view, fence, reply, &command, false);
             }
+            ReplicaRequest::ReadRanges(read) => self.read_ranges_for(&view, fence, (from, reply_to), &read),
             ReplicaRequest::Partition(_) | ReplicaRequest::BatchLog(_) => {
                 unreachable!("the node passes these to their owners")
             }
@@ -162,6 +164,12 @@ impl Replica {
 
     /// Carries out a deferred read for a request that this node coordinates. `None`: it was deferred again.
     pub fn read(&self, read: &PendingRead, deferral: Deferral) -> Option<ReplicaResponse> {
+        if let Some(ranges) = &read.ranges {
+            return Some(
+                self.continue_ranges(read, ranges, deferral)?
+                    .map_or_else(ReplicaResponse::from, ReplicaResponse::Ranges),
+            );
+        }
         let found = self.read_deferred(read, deferral).transpose()?;
         let answer = found.map_or_else(ReplicaResponse::Failed, |found| self.answer_of(found, read.digest_only));
         Some(self.checked(&read.command, read.position, answer))
@@ -180,6 +188,9 @@ impl Replica {
             // The coordinator has given up waiting.
             self.context.metrics.late_reads.fetch_add(1, Ordering::Relaxed);
             return;
+        }
+        if let Some(ranges) = &read.ranges {
+            return self.answer_ranges((read.coordinator, read.reply_to), self.continue_ranges(read, ranges, deferral));
         }
         let Some(found) = self.read_deferred(read, deferral).transpose() else { return };
         let answer = found.map_or_else(ReplicaAnswer::Failed, |found| self.encoded(&found, read.digest_only));
@@ -246,21 +257,29 @@ impl Replica {
         if command.is_scan() && command.narrowing.is_none() {
             return Ok(Attempt::Deferred(Deferral::Long));
         }
-        let mode = ReadMode { is_cached_only: true, ..brief(command, live_only) };
-        let found = match self.context.store.read_packed(command, mode) {
+        self.attempt_with(brief(command, live_only), |mode| self.context.store.read_packed(command, mode))
+    }
+
+    /// Tries a short read from memory, and then from files unless those are slow.
+    fn attempt_with<T>(
+        &self,
+        mode: ReadMode,
+        read: impl Fn(ReadMode) -> Result<Option<T>, StoreError>,
+    ) -> Result<Attempt<T>, ReplicaFailure> {
+        let found = match read(ReadMode { is_cached_only: true, ..mode }) {
             Err(StoreError::Engine(EngineError::NotCached)) if self.files.is_slow() => {
                 return Ok(Attempt::Deferred(Deferral::Disk));
             }
-            Err(StoreError::Engine(EngineError::NotCached)) => self.read_files(command, live_only)?,
+            Err(StoreError::Engine(EngineError::NotCached)) => self.read_files(|| read(mode))?,
             found => found.map_err(|error| storage_failure(&error))?,
         };
         Ok(found.map_or(Attempt::Deferred(Deferral::Long), Attempt::Found))
     }
 
     /// A short read that needs files; `None` if it turns out to be long.
-    fn read_files(&self, command: &ReadCommand, live_only: bool) -> Result<Option<PackedRead>, ReplicaFailure> {
+    fn read_files<T>(&self, read: impl FnOnce() -> Result<Option<T>, StoreError>) -> Result<Option<T>, ReplicaFailure> {
         let (began, waits) = (self.context.now(), self.context.platform.thread_waits());
-        let found = self.context.store.read_packed(command, brief(command, live_only));
+        let found = read();
         let has_waited = waits.map(|_| waits != self.context.platform.thread_waits());
         self.files.record(self.context.now().us.saturating_sub(began.us), has_waited);
         found.map_err(|error| storage_failure(&error))
@@ -272,7 +291,9 @@ impl Replica {
         watches.note_wait(&self.context, request, read.came_us);
         let found = match deferral {
             Deferral::Long => Some(self.read_all(&read.command, read.live_only)?),
-            Deferral::Disk => self.read_files(&read.command, read.live_only)?,
+            Deferral::Disk => {
+                self.read_files(|| self.context.store.read_packed(&read.command, brief(&read.command, read.live_only)))?
+            }
         };
         match &found {
             Some(found) => watches.note_read(request, found, read.command.now_s),
@@ -294,7 +315,8 @@ impl Replica {
         position: LogPosition,
     ) -> Result<(), ReplicaFailure> {
         let came_us = self.context.now().us;
-        let read = PendingRead { coordinator, reply_to, command, digest_only, live_only, came_us, position };
+        let read =
+            PendingRead { coordinator, reply_to, command, digest_only, live_only, came_us, position, ranges: None };
         match deferral {
             Deferral::Long => self.context.platform.read_later(read),
             Deferral::Disk => self.context.platform.read_from_disk(read),
