@@ -233,8 +233,8 @@ bugs! {
     MixedDrivers = "mixed-drivers", Indexes, Interleaving, "index: replicas plan differently";
     /// An exact vector search applies its filter on each replica, although other replicas may have newer cells.
     FilterOnOneReplica = "filter-on-one-replica", Indexes, Interleaving, "vector search: only the merged row matches";
-    /// The split of a list leaves a vector out of both halves.
-    SplitLosesMember = "split-loses-member", Indexes, Interleaving, "vector search: a vector is lost in a split";
+    /// A row whose vector is replaced leaves its old list, and joins no other list.
+    ReplacedVectorHasNoList = "replaced-vector-has-no-list", Indexes, Interleaving, "vector search: a row is in no list";
     /// The coordinator takes a replica's silence about its later ranges for an answer without rows.
     UnreadRangeIsEmpty = "unread-range-is-empty", Indexes, Interleaving, "scan: rows are skipped at a limit";
     /// A replica that has not learned of ALTER TYPE ADD indexes a value with the new field under a term that no lookup asks for.

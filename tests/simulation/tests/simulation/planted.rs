@@ -111,7 +111,12 @@ fn bugs_in_transactions_are_found() {
 
 #[test]
 fn bugs_in_indexes_are_found() {
-    check(|bug| bug.scenario() == Scenario::Indexes);
+    check(|bug| bug.scenario() == Scenario::Indexes && Focus::of(bug) != Some(Focus::SplitRows));
+}
+
+#[test]
+fn bugs_with_rows_that_are_split_over_replicas_are_found() {
+    check(|bug| Focus::of(bug) == Some(Focus::SplitRows));
 }
 
 #[test]

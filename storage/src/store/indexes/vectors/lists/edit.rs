@@ -104,6 +104,11 @@ impl<'a> Edit<'a> {
                 self.changes.entry(list).or_default().insert(position.to_vec(), None);
             }
             self.remove_member(position, vector.is_none());
+            if let Some(vector) = vector.as_ref().filter(|_| is_planted(Bug::ReplacedVectorHasNoList)) {
+                self.directory.root.members += 1;
+                self.put_member(position, NO_LIST, &code::encode(vector));
+                return Ok(());
+            }
         }
         let Some(vector) = vector else { return Ok(()) };
         self.directory.root.members += 1;
@@ -163,14 +168,11 @@ impl<'a> Edit<'a> {
             let sketches: Vec<Sketch> =
                 half.iter().map(|at| Sketch::new(points[*at], &mean, self.similarity)).collect();
             let members = half.iter().map(|at| &moving[*at]);
-            let mut records: Records<'_> = members
+            let records: Records<'_> = members
                 .clone()
                 .zip(&sketches)
                 .map(|(member, sketch)| (member.position, Some(sketch.as_record())))
                 .collect();
-            if is_planted(Bug::SplitLosesMember) {
-                records.pop_last();
-            }
             unbalanced.extend(self.put_body(list, &mean, &records));
             members.filter(|_| list != id).for_each(|member| self.put_member(member.position, list, &member.code));
             centres.push((list, centre));
