@@ -4,7 +4,8 @@
 #   rounds    round trips of a scan of a small table, on 3, 12 and 30 nodes
 #   planner   queries by index, against the other order of their predicates and against a table without indexes
 #   recall    recall on real embeddings with the approximate path forced on, before and after half of them are replaced
-#   vectors   200,000 vectors: loading, filters, exact search, and other reads meanwhile. With ADDRESS and PID, also in Cassandra
+#   vectors   200,000 vectors: loading, filters, exact search, and other reads meanwhile
+#   peer      VECTORS (200,000) beside the Cassandra node with this ADDRESS and PID. It loads only about 10,000 in a minute
 #   growth    100,000 and 1,000,000 vectors
 #   spread    200,000 vectors on three nodes with one replica, against one node
 #   example   runs the manual's example of semantic search
@@ -35,7 +36,7 @@ planner)
     fresh 1
     client planner queries
     ;;
-recall | vectors | growth)
+recall | vectors | peer | growth)
     fresh 1
     client vectors "$part" "${@:3}"
     ;;

@@ -35,6 +35,7 @@ class Server:
     def __init__(self, address: str, pids: Sequence[str]) -> None:
         self.address = address
         self.pids = pids
+        self.batch_rows = BATCH_ROWS
         policy = WhiteListRoundRobinPolicy([address])
         profile = ExecutionProfile(load_balancing_policy=policy, request_timeout=60, row_factory=tuple_factory)
         self.session = Cluster([address], execution_profiles={EXEC_PROFILE_DEFAULT: profile}).connect()
@@ -73,7 +74,7 @@ class Server:
         statement, began_s, remaining = self.session.prepare(cql), self.cpu_s(), iter(rows)
 
         def batches() -> Iterable[tuple[BatchStatement, None]]:
-            while chunk := list(itertools.islice(remaining, BATCH_ROWS)):
+            while chunk := list(itertools.islice(remaining, self.batch_rows)):
                 batch = BatchStatement(BatchType.UNLOGGED)
                 for row in chunk:
                     batch.add(bound(statement, row))

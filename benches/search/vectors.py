@@ -1,5 +1,6 @@
 """The parts of run.sh on vector search. The client computes the true neighbours itself."""
 
+import os
 import statistics
 import subprocess
 import sys
@@ -126,16 +127,23 @@ def vectors(server: Server, rows: np.ndarray, queries: np.ndarray) -> None:
         table.measure()
         read_beside_searches(server, table)
     print(f"peak memory: {server.peak_memory_mib():.0f} MiB")
-    if len(sys.argv) > 2:
-        other = Table(Server(sys.argv[2], sys.argv[3:]), "cassandra", None, data, queries)
-        load, costs = other.load(""), []
-        while len(costs) < 4 or min(costs[-3:]) < 0.95 * min(costs[:-3]):
-            costs += other.server.cpu_ms(load, round_s=5)
-        print(f"cassandra is warm. CPU ms in each window: {' '.join(f'{cost:.2f}' for cost in costs)}")
-        for each in (other, table):
-            print(f"{each.name}:")
-            each.measure(recall_min=0)
-        other.server.session.execute("DROP KEYSPACE starling_bench")
+
+
+def peer(server: Server, rows: np.ndarray, queries: np.ndarray) -> None:
+    data = embeddings.mixed(rows, int(os.environ.get("VECTORS", "200000")))
+    cassandra = Server(sys.argv[2], sys.argv[3:])
+    # Cassandra adds each vector to its graph before it answers, so larger batches time out.
+    cassandra.batch_rows = 3
+    tables = [Table(cassandra, "cassandra", None, data, queries), Table(server, "starling", None, data, queries)]
+    load, costs = tables[0].load(""), []
+    while len(costs) < 4 or min(costs[-3:]) < 0.95 * min(costs[:-3]):
+        costs += cassandra.cpu_ms(load, round_s=3)
+    print(f"cassandra is warm. CPU ms in each window: {' '.join(f'{cost:.2f}' for cost in costs)}")
+    for table in tables:
+        print(f"{table.name}:")
+        table.measure([""], recall_min=0)
+    # Cassandra first writes its graph to disk, for a snapshot.
+    cassandra.session.execute("DROP KEYSPACE starling_bench", timeout=1800)
 
 
 def growth(server: Server, rows: np.ndarray, queries: np.ndarray) -> None:
@@ -159,5 +167,5 @@ if __name__ == "__main__":
     if sys.argv[1] == "search":
         search_for_a_minute(Server.of_environment(), sys.argv[2], real_queries)
     else:
-        part = {"recall": recall, "vectors": vectors, "growth": growth, "spread": spread}[sys.argv[1]]
-        part(Server.of_environment(), real_rows, real_queries)
+        parts = {"recall": recall, "vectors": vectors, "peer": peer, "growth": growth, "spread": spread}
+        parts[sys.argv[1]](Server.of_environment(), real_rows, real_queries)
