@@ -26,7 +26,7 @@ pub struct Nominated {
     pub path: LookupPath,
 }
 
-/// What the coordinator has to do, if a search has given it no candidates.
+/// The coordinator's next action after a search that has returned no candidates.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Redirect {
     /// Ask again with this driver, because the replicas of a range have chosen different ones.

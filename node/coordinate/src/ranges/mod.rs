@@ -41,7 +41,7 @@ pub struct PlannedRange {
 pub struct WindowPlan {
     /// At least one range, ascending. A gap between two ranges has none of the rows that the command lists.
     pub ranges: Vec<PlannedRange>,
-    /// What the coordinator knows about the owners of the window.
+    /// The fence with which replicas check that they still own the window's ranges.
     pub fence: Fence,
     /// Number of full answers that the read wants from the window.
     pub answers: f64,
@@ -51,7 +51,7 @@ pub struct WindowPlan {
     pub deadline_ms: u64,
 }
 
-/// What a read of a window has found.
+/// The result of reading one window of ranges.
 #[derive(Debug)]
 pub struct RangeOutcome {
     /// The rows or the candidates.

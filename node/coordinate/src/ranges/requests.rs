@@ -15,7 +15,7 @@ const SCAN_FRACTION: u32 = 4;
 /// Size of all answers for one window, in bytes. With many replicas, each gets a smaller limit.
 const WINDOW_BYTES_MAX: usize = 16 << 20;
 
-/// What the requests of one window have in common.
+/// The fields that all requests of one window share.
 pub(super) struct Requests {
     pub command: Arc<ReadCommand>,
     pub is_alone: bool,

@@ -24,13 +24,13 @@ const READ_AHEAD: f64 = 0.33;
 /// Number of rounds that find little, after which the window is the rest of the ring.
 const SHORT_ROUNDS_MAX: u32 = 2;
 
-/// What the rounds of one page have shown about the density of the rows.
+/// An estimate of the density of the rows, from the earlier rounds of one page.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Widening {
     last: Option<Round>,
     /// Number of rounds in a row that have filled less than half an answer.
     short_rounds: u32,
-    /// What the rounds have read, in full answers.
+    /// The amount of data that the rounds have read, as a multiple of a full answer.
     answers: f64,
 }
 

@@ -29,7 +29,7 @@ const WINDOW_RANGES_MAX: usize = 2_048;
 /// Number of steps, of about 2 ms each, for which EXPLAIN probes this node's indexes.
 const PROBE_STEPS: usize = 4;
 
-/// What the earlier rounds of a page have shown.
+/// The state of a scan that is kept between the rounds of one page.
 #[derive(Default)]
 pub(super) struct Rounds {
     /// For scans, and for lookups.

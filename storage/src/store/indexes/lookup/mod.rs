@@ -169,7 +169,7 @@ pub(super) fn open<'s>(
     Ok((snapshot, opened.collect()))
 }
 
-/// What all parts of a lookup work with.
+/// The context that all parts of a lookup share.
 #[derive(Clone, Copy)]
 pub(super) struct Reading<'a> {
     pub shared: &'a Shared,

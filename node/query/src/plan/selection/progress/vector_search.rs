@@ -104,7 +104,7 @@ impl VectorSearch {
         .min(CANDIDATES_MAX)
     }
 
-    /// What the next lookup asks for, with its row limit; `None` if the search reads all matching rows.
+    /// The goal and the row limit of the next lookup; `None` if the search reads all matching rows.
     pub fn question(&self) -> Option<(SearchGoal, u32)> {
         match self.stage {
             // An answer that reaches its limit is cut off.

@@ -54,7 +54,7 @@ pub(super) struct Edit<'a> {
     pub removed: u64,
 }
 
-/// What a step leaves.
+/// The result of one step of editing the lists.
 pub(super) struct Edited {
     pub root: Root,
     /// The lists that have to be split or dissolved.

@@ -82,7 +82,7 @@ impl Root {
     }
 }
 
-/// What the index stores under the position of a vector.
+/// The index's record of one vector: its list and its code. The key is the row's position.
 pub(super) struct Member<'a> {
     list: Id,
     /// The [code](super::code) for exact searches.

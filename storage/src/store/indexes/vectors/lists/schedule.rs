@@ -57,7 +57,7 @@ enum Stage {
     Done,
 }
 
-/// What a step works on.
+/// The index that a step of background work changes.
 #[derive(Clone, Copy)]
 struct Target<'a> {
     definition: &'a IndexDefinition,
