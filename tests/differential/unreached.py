@@ -6,6 +6,7 @@ UNREACHED = {
         "a schema change whose outcome is not known",
         "when a write is acknowledged",
         "raising a replication factor",
+        "a vector search",
     ],
     "depends on a server's clock or settings": [
         "the order of list elements that are added at the same time",

@@ -273,6 +273,8 @@ fn every_limit_is_watched() {
         "prepared_statements_bytes",
         "reclaim_queue",
         "read_threads_busy",
+        "search_threads_busy",
+        "searches_paused",
         "statement_fingerprints",
     ];
     assert_eq!(others, may_be_full);
