@@ -11,7 +11,7 @@ use std::process::ExitCode;
 
 use clap::{Parser, Subcommand};
 use starling_bench::BenchCommand;
-use starling_shell::{MigrateCommand, ShellCommand};
+use starling_shell::{MigrateCommand, ShellCommand, StreamCommand};
 
 /// One allocator for Rust and for RocksDB.
 #[global_allocator]
@@ -39,6 +39,8 @@ enum Command {
     Admin(Box<admin::AdminArguments>),
     /// Copy schema, roles and data from a Cassandra or Starling cluster.
     Migrate(Box<MigrateCommand>),
+    /// Export the changes of a table to Kafka or to a file.
+    Stream(Box<StreamCommand>),
     /// Print the script that completes these commands in your shell.
     Completions {
         /// The shell that will run the script.
@@ -61,6 +63,7 @@ fn main() -> ExitCode {
         Command::Bench(arguments) => starling_bench::run(*arguments),
         Command::Admin(arguments) => admin::run(&arguments),
         Command::Migrate(arguments) => return exit_code(starling_shell::migrate(&arguments)),
+        Command::Stream(arguments) => return exit_code(starling_shell::stream(&arguments)),
         Command::Completions { shell } => packaging::print_completions(command_line::definition::<Arguments>(), shell),
         Command::ManualPages { directory } => {
             packaging::write_manual_pages(command_line::definition::<Arguments>(), &directory)

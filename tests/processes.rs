@@ -28,5 +28,6 @@ mod migration;
 mod operators;
 mod repair;
 mod shell;
+mod streams;
 mod transactions;
 mod upgrade;

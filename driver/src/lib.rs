@@ -11,6 +11,7 @@
 //! | read rows as tuples and structs | [`trait@FromRow`], [`trait@FromValue`], [`RowStream`] |
 //! | write with `IF` | [`Conditional`] |
 //! | work with types that are known only at run time | [`Session::query`], [`Row`], [`Value`] |
+//! | follow the changes of a table | [`Session::changes`] |
 //! | look up tables, columns, types and indexes | [`Session::keyspace_metadata`], [`Session::table_metadata`] |
 //! | watch the driver | [`Session::metrics`]; each request has a `tracing` span `cql` at the level DEBUG |
 //!
@@ -76,6 +77,7 @@
 
 mod agreement;
 mod builder;
+pub mod changes;
 mod cluster;
 mod connection;
 mod control;

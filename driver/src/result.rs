@@ -46,6 +46,11 @@ impl Row {
         Row { columns: columns.clone(), values: values.collect(), errors }
     }
 
+    /// The names and types of the columns.
+    pub fn columns(&self) -> &[Column] {
+        &self.columns
+    }
+
     /// All values, in the order of the result's columns.
     pub fn values(&self) -> &[Value] {
         &self.values

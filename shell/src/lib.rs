@@ -16,6 +16,7 @@ mod migrate;
 mod render;
 mod run;
 mod settings;
+mod stream;
 mod table_rules;
 mod terminal;
 mod values;
@@ -25,6 +26,7 @@ use input::Script;
 pub use migrate::{MigrateCommand, migrate};
 use run::{Ending, OnError, Shell};
 use settings::Settings;
+pub use stream::{StreamCommand, stream};
 use tokio::runtime::Runtime;
 
 /// Runs the shell with only its basic arguments; see [`run_command`].

@@ -29,6 +29,13 @@ pub struct RestoreArguments {
     /// Restore the keyspace under this name.
     #[arg(long, value_name = "KEYSPACE")]
     into: Option<String>,
+    /// Restore the table as it was at this time, such as 2027-01-05T14:30:00Z. The table needs a change stream that reaches back to
+    /// the snapshot.
+    #[arg(long, value_name = "TIME", requires = "what")]
+    until: Option<String>,
+    /// With --until: take the changes from this later snapshot or backup, instead of the running cluster.
+    #[arg(long, value_name = "NAME_URL_OR_DIRECTORY", requires = "until")]
+    changes_from: Option<PathBuf>,
     /// Also restore the roles and their grants. Roles that exist keep their passwords and options.
     #[arg(long)]
     roles: bool,
@@ -45,7 +52,11 @@ pub fn run(node: &Endpoint, arguments: &RestoreArguments) -> Result<()> {
         Some((keyspace, table)) => (Some(keyspace), Some(table).filter(|table| !table.is_empty())),
         None => (None, None),
     };
-    for (name, value) in [("keyspace", keyspace), ("table", table), ("into", arguments.into.as_deref())] {
+    if let Some(later) = &arguments.changes_from {
+        query.push_str(&format!("&changes_{}", source_argument(node, later)?));
+    }
+    let (into, until) = (arguments.into.as_deref(), arguments.until.as_deref());
+    for (name, value) in [("keyspace", keyspace), ("table", table), ("into", into), ("until", until)] {
         if let Some(value) = value {
             query.push_str(&format!("&{name}={}", escaped(value)));
         }

@@ -2,6 +2,7 @@
 //! (RocksDB).
 
 pub mod canonical;
+pub mod changes;
 pub mod commit_delay;
 pub mod committer;
 pub mod engine;

@@ -3,7 +3,7 @@
 
 mod cqlengine;
 mod jaeger;
-mod jvm;
+pub mod jvm;
 mod langchain;
 mod shedlock;
 mod spring;

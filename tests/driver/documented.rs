@@ -5,6 +5,8 @@
 mod batch;
 #[path = "../../driver/examples/documented/builder.rs"]
 mod builder;
+#[path = "../../driver/examples/documented/changes.rs"]
+mod changes;
 #[path = "../../driver/examples/documented/conditional.rs"]
 mod conditional;
 #[path = "../../driver/examples/documented/from_row.rs"]
@@ -48,6 +50,8 @@ async fn the_examples_in_rustdoc_run() {
     assert_eq!(row_stream::longest_name(&session).await.unwrap(), "Grace".len());
     assert_eq!(conditional::reserve(&session, "ada").await.unwrap(), "reserved");
     assert_eq!(conditional::reserve(&session, "bob").await.unwrap(), "taken by Some(\"ada\")");
+    let error = changes::follow_products(&session).await.unwrap_err();
+    assert_eq!(error.to_string(), "the table shop.products does not exist");
     assert!(metrics::summary(&session).contains(" requests, p99 Some("), "{}", metrics::summary(&session));
 }
 

@@ -111,6 +111,22 @@ fn a_backup_that_is_overdue() {
 }
 
 #[test]
+fn a_stream_that_stalls_and_a_group_that_falls_behind() {
+    let name = "alerts::a_stream_that_stalls_and_a_group_that_falls_behind";
+    let of_table = |metric: &str| of_node(metric, 0).replace('}', ",keyspace=\"ks\",table=\"t\"}");
+    let stalling = [
+        (of_table("starling_stream_lag_seconds"), "3+0x4 3+60x20"),
+        (of_table("starling_stream_outbox_usage_percent"), "0+0x4 0+3x20"),
+    ];
+    let expected: [(usize, &[&str]); 3] =
+        [(7, &[]), (13, &["StarlingStreamStalled"]), (24, &["StarlingStreamOutboxFilling", "StarlingStreamStalled"])];
+    check_rules(name, 1, &stalling, &expected);
+    let of_group = of_table("starling_stream_group_lag_seconds").replace('}', ",group=\"search\"}");
+    let behind = [(of_table("starling_stream_retention_seconds"), "1200+0x15"), (of_group, "0+60x15")];
+    check_rules(name, 1, &behind, &[(9, &[]), (12, &["StarlingStreamGroupBehind"])]);
+}
+
+#[test]
 fn a_node_that_waits_for_its_cluster() {
     let mut cluster = Cluster::new("alerts-waiting");
     let mut node = cluster.prepare(&["--seed", "127.0.0.198"]);

@@ -50,6 +50,7 @@ pub const BOUNDED: &[&str] = &[
     "snapshot_held_bytes",
     "spans_waiting",
     "statement_fingerprints",
+    "stream_pulls_waiting",
     "traces_running",
 ];
 /// Likewise, by peer and lane.

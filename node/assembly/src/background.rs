@@ -51,6 +51,8 @@ pub enum NodeJob {
     BatchReplay,
     /// Finishes the Paxos proposals that their coordinators have left behind.
     PaxosSweep,
+    /// Publishes change streams, and answers the publishers of other nodes.
+    Streams,
 }
 
 /// Time between two steps of a job that has no work, and that no message announces work to.
@@ -72,6 +74,7 @@ impl Node {
                 self.coordinator.in_turn(|turn| self.coordinator.batches.replay_batches(&view, turn));
                 waiting_if(self.logged_batches() > 0, REPLAY_INTERVAL)
             }
+            NodeJob::Streams => self.streams.step(&view),
             NodeJob::PaxosSweep => self.sweeper.step(&self.coordinator, &view),
             _ => self.anti_entropy.step(job),
         }

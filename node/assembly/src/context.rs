@@ -20,6 +20,7 @@ use super::metrics::RequestMetrics;
 use super::platform::{Platform, WritePlace};
 use super::snapshot_cut::SnapshotCut;
 use super::statistics::Statistics;
+use super::streams::Admission;
 use super::traces::Traces;
 use super::watermark::RepairWatermark;
 use super::{NodeConfig, View};
@@ -40,6 +41,8 @@ pub(super) struct Context {
     /// knows that no tombstone of them is purged before all is copied.
     pub purging: Mutex<()>,
     pub cut: SnapshotCut,
+    /// The change streams whose outboxes are full.
+    pub admission: Admission,
     /// Counters of clients' requests.
     pub metrics: RequestMetrics,
     pub statistics: Statistics,
@@ -84,6 +87,7 @@ impl Context {
             watermark,
             purging: Mutex::new(()),
             cut: SnapshotCut::default(),
+            admission: Admission::default(),
             metrics,
             audit,
             view,
@@ -125,7 +129,7 @@ impl Context {
     pub fn set_view(&self, view: Arc<View>) {
         self.ranges_changed_epoch.store(view.ranges_changed_at().epoch, Ordering::SeqCst);
         *self.view.write() = Some(view);
-        for job in [NodeJob::StreamIn, NodeJob::StreamOut, NodeJob::Repair, NodeJob::Hints] {
+        for job in [NodeJob::StreamIn, NodeJob::StreamOut, NodeJob::Repair, NodeJob::Hints, NodeJob::Streams] {
             self.platform.wake_job(job);
         }
     }
@@ -166,6 +170,11 @@ impl Context {
     /// The wall clock's time, in milliseconds since 1970.
     pub fn wall_ms(&self) -> u64 {
         u64::try_from(self.platform.wall_us() / 1_000).unwrap_or(0)
+    }
+
+    /// The wall clock's time, in seconds since 1970.
+    pub fn wall_s(&self) -> i64 {
+        self.platform.wall_us().div_euclid(1_000_000)
     }
 
     /// Sends a replica's answer to another node. If the request is traced, the report on it goes first.

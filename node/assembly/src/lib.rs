@@ -14,6 +14,7 @@
 //! - [`bootstrap`]: reports the ranges that this node has become a complete replica of.
 //! - [`indexing`]: builds, sweeps and verifies this node's secondary indexes.
 //! - [`snapshot_checkpoints`] and [`snapshot_cut`] take this node's part of a snapshot; [`restore`] merges such parts.
+//! - [`streams`]: publishes the captured writes of change streams.
 //! - [`watermark`]: the repair watermark, which decides when tombstones may be purged.
 //! - [`handoff`] (hinted handoff), [`anti_entropy`] (repair in the background), [`resync`] (catching up after a lost
 //!   end of the commit log): bring replicas up to date that have missed writes.
@@ -44,6 +45,7 @@ mod resync;
 mod snapshot_checkpoints;
 mod snapshot_cut;
 pub mod statistics;
+pub mod streams;
 pub mod traces;
 mod view;
 mod watermark;
@@ -92,6 +94,7 @@ use request::coordinator::{Coordinator, Parts};
 use request::partition;
 use request::replica::Replica;
 use request::transaction::Sweeper;
+use streams::{ChangeStreams, Event};
 
 /// One database node: coordinates clients' requests, holds replicas of data, and takes part in the epoch log.
 pub struct Node {
@@ -105,6 +108,8 @@ pub struct Node {
     /// Whether this node may have lost writes that it had acknowledged, and how far it has caught up with the other
     /// replicas.
     pub resync: Arc<Resync>,
+    /// The change streams of the captured tables.
+    pub streams: ChangeStreams,
     bootstrap: Bootstrap,
     /// Runs clients' statements, and records their traces.
     pub queries: QueryProcessor,
@@ -152,6 +157,7 @@ impl Node {
         };
         let coordinator = Arc::new(Coordinator::new(context.clone(), parts, shard_count, first_sequence));
         let queries = QueryProcessor::new(context.clone(), log.clone(), anti_entropy.clone(), coordinator.clone());
+        let streams = ChangeStreams::new(context.clone(), log.clone(), coordinator.clone(), first_sequence);
         let (sweeper, has_clients) = (Sweeper::default(), AtomicBool::new(false));
         Node {
             context,
@@ -159,6 +165,7 @@ impl Node {
             handoff,
             anti_entropy,
             resync,
+            streams,
             bootstrap,
             queries,
             coordinator,
@@ -180,9 +187,9 @@ impl Node {
         !is_moving && !self.keeps_writes()
     }
 
-    /// Whether this node has hints or logged batches that it must deliver before it leaves.
+    /// Whether this node has hints, logged batches or captured writes that it must deliver before it leaves.
     fn keeps_writes(&self) -> bool {
-        !self.handoff.pending().is_empty() || self.logged_batches() > 0
+        !self.handoff.pending().is_empty() || self.logged_batches() > 0 || self.streams.has_entries()
     }
 
     /// Number of batches in this node's batch log.
@@ -356,6 +363,9 @@ impl Node {
                 ReplicaRequest::Partition(_) | ReplicaRequest::BatchLog(_) => {
                     self.coordinator.on_request(coordinator, reply_to, fence, request)
                 }
+                ReplicaRequest::Outbox(pull) => {
+                    self.streams.post(Event::Pull { coordinator, reply_to, fence, pull: pull.0 })
+                }
                 request => self.replica.on_request(from, coordinator, reply_to, fence, request),
             },
             PeerMessage::Answer { reply_to, answer } => self.on_answer(reply_to, from, answer.into()),
@@ -452,11 +462,14 @@ impl Node {
         self.coordinator.in_turn(|turn| self.coordinator.dispatcher.on_shard_time(shard, turn))
     }
 
-    /// Passes a replica's answer on to the part that asked: hinted handoff, anti-entropy, or the coordinator.
+    /// Passes a replica's answer on to the part that asked: hinted handoff, anti-entropy, a change stream, or the coordinator.
     fn on_answer(&self, reply_to: ReplyTo, from: HostId, answer: ReplicaResponse) {
         match reply_to.operation.shard() {
             handoff::SHARD => self.handoff.on_answer(reply_to.operation, from, &answer),
             anti_entropy::SHARD => self.anti_entropy.on_answer(reply_to.operation, &answer),
+            streams::SHARD => {
+                self.streams.post(Event::Answer { operation: reply_to.operation, from, response: answer })
+            }
             _ => self.coordinator.on_answer(reply_to, from, answer),
         }
     }

@@ -403,6 +403,7 @@ impl EpochLog {
                     .store
                     .set_kept_tables(view.metadata.snapshots.iter().flat_map(|one| one.kept_tables()).collect());
                 crate::indexing::configure_store(&context.store, &view);
+                crate::streams::configure_store(context, &view.metadata.schema);
                 context.store.set_tables(&tables, view.metadata.schema.next_table_id);
                 purging::configure_store(&context.store, &view);
                 context.store.fence_groups(view.ranges_changed_at().epoch);

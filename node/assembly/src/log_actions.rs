@@ -79,6 +79,8 @@ impl EpochLog {
                 && after.last_snapshot() > before.position
             {
                 has_new_snapshot = true;
+                // A restore to a point in time needs an entry for each write that the checkpoint lacks.
+                crate::streams::configure_store(&self.context, &after.schema);
                 self.context.cut.begin(after);
                 self.actions.lock().is_paused = true;
                 let mut take = || self.take_checkpoints(before, after);

@@ -5,7 +5,7 @@ use std::sync::{Arc, OnceLock};
 
 use parking_lot::RwLock;
 use starling_catalog::auth::Grants;
-use starling_catalog::schema::{Companion, Keyspace, Schema, Table};
+use starling_catalog::schema::{ChangeStream, Companion, Keyspace, Schema, Table};
 use starling_cluster::movements::{RangeMovement, RangeReplicas};
 use starling_cluster::ownership::RangeHistory;
 use starling_cluster::{Cluster, LogPosition, Metadata};
@@ -25,6 +25,9 @@ struct Layout {
     table_ranges: BTreeMap<TableId, Arc<Ranges>>,
     /// All tables, including system tables and companions.
     tables: BTreeMap<TableId, Arc<Table>>,
+    /// The logs and the cursors of the change streams.
+    stream_tables: Vec<Arc<Table>>,
+    captured: Vec<Arc<Table>>,
     companions: Vec<Arc<Table>>,
     paxos_tables: BTreeSet<TableId>,
     ranges_changed_at: LogPosition,
@@ -107,11 +110,14 @@ impl Layout {
         let ranges: BTreeMap<String, Arc<Ranges>> =
             schema.keyspaces.values().map(|k| (k.name.clone(), Arc::new(ranges_of(k)))).collect();
         let of_table = |table: &Arc<Table>| Some((table.table.id, ranges.get(&table.keyspace)?.clone()));
-        let companions: Vec<Arc<Table>> =
-            schema.tables().flat_map(|table| table.companion_tables()).map(Arc::new).collect();
-        let table_ranges = schema.tables().chain(&companions).filter_map(of_table).collect();
-        let tables = schema.tables().chain(&companions).map(|table| (table.table.id, table.clone())).collect();
-        let paxos_tables = schema.tables().filter_map(|table| Some(table.companion(Companion::Paxos)?.id)).collect();
+        let captured: Vec<Arc<Table>> = schema.tables().filter(|table| table.stream.is_some()).cloned().collect();
+        let stream_tables: Vec<Arc<Table>> =
+            schema.tables().flat_map(|table| table.stream_tables()).map(Arc::new).collect();
+        let primary = || schema.tables().chain(&stream_tables);
+        let companions: Vec<Arc<Table>> = primary().flat_map(|table| table.companion_tables()).map(Arc::new).collect();
+        let table_ranges = primary().chain(&companions).filter_map(of_table).collect();
+        let tables = primary().chain(&companions).map(|table| (table.table.id, table.clone())).collect();
+        let paxos_tables = primary().filter_map(|table| Some(table.companion(Companion::Paxos)?.id)).collect();
         let ranges_changed_at = ranges.values().map(|ranges| ranges.history.last_change()).max().unwrap_or_default();
         let schema_version = metadata.schema_version();
         let same_roles = previous.filter(|previous| Arc::ptr_eq(&previous.metadata.roles, &metadata.roles));
@@ -124,6 +130,8 @@ impl Layout {
             ranges,
             table_ranges,
             tables,
+            stream_tables,
+            captured,
             companions,
             paxos_tables,
             ranges_changed_at,
@@ -227,9 +235,24 @@ impl View {
         self.metadata.schema.keyspaces.values().filter(|k| !k.is_virtual).flat_map(|k| k.tables.values())
     }
 
-    /// All tables that have data on disk: the user tables, then their companions.
+    /// The user tables that have a change stream.
+    pub fn captured_tables(&self) -> impl Iterator<Item = (&Arc<Table>, &ChangeStream)> {
+        self.layout.captured.iter().filter_map(|table| Some((table, table.stream.as_ref()?)))
+    }
+
+    /// The logs and the cursors of the change streams.
+    pub fn stream_tables(&self) -> impl Iterator<Item = &Arc<Table>> {
+        self.layout.stream_tables.iter()
+    }
+
+    /// The tables that can have companions: the user tables, then the tables of their change streams.
+    pub fn primary_tables(&self) -> impl Iterator<Item = &Arc<Table>> {
+        self.user_tables().chain(self.stream_tables())
+    }
+
+    /// All tables that have data on disk: the primary tables, then their companions.
     pub fn stored_tables(&self) -> impl Iterator<Item = &Arc<Table>> {
-        self.user_tables().chain(&self.layout.companions)
+        self.primary_tables().chain(&self.layout.companions)
     }
 
     /// Whether this is a companion with Paxos state.

@@ -243,6 +243,16 @@ impl Cluster {
         self.log.members.gossiped_disk_full(host)
     }
 
+    /// Publishes the ids of the change streams whose outbox is full at this node.
+    pub fn publish_full_outboxes(&mut self, streams: &[u32]) {
+        self.log.members.publish_full_outboxes(streams);
+    }
+
+    /// The ids of the change streams whose outbox is full at a node, as gossip reports it.
+    pub fn gossiped_full_outboxes(&self, host: HostId) -> Vec<u32> {
+        self.log.members.gossiped_full_outboxes(host)
+    }
+
     /// Publishes the snapshots for which this node has no checkpoint, oldest first. Must be called before
     /// [`Cluster::publish_snapshot`], because gossip delivers a node's values in order.
     pub fn publish_missing_checkpoints(&mut self, missing: &[LogPosition]) {

@@ -24,6 +24,8 @@ const FETCH_PAUSE_MS: u64 = 100;
 const NEWCOMER_GRACE_MS: u64 = 5_000;
 /// Number of missing checkpoints that a node publishes, the newest first. Only recent snapshots are waited for.
 const MISSING_CHECKPOINTS_MAX: usize = 32;
+/// Maximum number of full outboxes that a node gossips.
+const FULL_OUTBOXES_MAX: usize = 64;
 /// The value of [`StateKey::STATUS`] of a node that stops. A restart clears it.
 const STOPPING: &[u8] = b"stopping";
 
@@ -210,6 +212,22 @@ impl Membership {
     /// Whether a node's disk is full, as published by [`Membership::publish_disk_full`].
     pub fn gossiped_disk_full(&self, host: HostId) -> bool {
         self.gossiper.state(host).and_then(|state| state.value(StateKey::DISK_FULL)) == Some(&[1][..])
+    }
+
+    /// Publishes the streams whose outbox is full at this node; only the first ones, if they are very many.
+    pub fn publish_full_outboxes(&mut self, streams: &[u32]) {
+        let streams = &streams[..streams.len().min(FULL_OUTBOXES_MAX)];
+        if self.gossiped_full_outboxes(self.host_id()) != streams {
+            let encoded = streams.iter().flat_map(|id| id.to_be_bytes()).collect();
+            let published = self.gossiper.set_local(StateKey::FULL_OUTBOXES, encoded);
+            debug_assert!(published.is_ok(), "the encoding fits the default gossip settings");
+        }
+    }
+
+    /// The streams whose outbox is full at a node, as gossip reports it.
+    pub fn gossiped_full_outboxes(&self, host: HostId) -> Vec<u32> {
+        let encoded = self.gossiper.state(host).and_then(|state| state.value(StateKey::FULL_OUTBOXES));
+        encoded.unwrap_or_default().as_chunks().0.iter().copied().map(u32::from_be_bytes).collect()
     }
 
     /// Publishes that this node stops, and sends its state to `hosts` without waiting for a gossip round.

@@ -246,6 +246,11 @@ impl Metadata {
         Some(self.format_version) >= FormatVersion::new(7)
     }
 
+    /// Whether all nodes can capture the changes of a table.
+    pub fn can_capture(&self) -> bool {
+        Some(self.format_version) >= FormatVersion::new(7)
+    }
+
     /// Whether user tables exist. The cluster may then hold data that a joining node would need.
     pub fn has_user_tables(&self) -> bool {
         self.schema.keyspaces.values().any(|k| !k.is_virtual && !k.tables.is_empty())

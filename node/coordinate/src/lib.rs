@@ -7,6 +7,7 @@ mod gather;
 mod joint_tally;
 mod latency;
 pub mod paxos;
+pub mod publisher;
 mod ranges;
 mod read;
 mod received;
@@ -106,6 +107,8 @@ pub enum ReplicaResponse {
     Packed(PackedRead),
     /// The rows or candidates of several token ranges.
     Ranges(RangeAnswer),
+    /// The encoded entries of an outbox.
+    Outbox(Bytes),
 }
 
 impl From<ReplicaAnswer> for ReplicaResponse {
@@ -118,6 +121,7 @@ impl From<ReplicaAnswer> for ReplicaResponse {
             ReplicaAnswer::Partition(answer) => ReplicaResponse::Partition(answer),
             ReplicaAnswer::Ranges(payload) => RangeAnswer::decode(&payload.0)
                 .map_or(ReplicaResponse::Failed(ReplicaFailure::Malformed), ReplicaResponse::Ranges),
+            ReplicaAnswer::Outbox(payload) => ReplicaResponse::Outbox(payload.0),
             ReplicaAnswer::Data(payload) => packed(&payload.0, DeadRows::default()),
             ReplicaAnswer::LiveData(LiveData { data, dead_rows: count, dead_rows_sum: sum }) => {
                 packed(&data.0, DeadRows { count, sum })

@@ -126,6 +126,9 @@ pub enum ReplicaRequest {
     /// Read several token ranges, or look for candidates in them: the encoded `RangeRead`.
     #[serde(with = "VariantSince::<7>")]
     ReadRanges(Payload),
+    /// List the oldest entries of a change stream's outbox, and remove the published ones: the encoded `Pull`.
+    #[serde(with = "VariantSince::<7>")]
+    Outbox(Payload),
 }
 
 /// A read that needs only rows with something alive.
@@ -160,6 +163,9 @@ pub enum ReplicaAnswer {
     /// The encoded `RangeAnswer`.
     #[serde(with = "VariantSince::<7>")]
     Ranges(Payload),
+    /// The encoded `PullAnswer`.
+    #[serde(with = "VariantSince::<7>")]
+    Outbox(Payload),
 }
 
 /// Data of a replica that has more rows there, of which nothing is alive.
@@ -405,7 +411,7 @@ pub enum Lane {
     Control,
     /// Requests to replicas, and their answers.
     Data,
-    /// Traffic that is not urgent: hints, anti-entropy repair, very large rows and calls of the admin API.
+    /// Traffic that is not urgent: hints, anti-entropy repair, change streams, very large rows and calls of the admin API.
     Bulk,
 }
 
@@ -427,7 +433,7 @@ impl Lane {
 const DATA_LANE_BYTES_MAX: usize = 24 << 20;
 
 /// Labels of the kinds of messages on the metrics page, indexed by [`PeerMessage::kind`].
-pub const MESSAGE_KINDS: [&str; 12] = [
+pub const MESSAGE_KINDS: [&str; 13] = [
     "mutate",
     "read",
     "answer",
@@ -440,6 +446,7 @@ pub const MESSAGE_KINDS: [&str; 12] = [
     "partition",
     "batch_log",
     "trace",
+    "outbox",
 ];
 
 impl PeerMessage {
@@ -461,6 +468,7 @@ impl PeerMessage {
             PeerMessage::Request { request: ReplicaRequest::Partition(_), .. } => 9,
             PeerMessage::Request { request: ReplicaRequest::BatchLog(_), .. } => 10,
             PeerMessage::Trace(_) => 11,
+            PeerMessage::Request { request: ReplicaRequest::Outbox(_), .. } => 12,
             PeerMessage::AfterSnapshot(enclosed) => enclosed.kind(),
         }
     }
@@ -469,7 +477,8 @@ impl PeerMessage {
     pub fn lane(&self) -> Lane {
         match self {
             PeerMessage::Gossip { .. } | PeerMessage::Cluster(..) | PeerMessage::Clock(_) => Lane::Control,
-            PeerMessage::Request { request: ReplicaRequest::Hint { .. }, .. }
+            PeerMessage::Request { request: ReplicaRequest::Hint { .. } | ReplicaRequest::Outbox(_), .. }
+            | PeerMessage::Answer { answer: ReplicaAnswer::Outbox(_), .. }
             | PeerMessage::Sync(_)
             | PeerMessage::Admin(_) => Lane::Bulk,
             PeerMessage::Request { request: ReplicaRequest::Mutate { mutation: rows, .. }, .. }

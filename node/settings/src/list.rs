@@ -291,12 +291,26 @@ settings! {
     /// Memory for writes that are not flushed yet, of all tables together.
     memtable_size: Size = mib(128), in mib(1)..=tib(1);
 
+    /// Size of a table's unpublished changes on this node from which writes to that table are refused
+    /// ([change streams](change-streams.md#when-the-stream-cannot-keep-up)).
+    cdc_outbox_size: Size = gib(1), in mib(1)..=tib(1);
+
     /// Keep the data of a table as an [automatic snapshot](snapshots.md#automatic-snapshots) when it is dropped or truncated
     /// through this node.
     auto_snapshot: bool = true;
 
     /// Time after which an automatic snapshot is dropped. It is dropped earlier if a node's disk runs low.
     auto_snapshot_ttl: Duration = days(1), in seconds(1)..=days(3_650);
+
+    /// Take a [snapshot](snapshots.md#snapshots-on-a-schedule) of all tables this often; 0s takes none. Give all nodes the same value.
+    snapshot_interval: Duration = seconds(0), in seconds(0)..=days(365);
+
+    /// Time after which a scheduled snapshot is dropped from the nodes.
+    snapshot_retention: Duration = days(7), in seconds(1)..=days(3_650);
+
+    /// The [backup location](snapshots.md#snapshots-on-a-schedule) to which scheduled snapshots are uploaded: a URL, or a directory
+    /// that all nodes share.
+    snapshot_location: Option<String> = None;
 
     /// Free disk space below which clients' writes are refused while reads go on. The node keeps more free if its
     /// compactions need it ([disk space](disk-space.md)); with 0B, writes go on until the disk is full.

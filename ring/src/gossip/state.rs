@@ -31,6 +31,8 @@ impl StateKey {
     pub const TABLE_TIMES: StateKey = StateKey(8);
     /// One byte: 1 while the member refuses writes because its disk is full. Absent until that first happens.
     pub const DISK_FULL: StateKey = StateKey(9);
+    /// The ids of the change streams whose outbox is full at the member, each in 4 bytes, big-endian.
+    pub const FULL_OUTBOXES: StateKey = StateKey(10);
 }
 
 /// A published value.

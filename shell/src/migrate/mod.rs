@@ -93,7 +93,7 @@ async fn persevere<T, F: Future<Output = Result<T, DriverError>>>(attempt: impl 
 }
 
 /// Names and keys are users' text, which must not be able to control the terminal.
-fn printable(text: &str) -> String {
+pub(crate) fn printable(text: &str) -> String {
     text.replace(|letter: char| letter.is_control() && letter != '\n', "?")
 }
 

@@ -4,6 +4,7 @@
 
 mod jobs;
 mod requests;
+mod streams;
 mod tables;
 
 use anyhow::{Result, bail};
@@ -34,6 +35,8 @@ pub enum ReportCommand {
     Clientstats(requests::ClientArguments),
     /// List the background jobs of all nodes, with their state, progress and last error.
     Jobs(FormatArgument),
+    /// List the change streams and their consumer groups, with their lag and retention.
+    Streams(Selection),
 }
 
 pub fn run(node: &Endpoint, command: &ReportCommand) -> Result<()> {
@@ -45,6 +48,7 @@ pub fn run(node: &Endpoint, command: &ReportCommand) -> Result<()> {
         ReportCommand::Slowqueries(selection) => requests::slow_requests(node, selection),
         ReportCommand::Statements(selection) => requests::statements(node, selection),
         ReportCommand::Clientstats(arguments) => requests::clients(node, arguments),
+        ReportCommand::Streams(selection) => streams::list(node, selection),
         ReportCommand::Jobs(format) => jobs::list(node, format.format),
     }
 }

@@ -37,7 +37,7 @@ pub enum Space {
     Hints,
     /// Merkle trees and the purge index. Dirty marks and index entries are merged; of leaves the last write wins.
     Trees,
-    /// Entries of secondary indexes. Values are not merged.
+    /// Entries of secondary indexes, and the outboxes of change streams. Values are not merged.
     Indexes,
 }
 

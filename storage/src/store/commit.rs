@@ -6,6 +6,7 @@ use bytes::Bytes;
 use starling_planted::{Bug, is_planted};
 
 use super::indexes::EntryRoom;
+use super::outbox::Captures;
 use super::purge::dropped_columns;
 use super::shards::LockedShard;
 use super::tables::Tables;
@@ -65,6 +66,13 @@ struct Gathered<'a> {
     /// Keys with many fragments, to be folded.
     hot_keys: Vec<(Space, Bytes)>,
     entry_room: EntryRoom,
+    captures: Captures,
+}
+
+impl<'a> Gathered<'a> {
+    fn new(commit_marks: CommitMarks<'a>) -> Self {
+        Gathered { commit_marks, hot_keys: Vec::new(), entry_room: EntryRoom::default(), captures: Captures::default() }
+    }
 }
 
 impl Store {
@@ -89,8 +97,7 @@ impl Store {
             WriteRef::Hint(_) | WriteRef::Record(_) => None,
         }));
         let mut batch = Batch::new();
-        let commit_marks = self.shared.trees.commit_marks();
-        let mut gathered = Gathered { commit_marks, hot_keys: Vec::new(), entry_room: EntryRoom::default() };
+        let mut gathered = Gathered::new(self.shared.trees.commit_marks());
         {
             let tables = self.shared.tables.read();
             for (index, write) in writes.clone().enumerate() {
@@ -139,6 +146,7 @@ impl Store {
             committed.refused.sort_unstable_by_key(|(index, _)| *index);
         }
         gathered.commit_marks.written();
+        gathered.captures.committed(&self.outboxes);
         drop(guards);
         self.folds.add(gathered.hot_keys);
         for (index, mutation) in too_large {
@@ -221,7 +229,7 @@ impl Store {
         group.mutations.iter().try_for_each(|mutation| tables.check(mutation.table))
     }
 
-    /// Adds a mutation to the batch without its dropped columns, unless its table is outdated.
+    /// Adds a mutation to the batch without its dropped columns, and captures it for the change stream. Refuses an outdated table.
     fn add_if_current(
         &self,
         tables: &Tables,
@@ -238,6 +246,9 @@ impl Store {
                 return Ok(());
             }
             checked => checked?,
+        }
+        if let Some(outbox) = tables.outboxes.get(&mutation.table.id) {
+            gathered.captures.add_write(&self.outboxes, outbox, mutation, batch);
         }
         let shard = self.shared.shards.number_of(mutation.partition.token);
         let locked = guards.iter_mut().find(|locked| locked.number == shard);
@@ -257,7 +268,7 @@ impl Store {
         mutation: &Mutation,
         mut locked: Option<&mut LockedShard<'_>>,
         batch: &mut Batch,
-        Gathered { commit_marks, hot_keys, entry_room }: &mut Gathered<'_>,
+        Gathered { commit_marks, hot_keys, entry_room, .. }: &mut Gathered<'_>,
     ) {
         let partition = &mutation.partition;
         let mut merge =

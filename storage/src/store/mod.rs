@@ -14,6 +14,7 @@ mod heavy_hitters;
 mod indexes;
 mod memory_read;
 mod meta;
+mod outbox;
 pub(crate) mod purge;
 mod range_read;
 pub(crate) mod read;
@@ -52,6 +53,7 @@ pub use indexes::{
 };
 pub use memory_read::read_partitions;
 pub use meta::Meta;
+pub use outbox::{CapturedTable, Outbox, Outboxes};
 pub use purge::{PurgeCommand, PurgePass, PurgeProgress, PurgeRules, Purger};
 pub use reclaim::{ReclaimBacklog, Reclaimer};
 pub(crate) use shared::Shared;
@@ -136,6 +138,7 @@ pub struct Store {
     fenced_epoch: AtomicU64,
     hints: HintLog,
     meta: Meta,
+    outboxes: Outboxes,
     checkpointer: Checkpointer,
     folds: Folds,
     reclaimer: Reclaimer,
@@ -171,6 +174,7 @@ impl Store {
             fenced_epoch: AtomicU64::new(0),
             hints,
             meta: Meta::new(shared.engine.clone()),
+            outboxes: Outboxes::open(shared.clone())?,
             checkpointer: Checkpointer::new(shared.engine.clone()),
             folds: Folds::new(shared.clone()),
             reclaimer: Reclaimer::open(shared.clone())?,
@@ -232,6 +236,11 @@ impl Store {
     /// The node's own metadata.
     pub fn meta(&self) -> &Meta {
         &self.meta
+    }
+
+    /// The outboxes of the change streams.
+    pub fn outboxes(&self) -> &Outboxes {
+        &self.outboxes
     }
 
     /// The checkpoints.

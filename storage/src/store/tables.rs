@@ -1,12 +1,13 @@
 //! The current tables and incarnations, according to the schema.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::sync::Arc;
 
 use crate::index::IndexId;
 use crate::model::{ColumnId, TableId, TableRef};
 
-use super::Refusal;
 use super::indexes::Indexes;
+use super::{Outbox, Refusal};
 
 /// The current incarnation of each table. Until the schema is known, all tables are accepted.
 #[derive(Debug, Default)]
@@ -17,6 +18,8 @@ pub(crate) struct Tables {
     /// The dropped columns of the tables that have any, in ascending order.
     pub(crate) dropped_columns: HashMap<TableId, Vec<ColumnId>>,
     pub(super) indexes: Indexes,
+    /// The outboxes of the tables that have a change stream.
+    pub(super) outboxes: BTreeMap<TableId, Arc<Outbox>>,
 }
 
 #[derive(Debug)]

@@ -5,6 +5,8 @@ use starling_cluster::Metadata;
 use starling_format::codec;
 use starling_links::hello::Greeting;
 use starling_message::{PeerMessage, ReplicaAnswer, ReplicaRequest, Stamped};
+use starling_storage::changes::block::{Block, Head};
+use starling_storage::changes::pull::{Pull, PullAnswer};
 use starling_storage::model::{Mutation, ReadCommand, ReadResult};
 use starling_storage::range_read::{RangeAnswer, RangeRead};
 
@@ -31,6 +33,12 @@ pub(crate) fn run(bytes: &[u8]) {
         }
         PeerMessage::Answer { answer: ReplicaAnswer::Ranges(answer), .. } => {
             let _ = RangeAnswer::decode(&answer.0);
+        }
+        PeerMessage::Request { request: ReplicaRequest::Outbox(pull), .. } => {
+            let _ = Pull::decode(&pull.0);
+        }
+        PeerMessage::Answer { answer: ReplicaAnswer::Outbox(answer), .. } => {
+            let _ = (PullAnswer::decode(&answer.0), Block::decode(&answer.0), Head::decode(&answer.0));
         }
         PeerMessage::AfterSnapshot(marked) => {
             let _ = marked.open();

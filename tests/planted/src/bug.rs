@@ -239,6 +239,14 @@ bugs! {
     UnreadRangeIsEmpty = "unread-range-is-empty", Indexes, Interleaving, "scan: rows are skipped at a limit";
     /// A replica that has not learned of ALTER TYPE ADD indexes a value with the new field under a term that no lookup asks for.
     IndexTermsOfOlderType = "index-terms-of-older-type", Mixed, Interleaving, "index: a write is newer than the schema";
+    /// A publisher appends an entry although an entry of its partition with a lower stamp has to wait.
+    PublishOutOfOrder = "publish-out-of-order", Mixed, Interleaving, "change stream: a later write appears first";
+    /// A publisher appends a write that only a minority of the replicas has.
+    PublishWithoutQuorum = "publish-without-quorum", Mixed, Interleaving, "change stream: a change cannot be read";
+    /// A publisher has the entries removed from the outboxes before their append has succeeded.
+    RemoveBeforeAppend = "remove-before-append", Mixed, Interleaving, "change stream: a change is lost";
+    /// A publisher advances `complete_until` although only a minority of the replicas has answered.
+    MinorityIsComplete = "minority-is-complete", Mixed, Interleaving, "change stream: the mark passes a missing change";
 }
 
 impl Bug {

@@ -77,6 +77,14 @@ pub enum Limit {
     PaxosHistory,
     /// Milliseconds for which an automatic snapshot is kept.
     AutoSnapshotMs,
+    /// Entries in a node's listing of an outbox.
+    ListedChanges,
+    /// Bytes in a block of a change stream.
+    BlockBytes,
+    /// Published ids that a publisher remembers.
+    PublishedIds,
+    /// Bytes in an outbox.
+    OutboxBytes,
 }
 
 #[cfg(feature = "small-limits")]

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use starling_format::{FormatVersion, codec};
-use starling_message::{Destination, PeerMessage, Stamped};
+use starling_message::{Destination, PeerMessage, ReplicaAnswer, ReplicaRequest, Stamped};
 use starling_storage::engine::EngineError;
 use starling_storage::store::StoreError;
 
@@ -100,10 +100,18 @@ impl World {
                 self.machines[from].sent_stamp = message.stamp.max(self.machines[from].sent_stamp);
                 let inheritable = clocks::inheritable(&self.machines, to, message.stamp);
                 let is_sync = matches!(message.message, PeerMessage::Sync(_));
+                let is_pull = matches!(
+                    message.message,
+                    PeerMessage::Request { request: ReplicaRequest::Outbox(_), .. }
+                        | PeerMessage::Answer { answer: ReplicaAnswer::Outbox(_), .. }
+                );
                 let taken = self.options.strike.is_some().then(|| message.message.clone());
                 node.on_peer_message(host, message);
                 if is_fatal {
                     return self.kill(to);
+                }
+                if is_pull {
+                    self.publish_changes(to);
                 }
                 if is_sync {
                     run_anti_entropy(&node, SYNC_STEPS);

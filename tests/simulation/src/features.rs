@@ -25,6 +25,8 @@ pub enum Feature {
     PlainAndConditional,
     /// ALTER TYPE of an indexed column.
     UserTypes,
+    /// A consumer keeps a copy of a table from its change stream.
+    ChangeStreams,
     /// Tables and columns are created and dropped.
     AlterTable,
     /// TRUNCATE.
@@ -45,6 +47,8 @@ pub enum Feature {
     Snapshot,
     /// A table of a snapshot is restored into the running cluster.
     Restore,
+    /// A table is restored to a point in time.
+    PointInTime,
     /// The cluster is rolled back to a snapshot.
     Rollback,
     /// Partitions, and lost or slow messages.

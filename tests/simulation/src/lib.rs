@@ -31,6 +31,7 @@ mod network;
 mod oracle;
 mod panics;
 mod platform;
+mod publishing;
 mod random;
 mod read_your_writes;
 mod rollback;

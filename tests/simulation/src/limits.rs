@@ -25,6 +25,8 @@ const MESSAGES: Choices = &[
     (Limit::SweepBytes, &[1, 300]),
     (Limit::RestoreBytes, &[1, 300]),
     (Limit::CommitBatch, &[1, 2]),
+    (Limit::ListedChanges, &[8, 20]),
+    (Limit::BlockBytes, &[600, 2_000]),
 ];
 const QUEUES: Choices = &[
     (Limit::CommitQueue, &[3, 8]),
@@ -40,6 +42,8 @@ const QUEUES: Choices = &[
     (Limit::SweepProposals, &[1]),
     (Limit::FoldQueue, &[1]),
     (Limit::KnownLeaves, &[1, 4]),
+    (Limit::PublishedIds, &[1, 8]),
+    (Limit::OutboxBytes, &[1_000, 4_000]),
 ];
 const RETENTION: Choices = &[
     (Limit::HintBytes, &[1, 2_000]),
@@ -97,7 +101,8 @@ impl SmallLimits {
     /// The limits that stay small after the faults. These queues get their usual size again: with a few places, the retries of hints
     /// or of two coordinators alone would keep them full.
     pub fn after_faults(&self) -> Vec<(Limit, u16)> {
-        let is_overload = |limit: Limit| matches!(limit, Limit::CommitQueue | Limit::PartitionRequests);
+        let is_overload =
+            |limit: Limit| matches!(limit, Limit::CommitQueue | Limit::PartitionRequests | Limit::OutboxBytes);
         self.values.iter().copied().filter(|(limit, _)| !is_overload(*limit)).collect()
     }
 }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use starling_assembly::{CEILING_KEY, CommitTicket, LOST_TAIL_KEY, Node, NodeConfig};
+use starling_catalog::schema::Table;
 use starling_cluster::{Cluster, ClusterConfig, Identity, LogPosition, StoredLog, journal};
 use starling_format::FormatVersion;
 use starling_message::ReplicaFailure;
@@ -338,9 +339,14 @@ impl Machine {
 
     /// Purges all tables, as the server does periodically.
     pub fn purge(&self) -> Result<(), StoreError> {
+        self.purge_where(|_| true)
+    }
+
+    /// Purges the chosen tables.
+    pub fn purge_where(&self, is_chosen: fn(&Table) -> bool) -> Result<(), StoreError> {
         let Some(life) = &self.life else { return Ok(()) };
         let Some(view) = life.node.view() else { return Ok(()) };
-        for table in view.stored_tables() {
+        for table in view.stored_tables().filter(|table| is_chosen(table)) {
             let purged = life.node.begin_purge(table).and_then(|mut pass| {
                 while !pass.is_done() {
                     life.node.purge_some(&mut pass)?;

@@ -506,6 +506,7 @@ impl World {
         }
         if self.indexes.is_some() || self.shape.mix.is_some() {
             self.maintain_indexes(node);
+            self.tick_streams(node);
         }
         if self.random.one_in(10) {
             self.machines[node].sync();

@@ -79,7 +79,7 @@ groups:
       - alert: StarlingNearLimit
         # All that has a limit, but not caches and workers, which may be fully used.
         expr: |
-          label_replace({__name__=~"starling_(admin_calls_waiting|audit_events_waiting|batch_log_bytes|partition_lock_requests|paxos_requests|changes_waiting|commit_queue_bytes|commit_queue_mutations|disk_read_queue|fold_queue|hints_bytes|internode_handshakes|internode_kept_bytes|internode_queue_bytes|native_connections|native_event_listeners|native_quic_connections|native_receiving_bytes|native_under_way_bytes|native_under_way_requests|native_unread_bytes|operations_parked|operations_under_way|passwords|process_open_fds|read_queue|search_queue|snapshot_held_bytes|spans_waiting|traces_running)"}, "metric", "$1", "__name__", "(.+)")
+          label_replace({__name__=~"starling_(admin_calls_waiting|audit_events_waiting|batch_log_bytes|partition_lock_requests|paxos_requests|changes_waiting|commit_queue_bytes|commit_queue_mutations|disk_read_queue|fold_queue|hints_bytes|internode_handshakes|internode_kept_bytes|internode_queue_bytes|native_connections|native_event_listeners|native_quic_connections|native_receiving_bytes|native_under_way_bytes|native_under_way_requests|native_unread_bytes|operations_parked|operations_under_way|passwords|process_open_fds|read_queue|search_queue|snapshot_held_bytes|spans_waiting|stream_pulls_waiting|traces_running)"}, "metric", "$1", "__name__", "(.+)")
             / on (namespace, job, instance, metric) group_left
           label_replace({__name__=~"starling_.+_limit"}, "metric", "$1", "__name__", "(.+)_limit")
             > 0.8
@@ -107,6 +107,28 @@ groups:
         annotations:
           summary: A node of {{ $labels.job }} has uploaded no backup for {{ $value | humanizeDuration }}
           description: Check the job that starts backups. `starling_backup_last_success_timestamp_seconds` shows the node.
+      - alert: StarlingStreamStalled
+        expr: min by (namespace, job, keyspace, table) (starling_stream_lag_seconds) > 60
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: The change stream of {{ $labels.keyspace }}.{{ $labels.table }} is {{ $value | humanizeDuration }} behind
+          description: Bring back the nodes that are down. Writes are refused once an outbox is full.
+      - alert: StarlingStreamOutboxFilling
+        expr: starling_stream_outbox_usage_percent > 50
+        labels: {severity: critical}
+        annotations:
+          summary: The outbox of {{ $labels.keyspace }}.{{ $labels.table }} on {{ or $labels.pod $labels.instance }} is {{ $value }}% full
+          description: Bring back the nodes that are down, raise cdc_outbox_size, or turn capture off.
+      - alert: StarlingStreamGroupBehind
+        expr: |
+          min by (namespace, job, keyspace, table, group) (starling_stream_group_lag_seconds)
+            > on (namespace, job, keyspace, table) group_left
+          max by (namespace, job, keyspace, table) (starling_stream_retention_seconds) / 2
+        labels: {severity: warning}
+        annotations:
+          summary: The consumer group {{ $labels.group }} of {{ $labels.keyspace }}.{{ $labels.table }} has used half of the retention
+          description: Start a consumer before its changes expire, or delete the group.
       - alert: StarlingCertificateExpires
         expr: starling_certificate_expiry_seconds - time() < 14 * 86400
         labels: {severity: warning}

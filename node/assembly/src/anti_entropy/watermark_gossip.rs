@@ -131,13 +131,19 @@ impl WatermarkGossip {
         let batches = shared.batch_log.oldest_by_table();
         self.holds.retain(|table, _| view.table(*table).is_some());
         let mut times = BTreeMap::new();
-        for table in view.user_tables() {
+        for table in view.primary_tables() {
             let (id, ids) = (table.table.id, || table.with_companions().map(|stored| stored.id));
             let in_sync_s = ids().filter_map(|id| in_sync.get(&id).copied()).min().unwrap_or(no_peers_s);
             let ranges = view.table_ranges(id).filter(|_| table.first_companion.is_some());
             let proposals_s =
                 ranges.map(|ranges| context.watermark.unfinished_since_s(id, ranges.history.last_change()));
-            let unfinished_s = proposals_s.into_iter().chain(batches.get(&id).map(|at_s| at_s.unsigned_abs())).min();
+            let batches_s = batches.get(&id).map(|at_s| at_s.unsigned_abs());
+            // A publisher may write an entry of the outbox again.
+            let outbox_s = context.store.outboxes().of(id).and_then(|outbox| match outbox.is_loaded() {
+                true => Some(context.clock.stamp_time.issued_s(outbox.oldest_second()? * 1_000_000).unsigned_abs()),
+                false => Some(NEVER_IN_SYNC),
+            });
+            let unfinished_s = [proposals_s, batches_s, outbox_s].into_iter().flatten().min();
             let at_s = self.holds.entry(id).or_default().limit(in_sync_s, unfinished_s, now_s.unsigned_abs());
             times.extend(ids().map(|id| (id, at_s)));
         }

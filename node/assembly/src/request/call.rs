@@ -71,6 +71,21 @@ impl ClientCall {
         }
     }
 
+    /// A call of the node itself, which nobody answers.
+    pub fn internal(began_us: u64) -> Self {
+        let (operation, level) = (OperationKind::Unknown, None);
+        ClientCall {
+            ticket: None,
+            began_us,
+            operation,
+            level,
+            is_prepared: false,
+            audit: None,
+            statement: None,
+            trace: None,
+        }
+    }
+
     /// Moves the call out; the rest that stays behind answers nobody.
     pub fn take(&mut self) -> Self {
         ClientCall { ticket: self.ticket.take(), audit: self.audit.take(), statement: self.statement.take(), ..*self }

@@ -39,6 +39,7 @@ mod serial_page;
 pub mod session;
 pub mod shard;
 mod step;
+pub mod stored;
 mod system_table;
 mod timers;
 pub mod transaction;

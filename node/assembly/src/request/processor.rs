@@ -190,6 +190,7 @@ impl QueryProcessor {
     ) -> Result<(), CqlError> {
         call.operation = OperationKind::expected(prepared);
         let sees_all = authorize(view, session, prepared)?;
+        self.admit(view, prepared)?;
         let context = self.bind_context(&parameters, prepared.writes())?;
         let values = std::mem::replace(&mut parameters.values, BoundValues::NONE);
         let bound = prepared.bind(values, &context)?;
@@ -228,6 +229,16 @@ impl QueryProcessor {
             write => self.write(view, call, write, sees_all, &parameters),
         }
         Ok(())
+    }
+
+    /// Refuses a write to a table whose outbox is full.
+    #[inline]
+    fn admit(&self, view: &View, prepared: &Prepared) -> Result<(), CqlError> {
+        let admission = &self.context.admission;
+        if !admission.has_full() || !prepared.writes() || prepared.explain.is_some() {
+            return Ok(());
+        }
+        prepared.check_tables(|_, table| admission.check(view, table))
     }
 
     /// Has the client get the plan with what the replicas did, in place of the rows.
@@ -349,6 +360,7 @@ impl QueryProcessor {
                 }
             };
             sees_all &= authorize(view, session, &prepared)?;
+            self.admit(view, &prepared)?;
             parts.push((prepared, values));
         }
         let table = parts.first().and_then(|(prepared, _)| prepared.first_user_table());

@@ -67,7 +67,7 @@ impl QueryProcessor {
         let is_truncation = matches!(*statement, Statement::Truncate(_));
         let may_lose_tables =
             is_truncation || matches!(*statement, Statement::DropTable(_) | Statement::DropKeyspace(_));
-        let creator = actor.clone();
+        let (creator, node) = (actor.clone(), self.context.clone());
         let request = ChangeRequest::schema_by(&summary, creator, move |metadata: &Metadata| {
             // The permission may have been taken away since.
             if let Some(actor) = &actor {
@@ -83,6 +83,10 @@ impl QueryProcessor {
             if !metadata.can_read_ranges() {
                 outcome.schema.make_default_indexes_exact();
             }
+            if !metadata.can_capture() {
+                outcome.warnings.extend(outcome.schema.postpone_default_streams());
+            }
+            outcome.schema.stamp_streams(&metadata.schema, node.clock.peek(), metadata.epoch());
             let changed = outcome.effect != SchemaEffect::Nothing;
             *slot.lock() = (outcome.effect, outcome.warnings);
             Ok(changed.then_some(outcome.schema))

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use starling_catalog::schema::{Keyspace, Table};
+use starling_catalog::schema::{Keyspace, StreamPart, Table};
 use starling_cluster::movements::RangeMovement;
 use starling_coordinate::{Replica, ReplicaPart, WriteCoordination, WriteLeg, replicas_of};
 use starling_cql_lite::protocol::error::{CqlError, WriteType};
@@ -177,12 +177,35 @@ pub(super) fn too_large(size: usize, max: usize) -> CqlError {
     CqlError::Invalid(format!("Mutation of {size} bytes is too large for the maximum size of {max}"))
 }
 
+/// The maximum size of a mutation of a table. A block of a change stream has no limit, because it may hold the largest mutation.
+#[inline]
+pub(super) fn mutation_bytes_max(context: &Context, table: &Table) -> usize {
+    if table.stream_part == Some(StreamPart::Changes) {
+        usize::MAX
+    } else {
+        context.config.settings.max_mutation_size.bytes as usize
+    }
+}
+
 /// Builds the leg of a write for one mutation: its replicas, and the acknowledgements that the consistency level needs.
 pub(super) fn write_leg(
     context: &Context,
     view: &View,
     mutation: TableMutation,
     level: ConsistencyLevel,
+) -> Result<WriteLeg, CqlError> {
+    let max = mutation_bytes_max(context, &mutation.table);
+    limited_write_leg(context, view, mutation, level, max)
+}
+
+/// Like [`write_leg`], for a mutation of at most `max` bytes.
+#[inline]
+pub(super) fn limited_write_leg(
+    context: &Context,
+    view: &View,
+    mutation: TableMutation,
+    level: ConsistencyLevel,
+    max: usize,
 ) -> Result<WriteLeg, CqlError> {
     let TableMutation { table, mutation } = mutation;
     let name = &table.keyspace;
@@ -191,9 +214,8 @@ pub(super) fn write_leg(
     let token = mutation.partition.token;
     let (requirement, new_requirement) = requirements(view, keyspace, ranges.movement(token), level)?;
     let encoded = mutation.encode();
-    let (size, max) = (encoded.len(), context.config.settings.max_mutation_size.bytes as usize);
-    if size > max {
-        return Err(too_large(size, max));
+    if encoded.len() > max {
+        return Err(too_large(encoded.len(), max));
     }
     let replicas = written_replicas(view, ranges, token);
     let requirement = with_planted_bug(requirement, view);
@@ -216,7 +238,7 @@ fn needs_new_replicas(view: &View, movement: &RangeMovement) -> bool {
 }
 
 /// The replicas that writes of a token go to; while its range moves, the old and the new ones.
-pub(super) fn written_replicas(view: &View, ranges: &Ranges, token: Token) -> Vec<Replica> {
+pub(crate) fn written_replicas(view: &View, ranges: &Ranges, token: Token) -> Vec<Replica> {
     let mut replicas = replicas_of(view.topology(), ranges.written(), token, &|i| view.is_alive(i));
     if let Some(movement) = ranges.movement(token) {
         replicas.iter_mut().for_each(|replica| replica.part = part_in(movement, replica.host));

@@ -1,10 +1,14 @@
 //! The pure parts of a restore: which tables it creates, and which data it writes to them. The server adds files, threads and retries.
 
+mod change_log;
 mod merge;
+mod point_in_time;
 mod schema;
 mod split;
 mod user_types;
 
+pub use change_log::{ChangeLog, LogReader, read_merged};
 pub use merge::{TableReader, full_scan};
+pub use point_in_time::{History, PointInTime, latest_write};
 pub use schema::{Selection, TableChoice, is_created_by};
 pub use split::{split, split_off_half};

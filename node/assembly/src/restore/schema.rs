@@ -123,6 +123,8 @@ impl Selection {
                     table: id,
                     uuid,
                     first_companion: None,
+                    stream: None,
+                    cursors_id: None,
                     ..with_types_of(&target, table)?
                 };
                 copy.renew_indexes(&target, &table.name, &mut next.next_table_id)?;

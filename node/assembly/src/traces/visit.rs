@@ -58,6 +58,7 @@ pub(super) fn outcome_of(answer: &ReplicaResponse) -> &'static str {
         ReplicaResponse::Data(_)
         | ReplicaResponse::LiveData(_)
         | ReplicaResponse::Packed(_)
+        | ReplicaResponse::Outbox(_)
         | ReplicaResponse::Ranges(_) => "data",
         ReplicaResponse::Digest(_) => "digest",
         ReplicaResponse::Partition(answer) => match **answer {

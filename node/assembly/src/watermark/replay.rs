@@ -28,7 +28,7 @@ impl Context {
         if origin_s >= watermark_s || is_planted(Bug::WatermarkStaysAhead) {
             return Ok(watermark_s);
         }
-        let owner = view.user_tables().find(|owner| owner.with_companions().any(|stored| stored.id == table));
+        let owner = view.primary_tables().find(|owner| owner.with_companions().any(|stored| stored.id == table));
         let owner = owner.ok_or(ReplicaFailure::Behind)?;
         // The stored horizon is later if `gc_grace_seconds` was raised.
         let purged_s = self.store.trees().purge_horizon_s(owner.table).map_err(|error| storage_failure(&error))?;

@@ -153,10 +153,12 @@ impl Grants {
     /// # Errors
     /// `Unauthorized`, worded as Cassandra does.
     pub fn check_table(&self, permission: Permission, table: &Table) -> Result<(), CqlError> {
-        if self.allows_on_table(permission, &table.keyspace, &table.name) {
+        // A role that may read a table may also read its changes, and store its cursors.
+        let permission = if table.stream_part.is_some() { Permission::Select } else { permission };
+        if self.allows_on_table(permission, &table.keyspace, table.owner_name()) {
             return Ok(());
         }
-        Err(self.lacks(permission, &Resource::table(&table.keyspace, &table.name)))
+        Err(self.lacks(permission, &Resource::table(&table.keyspace, table.owner_name())))
     }
 
     /// Whether the role sees the values of masked columns. `restricted`: the names of those in the WHERE clause.
@@ -164,7 +166,7 @@ impl Grants {
     /// # Errors
     /// `Unauthorized` if it does not, and could find them out by asking for rows that have them.
     pub fn check_masked(&self, table: &Table, restricted: &[String]) -> Result<bool, CqlError> {
-        let allows = |permission| self.allows_on_table(permission, &table.keyspace, &table.name);
+        let allows = |permission| self.allows_on_table(permission, &table.keyspace, table.owner_name());
         if allows(Permission::Unmask) {
             return Ok(true);
         }

@@ -13,7 +13,7 @@ use super::error::{config, invalid};
 use super::given_property::properties;
 use super::name::COLUMN_NAME_BYTES;
 use super::user_types::TableBudget;
-use super::{ColumnKind, MaskFunctions, Schema, Table, UserTypes, compact_storage, counters, table_options};
+use super::{ColumnKind, MaskFunctions, Schema, Table, UserTypes, compact_storage, counters, stream, table_options};
 
 pub(super) fn alter(
     schema: &Schema,
@@ -30,7 +30,7 @@ pub(super) fn alter(
         return Err(invalid(format!("Table '{keyspace}.{name}' doesn't exist")));
     };
     let mut table = Table::clone(before);
-    let mut warnings = Vec::new();
+    let (mut warnings, mut next_table_id) = (Vec::new(), schema.next_table_id);
     match &alter.change {
         TableChange::Add { if_not_exists, columns } => add(&mut table, &owner.types, columns, *if_not_exists, masks)?,
         TableChange::Drop { if_exists, columns, timestamp } => {
@@ -55,12 +55,13 @@ pub(super) fn alter(
         TableChange::DropCompactStorage => {
             return Err(invalid("Cannot DROP COMPACT STORAGE on table without COMPACT STORAGE"));
         }
-        TableChange::Properties(given) => warnings = set_options(&mut table, given)?,
+        TableChange::Properties(given) => warnings = set_options(schema, &mut table, given, &mut next_table_id)?,
     }
     if table == **before {
         return Ok(SchemaOutcome::nothing(schema).with_warnings(warnings));
     }
-    Ok(SchemaOutcome::table(with_table(schema, table), ChangeType::Updated, keyspace, name).with_warnings(warnings))
+    let next = Schema { next_table_id, ..with_table(schema, table) };
+    Ok(SchemaOutcome::table(next, ChangeType::Updated, keyspace, name).with_warnings(warnings))
 }
 
 /// Whether the column to alter exists. Without IF EXISTS, a missing column is an error.
@@ -187,12 +188,22 @@ fn check_not_indexed(table: &Table, name: &str, verb: &str) -> Result<(), CqlErr
 }
 
 /// Sets options, and returns the warnings for the client.
-fn set_options(table: &mut Table, given: &[Property]) -> Result<Vec<String>, CqlError> {
+fn set_options(
+    schema: &Schema,
+    table: &mut Table,
+    given: &[Property],
+    next_table_id: &mut u32,
+) -> Result<Vec<String>, CqlError> {
     let properties = properties(given)?;
     if properties.contains_key("id") {
         return Err(config("Cannot alter table id."));
     }
     table.options = table.options.with_properties(&properties)?;
     counters::check_options(table)?;
-    Ok(table_options::warnings(&properties, &table.options))
+    let mut warnings = table_options::warnings(&properties, &table.options);
+    // A table of an earlier release may have the option without a stream. Only a statement that names the option starts one.
+    if properties.contains_key(stream::OPTION) {
+        warnings.extend(stream::follow_option(schema, table, next_table_id)?);
+    }
+    Ok(warnings)
 }

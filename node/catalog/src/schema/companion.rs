@@ -67,6 +67,9 @@ impl Table {
                 },
                 first_companion: None,
                 indexes: Vec::new(),
+                stream: None,
+                cursors_id: None,
+                stream_part: None,
                 ..self.clone()
             })
         })
@@ -74,9 +77,9 @@ impl Table {
 }
 
 impl Keyspace {
-    /// All tables of this keyspace that have data on disk: the user tables and their companions.
+    /// All tables of this keyspace that have data on disk: the user tables, their companions, and the tables of their streams.
     pub fn stored_tables(&self) -> impl Iterator<Item = TableRef> + use<'_> {
-        self.tables.values().flat_map(|table| table.with_companions())
+        self.tables.values().flat_map(|table| table.with_companions().chain(table.stored_stream_tables()))
     }
 }
 

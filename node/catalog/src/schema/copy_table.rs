@@ -12,7 +12,7 @@ use super::create_table::{check_name, register, take_uuid};
 use super::error::{invalid, table_exists};
 use super::given_property::properties;
 use super::user_types::definition;
-use super::{IndexClass, Keyspace, Schema, Table, counters, table_options};
+use super::{IndexClass, Keyspace, Schema, Table, counters, stream, table_options};
 use crate::system::is_system_keyspace;
 
 pub(super) fn copy(
@@ -39,10 +39,15 @@ pub(super) fn copy(
         table: TableRef { incarnation: 0, ..source.table },
         options: source.options.with_properties(&properties)?,
         first_companion: None,
+        stream: None,
+        cursors_id: None,
         dropped_counters: BTreeSet::new(),
         ..target.types.resolve_columns(source).map_err(invalid)?
     };
     table.forget_dropped();
+    if source.stream.is_none() && !properties.contains_key(stream::OPTION) {
+        table.options.texts.remove(stream::OPTION);
+    }
     counters::check_options(&table)?;
     let mut warnings = table_options::warnings(&properties, &table.options);
     if !copy.with_indexes {
@@ -56,7 +61,7 @@ pub(super) fn copy(
     renumber_columns(&mut table);
     let mut next = schema.clone();
     table.renew_indexes(target, &source.name, &mut next.next_table_id)?;
-    let next = register(&next, table, context)?;
+    let next = register(&next, table, context, &mut warnings)?;
     Ok(SchemaOutcome::table(next, ChangeType::Created, keyspace, name).with_warnings(warnings))
 }
 

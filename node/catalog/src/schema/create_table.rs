@@ -47,8 +47,8 @@ pub(super) fn create(
         set_mask(&mut table, &column.name.name, column.mask.as_ref(), masks)?;
         set_constraints(&mut table, &column.name.name, &column.constraints)?;
     }
-    let warnings = table_options::warnings(&properties(&create.properties)?, &table.options);
-    let next = register(schema, table, context)?;
+    let mut warnings = table_options::warnings(&properties(&create.properties)?, &table.options);
+    let next = register(schema, table, context, &mut warnings)?;
     Ok(SchemaOutcome::table(next, ChangeType::Created, keyspace, name).with_warnings(warnings))
 }
 
@@ -62,18 +62,29 @@ pub(super) fn check_name(name: &str) -> Result<(), CqlError> {
     Ok(())
 }
 
-/// A copy of `schema` with a new table. The table gets a numeric id, and a UUID if it has the nil UUID.
-pub(super) fn register(schema: &Schema, mut table: Table, context: &ChangeContext<'_>) -> Result<Schema, CqlError> {
+/// A copy of `schema` with a new table. The table gets a numeric id, a UUID if it has the nil UUID, and a stream if it has
+/// the option `cdc`.
+pub(super) fn register(
+    schema: &Schema,
+    mut table: Table,
+    context: &ChangeContext<'_>,
+    warnings: &mut Vec<String>,
+) -> Result<Schema, CqlError> {
+    if let Some(taken) = schema.keyspace(&table.keyspace).and_then(|keyspace| keyspace.stream_table(&table.name)) {
+        let (keyspace, owner) = (&table.keyspace, taken.owner_name());
+        return Err(invalid(format!("The name {} belongs to the change stream of {keyspace}.{owner}", table.name)));
+    }
     if table.uuid.is_nil() {
         table.uuid = context.new_uuid;
     } else if schema.tables().any(|other| other.uuid == table.uuid) {
         return Err(config(format!("A table with id {} already exists", table.uuid)));
     }
     table.table.id = TableId(schema.next_table_id);
-    let next_table_id = schema
+    let mut next_table_id = schema
         .next_table_id
         .checked_add(1)
         .ok_or_else(|| invalid("Cannot create any more tables: all table numbers have been used"))?;
+    warnings.extend(super::stream::follow_option(schema, &mut table, &mut next_table_id)?);
     Ok(Schema { next_table_id, ..with_table(schema, table) })
 }
 
@@ -116,6 +127,9 @@ pub(crate) fn build(keyspace: &str, types: &UserTypes, create: &CreateTable) -> 
         first_companion: None,
         dropped_counters: BTreeSet::new(),
         indexes: Vec::new(),
+        stream: None,
+        cursors_id: None,
+        stream_part: None,
     };
     let mut budget = TableBudget::default();
     for definition in &create.columns {

@@ -28,6 +28,7 @@ mod record;
 mod replication;
 mod speculative_retry;
 mod storage_options;
+mod stream;
 mod table_options;
 mod type_change;
 mod user_types;
@@ -50,6 +51,7 @@ pub use dropped::DroppedColumn;
 pub use index::{Analyzer, Index, IndexClass, IndexTarget, SasiMode, VectorSearch};
 pub use mask::{ColumnMask, MaskFunctions};
 pub use speculative_retry::SpeculativeRetry;
+pub use stream::{ChangeColumn, ChangeStream, StreamPart, USER_COLUMNS_FROM};
 pub use table_options::{CLIENT_TIMESTAMPS, ClientTimestamps};
 pub use user_types::UserTypes;
 
@@ -157,6 +159,13 @@ pub struct Table {
     pub dropped_counters: BTreeSet<String>,
     /// The secondary indexes, in order of name.
     pub indexes: Vec<Arc<Index>>,
+    /// The change stream, if the table is captured. A table of an earlier release can have the option `cdc` and no stream.
+    pub stream: Option<ChangeStream>,
+    /// The id of the table with the consumers' cursors, if this table has ever been captured. The cursors outlive their stream, so that a
+    /// consumer notices when capture was off for a while.
+    pub cursors_id: Option<TableId>,
+    /// Set if this is a table of another table's stream.
+    pub stream_part: Option<StreamPart>,
 }
 
 /// The first id for user tables; lower ones are for system tables.

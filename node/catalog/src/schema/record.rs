@@ -13,7 +13,10 @@ use uuid::Uuid;
 
 use super::index::record::IndexRecord;
 use super::user_types::{Definition, TableBudget, definition};
-use super::{Column, ColumnKind, ColumnMask, Companion, Constraint, Keyspace, Schema, Table, TableOptions, UserTypes};
+use super::{
+    ChangeStream, Column, ColumnKind, ColumnMask, Companion, Constraint, Keyspace, Schema, Table, TableOptions,
+    UserTypes,
+};
 
 #[derive(Serialize, Deserialize)]
 struct SchemaRecord {
@@ -52,6 +55,10 @@ struct TableRecord {
     dropped_counters: BTreeSet<String>,
     #[serde(with = "Since::<6>")]
     indexes: Vec<IndexRecord>,
+    #[serde(with = "Since::<7>")]
+    stream: Option<ChangeStream>,
+    #[serde(with = "Since::<7>")]
+    cursors_id: Option<u32>,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -79,6 +86,8 @@ impl Schema {
     pub fn feature_newer_than(&self, version: FormatVersion) -> Option<&'static str> {
         if version.number() >= 7 {
             None
+        } else if self.tables().any(|table| table.stream.is_some()) {
+            Some("Change streams")
         } else if version.number() == 6 {
             let mut indexes = self.tables().flat_map(|table| &table.indexes);
             indexes.any(|index| index.needs_version_7()).then_some("The option search of vector indexes")
@@ -152,6 +161,8 @@ fn table_record(table: &Table) -> TableRecord {
         first_companion: table.first_companion.map(|id| id.0),
         dropped_counters: table.dropped_counters.clone(),
         indexes: table.indexes.iter().map(|index| IndexRecord::of(index)).collect(),
+        stream: table.stream.clone(),
+        cursors_id: table.cursors_id.map(|id| id.0),
     }
 }
 
@@ -187,7 +198,9 @@ fn keyspace_of(record: KeyspaceRecord, next_table_id: u32, ids: &mut BTreeSet<u3
             return Err(format!("index {}.{} occurs twice", record.name, twice.name));
         }
         let companions = table.first_companion.map(|first| first..first.saturating_add(Companion::ALL.len() as u32));
+        let stream = table.stream.iter().map(|stream| stream.first_id).chain(table.cursors_id);
         if std::iter::once(table.id)
+            .chain(stream.flat_map(|first| first..first.saturating_add(ChangeStream::IDS)))
             .chain(companions.unwrap_or_default())
             .chain(table.indexes.iter().map(|index| index.id))
             .any(|id| id >= next_table_id || !ids.insert(id))
@@ -242,6 +255,9 @@ fn table_of(keyspace: &str, types: &UserTypes, record: TableRecord) -> Result<Ta
         first_companion: record.first_companion.map(TableId),
         dropped_counters: record.dropped_counters.clone(),
         indexes: Vec::new(),
+        stream: record.stream.clone(),
+        cursors_id: record.cursors_id.map(TableId),
+        stream_part: None,
     };
     table.sort_columns();
     let key_positions = table.partition_key().iter().enumerate().all(|(at, c)| c.kind == ColumnKind::PartitionKey(at));

@@ -58,7 +58,6 @@ const WITHOUT_EFFECT: &[(&str, &str)] = &[
     ("additional_write_policy", "writes always go to all replicas"),
     ("bloom_filter_fp_chance", SHARED_STORAGE),
     ("caching", "all tables share the node's caches"),
-    ("cdc", "changes are not captured"),
     ("compaction", SHARED_STORAGE),
     ("compression", SHARED_STORAGE),
     ("crc_check_chance", SHARED_STORAGE),
@@ -195,7 +194,8 @@ fn default_value(name: &str) -> PropertyValue {
 fn canonical_value(name: &str, value: &PropertyValue) -> Result<PropertyValue, CqlError> {
     Ok(match name {
         "additional_write_policy" | "speculative_retry" => PropertyValue::string(retry_policy(value.as_text(name)?)?),
-        "allow_auto_snapshot" | "incremental_backups" | "cdc" => PropertyValue::bare(value.as_bool(name)?.to_string()),
+        "allow_auto_snapshot" | "incremental_backups" => PropertyValue::bare(value.as_bool(name)?.to_string()),
+        "cdc" => super::stream::canonical_value(value)?,
         "bloom_filter_fp_chance" => PropertyValue::bare(format!("{:?}", bloom_filter_fp_chance(value)?)),
         "caching" => PropertyValue::Map(canonical_caching(value.as_map(name)?)?),
         "compaction" => PropertyValue::Map(canonical_compaction(value.as_map(name)?)?),

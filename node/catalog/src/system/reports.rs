@@ -102,4 +102,20 @@ pub(super) const REPORTS: &[Definition] = &[
             state text, progress text, priority text, limit_cpu_percent bigint, limit_bytes_per_second bigint,
             cpu_us bigint, errors bigint, last_error text, last_error_at timestamp)",
     ),
+    report(
+        83,
+        "the change streams, and their unpublished changes on this node",
+        "CREATE TABLE streams (
+            keyspace_name text, table_name text, shards bigint, retention_seconds bigint, changes bigint,
+            complete_until timestamp, outbox_bytes bigint, outbox_age_seconds bigint, refuses_writes boolean,
+            PRIMARY KEY (keyspace_name, table_name))",
+    ),
+    report(
+        84,
+        "the consumer groups of the change streams",
+        "CREATE TABLE stream_groups (
+            keyspace_name text, table_name text, group_name text, consumers bigint, changes_behind bigint,
+            lag_seconds bigint, retention_left_seconds bigint, shards_scanning bigint,
+            PRIMARY KEY (keyspace_name, table_name, group_name))",
+    ),
 ];

@@ -130,6 +130,17 @@ impl ClusteringLayout {
         Ok((0..).map_while(|position| decoded.get(position)).map(Bytes::copy_from_slice).collect())
     }
 
+    /// Decodes a bound of a slice into the values of its prefix. Also returns whether the bound is after the rows with that prefix.
+    pub fn decode_bound(&self, bound: &[u8]) -> Result<(Vec<Bytes>, bool), CqlError> {
+        let (mut rest, mut component) = (bound, Vec::new());
+        for spec in &self.specs {
+            let Ok(after) = key::take_component(*spec, rest, &mut component) else { break };
+            rest = after;
+        }
+        let prefix = &bound[..bound.len() - rest.len()];
+        Ok((if prefix.is_empty() { Vec::new() } else { self.decode(prefix)? }, !rest.is_empty()))
+    }
+
     /// Like [`ClusteringLayout::decode`], but reuses the memory of an earlier key.
     pub fn decode_into(&self, composed: &[u8], decoded: &mut DecodedClustering) -> Result<(), CqlError> {
         let damaged = |error: &dyn std::fmt::Display| CqlError::Server(format!("damaged clustering key: {error}"));

@@ -5,6 +5,7 @@
 //! inserts the values and returns an [`Operation`]. [`ReadProgress`] runs a read: it returns the commands to execute
 //! and builds the page.
 
+mod changes;
 mod elements;
 mod errors;
 mod explain;

@@ -2,7 +2,8 @@
 
 use std::sync::Arc;
 
-use starling_catalog::schema::{Column, ColumnKind, Schema, Table, UserTypes};
+use starling_catalog::schema::name::quote_name;
+use starling_catalog::schema::{Column, ColumnKind, Keyspace, Schema, StreamPart, Table, UserTypes};
 use starling_cql_lite::ast::{Identifier, QualifiedName};
 use starling_cql_lite::protocol::error::CqlError;
 
@@ -23,6 +24,8 @@ pub struct TableInfo {
     pub select_order: Vec<usize>,
     /// The user-defined types of the table's keyspace, which type hints can name.
     pub types: UserTypes,
+    /// If the table is `NAME_changes`: the table whose changes it shows.
+    pub captured: Option<Arc<TableInfo>>,
 }
 
 impl TableInfo {
@@ -38,6 +41,7 @@ impl TableInfo {
             select_order: ranked.iter().map(|entry| entry.3).collect(),
             is_virtual,
             types: UserTypes::default(),
+            captured: None,
             table: Arc::clone(&table),
         }
     }
@@ -98,9 +102,24 @@ pub(crate) fn table(schema: &Schema, session: Option<&str>, name: &QualifiedName
         .keyspaces
         .get(keyspace_name)
         .ok_or_else(|| invalid(format!("keyspace {keyspace_name} does not exist")))?;
-    let table = keyspace
-        .tables
-        .get(&name.name.name)
-        .ok_or_else(|| invalid(format!("table {} does not exist", name.name.name)))?;
-    Ok(TableInfo { types: keyspace.types.clone(), ..TableInfo::new(Arc::clone(table), keyspace.is_virtual) })
+    let table = match keyspace.tables.get(&name.name.name) {
+        Some(table) => Arc::clone(table),
+        None => Arc::new(keyspace.stream_table(&name.name.name).ok_or_else(|| no_table(keyspace, &name.name.name))?),
+    };
+    let owner = keyspace.tables.get(table.owner_name()).filter(|_| table.stream_part == Some(StreamPart::Changes));
+    let captured = owner.map(|owner| Arc::new(TableInfo::new(Arc::clone(owner), false)));
+    Ok(TableInfo { types: keyspace.types.clone(), captured, ..TableInfo::new(table, keyspace.is_virtual) })
+}
+
+fn no_table(keyspace: &Keyspace, name: &str) -> CqlError {
+    let owner = StreamPart::ALL.into_iter().find_map(|part| keyspace.tables.get(name.strip_suffix(part.suffix())?));
+    match owner.filter(|_| !keyspace.is_virtual) {
+        Some(owner) => invalid(format!(
+            "table {name} does not exist, because the changes of {0}.{1} are not captured. To capture them, run ALTER TABLE \
+             {0}.{1} WITH cdc = true",
+            quote_name(&owner.keyspace),
+            quote_name(&owner.name)
+        )),
+        None => invalid(format!("table {name} does not exist")),
+    }
 }

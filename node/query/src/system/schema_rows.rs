@@ -137,7 +137,8 @@ fn table_row(table: &Table) -> Vec<(&'static str, Bytes)> {
     for name in ["additional_write_policy", "read_repair", "speculative_retry"] {
         row.push((name, simple(options, name)));
     }
-    for name in ["allow_auto_snapshot", "cdc", "incremental_backups"] {
+    row.push(("cdc", boolean(options.texts.contains_key("cdc"))));
+    for name in ["allow_auto_snapshot", "incremental_backups"] {
         row.push((name, boolean(number(options, name, PropertyValue::as_bool))));
     }
     for name in ["bloom_filter_fp_chance", "crc_check_chance"] {

@@ -77,7 +77,10 @@ fn advice(key: &str, value: &Value, settings: &Settings, given: &[String]) -> Op
             settings.has_audit_log() && !class.is_empty(),
             "Starling deletes old audit files without running a command. Copy the files on a schedule, and remove the key",
         ),
-        "cdc_enabled" => (is_on, "Starling has no change data capture"),
+        "cdc_enabled" => (
+            is_on,
+            "Starling leaves no commit log files for a connector. Read the tables' change streams instead, and remove the key",
+        ),
         "incremental_backups" | "snapshot_before_compaction" => {
             (is_on, "this makes no backups here. Schedule `starling admin snapshot`, and remove the key")
         }

@@ -153,7 +153,16 @@ fn restore_request(query: Option<&str>) -> Result<RestoreRequest, Refused> {
             "give either folder, the snapshot's directory on this node or its URL, or name, the snapshot's name";
         return Err(Refused::new(StatusCode::BAD_REQUEST, error));
     }
+    let wrong = |error: String| Refused::new(StatusCode::BAD_REQUEST, error);
+    let until = text(query, "until").map(|until| until.parse()).transpose().map_err(wrong)?;
+    let changes_from = match (text(query, "changes_folder"), text(query, "changes_name")) {
+        (None, None) => None,
+        _ if until.is_none() => return Err(wrong("a backup with changes needs the argument until".into())),
+        (folder, name) => Some((folder.unwrap_or_default().into(), name)),
+    };
     Ok(RestoreRequest {
+        until,
+        changes_from,
         folder: folder.unwrap_or_default().into(),
         snapshot,
         keyspace: text(query, "keyspace"),

@@ -69,6 +69,7 @@ const JOBS: &[Entry] = {
         Entry("hints", Normal, unlimited, Pure(NodeJob::Hints)),
         Entry("batch-replay", Normal, unlimited, Pure(NodeJob::BatchReplay)),
         Entry("paxos-sweep", Batch, share::<4>, Pure(NodeJob::PaxosSweep)),
+        Entry("streams", Normal, unlimited, Pure(NodeJob::Streams)),
         Entry("purge", Normal, share::<20>, Server(purging::job)),
         Entry("indexing", Normal, share::<50>, Server(indexing::job)),
         Entry("cleanup", Normal, unlimited, Server(maintenance::job)),

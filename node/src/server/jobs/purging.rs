@@ -21,6 +21,8 @@ use crate::server::world::World;
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// A table is purged twice per `gc_grace_seconds` and four times per `default_time_to_live`, but at most this often.
 const INTERVAL_MIN: Duration = Duration::from_secs(5);
+/// Interval between two passes over a captured table. The passes tell its stream about deleted ranges and expired values.
+const CAPTURED_INTERVAL: Duration = Duration::from_secs(1);
 /// Interval between two passes over a companion table. Each pass scans the table, and makes repair hash it again.
 const COMPANION_INTERVAL: Duration = Duration::from_secs(30);
 /// A table is compacted once purging has removed this fraction of its size. So that compaction costs at most a few times as
@@ -155,6 +157,9 @@ impl Purger {
 fn pass_interval(table: &Table, longest: Duration) -> Duration {
     if table.is_companion() {
         return COMPANION_INTERVAL.min(longest);
+    }
+    if table.stream.is_some() {
+        return CAPTURED_INTERVAL;
     }
     let ttl_s = Some(table.options.default_ttl_s).filter(|ttl_s| *ttl_s > 0).unwrap_or(u32::MAX);
     Duration::from_secs((table.options.gc_grace_s / 2).min(ttl_s / 4).into()).max(INTERVAL_MIN).min(longest)

@@ -29,6 +29,7 @@ use crate::server::jobs::JobThread;
 use crate::server::lifecycle::drain::{drain, drain_replica, drain_when_leaving};
 use crate::server::lifecycle::{fresh_start, identity, lost_tail, seed_warnings, seeds};
 use crate::server::native::NativeServer;
+use crate::server::operations::schedule;
 use crate::server::process::supervision::{self, spawn_essential};
 use crate::server::process::{clock, time_slices};
 use crate::server::reports::Reports;
@@ -282,6 +283,7 @@ impl Running {
         }));
         let (node, world) = (self.node.clone(), self.world.clone());
         self.tasks.push(spawn_essential("uploads", async move { world.uploads.run(node, world.store.clone()).await }));
+        self.tasks.push(spawn_essential("snapshot schedule", schedule::run(self.node.clone(), self.world.clone())));
         for shard in 0..self.node.shard_count() {
             self.tasks.push(spawn_essential("timeouts", shard_timer(self.node.clone(), self.world.clone(), shard)));
         }

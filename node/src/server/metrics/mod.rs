@@ -19,6 +19,7 @@ mod repair;
 mod requests;
 mod status;
 mod storage;
+mod streams;
 mod tables;
 mod transactions;
 
@@ -214,6 +215,7 @@ impl Collector for NodeFigures {
         backups::write(&mut page, &self.world)?;
         hints::write(&mut page, &self.node, &self.world.store)?;
         transactions::write(&mut page, &self.node)?;
+        streams::write(&mut page, &self.node)?;
         repair::write(&mut page, &self.node, &self.world.store)?;
         reads::write(&mut page, &self.node, &self.world.readers)?;
         reads::write_of_searches(&mut page, &self.world.searchers)?;

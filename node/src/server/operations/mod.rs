@@ -7,6 +7,7 @@ pub mod changes;
 mod id;
 mod leave;
 pub mod repairs;
+pub(crate) mod schedule;
 pub mod snapshots;
 
 use std::collections::VecDeque;

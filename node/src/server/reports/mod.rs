@@ -9,6 +9,7 @@ mod history;
 pub mod otlp;
 mod queues;
 mod requests;
+mod streams;
 mod survey;
 mod tables;
 
@@ -71,6 +72,8 @@ impl Reports {
             "request_history" => self.history.rows(),
             "clients" => self.native.clients.rows(),
             "jobs" => self.world.jobs.rows(&self.node),
+            "streams" => streams::streams(&self.node),
+            "stream_groups" => streams::groups(&self.node),
             "queues" => queues::queues(self),
             "compactions" => queues::compactions(&self.world.store),
             _ => return None,

@@ -83,7 +83,8 @@ impl Backup {
     pub async fn load(&mut self, tables: Vec<TableId>) -> Result<Vec<Store>, String> {
         let wanted = Wanted::Tables(tables);
         self.reader.check_space(self.intact.iter().map(|(checkpoint, _)| checkpoint), &wanted)?;
-        let current: Vec<_> = self.metadata.schema.tables().map(|table| table.table).collect();
+        let keyspaces = self.metadata.schema.keyspaces.values();
+        let current: Vec<_> = keyspaces.flat_map(|keyspace| keyspace.stored_tables()).collect();
         let mut stores = Vec::new();
         for (mut checkpoint, contents) in std::mem::take(&mut self.intact) {
             match self.reader.load(&mut checkpoint, &wanted).await {
@@ -104,8 +105,33 @@ impl Backup {
 
     /// Checks that the intact checkpoints contain every write to the selected tables that a quorum had acknowledged.
     pub fn check_coverage(&self, selection: &Selection) -> Result<(), String> {
+        self.check_coverage_by(selection, self.intact.iter().map(|(_, contents)| contents))
+    }
+
+    /// The earliest stamp for which enough checkpoints have no later write, given the latest write of each. If no checkpoints are
+    /// enough, as with `--force`, it is the stamp from which on all are used.
+    pub fn earliest_restorable(&self, selection: &Selection, latest_writes: &[u64]) -> u64 {
+        let up_to = |stamp: u64| {
+            self.intact.iter().zip(latest_writes).filter(move |(_, latest)| **latest <= stamp).map(|(one, _)| &one.1)
+        };
+        let enough =
+            latest_writes.iter().filter(|stamp| self.check_coverage_by(selection, up_to(**stamp)).is_ok()).min();
+        enough.or(latest_writes.iter().max()).copied().unwrap_or(0)
+    }
+
+    /// Keeps only the checkpoints whose flag is set.
+    pub fn skip_later_checkpoints(&mut self, is_kept: &[bool]) {
+        let mut flags = is_kept.iter();
+        self.intact.retain(|_| flags.next() != Some(&false));
+    }
+
+    fn check_coverage_by<'a>(
+        &self,
+        selection: &Selection,
+        checkpoints: impl Iterator<Item = &'a Contents>,
+    ) -> Result<(), String> {
         let mut held = BTreeMap::new();
-        for (_, contents) in &self.intact {
+        for contents in checkpoints {
             let mut ranges = contents.ranges.clone();
             let lacks = |id: TableId| contents.only.as_ref().is_some_and(|only| !only.contains(&id));
             for keyspace in selection.keyspaces().filter(|one| one.tables.values().any(|table| lacks(table.table.id))) {

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use starling_assembly::restore::Selection;
 use starling_assembly::{Node, stored_stamp};
+use starling_catalog::schema::{Schema, Table};
 use starling_cluster::{ChangeRequest, Metadata};
 use starling_storage::store::Store;
 use uuid::Uuid;
@@ -13,6 +14,7 @@ use super::backup::Backup;
 use super::progress::Tracker;
 use super::reader::{Wanted, delete_downloads};
 use super::resume::Unfinished;
+use super::until::{self, LogSource, Rewind};
 use super::writer::Writer;
 use super::{RestoreRequest, roles};
 use crate::server::archive::on_thread;
@@ -24,6 +26,8 @@ use crate::server::world::World;
 /// Subdirectories of the data directory for the downloads of restores and of verifications.
 const RESTORING_DIRECTORY: &str = "restoring";
 const VERIFYING_DIRECTORY: &str = "verifying";
+/// The same for the later backup from which a restore to a point in time takes the changes.
+const CHANGES_DIRECTORY: &str = "restoring-changes";
 
 pub(super) struct Job {
     pub node: Arc<Node>,
@@ -55,9 +59,11 @@ impl Job {
     }
 
     /// Restores a snapshot. After a failure the downloaded files stay, so that the next attempt need not fetch them again.
-    pub async fn restore(self, source: Source) -> Result<(), String> {
+    /// `changes` is the backup of `--changes-from`.
+    pub async fn restore(self, source: Source, changes: Option<Source>) -> Result<(), String> {
         let staging = self.world.disk.folder().join(RESTORING_DIRECTORY);
-        let restored = self.restore_from(source, staging.clone()).await;
+        let restored = self.restore_from(source, changes, staging.clone()).await;
+        delete_downloads(self.world.disk.folder().join(CHANGES_DIRECTORY)).await;
         if restored.is_ok() {
             delete_downloads(staging.clone()).await;
         }
@@ -67,7 +73,7 @@ impl Job {
         })
     }
 
-    async fn restore_from(&self, source: Source, staging: PathBuf) -> Result<(), String> {
+    async fn restore_from(&self, source: Source, changes: Option<Source>, staging: PathBuf) -> Result<(), String> {
         let (metadata_only, is_forced) = (Wanted::Tables(Vec::new()), self.request.is_forced);
         let backup = Backup::open(source, staging, self.world.clone(), self.tracker.clone(), &metadata_only, is_forced);
         let mut backup = backup.await?;
@@ -83,6 +89,10 @@ impl Job {
         let now = self.node.view().ok_or("this node belongs to no cluster yet")?.metadata.clone();
         let (record, is_resumed) = self.record(&backup, &now).await?;
         selection.add_to(&now, record.uuid).map_err(|error| error.to_string())?;
+        let log = match self.request.until {
+            Some(until) => Some((self.open_log(&backup, &selection, changes).await?, until)),
+            None => None,
+        };
         let stores = backup.load(selection.table_ids()).await?;
         self.check_coverage(&backup, &selection)?;
         if now.can_accept_clocks() {
@@ -90,15 +100,51 @@ impl Job {
             let followed = backup.metadata.accepted_clocks.line().stamp_us(clock::wall_us()).unsigned_abs();
             self.node.clock().check_restorable(stores.iter().map(stored_stamp).fold(followed, u64::max))?;
         }
-        let notes = self.notes(&backup, &selection, is_resumed);
+        let mut notes = self.notes(&backup, &selection, is_resumed);
+        let (stores, selection, rewind) = match log {
+            Some((log, until)) => {
+                let (rewind, stores, note) =
+                    until::rewind(&self.node, (&mut backup, stores), &selection, log, until).await?;
+                notes.push(note);
+                (stores, Selection::of(&rewind.filling_schema(), &self.request.table_choice())?, Some(rewind))
+            }
+            None => (stores, selection, None),
+        };
         self.tracker.update(|progress| {
             (progress.notes, progress.checkpoints) = (notes, backup.checkpoints());
             progress.missing = backup.missing().iter().map(ToString::to_string).collect();
         });
         let (store, saved) = (self.world.store.clone(), record.clone());
         on_thread(move || saved.save(&store)).await??;
-        let written = self.write(stores, &selection, &backup.metadata, record).await;
+        let written = self.write((stores, rewind), &selection, &backup.metadata, record).await;
         written.map_err(|error| format!("{error}. Run the same command again to resume the restore"))
+    }
+
+    /// Opens the log of the selected table's stream, in a later backup or else in this cluster. Also returns the metadata there.
+    async fn open_log(
+        &self,
+        backup: &Backup,
+        selection: &Selection,
+        changes: Option<Source>,
+    ) -> Result<(LogSource, Arc<Metadata>), String> {
+        let (table, stream) = until::captured_table(selection)?;
+        let Some(source) = changes else {
+            let now = self.node.view().ok_or("this node belongs to no cluster yet")?.metadata.clone();
+            until::check_same_stream(&backup.metadata, &now, (&table, &stream))?;
+            return Ok((LogSource::Cluster(self.node.clone()), now));
+        };
+        let (staging, nothing) = (self.world.disk.folder().join(CHANGES_DIRECTORY), Wanted::Tables(Vec::new()));
+        let mut later =
+            Backup::open(source, staging, self.world.clone(), self.tracker.clone(), &nothing, false).await?;
+        if later.is_partial() {
+            return Err(
+                "--changes-from needs a snapshot of all tables: a snapshot of some tables has no change streams".into(),
+            );
+        }
+        until::check_same_stream(&backup.metadata, &later.metadata, (&table, &stream))?;
+        let stores = later.load(vec![stream.id()]).await?;
+        self.check_coverage(&later, &Selection::of(&later.metadata.schema, &self.request.table_choice())?)?;
+        Ok((LogSource::Backup(stores), Arc::new(later.metadata)))
     }
 
     fn check_coverage(&self, backup: &Backup, selection: &Selection) -> Result<(), String> {
@@ -144,7 +190,7 @@ impl Job {
     /// Creates the tables, fills them, and adds the roles.
     async fn write(
         &self,
-        stores: Vec<Store>,
+        (stores, rewind): (Vec<Store>, Option<Rewind>),
         selection: &Selection,
         saved: &Metadata,
         record: Unfinished,
@@ -163,7 +209,18 @@ impl Job {
         });
         let (node, store, tracker) = (self.node.clone(), self.world.store.clone(), self.tracker.clone());
         let recorded = record.clone();
-        on_thread(move || Writer::new(&node, &store, &tracker, recorded).write_all(&stores, &tables)).await??;
+        let (filled, gc_grace_s) = (tables.clone(), rewind.as_ref().map(Rewind::gc_grace_s));
+        let fill = move || match (Writer::new(&node, &store, &tracker, recorded), rewind) {
+            (writer, Some(rewind)) => writer.write_until(&stores, &rewind, &filled[0].1),
+            (writer, None) => writer.write_all(&stores, &filled),
+        };
+        on_thread(fill).await??;
+        if gc_grace_s.is_some() || tables.iter().any(|(source, _)| source.stream.is_some()) {
+            let finish = move |metadata: &Metadata| Ok(finished(metadata, &tables, gc_grace_s));
+            change(&self.node, ChangeRequest::schema("finish a restore", finish))
+                .await
+                .map_err(|refused| refused.error)?;
+        }
         if self.request.has_roles {
             self.add_roles(selection, saved).await?;
         }
@@ -190,4 +247,20 @@ impl Job {
         self.tracker.update(|progress| progress.notes.push(note));
         Ok(())
     }
+}
+
+/// The schema once the tables are filled; `None` if it does not change. A captured table gets a new stream only now, so that the
+/// restored rows are not published. A table at a point in time gets its own `gc_grace_seconds` back.
+fn finished(metadata: &Metadata, tables: &[(Arc<Table>, Arc<Table>)], gc_grace_s: Option<u32>) -> Option<Schema> {
+    let mut schema = metadata.schema.clone();
+    for (source, target) in tables {
+        if let Some((table, gc_grace_s)) = schema.table_by_id(target.table.id).zip(gc_grace_s) {
+            let mut table = Table::clone(table);
+            table.options.gc_grace_s = gc_grace_s;
+            schema.replace(table);
+        } else if source.stream.is_some() && metadata.can_capture() {
+            schema = schema.start_stream(target.table.id).unwrap_or(schema);
+        }
+    }
+    (schema != metadata.schema).then_some(schema)
 }

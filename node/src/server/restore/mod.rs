@@ -10,9 +10,10 @@ mod progress;
 mod reader;
 mod resume;
 mod roles;
+mod until;
 mod writer;
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -34,6 +35,7 @@ use crate::server::operations::snapshots;
 use job::Job;
 use progress::Tracker;
 use resume::Unfinished;
+pub use until::Until;
 
 /// Maximum time for which the request to restore a directory waits until the tables are created.
 const TABLES_PATIENCE: Duration = Duration::from_secs(20);
@@ -58,6 +60,10 @@ pub struct RestoreRequest {
     pub is_forced: bool,
     /// Also restore the roles and their grants.
     pub has_roles: bool,
+    /// Restore the table as it was at this time, with the help of its change stream.
+    pub until: Option<Until>,
+    /// A later backup, whose change stream is used instead of this cluster's: its directory or URL, or its name.
+    pub changes_from: Option<(PathBuf, Option<String>)>,
 }
 
 impl RestoreRequest {
@@ -68,7 +74,15 @@ impl RestoreRequest {
     /// Requests with the same key write the same tables from the same source, so one can continue the other.
     fn key(&self) -> String {
         let source = self.folder.to_string_lossy();
-        json!([source.trim_end_matches('/'), self.snapshot, self.keyspace, self.table, self.into]).to_string()
+        let mut key = vec![
+            json!(source.trim_end_matches('/')),
+            json!(self.snapshot),
+            json!(self.keyspace),
+            json!(self.table),
+            json!(self.into),
+        ];
+        key.extend(self.until.map(|until| json!(format!("{until:?}"))));
+        Value::from(key).to_string()
     }
 }
 
@@ -106,10 +120,12 @@ impl Restores {
     /// # Errors
     /// If another restore is running, or this restore has already failed.
     pub async fn begin(&self, request: RestoreRequest) -> Result<Value, Refused> {
-        let source = self.source(&request)?;
+        let source = self.source(&request.folder, request.snapshot.as_ref())?;
+        let changes =
+            request.changes_from.as_ref().map(|(folder, name)| self.source(folder, name.as_ref())).transpose()?;
         let is_directory = matches!(source, Source::Directory(_));
         let Begun { id, tracker, .. } =
-            self.start(&self.last_restore, "restore", request, |job| job.restore(source))?;
+            self.start(&self.last_restore, "restore", request, |job| job.restore(source, changes))?;
         if is_directory {
             // The caller follows a slower restore by its id.
             let _ = tokio::time::timeout(TABLES_PATIENCE, tracker.wait_for_tables()).await;
@@ -126,7 +142,7 @@ impl Restores {
     /// # Errors
     /// If another verification is running.
     pub fn verify(&self, request: RestoreRequest) -> Result<Value, Refused> {
-        let source = self.source(&request)?;
+        let source = self.source(&request.folder, request.snapshot.as_ref())?;
         let begun = self.start(&self.last_verification, "verify-snapshot", request, |job| job.verify(source))?;
         Ok(json!({ "operation": begun.id.to_string() }))
     }
@@ -158,8 +174,8 @@ impl Restores {
         None
     }
 
-    fn source(&self, request: &RestoreRequest) -> Result<Source, Refused> {
-        if let Some(name) = &request.snapshot {
+    fn source(&self, folder: &Path, snapshot: Option<&String>) -> Result<Source, Refused> {
+        if let Some(name) = snapshot {
             let (metadata, _) = snapshots::find(&self.node, name)?;
             if metadata.format_version.number() < ASKING_SINCE_VERSION {
                 let error =
@@ -168,9 +184,9 @@ impl Restores {
             }
             return Ok(Source::Cluster { node: self.node.clone(), world: self.world.clone(), snapshot: name.clone() });
         }
-        let location = request.folder.to_string_lossy();
+        let location = folder.to_string_lossy();
         if !location.contains("://") {
-            return Ok(Source::Directory(request.folder.clone()));
+            return Ok(Source::Directory(folder.to_owned()));
         }
         let archive = check_location(&location).and_then(|()| Archive::open(&location));
         archive.map(Source::Archive).map_err(|error| Refused::new(StatusCode::BAD_REQUEST, error))

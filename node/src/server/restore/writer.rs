@@ -15,6 +15,7 @@ use starling_storage::store::Store;
 
 use super::progress::Tracker;
 use super::resume::{TableProgress, Unfinished};
+use super::until::Rewind;
 
 /// Maximum number of writes in flight. A higher value restores faster, but leaves less capacity for clients. Sensible
 /// range: 16 to 1,024.
@@ -87,6 +88,30 @@ impl<'a> Writer<'a> {
         }
         let (done, all) = (tables.len() - failures.len(), tables.len());
         Err(format!("{done} of {all} tables are restored, and these are incomplete: {}", failures.join("; ")))
+    }
+
+    /// Writes a table as it was at a point in time: the snapshot's rows, and then the changes. A resumed restore repeats all changes.
+    pub fn write_until(mut self, checkpoints: &[Store], rewind: &Rewind, target: &Arc<Table>) -> Result<(), String> {
+        self.tracker.update(|progress| progress.table = format!("{}.{}", target.keyspace, target.name));
+        if !rewind.point.is_truncated {
+            self.write_table(checkpoints, &rewind.source, target)?;
+        }
+        let mut changes = 0u64;
+        rewind.point.replay(&rewind.log, |partition| {
+            changes += 1;
+            split(partition, MUTATION_BYTES_MAX).into_iter().try_for_each(|piece| {
+                self.wait_for(IN_FLIGHT_MAX - 1, target)?;
+                let size_bytes = self.write(piece, 1, target);
+                self.count(0, size_bytes);
+                Ok(())
+            })
+        })?;
+        self.wait_for(0, target)?;
+        self.tracker.update(|progress| {
+            progress.notes.push(format!("Writes that were replayed from the change stream: {changes}."));
+            progress.tables_done += 1;
+        });
+        Ok(())
     }
 
     fn write_table(&mut self, checkpoints: &[Store], source: &Table, target: &Arc<Table>) -> Result<(), String> {

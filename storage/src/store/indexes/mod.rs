@@ -118,7 +118,7 @@ impl Indexes {
         }
         let has_lost_tail = engine.has_lost_tail();
         let snapshot = engine.snapshot()?;
-        let mut cursor = snapshot.cursor(Space::Indexes, &[], &[0xFF; 32], Direction::Forward)?;
+        let mut cursor = snapshot.cursor(Space::Indexes, &[], &super::outbox::PREFIX, Direction::Forward)?;
         while cursor.advance()? {
             let index = IndexRef::of_key(cursor.key())?;
             let is_trusted = cursor.key() == index.state_key() && !has_lost_tail;

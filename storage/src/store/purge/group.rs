@@ -11,6 +11,7 @@ use bytes::Bytes;
 
 use super::dropped_columns::strip;
 use super::index::{ALL_ROWS, NO_ROWS, Section, widen};
+use super::touches::{Touch, Touches};
 use super::{PurgeProgress, PurgeRules};
 use crate::canonical::{PurgeTimes, RowTimes, reduce_row, row_is_empty};
 use crate::engine::{Batch, Durability, Snapshot, Space};
@@ -18,6 +19,7 @@ use crate::format::Stored;
 use crate::header::Header;
 use crate::key;
 use crate::model::{ColumnId, Deletion, Row, Slice};
+use crate::store::outbox::Captures;
 use crate::store::read::PositionedCursor;
 use crate::store::shards::LockedShard;
 use crate::store::{Shared, StoreError};
@@ -61,13 +63,14 @@ struct Job {
 }
 
 /// The sections of the index in which a row or header is filed.
-type Visits = [Option<Section>; 2];
+type Visits = [Option<Section>; 3];
 
-/// A row that is rewritten or deleted.
+/// A row that is rewritten, deleted or touched.
 struct RowChange {
     key: Vec<u8>,
-    /// `None` deletes the row.
-    value: Option<Vec<u8>>,
+    /// `None` if the row is only touched. `Some(None)` deletes the row.
+    value: Option<Option<Vec<u8>>>,
+    touch: Option<Touch>,
     freed_bytes: usize,
     had_dropped_columns: bool,
 }
@@ -75,6 +78,7 @@ struct RowChange {
 /// Partitions that are purged together, so that they share the shards' locks.
 pub(super) struct Group {
     rules: PurgeRules,
+    touches: Option<Touches>,
     dropped: Vec<ColumnId>,
     jobs: VecDeque<Job>,
 }
@@ -97,7 +101,7 @@ impl Step {
 
 impl Group {
     /// Has the shards watch these partitions, which must be distinct.
-    pub fn begin(shared: &Shared, rules: PurgeRules, targets: Vec<Target>) -> Self {
+    pub fn begin(shared: &Shared, (rules, touches): (PurgeRules, Option<Touches>), targets: Vec<Target>) -> Self {
         let job = |Target { prefix, rows }| {
             // No write can reach a partition whose key is malformed, so any shard will do.
             let shard = key::parse_engine_key(&prefix).map_or(0, |parsed| shared.shards.number_of(parsed.token));
@@ -112,7 +116,7 @@ impl Group {
             }
         };
         let dropped = shared.tables.read().dropped_columns(rules.table.id).to_vec();
-        let group = Group { rules, dropped, jobs: targets.into_iter().map(job).collect() };
+        let group = Group { rules, touches, dropped, jobs: targets.into_iter().map(job).collect() };
         for (shard, jobs) in by_shard(group.jobs.iter()) {
             let mut recent = shared.shards.recent(shard);
             jobs.into_iter().for_each(|(_, job)| recent.watch(&job.prefix));
@@ -138,6 +142,7 @@ impl Group {
         let purger = Purger {
             shared,
             rules: self.rules,
+            touches: self.touches.as_ref(),
             dropped: &self.dropped,
             makes_stubs: shared.hash_form() == HashForm::Stubs,
         };
@@ -179,6 +184,7 @@ fn by_shard<'a>(jobs: impl Iterator<Item = &'a Job>) -> BTreeMap<usize, Vec<(usi
 struct Purger<'a> {
     shared: &'a Shared,
     rules: PurgeRules,
+    touches: Option<&'a Touches>,
     dropped: &'a [ColumnId],
     makes_stubs: bool,
 }
@@ -188,6 +194,7 @@ struct ShardChanges<'a> {
     locked: LockedShard<'a>,
     batch: Batch,
     marks: CommitMarks<'a>,
+    captures: Captures,
     has_changed_content: bool,
 }
 
@@ -282,13 +289,15 @@ impl Purger<'_> {
         reduce_row(&mut row, covering, &self.times());
         let stub_from_s = self.make_stubs(&mut row);
         let is_empty = row_is_empty(&row);
-        let change = (is_empty || row != before).then(|| {
+        let is_changed = is_empty || row != before;
+        let touch = self.touches.and_then(|touches| touches.of_row(&before, covering));
+        let change = (is_changed || touch.is_some()).then(|| {
             let kept = (!is_empty).then(|| row.to_stored(0));
             let freed_bytes =
                 kept.as_ref().map_or(key.len() + value.len(), |kept| value.len().saturating_sub(kept.len()));
-            RowChange { key: key.to_vec(), value: kept, freed_bytes, had_dropped_columns }
+            RowChange { key: key.to_vec(), value: is_changed.then_some(kept), touch, freed_bytes, had_dropped_columns }
         });
-        Ok((change, self.visits(RowTimes::of(&row).purge_from_s, stub_from_s)))
+        Ok((change, self.visits(RowTimes::of(&row).purge_from_s, stub_from_s, Some(&row))))
     }
 
     /// Makes the stubs that are due. Returns when the row's next stub can be made.
@@ -297,13 +306,15 @@ impl Purger<'_> {
         first_stub_s(row)
     }
 
-    /// The next visits to data that is purgeable from `purge_from_s` on, and can get a stub from `stub_from_s` on.
-    fn visits(&self, purge_from_s: i64, stub_from_s: Option<i64>) -> Visits {
+    /// The next visits to data that is purgeable from `purge_from_s` on, and can get a stub from `stub_from_s` on. `row` has
+    /// the values that may need a touch.
+    fn visits(&self, purge_from_s: i64, stub_from_s: Option<i64>, row: Option<&Row>) -> Visits {
         // The visit that makes a stub files that stub for purging.
         let needs_own_visit = purge_from_s < stub_from_s.unwrap_or(i64::MAX);
         [
             needs_own_visit.then(|| Section::Due(self.due_s(purge_from_s, self.rules.gc_grace_s))),
             stub_from_s.map(|from_s| Section::Expired(self.due_s(from_s, 0))),
+            self.touches.zip(row).and_then(|(touches, row)| touches.next_visit(row)),
         ]
     }
 
@@ -323,7 +334,8 @@ impl Purger<'_> {
         progress: &mut PurgeProgress,
     ) -> Result<(), StoreError> {
         let (locked, marks) = (self.shared.shards.lock(shard), self.shared.trees.commit_marks());
-        let mut changes = ShardChanges { locked, batch: Batch::new(), marks, has_changed_content: false };
+        let (batch, captures) = Default::default();
+        let mut changes = ShardChanges { locked, batch, marks, captures, has_changed_content: false };
         for (job, is_read) in jobs {
             let oldest_write_us = changes.locked.recent.oldest_write_us(&job.prefix);
             let mut outcome = self.write_rows(job, oldest_write_us.is_some(), &mut changes, step, progress);
@@ -351,6 +363,7 @@ impl Purger<'_> {
             self.shared.engine.write(changes.batch, Durability::NoSync)?;
         }
         changes.marks.written();
+        changes.captures.written();
         Ok(())
     }
 
@@ -363,15 +376,17 @@ impl Purger<'_> {
         progress: &mut PurgeProgress,
     ) -> Result<(), StoreError> {
         let mut apply = |change: &RowChange| {
-            (progress.keys, step.freed_bytes) = (progress.keys + 1, step.freed_bytes + change.freed_bytes);
-            self.put(changes, Space::Rows, &change.key, change.value.clone(), change.had_dropped_columns);
+            if let Some(value) = &change.value {
+                (progress.keys, step.freed_bytes) = (progress.keys + 1, step.freed_bytes + change.freed_bytes);
+                self.put(changes, Space::Rows, &change.key, value.clone(), change.had_dropped_columns);
+            }
+            self.touch(changes, (Space::Rows, &change.key), change.touch)
         };
         let (Some((header, _)), Some(first), Some(last)) = (&job.begun, job.changes.first(), job.changes.last()) else {
             return Ok(());
         };
         if !was_written {
-            job.changes.iter().for_each(apply);
-            return Ok(());
+            return job.changes.iter().try_for_each(apply);
         }
         let snapshot = self.shared.engine.snapshot()?;
         let mut rows =
@@ -379,7 +394,7 @@ impl Purger<'_> {
         for RowChange { key, .. } in &job.changes {
             let covering = header.covering(key.get(job.prefix.len()..).unwrap_or_default());
             if let Some(value) = rows.value_of(key)? {
-                self.purge_row(key, value, covering)?.0.iter().for_each(&mut apply);
+                self.purge_row(key, value, covering)?.0.iter().try_for_each(&mut apply)?;
             }
         }
         Ok(())
@@ -401,6 +416,9 @@ impl Purger<'_> {
         let Some(stored) = stored else { return Ok(()) };
         let (mut header, _) = Header::from_stored(&stored)?;
         let (before, times) = (header.clone(), self.times());
+        let statics = self.touches.zip(before.static_row.as_ref());
+        let touch = statics.and_then(|(touches, row)| touches.of_row(row, before.deletion));
+        self.touch(changes, (Space::Headers, &job.prefix), touch)?;
         let had_dropped_columns = header.static_row.as_mut().is_some_and(|row| strip(row, self.dropped));
         header.reduce(&times);
         let stub_from_s = header.static_row.as_mut().and_then(|row| self.make_stubs(row));
@@ -415,11 +433,10 @@ impl Purger<'_> {
         let purge_from_s = left.map(|times| times.purge_from_s).min().unwrap_or(i64::MAX);
         let is_postponed = purge_from_s < self.rules.purge_before_s;
         progress.postponed += usize::from(is_postponed);
-        let visits = if is_postponed {
-            [Some(self.rules.retry_section()), None]
-        } else {
-            self.visits(purge_from_s, stub_from_s)
-        };
+        let mut visits = self.visits(purge_from_s, stub_from_s, header.static_row.as_ref());
+        if is_postponed {
+            visits = [Some(self.rules.retry_section()), None, visits[2]];
+        }
         for section in visits.into_iter().flatten() {
             section.add_rows(&mut step.later, self.rules.table, &job.prefix, &NO_ROWS);
         }
@@ -430,6 +447,17 @@ impl Purger<'_> {
             self.put(changes, Space::Headers, &job.prefix, kept, had_dropped_columns);
         }
         Ok(())
+    }
+
+    /// Adds a touch of the row or the header under a key to the table's outbox.
+    fn touch(
+        &self,
+        changes: &mut ShardChanges<'_>,
+        key: (Space, &[u8]),
+        touch: Option<Touch>,
+    ) -> Result<(), StoreError> {
+        let Some((touches, touch)) = self.touches.zip(touch) else { return Ok(()) };
+        Ok(changes.captures.add_touch(&touches.outbox, touch, key, &mut changes.batch)?)
     }
 
     /// Replaces or deletes a value. The Merkle trees count the values of dropped columns, unlike everything else that is purged.

@@ -38,6 +38,10 @@ pub(super) enum Section {
     LastSweep,
     /// The entries for values that can become stubs once the repair watermark has reached this time, in seconds since 1970.
     Expired(i64),
+    /// The entries for values of a captured table that expire at this time, in seconds since 1970.
+    Touch(i64),
+    /// A single record, which says up to when the expired values of a captured table have their touches.
+    LastTouch,
 }
 
 impl Section {
@@ -48,6 +52,8 @@ impl Section {
             Section::Due(due_s) => (2, due_s),
             Section::LastSweep => (3, i64::MIN),
             Section::Expired(due_s) => (4, due_s),
+            Section::Touch(due_s) => (5, due_s),
+            Section::LastTouch => (6, i64::MIN),
         };
         let mut key = Vec::with_capacity(HEAD_LENGTH + position.len());
         key.push(KIND);

@@ -5,6 +5,7 @@
 //! - [`pass`] works through a table's due entries of that index.
 //! - [`group`] purges partitions while they are being written.
 //! - [`scan`] lists the partitions of an interval that the index knows nothing about yet.
+//! - [`touches`] tells a change stream about the rows that have vanished.
 //! - [`transient`] scans the tables whose writes the index leaves out.
 
 pub(super) mod dropped_columns;
@@ -12,6 +13,7 @@ mod group;
 pub(crate) mod index;
 mod pass;
 mod scan;
+mod touches;
 mod transient;
 
 use std::sync::Arc;
@@ -104,7 +106,7 @@ impl Purger {
             PurgeRules { table, purge_before_s, stub_before_s: now_s, now_s, gc_grace_s, may_be_downgraded: false };
         // Raise the horizon first, so that the Merkle trees do not count the data that is about to be purged.
         self.shared.trees().raise_purge_horizon(table, purge_before_s)?;
-        let mut progress = PurgeProgress::default();
+        let (mut progress, touches) = (PurgeProgress::default(), self.touches(&rules)?);
         let mut partitions_left = command.partitions_max.max(1);
         while partitions_left > 0 {
             let prefixes = scan::partitions(&self.shared, &from, &end, partitions_left.min(PARTITIONS_MAX))?;
@@ -114,7 +116,8 @@ impl Purger {
                 let parsed = key::parse_engine_key(last)?;
                 progress.resume = Some(Position { token: parsed.token, key: parsed.key, clustering: None });
             }
-            let mut group = Group::begin(&self.shared, rules, prefixes.into_iter().map(Target::whole).collect());
+            let mut group =
+                Group::begin(&self.shared, (rules, touches.clone()), prefixes.into_iter().map(Target::whole).collect());
             while !group.is_done() {
                 group.step(&self.shared, &mut progress)?;
             }

@@ -8,6 +8,7 @@ use starling_ring::Token;
 
 use super::group::{Group, PARTITIONS_MAX, Target};
 use super::index::{Entry, Section};
+use super::touches::Touches;
 use super::transient::TransientScan;
 use super::{PurgeProgress, scan};
 use crate::engine::{Batch, Durability, Space};
@@ -51,14 +52,28 @@ enum Stage {
     IdleInbox,
     /// The inbox that writes used until the pass switched them to the other one.
     Inbox,
+    Touch,
     Due,
     Expired,
     Done,
 }
 
+/// The partitions of some entries of the index.
+struct Work {
+    targets: Vec<Target>,
+    /// The batch that removes or shortens the entries.
+    when_done: Batch,
+    /// Whether the entry is an interval, whose rows the index has never listed.
+    is_unindexed: bool,
+}
+
 /// A pass in flight. Call [`Purger::purge_some`] until it is done or fails.
 pub struct PurgePass {
     rules: PurgeRules,
+    /// `None` unless the table is captured.
+    touches: Option<Touches>,
+    /// Whether the pass has visited any partition.
+    has_visited: bool,
     stage: Stage,
     /// The keys of the index that are left in this stage.
     next_key: Vec<u8>,
@@ -103,19 +118,39 @@ impl PurgePass {
         self.enter(stage, idle, idle);
     }
 
-    fn next_stage(&mut self, purger: &Purger) {
+    fn next_stage(&mut self, purger: &Purger) -> Result<(), StoreError> {
         match self.stage {
             Stage::IdleInbox => {
                 purger.inboxes.switch(self.table());
                 purger.shared.shards.wait_for_commits();
                 self.enter_idle_inbox(purger, Stage::Inbox);
             }
-            Stage::Inbox => self.enter(Stage::Due, Section::Due(i64::MIN), Section::Due(self.rules.purge_before_s)),
+            Stage::Inbox => {
+                // A table that is no longer captured has only to get rid of these entries.
+                let until_s = self.touches.as_ref().map_or(self.rules.now_s, |touches| touches.until_s);
+                self.enter(Stage::Touch, Section::Touch(i64::MIN), Section::Touch(until_s));
+            }
+            Stage::Touch => self.enter(Stage::Due, Section::Due(i64::MIN), Section::Due(self.rules.purge_before_s)),
             Stage::Due => {
                 self.enter(Stage::Expired, Section::Expired(i64::MIN), Section::Expired(self.rules.stub_before_s));
             }
-            Stage::Expired | Stage::Done => self.stage = Stage::Done,
+            Stage::Expired | Stage::Done => {
+                self.end_touches(purger)?;
+                self.stage = Stage::Done;
+            }
         }
+        Ok(())
+    }
+
+    fn end_touches(&self, purger: &Purger) -> Result<(), StoreError> {
+        let Some(touches) = &self.touches else { return Ok(()) };
+        if self.has_visited {
+            let mut batch = Batch::new();
+            touches.record(&self.rules, &mut batch);
+            purger.shared.engine.write(batch, Durability::NoSync)?;
+        }
+        touches.outbox.end_purge();
+        Ok(())
     }
 
     fn step(&mut self, purger: &Purger, progress: &mut PurgeProgress) -> Result<(), StoreError> {
@@ -128,10 +163,15 @@ impl PurgePass {
         }
         while self.group.is_none() && !self.is_done() {
             match self.next_targets(purger, progress)? {
-                Some((targets, when_done)) => {
-                    self.group = Some((Group::begin(&purger.shared, self.rules, targets), when_done))
+                Some(Work { targets, when_done, is_unindexed }) => {
+                    let touches = match &self.touches {
+                        Some(touches) if is_unindexed => Some(touches.for_unindexed_rows()),
+                        touches => touches.clone(),
+                    };
+                    self.has_visited = true;
+                    self.group = Some((Group::begin(&purger.shared, (self.rules, touches), targets), when_done));
                 }
-                None => self.next_stage(purger),
+                None => self.next_stage(purger)?,
             }
         }
         if let Some((group, _)) = &mut self.group {
@@ -144,11 +184,7 @@ impl PurgePass {
     }
 
     /// The partitions of the next entries, and the batch that removes those entries; `None` at the end of the stage.
-    fn next_targets(
-        &mut self,
-        purger: &Purger,
-        progress: &mut PurgeProgress,
-    ) -> Result<Option<(Vec<Target>, Batch)>, StoreError> {
+    fn next_targets(&mut self, purger: &Purger, progress: &mut PurgeProgress) -> Result<Option<Work>, StoreError> {
         let snapshot = purger.shared.engine.snapshot()?;
         let mut entries = snapshot.cursor_uncached(Space::Trees, &self.next_key, &self.end_key)?;
         let (mut targets, mut when_done) = (Vec::<Target>::new(), Batch::new());
@@ -169,7 +205,7 @@ impl PurgePass {
                 }
             }
         }
-        Ok((!targets.is_empty()).then_some((targets, when_done)))
+        Ok((!targets.is_empty()).then_some(Work { targets, when_done, is_unindexed: false }))
     }
 
     /// The first partitions of the interval entry under `key`, and the batch that shortens the entry accordingly.
@@ -179,7 +215,7 @@ impl PurgePass {
         key: &[u8],
         interval: &Interval,
         progress: &mut PurgeProgress,
-    ) -> Result<(Vec<Target>, Batch), StoreError> {
+    ) -> Result<Work, StoreError> {
         let (from, end) = interval.engine_keys(self.table());
         let position = |key: Vec<u8>| Bytes::from(key).slice(TABLE_LENGTH..);
         let mut when_done = Batch::new();
@@ -202,7 +238,7 @@ impl PurgePass {
             Some(start) => Entry::shorten(&mut when_done, key, &Interval { start, end: interval.end.clone() }),
             None => when_done.delete(Space::Trees, key.to_vec()),
         }
-        Ok((prefixes.into_iter().map(Target::whole).collect(), when_done))
+        Ok(Work { targets: prefixes.into_iter().map(Target::whole).collect(), when_done, is_unindexed: true })
     }
 }
 
@@ -216,10 +252,13 @@ impl Purger {
         // Raise the horizon first, so that the Merkle trees do not count the data that is about to be purged.
         self.shared.trees().raise_purge_horizon(rules.table, rules.purge_before_s)?;
         let uncompacted_sweep = self.queue_sweep_if_needed(rules)?;
+        let touches = self.touches(&rules)?.inspect(|touches| touches.outbox.begin_purge());
         let (next_key, end_key) = (Vec::new(), Vec::new());
         let scan = self.inboxes.needs_scan(rules.table, rules.purge_before_s).then(|| TransientScan::new(rules));
         let mut pass = PurgePass {
             rules,
+            touches,
+            has_visited: false,
             stage: Stage::Done,
             next_key,
             end_key,

@@ -155,7 +155,10 @@ fn never_expires(partition: &Partition) -> bool {
 pub(super) fn companion_data(machine: &Machine, is_wanted: fn(&Partition) -> bool) -> Option<String> {
     let life = machine.life.as_ref()?;
     let view = life.node.view()?;
-    let mut companions = view.stored_tables().filter(|table| view.user_tables().all(|user| user.table != table.table));
+    // Publishers never stop appending.
+    let is_of_stream =
+        |id| view.stream_tables().flat_map(|table| table.with_companions()).any(|stored| stored.id == id);
+    let mut companions = view.stored_tables().filter(|table| table.is_companion() && !is_of_stream(table.table.id));
     companions.find_map(|table| {
         let mut first = None;
         let everything = Interval::of_tokens(Token::MIN, Token::MAX);

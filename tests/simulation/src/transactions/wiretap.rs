@@ -33,6 +33,8 @@ pub enum Step {
     Hint,
     /// Anti-entropy repair and streaming.
     Repair,
+    /// A publisher of a change stream asks for the entries of an outbox.
+    Pull,
     /// The epoch log.
     Log,
     /// Gossip and clocks.
@@ -42,7 +44,7 @@ pub enum Step {
 impl Step {
     /// Whether a coordinator takes this step for a client's write or serial read.
     pub fn is_of_transaction(self) -> bool {
-        !matches!(self, Step::Read | Step::Hint | Step::Repair | Step::Log | Step::Gossip)
+        !matches!(self, Step::Read | Step::Hint | Step::Repair | Step::Pull | Step::Log | Step::Gossip)
     }
 
     fn of(request: &ReplicaRequest) -> Step {
@@ -63,6 +65,7 @@ impl Step {
             ReplicaRequest::Mutate { .. } => Step::Write,
             ReplicaRequest::Read { .. } | ReplicaRequest::ReadLive(_) | ReplicaRequest::ReadRanges(_) => Step::Read,
             ReplicaRequest::Hint { .. } => Step::Hint,
+            ReplicaRequest::Outbox(_) => Step::Pull,
         }
     }
 }

@@ -3,6 +3,7 @@
 //! To add a workload, implement [`Workload`] and add a row to [`WORKLOADS`]. The scenario `mixed` then runs it together with
 //! all other workloads, operations and faults.
 
+mod feed;
 mod names;
 mod orders;
 mod presets;
@@ -44,6 +45,7 @@ pub(crate) const WORKLOADS: &[Draw] = &[
     user_types::UserTypes::drawn,
     replication::Replication::drawn,
     restore::Restore::drawn,
+    feed::Feed::drawn,
 ];
 
 /// Clients that use some tables, and the oracle that checks their responses. It reports problems with `World::violation`.

@@ -38,6 +38,9 @@ fn may_find(bug: Bug, seed: u64) -> bool {
         Bug::IndexTermsOfOlderType => &[Feature::UserTypes],
         Bug::SerialReadWithoutRepair => &[Feature::PlainAndConditional],
         Bug::WatermarkStaysAhead | Bug::SerialReadInParts | Bug::SnapshotIsNoCut => &[Feature::Transactions],
+        Bug::PublishOutOfOrder | Bug::PublishWithoutQuorum | Bug::RemoveBeforeAppend | Bug::MinorityIsComplete => {
+            &[Feature::ChangeStreams]
+        }
         _ => return true,
     };
     let world = World::mixed(seed, RunOptions::default());

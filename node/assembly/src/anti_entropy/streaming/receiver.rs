@@ -455,7 +455,7 @@ fn load_checkpoint(store: &Store, range: &StreamedRange) -> Option<Checkpoint> {
 }
 
 fn paxos_tables(view: &View) -> BTreeMap<TableRef, TableRef> {
-    let owners = view.user_tables().filter_map(|table| Some((table, table.companion(Companion::Paxos)?)));
+    let owners = view.primary_tables().filter_map(|table| Some((table, table.companion(Companion::Paxos)?)));
     let written = owners.flat_map(|(table, paxos)| table.with_companions().map(move |table| (table, paxos)));
     written.filter(|(table, paxos)| table != paxos).collect()
 }

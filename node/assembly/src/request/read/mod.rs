@@ -5,7 +5,7 @@ mod ranges;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use starling_catalog::schema::TableOptions;
+use starling_catalog::schema::{StreamPart, TableOptions};
 use starling_cluster::LogPosition;
 use starling_coordinate::{Instant, Latencies, Order, ReadCoordination, ReadPlan, errors, plan_joint_read, plan_read};
 use starling_cql_lite::protocol::error::CqlError;
@@ -30,6 +30,7 @@ use super::metrics::Locality;
 use super::newer_data::retryable_if_newer;
 use super::serial_page::{SerialPage, Version};
 use super::shard::{Ended, InFlight, Shard};
+use super::stored::{AfterRead, StoredRead};
 use super::transaction::check_format;
 use super::turn::WorkBatch;
 use super::warnings::{ReadCosts, count_rows};
@@ -69,6 +70,8 @@ enum Purpose {
     Rows(Box<ReadProgress>, ColumnMetadata),
     /// The contents of lists that a write depends on, and the consistency level of that write.
     Lists(Box<PendingWrite>, ConsistencyLevel),
+    /// Stored rows for the node itself.
+    Stored(Box<StoredRead>),
 }
 
 impl ReadRun {
@@ -110,6 +113,7 @@ impl ReadRun {
         let mut command = match &self.purpose {
             Purpose::Rows(progress, _) => progress.next_command()?,
             Purpose::Lists(pending, _) => pending.next_command()?,
+            Purpose::Stored(read) => read.next_command()?,
         };
         command.gc_grace_s = context.watermark.grace_s(command.table.id, command.gc_grace_s, command.now_s);
         self.covered_to = None;
@@ -241,6 +245,9 @@ impl Coordinator {
         if let Err(error) = self.context.clock.check() {
             return call.fail(&self.context, error);
         }
+        // A single replica can lack a block of changes, which the reader would take for a gap.
+        let level =
+            if operation.table().stream_part == Some(StreamPart::Changes) { ConsistencyLevel::Quorum } else { level };
         if level.is_serial() {
             // As in Cassandra, a paged read is answered partition by partition.
             let is_single = !operation.names_several_unpaged();
@@ -289,6 +296,18 @@ impl Coordinator {
         self.begin_read(view, call, keyspace, level, Purpose::Lists(pending, level), None);
     }
 
+    /// Reads stored rows at QUORUM, for the node itself.
+    pub(crate) fn read_stored(&self, view: &Arc<View>, command: ReadCommand, then: AfterRead) {
+        let keyspace = view.table(command.table.id).map(|table| table.keyspace.clone()).unwrap_or_default();
+        let level = ConsistencyLevel::Quorum;
+        if let Err(error) = requirement(view, &keyspace, level) {
+            return then(Err(error));
+        }
+        let (call, purpose) =
+            (ClientCall::internal(self.context.now().us), Purpose::Stored(Box::new(StoredRead::new(command, then))));
+        self.begin_read(view, call, keyspace, level, purpose, None);
+    }
+
     fn begin_read(
         &self,
         view: &Arc<View>,
@@ -315,8 +334,8 @@ impl Coordinator {
                 let is_scan = rows.operation().is_scan();
                 (if is_scan { settings.range_request_timeout.ms } else { settings.read_request_timeout.ms }, true)
             }
-            // Its write counts the request.
-            Purpose::Lists(..) => (settings.read_request_timeout.ms, true),
+            // A write counts its own request.
+            Purpose::Lists(..) | Purpose::Stored(_) => (settings.read_request_timeout.ms, true),
         };
         let run = ReadRun {
             serial,
@@ -361,6 +380,10 @@ impl Coordinator {
                 Ok(())
             }
             Purpose::Lists(pending, _) => pending.feed(&result.into_result()),
+            Purpose::Stored(read) => {
+                read.feed(result.into_result(), run.covered_to);
+                Ok(())
+            }
         });
         match fed {
             Ok(()) => self.next_read(run, turn),
@@ -480,6 +503,7 @@ impl Coordinator {
                     (Err(error), _) => run.call.fail(context, retryable_if_newer(error)),
                 }
             }
+            Purpose::Stored(read) => read.finish(outcome),
             Purpose::Lists(pending, level) => match outcome {
                 // Uses the newest view: the replicas may have changed during the read.
                 Ok(()) => self.write_after_read(&context.view().unwrap_or(run.view), run.call, pending, level),

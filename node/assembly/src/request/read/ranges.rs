@@ -55,7 +55,10 @@ impl ReadRun {
             Some(_) => None,
         };
         rounds.present = kind.map(|kind| (kind, start, (command.row_limit, command.size_limit_bytes)));
-        let reads_to_end = matches!(&self.purpose, Purpose::Rows(progress, _) if progress.reads_to_end());
+        let reads_to_end = match &self.purpose {
+            Purpose::Rows(progress, _) => progress.reads_to_end(),
+            Purpose::Lists(..) | Purpose::Stored(_) => true,
+        };
         // Most queries by index match few rows. A query that needs a second page does not.
         let begins_wide = command.asks_for_candidates() && command.resume.is_none();
         kind.map_or_else(Window::whole, |kind| rounds.widening[kind].window(command, begins_wide, reads_to_end))

@@ -77,9 +77,9 @@ impl Replica {
         match request {
             ReplicaRequest::Mutate { mutation, forward_to } => {
                 self.forward(coordinator, reply_to, fence, &mutation, forward_to);
-                self.mutate(&view, fence, coordinator, reply_to, &mutation);
+                self.mutate(&view, fence, (coordinator, reply_to), &mutation, false);
             }
-            ReplicaRequest::Hint { mutation } => self.mutate(&view, fence, coordinator, reply_to, &mutation),
+            ReplicaRequest::Hint { mutation } => self.mutate(&view, fence, (coordinator, reply_to), &mutation, true),
             ReplicaRequest::Read { command, digest_only, is_resync } => {
                 let reply = ReadReply { coordinator: from, reply_to, digest_only, live_only: false };
                 self.read_for(&view, fence, reply, &command, is_resync);
@@ -89,7 +89,7 @@ impl Replica {
                 self.read_for(&view, fence, reply, &command, false);
             }
             ReplicaRequest::ReadRanges(read) => self.read_ranges_for(&view, fence, (from, reply_to), &read),
-            ReplicaRequest::Partition(_) | ReplicaRequest::BatchLog(_) => {
+            ReplicaRequest::Partition(_) | ReplicaRequest::BatchLog(_) | ReplicaRequest::Outbox(_) => {
                 unreachable!("the node passes these to their owners")
             }
         }
@@ -214,12 +214,22 @@ impl Replica {
         }
     }
 
-    fn mutate(&self, view: &View, fence: Fence, coordinator: HostId, reply_to: ReplyTo, payload: &Payload) {
+    fn mutate(
+        &self,
+        view: &View,
+        fence: Fence,
+        (coordinator, reply_to): (HostId, ReplyTo),
+        payload: &Payload,
+        is_hint: bool,
+    ) {
         let decoded = Mutation::decode(&payload.0).map_err(|_| ReplicaFailure::Malformed.into());
         let taken = decoded.and_then(|mutation| {
             view.check_write(fence, coordinator, &mutation)?;
             if !is_planted(Bug::LateWriteAfterTruncate) {
                 self.context.store.check_table(mutation.table).map_err(refused)?;
+            }
+            if is_hint && self.context.postpones_hints(mutation.table.id) {
+                return Err(ReplicaFailure::Overloaded.into());
             }
             let place = Some(view.place_of(&mutation));
             self.commit(mutation, CommitTicket { coordinator, reply_to, hint_for: None, place })

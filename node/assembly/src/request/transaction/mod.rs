@@ -1,10 +1,11 @@
-//! The proposer's side of Paxos: conditional writes, serial reads, and counter updates with a request id.
-//! docs/TRANSACTIONS.md describes the protocol.
+//! The proposer's side of Paxos: conditional writes, serial reads, counter updates with a request id, and
+//! [`append`]s to change streams. docs/TRANSACTIONS.md describes the protocol.
 //!
 //! A [`Transaction`] waits in its partition's [`queue`], and gets the table its [`companions`] if it has none. It then runs
 //! [`round`]s until one brings its [`purpose`] to an outcome, which is [`commit`]ted. The [`sweep`] finishes the proposals that
 //! their proposers have left behind.
 
+mod append;
 mod commit;
 mod companions;
 mod purpose;
@@ -32,6 +33,7 @@ use super::shard::Ended;
 use super::turn::WorkBatch;
 use crate::context::Context;
 use crate::{EpochLog, View};
+pub(crate) use append::Appended;
 use companions::CompanionRequests;
 pub(super) use purpose::Increment;
 use purpose::Purpose;

@@ -14,6 +14,7 @@ use starling_query::plan::{ConditionalWrite, Verdict};
 use starling_storage::canonical::newest_timestamp_us;
 use starling_storage::model::{Mutation, Partition, ReadCommand, ReadResult, ReadTarget};
 
+use super::append::PendingAppend;
 use super::round::{Round, Setting};
 use super::{Proposer, Transaction};
 use crate::context::Context;
@@ -41,6 +42,8 @@ pub(super) enum Purpose {
     Count(Vec<Increment>),
     /// One command of a serial read.
     Read(Box<ReadRun>, ReadCommand),
+    /// An append to the log of a change stream.
+    Append(Box<PendingAppend>),
     /// Finishing a proposal that was left behind.
     Finish,
 }
@@ -70,7 +73,7 @@ impl Purpose {
             Purpose::Write { call, .. } => call.trace,
             Purpose::Count(increments) => increments.iter().find_map(|increment| increment.call.trace),
             Purpose::Read(run, _) => run.trace(),
-            Purpose::Finish => None,
+            Purpose::Append(_) | Purpose::Finish => None,
         }
     }
 
@@ -78,7 +81,7 @@ impl Purpose {
         match self {
             Purpose::Write { request_id, .. } => request_id.iter().copied().collect(),
             Purpose::Count(increments) => increments.iter().map(|increment| increment.request_id).collect(),
-            Purpose::Read(..) | Purpose::Finish => Vec::new(),
+            Purpose::Read(..) | Purpose::Append(_) | Purpose::Finish => Vec::new(),
         }
     }
 
@@ -87,14 +90,14 @@ impl Purpose {
         match self {
             Purpose::Write { now_s, .. } => *now_s,
             Purpose::Read(_, command) => Some(command.now_s),
-            Purpose::Count(_) | Purpose::Finish => None,
+            Purpose::Count(_) | Purpose::Append(_) | Purpose::Finish => None,
         }
     }
 
     /// The type of write in errors; `None` for a read.
     pub fn write_type(&self) -> Option<WriteType> {
         match self {
-            Purpose::Write { .. } | Purpose::Finish => Some(WriteType::Cas),
+            Purpose::Write { .. } | Purpose::Append(_) | Purpose::Finish => Some(WriteType::Cas),
             Purpose::Count(_) => Some(WriteType::Counter),
             Purpose::Read(..) => None,
         }
@@ -126,6 +129,7 @@ impl Transaction {
                 Some(ReadCommand { now_s, gc_grace_s, ..command })
             }
             Purpose::Read(_, command) => Some(ReadCommand { table, ..command.clone() }),
+            Purpose::Append(append) => Some(append.read_command(table, now_s)),
             Purpose::Finish => None,
         }
     }
@@ -202,7 +206,7 @@ impl Proposer {
             return self.end(round.transaction, Ok(outcome), turn);
         }
         let proposal = findings.propose(round.setting.ballot, round.transaction.datacenter.clone(), &mutations);
-        let max = self.context.config.settings.max_mutation_size.bytes as usize;
+        let max = crate::request::write::mutation_bytes_max(&self.context, &round.transaction.table);
         if let Some(size) = proposal.mutations.iter().map(|mutation| mutation.0.len()).find(|size| *size > max) {
             self.release(&round, is_clean, turn);
             return self.fail(round.transaction, crate::request::write::too_large(size, max), turn);
@@ -247,6 +251,14 @@ impl Proposer {
                 let mutations = mutation.into_iter().chain(request_id.map(record).transpose()?).collect();
                 Ok(Decision::New(outcome, mutations))
             }
+            Purpose::Append(append) => Ok(
+                match (round.earlier_outcome(findings, None)?, append.mutation(command.table, &data, *ballot, *now_s)?)
+                {
+                    (Some(outcome), _) => Decision::Known(outcome),
+                    (None, Some(mutation)) => Decision::New(Outcome::Applied(Some(mutation.clone())), vec![mutation]),
+                    (None, None) => Decision::New(Outcome::Rejected(data, *now_s), Vec::new()),
+                },
+            ),
             Purpose::Count(_) if self.follows(round, &data) => Ok(Decision::Outbid),
             Purpose::Count(updates) => self.add_up(round, findings, updates, data),
             Purpose::Read(..) | Purpose::Finish => Ok(Decision::New(Outcome::Rejected(data, *now_s), Vec::new())),
@@ -338,6 +350,7 @@ impl Proposer {
                 });
                 turn.ended.push(Ended::Read(run, data));
             }
+            Purpose::Append(append) => append.end(result),
             Purpose::Finish => {}
         }
     }

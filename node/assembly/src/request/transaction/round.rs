@@ -323,7 +323,7 @@ impl Proposer {
             return self.fail(transaction, error, turn);
         }
         transaction.retries += 1;
-        if !matches!(transaction.purpose, Purpose::Finish) {
+        if !matches!(transaction.purpose, Purpose::Append(_) | Purpose::Finish) {
             self.context.metrics.transactions.retries.fetch_add(1, Ordering::Relaxed);
         }
         let can_outbid = gather.rejected.is_some_and(|ballot| self.context.clock.observe(ballot).is_ok());

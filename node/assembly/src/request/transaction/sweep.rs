@@ -55,7 +55,7 @@ impl Sweeper {
         let mut states = self.0.lock();
         states.retain(|table, _| context.store.check_table(*table).is_ok());
         let (began_us, mut step) = (context.now().us, Step::Idle(POLL_INTERVAL));
-        for table in view.user_tables().filter(|table| table.first_companion.is_some()) {
+        for table in view.primary_tables().filter(|table| table.first_companion.is_some()) {
             let state = states.entry(table.table).or_insert(State::Pausing(0));
             if matches!(state, State::Pausing(until_us) if began_us >= *until_us) {
                 let Some(sweep) = Sweep::begin(coordinator, view, table) else { return step };

@@ -7,6 +7,7 @@
 
 mod admin;
 mod metadata;
+mod names;
 mod samples;
 mod traces;
 mod transactions;
@@ -58,7 +59,7 @@ fn encoded_in(version: FormatVersion) -> Vec<String> {
 fn every_message_has_a_sample() {
     let sampled: BTreeSet<String> =
         samples::messages(FormatVersion::NEWEST).into_iter().map(|(name, _)| name).collect();
-    let all: BTreeSet<String> = samples::NAMES.iter().map(|name| (*name).to_owned()).collect();
+    let all: BTreeSet<String> = names::NAMES.iter().map(|name| (*name).to_owned()).collect();
     assert_eq!(sampled, all);
 }
 

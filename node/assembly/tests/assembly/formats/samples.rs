@@ -1,5 +1,4 @@
-//! One of everything that nodes store of the log and send to each other, with a name. A new variant does not compile here
-//! until it has a name, and its name is missed until it has a sample.
+//! One sample of everything that nodes store of the log and send to each other.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -27,6 +26,8 @@ use starling_repair::sync::{
 use starling_ring::gossip::{Delta, GossipDigest, GossipMessage, StateKey, VersionedValue};
 use starling_ring::{HostId, Member, ReplicationStrategy, Token};
 use uuid::Uuid;
+
+use super::names::name;
 
 pub fn host(number: u128) -> HostId {
     HostId(Uuid::from_u128(number))
@@ -125,7 +126,9 @@ pub fn metadata(version: FormatVersion) -> Metadata {
     }
     if metadata.can_read_ranges() {
         let approximate = "CREATE INDEX ON \"Odd_Name\".\"T\" (b) USING 'sai'";
-        metadata.schema = schema_after(&[&STATEMENTS[..], &[MASK], &SINCE_VERSION_6, &[approximate]].concat());
+        let captured = "ALTER TABLE shop.orders WITH cdc = {'enabled': true, 'ttl': 3600, 'shards': 4}";
+        metadata.schema =
+            schema_after(&[&STATEMENTS[..], &[MASK], &SINCE_VERSION_6, &[approximate, captured]].concat());
     }
     if metadata.can_accept_clocks() {
         metadata.accepted_clocks.push(ACCEPTED);
@@ -305,6 +308,12 @@ fn requests(version: FormatVersion) -> Vec<PeerMessage> {
             answer(ReplicaAnswer::Ranges(payload("parts"))),
         ]);
     }
+    if metadata(version).can_capture() {
+        all.extend([
+            request(ReplicaRequest::Outbox(payload("a pull"))),
+            answer(ReplicaAnswer::Outbox(payload("entries"))),
+        ]);
+    }
     if version >= starling_message::TRANSACTIONS_SINCE {
         all.extend(super::transactions::requests().into_iter().map(request));
         all.extend(super::transactions::answers().into_iter().map(answer));
@@ -432,169 +441,4 @@ pub fn messages(version: FormatVersion) -> Vec<(String, Stamped)> {
     all.extend(marked.map(PeerMessage::AfterSnapshot));
     let stamped = |message| Stamped { stamp: 1_790_000_000_000_000, message };
     all.into_iter().map(|message| (name(&message), stamped(message))).collect()
-}
-
-/// Names of all messages there are.
-pub const NAMES: &[&str] = &[
-    "admin request",
-    "admin response",
-    "after snapshot",
-    "answer applied",
-    "answer data",
-    "answer digest",
-    "answer failed",
-    "answer live-data",
-    "answer partition",
-    "answer ranges",
-    "answer stale",
-    "clock answer",
-    "clock ask",
-    "clock report",
-    "clock survey",
-    "finished trace",
-    "trace report",
-    "trace watch",
-    "gossip ack",
-    "gossip ack2",
-    "gossip final",
-    "gossip ping",
-    "gossip ping-request",
-    "gossip pong",
-    "gossip syn",
-    "log accept",
-    "log adopted",
-    "log announce",
-    "log announce-answer",
-    "log answer accepted",
-    "log answer promised",
-    "log answer refused",
-    "log call",
-    "log entries",
-    "log fetch",
-    "log join",
-    "log join later",
-    "log join not-member",
-    "log join refused",
-    "log join welcome",
-    "log prepare",
-    "log refused",
-    "log snapshot",
-    "request batch-log",
-    "request hint",
-    "request mutate",
-    "request partition",
-    "request read",
-    "request read-live",
-    "request read-ranges",
-    "sync answer compared rows",
-    "sync answer compared spans",
-    "sync answer compared taken",
-    "sync answer not-yet",
-    "sync answer off",
-    "sync answer ready",
-    "sync answer refused",
-    "sync answer stale",
-    "sync answer streamed",
-    "sync ask compare rows",
-    "sync ask compare spans",
-    "sync ask compare take",
-    "sync ask hurry",
-    "sync ask level",
-    "sync ask prepare",
-    "sync ask soon",
-    "sync ask stream",
-];
-
-fn name(message: &PeerMessage) -> String {
-    match message {
-        PeerMessage::Request { request, .. } => match request {
-            ReplicaRequest::Mutate { .. } => "request mutate",
-            ReplicaRequest::Read { .. } => "request read",
-            ReplicaRequest::Hint { .. } => "request hint",
-            ReplicaRequest::ReadLive(_) => "request read-live",
-            ReplicaRequest::ReadRanges(_) => "request read-ranges",
-            ReplicaRequest::Partition(_) => "request partition",
-            ReplicaRequest::BatchLog(_) => "request batch-log",
-        },
-        PeerMessage::Answer { answer, .. } => match answer {
-            ReplicaAnswer::Applied => "answer applied",
-            ReplicaAnswer::Data(_) => "answer data",
-            ReplicaAnswer::Digest(_) => "answer digest",
-            ReplicaAnswer::Failed(_) => "answer failed",
-            ReplicaAnswer::Stale(_) => "answer stale",
-            ReplicaAnswer::LiveData(_) => "answer live-data",
-            ReplicaAnswer::Ranges(_) => "answer ranges",
-            ReplicaAnswer::Partition(_) => "answer partition",
-        },
-        PeerMessage::Gossip { message, .. } => match message {
-            GossipMessage::Syn { .. } => "gossip syn",
-            GossipMessage::Ack { .. } => "gossip ack",
-            GossipMessage::Ack2 { .. } => "gossip ack2",
-            GossipMessage::Final { .. } => "gossip final",
-            GossipMessage::Ping { .. } => "gossip ping",
-            GossipMessage::Pong { .. } => "gossip pong",
-            GossipMessage::PingRequest { .. } => "gossip ping-request",
-        },
-        PeerMessage::Cluster(_, message) => log_message_name(message),
-        PeerMessage::Clock(ClockMessage::Ask { .. }) => "clock ask",
-        PeerMessage::Clock(ClockMessage::Answer { .. }) => "clock answer",
-        PeerMessage::Clock(ClockMessage::Survey(_)) => "clock survey",
-        PeerMessage::Clock(ClockMessage::Report(_)) => "clock report",
-        PeerMessage::Sync(message) => comparison_name(message),
-        PeerMessage::Admin(message) => super::admin::name(message),
-        PeerMessage::Trace(message) => super::traces::name(message),
-        PeerMessage::AfterSnapshot(_) => "after snapshot",
-    }
-    .into()
-}
-
-fn log_message_name(message: &ClusterMessage) -> &'static str {
-    match message {
-        ClusterMessage::Join { .. } => "log join",
-        ClusterMessage::JoinAnswer(JoinAnswer::Welcome(_)) => "log join welcome",
-        ClusterMessage::JoinAnswer(JoinAnswer::NotMember) => "log join not-member",
-        ClusterMessage::JoinAnswer(JoinAnswer::Later { .. }) => "log join later",
-        ClusterMessage::JoinAnswer(JoinAnswer::Refused { .. }) => "log join refused",
-        ClusterMessage::Prepare { .. } => "log prepare",
-        ClusterMessage::Accept { .. } => "log accept",
-        ClusterMessage::Answer { answer, .. } => match **answer {
-            AcceptorReply::Promised(_) => "log answer promised",
-            AcceptorReply::Accepted => "log answer accepted",
-            AcceptorReply::Refused(_) => "log answer refused",
-        },
-        ClusterMessage::Entries(_) => "log entries",
-        ClusterMessage::Snapshot(_) => "log snapshot",
-        ClusterMessage::Adopted => "log adopted",
-        ClusterMessage::Fetch => "log fetch",
-        ClusterMessage::Announce => "log announce",
-        ClusterMessage::AnnounceAnswer { .. } => "log announce-answer",
-        ClusterMessage::Call => "log call",
-        ClusterMessage::Refused { .. } => "log refused",
-    }
-}
-
-fn comparison_name(message: &SyncMessage) -> &'static str {
-    match message {
-        SyncMessage::Ask { ask, .. } => match ask {
-            SyncAsk::Prepare { .. } => "sync ask prepare",
-            SyncAsk::Compare(CompareRequest::Spans(_)) => "sync ask compare spans",
-            SyncAsk::Compare(CompareRequest::Rows(_)) => "sync ask compare rows",
-            SyncAsk::Compare(CompareRequest::Take(_)) => "sync ask compare take",
-            SyncAsk::Hurry { .. } => "sync ask hurry",
-            SyncAsk::Level { .. } => "sync ask level",
-            SyncAsk::Soon => "sync ask soon",
-            SyncAsk::Stream(_) => "sync ask stream",
-        },
-        SyncMessage::Answer { answer, .. } => match answer {
-            SyncAnswer::Ready(_) => "sync answer ready",
-            SyncAnswer::Compared(Compared::Spans(_)) => "sync answer compared spans",
-            SyncAnswer::Compared(Compared::Rows(_)) => "sync answer compared rows",
-            SyncAnswer::Compared(Compared::Taken(..)) => "sync answer compared taken",
-            SyncAnswer::NotYet => "sync answer not-yet",
-            SyncAnswer::Refused(_) => "sync answer refused",
-            SyncAnswer::Off => "sync answer off",
-            SyncAnswer::Stale(_) => "sync answer stale",
-            SyncAnswer::Streamed(_) => "sync answer streamed",
-        },
-    }
 }

@@ -296,6 +296,13 @@ pub(crate) fn check_writable(info: &TableInfo) -> Result<(), CqlError> {
     if info.is_virtual {
         return Err(CqlError::Unauthorized(format!("{} keyspace is not user-modifiable.", info.table.keyspace)));
     }
+    if info.captured.is_some() {
+        return Err(invalid(format!(
+            "{} shows the changes of {}, and is read-only",
+            info.table.name,
+            info.table.owner_name()
+        )));
+    }
     Ok(())
 }
 

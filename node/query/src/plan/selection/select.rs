@@ -122,6 +122,11 @@ pub(crate) fn prepare(
         check_distinct(info, &clause, &restrictions)?;
     }
     let (reversed, sort) = if nearest.is_some() { (false, Vec::new()) } else { ordering(info, select, &restrictions)? };
+    if reversed && info.captured.is_some() {
+        return Err(invalid(
+            "Changes can be read only in ascending order. For the latest ones, start from last_sequence",
+        ));
+    }
     let grouping = grouping(&mut terms, &mut clause, select, &restrictions)?;
     let limit = limit_term(&mut terms, select.limit.as_ref(), "[limit]")?;
     let per_partition_limit = limit_term(&mut terms, select.per_partition_limit.as_ref(), "[per_partition_limit]")?;

@@ -196,5 +196,26 @@ const maintenance = [
   },
 ];
 
+const streams = [
+  ofAllNodes("Change streams", "reports/streams", (nodes) => {
+    const reported = rowsOf(nodes).map((row) => ({ ...row, until: row.complete_until && row.localTime(row.complete_until) }));
+    const rows = merge(reported, { by: ["keyspace_name", "table_name"], max: ["changes", "until", "outbox_bytes", "outbox_age_seconds", "refuses_writes"] });
+    const columns = [
+      ["Table", tableLink], ["Shards", "shards", count], ["Changes", "changes", count], ["Complete until", "until", age],
+      ["Retention", "retention_seconds", inSeconds], ["Largest outbox", "outbox_bytes", bytes], ["Oldest entry", "outbox_age_seconds", inSeconds],
+      ["Writes", (row) => (row.refuses_writes ? "refused" : "accepted")],
+    ];
+    return table(columns, rows, "No table has cdc = true.");
+  }),
+  ofAllNodes("Consumer groups", "reports/stream_groups", (nodes) => {
+    const rows = merge(rowsOf(nodes), { by: ["keyspace_name", "table_name", "group_name"] });
+    const columns = [
+      ["Table", tableLink], ["Group", "group_name", "code"], ["Consumers", "consumers", count], ["Changes behind", "changes_behind", count],
+      ["Lag", "lag_seconds", inSeconds], ["Retention left", "retention_left_seconds", inSeconds], ["Shards in initial scan", "shards_scanning", count],
+    ];
+    return table(columns, rows, "There are no consumer groups.");
+  }, { note: "A group that has no retention left gets an error." }),
+];
+
 /** @type {Record<string, Panel[]>} */
-export const VIEWS = { Overview: overview, Tables: tables, Requests: requests, Clients: clients, Maintenance: maintenance };
+export const VIEWS = { Overview: overview, Tables: tables, Requests: requests, Clients: clients, Streams: streams, Maintenance: maintenance };

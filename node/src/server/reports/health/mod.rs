@@ -2,6 +2,7 @@
 
 mod cluster;
 mod own;
+mod streams;
 
 use std::collections::VecDeque;
 
@@ -62,6 +63,7 @@ impl Health {
     pub fn check(&self, reports: &Reports) -> Vec<Problem> {
         let (counters, timeline) = &mut *self.0.lock();
         let mut problems = cluster::problems(&reports.node);
+        problems.extend(streams::problems(&reports.node));
         problems.extend(own::problems(reports, counters));
         timeline.record(&problems, clock::wall_us() / 1_000);
         problems

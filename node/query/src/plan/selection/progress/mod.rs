@@ -22,6 +22,7 @@ use super::page::{EncodedPage, Page};
 use super::paging::PagingState;
 use super::read::ReadOperation;
 use super::row::RowValues;
+use crate::plan::changes::{ChangeRead, block_command};
 use crate::plan::errors::invalid;
 use crate::plan::keys::DecodedClustering;
 
@@ -63,6 +64,8 @@ pub struct ReadProgress {
     has_hidden_rows: bool,
     /// The state of a read by index or of a vector search.
     search: Option<Box<SearchProgress>>,
+    /// The state of a read of `NAME_changes`.
+    changes: Option<Box<ChangeRead>>,
     /// Which part of the page the next command reads.
     part: Part,
     state: State,
@@ -122,7 +125,13 @@ impl ReadProgress {
             last_grouped: None,
             has_hidden_rows: false,
             search: None,
-            part: if operation.resume.is_none() { Part::First } else { Part::Further },
+            changes: operation.plan.info.captured.as_ref().map(|_| Box::default()),
+            // A block never changes, so a page of changes need not come from one answer.
+            part: if operation.resume.is_none() && operation.plan.info.captured.is_none() {
+                Part::First
+            } else {
+                Part::Further
+            },
             state: if operation.targets.is_empty() { State::Done } else { State::Reading },
             operation,
         };
@@ -164,6 +173,7 @@ impl ReadProgress {
             return None;
         }
         match &self.search {
+            None if self.changes.is_some() => Some(block_command(self.plain_command()?, !self.operation.plan.distinct)),
             None => self.plain_command(),
             Some(search) => self.search_command(search),
         }
@@ -250,7 +260,21 @@ impl ReadProgress {
         if self.state != State::Reading {
             return Ok(());
         }
+        if self.changes.is_some() {
+            return self.feed_blocks(read, covered_to);
+        }
         if self.search.is_some() { self.feed_search(read, covered_to) } else { self.feed_rows(read, covered_to) }
+    }
+
+    /// Takes an answer that has the blocks of a change stream.
+    #[inline(never)]
+    fn feed_blocks(&mut self, read: PackedRead, covered_to: Option<Token>) -> Result<(), CqlError> {
+        let (wanted, plan) = (self.plain_command(), &self.operation.plan);
+        let (Some(wanted), Some(captured), Some(changes)) = (wanted, &plan.info.captured, &mut self.changes) else {
+            return Ok(());
+        };
+        let expanded = changes.expand(captured, (&wanted, !plan.distinct), read.into_result())?;
+        self.feed_rows(expanded, covered_to)
     }
 
     /// Takes an answer that has rows, not candidates.

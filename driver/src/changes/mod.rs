@@ -1,0 +1,87 @@
+//! Consumers of a table's change stream, for tables `WITH cdc = true`. Only Starling has those.
+//!
+//! A consumer reads each changed row again at QUORUM, and delivers the whole row, or its key if the row is gone. It may skip a value
+//! that was overwritten at once, and may repeat an event. A copy that applies the events in order ends up equal to the table.
+//!
+//! The consumers of a [group](ConsumerBuilder::group) share the stream's shards, and store their positions in the cluster.
+//!
+//! ```no_run
+#![doc = include_str!("../../examples/documented/changes.rs")]
+//! ```
+
+mod consumer;
+mod cursor;
+mod error;
+mod event;
+mod group;
+mod reader;
+mod start;
+mod stream;
+mod tables;
+
+use std::marker::PhantomData;
+use std::time::Duration;
+
+pub use consumer::Consumer;
+pub use error::ChangeError;
+pub use event::{Cause, Change, ChangeEvent};
+pub use stream::ChangeStream;
+
+use crate::{FromRow, Row, Session};
+
+/// The settings of a [`Consumer`]; from [`Session::changes`].
+#[derive(Debug)]
+#[must_use = "nothing is read before `start` is awaited"]
+pub struct ConsumerBuilder<T = Row> {
+    session: Session,
+    settings: Settings,
+    row_type: PhantomData<fn() -> T>,
+}
+
+#[derive(Clone, Debug)]
+struct Settings {
+    keyspace: String,
+    table: String,
+    group: Option<String>,
+    scans: bool,
+    retry_for: Duration,
+}
+
+impl Session {
+    /// Begins a consumer of a table's changes, whose rows have the type `T`. The names are case-sensitive and have no quotes.
+    pub fn changes<T: FromRow>(&self, keyspace: &str, table: &str) -> ConsumerBuilder<T> {
+        let (keyspace, table, retry_for) = (keyspace.to_owned(), table.to_owned(), Duration::from_secs(60));
+        let settings = Settings { keyspace, table, group: None, scans: false, retry_for };
+        ConsumerBuilder { session: self.clone(), settings, row_type: PhantomData }
+    }
+}
+
+impl<T: FromRow> ConsumerBuilder<T> {
+    /// Joins a consumer group, and continues from its stored positions. A new group begins with the oldest change that the stream still
+    /// has. So does a consumer without a group, which reads all shards and stores nothing.
+    pub fn group(mut self, name: impl Into<String>) -> Self {
+        self.settings.group = Some(name.into());
+        self
+    }
+
+    /// Makes a new group begin with all rows of the table, and continue with the changes from then on. It has no effect on a group that
+    /// exists.
+    pub fn initial_scan(mut self) -> Self {
+        self.settings.scans = true;
+        self
+    }
+
+    /// Sets for how long a call is retried after timeouts, overload and unavailable replicas. 60 seconds by default.
+    pub fn retry_for(mut self, duration: Duration) -> Self {
+        self.settings.retry_for = duration;
+        self
+    }
+
+    /// Starts the consumer. If capture was enabled just now, it waits until all nodes capture.
+    ///
+    /// # Errors
+    /// See [`ChangeError`].
+    pub async fn start(self) -> Result<Consumer<T>, ChangeError> {
+        Consumer::start(self.session, self.settings).await
+    }
+}

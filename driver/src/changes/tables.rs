@@ -1,0 +1,222 @@
+//! The statements with which a consumer reads a captured table and its changes.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+
+use super::cursor::Head;
+use super::{ChangeError, Settings};
+use crate::{
+    Column, ColumnKind, ConsistencyLevel, DriverError, PreparedStatement, QueryOptions, QueryResult, Row, Session,
+    TableMetadata, Value,
+};
+
+/// The columns of `NAME_changes` that are not the table's. A column of the table with such a name gets underscores there.
+const RESERVED: [&str; 19] = [
+    "shard",
+    "sequence",
+    "complete_until",
+    "last_sequence",
+    "shards",
+    "started_at",
+    "truncations",
+    "change_id",
+    "operation",
+    "issued_at",
+    "stamp",
+    "write_timestamp",
+    "expires_at",
+    "deleted_columns",
+    "trimmed_columns",
+    "range_start",
+    "range_start_inclusive",
+    "range_end",
+    "range_end_inclusive",
+];
+
+/// The values of a primary key in their wire format. A row without clustering values has fewer.
+pub(super) type Key = Vec<Bytes>;
+
+pub(super) fn quorum() -> QueryOptions {
+    QueryOptions::default().consistency(ConsistencyLevel::Quorum).serial_consistency(ConsistencyLevel::Serial)
+}
+
+pub(super) fn quoted(name: &str) -> String {
+    format!("\"{}\"", name.replace('"', "\"\""))
+}
+
+pub(super) struct Tables {
+    pub session: Session,
+    /// The table's name for messages.
+    pub name: String,
+    /// The name of `NAME_changes` in CQL.
+    pub changes_name: String,
+    /// The columns of the primary key.
+    key_columns: Arc<[Column]>,
+    pub partition_key_len: usize,
+    pub has_statics: bool,
+    /// Selects the sequence number, the operation, the time and the key of a shard's changes: after a number, or from the oldest.
+    pub changes_after: PreparedStatement,
+    pub oldest_changes: PreparedStatement,
+    row: PreparedStatement,
+    partition: PreparedStatement,
+    pub scan: PreparedStatement,
+}
+
+impl Tables {
+    pub async fn prepare(
+        session: &Session,
+        Settings { keyspace, table, .. }: &Settings,
+    ) -> Result<Tables, ChangeError> {
+        let name = format!("{keyspace}.{table}");
+        let metadata = session.table_metadata(keyspace, table).await?;
+        let metadata = metadata.ok_or_else(|| ChangeError::Refused(format!("the table {name} does not exist")))?;
+        let (own_name, changes_name) = [table.clone(), format!("{table}_changes")]
+            .map(|table| format!("{}.{}", quoted(keyspace), quoted(&table)))
+            .into();
+        let key: Vec<&str> =
+            metadata.partition_key().chain(metadata.clustering_key()).map(|column| column.name.as_str()).collect();
+        check_masks(session, (keyspace, table), &key).await?;
+
+        let partition_key_len = metadata.partition_key().count();
+        let list = |names: &[&str], of_name: &dyn Fn(&str) -> String, separator| {
+            names.iter().map(|name| of_name(name)).collect::<Vec<_>>().join(separator)
+        };
+        let logged = list(&key, &|name| quoted(&logged_name(&metadata, name)), ", ");
+        let changes = format!("SELECT sequence, operation, issued_at, {logged} FROM {changes_name} WHERE shard = ?");
+        let by = |names| {
+            format!("SELECT * FROM {own_name} WHERE {}", list(names, &|name| format!("{} = ?", quoted(name)), " AND "))
+        };
+        let token = format!("token({})", list(&key[..partition_key_len], &quoted, ", "));
+        let texts = [
+            format!("{changes} AND sequence > ? LIMIT ?"),
+            format!("{changes} LIMIT ?"),
+            by(&key),
+            by(&key[..partition_key_len]),
+            format!("SELECT * FROM {own_name} WHERE {token} >= ? AND {token} <= ?"),
+        ];
+        let row = session.prepare(&texts[2]).await?;
+        Ok(Tables {
+            changes_after: session.prepare(&texts[0]).await?,
+            oldest_changes: session.prepare(&texts[1]).await?,
+            key_columns: row.variables(),
+            row: row.binding_bytes(),
+            partition: session.prepare(&texts[3]).await?.binding_bytes(),
+            scan: session.prepare(&texts[4]).await?,
+            has_statics: metadata.columns.iter().any(|column| column.kind == ColumnKind::Static),
+            session: session.clone(),
+            name,
+            changes_name,
+            partition_key_len,
+        })
+    }
+
+    pub fn key_len(&self) -> usize {
+        self.key_columns.len()
+    }
+
+    /// The key at the start of some cells.
+    pub fn key_in(&self, cells: &[Option<Bytes>]) -> Key {
+        cells.iter().take(self.key_len()).map_while(Clone::clone).collect()
+    }
+
+    /// A key as events show it.
+    pub fn key_row(&self, key: &[Bytes]) -> Row {
+        let cells: Vec<Option<Bytes>> = (0..self.key_len()).map(|index| key.get(index).cloned()).collect();
+        Row::decode(&self.key_columns, &cells)
+    }
+
+    pub fn token(&self, key: &[Bytes]) -> Option<i64> {
+        self.partition.token(&blobs(key)).map(|token| token.0)
+    }
+
+    /// Reads a row.
+    pub async fn row(&self, key: &[Bytes]) -> Result<QueryResult, DriverError> {
+        self.rows(&self.row, &blobs(key), quorum()).await
+    }
+
+    /// Reads a page of the partition of a key.
+    pub async fn partition(&self, key: &[Bytes], options: QueryOptions) -> Result<QueryResult, DriverError> {
+        self.rows(&self.partition, &blobs(&key[..self.partition_key_len]), options).await
+    }
+
+    /// Reads the next page that has rows, or the last page.
+    pub async fn rows(
+        &self,
+        statement: &PreparedStatement,
+        values: &[Value],
+        mut options: QueryOptions,
+    ) -> Result<QueryResult, DriverError> {
+        loop {
+            let page = self.session.execute(statement, values, &options).await?;
+            match page.paging_state().filter(|_| page.wire_rows().is_empty()) {
+                Some(state) => options.paging_state = Some(state.clone()),
+                None => return Ok(page),
+            }
+        }
+    }
+
+    /// Reads the heads of some shards. A shard has none before its first append.
+    pub async fn heads(&self, shards: &[usize]) -> Result<Vec<Head>, ChangeError> {
+        let columns = "shard, shards, last_sequence, complete_until, started_at, truncations";
+        let select = format!("SELECT DISTINCT {columns} FROM {} WHERE shard IN ?", self.changes_name);
+        let wanted: Vec<i32> = shards.iter().map(|shard| *shard as i32).collect();
+        let rows: Vec<(i32, i32, i64, Value, Value, i32)> =
+            self.session.cql(&select, (wanted,)).options(quorum()).all().await?;
+        let head = |(shard, shards, last_sequence, complete_until, started_at, truncations): (
+            i32,
+            i32,
+            i64,
+            Value,
+            Value,
+            i32,
+        )| Head {
+            shard: shard as usize,
+            shards: shards as usize,
+            last_sequence,
+            complete_until: milliseconds(&complete_until),
+            started_at: milliseconds(&started_at).unwrap_or(0),
+            truncations,
+        };
+        Ok(rows.into_iter().map(head).collect())
+    }
+}
+
+pub(super) fn milliseconds(value: &Value) -> Option<i64> {
+    if let Value::Timestamp(at_ms) = value { Some(*at_ms) } else { None }
+}
+
+fn blobs(key: &[Bytes]) -> Vec<Value> {
+    key.iter().cloned().map(Value::Blob).collect()
+}
+
+/// The name that a column of the table has in `NAME_changes`.
+fn logged_name(table: &TableMetadata, column: &str) -> String {
+    let mut name = column.to_owned();
+    while RESERVED.contains(&name.as_str()) || name != column && table.column(&name).is_some() {
+        name.push('_');
+    }
+    name
+}
+
+/// Refuses a role that sees masked keys. It could not read the changed rows again, and would take them for deleted.
+async fn check_masks(session: &Session, (keyspace, table): (&str, &str), key: &[&str]) -> Result<(), ChangeError> {
+    let select = "SELECT column_name FROM system_schema.column_masks WHERE keyspace_name = ? AND table_name = ?";
+    let masked: Vec<(String,)> = session.cql(select, (keyspace, table)).all().await?;
+    let Some((column,)) = masked.iter().find(|(column,)| key.contains(&column.as_str())) else { return Ok(()) };
+    let Some(role) =
+        session.inner.connection_settings.credentials.as_ref().map(|credentials| quoted(&credentials.user))
+    else {
+        return Ok(());
+    };
+    let roles: Vec<Row> = session.cql(&format!("LIST ROLES OF {role}"), ()).all().await?;
+    let list = format!("LIST UNMASK PERMISSION ON TABLE {}.{} OF {role}", quoted(keyspace), quoted(table));
+    if roles.iter().any(|role| role.get("super").unwrap_or(false))
+        || session.cql(&list, ()).optional::<Row>().await?.is_some()
+    {
+        return Ok(());
+    }
+    Err(ChangeError::Refused(format!(
+        "the key column {column} of {keyspace}.{table} is masked, so a consumer needs the permission UNMASK"
+    )))
+}

@@ -1,0 +1,153 @@
+//! Builds an append from the selected entries: the block, and the head with the new mark.
+
+use bytes::Bytes;
+use starling_planted::{Bug, is_planted};
+use starling_storage::changes::block::{Block, Drained, Head, Item};
+use starling_storage::changes::log::Append;
+use starling_storage::changes::{EntryId, EntryKind};
+
+use super::{Publisher, Quorums, Reach};
+
+/// A shard without changes advances its mark this often, in microseconds.
+const IDLE_MARK_US: u64 = 5_000_000;
+
+/// The circumstances of a round. Times are stamps of the hybrid clock.
+#[derive(Clone, Debug)]
+pub struct Round {
+    /// When the pull began.
+    pub began_at: u64,
+    /// The present time.
+    pub now: u64,
+    /// How far stamps are ahead of the wall clock, in microseconds.
+    pub stamp_lead_us: u64,
+    /// The setting `max_clock_skew`, in microseconds.
+    pub skew_us: u64,
+    /// What the pull's answers prove.
+    pub reach: Reach,
+    /// The lowest stamp of the work that may still add entries to the outboxes.
+    pub unfinished: u64,
+    /// The keyspace's quorums.
+    pub quorums: Quorums,
+    /// What has happened to the table when the pull began, and is not in the shard yet.
+    pub events: TableEvents,
+}
+
+/// Changes of the captured table itself.
+#[derive(Clone, Debug, Default)]
+pub struct TableEvents {
+    /// The stamp of the truncation that has ended the shard's incarnation.
+    pub truncated_at: Option<u64>,
+    /// The stamp of the last change of the columns, and the table's encoded definition.
+    pub altered: Option<(u64, Bytes)>,
+}
+
+/// An append, and what its success means.
+#[derive(Clone, Debug)]
+pub struct Draft {
+    /// The append.
+    pub append: Append,
+    /// Whether it publishes the last of the entries that all nodes had at one time.
+    pub(super) has_drained: bool,
+}
+
+impl Draft {
+    /// An append that changes only the version. It makes the next append of any other publisher fail.
+    pub fn claim(head: Head) -> Self {
+        let head = Head { version: head.version + 1, ..head };
+        Draft { append: Append { head, block: None, ids: Vec::new() }, has_drained: false }
+    }
+}
+
+impl Publisher {
+    /// The append of this round; `None` if there is nothing to tell.
+    pub fn draft(&mut self, round: &Round) -> Option<Draft> {
+        let mut draft = Draft::claim(self.head);
+        let (head, mut items) = (&mut draft.append.head, Vec::new());
+        let event = |kind: EntryKind, stamp, content| Item {
+            id: EntryId { stamp, hash: kind as u64 },
+            kind,
+            changes: 1,
+            content,
+        };
+        if let Some((stamp, definition)) = &round.events.altered {
+            items.push(event(EntryKind::Alter, *stamp, definition.clone()));
+            head.altered_at = *stamp;
+        }
+        draft.append.ids = self.add_selected(&mut items);
+        head.highest_stamp = head.highest_stamp.max(draft.append.ids.last().map_or(0, |id| id.stamp));
+        if let Some(stamp) = round.events.truncated_at.filter(|_| round.reach.is_ordered && !self.has_older_entries()) {
+            items.push(event(EntryKind::Truncate, stamp, Bytes::new()));
+            head.incarnation += 1;
+        }
+        // The next round tells whether there was another truncation.
+        let mark = self.mark(round).min(round.events.truncated_at.unwrap_or(u64::MAX));
+        // A mark that is ahead of all clocks comes from clocks that were wrong.
+        if round.reach.is_complete && mark > head.mark || head.mark > round.now.saturating_add(2 * round.skew_us) {
+            head.mark = if round.reach.is_complete { mark } else { 0 };
+            head.complete_until_us = head.mark.saturating_sub(round.stamp_lead_us + round.skew_us).cast_signed();
+        }
+        let is_drained = self.entries.iter().all(|entry| entry.is_selected || !entry.was_listed);
+        if let [Some(epoch), Some(_)] = self.whole_pulls
+            && is_drained
+        {
+            let Quorums { quorum, local_quorum } = round.quorums;
+            (head.drained, draft.has_drained) = (Some(Drained { epoch, quorum, local_quorum }), true);
+        }
+
+        let has_barriers = draft.has_drained && !self.barriers.is_empty();
+        let is_mark_due = head.mark.abs_diff(self.head.mark) >= IDLE_MARK_US;
+        if items.is_empty() {
+            return (is_mark_due || has_barriers || head.drained != self.head.drained).then_some(draft);
+        }
+        let block = Block {
+            first_sequence: head.last_sequence + 1,
+            appended_at: round.now.max(head.last_block_at),
+            previous_at: head.last_block_at,
+            stamp_lead_us: round.stamp_lead_us,
+            incarnation: self.head.incarnation,
+            items,
+        };
+        (head.last_sequence, head.last_block_at) = (block.last_sequence(), block.appended_at);
+        draft.append.block = Some(block);
+        if is_planted(Bug::RemoveBeforeAppend) {
+            self.remove_where(|_, entry| entry.is_selected);
+        }
+        Some(draft)
+    }
+
+    /// Adds the selected entries to a block. Returns the ids under which their repeats are dropped, in ascending order.
+    fn add_selected(&self, items: &mut Vec<Item>) -> Vec<EntryId> {
+        let (mut ids, mut deletions) = (Vec::new(), Vec::new());
+        for listed in self.entries.iter().filter(|entry| entry.is_selected).map(|entry| &entry.listed) {
+            let deletion = EntryId::of_deletion(listed.id.stamp, listed.token);
+            // Until a quorum has a deletion, a consumer may still find the touched row. Each replica's touch is needed then.
+            if listed.kind != EntryKind::Deleted || self.published.contains(deletion) || deletions.contains(&deletion) {
+                ids.push(listed.id);
+            }
+            deletions.retain(|earlier: &EntryId| earlier.stamp == listed.id.stamp);
+            if listed.kind == EntryKind::Deletion {
+                deletions.push(deletion);
+                ids.push(deletion);
+            }
+            let content = listed.content.clone().unwrap_or_default();
+            items.push(Item { id: listed.id, kind: listed.kind, changes: listed.changes, content });
+        }
+        ids.sort_unstable();
+        ids
+    }
+
+    /// Whether entries of the shard's incarnation have yet to be published before its truncation.
+    fn has_older_entries(&self) -> bool {
+        let listed = self.entries.iter().filter(|entry| !entry.is_selected).map(|entry| &entry.listed);
+        listed
+            .into_iter()
+            .any(|one| one.incarnation <= self.head.incarnation && self.cut.is_none_or(|cut| one.id <= cut))
+    }
+
+    /// The stamp before which all acknowledged writes are published once this round's append has succeeded.
+    fn mark(&self, round: &Round) -> u64 {
+        let waiting = self.entries.iter().find(|entry| !entry.is_selected).map(|entry| entry.listed.id);
+        let lowest = waiting.into_iter().chain(self.cut).map(|id| id.stamp).min().unwrap_or(u64::MAX);
+        round.began_at.min(round.unfinished).min(lowest)
+    }
+}

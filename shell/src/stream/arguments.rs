@@ -1,0 +1,148 @@
+//! The command line of `starling stream`.
+
+use std::path::PathBuf;
+
+use clap::ValueEnum;
+
+use crate::arguments::{LoginArgs, MoreArgs, ShellArgs, ShellCommand};
+
+/// The arguments of `starling stream`.
+#[derive(Clone, Debug, clap::Args)]
+pub struct StreamCommand {
+    /// The table. It needs the option cdc = true.
+    #[arg(value_name = "KEYSPACE.TABLE")]
+    pub(super) table: String,
+    /// Where the events go: a file, - for standard output, or kafka://HOST:PORT[,HOST:PORT...][/TOPIC]. The default topic is
+    /// starling.KEYSPACE.TABLE.
+    #[arg(long, value_name = "TARGET", default_value = "-")]
+    pub(super) to: String,
+    /// The form of the events.
+    #[arg(long, value_enum, ignore_case = true, default_value_t = Format::Debezium)]
+    pub(super) format: Format,
+    /// Wrap keys and values as {"schema": ..., "payload": ...}, for Kafka Connect with schemas.enable=true.
+    #[arg(long)]
+    pub(super) schemas: bool,
+    /// Store the position under this name, and continue from it. Exporters of one group share the work. Without a group, every run begins
+    /// with the oldest change that is kept.
+    #[arg(long, value_name = "NAME", value_parser = clap::builder::NonEmptyStringValueParser::new())]
+    pub(super) group: Option<String>,
+    /// Begin with all rows of the table. It has no effect on a group that exists.
+    #[arg(long)]
+    pub(super) initial_scan: bool,
+    /// Exit once everything that was acknowledged before the start is delivered.
+    #[arg(long, value_enum, value_name = "WHEN", ignore_case = true)]
+    pub(super) until: Option<Until>,
+    /// Give up after the cluster or Kafka has been unavailable for so many seconds.
+    #[arg(long, value_name = "SECONDS", default_value_t = 60, value_parser = clap::value_parser!(u32).range(1..))]
+    pub(super) retry_for: u32,
+    #[command(flatten, next_help_heading = "Connection")]
+    connection: Connection,
+    #[command(flatten, next_help_heading = "Kafka")]
+    pub(super) kafka: KafkaArgs,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub(super) enum Format {
+    /// Debezium's envelope, with op, after and source.
+    Debezium,
+    /// The whole row, or null if the row is gone.
+    Flat,
+}
+
+#[derive(Clone, Copy, Debug, ValueEnum)]
+pub(super) enum Until {
+    /// The start of the command.
+    Now,
+}
+
+/// The arguments that `starling shell` has too.
+#[derive(Clone, Debug, clap::Args)]
+struct Connection {
+    /// A node: an address or a name, with or without a port. 127.0.0.1 by default.
+    #[arg(value_name = "HOST")]
+    node: Option<String>,
+    /// The node's port, if HOST has none. 9042 by default.
+    #[arg(value_name = "PORT")]
+    node_port: Option<u16>,
+    /// The same as HOST.
+    #[arg(long, conflicts_with = "node")]
+    host: Option<String>,
+    /// The same as PORT.
+    #[arg(long, conflicts_with = "node_port")]
+    port: Option<u16>,
+    /// The keyspace, if the table's name has none.
+    #[arg(short, long, value_name = "NAME")]
+    keyspace: Option<String>,
+    /// Seconds that a request may take. 10 by default.
+    #[arg(long, value_name = "SECONDS")]
+    request_timeout: Option<u64>,
+    /// Seconds that connecting may take. 5 by default.
+    #[arg(long, value_name = "SECONDS")]
+    connect_timeout: Option<u64>,
+    #[command(flatten)]
+    login: LoginArgs,
+    /// Encrypt connections with the certificates that SSL_CERTFILE or the cqlshrc file names.
+    #[arg(long)]
+    ssl: bool,
+    /// Read settings from this file instead of ~/.cassandra/cqlshrc.
+    #[arg(long, value_name = "FILE")]
+    cqlshrc: Option<PathBuf>,
+    /// Read the role and its password from this file instead of ~/.cassandra/credentials.
+    #[arg(long, value_name = "FILE")]
+    credentials: Option<PathBuf>,
+    /// The version of the native protocol. By default the highest that the node offers.
+    #[arg(long, value_name = "VERSION", value_parser = clap::value_parser!(u8).range(4..=5))]
+    protocol_version: Option<u8>,
+}
+
+#[derive(Clone, Debug, clap::Args)]
+pub(super) struct KafkaArgs {
+    /// Use TLS, and trust the certificate authorities of this system.
+    #[arg(long)]
+    pub kafka_tls: bool,
+    /// Use TLS, and trust the certificate authority in this PEM file.
+    #[arg(long, value_name = "FILE")]
+    pub kafka_tls_authority: Option<PathBuf>,
+    /// Use TLS, and present the certificate in this PEM file.
+    #[arg(long, value_name = "FILE", requires = "kafka_tls_private_key")]
+    pub kafka_tls_certificate: Option<PathBuf>,
+    /// PEM file with the certificate's private key.
+    #[arg(long, value_name = "FILE", requires = "kafka_tls_certificate")]
+    pub kafka_tls_private_key: Option<PathBuf>,
+    /// Log in with SASL as this user. The password is read from STARLING_KAFKA_PASSWORD.
+    #[arg(long, value_name = "USER")]
+    pub kafka_username: Option<String>,
+    /// The SASL mechanism. The default is plain.
+    #[arg(long, value_name = "MECHANISM", value_enum, ignore_case = true, requires = "kafka_username")]
+    pub kafka_sasl: Option<Mechanism>,
+}
+
+#[derive(Clone, Copy, Debug, ValueEnum)]
+pub(super) enum Mechanism {
+    Plain,
+    #[value(name = "scram-sha-256")]
+    ScramSha256,
+    #[value(name = "scram-sha-512")]
+    ScramSha512,
+}
+
+impl StreamCommand {
+    /// A command of the shell that runs a script over the same connection.
+    pub(super) fn as_shell_command(&self) -> ShellCommand {
+        let connection = self.connection.clone();
+        let (host, mut more) = (connection.node.or(connection.host), MoreArgs::default());
+        (more.port, more.connect_timeout) = (connection.node_port.or(connection.port), connection.connect_timeout);
+        (more.ssl, more.cqlshrc, more.credentials) = (connection.ssl, connection.cqlshrc, connection.credentials);
+        more.protocol_version = connection.protocol_version;
+        let (has_host, has_request_timeout) = (host.is_some(), connection.request_timeout.is_some());
+        let basic = ShellArgs {
+            host: host.unwrap_or_else(|| "127.0.0.1".to_owned()),
+            execute: Some(String::new()),
+            file: None,
+            keyspace: connection.keyspace,
+            request_timeout: connection.request_timeout.unwrap_or(10),
+            login: connection.login,
+        };
+        ShellCommand { basic, more, has_host, has_request_timeout, reads_defaults: true }
+    }
+}

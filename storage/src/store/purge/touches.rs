@@ -1,0 +1,95 @@
+//! Tells a change stream about rows that vanish without a write of their own: under a range or partition deletion, or by a TTL.
+//! The purge visits those rows anyway, and adds a touch for each to the table's outbox.
+
+use std::sync::Arc;
+
+use super::PurgeRules;
+use super::index::Section;
+use crate::changes::EntryKind;
+use crate::engine::{Batch, Durability, Space};
+use crate::model::{CellContent, Deletion, Row};
+use crate::store::{Outbox, Purger, StoreError};
+use crate::trees::Interval;
+
+/// A row that has arrived by streaming is touched even if it expired this many seconds before the last pass. Its former replica
+/// may have deleted the range before it touched the row.
+const STREAMED_SLACK_S: i64 = 600;
+
+/// The kind of a touch, and the stamp of its cause.
+pub(super) type Touch = (EntryKind, u64);
+
+/// The touches of one pass over a captured table.
+#[derive(Clone, Debug)]
+pub(super) struct Touches {
+    pub outbox: Arc<Outbox>,
+    /// The pass touches the values that have expired after the first of these seconds, up to the second.
+    after_s: i64,
+    pub until_s: i64,
+}
+
+impl Touches {
+    /// The same for rows that the index knows nothing about.
+    pub fn for_unindexed_rows(&self) -> Touches {
+        Touches { after_s: self.after_s.saturating_sub(STREAMED_SLACK_S), ..self.clone() }
+    }
+
+    /// The touch of a stored row, if it needs one. `covering` is the range or partition deletion above the row.
+    pub fn of_row(&self, row: &Row, covering: Option<Deletion>) -> Option<Touch> {
+        let is_shadowed = |deletion: &Deletion| {
+            let cells = row.columns.iter().flat_map(|column| &column.cells);
+            let live = cells.filter(|cell| matches!(cell.content, CellContent::Live { .. }));
+            let mut timestamps = live.map(|cell| cell.timestamp_us).chain(row.marker.map(|marker| marker.timestamp_us));
+            timestamps.any(|timestamp_us| timestamp_us <= deletion.timestamp_us)
+        };
+        let expired_s = expiries(row).filter(|at_s| self.after_s < *at_s && *at_s <= self.until_s).max();
+        let deleted = covering.filter(is_shadowed).map(|deletion| (EntryKind::Deleted, deletion.issue_stamp));
+        let expired = expired_s.map(|at_s| (EntryKind::Expired, at_s.unsigned_abs().saturating_mul(1_000_000)));
+        deleted.or(expired)
+    }
+
+    /// The visit at which the row's next value has expired.
+    pub fn next_visit(&self, row: &Row) -> Option<Section> {
+        expiries(row).filter(|at_s| *at_s > self.until_s).min().map(Section::Touch)
+    }
+
+    /// Adds the record that all values up to the end of this pass's interval have their touches.
+    pub fn record(&self, rules: &PurgeRules, batch: &mut Batch) {
+        let value = [&self.outbox.stream().0.to_be_bytes()[..], &self.until_s.to_be_bytes()].concat();
+        batch.put(Space::Trees, Section::LastTouch.key(rules.table, &[]), value);
+    }
+}
+
+/// When the values of a row expire, in seconds since 1970.
+fn expiries(row: &Row) -> impl Iterator<Item = i64> {
+    let cells = row.columns.iter().flat_map(|column| &column.cells).filter_map(|cell| match cell.content {
+        CellContent::Live { expiry, .. } => expiry,
+        CellContent::Tombstone { .. } | CellContent::Counter { .. } => None,
+    });
+    cells.chain(row.marker.and_then(|marker| marker.expiry)).map(|expiry| expiry.expires_at_s)
+}
+
+impl Purger {
+    /// The touches for a purge that begins now; `None` if the table is not captured. The first purge of a stream queues the whole
+    /// table, because the index has no visits for the values that were written before.
+    pub(super) fn touches(&self, rules: &PurgeRules) -> Result<Option<Touches>, StoreError> {
+        let Some(outbox) = self.shared.tables.read().outboxes.get(&rules.table.id).cloned() else { return Ok(None) };
+        let stored = self.shared.engine.get(Space::Trees, &Section::LastTouch.key(rules.table, &[]))?;
+        let own = stored.as_deref().and_then(|stored| stored.strip_prefix(&outbox.stream().0.to_be_bytes()));
+        let (last_s, expired_s) =
+            (own.and_then(<[u8]>::first_chunk).copied().map(i64::from_be_bytes), outbox.expired_s());
+        let until_s = expired_s.or(last_s).unwrap_or(rules.now_s.saturating_sub(STREAMED_SLACK_S));
+        // The last pass is in the future if the clocks were ahead.
+        let touches = Touches { outbox, after_s: last_s.unwrap_or(until_s).min(until_s), until_s };
+        if last_s.is_none() {
+            let mut batch = Batch::new();
+            touches.record(rules, &mut batch);
+            Section::Inbox(!self.inboxes.uses_second(rules.table)).add_interval(
+                &mut batch,
+                rules.table,
+                &Interval::ALL,
+            );
+            self.shared.engine.write(batch, Durability::NoSync)?;
+        }
+        Ok(Some(touches))
+    }
+}

@@ -1,0 +1,128 @@
+//! Restores `sim.feed` from each snapshot to a random time. The result must be what the writes up to that time leave.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use bytes::Bytes;
+use starling_assembly::restore::{ChangeLog, History, latest_write, read_merged};
+use starling_cluster::{StoredLog, journal};
+use starling_storage::canonical::canonical;
+use starling_storage::live::{live_rows, live_static_row};
+use starling_storage::merge::merge_partition;
+use starling_storage::model::Partition;
+use starling_storage::store::Store;
+
+use super::oracle::Oracle;
+use super::writes::{Effect, UNCAPTURED_FROM};
+use crate::snapshots::{Restorable, restored_parts};
+use crate::world::World;
+
+/// A time at which all values with a TTL have expired, in seconds since 1970.
+const END_OF_TIME_S: i64 = i64::MAX - 1;
+
+/// The first restore that fails, or has a wrong result.
+pub(super) fn problem(world: &mut World, oracle: &Oracle) -> Option<String> {
+    world.restorable_snapshots().into_iter().find_map(|snapshot| {
+        let name = snapshot.name.clone();
+        let was_damaged = world.machines.iter().any(|machine| machine.was_damaged);
+        match restore(world, snapshot) {
+            Ok(None) => None,
+            Ok(Some((until, restored))) => {
+                world.features.insert(crate::features::Feature::PointInTime);
+                difference(oracle, until, restored)
+                    .map(|problem| format!("sim.feed, restored from {name} until {until}, {problem}"))
+            }
+            Err(error) if was_damaged && error.contains("corrupt") => None,
+            Err(error) => Some(format!("sim.feed cannot be restored from {name}: {error}")),
+        }
+    })
+}
+
+/// A random stamp and the table at that time. `None` if the snapshot has no stream, or no time can be restored yet.
+fn restore(world: &mut World, snapshot: Restorable) -> Result<Option<(u64, Vec<Partition>)>, String> {
+    let Restorable { name, mut checkpoints, is_complete, .. } = snapshot;
+    let (Some(metadata), Some(first)) = (world.newest_metadata(), checkpoints.first()) else { return Ok(None) };
+    let records = first.scan_meta(journal::PREFIX, None, usize::MAX).map_err(|error| error.to_string())?;
+    let Some(saved) = StoredLog::load(records).map_err(|error| error.to_string())?.metadata else { return Ok(None) };
+    let Some((table, stream)) =
+        saved.schema.table("sim", "feed").and_then(|table| Some((table, table.stream.as_ref()?)))
+    else {
+        return Ok(None);
+    };
+    let taken_at_ms =
+        metadata.snapshots.iter().find(|snapshot| snapshot.name == name).map_or(0, |snapshot| snapshot.at_ms);
+    let taken_at = metadata.accepted_clocks.stamp_at_us(taken_at_ms * 1_000).unsigned_abs();
+
+    let running: Vec<_> =
+        world.machines.iter().filter(|machine| !machine.is_wiped).filter_map(|machine| machine.life.as_ref()).collect();
+    let stores: Vec<_> = running.iter().map(|life| life.store.clone()).collect();
+    let log = ChangeLog::new(
+        stream.id(),
+        0,
+        Box::new(move |command| read_merged(stores.iter().map(|store| &**store), &command)),
+    );
+    let history = History::find(&log, (table, stream), (taken_at, &checkpoints), &running[0].node.settings())?;
+
+    // The checkpoint of one replica of three may be skipped, if it is too late.
+    let mut writes: Vec<u64> = checkpoints.iter().map(latest_write).collect::<Result<_, _>>()?;
+    writes.sort_unstable();
+    let spare = is_complete && world.shape.replicas >= 3 && !world.shape.alters_replication && !world.shape.is_periodic;
+    let earliest = writes[writes.len() - 1 - usize::from(spare)].max(taken_at);
+    if history.latest < earliest {
+        return Ok(None);
+    }
+    let span_us = world.random.pick(&[1, 1_000_000, 20_000_000, u64::MAX]).min(history.latest - earliest + 1);
+    let until = earliest + world.random.below(span_us);
+    checkpoints.retain(|checkpoint: &Store| latest_write(checkpoint).is_ok_and(|latest| latest <= until));
+    let point = history.at(&log, &saved.schema, until)?;
+    let mut parts = if point.is_truncated {
+        Vec::new()
+    } else {
+        restored_parts(&checkpoints, table).ok_or("a checkpoint is corrupt")?
+    };
+    point.replay(&log, |partition| {
+        parts.push(partition);
+        Ok(())
+    })?;
+    Ok(Some((until, parts)))
+}
+
+/// The first write that the restored table should have and lacks, or has and should lack.
+fn difference(oracle: &Oracle, until: u64, parts: Vec<Partition>) -> Option<String> {
+    let is_truncated = oracle.truncated_at.is_some_and(|stamp| stamp <= until);
+    let seen = oracle.writes.iter().filter_map(|(id, write)| Some((*id, write.effect, write.seen?)));
+    let due: Vec<_> =
+        seen.filter(|(.., seen)| seen.stamp <= until && seen.follows_truncation == is_truncated).collect();
+    let survives = |(id, effect, seen): &(i64, Effect, super::oracle::Seen)| {
+        let Effect::Set { key, has_ttl: false } = *effect else { return None };
+        let mut others = due.iter().filter(|(other_id, other, _)| other_id != id && other.covers(key));
+        others.all(|(.., other)| other.timestamp < seen.timestamp).then_some(*id)
+    };
+    let expected: BTreeSet<i64> = due.iter().filter_map(survives).collect();
+    // A write from before the stream's start has no known stamp.
+    let is_known = |id: &i64| {
+        oracle.writes.get(id).is_none_or(|write| write.seen.is_some() || write.effect.partition() < UNCAPTURED_FROM)
+    };
+    let restored: BTreeSet<i64> = values(parts).into_iter().filter(is_known).collect();
+    let describe = |verb: &str, id: &i64| {
+        format!("{verb} write {id}: {:?}", oracle.writes.get(id).map(|write| (write.effect, write.seen)))
+    };
+    let lacking = expected.difference(&restored).next().map(|id| describe("lacks", id));
+    lacking.or_else(|| restored.difference(&expected).next().map(|id| describe("has", id)))
+}
+
+/// The live values without a TTL, which are the ids of their writes.
+fn values(parts: Vec<Partition>) -> Vec<i64> {
+    let mut merged: BTreeMap<Bytes, Partition> = BTreeMap::new();
+    for part in parts {
+        let empty = Partition::empty(part.token, part.key.clone());
+        merge_partition(merged.entry(part.key.clone()).or_insert(empty), part);
+    }
+    let merged: Vec<Partition> = merged.into_values().map(|partition| canonical(partition, 0, u32::MAX)).collect();
+    let rows = merged
+        .iter()
+        .flat_map(|partition| live_rows(partition, END_OF_TIME_S).chain(live_static_row(partition, END_OF_TIME_S)));
+    rows.flat_map(|row| {
+        row.cells().filter_map(|cell| cell.value[..].try_into().ok()).map(i64::from_be_bytes).collect::<Vec<_>>()
+    })
+    .collect()
+}

@@ -1,0 +1,201 @@
+//! `starling stream` into a real Kafka broker, in `make soak`. `Rebuild.java` reads the topics.
+
+use std::ffi::OsString;
+use std::net::{Ipv4Addr, TcpStream};
+use std::path::PathBuf;
+use std::process::Command;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering};
+
+use starling_driver::{ConsistencyLevel, Session};
+
+use super::{Shop, sorted};
+use crate::applications::{installed_for_soak, jvm};
+use crate::harness::certificates::{Authority, For};
+use crate::harness::process::{self, Running};
+use crate::harness::{STREAMING_GUARD, wait_at_most, wait_until};
+
+const CHANGES: u32 = 1_000_000;
+const WRITERS: u32 = 32;
+
+/// A broker on a node's address. Port 9092 is open to all, and port 9094 needs TLS and SASL.
+struct Broker {
+    installation: OsString,
+    address: Ipv4Addr,
+    folder: PathBuf,
+    running: Option<Running>,
+}
+
+impl Broker {
+    fn new(installation: OsString, shop: &Shop) -> Broker {
+        let (address, folder) = (shop.cluster.address(0), shop.cluster.folder().to_owned());
+        let (certificate, key) = (folder.join("kafka.crt"), folder.join("kafka.key"));
+        Authority::new(&folder.join("kafka-ca.crt")).issue(
+            "kafka",
+            &[address.to_string()],
+            For::Node,
+            &certificate,
+            &key,
+        );
+        std::fs::write(folder.join("kafka.pem"), [key, certificate].map(|path| std::fs::read(path).unwrap()).concat())
+            .unwrap();
+        let (path, security) = (folder.display(), "org.apache.kafka.common.security");
+        let settings = format!(
+            "process.roles=broker,controller
+            node.id=1
+            controller.quorum.voters=1@{address}:9093
+            controller.listener.names=CONTROLLER
+            listeners=PLAINTEXT://{address}:9092,CONTROLLER://{address}:9093,SASL_SSL://{address}:9094
+            log.dirs={path}/kafka
+            num.partitions=3
+            auto.create.topics.enable=false
+            log.cleaner.enable=false
+            ssl.keystore.type=PEM
+            ssl.keystore.location={path}/kafka.pem
+            sasl.enabled.mechanisms=PLAIN,SCRAM-SHA-512
+            listener.name.sasl_ssl.plain.sasl.jaas.config={security}.plain.PlainLoginModule required user_ada=\"secret\";
+            listener.name.sasl_ssl.scram-sha-512.sasl.jaas.config={security}.scram.ScramLoginModule required;"
+        );
+        std::fs::write(folder.join("kafka.properties"), settings).unwrap();
+        let mut broker = Broker { installation, address, folder, running: None };
+        let mut format = broker.java("kafka.tools.StorageTool");
+        format.args([
+            "format",
+            "-t",
+            "c3RhcmxpbmctdGVzdHMtMQ",
+            "-c",
+            "kafka.properties",
+            "--add-scram",
+            "SCRAM-SHA-512=[name=ada,password=secret]",
+        ]);
+        let formatted = process::run(format, &broker.folder, "format");
+        assert!(formatted.success, "{}", formatted.stderr);
+        broker.start();
+        broker
+    }
+
+    fn java(&self, class: &str) -> Command {
+        let mut command = jvm::run_class(&self.installation, class);
+        command.current_dir(&self.folder);
+        command
+    }
+
+    fn start(&mut self) {
+        let mut broker = self.java("kafka.Kafka");
+        broker.arg("kafka.properties");
+        self.running = Some(process::start(broker, &self.folder, "kafka"));
+        wait_until("the broker listens", || TcpStream::connect((self.address, 9094)).is_ok());
+    }
+
+    /// The rows that a topic leaves, sorted.
+    fn rebuild(&self, topic: &str, format: &str) -> Vec<String> {
+        let mut rebuild = self.java("Rebuild");
+        rebuild.args([&format!("{}:9092", self.address), topic, format]);
+        let ended = process::run(rebuild, &self.folder, "rebuild");
+        assert!(ended.success, "{}", ended.stderr);
+        sorted(ended.stdout.lines().map(|row| serde_json::from_str(row).unwrap()))
+    }
+}
+
+#[test]
+fn kafka_connect_and_debezium_read_the_events_of_a_secure_topic() {
+    let Some(installation) = installed_for_soak("kafka", "TEST_KAFKA") else { return };
+    let shop = Shop::start("streams-connect", 1, "");
+    let broker = Broker::new(installation, &shop);
+    shop.run(
+        "CREATE TYPE shop.place (city text, zips list<int>);
+        CREATE TABLE shop.t (k int PRIMARY KEY, a boolean, b double, c smallint, d tinyint, e bigint, f uuid, g map<text, int>, h frozen<place>)
+            WITH cdc = true;
+        INSERT INTO shop.t (k) VALUES (100);
+        TRUNCATE shop.t;
+        UPDATE shop.t SET a = true, b = 0.5, c = 1, d = 2, e = 3, f = uuid(), g = {'x': 1}, h = {city: 'Bonn', zips: [1]} WHERE k IN (1, 2, 3, 4);
+        UPDATE shop.t SET a = false WHERE k = 5;
+        DELETE FROM shop.t WHERE k = 2",
+    );
+    let export = |more: &str, password: &str| {
+        let login = "--kafka-tls-authority kafka-ca.crt --kafka-username ada";
+        let mut exporter =
+            shop.exporter(&format!("shop.t --until now {login} --to kafka://{}:9094{more}", broker.address));
+        exporter.env("STARLING_KAFKA_PASSWORD", password);
+        process::run(exporter, &broker.folder, "exporter")
+    };
+    let refused = export("", "wrong");
+    assert!(!refused.success && refused.stderr.contains("Sasl"), "{}", refused.stderr);
+    for (more, topic, format) in [
+        (" --schemas", "starling.shop.t", "debezium"),
+        ("/rows --format flat --kafka-sasl SCRAM-SHA-512", "rows", "flat"),
+    ] {
+        let ended = export(more, "secret");
+        assert!(ended.success, "{}", ended.stderr);
+        assert_eq!(broker.rebuild(topic, format), shop.rows("shop.t"));
+    }
+}
+
+/// Makes changes until the counter has reached [`CHANGES`]. A write that fails may or may not take effect.
+async fn write(session: Session, count: Arc<AtomicU32>) {
+    while count.load(Ordering::Relaxed) < CHANGES {
+        let random = uuid::Uuid::new_v4().as_u64_pair().1;
+        let (customer, id) = (format!("c{}", random % 2_000), (random >> 16) as i32 & 63);
+        let statement = match (random >> 32) % 200 {
+            0 => "DELETE FROM shop.orders WHERE customer = ? AND id > ?",
+            1..10 => "DELETE FROM shop.orders WHERE customer = ? AND id = ?",
+            10..20 => "UPDATE shop.orders USING TTL 3 SET note = 'brief' WHERE customer = ? AND id = ?",
+            _ => "UPDATE shop.orders SET note = toJson(now()) WHERE customer = ? AND id = ?",
+        };
+        let written = session.cql(statement, (customer, id)).consistency(ConsistencyLevel::Quorum).run().await;
+        assert!(
+            !matches!(
+                written.as_ref().err().and_then(|error| error.server()),
+                Some(starling_driver::CqlError::Invalid(_))
+            ),
+            "{written:?}"
+        );
+        count.fetch_add(u32::from(written.is_ok()), Ordering::Relaxed);
+    }
+}
+
+#[test]
+fn a_million_changes_reach_kafka_while_everything_is_killed() {
+    let Some(installation) = installed_for_soak("kafka", "TEST_KAFKA") else { return };
+    let mut shop = Shop::start("streams-kafka", 3, "");
+    shop.run(&format!("{} WITH cdc = true", super::ORDERS));
+    let mut broker = Broker::new(installation, &shop);
+    let words = format!("shop.orders --group g --format flat --retry-for 600 --to kafka://{}:9092", broker.address);
+    let mut exporter = process::start(shop.exporter(&words), &broker.folder, "first");
+    let (count, began) = (Arc::new(AtomicU32::new(0)), std::time::Instant::now());
+    let writers: Vec<_> =
+        (0..WRITERS).map(|_| shop.client.runtime.spawn(write(shop.client.session.clone(), count.clone()))).collect();
+    for tenth in 1..10 {
+        wait_at_most(STREAMING_GUARD, "the writers go on", || count.load(Ordering::Relaxed) >= CHANGES / 10 * tenth);
+        match tenth {
+            1 | 5 | 9 => shop.cluster.node(tenth as usize % 3).kill_and_restart(),
+            2 | 6 => {
+                drop(exporter);
+                exporter = process::start(shop.exporter(&words), &broker.folder, "next");
+            }
+            3 | 8 => {
+                broker.running = None;
+                broker.start();
+            }
+            4 => _ = shop.cluster.add(&[]),
+            _ => {}
+        }
+    }
+    writers.into_iter().for_each(|writer| shop.client.runtime.block_on(writer).unwrap());
+    println!("{CHANGES} changes were written in {:.0?}", began.elapsed());
+    wait_until("the last values have expired", || {
+        shop.client.lines("SELECT id FROM shop.orders WHERE note = 'brief' ALLOW FILTERING").is_empty()
+    });
+    // This read at ALL repairs the writes that have reached only a minority.
+    let rows = shop.rows("shop.orders");
+    assert!(shop.export(&words).is_empty());
+    println!("all were exported after {:.0?}", began.elapsed());
+    let rebuilt = broker.rebuild("starling.shop.orders", "flat");
+    assert!(
+        rows.len() > 50_000 && rebuilt == rows,
+        "the table has {} rows, and the topic {}",
+        rows.len(),
+        rebuilt.len()
+    );
+    println!("the topic has the table's {} rows", rows.len());
+}

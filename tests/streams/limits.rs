@@ -1,0 +1,35 @@
+//! A stream that cannot be published.
+
+use starling_driver::{ConsistencyLevel, CqlError, DriverError};
+
+use super::{Shop, rebuild};
+use crate::harness::{admin, admin_ok, wait_until};
+
+#[test]
+fn a_full_outbox_refuses_writes_and_loses_none() {
+    let mut shop = Shop::with_orders("streams-full", 3, "cdc_outbox_size: 1MiB\n");
+    shop.wait_until_complete("shop.orders");
+    (1..3).for_each(|node| shop.cluster.node(node).kill());
+    let (address, note, mut acknowledged) = (shop.cluster.address(0), "x".repeat(20_000), 0);
+    let insert = |shop: &Shop, id: i32, level| {
+        let insert =
+            shop.client.session.cql("INSERT INTO shop.orders (customer, id, note) VALUES ('ada', ?, ?)", (id, &note));
+        shop.client.runtime.block_on(insert.consistency(level).run())
+    };
+    wait_until("a write is refused", || match insert(&shop, acknowledged, ConsistencyLevel::One) {
+        Err(DriverError::Server(CqlError::CdcWriteFailure(message))) => message.contains("cdc_outbox_size"),
+        written => {
+            acknowledged += i32::from(written.is_ok());
+            false
+        }
+    });
+    assert!(admin_ok(address, &["streams"]).contains("REFUSED"));
+    let health = admin(address, &["health"]);
+    assert!(String::from_utf8_lossy(&health.stdout).contains("Writes to shop.orders are refused"), "{health:?}");
+
+    (1..3).for_each(|node| shop.cluster.node(node).start());
+    wait_until("writes are accepted again", || insert(&shop, -1, ConsistencyLevel::All).is_ok());
+    let copy = rebuild(&shop.export("shop.orders"));
+    assert_eq!(copy.len(), acknowledged as usize + 1);
+    assert!(copy == shop.rows("shop.orders"));
+}
