@@ -3,7 +3,7 @@
 use starling_driver::{ConsistencyLevel, CqlError, DriverError};
 
 use super::{Shop, rebuild};
-use crate::harness::{admin, admin_ok, wait_until};
+use crate::harness::{admin_ok, http_get, wait_until};
 
 #[test]
 fn a_full_outbox_refuses_writes_and_loses_none() {
@@ -24,8 +24,9 @@ fn a_full_outbox_refuses_writes_and_loses_none() {
         }
     });
     assert!(admin_ok(address, &["streams"]).contains("REFUSED"));
-    let health = admin(address, &["health"]);
-    assert!(String::from_utf8_lossy(&health.stdout).contains("Writes to shop.orders are refused"), "{health:?}");
+    wait_until("the page names the problem", || {
+        http_get(address, "/v1/health").unwrap().1.contains("Writes to shop.orders are refused")
+    });
 
     (1..3).for_each(|node| shop.cluster.node(node).start());
     wait_until("writes are accepted again", || insert(&shop, -1, ConsistencyLevel::All).is_ok());

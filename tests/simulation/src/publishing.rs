@@ -18,10 +18,12 @@ impl Machine {
 }
 
 impl World {
-    /// Lets a node publish, and answer publishers. Nothing is published while the replicas converge, because even an idle stream writes
-    /// to its log.
+    /// Lets a node publish, and answer publishers. Even an idle stream writes to its log. So nothing is published while the replicas
+    /// converge, unless a node has to empty its outbox to leave.
     pub(crate) fn publish_changes(&mut self, node: usize) {
-        let Some(life) = self.machines[node].life.as_ref().filter(|_| self.phase != Phase::Convergence) else { return };
+        let is_paused =
+            self.phase == Phase::Convergence && self.view_of(node).is_none_or(|view| view.metadata.leaving.is_empty());
+        let Some(life) = self.machines[node].life.as_ref().filter(|_| !is_paused) else { return };
         let _ = (0..STEPS_MAX).take_while(|_| matches!(life.node.step(NodeJob::Streams), Step::Worked { .. })).count();
     }
 

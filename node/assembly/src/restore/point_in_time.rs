@@ -32,6 +32,8 @@ pub struct History {
     table: Arc<Table>,
     /// The first and the last sequence number that each shard has after the snapshot.
     sequences: Vec<(u64, u64)>,
+    /// The stamp of the snapshot, or of the last truncation or alteration before it if the clocks have made that later.
+    pub earliest: u64,
     /// The latest stamp up to which the log has every acknowledged write; 0 if the stream has not started.
     pub latest: u64,
 }
@@ -77,7 +79,8 @@ impl History {
         // A write is acknowledged up to a timeout after its stamp.
         let margin_us = skew_us + settings.write_request_timeout.ms * 1_000;
         let latest = heads.iter().map(|head| head.mark.saturating_sub(margin_us)).min().unwrap_or(0);
-        Ok(History { table: table.clone(), sequences, latest })
+        let earliest = taken_at.max(stream.altered_at()).max(stream.truncations.last().copied().unwrap_or(0));
+        Ok(History { table: table.clone(), sequences, earliest, latest })
     }
 
     /// The table at a stamp. `schema` is that of the snapshot.

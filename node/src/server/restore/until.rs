@@ -157,7 +157,7 @@ pub(super) async fn rewind(
     };
     let (history, writes, log, stores) = on_thread(find).await??;
 
-    let earliest = backup.earliest_restorable(selection, &writes).max(taken_at);
+    let earliest = backup.earliest_restorable(selection, &writes).max(history.earliest);
     let interval = describe_interval(&later, &source, earliest, history.latest);
     if !(earliest..=history.latest).contains(&until) {
         return Err(format!(

@@ -17,7 +17,7 @@ pub(super) struct Write {
     began_us: u64,
     /// When a quorum had acknowledged it.
     acknowledged_us: Option<u64>,
-    is_refused: bool,
+    pub is_refused: bool,
     pub seen: Option<Seen>,
 }
 

@@ -28,7 +28,7 @@ pub(super) fn problem(world: &mut World, oracle: &Oracle) -> Option<String> {
             Ok(None) => None,
             Ok(Some((until, restored))) => {
                 world.features.insert(crate::features::Feature::PointInTime);
-                difference(oracle, until, restored)
+                difference(oracle, until, restored, world.has_lost_disk() || world.shape.is_periodic)
                     .map(|problem| format!("sim.feed, restored from {name} until {until}, {problem}"))
             }
             Err(error) if was_damaged && error.contains("corrupt") => None,
@@ -66,7 +66,7 @@ fn restore(world: &mut World, snapshot: Restorable) -> Result<Option<(u64, Vec<P
     let mut writes: Vec<u64> = checkpoints.iter().map(latest_write).collect::<Result<_, _>>()?;
     writes.sort_unstable();
     let spare = is_complete && world.shape.replicas >= 3 && !world.shape.alters_replication && !world.shape.is_periodic;
-    let earliest = writes[writes.len() - 1 - usize::from(spare)].max(taken_at);
+    let earliest = writes[writes.len() - 1 - usize::from(spare)].max(history.earliest);
     if history.latest < earliest {
         return Ok(None);
     }
@@ -87,7 +87,7 @@ fn restore(world: &mut World, snapshot: Restorable) -> Result<Option<(u64, Vec<P
 }
 
 /// The first write that the restored table should have and lacks, or has and should lack.
-fn difference(oracle: &Oracle, until: u64, parts: Vec<Partition>) -> Option<String> {
+fn difference(oracle: &Oracle, until: u64, parts: Vec<Partition>, loses_copies: bool) -> Option<String> {
     let is_truncated = oracle.truncated_at.is_some_and(|stamp| stamp <= until);
     let seen = oracle.writes.iter().filter_map(|(id, write)| Some((*id, write.effect, write.seen?)));
     let due: Vec<_> =
@@ -97,11 +97,18 @@ fn difference(oracle: &Oracle, until: u64, parts: Vec<Partition>) -> Option<Stri
         let mut others = due.iter().filter(|(other_id, other, _)| other_id != id && other.covers(key));
         others.all(|(.., other)| other.timestamp < seen.timestamp).then_some(*id)
     };
-    let expected: BTreeSet<i64> = due.iter().filter_map(survives).collect();
-    // A write from before the stream's start has no known stamp.
-    let is_known = |id: &i64| {
-        oracle.writes.get(id).is_none_or(|write| write.seen.is_some() || write.effect.partition() < UNCAPTURED_FROM)
+    // Some writes have no known stamp: those from before the stream's start, and unacknowledged writes that were repaired before
+    // their only captured copy was lost.
+    let unseen = oracle.writes.values().filter(|write| write.seen.is_none() && !write.is_refused);
+    let unknown: Vec<Effect> = unseen
+        .map(|write| write.effect)
+        .filter(|effect| loses_copies || effect.partition() >= UNCAPTURED_FROM)
+        .collect();
+    let is_known = |id: &i64| match oracle.writes.get(id).map(|write| write.effect) {
+        Some(Effect::Set { key, .. }) => !unknown.iter().any(|effect| effect.covers(key)),
+        _ => true,
     };
+    let expected: BTreeSet<i64> = due.iter().filter_map(survives).filter(is_known).collect();
     let restored: BTreeSet<i64> = values(parts).into_iter().filter(is_known).collect();
     let describe = |verb: &str, id: &i64| {
         format!("{verb} write {id}: {:?}", oracle.writes.get(id).map(|write| (write.effect, write.seen)))
