@@ -41,8 +41,17 @@ fn insert(client: &mut Client, number: usize) -> Result<(), Failure> {
     client.query(&format!("INSERT INTO disk.rows (k, v) VALUES ({number}, '{}')", value(number)), One).map(|_| ())
 }
 
+/// Checks that the change stream has each of these rows.
+fn check_stream(client: &mut Client, acknowledged: &[usize]) {
+    wait_until("the stream has all rows", || {
+        let published = client.query("SELECT toJson(k) FROM disk.rows_changes", One).unwrap_or_default();
+        let keys: Vec<String> = published.iter().map(|row| text_of(row[0].as_ref())).collect();
+        acknowledged.iter().all(|number| keys.contains(&number.to_string()))
+    });
+}
+
 /// `has_alert`: whether the node itself says that the disk is full.
-fn fill_the_disk(min_free_space: &str, has_alert: bool) {
+fn fill_the_disk(min_free_space: &str, has_alert: bool, is_captured: bool) {
     let cluster = Cluster::new("faults-full");
     let disk = cluster.folder().join("disk");
     fs::create_dir(&disk).unwrap();
@@ -60,7 +69,7 @@ fn fill_the_disk(min_free_space: &str, has_alert: bool) {
     client
         .query("CREATE KEYSPACE disk WITH replication = {'class': 'SimpleStrategy', 'replication_factor': 1}", One)
         .unwrap();
-    client.query("CREATE TABLE disk.rows (k int PRIMARY KEY, v text)", One).unwrap();
+    client.query(&format!("CREATE TABLE disk.rows (k int PRIMARY KEY, v text) WITH cdc = {is_captured}"), One).unwrap();
 
     let mut recording = Recording::new(1);
     recording.scrape(slice::from_ref(&node), 3, || ());
@@ -123,6 +132,9 @@ fn fill_the_disk(min_free_space: &str, has_alert: bool) {
     assert!(lost.is_empty(), "{lost:?}");
     wait_until("writes go on after the restart", || insert(&mut client, 2 * WRITES_MAX + 1).is_ok());
     assert!(is_there(&mut client, 2 * WRITES_MAX + 1).unwrap());
+    if is_captured {
+        check_stream(&mut client, &acknowledged);
+    }
     drop(node);
     let unmounted = Command::new("umount").arg(&disk).status().unwrap();
     assert!(unmounted.success(), "umount: {unmounted}");
@@ -133,11 +145,16 @@ const PROBE: &str = "mount -t tmpfs -o size=1m none /mnt";
 #[test]
 fn a_nearly_full_disk_refuses_writes_and_loses_none() {
     within("faults::full_disk::a_nearly_full_disk_refuses_writes_and_loses_none", PROBE, || {
-        fill_the_disk("16MiB", true);
+        fill_the_disk("16MiB", true, false);
     });
 }
 
 #[test]
 fn a_full_disk_refuses_writes_and_loses_none() {
-    within("faults::full_disk::a_full_disk_refuses_writes_and_loses_none", PROBE, || fill_the_disk("0B", false));
+    within("faults::full_disk::a_full_disk_refuses_writes_and_loses_none", PROBE, || fill_the_disk("0B", false, false));
+}
+
+#[test]
+fn a_full_disk_loses_no_change_of_a_stream() {
+    within("faults::full_disk::a_full_disk_loses_no_change_of_a_stream", PROBE, || fill_the_disk("16MiB", false, true));
 }

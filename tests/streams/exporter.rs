@@ -1,11 +1,13 @@
 //! `starling stream` to a file or to standard output.
 
+use std::io::Read;
+use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use serde_json::{Value as Json, json};
 
 use super::{ORDERS, Shop, events, rebuild};
-use crate::harness::{process, wait_until};
+use crate::harness::{admin_ok, process, wait_until};
 
 fn count(events: &[Json], op: &str) -> usize {
     events.iter().filter(|event| event["value"]["op"] == op).count()
@@ -79,6 +81,49 @@ fn static_columns_and_changed_columns_reach_the_copy() {
 }
 
 #[test]
+fn a_running_exporter_follows_changes_of_the_schema() {
+    let shop = Shop::start("streams-altered", 1, "");
+    shop.run(
+        "CREATE TYPE shop.name (first text);
+        CREATE TABLE shop.t (k frozen<name>, shard int, v int, PRIMARY KEY (k, shard)) WITH cdc = {'shards': 2}",
+    );
+    let _exporter =
+        process::start(shop.exporter("shop.t --group g --format flat --to events"), shop.cluster.folder(), "running");
+    let becomes = |what: &str, is_right: &dyn Fn(Vec<String>) -> bool| {
+        wait_until(what, || {
+            let text = std::fs::read_to_string(shop.cluster.folder().join("events")).unwrap_or_default();
+            is_right(rebuild(&events(&text[..text.rfind('\n').unwrap_or(0)])))
+        });
+    };
+    shop.run("UPDATE shop.t SET v = 1 WHERE k = {first: 'dropped'} AND shard = 1");
+    becomes("the first row comes", &|copy| copy.len() == 1);
+    shop.run("ALTER TABLE shop.t DROP v");
+    becomes("it goes with its only column", &|copy| copy.is_empty());
+    shop.run(
+        "ALTER TYPE shop.name ADD last text;
+        ALTER TABLE shop.t ADD (s int STATIC, shard_ int);
+        UPDATE shop.t SET s = 7 WHERE k = {first: 'a'};
+        INSERT INTO shop.t (k, shard, shard_) VALUES ({first: 'a', last: 'b'}, 2, 9)",
+    );
+    becomes("the new columns come", &|copy| copy == shop.rows("shop.t"));
+    shop.run("ALTER TABLE shop.t RENAME shard TO a;\nALTER TABLE shop.t RENAME a TO b;\nINSERT INTO shop.t (k, b) VALUES ({first: 'c'}, 3)");
+    becomes("the renamed key comes", &|copy| copy.iter().any(|row| row.contains("\"b\":3")));
+}
+
+#[test]
+fn an_exporter_whose_reader_has_stopped_ends_at_a_signal() {
+    let shop = Shop::with_orders("streams-blocked", 1, "");
+    shop.insert("ada", 0..5_000, "");
+    let mut exporter = shop.exporter("shop.orders --group g").stdout(Stdio::piped()).spawn().unwrap();
+    // The second batch is larger than the pipe.
+    exporter.stdout.as_mut().unwrap().read_exact(&mut [0; 30_000]).unwrap();
+    assert!(Command::new("kill").arg(exporter.id().to_string()).status().unwrap().success());
+    wait_until("it ends", || exporter.try_wait().unwrap().is_some());
+    assert!(exporter.wait().unwrap().success());
+    assert_eq!(shop.client.lines("SELECT DISTINCT members FROM shop.orders_cursors"), ["null"]);
+}
+
+#[test]
 fn values_have_the_forms_of_the_manual() {
     let shop = Shop::start("streams-types", 1, "");
     shop.run(
@@ -123,6 +168,10 @@ fn a_target_that_fails_loses_nothing() {
         shop.try_export(&format!("shop.orders --group g --retry-for 2 --to kafka://{}:9092", shop.cluster.address(0)));
     assert!(!gone.success && gone.stderr.contains("cannot write to the topic starling.shop.orders"), "{}", gone.stderr);
     assert_eq!(shop.export("shop.orders --group g").len(), 10);
+    for shard in [3, 1] {
+        shop.run(&format!("DELETE FROM shop.orders_cursors WHERE group_name = 'g' AND shard = {shard}"));
+        assert!(shop.try_export("shop.orders --group g").stderr.contains("Build the copy again"));
+    }
 }
 
 #[test]
@@ -132,7 +181,8 @@ fn a_cursor_with_a_gap_gets_an_error() {
     assert!(shop.export("shop.orders --group late").is_empty());
     shop.insert("ada", 0..5, "");
     shop.wait_until_complete("shop.orders");
-    std::thread::sleep(Duration::from_secs(4));
+    // The ttl passes.
+    std::thread::sleep(Duration::from_secs(5));
     assert!(
         shop.refused("SELECT * FROM shop.orders_changes WHERE shard = 0 AND sequence > 2")
             .contains("changes 3 to 5 in shard 0")
@@ -150,6 +200,17 @@ fn a_cursor_with_a_gap_gets_an_error() {
         "{}",
         interrupted.stderr
     );
+    let report = || admin_ok(shop.cluster.address(0), &["streams", "--format", "json"]);
+    let has_none_left = |group: &Json| group["retention_left_seconds"] == 0;
+    wait_until("both groups are lost", || {
+        serde_json::from_str::<Json>(&report()).unwrap()["groups"]
+            .as_array()
+            .unwrap()
+            .iter()
+            .filter(|group| has_none_left(group))
+            .count()
+            == 2
+    });
     shop.run("DELETE FROM shop.orders_cursors WHERE group_name = 'new'");
     assert_eq!(rebuild(&shop.export("shop.orders --group new --initial-scan")), shop.rows("shop.orders"));
 }

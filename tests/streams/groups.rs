@@ -114,3 +114,26 @@ fn a_cursor_survives_a_dead_replica_and_the_replacement_of_every_node() {
     all.extend(super::events(&ended.stdout));
     assert_eq!((rebuild(&all), rebuild(&all).len()), (shop.rows("shop.orders"), 35));
 }
+
+#[test]
+fn a_batch_of_large_rows_is_small() {
+    let shop = Shop::with_orders("streams-large", 1, "");
+    shop.insert("ada", 0..2_000, "");
+    let note = "x".repeat(1 << 20);
+    for id in 2_000..2_060 {
+        let insert =
+            shop.client.session.cql("INSERT INTO shop.orders (customer, id, note) VALUES ('ada', ?, ?)", (id, &note));
+        shop.client.runtime.block_on(insert.run()).unwrap();
+    }
+    shop.wait_until_complete("shop.orders");
+    let start = shop.client.session.changes::<(String, i32, String)>("shop", "orders").start();
+    let (mut consumer, mut count) = (shop.client.runtime.block_on(start).unwrap(), 0);
+    wait_until("all rows come", || {
+        let batch = shop.client.runtime.block_on(consumer.next_batch()).unwrap();
+        let large =
+            batch.iter().filter(|event| matches!(event.change, Change::Upserted { row: (_, 2_000.., _), .. })).count();
+        assert!(large <= 17, "{large} MiB in a batch");
+        count += batch.len();
+        count == 2_060
+    });
+}

@@ -1,7 +1,7 @@
 //! `SELECT` from `NAME_changes`.
 
 use super::{ORDERS, Shop};
-use crate::harness::Cluster;
+use crate::harness::{Cluster, wait_until};
 use crate::operators::{Client, settings_file};
 
 #[test]
@@ -95,10 +95,50 @@ fn changes_have_the_permissions_and_masks_of_their_table() {
         (vec!["****".to_owned()], vec!["secret".to_owned()])
     );
 
-    owner.run(
-        "ALTER TABLE shop.orders ALTER id MASKED WITH mask_default();\nGRANT SELECT_MASKED ON shop.orders TO reader",
+    owner.run("GRANT SELECT_MASKED ON shop.orders TO reader");
+    let mut running =
+        reader.runtime.block_on(reader.session.changes::<starling_driver::Row>("shop", "orders").start()).unwrap();
+    owner.run("ALTER TABLE shop.orders ALTER id MASKED WITH mask_default()");
+    assert!(
+        reader.runtime.block_on(running.next_batch()).unwrap_err().to_string().contains("needs the permission UNMASK")
     );
     assert!(owner.try_export("shop.orders -u reader -p reader").stderr.contains("needs the permission UNMASK"));
     owner.run("GRANT UNMASK ON KEYSPACE shop TO reader");
     assert_eq!(owner.export("shop.orders --format flat -u reader -p reader")[0]["value"]["note"], "secret");
+}
+
+#[test]
+fn a_read_without_a_position_skips_changes_that_had_a_shorter_ttl() {
+    let shop = Shop::start("streams-shorter", 1, "");
+    shop.run(ORDERS);
+    for (id, ttl) in [(1, 3_600), (2, 1), (3, 3_600)] {
+        shop.run(&format!("ALTER TABLE shop.orders WITH cdc = {{'shards': 1, 'ttl': {ttl}}}"));
+        shop.insert("ada", id..id + 1, "");
+        shop.wait_until_complete("shop.orders");
+    }
+    assert_eq!(shop.client.lines("SELECT id FROM shop.orders_changes"), ["1", "3"]);
+    assert!(
+        shop.refused("SELECT id FROM shop.orders_changes WHERE shard = 0 AND sequence > 0").contains("have expired")
+    );
+    assert!(shop.try_export("shop.orders").stderr.contains("have expired"));
+}
+
+#[test]
+fn a_write_that_is_only_a_hint_appears_once_it_is_delivered() {
+    let mut shop = Shop::start("streams-hinted", 1, "");
+    shop.cluster.add(&[]);
+    shop.run(&format!("{ORDERS} WITH cdc = {{'shards': 1}}"));
+    shop.wait_until_complete("shop.orders");
+    shop.cluster.node(1).stop();
+    for customer in 0..20 {
+        let insert =
+            shop.client.session.cql("INSERT INTO shop.orders (customer, id) VALUES (?, 1)", (customer.to_string(),));
+        shop.client.runtime.block_on(insert.consistency(starling_driver::ConsistencyLevel::Any).run()).unwrap();
+    }
+    shop.cluster.node(1).start();
+    let select = "SELECT customer FROM shop.orders_changes WHERE shard = 0 AND operation = 'insert' ALLOW FILTERING";
+    let count = || {
+        shop.client.runtime.block_on(shop.client.session.cql(select, ()).run()).map_or(0, |found| found.rows().len())
+    };
+    wait_until("all writes appear", || count() == 20);
 }

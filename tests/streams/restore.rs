@@ -77,7 +77,7 @@ fn a_stream_with_a_gap_is_not_restored_and_a_later_backup_can_stand_in() {
     snapshot("expired");
     shop.insert("ada", 0..5, "");
     shop.wait_until_complete("shop.orders");
-    std::thread::sleep(Duration::from_secs(3));
+    std::thread::sleep(Duration::from_secs(4));
     assert!(shop.refused_restore("expired", &shop.moment()).contains("does not reach back to the snapshot"));
 
     shop.run("ALTER TABLE shop.orders WITH cdc = {'ttl': 3600}");
@@ -105,4 +105,16 @@ fn snapshots_are_taken_on_a_schedule_and_expire() {
     wait_until("a snapshot is taken", || !names().is_empty());
     let first = names().remove(0);
     wait_until("later snapshots have replaced it", || !names().contains(&first) && !names().is_empty());
+}
+
+#[test]
+fn a_column_that_was_dropped_right_after_another_change_is_restored() {
+    let shop = Shop::with_orders("streams-until-drop", 1, "");
+    shop.insert("ada", 0..2, "");
+    admin_ok(shop.cluster.address(0), &["snapshot", "--name", "base"]);
+    shop.run("ALTER TABLE shop.orders ADD total int");
+    let time = shop.moment();
+    shop.run("ALTER TABLE shop.orders DROP note");
+    shop.restore("base", &time, "rescue");
+    assert_eq!(shop.client.lines("SELECT note, total FROM rescue.orders"), ["note 0 | null", "note 1 | null"]);
 }

@@ -10,11 +10,11 @@ use tokio::time::Instant;
 use super::cursor::Cursor;
 use super::error::Retries;
 use super::group::Group;
-use super::reader::ShardReader;
+use super::reader::{Budget, ShardReader};
 use super::start::first_positions;
-use super::tables::{Tables, milliseconds, quorum};
+use super::tables::Tables;
 use super::{Change, ChangeError, ChangeEvent, ChangeStream, Settings};
-use crate::{CqlError, DriverError, FromRow, Row, Session, Value};
+use crate::{CqlError, DriverError, FromRow, Row, Session};
 
 /// Time between two looks at a stream that has no new changes.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
@@ -24,6 +24,10 @@ const REBALANCE_INTERVAL: Duration = Duration::from_secs(1);
 const BATCH_BYTES: usize = 16 << 20;
 const FIRST_BATCH_ROWS: usize = 64;
 const BATCH_ROWS_MAX: usize = 8_192;
+/// How often one call prepares the statements again after they were refused.
+const PREPARATIONS_MAX: u32 = 10;
+/// For this long after its creation, a group that has begun with the oldest change skips the changes that expire.
+const NEW_GROUP: Duration = Duration::from_secs(3);
 /// Maximum number of shards in one batch.
 const BATCH_SHARDS_MAX: usize = 16;
 
@@ -34,12 +38,15 @@ const BATCH_SHARDS_MAX: usize = 16;
 pub struct Consumer<T = Row> {
     settings: Settings,
     tables: Tables,
+    /// Whether the table may have changed since `tables` was prepared.
+    is_altered: bool,
     group: Option<Group>,
     /// The committed cursors of all shards.
     cursors: Vec<Cursor>,
     /// The shards that this consumer owns.
     readers: BTreeMap<usize, ShardReader>,
     rebalanced_at: Option<Instant>,
+    is_new_until: Instant,
     batch_rows: usize,
     /// The shard with which the next batch begins.
     next_shard: usize,
@@ -68,12 +75,15 @@ impl<T: FromRow> Consumer<T> {
 
     async fn try_start(session: &Session, settings: Settings) -> Result<Self, ChangeError> {
         let tables = Tables::prepare(session, &settings).await?;
+        tables.check_masks(&settings).await?;
         T::positions(&tables.scan.columns())?;
         let group = settings.group.as_ref().map(|name| Group::new(session, &settings, name));
         let mut cursors = if let Some(group) = &group { group.read().await?.1 } else { Vec::new() };
+        let now_ms = tables.now_ms().await?;
         if cursors.is_empty() {
             let positions = first_positions(&tables, settings.scans).await?;
-            cursors = positions.into_iter().map(|position| Cursor { position, ..Cursor::default() }).collect();
+            cursors =
+                positions.into_iter().map(|position| Cursor { owner: None, fencing_token: now_ms, position }).collect();
             if let Some(group) = &group {
                 // If another member was faster, its cursors count.
                 group
@@ -84,9 +94,14 @@ impl<T: FromRow> Consumer<T> {
                 cursors = group.read().await?.1;
             }
         }
+        let is_new = cursors.iter().all(|cursor| now_ms - cursor.fencing_token < NEW_GROUP.as_millis() as i64);
         let own = cursors.iter().enumerate().filter(|_| group.is_none());
-        let readers = own.map(|(shard, cursor)| (shard, ShardReader::new(shard, 0, cursor.position))).collect();
+        let readers = own
+            .map(|(shard, cursor)| (shard, ShardReader::new(shard, cursor.fencing_token, cursor.position)))
+            .collect();
         Ok(Consumer {
+            is_altered: false,
+            is_new_until: Instant::now() + if is_new { NEW_GROUP } else { Duration::ZERO },
             settings,
             tables,
             group,
@@ -106,13 +121,15 @@ impl<T: FromRow> Consumer<T> {
     /// # Errors
     /// See [`ChangeError`]. After an error that [is temporary](ChangeError::is_temporary), the call may be repeated.
     pub async fn next_batch(&mut self) -> Result<Vec<ChangeEvent<T>>, ChangeError> {
-        let (mut retries, mut is_prepared_again) = (Retries::new(self.settings.retry_for), false);
+        let (mut retries, mut preparations) = (Retries::new(self.settings.retry_for), 0..PREPARATIONS_MAX);
         loop {
             match self.try_next_batch().await {
                 // A key column may have been renamed.
-                Err(ChangeError::Driver(DriverError::Server(CqlError::Invalid(_)))) if !is_prepared_again => {
-                    (self.tables, is_prepared_again) =
-                        (Tables::prepare(&self.tables.session, &self.settings).await?, true);
+                Err(ChangeError::Driver(DriverError::Server(CqlError::Invalid(_))))
+                    if preparations.next().is_some() =>
+                {
+                    self.is_altered = true;
+                    tokio::time::sleep(POLL_INTERVAL).await;
                 }
                 Err(error) => retries.after(error).await?,
                 batch => return batch,
@@ -160,9 +177,7 @@ impl<T: FromRow> Consumer<T> {
     /// # Errors
     /// As [`Session::query`].
     pub async fn now_ms(&self) -> Result<i64, ChangeError> {
-        let (now,): (Value,) =
-            self.tables.session.cql("SELECT toTimestamp(now()) FROM system.local", ()).options(quorum()).one().await?;
-        milliseconds(&now).ok_or_else(|| DriverError::Protocol("now() is not a time".into()).into())
+        Ok(self.tables.now_ms().await?)
     }
 
     /// The shards that this consumer owns at the moment.
@@ -186,10 +201,22 @@ impl<T: FromRow> Consumer<T> {
         if let Some(event) = self.pass_truncations() {
             return Ok(vec![event]);
         }
+        if self.is_altered {
+            (self.tables, self.is_altered) = (Tables::prepare(&self.tables.session, &self.settings).await?, false);
+        }
         let idle: Vec<usize> =
             self.readers.iter().filter(|(_, reader)| !reader.has_work()).map(|(shard, _)| *shard).collect();
         if !idle.is_empty() {
             for head in self.tables.heads(&idle).await? {
+                if head.shards != self.cursors.len() {
+                    let counts = format!(
+                        "{} has {} shards, and the group has cursors for {}",
+                        self.tables.name,
+                        head.shards,
+                        self.cursors.len()
+                    );
+                    return Err(ChangeError::CursorLost(format!("The stream of {counts}")));
+                }
                 self.readers.get_mut(&head.shard).map_or(Ok(()), |reader| reader.on_head(&self.tables, head))?;
             }
         }
@@ -197,12 +224,24 @@ impl<T: FromRow> Consumer<T> {
         let busy: Vec<usize> =
             in_turn.filter(|(_, reader)| reader.has_work()).map(|(shard, _)| *shard).take(BATCH_SHARDS_MAX).collect();
         if busy.is_empty() {
+            self.tables.is_fresh = false;
             tokio::time::sleep(POLL_INTERVAL).await;
             return Ok(Vec::new());
         }
-        let rows = (self.batch_rows / busy.len()).max(1) as u32;
+        self.read_batch(busy).await
+    }
+
+    /// Reads the next events of some shards.
+    async fn read_batch(&mut self, busy: Vec<usize>) -> Result<Vec<ChangeEvent<T>>, ChangeError> {
+        let budget = Budget {
+            rows: (self.batch_rows / busy.len()).max(1) as u32,
+            size_bytes: BATCH_BYTES / busy.len(),
+            is_new_group: Instant::now() < self.is_new_until,
+        };
         let found =
-            try_join_all(busy.iter().map(|shard| self.readers[shard].clone().read::<T>(&self.tables, rows))).await?;
+            try_join_all(busy.iter().map(|shard| self.readers[shard].clone().read::<T>(&self.tables, budget))).await?;
+        // A key column may have got a mask during the reads.
+        self.tables.check_masks(&self.settings).await?;
         // Without a lease, another member may have delivered newer rows meanwhile.
         if self.group.as_ref().is_some_and(|group| self.rebalanced_at.is_none_or(|at| !group.has_lease_since(at))) {
             self.rebalanced_at = None;
@@ -212,10 +251,12 @@ impl<T: FromRow> Consumer<T> {
         for (shard, (reader, events)) in busy.into_iter().zip(found) {
             batch.extend(events.events);
             size_bytes += events.size_bytes;
+            self.is_altered |= events.is_altered;
             self.readers.insert(shard, reader);
             self.next_shard = shard + 1;
         }
         let fitting = (BATCH_BYTES * batch.len()).checked_div(size_bytes).unwrap_or(BATCH_ROWS_MAX);
+        self.tables.is_fresh = false;
         self.batch_rows = fitting.min(4 * self.batch_rows).clamp(1, BATCH_ROWS_MAX);
         Ok(batch)
     }
@@ -299,6 +340,8 @@ impl<T: FromRow> Consumer<T> {
         if !changes.is_empty() {
             // If the outcome is unknown, the next call has to find it out.
             self.rebalanced_at = None;
+            // Another member may have read past a change of the columns.
+            self.is_altered = true;
             self.write(&changes).await?;
             self.read_cursors().await?;
         }

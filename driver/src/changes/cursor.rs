@@ -19,6 +19,7 @@ pub(super) struct Head {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Cursor {
     pub owner: Option<Uuid>,
+    /// It begins as the time of the group's creation, so that a new group has higher tokens than the group that it replaces.
     pub fencing_token: i64,
     pub position: Position,
 }
@@ -26,13 +27,14 @@ pub(super) struct Cursor {
 /// How far a shard has been delivered.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Position {
-    /// The last delivered change. A negative number means the oldest change that is left, which must not be later than the change after
-    /// the absolute value. A new group needs that, because the oldest change can expire at any moment.
+    /// The last delivered change.
     pub sequence: i64,
     /// All writes that were acknowledged before this time are delivered.
     pub complete_until: Option<i64>,
     /// The `started_at` of the shard that the position belongs to.
     pub started_at: i64,
+    /// The group needs no change from before this time. Operators see its lag by it until there is a `complete_until`.
+    pub began_with: i64,
     /// The token from which the initial scan continues; `None` after its end.
     pub scan_from: Option<i64>,
     /// The number of the table's truncations before the position.

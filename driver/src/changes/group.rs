@@ -11,31 +11,27 @@ use tokio::task::JoinHandle;
 use tokio::time::Instant;
 use uuid::Uuid;
 
-use super::Settings;
 use super::cursor::{Cursor, Position};
 use super::tables::{milliseconds, quorum, quoted};
-use crate::{Batch, BatchKind, DriverError, Session, Value};
+use super::{ChangeError, Settings};
+use crate::{Batch, BatchKind, DriverError, Row, Session, Value};
 
 /// A member that has not renewed its entry for this many seconds loses its shards.
 const MEMBER_TTL_S: u64 = 10;
 /// A member delivers events only for this long after it has begun a renewal that succeeded.
 const LEASE: Duration = Duration::from_secs(MEMBER_TTL_S - 3);
 const RENEWAL_INTERVAL: Duration = Duration::from_secs(2);
-const COLUMNS: [&str; 8] =
-    ["owner", "fencing_token", "sequence", "complete_until", "started_at", "scan_from", "truncations", "is_waiting"];
-
-type CursorRow = (
-    Vec<Uuid>,
-    Option<i32>,
-    Option<Uuid>,
-    Option<i64>,
-    Option<i64>,
-    Value,
-    Value,
-    Option<i64>,
-    Option<i32>,
-    Option<bool>,
-);
+const COLUMNS: [&str; 9] = [
+    "owner",
+    "fencing_token",
+    "sequence",
+    "complete_until",
+    "started_at",
+    "scan_from",
+    "truncations",
+    "is_waiting",
+    "began_with",
+];
 
 /// What a member needs for its statements.
 #[derive(Clone)]
@@ -120,33 +116,28 @@ impl Group {
     }
 
     /// Reads the live members in their order, and the cursors. A new group has no cursors.
-    pub async fn read(&self) -> Result<(Vec<Uuid>, Vec<Cursor>), DriverError> {
+    pub async fn read(&self) -> Result<(Vec<Uuid>, Vec<Cursor>), ChangeError> {
         let Member { session, table, group, .. } = &self.member;
         let select = format!("SELECT members, shard, {} FROM {table} WHERE group_name = ?", COLUMNS.join(", "));
-        let rows: Vec<CursorRow> = session.cql(&select, (group,)).options(quorum()).all().await?;
-        let cursor = |(
-            _,
-            shard,
-            owner,
-            token,
-            sequence,
-            complete_until,
-            started_at,
-            scan_from,
-            truncations,
-            is_waiting,
-        ): &CursorRow| {
+        let rows: Vec<Row> = session.cql(&select, (group,)).options(quorum()).all().await?;
+        let cursor = |(shard, row): (i32, &Row)| {
+            if row.get::<i32>("shard")? != shard {
+                return Err(ChangeError::CursorLost(format!("The group {group} has no cursor for shard {shard}")));
+            }
             let position = Position {
-                sequence: sequence.unwrap_or(0),
-                complete_until: milliseconds(complete_until),
-                started_at: milliseconds(started_at).unwrap_or(0),
-                scan_from: *scan_from,
-                truncations: truncations.unwrap_or(0),
-                is_waiting: is_waiting.unwrap_or(false),
+                sequence: row.get("sequence")?,
+                complete_until: milliseconds(row, "complete_until"),
+                started_at: milliseconds(row, "started_at").unwrap_or(0),
+                began_with: milliseconds(row, "began_with").unwrap_or(0),
+                scan_from: row.get("scan_from")?,
+                truncations: row.get("truncations")?,
+                is_waiting: row.get("is_waiting")?,
             };
-            shard.map(|_| Cursor { owner: *owner, fencing_token: token.unwrap_or(0), position })
+            Ok(Cursor { owner: row.get("owner")?, fencing_token: row.get("fencing_token")?, position })
         };
-        Ok((rows.first().map(|row| row.0.clone()).unwrap_or_default(), rows.iter().filter_map(cursor).collect()))
+        let members: Option<Vec<Uuid>> = rows.first().map(|row| row.get("members")).transpose()?.flatten();
+        let cursors = (0..).zip(rows.iter().filter(|row| row.value("shard") != Some(&Value::Null))).map(cursor);
+        Ok((members.unwrap_or_default(), cursors.collect::<Result<_, _>>()?))
     }
 
     /// Writes some cursors, each with its shard and the fencing token that it must have; `None` for a new cursor. Returns whether all were
@@ -161,7 +152,8 @@ impl Group {
             .await?;
         let mut batch = Batch::new(BatchKind::Logged);
         for (shard, expected, Cursor { owner, fencing_token, position }) in cursors {
-            let Position { sequence, complete_until, started_at, scan_from, truncations, is_waiting } = *position;
+            let Position { sequence, complete_until, started_at, began_with, scan_from, truncations, is_waiting } =
+                *position;
             let (complete_until, started_at) = (complete_until.map(Value::Timestamp), Value::Timestamp(started_at));
             let values = (
                 owner,
@@ -172,6 +164,7 @@ impl Group {
                 scan_from,
                 truncations,
                 is_waiting,
+                Value::Timestamp(began_with),
                 group,
                 *shard as i32,
                 expected,

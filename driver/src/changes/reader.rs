@@ -46,6 +46,17 @@ pub(super) struct Events<'a, T> {
     tables: &'a Tables,
     pub events: Vec<ChangeEvent<T>>,
     pub size_bytes: usize,
+    /// Whether the read has ended at a change of the table's columns, so that the statements have to be prepared again.
+    pub is_altered: bool,
+}
+
+/// How much one read delivers, roughly.
+#[derive(Clone, Copy)]
+pub(super) struct Budget {
+    pub rows: u32,
+    pub size_bytes: usize,
+    /// Whether the group was created a moment ago.
+    pub is_new_group: bool,
 }
 
 fn number(cell: &Option<Bytes>) -> Option<i64> {
@@ -103,15 +114,22 @@ impl ShardReader {
         }
     }
 
-    /// Reads the events of about so many rows.
-    pub async fn read<T: FromRow>(mut self, tables: &Tables, rows: u32) -> Result<(Self, Events<'_, T>), ChangeError> {
-        let mut events = Events { tables, events: Vec::new(), size_bytes: 0 };
+    /// Reads the next events.
+    pub async fn read<T: FromRow>(
+        mut self,
+        tables: &Tables,
+        budget: Budget,
+    ) -> Result<(Self, Events<'_, T>), ChangeError> {
+        let mut events = Events { tables, events: Vec::new(), size_bytes: 0, is_altered: false };
         if let Some(from) = self.position.scan_from {
-            self.scan(&mut events, from, rows).await?;
+            self.scan(&mut events, from, budget.rows).await?;
         } else if self.partitions.is_none() {
-            self.read_changes(&mut events, rows).await?;
+            self.read_changes(&mut events, budget).await?;
         }
-        while events.events.len() < rows as usize && self.read_partition(&mut events, rows).await? {}
+        let has_room = |events: &Events<'_, T>| {
+            events.events.len() < budget.rows as usize && events.size_bytes < budget.size_bytes
+        };
+        while has_room(&events) && self.read_partition(&mut events, budget.rows).await? {}
         self.note_progress();
         Ok((self, events))
     }
@@ -135,61 +153,70 @@ impl ShardReader {
         Ok(())
     }
 
-    async fn read_changes<T: FromRow>(&mut self, events: &mut Events<'_, T>, rows: u32) -> Result<(), ChangeError> {
+    /// Reads the changes after a position.
+    async fn next_changes(
+        &self,
+        tables: &Tables,
+        position: &mut Position,
+        budget: Budget,
+    ) -> Result<QueryResult, ChangeError> {
+        let (shard, limit) = (Value::Int(self.shard as i32), Value::Int(budget.rows as i32));
+        let values = [shard, Value::BigInt(position.sequence), limit];
+        let found = tables
+            .rows(&tables.changes_after, &values, quorum().page_size(budget.rows))
+            .await
+            .map_err(ChangeError::from);
+        // A new group begins at the end of the retention, so its first changes can expire at any moment.
+        if !matches!(found, Err(ChangeError::CursorLost(_)))
+            || !budget.is_new_group
+            || position.began_with != position.started_at
+        {
+            return found;
+        }
+        let page = tables.oldest_changes(self.shard, budget.rows).await?;
+        let first = page.wire_rows().first().and_then(|row| number(&row[0]));
+        match first.map(|first| first - 1).or(self.head.map(|head| head.last_sequence)) {
+            Some(sequence) if sequence > position.sequence => position.sequence = sequence,
+            _ => return found,
+        }
+        Ok(page)
+    }
+
+    async fn read_changes<T: FromRow>(
+        &mut self,
+        events: &mut Events<'_, T>,
+        budget: Budget,
+    ) -> Result<(), ChangeError> {
         let (tables, mut after) = (events.tables, self.position);
-        let (shard, limit, options) =
-            (Value::Int(self.shard as i32), Value::Int(rows as i32), quorum().page_size(rows));
-        let mut page = QueryResult::default();
-        if after.sequence < 0 {
-            page = tables.rows(&tables.oldest_changes, &[shard.clone(), limit.clone()], options.clone()).await?;
-            let first = page.wire_rows().first().and_then(|row| number(&row[0]));
-            after.sequence = first.map_or(-after.sequence, |first| (first - 1).min(-after.sequence));
-        }
-        if page.wire_rows().first().and_then(|row| number(&row[0])) != Some(after.sequence + 1) {
-            page = tables.rows(&tables.changes_after, &[shard, Value::BigInt(after.sequence), limit], options).await?;
-        }
-        let (rows, partitions): (Vec<Touch>, Vec<Touch>) = touches(tables, page.wire_rows(), &mut after)
-            .into_iter()
-            .partition(|touch| touch.key.len() == tables.key_len());
-        let reads: Vec<_> = rows.iter().map(|touch| self.read_row(tables, touch)).collect();
-        let found: Vec<(QueryResult, Option<QueryResult>)> =
-            stream::iter(reads).buffered(READS_MAX).try_collect().await?;
-        for (touch, (row, first_row)) in rows.iter().zip(found) {
+        let page = self.next_changes(tables, &mut after, budget).await?;
+        let touches = touches(events, page.wire_rows(), &mut after);
+        let (rows, mut partitions): (Vec<Touch>, Vec<Touch>) =
+            touches.into_iter().partition(|touch| touch.key.len() == tables.key_len);
+        let reads: Vec<_> = rows.iter().map(|touch| read_row(tables, touch)).collect();
+        let mut found = stream::iter(reads).buffered(READS_MAX);
+        for touch in &rows {
+            if let Some(sequence) = touch.sequence.filter(|_| events.size_bytes >= budget.size_bytes) {
+                // Each row that is left out has a change from this one on.
+                (after.sequence, after.is_waiting) = (sequence.cast_signed() - 1, false);
+                partitions.retain(|partition| partition.sequence < touch.sequence);
+                break;
+            }
+            let Some((row, first_row)) = found.try_next().await? else { break };
             self.add_rows(events, &row, touch)?;
             if row.wire_rows().is_empty() {
-                events.events.push(self.event(
-                    Change::Deleted { key: tables.key_row(&touch.key) },
-                    touch.sequence,
-                    touch.issued_at_ms,
-                ));
+                let key = tables.key_row(&row, &touch.key);
+                events.events.push(self.event(Change::Deleted { key }, touch.sequence, touch.issued_at_ms));
             }
             // The static values of a partition get a row of their own when its last row goes, and lose it with its first row.
-            match first_row.filter(|found| {
-                found.wire_rows().first().is_some_and(|row| tables.key_in(row).len() < tables.key_len())
-            }) {
-                Some(static_row) => {
-                    self.add_rows(events, &static_row, &Touch { cause: Cause::Update, ..touch.clone() })?
-                }
-                None if tables.has_statics => self.delete_static_row(events, touch),
+            match first_row.filter(|page| tables.is_static_row(page)) {
+                Some(page) => self.add_rows(events, &page, &Touch { cause: Cause::Update, ..touch.clone() })?,
+                None if tables.has_statics => self.delete_static_row(events, &row, touch),
                 None => {}
             }
         }
         self.partitions = Some((partitions.into(), after));
         self.end_partitions();
         Ok(())
-    }
-
-    /// Reads a row. If it is gone and the table has static columns, it also reads the first row of its partition.
-    async fn read_row(
-        &self,
-        tables: &Tables,
-        touch: &Touch,
-    ) -> Result<(QueryResult, Option<QueryResult>), ChangeError> {
-        let row = tables.row(&touch.key).await?;
-        if !tables.has_statics || !row.wire_rows().is_empty() {
-            return Ok((row, None));
-        }
-        Ok((row, Some(tables.partition(&touch.key, quorum().page_size(1)).await?)))
     }
 
     /// Delivers a page of the first partition whose static columns have changed. Returns whether there was such a partition.
@@ -200,8 +227,8 @@ impl ShardReader {
         let (tables, is_first_page) = (events.tables, self.paging_state.is_none());
         let page = tables.partition(&touch.key, self.page(rows)).await?;
         self.add_rows(events, &page, &touch)?;
-        if is_first_page && page.wire_rows().first().is_none_or(|row| tables.key_in(row).len() == tables.key_len()) {
-            self.delete_static_row(events, &touch);
+        if is_first_page && !tables.is_static_row(&page) {
+            self.delete_static_row(events, &page, &touch);
         }
         self.paging_state = page.paging_state().cloned();
         if let (None, Some((touches, _))) = (&self.paging_state, &mut self.partitions) {
@@ -226,7 +253,7 @@ impl ShardReader {
         for (cells, row) in page.wire_rows().iter().zip(page.rows_as::<T>()?) {
             let key = events.tables.key_in(cells);
             self.with_rows.remove(&key);
-            let change = Change::Upserted { key: events.tables.key_row(&key), row: row?, cause: touch.cause };
+            let change = Change::Upserted { key: events.tables.key_row(page, &key), row: row?, cause: touch.cause };
             events.size_bytes += cells.iter().flatten().map(Bytes::len).sum::<usize>();
             events.events.push(self.event(change, touch.sequence, touch.issued_at_ms));
         }
@@ -234,33 +261,47 @@ impl ShardReader {
     }
 
     /// Says that a partition has no row of only static values, unless its last event has said so.
-    fn delete_static_row<T>(&mut self, events: &mut Events<'_, T>, touch: &Touch) {
+    fn delete_static_row<T>(&mut self, events: &mut Events<'_, T>, page: &QueryResult, touch: &Touch) {
         if self.with_rows.len() >= WITH_ROWS_MAX {
             self.with_rows.clear();
         }
         // A copy, so that the set does not keep whole responses alive.
         let key: Key =
             touch.key.iter().take(events.tables.partition_key_len).map(|value| Bytes::copy_from_slice(value)).collect();
-        let change = Change::Deleted { key: events.tables.key_row(&key) };
+        let change = Change::Deleted { key: events.tables.key_row(page, &key) };
         events
             .events
             .extend(self.with_rows.insert(key).then(|| self.event(change, touch.sequence, touch.issued_at_ms)));
     }
 }
 
-/// The rows and partitions that some changes name, each with its last change. Advances the position up to a truncation.
-fn touches(tables: &Tables, changes: &[WireRow], position: &mut Position) -> Vec<Touch> {
-    let mut touches = Vec::new();
+/// Reads a row. If it is gone and the table has static columns, it also reads the first row of its partition.
+async fn read_row(tables: &Tables, touch: &Touch) -> Result<(QueryResult, Option<QueryResult>), ChangeError> {
+    let row = tables.row(&touch.key).await?;
+    if !tables.has_statics || !row.wire_rows().is_empty() {
+        return Ok((row, None));
+    }
+    Ok((row, Some(tables.partition(&touch.key, quorum().page_size(1)).await?)))
+}
+
+/// The rows and partitions that some changes name, in the order of their last changes. Advances the position up to a truncation, a
+/// change of the columns, or a gap. The next read fails at a gap.
+fn touches<T>(events: &mut Events<'_, T>, changes: &[WireRow], position: &mut Position) -> Vec<Touch> {
+    let (tables, mut touches) = (events.tables, Vec::new());
     for change in changes {
         let (operation, key) = (change[1].as_deref().unwrap_or_default(), tables.key_in(&change[3..]));
-        position.is_waiting = operation == b"truncate";
-        if position.is_waiting {
+        let is_next = !events.is_altered && number(&change[0]) == Some(position.sequence + 1);
+        // A write can be published before the change of the columns that it needs.
+        events.is_altered |= operation == b"update_static" && !tables.has_statics && !tables.is_fresh;
+        position.is_waiting = is_next && operation == b"truncate";
+        if !is_next || position.is_waiting || events.is_altered {
             break;
         }
-        position.sequence = number(&change[0]).unwrap_or(position.sequence);
+        position.sequence += 1;
+        events.is_altered = operation == b"alter";
         // The rows under a range or partition deletion follow as changes of their own.
         let is_skipped = matches!(operation, b"alter" | b"obsolete" | b"delete_range")
-            || key.len() < tables.key_len() && !tables.has_statics;
+            || key.len() < tables.key_len && !tables.has_statics && operation != b"update_static";
         if !is_skipped {
             let cause = if operation == b"insert" { Cause::Insert } else { Cause::Update };
             touches.push(Touch {

@@ -23,6 +23,7 @@ pub(super) async fn first_positions(tables: &Tables, scans: bool) -> Result<Vec<
     let at_head = |head: &Head| Position {
         sequence: head.last_sequence,
         started_at: head.started_at,
+        began_with: head.complete_until.filter(|_| scans || head.last_sequence == 0).unwrap_or(head.started_at),
         scan_from: scans.then(|| tokens(head.shard, head.shards).0),
         truncations: head.truncations,
         ..Position::default()
@@ -36,12 +37,15 @@ pub(super) async fn first_positions(tables: &Tables, scans: bool) -> Result<Vec<
     }
     // A truncation that has expired in some shard is not delivered. The other shards begin after it.
     let delivered = found.iter().map(Vec::len).min().unwrap_or(0);
-    let at_oldest = |(head, found): (&Head, Vec<i64>)| Position {
-        sequence: found.iter().rev().nth(delivered).copied().unwrap_or(-head.last_sequence),
-        truncations: head.truncations - delivered as i32,
-        ..at_head(head)
-    };
-    Ok(heads.iter().zip(found).map(at_oldest).collect())
+    let mut positions = Vec::new();
+    for (head, found) in heads.iter().zip(found) {
+        let oldest: Option<i64> =
+            tables.oldest_changes(head.shard, 1).await?.first().map(|row| row.get("sequence")).transpose()?;
+        let before_oldest = oldest.map_or(head.last_sequence, |oldest| oldest - 1);
+        let sequence = found.iter().rev().nth(delivered).copied().unwrap_or(before_oldest);
+        positions.push(Position { sequence, truncations: head.truncations - delivered as i32, ..at_head(head) });
+    }
+    Ok(positions)
 }
 
 /// The sequence numbers of the truncations that a shard still has, up to its head.

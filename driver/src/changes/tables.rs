@@ -1,6 +1,6 @@
 //! The statements with which a consumer reads a captured table and its changes.
 
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, PoisonError};
 
 use bytes::Bytes;
 
@@ -8,10 +8,10 @@ use super::cursor::Head;
 use super::{ChangeError, Settings};
 use crate::{
     Column, ColumnKind, ConsistencyLevel, DriverError, PreparedStatement, QueryOptions, QueryResult, Row, Session,
-    TableMetadata, Value,
+    Value,
 };
 
-/// The columns of `NAME_changes` that are not the table's. A column of the table with such a name gets underscores there.
+/// The columns of `NAME_changes` that are not the table's. A column of the table with such a name gets an underscore there.
 const RESERVED: [&str; 19] = [
     "shard",
     "sequence",
@@ -51,13 +51,18 @@ pub(super) struct Tables {
     pub name: String,
     /// The name of `NAME_changes` in CQL.
     pub changes_name: String,
-    /// The columns of the primary key.
-    key_columns: Arc<[Column]>,
+    /// Whether no batch was read since the statements were prepared.
+    pub is_fresh: bool,
+    /// The number of columns in the primary key, and in the partition key.
+    pub key_len: usize,
     pub partition_key_len: usize,
     pub has_statics: bool,
+    key_names: Vec<String>,
+    /// The columns of the last key that was shown.
+    key_columns: Mutex<Arc<[Column]>>,
     /// Selects the sequence number, the operation, the time and the key of a shard's changes: after a number, or from the oldest.
     pub changes_after: PreparedStatement,
-    pub oldest_changes: PreparedStatement,
+    oldest_changes: PreparedStatement,
     row: PreparedStatement,
     partition: PreparedStatement,
     pub scan: PreparedStatement,
@@ -76,13 +81,12 @@ impl Tables {
             .into();
         let key: Vec<&str> =
             metadata.partition_key().chain(metadata.clustering_key()).map(|column| column.name.as_str()).collect();
-        check_masks(session, (keyspace, table), &key).await?;
 
         let partition_key_len = metadata.partition_key().count();
         let list = |names: &[&str], of_name: &dyn Fn(&str) -> String, separator| {
             names.iter().map(|name| of_name(name)).collect::<Vec<_>>().join(separator)
         };
-        let logged = list(&key, &|name| quoted(&logged_name(&metadata, name)), ", ");
+        let logged = list(&key, &|name| quoted(&logged_name(name)), ", ");
         let changes = format!("SELECT sequence, operation, issued_at, {logged} FROM {changes_name} WHERE shard = ?");
         let by = |names| {
             format!("SELECT * FROM {own_name} WHERE {}", list(names, &|name| format!("{} = ?", quoted(name)), " AND "))
@@ -99,7 +103,10 @@ impl Tables {
         Ok(Tables {
             changes_after: session.prepare(&texts[0]).await?,
             oldest_changes: session.prepare(&texts[1]).await?,
-            key_columns: row.variables(),
+            is_fresh: true,
+            key_columns: Mutex::default(),
+            key_len: key.len(),
+            key_names: key.iter().map(|name| (*name).to_owned()).collect(),
             row: row.binding_bytes(),
             partition: session.prepare(&texts[3]).await?.binding_bytes(),
             scan: session.prepare(&texts[4]).await?,
@@ -111,23 +118,40 @@ impl Tables {
         })
     }
 
-    pub fn key_len(&self) -> usize {
-        self.key_columns.len()
+    /// Whether a page begins with a row of only static values.
+    pub fn is_static_row(&self, page: &QueryResult) -> bool {
+        page.wire_rows().first().is_some_and(|row| self.key_in(row).len() < self.key_len)
     }
 
     /// The key at the start of some cells.
     pub fn key_in(&self, cells: &[Option<Bytes>]) -> Key {
-        cells.iter().take(self.key_len()).map_while(Clone::clone).collect()
+        cells.iter().take(self.key_len).map_while(Clone::clone).collect()
     }
 
-    /// A key as events show it.
-    pub fn key_row(&self, key: &[Bytes]) -> Row {
-        let cells: Vec<Option<Bytes>> = (0..self.key_len()).map(|index| key.get(index).cloned()).collect();
-        Row::decode(&self.key_columns, &cells)
+    /// A key as events show it. Its names and types are those of a result, because both can be altered.
+    pub fn key_row(&self, page: &QueryResult, key: &[Bytes]) -> Row {
+        let cells: Vec<Option<Bytes>> = (0..self.key_len).map(|index| key.get(index).cloned()).collect();
+        let mut columns = self.key_columns.lock().unwrap_or_else(PoisonError::into_inner);
+        if !page.columns().starts_with(&columns) || columns.is_empty() {
+            *columns = page.columns().iter().take(self.key_len).cloned().collect();
+        }
+        Row::decode(&columns, &cells)
     }
 
     pub fn token(&self, key: &[Bytes]) -> Option<i64> {
         self.partition.token(&blobs(key)).map(|token| token.0)
+    }
+
+    /// Reads the oldest changes that a shard still has.
+    pub async fn oldest_changes(&self, shard: usize, rows: u32) -> Result<QueryResult, DriverError> {
+        self.rows(&self.oldest_changes, &[Value::Int(shard as i32), Value::Int(rows as i32)], quorum().page_size(rows))
+            .await
+    }
+
+    /// Reads the cluster's clock, in milliseconds since 1970.
+    pub async fn now_ms(&self) -> Result<i64, DriverError> {
+        let now: Row = self.session.cql("SELECT toTimestamp(now()) AS now FROM system.local", ()).one().await?;
+        milliseconds(&now, "now").ok_or_else(|| DriverError::Protocol("now() is not a time".into()))
     }
 
     /// Reads a row.
@@ -161,29 +185,24 @@ impl Tables {
         let columns = "shard, shards, last_sequence, complete_until, started_at, truncations";
         let select = format!("SELECT DISTINCT {columns} FROM {} WHERE shard IN ?", self.changes_name);
         let wanted: Vec<i32> = shards.iter().map(|shard| *shard as i32).collect();
-        let rows: Vec<(i32, i32, i64, Value, Value, i32)> =
-            self.session.cql(&select, (wanted,)).options(quorum()).all().await?;
-        let head = |(shard, shards, last_sequence, complete_until, started_at, truncations): (
-            i32,
-            i32,
-            i64,
-            Value,
-            Value,
-            i32,
-        )| Head {
-            shard: shard as usize,
-            shards: shards as usize,
-            last_sequence,
-            complete_until: milliseconds(&complete_until),
-            started_at: milliseconds(&started_at).unwrap_or(0),
-            truncations,
+        let rows: Vec<Row> = self.session.cql(&select, (wanted,)).options(quorum()).all().await?;
+        let head = |row: &Row| {
+            Ok(Head {
+                shard: row.get::<i32>("shard")? as usize,
+                shards: row.get::<i32>("shards")? as usize,
+                last_sequence: row.get("last_sequence")?,
+                complete_until: milliseconds(row, "complete_until"),
+                started_at: milliseconds(row, "started_at").unwrap_or(0),
+                truncations: row.get("truncations")?,
+            })
         };
-        Ok(rows.into_iter().map(head).collect())
+        rows.iter().map(head).collect()
     }
 }
 
-pub(super) fn milliseconds(value: &Value) -> Option<i64> {
-    if let Value::Timestamp(at_ms) = value { Some(*at_ms) } else { None }
+/// The value of a column of the type `timestamp`.
+pub(super) fn milliseconds(row: &Row, column: &str) -> Option<i64> {
+    if let Value::Timestamp(at_ms) = row.value(column)? { Some(*at_ms) } else { None }
 }
 
 fn blobs(key: &[Bytes]) -> Vec<Value> {
@@ -191,32 +210,27 @@ fn blobs(key: &[Bytes]) -> Vec<Value> {
 }
 
 /// The name that a column of the table has in `NAME_changes`.
-fn logged_name(table: &TableMetadata, column: &str) -> String {
-    let mut name = column.to_owned();
-    while RESERVED.contains(&name.as_str()) || name != column && table.column(&name).is_some() {
-        name.push('_');
-    }
-    name
+fn logged_name(column: &str) -> String {
+    format!("{column}{}", if RESERVED.contains(&column.trim_end_matches('_')) { "_" } else { "" })
 }
 
-/// Refuses a role that sees masked keys. It could not read the changed rows again, and would take them for deleted.
-async fn check_masks(session: &Session, (keyspace, table): (&str, &str), key: &[&str]) -> Result<(), ChangeError> {
-    let select = "SELECT column_name FROM system_schema.column_masks WHERE keyspace_name = ? AND table_name = ?";
-    let masked: Vec<(String,)> = session.cql(select, (keyspace, table)).all().await?;
-    let Some((column,)) = masked.iter().find(|(column,)| key.contains(&column.as_str())) else { return Ok(()) };
-    let Some(role) =
-        session.inner.connection_settings.credentials.as_ref().map(|credentials| quoted(&credentials.user))
-    else {
-        return Ok(());
-    };
-    let roles: Vec<Row> = session.cql(&format!("LIST ROLES OF {role}"), ()).all().await?;
-    let list = format!("LIST UNMASK PERMISSION ON TABLE {}.{} OF {role}", quoted(keyspace), quoted(table));
-    if roles.iter().any(|role| role.get("super").unwrap_or(false))
-        || session.cql(&list, ()).optional::<Row>().await?.is_some()
-    {
-        return Ok(());
+impl Tables {
+    /// Refuses a role that sees masked keys. It could not read the changed rows again, and would take them for deleted.
+    pub async fn check_masks(&self, Settings { keyspace, table, .. }: &Settings) -> Result<(), ChangeError> {
+        let Tables { session, name, key_names, .. } = self;
+        let Some(credentials) = &session.inner.connection_settings.credentials else { return Ok(()) };
+        let select = "SELECT column_name FROM system_schema.column_masks WHERE keyspace_name = ? AND table_name = ?";
+        let masked: Vec<(String,)> = session.cql(select, (keyspace, table)).all().await?;
+        let Some((column,)) = masked.iter().find(|(column,)| key_names.contains(column)) else { return Ok(()) };
+        let role = quoted(&credentials.user);
+        let roles: Vec<Row> = session.cql(&format!("LIST ROLES OF {role}"), ()).all().await?;
+        let is_superuser = roles.iter().any(|role| role.get("super").unwrap_or(false));
+        let list = format!("LIST UNMASK PERMISSION ON TABLE {}.{} OF {role}", quoted(keyspace), quoted(table));
+        if is_superuser || session.cql(&list, ()).optional::<Row>().await?.is_some() {
+            return Ok(());
+        }
+        Err(ChangeError::Refused(format!(
+            "the key column {column} of {name} is masked, so a consumer needs the permission UNMASK"
+        )))
     }
-    Err(ChangeError::Refused(format!(
-        "the key column {column} of {keyspace}.{table} is masked, so a consumer needs the permission UNMASK"
-    )))
 }

@@ -19,7 +19,7 @@ const SECTIONS: [(&str, &str); 9] = [
         "admin auth password allow_remote client_encryption server_encryption storage_encryption",
     ),
     ("Audit log", "audit"),
-    ("Disk", "data_file commit boot_id concurrent_reads compaction purge auto_snapshot min_free"),
+    ("Disk", "data_file commit boot_id concurrent_reads compaction purge auto_snapshot snapshot_ cdc_ min_free"),
     ("Memory", "memory block_cache row_cache memtable prepared"),
     ("Timeouts and limits of requests", "native_transport read_ range_ write_ max_mutation batch unlogged"),
     ("Hints, repair and streaming", "hinted max_hint anti_entropy streaming scrub"),

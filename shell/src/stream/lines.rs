@@ -5,6 +5,7 @@ use std::io::{self, Write};
 use std::os::fd::AsFd;
 use std::os::unix::fs::FileExt;
 use std::path::Path;
+use std::sync::Arc;
 
 use super::events::Record;
 
@@ -12,7 +13,7 @@ const LINE_START: &str = "{\"key\":";
 
 pub(super) struct Lines {
     name: String,
-    file: File,
+    file: Arc<File>,
     /// Whether it is a regular file, and not a pipe or a terminal.
     is_regular: bool,
 }
@@ -29,12 +30,14 @@ impl Lines {
         } else {
             open_file(Path::new(target))
         };
-        let lines =
-            opened.and_then(|file| Ok(Lines { is_regular: file.metadata()?.is_file(), name: name.clone(), file }));
+        let lines = opened.and_then(|file| {
+            Ok(Lines { is_regular: file.metadata()?.is_file(), name: name.clone(), file: Arc::new(file) })
+        });
         lines.map_err(|error| format!("cannot write {name}: {error}"))
     }
 
-    pub fn write(&mut self, records: &[Record]) -> Result<(), String> {
+    /// Writes on another thread, so that a reader which has stopped does not keep the exporter from ending.
+    pub async fn write(&self, records: &[Record]) -> Result<(), String> {
         if records.is_empty() {
             return Ok(());
         }
@@ -42,10 +45,11 @@ impl Lines {
         for Record { key, value, .. } in records {
             text.extend([LINE_START, key, ",\"value\":", value.as_deref().unwrap_or("null"), "}\n"]);
         }
-        let written = self
-            .file
-            .write_all(text.as_bytes())
-            .and_then(|()| if self.is_regular { self.file.sync_data() } else { Ok(()) });
+        let (file, is_regular) = (self.file.clone(), self.is_regular);
+        let write = move || {
+            (&*file).write_all(text.as_bytes()).and_then(|()| if is_regular { file.sync_data() } else { Ok(()) })
+        };
+        let written = tokio::task::spawn_blocking(write).await.unwrap_or_else(|error| Err(error.into()));
         written
             .map_err(|error| format!("cannot write {}: {error}. The group has not moved past these events", self.name))
     }

@@ -39,7 +39,7 @@ impl Target {
     /// Returns once the target has the records for good.
     async fn write(&mut self, records: &[Record]) -> Result<(), String> {
         match self {
-            Target::Lines(lines) => lines.write(records),
+            Target::Lines(lines) => lines.write(records).await,
             Target::Kafka(kafka) => kafka.write(records).await,
         }
     }

@@ -9,7 +9,7 @@ use starling_format::record;
 use starling_settings::Settings;
 use starling_storage::changes::EntryKind;
 use starling_storage::changes::block::{Block, Head};
-use starling_storage::model::{Mutation, Partition, TableRef};
+use starling_storage::model::{ColumnId, Mutation, Partition, TableRef};
 use starling_storage::store::Store;
 
 use super::ChangeLog;
@@ -97,13 +97,11 @@ impl History {
                 } else if item.kind == EntryKind::Alter {
                     let later: Schema = record::decode(&item.content)
                         .map_err(|error| format!("a logged schema is damaged: {error}"))?;
-                    // One event stands for several changes that follow each other closely. Rows may use any of their columns.
-                    let mut stamps =
-                        later.tables().flat_map(|table| &table.stream).flat_map(|stream| &stream.alterations);
-                    let is_due = stamps.any(|stamp| altered_at < *stamp && *stamp <= until);
-                    drop(stamps);
-                    if is_due {
-                        (schema, altered_at) = (later, item.id.stamp);
+                    // One event stands for several changes that follow each other closely.
+                    let stamps = later.tables().flat_map(|table| &table.stream).flat_map(|stream| &stream.alterations);
+                    if stamps.into_iter().any(|stamp| altered_at < *stamp && *stamp <= until) {
+                        schema = if item.id.stamp <= until { later } else { with_columns_of_both(&schema, later)? };
+                        altered_at = item.id.stamp;
                     }
                 }
             }
@@ -113,6 +111,23 @@ impl History {
         self.sequences.first().map_or(Ok(()), |sequences| log.visit(0, *sequences, &mut follow))?;
         Ok(PointInTime { schema, is_truncated: table != self.table.table, table, until, sequences: self.sequences })
     }
+}
+
+/// The schema for a time between two logged definitions of a table. Rows may use the columns of both.
+fn with_columns_of_both(earlier: &Schema, mut later: Schema) -> Result<Schema, String> {
+    let Some((before, after)) = earlier.tables().next().zip(later.tables().next()) else { return Ok(later) };
+    let mut table = Table::clone(after);
+    if (before.next_column_id..after.next_column_id).any(|id| after.column_by_id(ColumnId(id)).is_none()) {
+        return Err(
+            "a column was added and dropped around that time, and the stream lacks its definition. Choose another time"
+                .into(),
+        );
+    }
+    for dropped in before.columns.iter().filter(|column| after.column_by_id(column.id).is_none()) {
+        table.restore_column(dropped.clone());
+    }
+    later.replace(table);
+    Ok(later)
 }
 
 impl PointInTime {

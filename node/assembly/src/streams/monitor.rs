@@ -55,7 +55,8 @@ pub struct GroupStatus {
     pub consumers: usize,
     /// The number of published changes that it has not committed.
     pub changes_behind: u64,
-    /// An upper bound of the age of the oldest such change, in seconds; 0 if there is none.
+    /// An upper bound of the age of the oldest such change, in seconds; 0 if there is none. A group of an earlier stream lags by the
+    /// whole retention.
     pub lag_s: u64,
     /// The number of shards whose initial scan has not ended.
     pub shards_scanning: usize,
@@ -116,7 +117,7 @@ impl ChangeStreams {
             let (cursors, outbox) =
                 (table.stream_table(StreamPart::Cursors)?, context.store.outboxes().of(table.table.id)?);
             let groups = partitions(cursors.table.id)
-                .filter_map(|partition| group(&cursors, partition, &heads, context.wall_s()));
+                .filter_map(|partition| group(&cursors, partition, &heads, (context.wall_s(), stream.ttl_s)));
             let mut groups: Vec<GroupStatus> = groups.collect();
             groups.sort_by(|a, b| a.name.cmp(&b.name));
             let complete_until_ms = (0..stream.shards).map(mark_ms).min().flatten();
@@ -145,7 +146,12 @@ impl ChangeStreams {
 }
 
 /// The group whose cursors are in a partition; `None` if the group was deleted.
-fn group(cursors: &Table, partition: &Partition, heads: &BTreeMap<u16, Head>, now_s: i64) -> Option<GroupStatus> {
+fn group(
+    cursors: &Table,
+    partition: &Partition,
+    heads: &BTreeMap<u16, Head>,
+    (now_s, ttl_s): (i64, u32),
+) -> Option<GroupStatus> {
     let number = |row: &LiveRow<'_>, name: &str| {
         Some(i64::from_be_bytes(*row.cell(cursors.column(name)?.id)?.value.first_chunk()?))
     };
@@ -157,9 +163,12 @@ fn group(cursors: &Table, partition: &Partition, heads: &BTreeMap<u16, Head>, no
     for row in live_rows(partition, now_s) {
         // The last two bytes of an encoded `int` are those of a small number.
         let head = row.clustering.last_chunk().and_then(|shard| heads.get(&u16::from_be_bytes(*shard)));
-        let behind = head
-            .map_or(0, |head| head.last_sequence.saturating_sub(number(&row, "sequence").unwrap_or(0).unsigned_abs()));
-        let since_s = number(&row, "complete_until").filter(|_| behind > 0).map_or(now_s, |at_ms| at_ms / 1_000);
+        let sequence = number(&row, "sequence").unwrap_or(0).unsigned_abs();
+        let behind = head.map_or(0, |head| head.last_sequence.saturating_sub(sequence));
+        let is_lost = head.is_some_and(|head| number(&row, "started_at") != Some(head.started_us / 1_000));
+        let since_ms = number(&row, "complete_until").or(number(&row, "began_with")).filter(|_| behind > 0 || is_lost);
+        let since_s =
+            since_ms.map_or(now_s, |at_ms| at_ms / 1_000).min(if is_lost { now_s - i64::from(ttl_s) } else { now_s });
         status.changes_behind += behind;
         status.lag_s = status.lag_s.max(u64::try_from(now_s.saturating_sub(since_s)).unwrap_or(0));
         status.shards_scanning += usize::from(number(&row, "scan_from").is_some());

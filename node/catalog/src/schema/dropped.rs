@@ -40,6 +40,14 @@ impl Table {
         self.options.texts.insert(format!("{PREFIX}{}", column.name), value);
     }
 
+    /// Takes back the drop of a column. A later column with the same name goes.
+    pub fn restore_column(&mut self, column: Column) {
+        self.options.texts.remove(&format!("{PREFIX}{}", column.name));
+        self.columns.retain(|other| other.name != column.name);
+        self.columns.push(column);
+        self.sort_columns();
+    }
+
     pub(super) fn forget_dropped(&mut self) {
         self.options.texts.retain(|name, _| !name.starts_with(PREFIX));
     }

@@ -290,7 +290,7 @@ impl Purger<'_> {
         let stub_from_s = self.make_stubs(&mut row);
         let is_empty = row_is_empty(&row);
         let is_changed = is_empty || row != before;
-        let touch = self.touches.and_then(|touches| touches.of_row(&before, covering));
+        let touch = self.touches.and_then(|touches| touches.of_row(&before, covering, self.dropped));
         let change = (is_changed || touch.is_some()).then(|| {
             let kept = (!is_empty).then(|| row.to_stored(0));
             let freed_bytes =
@@ -417,7 +417,7 @@ impl Purger<'_> {
         let (mut header, _) = Header::from_stored(&stored)?;
         let (before, times) = (header.clone(), self.times());
         let statics = self.touches.zip(before.static_row.as_ref());
-        let touch = statics.and_then(|(touches, row)| touches.of_row(row, before.deletion));
+        let touch = statics.and_then(|(touches, row)| touches.of_row(row, before.deletion, self.dropped));
         self.touch(changes, (Space::Headers, &job.prefix), touch)?;
         let had_dropped_columns = header.static_row.as_mut().is_some_and(|row| strip(row, self.dropped));
         header.reduce(&times);

@@ -1,5 +1,5 @@
-//! Tells a change stream about rows that vanish without a write of their own: under a range or partition deletion, or by a TTL.
-//! The purge visits those rows anyway, and adds a touch for each to the table's outbox.
+//! Tells a change stream about rows that vanish without a write of their own: under a range or partition deletion, by a TTL, or with a
+//! dropped column. The purge visits those rows anyway, and adds a touch for each to the table's outbox.
 
 use std::sync::Arc;
 
@@ -7,7 +7,7 @@ use super::PurgeRules;
 use super::index::Section;
 use crate::changes::EntryKind;
 use crate::engine::{Batch, Durability, Space};
-use crate::model::{CellContent, Deletion, Row};
+use crate::model::{CellContent, ColumnId, Deletion, Row};
 use crate::store::{Outbox, Purger, StoreError};
 use crate::trees::Interval;
 
@@ -34,7 +34,7 @@ impl Touches {
     }
 
     /// The touch of a stored row, if it needs one. `covering` is the range or partition deletion above the row.
-    pub fn of_row(&self, row: &Row, covering: Option<Deletion>) -> Option<Touch> {
+    pub fn of_row(&self, row: &Row, covering: Option<Deletion>, dropped: &[ColumnId]) -> Option<Touch> {
         let is_shadowed = |deletion: &Deletion| {
             let cells = row.columns.iter().flat_map(|column| &column.cells);
             let live = cells.filter(|cell| matches!(cell.content, CellContent::Live { .. }));
@@ -44,7 +44,11 @@ impl Touches {
         let expired_s = expiries(row).filter(|at_s| self.after_s < *at_s && *at_s <= self.until_s).max();
         let deleted = covering.filter(is_shadowed).map(|deletion| (EntryKind::Deleted, deletion.issue_stamp));
         let expired = expired_s.map(|at_s| (EntryKind::Expired, at_s.unsigned_abs().saturating_mul(1_000_000)));
-        deleted.or(expired)
+        let is_emptied =
+            || row.columns.iter().any(|column| dropped.contains(&column.column)) && !outlives(row, dropped);
+        deleted.or(expired).or_else(|| {
+            is_emptied().then(|| (EntryKind::Deleted, self.until_s.unsigned_abs().saturating_mul(1_000_000)))
+        })
     }
 
     /// The visit at which the row's next value has expired.
@@ -57,6 +61,14 @@ impl Touches {
         let value = [&self.outbox.stream().0.to_be_bytes()[..], &self.until_s.to_be_bytes()].concat();
         batch.put(Space::Trees, Section::LastTouch.key(rules.table, &[]), value);
     }
+}
+
+/// Whether a row certainly exists without the dropped columns.
+fn outlives(row: &Row, dropped: &[ColumnId]) -> bool {
+    let mut cells =
+        row.columns.iter().filter(|column| !dropped.contains(&column.column)).flat_map(|column| &column.cells);
+    row.marker.is_some_and(|marker| marker.expiry.is_none())
+        || cells.any(|cell| matches!(cell.content, CellContent::Live { expiry: None, .. }))
 }
 
 /// When the values of a row expire, in seconds since 1970.

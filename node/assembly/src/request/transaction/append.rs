@@ -51,7 +51,8 @@ impl PendingAppend {
         now_s: i64,
     ) -> Result<Option<Mutation>, CqlError> {
         let is_expected = head_in(data)?.map_or(0, |head| head.version) + 1 == self.append.head.version;
-        let expiry = Expiry { ttl_s: self.ttl_s, expires_at_s: now_s + i64::from(self.ttl_s) };
+        // The present second has begun already, and the block must last for its whole ttl.
+        let expiry = Expiry { ttl_s: self.ttl_s, expires_at_s: now_s + 1 + i64::from(self.ttl_s) };
         let partition = || self.append.partition(self.shard, timestamp_us(ballot), expiry);
         Ok(is_expected.then(|| Mutation { table, issue_stamp: ballot, partition: partition() }))
     }

@@ -111,6 +111,9 @@ fn obstacle(schema: &Schema, table: &Table) -> Option<String> {
     if table.is_counter() {
         return Some("a table with counters cannot have a change stream".to_owned());
     }
+    if table.is_compact {
+        return Some("a table with COMPACT STORAGE cannot have a change stream".to_owned());
+    }
     let mut names = StreamPart::ALL.into_iter().map(|part| format!("{}{}", table.name, part.suffix()));
     let taken = names.find(|name| table.stream.is_none() && schema.table(&table.keyspace, name).is_some())?;
     Some(format!("its stream needs the name {taken}, which another table has"))

@@ -119,11 +119,9 @@ fn change_columns(table: &Table) -> Vec<Column> {
         columns.truncate(ChangeColumn::RangeStart as usize);
     }
     for column in &table.columns {
-        // A name that the log has already gets underscores, until no other column has it.
-        let mut name = column.name.clone();
-        while reserved.contains(&name) || name != column.name && table.column(&name).is_some() {
-            name.push('_');
-        }
+        // The result depends on no other column, so it stays the same when columns are added.
+        let is_reserved = reserved.iter().any(|name| name == column.name.trim_end_matches('_'));
+        let name = format!("{}{}", column.name, if is_reserved { "_" } else { "" });
         let id = ColumnId(column.id.0.saturating_add(USER_COLUMNS_FROM));
         columns.push(Column { id, name, kind: Regular, constraints: Vec::new(), ..column.clone() });
     }
@@ -149,6 +147,7 @@ fn cursor_columns() -> Vec<Column> {
         ("scan_from", CqlType::BigInt, Regular),
         ("truncations", CqlType::Int, Regular),
         ("is_waiting", CqlType::Boolean, Regular),
+        ("began_with", CqlType::Timestamp, Regular),
     ])
 }
 

@@ -24,6 +24,9 @@ pub(crate) struct ChangeRead {
     /// Replicas answer at different moments, so a merged answer can lack a block and have the next one. A later read has that block,
     /// unless it has expired.
     missing: Option<(Bytes, u64)>,
+    /// Whether the read skips that gap if it finds it again. A read without a lower bound does so between two blocks, because a block
+    /// that was written with a shorter `ttl` expires before its predecessor.
+    skips_gap: bool,
 }
 
 /// The command that reads the blocks with the changes that `wanted` asks for.
@@ -52,6 +55,10 @@ fn ranges(wanted: &ReadCommand) -> Vec<(u64, u64)> {
     }
     let all = wanted.slices.iter().map(|slice| (sequence_at(&slice.start), sequence_at(&slice.end)));
     all.filter(|(start, end)| start < end).collect()
+}
+
+fn has_lower_bound(wanted: &ReadCommand) -> bool {
+    wanted.slices.first().is_some_and(|slice| slice.start.len() >= log::sequence_key(0).len())
 }
 
 /// How the expansion of a shard has ended.
@@ -94,6 +101,7 @@ impl ChangeRead {
             let mut shown = Partition::empty(stored.token, stored.key.clone());
             shown.static_row = Some(rows::head_row(&head));
             let end = expansion.expand_shard(stored, &mut shown)?;
+            let may_skip = !shown.rows.is_empty() && !has_lower_bound(wanted);
             result.partitions.push(shown);
             let is_truncated = result.truncated_at.as_ref().is_some_and(|position| position.key == stored.key);
             let after = match end {
@@ -102,10 +110,10 @@ impl ChangeRead {
                     continue;
                 }
                 End::OutOfBlocks(Some(next)) if !is_truncated && next <= head.last_sequence => {
-                    self.note_gap(captured, (&stored.key, &head), next, head.last_sequence + 1)?
+                    self.note_gap(captured, (&stored.key, &head), (next, head.last_sequence + 1), may_skip)?
                 }
                 End::Complete | End::OutOfBlocks(_) => continue,
-                End::Gap(next, oldest) => self.note_gap(captured, (&stored.key, &head), next, oldest)?,
+                End::Gap(next, oldest) => self.note_gap(captured, (&stored.key, &head), (next, oldest), may_skip)?,
                 End::After(sequence) => sequence,
             };
             let clustering = Some(log::sequence_key(after));
@@ -120,11 +128,14 @@ impl ChangeRead {
         &mut self,
         captured: &TableInfo,
         (key, head): (&Bytes, &Head),
-        next: u64,
-        oldest: u64,
+        (next, oldest): (u64, u64),
+        may_skip: bool,
     ) -> Result<u64, CqlError> {
         if self.missing.replace((key.clone(), next)) != Some((key.clone(), next)) {
+            self.skips_gap = may_skip;
             return Ok(next - 1);
+        } else if self.skips_gap {
+            return Ok(oldest - 1);
         }
         let (table, shard) = (&captured.table, log::shard_of_key(key).unwrap_or(head.shards));
         Err(invalid(format!(
@@ -147,9 +158,8 @@ impl Expansion<'_> {
         let resume = self.wanted.resume.as_ref().filter(|position| position.key == stored.key);
         let resumed =
             resume.and_then(|position| position.clustering.as_deref()).map(|key| sequence_at(&[key, &[0]].concat()));
-        let has_bound = self.wanted.slices.first().is_some_and(|slice| slice.start.len() >= log::sequence_key(0).len());
         // Without a position, the read begins with the oldest change that is left.
-        let mut has_position = resumed.is_some() || has_bound;
+        let mut has_position = resumed.is_some() || has_lower_bound(self.wanted);
         let Some(mut next) = self.wanted_from(resumed.unwrap_or(1)) else { return Ok(End::Complete) };
         for block in log::blocks(stored, self.wanted.now_s) {
             let block = block.map_err(damaged)?;

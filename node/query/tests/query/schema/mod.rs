@@ -15,5 +15,6 @@ mod keyspaces;
 mod options;
 mod roles;
 mod session;
+mod streams;
 mod tables;
 mod user_types;

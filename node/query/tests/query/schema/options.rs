@@ -123,7 +123,6 @@ fn compaction_options_are_checked_for_each_class() {
 fn options_without_effect_are_accepted_with_a_warning() {
     let mut session = Session::new();
     for (number, option) in [
-        "cdc = true",
         "additional_write_policy = 'NEVER'",
         "bloom_filter_fp_chance = 0.1",
         "caching = {'keys': 'NONE'}",

@@ -32,8 +32,8 @@ const GAP_US_MAX: u64 = 4_000_000;
 
 /// The request of a writing client.
 enum Task {
-    /// The writes with these ids, and whether a quorum has to acknowledge them.
-    Writing(Vec<i64>, bool),
+    /// The writes with these ids.
+    Writing(Vec<i64>),
     Enabling,
     Truncating,
     Altering,
@@ -94,9 +94,9 @@ impl Feed {
             );
         }
         let request = self.writer.draw(world, is_captured);
-        request.writes.iter().for_each(|(id, effect)| self.oracle.write_begins(*id, *effect, is_captured, world.now()));
+        self.oracle.request_begins(&request, is_captured, world.now());
         let ids = request.writes.iter().map(|(id, _)| *id).collect();
-        (Task::Writing(ids, request.level != ConsistencyLevel::One), request.text, request.level)
+        (Task::Writing(ids), request.text, request.level)
     }
 
     fn write_answered(&mut self, world: &mut World, client: usize, response: Option<&ClientResponse>) {
@@ -107,8 +107,7 @@ impl Feed {
             Some(response) => clients::write_outcome(response),
         };
         match self.tasks.remove(&client) {
-            Some(Task::Writing(ids, is_quorum)) => {
-                let outcome = if outcome == Outcome::Acknowledged && !is_quorum { Outcome::Unknown } else { outcome };
+            Some(Task::Writing(ids)) => {
                 let problems = ids.into_iter().filter_map(|id| self.oracle.write_ends(id, outcome, world.now()));
                 problems.collect::<Vec<_>>().into_iter().for_each(|problem| world.violation(problem));
             }

@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use starling_ring::Token;
+use starling_ring::{ConsistencyLevel, Token};
 use starling_storage::changes::shard_of;
 
-use super::writes::{Effect, KEPT_FROM, Key};
+use super::writes::{Effect, KEPT_FROM, Key, Request};
 use crate::oracle::Outcome;
 use crate::platform::EPOCH_US;
 
@@ -15,9 +15,12 @@ pub(super) struct Write {
     /// Whether it began after the stream had started.
     is_owed: bool,
     began_us: u64,
-    /// When a quorum had acknowledged it.
+    /// When a quorum or a local quorum had acknowledged it.
     acknowledged_us: Option<u64>,
     pub is_refused: bool,
+    level: ConsistencyLevel,
+    /// Whether it is a part of a logged batch.
+    pub is_batched: bool,
     pub seen: Option<Seen>,
 }
 
@@ -56,17 +59,28 @@ impl Oracle {
         !std::mem::replace(&mut self.may_be_truncated, true)
     }
 
-    pub fn write_begins(&mut self, id: i64, effect: Effect, is_owed: bool, now_us: u64) {
-        self.writes.insert(
-            id,
-            Write { effect, is_owed, began_us: now_us, acknowledged_us: None, is_refused: false, seen: None },
-        );
+    pub fn request_begins(&mut self, request: &Request, is_owed: bool, began_us: u64) {
+        let (level, is_batched) = (request.level, request.writes.len() > 1);
+        for (id, effect) in request.writes.iter().copied() {
+            let write = Write {
+                effect,
+                is_owed,
+                level,
+                is_batched,
+                began_us,
+                acknowledged_us: None,
+                is_refused: false,
+                seen: None,
+            };
+            self.writes.insert(id, write);
+        }
     }
 
     pub fn write_ends(&mut self, id: i64, outcome: Outcome, now_us: u64) -> Option<String> {
         let write = self.writes.get_mut(&id)?;
-        (write.acknowledged_us, write.is_refused) =
-            ((outcome == Outcome::Acknowledged).then_some(now_us), outcome == Outcome::Refused);
+        write.acknowledged_us =
+            (outcome == Outcome::Acknowledged && write.level != ConsistencyLevel::One).then_some(now_us);
+        write.is_refused = outcome == Outcome::Refused;
         (write.is_refused && write.seen.is_some())
             .then(|| format!("sim.feed: write {id} is in the stream, and was refused"))
     }
@@ -86,7 +100,9 @@ impl Oracle {
             ));
         }
         let has_overtaken = |other: &Write| {
-            let is_later = write.acknowledged_us.is_some_and(|at_us| at_us < other.began_us) && write.is_owed;
+            let is_later = write.acknowledged_us.is_some_and(|at_us| at_us < other.began_us)
+                && write.is_owed
+                && write.level == ConsistencyLevel::Quorum;
             is_later
                 && other.effect.partition() == partition
                 && other.seen.is_some_and(|other| other.stamp > seen.stamp)

@@ -97,13 +97,12 @@ fn difference(oracle: &Oracle, until: u64, parts: Vec<Partition>, loses_copies: 
         let mut others = due.iter().filter(|(other_id, other, _)| other_id != id && other.covers(key));
         others.all(|(.., other)| other.timestamp < seen.timestamp).then_some(*id)
     };
-    // Some writes have no known stamp: those from before the stream's start, and unacknowledged writes that were repaired before
-    // their only captured copy was lost.
+    // Some writes have no known stamp: those from before the stream's start, batches that were given up after a checkpoint had them, and
+    // unacknowledged writes that were repaired before their only captured copy was lost.
     let unseen = oracle.writes.values().filter(|write| write.seen.is_none() && !write.is_refused);
-    let unknown: Vec<Effect> = unseen
-        .map(|write| write.effect)
-        .filter(|effect| loses_copies || effect.partition() >= UNCAPTURED_FROM)
-        .collect();
+    let unknown =
+        unseen.filter(|write| loses_copies || write.is_batched || write.effect.partition() >= UNCAPTURED_FROM);
+    let unknown: Vec<Effect> = unknown.map(|write| write.effect).collect();
     let is_known = |id: &i64| match oracle.writes.get(id).map(|write| write.effect) {
         Some(Effect::Set { key, .. }) => !unknown.iter().any(|effect| effect.covers(key)),
         _ => true,
