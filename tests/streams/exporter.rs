@@ -85,7 +85,7 @@ fn a_running_exporter_follows_changes_of_the_schema() {
     let shop = Shop::start("streams-altered", 1, "");
     shop.run(
         "CREATE TYPE shop.name (first text);
-        CREATE TABLE shop.t (k frozen<name>, shard int, v int, PRIMARY KEY (k, shard)) WITH cdc = {'shards': 2}",
+        CREATE TABLE shop.t (k frozen<name>, shard int, v int, PRIMARY KEY (shard, k)) WITH cdc = {'shards': 2}",
     );
     let _exporter =
         process::start(shop.exporter("shop.t --group g --format flat --to events"), shop.cluster.folder(), "running");
@@ -102,7 +102,7 @@ fn a_running_exporter_follows_changes_of_the_schema() {
     shop.run(
         "ALTER TYPE shop.name ADD last text;
         ALTER TABLE shop.t ADD (s int STATIC, shard_ int);
-        UPDATE shop.t SET s = 7 WHERE k = {first: 'a'};
+        UPDATE shop.t SET s = 7 WHERE shard = 5;
         INSERT INTO shop.t (k, shard, shard_) VALUES ({first: 'a', last: 'b'}, 2, 9)",
     );
     becomes("the new columns come", &|copy| copy == shop.rows("shop.t"));
@@ -120,7 +120,7 @@ fn an_exporter_whose_reader_has_stopped_ends_at_a_signal() {
     assert!(Command::new("kill").arg(exporter.id().to_string()).status().unwrap().success());
     wait_until("it ends", || exporter.try_wait().unwrap().is_some());
     assert!(exporter.wait().unwrap().success());
-    assert_eq!(shop.client.lines("SELECT DISTINCT members FROM shop.orders_cursors"), ["null"]);
+    assert_eq!(shop.client.lines("SELECT members FROM shop.orders_cursors LIMIT 1"), ["null"]);
 }
 
 #[test]
@@ -193,7 +193,7 @@ fn a_cursor_with_a_gap_gets_an_error() {
     shop.run("ALTER TABLE shop.orders WITH cdc = {'ttl': 3600}");
     shop.insert("bob", 0..2, "");
     assert_eq!(shop.export("shop.orders --group new").len(), 2);
-    shop.run("ALTER TABLE shop.orders WITH cdc = false;\nDELETE FROM shop.orders WHERE customer = 'bob';\nALTER TABLE shop.orders WITH cdc = true");
+    shop.run("ALTER TABLE shop.orders WITH cdc = false;\nDELETE FROM shop.orders WHERE customer = 'bob';\nALTER TABLE shop.orders WITH cdc = {'shards': 1}");
     let interrupted = shop.try_export("shop.orders --group new --initial-scan");
     assert!(
         !interrupted.success && interrupted.stderr.contains("capture was off for a while"),

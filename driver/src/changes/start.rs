@@ -39,8 +39,9 @@ pub(super) async fn first_positions(tables: &Tables, scans: bool) -> Result<Vec<
     let delivered = found.iter().map(Vec::len).min().unwrap_or(0);
     let mut positions = Vec::new();
     for (head, found) in heads.iter().zip(found) {
-        let oldest: Option<i64> =
-            tables.oldest_changes(head.shard, 1).await?.first().map(|row| row.get("sequence")).transpose()?;
+        // A shard without changes has a row with only its static columns.
+        let oldest = tables.oldest_changes(head.shard, 1).await?;
+        let oldest = oldest.first().and_then(|row| row.value("sequence")?.as_i64());
         let before_oldest = oldest.map_or(head.last_sequence, |oldest| oldest - 1);
         let sequence = found.iter().rev().nth(delivered).copied().unwrap_or(before_oldest);
         positions.push(Position { sequence, truncations: head.truncations - delivered as i32, ..at_head(head) });

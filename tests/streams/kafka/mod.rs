@@ -46,6 +46,7 @@ impl Broker {
             controller.quorum.voters=1@{address}:9093
             controller.listener.names=CONTROLLER
             listeners=PLAINTEXT://{address}:9092,CONTROLLER://{address}:9093,SASL_SSL://{address}:9094
+            listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT,SASL_SSL:SASL_SSL
             log.dirs={path}/kafka
             num.partitions=3
             auto.create.topics.enable=false

@@ -130,14 +130,7 @@ pub(crate) fn prepare(
     let grouping = grouping(&mut terms, &mut clause, select, &restrictions)?;
     let limit = limit_term(&mut terms, select.limit.as_ref(), "[limit]")?;
     let per_partition_limit = limit_term(&mut terms, select.per_partition_limit.as_ref(), "[per_partition_limit]")?;
-    if per_partition_limit.is_some() {
-        if select.distinct {
-            return Err(invalid("PER PARTITION LIMIT is not allowed with SELECT DISTINCT queries"));
-        }
-        if grouping.is_none() && !clause.aggregates.is_empty() {
-            return Err(invalid("PER PARTITION LIMIT is not allowed with aggregate queries."));
-        }
-    }
+    check_per_partition_limit(select, grouping.is_none() && !clause.aggregates.is_empty())?;
     let masks = masks(&mut terms, &mut clause)?;
     let mut columns: Vec<usize> =
         restrictions.filters.iter().flat_map(|filter| filter.columns.iter().copied()).collect();
@@ -169,6 +162,14 @@ pub(crate) fn prepare(
         masks,
         masked_restrictions,
     })
+}
+
+fn check_per_partition_limit(select: &ast::Select, aggregates_all_rows: bool) -> Result<(), CqlError> {
+    match select.per_partition_limit {
+        Some(_) if select.distinct => Err(invalid("PER PARTITION LIMIT is not allowed with SELECT DISTINCT queries")),
+        Some(_) if aggregates_all_rows => Err(invalid("PER PARTITION LIMIT is not allowed with aggregate queries.")),
+        _ => Ok(()),
+    }
 }
 
 /// The order of a vector search tells about a column's values, as a restriction does.
