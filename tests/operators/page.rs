@@ -10,7 +10,7 @@ use super::browser::Browser;
 use super::{Client, settings_file};
 use crate::harness::{Cluster, http, wait_until};
 
-const VIEWS: [&str; 7] = ["overview", "tables", "requests", "clients", "maintenance", "events", "console"];
+const VIEWS: [&str; 8] = ["overview", "tables", "requests", "clients", "streams", "maintenance", "events", "console"];
 
 pub(super) fn open_view(browser: &Browser, cluster: &Cluster, view: &str) {
     browser.open(&format!("http://{}:9180/#{view}", cluster.address(0)));

@@ -26,6 +26,9 @@ pub struct Arguments {
     /// No faults, and one client: what is planted must not show.
     #[arg(long)]
     pub calm: bool,
+    /// The scenario `mixed` draws no change stream, as in the searches for planted bugs of other features.
+    #[arg(long)]
+    pub without_streams: bool,
     /// Plant a bug on purpose (a build with the feature `planted`); the run ends at the first violation.
     #[arg(long, value_name = "NAME", value_parser = parse_bug)]
     pub plant: Option<Bug>,
@@ -190,6 +193,7 @@ impl Arguments {
             skipped_operations: numbers(&self.skip_operations),
             strike: None,
             replicas: None,
+            lacks_streams: self.without_streams,
         }
     }
 
@@ -212,10 +216,11 @@ impl Arguments {
             other => format!(" --scenario {}", other.name()),
         };
         let calm = if self.calm { " --calm" } else { "" };
+        let streams = if self.without_streams { " --without-streams" } else { "" };
         let plant = self.plant.map_or(String::new(), |bug| format!(" --plant {}", bug.name()));
         let focus = self.focus.map_or(String::new(), |focus| format!(" --focus {}", focus.name()));
         format!(
-            "starling-simulation{scenario} --seed {seed} --seconds {}{calm}{plant}{focus}",
+            "starling-simulation{scenario} --seed {seed} --seconds {}{calm}{streams}{plant}{focus}",
             self.seconds(self.scenario)
         )
     }

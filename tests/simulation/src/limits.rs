@@ -52,6 +52,8 @@ const RETENTION: Choices = &[
     (Limit::AutoSnapshotMs, &[1_000, 3_000]),
 ];
 
+const OF_STREAMS: [Limit; 4] = [Limit::ListedChanges, Limit::BlockBytes, Limit::PublishedIds, Limit::OutboxBytes];
+
 /// The limits of lookups and vector searches. The workload with indexes draws them, also in its own scenario.
 const SEARCHES: Choices = &[
     (Limit::SearchStep, &[30, 200]),
@@ -84,11 +86,11 @@ pub struct SmallLimits {
 }
 
 impl SmallLimits {
-    pub fn drawn(random: &mut Random) -> Self {
+    pub fn drawn(random: &mut Random, has_streams: bool) -> Self {
         let mut small = SmallLimits::default();
         for (feature, one_in, choices) in GROUPS {
             let is_on = random.one_in(one_in);
-            for (limit, values) in choices {
+            for (limit, values) in choices.iter().filter(|(limit, _)| has_streams || !OF_STREAMS.contains(limit)) {
                 if is_on && random.one_in(2) {
                     small.values.push((*limit, random.pick(values)));
                     small.features.push(feature);

@@ -3,6 +3,8 @@
 
 use std::sync::atomic::Ordering;
 
+use starling_planted::Bug;
+
 use crate::clients::Client;
 use crate::features::Feature;
 use crate::limits::SmallLimits;
@@ -11,7 +13,7 @@ use crate::model_clients::give_models;
 use crate::nemesis::{self, Fault};
 use crate::random::Random;
 use crate::shape::Shape;
-use crate::workloads::{WORKLOADS, Workload};
+use crate::workloads::{STREAMS, WORKLOADS, Workload};
 use crate::world::{Event, RunOptions, World};
 
 /// Faults and the operator's pauses take a third of their usual time, because a run is short.
@@ -46,13 +48,13 @@ pub struct Mix {
 }
 
 impl Mix {
-    fn drawn(random: &mut Random) -> Self {
+    fn drawn(random: &mut Random, has_streams: bool) -> Self {
         let clock_error_s =
             if random.one_in(5) { random.between(8, 25) as i64 * random.pick(&[1, 1, 1, -1]) } else { 0 };
         Mix {
             weights: FAULTS.map(|_| random.pick(&[0, 0, 1, 2, WEIGHT_MAX])),
             timeout_ms: random.pick(&[300, 400, 700, 2_000]),
-            limits: SmallLimits::drawn(random),
+            limits: SmallLimits::drawn(random, has_streams),
             rolls_back: random.one_in(3),
             purges: random.one_in(if clock_error_s == 0 { 6 } else { 2 }),
             clock_error_s: crate::far_clocks::sometimes_far(random, clock_error_s),
@@ -84,8 +86,9 @@ impl Mix {
     }
 }
 
-fn draw_shape(random: &mut Random) -> Shape {
-    let (drawn, mix, has_two_datacenters) = (Shape::drawn(random, false), Mix::drawn(random), random.per_mille(400));
+fn draw_shape(random: &mut Random, has_streams: bool) -> Shape {
+    let (drawn, mix, has_two_datacenters) =
+        (Shape::drawn(random, false), Mix::drawn(random, has_streams), random.per_mille(400));
     let shape = Shape {
         nodes: if has_two_datacenters { 6 } else { drawn.nodes.min(5) },
         datacenters: if has_two_datacenters { 2 } else { 1 },
@@ -108,6 +111,16 @@ fn draw_shape(random: &mut Random) -> Shape {
     }
 }
 
+impl RunOptions {
+    /// The options of a search for a bug, without the bug and its focus. Only the bugs of change streams get a stream.
+    pub fn to_search(bug: Bug) -> RunOptions {
+        use Bug::{MinorityIsComplete, PublishOutOfOrder, PublishWithoutQuorum, RemoveBeforeAppend};
+        let needs_streams =
+            matches!(bug, PublishOutOfOrder | PublishWithoutQuorum | RemoveBeforeAppend | MinorityIsComplete);
+        RunOptions { lacks_streams: !needs_streams, ..RunOptions::default() }
+    }
+}
+
 /// All nodes, the first seed alone, or any of the nodes.
 fn draw_nodes(random: &mut Random, nodes: usize) -> Vec<usize> {
     match random.below(5) {
@@ -122,9 +135,9 @@ impl World {
     pub fn mixed(seed: u64, options: RunOptions) -> Self {
         let mut random = Random::new(seed);
         let (shape, drawn) = loop {
-            let mut shape = draw_shape(&mut random);
+            let mut shape = draw_shape(&mut random, !options.lacks_streams);
             let mut drawn: Vec<(Box<dyn Workload>, usize)> = Vec::new();
-            for draw in WORKLOADS {
+            for draw in WORKLOADS.iter().chain((!options.lacks_streams).then_some(&STREAMS)) {
                 drawn.extend(random.one_in(2).then(|| draw(&mut random, &mut shape)));
             }
             // Some workload has to create the keyspace before the faults begin, and has to check the data.

@@ -55,7 +55,7 @@ fn first_failure(arguments: &Arguments, bug: Bug, is_calm: bool, from: u64, to: 
                         return;
                     }
                     let focus = Focus::of(bug).filter(|_| !is_calm);
-                    let options = RunOptions { plant: Some(bug), focus, is_calm, ..RunOptions::default() };
+                    let options = RunOptions { plant: Some(bug), focus, is_calm, ..RunOptions::to_search(bug) };
                     let report = arguments.run(scenario_of(bug.scenario()), seed, options);
                     let has_failed = if is_calm { !report.is_harmless() } else { report.has_found(bug) };
                     if has_failed {

@@ -124,6 +124,8 @@ pub struct RunOptions {
     pub strike: Option<Strike>,
     /// The replication factor, instead of the one that the seed draws.
     pub replicas: Option<usize>,
+    /// The scenario `mixed` draws no change stream, which saves time.
+    pub lacks_streams: bool,
 }
 
 pub(crate) enum Event {

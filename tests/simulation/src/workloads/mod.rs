@@ -45,8 +45,9 @@ pub(crate) const WORKLOADS: &[Draw] = &[
     user_types::UserTypes::drawn,
     replication::Replication::drawn,
     restore::Restore::drawn,
-    feed::Feed::drawn,
 ];
+/// The workload with a change stream, which a run can leave out.
+pub(crate) const STREAMS: Draw = feed::Feed::drawn;
 
 /// Clients that use some tables, and the oracle that checks their responses. It reports problems with `World::violation`.
 pub(crate) trait Workload {

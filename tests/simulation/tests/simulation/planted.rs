@@ -27,8 +27,12 @@ fn run(seed: u64, scenario: Scenario, options: RunOptions) -> Report {
     }
 }
 
+fn is_of_streams(bug: Bug) -> bool {
+    !RunOptions::to_search(bug).lacks_streams
+}
+
 fn run_with(bug: Bug, seed: u64) -> Report {
-    run(seed, bug.scenario(), RunOptions { plant: Some(bug), focus: Focus::of(bug), ..RunOptions::default() })
+    run(seed, bug.scenario(), RunOptions { plant: Some(bug), focus: Focus::of(bug), ..RunOptions::to_search(bug) })
 }
 
 /// Saves time: a mixed seed is not run if it lacks the workloads that can notice the bug.
@@ -38,12 +42,10 @@ fn may_find(bug: Bug, seed: u64) -> bool {
         Bug::IndexTermsOfOlderType => &[Feature::UserTypes],
         Bug::SerialReadWithoutRepair => &[Feature::PlainAndConditional],
         Bug::WatermarkStaysAhead | Bug::SerialReadInParts | Bug::SnapshotIsNoCut => &[Feature::Transactions],
-        Bug::PublishOutOfOrder | Bug::PublishWithoutQuorum | Bug::RemoveBeforeAppend | Bug::MinorityIsComplete => {
-            &[Feature::ChangeStreams]
-        }
+        _ if is_of_streams(bug) => &[Feature::ChangeStreams],
         _ => return true,
     };
-    let world = World::mixed(seed, RunOptions::default());
+    let world = World::mixed(seed, RunOptions::to_search(bug));
     needed.iter().all(|feature| world.has_drawn(*feature))
 }
 
@@ -59,7 +61,7 @@ fn check_bug(bug: Bug) -> Report {
     };
     println!("{name}: found in seed {}", found.seed);
     if bug.scenario() == Scenario::Mixed {
-        let control = run(found.seed, Scenario::Mixed, RunOptions::default());
+        let control = run(found.seed, Scenario::Mixed, RunOptions::to_search(bug));
         assert!(control.violations.is_empty(), "the seed fails without {name}: {control:?}");
         return found;
     }
@@ -124,7 +126,12 @@ fn bugs_with_rows_that_are_split_over_replicas_are_found() {
 
 #[test]
 fn bugs_where_features_meet_are_found_without_a_focus() {
-    check(|bug| bug.scenario() == Scenario::Mixed && bug != Bug::MoveAcrossDatacenters);
+    check(|bug| bug.scenario() == Scenario::Mixed && bug != Bug::MoveAcrossDatacenters && !is_of_streams(bug));
+}
+
+#[test]
+fn bugs_in_change_streams_are_found() {
+    check(is_of_streams);
 }
 
 /// This search takes the longest, so it has a time limit of its own.
