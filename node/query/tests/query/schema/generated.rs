@@ -113,7 +113,10 @@ proptest! {
         let mut before = session.table("t").clone();
         session.run("DROP TABLE t");
         session.run(&statement);
-        before.table = session.table("t").table;
+        // The new table has new ids.
+        let after = session.table("t");
+        (before.table, before.cursors_id) = (after.table, after.cursors_id);
+        before.stream.iter_mut().zip(&after.stream).for_each(|(before, after)| before.first_id = after.first_id);
         prop_assert_eq!(&before, session.table("t"));
     }
 }

@@ -149,7 +149,7 @@ fn options_without_effect_are_accepted_with_a_warning() {
         }
     }
     assert!(session.run("ALTER TABLE t0 WITH read_repair = 'NONE' AND gc_grace_seconds = 5").warnings.is_empty());
-    assert!(session.run("ALTER TABLE t0 WITH cdc = false").warnings.is_empty());
+    assert!(session.run("ALTER TABLE t0 WITH additional_write_policy = '99p'").warnings.is_empty());
     let described = session.describe("DESCRIBE TABLE t0").unwrap()[0][3].replace("t0", "copy");
     assert!(session.run(&described).warnings.is_empty());
     assert!(session.run("ALTER KEYSPACE ks WITH durable_writes = false").warnings[0].contains("no effect"));
