@@ -324,7 +324,7 @@ impl<T: FromRow> Consumer<T> {
         Ok(members)
     }
 
-    /// Releases the shards that are due to other members, and claims the free shards that are due to this one.
+    /// Releases the shards that are assigned to other members, and claims the free shards that are assigned to this member.
     async fn rebalance(&mut self) -> Result<(), ChangeError> {
         let Some(group) = &mut self.group else { return Ok(()) };
         group.join().await?;

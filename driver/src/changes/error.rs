@@ -1,4 +1,4 @@
-//! The errors of consumers, and the retries of those that may pass.
+//! The errors of consumers, and the retries after temporary errors.
 
 use std::time::Duration;
 

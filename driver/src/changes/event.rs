@@ -6,7 +6,7 @@ use crate::Row;
 #[derive(Clone, Debug, PartialEq)]
 #[non_exhaustive]
 pub struct ChangeEvent<T = Row> {
-    /// What has changed.
+    /// The change.
     pub change: Change<T>,
     /// The shard. All rows of a partition are in the same shard.
     pub shard: u16,

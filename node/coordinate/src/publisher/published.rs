@@ -16,7 +16,7 @@ pub(super) struct Published {
 }
 
 impl Published {
-    /// The memory of a publisher that takes over a shard whose highest published stamp is this one.
+    /// An empty set, for a shard in which no published entry has a stamp above `highest_stamp`.
     pub fn new(highest_stamp: u64) -> Self {
         Published { ids: BTreeSet::new(), complete_above: highest_stamp }
     }

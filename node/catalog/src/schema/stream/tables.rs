@@ -29,7 +29,7 @@ impl StreamPart {
     /// Both tables, in the order of their ids.
     pub const ALL: [StreamPart; 2] = [StreamPart::Changes, StreamPart::Cursors];
 
-    /// What follows the captured table's name in the name of this table.
+    /// The suffix that this table's name adds to the captured table's name.
     pub fn suffix(self) -> &'static str {
         match self {
             StreamPart::Changes => "_changes",
