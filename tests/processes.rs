@@ -31,3 +31,4 @@ mod shell;
 mod streams;
 mod transactions;
 mod upgrade;
+mod views;

@@ -119,6 +119,7 @@ pub use result::{QueryResult, Row, WireRow};
 pub use retry_policy::{FailedAttempt, RetryDecision, RetryPolicy, StandardRetries};
 pub use schema::{
     ClusteringOrder, ColumnKind, ColumnMetadata, IndexMetadata, KeyspaceMetadata, TableMetadata, UserTypeMetadata,
+    ViewMetadata,
 };
 pub use session::Session;
 pub use starling_cql_lite::protocol::request::BatchKind;

@@ -1,4 +1,4 @@
-//! Schema metadata: keyspaces, tables, columns, user-defined types and indexes, read from `system_schema` on demand.
+//! Schema metadata: keyspaces, tables, columns, user-defined types, indexes and views, read from `system_schema` on demand.
 
 use std::collections::BTreeMap;
 
@@ -19,8 +19,10 @@ pub struct KeyspaceMetadata {
     pub durable_writes: bool,
     /// The option `replication`: the strategy's `class`, and the replication factors.
     pub replication: BTreeMap<String, String>,
-    /// The tables by name. Cassandra's materialized views are not included.
+    /// The tables by name, without the materialized views.
     pub tables: BTreeMap<String, TableMetadata>,
+    /// The materialized views by name.
+    pub views: BTreeMap<String, ViewMetadata>,
     /// The user-defined types by name.
     pub types: BTreeMap<String, UserTypeMetadata>,
 }
@@ -52,6 +54,18 @@ impl TableMetadata {
     pub fn clustering_key(&self) -> impl Iterator<Item = &ColumnMetadata> {
         self.columns.iter().filter(|column| column.kind == ColumnKind::Clustering)
     }
+}
+
+/// A materialized view.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct ViewMetadata {
+    /// The view's name and columns.
+    pub table: TableMetadata,
+    /// The name of its base table, without quotes.
+    pub base_table: String,
+    /// Its WHERE clause as CQL, without that keyword.
+    pub where_clause: String,
 }
 
 /// A column of a table.
@@ -158,12 +172,18 @@ impl Session {
         let Some((durable_writes, replication)) = found.pop() else { return Ok(None) };
         let types: Vec<(String, Vec<String>, Vec<String>)> =
             self.schema_rows("type_name, field_names, field_types FROM system_schema.types", &key).await?;
-        let tables = self.read_tables(&key).await?;
+        let views: Vec<(String, String, String)> =
+            self.schema_rows("view_name, base_table_name, where_clause FROM system_schema.views", &key).await?;
+        let mut tables = self.read_tables(&key, views.iter().map(|(name, ..)| (name.clone(),)).collect()).await?;
+        let views = views.into_iter().filter_map(|(name, base_table, where_clause)| {
+            Some((name.clone(), ViewMetadata { table: tables.remove(&name)?, base_table, where_clause }))
+        });
+        let views = views.collect();
         let types = types.into_iter().map(|(name, field_names, field_types)| {
             (name.clone(), UserTypeMetadata { name, fields: field_names.into_iter().zip(field_types).collect() })
         });
         let (name, types) = (keyspace.to_owned(), types.collect());
-        Ok(Some(KeyspaceMetadata { name, durable_writes, replication, tables, types }))
+        Ok(Some(KeyspaceMetadata { name, durable_writes, replication, tables, views, types }))
     }
 
     /// As [`Session::keyspace_metadata`], for a single table; `None` if the keyspace or the table does not exist.
@@ -178,11 +198,16 @@ impl Session {
         if keyspace.is_empty() {
             return Ok(None);
         }
-        Ok(self.read_tables(&[keyspace, table]).await?.remove(table))
+        Ok(self.read_tables(&[keyspace, table], Vec::new()).await?.remove(table))
     }
 
-    async fn read_tables(&self, key: &[&str]) -> Result<BTreeMap<String, TableMetadata>, DriverError> {
-        let names = self.schema_rows("table_name FROM system_schema.tables", key).await?;
+    /// Reads the tables that `key` selects, and the views with these names.
+    async fn read_tables(
+        &self,
+        key: &[&str],
+        mut names: Vec<(String,)>,
+    ) -> Result<BTreeMap<String, TableMetadata>, DriverError> {
+        names.extend(self.schema_rows::<(String,)>("table_name FROM system_schema.tables", key).await?);
         let columns = self.schema_rows(COLUMNS, key).await?;
         assemble_tables(names, columns, self.schema_rows(INDEXES, key).await?)
     }

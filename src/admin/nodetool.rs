@@ -82,7 +82,7 @@ const UNSUPPORTED: [(&str, &str); 26] = [
         "setinterdcstreamthroughput getinterdcstreamthroughput",
         "`starling admin setstreamthroughput` applies to all datacenters",
     ),
-    ("viewbuildstatus reloadtriggers", "materialized views and triggers are not supported"),
+    ("reloadtriggers", "triggers are not supported"),
 ];
 
 /// A verb, a flag of that verb with one dash and several letters, and the flag's long form.

@@ -43,7 +43,7 @@ pub struct RepairArguments {
     #[arg(long = "in-dc", hide = true, aliases = ["in-hosts", "start-token", "end-token"], allow_negative_numbers = true)]
     limits: Vec<String>,
     /// First hash all of this node's data again, and report data that has changed without a write. Also check each index
-    /// against its table, and write the missing entries.
+    /// and each materialized view against its table, and write the missing entries.
     #[arg(long)]
     verify: bool,
 }
@@ -111,18 +111,24 @@ fn repair(node: &Endpoint, names: &str) -> Result<()> {
 /// Has the node hash all its data again, and waits for the result.
 fn verify(node: &Endpoint, names: &str) -> Result<()> {
     let begun = node.post(&format!("/v1/repair?verify=true&{names}"))?;
-    let (tables, mut altered, mut missing) = (count(&begun, "tables"), None, 0);
+    let (tables, mut altered, mut missing, mut missing_in_views) = (count(&begun, "tables"), None, 0, 0);
     let ended = operations::follow(node, &begun, |progress| {
         let left = count(progress, "verifying").min(tables);
         show_bar(tables - left, tables, "tables verified");
         altered = progress["leaves_altered"].as_u64().filter(|_| left == 0);
         missing = count(progress, "index_entries_missing");
+        missing_in_views = count(progress, "view_entries_missing");
         Ok(())
     });
     // Also printed if some data could not be read.
     altered.inspect(|altered| println!("{altered} places had changed without a write (the node's log names them)."));
     if missing > 0 {
         println!("{missing} index entries were missing, and are written now (the node's log names the indexes).");
+    }
+    if missing_in_views > 0 {
+        println!(
+            "{missing_in_views} entries of views were missing, and are written now (the node's log names the views)."
+        );
     }
     ended.map(drop)
 }

@@ -80,6 +80,7 @@ def _settings(address: str) -> dict[str, object]:
         # Without caches, a change of roles or permissions takes effect at once.
         **{f"{cache}_validity": "0ms" for cache in ("roles", "permissions", "credentials")},
         "sasi_indexes_enabled": True,
+        "materialized_views_enabled": True,
         # A busy machine must not turn an answer into a timeout.
         **{f"{kind}request_timeout": "60s" for kind in ("", "read_", "range_", "write_", "counter_write_")},
     }

@@ -53,6 +53,8 @@ pub enum NodeJob {
     PaxosSweep,
     /// Publishes change streams, and answers the publishers of other nodes.
     Streams,
+    /// Builds, sweeps and checks materialized views.
+    Views,
 }
 
 /// Time between two steps of a job that has no work, and that no message announces work to.
@@ -75,6 +77,7 @@ impl Node {
                 waiting_if(self.logged_batches() > 0, REPLAY_INTERVAL)
             }
             NodeJob::Streams => self.streams.step(&view),
+            NodeJob::Views => self.views.step(&view),
             NodeJob::PaxosSweep => self.sweeper.step(&self.coordinator, &view),
             _ => self.anti_entropy.step(job),
         }
@@ -91,6 +94,7 @@ impl Node {
             NodeJob::Hints => left("hints", self.handoff.pending().iter().map(|to| to.summary.count as usize).sum()),
             NodeJob::BatchReplay => left("batches", self.logged_batches()),
             NodeJob::PaxosSweep => left("tables", self.sweeper.tables_left()),
+            NodeJob::Views => left("views to build or check", self.views.unfinished()),
             _ => self.anti_entropy.job_progress(job),
         }
     }

@@ -16,6 +16,7 @@ use starling_storage::store::Store;
 
 use super::background::NodeJob;
 use super::clock::NodeClock;
+use super::materialized::ViewInbox;
 use super::metrics::RequestMetrics;
 use super::platform::{Platform, WritePlace};
 use super::snapshot_cut::SnapshotCut;
@@ -43,6 +44,8 @@ pub(super) struct Context {
     pub cut: SnapshotCut,
     /// The change streams whose outboxes are full.
     pub admission: Admission,
+    /// The work that waits for the job that maintains the materialized views.
+    pub view_inbox: Arc<ViewInbox>,
     /// Counters of clients' requests.
     pub metrics: RequestMetrics,
     pub statistics: Statistics,
@@ -55,7 +58,7 @@ pub(super) struct Context {
     pub audit: Option<AuditFilter>,
     /// The newest view; `None` before the node is a member of a cluster.
     view: RwLock<Option<Arc<View>>>,
-    /// Epoch of the last entry that has changed the replicas of any range.
+    /// Epoch of the last entry that has changed the replicas of any range, or has created a materialized view.
     ranges_changed_epoch: AtomicU64,
 }
 
@@ -78,6 +81,7 @@ impl Context {
             traces: Traces::default(),
             live_settings: RwLock::new(config.settings.clone()),
             slow_us: AtomicU64::new(slow_us(&config.settings)),
+            view_inbox: Arc::new(ViewInbox::new(platform.clone())),
             local,
             config,
             store,
@@ -127,9 +131,11 @@ impl Context {
 
     /// Makes `view` the newest one.
     pub fn set_view(&self, view: Arc<View>) {
-        self.ranges_changed_epoch.store(view.ranges_changed_at().epoch, Ordering::SeqCst);
+        self.ranges_changed_epoch.store(view.writes_fenced_epoch(), Ordering::SeqCst);
         *self.view.write() = Some(view);
-        for job in [NodeJob::StreamIn, NodeJob::StreamOut, NodeJob::Repair, NodeJob::Hints, NodeJob::Streams] {
+        for job in
+            [NodeJob::StreamIn, NodeJob::StreamOut, NodeJob::Repair, NodeJob::Hints, NodeJob::Streams, NodeJob::Views]
+        {
             self.platform.wake_job(job);
         }
     }
@@ -150,6 +156,7 @@ impl Context {
                 "the clocks have gone back by at least {by_s} s, so repair establishes the watermarks again. If the clocks were \
                  ahead, values with a TTL, tombstones, hints and snapshots may have been removed that much too early"
             );
+            self.view_inbox.check_all();
         }
         self.watermark.raise_floor(now_s);
         Some(now_s)
@@ -160,6 +167,11 @@ impl Context {
     pub fn confirmed_now_s(&self, view: &View) -> Option<i64> {
         let now_s = self.clock.trusted_wall_us()?.div_euclid(1_000_000);
         (view.metadata.members.len() <= 1 || self.clock.is_confirmed()).then_some(now_s)
+    }
+
+    /// The present time of the hybrid clock, which follows the other nodes if this node's wall clock is wrong.
+    pub fn present_stamp(&self, view: &View) -> Stamp {
+        if self.confirmed_now_s(view).is_some() { self.clock.peek() } else { self.clock.last_stamp() }
     }
 
     /// The monotonic time.

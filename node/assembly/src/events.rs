@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use starling_catalog::schema::Keyspace;
 use starling_catalog::schema::change::{ChangeTarget, ChangeType, SchemaChange};
+use starling_catalog::schema::{Keyspace, Table};
 use starling_ring::Member;
 
 use super::View;
@@ -53,6 +53,11 @@ fn member_events(before: &BTreeMap<ClientAddress, bool>, after: &BTreeMap<Client
 
 type Keyspaces = BTreeMap<String, Arc<Keyspace>>;
 
+/// Clients are told of a materialized view as of a table.
+fn views_of(keyspace: &Keyspace) -> BTreeMap<String, Arc<Table>> {
+    keyspace.view_tables().map(|table| (table.name.clone(), Arc::new(table))).collect()
+}
+
 fn schema_changes(before: &Keyspaces, after: &Keyspaces, tell: &mut dyn FnMut(SchemaChange)) {
     let change = |change_type, keyspace: &str, table: Option<&str>| SchemaChange {
         change_type,
@@ -82,8 +87,9 @@ fn schema_changes(before: &Keyspaces, after: &Keyspaces, tell: &mut dyn FnMut(Sc
                 Some(_) => {}
             }
         }
-        for (table, definition) in &keyspace.tables {
-            match old.and_then(|old| old.tables.get(table)) {
+        let (old_views, views) = (old.map(|old| views_of(old)).unwrap_or_default(), views_of(keyspace));
+        for (table, definition) in keyspace.tables.iter().chain(&views) {
+            match old.and_then(|old| old.tables.get(table)).or(old_views.get(table)) {
                 None => tell(change(ChangeType::Created, name, Some(table))),
                 Some(old) if old.uuid != definition.uuid => {
                     tell(change(ChangeType::Dropped, name, Some(table)));
@@ -104,7 +110,11 @@ fn schema_changes(before: &Keyspaces, after: &Keyspaces, tell: &mut dyn FnMut(Sc
     }
     for (name, keyspace) in before {
         let kept = after.get(name);
-        for table in keyspace.tables.keys().filter(|table| kept.is_none_or(|k| !k.tables.contains_key(*table))) {
+        for table in views_of(keyspace)
+            .keys()
+            .chain(keyspace.tables.keys())
+            .filter(|table| kept.is_none_or(|k| !k.has_table_or_view(table)))
+        {
             tell(change(ChangeType::Dropped, name, Some(table)));
         }
         for (gone, _) in keyspace.types.iter().filter(|(other, _)| kept.is_none_or(|k| k.types.get(other).is_none())) {

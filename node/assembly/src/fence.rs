@@ -3,7 +3,9 @@
 //! The two may have different positions in the epoch log and still agree: what counts is that neither lacks the last
 //! change of the range's replicas.
 //!
-//! A snapshot counts as such a change, so that a node that was away takes its checkpoint before it gets later writes by
+//! A new materialized view fences the writes to its base table, because a coordinator that lacks the view makes no entries.
+//!
+//! A snapshot counts as a change of replicas, so that a node that was away takes its checkpoint before it gets later writes by
 //! hints, repair or read repair. Requests of clients are fenced by a snapshot only from the view after the snapshot's
 //! first, so that they are not begun anew while the live replicas take their checkpoints. A node that comes back causes a new view.
 //! From format version 7 on, [`snapshot_cut`](super::snapshot_cut) keeps all later messages from a node that has no checkpoint.
@@ -47,6 +49,9 @@ impl View {
         // For tables that this node does not know the store decides.
         let Some(ranges) = self.table_ranges(table) else { return Ok(()) };
         self.check_changes(fence, ranges.history.changed_at(token))?;
+        if self.views_since_epoch(table) > fence.position.epoch {
+            return Err(ReplicaAnswer::Stale(self.metadata.position));
+        }
         self.check_owner(ranges.written(), token)
     }
 
@@ -90,7 +95,9 @@ impl View {
     /// coordinator may have counted on the old ones only, and the new ones may have got their data before.
     pub(super) fn check_committed(&self, place: WritePlace) -> Check {
         let Some(ranges) = self.table_ranges(place.table) else { return Ok(()) };
-        if ranges.history.changed_at(place.token) > place.position {
+        if ranges.history.changed_at(place.token) > place.position
+            || self.views_since_epoch(place.table) > place.position.epoch
+        {
             return Err(ReplicaAnswer::Stale(self.metadata.position));
         }
         Ok(())

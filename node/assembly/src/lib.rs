@@ -13,6 +13,7 @@
 //! - [`clock`]: timestamps (hybrid logical clock), and whether this node's clock is good enough to coordinate.
 //! - [`bootstrap`]: reports the ranges that this node has become a complete replica of.
 //! - [`indexing`]: builds, sweeps and verifies this node's secondary indexes.
+//! - [`materialized`]: builds, sweeps and checks materialized views.
 //! - [`snapshot_checkpoints`] and [`snapshot_cut`] take this node's part of a snapshot; [`restore`] merges such parts.
 //! - [`streams`]: publishes the captured writes of change streams.
 //! - [`watermark`]: the repair watermark, which decides when tombstones may be purged.
@@ -36,6 +37,7 @@ mod inbox;
 mod indexing;
 mod log;
 mod log_actions;
+pub mod materialized;
 mod member_lines;
 mod platform;
 mod purging;
@@ -63,7 +65,7 @@ use starling_message::{
 };
 use starling_ordering::time::Stamp;
 use starling_query::plan::{TableMutation, WriteOperation};
-use starling_ring::{ConsistencyLevel, HostId};
+use starling_ring::HostId;
 use starling_settings::Settings;
 use starling_storage::model::{Mutation, Partition};
 use starling_storage::store::{Store, StoreError};
@@ -88,6 +90,7 @@ use batch_log::BatchLog;
 use bootstrap::Bootstrap;
 use client::{ClientRequest, ClientTicket, Session};
 use context::Context;
+use materialized::MaterializedViews;
 use metrics::{RequestMetrics, TransactionMetrics};
 use request::call::ClientCall;
 use request::coordinator::{Coordinator, Parts};
@@ -110,6 +113,8 @@ pub struct Node {
     pub resync: Arc<Resync>,
     /// The change streams of the captured tables.
     pub streams: ChangeStreams,
+    /// The background work on the materialized views.
+    pub views: MaterializedViews,
     bootstrap: Bootstrap,
     /// Runs clients' statements, and records their traces.
     pub queries: QueryProcessor,
@@ -158,6 +163,7 @@ impl Node {
         let coordinator = Arc::new(Coordinator::new(context.clone(), parts, shard_count, first_sequence));
         let queries = QueryProcessor::new(context.clone(), log.clone(), anti_entropy.clone(), coordinator.clone());
         let streams = ChangeStreams::new(context.clone(), log.clone(), coordinator.clone(), first_sequence);
+        let views = MaterializedViews::new(context.clone(), log.clone(), coordinator.clone(), !resync.is_complete());
         let (sweeper, has_clients) = (Sweeper::default(), AtomicBool::new(false));
         Node {
             context,
@@ -166,6 +172,7 @@ impl Node {
             anti_entropy,
             resync,
             streams,
+            views,
             bootstrap,
             queries,
             coordinator,
@@ -329,7 +336,7 @@ impl Node {
         let size_bytes = mutation.encode().len();
         let mutations = vec![TableMutation { table: table.clone(), mutation }];
         let write = WriteOperation { mutations, kind: WriteType::Simple, is_batch: false };
-        self.coordinator.write(&view, call, write, ConsistencyLevel::Quorum);
+        self.coordinator.write_restored(&view, call, write);
         size_bytes
     }
 
@@ -366,6 +373,9 @@ impl Node {
                 ReplicaRequest::Outbox(pull) => {
                     self.streams.post(Event::Pull { coordinator, reply_to, fence, pull: pull.0 })
                 }
+                ReplicaRequest::Hint { mutation } => {
+                    self.coordinator.on_hint((from, coordinator), reply_to, fence, mutation)
+                }
                 request => self.replica.on_request(from, coordinator, reply_to, fence, request),
             },
             PeerMessage::Answer { reply_to, answer } => self.on_answer(reply_to, from, answer.into()),
@@ -391,6 +401,9 @@ impl Node {
         match (reply_to.operation.shard(), place) {
             (partition::SHARD, Some(place)) if coordinator == self.context.local => {
                 return self.coordinator.send_replies(self.coordinator.locks.on_committed(place, outcome));
+            }
+            (materialized::SHARD, None) if coordinator == self.context.local => {
+                return self.context.view_inbox.barrier.on_committed();
             }
             (batch_log::SHARD, None) if coordinator == self.context.local => {
                 return self

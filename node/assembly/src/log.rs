@@ -406,7 +406,7 @@ impl EpochLog {
                 crate::streams::configure_store(context, &view.metadata.schema);
                 context.store.set_tables(&tables, view.metadata.schema.next_table_id);
                 purging::configure_store(&context.store, &view);
-                context.store.fence_groups(view.ranges_changed_at().epoch);
+                context.store.fence_groups(view.writes_fenced_epoch());
                 let view = Arc::new(view);
                 previous.iter().for_each(|previous| crate::member_lines::log_changes(cluster, previous, &view));
                 let events = previous.map(|p| view.events_since(&p)).unwrap_or_default();

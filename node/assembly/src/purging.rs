@@ -115,13 +115,13 @@ fn dropped_columns(view: &View) -> HashMap<TableId, Vec<ColumnId>> {
 /// The command that purges a table from its start, `partitions_max` partitions at a time. `gc_grace_seconds` counts
 /// back from the repair watermark.
 fn command(table: &Table, partitions_max: usize, now_s: i64, watermark_s: i64) -> PurgeCommand {
-    let grace_s = i64::from(table.options.gc_grace_s);
+    let grace_s = i64::from(table.tombstone_grace_s());
     let horizon_s = purge_before_s(now_s.min(watermark_s), grace_s);
     debug_assert!(horizon_s <= watermark_s.saturating_sub(grace_s), "a tombstone that a replica may lack must stay");
     debug_assert!(horizon_s <= now_s.saturating_sub(grace_s), "a tombstone must stay for `gc_grace_seconds`");
     PurgeCommand {
         table: table.table,
-        gc_grace_s: table.options.gc_grace_s,
+        gc_grace_s: table.tombstone_grace_s(),
         now_s: horizon_s.saturating_add(grace_s),
         start: Token::MIN,
         end: Token::MAX,

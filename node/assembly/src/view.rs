@@ -15,6 +15,8 @@ use starling_ring::topology::{Topology, TopologyError};
 use starling_ring::{HostId, Token};
 use starling_storage::model::{ReadTarget, TableId};
 
+use crate::materialized::BaseTable;
+
 /// What is computed from one epoch of the metadata; all views of that epoch share it.
 struct Layout {
     topology: Topology,
@@ -29,6 +31,10 @@ struct Layout {
     stream_tables: Vec<Arc<Table>>,
     captured: Vec<Arc<Table>>,
     companions: Vec<Arc<Table>>,
+    /// The tables in which materialized views store their entries.
+    entry_tables: Vec<Arc<Table>>,
+    /// The tables that have materialized views.
+    base_tables: BTreeMap<TableId, BaseTable>,
     paxos_tables: BTreeSet<TableId>,
     ranges_changed_at: LogPosition,
     /// What roles may do, of those that have asked.
@@ -115,8 +121,11 @@ impl Layout {
             schema.tables().flat_map(|table| table.stream_tables()).map(Arc::new).collect();
         let primary = || schema.tables().chain(&stream_tables);
         let companions: Vec<Arc<Table>> = primary().flat_map(|table| table.companion_tables()).map(Arc::new).collect();
-        let table_ranges = primary().chain(&companions).filter_map(of_table).collect();
-        let tables = primary().chain(&companions).map(|table| (table.table.id, table.clone())).collect();
+        let entry_tables: Vec<Arc<Table>> = schema.tables().flat_map(Table::view_tables).map(Arc::new).collect();
+        let base_tables = BaseTable::all(&schema);
+        let table_ranges = primary().chain(&companions).chain(&entry_tables).filter_map(of_table).collect();
+        let tables =
+            primary().chain(&companions).chain(&entry_tables).map(|table| (table.table.id, table.clone())).collect();
         let paxos_tables = primary().filter_map(|table| Some(table.companion(Companion::Paxos)?.id)).collect();
         let ranges_changed_at = ranges.values().map(|ranges| ranges.history.last_change()).max().unwrap_or_default();
         let schema_version = metadata.schema_version();
@@ -133,6 +142,8 @@ impl Layout {
             stream_tables,
             captured,
             companions,
+            entry_tables,
+            base_tables,
             paxos_tables,
             ranges_changed_at,
         })
@@ -250,9 +261,26 @@ impl View {
         self.user_tables().chain(self.stream_tables())
     }
 
-    /// All tables that have data on disk: the primary tables, then their companions.
+    /// All tables that have data on disk: the primary tables, their companions, and the materialized views.
     pub fn stored_tables(&self) -> impl Iterator<Item = &Arc<Table>> {
-        self.primary_tables().chain(&self.layout.companions)
+        self.primary_tables().chain(&self.layout.companions).chain(&self.layout.entry_tables)
+    }
+
+    /// The tables that have materialized views.
+    #[inline]
+    pub(super) fn base_tables(&self) -> &BTreeMap<TableId, BaseTable> {
+        &self.layout.base_tables
+    }
+
+    /// The epoch in which the latest build of a table's materialized views began; 0 if it has no views.
+    #[inline]
+    pub(super) fn views_since_epoch(&self, table: TableId) -> u64 {
+        self.layout.base_tables.get(&table).map_or(0, |base| base.since_epoch)
+    }
+
+    /// The last epoch that has made earlier writes invalid: by a change of replicas, or by a new materialized view.
+    pub(super) fn writes_fenced_epoch(&self) -> u64 {
+        self.layout.base_tables.values().map(|base| base.since_epoch).fold(self.ranges_changed_at().epoch, u64::max)
     }
 
     /// Whether this is a companion with Paxos state.

@@ -103,6 +103,7 @@ impl Metadata {
                 next.heirs.extend(departure.heirs.iter().map(|(token, heir)| (*token, *heir)));
             }
         }
+        next.rebuild_views_after_loss(self);
         Ok(next)
     }
 

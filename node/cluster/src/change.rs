@@ -6,7 +6,7 @@ use std::fmt;
 use std::sync::Arc;
 
 use starling_catalog::auth::{Resource, Roles, RolesDelta};
-use starling_catalog::schema::{Schema, SchemaDelta};
+use starling_catalog::schema::{Schema, SchemaDelta, Table};
 use starling_cql_lite::protocol::error::CqlError;
 use starling_format::FormatVersion;
 use starling_planted::{Bug, is_planted};
@@ -123,7 +123,8 @@ impl ChangeRequest {
         make: impl Fn(&Metadata) -> Result<Option<Schema>, CqlError> + Send + 'static,
     ) -> Self {
         ChangeRequest::new(summary.to_owned(), move |metadata| {
-            let Some(schema) = make(metadata).map_err(Refusal::Invalid)? else { return Ok(None) };
+            let Some(mut schema) = make(metadata).map_err(Refusal::Invalid)? else { return Ok(None) };
+            schema.begin_view_builds(metadata.position.next().epoch);
             let has_tables = schema.keyspaces.values().any(|k| !k.is_virtual && !k.tables.is_empty());
             // In old format versions ranges cannot move, so they must not change owners once there may be data.
             let is_changing = !metadata.joining.is_empty() || !metadata.leaving.is_empty();
@@ -442,8 +443,11 @@ impl ChangeRequest {
 fn roles_after(metadata: &Metadata, schema: &Schema, creator: Option<&str>) -> Arc<Roles> {
     let before = &metadata.schema;
     let has_table = |schema: &Schema, keyspace: &str, table: &str| schema.table(keyspace, table).is_some();
-    let is_dropped = before.tables().any(|table| !has_table(schema, &table.keyspace, &table.name))
-        || before.keyspaces.keys().any(|name| schema.keyspace(name).is_none());
+    let is_kept = |table: &Arc<Table>| {
+        schema.table(&table.keyspace, &table.name).is_some_and(|after| after.views.len() >= table.views.len())
+    };
+    let is_dropped =
+        !before.tables().all(is_kept) || before.keyspaces.keys().any(|name| schema.keyspace(name).is_none());
     let creator = creator.filter(|name| metadata.roles.get(name).is_some());
     if metadata.roles.by_name.is_empty() || !is_dropped && creator.is_none() {
         return metadata.roles.clone();

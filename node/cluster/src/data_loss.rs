@@ -97,6 +97,23 @@ impl Metadata {
             && old.iter().filter(|host| self.is_gone(**host)).count() >= majority(old.len())
     }
 
+    /// Builds the views of a keyspace again if the last entry has given up a node with the only copy of some data. The node's
+    /// entries may belong to rows on other nodes.
+    pub(super) fn rebuild_views_after_loss(&mut self, before: &Metadata) {
+        if before.schema.tables().all(|table| table.views.is_empty()) {
+            return;
+        }
+        let is_given_up = |metadata: &Metadata, host: HostId| {
+            metadata.is_being_replaced(host) || metadata.lost.contains(&host) && metadata.leaving.contains(&host)
+        };
+        let hosts = before.members.iter().map(|member| member.host_id);
+        let given_up: Vec<HostId> =
+            hosts.filter(|host| is_given_up(self, *host) && !is_given_up(before, *host)).collect();
+        for loss in given_up.into_iter().flat_map(|host| before.loss_without(host, |_| true).0) {
+            self.schema.restart_view_builds(&loss.keyspace, self.position.epoch);
+        }
+    }
+
     /// Adds up the ranges of `host`. `judge` returns whether a range is lost, and how many of its holders are gone.
     fn loss(&self, host: HostId, judge: impl Fn(&Keyspace, &[HostId]) -> (bool, usize)) -> DataLoss {
         let mut losses = Vec::new();

@@ -246,6 +246,10 @@ impl WriteCoordination {
         let index = leg as usize;
         let leg = self.legs.get_mut(index)?;
         let place = leg.parts.replicas.iter().position(|r| r.host == from)?;
+        // A materialized view that was dropped needs no entry, and must not fail the write to its base table.
+        let is_needless =
+            self.kind == WriteType::View && matches!(answer, ReplicaResponse::Failed(ReplicaFailure::Gone));
+        let answer = if is_needless { &ReplicaResponse::Applied } else { answer };
         let was_met = leg.tally.is_met();
         match (leg.states[place], answer) {
             (ReplicaState::Hinting, ReplicaResponse::Hinted | ReplicaResponse::NotHinted) => {

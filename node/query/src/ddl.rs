@@ -1,10 +1,10 @@
-//! Applies schema changes. The catalog computes the new schema, and the planner checks the column masks in it.
+//! Applies schema changes. The catalog computes the new schema, and the planner checks its column masks and views.
 
 use starling_catalog::schema::{ChangeContext, Schema, SchemaOutcome, apply_with_masks};
 use starling_cql_lite::ast::Statement;
 use starling_cql_lite::protocol::error::CqlError;
 
-use crate::plan::PlannerMasks;
+use crate::plan::{PlannerMasks, check_views};
 
 /// Applies a statement to a schema, which may lack the system keyspaces.
 ///
@@ -17,5 +17,7 @@ pub fn apply(
     statement: &Statement,
     context: &ChangeContext<'_>,
 ) -> Result<SchemaOutcome, CqlError> {
-    apply_with_masks(schema, current_keyspace, statement, context, &PlannerMasks)
+    let outcome = apply_with_masks(schema, current_keyspace, statement, context, &PlannerMasks)?;
+    check_views(schema, &outcome.schema)?;
+    Ok(outcome)
 }

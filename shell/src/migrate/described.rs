@@ -4,8 +4,14 @@
 use crate::table_rules::uncommented;
 
 /// The beginnings of the statements that DESCRIBE returns, after which IF NOT EXISTS can follow.
-const CREATIONS: [&str; 5] =
-    ["CREATE KEYSPACE ", "CREATE TYPE ", "CREATE TABLE ", "CREATE INDEX ", "CREATE CUSTOM INDEX "];
+const CREATIONS: [&str; 6] = [
+    "CREATE KEYSPACE ",
+    "CREATE TYPE ",
+    "CREATE TABLE ",
+    "CREATE INDEX ",
+    "CREATE CUSTOM INDEX ",
+    "CREATE MATERIALIZED VIEW ",
+];
 /// The indentation of a column or field.
 const INDENT: &str = "    ";
 

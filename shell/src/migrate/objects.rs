@@ -17,12 +17,13 @@ pub(super) enum Kind {
     Type,
     Table,
     Index,
+    View,
     Role,
     /// A role's permission, or its membership in another role. It has the name of the role that gets it.
     Grant,
 }
 
-/// An object's kind and name. The name of a type, table or index begins with its keyspace and a dot.
+/// An object's kind and name. The name of a type, table, index or view begins with its keyspace and a dot.
 pub(super) type Id = (Kind, String);
 
 pub(super) struct Object {
@@ -49,6 +50,7 @@ impl Refusal {
             Kind::Type => ("type", "Create the type yourself, or leave its keyspace out"),
             Kind::Table => ("table", "Create the table yourself, or name the other tables as arguments"),
             Kind::Index => ("index", "Create the index yourself"),
+            Kind::View => ("materialized view", "Create the view yourself"),
             Kind::Role => ("role", "Create the role yourself, or use --no-roles"),
             Kind::Grant => ("grant to the role", "--no-roles skips the roles"),
         };
@@ -62,7 +64,7 @@ pub(super) fn replicated(keyspace: &str, factor: u8) -> String {
     format!("CREATE KEYSPACE IF NOT EXISTS {} WITH replication = {replication}", quoted(keyspace))
 }
 
-/// The keyspaces, types, tables, indexes and roles that the target has.
+/// The keyspaces, types, tables, indexes, views and roles that the target has.
 pub(super) async fn existing(target: &Session) -> Result<HashSet<Id>, DriverError> {
     let keyspaces: Vec<(String,)> = target.cql("SELECT keyspace_name FROM system_schema.keyspaces", ()).all().await?;
     let mut found: HashSet<Id> = keyspaces.into_iter().map(|(name,)| (Kind::Keyspace, name)).collect();
@@ -70,6 +72,7 @@ pub(super) async fn existing(target: &Session) -> Result<HashSet<Id>, DriverErro
         (Kind::Type, "SELECT keyspace_name, type_name FROM system_schema.types"),
         (Kind::Table, "SELECT keyspace_name, table_name FROM system_schema.tables"),
         (Kind::Index, "SELECT keyspace_name, index_name FROM system_schema.indexes"),
+        (Kind::View, "SELECT keyspace_name, view_name FROM system_schema.views"),
     ] {
         let names: Vec<(String, String)> = target.cql(query, ()).all().await?;
         found.extend(names.into_iter().map(|(keyspace, name)| (kind, format!("{keyspace}.{name}"))));

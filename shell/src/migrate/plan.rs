@@ -77,6 +77,8 @@ impl Plan {
         let is_whole = command.names.is_empty() || command.names.iter().any(|name| name == keyspace);
         let query = "SELECT index_name, table_name FROM system_schema.indexes WHERE keyspace_name = ?";
         let indexes: Vec<(String, String)> = source.cql(query, (keyspace,)).all().await?;
+        let query = "SELECT view_name, base_table_name FROM system_schema.views WHERE keyspace_name = ?";
+        let views: Vec<(String, String)> = source.cql(query, (keyspace,)).all().await?;
         let query = "SELECT type_name FROM system_schema.types WHERE keyspace_name = ?";
         let types: Vec<String> = source.cql(query, (keyspace,)).all().await?.into_iter().map(|(name,)| name).collect();
         let mut described =
@@ -105,19 +107,16 @@ impl Plan {
                     self.tables.extend(read.iter().cloned());
                     read.map(|layout| table_object(&layout, &text, &types, &needs))
                 }
-                "index" => {
+                "index" | "materialized_view" => {
+                    let (kind, owners) = if kind == "index" { (Kind::Index, &indexes) } else { (Kind::View, &views) };
                     let is_copied = |table: &str| self.tables.iter().any(|copied| copied.name.is(keyspace, table));
-                    let Some((_, table)) = indexes.iter().find(|(index, table)| *index == name && is_copied(table))
-                    else {
+                    let Some((_, table)) = owners.iter().find(|(own, table)| *own == name && is_copied(table)) else {
                         continue;
                     };
-                    match foreign_index_class(&text) {
+                    match foreign_index_class(&text).filter(|_| kind == Kind::Index) {
                         Some(class) => Err(format!("Starling has no index of the class {class}")),
-                        None => Ok(object(Kind::Index, &[(Kind::Table, format!("{keyspace}.{table}"))])),
+                        None => Ok(object(kind, &[(Kind::Table, format!("{keyspace}.{table}"))])),
                     }
-                }
-                "materialized_view" => {
-                    Err("Starling has no materialized views; use an index or a second table".to_owned())
                 }
                 _ => Err("Starling has no user-defined functions".to_owned()),
             };
@@ -174,9 +173,10 @@ impl Plan {
             return Ok(());
         };
         for refusal in refusals {
-            if refusal.id.0 == Kind::Index && refusal.is_unsupported {
+            if matches!(refusal.id.0, Kind::Index | Kind::View) && refusal.is_unsupported {
+                let noun = if refusal.id.0 == Kind::Index { "index" } else { "materialized view" };
                 self.objects.retain(|object| object.id != refusal.id);
-                self.left_out.push(format!("index {}: {}", refusal.id.1, refusal.message));
+                self.left_out.push(format!("{noun} {}: {}", refusal.id.1, refusal.message));
             } else {
                 self.obstacles.push(refusal.line());
             }
@@ -197,7 +197,9 @@ impl Plan {
         let [keyspaces, tables, types, roles] = nouns.map(|(kind, noun)| counted(count(kind), noun));
         let indexes =
             if count(Kind::Index) == 1 { "1 index".to_owned() } else { format!("{} indexes", count(Kind::Index)) };
-        say!("To copy: {keyspaces}, {tables}, {types}, {indexes} and {roles}.");
+        let views =
+            if count(Kind::View) == 0 { String::new() } else { format!(", {}", counted(count(Kind::View), "view")) };
+        say!("To copy: {keyspaces}, {tables}{views}, {types}, {indexes} and {roles}.");
         say!("Cannot be copied:");
         self.left_out.iter().for_each(|line| say!("- {}", printable(line)));
         say!("- deletions: a row that the target has, but the source no longer has, stays; --verify finds it");

@@ -3,6 +3,7 @@
 #![allow(clippy::print_stdout, clippy::print_stderr, reason = "the command's output")]
 
 mod jobs;
+mod materialized_views;
 mod requests;
 mod streams;
 mod tables;
@@ -37,6 +38,9 @@ pub enum ReportCommand {
     Jobs(FormatArgument),
     /// List the change streams and their consumer groups, with their lag and retention.
     Streams(Selection),
+    /// List the materialized views, with the progress of their builds and their size.
+    #[command(alias = "views")]
+    Viewbuildstatus(Selection),
 }
 
 pub fn run(node: &Endpoint, command: &ReportCommand) -> Result<()> {
@@ -49,6 +53,7 @@ pub fn run(node: &Endpoint, command: &ReportCommand) -> Result<()> {
         ReportCommand::Statements(selection) => requests::statements(node, selection),
         ReportCommand::Clientstats(arguments) => requests::clients(node, arguments),
         ReportCommand::Streams(selection) => streams::list(node, selection),
+        ReportCommand::Viewbuildstatus(selection) => materialized_views::list(node, selection),
         ReportCommand::Jobs(format) => jobs::list(node, format.format),
     }
 }

@@ -247,6 +247,20 @@ bugs! {
     RemoveBeforeAppend = "remove-before-append", Mixed, Interleaving, "change stream: a change is lost";
     /// A publisher advances `complete_until` although only a minority of the replicas has answered.
     MinorityIsComplete = "minority-is-complete", Mixed, Interleaving, "change stream: the mark passes a missing change";
+    /// A coordinator writes a row without waiting for its entry in a view.
+    RowBeforeEntry = "row-before-entry", Mixed, Interleaving, "view: a row is missing";
+    /// A read shows a row at the position of its entry, whatever key the row has now.
+    TrustViewEntry = "trust-view-entry", Mixed, Interleaving, "view: a row under its old key";
+    /// An entry has only the client's timestamp, so the deletion of an earlier entry can hide it.
+    EntryHasClientTimestamp = "entry-has-client-timestamp", Mixed, Interleaving, "view: a late write is hidden";
+    /// An entry with a TTL replaces an entry without one, although its write may fail.
+    EntryTakesTtl = "entry-takes-ttl", Mixed, Interleaving, "view: an entry expires before its row";
+    /// The sweep removes every entry whose row does not match, although its write may be in flight.
+    SweepUnmatchedEntry = "sweep-unmatched-entry", Mixed, Interleaving, "view: cleanup removes too much";
+    /// A read uses the entries of a view that is not built.
+    UseUnbuiltView = "use-unbuilt-view", Mixed, Interleaving, "view: a partial answer during the build";
+    /// A conditional write makes no entries.
+    ProposeWithoutEntries = "propose-without-entries", Mixed, Interleaving, "view: a conditional write is missing";
 }
 
 impl Bug {

@@ -5,7 +5,7 @@ use std::ops::Range;
 use clap::{Parser, ValueEnum};
 use starling_planted::{Bug, CAN_BE_PLANTED, Scenario as Ground};
 use starling_simulation::log::LogWorld;
-use starling_simulation::{Focus, Report, RunOptions, World, has_overflow_checks};
+use starling_simulation::{Focus, Report, RunOptions, ViewLoad, World, has_overflow_checks};
 
 /// Runs simulated clusters and checks what their clients saw.
 #[derive(Parser)]
@@ -29,6 +29,9 @@ pub struct Arguments {
     /// The scenario `mixed` draws no change stream, as in the searches for planted bugs of other features.
     #[arg(long)]
     pub without_streams: bool,
+    /// Whether the scenario `mixed` has materialized views.
+    #[arg(long, value_enum, default_value_t)]
+    pub views: ViewLoad,
     /// Plant a bug on purpose (a build with the feature `planted`); the run ends at the first violation.
     #[arg(long, value_name = "NAME", value_parser = parse_bug)]
     pub plant: Option<Bug>,
@@ -194,6 +197,7 @@ impl Arguments {
             strike: None,
             replicas: None,
             lacks_streams: self.without_streams,
+            views: self.views,
         }
     }
 
@@ -217,10 +221,15 @@ impl Arguments {
         };
         let calm = if self.calm { " --calm" } else { "" };
         let streams = if self.without_streams { " --without-streams" } else { "" };
+        let views = match self.views {
+            ViewLoad::Drawn => "",
+            ViewLoad::Off => " --views off",
+            ViewLoad::Only => " --views only",
+        };
         let plant = self.plant.map_or(String::new(), |bug| format!(" --plant {}", bug.name()));
         let focus = self.focus.map_or(String::new(), |focus| format!(" --focus {}", focus.name()));
         format!(
-            "starling-simulation{scenario} --seed {seed} --seconds {}{calm}{streams}{plant}{focus}",
+            "starling-simulation{scenario} --seed {seed} --seconds {}{calm}{streams}{views}{plant}{focus}",
             self.seconds(self.scenario)
         )
     }

@@ -27,6 +27,8 @@ pub enum Feature {
     UserTypes,
     /// A consumer keeps a copy of a table from its change stream.
     ChangeStreams,
+    /// Materialized views are compared with their table.
+    Views,
     /// Tables and columns are created and dropped.
     AlterTable,
     /// TRUNCATE.

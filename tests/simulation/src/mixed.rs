@@ -3,6 +3,7 @@
 
 use std::sync::atomic::Ordering;
 
+use clap::ValueEnum;
 use starling_planted::Bug;
 
 use crate::clients::Client;
@@ -13,7 +14,7 @@ use crate::model_clients::give_models;
 use crate::nemesis::{self, Fault};
 use crate::random::Random;
 use crate::shape::Shape;
-use crate::workloads::{STREAMS, WORKLOADS, Workload};
+use crate::workloads::{STREAMS, VIEWS, WORKLOADS, Workload};
 use crate::world::{Event, RunOptions, World};
 
 /// Faults and the operator's pauses take a third of their usual time, because a run is short.
@@ -111,13 +112,40 @@ fn draw_shape(random: &mut Random, has_streams: bool) -> Shape {
     }
 }
 
+/// Whether the scenario has materialized views.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
+pub enum ViewLoad {
+    /// In every second seed, as any workload.
+    #[default]
+    Drawn,
+    /// Never.
+    Off,
+    /// Always, and no other workload.
+    Only,
+}
+
 impl RunOptions {
-    /// The options of a search for a bug, without the bug and its focus. Only the bugs of change streams get a stream.
+    /// The options of a search for a bug, without the bug and its focus. Only the bugs of change streams get a stream, and
+    /// only those of views get views.
     pub fn to_search(bug: Bug) -> RunOptions {
         use Bug::{MinorityIsComplete, PublishOutOfOrder, PublishWithoutQuorum, RemoveBeforeAppend};
         let needs_streams =
             matches!(bug, PublishOutOfOrder | PublishWithoutQuorum | RemoveBeforeAppend | MinorityIsComplete);
-        RunOptions { lacks_streams: !needs_streams, ..RunOptions::default() }
+        let needs_views = matches!(
+            bug,
+            Bug::RowBeforeEntry
+                | Bug::TrustViewEntry
+                | Bug::EntryHasClientTimestamp
+                | Bug::EntryTakesTtl
+                | Bug::SweepUnmatchedEntry
+                | Bug::UseUnbuiltView
+                | Bug::ProposeWithoutEntries
+        );
+        RunOptions {
+            lacks_streams: !needs_streams,
+            views: if needs_views { ViewLoad::Only } else { ViewLoad::Off },
+            ..RunOptions::default()
+        }
     }
 }
 
@@ -137,7 +165,11 @@ impl World {
         let (shape, drawn) = loop {
             let mut shape = draw_shape(&mut random, !options.lacks_streams);
             let mut drawn: Vec<(Box<dyn Workload>, usize)> = Vec::new();
-            for draw in WORKLOADS.iter().chain((!options.lacks_streams).then_some(&STREAMS)) {
+            let others = WORKLOADS.iter().chain((!options.lacks_streams).then_some(&STREAMS));
+            for draw in others
+                .filter(|_| options.views != ViewLoad::Only)
+                .chain((options.views != ViewLoad::Off).then_some(&VIEWS))
+            {
                 drawn.extend(random.one_in(2).then(|| draw(&mut random, &mut shape)));
             }
             // Some workload has to create the keyspace before the faults begin, and has to check the data.

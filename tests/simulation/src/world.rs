@@ -126,6 +126,8 @@ pub struct RunOptions {
     pub replicas: Option<usize>,
     /// The scenario `mixed` draws no change stream, which saves time.
     pub lacks_streams: bool,
+    /// Whether the scenario `mixed` has materialized views.
+    pub views: crate::ViewLoad,
 }
 
 pub(crate) enum Event {
@@ -510,6 +512,7 @@ impl World {
             self.maintain_indexes(node);
             self.tick_streams(node);
         }
+        self.maintain_views(node);
         if self.random.one_in(10) {
             self.machines[node].sync();
         }

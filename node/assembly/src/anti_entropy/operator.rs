@@ -37,7 +37,7 @@ pub struct RepairProgress {
 impl AntiEntropy {
     /// The progress of repair on this node.
     pub fn status(&self) -> AntiEntropyStatus {
-        self.shared.repairs.status(self.shared.verify_queue.len())
+        self.shared.repairs.status(self.shared.verify_queue.len().max(self.shared.context.view_inbox.verifying()))
     }
 
     /// For each of this node's ranges of each table: when its replicas were last in sync, and what repairing it cost.
@@ -88,10 +88,13 @@ impl AntiEntropy {
         self.shared.repairs.repair_progress(asked_us, which)
     }
 
-    /// Queues these tables for verification: this node hashes all their rows again and checks the Merkle trees.
+    /// Queues these tables for verification: this node hashes all their rows again and checks the Merkle trees. For a
+    /// materialized view it also looks for missing entries.
     pub fn verify_now(&self, which: impl Fn(TableRef) -> bool) {
         let Some(view) = self.shared.context.view() else { return };
         self.shared.verify_queue.extend(view.stored_tables().map(|table| table.table).filter(|table| which(*table)));
+        let views = view.user_tables().flat_map(|table| table.stored_view_tables());
+        self.shared.context.view_inbox.verify(views.filter(|table| which(*table)).map(|table| table.id));
         self.shared.context.platform.wake_job(NodeJob::Verify);
     }
 }

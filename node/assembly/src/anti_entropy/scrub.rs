@@ -111,6 +111,9 @@ impl Scrubber {
     pub fn scrub(&mut self, tick: &mut Tick) -> bool {
         self.begin_scrub_if_due(tick.context, tick.view);
         let Some(cursor) = self.scrub_cursor.take().or_else(|| self.next_table()) else { return false };
+        if cursor.at.is_empty() && tick.view.table(cursor.table.id).is_some_and(|table| table.base.is_some()) {
+            tick.context.view_inbox.check_share(cursor.table.id);
+        }
         let next = check_leaves(tick, cursor);
         self.end_scrub_step(tick.context, next);
         true

@@ -87,7 +87,10 @@ impl WatermarkGossip {
         if context.watermark.note_passed(&context.store, latest_s, now_s, context.clock.last_stamp()).is_err() {
             return;
         }
-        context.watermark.advance_tables(&context.store, earliest(), now_s);
+        // The tombstones of a materialized view wait for no replica, because an entry that comes back does no harm.
+        let is_view = |id: TableId| view.table(id).is_some_and(|table| table.base.is_some());
+        let times = earliest().map(|(id, at_s)| (id, if is_view(id) { NO_PEERS } else { at_s }));
+        context.watermark.advance_tables(&context.store, times, now_s);
         let all_repair = !gossiped.values().any(|at_s| *at_s == Some(REPAIR_DISABLED));
         context.watermark.note_change(all_repair.then(|| view.ranges_changed_at()), now_s);
         // A node that does not repair tells of its unfinished writes only in the times of the tables.
@@ -145,7 +148,7 @@ impl WatermarkGossip {
             });
             let unfinished_s = [proposals_s, batches_s, outbox_s].into_iter().flatten().min();
             let at_s = self.holds.entry(id).or_default().limit(in_sync_s, unfinished_s, now_s.unsigned_abs());
-            times.extend(ids().map(|id| (id, at_s)));
+            times.extend(ids().chain(table.stored_view_tables().map(|stored| stored.id)).map(|id| (id, at_s)));
         }
         times
     }

@@ -13,10 +13,11 @@ use starling_storage::model::{Mutation, TableId};
 use starling_storage::store::Refusal;
 
 use super::dispatcher::Dispatcher;
+use super::entries::EntryLevel;
 use super::shard::{Ended, InFlight};
 use super::transaction::check_format;
 use super::turn::WorkBatch;
-use super::write::{WriteRun, write_leg};
+use super::write::{AfterWrite, WriteRun, write_leg};
 use crate::View;
 use crate::batch_log::BatchLog;
 use crate::context::Context;
@@ -203,6 +204,8 @@ impl LoggedBatches {
             if candidates.len() < COPIES && legs.iter().any(|leg| leg.replicas.len() > 1) {
                 continue;
             }
+            // The batch may be older than a materialized view.
+            let Ok(entries) = view.late_entries(&self.context, legs.iter().map(|leg| &leg.encoded)) else { continue };
             let logging = Logging {
                 id,
                 candidates,
@@ -215,7 +218,16 @@ impl LoggedBatches {
                 stored_by: vec![view.local],
                 refusals: 0,
             };
-            self.store_batch(Box::new(logging), turn);
+            if entries.is_empty() {
+                self.store_batch(Box::new(logging), turn);
+                continue;
+            }
+            let then: AfterWrite = Box::new(|this, outcome, turn| {
+                if outcome.is_ok() {
+                    this.batches.store_batch(Box::new(logging), turn);
+                }
+            });
+            self.dispatcher.write_entries(self.dispatcher.own_entry_write(entries, EntryLevel::Available), turn, then);
         }
     }
 

@@ -13,6 +13,8 @@
 //! Conditional writes and serial reads ([`transaction`]), [`counter`] updates and a [`logged_batch`] take several [`step`]s. Replicas
 //! serve the steps that read and then write under the [`partition`] lock.
 //!
+//! A write to a table with materialized views begins with its [`entries`].
+//!
 //! [`session`] knows who the client is; what it may do is checked for each request, before values are bound.
 
 mod audit;
@@ -22,6 +24,7 @@ pub mod coordinator;
 mod counter;
 mod described;
 mod dispatcher;
+pub(crate) mod entries;
 pub mod file_latency;
 mod logged_batch;
 pub mod metrics;
@@ -34,7 +37,7 @@ pub mod read;
 mod rehearsal;
 pub mod replica;
 mod roles;
-mod schema_change;
+pub(crate) mod schema_change;
 mod serial_page;
 pub mod session;
 pub mod shard;

@@ -5,7 +5,8 @@ use std::sync::atomic::Ordering;
 
 use parking_lot::Mutex;
 use starling_cluster::LogPosition;
-use starling_coordinate::WriteCoordination;
+use starling_coordinate::{WriteCoordination, WriteLeg};
+use starling_cql_lite::protocol::error::{CqlError, WriteType};
 use starling_planted::{Limit, limit};
 use starling_query::plan::TableMutation;
 use starling_ring::HostId;
@@ -13,9 +14,11 @@ use starling_storage::model::Mutation;
 
 use super::super::Depth;
 use super::coordinator::Coordinator;
+use super::entries::{EntryLevel, EntryWrite};
 use super::read::ReadRun;
 use super::shard::InFlight;
-use super::write::{WriteRun, write_leg};
+use super::turn::WorkBatch;
+use super::write::{AfterWrite, WriteRun, write_leg};
 
 /// Maximum number of operations that wait for the log. Further ones end with a timeout.
 const PARKED_MAX: usize = 16_384;
@@ -114,26 +117,52 @@ impl Coordinator {
         for leg in legs {
             let level = leg.requirement.level();
             let Ok(mutation) = Mutation::decode(&leg.encoded) else { return run.fail(self, unknown) };
-            // The table was dropped, so that nobody can see what was written.
-            let Some(table) = view.table(mutation.table.id) else { return run.fail(self, unknown) };
+            let table = match view.table(mutation.table.id) {
+                Some(table) => table,
+                // A view that was dropped needs no entries.
+                None if kind == WriteType::View => continue,
+                // The table was dropped, so that nobody can see what was written.
+                None => return run.fail(self, unknown),
+            };
             match write_leg(context, &view, TableMutation { table: table.clone(), mutation }, level) {
                 Ok(leg) => anew.push(leg),
                 Err(_) => return run.fail(self, unknown),
             }
         }
-        let now_ms = context.now().us / 1_000;
-        let local_datacenter = view.local_datacenter_index();
-        let mut orders = Vec::new();
-        let started =
-            WriteCoordination::start(anew, kind, context.local, local_datacenter, now_ms, deadline_ms, &mut orders);
-        match started {
-            Ok(write) => self.in_turn(|turn| {
+        let Some(level) = anew.first().map(|leg| EntryLevel::Client(leg.requirement.level())) else {
+            return self.in_turn(|turn| run.finish(self, Ok(()), turn));
+        };
+        // The write may have been refused because of a new materialized view.
+        let Ok(entries) = view.late_entries(context, anew.iter().map(|leg| &leg.encoded)) else {
+            return run.fail(self, unknown);
+        };
+        let (entries, datacenter) =
+            (EntryWrite { entries, level, deadline_ms, trace: run.trace() }, view.local_datacenter_index());
+        let then: AfterWrite = Box::new(move |this, outcome, turn| match outcome {
+            Ok(()) => this.send_anew((anew, kind, deadline_ms), datacenter, run, unknown, turn),
+            Err(_) => run.finish(this, Err(unknown), turn),
+        });
+        self.in_turn(|turn| self.dispatcher.write_entries(entries, turn, then));
+    }
+
+    /// `unknown` is the error if the write cannot be sent. Replicas may have applied the first attempt, so that Unavailable would be a
+    /// false promise.
+    fn send_anew(
+        &self,
+        (legs, kind, deadline_ms): (Vec<WriteLeg>, WriteType, u64),
+        datacenter: u16,
+        run: WriteRun,
+        unknown: CqlError,
+        turn: &mut WorkBatch,
+    ) {
+        let (now_ms, mut orders) = (self.dispatcher.now_ms(), Vec::new());
+        match WriteCoordination::start(legs, kind, self.context.local, datacenter, now_ms, deadline_ms, &mut orders) {
+            Ok(write) => {
                 if let Err(InFlight::Write(_, run)) = self.dispatcher.start(InFlight::Write(write, run), orders, turn) {
-                    run.fail(self, unknown);
+                    run.finish(self, Err(unknown), turn);
                 }
-            }),
-            // Replicas may have applied the first attempt, so that Unavailable would be a false promise.
-            Err(_) => run.fail(self, unknown),
+            }
+            Err(_) => run.finish(self, Err(unknown), turn),
         }
     }
 

@@ -135,7 +135,7 @@ fn summary(statement: &Statement, keyspace: Option<&str>) -> String {
     format!("{} {name}", statement.name())
 }
 
-pub(super) fn refusal(error: ChangeError) -> CqlError {
+pub(crate) fn refusal(error: ChangeError) -> CqlError {
     match error {
         ChangeError::Invalid(error) => error,
         ChangeError::NotAll { required, alive, away } => CqlError::Unavailable {

@@ -1,4 +1,4 @@
-//! Reads and writes that the node makes for itself, on stored rows and at QUORUM. They are not counted as clients' requests.
+//! Reads and writes that the node makes for itself, on stored rows. They are not counted as clients' requests.
 
 use std::collections::BTreeMap;
 
@@ -6,13 +6,14 @@ use bytes::Bytes;
 use starling_coordinate::{Gather, Voters, WriteLeg};
 use starling_cql_lite::protocol::error::{CqlError, WriteType};
 use starling_query::plan::TableMutation;
-use starling_ring::{ConsistencyLevel, HostId, Token};
+use starling_ring::{ConsistencyLevel, HostId, ReplicationStrategy, Requirement, Token};
 use starling_storage::model::{Mutation, ReadCommand, ReadResult, ReadTarget, TableId};
 use starling_storage::store::Refusal;
 
 use super::coordinator::Coordinator;
+use super::entries::EntryLevel;
 use super::step::Replication;
-use super::write::{limited_write_leg, requirements, written_replicas};
+use super::write::{AfterWrite, limited_write_leg, requirements, written_replicas};
 use crate::View;
 
 /// Takes the result of a read.
@@ -51,6 +52,13 @@ impl StoredRead {
     pub fn finish(self, outcome: Result<(), CqlError>) {
         (self.then)(outcome.map(|()| self.found));
     }
+}
+
+/// Level ALL among the replicas that exist, which are fewer than the replication factor in a small cluster. `None` while ranges move.
+pub(super) fn all_placed(view: &View, keyspace: &str) -> Option<Requirement> {
+    let replicas = view.ranges(keyspace).filter(|ranges| !ranges.is_moving())?.read().replicas(Token::MAX).len();
+    let placed = ReplicationStrategy::Simple { replication_factor: u32::try_from(replicas.max(1)).ok()? };
+    Requirement::for_read(ConsistencyLevel::All, &placed, view.topology(), &view.local_datacenter).ok()
 }
 
 impl Coordinator {
@@ -100,6 +108,13 @@ impl Coordinator {
         let leg = WriteLeg { is_hinted: false, ..leg };
         let replication =
             Replication { leg, kind: WriteType::Simple, applied_by: Vec::new(), request: None, trace: None };
-        self.in_turn(|turn| self.dispatcher.replicate(view, replication, turn, |_, result, _| then(result.is_ok())));
+        let Ok(entries) = view.late_entries(&self.context, std::iter::once(encoded)) else { return then(false) };
+        let write: AfterWrite = Box::new(|this, outcome, turn| match outcome.ok().and(this.context.view()) {
+            Some(view) => this.dispatcher.replicate(&view, replication, turn, |_, result, _| then(result.is_ok())),
+            None => then(false),
+        });
+        self.in_turn(|turn| {
+            self.dispatcher.write_entries(self.dispatcher.own_entry_write(entries, EntryLevel::Available), turn, write)
+        });
     }
 }

@@ -18,6 +18,7 @@ use super::super::view::Ranges;
 use super::call::ClientCall;
 use super::client::ClientResponse;
 use super::coordinator::Coordinator;
+use super::entries::{EntryLevel, EntryWrite};
 use super::metrics::Locality;
 use super::shard::InFlight;
 use super::turn::WorkBatch;
@@ -65,6 +66,7 @@ impl Coordinator {
 
     /// Executes a write that begins at `now_us`, which is later than the request's arrival if lists had to be read
     /// first.
+    #[inline]
     pub(super) fn write_from(
         &self,
         view: &View,
@@ -72,6 +74,24 @@ impl Coordinator {
         write: WriteOperation,
         level: ConsistencyLevel,
         now_us: u64,
+    ) {
+        self.begin_write(view, call, write, level, now_us, Origin::Client);
+    }
+
+    /// Writes rows of a snapshot at QUORUM.
+    pub fn write_restored(&self, view: &View, call: ClientCall, write: WriteOperation) {
+        let now_us = call.began_us;
+        self.begin_write(view, call, write, ConsistencyLevel::Quorum, now_us, Origin::Snapshot);
+    }
+
+    fn begin_write(
+        &self,
+        view: &View,
+        call: ClientCall,
+        write: WriteOperation,
+        level: ConsistencyLevel,
+        now_us: u64,
+        origin: Origin,
     ) {
         let context = &*self.context;
         let kind = write.kind;
@@ -82,19 +102,85 @@ impl Coordinator {
         };
         let now_ms = now_us / 1_000;
         let deadline_ms = now_ms + context.config.settings.write_request_timeout.ms;
+        if !view.base_tables().is_empty() {
+            return self.write_with_entries(view, (legs, kind), run, (level, origin), deadline_ms);
+        }
+        self.in_turn(|turn| self.send_write(view, (legs, kind), run, (now_ms, deadline_ms), turn));
+    }
+
+    /// Writes the entries that a write needs in materialized views, and then the write itself.
+    #[inline(never)]
+    fn write_with_entries(
+        &self,
+        view: &View,
+        (legs, kind): (Vec<WriteLeg>, WriteType),
+        run: WriteRun,
+        (level, origin): (ConsistencyLevel, Origin),
+        deadline_ms: u64,
+    ) {
+        let entries =
+            view.entries_of(legs.iter().filter_map(|leg| leg.mutation.as_ref()), None).and_then(
+                |entries| match entries.refusal {
+                    Some(refusal) if origin == Origin::Client => Err(refusal),
+                    _ if entries.mutations.is_empty() => Ok(Vec::new()),
+                    _ => self
+                        .dispatcher
+                        .admit()
+                        .and_then(|()| legs.iter().try_for_each(WriteLeg::check_available))
+                        .map(|()| entries.mutations),
+                },
+            );
+        let entries = match entries {
+            Ok(entries) => EntryWrite { entries, level: EntryLevel::Client(level), deadline_ms, trace: run.trace() },
+            Err(error) => return run.fail(self, error),
+        };
+        self.in_turn(|turn| {
+            if entries.entries.is_empty() || is_planted(Bug::RowBeforeEntry) {
+                self.dispatcher.write_entries(entries, turn, Box::new(|_, _, _| {}));
+                return self.send_write(view, (legs, kind), run, (self.dispatcher.now_ms(), deadline_ms), turn);
+            }
+            let then: AfterWrite = Box::new(move |this, outcome, turn| match (outcome, this.context.view()) {
+                (Ok(()), Some(view)) => {
+                    this.send_write(&view, (legs, kind), run, (this.dispatcher.now_ms(), deadline_ms), turn)
+                }
+                (Ok(()), None) => unreachable!("a node keeps its view"),
+                (error, _) => run.finish(this, error, turn),
+            });
+            self.dispatcher.write_entries(entries, turn, then);
+        });
+    }
+
+    /// Sends a client's write to its replicas, or first to the batch log.
+    #[inline]
+    fn send_write(
+        &self,
+        view: &View,
+        (legs, kind): (Vec<WriteLeg>, WriteType),
+        run: WriteRun,
+        (now_ms, deadline_ms): (u64, u64),
+        turn: &mut WorkBatch,
+    ) {
         if kind == WriteType::Batch {
-            return self.in_turn(|turn| self.batches.write_logged(view, legs, run, deadline_ms, turn));
+            return self.batches.write_logged(view, legs, run, deadline_ms, turn);
         }
         let (datacenter, mut orders) = (view.local_datacenter_index(), Vec::new());
-        match WriteCoordination::start(legs, kind, context.local, datacenter, now_ms, deadline_ms, &mut orders) {
-            Ok(write) => self.in_turn(|turn| {
+        match WriteCoordination::start(legs, kind, self.context.local, datacenter, now_ms, deadline_ms, &mut orders) {
+            Ok(write) => {
                 if let Err(InFlight::Write(_, run)) = self.dispatcher.start(InFlight::Write(write, run), orders, turn) {
-                    run.fail(self, self.dispatcher.overloaded());
+                    run.finish(self, Err(self.dispatcher.overloaded()), turn);
                 }
-            }),
-            Err(error) => run.fail(self, error),
+            }
+            Err(error) => run.finish(self, Err(error), turn),
         }
     }
+}
+
+/// Where a write comes from.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Origin {
+    Client,
+    /// A row of a snapshot is restored even if its key is too long for a materialized view. It may be older than the view.
+    Snapshot,
 }
 
 /// The legs of a client's write, one for each partition and table, and the warnings for the client. Counts the request's arrival.

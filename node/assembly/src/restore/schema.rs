@@ -115,6 +115,12 @@ impl Selection {
                         table.name
                     )));
                 }
+                if target.view(&table.name).is_some() {
+                    return Err(CqlError::Invalid(format!(
+                        "{name}.{} is a materialized view: drop it first",
+                        table.name
+                    )));
+                }
                 let id = TableRef { id: TableId(next.next_table_id), incarnation: 0 };
                 let uuid = table_uuid(uuid, id.id);
                 next.next_table_id += 1;
@@ -128,6 +134,7 @@ impl Selection {
                     ..with_types_of(&target, table)?
                 };
                 copy.renew_indexes(&target, &table.name, &mut next.next_table_id)?;
+                copy.renew_views(&target, &mut next.next_table_id)?;
                 target.tables.insert(table.name.clone(), Arc::new(copy));
             }
             next.keyspaces.insert(name.clone(), Arc::new(target));

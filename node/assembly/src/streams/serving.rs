@@ -17,8 +17,7 @@ pub(super) fn set_time(Tick { context, view, .. }: &Tick) {
     }
     let skew_s = context.config.settings.max_clock_skew.ms.div_ceil(1_000);
     let expired_s = context.confirmed_now_s(view).map(|now_s| now_s.saturating_sub_unsigned(skew_s));
-    // The hybrid clock follows the other nodes if this node's wall clock is wrong.
-    let now_stamp = if expired_s.is_some() { context.clock.peek() } else { context.clock.last_stamp() };
+    let now_stamp = context.present_stamp(view);
     outboxes.values().for_each(|outbox| outbox.set_time(now_stamp, expired_s));
 }
 

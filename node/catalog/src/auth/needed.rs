@@ -27,8 +27,8 @@ fn check_permissions(grants: &Grants, schema: &Schema, statement: &Statement, ke
     let table = |name: &QualifiedName| keyspace_of(name, keyspace).map(|of| Resource::table(of, &name.name.name));
     let tables = |name| keyspace_of(name, keyspace).map(|of| Resource::AllTables(of.to_owned()));
     let functions = |name| keyspace_of(name, keyspace).map(|of| Resource::AllFunctionsIn(of.to_owned()));
-    // Cassandra checks a view or function only if it exists, and otherwise answers that it does not. Once such
-    // objects can exist, the statement needs the permission on all of the keyspace's tables or functions.
+    // Cassandra checks a function only if it exists, and otherwise answers that it does not. Once functions can exist,
+    // the statement needs the permission on all of the keyspace's functions.
     let check_existing = |permission, resource: Resource| {
         if names_absent_object(statement) { Ok(()) } else { grants.check(permission, &resource) }
     };
@@ -50,12 +50,14 @@ fn check_permissions(grants: &Grants, schema: &Schema, statement: &Statement, ke
         Statement::AlterType(alter) => grants.check(P::Alter, &tables(&alter.name)?),
         Statement::DropType(drop) => grants.check(P::Drop, &tables(&drop.name)?),
         Statement::CreateIndex(create) => grants.check(P::Alter, &table(&create.table)?),
-        Statement::CreateView(create) => grants.check(P::Alter, &table(&create.table)?),
-        Statement::AlterView(alter) => check_existing(P::Alter, tables(&alter.name)?),
+        Statement::CreateView(create) => {
+            grants.check(P::Alter, &Resource::table(keyspace_of(&create.name, keyspace)?, &create.table.name.name))
+        }
+        Statement::AlterView(alter) => check_view(grants, schema, &alter.name, keyspace),
         Statement::DropIndex(drop) => {
             check_index(grants, schema, keyspace_of(&drop.name, keyspace)?, &drop.name.name.name)
         }
-        Statement::DropView(drop) => check_existing(P::Alter, tables(&drop.name)?),
+        Statement::DropView(drop) => check_view(grants, schema, &drop.name, keyspace),
         Statement::CreateFunction(create) => check_new_function(grants, &functions(&create.name)?, create.or_replace),
         Statement::CreateAggregate(new) => check_new_aggregate(grants, &functions(&new.name)?, new.or_replace),
         Statement::DropFunction(drop) | Statement::DropAggregate(drop) => {
@@ -98,6 +100,14 @@ fn check_permissions(grants: &Grants, schema: &Schema, statement: &Statement, ke
 fn check_index(grants: &Grants, schema: &Schema, keyspace: &str, name: &str) -> Result<(), CqlError> {
     match schema.keyspace(keyspace).and_then(|owner| owner.index(name)) {
         Some((table, _)) => grants.check(P::Alter, &Resource::table(keyspace, &table.name)),
+        None => Ok(()),
+    }
+}
+
+/// Checks the permission to alter the base table of a view. As in Cassandra, a view that does not exist needs no permission.
+fn check_view(grants: &Grants, schema: &Schema, name: &QualifiedName, keyspace: Option<&str>) -> Checked {
+    match schema.keyspace(keyspace_of(name, keyspace)?).and_then(|owner| owner.view(&name.name.name)) {
+        Some((base, _)) => grants.check(P::Alter, &Resource::table(&base.keyspace, &base.name)),
         None => Ok(()),
     }
 }

@@ -122,7 +122,7 @@ impl Resource {
     pub fn exists(&self, schema: &Schema, roles: &Roles) -> bool {
         let keyspace = |name| schema.keyspace(name).or_else(|| system_keyspace(name));
         match self {
-            Resource::Table(name, table) => keyspace(name).is_some_and(|keyspace| keyspace.tables.contains_key(table)),
+            Resource::Table(name, table) => keyspace(name).is_some_and(|keyspace| keyspace.has_table_or_view(table)),
             Resource::Role(name) => roles.get(name).is_some(),
             other => other.keyspace().is_none_or(|name| keyspace(name).is_some()),
         }

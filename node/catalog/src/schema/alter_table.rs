@@ -11,6 +11,7 @@ use super::constraint::set_constraints;
 use super::create_table::{add_column, set_mask};
 use super::error::{config, invalid};
 use super::given_property::properties;
+use super::materialized_view::change::check_is_no_view;
 use super::name::COLUMN_NAME_BYTES;
 use super::user_types::TableBudget;
 use super::{ColumnKind, MaskFunctions, Schema, Table, UserTypes, compact_storage, counters, stream, table_options};
@@ -24,6 +25,12 @@ pub(super) fn alter(
     let keyspace = target_keyspace(current_keyspace, &alter.name)?;
     let name = alter.name.name.name.as_str();
     let Some((owner, before)) = schema.keyspace(keyspace).zip(schema.table(keyspace, name)) else {
+        check_is_no_view(
+            schema,
+            keyspace,
+            name,
+            "Cannot use ALTER TABLE on a materialized view; use ALTER MATERIALIZED VIEW instead",
+        )?;
         if alter.if_exists {
             return Ok(SchemaOutcome::nothing(schema));
         }
@@ -123,6 +130,12 @@ fn drop(table: &mut Table, columns: &[Identifier], if_exists: bool, timestamp: O
             }
             Some(column) => {
                 check_not_indexed(table, name, "drop")?;
+                if !table.views.is_empty() {
+                    return Err(invalid(format!(
+                        "Cannot drop column {name} on base table {} with materialized views",
+                        table.name
+                    )));
+                }
                 if let Some(dropped_us) = dropped_us {
                     table.note_dropped(&column, dropped_us);
                 }
@@ -171,6 +184,7 @@ fn rename(table: &mut Table, names: &[(Identifier, Identifier)], if_exists: bool
             return Err(invalid(format!("Column names must not be longer than {COLUMN_NAME_BYTES} bytes")));
         }
         column.name.clone_from(&new.name);
+        table.rename_in_views(&old.name, &new.name)?;
     }
     Ok(())
 }
@@ -200,6 +214,7 @@ fn set_options(
     }
     table.options = table.options.with_properties(&properties)?;
     counters::check_options(table)?;
+    table.check_base_options()?;
     let mut warnings = table_options::warnings(&properties, &table.options);
     // A table of an earlier release may have the option without a stream. Only a statement that names the option starts one.
     if properties.contains_key(stream::OPTION) {

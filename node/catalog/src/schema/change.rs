@@ -9,6 +9,7 @@ use starling_cql_lite::protocol::error::CqlError;
 use uuid::Uuid;
 
 use super::error::{invalid, not_modifiable, not_supported};
+use super::materialized_view::change::{self as view_change, check_is_no_view};
 use super::{
     Keyspace, MaskFunctions, Schema, Table, alter_table, copy_table, create_table, index, keyspace_change, type_change,
 };
@@ -158,6 +159,9 @@ pub fn apply_with_masks(
         Statement::DropType(drop) => type_change::drop(schema, current_keyspace, drop),
         Statement::CreateIndex(create) => index::change::create(schema, current_keyspace, create),
         Statement::DropIndex(drop) => index::change::drop(schema, current_keyspace, drop),
+        Statement::CreateView(create) => view_change::create(schema, current_keyspace, create, context),
+        Statement::AlterView(alter) => view_change::alter(schema, current_keyspace, alter),
+        Statement::DropView(drop) => view_change::drop(schema, current_keyspace, drop),
         Statement::Truncate(name) => truncate(schema, target_keyspace(current_keyspace, name)?, &name.name.name),
         other => Err(not_supported(other.name())),
     }
@@ -171,8 +175,6 @@ pub(crate) fn names_absent_object(statement: &Statement) -> bool {
 /// For DROP or ALTER of a kind of object that cannot exist yet: the kind, the name, and whether there is IF EXISTS.
 fn absent_object(statement: &Statement) -> Option<(&'static str, &QualifiedName, bool)> {
     Some(match statement {
-        Statement::AlterView(alter) => ("Materialized view", &alter.name, alter.if_exists),
-        Statement::DropView(drop) => ("Materialized view", &drop.name, drop.if_exists),
         Statement::DropFunction(drop) => ("Function", &drop.name, drop.if_exists),
         Statement::DropAggregate(drop) => ("Aggregate", &drop.name, drop.if_exists),
         // With IF EXISTS, the table of the trigger need not exist either.
@@ -222,11 +224,24 @@ pub(super) fn named_keyspace<'a>(
 }
 
 fn drop_table(schema: &Schema, keyspace: &str, name: &str, if_exists: bool) -> Result<SchemaOutcome, CqlError> {
-    if schema.table(keyspace, name).is_none() {
+    let Some(table) = schema.table(keyspace, name) else {
+        check_is_no_view(
+            schema,
+            keyspace,
+            name,
+            "Cannot use DROP TABLE on a materialized view. Please use DROP MATERIALIZED VIEW instead.",
+        )?;
         if if_exists {
             return Ok(SchemaOutcome::nothing(schema));
         }
         return Err(invalid(format!("Table '{keyspace}.{name}' doesn't exist")));
+    };
+    if !table.views.is_empty() {
+        let views: Vec<&str> = table.views.iter().map(|view| view.name.as_str()).collect();
+        return Err(invalid(format!(
+            "Cannot drop a table when materialized views still depend on it ({})",
+            views.join(", ")
+        )));
     }
     let next = with_keyspace(schema, keyspace, |changed| {
         changed.tables.remove(name);

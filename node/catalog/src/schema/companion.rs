@@ -70,6 +70,7 @@ impl Table {
                 stream: None,
                 cursors_id: None,
                 stream_part: None,
+                views: Vec::new(),
                 ..self.clone()
             })
         })
@@ -77,9 +78,11 @@ impl Table {
 }
 
 impl Keyspace {
-    /// All tables of this keyspace that have data on disk: the user tables, their companions, and the tables of their streams.
+    /// All tables of this keyspace that have data on disk: the user tables, their companions, streams and views.
     pub fn stored_tables(&self) -> impl Iterator<Item = TableRef> + use<'_> {
-        self.tables.values().flat_map(|table| table.with_companions().chain(table.stored_stream_tables()))
+        self.tables.values().flat_map(|table| {
+            table.with_companions().chain(table.stored_stream_tables()).chain(table.stored_view_tables())
+        })
     }
 }
 

@@ -26,7 +26,7 @@ pub(super) fn copy(
         find_source(schema, named_keyspace(current_keyspace, &copy.source)?, &copy.source.name.name)?;
     let target =
         schema.keyspace(keyspace).ok_or_else(|| invalid(format!("Target Keyspace '{keyspace}' doesn't exist")))?;
-    if target.tables.contains_key(name) {
+    if target.has_table_or_view(name) {
         return if copy.if_not_exists { Ok(SchemaOutcome::nothing(schema)) } else { Err(table_exists(keyspace, name)) };
     }
     check_name(name)?;
@@ -41,6 +41,7 @@ pub(super) fn copy(
         first_companion: None,
         stream: None,
         cursors_id: None,
+        views: Vec::new(),
         dropped_counters: BTreeSet::new(),
         ..target.types.resolve_columns(source).map_err(invalid)?
     };

@@ -1,13 +1,14 @@
-//! Writes the CREATE statements of keyspaces, types, tables and indexes, for DESCRIBE.
+//! Writes the CREATE statements of keyspaces, types, tables, indexes and views, for DESCRIBE.
 
 use std::fmt::Write;
+use std::sync::Arc;
 
 use starling_cql_lite::types::CqlType;
 
 use super::name::{quote_name, quote_text};
 use super::property::PropertyValue;
 use super::table_options::{CLIENT_TIMESTAMPS, ClientTimestamps, TEXT_OPTIONS};
-use super::{Column, ColumnKind, Index, Keyspace, Table};
+use super::{Column, ColumnKind, Index, Keyspace, MaterializedView, Table};
 
 /// The CREATE KEYSPACE statement of a keyspace; a CQL comment for system keyspaces.
 pub fn create_keyspace(keyspace: &Keyspace) -> String {
@@ -56,6 +57,24 @@ pub fn create_index(table: &Table, index: &Index) -> String {
         return format!("CREATE CUSTOM {body} USING {class};");
     }
     format!("CREATE CUSTOM {body} USING {class} WITH OPTIONS = {};", PropertyValue::Map(index.options.clone()).to_cql())
+}
+
+/// The CREATE MATERIALIZED VIEW statement of a view of `base`, which includes the view's id if `internals`.
+pub fn create_view(base: &Arc<Table>, view: &MaterializedView, internals: bool) -> String {
+    let (table, keyspace) = (base.view_table(view), quote_name(&base.keyspace));
+    let mut listed = table.columns.clone();
+    listed.sort_by_key(|column| column.cql_type.is_multi_cell());
+    // `SELECT *` cannot run again once the base table has got a static column.
+    let selects_all = view.selected.is_none() && base.static_columns().next().is_none();
+    format!(
+        "CREATE MATERIALIZED VIEW {keyspace}.{} AS\n    SELECT {}\n    FROM {keyspace}.{}\n    WHERE {}\n    PRIMARY KEY ({})\n WITH {};",
+        quote_name(&view.name),
+        if selects_all { "*".to_owned() } else { names(&listed) },
+        quote_name(&base.name),
+        view.where_clause,
+        primary_key(&table),
+        options(&table, internals, false)
+    )
 }
 
 fn columns(table: &Table) -> String {
@@ -128,7 +147,9 @@ fn options(table: &Table, internals: bool, is_virtual: bool) -> String {
         if options.client_timestamps() != ClientTimestamps::Honour {
             named.push((CLIENT_TIMESTAMPS, options.text_value(CLIENT_TIMESTAMPS)));
         }
-        named.push(("default_time_to_live", PropertyValue::bare(options.default_ttl_s.to_string())));
+        if table.base.is_none() {
+            named.push(("default_time_to_live", PropertyValue::bare(options.default_ttl_s.to_string())));
+        }
         named.push(("gc_grace_seconds", PropertyValue::bare(options.gc_grace_s.to_string())));
     }
     // Cassandra lists the options by name, except that `memtable` follows `compression`.

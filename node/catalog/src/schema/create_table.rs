@@ -34,7 +34,7 @@ pub(super) fn create(
     let Some(owner) = schema.keyspace(keyspace) else {
         return Err(invalid(format!("Keyspace '{keyspace}' doesn't exist")));
     };
-    if schema.table(keyspace, name).is_some() {
+    if owner.has_table_or_view(name) {
         if create.if_not_exists {
             return Ok(SchemaOutcome::nothing(schema));
         }
@@ -76,7 +76,7 @@ pub(super) fn register(
     }
     if table.uuid.is_nil() {
         table.uuid = context.new_uuid;
-    } else if schema.tables().any(|other| other.uuid == table.uuid) {
+    } else if schema.has_uuid(table.uuid) {
         return Err(config(format!("A table with id {} already exists", table.uuid)));
     }
     table.table.id = TableId(schema.next_table_id);
@@ -130,6 +130,8 @@ pub(crate) fn build(keyspace: &str, types: &UserTypes, create: &CreateTable) -> 
         stream: None,
         cursors_id: None,
         stream_part: None,
+        views: Vec::new(),
+        base: None,
     };
     let mut budget = TableBudget::default();
     for definition in &create.columns {

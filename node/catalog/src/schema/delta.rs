@@ -79,7 +79,7 @@ impl SchemaDelta {
             removed.ok_or_else(|| format!("there is no table {keyspace}.{table} to drop"))?;
         }
         for table in self.put.tables() {
-            check_new_indexes(schema, table)?;
+            check_indexes_and_views(schema, table)?;
         }
         for (name, put) in &self.put.keyspaces {
             let Some(held) = next.keyspaces.get_mut(name) else {
@@ -119,8 +119,13 @@ fn check_new_tables<'a>(tables: impl IntoIterator<Item = &'a Arc<Table>>, next_t
     Ok(())
 }
 
-/// Checks that each index of a table either is unchanged or has an id that was never used.
-fn check_new_indexes(schema: &Schema, table: &Table) -> Result<(), String> {
+/// Checks that each new index and each new view of a table has an id that was never used, and that the other indexes are unchanged.
+fn check_indexes_and_views(schema: &Schema, table: &Table) -> Result<(), String> {
+    let views = schema.table(&table.keyspace, &table.name).map_or(&[][..], |before| &before.views);
+    let is_known = |id: TableId| views.iter().any(|view| view.id == id);
+    if let Some(view) = table.views.iter().find(|view| view.id.0 < schema.next_table_id && !is_known(view.id)) {
+        return Err(format!("view {}.{} has a number that was used before", table.keyspace, view.name));
+    }
     let before = schema.table(&table.keyspace, &table.name).map_or(&[][..], |before| &before.indexes);
     match table.indexes.iter().find(|index| index.id.0 < schema.next_table_id && !before.contains(index)) {
         Some(index) => Err(format!("index {}.{} has a number that was used before", table.keyspace, index.name)),

@@ -1,13 +1,15 @@
 //! Server-side DESCRIBE: CREATE statements, and lists of keyspaces, types and tables.
 
+use std::sync::Arc;
+
 use starling_cql_lite::ast::{Describe, DescribeTarget, QualifiedName};
 use starling_cql_lite::protocol::error::CqlError;
 use starling_cql_lite::types::CqlType;
 
-use super::create_statement::{create_index, create_keyspace, create_table, create_type};
+use super::create_statement::{create_index, create_keyspace, create_table, create_type, create_view};
 use super::error::invalid;
 use super::name::quote_name;
-use super::{Column, Index, Keyspace, Schema, Table};
+use super::{Column, Index, Keyspace, MaterializedView, Schema, Table};
 
 /// The result of DESCRIBE CLUSTER.
 #[derive(Clone, Copy, Debug)]
@@ -119,7 +121,12 @@ fn element_rows(
             let (table, index) = keyspace.index(&name.name.name).ok_or_else(|| not_found(name, keyspace))?;
             Ok(vec![index_row(table, index)])
         }
-        Target::View(name) | Target::Function(name) | Target::Aggregate(name) => {
+        Target::View(name) => {
+            let keyspace = find_keyspace(schema, named_keyspace(current_keyspace, name)?)?;
+            let (base, view) = keyspace.view(&name.name.name).ok_or_else(|| not_found(name, keyspace))?;
+            Ok(vec![view_row(base, view, internals)])
+        }
+        Target::Function(name) | Target::Aggregate(name) => {
             let keyspace = find_keyspace(schema, named_keyspace(current_keyspace, name)?)?;
             Err(not_found(name, keyspace))
         }
@@ -132,7 +139,7 @@ fn element_rows(
     }
 }
 
-/// A name without a keyspace means the keyspace of that name, or else a table, or else an index.
+/// A name without a keyspace means the keyspace of that name, or else a table, an index or a view.
 fn any_rows(
     schema: &Schema,
     current_keyspace: Option<&str>,
@@ -151,7 +158,10 @@ fn any_rows(
     match (keyspace.tables.get(&name.name.name), keyspace.index(&name.name.name)) {
         (Some(table), _) => Ok(table_rows(table, internals)),
         (None, Some((table, index))) => Ok(vec![index_row(table, index)]),
-        (None, None) => Err(not_found(name, keyspace)),
+        (None, None) => {
+            let (base, view) = keyspace.view(&name.name.name).ok_or_else(|| not_found(name, keyspace))?;
+            Ok(vec![view_row(base, view, internals)])
+        }
     }
 }
 
@@ -169,9 +179,9 @@ fn find_table<'a>(
     schema: &'a Schema,
     current_keyspace: Option<&str>,
     name: &QualifiedName,
-) -> Result<&'a Table, CqlError> {
+) -> Result<&'a Arc<Table>, CqlError> {
     let keyspace = find_keyspace(schema, named_keyspace(current_keyspace, name)?)?;
-    keyspace.tables.get(&name.name.name).map(|table| &**table).ok_or_else(|| not_found(name, keyspace))
+    keyspace.tables.get(&name.name.name).ok_or_else(|| not_found(name, keyspace))
 }
 
 fn not_found(name: &QualifiedName, keyspace: &Keyspace) -> CqlError {
@@ -214,12 +224,19 @@ fn index_row(table: &Table, index: &Index) -> Vec<String> {
     row(&table.keyspace, "index", &index.name, Some(create_index(table, index)))
 }
 
-/// A table, and then its indexes.
-fn table_rows(table: &Table, internals: bool) -> Vec<Vec<String>> {
+fn view_row(base: &Arc<Table>, view: &MaterializedView, internals: bool) -> Vec<String> {
+    row(&base.keyspace, "materialized_view", &view.name, Some(create_view(base, view, internals)))
+}
+
+/// A table, and then its indexes and its views.
+fn table_rows(table: &Arc<Table>, internals: bool) -> Vec<Vec<String>> {
     let mut indexes: Vec<&Index> = table.indexes.iter().map(|index| &**index).collect();
     indexes.sort_by_cached_key(|index| index.name.to_lowercase());
     let own = row(&table.keyspace, "table", &table.name, Some(create_table(table, internals)));
-    std::iter::once(own).chain(indexes.into_iter().map(|index| index_row(table, index))).collect()
+    let mut views: Vec<&MaterializedView> = table.views.iter().map(Arc::as_ref).collect();
+    views.sort_by_cached_key(|view| view.name.to_lowercase());
+    let indexes = indexes.into_iter().map(|index| index_row(table, index));
+    std::iter::once(own).chain(indexes).chain(views.into_iter().map(|view| view_row(table, view, internals))).collect()
 }
 
 fn keyspace_rows(keyspace: &Keyspace, internals: bool) -> Vec<Vec<String>> {

@@ -23,6 +23,7 @@ mod index;
 mod keyspace_change;
 mod lookup;
 mod mask;
+mod materialized_view;
 pub mod property;
 mod record;
 mod replication;
@@ -50,6 +51,7 @@ pub use delta::SchemaDelta;
 pub use dropped::DroppedColumn;
 pub use index::{Analyzer, Index, IndexClass, IndexTarget, SasiMode, VectorSearch};
 pub use mask::{ColumnMask, MaskFunctions};
+pub use materialized_view::{MaterializedView, ViewBuild};
 pub use speculative_retry::SpeculativeRetry;
 pub use stream::{ChangeColumn, ChangeStream, StreamPart, USER_COLUMNS_FROM};
 pub use table_options::{CLIENT_TIMESTAMPS, ClientTimestamps};
@@ -166,6 +168,10 @@ pub struct Table {
     pub cursors_id: Option<TableId>,
     /// Set if this is a table of another table's stream.
     pub stream_part: Option<StreamPart>,
+    /// The materialized views, in order of name.
+    pub views: Vec<Arc<MaterializedView>>,
+    /// The base table, if this is the [table of a view](Table::view_table).
+    pub base: Option<Arc<Table>>,
 }
 
 /// The first id for user tables; lower ones are for system tables.

@@ -12,6 +12,7 @@ use starling_storage::model::{ColumnId, TableId, TableRef};
 use uuid::Uuid;
 
 use super::index::record::IndexRecord;
+use super::materialized_view::record::ViewRecord;
 use super::user_types::{Definition, TableBudget, definition};
 use super::{
     ChangeStream, Column, ColumnKind, ColumnMask, Companion, Constraint, Keyspace, Schema, Table, TableOptions,
@@ -59,6 +60,8 @@ struct TableRecord {
     stream: Option<ChangeStream>,
     #[serde(with = "Since::<7>")]
     cursors_id: Option<u32>,
+    #[serde(with = "Since::<7>")]
+    views: Vec<ViewRecord>,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -88,6 +91,8 @@ impl Schema {
             None
         } else if self.tables().any(|table| table.stream.is_some()) {
             Some("Change streams")
+        } else if self.tables().any(|table| !table.views.is_empty()) {
+            Some("Materialized views")
         } else if version.number() == 6 {
             let mut indexes = self.tables().flat_map(|table| &table.indexes);
             indexes.any(|index| index.needs_version_7()).then_some("The option search of vector indexes")
@@ -163,6 +168,7 @@ fn table_record(table: &Table) -> TableRecord {
         indexes: table.indexes.iter().map(|index| IndexRecord::of(index)).collect(),
         stream: table.stream.clone(),
         cursors_id: table.cursors_id.map(|id| id.0),
+        views: table.views.iter().map(|view| ViewRecord::of(view)).collect(),
     }
 }
 
@@ -203,6 +209,7 @@ fn keyspace_of(record: KeyspaceRecord, next_table_id: u32, ids: &mut BTreeSet<u3
             .chain(stream.flat_map(|first| first..first.saturating_add(ChangeStream::IDS)))
             .chain(companions.unwrap_or_default())
             .chain(table.indexes.iter().map(|index| index.id))
+            .chain(table.views.iter().map(|view| view.id))
             .any(|id| id >= next_table_id || !ids.insert(id))
         {
             return Err(format!("table {}.{} has an id that is taken or not handed out", record.name, table.name));
@@ -258,6 +265,8 @@ fn table_of(keyspace: &str, types: &UserTypes, record: TableRecord) -> Result<Ta
         stream: record.stream.clone(),
         cursors_id: record.cursors_id.map(TableId),
         stream_part: None,
+        views: Vec::new(),
+        base: None,
     };
     table.sort_columns();
     let key_positions = table.partition_key().iter().enumerate().all(|(at, c)| c.kind == ColumnKind::PartitionKey(at));
@@ -272,6 +281,10 @@ fn table_of(keyspace: &str, types: &UserTypes, record: TableRecord) -> Result<Ta
     for index in record.indexes {
         let index = index.into_index(&table).map_err(|error| at(&error))?;
         table.indexes.push(Arc::new(index));
+    }
+    for view in record.views {
+        let view = view.into_view(&table).map_err(|error| at(&error))?;
+        table.views.push(Arc::new(view));
     }
     Ok(table)
 }

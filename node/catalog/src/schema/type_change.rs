@@ -83,7 +83,7 @@ pub(super) fn drop(schema: &Schema, current: Option<&str>, drop: &DropObject) ->
         return missing(schema, keyspace, name, drop.if_exists);
     };
     let types = before.types.iter().filter(|(other, ty)| *other != name && ty.uses_type(name));
-    let types: Vec<&str> = types.map(|(other, _)| other).collect();
+    let types: Vec<String> = types.map(|(other, _)| other.to_owned()).collect();
     for (kind, users) in [("user types", types), ("tables", tables_using(before, name, |_| true))] {
         if !users.is_empty() {
             return Err(invalid(format!(
@@ -157,11 +157,12 @@ fn check_new_field(keyspace: &Keyspace, name: &str, field: &Identifier, new: &Cq
     Ok(())
 }
 
-/// The tables that have the type in a column for which `is_wanted` holds.
-fn tables_using<'a>(keyspace: &'a Keyspace, name: &str, is_wanted: impl Fn(&Column) -> bool) -> Vec<&'a str> {
+/// The tables and views that have the type in a column for which `is_wanted` holds.
+fn tables_using(keyspace: &Keyspace, name: &str, is_wanted: impl Fn(&Column) -> bool) -> Vec<String> {
     let has_type = |column: &Column| is_wanted(column) && column.cql_type.uses_type(name);
-    let tables = keyspace.tables.values().filter(|table| table.columns.iter().any(has_type));
-    tables.map(|table| table.name.as_str()).collect()
+    let views: Vec<Table> = keyspace.view_tables().collect();
+    let tables = keyspace.tables.values().map(Arc::as_ref).chain(&views);
+    tables.filter(|table| table.columns.iter().any(has_type)).map(|table| table.name.clone()).collect()
 }
 
 /// A keyspace with a new or changed type, and with the types and tables that use it brought up to date.

@@ -4,7 +4,7 @@ use uuid::Uuid;
 use xxhash_rust::xxh3::Xxh3;
 
 use super::user_types::definition;
-use super::{ColumnKind, Keyspace, Schema, Table};
+use super::{ColumnKind, Keyspace, Schema, Table, TableOptions};
 
 impl Schema {
     /// A hash of everything that clients see of the user keyspaces. System keyspaces and the incarnations that TRUNCATE
@@ -84,11 +84,21 @@ impl Fingerprint {
             self.text(&index.name);
             self.number(u64::from(index.id.0));
         }
-        self.text(&table.options.comment);
-        self.number(u64::from(table.options.gc_grace_s));
-        self.number(u64::from(table.options.default_ttl_s));
-        self.number(table.options.texts.len() as u64);
-        for (name, value) in &table.options.texts {
+        self.options(&table.options);
+        // Only a view's options can change by themselves. Its other parts follow from its id and the table's columns.
+        for view in &table.views {
+            self.text(&view.name);
+            self.number(u64::from(view.id.0));
+            self.options(&view.options);
+        }
+    }
+
+    fn options(&mut self, options: &TableOptions) {
+        self.text(&options.comment);
+        self.number(u64::from(options.gc_grace_s));
+        self.number(u64::from(options.default_ttl_s));
+        self.number(options.texts.len() as u64);
+        for (name, value) in &options.texts {
             self.text(name);
             self.text(value);
         }

@@ -93,6 +93,17 @@ pub const DEFINITIONS: &[Definition] = &[
             PRIMARY KEY (keyspace_name, view_name))",
     },
     Definition {
+        keyspace: "system_distributed",
+        id: 8,
+        comment: "the state of each materialized view's build",
+        cql: "CREATE TABLE view_build_status (
+            keyspace_name text,
+            view_name text,
+            host_id uuid,
+            status text,
+            PRIMARY KEY ((keyspace_name, view_name), host_id))",
+    },
+    Definition {
         keyspace: "system",
         id: 5,
         comment: "estimated sizes of the local token ranges",

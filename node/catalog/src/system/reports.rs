@@ -118,4 +118,12 @@ pub(super) const REPORTS: &[Definition] = &[
             lag_seconds bigint, retention_left_seconds bigint, shards_scanning bigint,
             PRIMARY KEY (keyspace_name, table_name, group_name))",
     ),
+    report(
+        85,
+        "the materialized views, and this node's work on them",
+        "CREATE TABLE materialized_views (
+            keyspace_name text, table_name text, view_name text, is_built boolean, build_percent bigint,
+            disk_bytes bigint, entries_removed bigint, entries_missing bigint, last_error text,
+            PRIMARY KEY (keyspace_name, table_name, view_name))",
+    ),
 ];

@@ -41,7 +41,7 @@ impl Operation {
     /// Like [`Operation::explain`]. `probed` says how one node would answer the [first lookup](ReadOperation::first_lookup).
     pub fn explain_probed(&self, probed: Option<LookupPath>) -> Option<(String, Vec<String>)> {
         let step = |text: &str| vec![text.to_owned()];
-        Some(match self {
+        let (title, steps) = match self {
             Operation::Read(read) => {
                 (format!("Read {}.{}", read.table().keyspace, read.table().name), read.steps(probed))
             }
@@ -61,7 +61,14 @@ impl Operation {
                 step("Paxos: a quorum reads the row, and then accepts the write if the condition holds"),
             ),
             Operation::Use(_) | Operation::Truncate { .. } | Operation::Other(_) => return None,
-        })
+        };
+        let mut views = BTreeSet::new();
+        if !matches!(self, Operation::Read(_)) {
+            self.for_each_partition(|table, _, _| views.extend(table.views.iter().map(|view| view.name.clone())));
+        }
+        let entries =
+            views.into_iter().map(|name| format!("view: a value for the key of {name} is written there first"));
+        Some((title, steps.into_iter().chain(entries).collect()))
     }
 }
 
@@ -123,6 +130,10 @@ impl ReadOperation {
             };
             steps.push(format!("rows: {rows}{}", if plan.reversed { ", in reverse" } else { "" }));
         }
+        steps.extend(info.view.iter().map(|view| match view.definition.build.is_complete() {
+            true => format!("view: the coordinator reads the row of each entry from {}", view.base.name),
+            false => format!("view: not built yet, so the coordinator scans {}", view.base.name),
+        }));
         steps.extend(self.index_steps(probed));
         if !self.filters.is_empty() {
             let mut columns = plan.restrictions.filters.iter().flat_map(|filter| filter.columns.iter().copied());

@@ -8,6 +8,7 @@ use starling_cql_lite::ast::{Identifier, QualifiedName};
 use starling_cql_lite::protocol::error::CqlError;
 
 use super::errors::{invalid, undefined_column};
+use super::materialized_view::ViewPlan;
 
 /// A table, with its columns grouped by kind.
 #[derive(Clone, Debug)]
@@ -26,6 +27,8 @@ pub struct TableInfo {
     pub types: UserTypes,
     /// If the table is `NAME_changes`: the table whose changes it shows.
     pub captured: Option<Arc<TableInfo>>,
+    /// Set if the table is a materialized view.
+    pub view: Option<Arc<ViewPlan>>,
 }
 
 impl TableInfo {
@@ -42,6 +45,7 @@ impl TableInfo {
             is_virtual,
             types: UserTypes::default(),
             captured: None,
+            view: None,
             table: Arc::clone(&table),
         }
     }
@@ -102,13 +106,17 @@ pub(crate) fn table(schema: &Schema, session: Option<&str>, name: &QualifiedName
         .keyspaces
         .get(keyspace_name)
         .ok_or_else(|| invalid(format!("keyspace {keyspace_name} does not exist")))?;
-    let table = match keyspace.tables.get(&name.name.name) {
-        Some(table) => Arc::clone(table),
-        None => Arc::new(keyspace.stream_table(&name.name.name).ok_or_else(|| no_table(keyspace, &name.name.name))?),
+    let (name, mut view) = (&name.name.name, None);
+    let table = if let Some(table) = keyspace.tables.get(name) {
+        Arc::clone(table)
+    } else if let Some((base, definition)) = keyspace.view(name) {
+        Arc::clone(&view.insert(Arc::new(ViewPlan::new(base, definition, &keyspace.types)?)).table)
+    } else {
+        Arc::new(keyspace.stream_table(name).ok_or_else(|| no_table(keyspace, name))?)
     };
     let owner = keyspace.tables.get(table.owner_name()).filter(|_| table.stream_part == Some(StreamPart::Changes));
     let captured = owner.map(|owner| Arc::new(TableInfo::new(Arc::clone(owner), false)));
-    Ok(TableInfo { types: keyspace.types.clone(), captured, ..TableInfo::new(table, keyspace.is_virtual) })
+    Ok(TableInfo { types: keyspace.types.clone(), captured, view, ..TableInfo::new(table, keyspace.is_virtual) })
 }
 
 fn no_table(keyspace: &Keyspace, name: &str) -> CqlError {

@@ -141,6 +141,9 @@ fn prepare_plain(schema: &Schema, session: Option<&str>, parsed: ParsedStatement
         Statement::Use(name) => (Plan::Use(existing_keyspace(schema, &name)?), None),
         Statement::Truncate(name) => {
             let info = names::table(schema, session, &name)?;
+            if info.view.is_some() {
+                return Err(invalid("Cannot TRUNCATE materialized view directly; must truncate base table instead"));
+            }
             check_writable(&info)?;
             let statement = Arc::new(Statement::Truncate(name));
             (Plan::Truncate(Arc::clone(&info.table), statement), Some(info.table))

@@ -90,6 +90,11 @@ pub fn rows(table: &Table, view: &ClusterView<'_>) -> Vec<Partition> {
         ("system_auth", _) => roles::rows(view, &mut builder),
         ("system_schema", "keyspaces") => schema_rows::keyspaces(view.schema, &mut builder),
         ("system_schema", "tables") => schema_rows::tables(view.schema, &mut builder),
+        ("system_schema", "views") => schema_rows::views(view.schema, &mut builder),
+        ("system", "built_views") => schema_rows::built_views(view.schema, &mut builder),
+        ("system_distributed", "view_build_status") => {
+            schema_rows::view_build_status(view.schema, view.members, &mut builder)
+        }
         ("system_schema", "column_masks") => schema_rows::column_masks(view.schema, &mut builder),
         ("system_schema", "dropped_columns") => schema_rows::dropped_columns(view.schema, &mut builder),
         ("system_schema", "indexes") => schema_rows::indexes(view.schema, &mut builder),

@@ -1,5 +1,7 @@
 //! The tables of `system_schema`, which describe user keyspaces and most system keyspaces.
 
+use std::sync::Arc;
+
 use bytes::Bytes;
 use starling_catalog::schema::property::PropertyValue;
 use starling_catalog::schema::{
@@ -7,6 +9,7 @@ use starling_catalog::schema::{
 };
 use starling_catalog::system::is_virtual_only;
 use starling_cql_lite::types::CqlType;
+use starling_ring::Member;
 
 use super::partitions::PartitionsBuilder;
 use super::wire::{boolean, double, int, list, position, text, text_map, text_set, timestamp, uuid};
@@ -29,11 +32,61 @@ pub fn tables(schema: &Schema, builder: &mut PartitionsBuilder<'_>) {
     }
 }
 
+/// `system_schema.views`.
+pub fn views(schema: &Schema, builder: &mut PartitionsBuilder<'_>) {
+    for table in listed(schema).flat_map(Keyspace::view_tables) {
+        let Some((base, view)) = table.as_view() else { continue };
+        let mut row = table_row(&table);
+        row.retain(|(name, _)| !["table_name", "flags"].contains(name));
+        row.extend([
+            ("view_name", text(&view.name)),
+            ("base_table_id", uuid(base.uuid)),
+            ("base_table_name", text(&base.name)),
+            ("include_all_columns", boolean(view.selected.is_none())),
+            ("where_clause", text(&view.where_clause)),
+        ]);
+        builder.row(row);
+    }
+}
+
+/// `system.built_views`.
+pub fn built_views(schema: &Schema, builder: &mut PartitionsBuilder<'_>) {
+    for table in schema.tables() {
+        for view in table.views.iter().filter(|view| view.build.is_complete()) {
+            builder.row([
+                ("keyspace_name", text(&table.keyspace)),
+                ("view_name", text(&view.name)),
+                ("status_replicated", boolean(true)),
+            ]);
+        }
+    }
+}
+
+/// `system_distributed.view_build_status`. A view is built for all nodes at once.
+pub fn view_build_status(schema: &Schema, members: &[Member], builder: &mut PartitionsBuilder<'_>) {
+    for (table, view) in schema.tables().flat_map(|table| table.views.iter().map(move |view| (table, view))) {
+        for member in members {
+            builder.row([
+                ("keyspace_name", text(&table.keyspace)),
+                ("view_name", text(&view.name)),
+                ("host_id", uuid(member.host_id.0)),
+                ("status", text(if view.build.is_complete() { "SUCCESS" } else { "STARTED" })),
+            ]);
+        }
+    }
+}
+
+/// The tables that `system_schema` lists, each followed by its views.
+fn tables_and_views(schema: &Schema) -> impl Iterator<Item = Arc<Table>> {
+    let tables = listed(schema).flat_map(|keyspace| keyspace.tables.values());
+    tables.flat_map(|table| std::iter::once(Arc::clone(table)).chain(table.view_tables().map(Arc::new)))
+}
+
 /// `system_schema.columns`.
 pub fn columns(schema: &Schema, builder: &mut PartitionsBuilder<'_>) {
-    for table in listed(schema).flat_map(|keyspace| keyspace.tables.values()) {
+    for table in tables_and_views(schema) {
         for column in &table.listed_columns() {
-            builder.row(column_row(table, column));
+            builder.row(column_row(&table, column));
         }
     }
 }
@@ -89,7 +142,7 @@ pub fn types(schema: &Schema, builder: &mut PartitionsBuilder<'_>) {
 
 /// `system_schema.column_masks`.
 pub fn column_masks(schema: &Schema, builder: &mut PartitionsBuilder<'_>) {
-    for table in listed(schema).flat_map(|keyspace| keyspace.tables.values()) {
+    for table in tables_and_views(schema) {
         for (column, mask) in table.columns.iter().filter_map(|column| Some((column, column.mask.as_ref()?))) {
             let is_null = |argument: &String| argument == "null";
             let plain = |argument: &String| match argument.strip_prefix('\'').and_then(|rest| rest.strip_suffix('\'')) {

@@ -70,6 +70,7 @@ const JOBS: &[Entry] = {
         Entry("batch-replay", Normal, unlimited, Pure(NodeJob::BatchReplay)),
         Entry("paxos-sweep", Batch, share::<4>, Pure(NodeJob::PaxosSweep)),
         Entry("streams", Normal, unlimited, Pure(NodeJob::Streams)),
+        Entry("views", Normal, viewing, Pure(NodeJob::Views)),
         Entry("purge", Normal, share::<20>, Server(purging::job)),
         Entry("indexing", Normal, share::<50>, Server(indexing::job)),
         Entry("cleanup", Normal, unlimited, Server(maintenance::job)),
@@ -99,6 +100,10 @@ fn surveying(_: &Node) -> Pace {
 fn repairing(node: &Node) -> Pace {
     let cpu_percent = node.with_settings(|settings| settings.anti_entropy_cpu_percent);
     Pace { pause_max_us: 20_000_000, ..throttled(node, cpu_percent.into()) }
+}
+
+fn viewing(node: &Node) -> Pace {
+    throttled(node, 100)
 }
 
 fn verifying(node: &Node) -> Pace {

@@ -162,7 +162,7 @@ fn pass_interval(table: &Table, longest: Duration) -> Duration {
         return CAPTURED_INTERVAL;
     }
     let ttl_s = Some(table.options.default_ttl_s).filter(|ttl_s| *ttl_s > 0).unwrap_or(u32::MAX);
-    Duration::from_secs((table.options.gc_grace_s / 2).min(ttl_s / 4).into()).max(INTERVAL_MIN).min(longest)
+    Duration::from_secs((table.tombstone_grace_s() / 2).min(ttl_s / 4).into()).max(INTERVAL_MIN).min(longest)
 }
 
 fn failure(table: &str, error: StoreError) -> Result<()> {

@@ -11,6 +11,7 @@ mod hints;
 mod indexes;
 mod internode;
 mod log;
+mod materialized_views;
 mod native;
 mod page;
 mod process;
@@ -216,6 +217,7 @@ impl Collector for NodeFigures {
         hints::write(&mut page, &self.node, &self.world.store)?;
         transactions::write(&mut page, &self.node)?;
         streams::write(&mut page, &self.node)?;
+        materialized_views::write(&mut page, &self.node)?;
         repair::write(&mut page, &self.node, &self.world.store)?;
         reads::write(&mut page, &self.node, &self.world.readers)?;
         reads::write_of_searches(&mut page, &self.world.searchers)?;

@@ -3,6 +3,7 @@
 use axum::http::StatusCode;
 use serde_json::{Value, json};
 use starling_assembly::{AntiEntropyStatus, Node, RepairProgress};
+use starling_catalog::schema::Table;
 use starling_storage::model::TableRef;
 
 use crate::server::operations::changes::Refused;
@@ -37,9 +38,13 @@ impl RepairRequest {
         {
             return missing(format!("keyspace '{keyspace}'"));
         }
-        let tables = view.user_tables();
-        let tables = tables.filter(|t| is_meant(&t.keyspace, &self.keyspace) && is_meant(&t.name, &self.table));
-        let tables: Vec<TableRef> = tables.flat_map(|table| table.with_companions()).collect();
+        // The name of a materialized view stands for its base table, with all views of that table.
+        let has_name = |table: &Table| {
+            is_meant(&table.name, &self.table) || table.views.iter().any(|view| is_meant(&view.name, &self.table))
+        };
+        let tables = view.user_tables().filter(|table| is_meant(&table.keyspace, &self.keyspace) && has_name(table));
+        let tables: Vec<TableRef> =
+            tables.flat_map(|table| table.with_companions().chain(table.stored_view_tables())).collect();
         match (&self.keyspace, &self.table) {
             (Some(keyspace), Some(table)) if tables.is_empty() => missing(format!("table '{keyspace}.{table}'")),
             _ => Ok(tables),
@@ -102,7 +107,8 @@ fn repair_report(progress: Value) -> Report {
 
 /// Turns the node's counters into counts since the verification began.
 fn verification_report(before: &Value, mut progress: Value) -> Report {
-    for name in ["rows_verified", "leaves_altered", "leaves_unreadable", "tables_unverified", "index_entries_missing"] {
+    let names = ["rows_verified", "leaves_altered", "leaves_unreadable", "tables_unverified"];
+    for name in names.into_iter().chain(["index_entries_missing", "view_entries_missing"]) {
         progress[name] = progress[name].as_u64().unwrap_or(0).saturating_sub(before[name].as_u64().unwrap_or(0)).into();
     }
     let (leaves, tables) = (&progress["leaves_unreadable"], &progress["tables_unverified"]);
@@ -152,8 +158,9 @@ pub fn progress(node: &Node, wanted: &RepairRequest, since_us: u64) -> Result<Va
         "rows_verified": value(&figures.rows_verified),
         "leaves_altered": value(&figures.leaves_altered),
         "leaves_unreadable": value(&figures.leaves_unreadable),
-        "tables_unverified": value(&figures.tables_unverified),
+        "tables_unverified": value(&figures.tables_unverified) + node.views.checks_failed(),
         "index_entries_missing": node.missing_index_entries(),
+        "view_entries_missing": node.views.totals().entries_missing,
         "members_away": away,
         "replicas_down": down.into_iter().map(address).collect::<Vec<String>>(),
     }))

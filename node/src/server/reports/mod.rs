@@ -6,6 +6,7 @@
 mod estimates;
 mod health;
 mod history;
+mod materialized_views;
 pub mod otlp;
 mod queues;
 mod requests;
@@ -73,6 +74,7 @@ impl Reports {
             "clients" => self.native.clients.rows(),
             "jobs" => self.world.jobs.rows(&self.node),
             "streams" => streams::streams(&self.node),
+            "materialized_views" => materialized_views::rows(self),
             "stream_groups" => streams::groups(&self.node),
             "queues" => queues::queues(self),
             "compactions" => queues::compactions(&self.world.store),

@@ -10,6 +10,7 @@ mod presets;
 mod replication;
 mod restore;
 mod user_types;
+mod views;
 
 use std::cell::RefCell;
 use std::collections::VecDeque;
@@ -48,6 +49,8 @@ pub(crate) const WORKLOADS: &[Draw] = &[
 ];
 /// The workload with a change stream, which a run can leave out.
 pub(crate) const STREAMS: Draw = feed::Feed::drawn;
+/// The workload with materialized views, which a run can leave out or have alone.
+pub(crate) const VIEWS: Draw = views::Views::drawn;
 
 /// Clients that use some tables, and the oracle that checks their responses. It reports problems with `World::violation`.
 pub(crate) trait Workload {

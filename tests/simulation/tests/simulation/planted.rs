@@ -3,7 +3,7 @@
 
 use starling_planted::{Bug, Scenario};
 use starling_simulation::log::LogWorld;
-use starling_simulation::{Feature, Focus, Report, RunOptions, World, has_overflow_checks};
+use starling_simulation::{Feature, Focus, Report, RunOptions, ViewLoad, World, has_overflow_checks};
 
 /// The number of seeds within which a bug must be found. A bug that one of 20 seeds finds escapes 200 seeds once in 28,000
 /// searches. Seeds of the log are much cheaper, so its bugs may be rarer.
@@ -29,6 +29,10 @@ fn run(seed: u64, scenario: Scenario, options: RunOptions) -> Report {
 
 fn is_of_streams(bug: Bug) -> bool {
     !RunOptions::to_search(bug).lacks_streams
+}
+
+fn is_of_views(bug: Bug) -> bool {
+    RunOptions::to_search(bug).views == ViewLoad::Only
 }
 
 fn run_with(bug: Bug, seed: u64) -> Report {
@@ -126,12 +130,22 @@ fn bugs_with_rows_that_are_split_over_replicas_are_found() {
 
 #[test]
 fn bugs_where_features_meet_are_found_without_a_focus() {
-    check(|bug| bug.scenario() == Scenario::Mixed && bug != Bug::MoveAcrossDatacenters && !is_of_streams(bug));
+    check(|bug| {
+        bug.scenario() == Scenario::Mixed
+            && bug != Bug::MoveAcrossDatacenters
+            && !is_of_streams(bug)
+            && !is_of_views(bug)
+    });
 }
 
 #[test]
 fn bugs_in_change_streams_are_found() {
     check(is_of_streams);
+}
+
+#[test]
+fn bugs_in_views_are_found() {
+    check(is_of_views);
 }
 
 /// This search takes the longest, so it has a time limit of its own.

@@ -1,5 +1,6 @@
 //! Reads of clients. A read runs as one or more commands, each at the consistency level, until the page is full.
 
+mod own;
 mod ranges;
 
 use std::sync::Arc;
@@ -30,7 +31,7 @@ use super::metrics::Locality;
 use super::newer_data::retryable_if_newer;
 use super::serial_page::{SerialPage, Version};
 use super::shard::{Ended, InFlight, Shard};
-use super::stored::{AfterRead, StoredRead};
+use super::stored::{StoredRead, all_placed};
 use super::transaction::check_format;
 use super::turn::WorkBatch;
 use super::warnings::{ReadCosts, count_rows};
@@ -40,6 +41,10 @@ use crate::traces::TraceKey;
 /// The warning for a scan at SERIAL or LOCAL_SERIAL, which Cassandra answers too.
 const SERIAL_SCAN: &str =
     "Only reads of single partitions are linearizable; this scan was answered by a quorum of replicas";
+
+/// The warning for a read of a materialized view at those levels.
+const SERIAL_VIEW: &str =
+    "Reads of a materialized view are not linearizable; this read was answered by a quorum of replicas";
 
 /// A read under way, between and during its commands.
 pub struct ReadRun {
@@ -188,12 +193,17 @@ impl ReadRun {
     ) -> ReadCoordination {
         let options = self.view.table(command.table.id).map(|table| &table.options);
         let live_only = lists_live_rows(&self.view, &command, &plan);
-        let plan = ReadPlan { repairs: options.is_none_or(TableOptions::repairs_reads), live_only, ..plan };
+        let plan = ReadPlan { repairs: self.repairs(options), live_only, ..plan };
         let p99_ms = plan.speculation_delay_ms(&shard.latencies, &shard.speculation);
         let (command, requirement) = (Arc::new(command), self.requirement.clone());
         let mut read = ReadCoordination::start(command, plan, requirement, now, self.deadline_ms, p99_ms, orders);
         read.follow(options.map(TableOptions::speculative_retry).unwrap_or_default(), now, orders);
         read
+    }
+
+    /// Whether the read repairs a table with these options. The node's own reads always do, because it acts on what they find.
+    fn repairs(&self, options: Option<&TableOptions>) -> bool {
+        options.is_none_or(TableOptions::repairs_reads) || matches!(self.purpose, Purpose::Stored(_))
     }
 
     /// Whether this node's own answer is all that the level needs.
@@ -248,7 +258,8 @@ impl Coordinator {
         // A single replica can lack a block of changes, which the reader would take for a gap.
         let level =
             if operation.table().stream_part == Some(StreamPart::Changes) { ConsistencyLevel::Quorum } else { level };
-        if level.is_serial() {
+        let is_linearizable = level.is_serial() && operation.table().base.is_none();
+        if is_linearizable {
             // As in Cassandra, a paged read is answered partition by partition.
             let is_single = !operation.names_several_unpaged();
             let several = || {
@@ -269,7 +280,7 @@ impl Coordinator {
         let is_lowered = is_planted(Bug::NearestAtOne) && operation.is_vector_search();
         let level = if is_lowered { ConsistencyLevel::One } else { level };
         let keyspace = operation.table().keyspace.clone();
-        let serial = level.is_serial().then(|| Box::new(SerialPage::new(operation.clone())));
+        let serial = is_linearizable.then(|| Box::new(SerialPage::new(operation.clone())));
         let purpose = Purpose::Rows(Box::new(ReadProgress::new(operation)), descriptions);
         self.begin_read(view, call, keyspace, level, purpose, serial);
     }
@@ -296,18 +307,6 @@ impl Coordinator {
         self.begin_read(view, call, keyspace, level, Purpose::Lists(pending, level), None);
     }
 
-    /// Reads stored rows at QUORUM, for the node itself.
-    pub(crate) fn read_stored(&self, view: &Arc<View>, command: ReadCommand, then: AfterRead) {
-        let keyspace = view.table(command.table.id).map(|table| table.keyspace.clone()).unwrap_or_default();
-        let level = ConsistencyLevel::Quorum;
-        if let Err(error) = requirement(view, &keyspace, level) {
-            return then(Err(error));
-        }
-        let (call, purpose) =
-            (ClientCall::internal(self.context.now().us), Purpose::Stored(Box::new(StoredRead::new(command, then))));
-        self.begin_read(view, call, keyspace, level, purpose, None);
-    }
-
     fn begin_read(
         &self,
         view: &Arc<View>,
@@ -319,6 +318,7 @@ impl Coordinator {
     ) {
         let context = &*self.context;
         let requirement = match requirement(view, &keyspace, level) {
+            Ok(requirement) if purpose.needs_all(level) => all_placed(view, &keyspace).unwrap_or(requirement),
             Ok(requirement) => requirement,
             Err(error) => {
                 return call.fail(context, error);
@@ -417,7 +417,7 @@ impl Coordinator {
         }
         let replicas = ranges.read().replicas(token);
         run.count_arrival(&self.context, replicas.contains(&view.local_index));
-        if run.level().is_serial() && !command.is_scan() {
+        if run.serial.is_some() && !command.is_scan() {
             let mut command = command;
             run.serial.iter().for_each(|page| page.enlarge(&mut command));
             return self.proposer.read_serial(&view, run, command, turn);
@@ -490,11 +490,18 @@ impl Coordinator {
         }
         match run.purpose {
             Purpose::Rows(mut progress, descriptions) => {
-                let is_weakened = run.requirement.level().is_serial() && progress.operation().is_scan();
+                let stale_entries = progress.take_stale_entries();
+                if !stale_entries.is_empty() {
+                    context.view_inbox.report_stale(progress.operation().table().table.id, stale_entries);
+                }
+                let is_weakened =
+                    run.requirement.level().is_serial() && (progress.operation().is_scan() || run.serial.is_none());
                 let warnings = (is_weakened || run.costs.is_notable()).then(|| {
                     let mut warnings =
                         run.costs.report(context, progress.operation().table(), run.call.statement.as_deref());
-                    warnings.extend(is_weakened.then(|| SERIAL_SCAN.into()));
+                    warnings.extend(
+                        is_weakened.then(|| if run.serial.is_some() { SERIAL_SCAN } else { SERIAL_VIEW }.into()),
+                    );
                     warnings
                 });
                 match (outcome.and_then(|()| rows(&mut progress, descriptions)), warnings) {

@@ -4,7 +4,6 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use starling_catalog::schema::TableOptions;
 use starling_coordinate::{
     Latencies, PlannedRange, RangeCoordination, RangeOutcome, ReadPlan, Widening, Window, WindowPlan, errors,
 };
@@ -73,7 +72,7 @@ impl ReadRun {
         (liveness, ranges): (&View, &Ranges),
         (latencies, spread): (&Latencies, u64),
     ) -> Result<Vec<PlannedRange>, CqlError> {
-        let repairs = self.view.table(command.table.id).is_none_or(|table| TableOptions::repairs_reads(&table.options));
+        let repairs = self.repairs(self.view.table(command.table.id).map(|table| &table.options));
         let mut listed =
             if let Some(Narrowing::Listed(listed)) = command.narrowing.as_deref() { Some(&listed[..]) } else { None };
         let (mut planned, mut is_joint) = (Vec::new(), false);
@@ -134,8 +133,12 @@ impl Coordinator {
         let policy =
             run.view.table(command.table.id).map(|table| table.options.speculative_retry()).unwrap_or_default();
         let delay_ms = planned.iter().map(|range| range.plan.speculation_delay_ms(&latencies, &speculation)).max();
+        let mut fence = run.view.read_fence(ranges, &command.target);
+        if run.purpose.needs_all(run.level()) {
+            fence.changed_at = fence.position;
+        }
         let plan = WindowPlan {
-            fence: run.view.read_fence(ranges, &command.target),
+            fence,
             speculation: (policy, delay_ms.unwrap_or(speculation.delay_ms_max)),
             deadline_ms: run.deadline_ms,
             ranges: planned,

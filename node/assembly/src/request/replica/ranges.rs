@@ -48,6 +48,7 @@ impl Replica {
     ) -> Outcome {
         let (command, position) = (read.command.clone(), view.metadata.position);
         let checked = self.anti_entropy.check_ranges(view, command.table, &read.ranges);
+        let checked = checked.and_then(|()| self.context.view_inbox.barrier.check_scan(view, command.table.id, fence));
         let attempt = view.check_ranges(fence, request.0, &read).and(checked).and_then(|()| match deferral {
             None if command.narrowing.is_some() => {
                 Ok(self.attempt_with(brief(&command, false), |mode| self.context.store.read_ranges(&read, mode))?)

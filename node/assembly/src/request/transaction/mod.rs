@@ -2,12 +2,14 @@
 //! [`append`]s to change streams. docs/TRANSACTIONS.md describes the protocol.
 //!
 //! A [`Transaction`] waits in its partition's [`queue`], and gets the table its [`companions`] if it has none. It then runs
-//! [`round`]s until one brings its [`purpose`] to an outcome, which is [`commit`]ted. The [`sweep`] finishes the proposals that
+//! [`round`]s until one brings its [`purpose`] to an outcome, which is [`commit`]ted. A proposal waits for its [`entries`].
+//! The [`sweep`] finishes the proposals that
 //! their proposers have left behind.
 
 mod append;
 mod commit;
 mod companions;
+mod entries;
 mod purpose;
 mod queue;
 mod round;

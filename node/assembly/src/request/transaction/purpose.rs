@@ -211,10 +211,13 @@ impl Proposer {
             self.release(&round, is_clean, turn);
             return self.fail(round.transaction, crate::request::write::too_large(size, max), turn);
         }
-        if !mutations.is_empty() {
-            round.transaction.proposed.push((round.setting.ballot, outcome.clone()));
+        match round.entries_of(&mutations) {
+            Ok(entries) => self.propose_own(round, proposal, outcome, entries, turn),
+            Err(error) => {
+                self.release(&round, is_clean, turn);
+                self.fail(round.transaction, error, turn);
+            }
         }
-        self.propose(round, proposal, Some(outcome), turn);
     }
 
     fn evaluate(&self, round: &Round, findings: &Findings) -> Result<Decision, CqlError> {

@@ -185,7 +185,7 @@ impl Proposer {
             Previous::Settled => {}
             Previous::Unfinished(proposal) => {
                 self.context.metrics.transactions.proposed_again.fetch_add(1, Ordering::Relaxed);
-                return self.propose(round, proposal.clone(), None, turn);
+                return self.propose_again(round, proposal.clone(), turn);
             }
             Previous::Decided(ballot, proposal, applied_by) => {
                 let gather =

@@ -66,6 +66,9 @@ const SINCE_VERSION_6: [&str; 8] = [
     "CREATE INDEX by_region ON shop.orders (region) USING 'sai' WITH OPTIONS = {'ascii': 'true'}",
 ];
 
+const VIEW: &str = "CREATE MATERIALIZED VIEW shop.by_time AS SELECT customer, at, tags FROM shop.orders WHERE at IS NOT NULL AND \
+                    customer > 'it''s' PRIMARY KEY (at, customer) WITH CLUSTERING ORDER BY (customer DESC) AND comment = 'c'";
+
 pub fn schema() -> Schema {
     schema_after(&STATEMENTS)
 }
@@ -128,7 +131,7 @@ pub fn metadata(version: FormatVersion) -> Metadata {
         let approximate = "CREATE INDEX ON \"Odd_Name\".\"T\" (b) USING 'sai'";
         let captured = "ALTER TABLE shop.orders WITH cdc = {'enabled': true, 'ttl': 3600, 'shards': 4}";
         metadata.schema =
-            schema_after(&[&STATEMENTS[..], &[MASK], &SINCE_VERSION_6, &[approximate, captured]].concat());
+            schema_after(&[&STATEMENTS[..], &[MASK], &SINCE_VERSION_6, &[approximate, captured, VIEW]].concat());
     }
     if metadata.can_accept_clocks() {
         metadata.accepted_clocks.push(ACCEPTED);

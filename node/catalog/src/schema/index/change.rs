@@ -37,6 +37,9 @@ pub(in crate::schema) fn create(
     };
     let options = options(create, class_name.is_some())?;
     let owner = schema.keyspace(keyspace).ok_or_else(|| invalid(format!("Keyspace '{keyspace}' doesn't exist")))?;
+    if owner.view(table_name).is_some() {
+        return Err(invalid("Secondary indexes on materialized views aren't supported"));
+    }
     let table = owner.tables.get(table_name).ok_or_else(|| invalid(format!("Table '{table_name}' doesn't exist")))?;
     let existing = |message: String| match create.if_not_exists {
         true => Ok(SchemaOutcome::nothing(schema)),

@@ -115,6 +115,7 @@ fn obstacle(schema: &Schema, table: &Table) -> Option<String> {
         return Some("a table with COMPACT STORAGE cannot have a change stream".to_owned());
     }
     let mut names = StreamPart::ALL.into_iter().map(|part| format!("{}{}", table.name, part.suffix()));
-    let taken = names.find(|name| table.stream.is_none() && schema.table(&table.keyspace, name).is_some())?;
+    let keyspace = schema.keyspace(&table.keyspace).filter(|_| table.stream.is_none())?;
+    let taken = names.find(|name| keyspace.has_table_or_view(name))?;
     Some(format!("its stream needs the name {taken}, which another table has"))
 }

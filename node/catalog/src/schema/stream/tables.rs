@@ -176,6 +176,8 @@ impl Table {
             stream: None,
             cursors_id: None,
             stream_part: Some(part),
+            views: Vec::new(),
+            base: None,
         };
         table.sort_columns();
         Some(table)
@@ -195,8 +197,11 @@ impl Table {
         ids.map(|id| TableRef { id: TableId(id), incarnation: 0 })
     }
 
-    /// The name of the captured table, if this is a table of its stream. Otherwise this table's own name.
+    /// The name of the table whose permissions apply: the base table of a view, the captured table of a stream, or else this table.
     pub fn owner_name(&self) -> &str {
+        if let Some(base) = &self.base {
+            return &base.name;
+        }
         self.stream_part.and_then(|part| self.name.strip_suffix(part.suffix())).unwrap_or(&self.name)
     }
 }

@@ -291,10 +291,16 @@ fn is_key(info: &TableInfo, index: usize) -> bool {
     matches!(info.column(index).kind, ColumnKind::PartitionKey(_) | ColumnKind::Clustering { .. })
 }
 
-/// Refuses writes to system tables.
+/// Refuses writes to system tables, views and change logs.
 pub(crate) fn check_writable(info: &TableInfo) -> Result<(), CqlError> {
     if info.is_virtual {
         return Err(CqlError::Unauthorized(format!("{} keyspace is not user-modifiable.", info.table.keyspace)));
+    }
+    if info.view.is_some() {
+        return Err(invalid(format!(
+            "Cannot directly modify a materialized view; write to its base table {}",
+            info.table.owner_name()
+        )));
     }
     if info.captured.is_some() {
         return Err(invalid(format!(

@@ -9,6 +9,8 @@ use starling_cql_lite::protocol::error::CqlError;
 use starling_ring::Token;
 use starling_storage::model::{Position, TableRef};
 
+use crate::plan::materialized_view::EMPTY_KEY_TOKEN;
+
 const VERSION: u8 = 1;
 const HAS_LIMIT: u8 = 0x01;
 const HAS_CLUSTERING: u8 = 0x02;
@@ -71,7 +73,8 @@ impl PagingState {
     /// A protocol error if the bytes are not a paging state of this table.
     pub fn decode(bytes: &[u8], table: TableRef) -> Result<PagingState, CqlError> {
         let state = Self::parse(bytes).ok_or_else(invalid_state)?;
-        let expected = Token::from_key(&state.position.key);
+        let key = &state.position.key;
+        let expected = if key.is_empty() { EMPTY_KEY_TOKEN } else { Token::from_key(key) };
         if state.table != table || state.position.token != expected {
             return Err(invalid_state());
         }

@@ -32,4 +32,5 @@ mod support;
 mod user_types;
 mod values;
 mod vector_search;
+mod views;
 mod writes;

@@ -13,8 +13,8 @@ use starling_cql_lite::types::CqlType;
 use starling_cql_lite::value::Value;
 use starling_query::ddl::apply;
 use starling_query::plan::{
-    BindContext, BoundValue, BoundValues, ConditionalWrite, Operation, Page, Prepared, ReadOperation, ReadProgress,
-    ResultColumn, Verdict, prepare,
+    BindContext, BoundValue, BoundValues, ConditionalWrite, NewEntries, Operation, Page, Prepared, ReadOperation,
+    ReadProgress, ResultColumn, TableMutation, Verdict, ViewPlan, prepare,
 };
 use starling_ring::Token;
 use starling_storage::engine::Durability;
@@ -74,7 +74,8 @@ impl Db {
     pub fn ddl(&mut self, cql: &str) {
         let parsed = parse_statement(cql).unwrap();
         let datacenters = BTreeMap::from([("dc1".to_owned(), 1)]);
-        let context = ChangeContext { new_uuid: Uuid::from_u128(7), datacenters: &datacenters };
+        let context =
+            ChangeContext { new_uuid: Uuid::from_u128(self.schema.next_table_id.into()), datacenters: &datacenters };
         self.schema = apply(&self.schema, Some("ks"), &parsed.statement, &context).unwrap().schema;
     }
 
@@ -95,11 +96,24 @@ impl Db {
         }
     }
 
+    /// The entries that a mutation needs in the views of its table.
+    pub fn entries_of(&self, TableMutation { table, mutation }: &TableMutation) -> Vec<TableMutation> {
+        let of_view = |view| {
+            let (plan, mut entries) =
+                (ViewPlan::new(table, view, &self.schema.keyspaces["ks"].types).unwrap(), NewEntries::default());
+            plan.add_entries(&mutation.partition, mutation.issue_stamp, &mut entries);
+            plan.mutations(entries.rows, mutation.table.incarnation, mutation.issue_stamp)
+        };
+        table.views.iter().flat_map(of_view).collect()
+    }
+
     pub fn commit(&self, operation: &Operation) {
         let (Operation::Write(write) | Operation::Count(write)) = operation else {
             panic!("not a write: {operation:?}")
         };
-        let mutations: Vec<_> = write.mutations.iter().map(|mutation| mutation.mutation.clone()).collect();
+        let entries = write.mutations.iter().flat_map(|mutation| self.entries_of(mutation));
+        let mutations: Vec<_> =
+            entries.chain(write.mutations.iter().cloned()).map(|mutation| mutation.mutation).collect();
         let committed = self.store.commit(&mutations, Durability::NoSync).unwrap();
         assert!(committed.refused.is_empty());
     }

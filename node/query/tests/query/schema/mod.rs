@@ -18,3 +18,4 @@ mod session;
 mod streams;
 mod tables;
 mod user_types;
+mod views;

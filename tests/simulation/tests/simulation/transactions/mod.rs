@@ -13,6 +13,7 @@ mod round_trips;
 mod schema;
 mod seeds;
 mod snapshots;
+mod views;
 mod wrong_clocks;
 
 use starling_simulation::transactions::model::{Answer, Contents, Operation};

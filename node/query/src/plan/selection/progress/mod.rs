@@ -25,6 +25,8 @@ use super::row::RowValues;
 use crate::plan::changes::{ChangeRead, block_command};
 use crate::plan::errors::invalid;
 use crate::plan::keys::DecodedClustering;
+use crate::plan::materialized_view::StoredEntry;
+use crate::plan::materialized_view::read::ViewRead;
 
 /// Number of rows to fetch per command if not every row is returned, or without paging.
 const FETCH_ROWS: u32 = 5_000;
@@ -64,11 +66,30 @@ pub struct ReadProgress {
     has_hidden_rows: bool,
     /// The state of a read by index or of a vector search.
     search: Option<Box<SearchProgress>>,
-    /// The state of a read of `NAME_changes`.
-    changes: Option<Box<ChangeRead>>,
+    /// Set if the replicas do not store the rows that the statement reads.
+    derived: Option<Box<Derived>>,
     /// Which part of the page the next command reads.
     part: Part,
     state: State,
+}
+
+/// The state of a read whose rows the coordinator derives from other rows.
+#[derive(Debug)]
+enum Derived {
+    /// A read of `NAME_changes`.
+    Changes(ChangeRead),
+    /// A read of a materialized view.
+    View(ViewRead),
+}
+
+impl Derived {
+    fn of(operation: &ReadOperation) -> Option<Box<Derived>> {
+        let info = &operation.plan.info;
+        match &info.view {
+            Some(view) => Some(Box::new(Derived::View(ViewRead::new(view, operation.now_s)))),
+            None => info.captured.as_ref().map(|_| Box::new(Derived::Changes(ChangeRead::default()))),
+        }
+    }
 }
 
 /// Position of the last row of the present group.
@@ -113,6 +134,7 @@ enum Next {
 impl ReadProgress {
     /// Begins the read at its start or at the paging state.
     pub fn new(operation: ReadOperation) -> ReadProgress {
+        let derived = Derived::of(&operation);
         let mut progress = ReadProgress {
             output: Output::new(&operation),
             values: RowValues::default(),
@@ -125,13 +147,9 @@ impl ReadProgress {
             last_grouped: None,
             has_hidden_rows: false,
             search: None,
-            changes: operation.plan.info.captured.as_ref().map(|_| Box::default()),
-            // A block never changes, so a page of changes need not come from one answer.
-            part: if operation.resume.is_none() && operation.plan.info.captured.is_none() {
-                Part::First
-            } else {
-                Part::Further
-            },
+            // A block of changes never changes, and the rows of a view come from many partitions. Neither page needs one answer.
+            part: if operation.resume.is_none() && derived.is_none() { Part::First } else { Part::Further },
+            derived,
             state: if operation.targets.is_empty() { State::Done } else { State::Reading },
             operation,
         };
@@ -172,10 +190,13 @@ impl ReadProgress {
         if self.state != State::Reading {
             return None;
         }
-        match &self.search {
-            None if self.changes.is_some() => Some(block_command(self.plain_command()?, !self.operation.plan.distinct)),
-            None => self.plain_command(),
-            Some(search) => self.search_command(search),
+        match (&self.search, self.derived.as_deref()) {
+            (None, None) => self.plain_command(),
+            (Some(search), _) => self.search_command(search),
+            (None, Some(Derived::Changes(_))) => {
+                Some(block_command(self.plain_command()?, !self.operation.plan.distinct))
+            }
+            (None, Some(Derived::View(view))) => view.next_command(self.plain_command()?),
         }
     }
 
@@ -260,21 +281,40 @@ impl ReadProgress {
         if self.state != State::Reading {
             return Ok(());
         }
-        if self.changes.is_some() {
-            return self.feed_blocks(read, covered_to);
+        if self.derived.is_some() {
+            return self.feed_derived(read.into_result(), covered_to);
         }
         if self.search.is_some() { self.feed_search(read, covered_to) } else { self.feed_rows(read, covered_to) }
     }
 
-    /// Takes an answer that has the blocks of a change stream.
+    /// Takes an answer from which the rows still have to be derived.
     #[inline(never)]
-    fn feed_blocks(&mut self, read: PackedRead, covered_to: Option<Token>) -> Result<(), CqlError> {
-        let (wanted, plan) = (self.plain_command(), &self.operation.plan);
-        let (Some(wanted), Some(captured), Some(changes)) = (wanted, &plan.info.captured, &mut self.changes) else {
-            return Ok(());
+    fn feed_derived(&mut self, found: ReadResult, covered_to: Option<Token>) -> Result<(), CqlError> {
+        let (Some(wanted), plan) = (self.plain_command(), &self.operation.plan) else { return Ok(()) };
+        let mut answer = match (self.derived.as_deref_mut(), &plan.info.captured) {
+            (Some(Derived::View(view)), _) => view.feed(&wanted, found, covered_to)?,
+            (Some(Derived::Changes(changes)), Some(captured)) => {
+                Some((changes.expand(captured, (&wanted, !plan.distinct), found)?, covered_to))
+            }
+            _ => None,
         };
-        let expanded = changes.expand(captured, (&wanted, !plan.distinct), read.into_result())?;
-        self.feed_rows(expanded, covered_to)
+        while let Some((rows, covered_to)) = answer.take() {
+            self.feed_rows(rows, covered_to)?;
+            if let (Some(Derived::View(view)), State::Reading) = (self.derived.as_deref(), &self.state) {
+                answer = self.plain_command().and_then(|wanted| view.scanned_answer(&wanted));
+            }
+        }
+        Ok(())
+    }
+
+    /// Takes the entries of a materialized view whose rows did not match.
+    #[inline]
+    pub fn take_stale_entries(&mut self) -> Vec<StoredEntry> {
+        if let Some(Derived::View(view)) = self.derived.as_deref_mut() {
+            std::mem::take(&mut view.suspects)
+        } else {
+            Vec::new()
+        }
     }
 
     /// Takes an answer that has rows, not candidates.

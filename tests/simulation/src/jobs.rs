@@ -1,4 +1,4 @@
-//! Runs the nodes' jobs for change streams, as the server's threads do.
+//! Runs the nodes' jobs for change streams and materialized views, as the server's threads do.
 
 use starling_assembly::background::{NodeJob, Step};
 
@@ -25,6 +25,12 @@ impl World {
             self.phase == Phase::Convergence && self.view_of(node).is_none_or(|view| view.metadata.leaving.is_empty());
         let Some(life) = self.machines[node].life.as_ref().filter(|_| !is_paused) else { return };
         let _ = (0..STEPS_MAX).take_while(|_| matches!(life.node.step(NodeJob::Streams), Step::Worked { .. })).count();
+    }
+
+    /// Lets a node build, sweep and check its views. The sweep writes, so it rests while the replicas converge.
+    pub(crate) fn maintain_views(&mut self, node: usize) {
+        let Some(life) = self.machines[node].life.as_ref().filter(|_| self.phase != Phase::Convergence) else { return };
+        let _ = (0..STEPS_MAX).take_while(|_| matches!(life.node.step(NodeJob::Views), Step::Worked { .. })).count();
     }
 
     /// The part of a node's tick for change streams. It purges the captured tables about once a second.

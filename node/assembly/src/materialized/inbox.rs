@@ -1,0 +1,120 @@
+//! The work that other threads leave for the job.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
+
+use parking_lot::Mutex;
+use starling_query::plan::StoredEntry;
+use starling_storage::model::TableId;
+
+use super::barrier::Barrier;
+use super::work::Continuation;
+use crate::background::NodeJob;
+use crate::{Depth, Platform};
+
+/// Maximum number of stale entries that wait. Further reports are dropped: the sweep finds those entries too.
+const STALE_MAX: usize = 4_096;
+/// Entries with longer keys are left to the sweep, in bytes.
+const STALE_KEY_BYTES_MAX: usize = 1_024;
+
+/// The work that waits for the job.
+pub(crate) struct ViewInbox {
+    platform: Arc<dyn Platform>,
+    pub barrier: Barrier,
+    mail: Mutex<Mail>,
+    /// The stale entries that reads have found, by view.
+    stale: Mutex<BTreeMap<TableId, BTreeSet<StoredEntry>>>,
+    /// The views that operators want checked, each with the number of its requests.
+    verifying: Mutex<BTreeMap<TableId, u64>>,
+    pub(super) checks_failed: AtomicU64,
+}
+
+/// What the job takes at each step.
+#[derive(Default)]
+pub(super) struct Mail {
+    /// The next steps of the batches whose reads or writes have ended, each with its view and the epoch of that view's build.
+    pub continuations: Vec<(TableId, u64, Continuation)>,
+    /// Whether all views are to be checked over the whole ring.
+    pub checks_all: bool,
+    /// The views of which this node is to check its share.
+    pub shares: BTreeSet<TableId>,
+}
+
+impl ViewInbox {
+    pub fn new(platform: Arc<dyn Platform>) -> Self {
+        let (barrier, mail, stale, verifying, checks_failed) = Default::default();
+        ViewInbox { platform, barrier, mail, stale, verifying, checks_failed }
+    }
+
+    /// Asks for a check of all views, because this node may have lost entries.
+    pub fn check_all(&self) {
+        self.mail.lock().checks_all = true;
+    }
+
+    /// Asks for a check of this node's share of a view.
+    pub fn check_share(&self, view: TableId) {
+        self.mail.lock().shares.insert(view);
+    }
+
+    /// Asks for a check of these views in all of this node's ranges, for an operator.
+    pub fn verify(&self, views: impl Iterator<Item = TableId>) {
+        let mut verifying = self.verifying.lock();
+        views.for_each(|view| *verifying.entry(view).or_default() += 1);
+        self.platform.wake_job(NodeJob::Views);
+    }
+
+    /// The number of views whose requested check has not ended.
+    pub fn verifying(&self) -> usize {
+        self.verifying.lock().len()
+    }
+
+    /// The number of the latest request to check a view, if one is open.
+    pub(super) fn verification(&self, view: TableId) -> Option<u64> {
+        self.verifying.lock().get(&view).copied()
+    }
+
+    /// Ends a request. A later request stays open.
+    pub(super) fn end_verification(&self, view: TableId, request: u64) {
+        self.verifying.lock().retain(|own, latest| (*own, *latest) != (view, request));
+    }
+
+    /// Takes note of entries whose rows did not match in a read.
+    pub fn report_stale(&self, view: TableId, entries: Vec<StoredEntry>) {
+        let mut stale = self.stale.lock();
+        let room = STALE_MAX.saturating_sub(stale.values().map(BTreeSet::len).sum());
+        let is_small = |entry: &StoredEntry| {
+            entry.position.key.len() + entry.position.clustering.as_ref().map_or(0, |key| key.len())
+                <= STALE_KEY_BYTES_MAX
+        };
+        stale
+            .entry(view)
+            .or_default()
+            .extend(entries.iter().filter(|entry| is_small(entry)).take(room).map(StoredEntry::detached));
+    }
+
+    /// Takes up to `count` of a view's stale entries.
+    pub(super) fn take_stale(&self, view: TableId, count: usize) -> Vec<StoredEntry> {
+        let mut stale = self.stale.lock();
+        stale
+            .get_mut(&view)
+            .map(|entries| std::iter::from_fn(|| entries.pop_first()).take(count).collect())
+            .unwrap_or_default()
+    }
+
+    pub(super) fn stale_depth(&self) -> Depth {
+        Depth::new(self.stale.lock().values().map(BTreeSet::len).sum(), STALE_MAX)
+    }
+
+    pub(super) fn post(&self, view: TableId, since_epoch: u64, next: Continuation) {
+        self.mail.lock().continuations.push((view, since_epoch, next));
+        self.platform.wake_job(NodeJob::Views);
+    }
+
+    /// Takes the mail, and forgets the work for the views that are gone.
+    pub(super) fn take(&self, exists: impl Fn(TableId) -> bool) -> Mail {
+        self.stale.lock().retain(|view, _| exists(*view));
+        self.verifying.lock().retain(|view, _| exists(*view));
+        std::mem::take(&mut self.mail.lock())
+    }
+}

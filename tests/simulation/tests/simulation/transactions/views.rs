@@ -1,0 +1,238 @@
+//! Materialized views: the scenarios in which other databases' views have diverged, and the build.
+
+use std::cell::Cell;
+use std::rc::Rc;
+
+use starling_ring::ConsistencyLevel::{All, One};
+use starling_simulation::transactions::{Layout, Reply, Script, Step, Treatment};
+
+use super::{BACKGROUND_MS, cluster, cql, decide_without_commit, dropping, leave_out};
+
+const TABLE: &str = "CREATE TABLE sim.t (p int PRIMARY KEY, k int, v int) WITH gc_grace_seconds = 600";
+const VIEW: &str =
+    "CREATE MATERIALIZED VIEW sim.mv AS SELECT * FROM sim.t WHERE k IS NOT NULL AND p IS NOT NULL PRIMARY KEY (k, p)";
+
+fn run(script: &mut Script, node: usize, statement: &str) {
+    assert_eq!(script.ask(node, cql(statement)), Reply::Done, "{statement}");
+}
+
+fn is_built(script: &Script) -> bool {
+    (0..3)
+        .filter_map(|node| script.node(node))
+        .all(|node| node.views.status().first().is_some_and(|view| view.is_built))
+}
+
+fn with_view(nodes: usize, view: &str) -> Script {
+    let mut script = Script::new(Layout::of(nodes));
+    run(&mut script, 0, TABLE);
+    run(&mut script, 0, view);
+    script.run_until("the view is built", is_built);
+    script
+}
+
+/// The values of one column in all rows of the view, read at QUORUM.
+fn shown(script: &mut Script, node: usize, column: &str) -> Vec<i64> {
+    match script.ask(node, cql(&format!("SELECT {column} FROM sim.mv"))) {
+        Reply::Rows(rows) => rows.iter().flat_map(|row| row[column].clone()).collect(),
+        other => panic!("{other:?}"),
+    }
+}
+
+fn removed(script: &Script) -> u64 {
+    (0..3).filter_map(|node| script.node(node)).map(|node| node.views.totals().entries_removed).sum()
+}
+
+/// ScyllaDB issue 5130.
+#[test]
+fn an_entry_whose_coordinator_died_before_the_row_shows_nothing() {
+    let mut script = with_view(3, VIEW);
+    script.intercept(|message| {
+        if message.step == Step::Write && message.is_answer { Treatment::KillReceiver } else { Treatment::Deliver }
+    });
+    assert_eq!(script.ask(0, cql("INSERT INTO sim.t (p, k) VALUES (1, 1)")), Reply::Lost);
+    script.deliver_all();
+    script.start(&[0]);
+    assert_eq!(shown(&mut script, 1, "k"), []);
+    script.finish();
+}
+
+/// ScyllaDB issues 3340 and 25655.
+#[test]
+fn two_writers_that_each_miss_a_replica_leave_one_row() {
+    let mut script = with_view(3, VIEW);
+    script.intercept(dropping(|message| message.step == Step::Write && message.from + message.to == 2));
+    let writes = [(0, 10), (2, 20)]
+        .map(|(node, k)| script.begin(node, cql(&format!("UPDATE sim.t USING TIMESTAMP {k} SET k = {k} WHERE p = 1"))));
+    assert_eq!(writes.map(|write| script.reply(write)), [Reply::Done, Reply::Done]);
+    script.deliver_all();
+    (0..3).for_each(|node| assert_eq!(shown(&mut script, node, "k"), [20]));
+    script.finish();
+}
+
+#[test]
+fn a_key_that_comes_back_after_its_entry_was_removed_is_found() {
+    let mut script = with_view(3, VIEW);
+    run(&mut script, 0, "UPDATE sim.t SET k = 1 WHERE p = 1");
+    run(&mut script, 1, "UPDATE sim.t SET k = 2 WHERE p = 1");
+    let timestamp = script.now_us();
+    script.run_until("the first entry is removed", |script| removed(script) > 0);
+    run(&mut script, 2, &format!("UPDATE sim.t USING TIMESTAMP {} SET k = 1 WHERE p = 1", timestamp + 1_000_000));
+    assert_eq!(shown(&mut script, 0, "k"), [1]);
+    script.finish();
+}
+
+/// CASSANDRA-13826.
+#[test]
+fn an_old_write_to_another_unselected_column_brings_the_row_back() {
+    let mut script =
+        with_view(3, "CREATE MATERIALIZED VIEW sim.mv AS SELECT p FROM sim.t WHERE p IS NOT NULL PRIMARY KEY (p)");
+    run(&mut script, 0, "UPDATE sim.t SET v = 1 WHERE p = 1");
+    run(&mut script, 0, "DELETE v FROM sim.t WHERE p = 1");
+    assert_eq!(shown(&mut script, 1, "p"), []);
+    script.run_for(BACKGROUND_MS);
+    run(&mut script, 2, "UPDATE sim.t USING TIMESTAMP 1 SET k = 1 WHERE p = 1");
+    assert_eq!(shown(&mut script, 1, "p"), [1]);
+    script.finish();
+}
+
+#[test]
+fn a_row_leaves_the_view_when_its_key_column_expires() {
+    let mut script = with_view(3, VIEW);
+    run(&mut script, 0, "INSERT INTO sim.t (p, v) VALUES (1, 7)");
+    run(&mut script, 0, "UPDATE sim.t USING TTL 3 SET k = 1 WHERE p = 1");
+    assert_eq!(shown(&mut script, 1, "v"), [7]);
+    script.run_for(4_000);
+    assert_eq!(shown(&mut script, 1, "v"), []);
+    script.finish();
+}
+
+/// ScyllaDB issue 25664.
+#[test]
+fn the_sweep_keeps_the_entry_of_a_row_that_is_still_in_flight() {
+    let mut script = with_view(5, VIEW);
+    let replicas = script.replicas(1, 0);
+    let coordinator = (0..5).find(|node| !replicas.contains(node)).unwrap();
+    // The entry has the row's token, so its three messages come first.
+    let mut writes = 0;
+    script.intercept(move |message| {
+        let is_write = message.step == Step::Write && !message.is_answer && message.from == coordinator;
+        writes += usize::from(is_write);
+        if is_write && (4..=6).contains(&writes) { Treatment::Hold } else { Treatment::Deliver }
+    });
+    assert!(!script.ask(coordinator, cql("INSERT INTO sim.t (p, k) VALUES (1, 1)")).is_success());
+    for _ in 0..5 {
+        script.run_for(3_000);
+        assert_eq!(shown(&mut script, coordinator, "k"), []);
+    }
+    script.release();
+    script.run_for(100);
+    assert_eq!(shown(&mut script, coordinator, "k"), [1]);
+    script.finish();
+}
+
+#[test]
+fn the_build_finds_a_row_that_only_one_replica_has() {
+    let mut script = Script::new(Layout::of(3));
+    run(&mut script, 0, TABLE);
+    script.intercept(dropping(|message| matches!(message.step, Step::Write | Step::Repair)));
+    (0..20).for_each(|p| {
+        assert_eq!(script.ask(p % 3, cql(&format!("INSERT INTO sim.t (p, k) VALUES ({p}, 1)")).at(One)), Reply::Done)
+    });
+    script.intercept(dropping(|message| message.step == Step::Repair));
+    run(&mut script, 0, VIEW);
+    script.run_until("the view is built", is_built);
+    assert_eq!(shown(&mut script, 0, "p"), Vec::from_iter(0..20));
+    script.finish();
+}
+
+#[test]
+fn a_write_from_before_the_view_that_arrives_after_the_build_is_refused() {
+    let (mut script, cast) = cluster(|layout| layout);
+    run(&mut script, cast.x, TABLE);
+    script.intercept(|message| if message.step == Step::Write { Treatment::Hold } else { Treatment::Deliver });
+    let write = script.begin(cast.x, cql("INSERT INTO sim.t (p, k) VALUES (0, 1)"));
+    script.run_until("the write is sent", |script| script.held() == 3);
+    script.deliver_all();
+    run(&mut script, cast.y, VIEW);
+    script.run_until("the view is built", is_built);
+    script.release();
+    script.reply(write);
+    script.run_for(1_000);
+    let Reply::Rows(rows) = script.ask(cast.y, cql("SELECT k FROM sim.t").at(All)) else {
+        panic!("the read has failed")
+    };
+    assert_eq!(shown(&mut script, cast.y, "k").len(), rows.len());
+    script.finish();
+}
+
+#[test]
+fn a_proposal_from_before_the_view_gets_its_entry_when_it_is_finished() {
+    let (mut script, cast) = cluster(|layout| layout);
+    run(&mut script, cast.x, TABLE);
+    assert!(script.ask(cast.x, cql("INSERT INTO sim.t (p) VALUES (1) IF NOT EXISTS")).is_success());
+    decide_without_commit(&mut script, cast, cql("INSERT INTO sim.t (p, k) VALUES (0, 5) IF NOT EXISTS"));
+    script.intercept(dropping(|message| matches!(message.step, Step::Prepare | Step::Accept | Step::Commit)));
+    script.start(&[cast.x]);
+    run(&mut script, cast.y, VIEW);
+    script.run_until("the view is built", is_built);
+    assert_eq!(shown(&mut script, cast.y, "k"), []);
+    script.deliver_all();
+    script.run_for(BACKGROUND_MS);
+    assert_eq!(shown(&mut script, cast.y, "k"), [5]);
+    script.finish();
+}
+
+#[test]
+fn a_view_is_answered_in_full_while_a_dead_node_holds_up_its_build() {
+    let mut script = Script::new(Layout::of(3));
+    run(&mut script, 0, TABLE);
+    run(&mut script, 0, "INSERT INTO sim.t (p, k) VALUES (1, 1)");
+    script.crash(2);
+    script.run_for(10_000);
+    run(&mut script, 0, VIEW);
+    script.run_for(5_000);
+    assert!(!is_built(&script));
+    assert_eq!(shown(&mut script, 1, "k"), [1]);
+    script.start(&[2]);
+    script.run_until("the view is built", is_built);
+    leave_out(&mut script, 0);
+    assert_eq!(shown(&mut script, 1, "k"), [1]);
+    script.finish();
+}
+
+#[cfg(feature = "planted")]
+#[test]
+fn verification_writes_a_missing_entry_and_counts_it() {
+    let mut script = with_view(3, VIEW);
+    run(&mut script, 0, "INSERT INTO sim.t (p, k) VALUES (1, 1)");
+    starling_planted::plant(Some(starling_planted::Bug::ProposeWithoutEntries));
+    assert!(script.ask(0, cql("INSERT INTO sim.t (p, k) VALUES (2, 1) IF NOT EXISTS")).is_success());
+    starling_planted::plant(None);
+    assert_eq!(shown(&mut script, 1, "p"), [1]);
+    let node = script.node(1).unwrap();
+    node.anti_entropy.verify_now(|_| true);
+    script.run_until("the verification has ended", |_| node.anti_entropy.status().verifying == 0);
+    assert_eq!(node.views.totals().entries_missing, 1);
+    assert_eq!(shown(&mut script, 1, "p"), [1, 2]);
+    script.finish();
+}
+
+/// The entry and the row each need at most two requests and their answers.
+#[test]
+fn the_messages_of_a_lookup_do_not_grow_with_the_cluster() {
+    for nodes in [6, 12, 30] {
+        let mut script = with_view(nodes, VIEW);
+        assert_eq!(script.ask(0, cql("INSERT INTO sim.t (p, k) VALUES (1, 2)").at(All)), Reply::Done);
+        // The sweep rests once it has seen the entry.
+        script.run_for(10_000);
+        let messages = Rc::new(Cell::new(0));
+        let counted = messages.clone();
+        script.intercept(move |message| {
+            counted.set(counted.get() + usize::from(message.step == Step::Read));
+            Treatment::Deliver
+        });
+        assert!(matches!(script.ask(0, cql("SELECT p FROM sim.mv WHERE k = 2")), Reply::Rows(rows) if rows.len() == 1));
+        println!("{nodes} nodes: {} messages", messages.get());
+        assert!((4..=8).contains(&messages.get()));
+    }
+}
