@@ -66,8 +66,9 @@ impl<'a> Disk<'a> {
         // The table may have been dropped or truncated meanwhile.
         let table = view.table(mutation.table.id).filter(|table| table.table == mutation.table);
         let Some(table) = table else { return false };
-        // It may have expired before its replica was back.
-        if table.options.gc_grace_s <= 2 * GC_GRACE_S {
+        // The write may have expired before its replica was back. The sweep may have removed an entry of a
+        // materialized view, and the oracle of views checks the entries that must stay.
+        if table.options.gc_grace_s <= 2 * GC_GRACE_S || table.base.is_some() {
             return false;
         }
         let token = mutation.partition.token;

@@ -103,9 +103,11 @@ impl Oracle {
             let is_later = write.acknowledged_us.is_some_and(|at_us| at_us < other.began_us)
                 && write.is_owed
                 && write.level == ConsistencyLevel::Quorum;
+            // A write that a concurrent TRUNCATE has removed appears before the truncation, whenever it began.
+            let is_truncated = |other: Seen| seen.follows_truncation && !other.follows_truncation;
             is_later
                 && other.effect.partition() == partition
-                && other.seen.is_some_and(|other| other.stamp > seen.stamp)
+                && other.seen.is_some_and(|other| other.stamp > seen.stamp && !is_truncated(other))
         };
         if let Some((other, _)) = self.writes.iter().find(|(_, other)| has_overtaken(other)) {
             return Err(format!("write {other} appears before write {id}, which was acknowledged before it began"));

@@ -11,6 +11,7 @@ use super::{BACKGROUND_MS, cluster, cql, decide_without_commit, dropping, leave_
 const TABLE: &str = "CREATE TABLE sim.t (p int PRIMARY KEY, k int, v int) WITH gc_grace_seconds = 600";
 const VIEW: &str =
     "CREATE MATERIALIZED VIEW sim.mv AS SELECT * FROM sim.t WHERE k IS NOT NULL AND p IS NOT NULL PRIMARY KEY (k, p)";
+const NO_ROWS: [i64; 0] = [];
 
 fn run(script: &mut Script, node: usize, statement: &str) {
     assert_eq!(script.ask(node, cql(statement)), Reply::Done, "{statement}");
@@ -52,7 +53,7 @@ fn an_entry_whose_coordinator_died_before_the_row_shows_nothing() {
     assert_eq!(script.ask(0, cql("INSERT INTO sim.t (p, k) VALUES (1, 1)")), Reply::Lost);
     script.deliver_all();
     script.start(&[0]);
-    assert_eq!(shown(&mut script, 1, "k"), []);
+    assert_eq!(shown(&mut script, 1, "k"), NO_ROWS);
     script.finish();
 }
 
@@ -88,7 +89,7 @@ fn an_old_write_to_another_unselected_column_brings_the_row_back() {
         with_view(3, "CREATE MATERIALIZED VIEW sim.mv AS SELECT p FROM sim.t WHERE p IS NOT NULL PRIMARY KEY (p)");
     run(&mut script, 0, "UPDATE sim.t SET v = 1 WHERE p = 1");
     run(&mut script, 0, "DELETE v FROM sim.t WHERE p = 1");
-    assert_eq!(shown(&mut script, 1, "p"), []);
+    assert_eq!(shown(&mut script, 1, "p"), NO_ROWS);
     script.run_for(BACKGROUND_MS);
     run(&mut script, 2, "UPDATE sim.t USING TIMESTAMP 1 SET k = 1 WHERE p = 1");
     assert_eq!(shown(&mut script, 1, "p"), [1]);
@@ -102,7 +103,7 @@ fn a_row_leaves_the_view_when_its_key_column_expires() {
     run(&mut script, 0, "UPDATE sim.t USING TTL 3 SET k = 1 WHERE p = 1");
     assert_eq!(shown(&mut script, 1, "v"), [7]);
     script.run_for(4_000);
-    assert_eq!(shown(&mut script, 1, "v"), []);
+    assert_eq!(shown(&mut script, 1, "v"), NO_ROWS);
     script.finish();
 }
 
@@ -122,7 +123,7 @@ fn the_sweep_keeps_the_entry_of_a_row_that_is_still_in_flight() {
     assert!(!script.ask(coordinator, cql("INSERT INTO sim.t (p, k) VALUES (1, 1)")).is_success());
     for _ in 0..5 {
         script.run_for(3_000);
-        assert_eq!(shown(&mut script, coordinator, "k"), []);
+        assert_eq!(shown(&mut script, coordinator, "k"), NO_ROWS);
     }
     script.release();
     script.run_for(100);
@@ -175,7 +176,7 @@ fn a_proposal_from_before_the_view_gets_its_entry_when_it_is_finished() {
     script.start(&[cast.x]);
     run(&mut script, cast.y, VIEW);
     script.run_until("the view is built", is_built);
-    assert_eq!(shown(&mut script, cast.y, "k"), []);
+    assert_eq!(shown(&mut script, cast.y, "k"), NO_ROWS);
     script.deliver_all();
     script.run_for(BACKGROUND_MS);
     assert_eq!(shown(&mut script, cast.y, "k"), [5]);
