@@ -1,8 +1,10 @@
 #!/usr/bin/env bash
-# What scans, index queries and vector searches cost. Each part prints CPU times of the nodes, and fails if a result is wrong.
+# What scans, indexes, views and vector searches cost. Each part prints CPU times of the nodes, and fails if a result is wrong.
 # Usage: [PYTHON=python3] [EMBEDDINGS=FILE] [NETWORK=127.0.88] benches/search/run.sh STARLING PART [ADDRESS PID]
 #   rounds    round trips of a scan of a small table, on 3, 12 and 30 nodes
 #   planner   queries by index, against the other order of their predicates and against a table without indexes
+#   views     writes and lookups with materialized views, beside the Cassandra node with this ADDRESS and PID
+#   churn     the entries and the lookups of a view whose keys change all the time
 #   recall    recall on real embeddings with the approximate path forced on, before and after half of them are replaced
 #   vectors   200,000 vectors: loading, filters, exact search, and other reads meanwhile
 #   peer      VECTORS (200,000) beside the Cassandra node with this ADDRESS and PID. It loads only about 10,000 in a minute
@@ -35,6 +37,10 @@ rounds)
 planner)
     fresh 1
     client planner queries
+    ;;
+views | churn)
+    fresh 1
+    client views "$part" "${@:3}"
     ;;
 recall | vectors | peer | growth)
     fresh 1

@@ -7,6 +7,7 @@ import query_rules
 import role_rules
 import schema_rules
 import value_rules
+import view_rules
 import write_rules
 from answers import REFUSALS
 from differences import Difference, compare
@@ -345,6 +346,7 @@ RULES = [
         "as in a scan",
         lambda found: has_indexes(found.schema) and _agrees_with_scan(found),
     ),
+    Rule("the rows of a materialized view", "as in its table", view_rules.only_ours_equals_table),
 ]
 
 

@@ -49,10 +49,12 @@ fn generated_statements_get_the_answers_of_cassandra() {
         return;
     };
     let cluster = node_with_logins(name);
-    let mut command = python_in_directory(&python);
-    command.args(["compare.py", "--starling", &cluster.address(0).to_string()]);
-    command.args(["--cassandra", &cluster.address(1).to_string(), "--start-cassandra"]).arg(Path::new(&jars));
-    assert!(command.status().unwrap().success(), "the answers differ; the report is above");
+    for scenarios in [&[][..], &["--kind", "views", "--statements", "50000"]] {
+        let mut command = python_in_directory(&python);
+        command.args(["compare.py", "--starling", &cluster.address(0).to_string()]).args(scenarios);
+        command.args(["--cassandra", &cluster.address(1).to_string(), "--start-cassandra"]).arg(Path::new(&jars));
+        assert!(command.status().unwrap().success(), "the answers differ; the report is above");
+    }
 }
 
 /// Runs `round_trip.py` between two new nodes, or from Cassandra if its jars are given.

@@ -9,6 +9,7 @@ from differences import Difference, compare
 from server import Server
 from steps import KEYSPACE, OTHER_KEYSPACE, Effect, Step, plain
 from twin import Twin, depends_on_analyser
+from view_rules import rows_by_table
 
 REPLICATION = "{'class': 'SimpleStrategy', 'replication_factor': 1}"
 
@@ -33,6 +34,9 @@ class Pair:
             self._is_schema_known &= ours.is_error == theirs.is_error
             if "INDEX" in step.text and not theirs.is_error:
                 self._theirs.wait_for_indexes()
+            if step.text.startswith("CREATE MATERIALIZED VIEW") and self.was_accepted:
+                self._ours.wait_for_views()
+                self._theirs.wait_for_views()
         if self.was_accepted and step.effect is not Effect.NOTHING:
             self.history.append(step)
         found = compare(step, ours, theirs)
@@ -42,11 +46,16 @@ class Pair:
 
     def audit(self, after: Step, audit: str | None) -> list[Difference]:
         """Compares the stored rows."""
-        if not audit:
-            return []
-        read = plain(audit, seconds=after.seconds)
-        stored = compare(read, self._ours.run(read), self._theirs.run(read))
-        return [dataclasses.replace(each, step=after, aspect=f"stored {each.aspect}") for each in stored]
+        for query in audit.split("; ") if audit else []:
+            read = plain(query, seconds=after.seconds)
+            ours, theirs = self._ours.run(read), self._theirs.run(read)
+            if stored := compare(read, ours, theirs):
+                is_view = query.endswith(" mv")
+                scan = rows_by_table(self._theirs, self.history, theirs, after.seconds) if is_view else None
+                return [
+                    dataclasses.replace(each, step=after, aspect=f"stored {each.aspect}", scan=scan) for each in stored
+                ]
+        return []
 
     def reset(self, steps: Sequence[Step] = ()) -> None:
         """Brings both keyspaces into the state after these steps. Keeps the schema if it can: changing it is slow."""

@@ -121,10 +121,19 @@ class Server:
         """Waits until the keyspace's indexes are built. Until then, Cassandra fails the queries that need them."""
         wanted = self.require(f"SELECT index_name FROM system_schema.indexes WHERE keyspace_name = '{KEYSPACE}'").rows
         built = f"SELECT index_name FROM system.\"IndexInfo\" WHERE table_name = '{KEYSPACE}'"
+        self._wait_until_listed(wanted, built)
+
+    def wait_for_views(self) -> None:
+        """Waits until the materialized views of the keyspace are built."""
+        where = f"WHERE keyspace_name = '{KEYSPACE}'"
+        wanted = self.require(f"SELECT view_name FROM system_schema.views {where}").rows
+        self._wait_until_listed(wanted, f"SELECT view_name FROM system.built_views {where}")
+
+    def _wait_until_listed(self, wanted: list[tuple[bytes | None, ...]], built: str) -> None:
         deadline = time.monotonic() + TIMEOUT_SECONDS
         while wanted and not set(wanted) <= set(self.require(built).rows):
             if time.monotonic() > deadline:
-                raise TimeoutError(f"the indexes {wanted} are not built after {TIMEOUT_SECONDS} s")
+                raise TimeoutError(f"{wanted} are not built after {TIMEOUT_SECONDS} s")
             time.sleep(0.02)
 
     def _prepare(self, statement: Statement) -> Answer:

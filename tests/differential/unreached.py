@@ -7,6 +7,7 @@ UNREACHED = {
         "when a write is acknowledged",
         "raising a replication factor",
         "a vector search",
+        "a query of a view that is being built",
     ],
     "depends on a server's clock or settings": [
         "the order of list elements that are added at the same time",
@@ -18,6 +19,8 @@ UNREACHED = {
         "ALTER KEYSPACE of `system_auth`, `system_traces`, `system_distributed`",
         "`ALTER TABLE ... DROP COMPACT STORAGE`",
         "a vector of counters",
+        "a value of more than 64 KiB for a key column of a view",
+        "`now()` or `uuid()` in the WHERE clause of a view",
         "a condition on a masked column",
         "a password hash with a bcrypt cost of 19 to 30",
         "a user-defined type in the argument of `mask_replace`",

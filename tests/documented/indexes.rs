@@ -1,12 +1,15 @@
-//! The statements of the manual's pages on indexes and vector search. The comment after a SELECT lists the names that it returns.
+//! The statements of the manual's pages on indexes, materialized views and vector search. The comment after a SELECT lists the names that it returns.
 
 use starling_ring::ConsistencyLevel::Quorum;
 
 use crate::harness::Cluster;
 use crate::log::client::Client;
 
-const PAGE: &str =
-    concat!(include_str!("../../docs/manual/indexes.md"), include_str!("../../docs/manual/vector-search.md"));
+const PAGE: &str = concat!(
+    include_str!("../../docs/manual/indexes.md"),
+    include_str!("../../docs/manual/materialized-views.md"),
+    include_str!("../../docs/manual/vector-search.md")
+);
 
 #[test]
 fn the_queries_return_what_their_comments_say() {

@@ -93,7 +93,7 @@ def _type(random: Random) -> str:
     return str(random.choice([datatypes.frozen, datatypes.composite])(random, []))
 
 
-def _option(random: Random) -> str:
+def option(random: Random) -> str:
     name = random.choice(list(_OPTIONS))
     return f"{name} = {random.choice(_OPTIONS[name])}"
 
@@ -105,7 +105,7 @@ def _create_table(random: Random) -> str:
     columns += [f"PRIMARY KEY ({random.choice(keys)})" for _ in range(random.choice([1] * 18 + [0, 2]))]
     columns += ["a int"] * (random.random() < 0.03)
     order = random.choice(["b DESC", "b ASC, c DESC", "c DESC", "c DESC, b ASC", "a DESC", "b DESC, b ASC"])
-    options = [f"CLUSTERING ORDER BY ({order})", "COMPACT STORAGE", _option(random), _option(random)]
+    options = [f"CLUSTERING ORDER BY ({order})", "COMPACT STORAGE", option(random), option(random)]
     options = [option for option in options if random.random() < 0.2]
     name = random.choice(["t", '"a-b"', "missing.t"]) if random.random() < 0.1 else f"t{random.randrange(12)}"
     end = f" WITH {' AND '.join(options)}" if options else ""
@@ -120,8 +120,8 @@ def _alter_table(random: Random) -> str:
         f"DROP {_maybe(random, 'IF EXISTS ')}{random.choice([first, f'({first}, {second})'])}",
         f"RENAME {_maybe(random, 'IF EXISTS ')}{first} TO {second}",
         f"ALTER {first} TYPE blob",
-        f"WITH {_option(random)}",
-        f"WITH {_option(random)}",
+        f"WITH {option(random)}",
+        f"WITH {option(random)}",
     ]
     return (
         f"ALTER TABLE {_maybe(random, 'IF EXISTS ')}{random.choice(['t'] * 9 + ['missing'])} {random.choice(changes)}"

@@ -15,7 +15,7 @@ from random import Random
 
 from steps import ACTORS, Scenario, plain
 
-from . import definitions, indexes, masks, roles, sasi, tables
+from . import definitions, indexes, masks, roles, sasi, tables, views
 from .alterations import alter
 from .script import Script
 
@@ -125,6 +125,27 @@ def _definitions(random: Random) -> Script:
     return script
 
 
+def _views(random: Random) -> Script:
+    if random.random() < 0.4:
+        script = Script(random, None)
+        script.add_plain(*views.FIXTURE, *(views.definition(random) for _ in range(STEPS // 15)), *views.SCHEMA_QUERIES)
+        return script
+    table = tables.ordinary(random)
+    # Cassandra refuses `SELECT *` in the view of a table that has static columns.
+    for column in table.others if random.random() < 0.7 else []:
+        column.is_static = False
+    table.has_server_timestamps = random.random() < 0.25
+    script, (view, create) = Script(random, table), views.view_of(random, table)
+    script.audit += "; SELECT * FROM mv"
+    is_built_later = random.random() < 0.3
+    script.add_plain(*([] if is_built_later else [create]))
+    script.fill()
+    script.add_plain(*([create] if is_built_later else []))
+    share_of_conditions = 0.5 * table.has_server_timestamps
+    script.mix(STEPS, share_of_conditions=share_of_conditions, select=lambda draft: views.select(draft, view))
+    return script
+
+
 KINDS: dict[str, Callable[[Random], Script]] = {
     "plain": _plain,
     "altered": _altered,
@@ -137,8 +158,9 @@ KINDS: dict[str, Callable[[Random], Script]] = {
     "sasi": _sasi,
     "masked": _masked,
     "roles": _roles,
+    "views": _views,
 }
-# Seeds take their kinds from this list in turn.
+# Seeds take their kinds from this list in turn. Views have a run of their own.
 ROTATION = (
     "masked conditional sasi roles plain altered conditional counters compact indexed vectors definitions".split()
 )

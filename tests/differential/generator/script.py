@@ -28,6 +28,7 @@ class Script:
         self._seconds = 0
         # Each query is run by one of these roles. None is the superuser.
         self.readers: list[str | None] = [None]
+        self.audit = "SELECT * FROM t" if table else None
         self._first_timestamp = 1000
         self.add_plain(*(table.create_statements() if table else []))
         self._setup_length = 0
@@ -89,7 +90,7 @@ class Script:
                 self.add(Step((self._write(manner),), Effect.DATA))
 
     def finish(self, name: str) -> Scenario:
-        return Scenario(name, self._steps, "SELECT * FROM t" if self.table else None, self._setup_length)
+        return Scenario(name, self._steps, self.audit, self._setup_length)
 
     def _write(self, manner: Manner) -> Statement:
         draft = self.draft()

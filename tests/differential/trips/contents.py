@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Hashable, Iterator
 from dataclasses import dataclass, replace
 from typing import NamedTuple, Optional
@@ -9,6 +10,7 @@ from typing import NamedTuple, Optional
 from generator.tables import Column
 from server import Server
 from steps import plain
+from view_rules import rows_by_table
 
 from .datasets import DataSet
 from .meaning import meaning, parts
@@ -22,6 +24,7 @@ SCHEMA_COLUMNS = {
     "column_masks": "table_name, column_name, function_name, function_argument_types, function_argument_nulls",
     "indexes": "*",
     "tables": "table_name, flags, comment, default_time_to_live, gc_grace_seconds",
+    "views": "view_name, base_table_name, include_all_columns, where_clause",
 }
 Key = tuple[Optional[bytes], ...]
 
@@ -98,6 +101,19 @@ def rows(server: Server, data: DataSet, seconds: int) -> Rows:
                 cell = Cell(value, *[_numbers(column, each) for each in times or [None, None]])
                 found.setdefault(partition_key if column.is_static else key, {})[column.name] = cell
     return found
+
+
+def view_problem(server: Server, data: DataSet, seconds: int) -> str | None:
+    """Compares the data set's materialized view, if it has one, with its table on the same server."""
+    server.require(f'USE "{data.keyspace}"')
+    server.wait_for_views()
+    if not server.require(f"SELECT * FROM system_schema.views WHERE keyspace_name = '{data.keyspace}'").rows:
+        return None
+    view = server.run(plain("SELECT * FROM mv", seconds=seconds))
+    table = rows_by_table(server, data.steps, view, seconds)
+    if table is None or table.is_error:
+        return f"the view or its table cannot be read: {(table or view).message}"
+    return None if Counter(view.rows) == Counter(table.rows) else f"the view has {view.rows}, the table {table.rows}"
 
 
 def _numbers(column: Column, data: bytes | None) -> tuple[int | None, ...]:

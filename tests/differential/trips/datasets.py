@@ -7,7 +7,7 @@ import struct
 from dataclasses import dataclass, replace
 from random import Random
 
-from generator import datatypes, indexes, masks, sasi, tables, values, writes
+from generator import datatypes, indexes, masks, sasi, tables, values, views, writes
 from generator.datatypes import Type
 from generator.natives import INTEGERS, NATIVES, TEXTS, Value, quoted, text_value
 from generator.script import Script
@@ -90,6 +90,8 @@ def generate(seed: int, is_for_cassandra: bool) -> DataSet:
     else:
         _write_rows(script, kind == "altered")
     name = random.choice(ODD_TABLES)
+    if kind in ("plain", "masked", "altered") and random.random() < 0.5:
+        script.add_plain(views.view_of(random, table)[1])
     return DataSet(seed, table, name, [_for_table(name, step) for step in script.finish("").steps], schema_length)
 
 

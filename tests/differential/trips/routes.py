@@ -174,6 +174,8 @@ class Traveller(contextlib.ExitStack):
             if later and WITHOUT_TIMES in printed:
                 break
             found = contents.rows(self.target, self.data, HISTORY_SECONDS + later)
+            if problem := contents.view_problem(self.target, self.data, HISTORY_SECONDS + later):
+                problems.append(f"after {later} s: {problem[:600]}")
             for difference in contents.differences(self.data, expected, found, ttl_slack):
                 words = announcement(Case(self.data, self._expected[0], difference, later > 0), printed)
                 self.findings.counts.update([f"announced as: {words}"] if words else [])
