@@ -38,7 +38,8 @@ UNREACHED = {
         "`exp`, `log` and `log10` of decimals and varints",
         "a row whose INSERT has expired, but that still has values from earlier writes",
         "a set or map that a driver sends unsorted",
-        "a frozen collection or user-defined type in descending clustering order",
+        "a frozen collection, vector or user-defined type in descending clustering order",
+        "IN on a partition key column of a view that is in descending order in the table",
     ],
     "no run has met it, so it is reported until it gets a rule": [
         "dropping a column whose user-defined type is not frozen",

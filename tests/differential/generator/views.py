@@ -38,16 +38,17 @@ def view_of(random: Random, table: Table) -> tuple[Table, str]:
     regular = [column for column in table.others if not column.is_static]
     keyable = [column for column in regular if not column.type.is_multi_cell and not column.type.contains("duration")]
     added = random.sample(keyable, 1) if keyable and random.random() < 0.8 else []
-    key = [replace(column, is_descending=False) for column in table.primary_key + added]
-    random.shuffle(key)
-    length = random.randint(1, min(2, len(key)))
+    key = random.sample(table.primary_key + added, len(table.primary_key + added))
+    # In a view's partition key, Cassandra keeps the descending order that a column has in the table.
+    first = [column for column in key if not column.is_descending][: random.randint(1, 2)]
+    key, length = [replace(each) for each in first + [each for each in key if each not in first]], len(first)
     others = [column for column in regular if column not in added]
     selects_all = regular == table.others and random.random() < 0.6
     others = others if selects_all else random.sample(others, random.randint(min(1, len(others)), len(others)))
     view = Table(key[:length], key[length:], others, table.user_types)
     view.has_server_timestamps = table.has_server_timestamps
     for column in view.clustering:
-        column.is_descending = random.random() < 0.35 and not column.type.is_frozen
+        column.is_descending = random.random() < 0.35 and not column.type.is_frozen and column.type.kind != "vector"
     order = ", ".join(f"{each.name} {'DESC' if each.is_descending else 'ASC'}" for each in view.clustering)
     where = " AND ".join(_restriction(random, column, column not in added) for column in table.primary_key + added)
     primary_key = ", ".join([f"({names(view.partition_key)})", *(column.name for column in view.clustering)])
