@@ -22,6 +22,8 @@ pub struct Head {
     /// The log has each write that a quorum had acknowledged before this stamp, give or take the clock skew. 0 until the stream has
     /// started.
     pub mark: u64,
+    /// When the shard got its first mark. All nodes were capturing by then. 0 until then.
+    pub first_marked_at: u64,
     /// The mark by the wall clock, less `max_clock_skew`, in microseconds since 1970.
     pub complete_until_us: i64,
     /// The table's incarnation after the last truncation in the log.
@@ -86,9 +88,12 @@ impl Head {
         }
         put_signed(&mut out, self.started_us);
         put_signed(&mut out, self.complete_until_us);
-        out.push(u8::from(self.drained.is_some()));
+        out.push(u8::from(self.drained.is_some()) | u8::from(self.first_marked_at > 0) << 1);
         if let Some(Drained { epoch, quorum, local_quorum }) = self.drained {
             [epoch, quorum.into(), local_quorum.into()].into_iter().for_each(|number| put_varint(&mut out, number));
+        }
+        if self.first_marked_at > 0 {
+            put_varint(&mut out, self.first_marked_at);
         }
         out.into()
     }
@@ -110,11 +115,15 @@ impl Head {
             highest_stamp: reader.varint()?,
             started_us: reader.signed()?,
             complete_until_us: reader.signed()?,
-            drained: None,
+            ..Head::default()
         };
-        if reader.flags(1)? == 1 {
+        let flags = reader.flags(3)?;
+        if flags & 1 != 0 {
             let (epoch, quorum, local_quorum) = (reader.varint()?, reader.varint_u32()?, reader.varint_u32()?);
             head.drained = Some(Drained { epoch, quorum, local_quorum });
+        }
+        if flags & 2 != 0 {
+            head.first_marked_at = reader.varint()?;
         }
         reader.finish().map(|()| head)
     }

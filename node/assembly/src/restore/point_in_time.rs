@@ -32,7 +32,8 @@ pub struct History {
     table: Arc<Table>,
     /// The first and the last sequence number that each shard has after the snapshot.
     sequences: Vec<(u64, u64)>,
-    /// The stamp of the snapshot, or of the last truncation or alteration before it if the clocks have made that later.
+    /// The stamp of the snapshot, or of the last truncation or alteration before it if the clocks have made that later. It is not
+    /// before the start of the stream.
     pub earliest: u64,
     /// The latest stamp up to which the log has every acknowledged write; 0 if the stream has not started.
     pub latest: u64,
@@ -80,6 +81,9 @@ impl History {
         let margin_us = skew_us + settings.write_request_timeout.ms * 1_000;
         let latest = heads.iter().map(|head| head.mark.saturating_sub(margin_us)).min().unwrap_or(0);
         let earliest = taken_at.max(stream.altered_at()).max(stream.truncations.last().copied().unwrap_or(0));
+        // A node that learned of the stream late has uncaptured writes, and `latest_write` does not cover those.
+        let started = heads.iter().map(|head| head.first_marked_at).min().filter(|_| stream.created_in_epoch.is_none());
+        let earliest = earliest.max(started.map_or(0, |stamp| stamp + skew_us));
         Ok(History { table: table.clone(), sequences, earliest, latest })
     }
 

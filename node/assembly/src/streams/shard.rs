@@ -77,7 +77,18 @@ pub(super) struct Shard {
     is_standing_in: bool,
     /// The version of the head in this node's store, and the monotonic time since which it has had that version, in milliseconds.
     stored_version: Option<(u64, u64)>,
+    /// The last change of replicas, if entries from before it may be unpublished.
+    moved: Option<Moved>,
     phase: Phase,
+}
+
+/// A node deletes the rows of a range when it gains or loses the range, and keeps its outbox. So an entry from before a change of
+/// replicas does not prove that its node has the row.
+#[derive(Clone, Copy)]
+struct Moved {
+    epoch: u64,
+    /// An upper bound of the stamps of the writes before the change.
+    until: u64,
 }
 
 impl Shard {
@@ -89,6 +100,7 @@ impl Shard {
             publisher: None,
             is_standing_in: false,
             stored_version: None,
+            moved: None,
             phase: Phase::Idle(0),
         }
     }
@@ -191,8 +203,8 @@ impl Shard {
     }
 
     /// The circumstances of the round, and whether all nodes have answered its pull.
-    fn round(&self, tick: &Tick, pulled: &Pulled) -> Option<(Round, bool)> {
-        let (view, head, clock) = (&pulled.view, self.publisher.as_ref()?.head(), &tick.context.clock);
+    fn round(&mut self, tick: &Tick, pulled: &Pulled) -> Option<(Round, bool)> {
+        let (view, head, clock) = (&pulled.view, *self.publisher.as_ref()?.head(), &tick.context.clock);
         let (table, stream) = captured(view, self.table)?;
         let hosts = |all: bool| {
             pulled.listings.iter().filter(|(_, listing)| all || !listing.has_barrier).map(|(host, _)| *host).collect()
@@ -219,6 +231,10 @@ impl Shard {
                     .map(|encoded| (stream.altered_at(), encoded.into())),
             },
         };
+        let epoch = answers.changed_epoch;
+        self.moved = drained.is_none_or(|drained| drained.epoch < epoch).then(|| {
+            self.moved.filter(|moved| moved.epoch == epoch).unwrap_or(Moved { epoch, until: round.now + round.skew_us })
+        });
         // The wall clock may have jumped ahead and back during the pull.
         (round.began_at <= round.now && clock.trusted_wall_us().is_some()).then_some((round, answers.have_all_answered))
     }
@@ -229,7 +245,8 @@ impl Shard {
         let (mut in_flight, mut postponed) = (0, BTreeSet::new());
         let mut quorums = tick.coordinator.quorum_check(tick.view, self.table);
         for (listed, holders) in publisher.select(round.reach) {
-            if quorums(listed.token, holders) || is_planted(Bug::PublishWithoutQuorum) {
+            let may_be_deleted = self.moved.is_some_and(|moved| listed.id.stamp <= moved.until);
+            if quorums(listed.token, holders) && !may_be_deleted || is_planted(Bug::PublishWithoutQuorum) {
                 continue;
             }
             if listed.kind == EntryKind::Deletion {

@@ -85,6 +85,10 @@ impl Publisher {
         if round.reach.is_complete && mark > head.mark || head.mark > round.now.saturating_add(2 * round.skew_us) {
             head.mark = if round.reach.is_complete { mark } else { 0 };
             head.complete_until_us = head.mark.saturating_sub(round.stamp_lead_us + round.skew_us).cast_signed();
+            // A time in the future comes from clocks that were wrong.
+            if !(1..=round.now).contains(&head.first_marked_at) {
+                head.first_marked_at = round.now;
+            }
         }
         let is_drained = self.entries.iter().all(|entry| entry.is_selected || !entry.was_listed);
         if let [Some(epoch), Some(_)] = self.whole_pulls

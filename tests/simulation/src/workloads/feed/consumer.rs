@@ -15,6 +15,9 @@ use crate::world::{Phase, World};
 /// How long the copy may differ from the table in the same row, in microseconds. The touch of an expired row takes some seconds.
 const DIFFERENT_US_MAX: u64 = 20_000_000;
 
+/// The page size of a scan. With shrunken limits, a page of hundreds of rows would time out.
+const SCAN_PAGE_ROWS: u32 = 30;
+
 type Cells = [Option<Bytes>];
 
 /// The request in flight.
@@ -41,6 +44,8 @@ pub(super) struct Consumer {
     shards: Vec<Shard>,
     read: Read,
     needs_scan: bool,
+    /// The rows that the scan in flight has read, and its paging state.
+    scanned: (Vec<Vec<Option<Bytes>>>, Option<Bytes>),
     /// The rows to read again.
     touched: BTreeSet<Key>,
     copy: BTreeMap<Key, i64>,
@@ -68,6 +73,7 @@ impl Consumer {
             shards,
             read: Read::Heads,
             needs_scan: !is_captured_at_once,
+            scanned: Default::default(),
             touched,
             copy,
             final_us,
@@ -95,7 +101,9 @@ impl Consumer {
         let is_past = |at_us: u64| {
             self.shards.iter().all(|shard| shard.complete_until_ms > Some((EPOCH_US + at_us as i64) / 1_000))
         };
-        if let Some(key) = self.touched.first() {
+        if self.scanned.1.is_some() {
+            Read::Table
+        } else if let Some(key) = self.touched.first() {
             Read::Row(*key)
         } else if self.needs_scan {
             if self.has_started() { Read::Table } else { Read::Heads }
@@ -127,7 +135,11 @@ impl Consumer {
             Read::Row((p, None)) => format!("SELECT DISTINCT s FROM sim.feed WHERE p = {p}"),
             Read::Table => "SELECT p, c, s, v, ttl(s), ttl(v) FROM sim.feed".to_owned(),
         };
-        ClientRequest::Query { text, parameters: Parameters::new(Quorum, BoundValues::NONE) }
+        let mut parameters = Parameters::new(Quorum, BoundValues::NONE);
+        if matches!(self.read, Read::Table) {
+            (parameters.page_size, parameters.paging_state) = (Some(SCAN_PAGE_ROWS), self.scanned.1.clone());
+        }
+        ClientRequest::Query { text, parameters }
     }
 
     /// Takes the result of the last request. Returns whether the next request follows at once.
@@ -149,7 +161,14 @@ impl Consumer {
                 self.copy.remove(&key);
                 self.copy.extend(value.map(|value| (key, value)));
             }
-            Read::Table => self.on_table(world.now(), oracle, page)?,
+            Read::Table => {
+                self.scanned.0.extend(page.rows().map(<[_]>::to_vec));
+                self.scanned.1.clone_from(&page.paging_state);
+                if page.paging_state.is_some() {
+                    return Ok(true);
+                }
+                self.on_table(world.now(), oracle)?;
+            }
         }
         for (number, shard) in
             (0..).zip(&self.shards).filter(|(_, shard)| shard.changes.len() as u64 >= shard.last_sequence)
@@ -198,9 +217,9 @@ impl Consumer {
         Ok(())
     }
 
-    fn on_table(&mut self, now_us: u64, oracle: &Oracle, page: &Page) -> Result<(), String> {
+    fn on_table(&mut self, now_us: u64, oracle: &Oracle) -> Result<(), String> {
         let (mut table, mut expiring) = (BTreeMap::new(), BTreeSet::new());
-        for row in page.rows() {
+        for row in std::mem::take(&mut self.scanned.0) {
             let [p, c, s, v, static_ttl, ttl] = [0, 1, 2, 3, 4, 5].map(|column| number(&row[column]));
             for (c, value, ttl) in [(None, s, static_ttl), (c, v, ttl)] {
                 let key = (p.unwrap_or(0) as i32, c.map(|c| c as i32));
