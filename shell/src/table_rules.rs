@@ -15,9 +15,9 @@ pub(crate) struct TableRules {
 }
 
 impl TableRules {
-    /// `table` is the name in a statement. Only DESCRIBE shows constraints.
+    /// `table` is the full name of a table or a view in a statement. Only DESCRIBE shows constraints.
     pub async fn read(session: &Session, table: &str) -> Result<TableRules, DriverError> {
-        let described = match session.query(&format!("DESCRIBE TABLE {table}"), &[], &Default::default()).await {
+        let described = match session.query(&format!("DESCRIBE {table}"), &[], &Default::default()).await {
             // A server without DESCRIBE has no constraints.
             Err(DriverError::Server(CqlError::Syntax(_))) => return Ok(TableRules::default()),
             described => described?,

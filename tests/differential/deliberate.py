@@ -347,6 +347,35 @@ RULES = [
         lambda found: has_indexes(found.schema) and _agrees_with_scan(found),
     ),
     Rule("the rows of a materialized view", "as in its table", view_rules.only_ours_equals_table),
+    Rule(
+        "the default of `bloom_filter_fp_chance` with LeveledCompactionStrategy",
+        "DESCRIBE and ALTER",
+        schema_rules.differs_in_default_bloom_filter,
+    ),
+    Rule("a decimal in a clustering key or a map's key", "a clustering key", values(value_rules.same_decimal_key)),
+    Rule("a duration of zero as JSON", "masked", value_rules.masks_zero_duration),
+    Rule("the sign of a computed NaN", "hash", value_rules.hashes_negated_float),
+    Rule("CAST of a column in descending order to its own type", "name", value_rules.casts_descending_column),
+    Rule(
+        "null as the start or end of a range of clustering keys, as in `c > ?`",
+        "in a view",
+        outcomes("Invalid Invalid null value in condition", ACCEPTED, r" FROM mv .*[<>]=? \(?.*(null|\?|:m)"),
+    ),
+    Rule(
+        ERRORS,
+        "a DELETE with an invalid clustering key",
+        outcomes("Invalid Invalid (null value in condition|HEX constant)", "(Read|Write)Failure", "^DELETE"),
+    ),
+    Rule(
+        INFERENCE,
+        "next to an operation that fails",
+        outcomes("FunctionFailure the operation", r"Invalid (Cannot infer type for term|fromjson\(\) cannot be used)"),
+    ),
+    Rule(
+        UNUSED_VALUE,
+        "a selector of a query without rows",
+        lambda found: not found.theirs.rows and outcomes("Invalid Invalid unset value in the sel", ACCEPTED)(found),
+    ),
 ]
 
 

@@ -19,7 +19,7 @@ def has_only_an_empty_in(found: Difference) -> bool:
     is_empty = "IN ()" in found.step.text or is_bound and re.search(r"IN [?:]", found.step.text)
     return bool(is_empty) and outcomes(
         "Invalid (Invalid (null|unset) value|Key may not|The negation|Attempted to|List index|A TTL must|ttl is too"
-        "|Not enough bytes)|FunctionFailure",
+        "|Not enough bytes|String didn.t validate)|FunctionFailure",
         ACCEPTED,
     )(found)
 

@@ -6,6 +6,7 @@ import re
 
 from answers import Column
 from differences import Difference
+from rule import values
 from steps import Effect
 
 # What a refusal can be about, and how its message shows that. The first match counts.
@@ -77,3 +78,16 @@ def _subject(message: str) -> str | None:
 
 def _without_compaction(statement: bytes, strategy: bytes) -> bytes:
     return re.sub(rb"compaction = \{'class': '[\w.]+\." + strategy + rb".*", b"", statement)
+
+
+def differs_in_default_bloom_filter(found: Difference) -> bool:
+    """Whether a table with leveled compaction is described differently only in that option, or it is set to 0.1."""
+
+    def are_alike(_: Column, ours: bytes | None, theirs: bytes | None) -> bool:
+        as_theirs = (ours or b"").replace(b"bloom_filter_fp_chance = 0.01\n", b"bloom_filter_fp_chance = 0.1\n")
+        return b"LeveledCompactionStrategy" in as_theirs and as_theirs == theirs
+
+    is_leveled = any("LeveledCompactionStrategy" in step.text for step in found.schema)
+    is_set = found.step.text.endswith("WITH bloom_filter_fp_chance = 0.1") and found.aspect == "outcome"
+    is_unchanged = is_set and not found.ours.is_error and found.theirs.outcome == "Void"
+    return is_leveled and (is_unchanged or values(are_alike)(found))

@@ -31,7 +31,6 @@ UNREACHED = {
         "`maximum_node_connections` and `construction_beam_width` of a vector index",
     ],
     "the generator avoids it, because a rule would have to excuse any rows": [
-        "a decimal in a clustering key or a map's key",
         "`ALTER TABLE ... DROP ... USING TIMESTAMP`",
         "a JSON number with a fraction or exponent in a decimal",
         "a bigint in arithmetic with a decimal",

@@ -229,7 +229,7 @@ def refuses_int_as_date(found: Difference) -> bool:
         "Invalid (Type error: .* function system.to_?(unix_?)?timestamp|Ambiguous call to function floor|int cannot)",
         ACCEPTED,
     )
-    arguments = re.findall(r'(?i)(?:timestamp|floor|cast)\(([\w"]+)', found.step.text)
+    arguments = re.findall(r'(?i)(?:timestamp|floor|cast)\((?=([\w"]+))', found.step.text)
     is_int = any(f"{name} int" in step.text or name[0] == "k" for name in arguments for step in found.schema)
     return is_int and is_refused(found)
 
@@ -255,3 +255,35 @@ def rounds_timeuuid_up(found: Difference) -> bool:
         return bool(re.search(r"max_?timeuuid\(", column.name)) and our + 1 == their <= 0
 
     return values(is_next_millisecond)(found)
+
+
+def same_decimal_key(column: Column, ours: bytes | None, theirs: bytes | None) -> bool:
+    def number(wire: bytes) -> Fraction:
+        return int.from_bytes(wire[4:], signed=True) / Fraction(10) ** int.from_bytes(wire[:4], signed=True)
+
+    is_key = column.type == "decimal" and re.fullmatch(r"c\d", column.name)
+    return bool(is_key and ours and theirs) and number(ours) == number(theirs)
+
+
+def masks_zero_duration(found: Difference) -> bool:
+    names = re.findall(r'(?i)mask_outer\(to_?json\(([\w"]+)', found.step.text)
+    is_duration = any("duration" in column_types(found, name) for name in names)
+    return is_duration and values(lambda _, ours, theirs: bool(ours and ours.replace(b"0s", b"") == theirs))(found)
+
+
+def hashes_negated_float(found: Difference) -> bool:
+    """Only the hash of a NaN can differ, so all differing hashes of a server must be one value."""
+    names = re.findall(r'mask_hash\(-([\w"]+)', found.step.text)
+    is_float = any({"float", "double"} & set(column_types(found, name)) for name in names)
+    pairs = {pair for rows in zip(found.ours.rows, found.theirs.rows) for pair in zip(*rows) if pair[0] != pair[1]}
+    return is_float and len(pairs) == 1 and values(lambda column, *_: column.type == "blob")(found)
+
+
+def casts_descending_column(found: Difference) -> bool:
+    casts = re.findall(r'CAST\(([\w"]+) AS (\w+)\)', found.step.text)
+    schema = " ".join(step.text for step in found.schema)
+    names = [name.strip('"') for name, to in casts if f"{name} DESC" in schema and to in column_types(found, name)]
+    is_renamed = found.aspect.endswith("columns") and any(
+        getattr(found.first[0], "name", None) == name and found.first[1].name.startswith("cast(") for name in names
+    )
+    return is_renamed or bool(names) and outcomes(ACCEPTED, "Invalid .* cannot be cast to")(found)

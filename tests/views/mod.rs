@@ -148,6 +148,9 @@ fn stale_entries_go_away_without_any_read() {
     ["a.org", "b.org", "c.org", "d.org"].into_iter().for_each(|domain| shop.insert(0..1_000, domain));
     wait_until("all stale entries are removed", || shop.status("shop")["entries_removed"] == 3_000);
     shop.assert_view_has("shop", 1_000);
+    shop.admin("flush shop by_email");
+    assert!(shop.admin("tablestats shop.by_email --refresh").contains("by_email"));
+    assert!(shop.admin("getendpoints shop by_email 1@d.org").contains(&shop.cluster.address(0).to_string()));
 }
 
 #[test]
@@ -160,7 +163,8 @@ fn verification_checks_a_view_and_fails_if_it_cannot() {
     assert_eq!(shop.status("shop")["state"], "built");
     assert!(shop.cluster.node(1).stop().success());
     assert!(
-        admin_refused(shop.cluster.address(0), &["repair", "--verify", "shop"]).contains("1 tables not to their end")
+        admin_refused(shop.cluster.address(0), &["repair", "--verify", "shop"])
+            .contains("1 tables or materialized views")
     );
 }
 

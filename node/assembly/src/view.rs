@@ -246,6 +246,11 @@ impl View {
         self.metadata.schema.keyspaces.values().filter(|k| !k.is_virtual).flat_map(|k| k.tables.values())
     }
 
+    /// The user tables, then the tables of their materialized views.
+    pub fn tables_and_views(&self) -> impl Iterator<Item = &Arc<Table>> {
+        self.user_tables().chain(&self.layout.entry_tables)
+    }
+
     /// The user tables that have a change stream.
     pub fn captured_tables(&self) -> impl Iterator<Item = (&Arc<Table>, &ChangeStream)> {
         self.layout.captured.iter().filter_map(|table| Some((table, table.stream.as_ref()?)))

@@ -8,7 +8,7 @@ use super::{Column, Endpoint, Report, Selection, plain};
 const COLUMNS: [Column; 6] = [
     Column::text("View", "view"),
     Column::text("Base table", "table"),
-    Column::size("Size", "disk_bytes"),
+    Column::size("On disk", "disk_bytes"),
     Column::number("Stale entries removed", "entries_removed"),
     Column::number("Missing entries added", "entries_missing"),
     Column::text("State", "state"),

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from collections import Counter
 from collections.abc import Hashable, Iterator
 from dataclasses import dataclass, replace
 from typing import NamedTuple, Optional
@@ -113,7 +112,14 @@ def view_problem(server: Server, data: DataSet, seconds: int) -> str | None:
     table = rows_by_table(server, data.steps, view, seconds)
     if table is None or table.is_error:
         return f"the view or its table cannot be read: {(table or view).message}"
-    return None if Counter(view.rows) == Counter(table.rows) else f"the view has {view.rows}, the table {table.rows}"
+    by_name = {column.name.removeprefix('"').removesuffix('"').replace('""', '"'): column for column in data.table.columns}
+    types = [by_name[column.name].type for column in view.columns]
+    # A clustering key of the view does not keep the spelling of a value.
+    ours, theirs = (
+        {tuple(meaning(of, cell, keeps_scale=False) for of, cell in zip(types, row)) for row in each.rows}
+        for each in (view, table)
+    )
+    return None if ours == theirs else f"only the view has {ours - theirs}, only the table {theirs - ours}"
 
 
 def _numbers(column: Column, data: bytes | None) -> tuple[int | None, ...]:

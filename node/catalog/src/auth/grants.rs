@@ -177,7 +177,7 @@ impl Grants {
             "User {} has no UNMASK nor SELECT_MASKED permission on table {}.{}, cannot query masked columns [{}]",
             self.role,
             table.keyspace,
-            table.name,
+            table.owner_name(),
             restricted.join(", ")
         )))
     }

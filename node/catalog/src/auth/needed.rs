@@ -1,6 +1,6 @@
 //! The permissions that statements need.
 
-use starling_cql_lite::ast::{Permission as P, QualifiedName, Statement};
+use starling_cql_lite::ast::{CreateView, Permission as P, QualifiedName, Statement};
 use starling_cql_lite::protocol::error::CqlError;
 
 use super::resource::keyspace_of;
@@ -50,9 +50,7 @@ fn check_permissions(grants: &Grants, schema: &Schema, statement: &Statement, ke
         Statement::AlterType(alter) => grants.check(P::Alter, &tables(&alter.name)?),
         Statement::DropType(drop) => grants.check(P::Drop, &tables(&drop.name)?),
         Statement::CreateIndex(create) => grants.check(P::Alter, &table(&create.table)?),
-        Statement::CreateView(create) => {
-            grants.check(P::Alter, &Resource::table(keyspace_of(&create.name, keyspace)?, &create.table.name.name))
-        }
+        Statement::CreateView(create) => check_new_view(grants, create, keyspace),
         Statement::AlterView(alter) => check_view(grants, schema, &alter.name, keyspace),
         Statement::DropIndex(drop) => {
             check_index(grants, schema, keyspace_of(&drop.name, keyspace)?, &drop.name.name.name)
@@ -102,6 +100,11 @@ fn check_index(grants: &Grants, schema: &Schema, keyspace: &str, name: &str) -> 
         Some((table, _)) => grants.check(P::Alter, &Resource::table(keyspace, &table.name)),
         None => Ok(()),
     }
+}
+
+/// The base table of a new view is in the view's keyspace.
+fn check_new_view(grants: &Grants, create: &CreateView, keyspace: Option<&str>) -> Checked {
+    grants.check(P::Alter, &Resource::table(keyspace_of(&create.name, keyspace)?, &create.table.name.name))
 }
 
 /// Checks the permission to alter the base table of a view. As in Cassandra, a view that does not exist needs no permission.

@@ -122,6 +122,16 @@ impl ClusteringLayout {
         Ok(key::compose(&[KeyComponent { bytes: &bytes, fixed_length, reversed: *reversed }]))
     }
 
+    /// The value that a read returns after this value was written to a clustering column.
+    pub fn as_stored(&self, position: usize, wire: &Bytes) -> Result<Bytes, CqlError> {
+        let Some((cql_type, _)) = self.columns.get(position).filter(|_| !wire.is_empty()) else {
+            return Ok(wire.clone());
+        };
+        let mut bytes = Vec::new();
+        let stored = ordered::encode(cql_type, wire, &mut bytes).and_then(|()| ordered::decode(cql_type, &bytes));
+        stored.map(Bytes::from).map_err(|error| invalid(error.to_string()))
+    }
+
     /// Decodes an encoded clustering key into values in wire format. A row that was written to a compact table may lack the
     /// last components.
     pub fn decode(&self, composed: &[u8]) -> Result<Vec<Bytes>, CqlError> {

@@ -139,7 +139,7 @@ pub(super) fn named_tables(view: &View, query: Option<&str>) -> Result<Vec<Arc<T
     let is_named = |table: &&Arc<Table>| {
         keyspace.iter().all(|given| *given == table.keyspace) && name.iter().all(|given| *given == table.name)
     };
-    let tables: Vec<Arc<Table>> = view.user_tables().filter(is_named).cloned().collect();
+    let tables: Vec<Arc<Table>> = view.tables_and_views().filter(is_named).cloned().collect();
     name.filter(|_| tables.is_empty()).map_or(Ok(tables), |name| Err(missing(format!("table {name}"))))
 }
 

@@ -117,8 +117,10 @@ fn verification_report(before: &Value, mut progress: Value) -> Report {
     } else if *leaves == 0 && *tables == 0 {
         Outcome::Done
     } else {
-        let error =
-            format!("{leaves} places could not be read, and {tables} tables not to their end: the node's log says why");
+        let error = format!(
+            "{leaves} places could not be read, and {tables} tables or materialized views could not be checked to their \
+             end. The node's log and `starling admin viewbuildstatus` say why"
+        );
         Outcome::Failed(error)
     };
     Report { outcome, progress }

@@ -34,7 +34,7 @@ fn primary_ranges(view: &View, is_local: bool) -> Vec<(Token, Token)> {
 
 fn rows(survey: &Survey, view: &View, is_local: bool) -> Vec<ReportRow> {
     let (ranges, mut rows) = (primary_ranges(view, is_local), Vec::new());
-    for table in view.user_tables() {
+    for table in view.tables_and_views() {
         let (total, stored) = (survey.of(table).total, share_up_to(view, &table.keyspace, Token::MAX));
         for (start, end) in ranges.iter().filter(|_| stored > 0.0) {
             rows.push(vec![

@@ -132,7 +132,7 @@ impl Survey {
         self.results.lock().retain(|table, _| exists(table));
         let running: Vec<TableRef> = schedule.passes.iter().map(|pass| pass.table).collect();
         let are_files_due = schedule.files_measured.is_none_or(|measured| measured.elapsed() >= INTERVAL_MIN);
-        for table in view.user_tables().map(|table| table.table) {
+        for table in view.tables_and_views().map(|table| table.table) {
             if schedule.due.get(&table).is_none_or(|due| *due <= now) && !running.contains(&table) {
                 let (total, largest) = Default::default();
                 schedule.passes.push_back(Pass { table, began: now, next: None, total, largest, open: None });

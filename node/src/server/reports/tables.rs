@@ -44,17 +44,17 @@ pub(super) fn table_stats(reports: &Reports, view: &View) -> Vec<ReportRow> {
         ];
         row(table, facts)
     };
-    view.user_tables().map(|table| of_table(table)).collect()
+    view.tables_and_views().map(|table| of_table(table)).collect()
 }
 
 pub(super) fn disk_usage(reports: &Reports, view: &View) -> Vec<ReportRow> {
     let mebibytes = |table: &Table| reports.survey.of(table).disk_bytes.div_ceil(1 << 20);
-    view.user_tables().map(|table| row(table, [("mebibytes", mebibytes(table).into())])).collect()
+    view.tables_and_views().map(|table| row(table, [("mebibytes", mebibytes(table).into())])).collect()
 }
 
 pub(super) fn large_partitions(reports: &Reports, view: &View) -> Vec<ReportRow> {
     let mut rows = Vec::new();
-    for table in view.user_tables() {
+    for table in view.tables_and_views() {
         let found = reports.survey.of(table);
         for (rank, partition) in (1_u64..).zip(&found.largest) {
             let facts = [

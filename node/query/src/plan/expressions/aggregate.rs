@@ -92,7 +92,7 @@ impl Accumulator {
         match self.kind {
             AggregateKind::Count => self.count += 1,
             AggregateKind::Min | AggregateKind::Max => {
-                let key = order_bytes(&self.cql_type, value)?;
+                let key = order_key(&self.cql_type, value)?;
                 let better = self.best.as_ref().is_none_or(|(best, _)| match self.kind {
                     AggregateKind::Min => key < *best,
                     _ => key > *best,
@@ -142,6 +142,22 @@ impl Accumulator {
             }
         }
     }
+}
+
+/// Bytes that compare like the values. The TTLs and write times of a collection are lists of numbers, in which null comes first.
+fn order_key(cql_type: &CqlType, value: &Bytes) -> Result<Vec<u8>, CqlError> {
+    if !matches!(cql_type, CqlType::List(element) if matches!(**element, CqlType::Int | CqlType::BigInt)) {
+        return order_bytes(cql_type, value);
+    }
+    let (mut key, mut rest) = (Vec::new(), value.get(4..).unwrap_or_default());
+    while let Some((length, after)) = rest.split_first_chunk() {
+        let length = usize::try_from(i32::from_be_bytes(*length)).unwrap_or(0);
+        let (number, after) = after.split_at_checked(length).ok_or_else(|| invalid("A list is cut off"))?;
+        key.push(u8::from(length > 0));
+        key.extend(number.iter().enumerate().map(|(place, byte)| if place == 0 { byte ^ 0x80 } else { *byte }));
+        rest = after;
+    }
+    Ok(key)
 }
 
 /// A sum divided by the number of its parts, with as many digits after the point. What is halfway becomes even.

@@ -119,6 +119,21 @@ impl ViewPlan {
         own.map(|own| self.own_key.position(&own)).transpose()
     }
 
+    /// The partition of the view that has the rows for a queried key. The base table does not keep the spelling of a value in a
+    /// clustering key, so a query for the decimal 2.50 has to read the partition 2.5.
+    pub(super) fn stored_partition_key(&self, key: &Bytes) -> Result<Bytes, CqlError> {
+        let Some(values) = keys::split_partition_key(key, self.own_key.partition_columns) else {
+            return Ok(key.clone());
+        };
+        let stored = |(value, source): (&Bytes, &Option<usize>)| match source
+            .and_then(|place| place.checked_sub(self.base_key.partition_columns))
+        {
+            Some(position) => self.base_key.clustering.as_stored(position, value),
+            None => Ok(value.clone()),
+        };
+        keys::partition_key(&values.iter().zip(&self.sources).map(stored).collect::<Result<Vec<_>, _>>()?)
+    }
+
     /// The base row that a position in the view stands for.
     fn base_position(&self, position: &Position) -> Result<Position, CqlError> {
         let values =

@@ -54,8 +54,14 @@ fn targets(
     Ok(match &restrictions.partition {
         PartitionRestriction::Keys(choices) => {
             let within = restrictions.token.as_ref().map(bounds).transpose()?;
-            let keys = locate::partition_keys(info, choices, environment)?.into_iter();
-            keys.map(|key| (Token::from_key(&key), key))
+            let mut keys = locate::partition_keys(info, choices, environment)?;
+            if let Some(view) = &info.view {
+                keys = keys.iter().map(|key| view.stored_partition_key(key)).collect::<Result<_, _>>()?;
+                let mut seen = std::collections::BTreeSet::new();
+                keys.retain(|key| seen.insert(key.clone()));
+            }
+            keys.into_iter()
+                .map(|key| (Token::from_key(&key), key))
                 .filter(|(token, _)| within.as_ref().is_none_or(|within| within.admits_key(*token)))
                 .map(|(token, key)| ReadTarget::Partition { token, key })
                 .collect()

@@ -187,3 +187,14 @@ fn json_quotes_names_with_any_capital_letter_and_gives_long_years_a_sign() {
     let json = db.select("SELECT JSON \"Ü\" FROM t").unwrap().rows.remove(0).remove(0).unwrap();
     assert_eq!(json, r#"{"\"Ü\"": "+5881580-07-11"}"#.as_bytes());
 }
+
+#[test]
+fn min_and_max_compare_the_ttls_of_collections_in_which_some_elements_have_none() {
+    let mut db = Db::new(&["CREATE TABLE t (k int PRIMARY KEY, s set<int>)"]);
+    db.run("INSERT INTO t (k, s) VALUES (1, {1})");
+    db.run("INSERT INTO t (k, s) VALUES (2, {1}) USING TTL 300");
+    let ttls =
+        |db: &mut Db, k| db.select(&format!("SELECT ttl(s) FROM t WHERE k = {k}")).unwrap().rows.remove(0).remove(0);
+    let expected = [ttls(&mut db, 1), ttls(&mut db, 2)];
+    assert_eq!(db.select("SELECT min(ttl(s)), max(ttl(s)) FROM t").unwrap().rows[0], expected);
+}

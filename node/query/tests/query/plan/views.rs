@@ -180,3 +180,15 @@ fn clients_cannot_change_a_view() {
         assert!(db.error(statement).contains("materialized view"), "{statement}");
     }
 }
+
+#[test]
+fn a_decimal_from_the_clustering_key_is_found_in_any_spelling() {
+    let mut db = Db::with_views(&[
+        "CREATE TABLE t (p int, c decimal, PRIMARY KEY (p, c))",
+        "CREATE MATERIALIZED VIEW mv AS SELECT * FROM t WHERE c IS NOT NULL AND p IS NOT NULL PRIMARY KEY (c, p)",
+    ]);
+    db.run("INSERT INTO t (p, c) VALUES (1, 2.50)");
+    for restriction in ["= 2.50", "= 2.5", "IN (2.5, 2.500)"] {
+        assert_eq!(db.rows(&format!("SELECT p FROM mv WHERE c {restriction}")), ["1"]);
+    }
+}

@@ -59,7 +59,10 @@ fn nodes_that_share_an_address_differ_by_port() {
 fn the_schema_describes_user_tables() {
     let fixture = Fixture::new();
     let keyspaces = fixture.read("system_schema", "keyspaces");
-    assert_eq!(names(&keyspaces, "keyspace_name"), ["ks", "system", "system_auth", "system_schema", "system_traces"]);
+    assert_eq!(
+        names(&keyspaces, "keyspace_name"),
+        ["ks", "system", "system_auth", "system_distributed", "system_schema", "system_traces"]
+    );
     let tables = fixture.read("system_schema", "tables");
     let table = tables.iter().find(|row| row["table_name"] == text("T1")).unwrap();
     assert_eq!(table["id"], Value::Uuid(Uuid::from_u128(1)));
