@@ -78,7 +78,7 @@ class Scenario:
 
     name: str
     steps: list[Step]
-    # Reads the whole table, and after a "; " its view. It runs after each write, so that a wrong write is found at once.
+    # Reads the table, and after a "; " its view. It runs after each write, so that a wrong write is found at once.
     audit: str | None = None
     # This many steps at the start create the schema and its first rows.
     setup_length: int = 0

@@ -105,5 +105,6 @@ def _create(random: Random, name: str) -> str:
     return (
         f"CREATE MATERIALIZED VIEW {rarely('', 'IF NOT EXISTS ')}{name} AS SELECT {selection} "
         f"FROM {rarely('t0', 't', 't', 'counts', 'mv0', 'missing')} WHERE {' AND '.join(where)} PRIMARY KEY ({key})"
-        + f" WITH {' AND '.join(options)}" * bool(options)
+        + f" WITH {' AND '.join(options)}"
+        * bool(options)
     )

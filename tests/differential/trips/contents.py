@@ -112,7 +112,9 @@ def view_problem(server: Server, data: DataSet, seconds: int) -> str | None:
     table = rows_by_table(server, data.steps, view, seconds)
     if table is None or table.is_error:
         return f"the view or its table cannot be read: {(table or view).message}"
-    by_name = {column.name.removeprefix('"').removesuffix('"').replace('""', '"'): column for column in data.table.columns}
+    by_name = {
+        column.name.removeprefix('"').removesuffix('"').replace('""', '"'): column for column in data.table.columns
+    }
     types = [by_name[column.name].type for column in view.columns]
     # A clustering key of the view does not keep the spelling of a value.
     ours, theirs = (
