@@ -137,3 +137,17 @@ fn a_batch_of_large_rows_is_small() {
         count == 2_060
     });
 }
+
+#[test]
+fn an_initial_scan_goes_on_after_a_truncation() {
+    let shop = Shop::with_orders("streams-scan-truncated", 1, "");
+    shop.insert("a", 0..3_000, "");
+    let consumer = shop.client.runtime.block_on(shop.client.session.changes("shop", "orders").initial_scan().start());
+    let mut members =
+        Members { shop: &shop, consumers: vec![consumer.unwrap()], notes: BTreeMap::new(), truncations: 0 };
+    members.work_until("the scan has begun", |members| !members.notes.is_empty());
+    assert!(members.notes.len() < 3_000);
+    shop.run("TRUNCATE shop.orders");
+    shop.insert("b", 0..2, "");
+    members.work_until("only the new rows are left", |members| members.truncations == 1 && members.notes.len() == 2);
+}

@@ -172,7 +172,13 @@ impl Tables {
         mut options: QueryOptions,
     ) -> Result<QueryResult, DriverError> {
         loop {
-            let page = self.session.execute(statement, values, &options).await?;
+            let page = match self.session.execute(statement, values, &options).await {
+                // A TRUNCATE has made the paging state invalid. The rows that the table has now are all new.
+                Err(DriverError::Server(crate::CqlError::Protocol(_))) if options.paging_state.take().is_some() => {
+                    continue;
+                }
+                page => page?,
+            };
             match page.paging_state().filter(|_| page.wire_rows().is_empty()) {
                 Some(state) => options.paging_state = Some(state.clone()),
                 None => return Ok(page),

@@ -425,7 +425,7 @@ impl World {
                 .or_else(|| self.movement_problem())
                 .or_else(|| self.unfinished_workload())
                 .or_else(|| self.unpurged_companion())
-                .or_else(|| self.convergence_problem())
+                .or_else(|| self.convergence_problem().filter(|_| self.phase != Phase::Final))
                 .or_else(|| self.unbuilt_index())
                 .or_else(|| self.unready_node())
                 .unwrap_or_else(|| format!("the final reads of {:?} are not answered", self.unchecked_workload()));

@@ -32,7 +32,7 @@ pub(crate) enum EntryLevel {
     Both(ConsistencyLevel, ConsistencyLevel),
     /// A quorum if that is alive, and otherwise any replica or a hint. This is for late writes, which usually have their entries already.
     Available,
-    /// All replicas that the cluster has room for.
+    /// All replicas that the cluster has room for, without hints.
     AllPlaced,
     /// One replica, and the others get no hints. This is for deletions, which may be lost.
     Unhinted,
@@ -102,13 +102,14 @@ fn add_legs(
             leg(entry, second)?
         }
         EntryLevel::Available => match leg(entry.clone(), ConsistencyLevel::Quorum)? {
-            quorum if quorum.check_available().is_ok() => quorum,
+            // The caller repeats a write that fails. Hints for each attempt would keep slow replicas overloaded for good.
+            quorum if quorum.check_available().is_ok() => WriteLeg { is_hinted: false, ..quorum },
             _ => leg(entry, ConsistencyLevel::Any)?,
         },
         EntryLevel::AllPlaced => {
             let placed = all_placed(view, &entry.table.keyspace);
             let all = leg(entry, ConsistencyLevel::All)?;
-            WriteLeg { requirement: placed.unwrap_or(all.requirement), ..all }
+            WriteLeg { requirement: placed.unwrap_or(all.requirement), is_hinted: false, ..all }
         }
         EntryLevel::Unhinted => WriteLeg { is_hinted: false, ..leg(entry, ConsistencyLevel::One)? },
     };

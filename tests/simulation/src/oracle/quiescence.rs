@@ -16,13 +16,17 @@ pub fn problem(machines: &[Machine]) -> Option<String> {
 
 /// The queue depths of a node, if one exceeds what the clients can have caused. Checked under faults too.
 pub fn overflow(machine: &Machine) -> Option<String> {
-    let depths = machine.life.as_ref()?.node.depths();
+    let node = &machine.life.as_ref()?.node;
+    let (depths, view) = (node.depths(), node.view());
+    let has_own_writes = view.is_some_and(|view| view.user_tables().any(|t| t.stream.is_some() || !t.views.is_empty()));
     let most = depths.operations.now.max(depths.parked.now).max(depths.changes.now).max(depths.timers / TIMERS_EACH);
-    (most > UNDER_WAY_MAX).then(|| format!("{depths:?}"))
+    (most > UNDER_WAY_MAX + if has_own_writes { OWN_WRITES_MAX } else { 0 }).then(|| format!("{depths:?}"))
 }
 
 /// Limit of each queue. There are at most 14 clients with one request each; timed-out requests and repairs end within seconds.
 const UNDER_WAY_MAX: u64 = 64;
+/// A stream's publisher repeats up to so many writes at a time, and a node gets as many hints at a time, which may need entries in views.
+const OWN_WRITES_MAX: u64 = 512;
 /// Timers of one operation, at most, superseded ones included.
 const TIMERS_EACH: u64 = 16;
 /// Operations that may be left over: one request per client, which the node may have retried.

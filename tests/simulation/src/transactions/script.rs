@@ -41,12 +41,22 @@ pub struct Layout {
     pub purges: bool,
     /// Whether the last node is in a datacenter of its own, which has no replicas.
     pub has_remote_node: bool,
+    /// Whether hinted handoff is on. Without it, lost messages stay lost.
+    pub has_hints: bool,
 }
 
 impl Layout {
     /// So many nodes, with three replicas.
     pub fn of(nodes: usize) -> Self {
-        Layout { seed: 0, nodes, replicas: 3, is_periodic: false, purges: false, has_remote_node: false }
+        Layout {
+            seed: 0,
+            nodes,
+            replicas: 3,
+            is_periodic: false,
+            purges: false,
+            has_remote_node: false,
+            has_hints: false,
+        }
     }
 }
 
@@ -63,7 +73,7 @@ pub struct Script {
 }
 
 impl Script {
-    /// Starts the cluster and creates the scenario's tables. Hinted handoff is off, so that lost messages stay lost.
+    /// Starts the cluster and creates the scenario's tables.
     pub fn new(layout: Layout) -> Self {
         let mut random = Random::new(layout.seed);
         let gc_grace_s = if layout.purges { SHORT_GC_GRACE_S } else { DEFAULT_GC_GRACE_S };
@@ -73,7 +83,7 @@ impl Script {
             datacenters: 1,
             replicas: layout.replicas,
             may_lose_disk: false,
-            has_hints: false,
+            has_hints: layout.has_hints,
             is_upgraded: false,
             compare_interval_ms: if layout.purges { 6_000 } else { 600_000 },
             pace: 3,

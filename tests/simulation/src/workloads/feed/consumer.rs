@@ -91,6 +91,11 @@ impl Consumer {
         self.is_done
     }
 
+    /// A TRUNCATE makes a paging state invalid.
+    pub fn restart_scan(&mut self) {
+        self.scanned = Default::default();
+    }
+
     fn choose(&mut self, world: &mut World) -> Read {
         self.final_us = self.final_us.or((world.phase == Phase::Final).then(|| world.now()));
         // A shard waits at its truncation until all shards have reached theirs.

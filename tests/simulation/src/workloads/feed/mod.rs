@@ -170,6 +170,9 @@ impl Workload for Feed {
             world.think(client);
             return self.write_answered(world, client, response);
         }
+        if let Some(ClientResponse::Error(CqlError::Protocol(_))) = response {
+            self.consumer.restart_scan();
+        }
         let Some(ClientResponse::Rows { page, .. }) = response else { return world.idle(client) };
         match self.consumer.on_page(world, &mut self.oracle, page) {
             Ok(true) => world.after(0, crate::world::Event::ClientStep { client }),

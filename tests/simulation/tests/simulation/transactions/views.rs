@@ -24,7 +24,11 @@ fn is_built(script: &Script) -> bool {
 }
 
 fn with_view(nodes: usize, view: &str) -> Script {
-    let mut script = Script::new(Layout::of(nodes));
+    with_view_in(Layout::of(nodes), view)
+}
+
+fn with_view_in(layout: Layout, view: &str) -> Script {
+    let mut script = Script::new(layout);
     run(&mut script, 0, TABLE);
     run(&mut script, 0, view);
     script.run_until("the view is built", is_built);
@@ -236,4 +240,27 @@ fn the_messages_of_a_lookup_do_not_grow_with_the_cluster() {
         println!("{nodes} nodes: {} messages", messages.get());
         assert!((4..=8).contains(&messages.get()));
     }
+}
+
+#[test]
+fn a_hint_whose_entries_time_out_again_and_again_leaves_no_further_hints() {
+    let mut script = with_view_in(Layout { has_hints: true, ..Layout::of(3) }, VIEW);
+    let hints = |script: &Script| -> u64 {
+        let pending = (0..3).filter_map(|node| script.node(node)).flat_map(|node| node.handoff.pending());
+        pending.map(|pending| pending.summary.count).sum()
+    };
+    script.crash(2);
+    script.run_for(10_000);
+    run(&mut script, 0, "INSERT INTO sim.t (p, k) VALUES (1, 1)");
+    script.run_for(1_000);
+    assert_eq!(hints(&script), 2);
+    script.intercept(dropping(|message| {
+        matches!(message.step, Step::Write | Step::Hint) && message.from == 2 && !message.is_answer
+    }));
+    script.start(&[2]);
+    script.run_for(30_000);
+    assert!((1..=2).contains(&hints(&script)), "{} hints", hints(&script));
+    script.deliver_all();
+    script.run_until("the hints are delivered", |script| hints(script) == 0);
+    script.finish();
 }
