@@ -143,9 +143,11 @@ fn bugs_in_change_streams_are_found() {
     check(is_of_streams);
 }
 
+/// The search for two of these bugs takes ten minutes, so only `make soak` runs it. `transactions::views` has scenarios for both.
 #[test]
 fn bugs_in_views_are_found() {
-    check(is_of_views);
+    let is_rare = |bug| matches!(bug, Bug::EntryHasClientTimestamp | Bug::SweepUnmatchedEntry);
+    check(|bug| is_of_views(bug) && (!is_rare(bug) || crate::seed_count(0, 1) == 1));
 }
 
 /// This search takes the longest, so it has a time limit of its own.

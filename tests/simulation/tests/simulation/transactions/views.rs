@@ -3,6 +3,7 @@
 use std::cell::Cell;
 use std::rc::Rc;
 
+use starling_planted::Bug;
 use starling_ring::ConsistencyLevel::{All, One};
 use starling_simulation::transactions::{Layout, Reply, Script, Step, Treatment};
 
@@ -12,6 +13,11 @@ const TABLE: &str = "CREATE TABLE sim.t (p int PRIMARY KEY, k int, v int) WITH g
 const VIEW: &str =
     "CREATE MATERIALIZED VIEW sim.mv AS SELECT * FROM sim.t WHERE k IS NOT NULL AND p IS NOT NULL PRIMARY KEY (k, p)";
 const NO_ROWS: [i64; 0] = [];
+
+thread_local! {
+    /// The bug that the scenarios of this thread run with.
+    static PLANTED: Cell<Option<Bug>> = const { Cell::new(None) };
+}
 
 fn run(script: &mut Script, node: usize, statement: &str) {
     assert_eq!(script.ask(node, cql(statement)), Reply::Done, "{statement}");
@@ -29,6 +35,8 @@ fn with_view(nodes: usize, view: &str) -> Script {
 
 fn with_view_in(layout: Layout, view: &str) -> Script {
     let mut script = Script::new(layout);
+    #[cfg(feature = "planted")]
+    starling_planted::plant(PLANTED.get());
     run(&mut script, 0, TABLE);
     run(&mut script, 0, view);
     script.run_until("the view is built", is_built);
@@ -114,6 +122,10 @@ fn a_row_leaves_the_view_when_its_key_column_expires() {
 /// ScyllaDB issue 25664.
 #[test]
 fn the_sweep_keeps_the_entry_of_a_row_that_is_still_in_flight() {
+    ["", "USING TIMESTAMP 1"].into_iter().for_each(sweep_while_a_row_is_in_flight);
+}
+
+fn sweep_while_a_row_is_in_flight(using: &str) {
     let mut script = with_view(5, VIEW);
     let replicas = script.replicas(1, 0);
     let coordinator = (0..5).find(|node| !replicas.contains(node)).unwrap();
@@ -124,7 +136,7 @@ fn the_sweep_keeps_the_entry_of_a_row_that_is_still_in_flight() {
         writes += usize::from(is_write);
         if is_write && (4..=6).contains(&writes) { Treatment::Hold } else { Treatment::Deliver }
     });
-    assert!(!script.ask(coordinator, cql("INSERT INTO sim.t (p, k) VALUES (1, 1)")).is_success());
+    assert!(!script.ask(coordinator, cql(&format!("INSERT INTO sim.t (p, k) VALUES (1, 1) {using}"))).is_success());
     for _ in 0..5 {
         script.run_for(3_000);
         assert_eq!(shown(&mut script, coordinator, "k"), NO_ROWS);
@@ -210,7 +222,7 @@ fn a_view_is_answered_in_full_while_a_dead_node_holds_up_its_build() {
 fn verification_writes_a_missing_entry_and_counts_it() {
     let mut script = with_view(3, VIEW);
     run(&mut script, 0, "INSERT INTO sim.t (p, k) VALUES (1, 1)");
-    starling_planted::plant(Some(starling_planted::Bug::ProposeWithoutEntries));
+    starling_planted::plant(Some(Bug::ProposeWithoutEntries));
     assert!(script.ask(0, cql("INSERT INTO sim.t (p, k) VALUES (2, 1) IF NOT EXISTS")).is_success());
     starling_planted::plant(None);
     assert_eq!(shown(&mut script, 1, "p"), [1]);
@@ -262,5 +274,32 @@ fn a_hint_whose_entries_time_out_again_and_again_leaves_no_further_hints() {
     assert!((1..=2).contains(&hints(&script)), "{} hints", hints(&script));
     script.deliver_all();
     script.run_until("the hints are delivered", |script| hints(script) == 0);
+    script.finish();
+}
+
+#[cfg(feature = "planted")]
+#[test]
+fn planted_bugs_fail_their_scenarios() {
+    let scenarios: [(Bug, fn()); 4] = [
+        (Bug::TrustViewEntry, two_writers_that_each_miss_a_replica_leave_one_row),
+        (Bug::EntryHasClientTimestamp, the_sweep_keeps_the_entry_of_a_row_that_is_still_in_flight),
+        (Bug::EntryTakesTtl, an_outdated_write_with_a_ttl_does_not_end_the_entry_of_the_row_that_stays),
+        (Bug::SweepUnmatchedEntry, the_sweep_keeps_the_entry_of_a_row_that_is_still_in_flight),
+    ];
+    let is_missed = |(bug, scenario): &(Bug, fn())| {
+        PLANTED.set(Some(*bug));
+        std::panic::catch_unwind(scenario).is_ok()
+    };
+    assert_eq!(scenarios.into_iter().filter(is_missed).map(|(bug, _)| bug).collect::<Vec<_>>(), []);
+}
+
+#[test]
+fn an_outdated_write_with_a_ttl_does_not_end_the_entry_of_the_row_that_stays() {
+    let mut script = with_view(3, VIEW);
+    run(&mut script, 0, "INSERT INTO sim.t (p, k) VALUES (1, 1)");
+    // The row keeps its value, because this write has an older timestamp.
+    run(&mut script, 0, "UPDATE sim.t USING TTL 2 AND TIMESTAMP 1 SET k = 1 WHERE p = 1");
+    script.run_for(4_000);
+    assert_eq!(shown(&mut script, 1, "k"), [1]);
     script.finish();
 }
