@@ -30,7 +30,7 @@ pub(crate) struct ViewInbox {
     pub(super) checks_failed: AtomicU64,
 }
 
-/// What the job takes at each step.
+/// The contents of the inbox, which the job takes at each step.
 #[derive(Default)]
 pub(super) struct Mail {
     /// The next steps of the batches whose reads or writes have ended, each with its view and the epoch of that view's build.

@@ -1,4 +1,4 @@
-//! Removes stale entries: those that reads have reported, and those that a walk through the view finds.
+//! Removes stale entries. Reads report some stale entries, and a walk through the view finds the rest.
 //!
 //! The walk goes as fast as it pays. Each write to the base table earns it a little credit, and each entry that it removes earns
 //! more. So it keeps up with a table whose keys change all the time, and costs little otherwise.

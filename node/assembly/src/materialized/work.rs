@@ -59,7 +59,7 @@ impl Upkeep {
     }
 }
 
-/// What one step of a batch works with.
+/// The view and the state for one step of a batch.
 pub(super) struct Work<'a> {
     pub job: &'a MaterializedViews,
     pub view: &'a Arc<View>,

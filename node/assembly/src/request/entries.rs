@@ -26,9 +26,9 @@ const PARTITIONS_MAX: usize = 1_024;
 /// The replicas that have to acknowledge an entry.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum EntryLevel {
-    /// Those of the client's level.
+    /// The replicas that the client's consistency level requires.
     Client(ConsistencyLevel),
-    /// Those of two levels.
+    /// The replicas that each of two consistency levels requires.
     Both(ConsistencyLevel, ConsistencyLevel),
     /// A quorum if that is alive, and otherwise any replica or a hint. This is for late writes, which usually have their entries already.
     Available,

@@ -212,7 +212,7 @@ impl Table {
         Ok(())
     }
 
-    /// Makes new, unbuilt views of those that this table has brought along from a snapshot. Their UUIDs are derived from the table's.
+    /// Replaces the views of a restored table by new, unbuilt views. Their UUIDs are derived from the table's UUID.
     ///
     /// # Errors
     /// `Invalid` if a view's name is taken in `keyspace`.

@@ -100,7 +100,7 @@ pub struct StoredEntry {
     pub rows: Vec<Position>,
 }
 
-/// What the base rows say about an entry.
+/// Whether an entry is current or stale, judged by its base rows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Standing {
     /// The row has something newer than all writes that the entry serves, so none of those writes can show again.

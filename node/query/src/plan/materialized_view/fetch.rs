@@ -14,7 +14,7 @@ const ANSWER_BYTES: u32 = 1 << 20;
 /// The memory of a cell besides its value, in bytes.
 const CELL_BYTES: usize = 96;
 
-/// What the replicas have of one row.
+/// One row and its deletion, merged from the replicas.
 #[derive(Debug)]
 struct Found {
     row: Option<Row>,
