@@ -20,4 +20,10 @@ impl Inbox for Node {
     fn internode_address(&self, host: HostId) -> Option<SocketAddr> {
         self.log.internode_address(host)
     }
+
+    fn is_in_other_datacenter(&self, host: HostId) -> Option<bool> {
+        let view = self.view()?;
+        let datacenter = view.topology().datacenter_of(view.topology().index_of(host)?)?;
+        Some(datacenter != view.local_datacenter_index())
+    }
 }

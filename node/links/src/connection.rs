@@ -7,16 +7,17 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail};
-use bytes::BytesMut;
 use rustls::pki_types::CertificateDer;
 use starling_format::FormatVersion;
 use starling_message::{Destination, Lane};
 use starling_ring::HostId;
+use starling_settings::InternodeCompression;
 use tokio::task::JoinSet;
 use uuid::Uuid;
 
+use super::compression::LaneReader;
 use super::hello::{self, Greeting};
-use super::lane::{BUFFER_KEPT_BYTES, LaneQueue, take_frame};
+use super::lane::LaneQueue;
 use super::node_certificate::NodeCertificate;
 use super::tls::{CERTIFICATE_NAME, newest_format};
 use super::{Inbox, Links};
@@ -36,6 +37,8 @@ const GREETING_TIMEOUT: Duration = Duration::from_secs(2);
 /// tell its hardware address. From a round trip to `GREETING_TIMEOUT`.
 const DIAL_AGAIN_AFTER: Duration = Duration::from_millis(300);
 const READ_CHUNK_MAX_BYTES: usize = 256 << 10;
+/// The first format version whose nodes read compressed frames.
+const COMPRESSION_SINCE: u8 = 7;
 const LANES: [Lane; 3] = Lane::ALL;
 /// QUIC error code of a connection that was closed in order.
 const ENDED: u32 = 0;
@@ -180,7 +183,14 @@ impl LaneTask {
         // Higher priority for control traffic, then data, then bulk traffic. If the stream has ended, the next write
         // will fail.
         let _ = stream.set_priority(-(lane as i32));
-        self.link.lane(lane).write_to(stream).await;
+        let may_compress = lane != Lane::Control && self.link.format.number() >= COMPRESSION_SINCE;
+        let setting = if may_compress { *self.links.compression.lock() } else { InternodeCompression::None };
+        let compresses = || match setting {
+            InternodeCompression::All => Some(true),
+            InternodeCompression::Dc => self.links.inbox()?.is_in_other_datacenter(self.link.host_id),
+            InternodeCompression::None => Some(false),
+        };
+        self.link.lane(lane).write_compressed_to(stream, compresses, &self.links.figures).await;
         self.in_order = !self.link.is_open();
         self.link.writing.fetch_sub(1, Ordering::AcqRel);
     }
@@ -350,35 +360,32 @@ impl Links {
     }
 
     async fn read_lane(&self, from: HostId, mut stream: quinn::RecvStream) -> Result<()> {
-        let (mut buffer, mut worked) = (BytesMut::new(), Duration::ZERO);
+        let (mut reader, mut worked) = (LaneReader::default(), Duration::ZERO);
         while let Some(chunk) = stream.read_chunk(READ_CHUNK_MAX_BYTES, true).await? {
-            buffer.extend_from_slice(&chunk.bytes);
+            reader.add(&chunk.bytes);
             let Some(inbox) = self.inbox() else { bail!("shutting down") };
             let mut has_more = true;
             while has_more {
                 let began = Instant::now();
-                has_more = self.deliver_some(&*inbox, from, &mut buffer)?;
+                has_more = self.deliver_some(&*inbox, from, &mut reader)?;
                 worked += began.elapsed();
                 if worked >= TURN {
                     worked = Duration::ZERO;
                     tokio::task::yield_now().await;
                 }
             }
-            if buffer.is_empty() && buffer.capacity() > BUFFER_KEPT_BYTES {
-                buffer = BytesMut::new();
-            }
+            reader.shrink();
         }
         Ok(())
     }
 
-    /// Delivers the first messages in the buffer. Returns whether it may have more.
-    fn deliver_some(&self, inbox: &dyn Inbox, from: HostId, buffer: &mut BytesMut) -> Result<bool> {
+    /// Delivers the first messages that have arrived. Returns whether there may be more.
+    fn deliver_some(&self, inbox: &dyn Inbox, from: HostId, reader: &mut LaneReader) -> Result<bool> {
         for _ in 0..MESSAGES_PER_LOOK {
-            let before = buffer.len();
-            let Some(message) = take_frame(buffer)? else { return Ok(false) };
+            let Some((message, size_bytes)) = reader.next_message()? else { return Ok(false) };
             let kind = message.message.kind();
             self.figures.received[kind].fetch_add(1, Ordering::Relaxed);
-            self.figures.received_bytes[kind].fetch_add((before - buffer.len()) as u64, Ordering::Relaxed);
+            self.figures.received_bytes[kind].fetch_add(size_bytes as u64, Ordering::Relaxed);
             inbox.on_peer_message(from, message);
         }
         Ok(true)

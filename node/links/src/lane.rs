@@ -3,6 +3,7 @@
 //! Frame layout: length of the rest (u32, little endian), format version (u8), message. See docs/FORMATS.md.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use bytes::{Buf, BytesMut};
 use parking_lot::Mutex;
@@ -10,7 +11,8 @@ use starling_format::{FormatError, FormatVersion, codec};
 use starling_message::Stamped;
 use tokio::sync::Notify;
 
-use crate::wakeups;
+use crate::compression::{CONTENT_MAX_BYTES, Compressor};
+use crate::{LinkMetrics, wakeups};
 
 /// Size of a lane's send queue, with the messages being written, from which on further messages are refused, in bytes.
 /// A larger queue absorbs longer bursts and takes more memory per node. From a burst of 1 MiB to the machine's memory.
@@ -18,7 +20,7 @@ use crate::wakeups;
 pub(super) const QUEUE_MAX_BYTES: usize = 32 << 20;
 /// A buffer with more capacity is freed when it is empty, so that a burst does not keep its memory, in bytes.
 pub(super) const BUFFER_KEPT_BYTES: usize = 1 << 20;
-const HEADER_BYTES: usize = 5;
+pub(super) const HEADER_BYTES: usize = 5;
 
 /// Why a message cannot be queued.
 #[derive(Debug, thiserror::Error)]
@@ -207,15 +209,30 @@ impl LaneQueue {
     }
 
     /// Writes the queued messages until the lane is closed or finished, or the stream fails.
-    pub async fn write_to(&self, mut stream: quinn::SendStream) {
-        let mut batch = Vec::new();
+    pub async fn write_to(&self, stream: quinn::SendStream) {
+        self.write_compressed_to(stream, || Some(false), &LinkMetrics::default()).await;
+    }
+
+    /// Like [`LaneQueue::write_to`]. Before each write, `compresses` is asked whether to compress the lane, until it knows.
+    pub(super) async fn write_compressed_to(
+        &self,
+        mut stream: quinn::SendStream,
+        compresses: impl Fn() -> Option<bool>,
+        metrics: &LinkMetrics,
+    ) {
+        let (mut batch, mut is_compressed, mut compressor) = (Vec::new(), None, None);
         loop {
             let state = self.take(&mut batch);
             if state == QueueState::Closed {
                 return;
             }
             if !batch.is_empty() {
-                if stream.write_all(&batch).await.is_err() {
+                is_compressed = is_compressed.or_else(&compresses);
+                let written = match is_compressed {
+                    Some(true) => write_compressed(&mut stream, &mut compressor, &batch, metrics).await,
+                    _ => stream.write_all(&batch).await.map_err(Into::into),
+                };
+                if written.is_err() {
                     return;
                 }
             } else if state == QueueState::Ending {
@@ -245,7 +262,30 @@ impl LaneQueue {
     }
 }
 
-fn append_frame(version: FormatVersion, message: &Stamped, out: &mut Vec<u8>) -> Result<(), LaneError> {
+async fn write_compressed(
+    stream: &mut quinn::SendStream,
+    compressor: &mut Option<Compressor>,
+    batch: &[u8],
+    metrics: &LinkMetrics,
+) -> std::io::Result<()> {
+    let compressor = match compressor {
+        Some(compressor) => compressor,
+        None => compressor.insert(Compressor::new()?),
+    };
+    for (number, content) in batch.chunks(CONTENT_MAX_BYTES).enumerate() {
+        // A large batch would keep the thread for many milliseconds.
+        if number > 0 {
+            tokio::task::yield_now().await;
+        }
+        let frame = compressor.frame(content)?;
+        metrics.compression_input_bytes.fetch_add(content.len() as u64, Ordering::Relaxed);
+        metrics.compression_output_bytes.fetch_add(frame.len() as u64, Ordering::Relaxed);
+        stream.write_all(frame).await?;
+    }
+    Ok(())
+}
+
+pub(super) fn append_frame(version: FormatVersion, message: &Stamped, out: &mut Vec<u8>) -> Result<(), LaneError> {
     let start = out.len();
     out.extend_from_slice(&[0, 0, 0, 0, version.to_byte()]);
     codec::encode_into_as(version, message, out)?;

@@ -1,6 +1,7 @@
 //! Connections between nodes, over QUIC: one endpoint, a connection per node, and a stream (lane) per class of traffic.
 
 pub mod authority;
+mod compression;
 mod connection;
 pub mod figures;
 pub mod hello;
@@ -21,7 +22,7 @@ use parking_lot::Mutex;
 use starling_format::FormatVersion;
 use starling_message::{Destination, MESSAGE_KINDS, Stamped};
 use starling_ring::HostId;
-use starling_settings::ServerEncryptionOptions;
+use starling_settings::{InternodeCompression, ServerEncryptionOptions};
 use tokio::runtime::Handle;
 use uuid::Uuid;
 
@@ -59,6 +60,10 @@ pub struct LinkMetrics {
     pub dropped: AtomicU64,
     /// Connections that ended because the other node was restarted and did not know them any more.
     pub reset: AtomicU64,
+    /// Bytes of messages that were compressed.
+    pub compression_input_bytes: AtomicU64,
+    /// Their size after compression, in bytes.
+    pub compression_output_bytes: AtomicU64,
 }
 
 /// What connecting to other nodes needs.
@@ -84,6 +89,7 @@ pub struct Links {
     /// How to connect to others, which changes with the certificate.
     dialling: Mutex<Dialling>,
     greeting: Mutex<Greeting>,
+    compression: Mutex<InternodeCompression>,
     runtime: Handle,
     inbox: OnceLock<Weak<dyn Inbox>>,
     peers: Mutex<Peers>,
@@ -111,6 +117,7 @@ impl Links {
             endpoint,
             dialling: Mutex::new(dialling),
             greeting: Mutex::new(greeting),
+            compression: Mutex::default(),
             runtime: Handle::current(),
             inbox: OnceLock::new(),
             peers: Mutex::default(),
@@ -130,6 +137,11 @@ impl Links {
         self.endpoint.set_server_config(Some(server));
         *self.dialling.lock() = Dialling::new(client, credentials);
         Ok(())
+    }
+
+    /// Sets which of the connections that are made from now on are compressed.
+    pub fn set_compression(&self, compression: InternodeCompression) {
+        *self.compression.lock() = compression;
     }
 
     /// When the node's own certificate expires, in seconds since 1970.

@@ -15,4 +15,8 @@ pub trait Inbox: Send + Sync {
     fn on_cluster_heard(&self, cluster_id: Uuid);
     /// Address of a member for connections between nodes.
     fn internode_address(&self, host: HostId) -> Option<SocketAddr>;
+    /// Whether a node is in another datacenter than this node. `None` while that is not known.
+    fn is_in_other_datacenter(&self, _host: HostId) -> Option<bool> {
+        None
+    }
 }

@@ -27,8 +27,8 @@ pub use environment::environment_warnings;
 pub use file::Remarks;
 use file::{SettingsFile, Surroundings};
 pub use list::{
-    AuditLoggingOptions, ClientEncryptionOptions, CommitlogSync, LogFormat, ServerEncryptionOptions, Settings,
-    StorageEncryptionOptions,
+    AuditLoggingOptions, ClientEncryptionOptions, CommitlogSync, InternodeCompression, LogFormat,
+    ServerEncryptionOptions, Settings, StorageEncryptionOptions,
 };
 pub use listed::Listed;
 use machine_memory::MachineMemory;

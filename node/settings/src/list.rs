@@ -27,6 +27,19 @@ pub enum CommitlogSync {
     Periodic,
 }
 
+/// Which messages to other nodes are compressed.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum InternodeCompression {
+    /// Messages to all nodes.
+    All,
+    /// Messages to nodes in other datacenters.
+    #[default]
+    Dc,
+    /// No messages.
+    None,
+}
+
 /// How the node's log is written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "lowercase")]
@@ -79,6 +92,9 @@ settings! {
 
     /// UDP port for other nodes (QUIC).
     storage_port: u16 = 7000;
+
+    /// Which data this node compresses when it sends it to other nodes. With `dc`, that is the data for other datacenters.
+    internode_compression: InternodeCompression = InternodeCompression::Dc;
 
     /// Address on which the node listens for clients. Unless it is a loopback address, clients must [log
     /// in](security.md).

@@ -11,7 +11,7 @@ use serde::de::DeserializeOwned;
 use starling_catalog::system::Listing;
 
 use super::Setting;
-use super::list::{CommitlogSync, LogFormat};
+use super::list::{CommitlogSync, InternodeCompression, LogFormat};
 use super::units::{Duration, Size};
 
 /// A struct of settings, as declared with the macro `settings`.
@@ -136,6 +136,16 @@ impl Value for CommitlogSync {
 
     fn shown(&self) -> Option<String> {
         Some(if *self == CommitlogSync::Batch { "batch" } else { "periodic" }.into())
+    }
+}
+
+impl Value for InternodeCompression {
+    fn kind() -> String {
+        "`all`, `dc` or `none`".into()
+    }
+
+    fn shown(&self) -> Option<String> {
+        Some(format!("{self:?}").to_lowercase())
     }
 }
 

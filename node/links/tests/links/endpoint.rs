@@ -31,6 +31,7 @@ pub struct Keeper {
     addresses: Mutex<HashMap<HostId, SocketAddr>>,
     clusters: Mutex<BTreeSet<Uuid>>,
     work_time: Mutex<Duration>,
+    are_peers_remote: Mutex<bool>,
 }
 
 impl Inbox for Keeper {
@@ -45,6 +46,10 @@ impl Inbox for Keeper {
 
     fn internode_address(&self, host: HostId) -> Option<SocketAddr> {
         self.addresses.lock().get(&host).copied()
+    }
+
+    fn is_in_other_datacenter(&self, _host: HostId) -> Option<bool> {
+        Some(*self.are_peers_remote.lock())
     }
 }
 
@@ -123,6 +128,11 @@ impl Endpoint {
     /// From now on each message that arrives keeps its thread for so long.
     pub fn set_work_time(&self, time: Duration) {
         *self.keeper.work_time.lock() = time;
+    }
+
+    /// Sets whether all other hosts are in another datacenter.
+    pub fn set_peers_remote(&self, is_remote: bool) {
+        *self.keeper.are_peers_remote.lock() = is_remote;
     }
 
     /// Sends to a host.

@@ -4,6 +4,7 @@
 
 mod authority;
 mod clusters;
+mod compression;
 mod crashing;
 mod endpoint;
 mod exchange;

@@ -77,6 +77,7 @@ pub async fn start_node(settings: Settings) -> Result<Running> {
         ..Greeting::new(stored.host_id, stored.generation, &settings.cluster_name)
     };
     let links = Links::bind(internode, greeting, &settings.server_encryption_options)?;
+    links.set_compression(settings.internode_compression);
     let mode = match settings.commitlog_sync {
         CommitlogSync::Batch => SyncMode::Batch,
         CommitlogSync::Periodic => SyncMode::Periodic { interval_ms: settings.commitlog_sync_period.ms },

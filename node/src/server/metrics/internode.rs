@@ -29,6 +29,12 @@ pub(super) fn write(page: &mut Page<'_>, links: &Links) -> fmt::Result {
         ("internode_messages_sent", "Messages handed to a link.", &figures.sent),
         ("internode_messages_dropped", "Messages that no link took: peer away, queue full.", &figures.dropped),
         ("internode_links_reset", "Links that ended because the peer had restarted.", &figures.reset),
+        (
+            "internode_compression_input_bytes",
+            "Bytes of messages that were compressed.",
+            &figures.compression_input_bytes,
+        ),
+        ("internode_compression_output_bytes", "Their size after compression.", &figures.compression_output_bytes),
     ];
     for (name, help, value) in counters {
         page.counter(name, help, value.load(Ordering::Relaxed))?;
