@@ -169,6 +169,24 @@ fn recall_holds_with_filters_and_after_half_of_the_rows_were_replaced() {
     }
 }
 
+/// A zero vector is nearer to most points than the centroids of other clusters are, so the lists of zeros rank first.
+#[test]
+fn recall_holds_among_many_zero_vectors() {
+    let zero = Bytes::from(vec![0; 4 * DIMENSIONS as usize]);
+    let mut table = Table::new(Similarity::Euclidean, true, 7);
+    let row = |number: u32| if number.is_multiple_of(2) { vector(number, DIMENSIONS) } else { zero.clone() };
+    table.write((0..8_000).map(|number| (number, row(number))));
+    let stored = |query: u32| row(query % 4_000 * 2);
+    let is_found = |query: u32| {
+        let read = table.read(&stored(query), Filter::None);
+        let mut answer = table.store.read_ranges(&read, ReadMode::default()).unwrap().unwrap();
+        let mut rows = answer.parts.remove(0).into_result().partitions.into_iter().flat_map(|partition| partition.rows);
+        rows.any(|(key, _)| key[..] == (query * 2).to_be_bytes())
+    };
+    let found = (0..100).filter(|query| is_found(*query)).count();
+    assert!(found >= 95, "{found} of 100 stored vectors were found");
+}
+
 #[test]
 fn recall_holds_without_clusters_and_among_equal_vectors() {
     let unclustered = |number| vector(number, DIMENSIONS);

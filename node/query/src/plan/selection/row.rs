@@ -126,9 +126,11 @@ impl RowValues {
         RowValues { cells: self.cells.clone(), masked }
     }
 
-    /// A copy that shares no memory with the answer of a replica, and the size of its values in bytes.
-    pub fn detached(&self) -> (RowValues, usize) {
-        let (mut copy, mut size_bytes) = (self.clone(), 0);
+    /// A copy of some columns that shares no memory with the answer of a replica, and the size of its values in bytes.
+    pub fn detached(&self, columns: &[usize]) -> (RowValues, usize) {
+        let cells =
+            self.cells.iter().enumerate().map(|(column, cell)| cell.clone().filter(|_| columns.contains(&column)));
+        let (mut copy, mut size_bytes) = (RowValues { cells: cells.collect(), masked: self.masked.clone() }, 0);
         for cell in copy.cells.iter_mut().flatten() {
             size_bytes += cell.value.len();
             let parts = cell.parts.iter_mut().flatten().flat_map(|part| [&mut part.key, &mut part.value]);

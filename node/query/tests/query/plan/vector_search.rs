@@ -106,6 +106,33 @@ fn a_selective_filter_stays_exact_if_its_answer_is_cut_off() {
 }
 
 #[test]
+fn columns_that_only_filter_do_not_count_for_the_size_of_the_result() {
+    let mut replicas = Replicas::new("(k int PRIMARY KEY, v vector<float, 2>, body text)", &["(v) USING 'sai'"]);
+    let body = "a".repeat(1 << 20);
+    (0..18).for_each(|k| replicas.write(0b01, &format!("UPDATE $ SET v = [1, {k}], body = '{body}' WHERE k = {k}")));
+    let search = |columns: &str| {
+        let cql = format!("SELECT {columns} FROM t WHERE body > '' ORDER BY v ANN OF [1, 0] LIMIT 18 ALLOW FILTERING");
+        replicas.select(&cql, Style::default()).map(|rows| rows.len())
+    };
+    assert_eq!(search("k").unwrap(), 18);
+    assert!(search("k, body").unwrap_err().to_string().contains("select fewer columns"));
+}
+
+#[test]
+fn a_search_by_a_static_vector_does_not_read_its_whole_partition() {
+    let columns = "(k int, c int, v vector<float, 2> STATIC, PRIMARY KEY (k, c))";
+    let mut replicas = Replicas::new(columns, &["(v) USING 'sai'"]);
+    for (k, c) in (0..2).flat_map(|k| (0..100).map(move |c| (k, c))) {
+        replicas.write(0b11, &format!("INSERT INTO $ (k, c, v) VALUES ({k}, {c}, [1, {k}])"));
+    }
+    let style = Style { has_tiny_answers: true, ..Style::default() };
+    let rows = replicas.select("SELECT k FROM t ORDER BY v ANN OF [1, 1] LIMIT 2", style);
+    assert_eq!(rows.unwrap(), ["1", "1"]);
+    let commands = replicas.commands.borrow().len();
+    assert!(commands < 20, "{commands} commands");
+}
+
+#[test]
 fn invalid_searches_are_refused() {
     let mut db = replicas("cosine").merged;
     for (rest, message) in [

@@ -16,6 +16,8 @@ use crate::plan::selection::row::RowValues;
 #[derive(Debug, Default)]
 pub(super) struct BestRows {
     limit: usize,
+    /// The columns that the result needs. Those that only order or filter the rows are not kept.
+    columns: Vec<usize>,
     rows: BTreeMap<(Reverse<i64>, Position), (RowValues, usize)>,
     /// A search can read a row several times, and the row may have changed in between.
     positions: BTreeSet<Position>,
@@ -23,8 +25,8 @@ pub(super) struct BestRows {
 }
 
 impl BestRows {
-    pub fn new(limit: u32) -> BestRows {
-        BestRows { limit: limit as usize, ..BestRows::default() }
+    pub fn new(limit: u32, columns: Vec<usize>) -> BestRows {
+        BestRows { limit: limit as usize, columns, ..BestRows::default() }
     }
 
     /// The rank that a row has to exceed to be kept; `None` while there is room.
@@ -49,7 +51,7 @@ impl BestRows {
         if !self.positions.insert(position.clone()) {
             return Ok(());
         }
-        let (values, size_bytes) = values.detached();
+        let (values, size_bytes) = values.detached(&self.columns);
         self.size_bytes += size_bytes;
         self.rows.insert((Reverse(rank), position), (values, size_bytes));
         if self.rows.len() > self.limit

@@ -108,6 +108,8 @@ struct Current {
     taken: u32,
     /// Whether it has a live row.
     has_rows: bool,
+    /// Whether its further rows cannot be among the best of a vector search, because they share its static vector.
+    is_outranked: bool,
     /// Its static row, while no live row has been found: the static columns then form a result row when the partition
     /// ends.
     static_only: Option<Partition>,
@@ -157,6 +159,7 @@ impl ReadProgress {
             progress.target = resume.target as usize;
             progress.limit_left = resume.limit_left;
             progress.current = Some(Current {
+                is_outranked: false,
                 key: resume.position.key.clone(),
                 taken: resume.taken_of_partition,
                 has_rows: resume.partition_has_rows,
@@ -376,12 +379,13 @@ impl ReadProgress {
         Ok(())
     }
 
-    /// Whether the present partition has reached its limit of rows.
+    /// Whether the present partition has reached its limit of rows, or has no further rows for the result.
     fn partition_is_exhausted(&self) -> bool {
-        let taken = self.current.as_ref().map_or(0, |current| current.taken);
+        let (taken, is_outranked) =
+            self.current.as_ref().map_or((0, false), |current| (current.taken, current.is_outranked));
         // With GROUP BY, the limit counts groups, and the last group may have more rows.
         let counts_rows = self.operation.plan.grouping.is_none() || self.operation.plan.distinct;
-        counts_rows && self.partition_limit().is_some_and(|limit| taken >= limit)
+        is_outranked || counts_rows && self.partition_limit().is_some_and(|limit| taken >= limit)
     }
 
     /// The page, once [`ReadProgress::next_command`] returns `None`.

@@ -92,7 +92,8 @@ impl VectorSearch {
             predicates == operation.filters.len() && (is_alone || is_approximate || predicates == 0);
         let first_count =
             if has_planner && is_filtered_by_replicas { query.limit + 2 + query.limit / 16 } else { base_count };
-        VectorSearch { best: BestRows::new(query.limit), query, stage, first_count, base_count, failed_rounds: 0 }
+        let best = BestRows::new(query.limit, plan.clause.read_columns());
+        VectorSearch { best, query, stage, first_count, base_count, failed_rounds: 0 }
     }
 
     /// Number of candidates in the present round.
@@ -165,6 +166,13 @@ impl ReadProgress {
             && let Some(rank) = self.values.value(vectors.query.column).and_then(|vector| vectors.query.rank_of(vector))
         {
             vectors.best.offer(rank, partition, row, &self.values)?;
+            let is_static = self.operation.plan.info.column(vectors.query.column).kind == ColumnKind::Static;
+            if let Some(current) =
+                self.current.as_mut().filter(|_| is_static && vectors.best.rank_to_beat() >= Some(rank))
+            {
+                current.is_outranked = true;
+                return Ok(Next::Partition);
+            }
         }
         Ok(Next::Row)
     }

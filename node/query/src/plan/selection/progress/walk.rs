@@ -228,7 +228,8 @@ impl ReadProgress {
             position.clustering = None;
         }
         self.target = target;
-        self.current = Some(Current { key: position.key.clone(), taken, has_rows: true, static_only: None });
+        self.current =
+            Some(Current { is_outranked: false, key: position.key.clone(), taken, has_rows: true, static_only: None });
         self.stop_after(position);
         Ok(true)
     }

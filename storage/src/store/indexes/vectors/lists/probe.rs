@@ -2,6 +2,9 @@
 //!
 //! How many lists hold the nearest rows depends on the data and on the filter. So the search reads on until the last two thirds
 //! of its lists have added nothing to the best rows. On data without clusters it reads nearly all lists, and keeps its recall.
+//!
+//! Many equal vectors, such as zeros that stand for missing embeddings, fill many lists around one point. Those lists can rank before
+//! all others, so the search counts them as one.
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
@@ -25,6 +28,10 @@ const LISTS_MIN: usize = 48;
 const ROOT_FACTOR: usize = 3;
 /// It reads so many times as many lists as it has needed to find its best rows.
 const PATIENCE: usize = 3;
+/// A list repeats the previous list if the squared distance between their means is below this share of its squared distance to the query.
+const REPEAT_SHARE: f32 = 0.1;
+/// A repeating list counts as usual if its squared distance to the query is more than so many times that of the last best row.
+const REPEAT_REACH: f32 = 1.5;
 /// It knows the centroids of so many times as many lists as it reads.
 const CENTROIDS_PER_LIST: usize = 8;
 /// It scores the members of a batch of lists together, the most promising first. A batch has about so many bytes.
@@ -49,6 +56,9 @@ pub(in crate::store::indexes::vectors) struct ListSearch {
     /// Number of lists that were read, and of rows that were scored.
     read: usize,
     scored: usize,
+    /// Number of read lists that do not count, because they repeat the previous list; and the mean of the last read list.
+    repeats: usize,
+    last_mean: Vec<f32>,
     estimator: Estimator,
     floats: Vec<f32>,
 }
@@ -57,8 +67,20 @@ impl ListSearch {
     /// `None` if the lists cannot be searched for this vector.
     pub fn new(root: Root, vector: &[u8], similarity: Similarity) -> Option<ListSearch> {
         let query = point(vector, similarity).filter(|query| [0, query.len()].contains(&root.dimensions))?;
-        let (groups, lists, estimator, floats) = Default::default();
-        Some(ListSearch { root, query, similarity, groups, lists, read: 0, scored: 0, estimator, floats })
+        let (groups, lists, last_mean, estimator, floats) = Default::default();
+        Some(ListSearch {
+            root,
+            query,
+            similarity,
+            groups,
+            lists,
+            read: 0,
+            scored: 0,
+            repeats: 0,
+            last_mean,
+            estimator,
+            floats,
+        })
     }
 
     /// Returns false if it has stopped because the filter has turned out to be selective. With `is_forced` it goes on then.
@@ -80,7 +102,9 @@ impl ListSearch {
         let mut groups = Walker::new(reading.snapshot, Space::Indexes, all_keys(index, GROUP), Way::Forward)?;
         let lists_min = LISTS_MIN.max(ROOT_FACTOR * (self.root.lists as usize).isqrt());
         loop {
-            let last = nearest.score_min().map_or(self.read + lists_min, |_| lists_min.max(PATIENCE * nearest.depth()));
+            let last = nearest
+                .score_min()
+                .map_or(self.read + lists_min, |_| (self.repeats + lists_min).max(PATIENCE * nearest.depth()));
             let (mut batch, mut size_bytes) = (Vec::new(), 0);
             while self.read + self.lists.len() < CENTROIDS_PER_LIST * last
                 && let Some((_, Reverse(group))) = self.groups.pop()
@@ -161,7 +185,22 @@ impl ListSearch {
                 return Ok(false);
             }
         }
+        parts.iter().for_each(|[body, _]| self.count_repeat(nearest, body.mean));
         Ok(true)
+    }
+
+    /// Takes the stored mean of the next list that was read, and counts the list if it repeats the previous list.
+    fn count_repeat(&mut self, nearest: &Nearest<'_>, mean: &[u8]) {
+        read_floats(mean, &mut self.floats);
+        let (query, mean) = (&self.query, &self.floats);
+        let distance = squared_distance(query, mean);
+        let reach = nearest.score_min().map_or(f32::INFINITY, |score| match self.similarity {
+            Similarity::DotProduct => 2.0 * (dot(query, query) - closeness(self.similarity, score)),
+            Similarity::Cosine | Similarity::Euclidean => -2.0 * closeness(self.similarity, score),
+        });
+        let is_repeat = !self.last_mean.is_empty() && squared_distance(mean, &self.last_mean) < REPEAT_SHARE * distance;
+        self.repeats += usize::from(is_repeat && distance <= REPEAT_REACH * reach);
+        std::mem::swap(&mut self.last_mean, &mut self.floats);
     }
 
     /// Adds the promising members of a list.
