@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::{ORDERS, Shop};
-use crate::harness::{admin_ok, admin_refused, wait_until};
+use crate::harness::{admin, admin_ok, admin_refused, wait_until};
 
 impl Shop {
     /// The cluster's time in the form that `--until` takes, between two writes.
@@ -93,6 +93,25 @@ fn a_stream_with_a_gap_is_not_restored_and_a_later_backup_can_stand_in() {
     let words = ["restore", "base", "shop.orders", "--until", &time, "--changes-from", "later", "--into", "rescue"];
     admin_ok(shop.cluster.address(0), &words);
     assert_eq!(shop.rows("rescue.orders"), rows);
+    shop.wait_until_complete("rescue.orders");
+}
+
+/// A node that has not learned of the stream yet may store writes without capturing them.
+#[test]
+fn a_time_before_all_nodes_have_begun_to_capture_is_refused() {
+    let mut shop = Shop::start("streams-until-late", 3, "");
+    shop.run(ORDERS);
+    shop.cluster.node(2).kill();
+    wait_until("the schema changes without the node", || {
+        let statement = "ALTER TABLE shop.orders WITH cdc = {'shards': 1}";
+        shop.client.runtime.block_on(shop.client.session.cql(statement, ()).run()).is_ok()
+    });
+    admin_ok(shop.cluster.address(0), &["snapshot", "--name", "base"]);
+    let early = shop.moment();
+    shop.cluster.node(2).start();
+    shop.wait_until_complete("shop.orders");
+    let refusal = shop.refused_restore("base", &early);
+    assert!(refusal.contains("outside the interval"), "{refusal}");
 }
 
 #[test]
@@ -117,4 +136,37 @@ fn a_column_that_was_dropped_right_after_another_change_is_restored() {
     shop.run("ALTER TABLE shop.orders DROP note");
     shop.restore("base", &time, "rescue");
     assert_eq!(shop.client.lines("SELECT note, total FROM rescue.orders"), ["note 0 | null", "note 1 | null"]);
+}
+
+#[test]
+fn an_unusable_location_does_not_stop_scheduled_snapshots() {
+    let settings = "snapshot_interval: 2s\nsnapshot_location: /dev/null/backup\n";
+    let shop = Shop::with_orders("streams-schedule-local", 1, settings);
+    wait_until("a snapshot is kept", || admin_ok(shop.cluster.address(0), &["snapshots"]).contains("Z-local"));
+}
+
+/// The schema keeps the times of 16 truncations, and a shard publishes one truncation in each round.
+#[test]
+fn a_time_amid_many_truncations_is_restored_exactly_or_refused() {
+    let shop = Shop::with_orders("streams-until-truncations", 1, "auto_snapshot: false\n");
+    shop.wait_until_complete("shop.orders");
+    admin_ok(shop.cluster.address(0), &["snapshot", "--name", "base"]);
+    let execute = |cql: &str| shop.client.runtime.block_on(shop.client.session.cql(cql, ()).run()).unwrap();
+    let mut times = Vec::new();
+    for id in 0..40 {
+        execute(&format!("INSERT INTO shop.orders (customer, id) VALUES ('ada', {id})"));
+        times.extend((id % 13 == 10).then(|| (id, shop.moment())));
+        execute("TRUNCATE shop.orders");
+    }
+    shop.wait_until_complete("shop.orders");
+    for (id, time) in times {
+        let into = format!("rescue{id}");
+        let words = ["restore", "base", "shop.orders", "--until", &time, "--into", &into];
+        let ended = admin(shop.cluster.address(0), &words);
+        let refusal = String::from_utf8_lossy(&ended.stderr);
+        match ended.status.success() {
+            true => assert_eq!(shop.client.lines(&format!("SELECT id FROM {into}.orders")), [id.to_string()]),
+            false => assert!(id < 24 && refusal.contains("truncated so often"), "{refusal}"),
+        }
+    }
 }

@@ -26,7 +26,8 @@ const FIRST_BATCH_ROWS: usize = 64;
 const BATCH_ROWS_MAX: usize = 8_192;
 /// How often one call prepares the statements again after they were refused.
 const PREPARATIONS_MAX: u32 = 10;
-/// For this long after its creation, a group that has begun with the oldest change skips the changes that expire.
+/// For this long after its creation, a group that has begun with the oldest change skips the changes that expire. The time
+/// is multiplied by the number of batches that it takes to read each shard once.
 const NEW_GROUP: Duration = Duration::from_secs(3);
 /// Maximum number of shards in one batch.
 const BATCH_SHARDS_MAX: usize = 16;
@@ -41,6 +42,7 @@ pub struct Consumer<T = Row> {
     /// Whether the table may have changed since `tables` was prepared.
     is_altered: bool,
     group: Option<Group>,
+    has_created_group: bool,
     /// The committed cursors of all shards.
     cursors: Vec<Cursor>,
     /// The shards that this consumer owns.
@@ -80,6 +82,7 @@ impl<T: FromRow> Consumer<T> {
         let group = settings.group.as_ref().map(|name| Group::new(session, &settings, name));
         let mut cursors = if let Some(group) = &group { group.read().await?.1 } else { Vec::new() };
         let now_ms = tables.now_ms().await?;
+        let has_created_group = group.is_some() && cursors.is_empty();
         if cursors.is_empty() {
             let positions = first_positions(&tables, settings.scans).await?;
             cursors =
@@ -94,14 +97,16 @@ impl<T: FromRow> Consumer<T> {
                 cursors = group.read().await?.1;
             }
         }
-        let is_new = cursors.iter().all(|cursor| now_ms - cursor.fencing_token < NEW_GROUP.as_millis() as i64);
+        let new_for = NEW_GROUP * cursors.len().div_ceil(BATCH_SHARDS_MAX) as u32;
+        let is_new = cursors.iter().all(|cursor| now_ms - cursor.fencing_token < new_for.as_millis() as i64);
         let own = cursors.iter().enumerate().filter(|_| group.is_none());
         let readers = own
             .map(|(shard, cursor)| (shard, ShardReader::new(shard, cursor.fencing_token, cursor.position)))
             .collect();
         Ok(Consumer {
             is_altered: false,
-            is_new_until: Instant::now() + if is_new { NEW_GROUP } else { Duration::ZERO },
+            has_created_group,
+            is_new_until: Instant::now() + if is_new { new_for } else { Duration::ZERO },
             settings,
             tables,
             group,
@@ -170,6 +175,19 @@ impl<T: FromRow> Consumer<T> {
     /// The group has committed every write that was acknowledged at QUORUM or LOCAL_QUORUM before this time, in milliseconds since 1970.
     pub fn complete_until_ms(&self) -> Option<i64> {
         self.cursors.iter().map(|cursor| cursor.position.complete_until).min().flatten()
+    }
+
+    /// Whether the group had no position when this consumer started. A table's groups are dropped with the table. So if you did not
+    /// expect a new group, empty your copy and build it again.
+    pub fn has_created_group(&self) -> bool {
+        self.has_created_group
+    }
+
+    /// A number that changes whenever any member of the group has committed events.
+    pub fn group_progress(&self) -> u64 {
+        let numbers =
+            self.cursors.iter().flat_map(|cursor| [cursor.position.sequence, cursor.position.scan_from.unwrap_or(0)]);
+        numbers.fold(0, u64::wrapping_add_signed)
     }
 
     /// Reads the cluster's clock, for a comparison with [`Consumer::complete_until_ms`].

@@ -299,9 +299,11 @@ fn touches<T>(events: &mut Events<'_, T>, changes: &[WireRow], position: &mut Po
         }
         position.sequence += 1;
         events.is_altered = operation == b"alter";
-        // The rows under a range or partition deletion follow as changes of their own.
+        // The rows under a range or partition deletion follow as changes of their own. A change of static values counts even if
+        // their columns are dropped by now, because the copy may have a row of only those values.
+        let is_static = matches!(operation, b"update_static" | b"touch_deleted" | b"touch_expired");
         let is_skipped = matches!(operation, b"alter" | b"obsolete" | b"delete_range")
-            || key.len() < tables.key_len && !tables.has_statics && operation != b"update_static";
+            || key.len() < tables.key_len && !tables.has_statics && !is_static;
         if !is_skipped {
             let cause = if operation == b"insert" { Cause::Insert } else { Cause::Update };
             touches.push(Touch {

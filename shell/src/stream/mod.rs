@@ -78,6 +78,11 @@ async fn run(command: &StreamCommand) -> Result<(), String> {
     let builder = command.group.iter().fold(builder, |builder, group| builder.group(group));
     let builder = if command.initial_scan { builder.initial_scan() } else { builder };
     let mut consumer = builder.start().await.map_err(|error| error.to_string())?;
+    if let Some(group) = command.group.as_ref().filter(|_| consumer.has_created_group()) {
+        eprintln!(
+            "The group {group} is new. If it has existed before, as before a DROP TABLE and a restore, empty your copy and build it again."
+        );
+    }
 
     let signals =
         [SignalKind::interrupt(), SignalKind::terminate()].map(|kind| signal(kind).map_err(|error| error.to_string()));
@@ -118,7 +123,8 @@ impl Export {
         if let Target::Kafka(kafka) = target {
             kafka.write(&[]).await?;
         }
-        let mut progress = (consumer.complete_until_ms(), Instant::now());
+        let state = |consumer: &Consumer<Row>| (consumer.complete_until_ms(), consumer.group_progress());
+        let mut progress = (state(consumer), Instant::now());
         while until_ms.is_none_or(|until_ms| consumer.complete_until_ms() < Some(until_ms)) {
             let batch = consumer.next_batch().await.map_err(|error| error.to_string())?;
             self.is_delivered = batch.is_empty();
@@ -128,8 +134,8 @@ impl Export {
             if let (Target::Kafka(kafka), Some(at_ms)) = (&mut *target, complete_until_ms) {
                 kafka.write_mark(&self.encoder, at_ms, until_ms.is_some_and(|until_ms| at_ms >= until_ms)).await?;
             }
-            if !batch.is_empty() || complete_until_ms != progress.0 {
-                progress = (complete_until_ms, Instant::now());
+            if !batch.is_empty() || state(consumer) != progress.0 {
+                progress = (state(consumer), Instant::now());
             } else if until_ms.is_some() && progress.1.elapsed().as_secs() >= u64::from(command.retry_for).max(30) {
                 return Err("the stream does not advance: nodes are down, or another exporter of the group is stuck. See `starling admin streams`".into());
             }

@@ -94,16 +94,29 @@ impl History {
     pub fn at(self, log: &ChangeLog<'_>, schema: &Schema, until: u64) -> Result<PointInTime, String> {
         let (mut table, mut schema) = (self.table.table, schema.only(&self.table));
         let mut altered_at = self.table.stream.as_ref().map_or(0, ChangeStream::altered_at);
+        let (mut logged_at, mut has_later_truncation) = (altered_at, false);
         let mut follow = |block: &Block| {
             for item in &block.items {
                 if item.kind == EntryKind::Truncate && item.id.stamp <= until {
                     table.incarnation = table.incarnation.max(block.incarnation + 1);
+                } else if item.kind == EntryKind::Truncate {
+                    let earliest = item.content.first_chunk().map_or(item.id.stamp, |stamp| u64::from_be_bytes(*stamp));
+                    if !std::mem::replace(&mut has_later_truncation, true) && earliest <= until {
+                        return Err(too_often("truncated"));
+                    }
                 } else if item.kind == EntryKind::Alter {
                     let later: Schema = record::decode(&item.content)
                         .map_err(|error| format!("a logged schema is damaged: {error}"))?;
+                    let streams = || later.tables().flat_map(|table| &table.stream);
+                    if logged_at <= until && streams().any(|stream| stream.may_lack_alteration(logged_at, until)) {
+                        return Err(too_often("altered"));
+                    }
+                    logged_at = item.id.stamp;
                     // One event stands for several changes that follow each other closely.
-                    let stamps = later.tables().flat_map(|table| &table.stream).flat_map(|stream| &stream.alterations);
-                    if stamps.into_iter().any(|stamp| altered_at < *stamp && *stamp <= until) {
+                    let mut stamps = streams().flat_map(|stream| &stream.alterations);
+                    let is_altered = stamps.any(|stamp| altered_at < *stamp && *stamp <= until);
+                    drop(stamps);
+                    if is_altered {
                         schema = if item.id.stamp <= until { later } else { with_columns_of_both(&schema, later)? };
                         altered_at = item.id.stamp;
                     }
@@ -115,6 +128,12 @@ impl History {
         self.sequences.first().map_or(Ok(()), |sequences| log.visit(0, *sequences, &mut follow))?;
         Ok(PointInTime { schema, is_truncated: table != self.table.table, table, until, sequences: self.sequences })
     }
+}
+
+fn too_often(changed: &str) -> String {
+    format!(
+        "the table was {changed} so often around that time that the stream lacks the exact times. Choose an earlier or a later time"
+    )
 }
 
 /// The schema for a time between two logged definitions of a table. Rows may use the columns of both.

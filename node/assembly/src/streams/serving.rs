@@ -38,7 +38,7 @@ pub(super) fn serve(tick: &Tick, (coordinator, reply_to): (HostId, ReplyTo), fen
 fn list(tick: &Tick, coordinator: HostId, fence: Fence, pull: &Bytes) -> Result<PullAnswer, ReplicaAnswer> {
     let Tick { context, view, .. } = *tick;
     let pull = Pull::decode(pull).map_err(|_| ReplicaFailure::Malformed)?;
-    let (table, _) =
+    let (table, stream) =
         view.captured_tables().find(|(_, stream)| stream.id() == pull.stream).ok_or(ReplicaFailure::Behind)?;
     view.check_table_fence(fence, coordinator, table.table.id)?;
     let outbox = context
@@ -47,6 +47,9 @@ fn list(tick: &Tick, coordinator: HostId, fence: Fence, pull: &Bytes) -> Result<
         .of(table.table.id)
         .filter(|outbox| outbox.stream() == pull.stream && outbox.is_loaded());
     let outbox = outbox.ok_or(ReplicaFailure::Behind)?;
+    if table.columns.len() < table.next_column_id as usize {
+        outbox.note_alteration(stream.altered_at());
+    }
     // Before the listing: work that ends in between has its entries in the listing.
     let unfinished = oldest_transaction(tick, table).min(outbox.unexpanded_deletion());
     let listings = context.store.outboxes().pull(&outbox, &pull.shards).map_err(|error| storage_failure(&error))?;

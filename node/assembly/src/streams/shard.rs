@@ -225,6 +225,7 @@ impl Shard {
             quorums: answers.quorums,
             events: TableEvents {
                 truncated_at: stream.truncated_at(head.incarnation, table.table.incarnation),
+                is_truncation_earlier: stream.is_truncation_forgotten(head.incarnation, table.table.incarnation),
                 altered: (stream.altered_at() > head.altered_at)
                     .then(definition)
                     .flatten()
@@ -245,7 +246,8 @@ impl Shard {
         let (mut in_flight, mut postponed) = (0, BTreeSet::new());
         let mut quorums = tick.coordinator.quorum_check(tick.view, self.table);
         for (listed, holders) in publisher.select(round.reach) {
-            let may_be_deleted = self.moved.is_some_and(|moved| listed.id.stamp <= moved.until);
+            let may_be_deleted =
+                self.moved.is_some_and(|moved| listed.id.stamp <= moved.until) && !is_planted(Bug::TrustMovedOutbox);
             if quorums(listed.token, holders) && !may_be_deleted || is_planted(Bug::PublishWithoutQuorum) {
                 continue;
             }

@@ -37,6 +37,8 @@ pub struct Round {
 pub struct TableEvents {
     /// The stamp of the truncation that has ended the shard's incarnation.
     pub truncated_at: Option<u64>,
+    /// Whether that stamp is only an upper bound.
+    pub is_truncation_earlier: bool,
     /// The stamp of the last change of the columns, and the table's encoded definition.
     pub altered: Option<(u64, Bytes)>,
 }
@@ -76,11 +78,14 @@ impl Publisher {
         draft.append.ids = self.add_selected(&mut items);
         head.highest_stamp = head.highest_stamp.max(draft.append.ids.last().map_or(0, |id| id.stamp));
         if let Some(stamp) = round.events.truncated_at.filter(|_| round.reach.is_ordered && !self.has_older_entries()) {
-            items.push(event(EntryKind::Truncate, stamp, Bytes::new()));
+            let earliest = round.events.is_truncation_earlier.then(|| head.mark.saturating_sub(2 * round.skew_us));
+            let content = earliest.map_or_else(Bytes::new, |stamp| Bytes::copy_from_slice(&stamp.to_be_bytes()));
+            items.push(event(EntryKind::Truncate, stamp, content));
             head.incarnation += 1;
         }
         // The next round tells whether there was another truncation.
-        let mark = self.mark(round).min(round.events.truncated_at.unwrap_or(u64::MAX));
+        let truncated_at = if round.events.is_truncation_earlier { Some(head.mark) } else { round.events.truncated_at };
+        let mark = self.mark(round).min(truncated_at.unwrap_or(u64::MAX));
         // A mark that is ahead of all clocks comes from clocks that were wrong.
         if round.reach.is_complete && mark > head.mark || head.mark > round.now.saturating_add(2 * round.skew_us) {
             head.mark = if round.reach.is_complete { mark } else { 0 };

@@ -58,14 +58,32 @@ pub(crate) async fn run(node: Arc<Node>, world: Arc<World>) {
         let ttl_ms = Some(settings.snapshot_retention.ms.max(interval_ms));
         let new = NewSnapshot { name: name.clone(), to: settings.snapshot_location.clone(), of: Vec::new(), ttl_ms };
         let has_location = new.to.is_some();
+        let local = NewSnapshot { name: format!("{name}-local"), to: None, of: Vec::new(), ttl_ms };
         match snapshots::take_and_seal(node.clone(), world.clone(), new, LOCATION_PATIENCE).await {
             Ok(_) => tracing::info!(name, "took a scheduled snapshot"),
             Err(refused) => {
                 tracing::error!(name, "the scheduled snapshot has failed: {}", refused.error);
                 // A failure with a location has been counted already.
                 world.uploads.backup_failures.fetch_add(u64::from(!has_location), Ordering::Relaxed);
+                if has_location {
+                    take_without_location(&node, &world, local).await;
+                }
                 tokio::time::sleep(RETRY_PAUSE.min(Duration::from_millis(interval_ms))).await;
             }
+        }
+    }
+}
+
+/// Takes a snapshot that stays on the nodes, unless it exists. A restore to a point in time needs it while the location is unusable.
+async fn take_without_location(node: &Arc<Node>, world: &Arc<World>, new: NewSnapshot) {
+    let name = new.name.clone();
+    if node.view().is_some_and(|view| view.metadata.snapshots.iter().any(|snapshot| snapshot.name == name)) {
+        return;
+    }
+    match snapshots::take_and_seal(node.clone(), world.clone(), new, LOCATION_PATIENCE).await {
+        Ok(_) => tracing::warn!(name, "took a scheduled snapshot that is not uploaded"),
+        Err(refused) => {
+            tracing::error!(name, "the scheduled snapshot has failed without an upload too: {}", refused.error)
         }
     }
 }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use starling_assembly::restore::Selection;
 use starling_assembly::{Node, stored_stamp};
-use starling_catalog::schema::{Schema, Table};
+use starling_catalog::schema::{Schema, Table, TableOptions};
 use starling_cluster::{ChangeRequest, Metadata};
 use starling_storage::store::Store;
 use uuid::Uuid;
@@ -209,14 +209,17 @@ impl Job {
         });
         let (node, store, tracker) = (self.node.clone(), self.world.store.clone(), self.tracker.clone());
         let recorded = record.clone();
-        let (filled, gc_grace_s) = (tables.clone(), rewind.as_ref().map(Rewind::gc_grace_s));
+        let (filled, options) = (tables.clone(), rewind.as_ref().map(Rewind::options));
         let fill = move || match (Writer::new(&node, &store, &tracker, recorded), rewind) {
             (writer, Some(rewind)) => writer.write_until(&stores, &rewind, &filled[0].1),
             (writer, None) => writer.write_all(&stores, &filled),
         };
         on_thread(fill).await??;
-        if gc_grace_s.is_some() || tables.iter().any(|(source, _)| source.stream.is_some()) {
-            let finish = move |metadata: &Metadata| Ok(finished(metadata, &tables, gc_grace_s));
+        if options.is_some() || tables.iter().any(|(source, _)| source.stream.is_some()) {
+            let note = "A restored table has a new change stream, without the restored rows and without consumer groups. Empty the \
+                        copies that were made from its old stream, and build them again with an initial scan.";
+            self.tracker.update(|progress| progress.notes.push(note.into()));
+            let finish = move |metadata: &Metadata| Ok(finished(metadata, &tables, options.as_ref()));
             change(&self.node, ChangeRequest::schema("finish a restore", finish))
                 .await
                 .map_err(|refused| refused.error)?;
@@ -250,15 +253,18 @@ impl Job {
 }
 
 /// The schema once the tables are filled; `None` if it does not change. A captured table gets a new stream only now, so that the
-/// restored rows are not published. A table at a point in time gets its own `gc_grace_seconds` back.
-fn finished(metadata: &Metadata, tables: &[(Arc<Table>, Arc<Table>)], gc_grace_s: Option<u32>) -> Option<Schema> {
+/// restored rows are not published. A table at a point in time gets its own options back.
+fn finished(
+    metadata: &Metadata,
+    tables: &[(Arc<Table>, Arc<Table>)],
+    options: Option<&TableOptions>,
+) -> Option<Schema> {
     let mut schema = metadata.schema.clone();
     for (source, target) in tables {
-        if let Some((table, gc_grace_s)) = schema.table_by_id(target.table.id).zip(gc_grace_s) {
-            let mut table = Table::clone(table);
-            table.options.gc_grace_s = gc_grace_s;
-            schema.replace(table);
-        } else if source.stream.is_some() && metadata.can_capture() {
+        if let Some((table, options)) = schema.table_by_id(target.table.id).zip(options) {
+            schema.replace(Table { options: options.clone(), ..Table::clone(table) });
+        }
+        if (options.is_some() || source.stream.is_some()) && metadata.can_capture() {
             schema = schema.start_stream(target.table.id).unwrap_or(schema);
         }
     }

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use jiff::Timestamp;
 use starling_assembly::Node;
 use starling_assembly::restore::{ChangeLog, History, PointInTime, Selection, latest_write, read_merged};
-use starling_catalog::schema::{ChangeStream, Schema, Table};
+use starling_catalog::schema::{ChangeStream, Schema, Table, TableOptions};
 use starling_cluster::Metadata;
 use starling_storage::model::{ReadCommand, ReadResult};
 use starling_storage::store::Store;
@@ -204,9 +204,9 @@ impl Rewind {
         schema
     }
 
-    /// The table's own `gc_grace_seconds`.
-    pub fn gc_grace_s(&self) -> u32 {
-        self.point.schema.tables().next().unwrap_or(&self.source).options.gc_grace_s
+    /// The table's own options.
+    pub fn options(&self) -> TableOptions {
+        self.point.schema.tables().next().unwrap_or(&self.source).options.clone()
     }
 }
 

@@ -56,6 +56,8 @@ pub struct Outbox {
     /// The lowest stamps of the range deletions whose rows have no touches yet: of those that the next purge handles, and of those
     /// that the running purge handles.
     deletions: Mutex<[u64; 2]>,
+    /// The stamp of the last change of the columns that `deletions` has taken note of.
+    altered_at: AtomicU64,
     /// The node's time, for touches of repaired rows.
     now_stamp: AtomicU64,
     /// The last second that has passed by the clocks of all nodes; `i64::MIN` while this node's clock is not confirmed.
@@ -89,6 +91,15 @@ impl Outbox {
     pub fn unexpanded_deletion(&self) -> u64 {
         let [next, running] = *self.deletions.lock();
         next.min(running)
+    }
+
+    /// Notes a change of the table's columns that the store knows of. A dropped column counts as a deletion, because rows that had
+    /// no other value get their touches from the next purge.
+    pub fn note_alteration(&self, stamp: u64) {
+        if self.altered_at.fetch_max(stamp, Ordering::Relaxed) < stamp {
+            let mut deletions = self.deletions.lock();
+            deletions[0] = deletions[0].min(stamp);
+        }
     }
 
     /// Tells the outbox the node's stamp time, and the last second that has passed by the clocks of all nodes.
@@ -164,6 +175,7 @@ impl Outboxes {
                     is_loaded: false.into(),
                     needs_barrier: has_lost_tail,
                     deletions: Mutex::new([deletions, u64::MAX]),
+                    altered_at: 0.into(),
                     now_stamp: now_stamp.into(),
                     expired_s: i64::MIN.into(),
                     repairs: 0.into(),

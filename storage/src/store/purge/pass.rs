@@ -251,8 +251,9 @@ impl Purger {
         self.shared.check_table(rules.table)?;
         // Raise the horizon first, so that the Merkle trees do not count the data that is about to be purged.
         self.shared.trees().raise_purge_horizon(rules.table, rules.purge_before_s)?;
-        let uncompacted_sweep = self.queue_sweep_if_needed(rules)?;
+        // The outbox comes first, so that the sweep covers each dropped column that the outbox has noted.
         let touches = self.touches(&rules)?.inspect(|touches| touches.outbox.begin_purge());
+        let uncompacted_sweep = self.queue_sweep_if_needed(rules)?;
         let (next_key, end_key) = (Vec::new(), Vec::new());
         let scan = self.inboxes.needs_scan(rules.table, rules.purge_before_s).then(|| TransientScan::new(rules));
         let mut pass = PurgePass {

@@ -59,6 +59,16 @@ impl ChangeStream {
         let later = current.checked_sub(ended)?.checked_sub(1)? as usize;
         self.truncations.iter().rev().nth(later).or(self.truncations.first()).copied()
     }
+
+    /// Whether [`ChangeStream::truncated_at`] gives a later stamp, because the truncation's own stamp is forgotten.
+    pub fn is_truncation_forgotten(&self, ended: u32, current: u32) -> bool {
+        current.saturating_sub(ended) as usize > self.truncations.len()
+    }
+
+    /// Whether a change of the columns after one stamp and up to another may be missing in `alterations`.
+    pub fn may_lack_alteration(&self, after: u64, until: u64) -> bool {
+        self.alterations.len() >= STAMPS_MAX && self.alterations[0] > after.max(until)
+    }
 }
 
 fn push_stamp(stamps: &mut Vec<u64>, stamp: u64) {
