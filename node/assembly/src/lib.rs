@@ -94,6 +94,7 @@ use materialized::MaterializedViews;
 use metrics::{RequestMetrics, TransactionMetrics};
 use request::call::ClientCall;
 use request::coordinator::{Coordinator, Parts};
+use request::hint_entries::ReceivedHint;
 use request::partition;
 use request::replica::Replica;
 use request::transaction::Sweeper;
@@ -374,7 +375,7 @@ impl Node {
                     self.streams.post(Event::Pull { coordinator, reply_to, fence, pull: pull.0 })
                 }
                 ReplicaRequest::Hint { mutation } => {
-                    self.coordinator.on_hint((from, coordinator), reply_to, fence, mutation)
+                    self.coordinator.on_hint(ReceivedHint { from, coordinator, reply_to, fence, mutation })
                 }
                 request => self.replica.on_request(from, coordinator, reply_to, fence, request),
             },

@@ -247,6 +247,8 @@ bugs! {
     RemoveBeforeAppend = "remove-before-append", Mixed, Interleaving, "change stream: a change is lost";
     /// A publisher advances `complete_until` although only a minority of the replicas has answered.
     MinorityIsComplete = "minority-is-complete", Mixed, Interleaving, "change stream: the mark passes a missing change";
+    /// A publisher takes an entry from before a change of replicas as proof that its node has the row.
+    TrustMovedOutbox = "trust-moved-outbox", Mixed, Interleaving, "change stream: a change that the table lacks";
     /// A coordinator writes a row without waiting for its entry in a view.
     RowBeforeEntry = "row-before-entry", Mixed, Interleaving, "view: a row is missing";
     /// A read shows a row at the position of its entry, whatever key the row has now.
@@ -261,9 +263,26 @@ bugs! {
     UseUnbuiltView = "use-unbuilt-view", Mixed, Interleaving, "view: a partial answer during the build";
     /// A conditional write makes no entries.
     ProposeWithoutEntries = "propose-without-entries", Mixed, Interleaving, "view: a conditional write is missing";
+    /// A read shows an entry that has no row.
+    ShowEntryWithoutRow = "show-entry-without-row", Mixed, Interleaving, "view: a row that the table lacks";
+    /// The deletion of a stale entry also covers the entries of later writes.
+    DeleteEntryForGood = "delete-entry-for-good", Mixed, Interleaving, "view: a key that comes back is hidden";
+    /// A write of a column that the view does not select makes no entry.
+    SkipUnselectedColumns = "skip-unselected-columns", Mixed, Interleaving, "view: a row with only unselected values is missing";
+    /// A view ignores the TTL of its key column.
+    KeyNeverExpires = "key-never-expires", Mixed, Interleaving, "view: a row under an expired key";
 }
 
 impl Bug {
+    /// Whether a scripted scenario checks the bug. The searches through random seeds skip it.
+    pub const fn is_scripted(self) -> bool {
+        use Bug::{DeleteEntryForGood, KeyNeverExpires, ShowEntryWithoutRow, SkipUnselectedColumns, TrustMovedOutbox};
+        matches!(
+            self,
+            DeleteEntryForGood | KeyNeverExpires | ShowEntryWithoutRow | SkipUnselectedColumns | TrustMovedOutbox
+        )
+    }
+
     /// Whether the bug is an integer overflow. An overflow check finds such a bug; an oracle must find every other bug.
     pub const fn is_overflow(self) -> bool {
         matches!(self, Bug::SkewMarginOverflows)

@@ -29,6 +29,9 @@ pub struct Arguments {
     /// The scenario `mixed` draws no change stream, as in the searches for planted bugs of other features.
     #[arg(long)]
     pub without_streams: bool,
+    /// In the scenario `mixed`, every seed has a change stream. With `--views only`, every seed has a stream and views.
+    #[arg(long, conflicts_with = "without_streams")]
+    pub with_streams: bool,
     /// Whether the scenario `mixed` has materialized views.
     #[arg(long, value_enum, default_value_t)]
     pub views: ViewLoad,
@@ -197,6 +200,7 @@ impl Arguments {
             strike: None,
             replicas: None,
             lacks_streams: self.without_streams,
+            has_streams: self.with_streams,
             views: self.views,
         }
     }
@@ -220,7 +224,11 @@ impl Arguments {
             other => format!(" --scenario {}", other.name()),
         };
         let calm = if self.calm { " --calm" } else { "" };
-        let streams = if self.without_streams { " --without-streams" } else { "" };
+        let streams = match (self.without_streams, self.with_streams) {
+            (true, _) => " --without-streams",
+            (_, true) => " --with-streams",
+            _ => "",
+        };
         let views = match self.views {
             ViewLoad::Drawn => "",
             ViewLoad::Off => " --views off",

@@ -165,12 +165,13 @@ impl World {
         let (shape, drawn) = loop {
             let mut shape = draw_shape(&mut random, !options.lacks_streams);
             let mut drawn: Vec<(Box<dyn Workload>, usize)> = Vec::new();
-            let others = WORKLOADS.iter().chain((!options.lacks_streams).then_some(&STREAMS));
-            for draw in others
-                .filter(|_| options.views != ViewLoad::Only)
-                .chain((options.views != ViewLoad::Off).then_some(&VIEWS))
-            {
-                drawn.extend(random.one_in(2).then(|| draw(&mut random, &mut shape)));
+            let (has_others, has_streams) = (options.views != ViewLoad::Only, options.has_streams);
+            // Each workload comes with whether every seed has it.
+            let others = WORKLOADS.iter().filter(|_| has_others).map(|draw| (draw, false));
+            let streams = (has_streams || has_others && !options.lacks_streams).then_some((&STREAMS, has_streams));
+            let views = (options.views != ViewLoad::Off).then_some((&VIEWS, has_streams && !has_others));
+            for (draw, is_certain) in others.chain(streams).chain(views) {
+                drawn.extend((is_certain || random.one_in(2)).then(|| draw(&mut random, &mut shape)));
             }
             // Some workload has to create the keyspace before the faults begin, and has to check the data.
             let is_early = |workload: &dyn Workload| !shape.is_upgraded || !workload.needs_upgrade();

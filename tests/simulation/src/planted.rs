@@ -17,7 +17,7 @@ const CALM_SEEDS: u64 = 20;
 pub fn find_all(arguments: &Arguments) -> ExitCode {
     let seeds = arguments.many_seeds();
     let (mut planted, mut missed, mut early) = (0, 0, 0);
-    for &bug in Bug::ALL {
+    for &bug in Bug::ALL.iter().filter(|bug| !bug.is_scripted()) {
         if let Some(why) = why_left_out(bug) {
             line!("{}: left out: {why}", bug.name());
             continue;

@@ -126,6 +126,8 @@ pub struct RunOptions {
     pub replicas: Option<usize>,
     /// The scenario `mixed` draws no change stream, which saves time.
     pub lacks_streams: bool,
+    /// Every seed of the scenario `mixed` has a change stream.
+    pub has_streams: bool,
     /// Whether the scenario `mixed` has materialized views.
     pub views: crate::ViewLoad,
 }

@@ -16,7 +16,7 @@ pub(crate) struct ClockSteps {
     lead_us: Option<i64>,
     /// The monotonic time by which all requests with timestamps from before the last step have ended.
     pub settled_us: u64,
-    /// Whether the purge horizons were checked since the start and the last step.
+    /// Whether the purge horizons were checked since the start, the last step, and the last adoption of a horizon in the future.
     has_checked_horizons: bool,
 }
 
@@ -36,6 +36,7 @@ impl ClockSteps {
 
     /// Takes back the horizons that are in the future, once another node has confirmed the clock.
     pub fn check_horizons(&mut self, tick: &Tick, hasher: &mut Hasher) -> Result<(), StoreError> {
+        self.has_checked_horizons &= !hasher.take_adopted_future();
         if self.has_checked_horizons || is_planted(Bug::WatermarkStaysAhead) {
             return Ok(());
         }

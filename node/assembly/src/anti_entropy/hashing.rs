@@ -24,6 +24,8 @@ pub(crate) struct Hasher {
     hashed_us: BTreeMap<TableRef, u64>,
     /// For each table with moving ranges: the last change of its replicas, and when this node noticed that change.
     replicas_changed: BTreeMap<TableRef, (LogPosition, u64)>,
+    /// Whether a peer's purge horizon was adopted that is ahead of this node's clock.
+    has_adopted_future: bool,
 }
 
 impl Hasher {
@@ -50,7 +52,14 @@ impl Hasher {
     pub fn raise_horizon(&mut self, tick: &Tick, table: TableRef, purge_before_s: i64) -> Result<(), StoreError> {
         tick.context.store.trees().raise_purge_horizon(table, purge_before_s)?;
         self.hashed_us.remove(&table);
+        self.has_adopted_future |= purge_before_s > tick.context.wall_s();
         Ok(())
+    }
+
+    /// Whether a peer's purge horizon was adopted since the last call that was ahead of this node's clock. A node does that while
+    /// most other clocks are ahead of its own.
+    pub fn take_adopted_future(&mut self) -> bool {
+        std::mem::take(&mut self.has_adopted_future)
     }
 
     /// Forgets a table's purge horizon, and all that was hashed at that horizon.

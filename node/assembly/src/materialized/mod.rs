@@ -139,6 +139,11 @@ impl MaterializedViews {
         self.context.view_inbox.stale_depth()
     }
 
+    /// The size of the received hints that wait for their entries to be written, and its limit, in bytes.
+    pub fn hints_waiting(&self) -> Depth {
+        self.coordinator.hints_waiting()
+    }
+
     /// The counters of all views together, including views that were dropped.
     pub fn totals(&self) -> ViewCounts {
         *self.totals.lock()

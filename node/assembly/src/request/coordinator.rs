@@ -4,19 +4,21 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use parking_lot::Mutex;
 use starling_coordinate::ReplicaResponse;
 use starling_message::{Fence, ReplicaRequest, ReplyTo};
 use starling_ring::HostId;
 
-use super::super::Depths;
 use super::super::anti_entropy::AntiEntropy;
 use super::super::batch_log::BatchLog;
 use super::super::context::Context;
 use super::super::handoff::HintedHandoff;
 use super::super::log::EpochLog;
 use super::super::platform::{Deferral, PendingRead};
+use super::super::{Depth, Depths};
 use super::counter::Counters;
 use super::dispatcher::Dispatcher;
+use super::hint_entries::HintWindow;
 use super::logged_batch::LoggedBatches;
 use super::parked::Parked;
 use super::partition::{PartitionLocks, Reply};
@@ -32,6 +34,7 @@ pub struct Coordinator {
     pub(super) anti_entropy: Arc<AntiEntropy>,
     pub(super) replica: Arc<Replica>,
     pub(super) parked: Parked,
+    pub(super) hint_window: Mutex<HintWindow>,
     pub(crate) locks: Arc<PartitionLocks>,
     pub(crate) batch_log: Arc<BatchLog>,
     pub(crate) dispatcher: Arc<Dispatcher>,
@@ -62,6 +65,7 @@ impl Coordinator {
             counters: Counters::new(dispatcher.clone(), log.clone(), proposer.clone()),
             batches: LoggedBatches::new(dispatcher.clone(), batch_log.clone()),
             parked: Parked::default(),
+            hint_window: Mutex::default(),
             context,
             log,
             anti_entropy,
@@ -82,6 +86,11 @@ impl Coordinator {
             batch_log_bytes: self.batch_log.depth(),
             ..self.dispatcher.depths()
         }
+    }
+
+    /// The size of the received hints that wait for their view entries to be written, and its limit, in bytes.
+    pub(crate) fn hints_waiting(&self) -> Depth {
+        self.hint_window.lock().depth()
     }
 
     /// Takes another node's request for a partition's lock or for the batch log.

@@ -1,16 +1,13 @@
 //! Writes the entries of materialized views. Every mutation of a base table has its entries written before any replica gets it.
 
-use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use starling_coordinate::{WriteCoordination, WriteLeg};
 use starling_cql_lite::protocol::error::{CqlError, WriteType};
-use starling_message::{Fence, Payload, ReplicaFailure, ReplicaRequest, ReplyTo};
 use starling_query::plan::{NewEntries, TableMutation};
-use starling_ring::{ConsistencyLevel, HostId};
+use starling_ring::ConsistencyLevel;
 use starling_storage::model::Mutation;
 
-use super::coordinator::Coordinator;
 use super::dispatcher::Dispatcher;
 use super::shard::{Ended, InFlight};
 use super::stored::all_placed;
@@ -168,36 +165,6 @@ impl Dispatcher {
                 self.carry_out(self.register(InFlight::Write(started, run), trace), orders, turn)
             }
             outcome => turn.ended.push(Ended::Write(run, outcome.map(drop))),
-        }
-    }
-}
-
-impl Coordinator {
-    /// Takes a hint for this node. Its coordinator may not have known a view, so the entries are written once more.
-    pub(crate) fn on_hint(
-        &self,
-        (from, coordinator): (HostId, HostId),
-        reply_to: ReplyTo,
-        fence: Fence,
-        mutation: Payload,
-    ) {
-        let Some(view) = self.context.view() else { return };
-        let entries = view.late_entries(&self.context, std::iter::once(&mutation.0));
-        // The entries cover only the views that this node knows now.
-        let epoch = view.metadata.position.epoch;
-        let has_new_view = move |newest: Arc<View>| newest.base_tables().values().any(|base| base.since_epoch > epoch);
-        let apply = move |this: &Coordinator, outcome: Result<(), CqlError>| match outcome {
-            Ok(()) if !this.context.view().is_some_and(has_new_view) => {
-                this.replica.on_request(from, coordinator, reply_to, fence, ReplicaRequest::Hint { mutation })
-            }
-            _ => this.replica.answer(coordinator, reply_to, ReplicaFailure::Overloaded.into()),
-        };
-        match entries {
-            Ok(entries) if !entries.is_empty() => self.in_turn(|turn| {
-                let write = self.dispatcher.own_entry_write(entries, EntryLevel::Available);
-                self.dispatcher.write_entries(write, turn, Box::new(|this, outcome, _| apply(this, outcome)));
-            }),
-            outcome => apply(self, outcome.map(drop)),
         }
     }
 }

@@ -26,6 +26,7 @@ mod described;
 mod dispatcher;
 pub(crate) mod entries;
 pub mod file_latency;
+pub(crate) mod hint_entries;
 mod logged_batch;
 pub mod metrics;
 mod newer_data;

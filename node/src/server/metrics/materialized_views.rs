@@ -30,6 +30,11 @@ pub(super) fn write(page: &mut Page<'_>, node: &Node) -> fmt::Result {
         totals.rows_left_out,
     )?;
     page.bounded(
+        "view_hints_waiting_bytes",
+        "Received hints that wait until their entries in materialized views are written.",
+        node.views.hints_waiting(),
+    )?;
+    page.bounded(
         "view_stale_entries_waiting",
         "Stale entries that reads have reported for removal.",
         node.views.stale_entries_waiting(),

@@ -10,6 +10,7 @@ use std::sync::atomic::Ordering;
 use starling_assembly::Node;
 use starling_cluster::ChangeRequest;
 use starling_ring::Token;
+use starling_storage::store::Store;
 
 use super::profile::{DEFAULT_GC_GRACE_S, Profile, SHORT_GC_GRACE_S};
 use super::reply::Reply;
@@ -202,6 +203,11 @@ impl Script {
     /// A running node; `None` if it is down.
     pub fn node(&self, node: usize) -> Option<Arc<Node>> {
         self.world.machines[node].life.as_ref().map(|life| life.node.clone())
+    }
+
+    /// The store of a running node; `None` if the node is down.
+    pub fn store(&self, node: usize) -> Option<&Store> {
+        self.world.machines[node].life.as_ref().map(|life| &*life.store)
     }
 
     /// Cuts a node's power.

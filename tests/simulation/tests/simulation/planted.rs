@@ -80,7 +80,8 @@ fn check_bug(bug: Bug) -> Report {
 
 /// Checks that an oracle, and not a panic, finds each of the chosen bugs.
 fn check(is_chosen: impl Fn(Bug) -> bool) {
-    let bugs: Vec<Bug> = Bug::ALL.iter().copied().filter(|bug| is_chosen(*bug) && !bug.is_overflow()).collect();
+    let bugs: Vec<Bug> =
+        Bug::ALL.iter().copied().filter(|bug| is_chosen(*bug) && !bug.is_overflow() && !bug.is_scripted()).collect();
     assert!(!bugs.is_empty());
     for bug in bugs {
         check_bug(bug);

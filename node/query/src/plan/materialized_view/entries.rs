@@ -62,7 +62,7 @@ impl<'a> Claim<'a> {
 
 /// The end of the claim for a value with this expiry; `None` if the value is never alive.
 fn claim_end_s(expiry: Option<Expiry>) -> Option<i64> {
-    let Some(expiry) = expiry else { return Some(i64::MAX) };
+    let Some(expiry) = expiry.filter(|_| !is_planted(Bug::KeyNeverExpires)) else { return Some(i64::MAX) };
     let step_s = 1_i64 << (expiry.ttl_s / TTL_STEPS).max(1).ilog2();
     (!is_stub(&expiry)).then(|| expiry.expires_at_s.saturating_add(step_s - 1).div_euclid(step_s) * step_s)
 }
@@ -128,6 +128,9 @@ impl ViewPlan {
 
     fn entry(&self, base_row: &Position, row: &Row, stamp: i64) -> Result<Option<(Position, Row)>, CqlError> {
         let columns = row.columns.iter().filter(|data| self.key_column.is_none_or(|column| column == data.column));
+        let columns = columns.filter(|data| {
+            !is_planted(Bug::SkipUnselectedColumns) || self.key_column.is_some() || self.shows_cells_of(data.column)
+        });
         let cells = columns.flat_map(|data| &data.cells).filter_map(|cell| match &cell.content {
             CellContent::Live { value, expiry } => Some((cell.timestamp_us, claim_end_s(*expiry)?, Some(value))),
             _ => None,
@@ -221,7 +224,8 @@ impl StoredEntry {
 
     /// The deletion of this entry. It does not cover the entries of later writes.
     pub fn into_deletion(self, now_s: i64, issue_stamp: u64) -> (Position, Row) {
-        let deletion = Deletion { timestamp_us: self.timestamp_us, local_deletion_time_s: now_s, issue_stamp };
+        let timestamp_us = if is_planted(Bug::DeleteEntryForGood) { i64::MAX } else { self.timestamp_us };
+        let deletion = Deletion { timestamp_us, local_deletion_time_s: now_s, issue_stamp };
         (self.position, Row { deletion: Some(deletion), ..Row::default() })
     }
 }

@@ -14,6 +14,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use starling_catalog::schema::{ColumnKind, MaterializedView, Schema, Table, UserTypes};
 use starling_cql_lite::protocol::error::CqlError;
+use starling_planted::{Bug, is_planted};
 use starling_ring::Token;
 use starling_storage::live::{LiveRow, is_live};
 use starling_storage::model::{ColumnId, Position, Row};
@@ -146,7 +147,7 @@ impl ViewPlan {
 
     /// Where the view shows a stored base row at a time; `None` if it does not show the row.
     fn shown_at(&self, position: &Position, row: &Row, now_s: i64) -> Option<Position> {
-        let live = LiveRow::new(&[], row, now_s);
+        let live = LiveRow::new(&[], row, if is_planted(Bug::KeyNeverExpires) { 0 } else { now_s });
         let value = match self.key_column {
             Some(column) => Some(live.cell(column)?.value),
             None if self.is_alive(row, now_s) => None,

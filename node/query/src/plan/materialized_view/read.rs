@@ -177,6 +177,9 @@ impl ViewRead {
             }
             shown.extend(position.map(|position| (position, self.plan.view_row(row))));
         }
+        for entry in entries.iter().filter(|_| is_planted(Bug::ShowEntryWithoutRow)) {
+            shown.entry(entry.position.clone()).or_insert_with(|| self.plan.view_row(Row::default()));
+        }
         let is_stale = |entry: &StoredEntry| !shown.contains_key(&entry.position);
         // The replicas may have further entries in a partition that has reached its limit. Those have to replace the stale ones.
         let mut partitions = entries.chunk_by(|a, b| a.position.key == b.position.key);

@@ -13,6 +13,7 @@ mod round_trips;
 mod schema;
 mod seeds;
 mod snapshots;
+mod streams;
 mod views;
 mod wrong_clocks;
 

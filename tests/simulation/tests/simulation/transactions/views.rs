@@ -90,6 +90,8 @@ fn a_key_that_comes_back_after_its_entry_was_removed_is_found() {
     let timestamp = script.now_us();
     script.run_until("the first entry is removed", |script| removed(script) > 0);
     run(&mut script, 2, &format!("UPDATE sim.t USING TIMESTAMP {} SET k = 1 WHERE p = 1", timestamp + 1_000_000));
+    // A scan would also find the row through the entry of its other key.
+    assert!(matches!(script.ask(0, cql("SELECT p FROM sim.mv WHERE k = 1")), Reply::Rows(rows) if rows.len() == 1));
     assert_eq!(shown(&mut script, 0, "k"), [1]);
     script.finish();
 }
@@ -277,10 +279,35 @@ fn a_hint_whose_entries_time_out_again_and_again_leaves_no_further_hints() {
     script.finish();
 }
 
+#[test]
+fn few_hints_have_their_entries_in_flight_while_those_time_out() {
+    let mut script = with_view_in(Layout { has_hints: true, ..Layout::of(3) }, VIEW);
+    script.crash(2);
+    script.run_for(10_000);
+    (0..100).for_each(|p| run(&mut script, 0, &format!("INSERT INTO sim.t (p, k) VALUES ({p}, 1)")));
+    let sent = Rc::new(Cell::new(0));
+    let counted = sent.clone();
+    script.intercept(dropping(move |message| {
+        let is_entry = message.step == Step::Write && message.from == 2 && !message.is_answer;
+        counted.set(counted.get() + usize::from(is_entry && message.to == 0));
+        is_entry
+    }));
+    script.start(&[2]);
+    script.run_for(10_000);
+    assert!((1..100).contains(&sent.get()), "{} entries were sent", sent.get());
+    script.deliver_all();
+    script.run_until("the hints are delivered", |script| script.node(0).unwrap().handoff.pending().is_empty());
+    script.finish();
+}
+
 #[cfg(feature = "planted")]
 #[test]
 fn planted_bugs_fail_their_scenarios() {
-    let scenarios: [(Bug, fn()); 4] = [
+    let scenarios: [(Bug, fn()); 8] = [
+        (Bug::ShowEntryWithoutRow, an_entry_whose_coordinator_died_before_the_row_shows_nothing),
+        (Bug::DeleteEntryForGood, a_key_that_comes_back_after_its_entry_was_removed_is_found),
+        (Bug::SkipUnselectedColumns, an_old_write_to_another_unselected_column_brings_the_row_back),
+        (Bug::KeyNeverExpires, a_row_leaves_the_view_when_its_key_column_expires),
         (Bug::TrustViewEntry, two_writers_that_each_miss_a_replica_leave_one_row),
         (Bug::EntryHasClientTimestamp, the_sweep_keeps_the_entry_of_a_row_that_is_still_in_flight),
         (Bug::EntryTakesTtl, an_outdated_write_with_a_ttl_does_not_end_the_entry_of_the_row_that_stays),

@@ -88,6 +88,28 @@ fn repair_spreads_a_deletion_after_the_correction() {
     script.finish();
 }
 
+/// The node adopts its peers' purge horizons while their clocks outvote its own. No step of its own clock tells it to check them.
+#[test]
+fn the_only_node_with_a_right_clock_takes_back_the_horizons_of_its_peers() {
+    let mut script = Script::new(Layout { purges: true, ..Layout::of(4) });
+    // Only the horizon of a view advances without the node.
+    for statement in [
+        "CREATE TABLE sim.t (p int PRIMARY KEY, k int)",
+        "CREATE MATERIALIZED VIEW sim.mv AS SELECT * FROM sim.t WHERE k IS NOT NULL AND p IS NOT NULL PRIMARY KEY (k, p)",
+    ] {
+        assert_eq!(script.ask(0, cql(statement)), Reply::Done);
+    }
+    script.run_for(3_000);
+    set_clocks(&mut script, 18 * LEAD_US);
+    let table = script.node(3).unwrap().views.status()[0].table.table;
+    let horizon_us =
+        |script: &Script| script.store(3).unwrap().trees().purge_horizon_s(table).unwrap().saturating_mul(1_000_000);
+    script.run_until("the node has adopted a horizon", |script| horizon_us(script) > script.now_us());
+    set_clocks(&mut script, 0);
+    script.run_until("the node has taken it back", |script| horizon_us(script) < script.now_us());
+    script.finish();
+}
+
 fn is_refused(reply: &Reply, reason: &str) -> bool {
     matches!(reply, Reply::Error(CqlError::IsBootstrapping(message)) if message.contains(reason))
 }
