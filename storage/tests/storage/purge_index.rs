@@ -200,6 +200,30 @@ fn an_unreadable_value_is_skipped_and_tried_again() {
     }
 }
 
+/// The horizon of a table may not move for a day, and its change stream cannot wait that long.
+#[test]
+fn an_unreadable_value_of_a_captured_table_is_tried_again_within_seconds() {
+    let engine = Arc::new(MemoryEngine::new(MemorySettings::default()));
+    let store = open(&(engine.clone() as Arc<dyn Engine>));
+    store.outboxes().set_captured(
+        [CapturedTable { table: TABLE.id, stream: TableId(99), shards: 1 }].into_iter(),
+        false,
+        0,
+    );
+    let pass_at = |now_s: i64| {
+        store.outboxes().of(TABLE.id).unwrap().set_time(0, Some(now_s));
+        pass(&store, 0)
+    };
+    write(&store, 0..1, 0, None);
+    store.flush().unwrap();
+    assert!(engine.corrupt_value(Space::Rows));
+    assert!(pass_at(NOW_S).damaged > 0);
+    engine.restore();
+    assert_eq!(pass_at(NOW_S + 1).partitions, 0);
+    let retried = pass_at(NOW_S + 10);
+    assert_eq!((retried.partitions, retried.damaged), (1, 0));
+}
+
 #[test]
 fn the_values_of_a_dropped_column_are_removed_and_do_not_come_back() {
     let store = open(&memory(1));

@@ -35,6 +35,7 @@ impl World {
     pub(crate) fn compare_replicas(&mut self) {
         let is_open = !self.has_replicas
             || !self.is_settled()
+            || self.now() <= self.last_write_due_us
             || self.undecided_proposal().is_some()
             || self.hints_in_flight().is_some()
             || self.clients.iter().any(|client| client.request != 0);

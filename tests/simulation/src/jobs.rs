@@ -1,5 +1,6 @@
-//! Runs the nodes' jobs for change streams and materialized views, as the server's threads do.
+//! Runs the nodes' jobs for repair, change streams and materialized views, as the server's threads do.
 
+use starling_assembly::Node;
 use starling_assembly::background::{NodeJob, Step};
 
 use crate::machine::Machine;
@@ -7,6 +8,11 @@ use crate::world::{Phase, World};
 
 /// The job of a node takes at most this many steps at a time.
 const STEPS_MAX: usize = 4;
+
+/// Runs anti-entropy until it has nothing to do, for `steps` steps at most.
+pub(crate) fn run_anti_entropy(node: &Node, steps: u32) {
+    let _ = (0..steps).take_while(|_| node.anti_entropy.tick() == 0).count();
+}
 
 impl Machine {
     /// The size of its node's captured writes that are not published yet, in bytes.

@@ -5,8 +5,8 @@ use std::collections::{BTreeSet, BinaryHeap, HashMap};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use starling_assembly::PendingRead;
 use starling_assembly::client::{ClientRequest, ClientResponse};
-use starling_assembly::{Node, PendingRead};
 use starling_cluster::LogPosition;
 use starling_format::FormatVersion;
 use starling_planted::{Bug, plant, shrink_limits};
@@ -17,6 +17,7 @@ use crate::ddl::SideSchema;
 use crate::features::Feature;
 use crate::focus::Focus;
 use crate::indexes::{self, Indexes};
+use crate::jobs::run_anti_entropy;
 use crate::joiners::JoinTrigger;
 use crate::machine::Machine;
 use crate::model_clients::give_models;
@@ -98,11 +99,6 @@ impl Report {
         }
         self.violations.len() > usize::from(self.panic.is_some())
     }
-}
-
-/// Runs anti-entropy until it has nothing to do, for `steps` steps at most.
-pub(crate) fn run_anti_entropy(node: &Node, steps: u32) {
-    let _ = (0..steps).take_while(|_| node.anti_entropy.tick() == 0).count();
 }
 
 /// Options of a run.
@@ -217,6 +213,8 @@ pub struct World {
     pub(crate) has_replicas: bool,
     /// Comparison rounds since the replicas became equal, start of the last one in microseconds, and rows sent until then.
     pub(crate) rounds_when_equal: (u32, u64, u64),
+    /// When the last delayed write arrives, in microseconds. Replicas that are equal before that can differ again.
+    pub(crate) last_write_due_us: u64,
     /// Start of the setup, in simulated microseconds.
     pub(crate) setup_at_us: u64,
     /// End of the faults, in simulated microseconds.
@@ -306,6 +304,7 @@ impl World {
             side: SideSchema::default(),
             phase: Phase::Setup,
             rounds_when_equal: (0, 0, 0),
+            last_write_due_us: 0,
             setup_at_us: 1_000_000,
             end_us: u64::MAX,
             seconds: 0,
@@ -513,6 +512,8 @@ impl World {
         if self.indexes.is_some() || self.shape.mix.is_some() {
             self.maintain_indexes(node);
             self.tick_streams(node);
+        } else {
+            self.publish_changes(node);
         }
         self.maintain_views(node);
         if self.random.one_in(10) {

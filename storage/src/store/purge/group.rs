@@ -349,7 +349,8 @@ impl Purger<'_> {
                 Ok(()) if !(*is_read && job.is_damaged) => {}
                 _ => {
                     progress.damaged += 1;
-                    self.rules.retry_section().add_rows(&mut step.later, self.rules.table, &job.prefix, &job.requested);
+                    let retry = self.touches.map_or(self.rules.retry_section(), Touches::retry_section);
+                    retry.add_rows(&mut step.later, self.rules.table, &job.prefix, &job.requested);
                 }
             }
             if *is_read {

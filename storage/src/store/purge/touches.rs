@@ -15,6 +15,9 @@ use crate::trees::Interval;
 /// may have deleted the range before it touched the row.
 const STREAMED_SLACK_S: i64 = 600;
 
+/// A damaged partition of a captured table is tried again after so many seconds. Its deletions may still lack touches.
+const RETRY_S: i64 = 10;
+
 /// The kind of a touch, and the stamp of its cause.
 pub(super) type Touch = (EntryKind, u64);
 
@@ -49,6 +52,11 @@ impl Touches {
         deleted.or(expired).or_else(|| {
             is_emptied().then(|| (EntryKind::Deleted, self.until_s.unsigned_abs().saturating_mul(1_000_000)))
         })
+    }
+
+    /// The next visit of a partition that could not be read.
+    pub fn retry_section(&self) -> Section {
+        Section::Touch(self.until_s.saturating_add(RETRY_S))
     }
 
     /// The visit at which the row's next value has expired.

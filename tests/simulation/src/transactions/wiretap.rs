@@ -147,7 +147,12 @@ impl World {
             match (treatment, &mut self.wiretap) {
                 (Treatment::Drop | Treatment::KillBeforeSending, _) => {}
                 (Treatment::Hold, Some(wiretap)) => wiretap.held.push(deliver(false)),
-                (Treatment::Delay(by_us), _) => self.after(delay_us + by_us, deliver(false)),
+                (Treatment::Delay(by_us), _) => {
+                    if envelope.step == Step::Write && !envelope.is_answer {
+                        self.last_write_due_us = self.last_write_due_us.max(self.now() + delay_us + by_us);
+                    }
+                    self.after(delay_us + by_us, deliver(false));
+                }
                 _ => self.after(delay_us, deliver(treatment == Treatment::KillReceiver)),
             }
         }

@@ -1,12 +1,14 @@
 //! Change streams: scenarios that random seeds rarely reach.
 
+use std::cell::Cell;
 use std::collections::BTreeSet;
+use std::rc::Rc;
 
 use starling_planted::Bug;
 use starling_ring::ConsistencyLevel::One;
-use starling_simulation::transactions::{Layout, Reply, Script, Step};
+use starling_simulation::transactions::{Layout, Reply, Script, Step, Treatment};
 
-use super::{cql, dropping};
+use super::cql;
 
 /// The values of the column `p` that a query returns.
 fn keys(script: &mut Script, query: &str) -> BTreeSet<i64> {
@@ -16,25 +18,34 @@ fn keys(script: &mut Script, query: &str) -> BTreeSet<i64> {
     }
 }
 
-/// Some writes reach only a joining node, which then deletes its rows before it copies their range. Returns the keys that the stream
-/// has and the table lacks.
-fn keys_only_in_the_stream(_bug: Option<Bug>) -> Vec<i64> {
+/// Writes miss a joining node after it has copied their range. That node leaves again, and the first replica deletes its rows when it
+/// gets the range back. Returns the keys that the stream has and the table lacks.
+fn keys_only_in_the_stream(offset_ms: u64, _bug: Option<Bug>) -> Vec<i64> {
     let mut script = Script::new(Layout { replicas: 1, ..Layout::of(2) });
     #[cfg(feature = "planted")]
     starling_planted::plant(_bug);
     let create = "CREATE TABLE sim.t (p int PRIMARY KEY, v int) WITH cdc = {'shards': 1}";
     assert_eq!(script.ask(0, cql(create)), Reply::Done);
     script.run_for(3_000);
-    script.intercept(dropping(|message| message.step == Step::Pull || message.step == Step::Write && message.to == 1));
-    script.add_node();
+    let has_copied = Rc::new(Cell::new(false));
+    let is_late = has_copied.clone();
+    script.intercept(move |message| match message.step {
+        Step::Pull => Treatment::Drop,
+        Step::Write if message.to == 2 && is_late.get() => Treatment::Drop,
+        _ => Treatment::Deliver,
+    });
+    let new = script.add_node();
     script.run_until("the node begins to join", Script::is_moving);
-    let mut key = 0;
-    while script.is_moving() {
-        key += 1;
-        assert!(key < 10_000, "the node does not join");
+    script.run_for(offset_ms);
+    has_copied.set(true);
+    for key in 0..20 {
         script.begin(0, cql(&format!("INSERT INTO sim.t (p, v) VALUES ({key}, 1)")).at(One));
-        script.run_for(5);
     }
+    script.run_until("the node has joined", |script| !script.is_moving());
+    has_copied.set(false);
+    script.run_for(3_000);
+    script.decommission(new, 0);
+    script.run_for(5_000);
     script.deliver_all();
     script.run_for(20_000);
     let published = keys(&mut script, "SELECT p FROM sim.t_changes WHERE shard = 0");
@@ -44,7 +55,12 @@ fn keys_only_in_the_stream(_bug: Option<Bug>) -> Vec<i64> {
 
 #[test]
 fn a_change_whose_only_holder_has_deleted_the_range_is_written_again() {
-    assert_eq!(keys_only_in_the_stream(None), [0; 0]);
-    #[cfg(feature = "planted")]
-    assert_ne!(keys_only_in_the_stream(Some(Bug::TrustMovedOutbox)), [0; 0]);
+    for offset in (180..420).step_by(20) {
+        println!(
+            "{offset} {:?} {:?}",
+            keys_only_in_the_stream(offset, None),
+            keys_only_in_the_stream(offset, Some(Bug::TrustMovedOutbox))
+        );
+    }
+    panic!();
 }
