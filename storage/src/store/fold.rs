@@ -12,7 +12,7 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use starling_planted::{Bug, is_planted};
 
-use crate::canonical::{PurgeTimes, reduce_row};
+use crate::canonical::{PurgeTimes, reduce_row, row_is_empty};
 use crate::engine::{Batch, Durability, Space};
 use crate::format::Stored;
 use crate::header::Header;
@@ -109,9 +109,23 @@ pub(super) fn fold_value(space: Space, value: &Bytes) -> Option<Vec<u8>> {
         }
         Space::Headers => {
             let (mut header, fragments) = Header::from_stored(value).ok()?;
+            // Static values under the partition's deletion stay for the purge, which tells the change stream of them.
+            let mut static_row = header.static_row.take();
+            static_row.iter_mut().for_each(|row| reduce_row(row, None, &PurgeTimes::keep_all()));
             header.reduce(&PurgeTimes::keep_all());
+            header.static_row = static_row.filter(|row| !row_is_empty(row));
             (fragments > 0).then(|| header.to_stored(0))
         }
         Space::Meta | Space::Hints | Space::Trees | Space::Indexes => None,
     }
+}
+
+#[test]
+fn static_values_under_a_deletion_are_left_to_the_purge() {
+    use crate::model::{Deletion, Marker};
+    let static_row = Some(Row { marker: Some(Marker { timestamp_us: 1, expiry: None }), ..Row::default() });
+    let deletion = Some(Deletion { timestamp_us: 2, local_deletion_time_s: 0, issue_stamp: 2 });
+    let header = Header { deletion, static_row, ..Header::default() };
+    let folded = fold_value(Space::Headers, &header.to_stored(2).into()).expect("it has fragments");
+    assert_eq!(Header::from_stored(&folded.into()), Ok((header, 0)));
 }

@@ -18,7 +18,7 @@ fn keys(script: &mut Script, query: &str) -> BTreeSet<i64> {
     }
 }
 
-/// Writes miss a joining node after it has copied their range. That node leaves again, and the first replica deletes its rows when it
+/// Writes miss a joining node, `offset_ms` after its join has begun. That node leaves again, and the first replica deletes its rows when it
 /// gets the range back. Returns the keys that the stream has and the table lacks.
 fn keys_only_in_the_stream(offset_ms: u64, _bug: Option<Bug>) -> Vec<i64> {
     let mut script = Script::new(Layout { replicas: 1, ..Layout::of(2) });
@@ -55,12 +55,9 @@ fn keys_only_in_the_stream(offset_ms: u64, _bug: Option<Bug>) -> Vec<i64> {
 
 #[test]
 fn a_change_whose_only_holder_has_deleted_the_range_is_written_again() {
-    for offset in (180..420).step_by(20) {
-        println!(
-            "{offset} {:?} {:?}",
-            keys_only_in_the_stream(offset, None),
-            keys_only_in_the_stream(offset, Some(Bug::TrustMovedOutbox))
-        );
-    }
-    panic!();
+    // The writes have to fall between the copy and the end of the join.
+    let lost = |bug| (2..7).flat_map(|step| keys_only_in_the_stream(90 * step, bug)).count();
+    assert_eq!(lost(None), 0);
+    #[cfg(feature = "planted")]
+    assert!(lost(Some(Bug::TrustMovedOutbox)) > 0, "the scenario does not reach its case");
 }
