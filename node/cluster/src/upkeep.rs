@@ -142,7 +142,11 @@ impl Upkeep {
         let can_move = metadata.can_move_ranges() || !metadata.has_user_tables();
         // A live one ends its leaving itself, once it has handed over what others need.
         let is_down = |host: &HostId| !members.is_alive(*host);
-        if let Some(host) = metadata.leaving.iter().find(|host| can_move && is_settled(host) && is_down(host)) {
+        // Its outboxes may have the only copies of changes. So it has to come back, unless an operator has removed it.
+        let may_have_changes =
+            |host: &HostId| !metadata.is_gone(*host) && metadata.schema.tables().any(|table| table.stream.is_some());
+        let may_end = |host: &&HostId| can_move && is_settled(host) && is_down(host) && !may_have_changes(host);
+        if let Some(host) = metadata.leaving.iter().find(may_end) {
             return Some(ChangeRequest::end_leave(*host));
         }
         let finished = finished_movements(members, metadata);

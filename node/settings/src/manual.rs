@@ -12,7 +12,7 @@ const SECTIONS: [(&str, &str); 9] = [
     ),
     (
         "Addresses and ports",
-        "listen broadcast storage_port rpc native_transport_port native_transport_quic admin_port admin_address",
+        "listen broadcast storage_port internode_compression rpc native_transport_port native_transport_quic admin_port admin_address",
     ),
     (
         "Logins and encryption",

@@ -18,7 +18,8 @@ use crate::context::Context;
 use crate::request::entries::EntryLevel;
 use crate::request::schema_change::refusal;
 
-/// Pause after a batch has failed, in milliseconds.
+/// Average pause after a batch has failed, in milliseconds. It varies, or batches that have overloaded a replica together would do so
+/// again.
 const RETRY_MS: u64 = 1_000;
 
 /// The next step of a batch.
@@ -123,7 +124,7 @@ impl Work<'_> {
 
     /// Ends the batch with an error. It is repeated after a pause.
     pub fn fail(&mut self, error: &CqlError) {
-        self.upkeep.retry_at_ms = self.now_ms() + RETRY_MS;
+        self.upkeep.retry_at_ms = self.now_ms() + RETRY_MS / 2 + self.context().platform.random() % RETRY_MS;
         self.upkeep.last_error = Some(error.to_string());
         check::note_failure(self, error);
         // Missing replicas have alerts of their own.

@@ -229,7 +229,8 @@ impl PurgePass {
                 let rest = scan::after_damage(&purger.shared, &from, &end)?.map(position);
                 let skipped =
                     Interval { start: interval.start.clone(), end: rest.clone().unwrap_or(interval.end.clone()) };
-                self.rules.retry_section().add_interval(&mut when_done, self.table(), &skipped);
+                let retry = self.touches.as_ref().map_or(self.rules.retry_section(), Touches::retry_section);
+                retry.add_interval(&mut when_done, self.table(), &skipped);
                 (Vec::new(), rest)
             }
             Err(error) => return Err(error),

@@ -10,6 +10,15 @@ use starling_simulation::transactions::{Layout, Reply, Script, Step, Treatment};
 
 use super::cql;
 
+/// A cluster with one replica of the captured table `sim.t`.
+fn captured_without_copies(nodes: usize) -> Script {
+    let mut script = Script::new(Layout { replicas: 1, ..Layout::of(nodes) });
+    let create = "CREATE TABLE sim.t (p int PRIMARY KEY, v int) WITH cdc = {'shards': 1}";
+    assert_eq!(script.ask(0, cql(create)), Reply::Done);
+    script.run_for(3_000);
+    script
+}
+
 /// The values of the column `p` that a query returns.
 fn keys(script: &mut Script, query: &str) -> BTreeSet<i64> {
     match script.ask(0, cql(query).at(One)) {
@@ -21,12 +30,9 @@ fn keys(script: &mut Script, query: &str) -> BTreeSet<i64> {
 /// Writes miss a joining node, `offset_ms` after its join has begun. That node leaves again, and the first replica deletes its rows when it
 /// gets the range back. Returns the keys that the stream has and the table lacks.
 fn keys_only_in_the_stream(offset_ms: u64, _bug: Option<Bug>) -> Vec<i64> {
-    let mut script = Script::new(Layout { replicas: 1, ..Layout::of(2) });
+    let mut script = captured_without_copies(2);
     #[cfg(feature = "planted")]
     starling_planted::plant(_bug);
-    let create = "CREATE TABLE sim.t (p int PRIMARY KEY, v int) WITH cdc = {'shards': 1}";
-    assert_eq!(script.ask(0, cql(create)), Reply::Done);
-    script.run_for(3_000);
     let has_copied = Rc::new(Cell::new(false));
     let is_late = has_copied.clone();
     script.intercept(move |message| match message.step {
@@ -60,4 +66,23 @@ fn a_change_whose_only_holder_has_deleted_the_range_is_written_again() {
     assert_eq!(lost(None), 0);
     #[cfg(feature = "planted")]
     assert!(lost(Some(Bug::TrustMovedOutbox)) > 0, "the scenario does not reach its case");
+}
+
+#[test]
+fn a_node_that_goes_down_while_it_leaves_stays_until_its_changes_are_published() {
+    let mut script = captured_without_copies(3);
+    script.intercept(|message| if message.step == Step::Pull { Treatment::Drop } else { Treatment::Deliver });
+    for key in 0..20 {
+        assert_eq!(script.ask(0, cql(&format!("INSERT INTO sim.t (p, v) VALUES ({key}, 1)"))), Reply::Done);
+    }
+    script.decommission(2, 0);
+    script.run_for(5_000);
+    script.crash(2);
+    script.deliver_all();
+    script.run_for(30_000);
+    assert!(script.is_moving(), "the other nodes have ended its leaving");
+    script.power_on(2);
+    script.run_until("the node has left", |script| !script.is_moving());
+    script.run_for(5_000);
+    assert_eq!(keys(&mut script, "SELECT p FROM sim.t_changes WHERE shard = 0"), BTreeSet::from_iter(0..20));
 }
