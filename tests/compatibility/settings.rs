@@ -6,7 +6,7 @@ use starling_node::settings::Settings;
 use super::lists::{Entries, assert_none, broken};
 
 /// Values to try, in order of size: of what a setting takes, the list names the least and the greatest.
-const VALUES: [&str; 46] = [
+const VALUES: [&str; 48] = [
     "name",
     "batch",
     "periodic",
@@ -52,6 +52,8 @@ const VALUES: [&str; 46] = [
     "[127.0.0.9]",
     "/folder/file",
     "json",
+    "dc",
+    "all",
     "http://name",
 ];
 

@@ -292,6 +292,7 @@ fn every_limit_is_watched() {
         "search_threads_busy",
         "searches_paused",
         "statement_fingerprints",
+        "view_hints_waiting_bytes",
         "view_stale_entries_waiting",
     ];
     assert_eq!(others, may_be_full);

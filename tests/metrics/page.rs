@@ -52,6 +52,7 @@ pub const BOUNDED: &[&str] = &[
     "statement_fingerprints",
     "stream_pulls_waiting",
     "traces_running",
+    "view_hints_waiting_bytes",
     "view_stale_entries_waiting",
 ];
 /// Likewise, by peer and lane.

@@ -8,12 +8,12 @@ use starling_storage::engine::EngineError;
 use starling_storage::store::StoreError;
 
 use crate::focus::Focus;
-use crate::jobs::run_anti_entropy;
+use crate::jobs::{SYNC_STEPS, run_anti_entropy};
 use crate::machine::Machine;
 use crate::oracle::{clocks, derived_state, quiescence};
 use crate::platform::{EPOCH_US, NodeAction};
 use crate::trace::MessageSummary;
-use crate::world::{Event, SYNC_STEPS, World};
+use crate::world::{Event, World};
 
 impl World {
     pub(crate) fn start(&mut self, node: usize) {

@@ -8,6 +8,8 @@ use crate::world::{Phase, World};
 
 /// The job of a node takes at most this many steps at a time.
 const STEPS_MAX: usize = 4;
+/// Anti-entropy steps of a node per tick, at most.
+pub(crate) const SYNC_STEPS: u32 = 64;
 
 /// Runs anti-entropy until it has nothing to do, for `steps` steps at most.
 pub(crate) fn run_anti_entropy(node: &Node, steps: u32) {

@@ -17,7 +17,7 @@ use crate::ddl::SideSchema;
 use crate::features::Feature;
 use crate::focus::Focus;
 use crate::indexes::{self, Indexes};
-use crate::jobs::run_anti_entropy;
+use crate::jobs::{SYNC_STEPS, run_anti_entropy};
 use crate::joiners::JoinTrigger;
 use crate::machine::Machine;
 use crate::model_clients::give_models;
@@ -36,8 +36,6 @@ use crate::workloads::{RegisterLoad, Running, WideLoad, Workload};
 
 /// Interval of a node's cluster tick, in microseconds.
 pub(crate) const CLUSTER_TICK_US: u64 = 100_000;
-/// Anti-entropy steps of a node per tick, at most.
-pub(crate) const SYNC_STEPS: u32 = 64;
 /// Interval at which a node purges tombstones and expired cells, in microseconds.
 pub(crate) const PURGE_US: u64 = 15_000_000;
 /// Request timeout of clients, in microseconds. The outcome of a write that timed out is unknown.
