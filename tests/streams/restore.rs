@@ -91,9 +91,13 @@ fn a_stream_with_a_gap_is_not_restored_and_a_later_backup_can_stand_in() {
     shop.run("ALTER TABLE shop.orders WITH cdc = false;\nALTER TABLE shop.orders WITH cdc = true");
     assert!(shop.refused_restore("base", &time).contains("capture was switched off"));
     let words = ["restore", "base", "shop.orders", "--until", &time, "--changes-from", "later", "--into", "rescue"];
-    admin_ok(shop.cluster.address(0), &words);
+    let printed = admin_ok(shop.cluster.address(0), &words);
     assert_eq!(shop.rows("rescue.orders"), rows);
     shop.wait_until_complete("rescue.orders");
+    assert!(!printed.contains("Empty the copies"), "{printed}");
+    shop.run("DROP TABLE shop.orders");
+    let printed = admin_ok(shop.cluster.address(0), &["restore", "base", "shop.orders"]);
+    assert!(printed.contains("Empty the copies"), "{printed}");
 }
 
 /// A node that has not learned of the stream yet may store writes without capturing them.

@@ -218,7 +218,10 @@ impl Job {
         if options.is_some() || tables.iter().any(|(source, _)| source.stream.is_some()) {
             let note = "A restored table has a new change stream, without the restored rows and without consumer groups. Empty the \
                         copies that were made from its old stream, and build them again with an initial scan.";
-            self.tracker.update(|progress| progress.notes.push(note.into()));
+            // A restore into another keyspace leaves the original table and its stream as they are.
+            if tables.iter().any(|(source, target)| source.keyspace == target.keyspace) {
+                self.tracker.update(|progress| progress.notes.push(note.into()));
+            }
             let finish = move |metadata: &Metadata| Ok(finished(metadata, &tables, options.as_ref()));
             change(&self.node, ChangeRequest::schema("finish a restore", finish))
                 .await
