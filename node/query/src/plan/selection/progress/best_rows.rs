@@ -16,7 +16,7 @@ use crate::plan::selection::row::RowValues;
 #[derive(Debug, Default)]
 pub(super) struct BestRows {
     limit: usize,
-    /// The columns that the result needs. Those that only order or filter the rows are not kept.
+    /// The columns that the result needs. A column that only orders or filters the rows is not kept.
     columns: Vec<usize>,
     rows: BTreeMap<(Reverse<i64>, Position), (RowValues, usize)>,
     /// A search can read a row several times, and the row may have changed in between.
