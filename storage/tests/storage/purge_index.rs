@@ -200,18 +200,67 @@ fn an_unreadable_value_is_skipped_and_tried_again() {
     }
 }
 
+/// Captures the table, and returns its outbox.
+fn capture(store: &Store) -> Arc<Outbox> {
+    let captured = CapturedTable { table: TABLE.id, stream: TableId(99), shards: 1 };
+    store.outboxes().set_captured([captured].into_iter(), false, 0);
+    store.outboxes().of(TABLE.id).unwrap()
+}
+
+#[test]
+fn a_stream_is_not_complete_while_the_purge_is_behind_expired_values() {
+    let store = open(&memory(1));
+    let outbox = capture(&store);
+    let begin_at = |stamp: u64, expired_s: i64| {
+        outbox.set_time(stamp, Some(expired_s));
+        store.begin_purge(rules(0)).unwrap()
+    };
+    // Returns the outbox's bound of the mark after each step.
+    let finish = |mut pass: PurgePass| -> Vec<u64> {
+        let step = || (!pass.is_done()).then(|| store.purge_some(&mut pass, 0).map(|_| outbox.unexpanded_deletion()));
+        std::iter::from_fn(step).map(Result::unwrap).collect()
+    };
+    write(&store, 0..3_000, 0, Some(NOW_S + 1));
+    write(&store, 3_000..3_010, 0, Some(NOW_S + 2));
+    assert_eq!(finish(begin_at(100, NOW_S)).last(), Some(&u64::MAX));
+
+    let bounds = finish(begin_at(200, NOW_S + 1));
+    assert!(bounds.len() > 2 && bounds.iter().all(|bound| *bound == 200), "{bounds:?}");
+    let pass = begin_at(300, NOW_S + 2);
+    assert_eq!(outbox.unexpanded_deletion(), 200, "values have expired during the last pass");
+    assert_eq!(finish(pass).last(), Some(&300));
+    assert_eq!(finish(begin_at(400, NOW_S + 3)).last(), Some(&u64::MAX));
+}
+
+#[test]
+fn a_stream_is_not_complete_until_the_rows_of_a_dropped_column_have_their_touches() {
+    let store = open(&memory(1));
+    let outbox = capture(&store);
+    outbox.set_time(100, Some(NOW_S));
+    write(&store, 0..3_000, 0, None);
+    pass(&store, 0);
+    let mut earlier = store.begin_purge(rules(0)).unwrap();
+    store.set_dropped_columns(HashMap::from([(TABLE.id, vec![ColumnId(1), ColumnId(2)])]));
+    outbox.note_alteration(150);
+    while !earlier.is_done() {
+        store.purge_some(&mut earlier, 0).unwrap();
+    }
+    steps(&store, rules(0), 2);
+    assert!(count_keys(&store, Space::Rows, b"") > 0);
+    assert_eq!(outbox.unexpanded_deletion(), 150);
+    pass(&store, 0);
+    outbox.note_alteration(150);
+    assert_eq!((count_keys(&store, Space::Rows, b""), outbox.unexpanded_deletion()), (0, u64::MAX));
+}
+
 /// The horizon of a table may not move for a day, and its change stream cannot wait that long.
 #[test]
 fn an_unreadable_value_of_a_captured_table_is_tried_again_within_seconds() {
     let engine = Arc::new(MemoryEngine::new(MemorySettings::default()));
     let store = open(&(engine.clone() as Arc<dyn Engine>));
-    store.outboxes().set_captured(
-        [CapturedTable { table: TABLE.id, stream: TableId(99), shards: 1 }].into_iter(),
-        false,
-        0,
-    );
+    let outbox = capture(&store);
     let pass_at = |now_s: i64| {
-        store.outboxes().of(TABLE.id).unwrap().set_time(0, Some(now_s));
+        outbox.set_time(0, Some(now_s));
         pass(&store, 0)
     };
     write(&store, 0..1, 0, None);

@@ -257,7 +257,7 @@ impl World {
         let bytes: Arc<[u8]> = bytes.into();
         let deliver = |is_fatal| Event::Deliver { from, to, format, bytes: bytes.clone(), is_fatal };
         if self.wiretap.is_some() {
-            return self.send_tapped(from, to, &message.message, deliver);
+            return self.send_tapped((from, to), &message.message, bytes.len(), deliver);
         }
         for delay_us in self.network.fate(&mut self.random, from, to) {
             self.after(delay_us, deliver(false));

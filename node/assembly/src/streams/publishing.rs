@@ -19,6 +19,10 @@ use crate::View;
 const PULL_TIMEOUT_MS: u64 = 1_500;
 /// How long it waits for a node that has not answered the last pull. That node is probably down, and gossip does not know it yet.
 const SILENT_TIMEOUT_MS: u64 = 250;
+/// A node that sends an entry larger than a block gets one more millisecond for so many bytes of it.
+const OVERSIZE_BYTES_PER_MS: u64 = 512;
+/// No answer has more bytes of large entries.
+const OVERSIZE_BYTES_MAX: usize = 28 << 20;
 /// Maximum number of shards in one pull. It bounds the size of an answer.
 const PULL_SHARDS_MAX: usize = 16;
 /// Number of ended pulls whose late answers still show that a node is alive.
@@ -30,7 +34,8 @@ struct PullInFlight {
     shards: Vec<u16>,
     /// When it began: by the monotonic clock in milliseconds, and as a stamp.
     began: (u64, u64),
-    awaited: BTreeSet<HostId>,
+    /// The nodes that have not answered, each with its additional time for a large entry, in milliseconds.
+    awaited: BTreeMap<HostId, u64>,
     answers: Vec<(HostId, PullAnswer)>,
 }
 
@@ -59,7 +64,7 @@ impl StreamPublisher {
             self.silent.remove(&from);
         }
         let Some(pull) = self.pulls.get_mut(&operation) else { return };
-        if let (true, ReplicaResponse::Outbox(encoded)) = (pull.awaited.remove(&from), response) {
+        if let (true, ReplicaResponse::Outbox(encoded)) = (pull.awaited.remove(&from).is_some(), response) {
             let is_whole = |answer: &PullAnswer| {
                 answer.listings.iter().map(|listing| listing.shard).eq(pull.shards.iter().copied())
             };
@@ -96,19 +101,21 @@ impl StreamPublisher {
         let live = (0..)
             .zip(view.topology().members())
             .filter(|(index, _)| view.is_alive(*index) || *index == view.local_index);
-        let awaited: BTreeSet<HostId> =
-            live.map(|(_, node)| node.host_id).filter(|host| !view.metadata.is_gone(*host)).collect();
+        let hosts = live.map(|(_, node)| node.host_id).filter(|host| !view.metadata.is_gone(*host));
+        let mut awaited: BTreeMap<HostId, u64> = hosts.map(|host| (host, 0)).collect();
         let mut pulls: Vec<_> =
             shards.iter().map(|shard| self.shards[usize::from(*shard)].pulls(context.local)).collect();
         let changed_at = view.table_ranges(self.table).map(|ranges| ranges.history.last_change()).unwrap_or_default();
         let (fence, reply_to) = (Fence { position: view.metadata.position, changed_at }, ReplyTo { operation, leg: 0 });
-        for host in &awaited {
+        for (host, extra_ms) in &mut awaited {
             let of_shard = |(shard, pulls): (&u16, &mut BTreeMap<HostId, ShardPull>)| {
                 pulls.remove(host).unwrap_or(ShardPull { shard: *shard, ..ShardPull::default() })
             };
-            let pull =
-                Pull { stream: self.stream, shards: shards.iter().zip(&mut pulls).map(of_shard).collect() }.encode();
-            let coordinator = context.local;
+            let pull = Pull { stream: self.stream, shards: shards.iter().zip(&mut pulls).map(of_shard).collect() };
+            let fetching = pull.shards.iter().filter(|pull| !pull.wanted.is_empty());
+            let oversize_bytes: usize = fetching.map(|pull| self.shards[usize::from(pull.shard)].oversize_bytes()).sum();
+            *extra_ms = oversize_bytes.min(OVERSIZE_BYTES_MAX) as u64 / OVERSIZE_BYTES_PER_MS;
+            let (coordinator, pull) = (context.local, pull.encode());
             if *host == coordinator {
                 tick.mailbox.post(Event::Pull { coordinator, reply_to, fence, pull });
             } else {
@@ -123,7 +130,7 @@ impl StreamPublisher {
     fn end_pull(&mut self, tick: &Tick, operation: OperationId, pull: PullInFlight) {
         if !pull.awaited.is_empty() {
             self.silent.retain(|host| tick.view.metadata.node(*host).is_some());
-            self.silent.extend(&pull.awaited);
+            self.silent.extend(pull.awaited.keys());
             self.ended.insert(operation);
             if self.ended.len() > ENDED_PULLS_MAX {
                 self.ended.pop_first();
@@ -144,6 +151,6 @@ impl PullInFlight {
     /// The monotonic time at which the pull ends, in milliseconds.
     fn deadline_ms(&self, silent: &BTreeSet<HostId>) -> u64 {
         let timeout_ms = |host: &HostId| if silent.contains(host) { SILENT_TIMEOUT_MS } else { PULL_TIMEOUT_MS };
-        self.began.0 + self.awaited.iter().map(timeout_ms).max().unwrap_or(0)
+        self.began.0 + self.awaited.iter().map(|(host, extra_ms)| timeout_ms(host) + extra_ms).max().unwrap_or(0)
     }
 }

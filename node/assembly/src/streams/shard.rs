@@ -32,6 +32,9 @@ const STAND_IN_MS: u64 = 15_000;
 const STANDBY_MS: u64 = 600;
 /// The longest pause after a failed append, in milliseconds. It is random, so that two publishers do not keep disturbing each other.
 const RETRY_MS_MAX: u64 = 1_200;
+/// The timeout of appends doubles after each timeout, at most this many times. An append may have to carry or finish a block of 16 MiB,
+/// which takes longer than `write_request_timeout` on a slow link or disk.
+const DOUBLINGS_MAX: u32 = 5;
 /// Maximum number of mutations that one round writes at QUORUM.
 const REWRITES_MAX: usize = 512;
 /// Size at which a lookup of published ids is cut off, in bytes. The ids beyond it count as unpublished, which can only cause repeats.
@@ -79,6 +82,10 @@ pub(super) struct Shard {
     stored_version: Option<(u64, u64)>,
     /// The last change of replicas, if entries from before it may be unpublished.
     moved: Option<Moved>,
+    /// The number of appends that have timed out since the shard last had no backlog.
+    timeouts: u32,
+    /// The monotonic time at which the last append times out, in milliseconds.
+    deadline_ms: u64,
     phase: Phase,
 }
 
@@ -101,6 +108,8 @@ impl Shard {
             is_standing_in: false,
             stored_version: None,
             moved: None,
+            timeouts: 0,
+            deadline_ms: 0,
             phase: Phase::Idle(0),
         }
     }
@@ -127,6 +136,11 @@ impl Shard {
     /// The requests of the round's pull.
     pub fn pulls(&mut self, local: HostId) -> BTreeMap<HostId, ShardPull> {
         self.publisher.as_mut().map(|publisher| publisher.pulls(local)).unwrap_or_default()
+    }
+
+    /// The size of the entry that the next pull fetches, if that entry is larger than a block. In bytes; 0 otherwise.
+    pub fn oversize_bytes(&self) -> usize {
+        self.publisher.as_ref().map_or(0, Publisher::oversize_bytes)
     }
 
     fn leads(&mut self, tick: &Tick) -> bool {
@@ -182,9 +196,19 @@ impl Shard {
         self.phase = Phase::Claim(draft, is_second);
     }
 
-    fn send_append(&self, tick: &Tick, draft: &Draft) {
-        let then = self.reporter(tick, Outcome::Appended);
-        tick.coordinator.append_changes(tick.view, (self.table, self.number), draft.append.clone(), then);
+    fn send_append(&mut self, tick: &Tick, draft: &Draft) {
+        let timeout_ms = tick.context.config.settings.write_request_timeout.ms << self.timeouts.min(DOUBLINGS_MAX);
+        self.deadline_ms = tick.now_ms + timeout_ms;
+        let (shard, then) = ((self.table, self.number), self.reporter(tick, Outcome::Appended));
+        tick.coordinator.append_changes(tick.view, shard, draft.append.clone(), self.deadline_ms, then);
+    }
+
+    fn note_timeout(&mut self, tick: &Tick) {
+        self.timeouts = self.timeouts.saturating_add(1);
+        if self.timeouts > 1 && self.timeouts.is_power_of_two() {
+            let (table, shard, timeouts) = (tick.view.table_name(self.table), self.number, self.timeouts);
+            tracing::warn!(%table, shard, timeouts, "appends to a change stream time out: its replicas are slow or overloaded");
+        }
     }
 
     pub fn on_pulled(&mut self, tick: &Tick, pulled: Pulled) {
@@ -318,6 +342,9 @@ impl Shard {
                     .published
                     .fetch_add(draft.append.head.last_sequence - publisher.head().last_sequence, Ordering::Relaxed);
                 publisher.on_appended(&draft);
+                if !publisher.has_backlog() {
+                    self.timeouts = 0;
+                }
                 self.end_round(tick, draft.append.block.is_some());
             }
             (Phase::Append(_), Outcome::Appended(Appended::Failed), Some(_)) if is_planted(Bug::RemoveBeforeAppend) => {
@@ -325,6 +352,9 @@ impl Shard {
             }
             _ => {
                 metrics.failed_appends.fetch_add(1, Ordering::Relaxed);
+                if tick.now_ms >= self.deadline_ms {
+                    self.note_timeout(tick);
+                }
                 self.step_down(tick, 100 + tick.context.platform.random() % RETRY_MS_MAX);
             }
         }

@@ -89,6 +89,12 @@ impl Publisher {
         self.cut.is_some() || self.entries.iter().map(Entry::size_bytes).sum::<usize>() > block_bytes()
     }
 
+    /// The size of the entry that the next pull fetches, if that entry is larger than a block. In bytes; 0 otherwise.
+    pub fn oversize_bytes(&self) -> usize {
+        let first = self.entries.iter().find(|entry| entry.listed.incarnation <= self.head.incarnation);
+        first.map(Entry::size_bytes).filter(|size_bytes| *size_bytes > BLOCK_BYTES).unwrap_or(0)
+    }
+
     /// The requests for the nodes that have something to remove or to send. Each content is asked of one node, `local` if possible.
     pub fn pulls(&mut self, local: HostId) -> BTreeMap<HostId, ShardPull> {
         let (shard, mut size_bytes) = (self.shard, 0);

@@ -64,6 +64,9 @@ impl Captures {
         batch: &mut Batch,
     ) -> Result<(), KeyError> {
         let parsed = key::parse_engine_key(engine_key)?;
+        if kind == EntryKind::Expired {
+            outbox.note_expiry();
+        }
         let mut partition = Partition::empty(parsed.token, parsed.key);
         match space {
             Space::Headers => partition.static_row = Some(Row::default()),

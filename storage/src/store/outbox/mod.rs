@@ -58,6 +58,8 @@ pub struct Outbox {
     deletions: Mutex<[u64; 2]>,
     /// The stamp of the last change of the columns that `deletions` has taken note of.
     altered_at: AtomicU64,
+    /// The node's time when the last purge began.
+    purge_began_at: AtomicU64,
     /// The node's time, for touches of repaired rows.
     now_stamp: AtomicU64,
     /// The last second that has passed by the clocks of all nodes; `i64::MIN` while this node's clock is not confirmed.
@@ -102,6 +104,13 @@ impl Outbox {
         }
     }
 
+    /// Notes that the running purge has found an expired value. Its start counts as a deletion until the next purge has ended, because
+    /// further values expire while it runs. So the stream does not claim to be complete while the purge is behind.
+    fn note_expiry(&self) {
+        let began_at = self.purge_began_at.load(Ordering::Relaxed);
+        self.deletions.lock().iter_mut().for_each(|stamp| *stamp = began_at.min(*stamp));
+    }
+
     /// Tells the outbox the node's stamp time, and the last second that has passed by the clocks of all nodes.
     pub fn set_time(&self, now_stamp: u64, expired_s: Option<i64>) {
         self.now_stamp.store(now_stamp, Ordering::Relaxed);
@@ -114,6 +123,7 @@ impl Outbox {
 
     /// Notes that a purge begins, which touches the rows under all deletions so far.
     pub(super) fn begin_purge(&self) {
+        self.purge_began_at.store(self.now_stamp.load(Ordering::Relaxed), Ordering::Relaxed);
         let mut deletions = self.deletions.lock();
         *deletions = [u64::MAX, deletions[0].min(deletions[1])];
     }
@@ -176,6 +186,7 @@ impl Outboxes {
                     needs_barrier: has_lost_tail,
                     deletions: Mutex::new([deletions, u64::MAX]),
                     altered_at: 0.into(),
+                    purge_began_at: now_stamp.into(),
                     now_stamp: now_stamp.into(),
                     expired_s: i64::MIN.into(),
                     repairs: 0.into(),

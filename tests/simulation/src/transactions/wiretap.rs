@@ -83,6 +83,8 @@ pub struct Envelope {
     pub is_answer: bool,
     /// Whether it is a request of a repair session, and not of streaming.
     pub is_comparison: bool,
+    /// The size of the encoded message.
+    pub size_bytes: usize,
 }
 
 /// What happens to a message, in addition to the network's faults.
@@ -121,12 +123,12 @@ impl World {
     /// whether that kills the receiver.
     pub(crate) fn send_tapped(
         &mut self,
-        from: usize,
-        to: usize,
+        (from, to): (usize, usize),
         message: &PeerMessage,
+        size_bytes: usize,
         deliver: impl Fn(bool) -> Event,
     ) {
-        let Some(envelope) = self.envelope(from, to, message) else { return };
+        let Some(envelope) = self.envelope(from, to, message, size_bytes) else { return };
         let treatment = match self.wiretap.as_mut().and_then(|wiretap| wiretap.rule.as_mut()) {
             Some(rule) => rule(&envelope),
             None => match self.shape.focus.filter(|_| self.phase == Phase::Faults && !self.shape.is_short()) {
@@ -161,7 +163,7 @@ impl World {
         }
     }
 
-    fn envelope(&mut self, from: usize, to: usize, message: &PeerMessage) -> Option<Envelope> {
+    fn envelope(&mut self, from: usize, to: usize, message: &PeerMessage, size_bytes: usize) -> Option<Envelope> {
         let steps = &mut self.wiretap.as_mut()?.steps;
         let step = match message {
             PeerMessage::Request { coordinator, reply_to, request, .. } => {
@@ -170,7 +172,7 @@ impl World {
                 Step::of(request)
             }
             PeerMessage::Answer { reply_to, .. } => steps.get(&(to, *reply_to)).copied().unwrap_or(Step::Write),
-            PeerMessage::AfterSnapshot(marked) => return self.envelope(from, to, &marked.open()?),
+            PeerMessage::AfterSnapshot(marked) => return self.envelope(from, to, &marked.open()?, size_bytes),
             PeerMessage::Sync(_) => Step::Repair,
             PeerMessage::Cluster(..) => Step::Log,
             PeerMessage::Gossip { .. } | PeerMessage::Clock(_) | PeerMessage::Admin(_) | PeerMessage::Trace(_) => {
@@ -178,7 +180,8 @@ impl World {
             }
         };
         let is_comparison = matches!(message, PeerMessage::Sync(SyncMessage::Ask { ask: SyncAsk::Compare(_), .. }));
-        Some(Envelope { from, to, step, is_answer: matches!(message, PeerMessage::Answer { .. }), is_comparison })
+        let is_answer = matches!(message, PeerMessage::Answer { .. });
+        Some(Envelope { from, to, step, is_answer, is_comparison, size_bytes })
     }
 
     /// Loses and delays the messages of writes and serial reads, and kills nodes at them.

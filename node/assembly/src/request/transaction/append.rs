@@ -69,12 +69,13 @@ impl PendingAppend {
 }
 
 impl Coordinator {
-    /// Appends to a shard of a captured table's log, at SERIAL and QUORUM.
+    /// Appends to a shard of a captured table's log, at SERIAL and QUORUM. `deadline_ms` is a monotonic time.
     pub(crate) fn append_changes(
         &self,
         view: &View,
         (table, shard): (TableId, u16),
         append: Append,
+        deadline_ms: u64,
         then: Box<dyn FnOnce(Appended) + Send>,
     ) {
         let stream = view.table(table).and_then(|table| table.stream.as_ref());
@@ -83,7 +84,6 @@ impl Coordinator {
         };
         let (token, key) = log::partition_of(shard);
         let purpose = Purpose::Append(Box::new(PendingAppend { shard, append, ttl_s: stream.ttl_s, then }));
-        let deadline_ms = self.dispatcher.now_ms() + self.context.config.settings.write_request_timeout.ms;
         let mut transaction = Transaction::new(log.clone(), token, key, purpose, deadline_ms);
         transaction.level = ConsistencyLevel::Quorum;
         self.in_turn(|turn| self.proposer.enqueue(transaction, turn));

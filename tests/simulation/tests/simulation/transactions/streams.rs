@@ -12,8 +12,12 @@ use super::cql;
 
 /// A cluster with one replica of the captured table `sim.t`.
 fn captured_without_copies(nodes: usize) -> Script {
-    let mut script = Script::new(Layout { replicas: 1, ..Layout::of(nodes) });
-    let create = "CREATE TABLE sim.t (p int PRIMARY KEY, v int) WITH cdc = {'shards': 1}";
+    captured(Layout { replicas: 1, ..Layout::of(nodes) })
+}
+
+fn captured(layout: Layout) -> Script {
+    let mut script = Script::new(layout);
+    let create = "CREATE TABLE sim.t (p int PRIMARY KEY, v int, note text) WITH cdc = {'shards': 1}";
     assert_eq!(script.ask(0, cql(create)), Reply::Done);
     script.run_for(3_000);
     script
@@ -85,4 +89,25 @@ fn a_node_that_goes_down_while_it_leaves_stays_until_its_changes_are_published()
     script.run_until("the node has left", |script| !script.is_moving());
     script.run_for(5_000);
     assert_eq!(keys(&mut script, "SELECT p FROM sim.t_changes WHERE shard = 0"), BTreeSet::from_iter(0..20));
+}
+
+#[test]
+fn writes_that_take_longer_to_send_than_a_timeout_are_published() {
+    // With one replica, the publisher has to fetch entries of other nodes. With three, its appends have to reach them.
+    for replicas in [1, 3] {
+        let mut script = captured(Layout { replicas, ..Layout::of(3) });
+        script.intercept(|message| if message.step == Step::Pull { Treatment::Drop } else { Treatment::Deliver });
+        let mut written = BTreeSet::new();
+        for node in 0..3 {
+            let key = (0..).find(|key| script.replicas(*key, 0).contains(&node)).unwrap();
+            let insert = format!("INSERT INTO sim.t (p, note) VALUES ({key}, '{}')", "x".repeat(1 << 20));
+            assert_eq!(script.ask(node, cql(&insert)), Reply::Done);
+            written.insert(i64::from(key));
+        }
+        // Each of these writes needs 1.7 seconds.
+        script.intercept(|message| Treatment::Delay(message.size_bytes as u64 * 8 / 5));
+        script.run_for(60_000);
+        script.deliver_all();
+        assert_eq!(keys(&mut script, "SELECT p FROM sim.t_changes WHERE shard = 0"), written, "{replicas} replicas");
+    }
 }
