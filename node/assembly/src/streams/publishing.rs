@@ -113,7 +113,8 @@ impl StreamPublisher {
             };
             let pull = Pull { stream: self.stream, shards: shards.iter().zip(&mut pulls).map(of_shard).collect() };
             let fetching = pull.shards.iter().filter(|pull| !pull.wanted.is_empty());
-            let oversize_bytes: usize = fetching.map(|pull| self.shards[usize::from(pull.shard)].oversize_bytes()).sum();
+            let oversize_bytes: usize =
+                fetching.map(|pull| self.shards[usize::from(pull.shard)].oversize_bytes()).sum();
             *extra_ms = oversize_bytes.min(OVERSIZE_BYTES_MAX) as u64 / OVERSIZE_BYTES_PER_MS;
             let (coordinator, pull) = (context.local, pull.encode());
             if *host == coordinator {

@@ -244,7 +244,7 @@ impl Shard {
             now: clock.stamp_now(),
             stamp_lead_us: clock.stamp_lead_us(),
             skew_us: tick.context.config.settings.max_clock_skew.ms * 1_000,
-            reach: answers.reach(drained),
+            reach: answers.reach(drained, stream.enabled_in_epoch),
             unfinished: pulled.unfinished,
             quorums: answers.quorums,
             events: TableEvents {

@@ -37,14 +37,16 @@ pub struct RangeAnswers {
 }
 
 impl RangeAnswers {
-    /// What the answers prove for a shard that was last drained then.
-    pub fn reach(&self, drained: Option<Drained>) -> Reach {
+    /// What the answers prove for a shard that was last drained then, of a stream that was enabled in that epoch.
+    pub fn reach(&self, drained: Option<Drained>, enabled_in_epoch: u64) -> Reach {
         if self.have_all_answered || is_planted(Bug::MinorityIsComplete) {
             return Reach { is_ordered: true, is_complete: true };
         }
         match drained {
             // A missing node may not capture yet. It could acknowledge writes without an entry.
-            None => Reach { is_complete: false, ..self.of_current_replicas },
+            None if self.changed_epoch <= enabled_in_epoch => Reach { is_complete: false, ..self.of_current_replicas },
+            // Former replicas may have entries too, and the quorums of their time are not known.
+            None => Reach::default(),
             Some(drained) if self.changed_epoch <= drained.epoch => self.of_current_replicas,
             // Former replicas may have entries too. Any quorum has answered in part if fewer nodes are missing in all.
             Some(drained) => Reach {

@@ -268,7 +268,7 @@ fn finished(
             schema.replace(Table { options: options.clone(), ..Table::clone(table) });
         }
         if (options.is_some() || source.stream.is_some()) && metadata.can_capture() {
-            schema = schema.start_stream(target.table.id).unwrap_or(schema);
+            schema = schema.start_stream(target.table.id, metadata.epoch()).unwrap_or(schema);
         }
     }
     (schema != metadata.schema).then_some(schema)

@@ -34,6 +34,8 @@ pub struct ChangeStream {
     pub first_incarnation: u32,
     /// The epoch in which the table was created, if it has been captured since then.
     pub created_in_epoch: Option<u64>,
+    /// The epoch in which capture was enabled, if the table existed before; otherwise 0.
+    pub enabled_in_epoch: u64,
     /// The stamps of the latest truncations, oldest first. The last one has led to the table's current incarnation.
     pub truncations: Vec<u64>,
     /// The stamps of the latest changes of the table's columns, in ascending order.
@@ -77,14 +79,14 @@ fn push_stamp(stamps: &mut Vec<u64>, stamp: u64) {
 }
 
 impl Schema {
-    /// Records in the streams when their tables were created, truncated or altered. `self` is the result of a change of `before`,
+    /// Records in the streams when they began, and when their tables were truncated or altered. `self` is the result of a change of `before`,
     /// which is being proposed at this stamp and epoch.
     pub fn stamp_streams(&mut self, before: &Schema, stamp: u64, epoch: u64) {
         let stamped = |table: &Arc<Table>| {
             let mut stream = table.stream.clone()?;
             match before.table(&table.keyspace, &table.name).filter(|old| old.table.id == table.table.id) {
                 None => stream.created_in_epoch = Some(epoch),
-                Some(old) if old.stream.is_none() => return None,
+                Some(old) if old.stream.is_none() => stream.enabled_in_epoch = epoch,
                 Some(old) if old.table != table.table => push_stamp(&mut stream.truncations, stamp),
                 Some(old) if old.columns != table.columns => push_stamp(&mut stream.alterations, stamp),
                 Some(_) => return None,
@@ -110,12 +112,12 @@ impl Schema {
     }
 
     /// This schema with a new stream for a table whose option `cdc` is set. `None` if the table is gone, has a stream, or cannot
-    /// have one.
-    pub fn start_stream(&self, id: TableId) -> Option<Schema> {
+    /// have one. `epoch` is the present epoch.
+    pub fn start_stream(&self, id: TableId, epoch: u64) -> Option<Schema> {
         let mut table = Table::clone(self.table_by_id(id).filter(|table| table.stream.is_none())?);
         let mut next = self.clone();
         follow_option(self, &mut table, &mut next.next_table_id).ok()?;
-        table.stream.as_ref()?;
+        table.stream.as_mut()?.enabled_in_epoch = epoch;
         next.replace(table);
         Some(next)
     }

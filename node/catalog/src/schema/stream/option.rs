@@ -83,6 +83,7 @@ pub(in crate::schema) fn follow_option(
                 ttl_s: DEFAULT_TTL_S,
                 first_incarnation: table.table.incarnation,
                 created_in_epoch: None,
+                enabled_in_epoch: 0,
                 truncations: Vec::new(),
                 alterations: Vec::new(),
             }

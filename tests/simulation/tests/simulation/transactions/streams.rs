@@ -8,7 +8,7 @@ use starling_planted::Bug;
 use starling_ring::ConsistencyLevel::One;
 use starling_simulation::transactions::{Layout, Reply, Script, Step, Treatment};
 
-use super::cql;
+use super::{cql, dropping};
 
 /// A cluster with one replica of the captured table `sim.t`.
 fn captured_without_copies(nodes: usize) -> Script {
@@ -110,4 +110,27 @@ fn writes_that_take_longer_to_send_than_a_timeout_are_published() {
         script.deliver_all();
         assert_eq!(keys(&mut script, "SELECT p FROM sim.t_changes WHERE shard = 0"), written, "{replicas} replicas");
     }
+}
+
+#[test]
+fn a_stream_that_has_never_heard_from_a_former_replica_keeps_the_order_of_writes() {
+    let mut script = Script::new(Layout { replicas: 1, ..Layout::of(3) });
+    // The replica of the key 0 publishes shard 0.
+    let publisher = script.replicas(0, 0)[0];
+    let former = (publisher + 1) % 3;
+    let key = (0..).find(|key| script.replicas(*key, 0) == [former]).unwrap();
+    let run = |script: &mut Script, statement: &str| assert_eq!(script.ask(publisher, cql(statement)), Reply::Done);
+    script.intercept(dropping(move |message| message.step == Step::Pull && message.to == former));
+    run(&mut script, "CREATE TABLE sim.t (p int PRIMARY KEY, v int)");
+    run(&mut script, "ALTER TABLE sim.t WITH cdc = {'shards': 1}");
+    script.run_for(3_000);
+    run(&mut script, &format!("INSERT INTO sim.t (p, v) VALUES ({key}, 1)"));
+    script.decommission(former, publisher);
+    script.run_until("the range has moved", |script| !script.replicas(key, publisher).contains(&former));
+    run(&mut script, &format!("INSERT INTO sim.t (p, v) VALUES ({key}, 2)"));
+    script.run_for(20_000);
+    script.deliver_all();
+    script.run_for(10_000);
+    let Reply::Rows(rows) = script.ask(publisher, cql("SELECT v FROM sim.t_changes WHERE shard = 0")) else { panic!() };
+    assert_eq!(rows.iter().flat_map(|row| row["v"].clone()).collect::<Vec<i64>>(), [1, 2]);
 }
