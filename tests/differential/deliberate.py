@@ -376,6 +376,12 @@ RULES = [
         "a selector of a query without rows",
         lambda found: not found.theirs.rows and outcomes("Invalid Invalid unset value in the sel", ACCEPTED)(found),
     ),
+    Rule(
+        "a value that is repeated in IN on a clustering column, with a range of a tuple of later columns",
+        "rows",
+        query_rules.repeats_value_before_tuple_range,
+    ),
+    Rule("an apostrophe in a text in the WHERE clause of a view", "text", values(view_rules.lacks_apostrophe)),
 ]
 
 

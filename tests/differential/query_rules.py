@@ -96,6 +96,31 @@ def has_null_in_list(found: Difference) -> bool:
     return found.aspect == "rows" and any("null" in each.split(", ") for each in lists)
 
 
+def _elements(value: object) -> list[bytes]:
+    """The elements of a bound list. It has none if the value is not a list."""
+    if not isinstance(value, bytes):
+        return []
+    elements, at = [], 4
+    while at + 4 <= len(value):
+        end = at + 4 + max(struct.unpack_from(">i", value, at)[0], 0)
+        elements.append(value[at:end])
+        at = end
+    return elements if at == len(value) and value[:4] == struct.pack(">i", len(elements)) else []
+
+
+def repeats_value_before_tuple_range(found: Difference) -> bool:
+    """Whether only Cassandra has some rows for a query with a range of a tuple, and a value twice in one IN."""
+    statement = found.step.statements[0]
+    # A bound integer has to equal its literal. Other bound values only have to equal each other.
+    bound = (int.from_bytes(each, "big", signed=True) if isinstance(each, bytes) else each for each in statement.values)
+    text = re.sub(r"\?|:m\d+", lambda _: str(next(bound, None)), statement.text)
+    lists = [each.split(", ") for each in re.findall(r" IN \((.*?, .*?)\)(?= [A-Z]|$)", text)]
+    bound_lists = map(_elements, statement.values if re.search(r" IN [?:]", statement.text) else [])
+    is_repeated = any(len(set(each)) < len(each) for each in [*lists, *bound_lists])
+    has_more = bool(Counter(found.theirs.rows) - Counter(found.ours.rows))
+    return found.aspect == "rows" and is_repeated and has_more and bool(re.search(r"(WHERE|AND) \([^()]+\) [<>]", text))
+
+
 def cannot_read(found: Difference) -> bool:
     """Whether Cassandra fails to read: by its index, or because it has damaged the table's files."""
     if found.aspect == "rows":

@@ -7,7 +7,7 @@ from collections import Counter
 from collections.abc import Sequence
 from dataclasses import replace
 
-from answers import Answer
+from answers import Answer, Column
 from differences import Difference
 from server import Server
 from steps import Step, plain
@@ -38,3 +38,11 @@ def only_ours_equals_table(found: Difference) -> bool:
     if found.aspect != "stored rows" or found.scan is None or found.scan.is_error:
         return False
     return Counter(found.ours.rows) == Counter(found.scan.rows) != Counter(found.theirs.rows)
+
+
+def lacks_apostrophe(column: Column, ours: bytes | None, theirs: bytes | None) -> bool:
+    """Whether Cassandra describes a view as Starling does, but does not double the apostrophes in its WHERE clause."""
+    if not ours or column.name != "where_clause" and not ours.startswith(b"CREATE MATERIALIZED VIEW"):
+        return False
+    definition, separator, rest = ours.partition(b"\n    PRIMARY KEY ")
+    return re.sub(rb"(?<=\w)''", b"'", definition) + separator + rest == theirs
