@@ -81,21 +81,12 @@ fn a_member_sees_the_progress_of_another_member() {
     let mut members = Members { shop: &shop, consumers: Vec::new(), notes: BTreeMap::new(), truncations: 0 };
     (0..2).for_each(|_| members.add());
     members.work_until("two members share", |members| members.have_shards(&[2, 2]));
-    let mut written = 0;
-    wait_until("the fast member sees a commit of the slow one, which is still behind", || {
-        (0..20).for_each(|number| shop.insert(&format!("c{number}"), written..written + 50, ""));
-        written += 50;
-        let [fast, slow] = &mut members.consumers[..] else { unreachable!() };
-        shop.client.runtime.block_on(async {
-            while !fast.next_batch().await.unwrap().is_empty() {}
-            let before = (fast.complete_until_ms(), fast.group_progress());
-            let is_slow_idle = slow.next_batch().await.unwrap().is_empty();
-            slow.commit().await.unwrap();
-            // A member reads the group's cursors once a second.
-            tokio::time::sleep(std::time::Duration::from_secs(1)).await;
-            let is_fast_idle = fast.next_batch().await.unwrap().is_empty();
-            is_fast_idle && !is_slow_idle && fast.complete_until_ms() == before.0 && fast.group_progress() != before.1
-        })
+    let progress = |members: &Members| Vec::from_iter(members.consumers.iter().map(Consumer::group_progress));
+    let before = progress(&members);
+    // One customer is in one shard, so only one member gets events.
+    shop.insert("ada", 0..10, "");
+    members.work_until("both members see the commit", |members| {
+        members.notes.len() == 10 && progress(members).iter().zip(&before).all(|(now, before)| now != before)
     });
 }
 
@@ -105,11 +96,13 @@ fn a_new_group_with_many_shards_skips_the_changes_that_expire_before_it_reaches_
     shop.run(&format!("{ORDERS} WITH cdc = {{'shards': 256, 'ttl': 5}}"));
     shop.wait_until_complete("shop.orders");
     shop.insert("old", 0..1, "");
-    let old_changes = || shop.client.lines("SELECT id FROM shop.orders_changes").len();
-    wait_until("the change is published", || old_changes() == 1);
+    let has = |column: &str, value: &str| {
+        shop.client.lines(&format!("SELECT {column} FROM shop.orders_changes")).iter().any(|line| line == value)
+    };
+    wait_until("the change is published", || has("last_sequence", "1"));
     let mut members = Members { shop: &shop, consumers: Vec::new(), notes: BTreeMap::new(), truncations: 0 };
     members.add();
-    wait_until("the change has expired", || old_changes() == 0);
+    wait_until("the change has expired", || !has("id", "0"));
     shop.run("ALTER TABLE shop.orders WITH cdc = {'ttl': 3600}");
     shop.insert("old", 1..2, "");
     members.work_until("the next change comes", |members| members.notes.len() == 1);

@@ -79,6 +79,7 @@ impl StreamPublisher {
     /// Ends the pulls that have their answers, and begins the rounds that are due. Returns the monotonic time at which the next step
     /// is due, in milliseconds.
     pub fn step(&mut self, tick: &Tick, next_pull: &mut u64) -> u64 {
+        self.pulls.values_mut().for_each(|pull| pull.give_up_on_dead_nodes(tick.view));
         let ended: Vec<_> =
             self.pulls.extract_if(.., |_, pull| pull.deadline_ms(&self.silent) <= tick.now_ms).collect();
         ended.into_iter().for_each(|(operation, pull)| self.end_pull(tick, operation, pull));
@@ -149,6 +150,15 @@ impl StreamPublisher {
 }
 
 impl PullInFlight {
+    /// Takes the additional time from the nodes that are down. Another replica may have their entries.
+    fn give_up_on_dead_nodes(&mut self, view: &View) {
+        for (host, extra_ms) in self.awaited.iter_mut().filter(|(_, extra_ms)| **extra_ms > 0) {
+            if !view.topology().index_of(*host).is_some_and(|index| index == view.local_index || view.is_alive(index)) {
+                *extra_ms = 0;
+            }
+        }
+    }
+
     /// The monotonic time at which the pull ends, in milliseconds.
     fn deadline_ms(&self, silent: &BTreeSet<HostId>) -> u64 {
         let timeout_ms = |host: &HostId| if silent.contains(host) { SILENT_TIMEOUT_MS } else { PULL_TIMEOUT_MS };

@@ -34,7 +34,7 @@ const STANDBY_MS: u64 = 600;
 const RETRY_MS_MAX: u64 = 1_200;
 /// The timeout of appends doubles after each timeout, at most this many times. An append may have to carry or finish a block of 16 MiB,
 /// which takes longer than `write_request_timeout` on a slow link or disk.
-const DOUBLINGS_MAX: u32 = 5;
+const DOUBLINGS_MAX: u32 = 3;
 /// Maximum number of mutations that one round writes at QUORUM.
 const REWRITES_MAX: usize = 512;
 /// Size at which a lookup of published ids is cut off, in bytes. The ids beyond it count as unpublished, which can only cause repeats.

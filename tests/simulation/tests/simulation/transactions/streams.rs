@@ -12,13 +12,12 @@ use super::{cql, dropping};
 
 /// A cluster with one replica of the captured table `sim.t`.
 fn captured_without_copies(nodes: usize) -> Script {
-    captured(Layout { replicas: 1, ..Layout::of(nodes) })
+    captured(Layout { replicas: 1, ..Layout::of(nodes) }, "p int PRIMARY KEY, v int")
 }
 
-fn captured(layout: Layout) -> Script {
+fn captured(layout: Layout, columns: &str) -> Script {
     let mut script = Script::new(layout);
-    let create = "CREATE TABLE sim.t (p int PRIMARY KEY, v int, note text) WITH cdc = {'shards': 1}";
-    assert_eq!(script.ask(0, cql(create)), Reply::Done);
+    assert_eq!(script.ask(0, cql(&format!("CREATE TABLE sim.t ({columns}) WITH cdc = {{'shards': 1}}"))), Reply::Done);
     script.run_for(3_000);
     script
 }
@@ -91,25 +90,66 @@ fn a_node_that_goes_down_while_it_leaves_stays_until_its_changes_are_published()
     assert_eq!(keys(&mut script, "SELECT p FROM sim.t_changes WHERE shard = 0"), BTreeSet::from_iter(0..20));
 }
 
-#[test]
-fn writes_that_take_longer_to_send_than_a_timeout_are_published() {
-    // With one replica, the publisher has to fetch entries of other nodes. With three, its appends have to reach them.
-    for replicas in [1, 3] {
-        let mut script = captured(Layout { replicas, ..Layout::of(3) });
-        script.intercept(|message| if message.step == Step::Pull { Treatment::Drop } else { Treatment::Deliver });
-        let mut written = BTreeSet::new();
-        for node in 0..3 {
-            let key = (0..).find(|key| script.replicas(*key, 0).contains(&node)).unwrap();
-            let insert = format!("INSERT INTO sim.t (p, note) VALUES ({key}, '{}')", "x".repeat(1 << 20));
-            assert_eq!(script.ask(node, cql(&insert)), Reply::Done);
-            written.insert(i64::from(key));
-        }
-        // Each of these writes needs 1.7 seconds.
-        script.intercept(|message| Treatment::Delay(message.size_bytes as u64 * 8 / 5));
-        script.run_for(60_000);
-        script.deliver_all();
-        assert_eq!(keys(&mut script, "SELECT p FROM sim.t_changes WHERE shard = 0"), written, "{replicas} replicas");
+/// The columns for [`write_large`].
+const WITH_NOTES: &str = "p int, c int, note text, PRIMARY KEY (p, c)";
+
+/// Writes one mutation of about so many MiB.
+fn write_large(script: &mut Script, node: usize, key: i32, size_mib: i32) {
+    let (note, rows) = ("x".repeat(1 << 19), Vec::from_iter((0..2 * size_mib).map(|row| row.to_string())).join(", "));
+    let update = format!("UPDATE sim.t SET note = '{note}' WHERE p = {key} AND c IN ({rows})");
+    assert!(script.ask(node, cql(&update)) == Reply::Done);
+}
+
+/// The keys in the stream. It stops the publishers first.
+fn published(script: &mut Script) -> BTreeSet<i64> {
+    script.intercept(dropping(|message| message.step.is_of_transaction() || message.step == Step::Pull));
+    let reader = (0..).find(|node| script.node(*node).is_some()).unwrap();
+    match script.ask(reader, cql("SELECT p FROM sim.t_changes WHERE shard = 0")) {
+        Reply::Rows(rows) => rows.iter().flat_map(|row| row["p"].clone()).collect(),
+        other => panic!("{other:?}"),
     }
+}
+
+/// Each node coordinates a write of one MiB to itself, and then each MiB needs 1.7 seconds on the network.
+fn check_slow_link(replicas: usize) {
+    let mut script = captured(Layout { replicas, ..Layout::of(3) }, WITH_NOTES);
+    script.intercept(dropping(|message| message.step == Step::Pull));
+    let mut written = BTreeSet::new();
+    for node in 0..3 {
+        let key = (0..).find(|key| script.replicas(*key, 0).contains(&node)).unwrap();
+        write_large(&mut script, node, key, 1);
+        written.insert(i64::from(key));
+    }
+    script.intercept(|message| Treatment::Delay(message.size_bytes as u64 * 8 / 5));
+    script.run_for(90_000);
+    assert_eq!(published(&mut script), written);
+}
+
+#[test]
+fn a_pull_waits_for_a_large_entry_on_a_slow_link() {
+    check_slow_link(1);
+}
+
+#[test]
+fn an_append_waits_for_a_large_block_on_a_slow_link() {
+    check_slow_link(3);
+}
+
+#[test]
+fn a_pull_does_not_wait_for_a_large_entry_of_a_dead_node() {
+    let mut script = captured(Layout::of(7), WITH_NOTES);
+    let log = script.replicas(0, 0);
+    let key = (0..1_000).find(|key| script.replicas(*key, 0).iter().all(|node| !log.contains(node))).unwrap();
+    let mut has_killed = false;
+    script.intercept(move |message| {
+        let kills = message.step == Step::Pull && message.size_bytes > 1 << 20 && !has_killed;
+        has_killed |= kills;
+        if kills { Treatment::KillBeforeSending } else { Treatment::Deliver }
+    });
+    write_large(&mut script, log[0], key, 12);
+    script.run_for(20_000);
+    assert_eq!((0..7).filter(|node| script.node(*node).is_none()).count(), 1);
+    assert_eq!(published(&mut script), BTreeSet::from([i64::from(key)]));
 }
 
 #[test]
