@@ -5,10 +5,10 @@ export STARLING_DEV_CA=$folder/ca STARLING_LOG=warn
 declare -A pids=()
 trap 'kill "${pids[@]}" 2>/dev/null || true; wait; rm -rf "$folder"' EXIT
 
-start() { # NUMBER [DATA-FOLDER]
+start() { # NUMBER [DATA-FOLDER [ARGUMENT...]]
     local data=$folder/${2:-$1}
     : >"$folder/$1.out"
-    "$starling" node --listen "$network.$1" --data-dir "$data" --seed "$network.1" --cluster-name measured \
+    "$starling" node --listen "$network.$1" --data-dir "$data" --seed "$network.${seed:-1}" --cluster-name measured "${@:3}" \
         >>"$folder/$1.out" 2>>"$folder/$1.err" &
     pids[$1]=$!
     for _ in $(seq $((10 * ${ready_s:-60}))); do
@@ -45,7 +45,7 @@ settle() {
 write() { # NAME [ARGUMENT...]
     local name=$1
     shift
-    "$starling" bench --host "$network.1" --replication-factor 3 --consistency quorum --workload write "$@" \
+    "$starling" bench --host "$network.1" --replication-factor 3 --consistency "${consistency:-quorum}" --workload write "$@" \
         --json "$folder/run.json" >"$folder/bench.out" 2>&1 || { tail -n 3 "$folder/bench.out" >&2; exit 1; }
     python3 - "$name" "$folder/run.json" "$folder/bench.out" <<'PYTHON'
 import json, re, statistics, sys

@@ -21,7 +21,7 @@ use super::lane::LaneQueue;
 use super::node_certificate::NodeCertificate;
 use super::tls::{CERTIFICATE_NAME, newest_format};
 use super::{Inbox, Links};
-use crate::wakeups;
+use crate::{wakeups, writers};
 
 /// Number of messages that a lane delivers between two looks at the time. Each may read many rows. 8 to 32.
 const MESSAGES_PER_LOOK: u32 = 16;
@@ -354,7 +354,7 @@ impl Links {
             link.check_cluster(cluster_id, now.cluster_format);
         }
         for (lane, send, recv) in streams {
-            tokio::spawn(LaneTask::new(self, &link).write(lane, send));
+            writers::spawn(&self.runtime, Box::pin(LaneTask::new(self, &link).write(lane, send)));
             tokio::spawn(LaneTask::new(self, &link).read(recv));
         }
     }

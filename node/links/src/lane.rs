@@ -4,6 +4,7 @@
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::time::{Duration, Instant};
 
 use bytes::{Buf, BytesMut};
 use parking_lot::Mutex;
@@ -12,7 +13,7 @@ use starling_message::Stamped;
 use tokio::sync::Notify;
 
 use crate::compression::{CONTENT_MAX_BYTES, Compressor};
-use crate::{LinkMetrics, wakeups};
+use crate::{LinkMetrics, wakeups, writers};
 
 /// Size of a lane's send queue, with the messages being written, from which on further messages are refused, in bytes.
 /// A larger queue absorbs longer bursts and takes more memory per node. From a burst of 1 MiB to the machine's memory.
@@ -21,6 +22,9 @@ pub(super) const QUEUE_MAX_BYTES: usize = 32 << 20;
 /// A buffer with more capacity is freed when it is empty, so that a burst does not keep its memory, in bytes.
 pub(super) const BUFFER_KEPT_BYTES: usize = 1 << 20;
 pub(super) const HEADER_BYTES: usize = 5;
+/// How long a lane compresses before other tasks get the thread. With shorter turns than those of the clients that fill the lane, it
+/// would fall behind.
+const COMPRESSION_TURN: Duration = Duration::from_millis(4);
 
 /// Why a message cannot be queued.
 #[derive(Debug, thiserror::Error)]
@@ -227,6 +231,7 @@ impl LaneQueue {
                 return;
             }
             if !batch.is_empty() {
+                writers::before_batch(batch.len()).await;
                 is_compressed = is_compressed.or_else(&compresses);
                 let written = match is_compressed {
                     Some(true) => write_compressed(&mut stream, &mut compressor, &batch, metrics).await,
@@ -272,12 +277,15 @@ async fn write_compressed(
         Some(compressor) => compressor,
         None => compressor.insert(Compressor::new()?),
     };
-    for (number, content) in batch.chunks(CONTENT_MAX_BYTES).enumerate() {
-        // A large batch would keep the thread for many milliseconds.
-        if number > 0 {
-            tokio::task::yield_now().await;
+    let mut worked = Duration::ZERO;
+    for content in batch.chunks(CONTENT_MAX_BYTES) {
+        if worked >= COMPRESSION_TURN {
+            worked = Duration::ZERO;
+            writers::requeue().await;
         }
+        let began = Instant::now();
         let frame = compressor.frame(content)?;
+        worked += began.elapsed();
         metrics.compression_input_bytes.fetch_add(content.len() as u64, Ordering::Relaxed);
         metrics.compression_output_bytes.fetch_add(frame.len() as u64, Ordering::Relaxed);
         stream.write_all(frame).await?;

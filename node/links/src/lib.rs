@@ -2,6 +2,7 @@
 
 pub mod authority;
 mod compression;
+mod congestion;
 mod connection;
 pub mod figures;
 pub mod hello;
@@ -9,8 +10,10 @@ pub mod lane;
 mod node_certificate;
 mod peers;
 mod reset;
+mod runtime;
 pub mod tls;
 pub mod wakeups;
+pub mod writers;
 
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -111,7 +114,7 @@ impl Links {
         let socket = std::net::UdpSocket::bind(address).with_context(|| format!("listening on UDP {address}"))?;
         enlarge_buffers(&socket);
         let config = credentials.reset().endpoint(socket.local_addr()?);
-        let endpoint = quinn::Endpoint::new(config, Some(server), socket, Arc::new(quinn::TokioRuntime))?;
+        let endpoint = quinn::Endpoint::new(config, Some(server), socket, Arc::new(runtime::Runtime))?;
         let dialling = Dialling::new(client, credentials);
         Ok(Arc::new(Links {
             endpoint,

@@ -37,6 +37,10 @@ const ALPN_OF_VERSION_1: &[u8] = b"starling/1";
 /// trips. From one packet to half of a usual socket buffer (208 KiB), which would drop the rest.
 const INITIAL_WINDOW_BYTES: u64 = 96 << 10;
 
+/// How long a node waits for a packet of its own that can carry an acknowledgement. A separate packet wakes both nodes. The repeat of
+/// a lost last packet waits this long too. 2 to 25 ms.
+const ACK_DELAY: Duration = Duration::from_millis(10);
+
 /// Maximum amount that is on its way on one lane, in bytes. All lanes together may have as much each, so that gossip never
 /// waits for room that rows take.
 const LANE_WINDOW_BYTES: u32 = 8 << 20;
@@ -210,7 +214,7 @@ pub(super) fn newest_format(connection: &quinn::Connection, own: FormatVersion) 
 fn transport() -> Result<quinn::TransportConfig> {
     let mut ack_frequency = quinn::AckFrequencyConfig::default();
     ack_frequency.ack_eliciting_threshold(10u32.into());
-    ack_frequency.max_ack_delay(Some(Duration::from_millis(2)));
+    ack_frequency.max_ack_delay(Some(ACK_DELAY));
     let mut congestion = CubicConfig::default();
     congestion.initial_window(INITIAL_WINDOW_BYTES);
     let mut transport = quinn::TransportConfig::default();
@@ -219,7 +223,7 @@ fn transport() -> Result<quinn::TransportConfig> {
         .max_idle_timeout(Some(Duration::from_secs(6).try_into()?))
         .keep_alive_interval(Some(Duration::from_secs(1)))
         .ack_frequency_config(Some(ack_frequency))
-        .congestion_controller_factory(Arc::new(congestion))
+        .congestion_controller_factory(Arc::new(super::congestion::Factory(Arc::new(congestion))))
         // Without it a stream that has begun is sent to its end first, whatever its priority.
         .send_fairness(true)
         .stream_receive_window(LANE_WINDOW_BYTES.into())

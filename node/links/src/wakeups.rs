@@ -3,13 +3,19 @@
 //! Without batching, a writer that is woken for the first of many responses starts at once on another core and sends
 //! the responses a few at a time. Each of those small writes costs a system call on this node and a wake-up at the
 //! receiver.
+//!
+//! After a short turn, the thread [runs the writers itself](crate::writers).
 
 use std::cell::{Cell, RefCell};
 use std::future::poll_fn;
 use std::pin::pin;
 use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 use tokio::sync::Notify;
+
+/// A thread whose turn has taken longer probably has more work waiting, and leaves the writers to the other threads. 0.1 to 1 ms.
+const SHORT_TURN: Duration = Duration::from_micros(500);
 
 thread_local! {
     static IS_GATHERING: Cell<bool> = const { Cell::new(false) };
@@ -27,9 +33,10 @@ pub fn wake(writer: &Arc<Notify>) {
     }
 }
 
-/// Runs `work`, which must be short, and then wakes all writers for which it called [`wake`].
+/// Runs `work`, which must be short, and then wakes all writers for which it called [`wake`]. They may run on this thread, so the
+/// caller must hold no lock.
 pub fn gather<T>(work: impl FnOnce() -> T) -> T {
-    let _gathering = Gathering { is_outermost: !IS_GATHERING.replace(true) };
+    let _gathering = Gathering { began: (!IS_GATHERING.replace(true)).then(Instant::now) };
     work()
 }
 
@@ -52,14 +59,20 @@ pub fn is_gathering() -> bool {
 
 /// Wakes the writers on drop, so that they are woken even after a panic.
 struct Gathering {
-    is_outermost: bool,
+    /// `None` unless this is the outermost `gather`.
+    began: Option<Instant>,
 }
 
 impl Drop for Gathering {
     fn drop(&mut self) {
-        if self.is_outermost {
-            IS_GATHERING.set(false);
-            wake_gathered();
+        let Some(began) = self.began else { return };
+        IS_GATHERING.set(false);
+        if GATHERED.with_borrow(Vec::is_empty) {
+            return;
+        }
+        match began.elapsed() < SHORT_TURN && !std::thread::panicking() {
+            true => crate::writers::run_here(wake_gathered),
+            false => wake_gathered(),
         }
     }
 }

@@ -34,7 +34,7 @@ use crate::server::process::supervision::{self, spawn_essential};
 use crate::server::process::{clock, time_slices};
 use crate::server::reports::Reports;
 use crate::server::security::{certificates, encryption_at_rest, first_superuser};
-use crate::server::world::{NEVER_MS, Progress, World};
+use crate::server::world::{Progress, World};
 use crate::server::{admin, metrics};
 
 /// Number of coordinator shards: more than the usual number of cores, so that two threads seldom need the same one.
@@ -285,9 +285,9 @@ impl Running {
         let (node, world) = (self.node.clone(), self.world.clone());
         self.tasks.push(spawn_essential("uploads", async move { world.uploads.run(node, world.store.clone()).await }));
         self.tasks.push(spawn_essential("snapshot schedule", schedule::run(self.node.clone(), self.world.clone())));
-        for shard in 0..self.node.shard_count() {
-            self.tasks.push(spawn_essential("timeouts", shard_timer(self.node.clone(), self.world.clone(), shard)));
-        }
+        let (node, world) = (self.node.clone(), self.world.clone());
+        let timeouts = async move { world.timers.run(|shard| node.on_shard_time(shard)).await };
+        self.tasks.push(spawn_essential("timeouts", timeouts));
     }
 
     /// Follows what the settings name outside of this process.
@@ -381,30 +381,6 @@ impl Running {
 fn tell_cluster(node: &Node, links: &Links) {
     if let Some(view) = node.view().filter(|view| !view.is_expected) {
         links.set_cluster(view.metadata.cluster_id, view.metadata.format_version);
-    }
-}
-
-/// Calls [`Node::on_shard_time`] when the first deadline of a shard has passed.
-async fn shard_timer(node: Arc<Node>, world: Arc<World>, shard: usize) {
-    let mut timer = world.timer(shard);
-    loop {
-        let at_ms = *timer.borrow_and_update();
-        let now_ms = clock::monotonic_us() / 1_000;
-        if at_ms == NEVER_MS {
-            if timer.changed().await.is_err() {
-                return;
-            }
-        } else if at_ms > now_ms {
-            tokio::select! {
-                changed = timer.changed() => if changed.is_err() { return },
-                () = tokio::time::sleep(Duration::from_millis(at_ms - now_ms)) => {}
-            }
-        } else {
-            world.clear_timer(shard);
-            if let Some(next_ms) = node.on_shard_time(shard) {
-                world.wake_at(shard, next_ms);
-            }
-        }
     }
 }
 

@@ -13,7 +13,7 @@ use starling_assembly::traces::{TraceKey, TraceWish};
 use starling_cql_lite::protocol::error::CqlError;
 use starling_cql_lite::protocol::event::Event;
 use starling_cql_lite::protocol::response::{ResponseHead, write_error, write_event};
-use starling_links::wakeups;
+use starling_links::{wakeups, writers};
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
 use tokio::runtime::Handle;
 use tokio::sync::{Notify, OwnedSemaphorePermit, watch};
@@ -177,7 +177,7 @@ pub(super) async fn serve_stream<R, W>(
         () = std::future::ready(()) => {}
     }
     let (here, writer_counted) = (Handle::current(), counted.clone());
-    runtime.spawn({
+    let writer = {
         let here = here.clone();
         async move {
             let ended = writing.await;
@@ -186,7 +186,8 @@ pub(super) async fn serve_stream<R, W>(
                 drop(writer_counted);
             });
         }
-    });
+    };
+    writers::spawn(&runtime, Box::pin(writer));
     runtime.spawn(async move {
         wakeups::gather_in_turns(reader.run(&mut read, &mut buffer)).await;
         here.spawn(async move { drop((reader, read, counted)) });
@@ -223,6 +224,7 @@ async fn write_out<W: AsyncWrite + Unpin>(connection: Arc<Connection>, mut strea
                 ToWrite::End => return Some(stream),
             };
             let size_bytes = batch.frames_bytes();
+            writers::before_batch(size_bytes).await;
             let encoded = batch.encode();
             connection.server.figures.sent_bytes.fetch_add(encoded.len() as u64, Ordering::Relaxed);
             connection.facts.sent_bytes.fetch_add(encoded.len() as u64, Ordering::Relaxed);

@@ -1,6 +1,7 @@
 //! The outside of a real node: clocks, links, committers and clients.
 
 pub mod read_pool;
+mod timers;
 
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::{Duration, Instant};
@@ -76,7 +77,8 @@ pub struct World {
     node: Arc<OnceLock<Weak<Node>>>,
     committers: parking_lot::RwLock<Option<CommitterThreads<Committed>>>,
     commitlog_sync: CommitlogSync,
-    timers: Vec<watch::Sender<u64>>,
+    /// The deadlines of requests.
+    pub timers: timers::Timers,
     /// Checks and hashes passwords.
     pub passwords: Arc<Passwords>,
     /// The audit log, if there is one.
@@ -109,9 +111,6 @@ pub struct World {
 /// up to 5 seconds to notice that the ballast was released.
 const FULL_DISK_PATIENCE: Duration = Duration::from_secs(30);
 const FULL_DISK_PAUSE: Duration = Duration::from_millis(50);
-
-/// No timer is set.
-pub const NEVER_MS: u64 = u64::MAX;
 
 impl World {
     pub fn new(
@@ -147,7 +146,7 @@ impl World {
             node,
             committers: parking_lot::RwLock::new(Some(committers)),
             commitlog_sync: settings.commitlog_sync,
-            timers: (0..shards).map(|_| watch::Sender::new(NEVER_MS)).collect(),
+            timers: timers::Timers::new(shards),
             passwords: Passwords::start(settings.memory_limit)?,
             audit,
             relay: Relay::new(),
@@ -168,19 +167,6 @@ impl World {
     /// Ties the knot: whom commits and messages are told to.
     pub fn attach(&self, node: &Arc<Node>) {
         let _ = self.node.set(Arc::downgrade(node));
-    }
-
-    /// Watches the earliest deadline of a shard.
-    pub fn timer(&self, shard: usize) -> watch::Receiver<u64> {
-        self.timers[shard].subscribe()
-    }
-
-    /// Forgets the deadline of a shard, which is being looked at.
-    pub fn clear_timer(&self, shard: usize) {
-        self.timers[shard].send_if_modified(|at_ms| {
-            *at_ms = NEVER_MS;
-            false
-        });
     }
 
     /// Commits what is queued and takes no more.
@@ -341,15 +327,7 @@ impl Platform for World {
     }
 
     fn wake_at(&self, shard: usize, at_ms: u64) {
-        if let Some(timer) = self.timers.get(shard) {
-            timer.send_if_modified(|earliest| {
-                let earlier = at_ms < *earliest;
-                if earlier {
-                    *earliest = at_ms;
-                }
-                earlier
-            });
-        }
+        self.timers.set(shard, at_ms);
     }
 
     fn wake_job(&self, job: NodeJob) {
