@@ -140,8 +140,13 @@ fn a_pull_does_not_wait_for_a_large_entry_of_a_dead_node() {
     let mut script = captured(Layout::of(7), WITH_NOTES);
     let log = script.replicas(0, 0);
     let key = (0..1_000).find(|key| script.replicas(*key, 0).iter().all(|node| !log.contains(node))).unwrap();
-    let mut has_killed = false;
+    let (mut leader, mut has_killed) = (None, false);
     script.intercept(move |message| {
+        // Only the first node that pulls may append. A replica that stood in would hide the wait.
+        leader = leader.or((message.step == Step::Pull && !message.is_answer).then_some(message.from));
+        if message.step == Step::Prepare && !message.is_answer && leader.is_some_and(|leader| leader != message.from) {
+            return Treatment::Drop;
+        }
         let kills = message.step == Step::Pull && message.size_bytes > 1 << 20 && !has_killed;
         has_killed |= kills;
         if kills { Treatment::KillBeforeSending } else { Treatment::Deliver }
