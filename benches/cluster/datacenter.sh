@@ -47,6 +47,7 @@ for link in ${LINKS:-loopback slow}; do
     latency "$link, LOCAL_QUORUM before"
     began=$(date +%s.%N)
     replicate "'near': 3, 'far': 1"
+    [ "$(metric 4 starling_stream_received_bytes_total)" -gt 0 ] || { echo "the new datacenter has received nothing" >&2; exit 1; }
     awk -v link="$link" -v began="$began" -v ended="$(date +%s.%N)" -v bytes="$(metric 4 starling_stream_received_bytes_total)" \
         'BEGIN { printf "%s: %.0f MB in %.1f s, %.1f MB/s\n", link, bytes / 1e6, ended - began, bytes / 1e6 / (ended - began) }'
     latency "$link, LOCAL_QUORUM afterwards"

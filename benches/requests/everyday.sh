@@ -19,11 +19,13 @@ load() { # CLIENT WORKLOAD [ARGUMENT...]
 
 measure() { # CLIENT WORKLOAD
     local duration=${DURATION:-5} running="${pids[*]}" client
-    load "$1" "$2" --skip-load --rate "$rate" --duration $((duration + 2)) &
+    load "$1" "$2" --skip-load --rate "$rate" --duration $((duration + 2)) --json "$folder/run.json" &
     client=$!
     sleep 1
     perf stat -x, -o "$folder/perf.csv" -e "$events" -p "${running// /,}" -- sleep "$duration"
     wait "$client"
+    # The counts are divided by the number of requests that were due.
+    [ "$(part_of_last 1.03)" -ge "$rate" ] || { echo "$starling does not keep up with $rate requests per second" >&2; exit 1; }
     awk -F, -v name="$starling, $2" -v requests=$((rate * duration)) '
         $3 == "context-switches" { switches = $1 / requests }
         $3 == "raw_syscalls:sys_enter" { calls = $1 / requests }

@@ -13,7 +13,7 @@ use std::task::{Context, Poll, Wake, Waker};
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
 
-/// Maximum number of writers that a thread runs in a row. The runtime runs the others, on all its threads.
+/// Maximum number of writers that a thread runs in a row. The runtime schedules any further writers.
 const WRITERS_MAX: usize = 8;
 /// A larger batch is left to the runtime, because compressing or encrypting it takes long.
 const BATCH_BYTES_MAX: usize = 64 << 10;

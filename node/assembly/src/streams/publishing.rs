@@ -19,9 +19,9 @@ use crate::View;
 const PULL_TIMEOUT_MS: u64 = 1_500;
 /// How long it waits for a node that has not answered the last pull. That node is probably down, and gossip does not know it yet.
 const SILENT_TIMEOUT_MS: u64 = 250;
-/// A node that sends an entry larger than a block gets one more millisecond for so many bytes of it.
+/// The slowest rate at which a pull expects an entry that is larger than a block. The pull's timeout grows accordingly.
 const OVERSIZE_BYTES_PER_MS: u64 = 512;
-/// No answer has more bytes of large entries.
+/// The most bytes of large entries in one answer: a node adds entries up to 12 MiB, and the last entry may have 16 MiB.
 const OVERSIZE_BYTES_MAX: usize = 28 << 20;
 /// Maximum number of shards in one pull. It bounds the size of an answer.
 const PULL_SHARDS_MAX: usize = 16;

@@ -37,7 +37,8 @@ pub struct RangeAnswers {
 }
 
 impl RangeAnswers {
-    /// What the answers prove for a shard that was last drained then, of a stream that was enabled in that epoch.
+    /// What the answers prove. `drained` tells when the shard last published the entries of all nodes, and `enabled_in_epoch` when
+    /// capture was enabled.
     pub fn reach(&self, drained: Option<Drained>, enabled_in_epoch: u64) -> Reach {
         if self.have_all_answered || is_planted(Bug::MinorityIsComplete) {
             return Reach { is_ordered: true, is_complete: true };
