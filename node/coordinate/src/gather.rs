@@ -7,7 +7,7 @@ use starling_ring::{HostId, Requirement};
 
 use super::joint_tally::JointTally;
 use super::replicas::{Replica, check_joint};
-use super::{ReplicaPart, ReplicaResponse, errors};
+use super::{Order, ReplicaPart, ReplicaResponse, errors};
 
 /// The replicas that vote on a partition, and how many of them are a quorum.
 #[derive(Clone, Debug)]
@@ -48,7 +48,7 @@ impl Voters {
 
 /// One step in flight.
 pub struct Gather {
-    /// The replicas that were asked and have not answered.
+    /// The replicas that have not answered, including the spare replicas.
     awaited: Vec<Replica>,
     /// `None`: all replicas have to succeed.
     tally: Option<JointTally>,
@@ -63,13 +63,27 @@ pub struct Gather {
     pub stale: Option<(HostId, LogPosition)>,
     /// A rejection that asks for no more than this ballot ends the step.
     yields_up_to: Ballot,
+    /// The orders for awaited replicas that have not been sent, because the other replicas are a quorum.
+    spare_orders: Vec<Order>,
+    /// The monotonic time at which those orders are sent, in milliseconds.
+    spares_at_ms: u64,
 }
 
 impl Gather {
     /// Waits for all of these replicas, until a monotonic time in milliseconds.
     pub fn all(awaited: Vec<Replica>, until_ms: u64) -> Self {
-        let (succeeded, failures) = (Vec::new(), Vec::new());
-        Gather { awaited, tally: None, until_ms, succeeded, failures, rejected: None, stale: None, yields_up_to: 0 }
+        Gather {
+            awaited,
+            tally: None,
+            until_ms,
+            succeeded: Vec::new(),
+            failures: Vec::new(),
+            rejected: None,
+            stale: None,
+            yields_up_to: 0,
+            spare_orders: Vec::new(),
+            spares_at_ms: u64::MAX,
+        }
     }
 
     /// Waits until a monotonic time in milliseconds.
@@ -93,6 +107,28 @@ impl Gather {
     /// a wrong clock, and the other replicas may still be a quorum.
     pub fn yielding(self, reachable: Ballot) -> Self {
         Gather { yields_up_to: reachable, ..self }
+    }
+
+    /// Holds back the orders for some awaited replicas until a monotonic time in milliseconds, or until another replica has failed.
+    pub fn with_spares(self, spare_orders: Vec<Order>, spares_at_ms: u64) -> Self {
+        Gather { spare_orders, spares_at_ms, ..self }
+    }
+
+    /// The awaited replicas that have not been asked.
+    pub fn unasked(&self) -> impl Iterator<Item = HostId> {
+        self.spare_orders.iter().map(|order| order.to)
+    }
+
+    /// Adds the orders for the spare replicas to `orders`, if they are needed now.
+    pub fn ask_spares(&mut self, now_ms: u64, orders: &mut Vec<Order>) {
+        if now_ms >= self.spares_at_ms || !self.failures.is_empty() || self.rejected.is_some() {
+            orders.append(&mut self.spare_orders);
+        }
+    }
+
+    /// The monotonic time at which the step ends or asks its spare replicas, in milliseconds.
+    pub fn next_deadline_ms(&self) -> u64 {
+        if self.spare_orders.is_empty() { self.until_ms } else { self.until_ms.min(self.spares_at_ms) }
     }
 
     /// The replicas that have yet to answer.

@@ -271,15 +271,27 @@ bugs! {
     SkipUnselectedColumns = "skip-unselected-columns", Mixed, Interleaving, "view: a row with only unselected values is missing";
     /// A view ignores the TTL of its key column.
     KeyNeverExpires = "key-never-expires", Mixed, Interleaving, "view: a row under an expired key";
+    /// A coordinator's replica accepts although another round has changed its state since its deferred promise.
+    DeferredPromiseUnchecked = "deferred-promise-unchecked", Transactions, Interleaving, "Paxos: a deferred promise";
+    /// A coordinator whose replica has stored neither promise nor proposal asks the other voters to accept.
+    ProposeWithoutOwnPromise = "propose-without-own-promise", Transactions, Interleaving, "Paxos: a deferred promise";
+    /// A coordinator records a round as clean without confirming its deferred promise.
+    ReleaseWithoutOwnPromise = "release-without-own-promise", Transactions, Interleaving, "Paxos: a deferred promise";
 }
 
 impl Bug {
     /// Whether a scripted scenario checks the bug. The searches through random seeds skip it.
     pub const fn is_scripted(self) -> bool {
-        use Bug::{DeleteEntryForGood, KeyNeverExpires, ShowEntryWithoutRow, SkipUnselectedColumns, TrustMovedOutbox};
         matches!(
             self,
-            DeleteEntryForGood | KeyNeverExpires | ShowEntryWithoutRow | SkipUnselectedColumns | TrustMovedOutbox
+            Bug::DeleteEntryForGood
+                | Bug::KeyNeverExpires
+                | Bug::ShowEntryWithoutRow
+                | Bug::SkipUnselectedColumns
+                | Bug::TrustMovedOutbox
+                | Bug::DeferredPromiseUnchecked
+                | Bug::ProposeWithoutOwnPromise
+                | Bug::ReleaseWithoutOwnPromise
         )
     }
 

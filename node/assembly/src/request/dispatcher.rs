@@ -16,7 +16,7 @@ use starling_ring::HostId;
 use starling_storage::model::Mutation;
 
 use super::coordinator::Parts;
-use super::partition::{Job, PartitionLocks, Reply};
+use super::partition::{Deferred, Job, PartitionLocks, Reply};
 use super::replica::ReadReply;
 use super::shard::{InFlight, Shard};
 use super::turn::WorkBatch;
@@ -241,6 +241,23 @@ impl Dispatcher {
         }
     }
 
+    /// Carries out an order for this node's partition lock, in a round that has deferred this node's promise.
+    pub(super) fn carry_out_deferred(
+        &self,
+        operation: OperationId,
+        order: Order,
+        deferred: Deferred,
+        turn: &mut WorkBatch,
+    ) {
+        self.context.traces.on_orders(&self.context, operation, std::slice::from_ref(&order));
+        self.parts.anti_entropy.note_foreground();
+        let Order { to: coordinator, leg, fence, work: Work::Serve(ReplicaRequest::Partition(request)) } = order else {
+            unreachable!("only Paxos defers promises");
+        };
+        let (reply_to, deferred) = (ReplyTo { operation, leg }, Some(deferred));
+        self.reply(self.locks.submit(Job { coordinator, reply_to, fence, request: *request, deferred }), turn);
+    }
+
     /// Passes a request on to a partition's lock or to the batch log.
     pub(super) fn serve(
         &self,
@@ -251,7 +268,7 @@ impl Dispatcher {
     ) -> Vec<Reply> {
         match request {
             ReplicaRequest::Partition(request) => {
-                self.locks.submit(Job { coordinator, reply_to, fence, request: *request })
+                self.locks.submit(Job { coordinator, reply_to, fence, request: *request, deferred: None })
             }
             ReplicaRequest::BatchLog(request) => {
                 self.parts.batch_log.on_request(coordinator, reply_to, *request).into_iter().collect()

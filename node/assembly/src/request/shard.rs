@@ -212,7 +212,12 @@ impl Shard {
                 outcome.and_then(|outcome| self.end_ranges(id, outcome))
             }
             InFlight::Step(gather, _) => {
-                gather.on_answer(now.us / 1_000, from, answer).then(|| self.end_step(id)).flatten()
+                if gather.on_answer(now.us / 1_000, from, answer) {
+                    self.end_step(id)
+                } else {
+                    gather.ask_spares(now.us / 1_000, orders);
+                    None
+                }
             }
         };
         // Any answer may bring the next deadline forward: to ask again, or to send a repair to a spare replica.
@@ -321,7 +326,11 @@ impl Shard {
                 InFlight::Ranges(read, _) => {
                     read.on_time(now, &mut self.latencies, &mut sends).and_then(|outcome| self.end_ranges(id, outcome))
                 }
-                InFlight::Step(gather, _) => (now_ms >= gather.until_ms()).then(|| self.end_step(id)).flatten(),
+                InFlight::Step(gather, _) if now_ms >= gather.until_ms() => self.end_step(id),
+                InFlight::Step(gather, _) => {
+                    gather.ask_spares(now_ms, &mut sends);
+                    None
+                }
             };
             match over {
                 Some(over) => ended.push(over),
@@ -364,7 +373,7 @@ impl InFlight {
             InFlight::Write(write, _) | InFlight::Settling(write) => write.next_deadline_ms(),
             InFlight::Read(read, _) => read.next_deadline_ms(),
             InFlight::Ranges(read, _) => read.next_deadline_ms(),
-            InFlight::Step(gather, _) => gather.until_ms(),
+            InFlight::Step(gather, _) => gather.next_deadline_ms(),
         }
     }
 }

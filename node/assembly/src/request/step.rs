@@ -8,6 +8,7 @@ use starling_ring::HostId;
 
 use super::coordinator::Coordinator;
 use super::dispatcher::Dispatcher;
+use super::partition::Deferred;
 use super::shard::{Ended, InFlight};
 use super::turn::WorkBatch;
 use super::write::WriteRun;
@@ -26,6 +27,11 @@ pub(super) struct Replication {
     /// The request that the remaining replicas get first, instead of the mutation. Retries and hints have the mutation.
     pub request: Option<ReplicaRequest>,
     pub trace: Option<TraceKey>,
+}
+
+/// The order for one replica in a step.
+pub(super) fn order(to: HostId, fence: Fence, request: ReplicaRequest) -> Order {
+    Order { to, leg: 0, fence, work: Work::Serve(request) }
 }
 
 impl Dispatcher {
@@ -63,6 +69,23 @@ impl Dispatcher {
         }
         let operation = self.register(InFlight::Step(Box::new(gather), Box::new(then)), trace);
         self.carry_out(operation, orders, turn);
+    }
+
+    /// A step of this node's partition lock alone, which may have to confirm a deferred promise.
+    pub(super) fn step_here(
+        &self,
+        gather: Gather,
+        order: Order,
+        deferred: Option<Deferred>,
+        trace: Option<TraceKey>,
+        turn: &mut WorkBatch,
+        then: impl FnOnce(&Coordinator, Gather, &mut WorkBatch) + Send + 'static,
+    ) {
+        let operation = self.register(InFlight::Step(Box::new(gather), Box::new(then)), trace);
+        match deferred {
+            Some(deferred) => self.carry_out_deferred(operation, order, deferred, turn),
+            None => self.carry_out(operation, vec![order], turn),
+        }
     }
 
     /// Continues with `then` after some milliseconds; after 0 in the present turn, without recursion.

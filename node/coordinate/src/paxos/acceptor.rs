@@ -49,6 +49,26 @@ pub fn promise(slot: &Slot, state: &PaxosState, floor: Ballot, ballot: Ballot) -
     Ok(slot.write(PROMISED, cell(ballot, Bytes::new(), true)))
 }
 
+/// What a replica had when it answered a prepare without storing its promise.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Seen {
+    highest: Ballot,
+    accepted: Option<Ballot>,
+}
+
+impl Seen {
+    /// Sums up the state with which a replica has answered.
+    pub fn of(state: &PaxosState) -> Self {
+        Seen { highest: highest(state), accepted: state.accepted.as_ref().map(|accepted| accepted.ballot) }
+    }
+
+    /// Checks that no other round has changed the state since. The replica can then act as if it had stored its promise.
+    /// `Err` has the ballot to exceed.
+    pub fn confirm(self, state: &PaxosState) -> Result<(), Ballot> {
+        if self == Seen::of(state) || is_planted(Bug::DeferredPromiseUnchecked) { Ok(()) } else { Err(highest(state)) }
+    }
+}
+
 /// Checks whether a proposal with this ballot may be accepted. `Err` has the ballot to exceed.
 pub fn check_accept(state: &PaxosState, floor: Ballot, ballot: Ballot) -> Result<(), Ballot> {
     let highest = highest(state).max(floor);

@@ -35,6 +35,7 @@ pub(super) fn write(page: &mut Page<'_>, node: &Node) -> fmt::Result {
             "Background rounds for proposals that their coordinator has left behind.",
             &metrics.abandoned,
         ),
+        ("partition_commits", "Synced writes for steps of Paxos and for counter updates.", &metrics.partition_commits),
         ("request_ids_repeated", "Retries that got the outcome stored under their request id.", &metrics.repeated),
         (
             "counter_updates",

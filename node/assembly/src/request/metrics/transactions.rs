@@ -25,6 +25,8 @@ pub struct TransactionMetrics {
     pub abandoned: AtomicU64,
     /// Requests that got the outcome that was stored under their request id.
     pub repeated: AtomicU64,
+    /// Synced writes under a partition's lock, for steps of Paxos and for counter updates.
+    pub partition_commits: AtomicU64,
     /// Counter updates and counter batches.
     pub counter_updates: AtomicU64,
     /// Shards of earlier counter leaders that were folded.

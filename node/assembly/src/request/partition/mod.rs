@@ -7,8 +7,10 @@ mod steps;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use parking_lot::Mutex;
+use starling_coordinate::paxos::acceptor::Seen;
 use starling_coordinate::paxos::{Claim, Turns};
 use starling_message::{
     Ballot, Fence, OperationId, PartitionRequest, PartitionStep, ReplicaAnswer, ReplicaFailure, ReplyTo,
@@ -44,6 +46,17 @@ pub(super) struct Job {
     pub reply_to: ReplyTo,
     pub fence: Fence,
     pub request: PartitionRequest,
+    pub deferred: Option<Deferred>,
+}
+
+/// A coordinator's own replica stores no promise, but checks later that it would have made no difference. Other nodes never ask
+/// for this. See docs/TRANSACTIONS.md, "The short round".
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Deferred {
+    /// The prepare stores nothing.
+    Promise,
+    /// The accept or release is rejected unless the replica still has the state with which it answered the prepare.
+    Confirm(Seen),
 }
 
 /// An answer that is to be sent to a coordinator, which may be this node.
@@ -213,10 +226,16 @@ impl PartitionLocks {
         };
         let replies = jobs.iter().zip(answers).map(|(job, answer)| job.reply(answer)).collect();
         if mutations.is_empty() {
-            self.set_holder(key, Holder::Nobody);
+            self.stripes[stripe_of(key.1)].lock().change(key, |lock| {
+                lock.set_holder(Holder::Nobody);
+                if let Some(ballot) = promised {
+                    lock.turns.grant(jobs[0].coordinator, ballot, self.context.now().us / 1_000);
+                }
+            });
             return replies;
         }
         self.set_holder(key, Holder::Writing(replies, promised));
+        self.context.metrics.transactions.partition_commits.fetch_add(1, Ordering::Relaxed);
         let place = Some(WritePlace { table: key.0, token: key.1, position });
         let ticket = CommitTicket { coordinator: self.context.local, reply_to: OWN, hint_for: None, place };
         match self

@@ -14,7 +14,7 @@ use starling_storage::engine::EngineError;
 use starling_storage::model::{Mutation, Partition, ReadCommand, ReadResult, ReadTarget, TableRef};
 use starling_storage::store::StoreError;
 
-use super::{Job, PartitionLocks};
+use super::{Deferred, Job, PartitionLocks};
 use crate::View;
 use crate::request::replica::{BRIEF_ROWS_MAX, refused, storage_failure};
 
@@ -24,7 +24,7 @@ pub(super) struct Effect {
     pub mutations: Vec<Mutation>,
     /// One answer for each request.
     pub answers: Vec<ReplicaAnswer>,
-    /// The ballot that the mutations promise.
+    /// The ballot that is promised. Without mutations, the promise is deferred.
     pub promised: Option<Ballot>,
 }
 
@@ -90,9 +90,9 @@ impl PartitionLocks {
                 let slot = execution.slot()?;
                 // Repair may have copied a higher ballot since the promise. No proposer was told so by this replica, and the
                 // result is the same as if the copy had arrived after this accept.
-                let state = match last_promise == Some(*ballot) {
+                let state = match last_promise == Some(*ballot) && job.deferred.is_none() {
                     true => PaxosState { promised: *ballot, ..PaxosState::default() },
-                    false => execution.state(&slot)?,
+                    false => execution.confirmed_state(&slot)?,
                 };
                 acceptor::check_accept(&state, execution.floor(*ballot)?, *ballot).map_err(rejected)?;
                 match decides {
@@ -103,7 +103,13 @@ impl PartitionLocks {
             PartitionStep::Commit { ballot, proposal } => {
                 acceptor::commit(&execution.slot()?, *ballot, proposal, horizon_s(proposal)?)?
             }
-            PartitionStep::Release { ballot, is_clean: true } => vec![acceptor::release(&execution.slot()?, *ballot)],
+            PartitionStep::Release { ballot, is_clean: true } => {
+                let slot = execution.slot()?;
+                if job.deferred.is_some() {
+                    execution.confirmed_state(&slot)?;
+                }
+                vec![acceptor::release(&slot, *ballot)]
+            }
             PartitionStep::Release { .. } => Vec::new(),
         };
         // The last mutation is the Paxos state.
@@ -153,6 +159,15 @@ impl Execution<'_> {
         Ok(stored.partitions.first().map(acceptor::decode).transpose()?.unwrap_or_default())
     }
 
+    /// Reads the state, and rejects the request if its deferred promise no longer holds.
+    fn confirmed_state(&self, slot: &Slot) -> Result<PaxosState, Stop> {
+        let state = self.state(slot)?;
+        if let Some(Deferred::Confirm(seen)) = self.job.deferred {
+            seen.confirm(&state).map_err(rejected)?;
+        }
+        Ok(state)
+    }
+
     fn prepare(&self, prepare: &Prepare) -> Result<Effect, Stop> {
         // The state is read first: the data then has every write that the state calls applied.
         let slot = self.slot()?;
@@ -160,6 +175,7 @@ impl Execution<'_> {
         let promised = prepare.promises.then_some(prepare.ballot);
         let mut promise =
             promised.map(|ballot| acceptor::promise(&slot, &state, floor, ballot)).transpose().map_err(rejected)?;
+        promise.take_if(|_| self.job.deferred.is_some());
         promise.iter_mut().for_each(|state| self.locks.context.clock.stamp_time.expire_by_wall_clock(state));
         let mut data = None;
         if let Some(command) = &prepare.command {

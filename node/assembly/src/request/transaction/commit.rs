@@ -99,7 +99,7 @@ impl Proposer {
         request: Option<ReplicaRequest>,
         turn: &mut WorkBatch,
     ) {
-        let Round { mut transaction, setting: Setting { view, .. } } = *round;
+        let Round { mut transaction, setting: Setting { view, .. }, .. } = *round;
         let mutation = TableMutation { table: transaction.table.clone(), mutation };
         let leg = match write_leg(&self.context, &view, mutation, transaction.level) {
             Ok(leg) => leg,

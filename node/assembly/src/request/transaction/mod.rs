@@ -2,9 +2,8 @@
 //! [`append`]s to change streams. docs/TRANSACTIONS.md describes the protocol.
 //!
 //! A [`Transaction`] waits in its partition's [`queue`], and gets the table its [`companions`] if it has none. It then runs
-//! [`round`]s until one brings its [`purpose`] to an outcome, which is [`commit`]ted. A proposal waits for its [`entries`].
-//! The [`sweep`] finishes the proposals that
-//! their proposers have left behind.
+//! [`round`]s until one brings its [`purpose`] to an outcome, which is [`commit`]ted. The first round is usually a
+//! [`short_round`]. A proposal waits for its [`entries`]. The [`sweep`] finishes the proposals that their proposers have left behind.
 
 mod append;
 mod commit;
@@ -13,6 +12,7 @@ mod entries;
 mod purpose;
 mod queue;
 mod round;
+mod short_round;
 mod sweep;
 
 use std::sync::Arc;

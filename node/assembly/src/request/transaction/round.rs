@@ -3,9 +3,10 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use starling_coordinate::paxos::acceptor::Seen;
 use starling_coordinate::paxos::outcome::Outcome;
 use starling_coordinate::paxos::{Findings, Previous};
-use starling_coordinate::{Gather, Voters, Work};
+use starling_coordinate::{Gather, Replica, Voters, Work};
 use starling_cql_lite::protocol::error::CqlError;
 use starling_message::{
     Ballot, Fence, PartitionAnswer, PartitionRequest, PartitionStep, Payload, Prepare, Proposal, ReplicaRequest,
@@ -18,6 +19,9 @@ use starling_storage::model::ReadCommand;
 use super::purpose::Purpose;
 use super::{Proposer, Transaction};
 use crate::View;
+use crate::request::coordinator::Coordinator;
+use crate::request::partition::Deferred;
+use crate::request::step::order;
 use crate::request::turn::WorkBatch;
 use crate::request::write::{requirements, written_replicas};
 use crate::traces::TraceKey;
@@ -36,6 +40,10 @@ const COMPANIONS_PAUSE_MS: u64 = 5;
 pub(super) struct Round {
     pub transaction: Box<Transaction>,
     pub setting: Setting,
+    /// The state of this node's replica, if the round counts on its promise and that is not stored.
+    pub deferred: Option<Seen>,
+    /// The voters that were not asked to prepare.
+    pub unasked: Vec<HostId>,
 }
 
 /// The view, voters and ballot that a round keeps from start to end.
@@ -67,6 +75,11 @@ impl Round {
         ReplicaRequest::Partition(Box::new(PartitionRequest { table, token: *token, key: Payload(key.clone()), step }))
     }
 
+    /// The voters that were asked to prepare.
+    pub fn asked(&self) -> impl Iterator<Item = &Replica> {
+        self.setting.voters.alive().filter(|replica| !self.unasked.contains(&replica.host))
+    }
+
     /// The end of a step that begins now, in monotonic milliseconds.
     pub fn until_ms(&self, now_ms: u64) -> u64 {
         let deadline_ms = self.transaction.deadline_ms;
@@ -92,10 +105,13 @@ impl Proposer {
             command: setting.command.as_ref().map(|command| Payload(command.encode())),
             request_ids: transaction.purpose.request_ids(),
         };
-        let round = Box::new(Round { transaction, setting });
+        let round = Box::new(Round { transaction, setting, deferred: None, unasked: Vec::new() });
         let gather = Gather::quorum(&round.setting.voters, &[], round.until_ms(self.dispatcher.now_ms()))
             .yielding(self.context.clock.reachable());
         let (fence, request) = (round.setting.fence, round.request(PartitionStep::Prepare(prepare)));
+        if self.may_be_short(&round) {
+            return self.prepare_short(round, gather, request, turn);
+        }
         self.dispatcher.step(gather, fence, &request, round.trace(), turn, |this, gather, turn| {
             this.proposer.on_promises(round, gather, turn)
         });
@@ -164,7 +180,7 @@ impl Proposer {
         }))
     }
 
-    fn on_promises(&self, mut round: Box<Round>, gather: Gather, turn: &mut WorkBatch) {
+    pub(super) fn on_promises(&self, mut round: Box<Round>, gather: Gather, turn: &mut WorkBatch) {
         if !gather.is_met() {
             return self.retry(round.transaction, &gather, turn);
         }
@@ -252,30 +268,29 @@ impl Proposer {
         let own = voters.alive().find(|replica| replica.host == self.context.local);
         let Some(own) = own.filter(|_| required == 2 && !is_moving) else {
             let decides = required == 1 && voters.replicas.len() == 1 && !is_moving;
+            debug_assert!(decides || round.deferred.is_none(), "a deferred promise is confirmed before others accept");
             let gather = Gather::quorum(voters, &[], until_ms);
             return self.ask_to_accept(round, proposal, outcome, (gather, decides), turn);
         };
         // Once this node has accepted, each other voter completes a quorum, and can commit without a third round trip.
         let request =
             round.request(PartitionStep::Accept { ballot: *ballot, proposal: proposal.clone(), decides: false });
-        self.dispatcher.step(
-            Gather::all(vec![*own], until_ms),
-            *fence,
-            &request,
-            round.trace(),
-            turn,
-            move |this, gather, turn| {
-                let mut round = round;
-                if gather.rejected.is_some() {
-                    round.transaction.proposed.retain(|(origin, _)| *origin != round.setting.ballot);
-                    return this.proposer.retry(round.transaction, &gather, turn);
-                }
-                // If this node cannot accept, as when its disk is full, the others may still be a quorum.
-                let done = if gather.is_met() { vec![this.context.local] } else { Vec::new() };
-                let next = Gather::quorum(&round.setting.voters, &done, round.until_ms(this.dispatcher.now_ms()));
-                this.proposer.ask_to_accept(round, proposal, outcome, (next, gather.is_met()), turn);
-            },
-        );
+        let (gather, order) = (Gather::all(vec![*own], until_ms), order(own.host, *fence, request));
+        let (deferred, trace) = (round.deferred.map(Deferred::Confirm), round.trace());
+        self.dispatcher.step_here(gather, order, deferred, trace, turn, move |this, gather, turn| {
+            let mut round = round;
+            if gather.rejected.is_some() {
+                round.transaction.proposed.retain(|(origin, _)| *origin != round.setting.ballot);
+                return this.proposer.retry(round.transaction, &gather, turn);
+            }
+            // If this node cannot accept, as when its disk is full, the others may still be a quorum. But both must have promised.
+            if round.deferred.take().is_some() && !gather.is_met() && !is_planted(Bug::ProposeWithoutOwnPromise) {
+                return this.proposer.retry(round.transaction, &gather, turn);
+            }
+            let done = if gather.is_met() { vec![this.context.local] } else { Vec::new() };
+            let next = Gather::quorum(&round.setting.voters, &done, round.until_ms(this.dispatcher.now_ms()));
+            this.proposer.ask_to_accept(round, proposal, outcome, (next, gather.is_met()), turn);
+        });
     }
 
     fn ask_to_accept(
@@ -288,20 +303,32 @@ impl Proposer {
     ) {
         let request =
             round.request(PartitionStep::Accept { ballot: round.setting.ballot, proposal: proposal.clone(), decides });
-        self.dispatcher.step(gather, round.setting.fence, &request, round.trace(), turn, move |this, gather, turn| {
-            match gather.is_met() {
-                true => this.proposer.commit(round, proposal, outcome, decides.then_some(&gather), turn),
-                false => this.proposer.retry(round.transaction, &gather, turn),
-            }
-        });
+        let (fence, trace, deferred) = (round.setting.fence, round.trace(), round.deferred.map(Deferred::Confirm));
+        let then = move |this: &Coordinator, gather: Gather, turn: &mut WorkBatch| match gather.is_met() {
+            true => this.proposer.commit(round, proposal, outcome, decides.then_some(&gather), turn),
+            false => this.proposer.retry(round.transaction, &gather, turn),
+        };
+        if deferred.is_none() {
+            return self.dispatcher.step(gather, fence, &request, trace, turn, then);
+        }
+        // This node is the only voter.
+        self.dispatcher.step_here(gather, order(self.context.local, fence, request), deferred, trace, turn, then);
     }
 
     /// Ends a round without a proposal, so that other coordinators need not wait for it.
     pub(super) fn release(&self, round: &Round, is_clean: bool, turn: &mut WorkBatch) {
-        if round.transaction.promises {
-            let Setting { voters, fence, ballot, .. } = &round.setting;
-            let request = round.request(PartitionStep::Release { ballot: *ballot, is_clean });
-            self.dispatcher.tell(voters.alive().map(|replica| replica.host), *fence, &request, turn);
+        if !round.transaction.promises {
+            return;
+        }
+        let Setting { voters, fence, ballot, .. } = &round.setting;
+        // A single voter that has stored no promise has nothing to record.
+        let is_clean = is_clean && (round.deferred.is_none() || voters.replicas.len() > 1);
+        match round.deferred.filter(|_| is_clean && !is_planted(Bug::ReleaseWithoutOwnPromise)) {
+            Some(seen) => self.release_short(round, seen, turn),
+            None => {
+                let request = round.request(PartitionStep::Release { ballot: *ballot, is_clean });
+                self.dispatcher.tell(round.asked().map(|replica| replica.host), *fence, &request, turn);
+            }
         }
     }
 

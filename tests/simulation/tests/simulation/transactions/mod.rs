@@ -12,6 +12,7 @@ mod power;
 mod round_trips;
 mod schema;
 mod seeds;
+mod short_round;
 mod snapshots;
 mod streams;
 mod views;

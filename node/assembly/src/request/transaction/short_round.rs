@@ -1,0 +1,88 @@
+//! The first round of a transaction without contention, whose coordinator is one of at most three voters. It prepares at a bare
+//! quorum, and stores no promise at its own replica. See docs/TRANSACTIONS.md, "The short round".
+
+use starling_coordinate::paxos::acceptor::Seen;
+use starling_coordinate::{Gather, Order};
+use starling_message::{PartitionAnswer, PartitionStep, ReplicaRequest};
+use starling_ring::HostId;
+
+use super::Proposer;
+use super::purpose::Purpose;
+use super::round::{Round, Setting};
+use crate::request::partition::Deferred;
+use crate::request::shard::InFlight;
+use crate::request::step::{AfterStep, order};
+use crate::request::turn::WorkBatch;
+
+/// If the other voter has not promised after so many milliseconds, the third is asked too. It should be longer than most syncs.
+const SPARE_AFTER_MS: u64 = 20;
+
+impl Proposer {
+    /// Whether a round that has not begun may be short. This node must be the first to accept its proposal.
+    pub(super) fn may_be_short(&self, Round { transaction, setting, .. }: &Round) -> bool {
+        let voters = &setting.voters;
+        let accepts_first = match voters.requirement.required() {
+            1 => voters.replicas.len() == 1,
+            // Under contention, turns are fair only if all coordinators wait at the same replicas.
+            2 => !self.queues.has_waiting(transaction),
+            _ => false,
+        };
+        accepts_first
+            && transaction.retries == 0
+            && !setting.is_moving
+            && !matches!(transaction.purpose, Purpose::Append(_) | Purpose::Finish)
+            && voters.alive().any(|replica| replica.host == self.context.local)
+    }
+
+    /// Sends the prepare of a short round.
+    pub(super) fn prepare_short(
+        &self,
+        mut round: Box<Round>,
+        gather: Gather,
+        request: ReplicaRequest,
+        turn: &mut WorkBatch,
+    ) {
+        let (local, fence, trace) = (self.context.local, round.setting.fence, round.trace());
+        let partner = partner(&round.setting, local, round.transaction.token.0.unsigned_abs());
+        let others = gather.awaited().filter(|host| *host != local).map(|host| order(host, fence, request.clone()));
+        let (orders, spares): (Vec<Order>, Vec<Order>) =
+            others.partition(|order| partner.is_none_or(|partner| order.to == partner));
+        let gather = gather.with_spares(spares, self.dispatcher.now_ms() + SPARE_AFTER_MS);
+        let then: AfterStep = Box::new(move |this, gather, turn| {
+            round.unasked = gather.unasked().collect();
+            round.deferred = gather.succeeded.iter().find_map(|(host, answer)| match answer {
+                Some(PartitionAnswer::Promise(promise)) if *host == local => Some(Seen::of(&promise.state)),
+                _ => None,
+            });
+            this.proposer.on_promises(round, gather, turn);
+        });
+        let operation = self.dispatcher.register(InFlight::Step(Box::new(gather), then), trace);
+        self.dispatcher.carry_out(operation, orders, turn);
+        self.dispatcher.carry_out_deferred(operation, order(local, fence, request), Deferred::Promise, turn);
+    }
+
+    /// Ends a clean short round without a proposal. The other voter records that all earlier rounds are finished only after this
+    /// node has. Until then, a round with a lower ballot could still get a quorum of promises.
+    pub(super) fn release_short(&self, round: &Round, seen: Seen, turn: &mut WorkBatch) {
+        let (local, Setting { fence, ballot, .. }) = (self.context.local, &round.setting);
+        let [clean, unclean] =
+            [true, false].map(|is_clean| round.request(PartitionStep::Release { ballot: *ballot, is_clean }));
+        let (own, others): (Vec<_>, Vec<_>) = round.asked().copied().partition(|replica| replica.host == local);
+        let (gather, fence) = (Gather::all(own, round.until_ms(self.dispatcher.now_ms())), *fence);
+        let own_order = order(local, fence, clean.clone());
+        let deferred = Some(Deferred::Confirm(seen));
+        self.dispatcher.step_here(gather, own_order, deferred, None, turn, move |this, gather, turn| {
+            let request = if gather.is_met() { clean } else { unclean };
+            this.proposer.dispatcher.tell(others.iter().map(|replica| replica.host), fence, &request, turn);
+        });
+    }
+}
+
+/// The voter in this datacenter that completes the quorum. `spread` chooses among several. `None`: all voters are to be asked,
+/// because the coordinator does not know which of them is nearest.
+fn partner(setting: &Setting, local: HostId, spread: u64) -> Option<HostId> {
+    let datacenter = setting.view.local_datacenter_index();
+    let mut near = setting.voters.alive().filter(|replica| replica.host != local && replica.datacenter == datacenter);
+    let chosen = spread.checked_rem(near.clone().count() as u64)?;
+    near.nth(chosen as usize).map(|replica| replica.host)
+}
