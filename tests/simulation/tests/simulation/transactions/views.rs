@@ -300,6 +300,36 @@ fn few_hints_have_their_entries_in_flight_while_those_time_out() {
     script.finish();
 }
 
+/// With equal pauses, batches that have overloaded a replica together would do so again and again.
+#[test]
+fn a_build_repeats_a_failed_batch_after_pauses_of_different_lengths() {
+    let mut script = Script::new(Layout::of(3));
+    run(&mut script, 0, TABLE);
+    (0..30).for_each(|p| run(&mut script, 0, &format!("INSERT INTO sim.t (p, k) VALUES ({p}, 1)")));
+    script.intercept(dropping(|message| message.step == Step::Read));
+    run(&mut script, 0, VIEW);
+    script.run_for(1_000);
+    script.set_disk_full(2, true);
+    let sent = Rc::new(Cell::new(false));
+    let noted = sent.clone();
+    script.intercept(move |message| {
+        noted.set(noted.get() || message.step == Step::Write && message.from == 0 && !message.is_answer);
+        Treatment::Deliver
+    });
+    let attempts_us = [(); 12].map(|()| {
+        script.run_for(200);
+        sent.set(false);
+        script.run_until("the batch is repeated", |_| sent.get());
+        script.now_us()
+    });
+    let mut pauses_ms: Vec<i64> = attempts_us.windows(2).map(|pair| (pair[1] - pair[0]) / 1_000).collect();
+    pauses_ms.sort_unstable();
+    assert!(pauses_ms[9] - pauses_ms[1] > 250, "{pauses_ms:?}");
+    script.set_disk_full(2, false);
+    script.run_until("the view is built", is_built);
+    script.finish();
+}
+
 #[cfg(feature = "planted")]
 #[test]
 fn planted_bugs_fail_their_scenarios() {
