@@ -44,6 +44,8 @@ pub struct Layout {
     pub has_remote_node: bool,
     /// Whether hinted handoff is on. Without it, lost messages stay lost.
     pub has_hints: bool,
+    /// The timeout of reads and writes, in milliseconds; `None` for the default.
+    pub timeout_ms: Option<u64>,
 }
 
 impl Layout {
@@ -57,6 +59,7 @@ impl Layout {
             purges: false,
             has_remote_node: false,
             has_hints: false,
+            timeout_ms: None,
         }
     }
 }
@@ -78,7 +81,9 @@ impl Script {
     pub fn new(layout: Layout) -> Self {
         let mut random = Random::new(layout.seed);
         let gc_grace_s = if layout.purges { SHORT_GC_GRACE_S } else { DEFAULT_GC_GRACE_S };
-        let profile = Profile { is_all_periodic: layout.is_periodic, ..Profile::quiet(gc_grace_s) };
+        let quiet = Profile::quiet(gc_grace_s);
+        let timeout_ms = layout.timeout_ms.unwrap_or(quiet.timeout_ms);
+        let profile = Profile { is_all_periodic: layout.is_periodic, timeout_ms, ..quiet };
         let shape = Shape {
             nodes: layout.nodes,
             datacenters: 1,

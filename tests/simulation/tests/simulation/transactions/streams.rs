@@ -110,9 +110,9 @@ fn published(script: &mut Script) -> BTreeSet<i64> {
     }
 }
 
-/// Each node coordinates a write of one MiB to itself, and then each MiB needs 1.7 seconds on the network.
-fn check_slow_link(replicas: usize) {
-    let mut script = captured(Layout { replicas, ..Layout::of(3) }, WITH_NOTES);
+/// Each node coordinates a write of one MiB to itself, and then each MiB needs `us_per_mib` on the network.
+fn check_slow_link(layout: Layout, us_per_mib: u64) {
+    let mut script = captured(layout, WITH_NOTES);
     script.intercept(dropping(|message| message.step == Step::Pull));
     let mut written = BTreeSet::new();
     for node in 0..3 {
@@ -120,19 +120,25 @@ fn check_slow_link(replicas: usize) {
         write_large(&mut script, node, key, 1);
         written.insert(i64::from(key));
     }
-    script.intercept(|message| Treatment::Delay(message.size_bytes as u64 * 8 / 5));
-    script.run_for(90_000);
+    script.intercept(move |message| Treatment::Delay((message.size_bytes as u64 * us_per_mib) >> 20));
+    script.run_for(us_per_mib * 53 / 1_000);
     assert_eq!(published(&mut script), written);
 }
 
 #[test]
 fn a_pull_waits_for_a_large_entry_on_a_slow_link() {
-    check_slow_link(1);
+    check_slow_link(Layout { replicas: 1, ..Layout::of(3) }, 1_700_000);
 }
 
 #[test]
 fn an_append_waits_for_a_large_block_on_a_slow_link() {
-    check_slow_link(3);
+    check_slow_link(Layout::of(3), 1_700_000);
+}
+
+/// The manual's remedy. With the default timeout, the replicas refuse the ballot of such an append as too old.
+#[test]
+fn a_higher_write_timeout_lets_a_block_through_that_needs_eight_seconds() {
+    check_slow_link(Layout { timeout_ms: Some(20_000), ..Layout::of(3) }, 8_000_000);
 }
 
 #[test]
