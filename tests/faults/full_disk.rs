@@ -158,3 +158,22 @@ fn a_full_disk_refuses_writes_and_loses_none() {
 fn a_full_disk_loses_no_change_of_a_stream() {
     within("faults::full_disk::a_full_disk_loses_no_change_of_a_stream", PROBE, || fill_the_disk("16MiB", false, true));
 }
+
+#[test]
+fn a_conditional_write_on_a_single_full_replica_fails_and_names_the_disk() {
+    let cluster = Cluster::new("faults-full-conditional");
+    let mut node = cluster.prepare(&[]);
+    node.start();
+    let mut client = Client::connect(node.address);
+    let keyspace = "CREATE KEYSPACE disk WITH replication = {'class': 'SimpleStrategy', 'replication_factor': 1}";
+    let insert = |key: u32| format!("INSERT INTO disk.rows (k) VALUES ({key}) IF NOT EXISTS");
+    for statement in [keyspace, "CREATE TABLE disk.rows (k int PRIMARY KEY)", &insert(1)] {
+        client.query(statement, One).unwrap();
+    }
+    node.set_environment("STARLING_MIN_FREE_SPACE_PER_DRIVE", "100000GiB");
+    node.kill_and_restart();
+    let mut client = Client::connect(node.address);
+    wait_until("plain writes are refused", || client.query("INSERT INTO disk.rows (k) VALUES (0)", One).is_err());
+    let refusal = format!("{:?}", client.query(&insert(2), One).unwrap_err());
+    assert!(refusal.contains("is full"), "{refusal}");
+}

@@ -117,6 +117,10 @@ pub trait Platform: Send + Sync {
     /// Queues a write for commit; its outcome comes with the ticket through `Node::on_committed`. An error means that
     /// the write was not queued and will not be applied.
     fn commit(&self, write: Write, ticket: CommitTicket) -> Result<(), ReplicaFailure>;
+    /// Whether the disk has room for writes. If not, [`Platform::commit`] refuses them.
+    fn takes_writes(&self) -> bool {
+        true
+    }
     /// Defers a long read to another thread, which calls `Node::on_pending_read` with it. An error means that the read
     /// was not queued and will not be carried out.
     fn read_later(&self, read: PendingRead) -> Result<(), ReplicaFailure>;

@@ -28,7 +28,7 @@ use crate::{Depth, Depths};
 pub(crate) struct Dispatcher {
     pub(super) context: Arc<Context>,
     parts: Parts,
-    locks: Arc<PartitionLocks>,
+    pub(super) locks: Arc<PartitionLocks>,
     /// A shard is locked for bookkeeping only, never while data is read, encoded or sent.
     shards: Vec<Mutex<Shard>>,
     next_shard: AtomicU64,

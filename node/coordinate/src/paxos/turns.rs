@@ -78,6 +78,11 @@ impl<T> Turns<T> {
         self.waiting.is_empty() && self.turn.is_none()
     }
 
+    /// Whether a coordinator other than this one has the turn.
+    pub fn is_turn_of_other(&self, coordinator: HostId) -> bool {
+        self.turn.is_some_and(|turn| turn.coordinator != coordinator)
+    }
+
     /// Queues a request. Earlier prepares of its coordinator are dropped, because it no longer waits for their answers.
     pub fn push(&mut self, coordinator: HostId, claim: Claim, request: T) {
         if let Some(ballot) = claim.ballot() {

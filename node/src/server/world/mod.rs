@@ -248,6 +248,10 @@ impl Platform for World {
         taken.map_err(|(_, error)| starling_assembly::storage_failure(&error))
     }
 
+    fn takes_writes(&self) -> bool {
+        self.disk.takes_writes()
+    }
+
     fn read_later(&self, read: PendingRead) -> Result<(), ReplicaFailure> {
         self.readers.submit(read)
     }

@@ -3,6 +3,7 @@
 //! The lock is held from a request's read until its write is synced. No thread waits for it: requests are queued, and the thread
 //! that ends one request starts the next. Reads that need the disk move to the read pool, so the committer never waits for one.
 
+mod contention;
 mod steps;
 
 use std::collections::BTreeMap;
@@ -24,6 +25,7 @@ use crate::Depth;
 use crate::anti_entropy::AntiEntropy;
 use crate::context::Context;
 use crate::platform::{CommitTicket, PendingRead, WritePlace};
+use contention::Contention;
 use steps::{Effect, Stop};
 
 /// The shard number in the operation ids of the lock's own reads and commits. It routes their results here.
@@ -100,6 +102,7 @@ pub(crate) struct PartitionLocks {
     context: Arc<Context>,
     anti_entropy: Arc<AntiEntropy>,
     stripes: [Mutex<Stripe>; STRIPES],
+    contention: Contention,
 }
 
 /// The stripe of a token.
@@ -138,7 +141,12 @@ impl Job {
 
 impl PartitionLocks {
     pub fn new(context: Arc<Context>, anti_entropy: Arc<AntiEntropy>) -> Self {
-        PartitionLocks { context, anti_entropy, stripes: Default::default() }
+        PartitionLocks { context, anti_entropy, stripes: Default::default(), contention: Contention::new() }
+    }
+
+    /// Whether a request for a partition has recently arrived during another coordinator's turn.
+    pub(super) fn is_contended(&self, token: Token, now_ms: u64) -> bool {
+        self.contention.is_recent(token, now_ms)
     }
 
     /// Number of requests that hold a lock or wait for one, and its limit.
@@ -169,7 +177,12 @@ impl PartitionLocks {
         if stripe.requests() >= factor * limit(Limit::PartitionRequests, STRIPE_REQUESTS_MAX) {
             return vec![job.reply(ReplicaFailure::Overloaded.into())];
         }
-        stripe.change(key, |lock| lock.turns.push(job.coordinator, job.claim(), job));
+        stripe.change(key, |lock| {
+            if lock.turns.is_turn_of_other(job.coordinator) {
+                self.contention.note(key.1, self.context.now().us / 1_000);
+            }
+            lock.turns.push(job.coordinator, job.claim(), job);
+        });
         drop(stripe);
         self.serve_waiting(key, Vec::new())
     }

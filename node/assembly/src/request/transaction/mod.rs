@@ -16,6 +16,7 @@ mod short_round;
 mod sweep;
 
 use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
 
 use bytes::Bytes;
 use starling_catalog::schema::Table;
@@ -59,6 +60,8 @@ pub(super) struct Transaction {
     deadline_ms: u64,
     /// Number of rounds that have failed.
     retries: u32,
+    /// Whether it has begun a round.
+    has_prepared: bool,
     /// Size of the quorum in the last round, for errors.
     quorum: u32,
     /// Whether its rounds ask for promises. A serial read first tries without.
@@ -81,6 +84,7 @@ impl Transaction {
             datacenter: None,
             level: ConsistencyLevel::Any,
             retries: 0,
+            has_prepared: false,
             quorum: 0,
             promises: !matches!(purpose, Purpose::Read(..)),
             purpose,
@@ -117,12 +121,14 @@ pub(super) struct Proposer {
     log: Arc<EpochLog>,
     queues: Queues,
     companion_requests: CompanionRequests,
+    /// The monotonic time until which short rounds ask all voters, because one of them was slow. In milliseconds.
+    asks_all_until_ms: AtomicU64,
 }
 
 impl Proposer {
     pub fn new(dispatcher: Arc<Dispatcher>, log: Arc<EpochLog>) -> Self {
-        let (queues, companion_requests) = Default::default();
-        Proposer { context: dispatcher.context.clone(), dispatcher, log, queues, companion_requests }
+        let (queues, companion_requests, asks_all_until_ms) = Default::default();
+        Proposer { context: dispatcher.context.clone(), dispatcher, log, queues, companion_requests, asks_all_until_ms }
     }
 
     /// Executes a conditional statement or batch.

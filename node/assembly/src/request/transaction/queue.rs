@@ -32,12 +32,6 @@ pub(super) struct Queues {
 }
 
 impl Queues {
-    /// Whether other transactions wait behind this one.
-    pub(super) fn has_waiting(&self, transaction: &Transaction) -> bool {
-        let key = transaction.lock_key();
-        self.stripes[stripe_of(key.1)].lock().waiting.get(&key).is_some_and(|waiting| !waiting.is_empty())
-    }
-
     /// Lets the counter updates that wait right behind a transaction share its round.
     pub(super) fn absorb(&self, transaction: &mut Transaction) {
         let key = transaction.lock_key();

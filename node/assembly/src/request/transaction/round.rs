@@ -105,11 +105,12 @@ impl Proposer {
             command: setting.command.as_ref().map(|command| Payload(command.encode())),
             request_ids: transaction.purpose.request_ids(),
         };
+        let is_first = !std::mem::replace(&mut transaction.has_prepared, true);
         let round = Box::new(Round { transaction, setting, deferred: None, unasked: Vec::new() });
         let gather = Gather::quorum(&round.setting.voters, &[], round.until_ms(self.dispatcher.now_ms()))
             .yielding(self.context.clock.reachable());
         let (fence, request) = (round.setting.fence, round.request(PartitionStep::Prepare(prepare)));
-        if self.may_be_short(&round) {
+        if is_first && self.may_be_short(&round) {
             return self.prepare_short(round, gather, request, turn);
         }
         self.dispatcher.step(gather, fence, &request, round.trace(), turn, |this, gather, turn| {
@@ -320,9 +321,7 @@ impl Proposer {
         if !round.transaction.promises {
             return;
         }
-        let Setting { voters, fence, ballot, .. } = &round.setting;
-        // A single voter that has stored no promise has nothing to record.
-        let is_clean = is_clean && (round.deferred.is_none() || voters.replicas.len() > 1);
+        let Setting { fence, ballot, .. } = &round.setting;
         match round.deferred.filter(|_| is_clean && !is_planted(Bug::ReleaseWithoutOwnPromise)) {
             Some(seen) => self.release_short(round, seen, turn),
             None => {

@@ -1,6 +1,8 @@
 //! The first round of a transaction without contention, whose coordinator is one of at most three voters. It prepares at a bare
 //! quorum, and stores no promise at its own replica. See docs/TRANSACTIONS.md, "The short round".
 
+use std::sync::atomic::Ordering;
+
 use starling_coordinate::paxos::acceptor::Seen;
 use starling_coordinate::{Gather, Order};
 use starling_message::{PartitionAnswer, PartitionStep, ReplicaRequest};
@@ -16,19 +18,23 @@ use crate::request::turn::WorkBatch;
 
 /// If the other voter has not promised after so many milliseconds, the third is asked too. It should be longer than most syncs.
 const SPARE_AFTER_MS: u64 = 20;
+/// After the third voter has overtaken the other, all voters are asked at once for so many milliseconds.
+const ASK_ALL_MS: u64 = 1_000;
 
 impl Proposer {
-    /// Whether a round that has not begun may be short. This node must be the first to accept its proposal.
+    /// Whether a transaction's first round may be short. This node must be the first to accept its proposal.
     pub(super) fn may_be_short(&self, Round { transaction, setting, .. }: &Round) -> bool {
         let voters = &setting.voters;
         let accepts_first = match voters.requirement.required() {
             1 => voters.replicas.len() == 1,
-            // Under contention, turns are fair only if all coordinators wait at the same replicas.
-            2 => !self.queues.has_waiting(transaction),
+            2 => true,
             _ => false,
         };
         accepts_first
-            && transaction.retries == 0
+            // Turns are fair only if all coordinators wait at the same replicas.
+            && !self.dispatcher.locks.is_contended(transaction.token, self.dispatcher.now_ms())
+            // A refused promise tells the client that nothing was written. A refused accept does not.
+            && self.context.platform.takes_writes()
             && !setting.is_moving
             && !matches!(transaction.purpose, Purpose::Append(_) | Purpose::Finish)
             && voters.alive().any(|replica| replica.host == self.context.local)
@@ -43,12 +49,18 @@ impl Proposer {
         turn: &mut WorkBatch,
     ) {
         let (local, fence, trace) = (self.context.local, round.setting.fence, round.trace());
-        let partner = partner(&round.setting, local, round.transaction.token.0.unsigned_abs());
+        let now_ms = self.dispatcher.now_ms();
+        let partner = partner(&round.setting, local, round.transaction.token.0.unsigned_abs())
+            .filter(|_| now_ms >= self.asks_all_until_ms.load(Ordering::Relaxed));
         let others = gather.awaited().filter(|host| *host != local).map(|host| order(host, fence, request.clone()));
         let (orders, spares): (Vec<Order>, Vec<Order>) =
             others.partition(|order| partner.is_none_or(|partner| order.to == partner));
-        let gather = gather.with_spares(spares, self.dispatcher.now_ms() + SPARE_AFTER_MS);
+        let gather = gather.with_spares(spares, now_ms + SPARE_AFTER_MS);
         let then: AfterStep = Box::new(move |this, gather, turn| {
+            if partner.is_some_and(|partner| gather.is_met() && gather.awaited().any(|host| host == partner)) {
+                let until_ms = this.proposer.dispatcher.now_ms() + ASK_ALL_MS;
+                this.proposer.asks_all_until_ms.store(until_ms, Ordering::Relaxed);
+            }
             round.unasked = gather.unasked().collect();
             round.deferred = gather.succeeded.iter().find_map(|(host, answer)| match answer {
                 Some(PartitionAnswer::Promise(promise)) if *host == local => Some(Seen::of(&promise.state)),

@@ -5,7 +5,7 @@ use std::rc::Rc;
 use std::sync::atomic::Ordering;
 
 use starling_planted::Bug;
-use starling_simulation::transactions::model::Operation::{self, Insert, Read, Swap};
+use starling_simulation::transactions::model::Operation::{self, Insert, Overwrite, Read, Swap};
 use starling_simulation::transactions::{Envelope, Layout, Reply, Script, Step, Ticket, Treatment};
 
 use super::{APPLIED, BACKGROUND_MS, Cast, cluster, dropping, is_not_applied, leave_out, on_key, read};
@@ -34,7 +34,7 @@ fn cost(script: &mut Script, nodes: usize, operation: Operation) -> (u64, u64) {
 
 #[test]
 fn an_uncontended_write_takes_six_messages_and_five_commits() {
-    for (nodes, write, false_condition, serial_read) in [(3, (6, 5), (3, 3), (2, 0)), (1, (0, 1), (0, 0), (0, 0))] {
+    for (nodes, write, false_condition, serial_read) in [(3, (6, 5), (3, 3), (2, 0)), (1, (0, 1), (0, 1), (0, 0))] {
         let mut script = Script::new(Layout { replicas: nodes, ..Layout::of(nodes) });
         assert_eq!(script.ask(0, on_key(Insert(0, 1))), APPLIED);
         script.run_for(BACKGROUND_MS);
@@ -61,6 +61,39 @@ fn a_voter_that_hangs_or_is_full_costs_no_second_round() {
         script.deliver_all();
         script.run_for(BACKGROUND_MS);
     }
+    script.finish();
+}
+
+#[test]
+fn only_the_first_request_waits_for_a_voter_that_hangs() {
+    let (mut script, Cast { a, b, c, .. }) = cluster(|layout| layout);
+    for other in [b, c] {
+        script.run_for(BACKGROUND_MS);
+        leave_out(&mut script, other);
+        read(&mut script, a);
+        let began_us = script.now_us();
+        (0..10).for_each(|_| _ = read(&mut script, a));
+        assert!(script.now_us() - began_us < 100_000, "{} us", script.now_us() - began_us);
+    }
+    script.finish();
+}
+
+/// No other coordinator's short round prepares at one of the three replicas, so that replica would never get a fresh answer.
+#[test]
+fn three_replicas_that_write_one_partition_get_equal_shares() {
+    let mut script = Script::new(Layout::of(3));
+    assert_eq!(script.ask(0, on_key(Insert(0, 0))), APPLIED);
+    script.intercept(|_| Treatment::Delay(2_000));
+    let mut tickets = [0, 1, 2].map(|node| script.begin(node, on_key(Overwrite(0, 1 + node as i64))));
+    let mut writes = [0; 3];
+    for value in 10..160 {
+        script.run_until("a write ends", |script| tickets.iter().any(|ticket| script.poll(*ticket).is_some()));
+        let node = tickets.iter().position(|ticket| script.poll(*ticket).is_some()).unwrap();
+        assert_eq!(script.reply(tickets[node]), APPLIED);
+        writes[node] += 1;
+        tickets[node] = script.begin(node, on_key(Overwrite(0, value)));
+    }
+    assert!(writes.iter().all(|count| *count >= 42), "{writes:?}");
     script.finish();
 }
 
