@@ -6,14 +6,12 @@ use std::path::Path;
 fn main() -> Result<(), VarError> {
     // Set by librocksdb-sys, which has the sources.
     let rocksdb = env::var("DEP_ROCKSDB_CARGO_MANIFEST_DIR")?;
-    cxx_build::bridge("src/lib.rs")
-        .file("src/boundaries.cc")
+    cxx_build::bridges(["src/lib.rs", "src/compression.rs"])
+        .files(["src/boundaries.cc", "src/compression.cc"])
         .include(Path::new(&rocksdb).join("rocksdb/include"))
         .std("c++20")
         .flag_if_supported("-Wno-unused-parameter")
         .compile("starling_file_index");
-    for source in ["src/lib.rs", "src/boundaries.cc", "src/boundaries.h"] {
-        println!("cargo:rerun-if-changed={source}");
-    }
+    println!("cargo:rerun-if-changed=src");
     Ok(())
 }

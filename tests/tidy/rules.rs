@@ -296,6 +296,7 @@ pub const FORBIDDEN_WORDS: &[(&str, &str)] = &[
 /// Files with unsafe code, and the decision that allows it.
 pub const UNSAFE: &[(&str, &str)] = &[
     ("storage/encryption/src/environment.rs", "docs/decisions/0007-encryption-at-rest.md"),
+    ("storage/file_index/src/compression.rs", "docs/decisions/0014-data-files.md"),
     ("storage/file_index/src/lib.rs", "docs/decisions/0014-data-files.md"),
     ("storage/rate_limiter/src/lib.rs", "docs/decisions/0008-rate-limiter.md"),
     ("node/allocator/src/lib.rs", "docs/decisions/0002-dependencies.md"),

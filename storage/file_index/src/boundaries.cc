@@ -10,11 +10,7 @@
 #include "rocksdb/options.h"
 #include "rocksdb/sst_partitioner.h"
 #include "rocksdb/table.h"
-
-// As in RocksDB's c.cc.
-struct rocksdb_options_t {
-  rocksdb::Options rep;
-};
+#include "starling-file-index/src/raw_options.h"
 
 namespace starling {
 namespace {

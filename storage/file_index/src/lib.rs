@@ -1,10 +1,13 @@
-//! Keeps the indexes of RocksDB's files small when keys are long.
+//! Keeps the indexes of RocksDB's files small when keys are long, and [skips](skip_incompressible) blocks that do not compress.
 //!
 //! A file's index has one key for each block, and RocksDB holds the whole index in memory to write or to read the file. By default,
 //! a key that is larger than a block gets a block of its own, so the index repeats every such key. The `rocksdb` crate offers no
 //! way to change where blocks and files end.
 #![allow(unsafe_code)]
 
+mod compression;
+
+pub use compression::skip_incompressible;
 use rocksdb::{AsRawPtr, Options};
 
 /// A block is at least this many times as large as its key in the index. With blocks of 4 KiB, that changes nothing for keys of up

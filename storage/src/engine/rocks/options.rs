@@ -127,6 +127,9 @@ fn complete(mut options: Options, space: Space, settings: &RocksSettings, cache:
     options.set_block_based_table_factory(&blocks);
     starling_file_index::limit_index(&mut options);
     options.set_compression_type(DBCompressionType::Lz4);
+    if matches!(space, Space::Rows | Space::Hints) {
+        starling_file_index::skip_incompressible(&mut options);
+    }
     options.set_write_buffer_size(memtable_bytes(space, settings));
     options.set_max_write_buffer_number(3);
     options.set_max_successive_merges(settings.successive_merges_max);
