@@ -100,8 +100,11 @@ def churn(server: Server) -> None:
         stored = lap + 1 - server.metric("view_entries_removed_total") / ROWS
         most = max(most, stored)
         print(f"  after {lap} changes of each key: {stored:.2f} entries for each row", flush=True)
-    after_ms = server.cpu_ms(read)[0]
-    print(f"at most {most:.2f} entries for each row; 100 rows cost {before_ms:.2f} ms before, and {after_ms:.2f} after")
+    # The first figure includes the CPU time of the sweep, which removes the stale entries that these queries report.
+    sweeping_ms = server.cpu_ms(read)[0]
+    server.wait_until_idle()
+    print(f"at most {most:.2f} entries for each row; 100 rows cost {before_ms:.2f} ms before the changes,")
+    print(f"{sweeping_ms:.2f} ms right after them, and {server.cpu_ms(read)[0]:.2f} ms once the node is idle")
 
 
 if __name__ == "__main__":
