@@ -49,7 +49,7 @@ pub fn promise(slot: &Slot, state: &PaxosState, floor: Ballot, ballot: Ballot) -
     Ok(slot.write(PROMISED, cell(ballot, Bytes::new(), true)))
 }
 
-/// What a replica had when it answered a prepare without storing its promise.
+/// The ballots in a replica's state when the replica answered a prepare with a deferred promise.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Seen {
     highest: Ballot,

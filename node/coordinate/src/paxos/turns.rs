@@ -78,7 +78,7 @@ impl<T> Turns<T> {
         self.waiting.is_empty() && self.turn.is_none()
     }
 
-    /// Whether a coordinator other than this one has the turn.
+    /// Whether the turn belongs to another coordinator than `coordinator`.
     pub fn is_turn_of_other(&self, coordinator: HostId) -> bool {
         self.turn.is_some_and(|turn| turn.coordinator != coordinator)
     }

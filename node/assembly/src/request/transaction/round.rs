@@ -284,7 +284,8 @@ impl Proposer {
                 round.transaction.proposed.retain(|(origin, _)| *origin != round.setting.ballot);
                 return this.proposer.retry(round.transaction, &gather, turn);
             }
-            // If this node cannot accept, as when its disk is full, the others may still be a quorum. But both must have promised.
+            // If this node cannot accept, as when its disk is full, the other voters may still be a quorum. That is
+            // not safe after a deferred promise: nothing would keep this node from promising a lower ballot.
             if round.deferred.take().is_some() && !gather.is_met() && !is_planted(Bug::ProposeWithoutOwnPromise) {
                 return this.proposer.retry(round.transaction, &gather, turn);
             }

@@ -46,7 +46,7 @@ fn an_uncontended_write_takes_six_messages_and_five_commits() {
 }
 
 #[test]
-fn a_voter_that_hangs_or_is_full_costs_no_second_round() {
+fn a_voter_that_hangs_or_is_full_delays_a_write_only_briefly() {
     let (mut script, Cast { a, b, c, .. }) = cluster(|layout| layout);
     for (row, (other, is_full)) in (0..).zip([(b, false), (c, false), (b, true), (c, true)]) {
         if is_full {
