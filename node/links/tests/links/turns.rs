@@ -1,8 +1,11 @@
 //! A lane with much to deliver shares its thread.
 
+use std::future::poll_fn;
+use std::sync::atomic::Ordering;
+use std::task::Poll;
 use std::time::{Duration, Instant};
 
-use crate::endpoint::{Endpoint, HANG_GUARD, data};
+use crate::endpoint::{Endpoint, HANG_GUARD, data, wait_until};
 
 /// There is one thread, so the test sees what was delivered in each turn.
 #[tokio::test]
@@ -20,4 +23,30 @@ async fn other_tasks_run_while_a_lane_is_behind() {
         assert!(began.elapsed() < HANG_GUARD, "only {seen} have arrived");
         seen = b.count();
     }
+}
+
+/// A client's turn can queue many frames. A lane that compressed only one frame in each turn would fall behind.
+#[tokio::test]
+async fn a_compressed_lane_keeps_up_with_a_task_that_is_always_ready() {
+    const FRAMES: usize = 256;
+    const MESSAGE_BYTES: usize = FRAMES * (64 << 10);
+    let folder = tempfile::tempdir().unwrap();
+    let [a, b] = [1, 2].map(|number| Endpoint::open(number, &folder.path().join("ca")));
+    a.learn(b.host_id, b.address);
+    a.set_peers_remote(true);
+    a.send(b.host_id, data(0, 0));
+    wait_until("the nodes are connected", || b.count() == 1).await;
+
+    a.send(b.host_id, data(1, MESSAGE_BYTES));
+    let (links, mut turns) = (a.links.clone(), 0);
+    let busy_task = tokio::spawn(poll_fn(move |context| {
+        turns += 1;
+        context.waker().wake_by_ref();
+        if turns < FRAMES / 2 {
+            return Poll::Pending;
+        }
+        Poll::Ready(links.figures.compression_input_bytes.load(Ordering::Relaxed))
+    }));
+    let compressed_bytes = busy_task.await.unwrap();
+    assert!(compressed_bytes >= MESSAGE_BYTES as u64, "only {compressed_bytes} bytes are compressed");
 }
