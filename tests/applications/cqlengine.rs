@@ -10,7 +10,7 @@ fn cqlengine_uses_batches_versions_types_counters_and_indexes() {
     let Some(python) = installed("cqlengine", "TEST_CLIENTS_PYTHON") else {
         return;
     };
-    let cluster = Cluster::of("cqlengine", 3);
+    let cluster = Cluster::with_long_timeouts("cqlengine").with_nodes(3);
     let mut command = Command::new(python);
     command
         .args(["-B", "-W", "ignore", "-m", "unittest", "-v", "test_mapper"])

@@ -65,7 +65,7 @@ fn jaeger_stores_a_trace_and_finds_it_again() {
     let Some(binary) = installed("jaeger", "TEST_APPLICATIONS_JAEGER") else {
         return;
     };
-    let cluster = Cluster::of("jaeger", 3);
+    let cluster = Cluster::with_long_timeouts("jaeger").with_nodes(3);
     run_cql(&cluster, &std::fs::read_to_string(source("jaeger/schema.cql")).unwrap());
     let server = Server::start(jaeger(&binary, &cluster), &cluster);
     let sent = spans();

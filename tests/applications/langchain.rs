@@ -10,7 +10,7 @@ fn langchain_adds_searches_and_deletes_documents() {
     let Some(python) = installed_for_soak("langchain", "TEST_APPLICATIONS_LANGCHAIN") else {
         return;
     };
-    let cluster = Cluster::of("langchain", 3);
+    let cluster = Cluster::with_long_timeouts("langchain").with_nodes(3);
     let mut command = Command::new(python);
     command
         .args(["-B", "-W", "ignore", "-m", "unittest", "-v", "test_vector_store"])

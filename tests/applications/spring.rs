@@ -8,7 +8,7 @@ fn spring_data_uses_batches_versions_types_counters_and_indexes() {
     let Some(installation) = installed_for_soak("spring-data", "TEST_APPLICATIONS_SPRING") else {
         return;
     };
-    let cluster = Cluster::of("spring-data", 3);
+    let cluster = Cluster::with_long_timeouts("spring-data").with_nodes(3);
     let mut command = jvm::run_class(&installation, "shop.Checks");
     command.env("TEST_CONTACT_POINTS", cluster.contact_points().join(","));
     let ended = process::run(command, cluster.folder(), "spring-data");

@@ -45,7 +45,7 @@ fn run(test: &str, has_search: bool) {
 }
 
 fn store_and_find(jar: &OsStr, has_search: bool) {
-    let cluster = Cluster::of("zipkin", 3);
+    let cluster = Cluster::with_long_timeouts("zipkin").with_nodes(3);
     let server = Server::start(zipkin(jar, &cluster, has_search), &cluster);
     // The first health check creates the schema.
     server.wait_for(SPANS_PORT, "/health", |health| health["status"] == "UP");

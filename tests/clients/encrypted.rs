@@ -27,7 +27,7 @@ impl EncryptedCluster {
 
     /// The same with other settings, the first of which are of `client_encryption_options`.
     pub fn start_with(name: &str, settings: &str) -> EncryptedCluster {
-        let mut cluster = Cluster::new(name);
+        let mut cluster = Cluster::with_long_timeouts(name);
         let file = |name: &str| cluster.folder().join(name);
         let (authority, certificate, private_key) = (file("clients-ca.pem"), file("client.pem"), file("client.key"));
         let issuer = Authority::new(&authority);

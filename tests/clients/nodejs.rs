@@ -27,7 +27,7 @@ fn nodejs_object_mapper_uses_batches_and_conditions() {
     let Some(node_modules) = installed(name, NODEJS.variable) else {
         return;
     };
-    let cluster = Cluster::of(name, 3);
+    let cluster = Cluster::with_long_timeouts(name).with_nodes(3);
     let mut command = Command::new("node");
     command
         .arg(script::folder().join("node/mapper.js"))

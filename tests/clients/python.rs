@@ -60,7 +60,7 @@ fn python_cassandra_driver_beyond_the_script() {
     let Some(python) = installed(name, CASSANDRA.variable) else {
         return;
     };
-    let cluster = Cluster::of(name, 3);
+    let cluster = Cluster::with_long_timeouts(name).with_nodes(3);
     let mut command = in_folder(&python);
     command
         .args(["-m", "unittest", "-v", "test_connect", "test_statements", "test_types", "test_user_types"])

@@ -27,7 +27,7 @@ pub fn carry_out(client: &Client, ways: &[Way]) {
     let Some(value) = installed(client.name, client.variable) else {
         return;
     };
-    let cluster = Cluster::of(client.name, 3);
+    let cluster = Cluster::with_long_timeouts(client.name).with_nodes(3);
     for way in ways {
         once(client, (client.command)(&value), &cluster, *way);
         let before = Arrivals::of(&cluster);

@@ -17,7 +17,7 @@ fn python_in_directory(python: &OsStr) -> Command {
 
 /// One node whose superuser has the name and password that Cassandra starts with.
 fn node_with_logins(name: &str) -> Cluster {
-    let mut cluster = Cluster::new(name);
+    let mut cluster = Cluster::with_long_timeouts(name);
     let settings = cluster.folder().join("logins.yaml");
     std::fs::write(&settings, "authenticator: PasswordAuthenticator\nauth_superuser_password: cassandra\n").unwrap();
     cluster.add(&["--config", settings.to_str().unwrap()]);
@@ -60,7 +60,7 @@ fn generated_statements_get_the_answers_of_cassandra() {
 /// Runs `round_trip.py` between two new nodes, or from Cassandra if its jars are given.
 fn make_round_trips(name: &str, schemas: u32, jars: Option<&OsStr>) {
     let Some(python) = installed(name, "TEST_GENERATOR_PYTHON") else { return };
-    let mut clusters = ["source", "target"].map(|side| Cluster::new(&format!("{name}-{side}")));
+    let mut clusters = ["source", "target"].map(|side| Cluster::with_long_timeouts(&format!("{name}-{side}")));
     for cluster in &mut clusters[usize::from(jars.is_some())..] {
         let mut node = cluster.prepare(&[]);
         node.set_environment("STARLING_AUTO_SNAPSHOT", "false");

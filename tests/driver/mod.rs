@@ -27,7 +27,7 @@ struct Server {
 impl Server {
     async fn start(name: &str) -> Server {
         let running = std::env::var(SERVER_VARIABLE).ok();
-        let cluster = running.is_none().then(|| Cluster::of(name, 1));
+        let cluster = running.is_none().then(|| Cluster::with_long_timeouts(name).with_nodes(1));
         let host = running.or(cluster.as_ref().map(|cluster| cluster.address(0).to_string()));
         let builder = Session::builder(host).defaults(QueryOptions::default().timeout_ms(120_000));
         let (session, keyspace) = (builder.clone().connect().await.unwrap(), name.replace('-', "_"));
@@ -55,7 +55,7 @@ async fn run(session: &Session, statements: &str) {
 
 #[tokio::test]
 async fn the_typed_example_registers_a_name_once() {
-    let cluster = Cluster::of("driver-example", 1);
+    let cluster = Cluster::with_long_timeouts("driver-example").with_nodes(1);
     let listed =
         "User { name: \"ada\", home: Some(Address { street: \"Main Street\", zip: 12345 }), tags: [\"admin\"] }";
     for outcome in ["registered", "the name is taken"] {

@@ -75,7 +75,7 @@ async fn lossy_relay(node: SocketAddr, packets: Arc<AtomicU64>) -> SocketAddr {
 
 #[tokio::test]
 async fn each_request_gets_its_own_answer_although_packets_are_lost() {
-    let mut cluster = Cluster::new("quic-loss");
+    let mut cluster = Cluster::with_long_timeouts("quic-loss");
     let (authority, packets) = (start(&mut cluster, "", &[]), Arc::new(AtomicU64::new(0)));
     let relay = lossy_relay((cluster.address(0), 9042).into(), packets.clone()).await;
     let builder = builder(relay, &authority).translate_addresses(move |_| relay);

@@ -39,29 +39,43 @@ pub struct Cluster {
     name: String,
     addresses: AddressBlock,
     folder: TempDir,
+    has_long_timeouts: bool,
 }
 
 impl Cluster {
     /// Creates a cluster without nodes. `name` is the cluster's name and part of its directory's.
     pub fn new(name: &str) -> Cluster {
-        let folder = tempfile::Builder::new().prefix(&format!("starling-{name}-")).tempdir().unwrap();
-        Cluster { nodes: Vec::new(), name: name.to_owned(), addresses: AddressBlock::claim(name), folder }
+        Cluster::with_addresses(name, AddressBlock::claim(name))
     }
 
     /// As [`Cluster::new`], at the fixed addresses 127.253.`block`.1 and up, for stored data that contains them. Waits
     /// while another test uses these addresses.
     pub fn at(name: &str, block: u8) -> Cluster {
+        Cluster::with_addresses(name, AddressBlock::reserved(block))
+    }
+
+    fn with_addresses(name: &str, addresses: AddressBlock) -> Cluster {
         let folder = tempfile::Builder::new().prefix(&format!("starling-{name}-")).tempdir().unwrap();
-        Cluster { nodes: Vec::new(), name: name.to_owned(), addresses: AddressBlock::reserved(block), folder }
+        Cluster { nodes: Vec::new(), name: name.to_owned(), addresses, folder, has_long_timeouts: false }
     }
 
     /// Creates a cluster of `count` nodes, started one after the other.
     pub fn of(name: &str, count: usize) -> Cluster {
-        let mut cluster = Cluster::new(name);
+        Cluster::new(name).with_nodes(count)
+    }
+
+    /// As [`Cluster::new`], for nodes that give each request a minute. Use it for tests that cause no faults and check only answers.
+    /// Beside other tests, a large write can take longer than the default of two seconds.
+    pub fn with_long_timeouts(name: &str) -> Cluster {
+        Cluster { has_long_timeouts: true, ..Cluster::new(name) }
+    }
+
+    /// Adds `count` nodes, started one after the other.
+    pub fn with_nodes(mut self, count: usize) -> Cluster {
         for _ in 0..count {
-            cluster.add(&[]);
+            self.add(&[]);
         }
-        cluster
+        self
     }
 
     /// Adds a node with further command-line arguments, starts it with the first node as its seed, and waits until it
@@ -90,6 +104,11 @@ impl Cluster {
         arguments.extend(seeds.iter().flat_map(|seed| ["--seed".to_owned(), seed.to_string()]));
         let mut node = Node::new(self.address(index), self.folder.path(), arguments);
         node.add_arguments(more_arguments);
+        if self.has_long_timeouts {
+            for kind in ["READ", "WRITE", "RANGE"] {
+                node.set_environment(&format!("STARLING_{kind}_REQUEST_TIMEOUT"), "60s");
+            }
+        }
         node
     }
 

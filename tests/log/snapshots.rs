@@ -164,7 +164,7 @@ fn a_snapshot_of_selected_tables_contains_no_other_tables() {
 /// store.
 #[test]
 fn a_snapshot_outlives_its_cluster_in_an_object_store() {
-    let mut cluster = Cluster::new("log-snapshot-stored");
+    let mut cluster = Cluster::with_long_timeouts("log-snapshot-stored");
     let store = ObjectStore::start(cluster.address(9));
     let start = |cluster: &mut Cluster| {
         let mut node = cluster.prepare(&[]);
@@ -198,7 +198,7 @@ fn a_snapshot_outlives_its_cluster_in_an_object_store() {
     assert!(admin_ok(addresses[0], &["snapshots"]).contains("No snapshots are kept"));
     drop((client, cluster));
 
-    let mut cluster = Cluster::new("log-snapshot-fetched");
+    let mut cluster = Cluster::with_long_timeouts("log-snapshot-fetched");
     let first = start(&mut cluster);
     let output = admin_refused(first, &["restore", "s3://bucket/backup/weekly"]);
     assert!(output.contains("no snapshot in"), "{output}");

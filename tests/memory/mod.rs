@@ -46,9 +46,6 @@ struct SmallNode {
 fn prepare(cluster: &Cluster, cgroup: Option<&MemoryCgroup>) -> Node {
     let mut node = cluster.prepare(&[]);
     node.set_environment("STARLING_MEMORY_LIMIT", &format!("{LIMIT_MIB}MiB"));
-    for kind in ["READ", "WRITE", "RANGE"] {
-        node.set_environment(&format!("STARLING_{kind}_REQUEST_TIMEOUT"), "60s");
-    }
     if let Some(cgroup) = cgroup {
         cgroup.contain(&mut node);
     }
@@ -61,7 +58,7 @@ impl SmallNode {
     }
 
     fn start_in(cgroup: Option<MemoryCgroup>, name: &str, columns: &str, adjust: fn(&mut Node)) -> SmallNode {
-        let mut cluster = Cluster::new(name);
+        let mut cluster = Cluster::with_long_timeouts(name);
         let mut node = prepare(&cluster, cgroup.as_ref());
         adjust(&mut node);
         let client = Client::connect(cluster.add_prepared(node).address);

@@ -17,7 +17,7 @@ const ROWS_PER_DEVICE: i32 = 100;
 const FIRST_ROW: &str = "id = 1 AND \"Part\" = 'é' AND position = 50554d6e-29bb-11e5-b345-feff819cdc9f";
 
 fn node_with_logins(name: &str) -> Cluster {
-    let mut cluster = Cluster::new(name);
+    let mut cluster = Cluster::with_long_timeouts(name);
     let settings =
         settings_file(&cluster, "authenticator: PasswordAuthenticator\nauth_superuser_password: cassandra\n");
     cluster.add(&["--config", &settings]);

@@ -25,7 +25,7 @@ const EVERY_TYPE: &str = r#"
 
 #[test]
 fn every_type_survives_every_format() {
-    let shell = Shell::on(Cluster::of("copy-types", 3), EVERY_TYPE);
+    let shell = Shell::on(Cluster::with_long_timeouts("copy-types").with_nodes(3), EVERY_TYPE);
     let expected = shell.rows("SELECT * FROM a");
     assert_eq!(expected.len(), 4);
     for file in ["a.csv", "a.tsv.gz", "a.json", "a.jsonl.gz", "a.parquet"] {

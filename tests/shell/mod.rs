@@ -38,7 +38,7 @@ fn ended(command: &mut Command, input: &[u8]) -> Ended {
 
 impl Shell {
     fn start(name: &str, schema: &str) -> Shell {
-        Shell::on(Cluster::of(name, 1), schema)
+        Shell::on(Cluster::with_long_timeouts(name).with_nodes(1), schema)
     }
 
     fn on(cluster: Cluster, schema: &str) -> Shell {

@@ -151,7 +151,7 @@ fn a_cursor_survives_a_dead_replica_and_the_replacement_of_every_node() {
 
 #[test]
 fn a_batch_of_large_rows_is_small() {
-    let shop = Shop::with_orders("streams-large", 1, "");
+    let shop = Shop::with_orders("streams-large", 1, "write_request_timeout: 60s\n");
     shop.insert("ada", 0..2_000, "");
     let note = "x".repeat(1 << 20);
     for id in 2_000..2_060 {

@@ -52,7 +52,7 @@ fn a_retry_through_another_node_repeats_the_first_outcome() {
 /// The row is larger than `max_mutation_size`, so an outcome that had all of it could not be written.
 #[test]
 fn a_false_condition_does_not_store_a_large_row() {
-    let mut cluster = Cluster::new("request-ids-large");
+    let mut cluster = Cluster::with_long_timeouts("request-ids-large");
     let mut node = cluster.prepare(&[]);
     node.set_environment("STARLING_MAX_MUTATION_SIZE", "1MiB");
     cluster.add_prepared(node);

@@ -30,7 +30,7 @@ impl Shell {
     /// None where cqlsh is not installed: the test is skipped then.
     fn start(name: &str) -> Option<Shell> {
         let program = installed(name, "TEST_CLIENTS_CQLSH")?;
-        Some(Shell { program, cluster: Cluster::of(name, 3), runs: 0 })
+        Some(Shell { program, cluster: Cluster::with_long_timeouts(name).with_nodes(3), runs: 0 })
     }
 
     fn file(&self, name: &str) -> PathBuf {
