@@ -132,8 +132,9 @@ struct Leg {
     /// The replicas that count as failed, each with the reason that it gave.
     failures: Vec<(FailedReplica, Option<ReplicaFailure>)>,
     behind: BehindRetries,
-    /// Number of replicas that have applied the mutation.
-    applied: u16,
+    /// Number of old replicas, and of new replicas, that have applied the mutation. They are equal unless the range is moving.
+    applied_old: u16,
+    applied_new: u16,
 }
 
 const NEVER_MS: u64 = u64::MAX;
@@ -162,7 +163,8 @@ impl WriteCoordination {
                 tally: JointTally::new(parts.requirement.clone(), parts.new_requirement.clone()),
                 failures: Vec::new(),
                 behind: BehindRetries::default(),
-                applied: 0,
+                applied_old: 0,
+                applied_new: 0,
                 parts,
             })
             .collect();
@@ -447,10 +449,18 @@ impl WriteCoordination {
 
 impl Leg {
     /// Whether the mutation would survive the loss of a replica, or has reached all that are alive and `copies_min`.
+    ///
+    /// The old and the new replicas of a moving range are counted separately. A new replica deletes its copy if the movement is taken
+    /// back, and a leaving replica deletes its copy when the movement ends.
     fn is_safe(&self, copies_min: usize) -> bool {
-        let (applied, replicas) = (usize::from(self.applied), &self.parts.replicas);
-        let alive = replicas.iter().filter(|replica| replica.alive).count();
-        self.tally.is_met() && (applied > replicas.len() / 2 || applied >= alive.max(copies_min))
+        let is_safe_without = |excluded: ReplicaPart, applied: usize| {
+            let replicas = self.parts.replicas.iter().filter(|replica| replica.part != excluded);
+            let alive = replicas.clone().filter(|replica| replica.alive).count();
+            applied > replicas.count() / 2 || applied >= alive.max(copies_min)
+        };
+        self.tally.is_met()
+            && is_safe_without(ReplicaPart::Comes, self.applied_old.into())
+            && (self.parts.new_requirement.is_none() || is_safe_without(ReplicaPart::Leaves, self.applied_new.into()))
     }
 
     fn is_met_by_hints(&self) -> bool {
@@ -484,7 +494,8 @@ impl Leg {
         let reason = match answer {
             ReplicaResponse::Applied => {
                 self.states[place] = ReplicaState::Answered;
-                self.applied = self.applied.saturating_add(1);
+                self.applied_old = self.applied_old.saturating_add((replica.part != ReplicaPart::Comes).into());
+                self.applied_new = self.applied_new.saturating_add((replica.part != ReplicaPart::Leaves).into());
                 return self.tally.succeeded(&replica);
             }
             ReplicaResponse::Failed(reason) if self.is_worth_retrying(&replica, *reason) => {

@@ -10,6 +10,7 @@ mod counters;
 mod hints;
 mod latencies;
 mod layout;
+mod logged;
 mod random_reads;
 mod random_writes;
 mod ranges;
