@@ -29,6 +29,8 @@ struct Limits {
 constexpr size_t kSampleBytes = 512;
 // So many random bytes have about 221 different values. Text and most binary formats have far fewer.
 constexpr size_t kRandomValuesMin = 195;
+// Larger blocks are always tried. The sample cannot see random bytes that repeat, and a wrong guess would waste much space.
+constexpr size_t kSkippedBytesMax = 16 << 10;
 
 bool LooksRandom(Slice block) {
   // An odd step does not keep hitting the same field of records whose size is a power of two.
@@ -63,7 +65,8 @@ class SkippingCompressor : public rocksdb::CompressorWrapper {
   rocksdb::Status CompressBlock(Slice block, char* output, size_t* output_bytes, CompressionType* type,
                                 ManagedWorkingArea* working_area) override {
     const size_t raw_blocks = raw_blocks_.fetch_add(1, std::memory_order_relaxed);
-    if (raw_blocks >= limits_.patience && raw_blocks % limits_.patience != 0 && LooksRandom(block)) {
+    if (raw_blocks >= limits_.patience && raw_blocks % limits_.patience != 0 && block.size() <= kSkippedBytesMax &&
+        LooksRandom(block)) {
       *type = rocksdb::kNoCompression;
       *output_bytes = 0;
       return rocksdb::Status::OK();

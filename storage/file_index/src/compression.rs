@@ -58,8 +58,12 @@ mod tests {
         (0..520).flat_map(word).collect()
     }
 
-    /// Writes and compacts a file. Checks that options without the wrapper read it, as those of older releases must.
     fn write(skips: bool, is_random: fn(u32) -> bool) -> Written {
+        write_values(skips, |number| value(number, is_random(number)))
+    }
+
+    /// Writes and compacts a file. Checks that options without the wrapper read it, as those of older releases must.
+    fn write_values(skips: bool, value: impl Fn(u32) -> Vec<u8>) -> Written {
         let zstandard = "bottommost_compression=kZSTD;\
             bottommost_compression_opts={enabled=true;level=1;max_dict_bytes=8192;zstd_max_train_bytes=400000}";
         let (folder, mut options) =
@@ -71,7 +75,7 @@ mod tests {
             skip_incompressible(&mut options);
         }
         let db = DB::open(&options, folder.path()).unwrap();
-        (0..BLOCKS).for_each(|number| db.put(number.to_be_bytes(), value(number, is_random(number))).unwrap());
+        (0..BLOCKS).for_each(|number| db.put(number.to_be_bytes(), value(number)).unwrap());
         let mut all_levels = CompactOptions::default();
         all_levels.set_bottommost_level_compaction(BottommostLevelCompaction::Force);
         db.compact_range_opt(None::<&[u8]>, None::<&[u8]>, &all_levels);
@@ -79,10 +83,7 @@ mod tests {
         let stored = std::fs::read(folder.path().join(file.name.trim_start_matches('/'))).unwrap();
         drop(db);
         let plain = DB::open(&Options::default(), folder.path()).unwrap();
-        assert!(
-            (0..BLOCKS)
-                .all(|number| plain.get(number.to_be_bytes()).unwrap() == Some(value(number, is_random(number))))
-        );
+        assert!((0..BLOCKS).all(|number| plain.get(number.to_be_bytes()).unwrap() == Some(value(number))));
         let statistics = options.get_statistics().unwrap();
         let failed =
             statistics.lines().find(|line| line.starts_with("rocksdb.number.block_compression_rejected")).unwrap();
@@ -99,6 +100,13 @@ mod tests {
         assert!(before.failed_blocks >= BLOCKS.into(), "{} blocks", before.failed_blocks);
         assert!(after.failed_blocks * 10 < before.failed_blocks, "{} blocks", after.failed_blocks);
         assert!(!after.has_dictionary);
+    }
+
+    #[test]
+    fn a_large_block_is_compressed_although_it_looks_random() {
+        let values = |number| value(number, true).repeat(if number % 40 == 39 { 64 } else { 1 });
+        let (before, after) = (write_values(false, values).bytes, write_values(true, values).bytes);
+        assert!(after * 100 <= before * 103, "{after} bytes instead of {before}");
     }
 
     #[test]
