@@ -3,6 +3,9 @@
 //! Each cell has a ballot as its timestamp, so last-write-wins keeps the highest ballot, and repair and streaming can merge the
 //! states of several replicas. An accepted proposal does not expire. All other cells expire at once: they still count, but are
 //! purged when the repair watermark has passed them. An expiring cell wins a tie, so a commit replaces the accept of its ballot.
+//!
+//! The last write of a round also stores the round's promise. Replicas that were not asked to promise then have the same row as
+//! the other replicas, and repair has nothing to copy.
 
 use bytes::Bytes;
 use starling_message::{Accepted, Ballot, PaxosState, Proposal, ReplicaFailure};
@@ -46,7 +49,7 @@ pub fn promise(slot: &Slot, state: &PaxosState, floor: Ballot, ballot: Ballot) -
     if ballot <= highest && !is_planted(Bug::PromiseLowerBallot) {
         return Err(highest);
     }
-    Ok(slot.write(PROMISED, cell(ballot, Bytes::new(), true)))
+    Ok(slot.write(PROMISED, marker(ballot)))
 }
 
 /// The ballots in a replica's state when the replica answered a prepare with a deferred promise.
@@ -91,7 +94,7 @@ pub fn commit(
     if mutations.iter().any(|mutation| mutation.partition.token != slot.token) {
         return Err(ReplicaFailure::Malformed);
     }
-    mutations.push(slot.write(PROPOSAL, cell(ballot, encoded(proposal)?, true)));
+    mutations.push(slot.write_all([(PROPOSAL, cell(ballot, encoded(proposal)?, true)), (PROMISED, marker(ballot))]));
     Ok(mutations)
 }
 
@@ -104,11 +107,16 @@ pub fn mutations_to_apply(proposal: &Proposal, horizon_s: i64) -> Result<Vec<Mut
 
 /// Records that the round with this ballot has proposed nothing, and has found all earlier rounds finished.
 pub fn release(slot: &Slot, ballot: Ballot) -> Mutation {
-    slot.write(RELEASED, cell(ballot, Bytes::new(), true))
+    slot.write_all([(PROMISED, marker(ballot)), (RELEASED, marker(ballot))])
 }
 
 fn encoded(proposal: &Proposal) -> Result<Bytes, ReplicaFailure> {
     proposal.encode().map(Bytes::from).map_err(|_| ReplicaFailure::Malformed)
+}
+
+/// A cell that holds only a ballot.
+fn marker(ballot: Ballot) -> Cell {
+    cell(ballot, Bytes::new(), true)
 }
 
 fn cell(ballot: Ballot, value: Bytes, expires: bool) -> Cell {

@@ -34,8 +34,14 @@ impl Slot {
     }
 
     fn write(&self, column: ColumnId, cell: Cell) -> Mutation {
-        let issue_stamp = cell.timestamp_us.unsigned_abs();
-        let row = Row { columns: vec![ColumnData { column, deletion: None, cells: vec![cell] }], ..Row::default() };
+        self.write_all([(column, cell)])
+    }
+
+    /// Writes cells of one ballot. They must be in the order of their columns.
+    fn write_all<const COUNT: usize>(&self, cells: [(ColumnId, Cell); COUNT]) -> Mutation {
+        let issue_stamp = cells[0].1.timestamp_us.unsigned_abs();
+        let columns = cells.map(|(column, cell)| ColumnData { column, deletion: None, cells: vec![cell] });
+        let row = Row { columns: columns.into(), ..Row::default() };
         let partition = Partition { rows: vec![(Bytes::new(), row)], ..Partition::empty(self.token, self.key.clone()) };
         Mutation { table: self.table, issue_stamp, partition }
     }

@@ -73,13 +73,15 @@ impl Proposer {
         self.dispatcher.carry_out_deferred(operation, order(local, fence, request), Deferred::Promise, turn);
     }
 
-    /// Ends a clean short round without a proposal. The other voter records that all earlier rounds are finished only after this
-    /// node has. Until then, a round with a lower ballot could still get a quorum of promises.
+    /// Ends a clean short round without a proposal. The other voters record that all earlier rounds are finished only after this
+    /// node has. Until then, a round with a lower ballot could still get a quorum of promises. The voter that was not asked to
+    /// prepare records it too, because repair would otherwise have to copy the state.
     pub(super) fn release_short(&self, round: &Round, seen: Seen, turn: &mut WorkBatch) {
         let (local, Setting { fence, ballot, .. }) = (self.context.local, &round.setting);
         let [clean, unclean] =
             [true, false].map(|is_clean| round.request(PartitionStep::Release { ballot: *ballot, is_clean }));
-        let (own, others): (Vec<_>, Vec<_>) = round.asked().copied().partition(|replica| replica.host == local);
+        let (own, others): (Vec<_>, Vec<_>) =
+            round.setting.voters.alive().copied().partition(|replica| replica.host == local);
         let (gather, fence) = (Gather::all(own, round.until_ms(self.dispatcher.now_ms())), *fence);
         let own_order = order(local, fence, clean.clone());
         let deferred = Some(Deferred::Confirm(seen));

@@ -34,7 +34,7 @@ fn cost(script: &mut Script, nodes: usize, operation: Operation) -> (u64, u64) {
 
 #[test]
 fn an_uncontended_write_takes_six_messages_and_five_commits() {
-    for (nodes, write, false_condition, serial_read) in [(3, (6, 5), (3, 3), (2, 0)), (1, (0, 1), (0, 1), (0, 0))] {
+    for (nodes, write, false_condition, serial_read) in [(3, (6, 5), (4, 4), (2, 0)), (1, (0, 1), (0, 1), (0, 0))] {
         let mut script = Script::new(Layout { replicas: nodes, ..Layout::of(nodes) });
         assert_eq!(script.ask(0, on_key(Insert(0, 1))), APPLIED);
         script.run_for(BACKGROUND_MS);
@@ -43,6 +43,36 @@ fn an_uncontended_write_takes_six_messages_and_five_commits() {
         assert_eq!(cost(&mut script, nodes, Read), serial_read);
         script.finish();
     }
+}
+
+/// Repairs all tables, and returns the number of rows that all repairs so far have copied.
+fn repair(script: &mut Script) -> u64 {
+    let nodes = [0, 1, 2].map(|node| script.node(node).unwrap());
+    for node in &nodes {
+        let asked_us = node.anti_entropy.compare_now(|_| true);
+        script.run_until("the repair has ended", |_| node.anti_entropy.awaited(asked_us, |_| true) == 0);
+    }
+    let metrics = nodes.iter().map(|node| &node.anti_entropy.metrics);
+    metrics
+        .flat_map(|metrics| [&metrics.rows_sent, &metrics.rows_received])
+        .map(|rows| rows.load(Ordering::Relaxed))
+        .sum()
+}
+
+/// Repair would also apply the last proposal again, and a new change stream would capture that.
+#[test]
+fn short_rounds_leave_nothing_to_repair() {
+    let mut script = Script::new(Layout::of(3));
+    assert_eq!(script.ask(0, on_key(Insert(0, 1))), APPLIED);
+    script.run_for(BACKGROUND_MS);
+    let copied = repair(&mut script);
+    for (name, operation) in [("write", Swap(0, Some(1), 2)), ("false condition", Insert(0, 3)), ("serial read", Read)]
+    {
+        assert!(script.ask(0, on_key(operation)).is_success());
+        script.run_for(BACKGROUND_MS);
+        assert_eq!(repair(&mut script), copied, "rows copied after a {name}");
+    }
+    script.finish();
 }
 
 #[test]
