@@ -25,9 +25,10 @@ impl World {
         self.trace.add_line(now, format_args!("node {node} starts"));
         let is_seed = |machine: &Machine| !machine.has_left;
         let seeds: Vec<_> = self.machines.iter().filter(|machine| is_seed(machine)).map(|m| m.address).collect();
-        // A node whose only seed is itself would found a new cluster.
-        let is_lost_seed = seeds[0] == self.machines[node].address && self.machines[node].has_lost_disk;
-        let seed_node = seeds[usize::from(is_lost_seed)];
+        // A node with an empty disk would create a new cluster if it were its own only seed. A node that was added later needs
+        // another seed too, because all members that it knows may have left while it was down.
+        let needs_other = self.machines[node].has_lost_disk || node >= self.shape.nodes && seeds.len() > 1;
+        let seed_node = seeds[usize::from(needs_other && seeds[0] == self.machines[node].address)];
         let now_us = self.now_us.clone();
         if let Err(error) = self.machines[node].start(&now_us, seed_node) {
             if matches!(error, StoreError::Engine(EngineError::Full(_))) {

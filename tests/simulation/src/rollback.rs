@@ -71,7 +71,8 @@ impl World {
         self.phase = Phase::Convergence;
         self.after(0, Event::AcceptClocks(None));
         for machine in &mut self.machines {
-            (machine.has_left, machine.is_wiped) = (!machine.roll_back(snapshot), false);
+            // The server refuses a damaged checkpoint, so such a joining node stays down.
+            (machine.has_left, machine.is_wiped) = (!machine.roll_back(snapshot) || machine.was_damaged, false);
         }
         let nodes: Vec<usize> = (0..self.machines.len()).filter(|node| !self.machines[*node].has_left).collect();
         self.by_host = nodes.iter().map(|node| (self.machines[*node].host_id, *node)).collect();
