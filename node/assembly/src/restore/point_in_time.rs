@@ -16,7 +16,7 @@ use super::ChangeLog;
 use crate::{for_each_logged_batch, stored_stamp};
 
 /// The stamp of the latest captured write in a checkpoint, or a few milliseconds more. A restore to an earlier time must skip that
-/// checkpoint.
+/// checkpoint. A repaired or streamed row counts as written when it arrived.
 ///
 /// # Errors
 /// If the checkpoint's batch log cannot be read.

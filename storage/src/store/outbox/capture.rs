@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
+use starling_ring::Token;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::{KEY_BYTES, Outbox, Outboxes, SPACE, ceiling_key};
@@ -36,6 +37,7 @@ impl Captures {
             let unique = outbox.repairs.fetch_add(1, Ordering::Relaxed);
             let stamp = outbox.now_stamp.load(Ordering::Relaxed);
             let touch = Mutation { partition: keys_of(partition), ..*mutation };
+            self.raise_ceiling(outboxes, partition.token, outboxes.repaired_up_to.load(Ordering::Relaxed), batch);
             return self.add(outbox, (EntryKind::Repaired, stamp, unique), &touch, batch);
         }
         if has_deletions {
@@ -44,11 +46,15 @@ impl Captures {
         }
         let kind = if has_deletions { EntryKind::Deletion } else { EntryKind::Write };
         self.add(outbox, (kind, issue_stamp, 0), mutation, batch);
+        self.raise_ceiling(outboxes, partition.token, issue_stamp, batch);
+    }
 
-        let committer = outboxes.shared.shards.number_of(partition.token);
+    /// Makes the stored ceiling of the token's committer cover a stamp.
+    fn raise_ceiling(&mut self, outboxes: &Outboxes, token: Token, stamp: u64, batch: &mut Batch) {
+        let committer = outboxes.shared.shards.number_of(token);
         let raised = self.ceilings.iter().rev().find(|(other, _)| *other == committer).map(|(_, ceiling)| *ceiling);
-        if issue_stamp > raised.unwrap_or_else(|| outboxes.ceilings[committer].load(Ordering::Relaxed)) {
-            let ceiling = issue_stamp.saturating_add(CEILING_STEP_US);
+        if stamp > raised.unwrap_or_else(|| outboxes.ceilings[committer].load(Ordering::Relaxed)) {
+            let ceiling = stamp.saturating_add(CEILING_STEP_US);
             batch.put(Space::Meta, ceiling_key(committer), ceiling.to_be_bytes().to_vec());
             self.ceilings.push((committer, ceiling));
         }

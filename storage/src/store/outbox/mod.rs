@@ -28,6 +28,8 @@ use buckets::Buckets;
 /// The outboxes share the space of the indexes, under a table id that is never given out.
 const SPACE: Space = Space::Indexes;
 pub(super) const PREFIX: [u8; 4] = [0xFF; 4];
+/// The index of the ceiling for streamed rows. It follows the ceilings of the committers, of which there are at most 64.
+const STREAMED_CEILING: usize = 64;
 /// Length of an entry's key: the prefix, the stream, the shard and the id.
 const KEY_BYTES: usize = 4 + 4 + 2 + 16;
 /// Prefix of the metadata keys with an upper bound of the captured stamps. The number of a committer follows.
@@ -156,18 +158,26 @@ pub struct Outboxes {
     is_configured: AtomicBool,
     /// Whether the engine may have entries of streams that are gone.
     has_orphans: AtomicBool,
-    /// The stored upper bound of the stamps that each committer has captured.
+    /// The stored upper bound of the stamps that each committer has captured, and of the streamed rows.
     ceilings: Vec<AtomicU64>,
+    /// An upper bound of the stamps of the writes that repairs have copied, or are about to commit.
+    repaired_up_to: AtomicU64,
 }
 
 impl Outboxes {
     pub(super) fn open(shared: Arc<Shared>) -> Result<Self, StoreError> {
         let mut ceilings = Vec::new();
-        for committer in 0..=u8::MAX >> 2 {
-            let stored = shared.engine.get(Space::Meta, &ceiling_key(committer.into()))?;
+        for committer in 0..=STREAMED_CEILING {
+            let stored = shared.engine.get(Space::Meta, &ceiling_key(committer))?;
             ceilings.push(stored.and_then(|value| value.first_chunk().copied()).map_or(0, u64::from_be_bytes).into());
         }
-        Ok(Outboxes { shared, is_configured: false.into(), has_orphans: true.into(), ceilings })
+        Ok(Outboxes {
+            shared,
+            is_configured: false.into(),
+            has_orphans: true.into(),
+            ceilings,
+            repaired_up_to: 0.into(),
+        })
     }
 
     /// Sets the tables whose writes are captured. `has_lost_tail` says that this node may have lost the end of its commit log.
@@ -207,7 +217,28 @@ impl Outboxes {
         self.shared.tables.read().outboxes.clone()
     }
 
-    /// An upper bound of the stamps of all writes that this store has captured. It is at most 10 ms too high.
+    /// Call this before repaired rows are committed. They carry no stamps, so they count as writes at `latest_stamp`, the latest stamp
+    /// that the node has received.
+    pub fn before_repair(&self, latest_stamp: u64) {
+        self.repaired_up_to.fetch_max(latest_stamp, Ordering::Relaxed);
+    }
+
+    /// Like [`Outboxes::before_repair`], before streamed rows of a captured table are ingested. Only one thread may call it.
+    ///
+    /// # Errors
+    /// If the disk fails.
+    pub fn before_ingest(&self, latest_stamp: u64) -> Result<(), StoreError> {
+        let ceiling = &self.ceilings[STREAMED_CEILING];
+        if latest_stamp > ceiling.load(Ordering::Relaxed) {
+            let mut batch = Batch::new();
+            batch.put(Space::Meta, ceiling_key(STREAMED_CEILING), latest_stamp.to_be_bytes().to_vec());
+            self.shared.engine.write(batch, Durability::Sync)?;
+            ceiling.store(latest_stamp, Ordering::Relaxed);
+        }
+        Ok(())
+    }
+
+    /// An upper bound of the stamps of all writes that this store has captured, and of the rows that were copied into captured tables.
     pub fn highest_stamp(&self) -> u64 {
         self.ceilings.iter().map(|ceiling| ceiling.load(Ordering::Relaxed)).max().unwrap_or(0)
     }

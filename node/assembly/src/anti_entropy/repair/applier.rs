@@ -63,6 +63,7 @@ impl RowApplier {
         // The extra count keeps the batch from ending before all its rows are queued.
         let batch = Batch { pending: rows.len() + 1, failure: None, waiter };
         self.batches.lock().insert(operation, batch);
+        self.context.store.outboxes().before_repair(self.context.clock.last_stamp());
         let view = self.context.view();
         for (leg, mutation) in (0..).zip(rows) {
             let (coordinator, reply_to) = (self.context.local, ReplyTo { operation, leg });

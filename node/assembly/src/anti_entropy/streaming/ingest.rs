@@ -124,6 +124,10 @@ impl StreamReceiver {
             let encoded = record::encode(FormatVersion::OLDEST, &checkpoint).map_err(|error| error.to_string())?;
             checkpoints.push((range.key(), encoded));
         }
+        let outboxes = tick.context.store.outboxes();
+        if ranges.iter().any(|range| outboxes.of(range.table.id).is_some()) {
+            outboxes.before_ingest(tick.context.clock.last_stamp()).map_err(|error| error.to_string())?;
+        }
         tick.context.store.streams().ingest_stream(staged, &checkpoints).map_err(|error| error.to_string())?;
         let is_done = |range: &StreamedRange| self.streams.get(range).is_some_and(Stream::is_done);
         tick.shared.stream_progress.add_complete(ranges.into_iter().filter(is_done));

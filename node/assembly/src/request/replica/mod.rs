@@ -108,6 +108,9 @@ impl Replica {
             self.context.platform.commit(mutation.into(), nowhere)?;
             return Err(ReplicaAnswer::Applied);
         }
+        if mutation.issue_stamp == 0 {
+            self.context.store.outboxes().before_repair(self.context.clock.last_stamp());
+        }
         Ok(self.context.platform.commit(mutation.into(), ticket)?)
     }
 

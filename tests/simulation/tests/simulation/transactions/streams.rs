@@ -4,8 +4,9 @@ use std::cell::Cell;
 use std::collections::BTreeSet;
 use std::rc::Rc;
 
+use starling_assembly::restore::latest_write;
 use starling_planted::Bug;
-use starling_ring::ConsistencyLevel::One;
+use starling_ring::ConsistencyLevel::{All, One};
 use starling_simulation::transactions::{Layout, Reply, Script, Step, Treatment};
 
 use super::{cql, dropping};
@@ -184,4 +185,48 @@ fn a_stream_that_has_never_heard_from_a_former_replica_keeps_the_order_of_writes
     script.run_for(10_000);
     let Reply::Rows(rows) = script.ask(publisher, cql("SELECT v FROM sim.t_changes WHERE shard = 0")) else { panic!() };
     assert_eq!(rows.iter().flat_map(|row| row["v"].clone()).collect::<Vec<i64>>(), [1, 2]);
+}
+
+/// Node 2 misses a deletion. `copy` brings it to a node without its stamp, and returns that node. A restore to a time before the deletion
+/// must then skip that node's checkpoint.
+fn check_copy_counts_as_late_write(copy: impl FnOnce(&mut Script) -> usize) {
+    let mut script = captured(Layout::of(3), "p int PRIMARY KEY, v int");
+    script.intercept(dropping(|message| message.step == Step::Pull || message.step == Step::Write && message.to == 2));
+    let before_us = script.now_us().unsigned_abs() - 1_000_000;
+    assert_eq!(script.ask(0, cql("DELETE FROM sim.t WHERE p IN (1, 2, 3, 4, 5, 6, 7, 8)")), Reply::Done);
+    script.run_for(3_000);
+    script.intercept(dropping(|message| message.step == Step::Pull));
+    assert!(latest_write(script.store(2).unwrap()).unwrap() < before_us);
+    let node = copy(&mut script);
+    script.run_for(3_000);
+    script.crash(node);
+    script.start(&[node]);
+    let latest = latest_write(script.store(node).unwrap()).unwrap();
+    assert!(latest > before_us, "the latest write is from {latest}");
+}
+
+#[test]
+fn a_restore_knows_that_read_repair_has_brought_a_later_write() {
+    check_copy_counts_as_late_write(|script| {
+        assert!(script.ask(0, cql("SELECT v FROM sim.t WHERE p = 1").at(All)).is_success());
+        2
+    });
+}
+
+#[test]
+fn a_restore_knows_that_repair_has_brought_a_later_write() {
+    check_copy_counts_as_late_write(|script| {
+        (0..3).for_each(|node| _ = script.node(node).unwrap().anti_entropy.compare_now(|_| true));
+        2
+    });
+}
+
+#[test]
+fn a_restore_knows_that_streaming_has_brought_a_later_write() {
+    check_copy_counts_as_late_write(|script| {
+        let new = script.add_node();
+        script.run_until("the node begins to join", Script::is_moving);
+        script.run_until("the node has joined", |script| !script.is_moving());
+        new
+    });
 }
