@@ -40,6 +40,8 @@ const ASK_SOON_US: u64 = 100_000;
 /// How long a node that was the only live member goes on coordinating after others have appeared, in microseconds,
 /// until their clocks are known.
 const COMPANY_GRACE_US: u64 = 1_000_000;
+/// How long a node waits for a third clock if it knows only one other clock, which is behind, in microseconds.
+const TIE_PATIENCE_US: u64 = 5_000_000;
 /// Number of members that are asked for their clock in each comparison.
 const ASKED_AT_A_TIME: usize = 3;
 /// How long after the last timestamp the stored ceiling is still raised ahead of the clock, in microseconds. The first
@@ -103,6 +105,9 @@ struct Peers {
     verdict: Verdict,
     /// Whether some other member is alive.
     has_company: bool,
+    has_three_members: bool,
+    /// Monotonic time since which a third member's clock could break a tie, in microseconds.
+    tied_since_us: Option<u64>,
     next_ask_us: u64,
     /// Monotonic time when this node was last open for clients with no other member alive, in microseconds.
     alone_us: Option<u64>,
@@ -219,6 +224,7 @@ impl NodeClock {
         let is_live_other = |index: u16| index != view.local_index && view.is_alive(index) && is_member(index);
         let mut peers = self.peers.lock();
         peers.has_company = (0..view.topology().members().len() as u16).any(is_live_other);
+        peers.has_three_members = view.metadata.members.len() >= 3;
         self.trusted_lead_us.store(DISTRUSTED, Ordering::Relaxed);
     }
 
@@ -463,6 +469,13 @@ impl NodeClock {
         let was_alone = |at_us: u64| now_us.saturating_sub(at_us) < COMPANY_GRACE_US;
         if verdict == Verdict::Unknown && peers.alone_us.is_some_and(was_alone) {
             verdict = Verdict::Trusted;
+        }
+        let is_tied = verdict == Verdict::Trusted
+            && peers.clocks.known() == 1
+            && !peers.clocks.is_confirmed(now_us, wall_us, self.max_skew_us);
+        peers.tied_since_us = (is_tied && peers.has_three_members).then_some(peers.tied_since_us.unwrap_or(now_us));
+        if peers.tied_since_us.is_some_and(|since_us| now_us < since_us + TIE_PATIENCE_US) {
+            verdict = Verdict::Unknown;
         }
         let lead_us = if verdict == Verdict::Trusted { lead_us(now_us, wall_us) } else { DISTRUSTED };
         self.trusted_lead_us.store(lead_us, Ordering::Relaxed);

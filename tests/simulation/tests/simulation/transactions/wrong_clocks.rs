@@ -368,3 +368,23 @@ fn a_proposal_of_the_wrong_clocks_is_finished_and_releases_the_watermark() {
     script.run_until("the watermarks advance", |script| watermark_us(script) > accepted_us);
     script.finish();
 }
+
+/// Its writes would have future timestamps, and win over the writes of the next minutes.
+#[test]
+fn a_restarted_node_whose_clock_is_ahead_waits_for_a_third_clock() {
+    for is_third_reachable in [true, false] {
+        let mut script = Script::new(Layout::of(3));
+        script.crash(2);
+        script.set_clock(2, LEAD_US);
+        script.intercept(dropping(|message| message.from == 0 && message.to == 2));
+        script.power_on(2);
+        script.run_for(3_000);
+        let is_trusted = |script: &Script| script.node(2).unwrap().clock().metrics().is_trusted;
+        assert!(!is_trusted(&script));
+        if is_third_reachable {
+            script.deliver_all();
+        }
+        script.run_for(5_000);
+        assert_eq!(is_trusted(&script), !is_third_reachable, "the node wins the tie only if it lasts");
+    }
+}
