@@ -77,6 +77,12 @@ impl Ranges {
         &self.movements
     }
 
+    /// Whether any of the tokens `start < token <= end` has a new replica that gets writes but answers no reads yet.
+    pub fn is_streaming_within(&self, start: Token, end: Token) -> bool {
+        let mut within = self.movements.iter().filter(|movement| start < movement.end && movement.start < end);
+        within.any(|movement| !movement.is_joint && !movement.incoming().is_empty())
+    }
+
     /// The movement of a token's range, if its replicas are being changed.
     pub fn movement(&self, token: Token) -> Option<&RangeMovement> {
         let at = self.movements.partition_point(|movement| movement.end < token);

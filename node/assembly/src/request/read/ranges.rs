@@ -129,12 +129,18 @@ impl Coordinator {
             Ok(planned) => planned,
             Err(error) => return self.finish_read(run, Err(error)),
         };
-        command.target = ReadTarget::TokenRange { start, end: planned.last().map_or(end, |last| last.tokens.1) };
+        let end = planned.last().map_or(end, |last| last.tokens.1);
+        command.target = ReadTarget::TokenRange { start, end };
         let policy =
             run.view.table(command.table.id).map(|table| table.options.speculative_retry()).unwrap_or_default();
         let delay_ms = planned.iter().map(|range| range.plan.speculation_delay_ms(&latencies, &speculation)).max();
         let mut fence = run.view.read_fence(ranges, &command.target);
         if run.purpose.needs_all(run.level()) {
+            // A failed write from before the view may have reached only the new replica. Its row would show later, without an entry.
+            if ranges.is_streaming_within(start, end) {
+                let reason = "a new replica is still streaming the table's data";
+                return self.finish_read(run, Err(CqlError::IsBootstrapping(reason.into())));
+            }
             fence.changed_at = fence.position;
         }
         let plan = WindowPlan {

@@ -5,7 +5,7 @@ use std::rc::Rc;
 
 use starling_planted::Bug;
 use starling_ring::ConsistencyLevel::{All, One};
-use starling_simulation::transactions::{Layout, Reply, Script, Step, Treatment};
+use starling_simulation::transactions::{Envelope, Layout, Reply, Script, Step, Treatment};
 
 use super::{BACKGROUND_MS, cluster, cql, decide_without_commit, dropping, leave_out};
 
@@ -359,4 +359,69 @@ fn an_outdated_write_with_a_ttl_does_not_end_the_entry_of_the_row_that_stays() {
     script.run_for(4_000);
     assert_eq!(shown(&mut script, 1, "k"), [1]);
     script.finish();
+}
+
+/// The node that joins in [`with_stalled_join`].
+const JOINING: usize = 3;
+
+fn is_streaming(message: &Envelope) -> bool {
+    message.step == Step::Repair && [message.from, message.to].contains(&JOINING)
+}
+
+/// Runs the statements, and adds a node that cannot stream. Some rows then reach only that node, although their entries reach all.
+fn with_stalled_join(replicas: usize, statements: &[&str]) -> Script {
+    const PADDING_BYTES: usize = 500;
+    let mut script = Script::new(Layout { replicas, purges: true, ..Layout::of(JOINING) });
+    run(&mut script, 0, "CREATE TABLE sim.t (p int PRIMARY KEY, k int, v text) WITH gc_grace_seconds = 5");
+    statements.iter().for_each(|statement| run(&mut script, 0, statement));
+    script.run_for(5_000);
+    script.intercept(dropping(|message| {
+        let is_row = message.step == Step::Write && message.size_bytes > PADDING_BYTES;
+        is_streaming(message) || is_row && message.to != JOINING
+    }));
+    script.add_node();
+    script.run_until("the node begins to join", Script::is_moving);
+    script.run_for(2_000);
+    for p in 0..20 {
+        let coordinator = (0..JOINING).find(|node| !script.replicas(p, 0).contains(node)).unwrap();
+        let insert = format!("INSERT INTO sim.t (p, k, v) VALUES ({p}, 1, '{}')", "x".repeat(PADDING_BYTES));
+        assert!(!script.ask(coordinator, cql(&insert)).is_success());
+    }
+    script.intercept(dropping(is_streaming));
+    script
+}
+
+/// Ends the join, and checks that the view has the joined node's rows without the help of the background check.
+fn expect_rows_of_joined_node(script: &mut Script) {
+    script.deliver_all();
+    script.run_until("the node has joined", |script| !script.is_moving() && is_built(script));
+    let Reply::Rows(rows) = script.ask(0, cql("SELECT p FROM sim.t").at(All)) else { panic!("the read has failed") };
+    assert!(!rows.is_empty());
+    assert_eq!(shown(script, 0, "p").len(), rows.len());
+    script.run_for(BACKGROUND_MS);
+    (0..=JOINING).for_each(|node| assert_eq!(script.node(node).unwrap().views.totals().entries_missing, 0));
+}
+
+#[test]
+fn the_build_finds_a_row_that_only_a_joining_node_has() {
+    for replicas in [1, 2] {
+        let mut script = with_stalled_join(replicas, &[]);
+        run(&mut script, 0, VIEW);
+        script.run_for(10_000);
+        let mut errors = (0..JOINING).filter_map(|node| script.node(node)?.views.status().pop()?.last_error);
+        assert!(errors.any(|error| error.contains("still streaming")));
+        expect_rows_of_joined_node(&mut script);
+        script.finish();
+    }
+}
+
+#[test]
+fn the_sweep_keeps_the_entry_of_a_row_that_only_a_joining_node_has() {
+    for replicas in [1, 2] {
+        let mut script = with_stalled_join(replicas, &[VIEW]);
+        script.run_for(60_000);
+        expect_rows_of_joined_node(&mut script);
+        script.run_until("the entries of the lost rows are removed", |script| removed(script) > 0);
+        script.finish();
+    }
 }
