@@ -201,7 +201,9 @@ impl LoggedBatches {
             }
             // This may be the only copy. It could be lost with its disk after a part of the batch is written.
             let candidates = candidates(view, &batch.tables.iter().copied().map(TableId).collect(), id as usize);
-            if candidates.len() < COPIES && legs.iter().any(|leg| leg.replicas.len() > 1) {
+            let is_replicated =
+                |leg: &WriteLeg| leg.replicas.iter().filter(|replica| replica.part != ReplicaPart::Comes).count() > 1;
+            if candidates.len() < COPIES.min(view.metadata.members.len()) && legs.iter().any(is_replicated) {
                 continue;
             }
             // The batch may be older than a materialized view.

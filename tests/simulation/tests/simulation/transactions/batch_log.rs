@@ -113,3 +113,26 @@ fn an_entry_whose_removal_fails_on_a_full_disk_is_gone_before_the_watermark_pass
     assert_eq!(script.node(holder).unwrap().logged_batches(), 0);
     script.finish();
 }
+
+/// A joining node stores no batches, so there can be no second copy to wait for.
+#[test]
+fn the_only_member_replays_while_a_node_joins() {
+    let mut script = Script::new(Layout { replicas: 1, ..Layout::of(1) });
+    script.intercept(dropping(|message| message.step == Step::Repair));
+    script.add_node();
+    script.run_until("the node begins to join", Script::is_moving);
+    script.run_for(2_000);
+    script.intercept(|message| match message.step {
+        Step::Write => Treatment::KillBeforeSending,
+        Step::Repair => Treatment::Drop,
+        _ => Treatment::Deliver,
+    });
+    assert_eq!(script.ask(0, Request::new(Work::Batch(1, vec![0, 1, 2, 3]))), Reply::Lost);
+    script.intercept(dropping(|message| message.step == Step::Repair));
+    script.power_on(0);
+    script.run_for(BACKGROUND_MS);
+    assert!(script.is_moving());
+    assert_eq!(script.node(0).unwrap().logged_batches(), 0);
+    assert_eq!([0, 1, 2, 3].map(|place| has_part(&mut script, 0, 1, place)), [true; 4]);
+    script.finish();
+}
