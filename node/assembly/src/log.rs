@@ -282,8 +282,10 @@ impl EpochLog {
     /// Runs `act` on the cluster's state and carries out the resulting actions in order.
     fn update<T>(&self, act: impl FnOnce(&mut Cluster, u64) -> T) -> T {
         let now_ms = self.context.platform.monotonic_us() / 1_000;
+        // Snapshots are dated and expire by this time, so a clock that is known to be wrong must not give it.
+        let wall_us = self.context.clock.others_wall_us().unwrap_or_else(|| self.context.platform.wall_us());
         let mut cluster = self.cluster.lock();
-        cluster.note_wall_ms(self.context.platform.wall_us() / 1_000);
+        cluster.note_wall_ms(wall_us / 1_000);
         let halt_on_panic = HaltOnPanic(self);
         let result = act(&mut cluster, now_ms);
         self.carry_out_actions(&mut cluster);

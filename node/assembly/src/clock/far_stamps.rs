@@ -2,6 +2,7 @@
 //! the clocks that are ahead win a tie. Fewer nodes with wrong clocks must not stop the other nodes.
 
 use std::collections::BTreeMap;
+use std::sync::atomic::Ordering;
 
 use starling_ordering::time::Stamp;
 use starling_ring::HostId;
@@ -41,10 +42,22 @@ impl FarStamps {
 }
 
 impl NodeClock {
+    /// An upper bound of the timestamps of the messages that this node has received, including the timestamps that it has rejected.
+    /// If this node's clock is right, it counts those only as far as another good clock can be ahead.
+    pub(crate) fn latest_received(&self) -> Stamp {
+        let (last, rejected) = (self.hybrid.last(), self.highest_rejected.load(Ordering::Relaxed));
+        if rejected <= last {
+            return last;
+        }
+        let is_right = self.trusted_wall_us().is_some() && self.is_confirmed();
+        if is_right { last.max(rejected.min(self.reachable() + self.max_skew_us)) } else { rejected }
+    }
+
     /// Takes another node's timestamp that [`NodeClock::observe`] has rejected, and adopts it anyway once half of the members have
     /// reached it. This node then has data with such timestamps or will get it, and has to know them even after those members have left.
     #[cold]
     pub(crate) fn note_rejected(&self, from: HostId, stamp: Stamp, view: Option<&View>, store: &Store) {
+        self.highest_rejected.fetch_max(stamp, Ordering::Relaxed);
         if self.is_plausible(stamp) {
             return;
         }

@@ -5,6 +5,7 @@ mod far_stamps;
 mod seen_stamp;
 mod stamp_time;
 mod survey;
+mod tie;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -40,8 +41,6 @@ const ASK_SOON_US: u64 = 100_000;
 /// How long a node that was the only live member goes on coordinating after others have appeared, in microseconds,
 /// until their clocks are known.
 const COMPANY_GRACE_US: u64 = 1_000_000;
-/// How long a node waits for a third clock if it knows only one other clock, which is behind, in microseconds.
-const TIE_PATIENCE_US: u64 = 5_000_000;
 /// Number of members that are asked for their clock in each comparison.
 const ASKED_AT_A_TIME: usize = 3;
 /// How long after the last timestamp the stored ceiling is still raised ahead of the clock, in microseconds. The first
@@ -72,6 +71,8 @@ pub struct NodeClock {
     raising: Mutex<()>,
     /// Number of timestamps of other nodes that were rejected as beyond the allowed skew.
     beyond: AtomicU64,
+    /// The highest of those rejected timestamps.
+    highest_rejected: AtomicU64,
     /// Number of requests refused because of the clock.
     refused: AtomicU64,
     /// The timestamp that more than half of the compared nodes have reached. This node may lack it, after a start with an empty disk.
@@ -105,9 +106,7 @@ struct Peers {
     verdict: Verdict,
     /// Whether some other member is alive.
     has_company: bool,
-    has_three_members: bool,
-    /// Monotonic time since which a third member's clock could break a tie, in microseconds.
-    tied_since_us: Option<u64>,
+    tie: tie::Tie,
     next_ask_us: u64,
     /// Monotonic time when this node was last open for clients with no other member alive, in microseconds.
     alone_us: Option<u64>,
@@ -145,6 +144,7 @@ impl NodeClock {
             issued_us: AtomicI64::new(i64::MIN),
             raising: Mutex::new(()),
             beyond: AtomicU64::new(0),
+            highest_rejected: AtomicU64::new(0),
             refused: AtomicU64::new(0),
             cluster_stamp: AtomicU64::new(0),
             stamp_time: Arc::default(),
@@ -224,7 +224,7 @@ impl NodeClock {
         let is_live_other = |index: u16| index != view.local_index && view.is_alive(index) && is_member(index);
         let mut peers = self.peers.lock();
         peers.has_company = (0..view.topology().members().len() as u16).any(is_live_other);
-        peers.has_three_members = view.metadata.members.len() >= 3;
+        peers.tie.has_three_members = view.metadata.members.len() >= 3;
         self.trusted_lead_us.store(DISTRUSTED, Ordering::Relaxed);
     }
 
@@ -470,11 +470,8 @@ impl NodeClock {
         if verdict == Verdict::Unknown && peers.alone_us.is_some_and(was_alone) {
             verdict = Verdict::Trusted;
         }
-        let is_tied = verdict == Verdict::Trusted
-            && peers.clocks.known() == 1
-            && !peers.clocks.is_confirmed(now_us, wall_us, self.max_skew_us);
-        peers.tied_since_us = (is_tied && peers.has_three_members).then_some(peers.tied_since_us.unwrap_or(now_us));
-        if peers.tied_since_us.is_some_and(|since_us| now_us < since_us + TIE_PATIENCE_US) {
+        let Peers { tie, clocks, .. } = &mut *peers;
+        if tie.must_wait(clocks, verdict, (now_us, wall_us), self.max_skew_us) {
             verdict = Verdict::Unknown;
         }
         let lead_us = if verdict == Verdict::Trusted { lead_us(now_us, wall_us) } else { DISTRUSTED };

@@ -20,6 +20,9 @@ const SAMPLES_MAX: usize = 32;
 /// Age after which a sample is replaced even by a less exact one, in microseconds.
 const EXACT_FOR_US: u64 = 60_000_000;
 
+/// A new question replaces the unanswered questions that are this old, in microseconds. It must exceed the longest round trip.
+const QUESTION_AGE_MAX_US: u64 = 1_000_000;
+
 /// The last comparison with one node's clock.
 #[derive(Clone, Copy, Debug)]
 struct Sample {
@@ -67,8 +70,8 @@ impl fmt::Display for Verdict {
 #[derive(Debug, Default)]
 pub struct PeerClocks {
     samples: BTreeMap<HostId, Sample>,
-    /// Unanswered questions, with the monotonic time when they were sent, in microseconds.
-    asked: BTreeMap<HostId, u64>,
+    /// The monotonic times at which each node's unanswered questions were sent, in microseconds.
+    asked: BTreeMap<HostId, Vec<u64>>,
 }
 
 impl PeerClocks {
@@ -77,13 +80,15 @@ impl PeerClocks {
         if self.asked.len() >= SAMPLES_MAX {
             self.asked.clear();
         }
-        self.asked.insert(host, now_us);
+        let questions = self.asked.entry(host).or_default();
+        questions.retain(|asked_us| now_us.saturating_sub(*asked_us) < QUESTION_AGE_MAX_US);
+        questions.push(now_us);
     }
 
     /// Takes an answer: the clock of `host` showed `wall_us` at some time between `asked_us` and now. Returns `false`
     /// if it was ignored, because nobody had asked or a more exact sample is known.
     pub fn answered(&mut self, host: HostId, asked_us: u64, now_us: u64, wall_us: i64) -> bool {
-        if self.asked.get(&host) != Some(&asked_us) {
+        if !self.asked.get(&host).is_some_and(|questions| questions.contains(&asked_us)) {
             return false;
         }
         self.asked.remove(&host);

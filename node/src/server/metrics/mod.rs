@@ -86,7 +86,7 @@ impl AdminSource for Source {
             Some(_) if self.native.is_closed() => {
                 "it was drained: it takes no clients until it is started again".into()
             }
-            Some(_) => "not all live members know this node yet".into(),
+            Some(_) => "not all live members know this node yet, or its clock has not been compared with theirs".into(),
         }
     }
 

@@ -126,7 +126,7 @@ impl StreamReceiver {
         }
         let outboxes = tick.context.store.outboxes();
         if ranges.iter().any(|range| outboxes.of(range.table.id).is_some()) {
-            outboxes.before_ingest(tick.context.clock.last_stamp()).map_err(|error| error.to_string())?;
+            outboxes.before_ingest(tick.context.clock.latest_received()).map_err(|error| error.to_string())?;
         }
         tick.context.store.streams().ingest_stream(staged, &checkpoints).map_err(|error| error.to_string())?;
         let is_done = |range: &StreamedRange| self.streams.get(range).is_some_and(Stream::is_done);

@@ -109,7 +109,7 @@ impl Replica {
             return Err(ReplicaAnswer::Applied);
         }
         if mutation.issue_stamp == 0 {
-            self.context.store.outboxes().before_repair(self.context.clock.last_stamp());
+            self.context.store.outboxes().before_repair(self.context.clock.latest_received());
         }
         Ok(self.context.platform.commit(mutation.into(), ticket)?)
     }

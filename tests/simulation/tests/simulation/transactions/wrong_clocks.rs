@@ -388,3 +388,44 @@ fn a_restarted_node_whose_clock_is_ahead_waits_for_a_third_clock() {
         assert_eq!(is_trusted(&script), !is_third_reachable, "the node wins the tie only if it lasts");
     }
 }
+
+#[test]
+fn a_confirmed_clock_stays_trusted_when_the_only_known_peer_falls_behind() {
+    let mut script = Script::new(Layout::of(3));
+    script.crash(2);
+    script.crash(0);
+    script.power_on(0);
+    script.run_for(15_000);
+    script.set_clock(1, -LEAD_US);
+    for _ in 0..20 {
+        script.run_for(300);
+        assert!(script.node(0).unwrap().clock().metrics().is_trusted);
+    }
+}
+
+/// The round trip is longer than the time between two questions for the clock.
+#[test]
+fn a_restarted_node_compares_its_clock_with_distant_peers() {
+    let mut script = Script::new(Layout::of(3));
+    script.crash(2);
+    script.intercept(|_| Treatment::Delay(300_000));
+    script.power_on(2);
+    script.run_for(15_000);
+    assert_eq!(script.node(2).unwrap().clock().metrics().compared, 2);
+    assert!(script.ask(2, cql("SELECT * FROM sim.ledger").at(One)).is_success());
+}
+
+/// A restore to a point in time and the snapshot's TTL both count from this time.
+#[test]
+fn a_snapshot_through_a_node_with_a_wrong_clock_has_the_time_of_the_other_nodes() {
+    for ahead_us in [LEAD_US, -LEAD_US] {
+        let mut script = Script::new(Layout::of(3));
+        script.set_clock(2, ahead_us);
+        script.run_for(2_000);
+        script.take_snapshot(2);
+        let taken_ms = |script: &Script| Some(script.node(0)?.view()?.metadata.snapshots.first()?.at_ms);
+        script.run_until("the snapshot is taken", |script| taken_ms(script).is_some());
+        let error_ms = taken_ms(&script).unwrap() - script.now_us() / 1_000;
+        assert!(error_ms.abs() < 2_000, "the snapshot's time is wrong by {error_ms} ms");
+    }
+}
