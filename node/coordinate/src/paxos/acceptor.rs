@@ -66,9 +66,15 @@ impl Seen {
     }
 
     /// Checks that no other round has changed the state since. The replica can then act as if it had stored its promise.
-    /// `Err` has the ballot to exceed.
-    pub fn confirm(self, state: &PaxosState) -> Result<(), Ballot> {
-        if self == Seen::of(state) || is_planted(Bug::DeferredPromiseUnchecked) { Ok(()) } else { Err(highest(state)) }
+    /// The release of an earlier round may arrive late. It does no harm, because that round has proposed nothing and has found all
+    /// rounds before it finished. `Err` has the ballot to exceed.
+    pub fn confirm(self, state: &PaxosState, ballot: Ballot) -> Result<(), Ballot> {
+        let highest_allowed = if state.released < ballot { self.highest.max(state.released) } else { self.highest };
+        if Seen::of(state) == (Seen { highest: highest_allowed, ..self }) || is_planted(Bug::DeferredPromiseUnchecked) {
+            Ok(())
+        } else {
+            Err(highest(state))
+        }
     }
 }
 
@@ -122,4 +128,21 @@ fn marker(ballot: Ballot) -> Cell {
 fn cell(ballot: Ballot, value: Bytes, expires: bool) -> Cell {
     let expiry = expires.then_some(Expiry { ttl_s: 1, expires_at_s: time_s(ballot) + 1 });
     Cell { path: None, timestamp_us: timestamp_us(ballot), content: CellContent::Live { value, expiry } }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_deferred_promise_survives_only_the_release_of_an_earlier_round() {
+        let state = |promised: Ballot, released: Ballot| PaxosState { promised, released, accepted: None };
+        let confirm = |later: PaxosState| Seen::of(&state(10, 10)).confirm(&later, 30);
+        assert_eq!(confirm(state(10, 10)), Ok(()));
+        assert_eq!(confirm(state(20, 20)), Ok(()));
+        assert_eq!(confirm(state(25, 20)), Err(25), "a rival's round is still open");
+        assert_eq!(confirm(state(40, 40)), Err(40), "a later round has ended");
+        let accepted = Some(Accepted { ballot: 15, is_decided: true, proposal: None });
+        assert_eq!(confirm(PaxosState { accepted, ..state(20, 20) }), Err(20), "a rival has written");
+    }
 }

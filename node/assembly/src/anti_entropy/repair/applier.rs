@@ -6,8 +6,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use parking_lot::Mutex;
 use starling_coordinate::ReplicaResponse;
-use starling_coordinate::paxos::acceptor;
-use starling_message::{Accepted, OperationId, ReplicaFailure, ReplyTo, SyncAnswer};
+use starling_coordinate::paxos::{Slot, acceptor};
+use starling_message::{Accepted, Ballot, OperationId, ReplicaFailure, ReplyTo, SyncAnswer};
 use starling_ring::HostId;
 use starling_storage::committer::{Group, Write};
 use starling_storage::model::Mutation;
@@ -63,7 +63,7 @@ impl RowApplier {
         // The extra count keeps the batch from ending before all its rows are queued.
         let batch = Batch { pending: rows.len() + 1, failure: None, waiter };
         self.batches.lock().insert(operation, batch);
-        self.context.store.outboxes().before_repair(self.context.clock.last_stamp());
+        self.context.store.outboxes().before_repair(self.context.clock.latest_received());
         let view = self.context.view();
         for (leg, mutation) in (0..).zip(rows) {
             let (coordinator, reply_to) = (self.context.local, ReplyTo { operation, leg });
@@ -85,14 +85,26 @@ impl RowApplier {
             return Ok(mutation.into());
         }
         let accepted = acceptor::decode(&mutation.partition)?.accepted;
-        let Some(Accepted { is_decided: true, proposal: Some(proposal), .. }) = accepted else {
+        let Some(Accepted { is_decided: true, proposal: Some(proposal), ballot }) = accepted else {
             return Ok(mutation.into());
         };
+        // Often only a later promise differs. A change stream would capture the mutations again.
+        if self.applied_ballot(&mutation) == Some(ballot) {
+            return Ok(mutation.into());
+        }
         let horizon_s = self.context.replay_horizon_s(view, mutation.table.id, &proposal)?;
         let mut mutations = acceptor::mutations_to_apply(&proposal, horizon_s)?;
         let token = mutation.partition.token;
         mutations.push(mutation);
         Ok(Write::Group(Group { token, mutations, epoch: u64::MAX }))
+    }
+
+    /// The ballot of the proposal that this node's own copy of some Paxos state calls applied. `None` also if that copy cannot be read.
+    fn applied_ballot(&self, state: &Mutation) -> Option<Ballot> {
+        let slot = Slot { table: state.table, token: state.partition.token, key: state.partition.key.clone() };
+        let stored = self.context.store.read(&slot.read_command()).ok()?;
+        let accepted = acceptor::decode(stored.partitions.first()?).ok()?.accepted?;
+        accepted.is_decided.then_some(accepted.ballot)
     }
 
     /// Takes the outcome of one commit.

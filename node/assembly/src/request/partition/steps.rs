@@ -92,7 +92,7 @@ impl PartitionLocks {
                 // result is the same as if the copy had arrived after this accept.
                 let state = match last_promise == Some(*ballot) && job.deferred.is_none() {
                     true => PaxosState { promised: *ballot, ..PaxosState::default() },
-                    false => execution.confirmed_state(&slot)?,
+                    false => execution.confirmed_state(&slot, *ballot)?,
                 };
                 acceptor::check_accept(&state, execution.floor(*ballot)?, *ballot).map_err(rejected)?;
                 match decides {
@@ -106,7 +106,7 @@ impl PartitionLocks {
             PartitionStep::Release { ballot, is_clean: true } => {
                 let slot = execution.slot()?;
                 if job.deferred.is_some() {
-                    execution.confirmed_state(&slot)?;
+                    execution.confirmed_state(&slot, *ballot)?;
                 }
                 vec![acceptor::release(&slot, *ballot)]
             }
@@ -160,10 +160,10 @@ impl Execution<'_> {
     }
 
     /// Reads the state, and rejects the request if its deferred promise no longer holds.
-    fn confirmed_state(&self, slot: &Slot) -> Result<PaxosState, Stop> {
+    fn confirmed_state(&self, slot: &Slot, ballot: Ballot) -> Result<PaxosState, Stop> {
         let state = self.state(slot)?;
         if let Some(Deferred::Confirm(seen)) = self.job.deferred {
-            seen.confirm(&state).map_err(rejected)?;
+            seen.confirm(&state, ballot).map_err(rejected)?;
         }
         Ok(state)
     }

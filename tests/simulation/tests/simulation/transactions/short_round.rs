@@ -222,3 +222,31 @@ fn planted_bugs_fail_their_scenarios() {
     };
     assert_eq!(scenarios.into_iter().filter(is_missed).map(|(bug, _)| bug).collect::<Vec<_>>(), []);
 }
+
+/// A client sends its next request to another replica, which gets the end of the previous round only after its own prepare.
+#[test]
+fn a_late_release_of_a_false_condition_does_not_fail_the_next_short_round() {
+    for next in [1, 2] {
+        let mut script = Script::new(Layout::of(3));
+        assert_eq!(script.ask(0, on_key(Insert(0, 1))), APPLIED);
+        script.run_for(BACKGROUND_MS);
+        let prepares = Rc::new(Cell::new(0));
+        let counted = prepares.clone();
+        script.intercept(move |message| match message.step {
+            Step::Prepare if message.from == next && !message.is_answer => {
+                counted.set(counted.get() + 1);
+                Treatment::Delay(10_000)
+            }
+            Step::Release => Treatment::Delay(2_000),
+            _ => Treatment::Deliver,
+        });
+        assert!(is_not_applied(&script.ask(0, on_key(Insert(0, 2)))));
+        assert_eq!(script.ask(next, on_key(Swap(0, Some(1), 3))), APPLIED);
+        assert!(
+            prepares.get() <= 2,
+            "node {next} has sent {} prepares, so it has begun a second round",
+            prepares.get()
+        );
+        script.finish();
+    }
+}

@@ -230,3 +230,39 @@ fn a_restore_knows_that_streaming_has_brought_a_later_write() {
         new
     });
 }
+
+/// That replica rejects the stamps of the other nodes' messages, so its hybrid clock stays behind the write.
+#[test]
+fn a_restore_knows_of_a_later_write_that_was_copied_to_a_replica_whose_clock_is_behind() {
+    let mut script = captured(Layout::of(3), "p int PRIMARY KEY, v int");
+    script.set_clock(2, -3_500_000);
+    script.run_for(3_000);
+    script.intercept(dropping(|message| message.step == Step::Pull || message.step == Step::Write && message.to == 2));
+    assert_eq!(script.ask(0, cql("INSERT INTO sim.t (p, v) VALUES (1, 1)")), Reply::Done);
+    script.intercept(dropping(|message| message.step == Step::Pull));
+    let Reply::Rows(rows) = script.ask(0, cql("SELECT writetime(v) AS w FROM sim.t WHERE p = 1").at(All)) else {
+        panic!()
+    };
+    assert!(latest_write(script.store(2).unwrap()).unwrap() >= rows[0]["w"][0].unsigned_abs());
+}
+
+#[test]
+fn repair_of_the_paxos_state_does_not_put_an_old_write_into_a_new_stream() {
+    let mut script = Script::new(Layout::of(3));
+    assert_eq!(script.ask(0, cql("CREATE TABLE sim.t (p int PRIMARY KEY, v int)")), Reply::Done);
+    let insert = cql("INSERT INTO sim.t (p, v) VALUES (1, 1) IF NOT EXISTS");
+    assert!(script.ask(0, insert.clone()).is_success());
+    script.run_for(1_000);
+    // Node 2 misses a false condition, as a replica in another datacenter does at LOCAL_SERIAL.
+    script.intercept(dropping(|message| {
+        message.step == Step::Repair || matches!(message.step, Step::Prepare | Step::Release) && message.to == 2
+    }));
+    assert!(script.ask(0, insert).is_success());
+    assert_eq!(script.ask(0, cql("ALTER TABLE sim.t WITH cdc = {'shards': 1}")), Reply::Done);
+    script.run_for(3_000);
+    script.deliver_all();
+    (0..3).for_each(|node| _ = script.node(node).unwrap().anti_entropy.compare_now(|_| true));
+    assert_eq!(script.ask(0, cql("INSERT INTO sim.t (p, v) VALUES (2, 2)")), Reply::Done);
+    script.run_for(30_000);
+    assert_eq!(keys(&mut script, "SELECT p FROM sim.t_changes WHERE shard = 0"), [2].into());
+}
