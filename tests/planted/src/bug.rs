@@ -277,6 +277,8 @@ bugs! {
     ProposeWithoutOwnPromise = "propose-without-own-promise", Transactions, Interleaving, "Paxos: a deferred promise";
     /// A coordinator records a round as clean without confirming its deferred promise.
     ReleaseWithoutOwnPromise = "release-without-own-promise", Transactions, Interleaving, "Paxos: a deferred promise";
+    /// A replica forgets its deferred promise when the write of the accept fails, although that write may be in the commit log.
+    ForgetFailedAccept = "forget-failed-accept", Transactions, Interleaving, "Paxos: a deferred promise";
 }
 
 impl Bug {
@@ -292,6 +294,7 @@ impl Bug {
                 | Bug::DeferredPromiseUnchecked
                 | Bug::ProposeWithoutOwnPromise
                 | Bug::ReleaseWithoutOwnPromise
+                | Bug::ForgetFailedAccept
         )
     }
 

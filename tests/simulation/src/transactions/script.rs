@@ -282,6 +282,11 @@ impl Script {
         }
     }
 
+    /// Makes a node's next write fail with an I/O error. The node then writes nothing until it restarts.
+    pub fn fail_disk(&mut self, node: usize) {
+        self.world.machines[node].fail_disk();
+    }
+
     /// Makes a node's disk full, or gives the space back.
     pub fn set_disk_full(&mut self, node: usize, is_full: bool) {
         self.world.machines[node].set_full(is_full);

@@ -4,6 +4,7 @@
 //! that ends one request starts the next. Reads that need the disk move to the read pool, so the committer never waits for one.
 
 mod contention;
+mod failed_accepts;
 mod steps;
 
 use std::collections::BTreeMap;
@@ -16,7 +17,7 @@ use starling_coordinate::paxos::{Claim, Turns};
 use starling_message::{
     Ballot, Fence, OperationId, PartitionRequest, PartitionStep, ReplicaAnswer, ReplicaFailure, ReplyTo,
 };
-use starling_planted::{Limit, limit};
+use starling_planted::{Bug, Limit, is_planted, limit};
 use starling_ring::{HostId, Token};
 use starling_storage::committer::{Group, Write};
 use starling_storage::model::{ReadCommand, ReadTarget, TableId, TableRef};
@@ -26,6 +27,7 @@ use crate::anti_entropy::AntiEntropy;
 use crate::context::Context;
 use crate::platform::{CommitTicket, PendingRead, WritePlace};
 use contention::Contention;
+use failed_accepts::FailedAccepts;
 use steps::{Effect, Stop};
 
 /// The shard number in the operation ids of the lock's own reads and commits. It routes their results here.
@@ -76,8 +78,19 @@ enum Holder {
     Running,
     /// Waits for the read pool.
     Reading(Vec<Job>),
-    /// Waits for the committer. Has the replies for a success, and the ballot that is being promised.
-    Writing(Vec<Reply>, Option<Ballot>),
+    /// Waits for the committer.
+    Writing(PendingWrite),
+}
+
+struct PendingWrite {
+    /// The replies for a success.
+    replies: Vec<Reply>,
+    /// The ballot that is being promised.
+    promised: Option<Ballot>,
+    /// The ballot that is being accepted after a deferred promise.
+    deferred_accept: Option<Ballot>,
+    /// The [count](FailedAccepts::count) of failed accepts when the write began.
+    earlier_failures: u64,
 }
 
 #[derive(Default)]
@@ -103,6 +116,7 @@ pub(crate) struct PartitionLocks {
     anti_entropy: Arc<AntiEntropy>,
     stripes: [Mutex<Stripe>; STRIPES],
     contention: Contention,
+    failed_accepts: FailedAccepts,
 }
 
 /// The stripe of a token.
@@ -134,6 +148,11 @@ impl Job {
         }
     }
 
+    fn deferred_accept(&self) -> Option<Ballot> {
+        let PartitionStep::Accept { ballot, .. } = self.request.step else { return None };
+        self.deferred.map(|_| ballot)
+    }
+
     fn reply(&self, answer: ReplicaAnswer) -> Reply {
         Reply { coordinator: self.coordinator, reply_to: self.reply_to, answer }
     }
@@ -141,7 +160,18 @@ impl Job {
 
 impl PartitionLocks {
     pub fn new(context: Arc<Context>, anti_entropy: Arc<AntiEntropy>) -> Self {
-        PartitionLocks { context, anti_entropy, stripes: Default::default(), contention: Contention::new() }
+        PartitionLocks {
+            context,
+            anti_entropy,
+            stripes: Default::default(),
+            contention: Contention::new(),
+            failed_accepts: FailedAccepts::default(),
+        }
+    }
+
+    /// Whether the accept of a short round has failed, and no later write has succeeded.
+    pub(super) fn has_failed_accepts(&self) -> bool {
+        !self.failed_accepts.is_empty()
     }
 
     /// Whether a request for a partition has recently arrived during another coordinator's turn.
@@ -247,7 +277,8 @@ impl PartitionLocks {
             });
             return replies;
         }
-        self.set_holder(key, Holder::Writing(replies, promised));
+        let (deferred_accept, earlier_failures) = (jobs[0].deferred_accept(), self.failed_accepts.count());
+        self.set_holder(key, Holder::Writing(PendingWrite { replies, promised, deferred_accept, earlier_failures }));
         self.context.metrics.transactions.partition_commits.fetch_add(1, Ordering::Relaxed);
         let place = Some(WritePlace { table: key.0, token: key.1, position });
         let ticket = CommitTicket { coordinator: self.context.local, reply_to: OWN, hint_for: None, place };
@@ -290,7 +321,13 @@ impl PartitionLocks {
     fn end_write(&self, key: LockKey, outcome: Result<(), ReplicaFailure>) -> Vec<Reply> {
         let now_ms = self.context.now().us / 1_000;
         self.stripes[stripe_of(key.1)].lock().change(key, |lock| {
-            let Holder::Writing(mut replies, promised) = lock.set_holder(Holder::Nobody) else { return Vec::new() };
+            let Holder::Writing(write) = lock.set_holder(Holder::Nobody) else { return Vec::new() };
+            let PendingWrite { mut replies, promised, deferred_accept, earlier_failures } = write;
+            match (outcome, deferred_accept) {
+                (Ok(()), _) => self.failed_accepts.on_later_success(earlier_failures),
+                (Err(_), Some(ballot)) if !is_planted(Bug::ForgetFailedAccept) => self.failed_accepts.add(key, ballot),
+                (Err(_), _) => {}
+            }
             lock.promised = promised.filter(|_| outcome.is_ok());
             match (outcome, promised.zip(replies.first())) {
                 (Ok(()), Some((ballot, reply))) => lock.turns.grant(reply.coordinator, ballot, now_ms),

@@ -171,7 +171,9 @@ impl Execution<'_> {
     fn prepare(&self, prepare: &Prepare) -> Result<Effect, Stop> {
         // The state is read first: the data then has every write that the state calls applied.
         let slot = self.slot()?;
-        let (state, floor) = (self.state(&slot)?, self.floor(prepare.ballot)?);
+        let (mut state, floor) = (self.state(&slot)?, self.floor(prepare.ballot)?);
+        let failed = self.locks.failed_accepts.ballot((self.job.table().id, slot.token));
+        state.promised = state.promised.max(failed.unwrap_or(0));
         let promised = prepare.promises.then_some(prepare.ballot);
         let mut promise =
             promised.map(|ballot| acceptor::promise(&slot, &state, floor, ballot)).transpose().map_err(rejected)?;

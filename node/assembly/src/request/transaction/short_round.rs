@@ -35,6 +35,7 @@ impl Proposer {
             && !self.dispatcher.locks.is_contended(transaction.token, self.dispatcher.now_ms())
             // A refused promise tells the client that nothing was written. A refused accept does not.
             && self.context.platform.takes_writes()
+            && !self.dispatcher.locks.has_failed_accepts()
             && !setting.is_moving
             && !matches!(transaction.purpose, Purpose::Append(_) | Purpose::Finish)
             && voters.alive().any(|replica| replica.host == self.context.local)

@@ -6,7 +6,7 @@ use std::sync::atomic::Ordering;
 
 use starling_planted::Bug;
 use starling_simulation::transactions::model::Operation::{self, Insert, Overwrite, Read, Swap};
-use starling_simulation::transactions::{Envelope, Layout, Reply, Script, Step, Ticket, Treatment};
+use starling_simulation::transactions::{Envelope, Layout, Reply, Request, Script, Step, Ticket, Treatment, Work};
 
 use super::{APPLIED, BACKGROUND_MS, Cast, cluster, dropping, is_not_applied, leave_out, on_key, read};
 
@@ -185,6 +185,9 @@ fn a_coordinator_that_cannot_store_its_proposal_does_not_count_its_own_promise()
     script.set_disk_full(a, true);
     script.run_for(40);
     script.set_disk_full(a, false);
+    // A forgets its failed accept once it has stored something else.
+    let other = (2..40).find(|key| script.replicas(*key, a).contains(&a)).unwrap();
+    script.begin(a, Request::new(Work::Partition(other, Insert(0, 4))));
     script.run_for(300);
     check_one_wins(script, rival, short);
 }
@@ -208,10 +211,49 @@ fn a_false_condition_does_not_hide_the_promise_that_a_rival_got_meanwhile() {
     script.finish();
 }
 
+/// The write could take effect when its coordinator restarts.
+#[test]
+fn a_serial_read_does_not_rule_out_a_write_that_may_be_in_the_commit_log() {
+    for nodes in [3, 1] {
+        let mut script = Script::new(Layout { replicas: nodes, ..Layout::of(nodes) });
+        #[cfg(feature = "planted")]
+        starling_planted::plant(PLANTED.get());
+        assert_eq!(script.ask(0, on_key(Insert(0, 1))), APPLIED);
+        script.run_for(100);
+        leave_out(&mut script, 2);
+        script.fail_disk(0);
+        assert!(!script.ask(0, on_key(Swap(0, Some(1), 2))).is_success());
+        // Only node 1 has stored a promise.
+        leave_out(&mut script, 1);
+        assert!(!script.ask(nodes - 1, on_key(Read)).is_success());
+        script.deliver_all();
+        script.crash(0);
+        script.start(&[0]);
+        script.finish();
+    }
+}
+
+#[test]
+fn short_rounds_resume_after_a_full_disk_has_failed_an_accept() {
+    let mut script = Script::new(Layout::of(3));
+    assert_eq!(script.ask(0, on_key(Insert(0, 1))), APPLIED);
+    script.run_for(100);
+    let write = script.begin(0, on_key(Swap(0, Some(1), 2)));
+    script.set_disk_full(0, true);
+    assert_eq!(script.reply(write), APPLIED);
+    script.run_for(100);
+    script.set_disk_full(0, false);
+    assert_eq!(script.ask(0, on_key(Swap(0, Some(2), 3))), APPLIED);
+    script.run_for(BACKGROUND_MS);
+    assert_eq!(cost(&mut script, 3, Swap(0, Some(3), 4)), (6, 5));
+    script.finish();
+}
+
 #[cfg(feature = "planted")]
 #[test]
 fn planted_bugs_fail_their_scenarios() {
-    let scenarios: [(Bug, fn()); 3] = [
+    let scenarios: [(Bug, fn()); 4] = [
+        (Bug::ForgetFailedAccept, a_serial_read_does_not_rule_out_a_write_that_may_be_in_the_commit_log),
         (Bug::DeferredPromiseUnchecked, a_rival_that_decides_after_the_deferred_promise_makes_the_round_start_again),
         (Bug::ProposeWithoutOwnPromise, a_coordinator_that_cannot_store_its_proposal_does_not_count_its_own_promise),
         (Bug::ReleaseWithoutOwnPromise, a_false_condition_does_not_hide_the_promise_that_a_rival_got_meanwhile),
