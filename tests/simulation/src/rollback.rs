@@ -40,7 +40,8 @@ impl World {
         self.features.insert(Feature::Rollback);
     }
 
-    /// Whether every member has its checkpoint. The server refuses to start from a damaged checkpoint. A joining node may lack it if joining nodes expire soon.
+    /// Whether every member has its checkpoint. The server refuses to start from a damaged checkpoint. A joining node may lack
+    /// its checkpoint if that node expires soon. It never expires once it is a replica of some range.
     fn can_roll_back_to(&self, snapshot: &Restorable) -> bool {
         let has_checkpoint = |host| {
             let machine = self.machines.iter().find(|machine| machine.host_id == host);
@@ -52,8 +53,9 @@ impl World {
                 let records = checkpoint.scan_meta(journal::PREFIX, None, usize::MAX).ok();
                 records.and_then(|records| StoredLog::load(records).ok()?.metadata).is_some_and(|metadata| {
                     let mut joiners = metadata.joining.iter().map(|joiner| joiner.member.host_id);
+                    let expires = |host| self.shape.changes_members && !metadata.holds_data(host);
                     metadata.members.iter().all(|member| has_checkpoint(member.host_id))
-                        && (self.shape.changes_members || joiners.all(has_checkpoint))
+                        && joiners.all(|host| has_checkpoint(host) || expires(host))
                 })
             })
     }
