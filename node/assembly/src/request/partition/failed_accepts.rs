@@ -15,7 +15,7 @@ use super::LockKey;
 #[derive(Default)]
 pub(super) struct FailedAccepts {
     ballots: Mutex<BTreeMap<LockKey, Ballot>>,
-    /// The number of failures since the node's start, and the number of those that are forgotten. Both change under the mutex.
+    /// The number of failures since the node's start, and the number of forgotten failures. Both change only while `ballots` is locked.
     count: AtomicU64,
     forgotten: AtomicU64,
 }
