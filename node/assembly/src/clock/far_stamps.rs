@@ -43,7 +43,7 @@ impl FarStamps {
 
 impl NodeClock {
     /// An upper bound of the timestamps of the messages that this node has received, including the timestamps that it has rejected.
-    /// If this node's clock is right, it counts those only as far as another good clock can be ahead.
+    /// If this node's clock is right, a rejected timestamp counts only as far as another good clock can be ahead.
     pub(crate) fn latest_received(&self) -> Stamp {
         let (last, rejected) = (self.hybrid.last(), self.highest_rejected.load(Ordering::Relaxed));
         if rejected <= last {

@@ -29,7 +29,7 @@ impl Tie {
         if is_trusted && clocks.is_confirmed(now_us, wall_us, max_skew_us) {
             self.confirmed_lead_us = Some(lead_us);
         }
-        // If this clock has run steadily since the two agreed, the other clock has jumped.
+        // If this clock has run steadily since both clocks agreed, the other clock has jumped.
         let is_steady = self.confirmed_lead_us.is_some_and(|before_us| before_us.abs_diff(lead_us) <= max_skew_us / 2);
         let is_tied = is_trusted && !is_steady && clocks.known() == 1 && self.has_three_members;
         self.since_us = is_tied.then_some(self.since_us.unwrap_or(now_us));

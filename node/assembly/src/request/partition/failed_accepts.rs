@@ -11,7 +11,7 @@ use starling_message::Ballot;
 
 use super::LockKey;
 
-/// No short round begins while there is a failed accept, so their number is limited by the rounds that were in flight.
+/// No short round begins while there is a failed accept, so the map has at most one entry for each round that was in flight.
 #[derive(Default)]
 pub(super) struct FailedAccepts {
     ballots: Mutex<BTreeMap<LockKey, Ballot>>,
