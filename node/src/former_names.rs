@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
+use crate::server::machine::process::background::{BackgroundThread, Stop};
 use crate::server::native::budget::Budget;
-use crate::server::process::background::{BackgroundThread, Stop};
 
 #[doc(hidden)]
 impl Budget {

@@ -2,7 +2,8 @@
 
 use starling_storage::store::StoreError;
 
-use crate::EpochLog;
+pub use crate::derived::{change_streams as streams, materialized_views as materialized};
+use crate::replica::epoch_log::EpochLog;
 
 #[doc(hidden)]
 impl EpochLog {

@@ -1,31 +1,33 @@
 //! The server: runs a node with real clocks, sockets, threads and disks.
+//!
+//! Each directory is a floor, and uses only the floors before it in this list:
+//!
+//! 1. `machine`: threads, clocks, the disk, keys and log files.
+//! 2. `platform`: the node's `Platform`, and the services that it owns.
+//! 3. [`native`]: the connections of CQL clients.
+//! 4. `management`: snapshots, restores, reports, background jobs and metrics.
+//! 5. [`admin`]: the admin API and the web page.
+//! 6. `lifecycle`: starts and stops all of them.
 
 pub mod admin;
-mod archive;
-pub mod audit_log;
-mod disk;
-mod jobs;
 mod lifecycle;
-mod metrics;
+pub(crate) mod machine;
+mod management;
 pub mod native;
-mod operations;
-pub(crate) mod process;
-mod reports;
-mod restore;
-mod security;
-mod world;
+mod platform;
 
 pub use lifecycle::running::{Running, StopSignals, start_node};
-pub use operations::{changes, repairs};
+pub use machine::audit_log;
 #[doc(hidden)]
-pub use process::background::BackgroundThread;
-pub use process::logging::init_logging;
+pub use machine::process::background::BackgroundThread;
+pub use machine::process::logging::init_logging;
+pub use platform::operations::{changes, repairs};
 pub use starling_links as links;
 
 use std::time::{Duration, Instant};
 
 use anyhow::Result;
-use process::{descriptors, logging, supervision, time_slices};
+use machine::process::{descriptors, logging, supervision, time_slices};
 use starling_settings::{Remarks, Settings};
 
 /// How long a node that has stopped waits for blocking calls.

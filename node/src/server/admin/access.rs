@@ -24,7 +24,7 @@ use starling_settings::audit::{AuditEvent, Category, Outcome};
 use tokio_rustls::TlsAcceptor;
 
 use crate::server::native::{NativeServer, Peer};
-use crate::server::operations::changes::Refused;
+use crate::server::platform::refused::Refused;
 
 /// What is answered whatever the node waits for.
 const HEALTH_CHECKS: [&str; 2] = ["/livez", "/readyz"];

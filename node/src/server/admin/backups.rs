@@ -15,13 +15,13 @@ use starling_assembly::Node;
 use starling_cluster::snapshots::NewSnapshot;
 
 use super::{answer, argument, refused, text, unless_from_web_page};
-use crate::server::archive::manifest::is_plain_name;
-use crate::server::archive::source::NODE_READ_BYTES;
-use crate::server::archive::{probe, status};
-use crate::server::operations::changes::Refused;
-use crate::server::operations::snapshots;
-use crate::server::restore::{RestoreRequest, Restores};
-use crate::server::world::World;
+use crate::server::management::restore::{RestoreRequest, Restores};
+use crate::server::management::snapshots::{self, status};
+use crate::server::platform::archive::manifest::is_plain_name;
+use crate::server::platform::archive::probe;
+use crate::server::platform::archive::source::NODE_READ_BYTES;
+use crate::server::platform::refused::Refused;
+use crate::server::platform::world::World;
 
 /// Time limit for passing a restore on to the node that has begun it.
 const RESUME_TIMEOUT: Duration = Duration::from_secs(40);

@@ -14,9 +14,10 @@ use starling_assembly::NodeStatus;
 use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 
-use super::{answer, argument, relay};
-use crate::server::operations::changes::Refused;
-use crate::server::reports::Reports;
+use super::{answer, argument};
+use crate::server::management::reports::Reports;
+use crate::server::platform::refused::Refused;
+use crate::server::platform::relay;
 
 /// How long a member may take to answer, and to measure its tables first.
 const TIMEOUT: Duration = Duration::from_millis(1_500);

@@ -13,10 +13,10 @@ use starling_settings::Settings;
 
 use super::reports::{member_view, named_tables};
 use super::{answer, from_web_page, refused, text};
-use crate::server::operations::changes::Refused;
-use crate::server::operations::{Outcome, Report};
-use crate::server::process::logging;
-use crate::server::reports::Reports;
+use crate::server::machine::process::logging;
+use crate::server::management::reports::Reports;
+use crate::server::platform::operations::{Outcome, Report};
+use crate::server::platform::refused::Refused;
 
 pub(super) fn routes(reports: Arc<Reports>) -> Router {
     Router::new()

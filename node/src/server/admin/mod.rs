@@ -6,9 +6,10 @@ mod cluster;
 mod connections;
 mod console;
 mod control;
+pub(crate) mod node_source;
 mod operations;
 mod page;
-pub(super) mod relay;
+mod pass_on;
 mod reports;
 
 use std::net::SocketAddr;
@@ -29,8 +30,11 @@ use tokio::net::TcpListener;
 
 pub use access::Access;
 
-use crate::server::operations::changes::{AdminChange, Refused};
-use crate::server::operations::repairs::RepairRequest;
+use crate::server::management::reports::Reports;
+use crate::server::platform::operations::changes::AdminChange;
+use crate::server::platform::operations::repairs::RepairRequest;
+use crate::server::platform::refused::Refused;
+use crate::server::platform::relay;
 
 /// The future outcome of a change.
 pub type ChangeFuture = Pin<Box<dyn Future<Output = Result<Value, Refused>> + Send>>;
@@ -59,9 +63,9 @@ pub trait AdminSource: Send + Sync + 'static {
     fn hints(&self) -> Value;
     /// State of anti-entropy repair for this node's ranges, as JSON.
     fn repair(&self) -> Value;
-    /// Starts the comparison of replicas now; see [`crate::server::operations::repairs::begin`].
+    /// Starts the comparison of replicas now; see [`crate::server::platform::operations::repairs::begin`].
     fn begin_repair(&self, wanted: &RepairRequest) -> Result<Value, Refused>;
-    /// Progress of the comparisons requested at `since_us`; see [`crate::server::operations::repairs::progress`].
+    /// Progress of the comparisons requested at `since_us`; see [`crate::server::platform::operations::repairs::progress`].
     fn repair_progress(&self, wanted: &RepairRequest, since_us: u64) -> Result<Value, Refused>;
     /// The metrics page, as OpenMetrics text.
     fn metrics(&self) -> String;
@@ -87,9 +91,9 @@ pub async fn serve(address: SocketAddr, source: Source, access: Arc<Access>) -> 
     let listener = TcpListener::bind(address).await.with_context(|| format!("listening on TCP {address} (admin)"))?;
     let (node, world) = (&access.native.node, &access.native.world);
     let (backup_routes, internal_routes) = backups::routes(node.clone(), world.clone());
-    let reports = world.reports.get().and_then(std::sync::Weak::upgrade).context("the node has no reports")?;
+    let reports = Reports::of(world).context("the node has no reports")?;
     let router = Router::new()
-        .route("/livez", get(|| async { crate::server::process::supervision::liveness() }))
+        .route("/livez", get(|| async { crate::server::machine::process::supervision::liveness() }))
         .route("/readyz", get(readyz))
         .route("/metrics", get(metrics))
         .route("/v1/status", get(status))
@@ -121,10 +125,13 @@ pub async fn serve(address: SocketAddr, source: Source, access: Arc<Access>) -> 
     let router = router
         .merge(page::routes())
         .merge(console::routes(reports))
-        .layer(from_fn_with_state((world.relay.clone(), node.clone()), relay::pass_on))
+        .layer(from_fn_with_state((world.relay.clone(), node.clone()), pass_on::pass_on))
         .layer(from_fn(page::refuse_rebinding))
         .layer(from_fn_with_state(access.clone(), access::check));
-    crate::server::process::supervision::spawn_essential("admin API", connections::accept(listener, access, router));
+    crate::server::machine::process::supervision::spawn_essential(
+        "admin API",
+        connections::accept(listener, access, router),
+    );
     Ok(())
 }
 

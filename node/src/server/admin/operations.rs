@@ -12,8 +12,8 @@ use serde_json::json;
 use starling_assembly::Node;
 
 use super::{answer, from_web_page, refused};
-use crate::server::operations::changes::Refused;
-use crate::server::world::World;
+use crate::server::platform::refused::Refused;
+use crate::server::platform::world::World;
 
 /// How often a cleanup begins again because the epoch log has a new entry, and the pause before it does.
 const CLEANUP_ATTEMPTS: usize = 50;

@@ -1,4 +1,4 @@
-//! The routes that show the [reports](crate::server::reports), and other facts about this node.
+//! The routes that show the [reports](crate::server::management::reports), and other facts about this node.
 
 use std::sync::Arc;
 
@@ -17,9 +17,9 @@ use starling_query::system::{Fact, PARTITIONER, RELEASE_VERSION, SNITCH};
 use starling_ring::Token;
 
 use super::{answer, argument, text};
-use crate::server::operations::changes::Refused;
-use crate::server::process::clock;
-use crate::server::reports::Reports;
+use crate::server::machine::process::clock;
+use crate::server::management::reports::Reports;
+use crate::server::platform::refused::Refused;
 
 pub(super) fn routes(reports: Arc<Reports>) -> Router {
     Router::new()

@@ -9,32 +9,16 @@ use starling_links::Links;
 use starling_message::MESSAGE_KINDS;
 
 use crate::server::native::NativeServer;
+use crate::server::native::drain::{wait_for_clients, wait_until};
 
-/// Time limit for the requests that this node coordinates.
-const REQUESTS_TIMEOUT: Duration = Duration::from_secs(5);
 /// Time limit for each step that waits for other nodes.
 const PEERS_TIMEOUT: Duration = Duration::from_secs(2);
 /// The other coordinators are done with this replica if they have sent it no request for this long.
 const PEERS_QUIET: Duration = Duration::from_millis(200);
 /// The kinds of messages that a client of another node waits for.
 const REQUEST_KINDS: [&str; 4] = ["mutate", "read", "partition", "batch_log"];
-const POLL_INTERVAL: Duration = Duration::from_millis(5);
 /// Interval between checks whether this node is leaving the cluster.
 const LEAVING_POLL_INTERVAL: Duration = Duration::from_millis(50);
-
-/// Accepts no new clients and requests, lets running requests end, and closes the connections. The node goes on as a replica.
-pub async fn drain(node: &Node, native: &NativeServer) {
-    native.close();
-    wait_for_clients(node, native).await;
-}
-
-async fn wait_for_clients(node: &Node, native: &NativeServer) {
-    wait_until("client requests to end", REQUESTS_TIMEOUT, || native.in_flight.load(Ordering::Relaxed) == 0).await;
-    // Clients turn to other nodes now, and need not wait for writes that some replica has not answered yet.
-    native.disconnect().await;
-    wait_until("replicas to answer", REQUESTS_TIMEOUT, || node.operations() == 0).await;
-    node.set_has_clients(false);
-}
 
 /// Drains the node once it has handed over its ranges. It leaves the cluster when the requests of its clients have ended.
 /// If the decommission is aborted before that, the node accepts clients again. Never returns.
@@ -74,16 +58,4 @@ pub async fn drain_replica(node: &Node, links: &Links) {
         since.elapsed() >= PEERS_QUIET
     };
     wait_until("requests of other nodes to end", PEERS_TIMEOUT, is_quiet).await;
-}
-
-/// Waits for a step of the drain. Logs a warning if `limit` passes first.
-pub async fn wait_until(what: &str, limit: Duration, mut is_done: impl FnMut() -> bool) {
-    let began = Instant::now();
-    while !is_done() {
-        if began.elapsed() >= limit {
-            tracing::warn!("gave up waiting for {what} after {} s", limit.as_secs());
-            return;
-        }
-        tokio::time::sleep(POLL_INTERVAL).await;
-    }
 }

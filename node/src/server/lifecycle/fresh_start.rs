@@ -9,7 +9,7 @@ use anyhow::{Context, Result};
 /// File that is there while the directory is being emptied: what is left of the data must not be opened.
 const MARKER: &str = "being-emptied";
 /// What stays, besides directories (snapshots and the audit log).
-const KEPT: [&str; 2] = [MARKER, crate::server::security::first_superuser::PASSWORD_FILE];
+const KEPT: [&str; 2] = [MARKER, crate::server::machine::security::first_superuser::PASSWORD_FILE];
 
 /// Deletes the data in `folder`.
 pub fn begin(folder: &Path) -> Result<()> {

@@ -10,7 +10,7 @@ use starling_cluster::journal;
 use starling_storage::engine::Durability;
 use starling_storage::store::{Store, StoreError};
 
-use crate::server::lifecycle::identity;
+use crate::server::machine::identity;
 
 const MARK_KEY: &[u8] = b"node/unsynced_in_boot";
 /// The mark where the machine does not say which run it is: it is taken for an earlier one.

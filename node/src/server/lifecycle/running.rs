@@ -23,19 +23,23 @@ use tokio::sync::Notify;
 use tokio::task::JoinHandle;
 use uuid::Uuid;
 
-use crate::server::audit_log::AuditLog;
-use crate::server::disk::disk_space::DiskSpace;
-use crate::server::jobs::JobThread;
-use crate::server::lifecycle::drain::{drain, drain_replica, drain_when_leaving};
-use crate::server::lifecycle::{fresh_start, identity, lost_tail, seed_warnings, seeds};
+use crate::server::admin;
+use crate::server::admin::node_source::NodeSource;
+use crate::server::lifecycle::drain::{drain_replica, drain_when_leaving};
+use crate::server::lifecycle::{certificates, fresh_start, lost_tail, seed_warnings, seeds};
+use crate::server::machine::audit_log::AuditLog;
+use crate::server::machine::disk::disk_space::DiskSpace;
+use crate::server::machine::identity;
+use crate::server::machine::process::supervision::{self, spawn_essential};
+use crate::server::machine::process::{clock, time_slices};
+use crate::server::machine::security::first_superuser;
+use crate::server::management::jobs;
+use crate::server::management::reports::Reports;
+use crate::server::management::snapshots::schedule;
 use crate::server::native::NativeServer;
-use crate::server::operations::schedule;
-use crate::server::process::supervision::{self, spawn_essential};
-use crate::server::process::{clock, time_slices};
-use crate::server::reports::Reports;
-use crate::server::security::{certificates, encryption_at_rest, first_superuser};
-use crate::server::world::{Progress, World};
-use crate::server::{admin, metrics};
+use crate::server::native::drain::drain;
+use crate::server::platform::job_runner::JobThread;
+use crate::server::platform::world::{Progress, World};
 
 /// Number of coordinator shards: more than the usual number of cores, so that two threads seldom need the same one.
 const SHARDS: u8 = 8;
@@ -66,7 +70,7 @@ pub struct Running {
 pub async fn start_node(settings: Settings) -> Result<Running> {
     settings.validate()?;
     settings.open_doors().iter().for_each(|door| tracing::warn!("{door}"));
-    crate::server::security::file_permissions::restrict(&settings);
+    crate::server::machine::security::file_permissions::restrict(&settings);
     let (store, stored) = open(&settings).await?;
     tokio::time::sleep(stored.pause_before_start(clock::wall_us(), settings.max_clock_skew.ms * 1_000)).await;
     let identity = identity_of(&settings, &stored, seeds::look_up(&settings).await);
@@ -108,12 +112,12 @@ pub async fn start_node(settings: Settings) -> Result<Running> {
     let native = NativeServer::new(node.clone(), world.clone(), &settings)?;
     let admin_address = settings.socket_address(settings.admin_address(), settings.admin_port);
     let reports = Reports::new(node.clone(), world.clone(), native.clone());
-    let source = Arc::new(metrics::Source::new(node.clone(), world.clone(), native.clone()));
+    let source = Arc::new(NodeSource::new(reports.clone()));
     let access = admin::Access::new(native.clone(), &settings);
     admin::serve(admin_address, source, access).await?;
     let cql = settings.socket_address(settings.rpc_address, settings.native_transport_port);
     let ready_line = format!("ready host_id={} cql={cql} internode={internode} admin={admin_address}", node.host_id());
-    let background = world.jobs.start(&reports)?;
+    let background = jobs::start(&reports)?;
     let (tasks, superuser) = (Vec::new(), settings.authenticator().needs_login().then(|| settings.clone()));
     let (opened, had_left) = (Arc::default(), node.log.has_left());
     let mut running = Running { node, world, native, background, ready_line, tasks, superuser, opened, had_left };
@@ -187,17 +191,17 @@ fn open_engine(dir: &Path, settings: &Settings) -> Result<Arc<dyn Engine>> {
         block_cache_bytes: settings.block_cache_size.bytes as usize,
         write_buffer_bytes,
         wal_bytes_max: (4 * write_buffer_bytes as u64).max(256 << 20),
-        open_files_max: crate::server::process::descriptors::for_data_files(),
+        open_files_max: crate::server::machine::process::descriptors::for_data_files(),
         // If there are other nodes, they have what a damaged end of the commit log has lost.
         may_lose_tail: !settings.seed_hosts.is_empty()
             || settings.seeds.iter().any(|seed| *seed != settings.told_address()),
         ..RocksSettings::default()
     };
-    let keys = encryption_at_rest::load(&settings.storage_encryption_options)?;
+    let keys = crate::server::machine::security::encryption_at_rest::load(&settings.storage_encryption_options)?;
     // The recovery may need the ballast's space. A node that runs on this directory already creates its ballast anew.
-    crate::server::disk::ballast::Ballast::of(dir).release().context("deleting the ballast file")?;
-    crate::server::archive::check_before_start(dir, &keys)?;
-    match RocksEngine::open_on(crate::server::disk::disk_space::volume_of(dir), dir, &rocks, &keys) {
+    crate::server::machine::disk::ballast::Ballast::of(dir).release().context("deleting the ballast file")?;
+    crate::server::platform::archive::check_before_start(dir, &keys)?;
+    match RocksEngine::open_on(crate::server::machine::disk::disk_space::volume_of(dir), dir, &rocks, &keys) {
         Ok(engine) => Ok(Arc::new(engine)),
         Err(error) => {
             // Opening may fail because a newer release has written the data directory; then that is the error to

@@ -9,7 +9,7 @@ use parking_lot::Mutex;
 use starling_query::system::{Fact, ReportRow};
 
 use super::connection::Connection;
-use crate::server::process::clock;
+use crate::server::machine::process::clock;
 
 /// A driver's name or version is cut off after this many characters.
 const NAME_CHARS_MAX: usize = 100;

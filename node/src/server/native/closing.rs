@@ -28,7 +28,7 @@ use tokio::time::timeout;
 
 use super::reader::{Close, READ_BYTES_MAX, READ_BYTES_MIN, Reader, read_some};
 use super::{NativeServer, ServerState, requests};
-use crate::server::lifecycle::drain::wait_until;
+use crate::server::native::drain::wait_until;
 
 /// A connection is quiet if nothing has arrived for this long. It must exceed the latency of a busy cluster, because a thread
 /// that waits for another node may send its next request here.
@@ -136,7 +136,7 @@ impl NativeServer {
 
     /// Closes the connections once their responses are sent, and tells drivers that this node is down.
     pub async fn disconnect(&self) {
-        let (open, listeners) = (|| self.figures.connections.load(Ordering::Relaxed), &self.world.listeners);
+        let (open, listeners) = (|| self.figures.connections.load(Ordering::Relaxed), &self.listeners);
         self.advance(ServerState::Closing);
         // The event comes last, because a driver may react by closing its connections with requests in flight.
         wait_until("client connections to close", CLOSE_TIMEOUT, || open() <= listeners.count()).await;

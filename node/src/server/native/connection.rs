@@ -253,7 +253,7 @@ impl Drop for Connection {
     /// Releases the memory of requests that were never answered (for example after a panic of the reader) and of
     /// responses that were never written.
     fn drop(&mut self) {
-        self.server.world.listeners.forget(self);
+        self.server.listeners.forget(self);
         self.server.clients.forget(self);
         self.server.in_flight.fetch_sub(*self.in_flight.get_mut(), Ordering::Relaxed);
         let budget = &self.server.budget;
@@ -558,8 +558,8 @@ mod tests {
     use starling_cql_lite::protocol::frame::Opcode;
     use starling_query::plan::Page;
 
-    use super::super::tests::fixture::serve;
     use super::*;
+    use crate::server::native::tests::fixture::serve;
 
     const OPCODE: usize = 4;
 

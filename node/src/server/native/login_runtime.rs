@@ -6,7 +6,7 @@ use std::io;
 use tokio::runtime::{Builder, Handle};
 use tokio::sync::oneshot;
 
-use crate::server::process::time_slices;
+use crate::server::machine::process::time_slices;
 
 /// A thread that accepts connections, runs TLS handshakes, STARTUP and logins, and closes connections. The
 /// thread ends soon after this value is dropped.

@@ -6,6 +6,7 @@ mod clients;
 mod closing;
 mod cluster_creation;
 mod connection;
+pub(crate) mod drain;
 pub(in crate::server) mod encryption;
 pub mod events;
 mod handshake;
@@ -39,8 +40,8 @@ use tokio::sync::{Semaphore, watch};
 use tokio_rustls::TlsAcceptor;
 use tokio_rustls::server::TlsStream;
 
-use super::world::{Progress, World};
-use crate::server::security::passwords::Passwords;
+use crate::server::machine::security::passwords::Passwords;
+use crate::server::platform::world::{Progress, World};
 use connection::{ConnectionGauge, serve_stream};
 use login_runtime::LoginRuntime;
 use quic::QuicListener;
@@ -176,6 +177,7 @@ pub struct NativeServer {
     /// Counters for the metrics page.
     pub figures: NativeMetrics,
     pub(in crate::server) clients: clients::Clients,
+    pub(in crate::server) listeners: Arc<events::EventListeners>,
     spread_queue: spread::SpreadQueue,
 }
 
@@ -195,7 +197,11 @@ impl NativeServer {
             connections_max,
             places: Arc::new(Semaphore::new(connections_max)),
         };
+        let listeners = Arc::<events::EventListeners>::default();
+        let notified = listeners.clone();
+        let _ = world.event_sink.set(Box::new(move |event| notified.publish(event)));
         Ok(Arc::new(NativeServer {
+            listeners,
             node,
             passwords: world.passwords.clone(),
             logins: LoginRuntime::start()?,
@@ -243,7 +249,9 @@ impl NativeServer {
             let address = listen_address.address;
             let listener = listen(address).with_context(|| format!("listening on TCP {address} (CQL)"))?;
             let accepting = self.clone().keep_accepting(listener, listen_address.clone(), Handle::current());
-            self.logins.handle.spawn(crate::server::process::supervision::essential("client connections", accepting));
+            self.logins
+                .handle
+                .spawn(crate::server::machine::process::supervision::essential("client connections", accepting));
         }
         self.open_quic()
     }

@@ -13,7 +13,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use super::connection::{ConnectionGauge, Peer, serve_stream};
 use super::{NativeServer, ServerState, TLS_TIMEOUT, encryption};
-use crate::server::process::supervision::spawn_essential;
+use crate::server::machine::process::supervision::spawn_essential;
 
 /// Where QUIC clients connect, and how many may.
 pub(in crate::server) struct QuicListener {

@@ -530,7 +530,7 @@ impl Reader {
             Some(unknown) => self.refuse(head, &format!("Invalid value '{unknown}' for Type")),
             None => {
                 let types = types.iter().map(|name| name.to_ascii_uppercase()).collect();
-                self.server.world.listeners.register(&self.connection, types);
+                self.server.listeners.register(&self.connection, types);
                 self.is_registered = true;
                 self.connection.append(|out| write_ready(out, head));
             }

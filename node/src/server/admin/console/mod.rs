@@ -21,8 +21,8 @@ use starling_query::plan::BoundValues;
 use starling_ring::ConsistencyLevel;
 use tokio::sync::oneshot;
 
-use crate::server::operations::changes::Refused;
-use crate::server::reports::Reports;
+use crate::server::management::reports::Reports;
+use crate::server::platform::refused::Refused;
 
 pub(super) const PATH: &str = "/v1/console";
 /// The console shows the first page of a result, with this many rows at most.

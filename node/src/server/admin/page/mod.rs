@@ -10,7 +10,7 @@ use axum::response::Response;
 use axum::routing::get;
 
 use super::refused;
-use crate::server::operations::changes::Refused;
+use crate::server::platform::refused::Refused;
 
 const SCRIPT: &str = "text/javascript; charset=utf-8";
 const FILES: [(&str, &str, &str); 12] = [

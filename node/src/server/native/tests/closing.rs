@@ -11,8 +11,8 @@ use starling_ring::ConsistencyLevel;
 use tokio::io::AsyncReadExt;
 
 use super::fixture::{Client, TestNode, query, serve};
-use crate::server::lifecycle::drain::drain;
 use crate::server::native::ServerState;
+use crate::server::native::drain::drain;
 
 #[tokio::test]
 async fn clients_get_a_refusal_or_the_close_notice_and_then_the_event() {

@@ -9,7 +9,7 @@ use starling_storage::engine::memory::{MemoryEngine, MemorySettings};
 use uuid::Uuid;
 
 use super::fixture::{TestNode, begin, query};
-use crate::server::world::Progress;
+use crate::server::platform::world::Progress;
 
 const KEYSPACE: &str = "CREATE KEYSPACE k WITH replication = {'class': 'SimpleStrategy', 'replication_factor': 1}";
 /// Longer than any test runs.

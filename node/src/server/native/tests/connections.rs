@@ -18,7 +18,7 @@ use tokio::io::AsyncWriteExt;
 
 use super::fixture::{Client, TestNode, query, serve, serve_from, startup, until};
 use super::scans::scan;
-use crate::server::lifecycle::drain::drain;
+use crate::server::native::drain::drain;
 
 #[tokio::test]
 async fn registering_twice_delivers_each_event_once() {
@@ -107,7 +107,7 @@ async fn a_client_that_does_not_read_its_events_is_disconnected() {
     let connections = &served.server.figures.connections;
     let publish = || {
         for _ in 0..10_000 {
-            served.server.world.listeners.publish(&ClientEvent::Schema(changed.clone()));
+            served.server.listeners.publish(&ClientEvent::Schema(changed.clone()));
         }
         connections.load(Ordering::Relaxed) == 1
     };

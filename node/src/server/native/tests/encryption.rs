@@ -18,8 +18,8 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::runtime::Handle;
 use tokio_rustls::TlsConnector;
 
-use super::super::{ListenAddress, encryption};
 use super::fixture::{TestNode, serve, startup};
+use crate::server::native::{ListenAddress, encryption};
 
 /// Files of a certificate authority, and of a certificate for `localhost` that it has signed.
 struct Files {

@@ -25,10 +25,10 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::runtime::Handle;
 use uuid::Uuid;
 
-use super::super::{ListenAddress, NativeServer};
-use crate::server::disk::disk_space::DiskSpace;
-use crate::server::security::first_superuser;
-use crate::server::world::World;
+use crate::server::machine::disk::disk_space::DiskSpace;
+use crate::server::machine::security::first_superuser;
+use crate::server::native::{ListenAddress, NativeServer};
+use crate::server::platform::world::World;
 
 const CLUSTER: &str = "front door";
 

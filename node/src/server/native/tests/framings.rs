@@ -15,8 +15,8 @@ use starling_ring::ConsistencyLevel;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
-use super::super::outgoing::Framing;
 use super::fixture::{TestNode, query, serve, until};
+use crate::server::native::outgoing::Framing;
 
 const LIMIT: usize = 64 << 20;
 

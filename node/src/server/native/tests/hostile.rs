@@ -16,8 +16,8 @@ use starling_cql_lite::protocol::request::{
 };
 use starling_ring::ConsistencyLevel;
 
-use super::super::requests;
 use super::fixture::{TestNode, serve, until};
+use crate::server::native::requests;
 
 /// Counts the responses by request.
 #[derive(Default)]

@@ -15,8 +15,8 @@ use starling_cql_lite::types::CqlType;
 use starling_query::plan::{Page, ResultColumn};
 use starling_ring::ConsistencyLevel::{self, LocalSerial, One, Serial};
 
-use super::super::{requests, responses};
 use super::fixture::{query, serve};
+use crate::server::native::{requests, responses};
 
 const ID: u128 = 0x0102_0304_0506_0708_090a_0b0c_0d0e_0f10;
 

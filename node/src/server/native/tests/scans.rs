@@ -15,7 +15,7 @@ use uuid::Uuid;
 
 use super::fixture::{query, rows, serve, serve_from, until, with_timeout};
 use super::gated_engine::GatedEngine;
-use crate::server::world::read_pool::default_threads;
+use crate::server::platform::world::read_pool::default_threads;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn gossip_and_point_reads_continue_during_scans() {

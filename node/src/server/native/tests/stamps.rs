@@ -14,9 +14,9 @@ use starling_ordering::time::Stamp;
 use starling_ring::ConsistencyLevel;
 use starling_settings::{Duration, Settings};
 
-use super::super::outgoing::Framing;
 use super::fixture::{TestNode, query, serve, until};
 use super::framings::Client;
+use crate::server::native::outgoing::Framing;
 
 /// An offset beyond the allowed clock skew. The skew is set to an hour because tests may run slowly.
 const TOO_FAR_US: u64 = 4_000_000_000;

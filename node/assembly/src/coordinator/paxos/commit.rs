@@ -1,0 +1,121 @@
+//! Commits a decided proposal, and waits for the consistency level that the client has asked for.
+
+use std::sync::atomic::Ordering;
+
+use starling_coordinate::Gather;
+use starling_coordinate::paxos::outcome::Outcome;
+use starling_cql_lite::protocol::error::{CqlError, WriteType};
+use starling_message::{PartitionStep, Proposal, ReplicaRequest};
+use starling_query::plan::TableMutation;
+use starling_ring::{ConsistencyLevel, HostId};
+use starling_storage::model::{Mutation, Partition};
+
+use super::Proposer;
+use super::purpose::Purpose;
+use super::round::{Round, Setting};
+use crate::coordinator::dispatcher::step::Replication;
+use crate::coordinator::dispatcher::turn::WorkBatch;
+use crate::coordinator::write::legs::write_leg;
+
+impl Proposer {
+    /// Commits a proposal that a quorum has accepted. `deciding` has the answers of the replicas that commit as they accept.
+    pub(super) fn commit(
+        &self,
+        mut round: Box<Round>,
+        proposal: Proposal,
+        outcome: Option<Outcome>,
+        deciding: Option<&Gather>,
+        turn: &mut WorkBatch,
+    ) {
+        let applied_by: Vec<HostId> =
+            deciding.iter().flat_map(|gather| &gather.succeeded).map(|(host, _)| *host).collect();
+        let is_informed = |host: HostId| {
+            applied_by.contains(&host) || deciding.is_some_and(|gather| gather.awaited().any(|other| other == host))
+        };
+        let Setting { voters, live_replicas, fence, ballot, all_vote, covers_level, .. } = &round.setting;
+        // Another datacenter may have its own rounds, which an empty proposal would disturb.
+        let is_for_all = !proposal.mutations.is_empty() || matches!(round.transaction.purpose, Purpose::Finish);
+        let is_voter = |host: HostId| voters.replicas.iter().any(|replica| replica.host == host);
+        let others: Vec<HostId> = live_replicas
+            .iter()
+            .copied()
+            .filter(|host| !is_informed(*host) && (is_for_all || is_voter(*host)))
+            .collect();
+        let request = round.request(PartitionStep::Commit { ballot: *ballot, proposal });
+        let Some(Outcome::Applied(Some(mutation))) = outcome else {
+            self.dispatcher.tell(others.into_iter(), *fence, &request, turn);
+            return match outcome {
+                Some(outcome) => self.end(round.transaction, Ok(outcome), turn),
+                None => self.dispatcher.pause(0, turn, |this, turn| this.proposer.prepare(round.transaction, turn)),
+            };
+        };
+        if deciding.is_none() || !all_vote || !covers_level || others.iter().any(|host| *host != self.context.local) {
+            return self.write_at_level(round, mutation, applied_by, Some(request), turn);
+        }
+        // Only this node is left to commit, if it is a replica.
+        let own = voters.replicas.iter().filter(|replica| others.contains(&replica.host)).copied().collect();
+        let gather = Gather::all(own, self.dispatcher.now_ms() + self.context.config.settings.write_request_timeout.ms);
+        let fence = *fence;
+        self.leave_queue(&mut round.transaction, turn);
+        self.dispatcher.step(gather, fence, &request, round.trace(), turn, move |this, gather, turn| {
+            match gather.is_met() {
+                true => this.proposer.end(round.transaction, Ok(Outcome::Applied(None)), turn),
+                false => this.proposer.write_at_level(round, mutation, applied_by, None, turn),
+            }
+        });
+    }
+
+    /// Ends a transaction with the outcome of an earlier attempt, whose write a quorum has applied.
+    pub(super) fn repeat(&self, round: Box<Round>, outcome: Outcome, turn: &mut WorkBatch) {
+        if matches!(round.transaction.purpose, Purpose::Write { request_id: Some(_), .. })
+            && round.transaction.proposed.is_empty()
+        {
+            self.context.metrics.transactions.repeated.fetch_add(1, Ordering::Relaxed);
+        }
+        let is_everywhere = |mutation: &Mutation| {
+            self.context.clock.stamp_time.issued_s(mutation.issue_stamp)
+                < self.context.watermark.of_table_s(mutation.table.id)
+        };
+        match outcome {
+            Outcome::Applied(Some(mutation)) if !round.setting.covers_level && !is_everywhere(&mutation) => {
+                if mutation.partition == Partition::empty(mutation.partition.token, mutation.partition.key.clone()) {
+                    // The mutation was too large to be kept. The type SIMPLE says that it is decided, and may have missed its level.
+                    let (level, quorum) = (round.transaction.level, round.transaction.quorum);
+                    let error = CqlError::write_timeout(level, quorum, quorum + 1, WriteType::Simple);
+                    return self.fail(round.transaction, error, turn);
+                }
+                self.write_at_level(round, mutation, Vec::new(), None, turn);
+            }
+            outcome => self.end(round.transaction, Ok(outcome), turn),
+        }
+    }
+
+    /// Brings a decided write to all replicas, and ends its transaction when it has met the consistency level.
+    fn write_at_level(
+        &self,
+        round: Box<Round>,
+        mutation: Mutation,
+        applied_by: Vec<HostId>,
+        request: Option<ReplicaRequest>,
+        turn: &mut WorkBatch,
+    ) {
+        let Round { mut transaction, setting: Setting { view, .. }, .. } = *round;
+        let mutation = TableMutation { table: transaction.table.clone(), mutation };
+        let leg = match write_leg(&self.context, &view, mutation, transaction.level) {
+            Ok(leg) => leg,
+            Err(error) => return self.fail(transaction, error, turn),
+        };
+        // As in Cassandra, the type SIMPLE tells the client that the write is decided.
+        let kind =
+            if matches!(transaction.purpose, Purpose::Count(_)) { WriteType::Counter } else { WriteType::Simple };
+        let replication = Replication { leg, kind, applied_by, request, trace: transaction.purpose.trace() };
+        if transaction.level == ConsistencyLevel::Any {
+            self.dispatcher.replicate(&view, replication, turn, |_, _, _| {});
+            return self.end(transaction, Ok(Outcome::Applied(None)), turn);
+        }
+        self.leave_queue(&mut transaction, turn);
+        self.dispatcher.replicate(&view, replication, turn, |this, result, turn| {
+            this.proposer.end(transaction, result.map(|()| Outcome::Applied(None)), turn)
+        });
+    }
+}

@@ -1,0 +1,201 @@
+//! The proposer's side of Paxos: conditional writes, serial reads, counter updates with a request id, and
+//! [`append`]s to change streams. docs/TRANSACTIONS.md describes the protocol.
+//!
+//! A [`Transaction`] waits in its partition's [`queue`], and gets the table its [`companions`] if it has none. It then runs
+//! [`round`]s until one brings its [`purpose`] to an outcome, which is [`commit`]ted. The first round is usually a
+//! [`short_round`]. A proposal waits for its [`entries`]. The [`sweep`] finishes the proposals that their proposers have left behind.
+
+mod append;
+mod commit;
+mod companions;
+mod entries;
+mod purpose;
+mod queue;
+mod round;
+mod short_round;
+mod sweep;
+
+use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
+
+use bytes::Bytes;
+use starling_catalog::schema::Table;
+use starling_coordinate::paxos::outcome::Outcome;
+use starling_cql_lite::protocol::error::CqlError;
+use starling_message::{Ballot, TRANSACTIONS_SINCE};
+use starling_query::plan::ConditionalWrite;
+use starling_ring::{ConsistencyLevel, Token};
+use starling_storage::model::{ReadCommand, ReadTarget};
+
+use super::call::ClientCall;
+use super::dispatcher::Dispatcher;
+use super::dispatcher::shard::Ended;
+use super::dispatcher::turn::WorkBatch;
+use super::read::ReadRun;
+use crate::replica::epoch_log::EpochLog;
+use crate::shared::client::Parameters;
+use crate::shared::cluster_state::View;
+use crate::shared::context::Context;
+use crate::shared::metrics::Locality;
+pub(crate) use append::Appended;
+use companions::CompanionRequests;
+pub(super) use purpose::Increment;
+use purpose::Purpose;
+use queue::Queues;
+pub(crate) use sweep::Sweeper;
+
+/// Additional time for the first requests to a table, which wait for an entry of the epoch log, in milliseconds.
+const FIRST_USE_MS: u64 = 3_000;
+
+/// A request that needs Paxos, from its arrival to its answer.
+pub(super) struct Transaction {
+    table: Arc<Table>,
+    token: Token,
+    key: Bytes,
+    /// The datacenter whose replicas vote (LOCAL_SERIAL); `None` if all replicas do (SERIAL).
+    datacenter: Option<String>,
+    /// The consistency level of the commit.
+    level: ConsistencyLevel,
+    purpose: Purpose,
+    /// Monotonic time at which it times out, in milliseconds.
+    deadline_ms: u64,
+    /// Number of rounds that have failed.
+    retries: u32,
+    /// Whether it has begun a round.
+    has_prepared: bool,
+    /// Size of the quorum in the last round, for errors.
+    quorum: u32,
+    /// Whether its rounds ask for promises. A serial read first tries without.
+    promises: bool,
+    /// Whether it has restarted once because the data has later timestamps than its ballot.
+    has_followed_data: bool,
+    /// Its proposals that some replica may have accepted, each with its origin and what it would mean for the client.
+    proposed: Vec<(Ballot, Outcome)>,
+    /// Whether the partition's other transactions wait for this one.
+    holds_queue: bool,
+}
+
+impl Transaction {
+    fn new(table: Arc<Table>, token: Token, key: Bytes, purpose: Purpose, deadline_ms: u64) -> Box<Self> {
+        Box::new(Transaction {
+            deadline_ms: deadline_ms + if table.first_companion.is_none() { FIRST_USE_MS } else { 0 },
+            table,
+            token,
+            key,
+            datacenter: None,
+            level: ConsistencyLevel::Any,
+            retries: 0,
+            has_prepared: false,
+            quorum: 0,
+            promises: !matches!(purpose, Purpose::Read(..)),
+            purpose,
+            has_followed_data: false,
+            proposed: Vec::new(),
+            holds_queue: false,
+        })
+    }
+
+    /// Lets the replicas vote that a serial consistency level names. Counters always use SERIAL, because the two levels do not
+    /// order each other.
+    fn set_serial(&mut self, view: &View, serial: ConsistencyLevel) {
+        let is_local = serial == ConsistencyLevel::LocalSerial && !self.table.is_counter();
+        self.datacenter = is_local.then(|| view.local_datacenter.clone());
+    }
+
+    fn serial(&self) -> ConsistencyLevel {
+        if self.datacenter.is_some() { ConsistencyLevel::LocalSerial } else { ConsistencyLevel::Serial }
+    }
+}
+
+/// Refuses a feature while the cluster may have nodes of a release that lacks it.
+pub(super) fn check_format(view: &View, feature: &str) -> Result<(), CqlError> {
+    if view.metadata.format_version < TRANSACTIONS_SINCE {
+        return Err(CqlError::Invalid(format!("{feature} cannot be used yet: {}", starling_cluster::TOO_OLD)));
+    }
+    Ok(())
+}
+
+/// Runs the transactions that this node coordinates.
+pub(crate) struct Proposer {
+    context: Arc<Context>,
+    dispatcher: Arc<Dispatcher>,
+    log: Arc<EpochLog>,
+    queues: Queues,
+    companion_requests: CompanionRequests,
+    /// The monotonic time until which short rounds ask all voters, because one of them was slow. In milliseconds.
+    asks_all_until_ms: AtomicU64,
+}
+
+impl Proposer {
+    pub fn new(dispatcher: Arc<Dispatcher>, log: Arc<EpochLog>) -> Self {
+        let (queues, companion_requests, asks_all_until_ms) = Default::default();
+        Proposer { context: dispatcher.context.clone(), dispatcher, log, queues, companion_requests, asks_all_until_ms }
+    }
+
+    /// Executes a conditional statement or batch.
+    pub fn write_if(
+        &self,
+        view: &View,
+        call: ClientCall,
+        write: Box<ConditionalWrite>,
+        parameters: &Parameters,
+        turn: &mut WorkBatch,
+    ) {
+        if let Err(error) =
+            check_format(view, "Conditional writes (lightweight transactions)").and_then(|()| check_levels(parameters))
+        {
+            return call.fail(&self.context, error);
+        }
+        let ReadTarget::Partition { token, key } = write.read_command(0).target else {
+            return call.fail(&self.context, CqlError::Server("a conditional write has no partition".into()));
+        };
+        let table = write.table().clone();
+        let is_local = view.is_owner(table.table.id, token);
+        call.count_arrival(&self.context, if is_local { Locality::Local } else { Locality::Remote });
+        let deadline_ms = call.began_us / 1_000 + self.context.config.settings.write_request_timeout.ms;
+        let purpose = Purpose::Write { call, write, request_id: parameters.request_id, now_s: parameters.now_s };
+        let mut transaction = Transaction::new(table, token, key, purpose, deadline_ms);
+        transaction.set_serial(view, parameters.serial_consistency);
+        transaction.level = parameters.consistency;
+        self.enqueue(transaction, turn);
+    }
+
+    /// Executes one command of a read at SERIAL or LOCAL_SERIAL.
+    pub(super) fn read_serial(&self, view: &View, run: Box<ReadRun>, command: ReadCommand, turn: &mut WorkBatch) {
+        let (Some(table), ReadTarget::Partition { token, key }) =
+            (view.table(command.table.id), command.target.clone())
+        else {
+            return turn.ended.push(Ended::Read(run, Err(CqlError::invalid("the table was dropped meanwhile"))));
+        };
+        let (serial, deadline_ms) = (run.level(), run.deadline_ms);
+        let mut transaction = Transaction::new(table.clone(), token, key, Purpose::Read(run, command), deadline_ms);
+        transaction.set_serial(view, serial);
+        self.enqueue(transaction, turn);
+    }
+
+    /// Executes the part of a counter update that has a request id and concerns one partition.
+    pub(super) fn count_once(
+        &self,
+        table: Arc<Table>,
+        increment: Increment,
+        level: ConsistencyLevel,
+        deadline_ms: u64,
+        turn: &mut WorkBatch,
+    ) {
+        let (token, key) = (increment.update.token, increment.update.key.clone());
+        let mut transaction = Transaction::new(table, token, key, Purpose::Count(vec![increment]), deadline_ms);
+        transaction.level = level;
+        self.enqueue(transaction, turn);
+    }
+}
+
+fn check_levels(parameters: &Parameters) -> Result<(), CqlError> {
+    let error = if !parameters.serial_consistency.is_serial() {
+        starling_ring::requirement::RequirementError::NotSerial
+    } else if parameters.consistency.is_serial() {
+        starling_ring::requirement::RequirementError::SerialForCommit(parameters.consistency)
+    } else {
+        return Ok(());
+    };
+    Err(CqlError::Invalid(error.to_string()))
+}

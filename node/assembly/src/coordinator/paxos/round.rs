@@ -1,0 +1,367 @@
+//! One round of Paxos: prepare and read, finish what the last round has left, and propose.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use starling_coordinate::paxos::acceptor::Seen;
+use starling_coordinate::paxos::outcome::Outcome;
+use starling_coordinate::paxos::{Findings, Previous};
+use starling_coordinate::{Gather, Replica, Voters, Work};
+use starling_cql_lite::protocol::error::CqlError;
+use starling_message::{
+    Ballot, Fence, PartitionAnswer, PartitionRequest, PartitionStep, Payload, Prepare, Proposal, ReplicaRequest,
+};
+use starling_planted::{Bug, is_planted};
+use starling_ring::requirement::Scope;
+use starling_ring::{HostId, ReplicationStrategy, Requirement};
+use starling_storage::model::ReadCommand;
+
+use super::purpose::Purpose;
+use super::{Proposer, Transaction};
+use crate::coordinator::Coordinator;
+use crate::coordinator::dispatcher::step::order;
+use crate::coordinator::dispatcher::turn::WorkBatch;
+use crate::coordinator::write::legs::{requirements, written_replicas};
+use crate::replica::partition::Deferred;
+use crate::shared::cluster_state::View;
+use crate::shared::traces::TraceKey;
+
+/// A step may take half of the remaining time, but at least this many milliseconds. Then the round starts again, because a
+/// message may be lost or a new replica may have died.
+const STEP_MS_MIN: u64 = 250;
+/// Number of rounds that are repeated at once when their ballot was too low.
+const QUICK_RETRIES: u32 = 3;
+/// The longest random pause before a round is repeated, in milliseconds.
+const PAUSE_MS_MAX: u64 = 32;
+/// Pause between two looks at whether the table has its companions, in milliseconds.
+const COMPANIONS_PAUSE_MS: u64 = 5;
+
+/// A transaction during one round. The round keeps its view of the cluster; replicas refuse it if the range has changed.
+pub(super) struct Round {
+    pub transaction: Box<Transaction>,
+    pub setting: Setting,
+    /// The state of this node's replica, if the round counts on its promise and that is not stored.
+    pub deferred: Option<Seen>,
+    /// The voters that were not asked to prepare.
+    pub unasked: Vec<HostId>,
+}
+
+/// The view, voters and ballot that a round keeps from start to end.
+pub(super) struct Setting {
+    pub view: Arc<View>,
+    pub fence: Fence,
+    pub voters: Voters,
+    /// The replicas that are alive, whether they vote or not.
+    pub live_replicas: Vec<HostId>,
+    /// Whether all replicas are alive and vote.
+    pub all_vote: bool,
+    pub is_moving: bool,
+    /// Whether a write that a quorum of the voters has applied has met the consistency level of the commit.
+    pub covers_level: bool,
+    pub ballot: Ballot,
+    /// The time for TTLs, in seconds since 1970.
+    pub now_s: i64,
+    pub command: Option<ReadCommand>,
+}
+
+impl Round {
+    pub fn trace(&self) -> Option<TraceKey> {
+        self.transaction.purpose.trace()
+    }
+
+    pub fn request(&self, step: PartitionStep) -> ReplicaRequest {
+        let Transaction { table, token, key, .. } = &*self.transaction;
+        let table = (table.table.id.0, table.table.incarnation);
+        ReplicaRequest::Partition(Box::new(PartitionRequest { table, token: *token, key: Payload(key.clone()), step }))
+    }
+
+    /// The voters that were asked to prepare.
+    pub fn asked(&self) -> impl Iterator<Item = &Replica> {
+        self.setting.voters.alive().filter(|replica| !self.unasked.contains(&replica.host))
+    }
+
+    /// The end of a step that begins now, in monotonic milliseconds.
+    pub fn until_ms(&self, now_ms: u64) -> u64 {
+        let deadline_ms = self.transaction.deadline_ms;
+        deadline_ms.min(now_ms + (deadline_ms.saturating_sub(now_ms) / 2).max(STEP_MS_MIN))
+    }
+}
+
+impl Proposer {
+    /// Begins a round.
+    pub(super) fn prepare(&self, mut transaction: Box<Transaction>, turn: &mut WorkBatch) {
+        let setting = match self.setting(&mut transaction) {
+            Ok(Some(setting)) => setting,
+            Ok(None) => {
+                return self
+                    .dispatcher
+                    .pause(COMPANIONS_PAUSE_MS, turn, |this, turn| this.proposer.prepare(transaction, turn));
+            }
+            Err(error) => return self.fail(transaction, error, turn),
+        };
+        let prepare = Prepare {
+            ballot: setting.ballot,
+            promises: transaction.promises,
+            command: setting.command.as_ref().map(|command| Payload(command.encode())),
+            request_ids: transaction.purpose.request_ids(),
+        };
+        let is_first = !std::mem::replace(&mut transaction.has_prepared, true);
+        let round = Box::new(Round { transaction, setting, deferred: None, unasked: Vec::new() });
+        let gather = Gather::quorum(&round.setting.voters, &[], round.until_ms(self.dispatcher.now_ms()))
+            .yielding(self.context.clock.reachable());
+        let (fence, request) = (round.setting.fence, round.request(PartitionStep::Prepare(prepare)));
+        if is_first && self.may_be_short(&round) {
+            return self.prepare_short(round, gather, request, turn);
+        }
+        self.dispatcher.step(gather, fence, &request, round.trace(), turn, |this, gather, turn| {
+            this.proposer.on_promises(round, gather, turn)
+        });
+    }
+
+    /// Chooses the voters and the ballot. `None`: the table has no companions yet.
+    fn setting(&self, transaction: &mut Transaction) -> Result<Option<Setting>, CqlError> {
+        let dropped = || CqlError::invalid("the table was dropped meanwhile");
+        let view = self.context.view().ok_or_else(dropped)?;
+        let table = view.table(transaction.table.table.id).ok_or_else(dropped)?;
+        let name = &table.keyspace;
+        let (keyspace, ranges) = view.schema().keyspaces.get(name).zip(view.ranges(name)).ok_or_else(dropped)?;
+        let (token, movement) = (transaction.token, ranges.movement(transaction.token));
+        let replicas = written_replicas(&view, ranges, token);
+        let quorum = |replication: &ReplicationStrategy| {
+            let datacenter = transaction.datacenter.as_ref().unwrap_or(&view.local_datacenter);
+            Requirement::for_serial(transaction.serial(), replication, view.topology(), datacenter)
+                .map_err(|error| CqlError::Invalid(error.to_string()))
+        };
+        let old = quorum(movement.map_or(&keyspace.replication, |movement| &movement.from.replication))?;
+        let new = movement
+            .filter(|movement| movement.is_joint)
+            .map(|movement| quorum(&movement.to.replication))
+            .transpose()?;
+        let voters = Voters::new(replicas.clone(), old, new);
+        transaction.quorum = voters.requirement.required();
+        // TRUNCATE has removed the Paxos state, which would have told what became of the earlier proposals.
+        let is_truncated = table.table != transaction.table.table && !transaction.proposed.is_empty();
+        if self.dispatcher.now_ms() >= transaction.deadline_ms || is_truncated {
+            return Err(transaction.timeout());
+        }
+        voters.check_available()?;
+        let (commit, new_commit) = requirements(&view, keyspace, movement, transaction.level)?;
+        let covers_level = movement.is_none()
+            && commit.required() <= voters.requirement.required()
+            && !matches!(commit.scope(), Scope::Each(_))
+            && voters.replicas.iter().all(|replica| commit.counts(replica.datacenter));
+        if !covers_level {
+            Voters::new(replicas.clone(), commit, new_commit).check_available()?;
+        }
+        if table.first_companion.is_none() {
+            return self.request_companions(table).map(|()| None);
+        }
+        transaction.table = table.clone();
+        if transaction.proposed.is_empty() {
+            self.queues.absorb(transaction);
+        }
+        if transaction.promises && voters.requirement.required() > 1 {
+            self.context.clock.check_confirmed()?;
+        }
+        let ballot = if transaction.promises { self.context.clock.issue()? } else { self.context.clock.peek() };
+        let now_s = transaction.purpose.now_s().unwrap_or_else(|| self.context.clock.stamp_time.issued_s(ballot));
+        let live_replicas: Vec<HostId> =
+            replicas.iter().filter(|replica| replica.alive).map(|replica| replica.host).collect();
+        Ok(Some(Setting {
+            fence: view.fence(ranges, token),
+            all_vote: live_replicas.len() == replicas.len() && voters.replicas.len() == replicas.len(),
+            is_moving: movement.is_some(),
+            command: transaction.read_command(&self.context, now_s),
+            view: view.clone(),
+            voters,
+            live_replicas,
+            covers_level,
+            ballot,
+            now_s,
+        }))
+    }
+
+    pub(super) fn on_promises(&self, mut round: Box<Round>, gather: Gather, turn: &mut WorkBatch) {
+        if !gather.is_met() {
+            return self.retry(round.transaction, &gather, turn);
+        }
+        let promise = |(host, answer)| match answer {
+            Some(PartitionAnswer::Promise(promise)) => Some((host, promise)),
+            _ => None,
+        };
+        let Some(findings) = gather.succeeded.into_iter().map(promise).collect::<Option<_>>().map(Findings::new) else {
+            return self.fail(round.transaction, CqlError::Server("a replica has not answered a prepare".into()), turn);
+        };
+        let previous = findings.previous();
+        if !round.transaction.promises && (matches!(previous, Previous::Unfinished(_)) || !findings.is_clean()) {
+            self.context.metrics.transactions.disturbed_reads.fetch_add(1, Ordering::Relaxed);
+            round.transaction.promises = true;
+            return self.dispatcher.pause(0, turn, |this, turn| this.proposer.prepare(round.transaction, turn));
+        }
+        match previous {
+            Previous::Settled => {}
+            Previous::Unfinished(proposal) => {
+                self.context.metrics.transactions.proposed_again.fetch_add(1, Ordering::Relaxed);
+                return self.propose_again(round, proposal.clone(), turn);
+            }
+            Previous::Decided(ballot, proposal, applied_by) => {
+                let gather =
+                    Gather::quorum(&round.setting.voters, &applied_by, round.until_ms(self.dispatcher.now_ms()));
+                if !gather.is_met() && !is_planted(Bug::SkipRefresh) {
+                    let request = round.request(PartitionStep::Commit { ballot, proposal: proposal.clone() });
+                    // A rival may have read these replicas before the commit reaches them. If this round went on to replace the
+                    // proposal, that rival would find neither the proposal nor its data. A new round's promises exclude that.
+                    let fence = round.setting.fence;
+                    return self.dispatcher.step(
+                        gather,
+                        fence,
+                        &request,
+                        round.trace(),
+                        turn,
+                        move |this, gather, turn| match gather.is_met() {
+                            true => this
+                                .dispatcher
+                                .pause(0, turn, |this, turn| this.proposer.prepare(round.transaction, turn)),
+                            false => this.proposer.retry(round.transaction, &gather, turn),
+                        },
+                    );
+                }
+            }
+        }
+        self.repair_and_decide(round, findings, turn);
+    }
+
+    /// Brings the data that the round has read to a quorum, before anything depends on it. A plain write may have reached only
+    /// one replica, and a later round with other replicas would miss it.
+    fn repair_and_decide(&self, round: Box<Round>, findings: Findings, turn: &mut WorkBatch) {
+        // A counter update depends only on the shard that Paxos writes.
+        let repairs = round.transaction.table.options.repairs_reads()
+            && !matches!(round.transaction.purpose, Purpose::Count(_))
+            && !is_planted(Bug::SerialReadWithoutRepair);
+        let repair = round.setting.command.as_ref().filter(|_| repairs).and_then(|command| findings.repair(command));
+        let Some((mutation, complete)) = repair else { return self.decide(round, &findings, turn) };
+        self.context.metrics.read_repairs.fetch_add(1, Ordering::Relaxed);
+        let gather = Gather::quorum(&round.setting.voters, &complete, round.until_ms(self.dispatcher.now_ms()));
+        let work = Work::Mutate { encoded: mutation.encode(), mutation: None, forward_to: Vec::new() };
+        self.dispatcher.step_with(
+            gather,
+            round.setting.fence,
+            &work,
+            round.trace(),
+            turn,
+            move |this, gather, turn| match gather.is_met() {
+                true => this.proposer.decide(round, &findings, turn),
+                false => this.proposer.retry(round.transaction, &gather, turn),
+            },
+        );
+    }
+
+    /// Has a proposal accepted and committed. `outcome` is what it means for the client; `None` if it is an earlier round's.
+    pub(super) fn propose(
+        &self,
+        round: Box<Round>,
+        proposal: Proposal,
+        outcome: Option<Outcome>,
+        turn: &mut WorkBatch,
+    ) {
+        let Setting { voters, is_moving, ballot, fence, .. } = &round.setting;
+        let (until_ms, required) = (round.until_ms(self.dispatcher.now_ms()), voters.requirement.required());
+        let own = voters.alive().find(|replica| replica.host == self.context.local);
+        let Some(own) = own.filter(|_| required == 2 && !is_moving) else {
+            let decides = required == 1 && voters.replicas.len() == 1 && !is_moving;
+            debug_assert!(decides || round.deferred.is_none(), "a deferred promise is confirmed before others accept");
+            let gather = Gather::quorum(voters, &[], until_ms);
+            return self.ask_to_accept(round, proposal, outcome, (gather, decides), turn);
+        };
+        // Once this node has accepted, each other voter completes a quorum, and can commit without a third round trip.
+        let request =
+            round.request(PartitionStep::Accept { ballot: *ballot, proposal: proposal.clone(), decides: false });
+        let (gather, order) = (Gather::all(vec![*own], until_ms), order(own.host, *fence, request));
+        let (deferred, trace) = (round.deferred.map(Deferred::Confirm), round.trace());
+        self.dispatcher.step_here(gather, order, deferred, trace, turn, move |this, gather, turn| {
+            let mut round = round;
+            if gather.rejected.is_some() {
+                round.transaction.proposed.retain(|(origin, _)| *origin != round.setting.ballot);
+                return this.proposer.retry(round.transaction, &gather, turn);
+            }
+            // If this node cannot accept, as when its disk is full, the other voters may still be a quorum. That is
+            // not safe after a deferred promise: nothing would keep this node from promising a lower ballot.
+            if round.deferred.take().is_some() && !gather.is_met() && !is_planted(Bug::ProposeWithoutOwnPromise) {
+                return this.proposer.retry(round.transaction, &gather, turn);
+            }
+            let done = if gather.is_met() { vec![this.context.local] } else { Vec::new() };
+            let next = Gather::quorum(&round.setting.voters, &done, round.until_ms(this.dispatcher.now_ms()));
+            this.proposer.ask_to_accept(round, proposal, outcome, (next, gather.is_met()), turn);
+        });
+    }
+
+    fn ask_to_accept(
+        &self,
+        round: Box<Round>,
+        proposal: Proposal,
+        outcome: Option<Outcome>,
+        (gather, decides): (Gather, bool),
+        turn: &mut WorkBatch,
+    ) {
+        let request =
+            round.request(PartitionStep::Accept { ballot: round.setting.ballot, proposal: proposal.clone(), decides });
+        let (fence, trace, deferred) = (round.setting.fence, round.trace(), round.deferred.map(Deferred::Confirm));
+        let then = move |this: &Coordinator, gather: Gather, turn: &mut WorkBatch| match gather.is_met() {
+            true => this.proposer.commit(round, proposal, outcome, decides.then_some(&gather), turn),
+            false => this.proposer.retry(round.transaction, &gather, turn),
+        };
+        if deferred.is_none() {
+            return self.dispatcher.step(gather, fence, &request, trace, turn, then);
+        }
+        // This node is the only voter.
+        self.dispatcher.step_here(gather, order(self.context.local, fence, request), deferred, trace, turn, then);
+    }
+
+    /// Ends a round without a proposal, so that other coordinators need not wait for it.
+    pub(super) fn release(&self, round: &Round, is_clean: bool, turn: &mut WorkBatch) {
+        if !round.transaction.promises {
+            return;
+        }
+        let Setting { fence, ballot, .. } = &round.setting;
+        match round.deferred.filter(|_| is_clean && !is_planted(Bug::ReleaseWithoutOwnPromise)) {
+            Some(seen) => self.release_short(round, seen, turn),
+            None => {
+                let request = round.request(PartitionStep::Release { ballot: *ballot, is_clean });
+                self.dispatcher.tell(round.asked().map(|replica| replica.host), *fence, &request, turn);
+            }
+        }
+    }
+
+    /// Begins the next round after a step has failed, unless that cannot help.
+    pub(super) fn retry(&self, mut transaction: Box<Transaction>, gather: &Gather, turn: &mut WorkBatch) {
+        if let Some(error) =
+            gather.failure(transaction.purpose.write_type()).filter(|_| !self.is_truncated(&transaction))
+        {
+            return self.fail(transaction, error, turn);
+        }
+        if let Some((replica, position)) = gather.stale {
+            self.log.fetch_if_newer(replica, position);
+        }
+        if let Some(Err(error)) = gather
+            .rejected
+            .filter(|_| transaction.retries >= QUICK_RETRIES)
+            .map(|to| self.context.clock.check_can_outbid(to))
+        {
+            return self.fail(transaction, error, turn);
+        }
+        transaction.retries += 1;
+        if !matches!(transaction.purpose, Purpose::Append(_) | Purpose::Finish) {
+            self.context.metrics.transactions.retries.fetch_add(1, Ordering::Relaxed);
+        }
+        let can_outbid = gather.rejected.is_some_and(|ballot| self.context.clock.observe(ballot).is_ok());
+        let pause_ms = match can_outbid && transaction.retries <= QUICK_RETRIES {
+            true => 0,
+            false => 1 + self.context.platform.random() % (1 << transaction.retries.min(16)).min(PAUSE_MS_MAX),
+        };
+        self.dispatcher.pause(pause_ms, turn, |this, turn| this.proposer.prepare(transaction, turn));
+    }
+
+    fn is_truncated(&self, transaction: &Transaction) -> bool {
+        self.context.store.check_table(transaction.table.table).is_err()
+    }
+}

@@ -1,0 +1,171 @@
+//! Writes the entries of materialized views. Every mutation of a base table has its entries written before any replica gets it.
+
+use std::sync::atomic::Ordering;
+
+use starling_coordinate::{WriteCoordination, WriteLeg};
+use starling_cql_lite::protocol::error::{CqlError, WriteType};
+use starling_query::plan::{NewEntries, TableMutation};
+use starling_ring::ConsistencyLevel;
+use starling_storage::model::Mutation;
+
+use super::legs::limited_write_leg;
+use super::{AfterWrite, WriteRun};
+use crate::coordinator::dispatcher::Dispatcher;
+use crate::coordinator::dispatcher::shard::{Ended, InFlight};
+use crate::coordinator::dispatcher::turn::WorkBatch;
+use crate::coordinator::read::stored::all_placed;
+use crate::shared::cluster_state::View;
+use crate::shared::context::Context;
+use crate::shared::traces::TraceKey;
+
+/// Maximum number of partitions that are written at a time. A replica's commit queue holds 16 times as many.
+const PARTITIONS_MAX: usize = 1_024;
+
+/// The replicas that have to acknowledge an entry.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum EntryLevel {
+    /// The replicas that the client's consistency level requires.
+    Client(ConsistencyLevel),
+    /// The replicas that each of two consistency levels requires.
+    Both(ConsistencyLevel, ConsistencyLevel),
+    /// A quorum if that is alive, and otherwise any replica or a hint. This is for late writes, which usually have their entries already.
+    Available,
+    /// All replicas that the cluster has room for, without hints.
+    AllPlaced,
+    /// One replica, and the others get no hints. This is for deletions, which may be lost.
+    Unhinted,
+}
+
+/// Entries that are to be written.
+#[derive(Default)]
+pub(crate) struct Entries {
+    pub mutations: Vec<TableMutation>,
+    /// The error for a row whose key in a view would be too long. A client's write has to fail with it.
+    pub refusal: Option<CqlError>,
+}
+
+impl View {
+    /// The entries for mutations. `late_stamp` is the present time if the mutations were issued earlier: the sweep may have deleted
+    /// the entries with their own stamps by now.
+    #[inline]
+    pub(crate) fn entries_of<'a>(
+        &self,
+        mutations: impl Iterator<Item = &'a Mutation>,
+        late_stamp: Option<u64>,
+    ) -> Result<Entries, CqlError> {
+        let mut entries = Entries::default();
+        if self.base_tables().is_empty() {
+            return Ok(entries);
+        }
+        for mutation in mutations {
+            let Some(base) = self.base_tables().get(&mutation.table.id) else { continue };
+            base.writes.fetch_add(mutation.partition.rows.len().max(1) as u64, Ordering::Relaxed);
+            let stamp = mutation.issue_stamp.max(late_stamp.unwrap_or(0));
+            for plan in base.plans.as_ref().map_err(Clone::clone)? {
+                let mut new = NewEntries::default();
+                plan.add_entries(&mutation.partition, stamp, &mut new);
+                entries.refusal = entries.refusal.or(new.refusals.pop());
+                entries.mutations.extend(plan.mutations(new.rows, mutation.table.incarnation, stamp));
+            }
+        }
+        Ok(entries)
+    }
+
+    /// The entries for mutations that were issued earlier, and that may reach their first replica only now.
+    pub(crate) fn late_entries<'a>(
+        &self,
+        context: &Context,
+        encoded: impl Iterator<Item = &'a bytes::Bytes>,
+    ) -> Result<Vec<TableMutation>, CqlError> {
+        if self.base_tables().is_empty() {
+            return Ok(Vec::new());
+        }
+        let mutations: Vec<Mutation> = encoded.filter_map(|encoded| Mutation::decode(encoded).ok()).collect();
+        Ok(self.entries_of(mutations.iter(), Some(context.present_stamp(self)))?.mutations)
+    }
+}
+
+fn add_legs(
+    context: &Context,
+    view: &View,
+    entry: TableMutation,
+    level: EntryLevel,
+    legs: &mut Vec<WriteLeg>,
+) -> Result<(), CqlError> {
+    let leg = |entry, level| limited_write_leg(context, view, entry, level, usize::MAX);
+    let last = match level {
+        EntryLevel::Client(level) => leg(entry, level)?,
+        EntryLevel::Both(first, second) => {
+            legs.push(leg(entry.clone(), first)?);
+            leg(entry, second)?
+        }
+        EntryLevel::Available => match leg(entry.clone(), ConsistencyLevel::Quorum)? {
+            // The caller repeats a write that fails. Hints for each attempt would keep slow replicas overloaded for good.
+            quorum if quorum.check_available().is_ok() => WriteLeg { is_hinted: false, ..quorum },
+            _ => leg(entry, ConsistencyLevel::Any)?,
+        },
+        EntryLevel::AllPlaced => {
+            let placed = all_placed(view, &entry.table.keyspace);
+            let all = leg(entry, ConsistencyLevel::All)?;
+            WriteLeg { requirement: placed.unwrap_or(all.requirement), is_hinted: false, ..all }
+        }
+        EntryLevel::Unhinted => WriteLeg { is_hinted: false, ..leg(entry, ConsistencyLevel::One)? },
+    };
+    legs.push(last);
+    Ok(())
+}
+
+/// A write of entries.
+pub(crate) struct EntryWrite {
+    pub entries: Vec<TableMutation>,
+    pub level: EntryLevel,
+    /// The monotonic time at which it times out, in milliseconds.
+    pub deadline_ms: u64,
+    pub trace: Option<TraceKey>,
+}
+
+impl Dispatcher {
+    /// A write of entries that no client's request limits.
+    pub(crate) fn own_entry_write(&self, entries: Vec<TableMutation>, level: EntryLevel) -> EntryWrite {
+        EntryWrite {
+            entries,
+            level,
+            deadline_ms: self.now_ms() + self.context.config.settings.write_request_timeout.ms,
+            trace: None,
+        }
+    }
+
+    /// Writes entries, and continues with `then` once all have met their level, or one has failed.
+    pub(crate) fn write_entries(&self, mut write: EntryWrite, turn: &mut WorkBatch, then: AfterWrite) {
+        let Some(view) = self.context.view().filter(|_| !write.entries.is_empty()) else {
+            return turn.ended.push(Ended::Write(WriteRun::Step(then), Ok(())));
+        };
+        let (context, trace, mut legs, mut orders) = (&*self.context, write.trace, Vec::new(), Vec::new());
+        let first = write.entries.len().saturating_sub(PARTITIONS_MAX);
+        // A view that was dropped meanwhile needs no entries.
+        let wanted = write.entries.drain(first..).filter(|entry| view.table(entry.table.table.id).is_some());
+        let built = wanted.into_iter().try_for_each(|entry| add_legs(context, &view, entry, write.level, &mut legs));
+        let (datacenter, deadline_ms, is_empty) = (view.local_datacenter_index(), write.deadline_ms, legs.is_empty());
+        let started = built.and_then(|()| {
+            WriteCoordination::start(
+                legs,
+                WriteType::View,
+                context.local,
+                datacenter,
+                self.now_ms(),
+                deadline_ms,
+                &mut orders,
+            )
+        });
+        let run = WriteRun::Step(Box::new(move |this, outcome, turn| match outcome {
+            Ok(()) if !write.entries.is_empty() => this.dispatcher.write_entries(write, turn, then),
+            outcome => then(this, outcome, turn),
+        }));
+        match started {
+            Ok(started) if !is_empty => {
+                self.carry_out(self.register(InFlight::Write(started, run), trace), orders, turn)
+            }
+            outcome => turn.ended.push(Ended::Write(run, outcome.map(drop))),
+        }
+    }
+}

@@ -1,0 +1,156 @@
+//! Change streams at one node (docs/CHANGE-STREAMS.md). One background job does all the work:
+//!
+//! - [`serving`] answers the pulls of this node's outboxes.
+//! - [`publishing`] runs the [publishers](starling_coordinate::publisher) of the shards that this node leads, each in a [`shard`].
+//!   [`reach`] counts the answers to their pulls.
+//! - [`monitor`] reads the heads and the cursors, for operators.
+//!
+//! Other threads only post an [`event`] to the job's mailbox, and check whether [`full_outboxes`] refuse a client's write.
+
+mod event;
+mod full_outboxes;
+mod monitor;
+mod publishing;
+mod reach;
+mod serving;
+mod shard;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use starling_cql_lite::protocol::error::CqlError;
+use starling_storage::model::{ReadCommand, ReadResult, TableId};
+
+pub use monitor::{GroupStatus, StreamStatus};
+
+pub use crate::shared::outbox_admission::StreamMetrics;
+pub(crate) use event::Event;
+
+use crate::coordinator::Coordinator;
+use crate::replica::epoch_log::EpochLog;
+use crate::shared::background::{NodeJob, POLL_INTERVAL, Step};
+use crate::shared::cluster_state::View;
+use crate::shared::context::Context;
+use crate::shared::depths::Depth;
+use crate::shared::mailbox::Mailbox;
+use event::PULLS_MAX;
+use monitor::Monitor;
+use publishing::StreamPublisher;
+
+/// The change streams of this node.
+pub struct ChangeStreams {
+    context: Arc<Context>,
+    log: Arc<EpochLog>,
+    coordinator: Arc<Coordinator>,
+    mailbox: Arc<Mailbox<Event>>,
+    /// Only the job's steps lock it.
+    publishers: Mutex<Publishers>,
+    monitor: Monitor,
+}
+
+struct Publishers {
+    by_stream: BTreeMap<TableId, StreamPublisher>,
+    /// The number of the next pull.
+    next_pull: u64,
+}
+
+/// What one step of the job works with.
+struct Tick<'a> {
+    context: &'a Context,
+    coordinator: &'a Coordinator,
+    mailbox: &'a Arc<Mailbox<Event>>,
+    view: &'a Arc<View>,
+    /// The monotonic time, in milliseconds.
+    now_ms: u64,
+}
+
+impl ChangeStreams {
+    /// `first_sequence` must be above every operation number that the node used before it restarted.
+    pub(crate) fn new(
+        context: Arc<Context>,
+        log: Arc<EpochLog>,
+        coordinator: Arc<Coordinator>,
+        first_sequence: u64,
+    ) -> Self {
+        let publishers = Mutex::new(Publishers { by_stream: BTreeMap::new(), next_pull: first_sequence });
+        let mailbox = Arc::new(Mailbox::new(context.platform.clone(), NodeJob::Streams));
+        ChangeStreams { context, log, coordinator, mailbox, publishers, monitor: Monitor::default() }
+    }
+
+    /// The counters since the node's start.
+    pub fn metrics(&self) -> &StreamMetrics {
+        &self.context.admission.metrics
+    }
+
+    /// The number of pulls that wait for this node's answer, and its limit.
+    pub fn pulls_waiting(&self) -> Depth {
+        self.mailbox.depth(PULLS_MAX)
+    }
+
+    /// Reads stored rows of a stream's log at QUORUM. `then` may be called on any thread.
+    pub fn read_log(&self, command: ReadCommand, then: impl FnOnce(Result<ReadResult, CqlError>) + Send + 'static) {
+        match self.context.view() {
+            Some(view) => self.coordinator.read_stored(&view, command, Box::new(then)),
+            None => then(Err(CqlError::IsBootstrapping("This node is still joining the cluster".into()))),
+        }
+    }
+
+    /// Passes a message on to the job.
+    pub(crate) fn post(&self, event: Event) {
+        match event {
+            Event::Pull { .. } => _ = self.mailbox.offer(event, PULLS_MAX),
+            Event::Answer { .. } | Event::Shard { .. } => self.mailbox.post(event),
+        }
+    }
+
+    /// Whether this node has captured writes that are not published yet.
+    pub(crate) fn has_entries(&self) -> bool {
+        self.context.store.outboxes().all().values().any(|outbox| !outbox.is_loaded() || outbox.size_bytes() > 0)
+    }
+
+    /// Takes one step of the job.
+    pub(crate) fn step(&self, view: &Arc<View>) -> Step {
+        let Self { context, coordinator, mailbox, .. } = self;
+        let Publishers { by_stream, next_pull } = &mut *self.publishers.lock();
+        if let Err(error) = context.store.outboxes().maintain() {
+            context.platform.on_job_error(NodeJob::Streams, format!("an outbox cannot be read: {error}"));
+        }
+        let tick = Tick { context, coordinator, mailbox, view, now_ms: context.now().us / 1_000 };
+        serving::set_time(&tick);
+        by_stream.retain(|stream, _| view.table(*stream).is_some());
+        let events = mailbox.take();
+        let has_worked = !events.is_empty();
+        for event in events {
+            match event {
+                Event::Pull { coordinator, reply_to, fence, pull } => {
+                    self.log.fetch_if_behind(view, coordinator, fence.position);
+                    serving::serve(&tick, (coordinator, reply_to), fence, &pull);
+                }
+                Event::Answer { operation, from, response } => {
+                    if let starling_coordinate::ReplicaResponse::Stale(position) = response {
+                        self.log.fetch_if_behind(view, from, position);
+                    }
+                    by_stream.values_mut().for_each(|stream| stream.on_answer(operation, from, &response));
+                }
+                Event::Shard { stream, shard, outcome } => {
+                    by_stream
+                        .get_mut(&stream)
+                        .into_iter()
+                        .zip([outcome])
+                        .for_each(|(stream, outcome)| stream.on_outcome(&tick, shard, outcome));
+                }
+            }
+        }
+        let mut due_ms = tick.now_ms + POLL_INTERVAL.as_millis() as u64;
+        for (table, stream) in view.captured_tables() {
+            let publisher = by_stream.entry(stream.id()).or_insert_with(|| StreamPublisher::new(table, stream));
+            due_ms = due_ms.min(publisher.step(&tick, next_pull));
+        }
+        full_outboxes::gossip(&tick, &self.log);
+        self.monitor.step(&tick);
+        let pause = Duration::from_millis(due_ms.saturating_sub(tick.now_ms).max(1));
+        if has_worked { Step::WORKED } else { Step::Idle(pause) }
+    }
+}

@@ -1,0 +1,87 @@
+//! Counts the answers to a pull against the replicas of a shard's ranges.
+
+use std::collections::BTreeSet;
+
+use starling_catalog::schema::Table;
+use starling_coordinate::publisher::{Quorums, RangeAnswers, Reach};
+use starling_coordinate::{Replica, ReplicaPart};
+use starling_ring::{HostId, ReplicationStrategy, Token};
+
+use crate::coordinator::write::legs::written_replicas;
+use crate::shared::cluster_state::View;
+
+/// The nodes that have answered a pull for one shard.
+pub(super) struct Answered {
+    pub all: BTreeSet<HostId>,
+    /// The nodes that have listed no barrier.
+    pub reliable: BTreeSet<HostId>,
+}
+
+fn majority(replicas: u32) -> u32 {
+    replicas / 2 + 1
+}
+
+fn quorums(replication: &ReplicationStrategy) -> Quorums {
+    let quorum = majority(replication.replication_factor());
+    let ReplicationStrategy::NetworkTopology { datacenters } = replication else {
+        return Quorums { quorum, local_quorum: quorum };
+    };
+    let local_quorum = datacenters.values().filter(|replicas| **replicas > 0).map(|replicas| majority(*replicas)).min();
+    Quorums { quorum, local_quorum: local_quorum.unwrap_or(quorum) }
+}
+
+/// Whether a write that a quorum of these replicas has acknowledged is at one that has answered.
+fn reach_in_range(view: &View, replication: &ReplicationStrategy, replicas: &[Replica], answered: &Answered) -> Reach {
+    // The old replicas of a moving range acknowledge each write until the movement ends.
+    let missing = || {
+        replicas
+            .iter()
+            .filter(|replica| replica.part != ReplicaPart::Comes && !answered.reliable.contains(&replica.host))
+    };
+    let is_ordered = (missing().count() as u32) < quorums(replication).quorum;
+    let ReplicationStrategy::NetworkTopology { datacenters } = replication else {
+        return Reach { is_ordered, is_complete: is_ordered };
+    };
+    let has_answer = |(name, replicas): (&String, &u32)| {
+        let index = view.topology().datacenter_index(name);
+        (missing().filter(|replica| Some(replica.datacenter) == index).count() as u32) < majority(*replicas)
+    };
+    Reach { is_ordered, is_complete: is_ordered && datacenters.iter().all(has_answer) }
+}
+
+/// Counts the answers for the shard with these first and last tokens, which was last drained in `drained_epoch`.
+pub(super) fn count(
+    view: &View,
+    table: &Table,
+    (first, last): (Token, Token),
+    drained_epoch: u64,
+    answered: &Answered,
+) -> Option<RangeAnswers> {
+    let (metadata, ranges) = (&view.metadata, view.table_ranges(table.table.id)?);
+    let replication = &view.schema().keyspace(&table.keyspace)?.replication;
+    let have_all_answered = metadata.admitted().all(|node| answered.all.contains(&node.host_id));
+    let mut of_current_replicas = Reach { is_ordered: true, is_complete: true };
+    // With all answers the ranges need no look, which is the usual case.
+    let within = ranges.written().ranges().take_while(|(start, ..)| !have_all_answered && *start < last);
+    for (_, end, _) in within.filter(|(_, end, _)| *end >= first) {
+        let replication = ranges.movement(end).map_or(replication, |movement| &movement.from.replication);
+        let reach = reach_in_range(view, replication, &written_replicas(view, ranges, end), answered);
+        of_current_replicas.is_ordered &= reach.is_ordered;
+        of_current_replicas.is_complete &= reach.is_complete;
+    }
+    let nodes = metadata.members.iter().chain(metadata.joining.iter().map(|joiner| &joiner.member));
+    let missing = nodes.filter(|node| !answered.reliable.contains(&node.host_id)).count();
+    let left = metadata.former.iter().filter(|former| former.since.epoch > drained_epoch).count();
+    let earlier = ranges.movements().iter().map(|movement| quorums(&movement.from.replication));
+    let lower = |a: Quorums, b: Quorums| Quorums {
+        quorum: a.quorum.min(b.quorum),
+        local_quorum: a.local_quorum.min(b.local_quorum),
+    };
+    Some(RangeAnswers {
+        have_all_answered,
+        of_current_replicas,
+        missing_nodes: (missing + left) as u32,
+        changed_epoch: ranges.history.last_change().epoch,
+        quorums: earlier.fold(quorums(replication), lower),
+    })
+}

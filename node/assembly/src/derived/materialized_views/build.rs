@@ -1,0 +1,105 @@
+//! Builds a view. Each member scans its share of the ring, and then records that range in the epoch log.
+//!
+//! The scan asks all replicas, because a row that only one replica has can show in a later read.
+
+use std::collections::BTreeMap;
+
+use starling_cluster::ChangeRequest;
+use starling_query::plan::ViewPlan;
+use starling_ring::{ConsistencyLevel, Token};
+use starling_storage::engine::Durability;
+use starling_storage::model::TableId;
+
+use super::walk::{Walk, own_share};
+use super::work::{Upkeep, Work};
+use crate::coordinator::write::entries::EntryLevel;
+use crate::shared::cluster_state::View;
+use crate::shared::context::Context;
+
+/// Key of the builds in flight. Each has five big-endian numbers of 8 bytes: its view's id, its epoch, and its first, its present and
+/// its last token.
+const PROGRESS_KEY: &[u8] = b"views/builds";
+const NUMBERS: usize = 5;
+
+/// The range that this node builds.
+pub(super) struct Build {
+    start: Token,
+    walk: Walk,
+    /// Whether the stored progress is outdated.
+    has_advanced: bool,
+}
+
+pub(super) fn begin_batch(work: &mut Work<'_>, now_s: i64) {
+    if work.upkeep.build.is_none() {
+        work.upkeep.build = stored_build(work).or_else(|| {
+            let range = work.plan.definition.build.first_gap(own_share(work.view, &work.plan.base.keyspace)?)?;
+            Some(Build { start: range.0, walk: Walk::new(range), has_advanced: false })
+        });
+    }
+    let Some(Build { start, walk, .. }) = &work.upkeep.build else { return };
+    if walk.reached == walk.end {
+        return record(work, (*start, walk.end));
+    }
+    work.read(walk.command(&work.plan.base, now_s), ConsistencyLevel::All, |work, found| {
+        let entries = work.entries_of(&found.partitions);
+        work.write(entries.rows, EntryLevel::AllPlaced, |work| {
+            if let Some(build) = &mut work.upkeep.build {
+                build.walk.advance(found.truncated_at);
+                build.has_advanced = true;
+            }
+        });
+    });
+}
+
+fn record(work: &mut Work<'_>, range: (Token, Token)) {
+    let (id, since_epoch) = (work.plan.table.table.id, work.upkeep.since_epoch);
+    let summary = format!("a range of the view {} is built", work.name());
+    let request =
+        ChangeRequest::schema(&summary, move |metadata| Ok(metadata.schema.with_built_range(id, since_epoch, range)));
+    work.propose(request, |work| work.upkeep.build = None);
+}
+
+/// The build that a restart has interrupted, if the epoch log does not have its range yet.
+fn stored_build(work: &Work<'_>) -> Option<Build> {
+    let stored = work.context().store.meta().get(PROGRESS_KEY).ok()??;
+    let numbers: Vec<i64> =
+        stored.chunks_exact(8).filter_map(|number| Some(i64::from_be_bytes(number.try_into().ok()?))).collect();
+    let own = [work.plan.table.table.id.0.into(), work.upkeep.since_epoch.cast_signed()];
+    let &[_, _, start, reached, end] = numbers.chunks_exact(NUMBERS).find(|build| build.starts_with(&own))? else {
+        return None;
+    };
+    work.plan.definition.build.first_gap((Token(start), Token(end)))?;
+    Some(Build { start: Token(start), walk: Walk::new((Token(reached), Token(end))), has_advanced: false })
+}
+
+/// Stores how far the builds are, if any has advanced.
+pub(super) fn save_progress(context: &Context, views: &mut BTreeMap<TableId, Upkeep>) {
+    let (mut numbers, mut has_advanced) = (Vec::new(), false);
+    for (id, upkeep) in views {
+        let Some(build) = &mut upkeep.build else { continue };
+        has_advanced |= std::mem::take(&mut build.has_advanced);
+        numbers.extend([
+            id.0.into(),
+            upkeep.since_epoch.cast_signed(),
+            build.start.0,
+            build.walk.reached.0,
+            build.walk.end.0,
+        ]);
+    }
+    if has_advanced {
+        let encoded: Vec<u8> = numbers.into_iter().flat_map(i64::to_be_bytes).collect();
+        // If the write fails, a build resumes at an earlier token after a restart.
+        let _ = context.store.meta().put_all(&[(PROGRESS_KEY, Some(&encoded))], Durability::NoSync);
+    }
+}
+
+/// How much of this node's share is built, from 0 to 100.
+pub(super) fn percent(view: &View, plan: &ViewPlan, build: Option<&Build>) -> u64 {
+    let share = own_share(view, &plan.base.keyspace);
+    let Some(((start, end), (gap, _))) = share.and_then(|share| Some((share, plan.definition.build.first_gap(share)?)))
+    else {
+        return 100;
+    };
+    let reached = build.map_or(gap, |build| build.walk.reached).clamp(start, end);
+    (start.distance_to(reached) / (start.distance_to(end) / 100).max(1)).min(99)
+}

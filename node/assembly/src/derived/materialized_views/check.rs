@@ -1,0 +1,137 @@
+//! Looks for rows that lack their entries, and writes those entries. Only a lost disk or a lost commit log can cause that.
+
+use std::sync::atomic::Ordering;
+
+use starling_cluster::LogPosition;
+use starling_cql_lite::protocol::error::CqlError;
+use starling_query::plan::{NewEntries, RowFetch, ViewPlan};
+use starling_ring::{ConsistencyLevel, Token};
+use starling_storage::model::Position;
+
+use super::walk::{RING, Walk, own_share};
+use super::work::Work;
+use crate::coordinator::write::entries::EntryLevel;
+use crate::shared::background::NodeJob;
+use crate::shared::cluster_state::View;
+use crate::shared::view_requests::RequestedChecks;
+
+/// Time between two batches of a check that no operator waits for, in milliseconds.
+const INTERVAL_MS: u64 = 100;
+/// An operator's check ends after so many failures in a row.
+const FAILURES_MAX: u32 = 5;
+
+/// The checks of one view.
+#[derive(Default)]
+pub(super) struct Checks {
+    /// The ranges that are left of the check in flight, the next one last.
+    walks: Vec<Walk>,
+    /// The number of the operator's request that it serves.
+    request: Option<u64>,
+    failures: u32,
+    /// The range that is to be checked next.
+    wanted: Option<(Token, Token)>,
+    /// The last change of the keyspace's replicas that has been noticed.
+    replicas_since: Option<LogPosition>,
+    /// The monotonic time of the next batch, in milliseconds.
+    due_ms: u64,
+}
+
+impl Checks {
+    pub fn is_pending(&self) -> bool {
+        !self.walks.is_empty() || self.wanted.is_some()
+    }
+
+    /// Takes note of the reasons for a check. A change of replicas is one, because a member may have lost its disk.
+    pub fn note_requests(&mut self, view: &View, plan: &ViewPlan, requested: &RequestedChecks) {
+        let id = plan.table.table.id;
+        let changed_at =
+            view.table_ranges(id).filter(|ranges| !ranges.is_moving()).map(|ranges| ranges.history.last_change());
+        let has_new_replicas =
+            changed_at.is_some_and(|at| self.replicas_since.replace(at).is_some_and(|before| before != at));
+        if requested.checks_all {
+            self.wanted = Some(RING);
+        } else if self.wanted != Some(RING) && (has_new_replicas || requested.shares.contains(&id)) {
+            self.wanted = own_share(view, &plan.base.keyspace);
+        }
+    }
+}
+
+/// Ends an operator's request to check a view that is not built.
+pub(super) fn refuse_verification(work: &mut Work<'_>) {
+    if let Some(request) = work.context().view_requests.verification(work.plan.table.table.id) {
+        give_up(work, request, "it is not built yet");
+    }
+}
+
+pub(super) fn note_failure(work: &mut Work<'_>, error: &CqlError) {
+    let check = &mut work.upkeep.check;
+    check.failures += 1;
+    if let Some(request) = check.request.take_if(|_| check.failures >= FAILURES_MAX) {
+        check.walks.clear();
+        give_up(work, request, &error.to_string());
+    }
+}
+
+fn give_up(work: &Work<'_>, request: u64, reason: &str) {
+    let context = work.context();
+    context.platform.on_job_error(NodeJob::Views, format!("the view {} cannot be checked: {reason}", work.name()));
+    context.view_requests.checks_failed.fetch_add(1, Ordering::Relaxed);
+    context.view_requests.end_verification(work.plan.table.table.id, request);
+}
+
+pub(super) fn begin_batch(work: &mut Work<'_>, now_s: i64) {
+    let (id, now_ms, requests) = (work.plan.table.table.id, work.now_ms(), &work.job.context.view_requests);
+    let check = &mut work.upkeep.check;
+    if let Some(request) = requests.verification(id).filter(|_| check.request.is_none()) {
+        // The operator does not wait for a slow check. That check begins again afterwards.
+        check.wanted = check.walks.first().map(|_| RING).or(check.wanted);
+        (check.walks, check.request, check.failures) = (own_ranges(work.view, work.plan), Some(request), 0);
+    }
+    if check.walks.is_empty() {
+        check.request.take().into_iter().for_each(|request| requests.end_verification(id, request));
+        check.walks.extend(check.wanted.take().map(Walk::new));
+    }
+    let Some(walk) = check.walks.last().filter(|_| check.request.is_some() || now_ms >= check.due_ms) else { return };
+    let command = walk.command(&work.plan.base, now_s);
+    check.due_ms = now_ms + INTERVAL_MS;
+    work.read(command, ConsistencyLevel::EachQuorum, move |work, found| {
+        let entries = work.entries_of(&found.partitions);
+        let stored = RowFetch::new(&work.plan.table, entries.rows.iter().map(|(position, _)| position.clone()), now_s);
+        compare(work, entries, stored, found.truncated_at);
+    });
+}
+
+/// The ranges of which this node is a replica, with neighbours joined.
+fn own_ranges(view: &View, plan: &ViewPlan) -> Vec<Walk> {
+    let ranges = view.placement(&plan.base.keyspace).map(|placement| placement.scan_ranges()).unwrap_or_default();
+    let own = ranges.into_iter().filter(|(.., replicas)| replicas.contains(&view.local_index));
+    let mut walks: Vec<Walk> = own.map(|(start, end, _)| Walk::new((start, end))).collect();
+    walks.dedup_by(|next, joined| {
+        let touches = next.reached == joined.end;
+        if touches {
+            joined.end = next.end;
+        }
+        touches
+    });
+    walks
+}
+
+/// Reads the stored entries of a batch of rows, and writes the missing entries.
+fn compare(work: &mut Work<'_>, mut wanted: NewEntries, mut stored: RowFetch, truncated_at: Option<Position>) {
+    if let Some(command) = stored.next_command() {
+        return work.read(command, ConsistencyLevel::EachQuorum, |work, found| {
+            stored.feed(found, None);
+            compare(work, wanted, stored, truncated_at);
+        });
+    }
+    wanted.keep_missing(&stored);
+    let missing = wanted.rows.len() as u64;
+    work.write(wanted.rows, EntryLevel::Client(ConsistencyLevel::EachQuorum), move |work| {
+        if missing > 0 {
+            tracing::error!(view = work.name(), entries = missing, "a view lacked entries, which are written now");
+            work.count(|counts| counts.entries_missing += missing);
+        }
+        work.upkeep.check.failures = 0;
+        work.upkeep.check.walks.pop_if(|walk| walk.advance(truncated_at));
+    });
+}

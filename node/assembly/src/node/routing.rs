@@ -1,0 +1,156 @@
+//! Passes messages, finished commits and deferred reads on to the parts that they are for.
+
+use std::net::SocketAddr;
+
+use starling_coordinate::ReplicaResponse;
+use starling_message::{
+    ClockMessage, Inbox, PeerMessage, ReplicaAnswer, ReplicaFailure, ReplicaRequest, ReplyTo, Stamped,
+};
+use starling_ring::HostId;
+use uuid::Uuid;
+
+use crate::coordinator::write::hints::ReceivedHint;
+use crate::derived::change_streams::Event;
+use crate::node::Node;
+use crate::shared::platform::{CommitTicket, Deferral, PendingRead};
+use crate::shared::reply::{ReplyOwner, storage_failure};
+
+impl Node {
+    /// Takes a message from another node.
+    pub fn on_peer_message(&self, from: HostId, stamped: Stamped) {
+        let Stamped { stamp, message } = stamped;
+        if self.context.clock.observe(stamp).is_err() {
+            self.context.clock.note_rejected(from, stamp, self.view().as_deref(), &self.context.store);
+        }
+        if let PeerMessage::Clock(ClockMessage::Answer { .. }) = message {
+            self.context.clock.note_stamp(from, stamp);
+        }
+        self.take_message(from, message);
+    }
+
+    #[inline]
+    pub(super) fn take_message(&self, from: HostId, message: PeerMessage) {
+        match message {
+            PeerMessage::AfterSnapshot(marked) => self.on_marked_message(from, marked),
+            PeerMessage::Request { coordinator, reply_to, fence, request } => match request {
+                ReplicaRequest::Partition(_) | ReplicaRequest::BatchLog(_) => {
+                    self.coordinator.on_request(coordinator, reply_to, fence, request)
+                }
+                ReplicaRequest::Outbox(pull) => {
+                    self.streams.post(Event::Pull { coordinator, reply_to, fence, pull: pull.0 })
+                }
+                ReplicaRequest::Hint { mutation } => {
+                    self.coordinator.on_hint(ReceivedHint { from, coordinator, reply_to, fence, mutation })
+                }
+                request => self.replica.on_request(from, coordinator, reply_to, fence, request),
+            },
+            PeerMessage::Answer { reply_to, answer } => self.on_answer(reply_to, from, answer.into()),
+            PeerMessage::Clock(message) => self.context.clock.on_message(from, message),
+            PeerMessage::Sync(message) => self.anti_entropy.on_message(from, message),
+            PeerMessage::Admin(message) => self.context.platform.on_admin_message(from, message),
+            PeerMessage::Trace(message) => self.context.traces.on_message(&*self.context, from, message),
+            PeerMessage::Gossip { .. } | PeerMessage::Cluster(..) => {
+                self.log.on_message(from, message);
+                // They may have waited for an entry that has just come.
+                self.release_marked_messages();
+                self.coordinator.resume_parked();
+            }
+        }
+    }
+
+    /// Takes the outcome of a commit that this node had asked `Platform::commit` for: durable as the commit mode
+    /// promises, or failed.
+    pub fn on_committed(&self, ticket: CommitTicket, outcome: Result<(), ReplicaFailure>) {
+        let CommitTicket { coordinator, reply_to, hint_for, place } = ticket;
+        let store_seen = || self.context.clock.store_seen_after_jump(&self.context.store);
+        let outcome = outcome.and_then(|()| store_seen().map_err(|error| storage_failure(&error)));
+        // The operation id of another coordinator names a part of that node.
+        match (ReplyOwner::of(reply_to.operation), place) {
+            (Some(ReplyOwner::PartitionLocks), Some(place)) if coordinator == self.context.local => {
+                return self.coordinator.send_replies(self.coordinator.locks.on_committed(place, outcome));
+            }
+            (Some(ReplyOwner::ViewBarrier), None) if coordinator == self.context.local => {
+                return self.context.view_barrier.on_committed();
+            }
+            (Some(ReplyOwner::BatchLog), None) if coordinator == self.context.local => {
+                return self
+                    .coordinator
+                    .send_replies(self.coordinator.batch_log.on_committed(reply_to.operation, outcome));
+            }
+            _ => {}
+        }
+        let moved = place.filter(|_| outcome.is_ok()).and_then(|place| self.context.check_committed(place).err());
+        if let Some(target) = hint_for {
+            self.on_answer(reply_to, target, self.handoff.on_kept(outcome.is_ok()));
+        } else if let Some(answer) = moved {
+            if coordinator == self.context.local {
+                self.on_answer(reply_to, coordinator, answer.into());
+            } else {
+                self.replica.answer(coordinator, reply_to, answer);
+            }
+        } else if coordinator == self.context.local {
+            self.on_answer(
+                reply_to,
+                coordinator,
+                outcome.map_or_else(ReplicaResponse::Failed, |()| ReplicaResponse::Applied),
+            );
+        } else {
+            let answer = outcome.map_or_else(ReplicaAnswer::Failed, |()| ReplicaAnswer::Applied);
+            self.replica.answer(coordinator, reply_to, answer);
+        }
+    }
+
+    /// Carries out a read that was deferred with `Platform::read_later` or `Platform::search_later`.
+    pub fn on_pending_read(&self, read: &PendingRead) {
+        self.read_deferred(read, Deferral::Long);
+    }
+
+    /// Carries out a read that was deferred with `Platform::read_from_disk`.
+    pub fn on_disk_read(&self, read: &PendingRead) {
+        self.read_deferred(read, Deferral::Disk);
+    }
+
+    fn read_deferred(&self, read: &PendingRead, deferral: Deferral) {
+        if read.coordinator != self.context.local {
+            self.replica.on_pending_read(read, deferral);
+        } else if ReplyOwner::of(read.reply_to.operation) == Some(ReplyOwner::PartitionLocks) {
+            self.coordinator.send_replies(self.coordinator.locks.on_pending_read(read));
+        } else {
+            self.coordinator.on_pending_read(read, deferral);
+        }
+    }
+
+    /// Passes a replica's answer on to the part that asked: hinted handoff, anti-entropy, a change stream, or the coordinator.
+    fn on_answer(&self, reply_to: ReplyTo, from: HostId, answer: ReplicaResponse) {
+        match ReplyOwner::of(reply_to.operation) {
+            None => self.coordinator.on_answer(reply_to, from, answer),
+            Some(ReplyOwner::Handoff) => self.handoff.on_answer(reply_to.operation, from, &answer),
+            Some(ReplyOwner::Repair) => self.anti_entropy.on_answer(reply_to.operation, &answer),
+            Some(ReplyOwner::ChangeStreams) => {
+                self.streams.post(Event::Answer { operation: reply_to.operation, from, response: answer })
+            }
+            // These parts only commit on this node, and ask no replica.
+            Some(ReplyOwner::PartitionLocks | ReplyOwner::BatchLog | ReplyOwner::ViewBarrier) => {}
+        }
+    }
+}
+
+impl Inbox for Node {
+    fn on_peer_message(&self, from: HostId, message: Stamped) {
+        Node::on_peer_message(self, from, message);
+    }
+
+    fn on_cluster_heard(&self, cluster_id: Uuid) {
+        self.log.on_cluster_heard(cluster_id);
+    }
+
+    fn internode_address(&self, host: HostId) -> Option<SocketAddr> {
+        self.log.internode_address(host)
+    }
+
+    fn is_in_other_datacenter(&self, host: HostId) -> Option<bool> {
+        let view = self.view()?;
+        let datacenter = view.topology().datacenter_of(view.topology().index_of(host)?)?;
+        Some(datacenter != view.local_datacenter_index())
+    }
+}

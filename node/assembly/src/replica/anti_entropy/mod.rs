@@ -1,0 +1,290 @@
+//! Anti-entropy: the background jobs that bring this node's data in sync with the other replicas.
+//!
+//! [`AntiEntropy`] is a facade: it passes steps, messages and requests on to the jobs. [`range_transfer`] has a job for each
+//! direction. The jobs that use the Merkle trees share the [`worker`], and so take turns.
+//!
+//! | subject | state that only steps use | state that other threads use too |
+//! | --- | --- | --- |
+//! | [`range_transfer`] to new replicas | `StreamReceiver`, `StreamSender` | `StreamProgress` |
+//! | [`repair`] sessions | `Initiator`, `RepairTriggers`, `ReturnWatch` | `SharedRepairState`, `RowApplier` |
+//! | [`hashing`] the Merkle trees | `Hasher` | |
+//! | [`scrub`] and verify | `Scrubber` | `VerifyQueue` |
+//! | [`catch_up`] after a lost commit log tail | | `CatchUp` |
+//! | [`watermark_gossip`] | `WatermarkGossip` | |
+//! | [`clock_steps`] | `ClockSteps` | |
+//!
+//! # Lock order
+//!
+//! 1. The locks of the worker, the stream receiver and the stream sender guard the middle column. A step takes one of them,
+//!    and holds it while it waits for the disk.
+//! 2. `Context::purging`, while the stream sender reads a block, or a purge horizon is taken back. The sender may send repair requests meanwhile.
+//! 3. The cache of `CatchUp`. Reads take it only while this node is catching up.
+//! 4. The leaf locks: the [`inbox`] and all other locks of the right column. No code holds two of them at once.
+//!
+//! Code that holds a lock of 3 or 4 does not send messages, commit, use the disk or call the epoch log; it only reads
+//! clocks and the store's list of tables. So requests, messages and the admin API do not wait for a slow step. A table
+//! filter (`which`) may run under a leaf lock, and must not call back into anti-entropy.
+
+mod catch_up;
+mod clock_steps;
+mod hashing;
+mod inbox;
+mod metrics;
+mod operator;
+mod range_transfer;
+mod repair;
+mod replicas;
+mod scrub;
+mod tick;
+mod watermark_gossip;
+mod worker;
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use parking_lot::Mutex;
+use starling_coordinate::ReplicaResponse;
+use starling_message::{OperationId, ReplicaAnswer, ReplicaFailure, SyncAnswer, SyncAsk, SyncMessage};
+use starling_planted::{Limit, limit};
+use starling_ring::{HostId, Token};
+use starling_storage::model::{ReadCommand, ReadTarget, TableId, TableRef};
+
+use super::batch_log::BatchLog;
+use super::epoch_log::EpochLog;
+use super::handoff::HintedHandoff;
+use super::resync::Resync;
+use crate::shared::background::{NodeJob, POLL_INTERVAL, Step, left};
+use crate::shared::cluster_state::View;
+use crate::shared::context::Context;
+use catch_up::CatchUp;
+use inbox::{INBOX_MAX, SyncInbox, send_answer};
+pub use metrics::{AntiEntropyMetrics, Effort};
+pub use operator::{AntiEntropyStatus, RepairProgress};
+pub(super) use range_transfer::StreamedRange;
+use range_transfer::{StreamProgress, StreamReceiver, StreamSender};
+pub use repair::PairStatus;
+use repair::{RowApplier, SharedRepairState};
+use scrub::VerifyQueue;
+use tick::{Shared, Tick, is_stream_request};
+use worker::Worker;
+
+/// The node is under load if more requests than this arrive between two calls of [`AntiEntropy::observe_load`].
+const IDLE_REQUESTS_MAX: u64 = 4;
+/// How long the node then counts as under load, in microseconds.
+const UNDER_LOAD_FOR_US: u64 = 1_000_000;
+
+/// Keeps this node's data in sync with the other replicas: repair, streaming and scrubs.
+pub struct AntiEntropy {
+    shared: Shared,
+    worker: Mutex<Worker>,
+    receiver: Mutex<StreamReceiver>,
+    sender: Mutex<StreamSender>,
+    /// Number of requests from clients and coordinators since the load was last observed.
+    foreground_requests: AtomicU64,
+    /// Monotonic time until which the node counts as under load, in microseconds.
+    under_load_until_us: AtomicU64,
+    /// Counters since the node started.
+    pub metrics: AntiEntropyMetrics,
+}
+
+impl AntiEntropy {
+    /// `first_sequence` must be above every operation number that the node used before it restarted.
+    pub(crate) fn new(
+        context: Arc<Context>,
+        log: Arc<EpochLog>,
+        handoff: Arc<HintedHandoff>,
+        resync: Arc<Resync>,
+        batch_log: Arc<BatchLog>,
+        first_sequence: u64,
+    ) -> Self {
+        let shared = Shared {
+            repair_inbox: SyncInbox::new(context.platform.clone(), NodeJob::Repair),
+            sender_inbox: SyncInbox::new(context.platform.clone(), NodeJob::StreamOut),
+            receiver_inbox: SyncInbox::new(context.platform.clone(), NodeJob::StreamIn),
+            repairs: SharedRepairState::new(context.clone()),
+            applier: RowApplier::new(context.clone(), first_sequence),
+            stream_progress: StreamProgress::default(),
+            verify_queue: VerifyQueue::default(),
+            catch_up: CatchUp::new(context.clone(), resync.clone()),
+            requests_sent: AtomicU64::new(first_sequence),
+            restarted_us: Mutex::default(),
+            context,
+            log,
+            handoff,
+            resync,
+            batch_log,
+        };
+        let (worker, receiver, sender, foreground_requests, under_load_until_us, metrics) = Default::default();
+        AntiEntropy { shared, worker, receiver, sender, foreground_requests, under_load_until_us, metrics }
+    }
+
+    /// Whether the setting `anti_entropy_enabled` is on.
+    pub fn is_enabled(&self) -> bool {
+        self.shared.context.config.settings.anti_entropy_enabled
+    }
+
+    /// Takes one step of each job, without pauses. Returns the number of microseconds until the next call is due; 0 means
+    /// at once. The server runs each job on its own instead, with `Node::step`.
+    pub fn tick(&self) -> u64 {
+        use NodeJob::{Repair, Scrub, StreamIn, StreamOut, Verify, Watermark};
+        let pauses_us = [Watermark, StreamOut, StreamIn, Repair, Verify, Scrub].map(|job| match self.step(job) {
+            Step::Worked { .. } => 0,
+            Step::Waiting(pause) | Step::Idle(pause) => pause.as_micros() as u64,
+        });
+        pauses_us.into_iter().min().unwrap_or(0)
+    }
+
+    pub(crate) fn step(&self, job: NodeJob) -> Step {
+        match job {
+            NodeJob::StreamIn => self.run(job, &self.receiver, StreamReceiver::step),
+            NodeJob::StreamOut => self.run(job, &self.sender, StreamSender::step),
+            _ => self.run(job, &self.worker, Worker::step),
+        }
+    }
+
+    pub(crate) fn step_throttled(&self, job: NodeJob) {
+        if job == NodeJob::StreamIn {
+            self.run(job, &self.receiver, StreamReceiver::step_throttled);
+        }
+    }
+
+    fn run<T>(&self, job: NodeJob, state: &Mutex<T>, step: fn(&mut T, &mut Tick) -> Step) -> Step {
+        let (shared, context, metrics) = (&self.shared, &self.shared.context, &self.metrics);
+        // The lock comes first, so that jobs that share their state never see the view or the time go back.
+        let mut state = state.lock();
+        let Some(view) = &context.view() else { return Step::Idle(POLL_INTERVAL) };
+        let began = Effort::now(context);
+        let began_us = began.busy_us;
+        let step =
+            step(&mut state, &mut Tick { job, view, context, shared, metrics, began_us, bytes: 0, has_failed: false });
+        if matches!(step, Step::Worked { .. }) {
+            let spent = Effort::now(context).since(began);
+            metrics.busy_us.fetch_add(spent.busy_us, Ordering::Relaxed);
+            metrics.cpu_us.fetch_add(spent.cpu_us, Ordering::Relaxed);
+        }
+        step
+    }
+
+    pub(crate) fn job_progress(&self, job: NodeJob) -> Option<String> {
+        match job {
+            NodeJob::StreamIn => self.receiver.lock().progress(),
+            NodeJob::StreamOut => self.sender.lock().progress(&*self.shared.context.view()?),
+            NodeJob::Repair => left("sessions", self.awaited(self.shared.context.now().us, |_| true)),
+            NodeJob::Verify => left("tables", self.shared.verify_queue.len()),
+            NodeJob::Scrub => left("tables", self.worker.lock().scrubber.tables_left()),
+            _ => None,
+        }
+    }
+
+    /// Takes a repair or streaming message from another node, and wakes the job that it is for.
+    pub(crate) fn on_message(&self, from: HostId, message: SyncMessage) {
+        let Shared { context, repairs, .. } = &self.shared;
+        if context.view().is_none_or(|view| self.shared.is_off(&view)) {
+            if let SyncMessage::Ask { number, .. } = message {
+                send_answer(context, from, number, SyncAnswer::Off);
+            }
+            return;
+        }
+        let table_ref = |(id, incarnation)| TableRef { id: TableId(id), incarnation };
+        let inbox = match message {
+            SyncMessage::Ask { ask: SyncAsk::Stream(_), .. } => &self.shared.sender_inbox,
+            SyncMessage::Answer { number, .. } if is_stream_request(number) => &self.shared.receiver_inbox,
+            _ => &self.shared.repair_inbox,
+        };
+        match message {
+            SyncMessage::Ask { table, ask: SyncAsk::Soon, .. } => repairs.on_repair_soon(table_ref(table)),
+            SyncMessage::Ask { table, ask: SyncAsk::Hurry { age_ms }, .. } => {
+                repairs.on_repair_now(from, table_ref(table), age_ms);
+            }
+            message => {
+                if !inbox.offer((from, message, context.now().us), limit(Limit::RepairInbox, INBOX_MAX)) {
+                    self.metrics.dropped.fetch_add(1, Ordering::Relaxed);
+                }
+                return;
+            }
+        }
+        context.platform.wake_job(NodeJob::Repair);
+    }
+
+    /// Takes the outcome of the commit of a row that repair received from another replica.
+    pub(crate) fn on_answer(&self, operation: OperationId, answer: &ReplicaResponse) {
+        self.shared.applier.on_committed(operation, answer);
+    }
+
+    /// Counts a request from a client or a coordinator.
+    pub(crate) fn note_foreground(&self) {
+        self.foreground_requests.fetch_add(1, Ordering::Relaxed);
+    }
+
+    /// Updates [`AntiEntropy::is_under_load`], and the share of streaming. Call it about every 50 ms.
+    pub(crate) fn observe_load(&self) {
+        let context = &self.shared.context;
+        if self.foreground_requests.swap(0, Ordering::Relaxed) > IDLE_REQUESTS_MAX {
+            self.under_load_until_us.store(context.now().us + UNDER_LOAD_FOR_US, Ordering::Relaxed);
+        }
+        let settings = context.live_settings.read();
+        let limit = || (u64::from(settings.streaming_cpu_percent) * context.platform.cores() as u64).min(100);
+        let percent = if settings.streaming_cpu_limit_enabled { limit() } else { 100 };
+        self.metrics.stream_share_percent.store(percent, Ordering::Relaxed);
+    }
+
+    /// Whether this node is serving clients or coordinators. The settings that limit CPU time apply only then.
+    pub fn is_under_load(&self) -> bool {
+        self.shared.context.now().us < self.under_load_until_us.load(Ordering::Relaxed)
+    }
+
+    /// Reports that the replicas of a table answered a read differently. Read repair fixes only the rows that were
+    /// read, so the table is repaired early.
+    pub(crate) fn note_differing(&self, table: TableRef) {
+        if self.is_enabled() {
+            self.shared.repairs.note_mismatch(table);
+        }
+    }
+
+    /// Checks whether this node may answer a read as a replica: it may not until it has caught up on the range.
+    /// `is_resync` means that the reader is catching up itself, and accepts incomplete data.
+    pub(crate) fn check_read(&self, is_resync: bool, command: &ReadCommand) -> Result<(), ReplicaAnswer> {
+        if is_resync || self.shared.resync.is_complete() {
+            return Ok(());
+        }
+        let view = self.shared.context.view();
+        let (start, end) = match &command.target {
+            ReadTarget::Partition { token, .. } => (*token, *token),
+            ReadTarget::TokenRange { start, end } => (*start, *end),
+        };
+        if view.is_some_and(|view| self.has_caught_up(&view, command.table, start, end)) {
+            return Ok(());
+        }
+        Err(ReplicaFailure::CatchingUp.into())
+    }
+
+    /// Like [`AntiEntropy::check_read`], for several token ranges.
+    pub(crate) fn check_ranges(
+        &self,
+        view: &View,
+        table: TableRef,
+        ranges: &[(Token, Token)],
+    ) -> Result<(), ReplicaAnswer> {
+        let has_caught_up = |(start, end): &(Token, Token)| self.has_caught_up(view, table, *start, *end);
+        if self.shared.resync.is_complete() || ranges.iter().all(has_caught_up) {
+            Ok(())
+        } else {
+            Err(ReplicaFailure::CatchingUp.into())
+        }
+    }
+
+    /// See [`CatchUp::covers`].
+    pub(crate) fn has_caught_up(&self, view: &View, table: TableRef, start: Token, end: Token) -> bool {
+        self.shared.catch_up.covers(view, &self.shared.repairs, table, start, end)
+    }
+
+    /// See [`SharedRepairState::is_in_sync`].
+    pub(crate) fn is_in_sync(&self, view: &View, table: TableRef, peer: HostId) -> bool {
+        self.shared.repairs.is_in_sync(view, table, peer)
+    }
+
+    /// See [`StreamProgress::is_complete`].
+    pub(crate) fn is_streamed(&self, range: &StreamedRange) -> bool {
+        self.shared.stream_progress.is_complete(range)
+    }
+}

@@ -1,0 +1,236 @@
+//! The source's side of streaming: reads the blocks that new replicas request, in their stored form.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::atomic::Ordering;
+
+use starling_cluster::LogPosition;
+use starling_message::{
+    Payload, ReplicaFailure, StreamPart, StreamRequest, StreamWanted, SyncAnswer, SyncAsk, SyncMessage,
+};
+use starling_ring::{HostId, Token};
+use starling_storage::model::{TableId, TableRef};
+use starling_storage::store::StoreError;
+use starling_storage::store::stream::{StreamBlock, StreamPosition, Streamed};
+use starling_storage::store::stream_changes::LackingKeys;
+
+use super::progress::Transfer;
+use super::{IDLE_INTERVAL, RESPONSE_TIMEOUT_US};
+use crate::replica::anti_entropy::inbox::send_answer;
+use crate::replica::anti_entropy::repair::RepairTriggers;
+use crate::replica::anti_entropy::tick::Tick;
+use crate::shared::background::{POLL_INTERVAL, Step};
+use crate::shared::cluster_state::View;
+use crate::shared::reply::storage_failure;
+
+/// Maximum number of blocks that are read ahead. A new replica streams two ranges at a time.
+const READ_AHEAD_MAX: usize = 4;
+/// At a low byte rate, blocks are small enough for this many per second. So no request waits long for its turn.
+const BLOCKS_PER_S_MIN: u64 = 4;
+
+/// The block after one that was sent. It is read before it is requested.
+#[derive(Debug)]
+struct ReadAhead {
+    table: TableRef,
+    range: (Token, Token),
+    after: StreamPosition,
+    block: Option<StreamBlock>,
+}
+
+/// Streams ranges from this node to new replicas.
+#[derive(Default)]
+pub(crate) struct StreamSender {
+    upcoming: VecDeque<ReadAhead>,
+    /// The ranges whose changes are no longer tracked, by table and last token, each with the log entry that began the
+    /// second step in which tracking ended.
+    closed_in: BTreeMap<(TableRef, Token), LogPosition>,
+    /// For each table and new replica: the number of the last request that this node was not ready for, and the peers that it
+    /// must be in sync with first.
+    postponed: BTreeMap<(TableRef, HostId), (u64, Vec<HostId>)>,
+    /// Requests the repair sessions that those requests wait for.
+    triggers: RepairTriggers,
+    /// The entry of the epoch log at the last step.
+    position: LogPosition,
+    /// The transfer to each new replica.
+    transfers: BTreeMap<HostId, Transfer>,
+}
+
+impl StreamSender {
+    /// Responds to one request, or reads one block ahead.
+    pub fn step(&mut self, tick: &mut Tick) -> Step {
+        if tick.is_starting() {
+            return Step::Idle(POLL_INTERVAL);
+        }
+        self.follow_view(tick);
+        self.announce_readiness(tick);
+        if let Some((from, message, arrived_us)) = tick.shared.sender_inbox.pop() {
+            // The receiver has given up an older request, so a response would only use up the byte rate.
+            if tick.began_us < arrived_us + RESPONSE_TIMEOUT_US {
+                self.respond(tick, from, message);
+            }
+        } else if !self.read_ahead(tick) {
+            return if self.transfers.is_empty() { Step::Idle(IDLE_INTERVAL) } else { Step::Waiting(POLL_INTERVAL) };
+        }
+        Step::Worked { bytes: tick.bytes, is_urgent: false }
+    }
+
+    /// For the list of jobs.
+    pub fn progress(&self, view: &View) -> Option<String> {
+        let each = self.transfers.iter().map(|(to, sent)| format!("{} sent to {}", sent.size(), view.node_name(*to)));
+        each.reduce(|all, next| format!("{all}, {next}"))
+    }
+
+    /// After a new log entry: drops the blocks that were read ahead, and forgets the ranges that no longer move.
+    fn follow_view(&mut self, tick: &Tick) {
+        let Tick { view, context, began_us, .. } = *tick;
+        if std::mem::replace(&mut self.position, view.metadata.position) == view.metadata.position {
+            return;
+        }
+        self.upcoming.clear();
+        self.triggers.forget_dropped_tables(tick);
+        context.store.streams().forget_changes(|table, _, end| is_source(view, table, end));
+        self.closed_in.retain(|(table, end), _| is_source(view, *table, *end));
+        let is_receiving = |host| view.metadata.all_movements().any(|(_, movement)| movement.is_new_at(host));
+        for (host, ended) in self.transfers.extract_if(.., |host, _| !is_receiving(*host)) {
+            let (bytes, seconds) = (ended.bytes, ended.seconds(began_us));
+            tracing::info!(to = %view.node_name(host), bytes, seconds, "streaming from this node has ended");
+        }
+    }
+
+    fn respond(&mut self, tick: &mut Tick, from: HostId, message: SyncMessage) {
+        let SyncMessage::Ask { number, table, fence, ask: SyncAsk::Stream(request), .. } = message else { return };
+        let table = TableRef { id: TableId(table.0), incarnation: table.1 };
+        let answer =
+            tick.refusal(from, table, fence).map_or_else(|| self.read(tick, (from, number), table, &request), Ok);
+        let answer = answer.unwrap_or_else(|error| {
+            tick.note_error(format!("cannot read {}: {error}", tick.view.table_name(table.id)));
+            SyncAnswer::Refused(storage_failure(&error))
+        });
+        send_answer(tick.context, from, number, answer);
+    }
+
+    /// Reads the block that a new replica requests.
+    fn read(
+        &mut self,
+        tick: &mut Tick,
+        (from, number): (HostId, u64),
+        table: TableRef,
+        request: &StreamRequest,
+    ) -> Result<SyncAnswer, StoreError> {
+        let Tick { view, context, shared, metrics, .. } = *tick;
+        // A new replica must not copy a range from a node that may have lost writes to it.
+        if !shared.catch_up.covers(view, &shared.repairs, table, request.start, request.end) {
+            return Ok(SyncAnswer::Refused(ReplicaFailure::CatchingUp));
+        }
+        let after = StreamPosition::decode(&request.after.0)?;
+        let range = (request.start, request.end);
+        let block_bytes = block_bytes(tick);
+        let store = &context.store;
+        let _no_purge = context.purging.lock();
+        let block = match &request.wanted {
+            StreamWanted::All => {
+                if after == StreamPosition::default() && is_source(view, table, range.1) {
+                    store.streams().track_changes(table, range);
+                    self.closed_in.remove(&(table, range.1));
+                }
+                self.next_block(tick, (table, range), &after, block_bytes)?
+            }
+            StreamWanted::Changed(others) => {
+                let pending: Vec<HostId> =
+                    others.iter().copied().filter(|other| !shared.repairs.is_in_sync(view, table, *other)).collect();
+                if !pending.is_empty() {
+                    self.triggers.require_in_sync(tick, table, &pending);
+                    self.postponed.insert((table, from), (number, pending));
+                    return Ok(SyncAnswer::NotYet);
+                }
+                let movement = view.table_ranges(table.id).and_then(|ranges| ranges.movement(range.1));
+                if let Some(movement) = movement.filter(|movement| movement.is_joint) {
+                    // If the movement was taken back since tracking ended, the tracked keys are incomplete.
+                    if self.closed_in.insert((table, range.1), movement.since).is_some_and(|at| at != movement.since) {
+                        store.streams().forget_changes(|of, _, end| (of, end) != (table, range.1));
+                    }
+                    // From the second step on, a write must reach its consistency level among the new replicas too, so
+                    // later changes need not be tracked.
+                    store.streams().close_changes(table, range);
+                }
+                store.streams().stream_block(table, range, &after, Streamed::Changed, block_bytes)?
+            }
+            StreamWanted::Lacking(keys) => {
+                store.streams().lacking_values(table, range, &LackingKeys::decode(&keys.0)?, block_bytes)?
+            }
+        };
+        let transfer = self.transfers.entry(from).or_insert_with(|| {
+            tracing::info!(to = %view.node_name(from), "streaming from this node has begun");
+            Transfer { began_us: tick.began_us, bytes: 0 }
+        });
+        transfer.bytes += block.entries.len() as u64;
+        tick.bytes += block.entries.len() as u64;
+        metrics.stream_bytes_sent.fetch_add(block.entries.len() as u64, Ordering::Relaxed);
+        Ok(SyncAnswer::Streamed(StreamPart { entries: Payload(block.entries), next: Payload(block.next.encode()) }))
+    }
+
+    /// Tells new replicas that the repair that their requests have waited for is done, so that they ask again at once.
+    fn announce_readiness(&mut self, tick: &Tick) {
+        let Tick { view, context, shared, .. } = *tick;
+        self.postponed.retain(|(table, host), (number, peers)| {
+            let is_ready = peers.iter().all(|peer| shared.repairs.is_in_sync(view, *table, *peer));
+            if is_ready {
+                send_answer(context, *host, *number, SyncAnswer::Ready(i64::MIN));
+            }
+            !is_ready && view.table_ranges(table.id).is_some_and(|ranges| ranges.is_moving())
+        });
+    }
+
+    /// The next block of a full copy. It may have been read ahead.
+    fn next_block(
+        &mut self,
+        tick: &Tick,
+        (table, range): (TableRef, (Token, Token)),
+        after: &StreamPosition,
+        block_bytes: usize,
+    ) -> Result<StreamBlock, StoreError> {
+        debug_assert!(tick.context.purging.is_locked(), "no purge may run while a block is read");
+        let index = self.upcoming.iter().position(|next| (next.table, next.range) == (table, range));
+        let next = index.and_then(|index| self.upcoming.remove(index));
+        let block = match next.filter(|next| next.after == *after).and_then(|next| next.block) {
+            Some(block) => block,
+            None => tick.context.store.streams().stream_block(table, range, after, Streamed::All, block_bytes)?,
+        };
+        if !block.next.is_end() {
+            if self.upcoming.len() == READ_AHEAD_MAX {
+                self.upcoming.pop_front();
+            }
+            self.upcoming.push_back(ReadAhead { table, range, after: block.next.clone(), block: None });
+        }
+        Ok(block)
+    }
+
+    /// Reads the block that will be requested next, while the previous block is in flight. Later writes to the block's
+    /// keys are not lost: they are streamed with the changes. Returns whether there was such a block.
+    fn read_ahead(&mut self, tick: &Tick) -> bool {
+        let Some((index, next)) = self.upcoming.iter_mut().enumerate().find(|(_, next)| next.block.is_none()) else {
+            return false;
+        };
+        let _no_purge = tick.context.purging.lock();
+        let block_bytes = block_bytes(tick);
+        match tick.context.store.streams().stream_block(next.table, next.range, &next.after, Streamed::All, block_bytes)
+        {
+            Ok(block) => next.block = Some(block),
+            // The block is read again when it is requested, and the requester then gets the error.
+            Err(_) => _ = self.upcoming.remove(index),
+        }
+        true
+    }
+}
+
+fn block_bytes(tick: &Tick) -> usize {
+    let bytes_per_s = tick.context.live_settings.read().anti_entropy_throttle.bytes;
+    tick.context.config.stream_part_bytes.min((bytes_per_s / BLOCKS_PER_S_MIN) as usize)
+}
+
+/// Whether a new replica of the range that contains `token` needs this node's data.
+fn is_source(view: &View, table: TableRef, token: Token) -> bool {
+    let is_gone = |host| view.metadata.is_gone(host);
+    let exists = view.table(table.id).is_some_and(|current| current.table == table);
+    let movement = view.table_ranges(table.id).and_then(|ranges| ranges.movement(token));
+    exists && movement.is_some_and(|movement| movement.is_source(view.local, is_gone))
+}

@@ -1,0 +1,202 @@
+//! Gossips up to when this node is in sync with its peers, and advances the [repair watermarks](crate::shared::watermark)
+//! from the times that all nodes gossip.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use starling_cluster::LogPosition;
+use starling_message::TRANSACTIONS_SINCE;
+use starling_ring::HostId;
+use starling_storage::model::TableId;
+
+use super::clock_steps::ClockSteps;
+use super::hashing::Hasher;
+use super::tick::Tick;
+use crate::shared::cluster_state::View;
+use crate::shared::watermark::{CATCHING_UP, HoldBack, NEVER_IN_SYNC, NO_PEERS, REPAIR_DISABLED, TableTimes};
+
+/// Time between two updates, in microseconds.
+const UPDATE_INTERVAL_US: u64 = 1_000_000;
+
+/// Updates the repair watermark once a second.
+#[derive(Default)]
+pub(crate) struct WatermarkGossip {
+    /// Monotonic time of the next update, in microseconds.
+    next_update_us: u64,
+    /// The holders of each keyspace, and the log entry that they were looked up for.
+    holders: (LogPosition, Vec<Holders>),
+    /// What has been unfinished in each table.
+    holds: BTreeMap<TableId, HoldBack>,
+    clock_steps: ClockSteps,
+}
+
+/// The nodes that hold data of a keyspace.
+struct Holders {
+    tables: Vec<TableId>,
+    hosts: BTreeSet<HostId>,
+    /// The log entry that last changed the keyspace's replicas.
+    since: LogPosition,
+}
+
+impl WatermarkGossip {
+    /// Publishes this node's in-sync time and reads the other nodes' times, if an update is due. `pairs_built_for` is
+    /// the log entry that the list of repair pairs was built for.
+    pub fn step(&mut self, tick: &Tick, pairs_built_for: LogPosition, hasher: &mut Hasher) {
+        let Tick { view, context, shared, began_us, .. } = *tick;
+        if began_us < self.next_update_us {
+            return;
+        }
+        self.next_update_us = began_us + UPDATE_INTERVAL_US;
+        let metadata = &view.metadata;
+        let nodes = metadata.members.iter().chain(metadata.joining.iter().map(|joiner| &joiner.member));
+        let mut gossiped = shared.log.published_level_at(nodes.map(|member| member.host_id));
+        shared.catch_up.set_gossiped_catching_up(gossiped.values().any(|at_s| *at_s == Some(CATCHING_UP)));
+        self.follow_clock(tick, hasher);
+        if !shared.resync.is_complete() {
+            return shared.log.publish_level_at(CATCHING_UP);
+        }
+        if began_us < self.clock_steps.settled_us || context.clock.check().is_err() {
+            return;
+        }
+        let Some(now_s) = context.raise_floor() else { return };
+        let is_enabled = context.config.settings.anti_entropy_enabled;
+        // The pairs are empty or outdated until they are built for this view; do not report that as "no peers".
+        let has_pairs = pairs_built_for == metadata.position || !is_enabled;
+        let no_peers_s = if is_enabled { NO_PEERS } else { REPAIR_DISABLED };
+        let since_us = self.clock_steps.settled_us;
+        let own = has_pairs.then(|| self.held_back(tick, &in_sync_times(tick, &gossiped, since_us), no_peers_s, now_s));
+        let earliest_s = own.as_ref().map_or(NEVER_IN_SYNC, |own| own.values().copied().min().unwrap_or(no_peers_s));
+        let own_s = if is_enabled { earliest_s } else { REPAIR_DISABLED };
+        shared.log.publish_level_at(own_s);
+        if let Some(own) = own {
+            let times = TableTimes::new(metadata.position, own.into_iter(), metadata.schema.next_table_id);
+            shared.log.publish_table_times(times.encode());
+        }
+        if context.confirmed_now_s(view).is_none() {
+            return;
+        }
+        let table_times = shared.log.published_table_times(gossiped.keys().copied());
+        if self.holders.0 != metadata.position {
+            self.holders = (metadata.position, holders(view));
+        }
+        let believed = |at_s: u64| context.watermark.believed(at_s, now_s);
+        let holders = || self.holders.1.iter();
+        let earliest =
+            || holders().flat_map(|holders| holders.earliest_times(&table_times, metadata.position, believed));
+        gossiped.insert(context.local, Some(own_s));
+        let latest_s = earliest().map(|(_, at_s)| at_s).chain(gossiped.values().copied().min().flatten()).max();
+        if context.watermark.note_passed(&context.store, latest_s, now_s, context.clock.last_stamp()).is_err() {
+            return;
+        }
+        // The tombstones of a materialized view wait for no replica, because an entry that comes back does no harm.
+        let is_view = |id: TableId| view.table(id).is_some_and(|table| table.base.is_some());
+        let times = earliest().map(|(id, at_s)| (id, if is_view(id) { NO_PEERS } else { at_s }));
+        context.watermark.advance_tables(&context.store, times, now_s);
+        let all_repair = !gossiped.values().any(|at_s| *at_s == Some(REPAIR_DISABLED));
+        context.watermark.note_change(all_repair.then(|| view.ranges_changed_at()), now_s);
+        // A node that does not repair tells of its unfinished writes only in the times of the tables.
+        let held = earliest().filter(|_| !all_repair && metadata.format_version >= TRANSACTIONS_SINCE);
+        context.watermark.advance(
+            &context.store,
+            gossiped.into_values().map(|at_s| at_s.map(believed)).chain(held.map(|(_, at_s)| Some(at_s))),
+            now_s,
+        );
+    }
+
+    /// After a step of the wall clock, withdraws the times that this node has gossiped.
+    fn follow_clock(&mut self, tick: &Tick, hasher: &mut Hasher) {
+        let Tick { view, context, shared, .. } = *tick;
+        // If the write fails, the next step tries again.
+        let _ = context.clock.store_seen(&context.store);
+        if self.clock_steps.has_stepped(tick) {
+            self.holds.clear();
+            context.watermark.forget_observations();
+            let no_times =
+                TableTimes::new(view.metadata.position, std::iter::empty(), view.metadata.schema.next_table_id);
+            shared.log.publish_table_times(no_times.encode());
+            if context.config.settings.anti_entropy_enabled && shared.resync.is_complete() {
+                shared.log.publish_level_at(NEVER_IN_SYNC);
+            }
+        }
+        if let Err(error) = self.clock_steps.check_horizons(tick, hasher) {
+            tick.note_error(format!("cannot check the purge horizons: {error}"));
+        }
+    }
+
+    /// The time to gossip for each stored table. A table and its companions have the same, because Paxos writes to them together.
+    fn held_back(
+        &mut self,
+        tick: &Tick,
+        in_sync: &BTreeMap<TableId, u64>,
+        no_peers_s: u64,
+        now_s: i64,
+    ) -> BTreeMap<TableId, u64> {
+        let Tick { view, context, shared, .. } = *tick;
+        let batches = shared.batch_log.oldest_by_table();
+        self.holds.retain(|table, _| view.table(*table).is_some());
+        let mut times = BTreeMap::new();
+        for table in view.primary_tables() {
+            let (id, ids) = (table.table.id, || table.with_companions().map(|stored| stored.id));
+            let in_sync_s = ids().filter_map(|id| in_sync.get(&id).copied()).min().unwrap_or(no_peers_s);
+            let ranges = view.table_ranges(id).filter(|_| table.first_companion.is_some());
+            let proposals_s =
+                ranges.map(|ranges| context.watermark.unfinished_since_s(id, ranges.history.last_change()));
+            let batches_s = batches.get(&id).map(|at_s| at_s.unsigned_abs());
+            // A publisher may write an entry of the outbox again.
+            let outbox_s = context.store.outboxes().of(id).and_then(|outbox| match outbox.is_loaded() {
+                true => Some(context.clock.stamp_time.issued_s(outbox.oldest_second()? * 1_000_000).unsigned_abs()),
+                false => Some(NEVER_IN_SYNC),
+            });
+            let unfinished_s = [proposals_s, batches_s, outbox_s].into_iter().flatten().min();
+            let at_s = self.holds.entry(id).or_default().limit(in_sync_s, unfinished_s, now_s.unsigned_abs());
+            times.extend(ids().chain(table.stored_view_tables().map(|stored| stored.id)).map(|id| (id, at_s)));
+        }
+        times
+    }
+}
+
+impl Holders {
+    /// For each table, the earliest time that its holders have published. `position` is this node's last log entry.
+    fn earliest_times(
+        &self,
+        published: &BTreeMap<HostId, TableTimes>,
+        position: LogPosition,
+        believed: impl Fn(u64) -> u64,
+    ) -> impl Iterator<Item = (TableId, u64)> {
+        // Times for other replicas than this node knows say nothing. They could claim that a holder has no peers.
+        let is_comparable = |times: &&TableTimes| (self.since..=position).contains(&times.position);
+        let times: Option<Vec<&TableTimes>> =
+            self.hosts.iter().map(|host| published.get(host).filter(is_comparable)).collect();
+        self.tables.iter().map(move |table| {
+            (*table, times.iter().flatten().map(|times| believed(times.of(*table))).min().unwrap_or(NEVER_IN_SYNC))
+        })
+    }
+}
+
+fn holders(view: &View) -> Vec<Holders> {
+    let keyspaces = view.metadata.schema.keyspaces.values().filter(|keyspace| !keyspace.is_virtual);
+    let holders = keyspaces.filter_map(|keyspace| {
+        let ranges = view.ranges(&keyspace.name)?;
+        let hosts = ranges
+            .holders()
+            .iter()
+            .map(|index| Some(view.topology().member(*index)?.host_id))
+            .collect::<Option<_>>()?;
+        let tables = keyspace.stored_tables().map(|table| table.id).collect();
+        Some(Holders { tables, hosts, since: ranges.history.last_change() })
+    });
+    holders.collect()
+}
+
+/// For each table that this node repairs with other replicas: the oldest in-sync time of its pairs, in seconds since 1970.
+/// Results from before the node started, or before the monotonic time `since_us`, do not count: the wall clock may have been wrong then.
+fn in_sync_times(tick: &Tick, gossiped: &BTreeMap<HostId, Option<u64>>, since_us: u64) -> BTreeMap<TableId, u64> {
+    if !tick.context.config.settings.anti_entropy_enabled {
+        return BTreeMap::new();
+    }
+    let runs_repair = |peer: HostId| gossiped.get(&peer) != Some(&Some(REPAIR_DISABLED));
+    let oldest = tick.shared.repairs.oldest_in_sync_us(runs_repair);
+    let (wall_ms, now_us) = (tick.context.wall_ms(), tick.context.now().us);
+    let wall_s = |at_us: u64| wall_ms.saturating_sub(now_us.saturating_sub(at_us) / 1_000) / 1_000;
+    let in_sync_s = |at_us: Option<u64>| at_us.filter(|at_us| *at_us >= since_us).map_or(NEVER_IN_SYNC, wall_s);
+    oldest.into_iter().map(|(table, oldest_us)| (table, in_sync_s(oldest_us))).collect()
+}

@@ -1,0 +1,114 @@
+//! The first step of `starling admin accept-clocks`: asks all live nodes for their wall clocks and their highest timestamps.
+
+use std::collections::BTreeMap;
+use std::sync::atomic::Ordering;
+
+use starling_cluster::{ChangeRequest, ClockAcceptance, TOO_OLD};
+use starling_coordinate::paxos::timestamp_us;
+use starling_message::{ClockMessage, ClockReport, Destination, PeerMessage};
+use starling_ordering::time::Stamp;
+use starling_ring::HostId;
+
+use super::seen_stamp::UNSYNCED_US_MAX;
+use super::{ACTIVE_FOR_US, CEILING_STEP_US_MAX, NodeClock, lead_us};
+use crate::shared::cluster_state::View;
+
+/// New timestamps begin this far above the highest reported one, in microseconds, plus twice the allowed skew. That covers the
+/// ceilings at which nodes restart, and the timestamps that a power cut has taken back.
+const MARGIN_US: u64 = ACTIVE_FOR_US.unsigned_abs() + CEILING_STEP_US_MAX;
+const _: () = assert!(MARGIN_US >= UNSYNCED_US_MAX);
+
+/// A node's answer. Times are microseconds.
+#[derive(Clone, Copy)]
+pub(super) struct Report {
+    /// This node's monotonic time when it asked.
+    asked_us: u64,
+    /// The lead of the other wall clock over this node's monotonic clock, and its maximum error.
+    lead_us: i64,
+    error_us: i64,
+    highest: Stamp,
+}
+
+/// The result of a [`ClockSurvey`](crate::ClockSurvey) so far.
+#[derive(Debug)]
+pub enum ClockFinding {
+    /// These live nodes have not answered yet.
+    Waiting(Vec<String>),
+    /// The clocks cannot be accepted, for this reason.
+    Refused(String),
+    /// No live node knows a timestamp that is ahead.
+    NothingAhead,
+    /// Timestamps are ahead.
+    Ahead {
+        /// The change that accepts the clocks.
+        change: ChangeRequest,
+        /// The nodes that are down. They may have later timestamps.
+        down: Vec<String>,
+    },
+}
+
+/// The node whose clock is furthest ahead, the node whose clock is furthest behind, and their least difference in microseconds.
+fn widest_gap(reports: &BTreeMap<HostId, Report>) -> Option<(HostId, HostId, u64)> {
+    let (ahead_us, ahead) =
+        reports.iter().map(|(host, one)| (one.lead_us.saturating_sub(one.error_us), *host)).max()?;
+    let (behind_us, behind) =
+        reports.iter().map(|(host, one)| (one.lead_us.saturating_add(one.error_us), *host)).min()?;
+    Some((ahead, behind, u64::try_from(ahead_us.saturating_sub(behind_us)).ok()?))
+}
+
+impl NodeClock {
+    /// Asks the live nodes that have not answered yet, or evaluates the answers of all.
+    /// `began_us` is the monotonic time at which the survey began.
+    pub(crate) fn poll_survey(&self, view: &View, began_us: u64) -> ClockFinding {
+        if !view.metadata.can_accept_clocks() {
+            return ClockFinding::Refused(format!("the clocks cannot be accepted yet: {TOO_OLD}"));
+        }
+        let (now_us, wall_us) = (self.platform.monotonic_us(), self.platform.wall_us());
+        let own = Report { asked_us: now_us, lead_us: lead_us(now_us, wall_us), error_us: 0, highest: self.highest() };
+        let (mut reports, mut silent, mut down) = (BTreeMap::from([(view.local, own)]), Vec::new(), Vec::new());
+        for (index, member) in (0..).zip(view.topology().members()).filter(|(index, _)| *index != view.local_index) {
+            let host = member.host_id;
+            let report = self.peers.lock().reports.get(&host).copied();
+            match report.filter(|report| report.asked_us >= began_us) {
+                Some(report) => _ = reports.insert(host, report),
+                None if view.is_alive(index) => {
+                    let question = self.stamped(PeerMessage::Clock(ClockMessage::Survey(now_us)));
+                    self.platform.send(Destination::Host(host), question);
+                    silent.push(view.node_name(host));
+                }
+                None => down.push(view.node_name(host)),
+            }
+        }
+        if !silent.is_empty() {
+            return ClockFinding::Waiting(silent);
+        }
+        if let Some((ahead, behind, by_us)) = widest_gap(&reports).filter(|(.., by_us)| *by_us > self.max_skew_us) {
+            let (ahead, behind, by_s) = (view.node_name(ahead), view.node_name(behind), by_us as f64 / 1e6);
+            return ClockFinding::Refused(format!(
+                "the clock of {ahead} is {by_s:.1} s ahead of the clock of {behind}: correct the clocks first. Nothing was changed"
+            ));
+        }
+        let highest = reports.values().map(|report| report.highest).max().unwrap_or(0);
+        if highest <= self.reachable() {
+            return ClockFinding::NothingAhead;
+        }
+        let stamp_us = timestamp_us(highest.saturating_add(MARGIN_US + 2 * self.max_skew_us));
+        ClockFinding::Ahead { change: ChangeRequest::accept_clocks(ClockAcceptance { stamp_us, wall_us }), down }
+    }
+
+    /// The highest timestamp that this node has used, has needed to exceed, or waits for.
+    fn highest(&self) -> Stamp {
+        self.hybrid.last().max(self.needed.load(Ordering::Relaxed)).max(self.cluster_stamp.load(Ordering::Relaxed))
+    }
+
+    pub(super) fn answer_survey(&self, to: HostId, asked_us: u64) {
+        let report = ClockReport { asked_us, wall_us: self.platform.wall_us(), highest: self.highest() };
+        self.platform.send(Destination::Host(to), self.stamped(PeerMessage::Clock(ClockMessage::Report(report))));
+    }
+
+    pub(super) fn note_report(&self, from: HostId, ClockReport { asked_us, wall_us, highest }: ClockReport) {
+        let Some(trip_us) = self.platform.monotonic_us().checked_sub(asked_us) else { return };
+        let (lead_us, error_us) = (lead_us(asked_us + trip_us / 2, wall_us), (trip_us / 2).cast_signed());
+        self.peers.lock().reports.insert(from, Report { asked_us, lead_us, error_us, highest });
+    }
+}

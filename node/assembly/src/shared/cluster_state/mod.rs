@@ -1,0 +1,329 @@
+//! An immutable snapshot of the cluster for requests: members, placement, schema, and which members are alive.
+
+mod base_table;
+mod events;
+pub(crate) mod fence;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, OnceLock};
+
+use parking_lot::RwLock;
+use starling_catalog::auth::Grants;
+use starling_catalog::schema::{ChangeStream, Companion, Keyspace, Schema, Table};
+use starling_cluster::movements::{RangeMovement, RangeReplicas};
+use starling_cluster::ownership::RangeHistory;
+use starling_cluster::{Cluster, LogPosition, Metadata};
+use starling_query::plan::ViewPlan;
+use starling_query::system::with_system;
+use starling_ring::placement::Placement;
+use starling_ring::topology::{Topology, TopologyError};
+use starling_ring::{HostId, Token};
+use starling_storage::model::{ReadTarget, TableId};
+
+use super::cluster_state::base_table::BaseTable;
+
+/// What is computed from one epoch of the metadata; all views of that epoch share it.
+struct Layout {
+    topology: Topology,
+    schema: Arc<Schema>,
+    schema_version: uuid::Uuid,
+    ranges: BTreeMap<String, Arc<Ranges>>,
+    /// The same [`Ranges`], by table.
+    table_ranges: BTreeMap<TableId, Arc<Ranges>>,
+    /// All tables, including system tables and companions.
+    tables: BTreeMap<TableId, Arc<Table>>,
+    /// The logs and the cursors of the change streams.
+    stream_tables: Vec<Arc<Table>>,
+    captured: Vec<Arc<Table>>,
+    companions: Vec<Arc<Table>>,
+    /// The tables in which materialized views store their entries.
+    entry_tables: Vec<Arc<Table>>,
+    /// The tables that have materialized views.
+    base_tables: BTreeMap<TableId, BaseTable>,
+    paxos_tables: BTreeSet<TableId>,
+    ranges_changed_at: LogPosition,
+    /// What roles may do, of those that have asked.
+    grants: Arc<RwLock<BTreeMap<String, Arc<Grants>>>>,
+}
+
+/// The replicas of a keyspace's token ranges, and when they last changed.
+pub(crate) struct Ranges {
+    replicas: RangeReplicas,
+    pub history: RangeHistory,
+    /// The ranges whose replicas are being changed, in token order.
+    movements: Vec<RangeMovement>,
+    /// The indexes of the members that are replicas of some range, once somebody has asked.
+    holders: OnceLock<BTreeSet<u16>>,
+}
+
+impl Ranges {
+    /// The replicas that reads ask.
+    pub fn read(&self) -> &Placement {
+        &self.replicas.read
+    }
+
+    /// The replicas that writes go to: while a range moves, the old and the new ones.
+    pub fn written(&self) -> &Placement {
+        self.replicas.written()
+    }
+
+    /// The indexes of the members that are replicas of some range, or are becoming replicas.
+    pub fn holders(&self) -> &BTreeSet<u16> {
+        self.holders.get_or_init(|| self.written().ranges().flat_map(|(.., replicas)| replicas).copied().collect())
+    }
+
+    /// Whether the replicas of some range are being changed.
+    pub fn is_moving(&self) -> bool {
+        !self.movements.is_empty()
+    }
+
+    /// The ranges whose replicas are being changed, in token order.
+    pub fn movements(&self) -> &[RangeMovement] {
+        &self.movements
+    }
+
+    /// Whether any of the tokens `start < token <= end` has a new replica that gets writes but answers no reads yet.
+    pub fn is_streaming_within(&self, start: Token, end: Token) -> bool {
+        let mut within = self.movements.iter().filter(|movement| start < movement.end && movement.start < end);
+        within.any(|movement| !movement.is_joint && !movement.incoming().is_empty())
+    }
+
+    /// The movement of a token's range, if its replicas are being changed.
+    pub fn movement(&self, token: Token) -> Option<&RangeMovement> {
+        let at = self.movements.partition_point(|movement| movement.end < token);
+        let is_in = |movement: &&RangeMovement| movement.start < token || movement.start == Token::MIN;
+        self.movements.get(at).filter(is_in)
+    }
+}
+
+/// The cluster as one request sees it, from its start to its end.
+pub struct View {
+    /// Host id of this node.
+    pub local: HostId,
+    /// Index of this node among the topology's members.
+    pub local_index: u16,
+    /// Name of this node's datacenter.
+    pub local_datacenter: String,
+    /// The metadata (membership and schema) that the view was computed from.
+    pub metadata: Arc<Metadata>,
+    /// Whether the cluster is [expected](Cluster::expected), and not founded yet.
+    pub is_expected: bool,
+    /// The snapshot that replicas must know of before they serve this node's requests: see [`super::cluster_state::fence`].
+    pub(super) fenced_snapshot: LogPosition,
+    layout: Arc<Layout>,
+    alive: Vec<bool>,
+}
+
+impl Layout {
+    fn new(metadata: &Metadata, previous: Option<&View>) -> Result<Self, TopologyError> {
+        let topology = metadata.topology()?;
+        let schema = Arc::new(with_system(&metadata.schema));
+        let ranges_of = |keyspace: &Keyspace| Ranges {
+            replicas: metadata.range_replicas(&topology, &keyspace.name, &keyspace.replication),
+            history: metadata.ownership.get(&keyspace.name).cloned().unwrap_or_default(),
+            movements: metadata.movements.get(&keyspace.name).cloned().unwrap_or_default(),
+            holders: OnceLock::new(),
+        };
+        let ranges: BTreeMap<String, Arc<Ranges>> =
+            schema.keyspaces.values().map(|k| (k.name.clone(), Arc::new(ranges_of(k)))).collect();
+        let of_table = |table: &Arc<Table>| Some((table.table.id, ranges.get(&table.keyspace)?.clone()));
+        let captured: Vec<Arc<Table>> = schema.tables().filter(|table| table.stream.is_some()).cloned().collect();
+        let stream_tables: Vec<Arc<Table>> =
+            schema.tables().flat_map(|table| table.stream_tables()).map(Arc::new).collect();
+        let primary = || schema.tables().chain(&stream_tables);
+        let companions: Vec<Arc<Table>> = primary().flat_map(|table| table.companion_tables()).map(Arc::new).collect();
+        let entry_tables: Vec<Arc<Table>> = schema.tables().flat_map(Table::view_tables).map(Arc::new).collect();
+        let base_tables = BaseTable::all(&schema);
+        let table_ranges = primary().chain(&companions).chain(&entry_tables).filter_map(of_table).collect();
+        let tables =
+            primary().chain(&companions).chain(&entry_tables).map(|table| (table.table.id, table.clone())).collect();
+        let paxos_tables = primary().filter_map(|table| Some(table.companion(Companion::Paxos)?.id)).collect();
+        let ranges_changed_at = ranges.values().map(|ranges| ranges.history.last_change()).max().unwrap_or_default();
+        let schema_version = metadata.schema_version();
+        let same_roles = previous.filter(|previous| Arc::ptr_eq(&previous.metadata.roles, &metadata.roles));
+        let grants = same_roles.map(|previous| previous.layout.grants.clone()).unwrap_or_default();
+        Ok(Layout {
+            grants,
+            schema_version,
+            topology,
+            schema,
+            ranges,
+            table_ranges,
+            tables,
+            stream_tables,
+            captured,
+            companions,
+            entry_tables,
+            base_tables,
+            paxos_tables,
+            ranges_changed_at,
+        })
+    }
+}
+
+impl View {
+    /// A node's address for the log, or its host id if it is no member.
+    pub(crate) fn node_name(&self, host: HostId) -> String {
+        self.metadata.node(host).map_or_else(|| host.to_string(), |member| member.listen_address.to_string())
+    }
+
+    /// A table's name for the log, as `keyspace.table`.
+    pub(crate) fn table_name(&self, table: TableId) -> String {
+        self.table(table).map_or_else(|| "a dropped table".into(), |table| format!("{}.{}", table.keyspace, table.name))
+    }
+
+    /// Builds the view of the cluster's present state; `None` before the node is a member. Reuses what `previous`
+    /// computed from the metadata if that has not changed.
+    pub fn build(cluster: &Cluster, previous: Option<&Arc<View>>) -> Result<Option<View>, TopologyError> {
+        let is_expected = cluster.metadata().is_none();
+        let Some(metadata) = cluster.metadata().or_else(|| cluster.expected()).cloned() else {
+            return Ok(None);
+        };
+        let layout = match previous.filter(|p| p.metadata.position == metadata.position) {
+            Some(previous) => previous.layout.clone(),
+            None => Arc::new(Layout::new(&metadata, previous.map(Arc::as_ref))?),
+        };
+        let local = cluster.host_id();
+        let topology = &layout.topology;
+        let Some((local_index, member)) = topology.index_of(local).and_then(|i| Some((i, topology.member(i)?))) else {
+            return Ok(None);
+        };
+        let local_datacenter = member.datacenter.clone();
+        let alive = topology.members().iter().map(|m| cluster.is_presumed_alive(m.host_id)).collect();
+        let fenced_snapshot = previous.map_or(&metadata, |previous| &previous.metadata).last_snapshot();
+        Ok(Some(View { local, local_index, local_datacenter, metadata, is_expected, fenced_snapshot, layout, alive }))
+    }
+
+    /// What a role may do; `None` if there is no such role.
+    pub fn grants(&self, role: &str) -> Option<Arc<Grants>> {
+        if let Some(known) = self.layout.grants.read().get(role) {
+            return Some(known.clone());
+        }
+        let grants = Arc::new(Grants::of(&self.metadata.roles, role)?);
+        self.layout.grants.write().insert(role.to_owned(), grants.clone());
+        Some(grants)
+    }
+
+    /// Whether this node is leaving the cluster.
+    pub fn is_leaving(&self) -> bool {
+        self.metadata.leaving.contains(&self.local)
+    }
+
+    /// Members and their tokens.
+    pub fn topology(&self) -> &Topology {
+        &self.layout.topology
+    }
+
+    /// The schema: user keyspaces and system keyspaces.
+    pub fn schema(&self) -> &Arc<Schema> {
+        &self.layout.schema
+    }
+
+    /// Version of the schema, which drivers compare between nodes for schema agreement.
+    pub fn schema_version(&self) -> uuid::Uuid {
+        self.layout.schema_version
+    }
+
+    /// The replicas of a keyspace's token ranges that reads ask; `None` if the keyspace does not exist.
+    pub fn placement(&self, keyspace: &str) -> Option<&Placement> {
+        self.ranges(keyspace).map(Ranges::read)
+    }
+
+    /// The replicas of a keyspace's token ranges that writes go to: while a range moves, the old and the new ones.
+    pub fn written_placement(&self, keyspace: &str) -> Option<&Placement> {
+        self.ranges(keyspace).map(Ranges::written)
+    }
+
+    pub(crate) fn ranges(&self, keyspace: &str) -> Option<&Ranges> {
+        self.layout.ranges.get(keyspace).map(Arc::as_ref)
+    }
+
+    pub(crate) fn table_ranges(&self, table: TableId) -> Option<&Ranges> {
+        self.layout.table_ranges.get(&table).map(Arc::as_ref)
+    }
+
+    /// Position of the last entry that has changed the replicas of any range.
+    pub fn ranges_changed_at(&self) -> LogPosition {
+        self.layout.ranges_changed_at
+    }
+
+    /// A table by its numeric id.
+    pub fn table(&self, id: TableId) -> Option<&Arc<Table>> {
+        self.layout.tables.get(&id)
+    }
+
+    /// The tables of user keyspaces.
+    pub fn user_tables(&self) -> impl Iterator<Item = &Arc<Table>> {
+        self.metadata.schema.keyspaces.values().filter(|k| !k.is_virtual).flat_map(|k| k.tables.values())
+    }
+
+    /// The user tables, then the tables of their materialized views.
+    pub fn tables_and_views(&self) -> impl Iterator<Item = &Arc<Table>> {
+        self.user_tables().chain(&self.layout.entry_tables)
+    }
+
+    /// The user tables that have a change stream.
+    pub fn captured_tables(&self) -> impl Iterator<Item = (&Arc<Table>, &ChangeStream)> {
+        self.layout.captured.iter().filter_map(|table| Some((table, table.stream.as_ref()?)))
+    }
+
+    /// The logs and the cursors of the change streams.
+    pub fn stream_tables(&self) -> impl Iterator<Item = &Arc<Table>> {
+        self.layout.stream_tables.iter()
+    }
+
+    /// The tables that can have companions: the user tables, then the tables of their change streams.
+    pub fn primary_tables(&self) -> impl Iterator<Item = &Arc<Table>> {
+        self.user_tables().chain(self.stream_tables())
+    }
+
+    /// All tables that have data on disk: the primary tables, their companions, and the materialized views.
+    pub fn stored_tables(&self) -> impl Iterator<Item = &Arc<Table>> {
+        self.primary_tables().chain(&self.layout.companions).chain(&self.layout.entry_tables)
+    }
+
+    /// The tables that have materialized views.
+    #[inline]
+    pub(crate) fn base_tables(&self) -> &BTreeMap<TableId, BaseTable> {
+        &self.layout.base_tables
+    }
+
+    /// The plans of all materialized views.
+    pub(crate) fn view_plans(&self) -> impl Iterator<Item = &Arc<ViewPlan>> {
+        self.layout.base_tables.values().flat_map(|base| base.plans.iter().flatten())
+    }
+
+    /// The epoch in which the latest build of a table's materialized views began; 0 if it has no views.
+    #[inline]
+    pub(super) fn views_since_epoch(&self, table: TableId) -> u64 {
+        self.layout.base_tables.get(&table).map_or(0, |base| base.since_epoch)
+    }
+
+    /// The last epoch that has made earlier writes invalid: by a change of replicas, or by a new materialized view.
+    pub(crate) fn writes_fenced_epoch(&self) -> u64 {
+        self.layout.base_tables.values().map(|base| base.since_epoch).fold(self.ranges_changed_at().epoch, u64::max)
+    }
+
+    /// Whether this is a companion with Paxos state.
+    pub(crate) fn is_paxos_table(&self, id: TableId) -> bool {
+        self.layout.paxos_tables.contains(&id)
+    }
+
+    /// Index of this node's datacenter in the topology.
+    pub(crate) fn local_datacenter_index(&self) -> u16 {
+        self.topology().datacenter_of(self.local_index).expect("a view has its own node")
+    }
+
+    /// Whether failure detection sees the member with this index alive.
+    pub fn is_alive(&self, index: u16) -> bool {
+        self.alive.get(usize::from(index)).copied().unwrap_or(false)
+    }
+}
+
+/// A token whose replicas are those of the whole read: the partition's, or the end of the range.
+pub(crate) fn token_of(target: &ReadTarget) -> Token {
+    match target {
+        ReadTarget::Partition { token, .. } => *token,
+        ReadTarget::TokenRange { end, .. } => *end,
+    }
+}

@@ -1,0 +1,260 @@
+//! What all parts of a node share: settings, store, clock, the [`Platform`], and the newest view of the cluster.
+
+mod replay;
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use parking_lot::{Mutex, RwLock};
+use starling_cluster::LogPosition;
+use starling_coordinate::Instant;
+use starling_message::{Destination, PeerMessage, ReplicaAnswer, ReplyTo, TraceMessage};
+use starling_ordering::time::Stamp;
+use starling_planted::{Limit, limit};
+use starling_ring::HostId;
+use starling_settings::Settings;
+use starling_settings::audit::AuditFilter;
+use starling_storage::model::{ReadCommand, TableId};
+use starling_storage::store::Store;
+
+use super::background::NodeJob;
+use super::clock::NodeClock;
+use super::cluster_state::View;
+use super::config::NodeConfig;
+use super::metrics::RequestMetrics;
+use super::outbox_admission::Admission;
+use super::platform::{Platform, WritePlace};
+use super::snapshot_cut::SnapshotCut;
+use super::statistics::Statistics;
+use super::traces::{TracedNode, Traces};
+use super::view_barrier::Barrier;
+use super::view_requests::ViewRequests;
+use super::watermark::RepairWatermark;
+
+/// State that all parts of a node share. The parts themselves are not in here: each names the others that it needs.
+pub(crate) struct Context {
+    /// This node's host id.
+    pub local: HostId,
+    pub config: NodeConfig,
+    pub store: Arc<Store>,
+    pub platform: Arc<dyn Platform>,
+    pub clock: NodeClock,
+    /// When this node started, by its wall clock, in seconds since 1970.
+    pub started_s: u32,
+    /// The repair watermark: the replicas have exchanged every write that any of them had at this time.
+    pub watermark: RepairWatermark,
+    /// Locked while some partitions are purged. Ranges are not copied to new replicas meanwhile, so that whoever copies
+    /// knows that no tombstone of them is purged before all is copied.
+    pub purging: Mutex<()>,
+    pub cut: SnapshotCut,
+    /// The change streams whose outboxes are full.
+    pub admission: Admission,
+    /// The work that waits for the job that maintains the materialized views.
+    pub view_requests: ViewRequests,
+    pub view_barrier: Barrier,
+    /// Counters of clients' requests.
+    pub metrics: RequestMetrics,
+    pub statistics: Statistics,
+    pub traces: Traces,
+    /// The settings with the changes since the start. Requests use `config`, which needs no lock.
+    pub live_settings: RwLock<Settings>,
+    /// The duration from which a request counts as slow, in microseconds.
+    pub slow_us: AtomicU64,
+    /// Chooses what is written to the audit log; `None` if there is none.
+    pub audit: Option<AuditFilter>,
+    /// The newest view; `None` before the node is a member of a cluster.
+    view: RwLock<Option<Arc<View>>>,
+    /// Epoch of the last entry that has changed the replicas of any range, or has created a materialized view.
+    ranges_changed_epoch: AtomicU64,
+}
+
+impl Context {
+    /// `clock_ceiling`: an upper bound of all timestamps that this node issued before it was restarted.
+    pub fn new(
+        local: HostId,
+        config: NodeConfig,
+        store: Arc<Store>,
+        platform: Arc<dyn Platform>,
+        clock_ceiling: Stamp,
+    ) -> Self {
+        let clock = NodeClock::new(platform.clone(), &store, config.settings.max_clock_skew.ms * 1_000, clock_ceiling);
+        let started_s = u32::try_from(platform.wall_us() / 1_000_000).unwrap_or(0);
+        let watermark = RepairWatermark::new(&store, &config.settings, clock.stamp_time.clone());
+        let audit = config.settings.has_audit_log().then(|| AuditFilter::new(&config.settings.audit_logging_options));
+        let (metrics, view, ranges_changed_epoch) = (RequestMetrics::default(), RwLock::new(None), AtomicU64::new(0));
+        Context {
+            statistics: Statistics::default(),
+            traces: Traces::default(),
+            live_settings: RwLock::new(config.settings.clone()),
+            slow_us: AtomicU64::new(slow_us(&config.settings)),
+            view_requests: ViewRequests::new(platform.clone()),
+            view_barrier: Barrier::default(),
+            local,
+            config,
+            store,
+            platform,
+            clock,
+            started_s,
+            watermark,
+            purging: Mutex::new(()),
+            cut: SnapshotCut::default(),
+            admission: Admission::default(),
+            metrics,
+            audit,
+            view,
+            ranges_changed_epoch,
+        }
+    }
+
+    /// The newest view. A request keeps the one that it began with.
+    pub fn view(&self) -> Option<Arc<View>> {
+        self.view.read().clone()
+    }
+
+    /// Checks a request that this node coordinates and serves itself against the newest view: the node may have ceased
+    /// to be a replica of the data since the request began.
+    pub fn check_view(&self, check: impl FnOnce(&View) -> Result<(), ReplicaAnswer>) -> Result<(), ReplicaAnswer> {
+        self.view.read().as_ref().map_or(Ok(()), |view| check(view))
+    }
+
+    /// Checks whether a committed write still counts, or the replicas of its range have changed since it was accepted.
+    pub fn check_committed(&self, place: WritePlace) -> Result<(), ReplicaAnswer> {
+        // Sequentially consistent, as is the store: either this sees the change, or whoever hashes the range afterwards
+        // sees the write.
+        if self.ranges_changed_epoch.load(Ordering::SeqCst) <= place.position.epoch {
+            return Ok(());
+        }
+        self.check_view(|view| view.check_committed(place))
+    }
+
+    /// Checks whether the answer to a read that was accepted as of `position` still counts, or the replicas of what it asks
+    /// for have changed since.
+    pub fn check_answered(&self, command: &ReadCommand, position: LogPosition) -> Result<(), ReplicaAnswer> {
+        if self.ranges_changed_epoch.load(Ordering::SeqCst) <= position.epoch {
+            return Ok(());
+        }
+        self.check_view(|view| view.check_answered(command, position))
+    }
+
+    /// Makes `view` the newest one.
+    pub fn set_view(&self, view: Arc<View>) {
+        self.ranges_changed_epoch.store(view.writes_fenced_epoch(), Ordering::SeqCst);
+        *self.view.write() = Some(view);
+        for job in
+            [NodeJob::StreamIn, NodeJob::StreamOut, NodeJob::Repair, NodeJob::Hints, NodeJob::Streams, NodeJob::Views]
+        {
+            self.platform.wake_job(job);
+        }
+    }
+
+    /// Raises the [floor](RepairWatermark::floor) of ballots. Returns the time in seconds since 1970; `None` if the clock is wrong.
+    pub fn raise_floor(&self) -> Option<i64> {
+        let Some(now_us) = self.clock.trusted_wall_us() else {
+            self.watermark.lower_floor(self.clock.others_wall_us()?.div_euclid(1_000_000));
+            return None;
+        };
+        let now_s = now_us.div_euclid(1_000_000);
+        // A node that has just started trusts its clock, even if it is behind.
+        let is_confirmed = self.view().is_some_and(|view| self.confirmed_now_s(&view).is_some());
+        let ahead_s = if is_confirmed { self.watermark.forget_if_ahead(&self.store, now_s) } else { None };
+        // A watermark in the past has removed nothing early. It is forgotten if `max_clock_skew` was raised.
+        if let Some(by_s) = ahead_s.filter(|by_s| *by_s > 0) {
+            tracing::error!(
+                "the clocks have gone back by at least {by_s} s, so repair establishes the watermarks again. If the clocks were \
+                 ahead, values with a TTL, tombstones, hints and snapshots may have been removed that much too early"
+            );
+            self.view_requests.check_all();
+        }
+        self.watermark.raise_floor(now_s);
+        Some(now_s)
+    }
+
+    /// The time in seconds since 1970, if this node trusts its clock and another node's clock agrees. A node also trusts a clock
+    /// that only wins a tie, which is not enough to remove data.
+    pub fn confirmed_now_s(&self, view: &View) -> Option<i64> {
+        let now_s = self.clock.trusted_wall_us()?.div_euclid(1_000_000);
+        (view.metadata.members.len() <= 1 || self.clock.is_confirmed()).then_some(now_s)
+    }
+
+    /// The present time of the hybrid clock, which follows the other nodes if this node's wall clock is wrong.
+    pub fn present_stamp(&self, view: &View) -> Stamp {
+        if self.confirmed_now_s(view).is_some() { self.clock.peek() } else { self.clock.last_stamp() }
+    }
+
+    /// The size from which an outbox is full, in bytes.
+    pub fn outbox_bytes_max(&self) -> u64 {
+        limit(Limit::OutboxBytes, self.config.settings.cdc_outbox_size.bytes)
+    }
+
+    /// Whether a hint for a table has to wait. Hints may fill only half of an outbox, so that they never cause a client's write to be
+    /// refused.
+    pub fn postpones_hints(&self, table: TableId) -> bool {
+        self.store.outboxes().of(table).is_some_and(|outbox| outbox.size_bytes() >= self.outbox_bytes_max() / 2)
+    }
+
+    /// The monotonic time.
+    pub fn now(&self) -> Instant {
+        Instant { us: self.platform.monotonic_us() }
+    }
+
+    /// The wall clock's time, in milliseconds since 1970.
+    pub fn wall_ms(&self) -> u64 {
+        u64::try_from(self.platform.wall_us() / 1_000).unwrap_or(0)
+    }
+
+    /// The wall clock's time, in seconds since 1970.
+    pub fn wall_s(&self) -> i64 {
+        self.platform.wall_us().div_euclid(1_000_000)
+    }
+
+    /// Sends a replica's answer to another node. If the request is traced, the report on it goes first.
+    pub fn answer(&self, coordinator: HostId, reply_to: ReplyTo, answer: ReplicaAnswer) {
+        if let Some(work) = self.traces.watches.end(self, (coordinator, reply_to)) {
+            self.send(Destination::Host(coordinator), PeerMessage::Trace(TraceMessage::Report { reply_to, work }));
+        }
+        self.send(Destination::Host(coordinator), PeerMessage::Answer { reply_to, answer });
+    }
+
+    /// Sends a message stamped with this node's hybrid logical clock, so that the receiver's next timestamps are later.
+    pub fn send(&self, to: Destination, message: PeerMessage) {
+        if self.cut.is_marking() {
+            return self.send_marked(to, message);
+        }
+        self.platform.send(to, self.clock.stamped(message));
+    }
+
+    #[cold]
+    fn send_marked(&self, to: Destination, message: PeerMessage) {
+        match self.cut.mark(&to, message) {
+            Some(message) => self.platform.send(to, self.clock.stamped(message)),
+            None => tracing::warn!("a message to another node cannot be encoded"),
+        }
+    }
+}
+
+impl TracedNode for Context {
+    fn host_id(&self) -> HostId {
+        self.local
+    }
+
+    fn platform(&self) -> &dyn Platform {
+        &*self.platform
+    }
+
+    fn view(&self) -> Option<Arc<View>> {
+        Context::view(self)
+    }
+
+    fn exports_spans(&self) -> bool {
+        self.config.settings.otlp_endpoint.is_some()
+    }
+
+    fn send(&self, to: Destination, message: PeerMessage) {
+        Context::send(self, to, message);
+    }
+}
+
+/// `slow_query_log_timeout` in microseconds. With 0, no request is slow.
+pub(crate) fn slow_us(settings: &Settings) -> u64 {
+    if settings.slow_query_log_timeout.ms == 0 { u64::MAX } else { settings.slow_query_log_timeout.ms * 1_000 }
+}

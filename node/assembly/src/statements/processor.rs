@@ -1,0 +1,410 @@
+//! Query processor: parses, binds and executes clients' statements.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use starling_catalog::auth::change::is_of_roles;
+use starling_catalog::schema::describe::{self, ClusterDescription};
+use starling_cql_lite::ast::{BatchKind, Describe, Explain, Statement};
+use starling_cql_lite::protocol::error::CqlError;
+use starling_query::plan::{self, BindContext, BoundValue, BoundValues, Operation, Page, Prepared, ReadOperation};
+use starling_query::system::{PARTITIONER, SNITCH};
+use starling_ring::ConsistencyLevel;
+use uuid::Uuid;
+
+use super::prepared::{self, Entry, PreparedStatements, STATEMENT_BYTES_MAX};
+use super::rehearsal;
+use crate::coordinator::Coordinator;
+use crate::coordinator::audit::Draft;
+use crate::coordinator::call::ClientCall;
+use crate::replica::anti_entropy::AntiEntropy;
+use crate::replica::epoch_log::EpochLog;
+use crate::shared::client::{
+    BatchStatement, ClientRequest, ClientResponse, ClientTicket, ColumnMetadata, Parameters, RowsMetadata, Session,
+};
+use crate::shared::cluster_state::View;
+use crate::shared::context::Context;
+use crate::shared::metrics::OperationKind;
+use crate::shared::statistics::SAMPLE_ONE_IN;
+use crate::shared::traces::{Description, Plan, TraceKey, TraceWish};
+
+/// Maximum number of statements in one BATCH message; the protocol's count has 16 bits.
+const BATCH_STATEMENTS_MAX: usize = 65_535;
+
+/// Executes the statements of this node's clients.
+pub struct QueryProcessor {
+    pub(crate) context: Arc<Context>,
+    pub(crate) log: Arc<EpochLog>,
+    pub(crate) anti_entropy: Arc<AntiEntropy>,
+    coordinator: Arc<Coordinator>,
+    /// The prepared-statement cache.
+    pub(crate) prepared: PreparedStatements,
+}
+
+impl QueryProcessor {
+    pub(crate) fn new(
+        context: Arc<Context>,
+        log: Arc<EpochLog>,
+        anti_entropy: Arc<AntiEntropy>,
+        coordinator: Arc<Coordinator>,
+    ) -> Self {
+        let prepared = PreparedStatements::new(
+            context.config.prepared_statements_max,
+            context.config.settings.prepared_statements_cache_size.bytes as usize,
+        );
+        QueryProcessor { context, log, anti_entropy, coordinator, prepared }
+    }
+
+    /// Executes a client's request. The response goes to `ticket`, at once or later, exactly once.
+    pub fn process(&self, ticket: ClientTicket, session: &Session, request: ClientRequest) {
+        self.process_traced(ticket, session, request, None);
+    }
+
+    /// As [`QueryProcessor::process`], with the trace that [`QueryProcessor::begin_trace`] has begun for the request.
+    pub fn process_traced(
+        &self,
+        ticket: ClientTicket,
+        session: &Session,
+        request: ClientRequest,
+        trace: Option<TraceKey>,
+    ) {
+        let mut call = ClientCall::new(ticket, &request, self.context.now().us);
+        call.trace = trace;
+        call.audit = self.context.audit.is_some().then(|| Draft::new(session, &request));
+        let Some(view) = self.context.view() else {
+            let error = CqlError::IsBootstrapping("This node is still joining the cluster".into());
+            return call.fail(&self.context, error);
+        };
+        if let Err(error) = self.dispatch(&view, &mut call, session, request) {
+            call.fail(&self.context, error);
+        }
+    }
+
+    /// Whether a request is known to be a SELECT, without parsing it. A text that begins with a comment is not recognised.
+    pub fn is_select(&self, request: &ClientRequest) -> bool {
+        const KEYWORD: &str = "select";
+        match request {
+            ClientRequest::Execute { id, .. } => self.prepared.is_select(id),
+            ClientRequest::Query { text, .. } => {
+                text.trim_start().get(..KEYWORD.len()).is_some_and(|start| start.eq_ignore_ascii_case(KEYWORD))
+            }
+            ClientRequest::Prepare { .. } | ClientRequest::Batch { .. } => false,
+        }
+    }
+
+    /// Begins the trace of a request. Returns its key, and its id in `system_traces`. `None` if nobody would see the trace, or if
+    /// too many are in progress.
+    pub fn begin_trace(&self, session: &Session, request: &ClientRequest, wish: TraceWish) -> Option<(TraceKey, Uuid)> {
+        if !wish.is_stored && self.context.config.settings.otlp_endpoint.is_none() {
+            return None;
+        }
+        let description = Description::of(session, request, |id| self.prepared.get(id).map(|entry| entry.text));
+        self.context.traces.begin(&*self.context, description, wish)
+    }
+
+    fn dispatch(
+        &self,
+        view: &Arc<View>,
+        call: &mut ClientCall,
+        session: &Session,
+        request: ClientRequest,
+    ) -> Result<(), CqlError> {
+        if let Some(stamp) = request.stamp() {
+            self.context.clock.follow_client(stamp)?;
+        }
+        let statements = &self.context.statistics.statements;
+        match request {
+            ClientRequest::Query { text, parameters } => {
+                note(call, |draft| draft.add_text(&text));
+                let keyspace = parameters.keyspace.clone().or_else(|| session.keyspace());
+                let prepared = prepared::parse(view, keyspace.as_deref(), &text)?;
+                call.statement = statements.of(&text, &prepared);
+                self.run(view, call, session, &prepared, parameters)
+            }
+            ClientRequest::Prepare { text, keyspace } => {
+                note(call, |draft| draft.add_text(&text));
+                session.with_grants(view, |_| Ok(()))?;
+                let keyspace = keyspace.or_else(|| session.keyspace());
+                let (id, entry) = self.prepared.prepare(view, statements, keyspace, &text)?;
+                if !entry.columns_are_known() {
+                    session.described.lock().note(id, entry.position);
+                }
+                let Entry { prepared, metadata_id, .. } = entry;
+                call.take().respond(&self.context, ClientResponse::Prepared { id, metadata_id, prepared });
+                Ok(())
+            }
+            ClientRequest::Execute { id, metadata_id, mut parameters } => {
+                let mut entry = self.prepared.current(view, statements, &id)?;
+                note(call, |draft| draft.add_prepared(&entry.text));
+                call.statement = entry.statistics.take();
+                parameters.descriptions = match metadata_id {
+                    Some(known) if *known != entry.metadata_id[..] => ColumnMetadata::Changed(entry.metadata_id),
+                    None if parameters.descriptions == ColumnMetadata::Omitted && !entry.columns_are_known() => {
+                        if !session.described.lock().is_since(&id, entry.columns_since) {
+                            return Err(CqlError::unprepared(id));
+                        }
+                        // Some drivers keep the columns of their first PREPARE, and prefer those in a response.
+                        ColumnMetadata::Full
+                    }
+                    _ => parameters.descriptions,
+                };
+                self.run(view, call, session, &entry.prepared, parameters)
+            }
+            ClientRequest::Batch { kind, statements, parameters } => {
+                let Some(texts) = rehearsal::statements_of(&statements) else {
+                    return self.run_batch(view, call, session, kind, statements, &parameters);
+                };
+                call.operation = OperationKind::Describe;
+                let answer = self.rehearse(view, session, &texts)?;
+                call.take().respond(&self.context, answer);
+                Ok(())
+            }
+        }
+    }
+
+    /// What binding needs besides the values. If the statement `writes`, this issues its timestamp, which fails while
+    /// this node's clock is wrong.
+    fn bind_context(&self, parameters: &Parameters, writes: bool) -> Result<BindContext, CqlError> {
+        let platform = &self.context.platform;
+        let now_us = platform.wall_us();
+        let stamp = if writes { self.context.clock.issue()? } else { 0 };
+        // A driver's timestamp would lose to the stored data while the cluster's timestamps are ahead of the wall clock.
+        let client_timestamp_us = parameters.timestamp_us.filter(|_| self.context.clock.stamp_us(now_us) == now_us);
+        Ok(BindContext {
+            now_us,
+            now_s: parameters.now_s.unwrap_or_else(|| now_us.div_euclid(1_000_000)),
+            client_timestamp_us,
+            stamp,
+            entropy: (u128::from(platform.random()) << 64) | u128::from(platform.random()),
+            page_size: parameters.page_size,
+            paging_state: parameters.paging_state.clone(),
+        })
+    }
+
+    fn run(
+        &self,
+        view: &Arc<View>,
+        call: &mut ClientCall,
+        session: &Session,
+        prepared: &Prepared,
+        mut parameters: Parameters,
+    ) -> Result<(), CqlError> {
+        call.operation = OperationKind::expected(prepared);
+        let sees_all = authorize(view, session, prepared)?;
+        self.admit(view, prepared)?;
+        let context = self.bind_context(&parameters, prepared.writes())?;
+        let values = std::mem::replace(&mut parameters.values, BoundValues::NONE);
+        let bound = prepared.bind(values, &context)?;
+        call.operation = OperationKind::of(&bound, prepared.is_batch());
+        if let Some(explain) = prepared.explain {
+            let probed = (explain == Explain::Plan)
+                .then(|| crate::coordinator::read::probe(&self.context, view, &bound))
+                .flatten();
+            let plan = Plan::of(&bound, parameters.consistency, view, probed)
+                .ok_or_else(|| CqlError::invalid("This statement has no plan"))?;
+            if explain == Explain::Plan {
+                call.operation = OperationKind::Describe;
+                call.take().respond(&self.context, plan.into_response());
+                return Ok(());
+            }
+            self.analyse(call, plan)?;
+        } else if call.statement.is_some() {
+            self.sample_partitions(call, &bound, &context);
+        }
+        let bound = match bound {
+            Operation::Truncate { statement, .. } | Operation::Other(statement) => {
+                return self.run_other(view, call, session, statement);
+            }
+            bound => bound,
+        };
+        let (call, level) = (call.take(), parameters.consistency);
+        match bound {
+            Operation::Read(mut read) => {
+                if !sees_all {
+                    read.mask();
+                }
+                self.read(view, call, session, *read, level, parameters.descriptions);
+            }
+            Operation::Use(keyspace) => {
+                session.set_keyspace(&keyspace);
+                call.respond(&self.context, ClientResponse::SetKeyspace(keyspace));
+            }
+            write => self.write(view, call, write, sees_all, &parameters),
+        }
+        Ok(())
+    }
+
+    /// Refuses a write to a table whose outbox is full.
+    #[inline]
+    fn admit(&self, view: &View, prepared: &Prepared) -> Result<(), CqlError> {
+        let admission = &self.context.admission;
+        if !admission.has_full() || !prepared.writes() || prepared.explain.is_some() {
+            return Ok(());
+        }
+        prepared.check_tables(|_, table| admission.check(view, table))
+    }
+
+    /// Has the client get the plan with what the replicas did, in place of the rows.
+    fn analyse(&self, call: &mut ClientCall, plan: Plan) -> Result<(), CqlError> {
+        let traces = &self.context.traces;
+        let begin = || traces.begin(&*self.context, Description::default(), TraceWish::default()).map(|(key, _)| key);
+        let key = call
+            .trace
+            .or_else(begin)
+            .ok_or_else(|| CqlError::Overloaded("Too many requests are being traced".into()))?;
+        call.trace = Some(key);
+        traces.explain(key, plan);
+        Ok(())
+    }
+
+    /// Counts some of the requests for the hot partitions.
+    fn sample_partitions(&self, call: &ClientCall, operation: &Operation, context: &BindContext) {
+        if (context.entropy as u8).is_multiple_of(SAMPLE_ONE_IN) {
+            let (mut hot, is_written) = (self.context.statistics.hot.lock(), !matches!(operation, Operation::Read(_)));
+            operation.for_each_partition(|table, token, key| {
+                hot.add(call.began_us, (table.table.id, token, key), is_written)
+            });
+        }
+    }
+
+    /// Executes a statement or batch that writes. If the client `sees_all`, no values are masked in its result.
+    fn write(&self, view: &Arc<View>, call: ClientCall, operation: Operation, sees_all: bool, parameters: &Parameters) {
+        let level = parameters.consistency;
+        match operation {
+            Operation::Write(write) => self.coordinator.write(view, call, write, level),
+            Operation::ReadThenWrite(pending) => self.coordinator.read_then_write(view, call, pending, level),
+            Operation::Count(write) => {
+                let counters = &self.coordinator.counters;
+                self.coordinator.in_turn(|turn| counters.count(view, call, write, level, parameters.request_id, turn));
+            }
+            Operation::Conditional(mut write) => {
+                if !sees_all {
+                    write.mask();
+                }
+                self.coordinator
+                    .in_turn(|turn| self.coordinator.proposer.write_if(view, call, write, parameters, turn));
+            }
+            other => call.fail(&self.context, CqlError::Server(format!("a write came to {other:?}"))),
+        }
+    }
+
+    /// Runs a statement that is about no data: DESCRIBE, LIST, and changes of schema and roles.
+    fn run_other(
+        &self,
+        view: &View,
+        call: &mut ClientCall,
+        session: &Session,
+        statement: Arc<Statement>,
+    ) -> Result<(), CqlError> {
+        let answer = match &*statement {
+            Statement::Describe(wanted) => describe(view, session.keyspace().as_deref(), wanted)?,
+            Statement::ListRoles(_)
+            | Statement::ListUsers
+            | Statement::ListSuperusers
+            | Statement::ListPermissions(_) => self.list_roles(view, session, &statement)?,
+            other if is_of_roles(other) => return self.change_roles(view, call, session, statement),
+            _ => return self.change_schema(view, call, session, statement),
+        };
+        call.take().respond(&self.context, answer);
+        Ok(())
+    }
+
+    fn read(
+        &self,
+        view: &Arc<View>,
+        call: ClientCall,
+        session: &Session,
+        read: ReadOperation,
+        level: ConsistencyLevel,
+        descriptions: ColumnMetadata,
+    ) {
+        if read.is_virtual() {
+            let response = self.read_system_table(view, session, read, descriptions);
+            return call.respond(&self.context, response.unwrap_or_else(ClientResponse::Error));
+        }
+        self.coordinator.read(view, call, read, level, descriptions);
+    }
+
+    fn run_batch(
+        &self,
+        view: &Arc<View>,
+        call: &mut ClientCall,
+        session: &Session,
+        kind: BatchKind,
+        statements: Vec<(BatchStatement, Vec<BoundValue>)>,
+        parameters: &Parameters,
+    ) -> Result<(), CqlError> {
+        if statements.len() > BATCH_STATEMENTS_MAX {
+            return Err(CqlError::invalid("too many statements in one batch"));
+        }
+        let keyspace = parameters.keyspace.clone().or_else(|| session.keyspace());
+        let mut parts = Vec::with_capacity(statements.len());
+        let (mut text_bytes, mut sees_all, mut first) = (0, true, None);
+        let counters = &self.context.statistics.statements;
+        for (statement, values) in statements {
+            let prepared = match statement {
+                BatchStatement::Text(text) if text_bytes + text.len() > STATEMENT_BYTES_MAX => {
+                    return Err(CqlError::Invalid(format!(
+                        "the statements of the batch have more than {STATEMENT_BYTES_MAX} bytes; prepare them"
+                    )));
+                }
+                BatchStatement::Text(text) => {
+                    text_bytes += text.len();
+                    note(call, |draft| draft.add_text(&text));
+                    let prepared = prepared::parse(view, keyspace.as_deref(), &text)?;
+                    first = first.or_else(|| counters.of(&text, &prepared));
+                    Arc::new(prepared)
+                }
+                BatchStatement::Prepared(id) => {
+                    let entry = self.prepared.current(view, counters, &id)?;
+                    note(call, |draft| draft.add_prepared(&entry.text));
+                    first = first.or(entry.statistics);
+                    entry.prepared
+                }
+            };
+            sees_all &= authorize(view, session, &prepared)?;
+            self.admit(view, &prepared)?;
+            parts.push((prepared, values));
+        }
+        let table = parts.first().and_then(|(prepared, _)| prepared.first_user_table());
+        call.statement = first.zip(table).map(|(first, table)| counters.of_batch(&first, table));
+        let context = self.bind_context(parameters, true)?;
+        let parts = parts.iter().map(|(prepared, values)| (&**prepared, values.clone())).collect();
+        let operation = plan::bind_batch(kind, parts, &context)?;
+        self.sample_partitions(call, &operation, &context);
+        self.write(view, call.take(), operation, sees_all, parameters);
+        Ok(())
+    }
+}
+
+/// Notes something of the request for the audit log, if there is one.
+fn note(call: &mut ClientCall, write: impl FnOnce(&mut Draft)) {
+    if let Some(draft) = &mut call.audit {
+        write(draft);
+    }
+}
+
+/// Checks whether the client may read and write the statement's tables. Returns whether it may see the values of masked
+/// columns.
+fn authorize(view: &View, session: &Session, prepared: &Prepared) -> Result<bool, CqlError> {
+    session.with_grants(view, |grants| {
+        if grants.is_superuser {
+            return Ok(true);
+        }
+        prepared.check_tables(|permission, table| grants.check_table(permission, table))?;
+        prepared.masked().map_or(Ok(true), |(table, restricted)| grants.check_masked(table, restricted))
+    })
+}
+
+fn describe(view: &View, keyspace: Option<&str>, wanted: &Describe) -> Result<ClientResponse, CqlError> {
+    let cluster =
+        ClusterDescription { cluster_name: &view.metadata.cluster_name, partitioner: PARTITIONER, snitch: SNITCH };
+    let described = describe::describe(view.schema(), keyspace, wanted, &cluster)?;
+    let cells = described.rows.into_iter().flatten().map(|text| Some(Bytes::from(text))).collect();
+    let page = Page { width: described.columns.len(), cells, paging_state: None };
+    Ok(ClientResponse::Rows {
+        metadata: RowsMetadata::Text(described.columns),
+        page,
+        descriptions: ColumnMetadata::Full,
+    })
+}

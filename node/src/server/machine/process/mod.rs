@@ -1,0 +1,9 @@
+//! Services of the operating system: threads, clocks, file descriptors and the log.
+
+pub mod background;
+pub mod clock;
+pub mod descriptors;
+pub mod logging;
+mod moved_modules;
+pub mod supervision;
+pub mod time_slices;

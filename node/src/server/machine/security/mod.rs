@@ -1,0 +1,7 @@
+//! Passwords, encryption keys and file permissions.
+
+#[cfg(feature = "rocksdb")]
+pub mod encryption_at_rest;
+pub mod file_permissions;
+pub mod first_superuser;
+pub mod passwords;

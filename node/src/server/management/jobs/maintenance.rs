@@ -1,0 +1,72 @@
+//! The job that deletes the data of dropped tables, moved ranges, dropped snapshots and delivered hints.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result};
+use starling_assembly::background::Step;
+use starling_assembly::{Node, View};
+use starling_cluster::LogPosition;
+use starling_storage::store::Store;
+
+use crate::server::management::reports::Reports;
+use crate::server::platform::job_runner::Job;
+
+/// Interval between two checks of the schema.
+const LOOK_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Moved ranges are checked after each change of replicas, and at least every `purge_interval`.
+pub fn job(reports: &Arc<Reports>) -> Box<dyn Job> {
+    let (node, store) = (reports.node.clone(), reports.world.store.clone());
+    let (known, moved) = (LogPosition::ZERO, LogPosition::ZERO);
+    let recheck_interval = Duration::from_millis(node.settings().purge_interval.ms);
+    Box::new(Cleanup { node, store, known, moved, moved_at: Instant::now(), recheck_interval })
+}
+
+struct Cleanup {
+    node: Arc<Node>,
+    store: Arc<Store>,
+    /// The log entry whose tables have been compared with the tables on disk.
+    known: LogPosition,
+    /// The last change of replicas after which the moved ranges were deleted, and when that was done.
+    moved: LogPosition,
+    moved_at: Instant,
+    recheck_interval: Duration,
+}
+
+impl Job for Cleanup {
+    fn step(&mut self, _: &dyn Fn() -> bool) -> Result<Step> {
+        let Some(view) = self.node.view() else { return Ok(Step::Idle(LOOK_INTERVAL)) };
+        // Each part runs even if an earlier part has failed.
+        self.drop_gone_tables(&view)
+            .and(self.drop_moved_data(&view))
+            .and(self.node.log.trim_checkpoints().context("the checkpoints of snapshots cannot be trimmed"))
+            .and(self.store.hints().reclaim_space().context("the disk space of delivered hints cannot be reclaimed"))?;
+        Ok(Step::Idle(LOOK_INTERVAL))
+    }
+}
+
+impl Cleanup {
+    /// Deletes the data of dropped and truncated tables, and of dropped snapshots.
+    fn drop_gone_tables(&mut self, view: &View) -> Result<()> {
+        if view.metadata.position == self.known {
+            return Ok(());
+        }
+        // First the snapshots, so that no checkpoint is made of an automatic snapshot whose rows are gone.
+        let snapshots = self.node.log.drop_old_snapshots().context("dropped snapshots cannot be deleted");
+        // The store learns the tables of a view before that view is published.
+        self.store.drop_gone_tables().context("the data of dropped tables cannot be deleted")?;
+        self.known = view.metadata.position;
+        snapshots
+    }
+
+    /// Deletes the ranges that this node is no longer a replica of.
+    fn drop_moved_data(&mut self, view: &View) -> Result<()> {
+        let changed_at = view.ranges_changed_at();
+        let is_due = changed_at != self.moved || self.moved_at.elapsed() >= self.recheck_interval;
+        if is_due && self.node.drop_moved_data().context("the data of moved ranges cannot be deleted")? {
+            (self.moved, self.moved_at) = (changed_at, Instant::now());
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,21 @@
+//! Backups of snapshots.
+
+use std::fmt;
+use std::sync::atomic::Ordering;
+
+use super::page::Page;
+use crate::server::platform::archive::Uploads;
+use crate::server::platform::world::World;
+
+pub(super) fn write(page: &mut Page<'_>, world: &World) -> fmt::Result {
+    page.gauge(
+        "backup_last_success_timestamp_seconds",
+        "When this node last completed the upload of a checkpoint, in seconds since 1970; 0 if it never has.",
+        Uploads::last_success_s(&world.store),
+    )?;
+    page.counter(
+        "backup_failures",
+        "Failed attempts to take, seal, upload or check a backup.",
+        world.uploads.backup_failures.load(Ordering::Relaxed),
+    )
+}

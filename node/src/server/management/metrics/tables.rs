@@ -1,0 +1,79 @@
+//! Metrics by table, and those of statistics and tracing. Latencies are summed up and not in buckets, so that a schema with
+//! hundreds of tables keeps the page small.
+
+use std::fmt;
+use std::sync::atomic::Ordering;
+
+use starling_catalog::schema::Table;
+
+use super::page::Page;
+use crate::server::management::reports::Reports;
+
+fn labels(table: &Table) -> [(&'static str, String); 2] {
+    [("keyspace", table.keyspace.clone()), ("table", table.name.clone())]
+}
+
+pub(super) fn write(page: &mut Page<'_>, reports: &Reports) -> fmt::Result {
+    let (view, statistics) = (reports.node.view(), reports.node.statistics());
+    let tables = view.iter().flat_map(|view| view.tables_and_views());
+    let tables: Vec<_> = tables
+        .map(|table| (labels(table), reports.survey.of(table), statistics.statements.table(table.table.id)))
+        .collect();
+    let gauges = [
+        ("table_disk_bytes", "Size of a table's files on this node."),
+        ("table_rows", "Live rows of a table on this node, as last measured."),
+        ("table_tombstones", "Tombstones of a table on this node, as last measured."),
+        ("table_largest_partition_bytes", "Size of a table's largest partition on this node, as last measured."),
+    ];
+    for (place, (name, help)) in gauges.into_iter().enumerate() {
+        let values = tables.iter().map(|(labels, found, _)| {
+            let largest = found.largest.first().map_or(0, |largest| largest.amount.bytes);
+            (labels.clone(), [found.disk_bytes, found.total.rows, found.total.tombstones, largest][place])
+        });
+        page.gauges(name, help, values)?;
+    }
+    let by_operation = tables.iter().flat_map(|([keyspace, table], _, counters)| {
+        [("read", &counters.reads), ("write", &counters.writes)].map(|(operation, durations)| {
+            ([keyspace.clone(), table.clone(), ("operation", operation.to_owned())], durations.values())
+        })
+    });
+    let by_operation: Vec<_> = by_operation.collect();
+    let counts = by_operation.iter().map(|(labels, durations)| (labels.clone(), durations.count()));
+    page.counters("table_requests", "Requests for a table that this node has coordinated.", counts)?;
+    let seconds = by_operation.iter().map(|(labels, durations)| (labels.clone(), durations.sum_us as f64 / 1e6));
+    page.counters("table_request_seconds", "Sum of the durations of those requests.", seconds)?;
+    write_diagnosis(page, reports)
+}
+
+fn write_diagnosis(page: &mut Page<'_>, Reports { node, world, .. }: &Reports) -> fmt::Result {
+    let (statistics, spans) = (node.statistics(), &world.spans.counts);
+    page.counter(
+        "slow_requests",
+        "Requests that took longer than slow_query_log_timeout.",
+        statistics.slow_request_count(),
+    )?;
+    page.bounded("statement_fingerprints", "Statements that have counters.", statistics.statements.depth())?;
+    page.bounded("traces_running", "Traced requests in progress.", node.traces().depth())?;
+    page.bounded("spans_waiting", "Spans that wait to be sent to otlp_endpoint.", world.spans.depth())?;
+    let counters = [
+        ("tombstone_warnings", "Reads whose client was warned of many tombstones.", &statistics.tombstone_warnings),
+        (
+            "large_partition_warnings",
+            "Reads whose client was warned of a large partition.",
+            &statistics.large_partition_warnings,
+        ),
+        (
+            "statements_untracked",
+            "New statements that found no room for their counters.",
+            &statistics.statements.untracked,
+        ),
+        (
+            "traces_refused",
+            "Requests that ran without their trace, because too many were traced.",
+            &node.traces().refused,
+        ),
+        ("spans_exported", "Spans that otlp_endpoint has accepted.", &spans.exported),
+        ("spans_dropped", "Spans that found the queue full, or that otlp_endpoint did not accept.", &spans.dropped),
+    ];
+    counters.into_iter().try_for_each(|(name, help, counter)| page.counter(name, help, counter.load(Ordering::Relaxed)))
+}

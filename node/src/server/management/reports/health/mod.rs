@@ -1,0 +1,110 @@
+//! Answers "is anything wrong, and where?" for the web page, and remembers when each problem began and ended.
+
+mod cluster;
+mod own;
+mod streams;
+
+use std::collections::VecDeque;
+
+use parking_lot::Mutex;
+use serde::Serialize;
+
+use super::Reports;
+use crate::server::machine::process::clock;
+
+/// The oldest event is dropped for a new one.
+const EVENTS_MAX: usize = 200;
+
+/// How bad a problem is.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Severity {
+    /// Clients notice the problem.
+    Critical,
+    Warning,
+}
+
+/// Something that an operator should act on.
+#[derive(Clone, Debug, Serialize)]
+pub struct Problem {
+    /// Names the problem for as long as it lasts. It has no figures that change.
+    summary: String,
+    /// The present figures, and the remedy.
+    detail: String,
+    severity: Severity,
+    /// Whether the problem is this node's own. Every node reports the other problems.
+    is_own: bool,
+    /// The host id of the node that the problem is about.
+    host_id: Option<String>,
+}
+
+/// The beginning or the end of a problem.
+#[derive(Clone, Debug, Serialize)]
+pub struct Event {
+    /// Milliseconds since 1970.
+    at: i64,
+    has_ended: bool,
+    #[serde(flatten)]
+    problem: Problem,
+}
+
+#[derive(Default)]
+struct Timeline {
+    problems: Vec<Problem>,
+    events: VecDeque<Event>,
+}
+
+/// The problems that one node sees.
+#[derive(Default)]
+pub struct Health(Mutex<(own::Counters, Timeline)>);
+
+impl Health {
+    /// Looks for problems, and records the changes since the last check.
+    pub fn check(&self, reports: &Reports) -> Vec<Problem> {
+        let (counters, timeline) = &mut *self.0.lock();
+        let mut problems = cluster::problems(&reports.node);
+        problems.extend(streams::problems(&reports.node));
+        problems.extend(own::problems(reports, counters));
+        timeline.record(&problems, clock::wall_us() / 1_000);
+        problems
+    }
+
+    /// The latest events, oldest first.
+    pub fn events(&self) -> Vec<Event> {
+        self.0.lock().1.events.iter().cloned().collect()
+    }
+}
+
+impl Timeline {
+    fn record(&mut self, present: &[Problem], at: i64) {
+        let before = std::mem::replace(&mut self.problems, present.to_vec());
+        for (these, those, has_ended) in [(&before[..], present, true), (present, &before[..], false)] {
+            let changed = these.iter().filter(|one| those.iter().all(|other| other.summary != one.summary));
+            self.events.extend(changed.map(|problem| Event { at, has_ended, problem: problem.clone() }));
+        }
+        self.events.drain(..self.events.len().saturating_sub(EVENTS_MAX));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn problem(summary: &str, detail: &str) -> Problem {
+        let (summary, detail) = (summary.to_owned(), detail.to_owned());
+        Problem { summary, detail, severity: Severity::Warning, is_own: true, host_id: None }
+    }
+
+    #[test]
+    fn a_problem_has_one_event_at_its_beginning_and_one_at_its_end() {
+        let mut timeline = Timeline::default();
+        timeline.record(&[problem("full", "9 MiB")], 1);
+        timeline.record(&[problem("full", "8 MiB"), problem("late", "")], 2);
+        timeline.record(&[problem("late", "")], 3);
+        let events: Vec<_> = timeline.events.iter().map(|e| (e.at, e.problem.summary.as_str(), e.has_ended)).collect();
+        assert_eq!(events, [(1, "full", false), (2, "late", false), (3, "full", true)]);
+
+        (4..500).for_each(|at| timeline.record(&[problem(&at.to_string(), "")], at));
+        assert_eq!((timeline.events.len(), timeline.events.back().map(|event| event.at)), (EVENTS_MAX, Some(499)));
+    }
+}

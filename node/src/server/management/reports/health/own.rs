@@ -1,0 +1,110 @@
+//! The problems of this node itself.
+
+use std::sync::atomic::Ordering;
+use std::time::{Duration, Instant};
+
+use starling_assembly::metrics::{OperationKind, RequestOutcome};
+use starling_ring::ConsistencyLevel;
+
+use super::Severity::{self, Critical, Warning};
+use super::{Problem, Reports};
+use crate::server::machine::process::clock;
+
+const MINUTE: Duration = Duration::from_secs(60);
+const HOUR: Duration = Duration::from_secs(3_600);
+/// A certificate is reported this long before it expires.
+const EXPIRY_NOTICE_S: i64 = 14 * 86_400;
+
+/// A counter of failures, and the time when it last rose.
+#[derive(Default)]
+struct Counter {
+    value: u64,
+    rose_at: Option<Instant>,
+}
+
+impl Counter {
+    fn has_risen(&mut self, value: u64, within: Duration) -> bool {
+        if std::mem::replace(&mut self.value, value) < value {
+            self.rose_at = Some(Instant::now());
+        }
+        self.rose_at.is_some_and(|at| at.elapsed() < within)
+    }
+}
+
+#[derive(Default)]
+pub(super) struct Counters {
+    requests: Counter,
+    engine: Counter,
+    altered: Counter,
+    backups: Counter,
+}
+
+pub(super) fn problems(reports: &Reports, counters: &mut Counters) -> Vec<Problem> {
+    let Reports { node, world, native, .. } = reports;
+    let (address, host_id) = (node.settings().listen_address, Some(node.host_id().to_string()));
+    let mut problems = Vec::new();
+    let mut add = |severity: Severity, what: &str, detail: String| {
+        let summary = format!("Node {address} {what}");
+        problems.push(Problem { summary, detail, severity, is_own: true, host_id: host_id.clone() });
+    };
+    if native.is_closed() {
+        add(Warning, "serves no clients", "It was drained, or is leaving the cluster.".to_owned());
+    }
+    if node.is_ready() && !node.resync.is_complete() {
+        add(Warning, "is catching up", "It may have lost writes, and is fetching them from other replicas.".to_owned());
+    }
+    if let Some(reason) = world.disk.why_low() {
+        add(Critical, "refuses writes", format!("The reason: {reason}. Free some space, or add a node."));
+    }
+    if let Some(reason) = node.clock().problem() {
+        add(Critical, "refuses requests", format!("The reason: {reason}."));
+    }
+    if counters.requests.has_risen(failed_requests(reports), MINUTE) {
+        add(
+            Critical,
+            "has failed requests",
+            "In the last minute, requests timed out, or lacked replicas or capacity.".to_owned(),
+        );
+    }
+    if counters.engine.has_risen(world.store.engine().stats().unwrap_or_default().background_errors, HOUR) {
+        add(
+            Critical,
+            "has storage errors",
+            "In the last hour, a flush or compaction failed. See the node's log.".to_owned(),
+        );
+    }
+    if counters.altered.has_risen(node.anti_entropy.metrics.leaves_altered.load(Ordering::Relaxed), HOUR) {
+        add(
+            Warning,
+            "has found damaged data",
+            "In the last hour, data changed without a write. Check the disk.".to_owned(),
+        );
+    }
+    if counters.backups.has_risen(world.uploads.backup_failures.load(Ordering::Relaxed), HOUR) {
+        add(Warning, "has a failed backup", "An attempt failed in the last hour. See the node's log.".to_owned());
+    }
+    for (job, error) in world.jobs.errors_since(clock::wall_us() / 1_000 - MINUTE.as_millis() as i64) {
+        add(Warning, &format!("has an error in its job {job}"), error);
+    }
+    for (peers, expiry_s) in [("nodes", world.links.certificate_expiry_s()), ("clients", native.certificate_expiry_s())]
+    {
+        let left_s = expiry_s.map(|at| at - clock::wall_us() / 1_000_000).filter(|left| *left < EXPIRY_NOTICE_S);
+        if let Some(days) = left_s.map(|left| left.max(0) / 86_400) {
+            add(Warning, &format!("needs a new certificate for {peers}"), format!("Days left: {days}."));
+        }
+    }
+    problems
+}
+
+/// The requests that failed because of the cluster, and not because of their statement.
+fn failed_requests(reports: &Reports) -> u64 {
+    use RequestOutcome::{Failure, Overloaded, Timeout, Unavailable};
+    let mut failed = 0;
+    for (kind, level) in
+        OperationKind::ALL.into_iter().flat_map(|kind| ConsistencyLevel::ALL_LEVELS.map(|level| (kind, level)))
+    {
+        let count = |outcome| reports.node.metrics().requests(kind, Some(level), outcome);
+        failed += [Timeout, Unavailable, Failure, Overloaded].map(count).iter().sum::<u64>();
+    }
+    failed
+}

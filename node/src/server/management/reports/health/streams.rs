@@ -1,0 +1,37 @@
+//! The problems of change streams and their consumer groups.
+
+use starling_assembly::Node;
+
+use super::Problem;
+use super::Severity::{self, Critical, Warning};
+
+/// A stream is reported once its `complete_until` is so many seconds old.
+const STALLED_S: u64 = 60;
+
+pub(super) fn problems(node: &Node) -> Vec<Problem> {
+    let mut problems = Vec::new();
+    let mut add = |severity: Severity, summary: String, detail: String| {
+        problems.push(Problem { summary, detail, severity, is_own: false, host_id: None });
+    };
+    for stream in node.streams.status() {
+        let name = format!("{}.{}", stream.table.keyspace, stream.table.name);
+        if let Some(address) = &stream.full_at {
+            let detail = format!(
+                "Its outbox on node {address} is full. Bring back the nodes that are down, or set cdc = false."
+            );
+            add(Critical, format!("Writes to {name} are refused"), detail);
+        } else if stream.lag_s >= STALLED_S {
+            let detail =
+                format!("It is not complete for the last {} s. Bring back the nodes that are down.", stream.lag_s);
+            add(Warning, format!("The change stream of {name} is stalled"), detail);
+        }
+        for group in stream.groups.iter().filter(|group| 2 * group.lag_s > stream.retention_s) {
+            let (lag_s, retention_s) = (group.lag_s, stream.retention_s);
+            let detail = format!(
+                "It is {lag_s} s behind, and changes are kept for {retention_s} s. Start a consumer, or delete the group."
+            );
+            add(Warning, format!("The consumer group {} of {name} is falling behind", group.name), detail);
+        }
+    }
+    problems
+}

@@ -1,0 +1,114 @@
+//! Reports on this node's data, requests and clients. Each report is a virtual table, and the admin API shows the same rows to
+//! `starling admin` and to the web page.
+//!
+//! Building a report reads only memory. What needs the disk is measured in the background, by the [`survey`].
+
+mod estimates;
+mod health;
+mod history;
+mod materialized_views;
+mod queues;
+mod requests;
+mod streams;
+mod survey;
+mod tables;
+
+use std::any::Any;
+use std::sync::Arc;
+use std::time::Duration;
+
+use starling_assembly::Node;
+use starling_assembly::background::Step;
+use starling_query::system::ReportRow;
+
+use crate::server::native::NativeServer;
+use crate::server::platform::job_runner::Job;
+use crate::server::platform::world::{ReportSource, World};
+use health::Health;
+use history::History;
+pub(super) use survey::Survey;
+
+/// Interval between two samples of the request rates.
+const SAMPLE_INTERVAL: Duration = Duration::from_secs(5);
+
+/// Builds the reports of one node.
+pub struct Reports {
+    pub(crate) node: Arc<Node>,
+    pub(crate) world: Arc<World>,
+    pub(crate) native: Arc<NativeServer>,
+    pub(crate) survey: Survey,
+    pub(crate) health: Health,
+    history: History,
+}
+
+impl Reports {
+    /// Also lets the node's virtual tables find the reports.
+    pub fn new(node: Arc<Node>, world: Arc<World>, native: Arc<NativeServer>) -> Arc<Reports> {
+        let reports = Arc::new(Reports {
+            node,
+            world,
+            native,
+            survey: Survey::default(),
+            health: Health::default(),
+            history: History::default(),
+        });
+        let _ = reports.world.report_source.set(Arc::<Reports>::downgrade(&reports));
+        reports
+    }
+
+    /// The reports that were created for this world.
+    pub fn of(world: &World) -> Option<Arc<Reports>> {
+        let source: Arc<dyn Any + Send + Sync> = world.report_source.get()?.upgrade()?;
+        source.downcast().ok()
+    }
+
+    /// The rows of the virtual table with this name; `None` if that is not a report.
+    pub fn rows(&self, name: &str) -> Option<Vec<ReportRow>> {
+        let with_view = |build: &dyn Fn(&starling_assembly::View) -> Vec<ReportRow>| {
+            self.node.view().map(|view| build(&view)).unwrap_or_default()
+        };
+        Some(match name {
+            "table_stats" => with_view(&|view| tables::table_stats(self, view)),
+            "disk_usage" => with_view(&|view| tables::disk_usage(self, view)),
+            "large_partitions" => with_view(&|view| tables::large_partitions(self, view)),
+            "size_estimates" => with_view(&|view| estimates::size_estimates(&self.survey, view)),
+            "table_estimates" => with_view(&|view| estimates::table_estimates(&self.survey, view)),
+            "hot_partitions" => with_view(&|view| requests::hot_partitions(&self.node, view)),
+            "slow_requests" => requests::slow_requests(&self.node),
+            "statements" => requests::statements(&self.node),
+            "request_history" => self.history.rows(),
+            "clients" => self.native.clients.rows(),
+            "jobs" => self.world.jobs.rows(&self.node),
+            "streams" => streams::streams(&self.node),
+            "materialized_views" => materialized_views::rows(self),
+            "stream_groups" => streams::groups(&self.node),
+            "queues" => queues::queues(self),
+            "compactions" => queues::compactions(&self.world.store),
+            _ => return None,
+        })
+    }
+
+    /// The job that measures the tables.
+    pub(super) fn survey_job(self: &Arc<Self>) -> Box<dyn Job> {
+        let reports = self.clone();
+        Box::new(move || reports.survey.tick(&reports.node, &reports.world.store))
+    }
+
+    /// The job that samples the rates of requests, and looks for problems.
+    pub(super) fn sampling_job(self: &Arc<Self>) -> Box<dyn Job> {
+        let sampling = self.clone();
+        Box::new(move || {
+            sampling.history.sample(sampling.node.metrics());
+            sampling.health.check(&sampling);
+            sampling.native.clients.sample_rates();
+            sampling.node.view().inspect(|view| sampling.node.statistics().statements.forget_dropped(view));
+            Step::Idle(SAMPLE_INTERVAL)
+        })
+    }
+}
+
+impl ReportSource for Reports {
+    fn rows(&self, name: &str) -> Option<Vec<ReportRow>> {
+        Reports::rows(self, name)
+    }
+}

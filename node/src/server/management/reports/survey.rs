@@ -1,0 +1,292 @@
+//! Measures each table by reading all its rows on this node, slowly and again and again: rows, tombstones, bytes and the largest
+//! partitions. The tables take turns, so that a large table does not delay a small one.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+use parking_lot::Mutex;
+use starling_assembly::background::Step;
+use starling_assembly::{Node, View};
+use starling_catalog::schema::Table;
+use starling_ring::Token;
+use starling_storage::live::{is_live, live_static_row};
+use starling_storage::model::{CellContent, Partition, Position, ReadCommand, ReadTarget, Row, TableRef};
+use starling_storage::store::{Store, StoreError};
+
+use super::estimates::share_up_to;
+use crate::server::machine::process::clock;
+
+/// The limits of one step.
+const STEP_ROWS: u32 = 2_048;
+const STEP_BYTES: u32 = 256 << 10;
+/// A table is measured again after this time, or after [`REST_FACTOR`] times the duration of its last pass if that is longer.
+const INTERVAL_MIN: Duration = Duration::from_secs(60);
+const REST_FACTOR: u32 = 10;
+/// Interval between two looks for tables that are due.
+const PLAN_INTERVAL: Duration = Duration::from_secs(5);
+/// How long a refresh reads at full speed.
+const REFRESH_TIME: Duration = Duration::from_secs(2);
+/// Number of the largest partitions that are kept for each table. Only these can cause a warning.
+const LARGEST_KEPT: usize = 10;
+
+/// The amount of data in a table or a partition.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Amount {
+    /// Keys and values, without compression.
+    pub bytes: u64,
+    /// Partitions with live data.
+    pub partitions: u64,
+    pub rows: u64,
+    /// Deleted or expired rows, and deletions of ranges and partitions. Reads count tombstones in the same way.
+    pub tombstones: u64,
+    /// Cells of live rows that were deleted or set to null.
+    pub deleted_cells: u64,
+}
+
+#[derive(Clone, Debug)]
+pub struct PartitionSize {
+    pub token: Token,
+    pub key: Bytes,
+    pub amount: Amount,
+}
+
+/// What a pass over a table has found.
+#[derive(Clone, Debug, Default)]
+pub struct Measurement {
+    pub total: Amount,
+    /// The largest first.
+    pub largest: Vec<PartitionSize>,
+    /// When it was measured, in milliseconds since 1970; `None` before the first step.
+    pub at_ms: Option<i64>,
+    /// Whether `total` is extrapolated from a first pass that has not ended.
+    pub is_estimate: bool,
+    /// Size of the table's files, including its indexes.
+    pub disk_bytes: u64,
+}
+
+/// A pass in progress.
+struct Pass {
+    table: TableRef,
+    began: Instant,
+    next: Option<Position>,
+    total: Amount,
+    largest: Vec<PartitionSize>,
+    /// The partition that the next step may continue.
+    open: Option<PartitionSize>,
+}
+
+#[derive(Default)]
+struct Schedule {
+    passes: VecDeque<Pass>,
+    /// When each table's next pass is due.
+    due: BTreeMap<TableRef, Instant>,
+    planned: Option<Instant>,
+    files_measured: Option<Instant>,
+}
+
+#[derive(Default)]
+pub struct Survey {
+    schedule: Mutex<Schedule>,
+    results: Mutex<BTreeMap<TableRef, Measurement>>,
+}
+
+impl Survey {
+    /// The latest measurement of a table.
+    pub fn of(&self, table: &Table) -> Measurement {
+        self.results.lock().get(&table.table).cloned().unwrap_or_default()
+    }
+
+    /// Does one step, if a table is due.
+    pub(super) fn tick(&self, node: &Node, store: &Store) -> Step {
+        let Some(view) = node.view() else { return Step::Idle(PLAN_INTERVAL) };
+        let mut schedule = self.schedule.lock();
+        if schedule.planned.is_none_or(|planned| planned.elapsed() >= PLAN_INTERVAL) {
+            self.plan(&mut schedule, &view, store);
+            self.publish_large_partitions(node);
+        }
+        match self.step(&mut schedule, &view, store) {
+            Some(bytes) => Step::Worked { bytes, is_urgent: false },
+            None => Step::Idle(PLAN_INTERVAL),
+        }
+    }
+
+    /// Measures all tables now, for a short time at full speed. The passes over large tables then go on in the background.
+    pub fn refresh(&self, node: &Node, store: &Store) {
+        let (Some(view), deadline) = (node.view(), Instant::now() + REFRESH_TIME) else { return };
+        let mut schedule = self.schedule.lock();
+        // A pass that began a moment ago would miss the latest writes, and has little to lose.
+        schedule.passes.retain(|pass| pass.began.elapsed() > INTERVAL_MIN);
+        (schedule.due, schedule.files_measured) = Default::default();
+        self.plan(&mut schedule, &view, store);
+        while Instant::now() < deadline && self.step(&mut schedule, &view, store).is_some() {}
+        self.publish_large_partitions(node);
+    }
+
+    /// Forgets dropped tables, begins the passes that are due, and updates the sizes of the files.
+    fn plan(&self, schedule: &mut Schedule, view: &View, store: &Store) {
+        let now = Instant::now();
+        let exists = |table: &TableRef| view.table(table.id).is_some_and(|known| known.table == *table);
+        schedule.passes.retain(|pass| exists(&pass.table));
+        schedule.due.retain(|table, _| exists(table));
+        self.results.lock().retain(|table, _| exists(table));
+        let running: Vec<TableRef> = schedule.passes.iter().map(|pass| pass.table).collect();
+        let are_files_due = schedule.files_measured.is_none_or(|measured| measured.elapsed() >= INTERVAL_MIN);
+        for table in view.tables_and_views().map(|table| table.table) {
+            if schedule.due.get(&table).is_none_or(|due| *due <= now) && !running.contains(&table) {
+                let (total, largest) = Default::default();
+                schedule.passes.push_back(Pass { table, began: now, next: None, total, largest, open: None });
+            }
+            if are_files_due {
+                let disk_bytes = store.reclaimer().table_file_bytes(table);
+                self.results.lock().entry(table).or_default().disk_bytes = disk_bytes;
+            }
+        }
+        schedule.planned = Some(now);
+        schedule.files_measured = if are_files_due { Some(now) } else { schedule.files_measured };
+    }
+
+    /// Continues the pass whose turn it is. Returns the bytes read; `None` if no pass is in progress.
+    fn step(&self, schedule: &mut Schedule, view: &View, store: &Store) -> Option<u64> {
+        let mut pass = schedule.passes.pop_front()?;
+        let Some(table) = view.table(pass.table.id) else { return Some(0) };
+        let stepped = pass.step(table, store, clock::wall_us() / 1_000_000);
+        match &stepped {
+            Ok(_) => self.note(&pass, table, view),
+            // Reads and scrubs report a damaged table. The last measurement stays, with its time.
+            Err(error) => tracing::debug!("{}.{} cannot be measured: {error}", table.keyspace, table.name),
+        }
+        if stepped.is_ok() && pass.next.is_some() {
+            schedule.passes.push_back(pass);
+        } else {
+            schedule.due.insert(pass.table, Instant::now() + INTERVAL_MIN.max(pass.began.elapsed() * REST_FACTOR));
+        }
+        Some(stepped.unwrap_or(0))
+    }
+
+    /// Publishes what a pass has found. Until a pass has ended, an exact result is replaced only if the table has grown past it.
+    fn note(&self, pass: &Pass, table: &Table, view: &View) {
+        let mut results = self.results.lock();
+        let known = results.entry(pass.table).or_default();
+        if pass.next.is_some() && known.at_ms.is_some() && !known.is_estimate && known.total.bytes >= pass.total.bytes {
+            return;
+        }
+        let share = |end| share_up_to(view, &table.keyspace, end);
+        let read = pass.next.as_ref().map(|next| share(next.token)).filter(|read| *read > 0.0);
+        let scaled = |count: u64| read.map_or(count, |read| (count as f64 * share(Token::MAX) / read) as u64);
+        let mut total = pass.total;
+        pass.open.iter().for_each(|open| total.add(open.amount));
+        let Amount { bytes, partitions, rows, tombstones, deleted_cells } = total;
+        known.total = Amount {
+            bytes: scaled(bytes),
+            partitions: scaled(partitions),
+            rows: scaled(rows),
+            tombstones: scaled(tombstones),
+            deleted_cells: scaled(deleted_cells),
+        };
+        known.largest = pass.largest.clone();
+        pass.open.iter().for_each(|open| rank(&mut known.largest, open));
+        (known.at_ms, known.is_estimate) = (Some(clock::wall_us() / 1_000), pass.next.is_some());
+    }
+
+    fn publish_large_partitions(&self, node: &Node) {
+        let (threshold, results) = (node.settings().partition_size_warn_threshold.bytes, self.results.lock());
+        let all = results
+            .iter()
+            .flat_map(|(table, found)| found.largest.iter().map(|one| ((*table, one.token), one.amount.bytes)));
+        node.statistics().set_large_partitions(all.filter(|(_, bytes)| *bytes > threshold).collect());
+    }
+}
+
+impl Pass {
+    /// Reads the next rows, and returns their size. `next` is `None` afterwards if the table has ended.
+    fn step(&mut self, table: &Table, store: &Store, now_s: i64) -> Result<u64, StoreError> {
+        let target = ReadTarget::TokenRange { start: Token::MIN, end: Token::MAX };
+        let whole = ReadCommand::of_stored(self.table, !table.clustering().is_empty(), target);
+        let result = store.read(&ReadCommand {
+            row_limit: STEP_ROWS,
+            size_limit_bytes: STEP_BYTES,
+            resume: self.next.take(),
+            ..whole
+        })?;
+        let mut bytes = 0;
+        for partition in &result.partitions {
+            let amount = Amount::of(partition, now_s);
+            bytes += amount.bytes;
+            match &mut self.open {
+                Some(open) if open.key == partition.key => {
+                    open.amount
+                        .add(Amount { partitions: amount.partitions.saturating_sub(open.amount.partitions), ..amount });
+                }
+                _ => {
+                    self.close_partition();
+                    self.open = Some(PartitionSize { token: partition.token, key: partition.key.clone(), amount });
+                }
+            }
+        }
+        self.next = result.truncated_at;
+        if self.next.is_none() {
+            self.close_partition();
+        }
+        Ok(bytes)
+    }
+
+    fn close_partition(&mut self) {
+        if let Some(closed) = self.open.take() {
+            self.total.add(closed.amount);
+            rank(&mut self.largest, &closed);
+        }
+    }
+}
+
+/// Adds a partition to the largest ones, if it is among them.
+fn rank(largest: &mut Vec<PartitionSize>, partition: &PartitionSize) {
+    let place = largest.partition_point(|other| other.amount.bytes >= partition.amount.bytes);
+    if place < LARGEST_KEPT {
+        // A copy, because the key shares its memory with the rows of a step.
+        largest.insert(place, PartitionSize { key: Bytes::copy_from_slice(&partition.key), ..*partition });
+        largest.truncate(LARGEST_KEPT);
+    }
+}
+
+impl Amount {
+    fn of(partition: &Partition, now_s: i64) -> Amount {
+        let deletions = partition.range_tombstones.len() + usize::from(partition.deletion.is_some());
+        let mut amount =
+            Amount { bytes: partition.key.len() as u64, tombstones: deletions as u64, ..Amount::default() };
+        for (clustering, row) in &partition.rows {
+            let deleted_cells = amount.add_cells(row);
+            amount.bytes += clustering.len() as u64;
+            let is_alive = is_live(row, now_s);
+            amount.rows += u64::from(is_alive);
+            amount.tombstones += u64::from(!is_alive);
+            amount.deleted_cells += if is_alive { deleted_cells } else { 0 };
+        }
+        amount.deleted_cells += partition.static_row.as_ref().map_or(0, |row| amount.add_cells(row));
+        amount.partitions = u64::from(amount.rows > 0 || live_static_row(partition, now_s).is_some());
+        amount
+    }
+
+    /// Adds the size of a row's cells. Returns the number of its deleted cells.
+    fn add_cells(&mut self, row: &Row) -> u64 {
+        let mut deleted = 0;
+        for cell in row.columns.iter().flat_map(|column| &column.cells) {
+            self.bytes += cell.path.as_ref().map_or(0, Bytes::len) as u64;
+            match &cell.content {
+                CellContent::Live { value, .. } | CellContent::Counter { shards: value } => {
+                    self.bytes += value.len() as u64
+                }
+                CellContent::Tombstone { .. } => deleted += 1,
+            }
+        }
+        deleted
+    }
+
+    fn add(&mut self, other: Amount) {
+        self.bytes += other.bytes;
+        self.partitions += other.partitions;
+        self.rows += other.rows;
+        self.tombstones += other.tombstones;
+        self.deleted_cells += other.deleted_cells;
+    }
+}

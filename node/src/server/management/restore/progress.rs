@@ -1,0 +1,110 @@
+//! The progress of one restore or verification.
+
+use std::sync::Arc;
+
+use serde::Serialize;
+use serde_json::{Value, json};
+use tokio::sync::watch;
+
+use crate::server::platform::operations::{Outcome, Report};
+
+/// The fields are those of the admin API's JSON.
+#[derive(Clone, Debug, Default, Serialize)]
+pub(super) struct Progress {
+    /// The table that is being written, or the file that is being checked.
+    pub table: String,
+    pub tables_done: usize,
+    pub tables: usize,
+    /// The partitions and bytes that were written.
+    pub partitions: u64,
+    pub bytes: u64,
+    pub checkpoints: usize,
+    pub checked_bytes: u64,
+    pub downloaded_bytes: u64,
+    /// The error of a request to the source that is being retried.
+    pub retrying: Option<String>,
+    /// Sentences for the operator about what was left out or could not be verified.
+    pub notes: Vec<String>,
+    /// The tables that are being restored. Empty until they are created.
+    #[serde(skip)]
+    pub names: Vec<String>,
+    /// The host ids of the members without an intact checkpoint.
+    #[serde(skip)]
+    pub missing: Vec<String>,
+    /// `None` while the work is running.
+    #[serde(skip)]
+    pub outcome: Option<Result<(), String>>,
+}
+
+/// A shared [`Progress`].
+#[derive(Clone, Default)]
+pub(super) struct Tracker(Arc<watch::Sender<Progress>>);
+
+impl Tracker {
+    pub fn update(&self, change: impl FnOnce(&mut Progress)) {
+        self.0.send_modify(change);
+    }
+
+    pub fn get(&self) -> Progress {
+        self.0.borrow().clone()
+    }
+
+    pub fn is_running(&self) -> bool {
+        self.0.borrow().outcome.is_none()
+    }
+
+    /// Runs `work` in a task of its own, and records the outcome. Neither a panic nor a client that hangs up can leave the
+    /// work marked as running.
+    pub fn run(&self, kind: &'static str, work: impl Future<Output = Result<(), String>> + Send + 'static) {
+        let tracker = self.clone();
+        tokio::spawn(async move {
+            let outcome = tokio::spawn(work).await.unwrap_or_else(|error| Err(format!("internal error: {error}")));
+            match &outcome {
+                Ok(()) => tracing::info!("{kind} has succeeded"),
+                Err(error) => tracing::error!("{kind} has failed: {error}"),
+            }
+            tracker.update(|progress| progress.outcome = Some(outcome));
+        });
+    }
+
+    /// Waits until the tables are created, or the work has ended.
+    pub async fn wait_for_tables(&self) {
+        // This fails only without a sender, and `self` is one.
+        let _ = self.0.subscribe().wait_for(|progress| progress.outcome.is_some() || !progress.names.is_empty()).await;
+    }
+
+    pub fn report(&self) -> Report {
+        let progress = self.get();
+        let outcome = match &progress.outcome {
+            None => Outcome::Running,
+            Some(Ok(())) => Outcome::Done,
+            Some(Err(error)) => Outcome::Failed(error.clone()),
+        };
+        Report { outcome, progress: json!(progress) }
+    }
+
+    /// The response of `GET /v1/restore`.
+    pub fn to_json(&self) -> Value {
+        let Report { outcome, progress: mut json } = self.report();
+        (json["state"], json["error"]) = match outcome {
+            Outcome::Running | Outcome::Stalled(_) => ("running".into(), Value::Null),
+            Outcome::Done => ("done".into(), Value::Null),
+            Outcome::Failed(error) => ("failed".into(), error.into()),
+        };
+        json
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_panic_ends_the_work_as_failed() {
+        let tracker = Tracker::default();
+        tracker.run("restore", async { panic!("a bug") });
+        tracker.wait_for_tables().await;
+        assert!(!tracker.is_running());
+        assert_eq!(tracker.to_json()["state"], "failed");
+    }
+}

@@ -1,0 +1,233 @@
+//! The part of a restore with `--until`: checks the time against the restorable interval, and opens the table's change stream.
+
+use std::sync::{Arc, mpsc};
+use std::time::{Duration, Instant};
+
+use jiff::Timestamp;
+use starling_assembly::Node;
+use starling_assembly::restore::{ChangeLog, History, PointInTime, Selection, latest_write, read_merged};
+use starling_catalog::schema::{ChangeStream, Schema, Table, TableOptions};
+use starling_cluster::Metadata;
+use starling_storage::model::{ReadCommand, ReadResult};
+use starling_storage::store::Store;
+
+use super::backup::Backup;
+use crate::server::machine::process::clock;
+use crate::server::platform::archive::on_thread;
+
+/// How long a restore waits for the stream to pass a time that is not in the future.
+const MARK_PATIENCE: Duration = Duration::from_secs(20);
+/// Maximum number of attempts for a read of the log, and the pause before another attempt or another look at the stream.
+const ATTEMPTS_MAX: u32 = 40;
+const PAUSE: Duration = Duration::from_millis(500);
+
+/// The time to restore.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Until {
+    /// A wall-clock time, in microseconds since 1970.
+    Time(i64),
+    /// A stamp, as the column `stamp` of `NAME_changes` shows it.
+    Stamp(u64),
+}
+
+impl std::str::FromStr for Until {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        if let Ok(stamp) = text.trim().parse() {
+            return Ok(Until::Stamp(stamp));
+        }
+        let zoned = text
+            .trim()
+            .to_ascii_uppercase()
+            .replace("UTC", "Z")
+            .replace(" Z", "Z")
+            .replace(" +", "+")
+            .replace(" -", "-");
+        zoned.parse().map(|time: Timestamp| Until::Time(time.as_microsecond())).map_err(|_| {
+            format!(
+                "--until {text} is not a time with a zone. Write it like 2027-01-05T14:30:00Z or '2027-01-05 15:30:00.250+01:00', or give \
+                 a stamp in microseconds"
+            )
+        })
+    }
+}
+
+/// Where the changes come from.
+pub(super) enum LogSource {
+    Cluster(Arc<Node>),
+    /// The checkpoints of a later backup.
+    Backup(Vec<Store>),
+}
+
+/// A table at a point in time, with the log that has its changes.
+pub(super) struct Rewind {
+    /// The table as the snapshot defines it.
+    pub source: Arc<Table>,
+    pub point: PointInTime,
+    pub log: ChangeLog<'static>,
+}
+
+/// The one selected table, and its stream.
+pub(super) fn captured_table(selection: &Selection) -> Result<(Arc<Table>, ChangeStream), String> {
+    let tables = selection.keyspaces().flat_map(|keyspace| keyspace.tables.values());
+    let table = tables
+        .last()
+        .filter(|_| !selection.has_whole_keyspaces())
+        .ok_or("--until needs one table: give KEYSPACE.TABLE")?;
+    let stream = table.stream.clone().ok_or_else(|| {
+        format!(
+            "{}.{} had no change stream when the snapshot was taken. --until needs cdc = true",
+            table.keyspace, table.name
+        )
+    })?;
+    Ok((table.clone(), stream))
+}
+
+/// Checks that a cluster or a backup with this metadata still has the stream that the snapshot's table had.
+pub(super) fn check_same_stream(
+    saved: &Metadata,
+    later: &Metadata,
+    (table, stream): (&Table, &ChangeStream),
+) -> Result<(), String> {
+    let name = format!("{}.{}", table.keyspace, table.name);
+    if later.cluster_id != saved.cluster_id {
+        return Err(format!(
+            "the changes of {name} are in another cluster: give a later backup of that cluster with --changes-from"
+        ));
+    }
+    let now = later.schema.table(&table.keyspace, &table.name).filter(|now| now.uuid == table.uuid);
+    match now.and_then(|now| now.stream.as_ref()) {
+        Some(now) if now.id() == stream.id() && later.position >= saved.position => Ok(()),
+        _ => Err(format!(
+            "the change stream that {name} had at the snapshot is not there: the table was dropped, or capture was switched off. A \
+             backup from before that can be given with --changes-from"
+        )),
+    }
+}
+
+fn read_from_cluster(node: &Node, command: &ReadCommand) -> Result<ReadResult, String> {
+    let mut attempts = 1..ATTEMPTS_MAX;
+    loop {
+        let (sender, receiver) = mpsc::channel();
+        node.streams.read_log(command.clone(), move |found| _ = sender.send(found));
+        match receiver.recv().map_err(|_| "the node is stopping")? {
+            Err(_) if attempts.next().is_some() => std::thread::sleep(PAUSE),
+            found => return found.map_err(|error| format!("the change stream cannot be read: {error}")),
+        }
+    }
+}
+
+/// Chooses the checkpoints and the changes for a time. Returns the checkpoints, and a note with the restorable interval.
+pub(super) async fn rewind(
+    node: &Node,
+    (backup, stores): (&mut Backup, Vec<Store>),
+    selection: &Selection,
+    (source, later): (LogSource, Arc<Metadata>),
+    until: Until,
+) -> Result<(Rewind, Vec<Store>, String), String> {
+    let (table, stream) = captured_table(selection)?;
+    let stamp_at = |wall_us: i64| u64::try_from(later.accepted_clocks.stamp_at_us(wall_us)).unwrap_or(0);
+    let until = match until {
+        Until::Time(wall_us) => stamp_at(wall_us),
+        Until::Stamp(stamp) => stamp,
+    };
+    let taken_at =
+        stamp_at(backup.id().ok_or("--until needs a snapshot of this release")?.taken_at_ms.saturating_mul(1_000));
+    let may_wait = matches!(source, LogSource::Cluster(_)) && until <= node.clock().stamp_now();
+    let log = match source {
+        LogSource::Cluster(node) => ChangeLog::new(
+            stream.id(),
+            clock::wall_us() / 1_000_000,
+            Box::new(move |command| read_from_cluster(&node, &command)),
+        ),
+        // A backup keeps its blocks, however old they are.
+        LogSource::Backup(stores) => {
+            ChangeLog::new(stream.id(), 0, Box::new(move |command| read_merged(&stores, &command)))
+        }
+    };
+    let (settings, source, began) = (node.settings(), table.clone(), Instant::now());
+    let find = move || loop {
+        let history = History::find(&log, (&table, &stream), (taken_at, &stores), &settings)?;
+        if history.latest >= until.max(taken_at) || !may_wait || began.elapsed() >= MARK_PATIENCE {
+            let writes = stores.iter().map(latest_write).collect::<Result<Vec<u64>, String>>()?;
+            return Ok::<_, String>((history, writes, log, stores));
+        }
+        std::thread::sleep(PAUSE);
+    };
+    let (history, writes, log, stores) = on_thread(find).await??;
+
+    let earliest = backup.earliest_restorable(selection, &writes).max(history.earliest);
+    let interval = describe_interval(&later, &source, earliest, history.latest);
+    if !(earliest..=history.latest).contains(&until) {
+        return Err(format!(
+            "{} is outside the interval that can be restored. {interval} Nothing was written",
+            show(&later, until)
+        ));
+    }
+    let is_kept: Vec<bool> = writes.iter().map(|latest| *latest <= until).collect();
+    backup.skip_later_checkpoints(&is_kept);
+    let stores = stores.into_iter().zip(is_kept).filter_map(|(store, is_kept)| is_kept.then_some(store)).collect();
+    let schema = backup.metadata.schema.clone();
+    let (point, log) = on_thread(move || history.at(&log, &schema, until).map(|point| (point, log))).await??;
+    Ok((Rewind { source, point, log }, stores, format!("{interval} Restoring it as of {}.", show(&later, until))))
+}
+
+fn show(metadata: &Metadata, stamp: u64) -> String {
+    let time = i64::try_from(stamp)
+        .ok()
+        .and_then(|stamp| Timestamp::from_microsecond(metadata.accepted_clocks.issued_us(stamp)).ok());
+    time.map_or_else(|| stamp.to_string(), |time| format!("{time:.6}"))
+}
+
+fn describe_interval(metadata: &Metadata, table: &Table, earliest: u64, latest: u64) -> String {
+    let (name, from) = (format!("{}.{}", table.keyspace, table.name), show(metadata, earliest));
+    match earliest <= latest {
+        true => format!("{name} can be restored to any time from {from} to {}.", show(metadata, latest)),
+        false => {
+            format!("{name} can be restored from {from} on, but its change stream is not complete up to that time.")
+        }
+    }
+}
+
+impl Rewind {
+    /// The schema of the table while it is being filled. It is not captured, and no tombstone is purged: the replayed changes arrive
+    /// in any order, and a deletion may come before the row that it deletes.
+    pub fn filling_schema(&self) -> Schema {
+        let mut schema = self.point.schema.clone();
+        for table in self.point.schema.tables() {
+            let mut table = Table { stream: None, ..Table::clone(table) };
+            table.options.texts.remove("cdc");
+            table.options.gc_grace_s = i32::MAX.unsigned_abs();
+            schema.replace(table);
+        }
+        schema
+    }
+
+    /// The table's own options.
+    pub fn options(&self) -> TableOptions {
+        self.point.schema.tables().next().unwrap_or(&self.source).options.clone()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn times_are_read_as_people_write_them() {
+        let at_us = 1_799_159_400_250_000;
+        for text in [
+            "2027-01-05T14:30:00.25Z",
+            "2027-01-05 14:30:00.250000+0000",
+            " 2027-01-05 15:30:00.25 +01:00",
+            "2027-01-05t14:30:00.25 utc",
+        ] {
+            assert_eq!(text.parse(), Ok(Until::Time(at_us)), "{text}");
+        }
+        assert_eq!("1799159400250000".parse(), Ok(Until::Stamp(1_799_159_400_250_000)));
+        for text in ["2027-01-05 14:30:00", "2027-01-05", "yesterday", ""] {
+            assert!(text.parse::<Until>().is_err_and(|error| error.contains("with a zone")), "{text}");
+        }
+    }
+}

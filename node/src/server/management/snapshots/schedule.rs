@@ -1,0 +1,100 @@
+//! Takes a snapshot of all tables in each `snapshot_interval`.
+//!
+//! A snapshot is named after the start of its interval. So no interval gets two snapshots, even if two nodes ask for one.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use jiff::Timestamp;
+use starling_assembly::{Node, View};
+use starling_cluster::snapshots::NewSnapshot;
+
+use crate::server::machine::process::clock;
+use crate::server::management::snapshots;
+use crate::server::platform::world::World;
+
+const LOOK_INTERVAL: Duration = Duration::from_secs(1);
+/// The pause after a snapshot has failed, unless the interval is shorter.
+const RETRY_PAUSE: Duration = Duration::from_secs(60);
+/// Time limit for checking the backup location.
+const LOCATION_PATIENCE: Duration = Duration::from_secs(20);
+
+/// The name of the snapshot for the interval that has this time. Both are in milliseconds.
+fn name_at(now_ms: i64, interval_ms: u64) -> String {
+    let start = Timestamp::from_millisecond(now_ms - now_ms.rem_euclid(interval_ms.cast_signed())).unwrap_or_default();
+    format!("scheduled-{}", start.strftime("%Y%m%dT%H%M%SZ"))
+}
+
+/// Whether this node is the first live member.
+fn is_first(view: &View) -> bool {
+    let is_alive = |host| view.topology().index_of(host).is_some_and(|index| view.is_alive(index));
+    view.metadata
+        .members
+        .iter()
+        .find(|member| is_alive(member.host_id))
+        .is_some_and(|first| first.host_id == view.local)
+}
+
+/// Runs the schedule. Never returns.
+pub(crate) async fn run(node: Arc<Node>, world: Arc<World>) {
+    let settings = node.settings();
+    let (interval_ms, mut last_taken) = (settings.snapshot_interval.ms, String::new());
+    if interval_ms == 0 {
+        return std::future::pending().await;
+    }
+    loop {
+        tokio::time::sleep(LOOK_INTERVAL).await;
+        let Some(view) = node.view().filter(|_| node.is_ready() && node.clock().problem().is_none()) else { continue };
+        let name = name_at(clock::wall_us() / 1_000, interval_ms);
+        // An operator may drop the snapshot of the present interval. It is not taken again then.
+        if view.metadata.snapshots.iter().any(|snapshot| snapshot.name == name) {
+            last_taken.clone_from(&name);
+        }
+        if name == last_taken || !is_first(&view) || !view.metadata.has_user_tables() {
+            continue;
+        }
+        // The previous snapshot stays at least until the next one is due.
+        let ttl_ms = Some(settings.snapshot_retention.ms.max(interval_ms));
+        let new = NewSnapshot { name: name.clone(), to: settings.snapshot_location.clone(), of: Vec::new(), ttl_ms };
+        let has_location = new.to.is_some();
+        let local = NewSnapshot { name: format!("{name}-local"), to: None, of: Vec::new(), ttl_ms };
+        match snapshots::take_and_seal(node.clone(), world.clone(), new, LOCATION_PATIENCE).await {
+            Ok(_) => tracing::info!(name, "took a scheduled snapshot"),
+            Err(refused) => {
+                tracing::error!(name, "the scheduled snapshot has failed: {}", refused.error);
+                // A failure with a location has been counted already.
+                world.uploads.backup_failures.fetch_add(u64::from(!has_location), Ordering::Relaxed);
+                if has_location {
+                    take_without_location(&node, &world, local).await;
+                }
+                tokio::time::sleep(RETRY_PAUSE.min(Duration::from_millis(interval_ms))).await;
+            }
+        }
+    }
+}
+
+/// Takes a snapshot that stays on the nodes, unless it exists. A restore to a point in time needs it while the location is unusable.
+async fn take_without_location(node: &Arc<Node>, world: &Arc<World>, new: NewSnapshot) {
+    let name = new.name.clone();
+    if node.view().is_some_and(|view| view.metadata.snapshots.iter().any(|snapshot| snapshot.name == name)) {
+        return;
+    }
+    match snapshots::take_and_seal(node.clone(), world.clone(), new, LOCATION_PATIENCE).await {
+        Ok(_) => tracing::warn!(name, "took a scheduled snapshot that is not uploaded"),
+        Err(refused) => {
+            tracing::error!(name, "the scheduled snapshot has failed without an upload too: {}", refused.error)
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn daily_snapshots_are_named_after_midnight() {
+        assert_eq!(name_at(1_799_159_400_250, 86_400_000), "scheduled-20270105T000000Z");
+        assert_eq!(name_at(1_799_159_400_250, 3_600_000), "scheduled-20270105T140000Z");
+    }
+}

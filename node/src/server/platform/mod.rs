@@ -1,0 +1,9 @@
+//! The [`world`] that a real node runs in, and the services that the world owns.
+
+pub(crate) mod archive;
+pub(crate) mod job_runner;
+pub(crate) mod operations;
+mod otlp;
+pub(crate) mod refused;
+pub(crate) mod relay;
+pub(crate) mod world;

@@ -1,8 +1,0 @@
-//! Services of the operating system: threads, clocks, file descriptors and the log.
-
-pub mod background;
-pub mod clock;
-pub mod descriptors;
-pub mod logging;
-pub mod supervision;
-pub mod time_slices;
