@@ -10,7 +10,7 @@ use crate::store::stream::{StagedStream, StreamBatch, StreamBlock, StreamPositio
 use crate::store::stream_changes::LackingKeys;
 use crate::store::{
     IndexCheck, IndexRules, IndexStatus, IndexStep, IndexVerification, PurgeCommand, PurgePass, PurgeProgress,
-    PurgeRules, ReclaimBacklog, Store, StoreError,
+    PurgeRules, RangeTransfers, ReclaimBacklog, Store, StoreError,
 };
 
 type Result<T> = std::result::Result<T, StoreError>;
@@ -63,21 +63,21 @@ forward! {
     check_index = indexer.check(table: TableRef, id: IndexId, now_s: i64) -> Result<IndexCheck>;
     fold_pending = folds.fold_pending(shard: usize, count_max: usize) -> Result<usize>;
     fold_queue = folds.depth() -> (usize, usize);
-    stream_block = streams.stream_block(
+    stream_block = range_transfers.stream_block(
         table: TableRef, tokens: (Token, Token), after: &StreamPosition, streamed: Streamed, bytes_max: usize
     ) -> Result<StreamBlock>;
-    stage_stream = streams.stage_stream(streamed: StreamBatch) -> Result<StagedStream>;
-    ingest_stream = streams.ingest_stream(streamed: Vec<StagedStream>, progress: &[(Vec<u8>, Vec<u8>)]) -> Result<()>;
-    lacking_keys = streams.lacking_keys(
+    stage_stream = range_transfers.stage_stream(streamed: StreamBatch) -> Result<StagedStream>;
+    ingest_stream = range_transfers.ingest_stream(streamed: Vec<StagedStream>, progress: &[(Vec<u8>, Vec<u8>)]) -> Result<()>;
+    lacking_keys = range_transfers.lacking_keys(
         table: TableRef, tokens: (Token, Token), block: &StreamBlock
     ) -> Result<LackingKeys>;
-    lacking_values = streams.lacking_values(
+    lacking_values = range_transfers.lacking_values(
         table: TableRef, tokens: (Token, Token), lacking: &LackingKeys, bytes_max: usize
     ) -> Result<StreamBlock>;
-    track_changes = streams.track_changes(table: TableRef, tokens: (Token, Token));
-    close_changes = streams.close_changes(table: TableRef, tokens: (Token, Token));
-    forget_changes = streams.forget_changes(is_kept: impl FnMut(TableRef, Token, Token) -> bool);
-    changed_keys_bytes = streams.changed_keys_bytes() -> usize;
+    track_changes = range_transfers.track_changes(table: TableRef, tokens: (Token, Token));
+    close_changes = range_transfers.close_changes(table: TableRef, tokens: (Token, Token));
+    forget_changes = range_transfers.forget_changes(is_kept: impl FnMut(TableRef, Token, Token) -> bool);
+    changed_keys_bytes = range_transfers.changed_keys_bytes() -> usize;
     has_wide_checkpoint = checkpointer.has_untrimmed() -> Result<bool>;
     narrow_checkpoint = checkpointer.trim(name: &str, tables: &[TableId]) -> Result<()>;
 }
@@ -93,5 +93,12 @@ impl Store {
 
     pub fn next_wide_checkpoint(&self) -> Result<Option<(String, Vec<TableId>)>> {
         self.next_untrimmed_checkpoint()
+    }
+}
+
+impl Store {
+    /// The former name of [`Store::range_transfers`].
+    pub fn streams(&self) -> &RangeTransfers {
+        self.range_transfers()
     }
 }

@@ -19,7 +19,7 @@ mod shared;
 mod statements;
 
 pub use derived::{change_streams, materialized_views, restore};
-pub use former_names::{materialized, streams};
+pub use former_names::{View, materialized, streams};
 pub use node::{ClockSurvey, Node};
 pub use replica::anti_entropy::{
     AntiEntropy, AntiEntropyMetrics, AntiEntropyStatus, Effort, PairStatus, RepairProgress,
@@ -30,7 +30,7 @@ pub use replica::epoch_log::{ChangeListener, EpochLog, LogStatus, NodeStatus};
 pub use replica::handoff::{HandoffMetrics, HintedHandoff, PendingHints};
 pub use replica::resync::{LOST_TAIL_KEY, Resync};
 pub use shared::clock::{CEILING_KEY, ClockFinding, ClockMetrics, NodeClock, ceiling_step_us, stored_stamp};
-pub use shared::cluster_state::View;
+pub use shared::cluster_state::ClusterState;
 pub use shared::config::NodeConfig;
 pub use shared::depths::{Depth, Depths};
 pub use shared::platform::{CommitTicket, HashListener, PendingRanges, PendingRead, Platform, WritePlace};

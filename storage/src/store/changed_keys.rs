@@ -13,7 +13,7 @@ use starling_ring::Token;
 use crate::engine::Space;
 use crate::model::TableRef;
 
-use super::Streams;
+use super::RangeTransfers;
 
 /// Memory for changed keys, in bytes. A range whose keys find no room counts as changed altogether.
 const BYTES_MAX: usize = 64 << 20;
@@ -125,7 +125,7 @@ fn size_bytes(keys: &BTreeSet<(Space, Bytes)>) -> usize {
     keys.iter().map(|(_, key)| key.len() + KEY_BYTES).sum()
 }
 
-impl Streams {
+impl RangeTransfers {
     /// Notes from now on which keys of the tokens `start < token <= end` of a table are written, for
     /// [`Streamed::Changed`](super::stream::Streamed::Changed). What is written before is in every later snapshot.
     pub fn track_changes(&self, table: TableRef, (start, end): (Token, Token)) {

@@ -275,7 +275,7 @@ impl Store {
             |batch: &mut Batch, locked: Option<&mut &mut LockedShard<'_>>, space, key: Vec<u8>, value: Vec<u8>| {
                 let is_hot = locked.is_some_and(|locked| locked.recent.heavy_hitters.add(&key));
                 let key = Bytes::from(key);
-                self.streams.changed_keys().note(mutation.table, partition.token, space, &key);
+                self.range_transfers.changed_keys().note(mutation.table, partition.token, space, &key);
                 if is_hot {
                     hot_keys.push((space, key.clone()));
                 }

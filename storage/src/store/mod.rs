@@ -58,7 +58,7 @@ pub use purge::{PurgeCommand, PurgePass, PurgeProgress, PurgeRules, Purger};
 pub use reclaim::{ReclaimBacklog, Reclaimer};
 pub(crate) use shared::Shared;
 pub use stats::StoreStats;
-pub use stream::Streams;
+pub use stream::{RangeTransfers, Streams};
 
 use filter::HeaderFilter;
 use indexes::Indexes;
@@ -144,7 +144,7 @@ pub struct Store {
     reclaimer: Reclaimer,
     purger: Arc<Purger>,
     indexer: Arc<Indexer>,
-    streams: Streams,
+    range_transfers: RangeTransfers,
 }
 
 impl Store {
@@ -178,7 +178,7 @@ impl Store {
             checkpointer: Checkpointer::new(shared.engine.clone()),
             folds: Folds::new(shared.clone()),
             reclaimer: Reclaimer::open(shared.clone())?,
-            streams: Streams::new(shared.clone(), indexer.clone(), purger.clone()),
+            range_transfers: RangeTransfers::new(shared.clone(), indexer.clone(), purger.clone()),
             purger,
             indexer,
             shared,
@@ -268,9 +268,9 @@ impl Store {
         &self.indexer
     }
 
-    /// Streaming of token ranges.
-    pub fn streams(&self) -> &Streams {
-        &self.streams
+    /// Reads and ingests the token ranges that move to a new replica.
+    pub fn range_transfers(&self) -> &RangeTransfers {
+        &self.range_transfers
     }
 
     /// The Merkle trees of the tables, which repair uses to compare replicas.

@@ -51,7 +51,7 @@ pub struct StreamPosition {
 pub enum Streamed {
     /// All of it.
     All,
-    /// Digests of what was written since [`Streams::track_changes`]; of all if it is not known what that is.
+    /// Digests of what was written since [`RangeTransfers::track_changes`]; of all if it is not known what that is.
     Changed,
 }
 
@@ -194,16 +194,19 @@ pub struct StagedStream {
 }
 
 /// Reads token ranges for a new replica, and ingests them there.
-pub struct Streams {
+pub struct RangeTransfers {
     pub(super) shared: Arc<Shared>,
     indexer: Arc<Indexer>,
     purger: Arc<Purger>,
     changed_keys: ChangedKeys,
 }
 
-impl Streams {
+/// The former name of [`RangeTransfers`].
+pub use RangeTransfers as Streams;
+
+impl RangeTransfers {
     pub(super) fn new(shared: Arc<Shared>, indexer: Arc<Indexer>, purger: Arc<Purger>) -> Self {
-        Streams { shared, indexer, purger, changed_keys: ChangedKeys::default() }
+        RangeTransfers { shared, indexer, purger, changed_keys: ChangedKeys::default() }
     }
 
     /// The keys that were written to ranges while they are streamed.

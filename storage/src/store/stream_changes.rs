@@ -16,7 +16,7 @@ use crate::model::TableRef;
 use super::fold::fold_value;
 use super::read::PositionedCursor;
 use super::stream::{BlockBuilder, DIGESTS, STREAMED, StreamBlock, StreamPosition, Streamed};
-use super::{StoreError, Streams};
+use super::{RangeTransfers, StoreError};
 
 /// What stands in a block in the place of a value: the same however it was put together.
 pub(super) fn digest(space: Space, value: &[u8]) -> [u8; 16] {
@@ -67,7 +67,7 @@ impl LackingKeys {
     }
 }
 
-impl Streams {
+impl RangeTransfers {
     /// The keys of a block of digests, of the tokens `start < token <= end`, whose values are others here.
     ///
     /// # Errors

@@ -153,11 +153,13 @@ impl ClientCall {
 #[cold]
 fn explain_unavailable(context: &Context, message: &mut String, required: u32, alive: u32) {
     const NAMED_MAX: usize = 5;
-    let Some(view) = context.view().filter(|_| message.starts_with("Cannot achieve") && !message.contains(':')) else {
+    let Some(cluster) =
+        context.cluster_state().filter(|_| message.starts_with("Cannot achieve") && !message.contains(':'))
+    else {
         return;
     };
-    let is_down = |host| view.topology().index_of(host).is_some_and(|index| !view.is_alive(index));
-    let down: Vec<_> = view.metadata.members.iter().filter(|member| is_down(member.host_id)).collect();
+    let is_down = |host| cluster.topology().index_of(host).is_some_and(|index| !cluster.is_alive(index));
+    let down: Vec<_> = cluster.metadata.members.iter().filter(|member| is_down(member.host_id)).collect();
     let named: Vec<String> = down.iter().take(NAMED_MAX).map(|member| member.listen_address.to_string()).collect();
     let cause = match down.len() {
         0 => "No node is down, so check the keyspace's replication factor".to_owned(),

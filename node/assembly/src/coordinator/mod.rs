@@ -44,7 +44,7 @@ use crate::shared::reply::Reply;
 /// Coordinates the requests of this node's clients.
 pub struct Coordinator {
     context: Arc<Context>,
-    log: Arc<EpochLog>,
+    epoch_log: Arc<EpochLog>,
     anti_entropy: Arc<AntiEntropy>,
     replica: Arc<Replica>,
     parked: Parked,
@@ -60,7 +60,7 @@ pub struct Coordinator {
 /// The other parts of the node that a coordinator uses.
 #[derive(Clone)]
 pub struct Parts {
-    pub log: Arc<EpochLog>,
+    pub epoch_log: Arc<EpochLog>,
     pub handoff: Arc<HintedHandoff>,
     pub anti_entropy: Arc<AntiEntropy>,
     pub replica: Arc<Replica>,
@@ -70,18 +70,18 @@ pub struct Parts {
 impl Coordinator {
     /// `first_sequence` must be above every operation number that this node gave out before it was restarted.
     pub fn new(context: Arc<Context>, parts: Parts, shard_count: u8, first_sequence: u64) -> Self {
-        let Parts { log, anti_entropy, replica, batch_log, .. } = parts.clone();
+        let Parts { epoch_log, anti_entropy, replica, batch_log, .. } = parts.clone();
         let shards = (0..shard_count.max(1)).map(|i| Shard::new(i, first_sequence)).collect();
         let locks = Arc::new(PartitionLocks::new(context.clone(), anti_entropy.clone()));
         let dispatcher = Arc::new(Dispatcher::new(context.clone(), parts, locks.clone(), shards));
-        let proposer = Arc::new(Proposer::new(dispatcher.clone(), log.clone()));
+        let proposer = Arc::new(Proposer::new(dispatcher.clone(), epoch_log.clone()));
         Coordinator {
-            counters: Counters::new(dispatcher.clone(), log.clone(), proposer.clone()),
+            counters: Counters::new(dispatcher.clone(), epoch_log.clone(), proposer.clone()),
             batches: LoggedBatches::new(dispatcher.clone(), batch_log.clone()),
             parked: Parked::default(),
             hint_window: Mutex::default(),
             context,
-            log,
+            epoch_log,
             anti_entropy,
             replica,
             locks,
@@ -109,8 +109,8 @@ impl Coordinator {
 
     /// Takes another node's request for a partition's lock or for the batch log.
     pub fn on_request(&self, coordinator: HostId, reply_to: ReplyTo, fence: Fence, request: ReplicaRequest) {
-        if self.context.view().is_some_and(|view| fence.position > view.metadata.position) {
-            self.log.fetch_if_newer(coordinator, fence.position);
+        if self.context.cluster_state().is_some_and(|cluster| fence.position > cluster.metadata.position) {
+            self.epoch_log.fetch_if_newer(coordinator, fence.position);
         }
         self.anti_entropy.note_foreground();
         self.send_replies(self.dispatcher.serve(coordinator, reply_to, fence, request));

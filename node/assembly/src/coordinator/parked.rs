@@ -24,7 +24,7 @@ use crate::shared::depths::Depth;
 /// Maximum number of operations that wait for the log. Further ones end with a timeout.
 const PARKED_MAX: usize = 16_384;
 /// How long after a change of replicas the shards are searched for operations that wait for a new replica, in
-/// milliseconds. One search is not enough: a request may have taken its view just before the change.
+/// milliseconds. One search is not enough: a request may have taken its cluster state just before the change.
 const SEARCH_MS: u64 = 300;
 
 /// The operations that wait for the log.
@@ -56,7 +56,8 @@ impl Coordinator {
     /// Restarts the operations whose log position this node has reached, and ends those that have timed out.
     pub fn resume_parked(&self) {
         let now_ms = self.context.now().us / 1_000;
-        let positions = self.context.view().map(|view| (view.metadata.position, view.ranges_changed_at()));
+        let positions =
+            self.context.cluster_state().map(|cluster| (cluster.metadata.position, cluster.ranges_changed_at()));
         let (position, changed_at) = positions.unwrap_or_default();
         let mut waiting = self.parked.waiting.lock();
         let mut due: Vec<(LogPosition, InFlight)> = waiting
@@ -88,7 +89,7 @@ impl Coordinator {
 
     /// Keeps an operation until this node has the log up to `position`, and fetches that from `from`.
     pub(super) fn park(&self, from: HostId, position: LogPosition, operation: InFlight) {
-        self.log.fetch_if_newer(from, position);
+        self.epoch_log.fetch_if_newer(from, position);
         let mut waiting = self.parked.waiting.lock();
         if waiting.len() < limit(Limit::Parked, PARKED_MAX) {
             waiting.push((position, operation));
@@ -112,20 +113,20 @@ impl Coordinator {
     fn write_anew(&self, write: WriteCoordination, run: WriteRun) {
         let context = &*self.context;
         let unknown = write.timed_out();
-        let Some(view) = context.view() else { return run.fail(self, unknown) };
+        let Some(cluster) = context.cluster_state() else { return run.fail(self, unknown) };
         let (legs, kind, deadline_ms) = write.into_legs();
         let mut anew = Vec::new();
         for leg in legs {
             let level = leg.requirement.level();
             let Ok(mutation) = Mutation::decode(&leg.encoded) else { return run.fail(self, unknown) };
-            let table = match view.table(mutation.table.id) {
+            let table = match cluster.table(mutation.table.id) {
                 Some(table) => table,
                 // A view that was dropped needs no entries.
                 None if kind == WriteType::View => continue,
                 // The table was dropped, so that nobody can see what was written.
                 None => return run.fail(self, unknown),
             };
-            match write_leg(context, &view, TableMutation { table: table.clone(), mutation }, level) {
+            match write_leg(context, &cluster, TableMutation { table: table.clone(), mutation }, level) {
                 Ok(leg) => anew.push(leg),
                 Err(_) => return run.fail(self, unknown),
             }
@@ -134,11 +135,11 @@ impl Coordinator {
             return self.in_turn(|turn| run.finish(self, Ok(()), turn));
         };
         // The write may have been refused because of a new materialized view.
-        let Ok(entries) = view.late_entries(context, anew.iter().map(|leg| &leg.encoded)) else {
+        let Ok(entries) = cluster.late_entries(context, anew.iter().map(|leg| &leg.encoded)) else {
             return run.fail(self, unknown);
         };
         let (entries, datacenter) =
-            (EntryWrite { entries, level, deadline_ms, trace: run.trace() }, view.local_datacenter_index());
+            (EntryWrite { entries, level, deadline_ms, trace: run.trace() }, cluster.local_datacenter_index());
         let then: AfterWrite = Box::new(move |this, outcome, turn| match outcome {
             Ok(()) => this.send_anew((anew, kind, deadline_ms), datacenter, run, unknown, turn),
             Err(_) => run.finish(this, Err(unknown), turn),
@@ -168,7 +169,7 @@ impl Coordinator {
     }
 
     fn read_anew(&self, mut run: Box<ReadRun>) {
-        let renewed = self.context.view().map(|view| run.renew(view));
+        let renewed = self.context.cluster_state().map(|cluster| run.renew(cluster));
         self.in_turn(|turn| match renewed {
             Some(Err(error)) => self.on_command_read(run, Err(error), turn),
             _ => self.next_read(run, turn),

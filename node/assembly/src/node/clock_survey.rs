@@ -18,8 +18,8 @@ impl ClockSurvey {
 
     /// Asks the live nodes that have not answered yet, or evaluates the answers of all. To be called about every 100 ms.
     pub fn poll(self, node: &Node) -> ClockFinding {
-        match node.view().filter(|view| !view.is_expected) {
-            Some(view) => node.clock().poll_survey(&view, self.began_us),
+        match node.cluster_state().filter(|cluster| !cluster.is_expected) {
+            Some(cluster) => node.clock().poll_survey(&cluster, self.began_us),
             None => ClockFinding::Refused("this node belongs to no cluster yet".into()),
         }
     }

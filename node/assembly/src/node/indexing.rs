@@ -30,6 +30,6 @@ impl Node {
 
     /// All indexes, by keyspace and table.
     pub fn indexes(&self) -> Vec<LocalIndex> {
-        self.view().map_or_else(Vec::new, |view| local_indexes(&self.context.store, &view))
+        self.cluster_state().map_or_else(Vec::new, |cluster| local_indexes(&self.context.store, &cluster))
     }
 }

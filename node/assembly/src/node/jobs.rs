@@ -13,23 +13,23 @@ const REPLAY_INTERVAL: Duration = Duration::from_millis(50);
 impl Node {
     /// Takes one step of a job. Call it on a thread that may wait for the disk, and on only one thread for each job.
     pub fn step(&self, job: NodeJob) -> Step {
-        let Some(view) = self.view() else { return Step::Idle(POLL_INTERVAL) };
+        let Some(cluster) = self.cluster_state() else { return Step::Idle(POLL_INTERVAL) };
         let waiting_if =
             |has_work, interval| if has_work { Step::Waiting(interval) } else { Step::Idle(POLL_INTERVAL) };
         match job {
             NodeJob::Hints => waiting_if(self.handoff.tick(), HINTS_INTERVAL),
             NodeJob::BatchReplay => {
-                self.coordinator.in_turn(|turn| self.coordinator.batches.replay_batches(&view, turn));
+                self.coordinator.in_turn(|turn| self.coordinator.batches.replay_batches(&cluster, turn));
                 waiting_if(self.logged_batches() > 0, REPLAY_INTERVAL)
             }
-            NodeJob::Streams => self.streams.step(&view),
-            NodeJob::Views => self.views.step(&view),
-            NodeJob::PaxosSweep => self.sweeper.step(&self.coordinator, &view),
+            NodeJob::Streams => self.streams.step(&cluster),
+            NodeJob::Views => self.views.step(&cluster),
+            NodeJob::PaxosSweep => self.sweeper.step(&self.coordinator, &cluster),
             _ => self.anti_entropy.step(job),
         }
     }
 
-    /// Lets a job follow the view during a long pause, without work that counts against its pace. Call it on the job's thread.
+    /// Lets a job follow the cluster state during a long pause, without work that counts against its pace. Call it on the job's thread.
     pub fn step_throttled(&self, job: NodeJob) {
         self.anti_entropy.step_throttled(job);
     }

@@ -14,7 +14,7 @@ impl Node {
     }
 
     fn position(&self) -> LogPosition {
-        self.view().map_or(LogPosition::ZERO, |view| view.metadata.position)
+        self.cluster_state().map_or(LogPosition::ZERO, |cluster| cluster.metadata.position)
     }
 
     /// Acts on a marked message, or holds it until this node has the snapshot's entry.
@@ -24,7 +24,7 @@ impl Node {
             return marked.open().into_iter().for_each(|message| self.take_message(from, message));
         }
         if self.context.cut.hold(from, self.context.now().us, marked) {
-            self.log.fetch_if_newer(from, snapshot);
+            self.epoch_log.fetch_if_newer(from, snapshot);
         }
         // The entry may have come meanwhile.
         self.release_marked_messages();

@@ -36,7 +36,7 @@ use crate::replica::serving::Replica;
 use crate::shared::background::NodeJob;
 use crate::shared::client::{ClientRequest, ClientTicket, Session};
 use crate::shared::clock::NodeClock;
-use crate::shared::cluster_state::View;
+use crate::shared::cluster_state::ClusterState;
 use crate::shared::config::NodeConfig;
 use crate::shared::context::{Context, slow_us};
 use crate::shared::depths::{Depth, Depths};
@@ -51,6 +51,8 @@ pub use clock_survey::ClockSurvey;
 pub struct Node {
     context: Arc<Context>,
     /// Membership and schema, as agreed with the other nodes.
+    pub epoch_log: Arc<EpochLog>,
+    /// The former name of `epoch_log`.
     pub log: Arc<EpochLog>,
     /// Hinted handoff: stores writes for replicas that are down, and delivers them later.
     pub handoff: Arc<HintedHandoff>,
@@ -86,36 +88,39 @@ impl Node {
         clock_ceiling: Stamp,
     ) -> Self {
         let context = Arc::new(Context::new(cluster.host_id(), config, store, platform, clock_ceiling));
-        let log = Arc::new(EpochLog::new(context.clone(), cluster));
-        let handoff = Arc::new(HintedHandoff::new(context.clone(), log.clone(), first_sequence));
+        let epoch_log = Arc::new(EpochLog::new(context.clone(), cluster));
+        let handoff = Arc::new(HintedHandoff::new(context.clone(), epoch_log.clone(), first_sequence));
         let resync = Arc::new(Resync::new(context.clone()));
         let batch_log = Arc::new(BatchLog::open(context.clone()));
         let anti_entropy = AntiEntropy::new(
             context.clone(),
-            log.clone(),
+            epoch_log.clone(),
             handoff.clone(),
             resync.clone(),
             batch_log.clone(),
             first_sequence,
         );
         let anti_entropy = Arc::new(anti_entropy);
-        let bootstrap = Bootstrap::new(context.clone(), log.clone(), anti_entropy.clone());
-        let replica = Arc::new(Replica::new(context.clone(), log.clone(), anti_entropy.clone()));
+        let bootstrap = Bootstrap::new(context.clone(), epoch_log.clone(), anti_entropy.clone());
+        let replica = Arc::new(Replica::new(context.clone(), epoch_log.clone(), anti_entropy.clone()));
         let parts = Parts {
-            log: log.clone(),
+            epoch_log: epoch_log.clone(),
             handoff: handoff.clone(),
             anti_entropy: anti_entropy.clone(),
             replica: replica.clone(),
             batch_log,
         };
         let coordinator = Arc::new(Coordinator::new(context.clone(), parts, shard_count, first_sequence));
-        let queries = QueryProcessor::new(context.clone(), log.clone(), anti_entropy.clone(), coordinator.clone());
-        let streams = ChangeStreams::new(context.clone(), log.clone(), coordinator.clone(), first_sequence);
-        let views = MaterializedViews::new(context.clone(), log.clone(), coordinator.clone(), !resync.is_complete());
+        let queries =
+            QueryProcessor::new(context.clone(), epoch_log.clone(), anti_entropy.clone(), coordinator.clone());
+        let streams = ChangeStreams::new(context.clone(), epoch_log.clone(), coordinator.clone(), first_sequence);
+        let views =
+            MaterializedViews::new(context.clone(), epoch_log.clone(), coordinator.clone(), !resync.is_complete());
         let (sweeper, has_clients) = (Sweeper::default(), AtomicBool::new(false));
         Node {
             context,
-            log,
+            log: epoch_log.clone(),
+            epoch_log,
             handoff,
             anti_entropy,
             resync,
@@ -137,8 +142,11 @@ impl Node {
 
     /// Whether only its clients keep this node from leaving the cluster.
     pub fn is_handed_over(&self) -> bool {
-        let Some(view) = self.view().filter(|view| view.is_leaving()) else { return false };
-        let is_moving = view.metadata.all_movements().any(|(_, movement)| movement.involves(view.local));
+        let Some(cluster_state) = self.cluster_state().filter(|cluster_state| cluster_state.is_leaving()) else {
+            return false;
+        };
+        let is_moving =
+            cluster_state.metadata.all_movements().any(|(_, movement)| movement.involves(cluster_state.local));
         !is_moving && !self.keeps_writes()
     }
 
@@ -170,8 +178,8 @@ impl Node {
     }
 
     /// The newest snapshot of topology, placement and schema; `None` before the node is a member of a cluster.
-    pub fn view(&self) -> Option<Arc<View>> {
-        self.context.view()
+    pub fn cluster_state(&self) -> Option<Arc<ClusterState>> {
+        self.context.cluster_state()
     }
 
     /// Whether the node accepts clients' requests.
@@ -246,7 +254,7 @@ impl Node {
             prepared: Depth::new(prepared, config.prepared_statements_max.max(1)),
             prepared_bytes: Depth::new(prepared_bytes, config.settings.prepared_statements_cache_size.bytes as usize),
             prepared_evicted: self.queries.prepared.evicted.load(Ordering::Relaxed),
-            changes: self.log.depth(),
+            changes: self.epoch_log.depth(),
             ..self.coordinator.depths()
         }
     }
@@ -264,7 +272,7 @@ impl Node {
     /// # Errors
     /// If the disk fails.
     pub fn drop_moved_data(&self) -> Result<bool, StoreError> {
-        self.log.drop_moved_data()
+        self.epoch_log.drop_moved_data()
     }
 
     /// Writes what was stored elsewhere, with its timestamps, at QUORUM. The answer goes to `ticket`. Returns the size in
@@ -272,8 +280,9 @@ impl Node {
     pub fn write_stored(&self, ticket: ClientTicket, table: &Arc<Table>, partition: Partition) -> usize {
         let call = ClientCall::stored(ticket, self.context.now().us);
         let issued = self.context.clock.issue();
-        let view = self.context.view().ok_or_else(|| CqlError::Server("this node belongs to no cluster".into()));
-        let (issue_stamp, view) = match issued.and_then(|stamp| Ok((stamp, view?))) {
+        let cluster_state =
+            self.context.cluster_state().ok_or_else(|| CqlError::Server("this node belongs to no cluster".into()));
+        let (issue_stamp, cluster_state) = match issued.and_then(|stamp| Ok((stamp, cluster_state?))) {
             Ok(both) => both,
             Err(error) => {
                 call.fail(&self.context, error);
@@ -284,7 +293,7 @@ impl Node {
         let size_bytes = mutation.encode().len();
         let mutations = vec![TableMutation { table: table.clone(), mutation }];
         let write = WriteOperation { mutations, kind: WriteType::Simple, is_batch: false };
-        self.coordinator.write_restored(&view, call, write);
+        self.coordinator.write_restored(&cluster_state, call, write);
         size_bytes
     }
 
@@ -301,13 +310,13 @@ impl Node {
     /// Does the periodic work: gossip, joining, changes of membership and schema, clock comparison. To be
     /// called every 50 to 200 ms.
     pub fn on_cluster_time(&self) {
-        let is_leaving = self.view().is_some_and(|view| view.is_leaving());
+        let is_leaving = self.cluster_state().is_some_and(|cluster_state| cluster_state.is_leaving());
         let has_duties = is_leaving && (self.has_clients.load(Ordering::Relaxed) || self.keeps_writes());
-        self.log.tick(has_duties);
+        self.epoch_log.tick(has_duties);
         self.release_marked_messages();
         self.bootstrap.tick();
         self.anti_entropy.observe_load();
-        self.context.clock.tick(self.view().as_deref());
+        self.context.clock.tick(self.cluster_state().as_deref());
         self.context.raise_floor();
         self.context.traces.tick(&*self.context);
         self.coordinator.send_replies(self.coordinator.locks.tick());

@@ -9,7 +9,7 @@ use starling_storage::store::{PurgeCommand, PurgePass, PurgeProgress, PurgeRules
 
 use super::Node;
 use crate::replica::epoch_log::store_schema::PURGE_INDEX_SINCE;
-use crate::shared::cluster_state::View;
+use crate::shared::cluster_state::ClusterState;
 
 /// The purge horizon (the second before which tombstones may be dropped) moves in steps of an eighth of
 /// `gc_grace_seconds`, within these bounds in seconds. So all replicas purge up to the same second, and the leaves of
@@ -40,7 +40,7 @@ impl Node {
     pub fn purge_some(&self, pass: &mut PurgePass) -> Result<PurgeProgress, StoreError> {
         let _purging = self.context.purging.lock();
         // Look the table up again: its ranges may have begun to move, or `gc_grace_seconds` may have been raised.
-        let table = self.view().and_then(|view| view.table(pass.table().id).cloned());
+        let table = self.cluster_state().and_then(|cluster_state| cluster_state.table(pass.table().id).cloned());
         let allowed_s = table.as_ref().map_or(i64::MIN, |table| self.purge_rules(table).purge_before_s);
         let progress = self.context.store.purger().purge_some(pass, allowed_s)?;
         table.map(|_| progress).ok_or(Refusal::Gone.into())
@@ -56,7 +56,9 @@ impl Node {
             stub_before_s: self.context.watermark.of_table_s(table.id).min(now_s),
             now_s,
             gc_grace_s,
-            may_be_downgraded: self.view().is_none_or(|view| view.metadata.format_version.number() < PURGE_INDEX_SINCE),
+            may_be_downgraded: self
+                .cluster_state()
+                .is_none_or(|cluster_state| cluster_state.metadata.format_version.number() < PURGE_INDEX_SINCE),
         }
     }
 
@@ -64,11 +66,15 @@ impl Node {
     /// `partitions_max` partitions at a time.
     pub fn purge_command(&self, table: &Table, partitions_max: usize) -> PurgeCommand {
         let now_s = self.context.platform.wall_us().div_euclid(1_000_000);
-        let (view, id) = (self.context.view(), table.table.id);
+        let (cluster_state, id) = (self.context.cluster_state(), table.table.id);
         // A new replica may have copied deleted data from here, and not yet the tombstone.
-        let is_moving = |view: &Arc<View>| view.table_ranges(id).is_some_and(|ranges| ranges.is_moving());
-        let watermark_s =
-            if view.is_none_or(|view| is_moving(&view)) { i64::MIN } else { self.context.watermark.of_table_s(id) };
+        let is_moving =
+            |cluster_state: &Arc<ClusterState>| cluster_state.table_ranges(id).is_some_and(|ranges| ranges.is_moving());
+        let watermark_s = if cluster_state.is_none_or(|cluster_state| is_moving(&cluster_state)) {
+            i64::MIN
+        } else {
+            self.context.watermark.of_table_s(id)
+        };
         command(table, partitions_max, now_s, watermark_s)
     }
 

@@ -20,7 +20,7 @@ impl Node {
     pub fn on_peer_message(&self, from: HostId, stamped: Stamped) {
         let Stamped { stamp, message } = stamped;
         if self.context.clock.observe(stamp).is_err() {
-            self.context.clock.note_rejected(from, stamp, self.view().as_deref(), &self.context.store);
+            self.context.clock.note_rejected(from, stamp, self.cluster_state().as_deref(), &self.context.store);
         }
         if let PeerMessage::Clock(ClockMessage::Answer { .. }) = message {
             self.context.clock.note_stamp(from, stamp);
@@ -50,7 +50,7 @@ impl Node {
             PeerMessage::Admin(message) => self.context.platform.on_admin_message(from, message),
             PeerMessage::Trace(message) => self.context.traces.on_message(&*self.context, from, message),
             PeerMessage::Gossip { .. } | PeerMessage::Cluster(..) => {
-                self.log.on_message(from, message);
+                self.epoch_log.on_message(from, message);
                 // They may have waited for an entry that has just come.
                 self.release_marked_messages();
                 self.coordinator.resume_parked();
@@ -141,16 +141,16 @@ impl Inbox for Node {
     }
 
     fn on_cluster_heard(&self, cluster_id: Uuid) {
-        self.log.on_cluster_heard(cluster_id);
+        self.epoch_log.on_cluster_heard(cluster_id);
     }
 
     fn internode_address(&self, host: HostId) -> Option<SocketAddr> {
-        self.log.internode_address(host)
+        self.epoch_log.internode_address(host)
     }
 
     fn is_in_other_datacenter(&self, host: HostId) -> Option<bool> {
-        let view = self.view()?;
-        let datacenter = view.topology().datacenter_of(view.topology().index_of(host)?)?;
-        Some(datacenter != view.local_datacenter_index())
+        let cluster = self.cluster_state()?;
+        let datacenter = cluster.topology().datacenter_of(cluster.topology().index_of(host)?)?;
+        Some(datacenter != cluster.local_datacenter_index())
     }
 }

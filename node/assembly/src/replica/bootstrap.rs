@@ -14,9 +14,9 @@ use starling_planted::{Bug, is_planted};
 use starling_ring::HostId;
 use starling_storage::model::TableRef;
 
-use super::anti_entropy::{AntiEntropy, StreamedRange};
+use super::anti_entropy::{AntiEntropy, TransferredRange};
 use super::epoch_log::EpochLog;
-use crate::shared::cluster_state::View;
+use crate::shared::cluster_state::ClusterState;
 use crate::shared::context::Context;
 
 /// How long the first complete ranges wait for the remaining ranges, so that one log entry reports them all, in
@@ -31,8 +31,8 @@ const REPORT_AGAIN_US: u64 = 2_000_000;
 const REQUEST_REPAIR_US: u64 = 5_000_000;
 
 /// Whether this node stays a replica of a moving range, and needs repair with other replicas to be complete.
-fn needs_repair(view: &View, movement: &RangeMovement) -> bool {
-    movement.incomplete.contains(&view.local) && !movement.is_new_at(view.local)
+fn needs_repair(cluster: &ClusterState, movement: &RangeMovement) -> bool {
+    movement.incomplete.contains(&cluster.local) && !movement.is_new_at(cluster.local)
 }
 
 /// The request for the repair sessions that this node waits for.
@@ -82,50 +82,50 @@ impl ReportTimer {
 /// Watches the ranges that this node is becoming a complete replica of.
 pub(crate) struct Bootstrap {
     context: Arc<Context>,
-    log: Arc<EpochLog>,
+    epoch_log: Arc<EpochLog>,
     anti_entropy: Arc<AntiEntropy>,
     report_timer: Arc<Mutex<ReportTimer>>,
     repair_request: Mutex<RepairRequest>,
 }
 
 impl Bootstrap {
-    pub fn new(context: Arc<Context>, log: Arc<EpochLog>, anti_entropy: Arc<AntiEntropy>) -> Self {
-        Bootstrap { context, log, anti_entropy, report_timer: Arc::default(), repair_request: Mutex::default() }
+    pub fn new(context: Arc<Context>, epoch_log: Arc<EpochLog>, anti_entropy: Arc<AntiEntropy>) -> Self {
+        Bootstrap { context, epoch_log, anti_entropy, report_timer: Arc::default(), repair_request: Mutex::default() }
     }
 
     /// Reports the ranges that have become complete.
     pub fn tick(&self) {
-        let Some(view) = self.context.view() else { return };
-        let local = view.local;
-        let incomplete = view.metadata.all_movements().filter(|(_, movement)| movement.incomplete.contains(&local));
+        let Some(cluster) = self.context.cluster_state() else { return };
+        let local = cluster.local;
+        let incomplete = cluster.metadata.all_movements().filter(|(_, movement)| movement.incomplete.contains(&local));
         let (mut complete, mut count, mut waiting, mut wants_repair) = (MovedRanges::new(), 0, 0, false);
         let mut in_sync = BTreeMap::new();
         for (keyspace, movement) in incomplete {
-            if count < RANGES_PER_ENTRY_MAX && self.is_complete(&view, keyspace, movement, &mut in_sync) {
+            if count < RANGES_PER_ENTRY_MAX && self.is_complete(&cluster, keyspace, movement, &mut in_sync) {
                 complete.entry(keyspace.to_owned()).or_default().push(movement.range());
                 count += 1;
             } else {
                 waiting += 1;
-                wants_repair |= needs_repair(&view, movement);
+                wants_repair |= needs_repair(&cluster, movement);
             }
         }
         if wants_repair {
-            self.request_repair(&view);
+            self.request_repair(&cluster);
         }
         let is_due = self.report_timer.lock().try_begin(self.context.now().us, count, waiting);
         if is_due {
             tracing::info!(ranges = count, waiting, "this node has all data of ranges that it is a new replica of");
             let (timer, context) = (self.report_timer.clone(), self.context.clone());
             let change = ChangeRequest::fill_ranges(local, complete);
-            self.log.change(change, Box::new(move |outcome| timer.lock().end(context.now().us, outcome.is_ok())));
+            self.epoch_log.change(change, Box::new(move |outcome| timer.lock().end(context.now().us, outcome.is_ok())));
         }
     }
 
     /// Requests repair of the tables that need it, if the sessions have not finished in time.
-    fn request_repair(&self, view: &View) {
+    fn request_repair(&self, cluster: &ClusterState) {
         let now_us = self.context.now().us;
         let mut request = self.repair_request.lock();
-        let since = view.ranges_changed_at();
+        let since = cluster.ranges_changed_at();
         if request.since != since {
             *request = RepairRequest { since, send_at_us: now_us + REQUEST_REPAIR_US, asked_us: None };
         }
@@ -134,8 +134,8 @@ impl Bootstrap {
         }
         request.send_at_us = now_us + REQUEST_REPAIR_US;
         let wants_repair = |table: TableRef| {
-            let movements = view.table_ranges(table.id).map_or(&[][..], |ranges| ranges.movements());
-            movements.iter().any(|movement| needs_repair(view, movement))
+            let movements = cluster.table_ranges(table.id).map_or(&[][..], |ranges| ranges.movements());
+            movements.iter().any(|movement| needs_repair(cluster, movement))
         };
         request.asked_us = Some(self.anti_entropy.repair_now(request.asked_us, wants_repair));
     }
@@ -144,7 +144,7 @@ impl Bootstrap {
     /// this node is in sync with that peer.
     fn is_complete<'v>(
         &self,
-        view: &'v View,
+        cluster: &'v ClusterState,
         name: &'v str,
         movement: &RangeMovement,
         in_sync: &mut BTreeMap<(&'v str, HostId), bool>,
@@ -152,21 +152,21 @@ impl Bootstrap {
         if is_planted(Bug::ReadFromPending) {
             return true;
         }
-        if view.metadata.waits_for_lost_member(movement) {
+        if cluster.metadata.waits_for_lost_member(movement) {
             return false;
         }
-        let Some(keyspace) = view.metadata.schema.keyspaces.get(name) else { return false };
+        let Some(keyspace) = cluster.metadata.schema.keyspaces.get(name) else { return false };
         // This node may have lost data of the range with the tail of its commit log.
-        let has_caught_up = |table| self.anti_entropy.has_caught_up(view, table, movement.start, movement.end);
+        let has_caught_up = |table| self.anti_entropy.has_caught_up(cluster, table, movement.start, movement.end);
         if !keyspace.stored_tables().all(has_caught_up) {
             return false;
         }
-        let sources = movement.sources(view.local, |host| view.metadata.is_gone(host));
-        if movement.is_new_at(view.local) {
-            let is_streamed = |table| self.anti_entropy.is_streamed(&StreamedRange::of(table, movement));
-            return sources.is_empty() || keyspace.stored_tables().all(is_streamed);
+        let sources = movement.sources(cluster.local, |host| cluster.metadata.is_gone(host));
+        if movement.is_new_at(cluster.local) {
+            let is_transferred = |table| self.anti_entropy.is_transferred(&TransferredRange::of(table, movement));
+            return sources.is_empty() || keyspace.stored_tables().all(is_transferred);
         }
-        let is_in_sync = |peer| keyspace.stored_tables().all(|t| self.anti_entropy.is_in_sync(view, t, peer));
+        let is_in_sync = |peer| keyspace.stored_tables().all(|t| self.anti_entropy.is_in_sync(cluster, t, peer));
         sources.into_iter().all(|peer| *in_sync.entry((name, peer)).or_insert_with(|| is_in_sync(peer)))
     }
 }

@@ -21,7 +21,7 @@ use starling_storage::store::{Refusal, StoreError};
 
 use super::epoch_log::EpochLog;
 use crate::shared::background::NodeJob;
-use crate::shared::cluster_state::View;
+use crate::shared::cluster_state::ClusterState;
 use crate::shared::context::Context;
 use crate::shared::mailbox::Mailbox;
 use crate::shared::platform::CommitTicket;
@@ -63,7 +63,7 @@ pub struct PendingHints {
 /// Keeps hints for other replicas, and delivers them.
 pub struct HintedHandoff {
     context: Arc<Context>,
-    log: Arc<EpochLog>,
+    epoch_log: Arc<EpochLog>,
     /// Locked while hints are read from the disk.
     state: Mutex<State>,
     /// Answers that wait for the next tick, so that whoever brings one does not wait for the disk.
@@ -112,7 +112,7 @@ type Sends = Vec<(OperationId, Vec<HostId>, Fence, Bytes)>;
 
 impl HintedHandoff {
     /// `first_sequence` is above every operation number of the node's earlier lives.
-    pub(crate) fn new(context: Arc<Context>, log: Arc<EpochLog>, first_sequence: u64) -> Self {
+    pub(crate) fn new(context: Arc<Context>, epoch_log: Arc<EpochLog>, first_sequence: u64) -> Self {
         let state = State {
             deliveries: BTreeMap::new(),
             sent: HashMap::new(),
@@ -120,7 +120,7 @@ impl HintedHandoff {
             paused_until_us: BTreeMap::new(),
         };
         let (answers, metrics) = (Mailbox::polled(), HandoffMetrics::default());
-        HintedHandoff { context, log, state: Mutex::new(state), answers, metrics }
+        HintedHandoff { context, epoch_log, state: Mutex::new(state), answers, metrics }
     }
 
     /// The hints for each node that has missed something.
@@ -137,7 +137,7 @@ impl HintedHandoff {
     /// Delivers what is due. To be called every 10 to 100 ms, on a thread that may wait for the disk. Whether there is
     /// something to deliver at present.
     pub fn tick(&self) -> bool {
-        let Some(view) = self.context.view() else { return false };
+        let Some(cluster) = self.context.cluster_state() else { return false };
         let mut state = self.state.lock();
         let answers = self.answers.take();
         answers.iter().for_each(|answer| self.follow_answer(&mut state, answer));
@@ -149,13 +149,13 @@ impl HintedHandoff {
             return false;
         }
         let State { deliveries, sent, paused_until_us, .. } = &mut *state;
-        let is_due = |target: &HostId| !paused_until_us.contains_key(target) && can_deliver(&view, *target);
+        let is_due = |target: &HostId| !paused_until_us.contains_key(target) && can_deliver(&cluster, *target);
         deliveries.retain(|target, _| {
             let hints_left = pending.iter().find(|(known, _)| known == target).map(|(_, summary)| summary.count);
             let goes_on = is_due(target) && hints_left.is_some();
             if !goes_on {
                 let hints_left = hints_left.unwrap_or(0);
-                tracing::info!(to = %view.node_name(*target), hints_left, "hint delivery has ended");
+                tracing::info!(to = %cluster.node_name(*target), hints_left, "hint delivery has ended");
             }
             goes_on
         });
@@ -164,7 +164,7 @@ impl HintedHandoff {
         sent.retain(|_, hint| deliveries.contains_key(&hint.target) && is_awaited(hint));
         let due: Vec<_> = pending.into_iter().filter(|(target, _)| is_due(target)).collect();
         for (target, summary) in due {
-            if let Err(error) = self.deliver(&view, &mut state, target, summary, &mut sends) {
+            if let Err(error) = self.deliver(&cluster, &mut state, target, summary, &mut sends) {
                 let error = format!("hints cannot be read or removed: {error}");
                 tracing::error!(%target, "{error}");
                 self.context.platform.on_job_error(NodeJob::Hints, error);
@@ -236,7 +236,7 @@ impl HintedHandoff {
     /// A replica has answered to a hint that was sent to it.
     pub(crate) fn on_answer(&self, operation: OperationId, from: HostId, answer: &ReplicaResponse) {
         if let ReplicaResponse::Stale(position) = answer {
-            self.log.fetch_if_newer(from, *position);
+            self.epoch_log.fetch_if_newer(from, *position);
         }
         let outcome = match answer {
             ReplicaResponse::Applied => DeliveryOutcome::Done,
@@ -251,7 +251,7 @@ impl HintedHandoff {
     /// Reads what is next for one node, says where it goes, and removes what has arrived.
     fn deliver(
         &self,
-        view: &View,
+        cluster: &ClusterState,
         state: &mut State,
         target: HostId,
         summary: Summary,
@@ -262,7 +262,7 @@ impl HintedHandoff {
         let bytes_per_s_max = self.context.live_settings.read().hinted_handoff_throttle.bytes;
         let delivery = state.deliveries.entry(target).or_insert_with(|| {
             let (hints, bytes) = (summary.count, summary.size_bytes);
-            tracing::info!(to = %view.node_name(target), hints, bytes, "hint delivery has begun");
+            tracing::info!(to = %cluster.node_name(target), hints, bytes, "hint delivery has begun");
             let settings = DeliverySettings { bytes_per_s_max, ..DeliverySettings::default() };
             let away_us = now_ms.saturating_sub(summary.oldest_ms).saturating_mul(1_000);
             HintDelivery::new(settings, now_us, summary.size_bytes, away_us)
@@ -277,7 +277,7 @@ impl HintedHandoff {
             delivery.add(read);
         }
         for hint in delivery.to_send(now_us) {
-            match self.route(view, target, &hint, now_ms) {
+            match self.route(cluster, target, &hint, now_ms) {
                 Route::To(hosts, fence) => {
                     let operation = ReplyOwner::Handoff.operation(state.next_sequence);
                     state.next_sequence += 1;
@@ -299,7 +299,7 @@ impl HintedHandoff {
     }
 
     /// To its replica; if that owns the data no more, to all who do.
-    fn route(&self, view: &View, target: HostId, hint: &StoredHint, now_ms: u64) -> Route {
+    fn route(&self, cluster: &ClusterState, target: HostId, hint: &StoredHint, now_ms: u64) -> Route {
         let obsolete = || {
             self.metrics.obsolete.fetch_add(1, Ordering::Relaxed);
             Route::Nowhere
@@ -313,7 +313,7 @@ impl HintedHandoff {
             Err(Refusal::Behind) => return Route::Later,
             Err(Refusal::Gone | Refusal::NotKept) => return obsolete(),
         }
-        let known = view.table(mutation.table.id).zip(view.table_ranges(mutation.table.id));
+        let known = cluster.table(mutation.table.id).zip(cluster.table_ranges(mutation.table.id));
         let Some((table, ranges)) = known else { return Route::Later };
         // A deletion that is newer may be forgotten by now: the hint would bring back what it deleted. The write may be older
         // than the hint by its timeout, and clocks differ.
@@ -327,21 +327,21 @@ impl HintedHandoff {
             return Route::Nowhere;
         }
         let token = mutation.partition.token;
-        let members = view.topology().members();
+        let members = cluster.topology().members();
         let owners = ranges.written().replicas(token).iter().filter_map(|index| members.get(usize::from(*index)));
         let owners: Vec<HostId> = owners.map(|member| member.host_id).collect();
-        let fence = view.fence(ranges, token);
-        let is_alive = |host: HostId| view.topology().index_of(host).is_some_and(|index| view.is_alive(index));
-        if owners.contains(&target) && (is_alive(target) || !view.is_leaving()) {
+        let fence = cluster.fence(ranges, token);
+        let is_alive = |host: HostId| cluster.topology().index_of(host).is_some_and(|index| cluster.is_alive(index));
+        if owners.contains(&target) && (is_alive(target) || !cluster.is_leaving()) {
             return Route::To(vec![target], fence);
         }
-        if view.is_leaving() {
+        if cluster.is_leaving() {
             // The target is down, and this node will not be there when it is back: the other replicas bring it up to date.
             let there: Vec<HostId> = owners.into_iter().filter(|owner| is_alive(*owner)).collect();
             return if there.is_empty() { Route::Later } else { Route::To(there, fence) };
         }
         // A member that is being replaced or removed stays an owner until its ranges have moved, and never answers.
-        let owners: Vec<HostId> = owners.into_iter().filter(|owner| !view.metadata.is_gone(*owner)).collect();
+        let owners: Vec<HostId> = owners.into_iter().filter(|owner| !cluster.metadata.is_gone(*owner)).collect();
         if owners.is_empty() {
             return obsolete();
         }
@@ -392,13 +392,13 @@ impl HintedHandoff {
 }
 
 /// A member has to be there; what was kept for one that has left goes to others.
-fn can_deliver(view: &View, target: HostId) -> bool {
-    if view.is_leaving() {
+fn can_deliver(cluster: &ClusterState, target: HostId) -> bool {
+    if cluster.is_leaving() {
         return true;
     }
-    match view.metadata.member_state(target) {
+    match cluster.metadata.member_state(target) {
         MemberState::Joining | MemberState::Normal | MemberState::Leaving => {
-            view.topology().index_of(target).is_some_and(|index| view.is_alive(index))
+            cluster.topology().index_of(target).is_some_and(|index| cluster.is_alive(index))
         }
         MemberState::Lost => false,
         MemberState::Left | MemberState::Replaced | MemberState::Unknown => true,

@@ -9,20 +9,20 @@ use starling_storage::index::IndexId;
 use starling_storage::model::TableRef;
 use starling_storage::store::{Store, StoreError};
 
-use crate::shared::cluster_state::View;
+use crate::shared::cluster_state::ClusterState;
 use crate::shared::context::Context;
 
-/// The indexes of a view. Those that a newer view has dropped or truncated are left out.
-pub(crate) fn local_indexes(store: &Store, view: &View) -> Vec<LocalIndex> {
+/// The indexes of a cluster state. Those that a newer cluster state has dropped or truncated are left out.
+pub(crate) fn local_indexes(store: &Store, cluster: &ClusterState) -> Vec<LocalIndex> {
     let local = |(table, index): (&Arc<Table>, &Arc<Index>)| {
         let status = store.indexer().status(table.table, index.id)?;
         Some(LocalIndex { table: table.clone(), index: index.clone(), status })
     };
-    indexes_of(view).filter_map(local).collect()
+    indexes_of(cluster).filter_map(local).collect()
 }
 
-pub(super) fn indexes_of(view: &View) -> impl Iterator<Item = (&Arc<Table>, &Arc<Index>)> {
-    view.user_tables().flat_map(|table| table.indexes.iter().map(move |index| (table, index)))
+pub(super) fn indexes_of(cluster: &ClusterState) -> impl Iterator<Item = (&Arc<Table>, &Arc<Index>)> {
+    cluster.user_tables().flat_map(|table| table.indexes.iter().map(move |index| (table, index)))
 }
 
 /// Checks the indexes of a table against its rows, and writes the missing entries.
@@ -37,8 +37,8 @@ pub(crate) struct IndexVerifier {
 
 impl IndexVerifier {
     /// `None` if the table has no index.
-    pub fn new(view: &View, table: TableRef) -> Option<Self> {
-        let of = view.table(table.id).filter(|of| !of.indexes.is_empty())?;
+    pub fn new(cluster: &ClusterState, table: TableRef) -> Option<Self> {
+        let of = cluster.table(table.id).filter(|of| !of.indexes.is_empty())?;
         let indexes = of.indexes.iter().map(|index| (index.id, format!("{}.{}", of.keyspace, index.name))).collect();
         Some(IndexVerifier { table, indexes, resume: Bytes::new(), missing: 0 })
     }

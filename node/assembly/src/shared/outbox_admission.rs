@@ -11,7 +11,7 @@ use starling_cql_lite::protocol::error::CqlError;
 use starling_ring::HostId;
 use starling_storage::model::TableId;
 
-use super::cluster_state::View;
+use super::cluster_state::ClusterState;
 
 /// The full outboxes of the live nodes, as gossip reports them.
 #[derive(Default)]
@@ -31,7 +31,7 @@ impl Admission {
     }
 
     /// Refuses a write to a table whose outbox is full.
-    pub fn check(&self, view: &View, table: &Table) -> Result<(), CqlError> {
+    pub fn check(&self, cluster: &ClusterState, table: &Table) -> Result<(), CqlError> {
         let Some(host) = table.stream.as_ref().and_then(|stream| self.full_at(stream.id())) else { return Ok(()) };
         self.metrics.refused_writes.fetch_add(1, Ordering::Relaxed);
         Err(CqlError::CdcWriteFailure(format!(
@@ -39,7 +39,7 @@ impl Admission {
              `starling admin streams` shows the backlog",
             table.keyspace,
             table.name,
-            view.node_name(host)
+            cluster.node_name(host)
         )))
     }
 

@@ -11,7 +11,7 @@ use starling_storage::committer::{Record, Write};
 use starling_storage::model::TableId;
 use starling_storage::store::Store;
 
-use super::cluster_state::View;
+use super::cluster_state::ClusterState;
 use super::platform::{CommitTicket, Platform};
 use crate::shared::reply::ReplyOwner;
 
@@ -39,9 +39,9 @@ struct Round {
 impl Barrier {
     /// Refuses the scan of a build until the barrier has passed. Only such a scan asks for the epoch of a view in its fence.
     #[inline]
-    pub fn check_scan(&self, view: &View, table: TableId, fence: Fence) -> Result<(), ReplicaAnswer> {
+    pub fn check_scan(&self, cluster: &ClusterState, table: TableId, fence: Fence) -> Result<(), ReplicaAnswer> {
         let passed_epoch = self.passed_epoch.load(Ordering::SeqCst);
-        let mut views = view.base_tables().get(&table).into_iter().flat_map(|base| base.plans.iter().flatten());
+        let mut views = cluster.base_tables().get(&table).into_iter().flat_map(|base| base.plans.iter().flatten());
         let is_early = views.any(|plan| {
             let build = &plan.definition.build;
             !build.is_complete() && (passed_epoch + 1..=fence.changed_at.epoch).contains(&build.since_epoch)
@@ -50,9 +50,9 @@ impl Barrier {
     }
 
     /// Begins a round if a build waits for one, and repeats the writes that a committer has refused.
-    pub(crate) fn step(&self, platform: &dyn Platform, store: &Store, view: &View) {
+    pub(crate) fn step(&self, platform: &dyn Platform, store: &Store, cluster: &ClusterState) {
         let mut round = self.round.lock();
-        let builds = view.view_plans().map(|plan| &plan.definition.build).filter(|build| !build.is_complete());
+        let builds = cluster.view_plans().map(|plan| &plan.definition.build).filter(|build| !build.is_complete());
         let wanted = builds.map(|build| build.since_epoch).max().unwrap_or(0);
         if round.unsent.is_empty() && round.in_flight == 0 && wanted > round.epoch {
             let tokens: BTreeMap<usize, Token> =
@@ -60,7 +60,7 @@ impl Barrier {
             (round.epoch, round.unsent) = (wanted, tokens.into_values().collect());
         }
         let reply_to = ReplyTo { operation: ReplyOwner::ViewBarrier.operation(0), leg: 0 };
-        let ticket = CommitTicket { coordinator: view.local, reply_to, hint_for: None, place: None };
+        let ticket = CommitTicket { coordinator: cluster.local, reply_to, hint_for: None, place: None };
         while let Some(token) = round.unsent.last().copied() {
             let write = Write::Record(Record { token, key: Bytes::from_static(KEY), value: None });
             if platform.commit(write, ticket).is_err() {

@@ -16,7 +16,7 @@ use starling_settings::audit::statement::syntax_error_message;
 use xxhash_rust::xxh3::xxh3_128;
 
 use crate::shared::client::StatementId;
-use crate::shared::cluster_state::View;
+use crate::shared::cluster_state::ClusterState;
 use crate::shared::statistics::{StatementStats, Statements};
 
 /// Maximum length of a statement's text, and of all texts of a batch together, in bytes. Longer ones are refused before
@@ -83,14 +83,14 @@ impl PreparedStatements {
     /// Prepares a statement and caches it.
     pub fn prepare(
         &self,
-        view: &View,
+        cluster: &ClusterState,
         statements: &Statements,
         keyspace: Option<Arc<str>>,
         text: &str,
     ) -> Result<(StatementId, Entry), CqlError> {
-        let (keyspace, prepared) = parse_qualified(view, keyspace, text)?;
+        let (keyspace, prepared) = parse_qualified(cluster, keyspace, text)?;
         let id = statement_id(keyspace.as_deref(), text);
-        let position = view.metadata.position;
+        let position = cluster.metadata.position;
         let (has_new_columns, columns_since) = match self.get(&id) {
             Some(before) if before.prepared.columns == prepared.columns => {
                 (before.has_new_columns, before.columns_since)
@@ -107,12 +107,12 @@ impl PreparedStatements {
     }
 
     /// Looks up a prepared statement by id, and prepares it again if the schema has changed since.
-    pub fn current(&self, view: &View, statements: &Statements, id: &Bytes) -> Result<Entry, CqlError> {
+    pub fn current(&self, cluster: &ClusterState, statements: &Statements, id: &Bytes) -> Result<Entry, CqlError> {
         let entry = self.get(id).ok_or_else(|| CqlError::unprepared(id.clone()))?;
-        if entry.position == view.metadata.position {
+        if entry.position == cluster.metadata.position {
             return Ok(entry);
         }
-        let (_, entry) = self.prepare(view, statements, entry.keyspace.clone(), &entry.text)?;
+        let (_, entry) = self.prepare(cluster, statements, entry.keyspace.clone(), &entry.text)?;
         Ok(entry)
     }
 
@@ -197,7 +197,7 @@ impl Entries {
 }
 
 /// Parses and plans a statement.
-pub fn parse(view: &View, keyspace: Option<&str>, text: &str) -> Result<Prepared, CqlError> {
+pub fn parse(cluster: &ClusterState, keyspace: Option<&str>, text: &str) -> Result<Prepared, CqlError> {
     if text.len() > STATEMENT_BYTES_MAX {
         return Err(CqlError::Invalid(format!(
             "the statement has {} bytes; at most {STATEMENT_BYTES_MAX} are allowed",
@@ -205,23 +205,23 @@ pub fn parse(view: &View, keyspace: Option<&str>, text: &str) -> Result<Prepared
         )));
     }
     let parsed = parse_statement(text).map_err(|error| CqlError::Syntax(syntax_error_message(text, &error)))?;
-    plan::prepare(view.schema(), keyspace, parsed)
+    plan::prepare(cluster.schema(), keyspace, parsed)
 }
 
 /// Parses and plans a statement that is to be prepared. Returns the keyspace only if the statement depends on it: one
 /// that names its keyspace itself has the same id whatever keyspace is in use.
 fn parse_qualified(
-    view: &View,
+    cluster: &ClusterState,
     keyspace: Option<Arc<str>>,
     text: &str,
 ) -> Result<(Option<Arc<str>>, Prepared), CqlError> {
     if keyspace.is_some()
-        && let Ok(prepared) = parse(view, None, text)
+        && let Ok(prepared) = parse(cluster, None, text)
         && prepared.table.is_some()
     {
         return Ok((None, prepared));
     }
-    let prepared = parse(view, keyspace.as_deref(), text)?;
+    let prepared = parse(cluster, keyspace.as_deref(), text)?;
     Ok((keyspace, prepared))
 }
 

@@ -22,7 +22,7 @@ use crate::replica::epoch_log::EpochLog;
 use crate::shared::client::{
     BatchStatement, ClientRequest, ClientResponse, ClientTicket, ColumnMetadata, Parameters, RowsMetadata, Session,
 };
-use crate::shared::cluster_state::View;
+use crate::shared::cluster_state::ClusterState;
 use crate::shared::context::Context;
 use crate::shared::metrics::OperationKind;
 use crate::shared::statistics::SAMPLE_ONE_IN;
@@ -34,7 +34,7 @@ const BATCH_STATEMENTS_MAX: usize = 65_535;
 /// Executes the statements of this node's clients.
 pub struct QueryProcessor {
     pub(crate) context: Arc<Context>,
-    pub(crate) log: Arc<EpochLog>,
+    pub(crate) epoch_log: Arc<EpochLog>,
     pub(crate) anti_entropy: Arc<AntiEntropy>,
     coordinator: Arc<Coordinator>,
     /// The prepared-statement cache.
@@ -44,7 +44,7 @@ pub struct QueryProcessor {
 impl QueryProcessor {
     pub(crate) fn new(
         context: Arc<Context>,
-        log: Arc<EpochLog>,
+        epoch_log: Arc<EpochLog>,
         anti_entropy: Arc<AntiEntropy>,
         coordinator: Arc<Coordinator>,
     ) -> Self {
@@ -52,7 +52,7 @@ impl QueryProcessor {
             context.config.prepared_statements_max,
             context.config.settings.prepared_statements_cache_size.bytes as usize,
         );
-        QueryProcessor { context, log, anti_entropy, coordinator, prepared }
+        QueryProcessor { context, epoch_log, anti_entropy, coordinator, prepared }
     }
 
     /// Executes a client's request. The response goes to `ticket`, at once or later, exactly once.
@@ -71,11 +71,11 @@ impl QueryProcessor {
         let mut call = ClientCall::new(ticket, &request, self.context.now().us);
         call.trace = trace;
         call.audit = self.context.audit.is_some().then(|| Draft::new(session, &request));
-        let Some(view) = self.context.view() else {
+        let Some(cluster_state) = self.context.cluster_state() else {
             let error = CqlError::IsBootstrapping("This node is still joining the cluster".into());
             return call.fail(&self.context, error);
         };
-        if let Err(error) = self.dispatch(&view, &mut call, session, request) {
+        if let Err(error) = self.dispatch(&cluster_state, &mut call, session, request) {
             call.fail(&self.context, error);
         }
     }
@@ -104,7 +104,7 @@ impl QueryProcessor {
 
     fn dispatch(
         &self,
-        view: &Arc<View>,
+        cluster_state: &Arc<ClusterState>,
         call: &mut ClientCall,
         session: &Session,
         request: ClientRequest,
@@ -117,15 +117,15 @@ impl QueryProcessor {
             ClientRequest::Query { text, parameters } => {
                 note(call, |draft| draft.add_text(&text));
                 let keyspace = parameters.keyspace.clone().or_else(|| session.keyspace());
-                let prepared = prepared::parse(view, keyspace.as_deref(), &text)?;
+                let prepared = prepared::parse(cluster_state, keyspace.as_deref(), &text)?;
                 call.statement = statements.of(&text, &prepared);
-                self.run(view, call, session, &prepared, parameters)
+                self.run(cluster_state, call, session, &prepared, parameters)
             }
             ClientRequest::Prepare { text, keyspace } => {
                 note(call, |draft| draft.add_text(&text));
-                session.with_grants(view, |_| Ok(()))?;
+                session.with_grants(cluster_state, |_| Ok(()))?;
                 let keyspace = keyspace.or_else(|| session.keyspace());
-                let (id, entry) = self.prepared.prepare(view, statements, keyspace, &text)?;
+                let (id, entry) = self.prepared.prepare(cluster_state, statements, keyspace, &text)?;
                 if !entry.columns_are_known() {
                     session.described.lock().note(id, entry.position);
                 }
@@ -134,7 +134,7 @@ impl QueryProcessor {
                 Ok(())
             }
             ClientRequest::Execute { id, metadata_id, mut parameters } => {
-                let mut entry = self.prepared.current(view, statements, &id)?;
+                let mut entry = self.prepared.current(cluster_state, statements, &id)?;
                 note(call, |draft| draft.add_prepared(&entry.text));
                 call.statement = entry.statistics.take();
                 parameters.descriptions = match metadata_id {
@@ -148,14 +148,14 @@ impl QueryProcessor {
                     }
                     _ => parameters.descriptions,
                 };
-                self.run(view, call, session, &entry.prepared, parameters)
+                self.run(cluster_state, call, session, &entry.prepared, parameters)
             }
             ClientRequest::Batch { kind, statements, parameters } => {
                 let Some(texts) = rehearsal::statements_of(&statements) else {
-                    return self.run_batch(view, call, session, kind, statements, &parameters);
+                    return self.run_batch(cluster_state, call, session, kind, statements, &parameters);
                 };
                 call.operation = OperationKind::Describe;
-                let answer = self.rehearse(view, session, &texts)?;
+                let answer = self.rehearse(cluster_state, session, &texts)?;
                 call.take().respond(&self.context, answer);
                 Ok(())
             }
@@ -183,24 +183,24 @@ impl QueryProcessor {
 
     fn run(
         &self,
-        view: &Arc<View>,
+        cluster_state: &Arc<ClusterState>,
         call: &mut ClientCall,
         session: &Session,
         prepared: &Prepared,
         mut parameters: Parameters,
     ) -> Result<(), CqlError> {
         call.operation = OperationKind::expected(prepared);
-        let sees_all = authorize(view, session, prepared)?;
-        self.admit(view, prepared)?;
+        let sees_all = authorize(cluster_state, session, prepared)?;
+        self.admit(cluster_state, prepared)?;
         let context = self.bind_context(&parameters, prepared.writes())?;
         let values = std::mem::replace(&mut parameters.values, BoundValues::NONE);
         let bound = prepared.bind(values, &context)?;
         call.operation = OperationKind::of(&bound, prepared.is_batch());
         if let Some(explain) = prepared.explain {
             let probed = (explain == Explain::Plan)
-                .then(|| crate::coordinator::read::probe(&self.context, view, &bound))
+                .then(|| crate::coordinator::read::probe(&self.context, cluster_state, &bound))
                 .flatten();
-            let plan = Plan::of(&bound, parameters.consistency, view, probed)
+            let plan = Plan::of(&bound, parameters.consistency, cluster_state, probed)
                 .ok_or_else(|| CqlError::invalid("This statement has no plan"))?;
             if explain == Explain::Plan {
                 call.operation = OperationKind::Describe;
@@ -213,7 +213,7 @@ impl QueryProcessor {
         }
         let bound = match bound {
             Operation::Truncate { statement, .. } | Operation::Other(statement) => {
-                return self.run_other(view, call, session, statement);
+                return self.run_other(cluster_state, call, session, statement);
             }
             bound => bound,
         };
@@ -223,25 +223,25 @@ impl QueryProcessor {
                 if !sees_all {
                     read.mask();
                 }
-                self.read(view, call, session, *read, level, parameters.descriptions);
+                self.read(cluster_state, call, session, *read, level, parameters.descriptions);
             }
             Operation::Use(keyspace) => {
                 session.set_keyspace(&keyspace);
                 call.respond(&self.context, ClientResponse::SetKeyspace(keyspace));
             }
-            write => self.write(view, call, write, sees_all, &parameters),
+            write => self.write(cluster_state, call, write, sees_all, &parameters),
         }
         Ok(())
     }
 
     /// Refuses a write to a table whose outbox is full.
     #[inline]
-    fn admit(&self, view: &View, prepared: &Prepared) -> Result<(), CqlError> {
+    fn admit(&self, cluster_state: &ClusterState, prepared: &Prepared) -> Result<(), CqlError> {
         let admission = &self.context.admission;
         if !admission.has_full() || !prepared.writes() || prepared.explain.is_some() {
             return Ok(());
         }
-        prepared.check_tables(|_, table| admission.check(view, table))
+        prepared.check_tables(|_, table| admission.check(cluster_state, table))
     }
 
     /// Has the client get the plan with what the replicas did, in place of the rows.
@@ -268,21 +268,29 @@ impl QueryProcessor {
     }
 
     /// Executes a statement or batch that writes. If the client `sees_all`, no values are masked in its result.
-    fn write(&self, view: &Arc<View>, call: ClientCall, operation: Operation, sees_all: bool, parameters: &Parameters) {
+    fn write(
+        &self,
+        cluster_state: &Arc<ClusterState>,
+        call: ClientCall,
+        operation: Operation,
+        sees_all: bool,
+        parameters: &Parameters,
+    ) {
         let level = parameters.consistency;
         match operation {
-            Operation::Write(write) => self.coordinator.write(view, call, write, level),
-            Operation::ReadThenWrite(pending) => self.coordinator.read_then_write(view, call, pending, level),
+            Operation::Write(write) => self.coordinator.write(cluster_state, call, write, level),
+            Operation::ReadThenWrite(pending) => self.coordinator.read_then_write(cluster_state, call, pending, level),
             Operation::Count(write) => {
                 let counters = &self.coordinator.counters;
-                self.coordinator.in_turn(|turn| counters.count(view, call, write, level, parameters.request_id, turn));
+                self.coordinator
+                    .in_turn(|turn| counters.count(cluster_state, call, write, level, parameters.request_id, turn));
             }
             Operation::Conditional(mut write) => {
                 if !sees_all {
                     write.mask();
                 }
                 self.coordinator
-                    .in_turn(|turn| self.coordinator.proposer.write_if(view, call, write, parameters, turn));
+                    .in_turn(|turn| self.coordinator.proposer.write_if(cluster_state, call, write, parameters, turn));
             }
             other => call.fail(&self.context, CqlError::Server(format!("a write came to {other:?}"))),
         }
@@ -291,19 +299,19 @@ impl QueryProcessor {
     /// Runs a statement that is about no data: DESCRIBE, LIST, and changes of schema and roles.
     fn run_other(
         &self,
-        view: &View,
+        cluster_state: &ClusterState,
         call: &mut ClientCall,
         session: &Session,
         statement: Arc<Statement>,
     ) -> Result<(), CqlError> {
         let answer = match &*statement {
-            Statement::Describe(wanted) => describe(view, session.keyspace().as_deref(), wanted)?,
+            Statement::Describe(wanted) => describe(cluster_state, session.keyspace().as_deref(), wanted)?,
             Statement::ListRoles(_)
             | Statement::ListUsers
             | Statement::ListSuperusers
-            | Statement::ListPermissions(_) => self.list_roles(view, session, &statement)?,
-            other if is_of_roles(other) => return self.change_roles(view, call, session, statement),
-            _ => return self.change_schema(view, call, session, statement),
+            | Statement::ListPermissions(_) => self.list_roles(cluster_state, session, &statement)?,
+            other if is_of_roles(other) => return self.change_roles(cluster_state, call, session, statement),
+            _ => return self.change_schema(cluster_state, call, session, statement),
         };
         call.take().respond(&self.context, answer);
         Ok(())
@@ -311,7 +319,7 @@ impl QueryProcessor {
 
     fn read(
         &self,
-        view: &Arc<View>,
+        cluster_state: &Arc<ClusterState>,
         call: ClientCall,
         session: &Session,
         read: ReadOperation,
@@ -319,15 +327,15 @@ impl QueryProcessor {
         descriptions: ColumnMetadata,
     ) {
         if read.is_virtual() {
-            let response = self.read_system_table(view, session, read, descriptions);
+            let response = self.read_system_table(cluster_state, session, read, descriptions);
             return call.respond(&self.context, response.unwrap_or_else(ClientResponse::Error));
         }
-        self.coordinator.read(view, call, read, level, descriptions);
+        self.coordinator.read(cluster_state, call, read, level, descriptions);
     }
 
     fn run_batch(
         &self,
-        view: &Arc<View>,
+        cluster_state: &Arc<ClusterState>,
         call: &mut ClientCall,
         session: &Session,
         kind: BatchKind,
@@ -351,19 +359,19 @@ impl QueryProcessor {
                 BatchStatement::Text(text) => {
                     text_bytes += text.len();
                     note(call, |draft| draft.add_text(&text));
-                    let prepared = prepared::parse(view, keyspace.as_deref(), &text)?;
+                    let prepared = prepared::parse(cluster_state, keyspace.as_deref(), &text)?;
                     first = first.or_else(|| counters.of(&text, &prepared));
                     Arc::new(prepared)
                 }
                 BatchStatement::Prepared(id) => {
-                    let entry = self.prepared.current(view, counters, &id)?;
+                    let entry = self.prepared.current(cluster_state, counters, &id)?;
                     note(call, |draft| draft.add_prepared(&entry.text));
                     first = first.or(entry.statistics);
                     entry.prepared
                 }
             };
-            sees_all &= authorize(view, session, &prepared)?;
-            self.admit(view, &prepared)?;
+            sees_all &= authorize(cluster_state, session, &prepared)?;
+            self.admit(cluster_state, &prepared)?;
             parts.push((prepared, values));
         }
         let table = parts.first().and_then(|(prepared, _)| prepared.first_user_table());
@@ -372,7 +380,7 @@ impl QueryProcessor {
         let parts = parts.iter().map(|(prepared, values)| (&**prepared, values.clone())).collect();
         let operation = plan::bind_batch(kind, parts, &context)?;
         self.sample_partitions(call, &operation, &context);
-        self.write(view, call.take(), operation, sees_all, parameters);
+        self.write(cluster_state, call.take(), operation, sees_all, parameters);
         Ok(())
     }
 }
@@ -386,8 +394,8 @@ fn note(call: &mut ClientCall, write: impl FnOnce(&mut Draft)) {
 
 /// Checks whether the client may read and write the statement's tables. Returns whether it may see the values of masked
 /// columns.
-fn authorize(view: &View, session: &Session, prepared: &Prepared) -> Result<bool, CqlError> {
-    session.with_grants(view, |grants| {
+fn authorize(cluster_state: &ClusterState, session: &Session, prepared: &Prepared) -> Result<bool, CqlError> {
+    session.with_grants(cluster_state, |grants| {
         if grants.is_superuser {
             return Ok(true);
         }
@@ -396,10 +404,17 @@ fn authorize(view: &View, session: &Session, prepared: &Prepared) -> Result<bool
     })
 }
 
-fn describe(view: &View, keyspace: Option<&str>, wanted: &Describe) -> Result<ClientResponse, CqlError> {
-    let cluster =
-        ClusterDescription { cluster_name: &view.metadata.cluster_name, partitioner: PARTITIONER, snitch: SNITCH };
-    let described = describe::describe(view.schema(), keyspace, wanted, &cluster)?;
+fn describe(
+    cluster_state: &ClusterState,
+    keyspace: Option<&str>,
+    wanted: &Describe,
+) -> Result<ClientResponse, CqlError> {
+    let cluster = ClusterDescription {
+        cluster_name: &cluster_state.metadata.cluster_name,
+        partitioner: PARTITIONER,
+        snitch: SNITCH,
+    };
+    let described = describe::describe(cluster_state.schema(), keyspace, wanted, &cluster)?;
     let cells = described.rows.into_iter().flatten().map(|text| Some(Bytes::from(text))).collect();
     let page = Page { width: described.columns.len(), cells, paging_state: None };
     Ok(ClientResponse::Rows {

@@ -21,7 +21,7 @@ use super::processor::QueryProcessor;
 use super::roles::rehearsed_request;
 use super::schema_change::refusal;
 use crate::shared::client::{BatchStatement, ClientResponse, ColumnMetadata, RowsMetadata, Session};
-use crate::shared::cluster_state::View;
+use crate::shared::cluster_state::ClusterState;
 
 const PREFIX: &str = "EXPLAIN ";
 /// Maximum number of statements in one request. Each statement copies a part of the schema.
@@ -39,16 +39,21 @@ pub(super) fn statements_of(batch: &[(BatchStatement, Vec<BoundValue>)]) -> Opti
 }
 
 impl QueryProcessor {
-    pub(super) fn rehearse(&self, view: &View, session: &Session, texts: &[&str]) -> Result<ClientResponse, CqlError> {
-        session.with_grants(view, |_| Ok(()))?;
+    pub(super) fn rehearse(
+        &self,
+        cluster: &ClusterState,
+        session: &Session,
+        texts: &[&str],
+    ) -> Result<ClientResponse, CqlError> {
+        session.with_grants(cluster, |_| Ok(()))?;
         if texts.len() > STATEMENTS_MAX || texts.iter().map(|text| text.len()).sum::<usize>() > STATEMENT_BYTES_MAX {
             return Err(CqlError::Invalid(format!(
                 "at most {STATEMENTS_MAX} statements with {STATEMENT_BYTES_MAX} bytes in all can be checked at a time"
             )));
         }
-        let (mut metadata, mut cells) = (Metadata::clone(&view.metadata), Vec::new());
+        let (mut metadata, mut cells) = (Metadata::clone(&cluster.metadata), Vec::new());
         for text in texts {
-            cells.extend(match self.rehearse_statement(view, session, text, &mut metadata) {
+            cells.extend(match self.rehearse_statement(cluster, session, text, &mut metadata) {
                 Ok(()) => [None, None],
                 Err(error) => [format!("{:#06x}", error.code()), error.to_string()].map(|text| Some(Bytes::from(text))),
             });
@@ -59,7 +64,7 @@ impl QueryProcessor {
 
     fn rehearse_statement(
         &self,
-        view: &View,
+        cluster: &ClusterState,
         session: &Session,
         text: &str,
         metadata: &mut Metadata,
@@ -67,9 +72,9 @@ impl QueryProcessor {
         let parsed = parse_statement(text).map_err(|error| CqlError::Syntax(syntax_error_message(text, &error)))?;
         let statement: Arc<Statement> = parsed.statement.into();
         let request = if is_of_roles(&statement) {
-            rehearsed_request(view, session, statement)?
+            rehearsed_request(cluster, session, statement)?
         } else {
-            self.schema_request(view, session, statement, Arc::new(Mutex::new((SchemaEffect::Nothing, Vec::new()))))
+            self.schema_request(cluster, session, statement, Arc::new(Mutex::new((SchemaEffect::Nothing, Vec::new()))))
         };
         request.rehearse(metadata).map_err(refusal)
     }

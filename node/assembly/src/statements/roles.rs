@@ -15,7 +15,7 @@ use super::processor::QueryProcessor;
 use super::schema_change::refusal;
 use crate::coordinator::call::ClientCall;
 use crate::shared::client::{ClientResponse, ColumnMetadata, RowsMetadata, Session};
-use crate::shared::cluster_state::View;
+use crate::shared::cluster_state::ClusterState;
 
 /// A change of roles by a client.
 struct RolesStatement {
@@ -42,11 +42,11 @@ impl RolesStatement {
 
 /// The request for a change of roles that is only rehearsed, so that no password is hashed.
 pub(super) fn rehearsed_request(
-    view: &View,
+    cluster: &ClusterState,
     session: &Session,
     statement: Arc<Statement>,
 ) -> Result<ChangeRequest, CqlError> {
-    let change = RolesStatement { actor: logged_in(view, session)?, keyspace: session.keyspace(), statement };
+    let change = RolesStatement { actor: logged_in(cluster, session)?, keyspace: session.keyspace(), statement };
     change::plain_password(&change.statement)?;
     Ok(ChangeRequest::roles("", false, move |metadata: &Metadata| Ok(change.apply(metadata, Some(""))?.roles)))
 }
@@ -56,20 +56,20 @@ impl QueryProcessor {
     /// that do not, if something was taken away.
     pub(super) fn change_roles(
         &self,
-        view: &View,
+        cluster: &ClusterState,
         call: &mut ClientCall,
         session: &Session,
         statement: Arc<Statement>,
     ) -> Result<(), CqlError> {
-        let change = RolesStatement { actor: logged_in(view, session)?, keyspace: session.keyspace(), statement };
+        let change = RolesStatement { actor: logged_in(cluster, session)?, keyspace: session.keyspace(), statement };
         let password = change::plain_password(&change.statement)?.map(str::to_owned);
         // What fails now would fail later too, and nobody makes this node hash passwords who may not set them.
-        change.apply(&view.metadata, Some(""))?;
+        change.apply(&cluster.metadata, Some(""))?;
         let password_warning = match &password {
             Some(password) => self.check_password(&change, password)?,
             None => None,
         };
-        let (log, context, call) = (self.log.clone(), self.context.clone(), call.take());
+        let (epoch_log, context, call) = (self.epoch_log.clone(), self.context.clone(), call.take());
         let propose = move |password_hash: Result<Option<String>, CqlError>| {
             let password_hash = match password_hash {
                 Ok(hash) => hash,
@@ -100,7 +100,7 @@ impl QueryProcessor {
                 };
                 call.respond(&context, response);
             };
-            log.change(request, Box::new(listener));
+            epoch_log.change(request, Box::new(listener));
         };
         match password {
             Some(password) => {
@@ -132,14 +132,15 @@ impl QueryProcessor {
     /// Answers LIST.
     pub(super) fn list_roles(
         &self,
-        view: &View,
+        cluster: &ClusterState,
         session: &Session,
         statement: &Statement,
     ) -> Result<ClientResponse, CqlError> {
-        logged_in(view, session)?;
-        let (roles, keyspace) = (&view.metadata.roles, session.keyspace());
-        let list = session
-            .with_grants(view, |grants| listing::list(roles, view.schema(), grants, statement, keyspace.as_deref()))?;
+        logged_in(cluster, session)?;
+        let (roles, keyspace) = (&cluster.metadata.roles, session.keyspace());
+        let list = session.with_grants(cluster, |grants| {
+            listing::list(roles, cluster.schema(), grants, statement, keyspace.as_deref())
+        })?;
         if list.rows.is_empty() {
             return Ok(ClientResponse::Void);
         }
@@ -156,8 +157,8 @@ impl QueryProcessor {
 }
 
 /// The role that has logged in.
-fn logged_in(view: &View, session: &Session) -> Result<String, CqlError> {
-    let role = session.with_grants(view, |grants| Ok(grants.role.clone()))?;
+fn logged_in(cluster: &ClusterState, session: &Session) -> Result<String, CqlError> {
+    let role = session.with_grants(cluster, |grants| Ok(grants.role.clone()))?;
     if role.is_empty() {
         let message = "You have to be logged in and not anonymous to perform this request";
         return Err(CqlError::Unauthorized(message.into()));

@@ -16,22 +16,22 @@ use uuid::Uuid;
 use super::processor::QueryProcessor;
 use crate::coordinator::call::ClientCall;
 use crate::shared::client::{ClientResponse, Session};
-use crate::shared::cluster_state::View;
+use crate::shared::cluster_state::ClusterState;
 
 impl QueryProcessor {
     /// Proposes a schema change or a truncation to the log; the client is answered when that has ended.
     pub(super) fn change_schema(
         &self,
-        view: &View,
+        cluster: &ClusterState,
         call: &mut ClientCall,
         session: &Session,
         statement: Arc<Statement>,
     ) -> Result<(), CqlError> {
-        session.with_grants(view, |grants| {
-            check_schema_change(grants, view.schema(), &statement, session.keyspace().as_deref())
+        session.with_grants(cluster, |grants| {
+            check_schema_change(grants, cluster.schema(), &statement, session.keyspace().as_deref())
         })?;
         let (call, effect) = (call.take(), Arc::new(Mutex::new((SchemaEffect::Nothing, Vec::new()))));
-        let request = self.schema_request(view, session, statement, effect.clone());
+        let request = self.schema_request(cluster, session, statement, effect.clone());
         let context = self.context.clone();
         let listener = move |outcome: Result<Arc<Metadata>, ChangeError>| {
             let (effect, warnings) = std::mem::replace(&mut *effect.lock(), (SchemaEffect::Nothing, Vec::new()));
@@ -44,7 +44,7 @@ impl QueryProcessor {
             };
             call.respond(&context, response);
         };
-        self.log.change(request, Box::new(listener));
+        self.epoch_log.change(request, Box::new(listener));
         Ok(())
     }
 
@@ -52,7 +52,7 @@ impl QueryProcessor {
     /// again if other changes come first.
     pub(super) fn schema_request(
         &self,
-        view: &View,
+        cluster: &ClusterState,
         session: &Session,
         statement: Arc<Statement>,
         slot: Arc<Mutex<(SchemaEffect, Vec<String>)>>,
@@ -61,7 +61,7 @@ impl QueryProcessor {
         let (actor, is_unrestricted) = (session.role(), session.is_unrestricted());
         let new_uuid = random_uuid(self.context.platform.random(), self.context.platform.random());
         let datacenters: BTreeMap<String, usize> =
-            view.topology().datacenters().iter().map(|d| (d.name.clone(), d.members.len())).collect();
+            cluster.topology().datacenters().iter().map(|d| (d.name.clone(), d.members.len())).collect();
         let statement = with_time_of_drop(statement, self.context.clock.stamp_now().cast_signed());
         let summary = summary(&statement, keyspace.as_deref());
         let is_truncation = matches!(*statement, Statement::Truncate(_));

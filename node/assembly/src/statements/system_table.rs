@@ -9,7 +9,7 @@ use starling_storage::store::read_partitions;
 use super::processor::QueryProcessor;
 use crate::coordinator::read::rows;
 use crate::shared::client::{ClientResponse, ColumnMetadata, Session};
-use crate::shared::cluster_state::View;
+use crate::shared::cluster_state::ClusterState;
 
 /// The members as `system.local` and `system.peers` list them. After a restart under another address the log is outdated for
 /// a moment: this node is listed with the addresses that it has now, and a member that is still recorded there is left out.
@@ -28,16 +28,16 @@ impl QueryProcessor {
     /// Computes the table's rows, then runs the SELECT on them.
     pub(super) fn read_system_table(
         &self,
-        view: &View,
+        cluster_state: &ClusterState,
         session: &Session,
         operation: ReadOperation,
         descriptions: ColumnMetadata,
     ) -> Result<ClientResponse, CqlError> {
         let table = operation.table();
-        let (traces, shows_hashes) = session.with_grants(view, |grants| {
+        let (traces, shows_hashes) = session.with_grants(cluster_state, |grants| {
             let stored = &self.context.traces.stored;
             let traces = (table.keyspace == "system_traces")
-                .then(|| stored.rows(&table.name, operation.only_key(), grants, view));
+                .then(|| stored.rows(&table.name, operation.only_key(), grants, cluster_state));
             Ok((traces, grants.is_superuser && !grants.is_anonymous()))
         })?;
         let may_be_report = matches!(table.keyspace.as_str(), "system" | "system_views");
@@ -55,22 +55,25 @@ impl QueryProcessor {
             (operation.table().keyspace.as_str(), operation.table().name.as_str()),
             ("system_views", "indexes" | "sai_column_indexes") | ("system", "IndexInfo")
         );
-        let indexes =
-            if is_of_indexes { crate::replica::indexing::local_indexes(&self.context.store, view) } else { Vec::new() };
-        let members = members_for_clients(&view.metadata.members, &self.log.own_member());
+        let indexes = if is_of_indexes {
+            crate::replica::indexing::local_indexes(&self.context.store, cluster_state)
+        } else {
+            Vec::new()
+        };
+        let members = members_for_clients(&cluster_state.metadata.members, &self.epoch_log.own_member());
         let cluster = ClusterView {
             report: &report,
-            roles: &view.metadata.roles,
+            roles: &cluster_state.metadata.roles,
             shows_hashes,
             ranges: &ranges,
             transfers: &transfers,
             indexes: &indexes,
-            cluster_name: &view.metadata.cluster_name,
-            local: view.local,
+            cluster_name: &cluster_state.metadata.cluster_name,
+            local: cluster_state.local,
             members: &members,
-            schema: view.schema(),
-            schema_version: view.schema_version(),
-            lagging: &self.log.older_schema_versions(view),
+            schema: cluster_state.schema(),
+            schema_version: cluster_state.schema_version(),
+            lagging: &self.epoch_log.older_schema_versions(cluster_state),
             gossip_generation: self.context.started_s,
             settings: &settings,
         };

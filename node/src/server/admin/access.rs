@@ -130,7 +130,8 @@ impl Access {
     }
 
     fn is_superuser(&self, session: &Session) -> bool {
-        let grants = session.role().zip(self.native.node.view()).and_then(|(role, view)| view.grants(&role));
+        let grants =
+            session.role().zip(self.native.node.cluster_state()).and_then(|(role, cluster)| cluster.grants(&role));
         grants.is_some_and(|grants| grants.is_superuser)
     }
 

@@ -52,7 +52,7 @@ async fn gather(
     }
     let timeout = if argument(query.as_deref(), "refresh") == Some("true") { REFRESH_TIMEOUT } else { TIMEOUT };
     let path = format!("/v1/{path}?{}", query.unwrap_or_default());
-    let members = gatherer.reports.node.log.status().map(|log| log.nodes).unwrap_or_default();
+    let members = gatherer.reports.node.epoch_log.status().map(|log| log.nodes).unwrap_or_default();
     let mut asking = JoinSet::new();
     for member in members.into_iter().filter(|member| member.standing.is_admitted()) {
         asking.spawn(gatherer.clone().ask(member, path.clone(), timeout));

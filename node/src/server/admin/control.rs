@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 use starling_ring::Token;
 use starling_settings::Settings;
 
-use super::reports::{member_view, named_tables};
+use super::reports::{member_cluster_state, named_tables};
 use super::{answer, from_web_page, refused, text};
 use crate::server::machine::process::logging;
 use crate::server::management::reports::Reports;
@@ -50,14 +50,14 @@ fn failed(error: impl ToString) -> Refused {
 
 /// All tables share their memtables, so the arguments are only checked.
 fn flush(reports: &Reports, query: Option<&str>) -> Result<Value, Refused> {
-    named_tables(&*member_view(reports)?, query)?;
+    named_tables(&*member_cluster_state(reports)?, query)?;
     reports.world.store.flush().map_err(failed)?;
     Ok(json!({ "flushed": true }))
 }
 
 /// Queues the tables for the compactions that reclaim space, which take care not to fill the disk.
 fn compact(reports: &Reports, query: Option<&str>) -> Result<Value, Refused> {
-    let (tables, store) = (named_tables(&*member_view(reports)?, query)?, reports.world.store.clone());
+    let (tables, store) = (named_tables(&*member_cluster_state(reports)?, query)?, reports.world.store.clone());
     store.flush().map_err(failed)?;
     tables
         .iter()

@@ -43,8 +43,8 @@ impl AdminSource for NodeSource {
     }
 
     fn waiting_for(&self) -> String {
-        match self.node.view() {
-            None => self.node.log.waiting_reason(),
+        match self.node.cluster_state() {
+            None => self.node.epoch_log.waiting_reason(),
             Some(_) if self.native.is_closed() => {
                 "it was drained: it takes no clients until it is started again".into()
             }
@@ -57,23 +57,24 @@ impl AdminSource for NodeSource {
     }
 
     fn status(&self) -> Value {
-        match self.node.log.status() {
+        match self.node.epoch_log.status() {
             Some(log) => {
-                let mut status = status::status_of(&log, self.node.view().as_deref(), self.node.resync.is_complete());
+                let mut status =
+                    status::status_of(&log, self.node.cluster_state().as_deref(), self.node.resync.is_complete());
                 status["clock_problem"] = self.node.clock().problem().into();
                 status["timestamps_ahead_seconds"] = self.node.clock().stamp_lead_us().div_ceil(1_000_000).into();
                 status::with_full_disks(status, &self.node, self.world.disk.is_low())
             }
-            None => json!({ "cluster": null, "nodes": [], "waiting_for": self.node.log.waiting_reason() }),
+            None => json!({ "cluster": null, "nodes": [], "waiting_for": self.node.epoch_log.waiting_reason() }),
         }
     }
 
     fn log(&self, entries_max: usize) -> Option<Value> {
-        Some(log::log_of(&self.node.log.status()?, entries_max))
+        Some(log::log_of(&self.node.epoch_log.status()?, entries_max))
     }
 
     fn ring(&self) -> Value {
-        self.node.log.status().map_or_else(|| json!({ "nodes": [] }), |log| status::ring_of(&log))
+        self.node.epoch_log.status().map_or_else(|| json!({ "nodes": [] }), |log| status::ring_of(&log))
     }
 
     fn indexes(&self) -> Value {

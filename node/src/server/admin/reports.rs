@@ -8,7 +8,7 @@ use axum::http::StatusCode;
 use axum::response::Response;
 use axum::routing::get;
 use serde_json::{Map, Value, json};
-use starling_assembly::View;
+use starling_assembly::ClusterState;
 use starling_catalog::schema::Table;
 use starling_catalog::schema::create_statement::{create_index, create_table};
 use starling_cql_advice::describe::briefly;
@@ -70,9 +70,9 @@ async fn report(State(reports): State<Arc<Reports>>, Path(name): Path<String>, R
 async fn info(State(reports): State<Arc<Reports>>) -> Response {
     let build = move || {
         let Reports { node, world, native, .. } = &*reports;
-        let (settings, size, view) = (node.settings(), world.store.size(), node.view());
+        let (settings, size, cluster) = (node.settings(), world.store.size(), node.cluster_state());
         let engine = world.store.engine().stats().unwrap_or_default();
-        let member = view.as_ref().and_then(|view| view.topology().member(view.local_index));
+        let member = cluster.as_ref().and_then(|cluster| cluster.topology().member(cluster.local_index));
         Ok(json!({
             "host_id": node.host_id().to_string(),
             "version": env!("CARGO_PKG_VERSION"),
@@ -82,7 +82,7 @@ async fn info(State(reports): State<Arc<Reports>>) -> Response {
             "rack": member.map(|member| &member.rack),
             "snitch": SNITCH,
             "partitioner": PARTITIONER,
-            "schema_version": view.as_ref().map(|view| view.schema_version().to_string()),
+            "schema_version": cluster.as_ref().map(|cluster| cluster.schema_version().to_string()),
             "serves_clients": node.is_ready() && !native.is_closed(),
             "uptime_seconds": world.started.elapsed().as_secs(),
             "load_bytes": size.disk_bytes + size.unflushed_bytes,
@@ -109,51 +109,52 @@ async fn events(State(reports): State<Arc<Reports>>) -> Response {
 /// The statements that create one table and its indexes, and the replication of its keyspace.
 async fn schema(State(reports): State<Arc<Reports>>, RawQuery(query): RawQuery) -> Response {
     let find = || {
-        let view = member_view(&reports)?;
-        let [table] = &named_tables(&view, query.as_deref())?[..] else {
+        let cluster = member_cluster_state(&reports)?;
+        let [table] = &named_tables(&cluster, query.as_deref())?[..] else {
             return Err(Refused::new(StatusCode::BAD_REQUEST, "give keyspace and table"));
         };
         let indexes = table.indexes.iter().map(|index| create_index(table, index));
         let statements: Vec<String> = [briefly(&create_table(table, false))].into_iter().chain(indexes).collect();
-        let keyspace = view.metadata.schema.keyspaces.get(&table.keyspace);
+        let keyspace = cluster.metadata.schema.keyspaces.get(&table.keyspace);
         Ok(json!({ "statements": statements, "replication": keyspace.map(|found| found.replication.options()) }))
     };
     answer::<()>(Ok(find()))
 }
 
-pub(super) fn member_view(reports: &Reports) -> Result<Arc<View>, Refused> {
+pub(super) fn member_cluster_state(reports: &Reports) -> Result<Arc<ClusterState>, Refused> {
     reports
         .node
-        .view()
+        .cluster_state()
         .ok_or_else(|| Refused::new(StatusCode::SERVICE_UNAVAILABLE, "this node belongs to no cluster yet"))
 }
 
 /// The tables that the arguments `keyspace` and `table` name. Without them, all tables.
-pub(super) fn named_tables(view: &View, query: Option<&str>) -> Result<Vec<Arc<Table>>, Refused> {
+pub(super) fn named_tables(cluster: &ClusterState, query: Option<&str>) -> Result<Vec<Arc<Table>>, Refused> {
     let (keyspace, name) = (text(query, "keyspace"), text(query, "table"));
     let missing = |what: String| Refused::new(StatusCode::NOT_FOUND, format!("there is no {what}"));
-    if let Some(keyspace) = keyspace.as_ref().filter(|keyspace| !view.metadata.schema.keyspaces.contains_key(*keyspace))
+    if let Some(keyspace) =
+        keyspace.as_ref().filter(|keyspace| !cluster.metadata.schema.keyspaces.contains_key(*keyspace))
     {
         return Err(missing(format!("keyspace {keyspace}")));
     }
     let is_named = |table: &&Arc<Table>| {
         keyspace.iter().all(|given| *given == table.keyspace) && name.iter().all(|given| *given == table.name)
     };
-    let tables: Vec<Arc<Table>> = view.tables_and_views().filter(is_named).cloned().collect();
+    let tables: Vec<Arc<Table>> = cluster.tables_and_views().filter(is_named).cloned().collect();
     name.filter(|_| tables.is_empty()).map_or(Ok(tables), |name| Err(missing(format!("table {name}"))))
 }
 
 /// The replicas of a partition key.
 async fn endpoints(State(reports): State<Arc<Reports>>, RawQuery(query): RawQuery) -> Response {
     let find = || {
-        let (view, query) = (member_view(&reports)?, query.as_deref());
+        let (cluster, query) = (member_cluster_state(&reports)?, query.as_deref());
         let wrong = |error: String| Refused::new(StatusCode::BAD_REQUEST, error);
-        let (tables, key) = (named_tables(&view, query)?, text(query, "key"));
+        let (tables, key) = (named_tables(&cluster, query)?, text(query, "key"));
         let ([table], Some(key)) = (&tables[..], key) else { return Err(wrong("give keyspace, table and key".into())) };
         let token = Token::from_key(&partition_key_of(table, &key).map_err(|error| wrong(error.to_string()))?);
-        let replicas = view.placement(&table.keyspace).map_or(&[][..], |placement| placement.replicas(token));
+        let replicas = cluster.placement(&table.keyspace).map_or(&[][..], |placement| placement.replicas(token));
         let addresses =
-            replicas.iter().filter_map(|index| Some(view.topology().member(*index)?.listen_address.to_string()));
+            replicas.iter().filter_map(|index| Some(cluster.topology().member(*index)?.listen_address.to_string()));
         Ok(json!({ "token": token.to_string(), "endpoints": addresses.collect::<Value>() }))
     };
     answer::<()>(Ok(find()))
@@ -162,12 +163,12 @@ async fn endpoints(State(reports): State<Arc<Reports>>, RawQuery(query): RawQuer
 /// By host id: the share of a keyspace's data that the member stores.
 async fn ownership(State(reports): State<Arc<Reports>>, RawQuery(query): RawQuery) -> Response {
     let find = || {
-        let view = member_view(&reports)?;
+        let cluster = member_cluster_state(&reports)?;
         let keyspace = text(query.as_deref(), "keyspace").unwrap_or_default();
-        let placement = view.placement(&keyspace);
+        let placement = cluster.placement(&keyspace);
         let placement =
             placement.ok_or_else(|| Refused::new(StatusCode::NOT_FOUND, format!("there is no keyspace {keyspace}")))?;
-        let members = view.topology().members();
+        let members = cluster.topology().members();
         let mut shares = vec![0.0; members.len()];
         for (start, end, replicas) in placement.ranges() {
             replicas

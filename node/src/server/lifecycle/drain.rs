@@ -23,7 +23,9 @@ const LEAVING_POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// Drains the node once it has handed over its ranges. It leaves the cluster when the requests of its clients have ended.
 /// If the decommission is aborted before that, the node accepts clients again. Never returns.
 pub async fn drain_when_leaving(node: &Node, native: &NativeServer) {
-    let stays = || node.view().is_some_and(|view| view.metadata.member_state(view.local) == MemberState::Normal);
+    let stays = || {
+        node.cluster_state().is_some_and(|cluster| cluster.metadata.member_state(cluster.local) == MemberState::Normal)
+    };
     loop {
         while !node.is_handed_over() {
             tokio::time::sleep(LEAVING_POLL_INTERVAL).await;
@@ -45,7 +47,7 @@ pub async fn drain_replica(node: &Node, links: &Links) {
     if links.open_links() == 0 {
         return;
     }
-    wait_until("other nodes to confirm the stop", PEERS_TIMEOUT, || node.log.announce_stop()).await;
+    wait_until("other nodes to confirm the stop", PEERS_TIMEOUT, || node.epoch_log.announce_stop()).await;
     let received = || -> u64 {
         let kinds = MESSAGE_KINDS.iter().zip(&links.figures.received);
         kinds.filter(|(kind, _)| REQUEST_KINDS.contains(kind)).map(|(_, count)| count.load(Ordering::Relaxed)).sum()

@@ -119,7 +119,7 @@ pub async fn start_node(settings: Settings) -> Result<Running> {
     let ready_line = format!("ready host_id={} cql={cql} internode={internode} admin={admin_address}", node.host_id());
     let background = jobs::start(&reports)?;
     let (tasks, superuser) = (Vec::new(), settings.authenticator().needs_login().then(|| settings.clone()));
-    let (opened, had_left) = (Arc::default(), node.log.has_left());
+    let (opened, had_left) = (Arc::default(), node.epoch_log.has_left());
     let mut running = Running { node, world, native, background, ready_line, tasks, superuser, opened, had_left };
     running.watch_files_and_names(settings);
     running.spawn_timers();
@@ -269,7 +269,7 @@ impl Running {
                 tell_cluster(&node, &world.links);
                 ticks = ticks.wrapping_add(1);
                 if ticks.is_multiple_of(2) {
-                    node.log.publish_disk_full(world.disk.is_low());
+                    node.epoch_log.publish_disk_full(world.disk.is_low());
                 }
                 if ticks.is_multiple_of(20) {
                     world.nudge_committers();
@@ -341,7 +341,7 @@ impl Running {
 
     /// Whether the node has handed over its data and left the cluster.
     pub fn has_left(&self) -> bool {
-        self.node.log.has_left()
+        self.node.epoch_log.has_left()
     }
 
     /// Waits until the node has failed for good; returns the reason.
@@ -383,8 +383,8 @@ impl Running {
 
 /// Tells the connections the node's cluster, which is known only once the node has founded or joined one.
 fn tell_cluster(node: &Node, links: &Links) {
-    if let Some(view) = node.view().filter(|view| !view.is_expected) {
-        links.set_cluster(view.metadata.cluster_id, view.metadata.format_version);
+    if let Some(cluster_state) = node.cluster_state().filter(|cluster_state| !cluster_state.is_expected) {
+        links.set_cluster(cluster_state.metadata.cluster_id, cluster_state.metadata.format_version);
     }
 }
 

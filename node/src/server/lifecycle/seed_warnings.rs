@@ -14,7 +14,7 @@ const INTERVAL: Duration = Duration::from_secs(5);
 pub async fn warn_regularly(node: Arc<Node>, links: Arc<Links>) {
     loop {
         tokio::time::sleep(INTERVAL).await;
-        let (seeds, status) = (node.log.other_seeds(), node.log.status());
+        let (seeds, status) = (node.epoch_log.other_seeds(), node.epoch_log.status());
         let is_reached = |seed: &SocketAddr| {
             let mut nodes = status.iter().flat_map(|status| &status.nodes);
             links.is_connected_to(*seed) || nodes.any(|node| node.alive && node.address == seed.ip())
@@ -27,7 +27,10 @@ pub async fn warn_regularly(node: Arc<Node>, links: Arc<Links>) {
                  cluster, and that UDP traffic to them is allowed"
             );
         } else if status.is_none() {
-            tracing::warn!("this node has not joined a cluster yet (seeds: {listed}): {}", node.log.waiting_reason());
+            tracing::warn!(
+                "this node has not joined a cluster yet (seeds: {listed}): {}",
+                node.epoch_log.waiting_reason()
+            );
         }
     }
 }

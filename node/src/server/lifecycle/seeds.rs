@@ -46,12 +46,12 @@ pub async fn look_up(settings: &Settings) -> Vec<SocketAddr> {
 pub async fn keep_looking_up(node: Arc<Node>, settings: Settings) {
     let mut known = Vec::new();
     loop {
-        let is_member = node.view().is_some();
+        let is_member = node.cluster_state().is_some();
         tokio::time::sleep(if is_member { WHILE_MEMBER } else { WHILE_JOINING }).await;
         let seeds = look_up(&settings).await;
         if seeds != known {
             tracing::info!(?seeds, "seeds looked up; 0.0.0.0 stands for a name that has no address, or several");
-            node.log.set_seeds(seeds.clone());
+            node.epoch_log.set_seeds(seeds.clone());
             known = seeds;
         }
     }

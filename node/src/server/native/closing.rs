@@ -140,8 +140,8 @@ impl NativeServer {
         self.advance(ServerState::Closing);
         // The event comes last, because a driver may react by closing its connections with requests in flight.
         wait_until("client connections to close", CLOSE_TIMEOUT, || open() <= listeners.count()).await;
-        if let Some(view) = self.node.view()
-            && let Some(own) = view.metadata.member(view.local)
+        if let Some(cluster) = self.node.cluster_state()
+            && let Some(own) = cluster.metadata.member(cluster.local)
         {
             listeners.publish(&ClientEvent::Down(own.rpc_address, own.native_transport_port));
         }

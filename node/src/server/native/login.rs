@@ -3,7 +3,7 @@
 use std::sync::atomic::Ordering;
 
 use starling_assembly::client::Session;
-use starling_assembly::{Platform, View};
+use starling_assembly::{ClusterState, Platform};
 use starling_catalog::auth::Resource;
 use starling_catalog::auth::sasl::{self, Credentials};
 use starling_cql_lite::ast::Permission;
@@ -89,7 +89,7 @@ impl NativeServer {
 
     /// Whether the node knows the cluster's roles, so that it can check a password.
     pub(in crate::server) fn knows_roles(&self) -> bool {
-        self.node.view().is_some_and(|view| !view.metadata.roles.by_name.is_empty())
+        self.node.cluster_state().is_some_and(|cluster| !cluster.metadata.roles.by_name.is_empty())
     }
 
     /// Logs a client in as the role that an identity in its certificate maps to; `false` if there is no such role.
@@ -100,10 +100,10 @@ impl NativeServer {
         if !self.authenticator.takes_certificates() {
             return Ok(false);
         }
-        let view = self.node.view().ok_or_else(not_ready)?;
-        let identities = &view.metadata.roles.identities;
+        let cluster = self.node.cluster_state().ok_or_else(not_ready)?;
+        let identities = &cluster.metadata.roles.identities;
         let Some(role) = peer.identities.iter().find_map(|identity| identities.get(identity)) else { return Ok(false) };
-        let outcome = session.log_in(&view, role, peer.address, self.is_unrestricted()).map_err(refused);
+        let outcome = session.log_in(&cluster, role, peer.address, self.is_unrestricted()).map_err(refused);
         self.audit_if_refused(Some(role), peer, &outcome);
         outcome.map(|()| true)
     }
@@ -135,17 +135,18 @@ impl NativeServer {
         if !self.authenticator.takes_passwords() {
             return Err(CqlError::BadCredentials("This node requires a client certificate to log in".into()));
         }
-        let hash_of = |view: &View| view.metadata.roles.get(user).and_then(|role| role.password_hash.clone());
-        let hash = hash_of(&*self.node.view().ok_or_else(not_ready)?);
+        let hash_of =
+            |cluster: &ClusterState| cluster.metadata.roles.get(user).and_then(|role| role.password_hash.clone());
+        let hash = hash_of(&*self.node.cluster_state().ok_or_else(not_ready)?);
         if !self.passwords.check(peer.address, password, hash.clone()).await? {
             let message = format!("Provided username {user} and/or password are incorrect");
             return Err(CqlError::BadCredentials(message));
         }
         // The password may have been changed while the hash was being computed.
-        let view = self.node.view().filter(|view| hash_of(view) == hash);
-        let view =
-            view.ok_or_else(|| CqlError::BadCredentials(format!("The password of {user} was changed just now")))?;
-        session.log_in(&view, user, peer.address, self.is_unrestricted()).map_err(refused)
+        let cluster = self.node.cluster_state().filter(|cluster| hash_of(cluster) == hash);
+        let cluster =
+            cluster.ok_or_else(|| CqlError::BadCredentials(format!("The password of {user} was changed just now")))?;
+        session.log_in(&cluster, user, peer.address, self.is_unrestricted()).map_err(refused)
     }
 
     fn audit_if_refused(&self, user: Option<&str>, peer: &Peer, outcome: &Result<(), CqlError>) {
@@ -170,7 +171,7 @@ impl NativeServer {
         permission: Permission,
         resource: &Resource,
     ) -> Result<(), CqlError> {
-        let view = self.node.view().ok_or_else(not_ready)?;
-        session.with_grants(&view, |grants| grants.check(permission, resource))
+        let cluster = self.node.cluster_state().ok_or_else(not_ready)?;
+        session.with_grants(&cluster, |grants| grants.check(permission, resource))
     }
 }

@@ -368,7 +368,7 @@ impl NativeServer {
     /// Whether the node is about to create a new cluster, but is still waiting to see if an existing cluster contacts
     /// it.
     fn is_creating_cluster(&self) -> bool {
-        self.node.view().is_some_and(|view| view.is_expected)
+        self.node.cluster_state().is_some_and(|cluster| cluster.is_expected)
             && !matches!(*self.world.progress.borrow(), Progress::Fatal(_))
     }
 

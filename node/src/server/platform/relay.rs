@@ -168,7 +168,7 @@ fn check_reachable(node: &Node, to: HostId) -> Result<(), Refused> {
         let error = format!("the request is for node {to}, and node {} cannot pass it on: {reason}", node.host_id());
         Refused::new(StatusCode::MISDIRECTED_REQUEST, error)
     };
-    let log = node.log.status().ok_or_else(|| misdirected("it belongs to no cluster yet"))?;
+    let log = node.epoch_log.status().ok_or_else(|| misdirected("it belongs to no cluster yet"))?;
     if log.metadata.format_version.number() < SINCE_VERSION {
         return Err(misdirected("the cluster is not fully upgraded"));
     }
@@ -187,7 +187,7 @@ pub(crate) async fn serve_calls(relay: Arc<Relay>, node: Arc<Node>, router: Rout
     let permits = Arc::new(Semaphore::new(CALLS_MAX));
     while let Some(call) = queue.recv().await {
         // A node that was removed, or was never let in, may still hold a valid certificate.
-        if node.log.internode_address(call.from).is_none() {
+        if node.epoch_log.internode_address(call.from).is_none() {
             continue;
         }
         let Ok(permit) = permits.clone().acquire_owned().await else { return };

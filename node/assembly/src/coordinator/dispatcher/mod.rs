@@ -196,9 +196,9 @@ impl Dispatcher {
                 let decoded = decoded.map_err(|_| ReplicaAnswer::Failed(ReplicaFailure::Malformed));
                 let taken = decoded.and_then(|mutation| {
                     let mut place = None;
-                    self.context.check_view(|view| {
-                        place = Some(view.place_of(&mutation));
-                        view.check_write(order.fence, local, &mutation)
+                    self.context.check_cluster_state(|cluster| {
+                        place = Some(cluster.place_of(&mutation));
+                        cluster.check_write(order.fence, local, &mutation)
                     })?;
                     let ticket = CommitTicket { coordinator: local, reply_to, hint_for: None, place };
                     self.parts.replica.commit(mutation, ticket)
@@ -208,9 +208,9 @@ impl Dispatcher {
                 }
             }
             Work::ReadRanges(read) => {
-                let Some(view) = self.context.view() else { return };
+                let Some(cluster) = self.context.cluster_state() else { return };
                 if let Some(outcome) =
-                    self.parts.replica.read_ranges(&view, order.fence, (local, reply_to), read, turn.deferral())
+                    self.parts.replica.read_ranges(&cluster, order.fence, (local, reply_to), read, turn.deferral())
                 {
                     self.deliver(
                         reply_to,
@@ -228,9 +228,9 @@ impl Dispatcher {
             }
             Work::Read { command, digest_only, live_only } => {
                 let mut position = LogPosition::ZERO;
-                let owner = self.context.check_view(|view| {
-                    position = view.metadata.position;
-                    view.check_read(order.fence, local, &command)
+                let owner = self.context.check_cluster_state(|cluster| {
+                    position = cluster.metadata.position;
+                    cluster.check_read(order.fence, local, &command)
                 });
                 let checked = owner.and_then(|()| self.parts.anti_entropy.check_read(false, &command));
                 if let Err(refused) = checked {

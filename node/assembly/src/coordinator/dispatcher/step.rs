@@ -12,7 +12,7 @@ use super::turn::WorkBatch;
 use crate::coordinator::Coordinator;
 use crate::coordinator::write::WriteRun;
 use crate::replica::partition::Deferred;
-use crate::shared::cluster_state::View;
+use crate::shared::cluster_state::ClusterState;
 use crate::shared::traces::TraceKey;
 
 /// Continues an operation after a step.
@@ -123,7 +123,7 @@ impl Dispatcher {
     /// level, or has failed. No error says that nothing was written.
     pub(crate) fn replicate(
         &self,
-        view: &View,
+        cluster: &ClusterState,
         Replication { leg, kind, applied_by, request, trace }: Replication,
         turn: &mut WorkBatch,
         then: impl FnOnce(&Coordinator, Result<(), CqlError>, &mut WorkBatch) + Send + 'static,
@@ -131,7 +131,7 @@ impl Dispatcher {
         let unknown = (leg.requirement.level(), leg.requirement.required());
         let (now_ms, mut orders) = (self.now_ms(), Vec::new());
         let deadline_ms = now_ms + self.context.config.settings.write_request_timeout.ms;
-        let (local, datacenter) = (self.context.local, view.local_datacenter_index());
+        let (local, datacenter) = (self.context.local, cluster.local_datacenter_index());
         let Ok(write) = WriteCoordination::start(vec![leg], kind, local, datacenter, now_ms, deadline_ms, &mut orders)
         else {
             let error = CqlError::write_timeout(unknown.0, 0, unknown.1, kind);

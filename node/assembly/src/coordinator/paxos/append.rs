@@ -12,7 +12,7 @@ use starling_storage::model::{Expiry, Mutation, ReadCommand, ReadResult, TableId
 use super::Transaction;
 use super::purpose::Purpose;
 use crate::coordinator::Coordinator;
-use crate::shared::cluster_state::View;
+use crate::shared::cluster_state::ClusterState;
 
 /// How an append has ended.
 pub(crate) enum Appended {
@@ -72,19 +72,19 @@ impl Coordinator {
     /// Appends to a shard of a captured table's log, at SERIAL and QUORUM. `deadline_ms` is a monotonic time.
     pub(crate) fn append_changes(
         &self,
-        view: &View,
+        cluster: &ClusterState,
         (table, shard): (TableId, u16),
         append: Append,
         deadline_ms: u64,
         then: Box<dyn FnOnce(Appended) + Send>,
     ) {
-        let stream = view.table(table).and_then(|table| table.stream.as_ref());
-        let Some((stream, log)) = stream.and_then(|stream| Some((stream, view.table(stream.id())?))) else {
+        let stream = cluster.table(table).and_then(|table| table.stream.as_ref());
+        let Some((stream, epoch_log)) = stream.and_then(|stream| Some((stream, cluster.table(stream.id())?))) else {
             return then(Appended::Failed);
         };
         let (token, key) = log::partition_of(shard);
         let purpose = Purpose::Append(Box::new(PendingAppend { shard, append, ttl_s: stream.ttl_s, then }));
-        let mut transaction = Transaction::new(log.clone(), token, key, purpose, deadline_ms);
+        let mut transaction = Transaction::new(epoch_log.clone(), token, key, purpose, deadline_ms);
         transaction.level = ConsistencyLevel::Quorum;
         self.in_turn(|turn| self.proposer.enqueue(transaction, turn));
     }

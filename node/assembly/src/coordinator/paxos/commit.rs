@@ -99,9 +99,9 @@ impl Proposer {
         request: Option<ReplicaRequest>,
         turn: &mut WorkBatch,
     ) {
-        let Round { mut transaction, setting: Setting { view, .. }, .. } = *round;
+        let Round { mut transaction, setting: Setting { cluster, .. }, .. } = *round;
         let mutation = TableMutation { table: transaction.table.clone(), mutation };
-        let leg = match write_leg(&self.context, &view, mutation, transaction.level) {
+        let leg = match write_leg(&self.context, &cluster, mutation, transaction.level) {
             Ok(leg) => leg,
             Err(error) => return self.fail(transaction, error, turn),
         };
@@ -110,11 +110,11 @@ impl Proposer {
             if matches!(transaction.purpose, Purpose::Count(_)) { WriteType::Counter } else { WriteType::Simple };
         let replication = Replication { leg, kind, applied_by, request, trace: transaction.purpose.trace() };
         if transaction.level == ConsistencyLevel::Any {
-            self.dispatcher.replicate(&view, replication, turn, |_, _, _| {});
+            self.dispatcher.replicate(&cluster, replication, turn, |_, _, _| {});
             return self.end(transaction, Ok(Outcome::Applied(None)), turn);
         }
         self.leave_queue(&mut transaction, turn);
-        self.dispatcher.replicate(&view, replication, turn, |this, result, turn| {
+        self.dispatcher.replicate(&cluster, replication, turn, |this, result, turn| {
             this.proposer.end(transaction, result.map(|()| Outcome::Applied(None)), turn)
         });
     }

@@ -23,7 +23,7 @@ type Refusal = (CqlError, u64);
 pub(super) struct CompanionRequests(Arc<Mutex<BTreeMap<TableId, Option<Refusal>>>>);
 
 impl Proposer {
-    /// Proposes a table's companions, unless that is in flight. The caller looks at the view again later.
+    /// Proposes a table's companions, unless that is in flight. The caller looks at the cluster state again later.
     pub(super) fn request_companions(&self, table: &Table) -> Result<(), CqlError> {
         let (id, now_ms) = (table.table.id, self.dispatcher.now_ms());
         let mut requests = self.companion_requests.0.lock();
@@ -48,7 +48,7 @@ impl Proposer {
             }
             _ => _ = requests.0.lock().remove(&id),
         };
-        self.log.change(request, Box::new(listener));
+        self.epoch_log.change(request, Box::new(listener));
         Ok(())
     }
 }

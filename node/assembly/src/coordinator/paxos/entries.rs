@@ -17,8 +17,10 @@ use crate::coordinator::write::entries::{EntryLevel, EntryWrite};
 impl Round {
     /// The entries of this round's own mutations.
     pub fn entries_of(&self, mutations: &[Mutation]) -> Result<Vec<TableMutation>, CqlError> {
-        let entries =
-            self.setting.view.entries_of(mutations.iter().filter(|_| !is_planted(Bug::ProposeWithoutEntries)), None)?;
+        let entries = self
+            .setting
+            .cluster
+            .entries_of(mutations.iter().filter(|_| !is_planted(Bug::ProposeWithoutEntries)), None)?;
         entries.refusal.map_or(Ok(entries.mutations), Err)
     }
 
@@ -67,13 +69,15 @@ impl Proposer {
 
     /// Proposes again what an earlier round has left. That round may not have known a view.
     pub(super) fn propose_again(&self, round: Box<Round>, proposal: Proposal, turn: &mut WorkBatch) {
-        let entries =
-            match round.setting.view.late_entries(&self.context, proposal.mutations.iter().map(|mutation| &mutation.0))
-            {
-                Ok(entries) if entries.is_empty() => return self.propose(round, proposal, None, turn),
-                Ok(entries) => entries,
-                Err(error) => return self.give_up_round(*round, error, turn),
-            };
+        let entries = match round
+            .setting
+            .cluster
+            .late_entries(&self.context, proposal.mutations.iter().map(|mutation| &mutation.0))
+        {
+            Ok(entries) if entries.is_empty() => return self.propose(round, proposal, None, turn),
+            Ok(entries) => entries,
+            Err(error) => return self.give_up_round(*round, error, turn),
+        };
         let write = EntryWrite {
             entries,
             level: EntryLevel::Available,

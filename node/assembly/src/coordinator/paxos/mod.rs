@@ -34,7 +34,7 @@ use super::dispatcher::turn::WorkBatch;
 use super::read::ReadRun;
 use crate::replica::epoch_log::EpochLog;
 use crate::shared::client::Parameters;
-use crate::shared::cluster_state::View;
+use crate::shared::cluster_state::ClusterState;
 use crate::shared::context::Context;
 use crate::shared::metrics::Locality;
 pub(crate) use append::Appended;
@@ -97,9 +97,9 @@ impl Transaction {
 
     /// Lets the replicas vote that a serial consistency level names. Counters always use SERIAL, because the two levels do not
     /// order each other.
-    fn set_serial(&mut self, view: &View, serial: ConsistencyLevel) {
+    fn set_serial(&mut self, cluster: &ClusterState, serial: ConsistencyLevel) {
         let is_local = serial == ConsistencyLevel::LocalSerial && !self.table.is_counter();
-        self.datacenter = is_local.then(|| view.local_datacenter.clone());
+        self.datacenter = is_local.then(|| cluster.local_datacenter.clone());
     }
 
     fn serial(&self) -> ConsistencyLevel {
@@ -108,8 +108,8 @@ impl Transaction {
 }
 
 /// Refuses a feature while the cluster may have nodes of a release that lacks it.
-pub(super) fn check_format(view: &View, feature: &str) -> Result<(), CqlError> {
-    if view.metadata.format_version < TRANSACTIONS_SINCE {
+pub(super) fn check_format(cluster: &ClusterState, feature: &str) -> Result<(), CqlError> {
+    if cluster.metadata.format_version < TRANSACTIONS_SINCE {
         return Err(CqlError::Invalid(format!("{feature} cannot be used yet: {}", starling_cluster::TOO_OLD)));
     }
     Ok(())
@@ -119,7 +119,7 @@ pub(super) fn check_format(view: &View, feature: &str) -> Result<(), CqlError> {
 pub(crate) struct Proposer {
     context: Arc<Context>,
     dispatcher: Arc<Dispatcher>,
-    log: Arc<EpochLog>,
+    epoch_log: Arc<EpochLog>,
     queues: Queues,
     companion_requests: CompanionRequests,
     /// The monotonic time until which short rounds ask all voters, because one of them was slow. In milliseconds.
@@ -127,22 +127,29 @@ pub(crate) struct Proposer {
 }
 
 impl Proposer {
-    pub fn new(dispatcher: Arc<Dispatcher>, log: Arc<EpochLog>) -> Self {
+    pub fn new(dispatcher: Arc<Dispatcher>, epoch_log: Arc<EpochLog>) -> Self {
         let (queues, companion_requests, asks_all_until_ms) = Default::default();
-        Proposer { context: dispatcher.context.clone(), dispatcher, log, queues, companion_requests, asks_all_until_ms }
+        Proposer {
+            context: dispatcher.context.clone(),
+            dispatcher,
+            epoch_log,
+            queues,
+            companion_requests,
+            asks_all_until_ms,
+        }
     }
 
     /// Executes a conditional statement or batch.
     pub fn write_if(
         &self,
-        view: &View,
+        cluster: &ClusterState,
         call: ClientCall,
         write: Box<ConditionalWrite>,
         parameters: &Parameters,
         turn: &mut WorkBatch,
     ) {
-        if let Err(error) =
-            check_format(view, "Conditional writes (lightweight transactions)").and_then(|()| check_levels(parameters))
+        if let Err(error) = check_format(cluster, "Conditional writes (lightweight transactions)")
+            .and_then(|()| check_levels(parameters))
         {
             return call.fail(&self.context, error);
         }
@@ -150,26 +157,32 @@ impl Proposer {
             return call.fail(&self.context, CqlError::Server("a conditional write has no partition".into()));
         };
         let table = write.table().clone();
-        let is_local = view.is_owner(table.table.id, token);
+        let is_local = cluster.is_owner(table.table.id, token);
         call.count_arrival(&self.context, if is_local { Locality::Local } else { Locality::Remote });
         let deadline_ms = call.began_us / 1_000 + self.context.config.settings.write_request_timeout.ms;
         let purpose = Purpose::Write { call, write, request_id: parameters.request_id, now_s: parameters.now_s };
         let mut transaction = Transaction::new(table, token, key, purpose, deadline_ms);
-        transaction.set_serial(view, parameters.serial_consistency);
+        transaction.set_serial(cluster, parameters.serial_consistency);
         transaction.level = parameters.consistency;
         self.enqueue(transaction, turn);
     }
 
     /// Executes one command of a read at SERIAL or LOCAL_SERIAL.
-    pub(super) fn read_serial(&self, view: &View, run: Box<ReadRun>, command: ReadCommand, turn: &mut WorkBatch) {
+    pub(super) fn read_serial(
+        &self,
+        cluster: &ClusterState,
+        run: Box<ReadRun>,
+        command: ReadCommand,
+        turn: &mut WorkBatch,
+    ) {
         let (Some(table), ReadTarget::Partition { token, key }) =
-            (view.table(command.table.id), command.target.clone())
+            (cluster.table(command.table.id), command.target.clone())
         else {
             return turn.ended.push(Ended::Read(run, Err(CqlError::invalid("the table was dropped meanwhile"))));
         };
         let (serial, deadline_ms) = (run.level(), run.deadline_ms);
         let mut transaction = Transaction::new(table.clone(), token, key, Purpose::Read(run, command), deadline_ms);
-        transaction.set_serial(view, serial);
+        transaction.set_serial(cluster, serial);
         self.enqueue(transaction, turn);
     }
 

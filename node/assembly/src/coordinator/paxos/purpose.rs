@@ -176,7 +176,7 @@ impl Round {
 
 /// Whether a write's outcome is stored without the contents of its mutation. Older releases would take that for a write of nothing.
 fn is_too_large_to_keep(round: &Round, mutation: &Mutation) -> bool {
-    round.setting.view.metadata.format_version.number() >= 7 && mutation.encode().len() > KEPT_MUTATION_BYTES_MAX
+    round.setting.cluster.metadata.format_version.number() >= 7 && mutation.encode().len() > KEPT_MUTATION_BYTES_MAX
 }
 
 impl Proposer {

@@ -23,7 +23,7 @@ use crate::coordinator::dispatcher::step::order;
 use crate::coordinator::dispatcher::turn::WorkBatch;
 use crate::coordinator::write::legs::{requirements, written_replicas};
 use crate::replica::partition::Deferred;
-use crate::shared::cluster_state::View;
+use crate::shared::cluster_state::ClusterState;
 use crate::shared::traces::TraceKey;
 
 /// A step may take half of the remaining time, but at least this many milliseconds. Then the round starts again, because a
@@ -36,7 +36,7 @@ const PAUSE_MS_MAX: u64 = 32;
 /// Pause between two looks at whether the table has its companions, in milliseconds.
 const COMPANIONS_PAUSE_MS: u64 = 5;
 
-/// A transaction during one round. The round keeps its view of the cluster; replicas refuse it if the range has changed.
+/// A transaction during one round. The round keeps its cluster state; replicas refuse it if the range has changed.
 pub(super) struct Round {
     pub transaction: Box<Transaction>,
     pub setting: Setting,
@@ -46,9 +46,9 @@ pub(super) struct Round {
     pub unasked: Vec<HostId>,
 }
 
-/// The view, voters and ballot that a round keeps from start to end.
+/// The cluster state, voters and ballot that a round keeps from start to end.
 pub(super) struct Setting {
-    pub view: Arc<View>,
+    pub cluster: Arc<ClusterState>,
     pub fence: Fence,
     pub voters: Voters,
     /// The replicas that are alive, whether they vote or not.
@@ -121,15 +121,15 @@ impl Proposer {
     /// Chooses the voters and the ballot. `None`: the table has no companions yet.
     fn setting(&self, transaction: &mut Transaction) -> Result<Option<Setting>, CqlError> {
         let dropped = || CqlError::invalid("the table was dropped meanwhile");
-        let view = self.context.view().ok_or_else(dropped)?;
-        let table = view.table(transaction.table.table.id).ok_or_else(dropped)?;
+        let cluster = self.context.cluster_state().ok_or_else(dropped)?;
+        let table = cluster.table(transaction.table.table.id).ok_or_else(dropped)?;
         let name = &table.keyspace;
-        let (keyspace, ranges) = view.schema().keyspaces.get(name).zip(view.ranges(name)).ok_or_else(dropped)?;
+        let (keyspace, ranges) = cluster.schema().keyspaces.get(name).zip(cluster.ranges(name)).ok_or_else(dropped)?;
         let (token, movement) = (transaction.token, ranges.movement(transaction.token));
-        let replicas = written_replicas(&view, ranges, token);
+        let replicas = written_replicas(&cluster, ranges, token);
         let quorum = |replication: &ReplicationStrategy| {
-            let datacenter = transaction.datacenter.as_ref().unwrap_or(&view.local_datacenter);
-            Requirement::for_serial(transaction.serial(), replication, view.topology(), datacenter)
+            let datacenter = transaction.datacenter.as_ref().unwrap_or(&cluster.local_datacenter);
+            Requirement::for_serial(transaction.serial(), replication, cluster.topology(), datacenter)
                 .map_err(|error| CqlError::Invalid(error.to_string()))
         };
         let old = quorum(movement.map_or(&keyspace.replication, |movement| &movement.from.replication))?;
@@ -145,7 +145,7 @@ impl Proposer {
             return Err(transaction.timeout());
         }
         voters.check_available()?;
-        let (commit, new_commit) = requirements(&view, keyspace, movement, transaction.level)?;
+        let (commit, new_commit) = requirements(&cluster, keyspace, movement, transaction.level)?;
         let covers_level = movement.is_none()
             && commit.required() <= voters.requirement.required()
             && !matches!(commit.scope(), Scope::Each(_))
@@ -168,11 +168,11 @@ impl Proposer {
         let live_replicas: Vec<HostId> =
             replicas.iter().filter(|replica| replica.alive).map(|replica| replica.host).collect();
         Ok(Some(Setting {
-            fence: view.fence(ranges, token),
+            fence: cluster.fence(ranges, token),
             all_vote: live_replicas.len() == replicas.len() && voters.replicas.len() == replicas.len(),
             is_moving: movement.is_some(),
             command: transaction.read_command(&self.context, now_s),
-            view: view.clone(),
+            cluster: cluster.clone(),
             voters,
             live_replicas,
             covers_level,
@@ -340,7 +340,7 @@ impl Proposer {
             return self.fail(transaction, error, turn);
         }
         if let Some((replica, position)) = gather.stale {
-            self.log.fetch_if_newer(replica, position);
+            self.epoch_log.fetch_if_newer(replica, position);
         }
         if let Some(Err(error)) = gather
             .rejected

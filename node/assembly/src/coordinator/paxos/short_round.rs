@@ -96,7 +96,7 @@ impl Proposer {
 /// The voter in this datacenter that completes the quorum. `spread` chooses among several. `None`: all voters are to be asked,
 /// because the coordinator does not know which of them is nearest.
 fn partner(setting: &Setting, local: HostId, spread: u64) -> Option<HostId> {
-    let datacenter = setting.view.local_datacenter_index();
+    let datacenter = setting.cluster.local_datacenter_index();
     let mut near = setting.voters.alive().filter(|replica| replica.host != local && replica.datacenter == datacenter);
     let chosen = spread.checked_rem(near.clone().count() as u64)?;
     near.nth(chosen as usize).map(|replica| replica.host)

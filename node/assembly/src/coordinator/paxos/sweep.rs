@@ -21,7 +21,7 @@ use crate::coordinator::Coordinator;
 use crate::coordinator::dispatcher::turn::WorkBatch;
 use crate::coordinator::write::legs::written_replicas;
 use crate::shared::background::{NodeJob, POLL_INTERVAL, Step};
-use crate::shared::cluster_state::View;
+use crate::shared::cluster_state::ClusterState;
 
 /// The pause between two sweeps of a table, in microseconds.
 const PAUSE_US: u64 = 3_000_000;
@@ -50,25 +50,25 @@ struct Sweep {
 
 impl Sweeper {
     /// Reads the next page of each table whose sweep is due.
-    pub fn step(&self, coordinator: &Coordinator, view: &View) -> Step {
+    pub fn step(&self, coordinator: &Coordinator, cluster: &ClusterState) -> Step {
         let context = &coordinator.context;
         let mut states = self.0.lock();
         states.retain(|table, _| context.store.check_table(*table).is_ok());
         let (began_us, mut step) = (context.now().us, Step::Idle(POLL_INTERVAL));
-        for table in view.primary_tables().filter(|table| table.first_companion.is_some()) {
+        for table in cluster.primary_tables().filter(|table| table.first_companion.is_some()) {
             let state = states.entry(table.table).or_insert(State::Pausing(0));
             if matches!(state, State::Pausing(until_us) if began_us >= *until_us) {
-                let Some(sweep) = Sweep::begin(coordinator, view, table) else { return step };
+                let Some(sweep) = Sweep::begin(coordinator, cluster, table) else { return step };
                 *state = State::Running(sweep);
             }
             let State::Running(sweep) = state else { continue };
             step = Step::WORKED;
-            match sweep.next_page(coordinator, view, table) {
+            match sweep.next_page(coordinator, cluster, table) {
                 Some(()) if sweep.resume.is_some() => continue,
                 Some(()) => context.watermark.set_swept(table.table.id, sweep.replicas_since, sweep.oldest_s),
                 None if context.store.check_table(table.table).is_err() => {}
                 None => {
-                    let error = format!("the Paxos state of {} cannot be read", view.table_name(table.table.id));
+                    let error = format!("the Paxos state of {} cannot be read", cluster.table_name(table.table.id));
                     context.platform.on_job_error(NodeJob::PaxosSweep, error);
                 }
             }
@@ -85,17 +85,17 @@ impl Sweeper {
 
 impl Sweep {
     /// `None` while this node's clock is wrong.
-    fn begin(coordinator: &Coordinator, view: &View, table: &Table) -> Option<Sweep> {
+    fn begin(coordinator: &Coordinator, cluster: &ClusterState, table: &Table) -> Option<Sweep> {
         // No older proposal is accepted from now on, but one may be on its way to the disk.
         let now_s = coordinator.context.raise_floor()?;
         let issued_s = |origin| coordinator.context.clock.stamp_time.issued_s(origin);
         let oldest_s = coordinator.locks.oldest_origin(table.table.id).map_or(now_s, issued_s).min(now_s);
-        let replicas_since = view.table_ranges(table.table.id)?.history.last_change();
+        let replicas_since = cluster.table_ranges(table.table.id)?.history.last_change();
         Some(Sweep { replicas_since, oldest_s, resume: None, finished: 0 })
     }
 
     /// `None` if the state cannot be read.
-    fn next_page(&mut self, coordinator: &Coordinator, view: &View, table: &Arc<Table>) -> Option<()> {
+    fn next_page(&mut self, coordinator: &Coordinator, cluster: &ClusterState, table: &Arc<Table>) -> Option<()> {
         let all = ReadTarget::TokenRange { start: Token::MIN, end: Token::MAX };
         let command = ReadCommand::of_stored(table.companion(Companion::Paxos)?, false, all);
         let command = ReadCommand {
@@ -109,7 +109,7 @@ impl Sweep {
         let abandoned_before_us = (coordinator.context.wall_ms().saturating_sub(timeout_ms) * 1_000).cast_signed();
         let stamp_time = &coordinator.context.clock.stamp_time;
         let unfinished = |partition: &Partition| {
-            acceptor::is_unfinished(partition) && view.is_owner(table.table.id, partition.token)
+            acceptor::is_unfinished(partition) && cluster.is_owner(table.table.id, partition.token)
         };
         for partition in page.partitions.into_iter().filter(unfinished) {
             let Accepted { ballot, proposal, .. } = acceptor::decode(&partition).ok()?.accepted?;
@@ -120,7 +120,8 @@ impl Sweep {
             {
                 self.finished += 1;
                 let proposer = &coordinator.proposer;
-                coordinator.in_turn(|turn| proposer.finish_proposal(view, table, partition, proposal.datacenter, turn));
+                coordinator
+                    .in_turn(|turn| proposer.finish_proposal(cluster, table, partition, proposal.datacenter, turn));
             }
         }
         Some(())
@@ -131,16 +132,16 @@ impl Proposer {
     /// Runs a round among the voters of the proposal. If its datacenter has no replicas any more, all replicas vote.
     fn finish_proposal(
         &self,
-        view: &View,
+        cluster: &ClusterState,
         table: &Arc<Table>,
         partition: Partition,
         datacenter: Option<String>,
         turn: &mut WorkBatch,
     ) {
-        let Some(ranges) = view.table_ranges(table.table.id) else { return };
-        let replicas = written_replicas(view, ranges, partition.token);
+        let Some(ranges) = cluster.table_ranges(table.table.id) else { return };
+        let replicas = written_replicas(cluster, ranges, partition.token);
         let has_replicas = |name: &String| {
-            replicas.iter().any(|replica| view.topology().datacenter_index(name) == Some(replica.datacenter))
+            replicas.iter().any(|replica| cluster.topology().datacenter_index(name) == Some(replica.datacenter))
         };
         let deadline_ms = self.dispatcher.now_ms() + self.context.config.settings.write_request_timeout.ms;
         let mut transaction =

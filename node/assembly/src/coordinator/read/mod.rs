@@ -36,7 +36,7 @@ use super::read::stored::{StoredRead, all_placed};
 use super::read::warnings::ReadCosts;
 use super::write::legs::{with_planted_bug, written_replicas};
 use crate::shared::client::{ClientResponse, ColumnMetadata, RowsMetadata};
-use crate::shared::cluster_state::{Ranges, View, token_of};
+use crate::shared::cluster_state::{ClusterState, Ranges, token_of};
 use crate::shared::context::Context;
 use crate::shared::metrics::Locality;
 use crate::shared::statistics::count_rows;
@@ -53,7 +53,7 @@ const SERIAL_VIEW: &str =
 /// A read under way, between and during its commands.
 pub struct ReadRun {
     call: ClientCall,
-    view: Arc<View>,
+    cluster: Arc<ClusterState>,
     keyspace: String,
     requirement: Requirement,
     purpose: Purpose,
@@ -105,16 +105,16 @@ impl ReadRun {
         self.requirement.level()
     }
 
-    /// Moves the read to the newest view, to restart its present command.
-    pub fn renew(&mut self, view: Arc<View>) -> Result<(), CqlError> {
-        self.requirement = requirement(&view, &self.keyspace, self.requirement.level())?;
-        self.view = view;
+    /// Moves the read to the newest cluster state, to restart its present command.
+    pub fn renew(&mut self, cluster: Arc<ClusterState>) -> Result<(), CqlError> {
+        self.requirement = requirement(&cluster, &self.keyspace, self.requirement.level())?;
+        self.cluster = cluster;
         Ok(())
     }
 
     /// Whether the present command needs the new replicas of a moving range, and began before the log entry at `position`.
     pub fn is_joint_before(&self, position: LogPosition) -> bool {
-        self.is_joint && self.view.metadata.position < position
+        self.is_joint && self.cluster.metadata.position < position
     }
 
     /// The next command; `None` if the page is complete. Before format version 7, it covers only tokens with one set of replicas.
@@ -127,10 +127,12 @@ impl ReadRun {
         command.gc_grace_s = context.watermark.grace_s(command.table.id, command.gc_grace_s, command.now_s);
         self.covered_to = None;
         match command.target {
-            ReadTarget::TokenRange { .. } if self.view.metadata.can_read_ranges() => {}
+            ReadTarget::TokenRange { .. } if self.cluster.metadata.can_read_ranges() => {}
             ReadTarget::TokenRange { start, end } => {
-                let first =
-                    self.view.ranges(&self.keyspace).and_then(|ranges| same_replica_spans(ranges, start, end).next());
+                let first = self
+                    .cluster
+                    .ranges(&self.keyspace)
+                    .and_then(|ranges| same_replica_spans(ranges, start, end).next());
                 let end = first.map_or(end, |(_, end)| end);
                 context.metrics.range_rounds.fetch_add(1, Ordering::Relaxed);
                 command.target = ReadTarget::TokenRange { start, end };
@@ -152,36 +154,36 @@ impl ReadRun {
             let level = self.requirement.level();
             self.is_joint = ranges.movement(token).is_some_and(|movement| movement.is_joint);
             self.requirement = match ranges.movement(token) {
-                Some(movement) => requirement_for(&self.view, &movement.from.replication, level)?,
-                None => requirement(&self.view, &self.keyspace, level)?,
+                Some(movement) => requirement_for(&self.cluster, &movement.from.replication, level)?,
+                None => requirement(&self.cluster, &self.keyspace, level)?,
             };
         }
         Ok(())
     }
 
-    /// Whom to ask among the `replicas` of a token. `liveness` is the view that tells who is alive.
+    /// Whom to ask among the `replicas` of a token. `liveness` is the cluster state that tells who is alive.
     fn plan(
         &self,
-        liveness: &View,
+        liveness: &ClusterState,
         ranges: &Ranges,
         (token, replicas): (Token, &[u16]),
         latencies: &Latencies,
         spread: u64,
     ) -> Result<ReadPlan, Unavailable> {
-        let view = &*self.view;
+        let cluster = &*self.cluster;
         let Some(movement) = ranges.movement(token).filter(|movement| movement.is_joint) else {
             let is_alive = |index| liveness.is_alive(index);
             return plan_read(
-                view.topology(),
+                cluster.topology(),
                 replicas,
-                view.local_index,
+                cluster.local_index,
                 &self.requirement,
                 latencies,
                 spread,
                 &is_alive,
             );
         };
-        let new = requirement_for(view, &movement.to.replication, self.requirement.level());
+        let new = requirement_for(cluster, &movement.to.replication, self.requirement.level());
         let new = new.expect("whether a read may use a consistency level does not depend on the replication");
         plan_joint_read(written_replicas(liveness, ranges, token), &self.requirement, new)
     }
@@ -195,8 +197,8 @@ impl ReadRun {
         now: Instant,
         orders: &mut Vec<Order>,
     ) -> ReadCoordination {
-        let options = self.view.table(command.table.id).map(|table| &table.options);
-        let live_only = lists_live_rows(&self.view, &command, &plan);
+        let options = self.cluster.table(command.table.id).map(|table| &table.options);
+        let live_only = lists_live_rows(&self.cluster, &command, &plan);
         let plan = ReadPlan { repairs: self.repairs(options), live_only, ..plan };
         let p99_ms = plan.speculation_delay_ms(&shard.latencies, &shard.speculation);
         let (command, requirement) = (Arc::new(command), self.requirement.clone());
@@ -214,7 +216,7 @@ impl ReadRun {
     fn is_answered_alone(&self, ranges: &Ranges, replicas: &[u16], token: Token) -> bool {
         self.requirement.required() == 1
             && !matches!(self.requirement.scope(), Scope::Each(_))
-            && replicas.contains(&self.view.local_index)
+            && replicas.contains(&self.cluster.local_index)
             && ranges.movement(token).is_none_or(|movement| !movement.is_joint)
     }
 
@@ -223,7 +225,7 @@ impl ReadRun {
         let Purpose::Lists(pending, level) = &self.purpose else { return Ok(()) };
         let next = pending.table().map(|table| &table.keyspace).filter(|name| **name != self.keyspace);
         if let Some(keyspace) = next.cloned() {
-            self.requirement = requirement(&self.view, &keyspace, *level)?;
+            self.requirement = requirement(&self.cluster, &keyspace, *level)?;
             self.keyspace = keyspace;
         }
         Ok(())
@@ -250,7 +252,7 @@ impl Coordinator {
     /// Executes a SELECT.
     pub fn read(
         &self,
-        view: &Arc<View>,
+        cluster: &Arc<ClusterState>,
         call: ClientCall,
         mut operation: ReadOperation,
         level: ConsistencyLevel,
@@ -270,15 +272,15 @@ impl Coordinator {
                 CqlError::invalid("SERIAL/LOCAL_SERIAL consistency may only be requested for one partition at a time")
             };
             if let Err(error) =
-                check_format(view, "Serial reads").and_then(|()| is_single.then_some(()).ok_or_else(several))
+                check_format(cluster, "Serial reads").and_then(|()| is_single.then_some(()).ok_or_else(several))
             {
                 return call.fail(&self.context, error);
             }
             operation.read_partitions_whole();
         }
-        if operation.has_search() && view.metadata.can_read_ranges() {
+        if operation.has_search() && cluster.metadata.can_read_ranges() {
             let required =
-                requirement(view, &operation.table().keyspace, level).map(|requirement| requirement.required());
+                requirement(cluster, &operation.table().keyspace, level).map(|requirement| requirement.required());
             operation.let_replicas_plan(required == Ok(1));
         }
         let is_lowered = is_planted(Bug::NearestAtOne) && operation.is_vector_search();
@@ -286,13 +288,13 @@ impl Coordinator {
         let keyspace = operation.table().keyspace.clone();
         let serial = is_linearizable.then(|| Box::new(SerialPage::new(operation.clone())));
         let purpose = Purpose::Rows(Box::new(ReadProgress::new(operation)), descriptions);
-        self.begin_read(view, call, keyspace, level, purpose, serial);
+        self.begin_read(cluster, call, keyspace, level, purpose, serial);
     }
 
     /// Reads the lists that a write depends on, then writes; both at the consistency level, as in Cassandra.
     pub fn read_then_write(
         &self,
-        view: &Arc<View>,
+        cluster: &Arc<ClusterState>,
         call: ClientCall,
         pending: Box<PendingWrite>,
         level: ConsistencyLevel,
@@ -306,14 +308,14 @@ impl Coordinator {
             return call.fail(&self.context, CqlError::Invalid(message));
         }
         let Some(keyspace) = pending.table().map(|table| table.keyspace.clone()) else {
-            return self.write_after_read(view, call, pending, level);
+            return self.write_after_read(cluster, call, pending, level);
         };
-        self.begin_read(view, call, keyspace, level, Purpose::Lists(pending, level), None);
+        self.begin_read(cluster, call, keyspace, level, Purpose::Lists(pending, level), None);
     }
 
     fn begin_read(
         &self,
-        view: &Arc<View>,
+        cluster: &Arc<ClusterState>,
         call: ClientCall,
         keyspace: String,
         level: ConsistencyLevel,
@@ -321,8 +323,8 @@ impl Coordinator {
         serial: Option<Box<SerialPage>>,
     ) {
         let context = &*self.context;
-        let requirement = match requirement(view, &keyspace, level) {
-            Ok(requirement) if purpose.needs_all(level) => all_placed(view, &keyspace).unwrap_or(requirement),
+        let requirement = match requirement(cluster, &keyspace, level) {
+            Ok(requirement) if purpose.needs_all(level) => all_placed(cluster, &keyspace).unwrap_or(requirement),
             Ok(requirement) => requirement,
             Err(error) => {
                 return call.fail(context, error);
@@ -347,7 +349,7 @@ impl Coordinator {
             deadline_ms: call.began_us / 1_000 + timeout_ms,
             is_arrival_counted,
             call,
-            view: view.clone(),
+            cluster: cluster.clone(),
             keyspace,
             requirement,
             purpose,
@@ -405,14 +407,15 @@ impl Coordinator {
         if let Err(error) = run.change_keyspace().and_then(|()| run.check_deadline(now)) {
             return self.finish_read(run, Err(error));
         }
-        let view = run.view.clone();
-        let Some(ranges) = view.ranges(&run.keyspace) else {
+        let cluster = run.cluster.clone();
+        let Some(ranges) = cluster.ranges(&run.keyspace) else {
             return self.finish_read(run, Err(CqlError::invalid("the keyspace was dropped meanwhile")));
         };
-        // Uses the liveness of the newest view: the read may have waited for its earlier commands.
-        let newest = self.context.view().filter(|newest| newest.metadata.position == view.metadata.position);
-        let liveness = newest.as_ref().unwrap_or(&view);
-        if command.is_scan() && view.metadata.can_read_ranges() {
+        // Uses the liveness of the newest cluster state: the read may have waited for its earlier commands.
+        let newest =
+            self.context.cluster_state().filter(|newest| newest.metadata.position == cluster.metadata.position);
+        let liveness = newest.as_ref().unwrap_or(&cluster);
+        if command.is_scan() && cluster.metadata.can_read_ranges() {
             return self.read_ranges(run, command, (liveness, ranges), turn);
         }
         let token = token_of(&command.target);
@@ -420,13 +423,13 @@ impl Coordinator {
             return self.finish_read(run, Err(error));
         }
         let replicas = ranges.read().replicas(token);
-        run.count_arrival(&self.context, replicas.contains(&view.local_index));
+        run.count_arrival(&self.context, replicas.contains(&cluster.local_index));
         if run.serial.is_some() && !command.is_scan() {
             let mut command = command;
             run.serial.iter().for_each(|page| page.enlarge(&mut command));
-            return self.proposer.read_serial(&view, run, command, turn);
+            return self.proposer.read_serial(&cluster, run, command, turn);
         }
-        let fence = view.read_fence(ranges, &command.target);
+        let fence = cluster.read_fence(ranges, &command.target);
         let trace = run.trace();
         if trace.is_none()
             && run.is_answered_alone(ranges, replicas, token)
@@ -474,9 +477,9 @@ impl Coordinator {
             return None;
         }
         let mut position = LogPosition::ZERO;
-        let owner = self.context.check_view(|view| {
-            position = view.metadata.position;
-            view.check_read(fence, self.context.local, command)
+        let owner = self.context.check_cluster_state(|cluster| {
+            position = cluster.metadata.position;
+            cluster.check_read(fence, self.context.local, command)
         });
         owner.and_then(|()| self.anti_entropy.check_read(false, command)).ok()?;
         self.anti_entropy.note_foreground();
@@ -516,21 +519,29 @@ impl Coordinator {
             }
             Purpose::Stored(read) => read.finish(outcome),
             Purpose::Lists(pending, level) => match outcome {
-                // Uses the newest view: the replicas may have changed during the read.
-                Ok(()) => self.write_after_read(&context.view().unwrap_or(run.view), run.call, pending, level),
+                // Uses the newest cluster state: the replicas may have changed during the read.
+                Ok(()) => {
+                    self.write_after_read(&context.cluster_state().unwrap_or(run.cluster), run.call, pending, level)
+                }
                 Err(error) => run.call.fail(context, error),
             },
         }
     }
 
-    fn write_after_read(&self, view: &View, call: ClientCall, pending: Box<PendingWrite>, level: ConsistencyLevel) {
+    fn write_after_read(
+        &self,
+        cluster: &ClusterState,
+        call: ClientCall,
+        pending: Box<PendingWrite>,
+        level: ConsistencyLevel,
+    ) {
         // The timestamp is issued after the read, so that the write is later than what was read.
         let stamp = match self.context.clock.issue() {
             Ok(stamp) => stamp,
             Err(error) => return call.fail(&self.context, error),
         };
         match pending.finish(stamp) {
-            Ok(write) => self.write_from(view, call, write, level, self.context.now().us),
+            Ok(write) => self.write_from(cluster, call, write, level, self.context.now().us),
             Err(error) => call.fail(&self.context, error),
         }
     }
@@ -543,24 +554,24 @@ pub(crate) fn rows(progress: &mut ReadProgress, descriptions: ColumnMetadata) ->
 }
 
 /// How many answers a read needs from which replicas, at a consistency level.
-fn requirement(view: &View, keyspace: &str, level: ConsistencyLevel) -> Result<Requirement, CqlError> {
-    let known = view.schema().keyspaces.get(keyspace);
+fn requirement(cluster: &ClusterState, keyspace: &str, level: ConsistencyLevel) -> Result<Requirement, CqlError> {
+    let known = cluster.schema().keyspaces.get(keyspace);
     let known = known.ok_or_else(|| CqlError::Invalid(format!("Keyspace {keyspace} does not exist")))?;
-    requirement_for(view, &known.replication, level)
+    requirement_for(cluster, &known.replication, level)
 }
 
 fn requirement_for(
-    view: &View,
+    cluster: &ClusterState,
     replication: &ReplicationStrategy,
     level: ConsistencyLevel,
 ) -> Result<Requirement, CqlError> {
-    Requirement::for_read(level, replication, view.topology(), &view.local_datacenter)
-        .map(|requirement| with_planted_bug(requirement, view))
+    Requirement::for_read(level, replication, cluster.topology(), &cluster.local_datacenter)
+        .map(|requirement| with_planted_bug(requirement, cluster))
         .map_err(|error| CqlError::Invalid(error.to_string()))
 }
 
 /// Whether the replicas first list only rows with something alive. While the range moves, each answer may be the only data in
 /// time.
-fn lists_live_rows(view: &View, command: &ReadCommand, plan: &ReadPlan) -> bool {
-    command.has_clustering && !command.is_scan() && plan.new_requirement.is_none() && view.metadata.can_read_live()
+fn lists_live_rows(cluster: &ClusterState, command: &ReadCommand, plan: &ReadPlan) -> bool {
+    command.has_clustering && !command.is_scan() && plan.new_requirement.is_none() && cluster.metadata.can_read_live()
 }

@@ -19,7 +19,7 @@ use super::{Purpose, ReadRun};
 use crate::coordinator::Coordinator;
 use crate::coordinator::dispatcher::shard::InFlight;
 use crate::coordinator::dispatcher::turn::WorkBatch;
-use crate::shared::cluster_state::{Ranges, View};
+use crate::shared::cluster_state::{ClusterState, Ranges};
 use crate::shared::context::Context;
 
 /// Maximum number of ranges in a window. Each takes about 1 KiB of the coordinator's memory during its round.
@@ -68,14 +68,14 @@ impl ReadRun {
         &mut self,
         command: &ReadCommand,
         (tokens, mut window): ((Token, Token), Window),
-        (liveness, ranges): (&View, &Ranges),
+        (liveness, ranges): (&ClusterState, &Ranges),
         (latencies, spread): (&Latencies, u64),
     ) -> Result<Vec<PlannedRange>, CqlError> {
-        let repairs = self.repairs(self.view.table(command.table.id).map(|table| &table.options));
+        let repairs = self.repairs(self.cluster.table(command.table.id).map(|table| &table.options));
         let mut listed =
             if let Some(Narrowing::Listed(listed)) = command.narrowing.as_deref() { Some(&listed[..]) } else { None };
         let (mut planned, mut is_joint) = (Vec::new(), false);
-        let members = self.view.topology().members().len() as u64;
+        let members = self.cluster.topology().members().len() as u64;
         for (start, end) in same_replica_spans(ranges, tokens.0, tokens.1) {
             if let Some(rows) = &mut listed {
                 let within = rows.split_off(..rows.partition_point(|rows| rows.token <= end));
@@ -108,12 +108,12 @@ impl ReadRun {
 }
 
 impl Coordinator {
-    /// Begins a round. `liveness` is the view that tells who is alive.
+    /// Begins a round. `liveness` is the cluster state that tells who is alive.
     pub(super) fn read_ranges(
         &self,
         mut run: Box<ReadRun>,
         mut command: ReadCommand,
-        (liveness, ranges): (&View, &Ranges),
+        (liveness, ranges): (&ClusterState, &Ranges),
         turn: &mut WorkBatch,
     ) {
         let ReadTarget::TokenRange { start, end } = command.target else { unreachable!("the command is a scan") };
@@ -131,12 +131,12 @@ impl Coordinator {
         let end = planned.last().map_or(end, |last| last.tokens.1);
         command.target = ReadTarget::TokenRange { start, end };
         let policy =
-            run.view.table(command.table.id).map(|table| table.options.speculative_retry()).unwrap_or_default();
+            run.cluster.table(command.table.id).map(|table| table.options.speculative_retry()).unwrap_or_default();
         let delay_ms = planned.iter().map(|range| range.plan.speculation_delay_ms(&latencies, &speculation)).max();
-        let mut fence = run.view.read_fence(ranges, &command.target);
+        let mut fence = run.cluster.read_fence(ranges, &command.target);
         if run.purpose.needs_all(run.level()) {
             // A failed write from before the view may have reached only the new replica. Its row would show later, without an entry.
-            if ranges.is_streaming_within(start, end) {
+            if ranges.is_transferring_within(start, end) {
                 let reason = "a new replica is still streaming the table's data";
                 return self.finish_read(run, Err(CqlError::IsBootstrapping(reason.into())));
             }
@@ -214,9 +214,9 @@ pub(super) fn same_replica_spans(
 
 /// How this node would answer the first lookup of a statement from its own data, for EXPLAIN. `None` if the statement needs no
 /// lookup, or if the answer takes too long.
-pub(crate) fn probe(context: &Context, view: &View, operation: &Operation) -> Option<LookupPath> {
+pub(crate) fn probe(context: &Context, cluster: &ClusterState, operation: &Operation) -> Option<LookupPath> {
     let Operation::Read(read) = operation else { return None };
-    let command = read.first_lookup().filter(|_| view.metadata.can_read_ranges())?;
+    let command = read.first_lookup().filter(|_| cluster.metadata.can_read_ranges())?;
     let mut lookup = Some(context.store.indexer().look_up(Arc::new(RangeRead::whole(Arc::new(command), true)?)));
     let mut path = None;
     context.platform.wait_for_disk(&mut || {

@@ -15,7 +15,7 @@ use crate::coordinator::dispatcher::step::Replication;
 use crate::coordinator::write::AfterWrite;
 use crate::coordinator::write::entries::EntryLevel;
 use crate::coordinator::write::legs::{limited_write_leg, requirements, written_replicas};
-use crate::shared::cluster_state::View;
+use crate::shared::cluster_state::ClusterState;
 
 /// Takes the result of a read.
 pub type AfterRead = Box<dyn FnOnce(Result<ReadResult, CqlError>) + Send>;
@@ -56,21 +56,21 @@ impl StoredRead {
 }
 
 /// Level ALL among the replicas that exist, which are fewer than the replication factor in a small cluster. `None` while ranges move.
-pub(crate) fn all_placed(view: &View, keyspace: &str) -> Option<Requirement> {
-    let replicas = view.ranges(keyspace).filter(|ranges| !ranges.is_moving())?.read().replicas(Token::MAX).len();
+pub(crate) fn all_placed(cluster: &ClusterState, keyspace: &str) -> Option<Requirement> {
+    let replicas = cluster.ranges(keyspace).filter(|ranges| !ranges.is_moving())?.read().replicas(Token::MAX).len();
     let placed = ReplicationStrategy::Simple { replication_factor: u32::try_from(replicas.max(1)).ok()? };
-    Requirement::for_read(ConsistencyLevel::All, &placed, view.topology(), &view.local_datacenter).ok()
+    Requirement::for_read(ConsistencyLevel::All, &placed, cluster.topology(), &cluster.local_datacenter).ok()
 }
 
 impl Coordinator {
     /// A function that tells whether some nodes are a quorum of the replicas of a token in a table.
     pub(crate) fn quorum_check<'a>(
         &self,
-        view: &'a View,
+        cluster: &'a ClusterState,
         table: TableId,
     ) -> impl FnMut(Token, &[HostId]) -> bool + use<'a> {
-        let keyspace = view.table(table).and_then(|table| view.schema().keyspace(&table.keyspace));
-        let place = keyspace.zip(view.table_ranges(table));
+        let keyspace = cluster.table(table).and_then(|table| cluster.schema().keyspace(&table.keyspace));
+        let place = keyspace.zip(cluster.table_ranges(table));
         // Most entries have the same replicas and the same holders as an earlier entry.
         let mut known: BTreeMap<&[u16], Vec<HostId>> = BTreeMap::new();
         move |token, holders| {
@@ -79,18 +79,20 @@ impl Coordinator {
             if movement.is_none() && known.get(replicas).is_some_and(|quorum| quorum == holders) {
                 return true;
             }
-            let Ok((old, new)) = requirements(view, keyspace, movement, ConsistencyLevel::Quorum) else { return false };
+            let Ok((old, new)) = requirements(cluster, keyspace, movement, ConsistencyLevel::Quorum) else {
+                return false;
+            };
             let is_met =
-                Gather::quorum(&Voters::new(written_replicas(view, ranges, token), old, new), holders, 0).is_met();
+                Gather::quorum(&Voters::new(written_replicas(cluster, ranges, token), old, new), holders, 0).is_met();
             known.extend((is_met && movement.is_none()).then(|| (replicas, holders.to_vec())));
             is_met
         }
     }
 
     /// Writes an encoded mutation again, at QUORUM. `then` learns whether a quorum has it now, or it must not be written any more.
-    pub(crate) fn rewrite(&self, view: &View, encoded: &Bytes, then: Box<dyn FnOnce(bool) + Send>) {
+    pub(crate) fn rewrite(&self, cluster: &ClusterState, encoded: &Bytes, then: Box<dyn FnOnce(bool) + Send>) {
         let Ok(mutation) = Mutation::decode(encoded) else { return then(true) };
-        let table = match self.context.store.check_table(mutation.table).map(|()| view.table(mutation.table.id)) {
+        let table = match self.context.store.check_table(mutation.table).map(|()| cluster.table(mutation.table.id)) {
             Ok(Some(table)) => table.clone(),
             refused => return then(matches!(refused, Err(Refusal::Gone))),
         };
@@ -102,16 +104,18 @@ impl Coordinator {
         }
         // Another node may have accepted the write with a higher `max_mutation_size`.
         let mutation = TableMutation { table, mutation };
-        let Ok(leg) = limited_write_leg(&self.context, view, mutation, ConsistencyLevel::Quorum, usize::MAX) else {
+        let Ok(leg) = limited_write_leg(&self.context, cluster, mutation, ConsistencyLevel::Quorum, usize::MAX) else {
             return then(false);
         };
         // The entry stays in its outbox until this write has succeeded, so a hint would only repeat it.
         let leg = WriteLeg { is_hinted: false, ..leg };
         let replication =
             Replication { leg, kind: WriteType::Simple, applied_by: Vec::new(), request: None, trace: None };
-        let Ok(entries) = view.late_entries(&self.context, std::iter::once(encoded)) else { return then(false) };
-        let write: AfterWrite = Box::new(|this, outcome, turn| match outcome.ok().and(this.context.view()) {
-            Some(view) => this.dispatcher.replicate(&view, replication, turn, |_, result, _| then(result.is_ok())),
+        let Ok(entries) = cluster.late_entries(&self.context, std::iter::once(encoded)) else { return then(false) };
+        let write: AfterWrite = Box::new(|this, outcome, turn| match outcome.ok().and(this.context.cluster_state()) {
+            Some(cluster) => {
+                this.dispatcher.replicate(&cluster, replication, turn, |_, result, _| then(result.is_ok()))
+            }
             None => then(false),
         });
         self.in_turn(|turn| {

@@ -22,7 +22,7 @@ use crate::coordinator::dispatcher::turn::WorkBatch;
 use crate::coordinator::paxos::{Increment, Proposer};
 use crate::replica::epoch_log::EpochLog;
 use crate::shared::client::ClientResponse;
-use crate::shared::cluster_state::View;
+use crate::shared::cluster_state::ClusterState;
 use crate::shared::context::Context;
 use crate::shared::traces::TraceKey;
 
@@ -90,19 +90,19 @@ impl Update {
 pub(crate) struct Counters {
     context: Arc<Context>,
     dispatcher: Arc<Dispatcher>,
-    log: Arc<EpochLog>,
+    epoch_log: Arc<EpochLog>,
     proposer: Arc<Proposer>,
 }
 
 impl Counters {
-    pub fn new(dispatcher: Arc<Dispatcher>, log: Arc<EpochLog>, proposer: Arc<Proposer>) -> Self {
-        Counters { context: dispatcher.context.clone(), dispatcher, log, proposer }
+    pub fn new(dispatcher: Arc<Dispatcher>, epoch_log: Arc<EpochLog>, proposer: Arc<Proposer>) -> Self {
+        Counters { context: dispatcher.context.clone(), dispatcher, epoch_log, proposer }
     }
 
     /// Executes an update of counters, or a counter batch.
     pub fn count(
         &self,
-        view: &View,
+        cluster: &ClusterState,
         call: ClientCall,
         write: WriteOperation,
         level: ConsistencyLevel,
@@ -111,7 +111,7 @@ impl Counters {
     ) {
         let context = &*self.context;
         let tables: Vec<Arc<Table>> = write.mutations.iter().map(|part| part.table.clone()).collect();
-        let checked = self.dispatcher.admit().and_then(|()| checked_legs(context, view, &call, write, level));
+        let checked = self.dispatcher.admit().and_then(|()| checked_legs(context, cluster, &call, write, level));
         let available = checked.and_then(|(legs, warnings)| {
             legs.iter().try_for_each(WriteLeg::check_available)?;
             Ok((legs, warnings))
@@ -142,19 +142,20 @@ impl Counters {
 
     /// Sends the increments to the nearest replica that has not refused them.
     fn ask_leader(&self, mut update: Update, turn: &mut WorkBatch) {
-        let view = self.context.view().filter(|_| self.dispatcher.now_ms() < update.deadline_ms);
-        let Some((view, ranges)) = view.as_ref().and_then(|view| Some((view, view.ranges(&update.table.keyspace)?)))
+        let cluster = self.context.cluster_state().filter(|_| self.dispatcher.now_ms() < update.deadline_ms);
+        let Some((cluster, ranges)) =
+            cluster.as_ref().and_then(|cluster| Some((cluster, cluster.ranges(&update.table.keyspace)?)))
         else {
             return update.time_out(&self.context);
         };
-        let replicas = written_replicas(view, ranges, update.token);
+        let replicas = written_replicas(cluster, ranges, update.token);
         let is_only_replica = replicas.len() == 1;
         let candidates = replicas.into_iter().filter(|replica| {
             replica.alive && replica.part != ReplicaPart::Comes && !update.refused_by.contains(&replica.host)
         });
-        let datacenter = view.local_datacenter_index();
+        let datacenter = cluster.local_datacenter_index();
         let Some(leader) =
-            candidates.min_by_key(|replica| (replica.host != view.local, replica.datacenter != datacenter))
+            candidates.min_by_key(|replica| (replica.host != cluster.local, replica.datacenter != datacenter))
         else {
             update.refused_by.clear();
             return self.dispatcher.pause(PAUSE_MS, turn, |this, turn| this.counters.ask_leader(update, turn));
@@ -165,13 +166,13 @@ impl Counters {
             key: Payload(update.key.clone()),
             step: PartitionStep::Count { increments: Payload(update.increments.clone()) },
         }));
-        let (gather, fence, view) =
-            (Gather::all(vec![leader], update.deadline_ms), view.fence(ranges, update.token), view.clone());
+        let (gather, fence, cluster) =
+            (Gather::all(vec![leader], update.deadline_ms), cluster.fence(ranges, update.token), cluster.clone());
         self.dispatcher.step(gather, fence, &request, update.call.trace, turn, move |this, mut gather, turn| {
             match gather.succeeded.pop() {
                 Some(_) if is_only_replica && update.required == 1 => update.call.end_part(&this.context, Ok(())),
                 Some((_, Some(PartitionAnswer::Counted(totals)))) => {
-                    this.counters.write_totals(&view, update, leader.host, &totals.0, turn)
+                    this.counters.write_totals(&cluster, update, leader.host, &totals.0, turn)
                 }
                 _ => this.counters.on_not_counted(update, leader.host, &gather, turn),
             }
@@ -182,7 +183,7 @@ impl Counters {
     fn on_not_counted(&self, mut update: Update, leader: HostId, gather: &Gather, turn: &mut WorkBatch) {
         use ReplicaFailure::{Behind, CatchingUp, Overloaded};
         if let Some((replica, position)) = gather.stale {
-            self.log.fetch_if_newer(replica, position);
+            self.epoch_log.fetch_if_newer(replica, position);
         }
         match gather.failures.first() {
             None => update.time_out(&self.context),
@@ -197,10 +198,18 @@ impl Counters {
         }
     }
 
-    fn write_totals(&self, view: &View, update: Update, leader: HostId, totals: &Bytes, turn: &mut WorkBatch) {
+    fn write_totals(
+        &self,
+        cluster: &ClusterState,
+        update: Update,
+        leader: HostId,
+        totals: &Bytes,
+        turn: &mut WorkBatch,
+    ) {
         let mutation =
             Mutation::decode(totals).ok().map(|mutation| TableMutation { table: update.table.clone(), mutation });
-        let Some(leg) = mutation.and_then(|mutation| write_leg(&self.context, view, mutation, update.call.level).ok())
+        let Some(leg) =
+            mutation.and_then(|mutation| write_leg(&self.context, cluster, mutation, update.call.level).ok())
         else {
             return update.time_out(&self.context);
         };
@@ -212,6 +221,6 @@ impl Counters {
             trace: update.call.trace,
         };
         self.dispatcher
-            .replicate(view, replication, turn, move |this, result, _| update.call.end_part(&this.context, result));
+            .replicate(cluster, replication, turn, move |this, result, _| update.call.end_part(&this.context, result));
     }
 }

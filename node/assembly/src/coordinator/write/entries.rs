@@ -14,7 +14,7 @@ use crate::coordinator::dispatcher::Dispatcher;
 use crate::coordinator::dispatcher::shard::{Ended, InFlight};
 use crate::coordinator::dispatcher::turn::WorkBatch;
 use crate::coordinator::read::stored::all_placed;
-use crate::shared::cluster_state::View;
+use crate::shared::cluster_state::ClusterState;
 use crate::shared::context::Context;
 use crate::shared::traces::TraceKey;
 
@@ -44,7 +44,7 @@ pub(crate) struct Entries {
     pub refusal: Option<CqlError>,
 }
 
-impl View {
+impl ClusterState {
     /// The entries for mutations. `late_stamp` is the present time if the mutations were issued earlier: the sweep may have deleted
     /// the entries with their own stamps by now.
     #[inline]
@@ -87,12 +87,12 @@ impl View {
 
 fn add_legs(
     context: &Context,
-    view: &View,
+    cluster: &ClusterState,
     entry: TableMutation,
     level: EntryLevel,
     legs: &mut Vec<WriteLeg>,
 ) -> Result<(), CqlError> {
-    let leg = |entry, level| limited_write_leg(context, view, entry, level, usize::MAX);
+    let leg = |entry, level| limited_write_leg(context, cluster, entry, level, usize::MAX);
     let last = match level {
         EntryLevel::Client(level) => leg(entry, level)?,
         EntryLevel::Both(first, second) => {
@@ -105,7 +105,7 @@ fn add_legs(
             _ => leg(entry, ConsistencyLevel::Any)?,
         },
         EntryLevel::AllPlaced => {
-            let placed = all_placed(view, &entry.table.keyspace);
+            let placed = all_placed(cluster, &entry.table.keyspace);
             let all = leg(entry, ConsistencyLevel::All)?;
             WriteLeg { requirement: placed.unwrap_or(all.requirement), is_hinted: false, ..all }
         }
@@ -137,15 +137,16 @@ impl Dispatcher {
 
     /// Writes entries, and continues with `then` once all have met their level, or one has failed.
     pub(crate) fn write_entries(&self, mut write: EntryWrite, turn: &mut WorkBatch, then: AfterWrite) {
-        let Some(view) = self.context.view().filter(|_| !write.entries.is_empty()) else {
+        let Some(cluster) = self.context.cluster_state().filter(|_| !write.entries.is_empty()) else {
             return turn.ended.push(Ended::Write(WriteRun::Step(then), Ok(())));
         };
         let (context, trace, mut legs, mut orders) = (&*self.context, write.trace, Vec::new(), Vec::new());
         let first = write.entries.len().saturating_sub(PARTITIONS_MAX);
         // A view that was dropped meanwhile needs no entries.
-        let wanted = write.entries.drain(first..).filter(|entry| view.table(entry.table.table.id).is_some());
-        let built = wanted.into_iter().try_for_each(|entry| add_legs(context, &view, entry, write.level, &mut legs));
-        let (datacenter, deadline_ms, is_empty) = (view.local_datacenter_index(), write.deadline_ms, legs.is_empty());
+        let wanted = write.entries.drain(first..).filter(|entry| cluster.table(entry.table.table.id).is_some());
+        let built = wanted.into_iter().try_for_each(|entry| add_legs(context, &cluster, entry, write.level, &mut legs));
+        let (datacenter, deadline_ms, is_empty) =
+            (cluster.local_datacenter_index(), write.deadline_ms, legs.is_empty());
         let started = built.and_then(|()| {
             WriteCoordination::start(
                 legs,

@@ -100,9 +100,9 @@ impl HintWindow {
 impl Coordinator {
     /// Takes a hint for this node. Its coordinator may not have known a view, so the entries are written once more.
     pub(crate) fn on_hint(&self, hint: ReceivedHint) {
-        let Some(view) = self.context.view() else { return };
-        let epoch = view.metadata.position.epoch;
-        let entries = match view.late_entries(&self.context, std::iter::once(&hint.mutation.0)) {
+        let Some(cluster) = self.context.cluster_state() else { return };
+        let epoch = cluster.metadata.position.epoch;
+        let entries = match cluster.late_entries(&self.context, std::iter::once(&hint.mutation.0)) {
             Ok(entries) if entries.is_empty() => return self.apply_hint(hint, epoch),
             Ok(entries) => entries,
             Err(_) => return self.refuse_hint(&hint),
@@ -141,7 +141,11 @@ impl Coordinator {
 
     /// Stores a hint whose entries are written for the views of `epoch`, unless there is a newer view.
     fn apply_hint(&self, hint: ReceivedHint, epoch: u64) {
-        if self.context.view().is_some_and(|view| view.base_tables().values().any(|base| base.since_epoch > epoch)) {
+        if self
+            .context
+            .cluster_state()
+            .is_some_and(|cluster| cluster.base_tables().values().any(|base| base.since_epoch > epoch))
+        {
             return self.refuse_hint(&hint);
         }
         let ReceivedHint { from, coordinator, reply_to, fence, mutation } = hint;

@@ -14,14 +14,14 @@ use starling_storage::committer;
 use starling_storage::committer::CommitterLimits;
 
 use crate::coordinator::call::ClientCall;
-use crate::shared::cluster_state::{Ranges, View};
+use crate::shared::cluster_state::{ClusterState, Ranges};
 use crate::shared::context::Context;
 use crate::shared::metrics::Locality;
 
 /// The legs of a client's write, one for each partition and table, and the warnings for the client. Counts the request's arrival.
 pub(crate) fn checked_legs(
     context: &Context,
-    view: &View,
+    cluster: &ClusterState,
     call: &ClientCall,
     write: WriteOperation,
     level: ConsistencyLevel,
@@ -30,7 +30,7 @@ pub(crate) fn checked_legs(
     if level == ConsistencyLevel::Any || level.is_serial() {
         write.mutations.iter().try_for_each(|part| check_counter_level(level, &part.table))?;
     }
-    let legs = write.mutations.into_iter().map(|mutation| write_leg(context, view, mutation, level));
+    let legs = write.mutations.into_iter().map(|mutation| write_leg(context, cluster, mutation, level));
     let legs = legs.collect::<Result<Vec<WriteLeg>, CqlError>>()?;
     let warnings =
         extent.map_or(Ok(Vec::new()), |extent| check_batch(&context.config.settings, &legs, write.kind, &extent))?;
@@ -79,17 +79,17 @@ fn check_counter_level(level: ConsistencyLevel, table: &Table) -> Result<(), Cql
 
 /// The acknowledgements that a write needs of the replicas, and of the new replicas of a moving range.
 pub(crate) fn requirements(
-    view: &View,
+    cluster: &ClusterState,
     keyspace: &Keyspace,
     movement: Option<&RangeMovement>,
     level: ConsistencyLevel,
 ) -> Result<(Requirement, Option<Requirement>), CqlError> {
     let for_replication = |replication: &ReplicationStrategy| {
-        Requirement::for_write(level, replication, view.topology(), &view.local_datacenter)
+        Requirement::for_write(level, replication, cluster.topology(), &cluster.local_datacenter)
             .map_err(|e| CqlError::Invalid(e.to_string()))
     };
     let requirement = for_replication(movement.map_or(&keyspace.replication, |m| &m.from.replication))?;
-    let joint = movement.filter(|movement| needs_new_replicas(view, movement));
+    let joint = movement.filter(|movement| needs_new_replicas(cluster, movement));
     Ok((requirement, joint.map(|movement| for_replication(&movement.to.replication)).transpose()?))
 }
 
@@ -111,36 +111,36 @@ pub(crate) fn mutation_bytes_max(context: &Context, table: &Table) -> usize {
 /// Builds the leg of a write for one mutation: its replicas, and the acknowledgements that the consistency level needs.
 pub(crate) fn write_leg(
     context: &Context,
-    view: &View,
+    cluster: &ClusterState,
     mutation: TableMutation,
     level: ConsistencyLevel,
 ) -> Result<WriteLeg, CqlError> {
     let max = mutation_bytes_max(context, &mutation.table);
-    limited_write_leg(context, view, mutation, level, max)
+    limited_write_leg(context, cluster, mutation, level, max)
 }
 
 /// Like [`write_leg`], for a mutation of at most `max` bytes.
 #[inline]
 pub(crate) fn limited_write_leg(
     context: &Context,
-    view: &View,
+    cluster: &ClusterState,
     mutation: TableMutation,
     level: ConsistencyLevel,
     max: usize,
 ) -> Result<WriteLeg, CqlError> {
     let TableMutation { table, mutation } = mutation;
     let name = &table.keyspace;
-    let known = view.schema().keyspaces.get(name).zip(view.ranges(name));
+    let known = cluster.schema().keyspaces.get(name).zip(cluster.ranges(name));
     let (keyspace, ranges) = known.ok_or_else(|| CqlError::invalid("the table was dropped meanwhile"))?;
     let token = mutation.partition.token;
-    let (requirement, new_requirement) = requirements(view, keyspace, ranges.movement(token), level)?;
+    let (requirement, new_requirement) = requirements(cluster, keyspace, ranges.movement(token), level)?;
     let encoded = mutation.encode();
     if encoded.len() > max {
         return Err(too_large(encoded.len(), max));
     }
-    let replicas = written_replicas(view, ranges, token);
-    let requirement = with_planted_bug(requirement, view);
-    let fence = view.fence(ranges, token);
+    let replicas = written_replicas(cluster, ranges, token);
+    let requirement = with_planted_bug(requirement, cluster);
+    let fence = cluster.fence(ranges, token);
     // With `gc_grace_seconds` = 0, a tombstone may be purged before the hint arrives, which would resurrect deleted
     // data.
     let is_hinted = context.config.settings.hinted_handoff_enabled && table.options.gc_grace_s > 0;
@@ -151,16 +151,16 @@ pub(crate) fn limited_write_leg(
 /// Whether writes need their level among the new replicas of a moving range too. In the first step the old replicas are
 /// enough, because the new ones get what they miss in the second step. A changed replication factor counts at once, unless
 /// writes would then depend on a joining node.
-fn needs_new_replicas(view: &View, movement: &RangeMovement) -> bool {
-    let is_joiner = |host: &HostId| view.metadata.joiner(*host).is_some();
+fn needs_new_replicas(cluster: &ClusterState, movement: &RangeMovement) -> bool {
+    let is_joiner = |host: &HostId| cluster.metadata.joiner(*host).is_some();
     let is_altered =
         || movement.from.replication != movement.to.replication && !movement.to.hosts.iter().any(is_joiner);
     movement.is_joint || is_altered() || is_planted(Bug::QuorumOfNewOnly)
 }
 
 /// The replicas that writes of a token go to; while its range moves, the old and the new ones.
-pub(crate) fn written_replicas(view: &View, ranges: &Ranges, token: Token) -> Vec<Replica> {
-    let mut replicas = replicas_of(view.topology(), ranges.written(), token, &|i| view.is_alive(i));
+pub(crate) fn written_replicas(cluster: &ClusterState, ranges: &Ranges, token: Token) -> Vec<Replica> {
+    let mut replicas = replicas_of(cluster.topology(), ranges.written(), token, &|i| cluster.is_alive(i));
     if let Some(movement) = ranges.movement(token) {
         replicas.iter_mut().for_each(|replica| replica.part = part_in(movement, replica.host));
     }
@@ -176,11 +176,12 @@ fn part_in(movement: &RangeMovement, host: HostId) -> ReplicaPart {
 }
 
 /// The unchanged requirement; with the planted bug, one answer less.
-pub(crate) fn with_planted_bug(requirement: Requirement, view: &View) -> Requirement {
+pub(crate) fn with_planted_bug(requirement: Requirement, cluster: &ClusterState) -> Requirement {
     if is_planted(Bug::OneAnswerTooFew) && requirement.required() > 1 {
         let fewer = starling_ring::ReplicationStrategy::Simple { replication_factor: 1 };
         let level = requirement.level();
-        return Requirement::for_write(level, &fewer, view.topology(), &view.local_datacenter).unwrap_or(requirement);
+        return Requirement::for_write(level, &fewer, cluster.topology(), &cluster.local_datacenter)
+            .unwrap_or(requirement);
     }
     requirement
 }

@@ -20,7 +20,7 @@ use crate::coordinator::dispatcher::shard::{Ended, InFlight};
 use crate::coordinator::dispatcher::turn::WorkBatch;
 use crate::coordinator::paxos::check_format;
 use crate::replica::batch_log::BatchLog;
-use crate::shared::cluster_state::View;
+use crate::shared::cluster_state::ClusterState;
 use crate::shared::context::Context;
 
 /// Number of nodes that store a batch, if so many are alive.
@@ -66,13 +66,13 @@ impl LoggedBatches {
     /// Executes a logged batch of several partitions.
     pub(super) fn write_logged(
         &self,
-        view: &View,
+        cluster: &ClusterState,
         legs: Vec<WriteLeg>,
         run: WriteRun,
         deadline_ms: u64,
         turn: &mut WorkBatch,
     ) {
-        let checked = check_format(view, "Logged batches over more than one partition");
+        let checked = check_format(cluster, "Logged batches over more than one partition");
         if let Err(error) = checked
             .and_then(|()| self.dispatcher.admit())
             .and_then(|()| legs.iter().try_for_each(WriteLeg::check_available))
@@ -94,9 +94,9 @@ impl LoggedBatches {
             request: ReplicaRequest::BatchLog(Box::new(BatchLogRequest::Store(batch))),
             legs,
             run,
-            datacenter: view.local_datacenter_index(),
+            datacenter: cluster.local_datacenter_index(),
             deadline_ms,
-            candidates: candidates(view, &tables, id as usize),
+            candidates: candidates(cluster, &tables, id as usize),
             asked: 0,
             stored_by: Vec::new(),
             refusals: 0,
@@ -186,39 +186,41 @@ impl LoggedBatches {
     }
 
     /// Replays the batches that have been in this node's log for too long. Call it on a thread that may wait for the disk.
-    pub fn replay_batches(&self, view: &View, turn: &mut WorkBatch) {
+    pub fn replay_batches(&self, cluster: &ClusterState, turn: &mut WorkBatch) {
         self.batch_log.finish_removals();
         for id in self.batch_log.take_due(REPLAYS_PER_TICK) {
             let Ok(batch) = self.batch_log.read(id) else { continue };
             let mutations = batch.iter().flat_map(|batch| &batch.mutations);
-            let legs = mutations.filter_map(|mutation| self.replayed_leg(view, &mutation.0).transpose());
+            let legs = mutations.filter_map(|mutation| self.replayed_leg(cluster, &mutation.0).transpose());
             let Ok(legs) = legs.collect::<Result<Vec<WriteLeg>, Refusal>>() else { continue };
             let Some(batch) = batch.filter(|_| !legs.is_empty()) else {
-                self.batch_log.on_request(view.local, ReplyTo::NOBODY, BatchLogRequest::Remove(id));
+                self.batch_log.on_request(cluster.local, ReplyTo::NOBODY, BatchLogRequest::Remove(id));
                 continue;
             };
             if legs.iter().any(|leg| leg.check_available().is_err()) {
                 continue;
             }
             // This may be the only copy. It could be lost with its disk after a part of the batch is written.
-            let candidates = candidates(view, &batch.tables.iter().copied().map(TableId).collect(), id as usize);
+            let candidates = candidates(cluster, &batch.tables.iter().copied().map(TableId).collect(), id as usize);
             let is_replicated =
                 |leg: &WriteLeg| leg.replicas.iter().filter(|replica| replica.part != ReplicaPart::Comes).count() > 1;
-            if candidates.len() < COPIES.min(view.metadata.members.len()) && legs.iter().any(is_replicated) {
+            if candidates.len() < COPIES.min(cluster.metadata.members.len()) && legs.iter().any(is_replicated) {
                 continue;
             }
             // The batch may be older than a materialized view.
-            let Ok(entries) = view.late_entries(&self.context, legs.iter().map(|leg| &leg.encoded)) else { continue };
+            let Ok(entries) = cluster.late_entries(&self.context, legs.iter().map(|leg| &leg.encoded)) else {
+                continue;
+            };
             let logging = Logging {
                 id,
                 candidates,
                 request: ReplicaRequest::BatchLog(Box::new(BatchLogRequest::Copy(batch))),
                 legs,
                 run: WriteRun::Step(Box::new(|_, _, _| {})),
-                datacenter: view.local_datacenter_index(),
+                datacenter: cluster.local_datacenter_index(),
                 deadline_ms: self.dispatcher.now_ms() + self.context.config.settings.write_request_timeout.ms,
                 asked: 0,
-                stored_by: vec![view.local],
+                stored_by: vec![cluster.local],
                 refusals: 0,
             };
             if entries.is_empty() {
@@ -235,13 +237,13 @@ impl LoggedBatches {
     }
 
     /// The leg that replays a mutation; `None` if nobody wants it any more. An error if that is not known yet.
-    fn replayed_leg(&self, view: &View, encoded: &bytes::Bytes) -> Result<Option<WriteLeg>, Refusal> {
+    fn replayed_leg(&self, cluster: &ClusterState, encoded: &bytes::Bytes) -> Result<Option<WriteLeg>, Refusal> {
         let Ok(mutation) = Mutation::decode(encoded) else { return Ok(None) };
         match self.context.store.check_table(mutation.table) {
             Err(Refusal::Gone) => return Ok(None),
             checked => checked?,
         }
-        let table = view.table(mutation.table.id).ok_or(Refusal::Behind)?.clone();
+        let table = cluster.table(mutation.table.id).ok_or(Refusal::Behind)?.clone();
         // A batch holds back the watermark only from nodes that hold data of its tables. Elsewhere, it expires like a hint.
         let horizon_s =
             self.context.watermark.of_table_s(table.table.id).saturating_sub(table.options.gc_grace_s.into());
@@ -249,7 +251,7 @@ impl LoggedBatches {
             self.context.metrics.transactions.batch_parts_expired.fetch_add(1, Ordering::Relaxed);
             return Ok(None);
         }
-        let leg = write_leg(&self.context, view, TableMutation { table, mutation }, ConsistencyLevel::One);
+        let leg = write_leg(&self.context, cluster, TableMutation { table, mutation }, ConsistencyLevel::One);
         Ok(Some(leg.map_err(|_| Refusal::Behind)?).filter(|leg| !leg.replicas.is_empty()))
     }
 }
@@ -257,18 +259,20 @@ impl LoggedBatches {
 /// The nodes that may store a batch: this node, then those in other racks, in the same rack, and in other datacenters.
 /// Nodes that hold data of all its tables are preferred, because their logs hold back the repair watermarks. `spread`
 /// is a random number.
-fn candidates(view: &View, tables: &BTreeSet<TableId>, spread: usize) -> Vec<Replica> {
-    let (topology, members) = (view.topology(), view.topology().members());
-    let own = &members[usize::from(view.local_index)];
+fn candidates(cluster: &ClusterState, tables: &BTreeSet<TableId>, spread: usize) -> Vec<Replica> {
+    let (topology, members) = (cluster.topology(), cluster.topology().members());
+    let own = &members[usize::from(cluster.local_index)];
     let holds_all = |index: u16| {
-        tables.iter().filter_map(|table| view.table_ranges(*table)).all(|ranges| ranges.holders().contains(&index))
+        tables.iter().filter_map(|table| cluster.table_ranges(*table)).all(|ranges| ranges.holders().contains(&index))
     };
-    let stays = |host: HostId| view.metadata.member(host).is_some() && !view.metadata.leaving.contains(&host);
+    let stays = |host: HostId| cluster.metadata.member(host).is_some() && !cluster.metadata.leaving.contains(&host);
     let rotated = (0..members.len()).map(|offset| (offset + spread % members.len()) % members.len());
     let mut live: Vec<(u16, _)> = rotated.map(|index| (index as u16, &members[index])).collect();
     // A snapshot lacks the batch logs of joining nodes, and a join that fails must not fail requests.
-    let is_member = |host: HostId| view.metadata.member(host).is_some();
-    live.retain(|(index, member)| view.is_alive(*index) && is_member(member.host_id) || *index == view.local_index);
+    let is_member = |host: HostId| cluster.metadata.member(host).is_some();
+    live.retain(|(index, member)| {
+        cluster.is_alive(*index) && is_member(member.host_id) || *index == cluster.local_index
+    });
     live.sort_by_cached_key(|(index, member)| {
         let (is_remote, is_other) = (member.datacenter != own.datacenter, member.host_id != own.host_id);
         (!stays(member.host_id), !holds_all(*index), is_remote, is_other, member.rack == own.rack)

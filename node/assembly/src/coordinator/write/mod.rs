@@ -19,7 +19,7 @@ use super::dispatcher::turn::WorkBatch;
 use super::write::entries::{EntryLevel, EntryWrite};
 use crate::coordinator::write::legs::checked_legs;
 use crate::shared::client::ClientResponse;
-use crate::shared::cluster_state::View;
+use crate::shared::cluster_state::ClusterState;
 use crate::shared::traces::TraceKey;
 
 /// Continues a longer operation after its write.
@@ -57,9 +57,9 @@ impl WriteRun {
 
 impl Coordinator {
     /// Executes a write.
-    pub fn write(&self, view: &View, call: ClientCall, write: WriteOperation, level: ConsistencyLevel) {
+    pub fn write(&self, cluster: &ClusterState, call: ClientCall, write: WriteOperation, level: ConsistencyLevel) {
         let now_us = call.began_us;
-        self.write_from(view, call, write, level, now_us);
+        self.write_from(cluster, call, write, level, now_us);
     }
 
     /// Executes a write that begins at `now_us`, which is later than the request's arrival if lists had to be read
@@ -67,24 +67,24 @@ impl Coordinator {
     #[inline]
     pub(super) fn write_from(
         &self,
-        view: &View,
+        cluster: &ClusterState,
         call: ClientCall,
         write: WriteOperation,
         level: ConsistencyLevel,
         now_us: u64,
     ) {
-        self.begin_write(view, call, write, level, now_us, Origin::Client);
+        self.begin_write(cluster, call, write, level, now_us, Origin::Client);
     }
 
     /// Writes rows of a snapshot at QUORUM.
-    pub fn write_restored(&self, view: &View, call: ClientCall, write: WriteOperation) {
+    pub fn write_restored(&self, cluster: &ClusterState, call: ClientCall, write: WriteOperation) {
         let now_us = call.began_us;
-        self.begin_write(view, call, write, ConsistencyLevel::Quorum, now_us, Origin::Snapshot);
+        self.begin_write(cluster, call, write, ConsistencyLevel::Quorum, now_us, Origin::Snapshot);
     }
 
     fn begin_write(
         &self,
-        view: &View,
+        cluster: &ClusterState,
         call: ClientCall,
         write: WriteOperation,
         level: ConsistencyLevel,
@@ -93,32 +93,32 @@ impl Coordinator {
     ) {
         let context = &*self.context;
         let kind = write.kind;
-        let (legs, run) = match checked_legs(context, view, &call, write, level) {
+        let (legs, run) = match checked_legs(context, cluster, &call, write, level) {
             Ok((legs, _)) if legs.is_empty() => return call.respond(context, ClientResponse::Void),
             Ok((legs, warnings)) => (legs, WriteRun::Client(call, warnings)),
             Err(error) => return call.fail(context, error),
         };
         let now_ms = now_us / 1_000;
         let deadline_ms = now_ms + context.config.settings.write_request_timeout.ms;
-        if !view.base_tables().is_empty() {
-            return self.write_with_entries(view, (legs, kind), run, (level, origin), deadline_ms);
+        if !cluster.base_tables().is_empty() {
+            return self.write_with_entries(cluster, (legs, kind), run, (level, origin), deadline_ms);
         }
-        self.in_turn(|turn| self.send_write(view, (legs, kind), run, (now_ms, deadline_ms), turn));
+        self.in_turn(|turn| self.send_write(cluster, (legs, kind), run, (now_ms, deadline_ms), turn));
     }
 
     /// Writes the entries that a write needs in materialized views, and then the write itself.
     #[inline(never)]
     fn write_with_entries(
         &self,
-        view: &View,
+        cluster: &ClusterState,
         (legs, kind): (Vec<WriteLeg>, WriteType),
         run: WriteRun,
         (level, origin): (ConsistencyLevel, Origin),
         deadline_ms: u64,
     ) {
         let entries =
-            view.entries_of(legs.iter().filter_map(|leg| leg.mutation.as_ref()), None).and_then(
-                |entries| match entries.refusal {
+            cluster.entries_of(legs.iter().filter_map(|leg| leg.mutation.as_ref()), None).and_then(|entries| {
+                match entries.refusal {
                     Some(refusal) if origin == Origin::Client => Err(refusal),
                     _ if entries.mutations.is_empty() => Ok(Vec::new()),
                     _ => self
@@ -126,8 +126,8 @@ impl Coordinator {
                         .admit()
                         .and_then(|()| legs.iter().try_for_each(WriteLeg::check_available))
                         .map(|()| entries.mutations),
-                },
-            );
+                }
+            });
         let entries = match entries {
             Ok(entries) => EntryWrite { entries, level: EntryLevel::Client(level), deadline_ms, trace: run.trace() },
             Err(error) => return run.fail(self, error),
@@ -135,11 +135,11 @@ impl Coordinator {
         self.in_turn(|turn| {
             if entries.entries.is_empty() || is_planted(Bug::RowBeforeEntry) {
                 self.dispatcher.write_entries(entries, turn, Box::new(|_, _, _| {}));
-                return self.send_write(view, (legs, kind), run, (self.dispatcher.now_ms(), deadline_ms), turn);
+                return self.send_write(cluster, (legs, kind), run, (self.dispatcher.now_ms(), deadline_ms), turn);
             }
-            let then: AfterWrite = Box::new(move |this, outcome, turn| match (outcome, this.context.view()) {
-                (Ok(()), Some(view)) => {
-                    this.send_write(&view, (legs, kind), run, (this.dispatcher.now_ms(), deadline_ms), turn)
+            let then: AfterWrite = Box::new(move |this, outcome, turn| match (outcome, this.context.cluster_state()) {
+                (Ok(()), Some(cluster)) => {
+                    this.send_write(&cluster, (legs, kind), run, (this.dispatcher.now_ms(), deadline_ms), turn)
                 }
                 (Ok(()), None) => unreachable!("a node keeps its view"),
                 (error, _) => run.finish(this, error, turn),
@@ -152,16 +152,16 @@ impl Coordinator {
     #[inline]
     fn send_write(
         &self,
-        view: &View,
+        cluster: &ClusterState,
         (legs, kind): (Vec<WriteLeg>, WriteType),
         run: WriteRun,
         (now_ms, deadline_ms): (u64, u64),
         turn: &mut WorkBatch,
     ) {
         if kind == WriteType::Batch {
-            return self.batches.write_logged(view, legs, run, deadline_ms, turn);
+            return self.batches.write_logged(cluster, legs, run, deadline_ms, turn);
         }
-        let (datacenter, mut orders) = (view.local_datacenter_index(), Vec::new());
+        let (datacenter, mut orders) = (cluster.local_datacenter_index(), Vec::new());
         match WriteCoordination::start(legs, kind, self.context.local, datacenter, now_ms, deadline_ms, &mut orders) {
             Ok(write) => {
                 if let Err(InFlight::Write(_, run)) = self.dispatcher.start(InFlight::Write(write, run), orders, turn) {

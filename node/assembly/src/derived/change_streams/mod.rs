@@ -31,7 +31,7 @@ pub(crate) use event::Event;
 use crate::coordinator::Coordinator;
 use crate::replica::epoch_log::EpochLog;
 use crate::shared::background::{NodeJob, POLL_INTERVAL, Step};
-use crate::shared::cluster_state::View;
+use crate::shared::cluster_state::ClusterState;
 use crate::shared::context::Context;
 use crate::shared::depths::Depth;
 use crate::shared::mailbox::Mailbox;
@@ -42,7 +42,7 @@ use publishing::StreamPublisher;
 /// The change streams of this node.
 pub struct ChangeStreams {
     context: Arc<Context>,
-    log: Arc<EpochLog>,
+    epoch_log: Arc<EpochLog>,
     coordinator: Arc<Coordinator>,
     mailbox: Arc<Mailbox<Event>>,
     /// Only the job's steps lock it.
@@ -61,7 +61,7 @@ struct Tick<'a> {
     context: &'a Context,
     coordinator: &'a Coordinator,
     mailbox: &'a Arc<Mailbox<Event>>,
-    view: &'a Arc<View>,
+    cluster: &'a Arc<ClusterState>,
     /// The monotonic time, in milliseconds.
     now_ms: u64,
 }
@@ -70,13 +70,13 @@ impl ChangeStreams {
     /// `first_sequence` must be above every operation number that the node used before it restarted.
     pub(crate) fn new(
         context: Arc<Context>,
-        log: Arc<EpochLog>,
+        epoch_log: Arc<EpochLog>,
         coordinator: Arc<Coordinator>,
         first_sequence: u64,
     ) -> Self {
         let publishers = Mutex::new(Publishers { by_stream: BTreeMap::new(), next_pull: first_sequence });
         let mailbox = Arc::new(Mailbox::new(context.platform.clone(), NodeJob::Streams));
-        ChangeStreams { context, log, coordinator, mailbox, publishers, monitor: Monitor::default() }
+        ChangeStreams { context, epoch_log, coordinator, mailbox, publishers, monitor: Monitor::default() }
     }
 
     /// The counters since the node's start.
@@ -91,8 +91,8 @@ impl ChangeStreams {
 
     /// Reads stored rows of a stream's log at QUORUM. `then` may be called on any thread.
     pub fn read_log(&self, command: ReadCommand, then: impl FnOnce(Result<ReadResult, CqlError>) + Send + 'static) {
-        match self.context.view() {
-            Some(view) => self.coordinator.read_stored(&view, command, Box::new(then)),
+        match self.context.cluster_state() {
+            Some(cluster) => self.coordinator.read_stored(&cluster, command, Box::new(then)),
             None => then(Err(CqlError::IsBootstrapping("This node is still joining the cluster".into()))),
         }
     }
@@ -111,26 +111,26 @@ impl ChangeStreams {
     }
 
     /// Takes one step of the job.
-    pub(crate) fn step(&self, view: &Arc<View>) -> Step {
+    pub(crate) fn step(&self, cluster: &Arc<ClusterState>) -> Step {
         let Self { context, coordinator, mailbox, .. } = self;
         let Publishers { by_stream, next_pull } = &mut *self.publishers.lock();
         if let Err(error) = context.store.outboxes().maintain() {
             context.platform.on_job_error(NodeJob::Streams, format!("an outbox cannot be read: {error}"));
         }
-        let tick = Tick { context, coordinator, mailbox, view, now_ms: context.now().us / 1_000 };
+        let tick = Tick { context, coordinator, mailbox, cluster, now_ms: context.now().us / 1_000 };
         serving::set_time(&tick);
-        by_stream.retain(|stream, _| view.table(*stream).is_some());
+        by_stream.retain(|stream, _| cluster.table(*stream).is_some());
         let events = mailbox.take();
         let has_worked = !events.is_empty();
         for event in events {
             match event {
                 Event::Pull { coordinator, reply_to, fence, pull } => {
-                    self.log.fetch_if_behind(view, coordinator, fence.position);
+                    self.epoch_log.fetch_if_behind(cluster, coordinator, fence.position);
                     serving::serve(&tick, (coordinator, reply_to), fence, &pull);
                 }
                 Event::Answer { operation, from, response } => {
                     if let starling_coordinate::ReplicaResponse::Stale(position) = response {
-                        self.log.fetch_if_behind(view, from, position);
+                        self.epoch_log.fetch_if_behind(cluster, from, position);
                     }
                     by_stream.values_mut().for_each(|stream| stream.on_answer(operation, from, &response));
                 }
@@ -144,11 +144,11 @@ impl ChangeStreams {
             }
         }
         let mut due_ms = tick.now_ms + POLL_INTERVAL.as_millis() as u64;
-        for (table, stream) in view.captured_tables() {
+        for (table, stream) in cluster.captured_tables() {
             let publisher = by_stream.entry(stream.id()).or_insert_with(|| StreamPublisher::new(table, stream));
             due_ms = due_ms.min(publisher.step(&tick, next_pull));
         }
-        full_outboxes::gossip(&tick, &self.log);
+        full_outboxes::gossip(&tick, &self.epoch_log);
         self.monitor.step(&tick);
         let pause = Duration::from_millis(due_ms.saturating_sub(tick.now_ms).max(1));
         if has_worked { Step::WORKED } else { Step::Idle(pause) }

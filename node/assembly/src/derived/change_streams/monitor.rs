@@ -76,17 +76,17 @@ struct State {
 }
 
 impl Monitor {
-    pub fn step(&self, Tick { context, coordinator, view, now_ms, .. }: &Tick) {
+    pub fn step(&self, Tick { context, coordinator, cluster, now_ms, .. }: &Tick) {
         let mut state = self.0.lock();
         if *now_ms < state.due_ms || !context.clock.is_open() {
             return;
         }
         state.due_ms = now_ms + INTERVAL_MS;
-        state.partitions.retain(|table, _| view.table(*table).is_some());
+        state.partitions.retain(|table, _| cluster.table(*table).is_some());
         let since_ms = |id: TableId| (id, state.known_since_ms.get(&id).copied().unwrap_or(*now_ms));
-        state.known_since_ms = view.stream_tables().map(|table| since_ms(table.table.id)).collect();
+        state.known_since_ms = cluster.stream_tables().map(|table| since_ms(table.table.id)).collect();
         drop(state);
-        for table in view.stream_tables() {
+        for table in cluster.stream_tables() {
             let all = ReadTarget::TokenRange { start: Token::MIN, end: Token::MAX };
             let slices =
                 if table.stream_part == Some(StreamPart::Changes) { vec![log::no_blocks()] } else { Vec::new() };
@@ -98,7 +98,7 @@ impl Monitor {
             let keep = move |found: Result<starling_storage::model::ReadResult, _>| {
                 state.lock().partitions.extend(found.map(|found| (id, found.partitions)));
             };
-            coordinator.read_stored(view, command, Box::new(keep));
+            coordinator.read_stored(cluster, command, Box::new(keep));
         }
     }
 }
@@ -106,10 +106,10 @@ impl Monitor {
 impl ChangeStreams {
     /// The state of each stream. The heads and the cursors are up to a few seconds old.
     pub fn status(&self) -> Vec<StreamStatus> {
-        let Some(view) = self.context.view() else { return Vec::new() };
+        let Some(cluster) = self.context.cluster_state() else { return Vec::new() };
         let (context, state) = (&self.context, self.monitor.0.lock());
         let partitions = |id: TableId| state.partitions.get(&id).into_iter().flatten();
-        let status = view.captured_tables().filter_map(|(table, stream)| {
+        let status = cluster.captured_tables().filter_map(|(table, stream)| {
             let head = |partition: &Partition| Some((log::shard_of_key(&partition.key)?, log::head(partition).ok()??));
             let heads: BTreeMap<u16, Head> = partitions(stream.id()).filter_map(head).collect();
             let mark_ms =
@@ -137,7 +137,7 @@ impl ChangeStreams {
                 outbox_age_s: outbox
                     .oldest_second()
                     .map_or(0, |second| (context.clock.stamp_now() / 1_000_000).saturating_sub(second)),
-                full_at: context.admission.full_at(stream.id()).map(|host| view.node_name(host)),
+                full_at: context.admission.full_at(stream.id()).map(|host| cluster.node_name(host)),
                 groups,
             })
         });

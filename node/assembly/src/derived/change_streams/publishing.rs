@@ -14,7 +14,7 @@ use starling_storage::model::TableId;
 use super::event::PULLS_MAX;
 use super::shard::{Outcome, Pulled, Shard};
 use super::{Event, Tick};
-use crate::shared::cluster_state::View;
+use crate::shared::cluster_state::ClusterState;
 use crate::shared::reply::ReplyOwner;
 
 /// How long a pull waits for a live node, in milliseconds.
@@ -32,7 +32,7 @@ const ENDED_PULLS_MAX: usize = 64;
 
 /// A pull in flight.
 struct PullInFlight {
-    view: Arc<View>,
+    cluster: Arc<ClusterState>,
     shards: Vec<u16>,
     /// When it began: by the monotonic clock in milliseconds, and as a stamp.
     began: (u64, u64),
@@ -81,7 +81,7 @@ impl StreamPublisher {
     /// Ends the pulls that have their answers, and begins the rounds that are due. Returns the monotonic time at which the next step
     /// is due, in milliseconds.
     pub fn step(&mut self, tick: &Tick, next_pull: &mut u64) -> u64 {
-        self.pulls.values_mut().for_each(|pull| pull.give_up_on_dead_nodes(tick.view));
+        self.pulls.values_mut().for_each(|pull| pull.give_up_on_dead_nodes(tick.cluster));
         let ended: Vec<_> =
             self.pulls.extract_if(.., |_, pull| pull.deadline_ms(&self.silent) <= tick.now_ms).collect();
         ended.into_iter().for_each(|(operation, pull)| self.end_pull(tick, operation, pull));
@@ -99,17 +99,19 @@ impl StreamPublisher {
 
     /// Asks all live nodes, not only the replicas: a former replica may have entries, and any node may have a logged batch.
     fn begin_pull(&mut self, tick: &Tick, operation: OperationId, shards: &[u16]) {
-        let Tick { context, view, .. } = *tick;
+        let Tick { context, cluster, .. } = *tick;
         let began = (tick.now_ms, context.clock.stamp_now());
         let live = (0..)
-            .zip(view.topology().members())
-            .filter(|(index, _)| view.is_alive(*index) || *index == view.local_index);
-        let hosts = live.map(|(_, node)| node.host_id).filter(|host| !view.metadata.is_gone(*host));
+            .zip(cluster.topology().members())
+            .filter(|(index, _)| cluster.is_alive(*index) || *index == cluster.local_index);
+        let hosts = live.map(|(_, node)| node.host_id).filter(|host| !cluster.metadata.is_gone(*host));
         let mut awaited: BTreeMap<HostId, u64> = hosts.map(|host| (host, 0)).collect();
         let mut pulls: Vec<_> =
             shards.iter().map(|shard| self.shards[usize::from(*shard)].pulls(context.local)).collect();
-        let changed_at = view.table_ranges(self.table).map(|ranges| ranges.history.last_change()).unwrap_or_default();
-        let (fence, reply_to) = (Fence { position: view.metadata.position, changed_at }, ReplyTo { operation, leg: 0 });
+        let changed_at =
+            cluster.table_ranges(self.table).map(|ranges| ranges.history.last_change()).unwrap_or_default();
+        let (fence, reply_to) =
+            (Fence { position: cluster.metadata.position, changed_at }, ReplyTo { operation, leg: 0 });
         for (host, extra_ms) in &mut awaited {
             let of_shard = |(shard, pulls): (&u16, &mut BTreeMap<HostId, ShardPull>)| {
                 pulls.remove(host).unwrap_or(ShardPull { shard: *shard, ..ShardPull::default() })
@@ -127,13 +129,14 @@ impl StreamPublisher {
                 context.send(Destination::Host(*host), PeerMessage::Request { coordinator, reply_to, fence, request });
             }
         }
-        let pull = PullInFlight { view: view.clone(), shards: shards.to_vec(), began, awaited, answers: Vec::new() };
+        let pull =
+            PullInFlight { cluster: cluster.clone(), shards: shards.to_vec(), began, awaited, answers: Vec::new() };
         self.pulls.insert(operation, pull);
     }
 
     fn end_pull(&mut self, tick: &Tick, operation: OperationId, pull: PullInFlight) {
         if !pull.awaited.is_empty() {
-            self.silent.retain(|host| tick.view.metadata.node(*host).is_some());
+            self.silent.retain(|host| tick.cluster.metadata.node(*host).is_some());
             self.silent.extend(pull.awaited.keys());
             self.ended.insert(operation);
             if self.ended.len() > ENDED_PULLS_MAX {
@@ -145,7 +148,7 @@ impl StreamPublisher {
             pull.answers.into_iter().map(|(host, answer)| (host, answer.listings.into_iter())).collect();
         for shard in pull.shards {
             let listings = answers.iter_mut().filter_map(|(host, listings)| Some((*host, listings.next()?))).collect();
-            let pulled = Pulled { view: pull.view.clone(), began_at: pull.began.1, unfinished, listings };
+            let pulled = Pulled { cluster: pull.cluster.clone(), began_at: pull.began.1, unfinished, listings };
             self.shards[usize::from(shard)].on_pulled(tick, pulled);
         }
     }
@@ -153,9 +156,13 @@ impl StreamPublisher {
 
 impl PullInFlight {
     /// Takes the additional time from the nodes that are down. Another replica may have their entries.
-    fn give_up_on_dead_nodes(&mut self, view: &View) {
+    fn give_up_on_dead_nodes(&mut self, cluster: &ClusterState) {
         for (host, extra_ms) in self.awaited.iter_mut().filter(|(_, extra_ms)| **extra_ms > 0) {
-            if !view.topology().index_of(*host).is_some_and(|index| index == view.local_index || view.is_alive(index)) {
+            if !cluster
+                .topology()
+                .index_of(*host)
+                .is_some_and(|index| index == cluster.local_index || cluster.is_alive(index))
+            {
                 *extra_ms = 0;
             }
         }

@@ -8,7 +8,7 @@ use starling_coordinate::{Replica, ReplicaPart};
 use starling_ring::{HostId, ReplicationStrategy, Token};
 
 use crate::coordinator::write::legs::written_replicas;
-use crate::shared::cluster_state::View;
+use crate::shared::cluster_state::ClusterState;
 
 /// The nodes that have answered a pull for one shard.
 pub(super) struct Answered {
@@ -31,7 +31,12 @@ fn quorums(replication: &ReplicationStrategy) -> Quorums {
 }
 
 /// Whether a write that a quorum of these replicas has acknowledged is at one that has answered.
-fn reach_in_range(view: &View, replication: &ReplicationStrategy, replicas: &[Replica], answered: &Answered) -> Reach {
+fn reach_in_range(
+    cluster: &ClusterState,
+    replication: &ReplicationStrategy,
+    replicas: &[Replica],
+    answered: &Answered,
+) -> Reach {
     // The old replicas of a moving range acknowledge each write until the movement ends.
     let missing = || {
         replicas
@@ -43,7 +48,7 @@ fn reach_in_range(view: &View, replication: &ReplicationStrategy, replicas: &[Re
         return Reach { is_ordered, is_complete: is_ordered };
     };
     let has_answer = |(name, replicas): (&String, &u32)| {
-        let index = view.topology().datacenter_index(name);
+        let index = cluster.topology().datacenter_index(name);
         (missing().filter(|replica| Some(replica.datacenter) == index).count() as u32) < majority(*replicas)
     };
     Reach { is_ordered, is_complete: is_ordered && datacenters.iter().all(has_answer) }
@@ -51,21 +56,21 @@ fn reach_in_range(view: &View, replication: &ReplicationStrategy, replicas: &[Re
 
 /// Counts the answers for the shard with these first and last tokens, which was last drained in `drained_epoch`.
 pub(super) fn count(
-    view: &View,
+    cluster: &ClusterState,
     table: &Table,
     (first, last): (Token, Token),
     drained_epoch: u64,
     answered: &Answered,
 ) -> Option<RangeAnswers> {
-    let (metadata, ranges) = (&view.metadata, view.table_ranges(table.table.id)?);
-    let replication = &view.schema().keyspace(&table.keyspace)?.replication;
+    let (metadata, ranges) = (&cluster.metadata, cluster.table_ranges(table.table.id)?);
+    let replication = &cluster.schema().keyspace(&table.keyspace)?.replication;
     let have_all_answered = metadata.admitted().all(|node| answered.all.contains(&node.host_id));
     let mut of_current_replicas = Reach { is_ordered: true, is_complete: true };
     // With all answers the ranges need no look, which is the usual case.
     let within = ranges.written().ranges().take_while(|(start, ..)| !have_all_answered && *start < last);
     for (_, end, _) in within.filter(|(_, end, _)| *end >= first) {
         let replication = ranges.movement(end).map_or(replication, |movement| &movement.from.replication);
-        let reach = reach_in_range(view, replication, &written_replicas(view, ranges, end), answered);
+        let reach = reach_in_range(cluster, replication, &written_replicas(cluster, ranges, end), answered);
         of_current_replicas.is_ordered &= reach.is_ordered;
         of_current_replicas.is_complete &= reach.is_complete;
     }

@@ -10,14 +10,14 @@ use super::{Event, Tick};
 use crate::shared::reply::storage_failure;
 
 /// Tells the outboxes the time, which their touches need.
-pub(super) fn set_time(Tick { context, view, .. }: &Tick) {
+pub(super) fn set_time(Tick { context, cluster, .. }: &Tick) {
     let outboxes = context.store.outboxes().all();
     if outboxes.is_empty() {
         return;
     }
     let skew_s = context.config.settings.max_clock_skew.ms.div_ceil(1_000);
-    let expired_s = context.confirmed_now_s(view).map(|now_s| now_s.saturating_sub_unsigned(skew_s));
-    let now_stamp = context.present_stamp(view);
+    let expired_s = context.confirmed_now_s(cluster).map(|now_s| now_s.saturating_sub_unsigned(skew_s));
+    let now_stamp = context.present_stamp(cluster);
     outboxes.values().for_each(|outbox| outbox.set_time(now_stamp, expired_s));
 }
 
@@ -36,11 +36,11 @@ pub(super) fn serve(tick: &Tick, (coordinator, reply_to): (HostId, ReplyTo), fen
 }
 
 fn list(tick: &Tick, coordinator: HostId, fence: Fence, pull: &Bytes) -> Result<PullAnswer, ReplicaAnswer> {
-    let Tick { context, view, .. } = *tick;
+    let Tick { context, cluster, .. } = *tick;
     let pull = Pull::decode(pull).map_err(|_| ReplicaFailure::Malformed)?;
     let (table, stream) =
-        view.captured_tables().find(|(_, stream)| stream.id() == pull.stream).ok_or(ReplicaFailure::Behind)?;
-    view.check_table_fence(fence, coordinator, table.table.id)?;
+        cluster.captured_tables().find(|(_, stream)| stream.id() == pull.stream).ok_or(ReplicaFailure::Behind)?;
+    cluster.check_table_fence(fence, coordinator, table.table.id)?;
     let outbox = context
         .store
         .outboxes()
@@ -57,9 +57,9 @@ fn list(tick: &Tick, coordinator: HostId, fence: Fence, pull: &Bytes) -> Result<
 }
 
 /// A lower bound of the stamps of the table's unfinished logged batches and Paxos proposals at this node.
-fn oldest_transaction(Tick { context, coordinator, view, .. }: &Tick, table: &Table) -> u64 {
+fn oldest_transaction(Tick { context, coordinator, cluster, .. }: &Tick, table: &Table) -> u64 {
     let id = table.table.id;
-    let ranges = view.table_ranges(id).filter(|_| table.first_companion.is_some());
+    let ranges = cluster.table_ranges(id).filter(|_| table.first_companion.is_some());
     let proposals_s = ranges.map(|ranges| context.watermark.unfinished_since_s(id, ranges.history.last_change()));
     let batches_s = coordinator.batch_log.oldest_by_table().get(&id).map(|at_s| at_s.unsigned_abs());
     proposals_s.into_iter().chain(batches_s).min().map_or(u64::MAX, |at_s| context.clock.stamp_time.stamp_at(at_s))

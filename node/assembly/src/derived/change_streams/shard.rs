@@ -21,7 +21,7 @@ use starling_storage::model::{ReadCommand, ReadResult, TableId, TableRef};
 use super::reach::{self, Answered};
 use super::{Event, Tick};
 use crate::coordinator::paxos::Appended;
-use crate::shared::cluster_state::View;
+use crate::shared::cluster_state::ClusterState;
 
 /// Time from one pull to the next, in milliseconds. A change is published by the second pull that lists it. A shorter time makes
 /// the stream faster, and costs more appends.
@@ -49,8 +49,8 @@ pub(crate) enum Outcome {
 
 /// The answers to a pull.
 pub(super) struct Pulled {
-    /// The view when the pull began.
-    pub view: Arc<View>,
+    /// The cluster state when the pull began.
+    pub cluster: Arc<ClusterState>,
     pub began_at: u64,
     pub unfinished: u64,
     pub listings: Vec<(HostId, Listing)>,
@@ -124,7 +124,7 @@ impl Shard {
             return false;
         }
         let captured =
-            captured(tick.view, self.table).filter(|_| self.leads(tick) && tick.context.clock.problem().is_none());
+            captured(tick.cluster, self.table).filter(|_| self.leads(tick) && tick.context.clock.problem().is_none());
         match (captured, &self.publisher) {
             (Some(_), Some(_)) => self.phase = Phase::Pull,
             (Some((_, stream)), None) => self.claim(tick, first_head(tick, stream), false),
@@ -144,11 +144,12 @@ impl Shard {
     }
 
     fn leads(&mut self, tick: &Tick) -> bool {
-        let view = tick.view;
-        let replicas = view
+        let cluster = tick.cluster;
+        let replicas = cluster
             .table_ranges(self.stream)
             .map_or(&[][..], |ranges| ranges.read().replicas(log::partition_of(self.number).0));
-        let rank = replicas.iter().filter(|index| view.is_alive(**index)).position(|index| *index == view.local_index);
+        let rank =
+            replicas.iter().filter(|index| cluster.is_alive(**index)).position(|index| *index == cluster.local_index);
         let Some(rank @ 1..) = rank else {
             (self.is_standing_in, self.stored_version) = (false, None);
             return rank.is_some() && tick.context.clock.is_open();
@@ -200,13 +201,13 @@ impl Shard {
         let timeout_ms = tick.context.config.settings.write_request_timeout.ms << self.timeouts.min(DOUBLINGS_MAX);
         self.deadline_ms = tick.now_ms + timeout_ms;
         let (shard, then) = ((self.table, self.number), self.reporter(tick, Outcome::Appended));
-        tick.coordinator.append_changes(tick.view, shard, draft.append.clone(), self.deadline_ms, then);
+        tick.coordinator.append_changes(tick.cluster, shard, draft.append.clone(), self.deadline_ms, then);
     }
 
     fn note_timeout(&mut self, tick: &Tick) {
         self.timeouts = self.timeouts.saturating_add(1);
         if self.timeouts > 1 && self.timeouts.is_power_of_two() {
-            let (table, shard, timeouts) = (tick.view.table_name(self.table), self.number, self.timeouts);
+            let (table, shard, timeouts) = (tick.cluster.table_name(self.table), self.number, self.timeouts);
             tracing::warn!(%table, shard, timeouts, "appends to a change stream time out: its replicas are slow or overloaded");
         }
     }
@@ -214,7 +215,7 @@ impl Shard {
     pub fn on_pulled(&mut self, tick: &Tick, pulled: Pulled) {
         let Some((round, is_whole)) = self.round(tick, &pulled) else { return self.step_down(tick, STANDBY_MS) };
         let Some(publisher) = &mut self.publisher else { return self.step_down(tick, STANDBY_MS) };
-        publisher.on_listings(pulled.listings, is_whole.then_some(pulled.view.metadata.epoch()));
+        publisher.on_listings(pulled.listings, is_whole.then_some(pulled.cluster.metadata.epoch()));
         let seconds = publisher.seconds_to_look_up();
         if seconds.is_empty() {
             return self.select(tick, round);
@@ -222,14 +223,14 @@ impl Shard {
         let slices = seconds.iter().copied().map(log::ids_of).collect();
         let command = log::read_command(self.log(), self.number, slices, tick.context.wall_s());
         let command = ReadCommand { size_limit_bytes: LOOKUP_BYTES, ..command };
-        tick.coordinator.read_stored(tick.view, command, self.reporter(tick, Outcome::LookedUp));
+        tick.coordinator.read_stored(tick.cluster, command, self.reporter(tick, Outcome::LookedUp));
         self.phase = Phase::Lookup(round, seconds);
     }
 
     /// The circumstances of the round, and whether all nodes have answered its pull.
     fn round(&mut self, tick: &Tick, pulled: &Pulled) -> Option<(Round, bool)> {
-        let (view, head, clock) = (&pulled.view, *self.publisher.as_ref()?.head(), &tick.context.clock);
-        let (table, stream) = captured(view, self.table)?;
+        let (cluster, head, clock) = (&pulled.cluster, *self.publisher.as_ref()?.head(), &tick.context.clock);
+        let (table, stream) = captured(cluster, self.table)?;
         let hosts = |all: bool| {
             pulled.listings.iter().filter(|(_, listing)| all || !listing.has_barrier).map(|(host, _)| *host).collect()
         };
@@ -237,8 +238,8 @@ impl Shard {
         let created = stream.created_in_epoch.map(|epoch| Drained { epoch, quorum: u32::MAX, local_quorum: u32::MAX });
         let (drained, tokens) = (head.drained.or(created), shard_tokens(self.number, stream.shards));
         let answered = Answered { all: hosts(true), reliable: hosts(false) };
-        let answers = reach::count(view, table, tokens, drained.map_or(0, |drained| drained.epoch), &answered)?;
-        let definition = || record::encode(view.metadata.format_version, &view.metadata.schema.only(table)).ok();
+        let answers = reach::count(cluster, table, tokens, drained.map_or(0, |drained| drained.epoch), &answered)?;
+        let definition = || record::encode(cluster.metadata.format_version, &cluster.metadata.schema.only(table)).ok();
         let round = Round {
             began_at: pulled.began_at,
             now: clock.stamp_now(),
@@ -268,7 +269,7 @@ impl Shard {
     fn select(&mut self, tick: &Tick, mut round: Round) {
         let Some(mut publisher) = self.publisher.take() else { return self.step_down(tick, STANDBY_MS) };
         let (mut in_flight, mut postponed) = (0, BTreeSet::new());
-        let mut quorums = tick.coordinator.quorum_check(tick.view, self.table);
+        let mut quorums = tick.coordinator.quorum_check(tick.cluster, self.table);
         for (listed, holders) in publisher.select(round.reach) {
             let may_be_deleted =
                 self.moved.is_some_and(|moved| listed.id.stamp <= moved.until) && !is_planted(Bug::TrustMovedOutbox);
@@ -284,7 +285,7 @@ impl Shard {
                 Some(content) => {
                     in_flight += 1;
                     tick.coordinator.rewrite(
-                        tick.view,
+                        tick.cluster,
                         content,
                         self.reporter(tick, move |is_done| Outcome::Rewritten(id, is_done)),
                     );
@@ -361,8 +362,8 @@ impl Shard {
     }
 }
 
-fn captured(view: &View, table: TableId) -> Option<(&Arc<Table>, &ChangeStream)> {
-    view.table(table).and_then(|table| Some((table, table.stream.as_ref()?)))
+fn captured(cluster: &ClusterState, table: TableId) -> Option<(&Arc<Table>, &ChangeStream)> {
+    cluster.table(table).and_then(|table| Some((table, table.stream.as_ref()?)))
 }
 
 /// The head before a shard's first append.

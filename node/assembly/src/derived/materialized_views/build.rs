@@ -13,7 +13,7 @@ use starling_storage::model::TableId;
 use super::walk::{Walk, own_share};
 use super::work::{Upkeep, Work};
 use crate::coordinator::write::entries::EntryLevel;
-use crate::shared::cluster_state::View;
+use crate::shared::cluster_state::ClusterState;
 use crate::shared::context::Context;
 
 /// Key of the builds in flight. Each has five big-endian numbers of 8 bytes: its view's id, its epoch, and its first, its present and
@@ -32,7 +32,7 @@ pub(super) struct Build {
 pub(super) fn begin_batch(work: &mut Work<'_>, now_s: i64) {
     if work.upkeep.build.is_none() {
         work.upkeep.build = stored_build(work).or_else(|| {
-            let range = work.plan.definition.build.first_gap(own_share(work.view, &work.plan.base.keyspace)?)?;
+            let range = work.plan.definition.build.first_gap(own_share(work.cluster, &work.plan.base.keyspace)?)?;
             Some(Build { start: range.0, walk: Walk::new(range), has_advanced: false })
         });
     }
@@ -94,8 +94,8 @@ pub(super) fn save_progress(context: &Context, views: &mut BTreeMap<TableId, Upk
 }
 
 /// How much of this node's share is built, from 0 to 100.
-pub(super) fn percent(view: &View, plan: &ViewPlan, build: Option<&Build>) -> u64 {
-    let share = own_share(view, &plan.base.keyspace);
+pub(super) fn percent(cluster: &ClusterState, plan: &ViewPlan, build: Option<&Build>) -> u64 {
+    let share = own_share(cluster, &plan.base.keyspace);
     let Some(((start, end), (gap, _))) = share.and_then(|share| Some((share, plan.definition.build.first_gap(share)?)))
     else {
         return 100;

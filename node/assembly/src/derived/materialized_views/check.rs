@@ -12,7 +12,7 @@ use super::walk::{RING, Walk, own_share};
 use super::work::Work;
 use crate::coordinator::write::entries::EntryLevel;
 use crate::shared::background::NodeJob;
-use crate::shared::cluster_state::View;
+use crate::shared::cluster_state::ClusterState;
 use crate::shared::view_requests::RequestedChecks;
 
 /// Time between two batches of a check that no operator waits for, in milliseconds.
@@ -42,16 +42,16 @@ impl Checks {
     }
 
     /// Takes note of the reasons for a check. A change of replicas is one, because a member may have lost its disk.
-    pub fn note_requests(&mut self, view: &View, plan: &ViewPlan, requested: &RequestedChecks) {
+    pub fn note_requests(&mut self, cluster: &ClusterState, plan: &ViewPlan, requested: &RequestedChecks) {
         let id = plan.table.table.id;
         let changed_at =
-            view.table_ranges(id).filter(|ranges| !ranges.is_moving()).map(|ranges| ranges.history.last_change());
+            cluster.table_ranges(id).filter(|ranges| !ranges.is_moving()).map(|ranges| ranges.history.last_change());
         let has_new_replicas =
             changed_at.is_some_and(|at| self.replicas_since.replace(at).is_some_and(|before| before != at));
         if requested.checks_all {
             self.wanted = Some(RING);
         } else if self.wanted != Some(RING) && (has_new_replicas || requested.shares.contains(&id)) {
-            self.wanted = own_share(view, &plan.base.keyspace);
+            self.wanted = own_share(cluster, &plan.base.keyspace);
         }
     }
 }
@@ -85,7 +85,7 @@ pub(super) fn begin_batch(work: &mut Work<'_>, now_s: i64) {
     if let Some(request) = requests.verification(id).filter(|_| check.request.is_none()) {
         // The operator does not wait for a slow check. That check begins again afterwards.
         check.wanted = check.walks.first().map(|_| RING).or(check.wanted);
-        (check.walks, check.request, check.failures) = (own_ranges(work.view, work.plan), Some(request), 0);
+        (check.walks, check.request, check.failures) = (own_ranges(work.cluster, work.plan), Some(request), 0);
     }
     if check.walks.is_empty() {
         check.request.take().into_iter().for_each(|request| requests.end_verification(id, request));
@@ -102,9 +102,9 @@ pub(super) fn begin_batch(work: &mut Work<'_>, now_s: i64) {
 }
 
 /// The ranges of which this node is a replica, with neighbours joined.
-fn own_ranges(view: &View, plan: &ViewPlan) -> Vec<Walk> {
-    let ranges = view.placement(&plan.base.keyspace).map(|placement| placement.scan_ranges()).unwrap_or_default();
-    let own = ranges.into_iter().filter(|(.., replicas)| replicas.contains(&view.local_index));
+fn own_ranges(cluster: &ClusterState, plan: &ViewPlan) -> Vec<Walk> {
+    let ranges = cluster.placement(&plan.base.keyspace).map(|placement| placement.scan_ranges()).unwrap_or_default();
+    let own = ranges.into_iter().filter(|(.., replicas)| replicas.contains(&cluster.local_index));
     let mut walks: Vec<Walk> = own.map(|(start, end, _)| Walk::new((start, end))).collect();
     walks.dedup_by(|next, joined| {
         let touches = next.reached == joined.end;

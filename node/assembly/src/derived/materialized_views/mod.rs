@@ -25,7 +25,7 @@ use starling_storage::model::TableId;
 use crate::coordinator::Coordinator;
 use crate::replica::epoch_log::EpochLog;
 use crate::shared::background::{NodeJob, POLL_INTERVAL, Step};
-use crate::shared::cluster_state::View;
+use crate::shared::cluster_state::ClusterState;
 use crate::shared::context::Context;
 use crate::shared::depths::Depth;
 use crate::shared::mailbox::Mailbox;
@@ -65,7 +65,7 @@ pub struct ViewStatus {
 /// The background work on the materialized views of this node.
 pub struct MaterializedViews {
     context: Arc<Context>,
-    log: Arc<EpochLog>,
+    epoch_log: Arc<EpochLog>,
     coordinator: Arc<Coordinator>,
     /// The next steps of the batches whose reads or writes have ended, each with its view and the epoch of that view's build.
     mailbox: Arc<Mailbox<(TableId, u64, Continuation)>>,
@@ -84,7 +84,7 @@ impl MaterializedViews {
     /// `has_lost_tail`: whether the node may have lost the end of its commit log, and so entries of rows on other nodes.
     pub(crate) fn new(
         context: Arc<Context>,
-        log: Arc<EpochLog>,
+        epoch_log: Arc<EpochLog>,
         coordinator: Arc<Coordinator>,
         has_lost_tail: bool,
     ) -> Self {
@@ -92,19 +92,26 @@ impl MaterializedViews {
             context.view_requests.check_all();
         }
         let mailbox = Arc::new(Mailbox::new(context.platform.clone(), NodeJob::Views));
-        MaterializedViews { context, log, coordinator, mailbox, state: Mutex::default(), totals: Mutex::default() }
+        MaterializedViews {
+            context,
+            epoch_log,
+            coordinator,
+            mailbox,
+            state: Mutex::default(),
+            totals: Mutex::default(),
+        }
     }
 
     /// The state of each view.
     pub fn status(&self) -> Vec<ViewStatus> {
-        let Some(view) = self.context.view() else { return Vec::new() };
+        let Some(cluster) = self.context.cluster_state() else { return Vec::new() };
         let state = self.state.lock();
-        let status = view.view_plans().map(|plan| {
+        let status = cluster.view_plans().map(|plan| {
             let upkeep = state.views.get(&plan.table.table.id);
             ViewStatus {
                 table: plan.table.clone(),
                 is_built: plan.definition.build.is_complete(),
-                build_percent: build::percent(&view, plan, upkeep.and_then(|upkeep| upkeep.build.as_ref())),
+                build_percent: build::percent(&cluster, plan, upkeep.and_then(|upkeep| upkeep.build.as_ref())),
                 counts: upkeep.map(|upkeep| upkeep.counts).unwrap_or_default(),
                 last_error: upkeep.and_then(|upkeep| upkeep.last_error.clone()),
             }
@@ -138,32 +145,32 @@ impl MaterializedViews {
     }
 
     /// Takes one step of the job.
-    pub(crate) fn step(&self, view: &Arc<View>) -> Step {
+    pub(crate) fn step(&self, cluster: &Arc<ClusterState>) -> Step {
         let (context, requests) = (&*self.context, &self.context.view_requests);
         let State { views, last_begun } = &mut *self.state.lock();
         let plans: BTreeMap<TableId, &Arc<ViewPlan>> =
-            view.view_plans().map(|plan| (plan.table.table.id, plan)).collect();
+            cluster.view_plans().map(|plan| (plan.table.table.id, plan)).collect();
         views.retain(|id, upkeep| {
             plans.get(id).is_some_and(|plan| plan.definition.build.since_epoch == upkeep.since_epoch)
         });
-        context.view_barrier.step(&*context.platform, &context.store, view);
+        context.view_barrier.step(&*context.platform, &context.store, cluster);
         let continuations = self.mailbox.take();
         let requested = requests.take(|id| plans.contains_key(&id));
         if plans.is_empty() {
             return Step::Idle(IDLE_INTERVAL);
         }
-        for base in view.base_tables().values() {
+        for base in cluster.base_tables().values() {
             let writes = base.writes.swap(0, Ordering::Relaxed);
             for plan in base.plans.iter().flatten() {
                 let upkeep = views.entry(plan.table.table.id).or_insert_with(|| Upkeep::new(plan));
                 upkeep.sweep.note_writes(writes);
-                upkeep.check.note_requests(view, plan, &requested);
+                upkeep.check.note_requests(cluster, plan, &requested);
             }
         }
         let (mut size_bytes, has_worked) = (0, !continuations.is_empty());
         let mut work_on = |id: TableId, views: &mut BTreeMap<TableId, Upkeep>, step: &mut dyn FnMut(&mut Work<'_>)| {
             if let Some((plan, upkeep)) = plans.get(&id).zip(views.get_mut(&id)) {
-                let mut work = Work { job: self, view, plan, upkeep, size_bytes: 0 };
+                let mut work = Work { job: self, cluster, plan, upkeep, size_bytes: 0 };
                 step(&mut work);
                 size_bytes += work.size_bytes;
             }

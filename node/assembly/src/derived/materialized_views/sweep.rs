@@ -137,7 +137,7 @@ fn judge_read_rows(work: &mut Work<'_>, mut judging: Judging) {
         });
     }
     let (context, count) = (work.context(), judging.stale.len() as u64);
-    let (now_s, stamp) = (context.wall_s(), context.present_stamp(work.view));
+    let (now_s, stamp) = (context.wall_s(), context.present_stamp(work.cluster));
     if count > 0 {
         let deletions = judging.stale.into_iter().map(|entry| entry.into_deletion(now_s, stamp)).collect();
         work.write(deletions, EntryLevel::Unhinted, move |work| {

@@ -14,7 +14,7 @@ use super::sweep::{self, Sweep};
 use super::{MaterializedViews, ViewCounts};
 use crate::coordinator::write::entries::EntryLevel;
 use crate::shared::background::NodeJob;
-use crate::shared::cluster_state::View;
+use crate::shared::cluster_state::ClusterState;
 use crate::shared::context::Context;
 use crate::statements::schema_change::refusal;
 
@@ -63,7 +63,7 @@ impl Upkeep {
 /// The view and the state for one step of a batch.
 pub(super) struct Work<'a> {
     pub job: &'a MaterializedViews,
-    pub view: &'a Arc<View>,
+    pub cluster: &'a Arc<ClusterState>,
     pub plan: &'a Arc<ViewPlan>,
     pub upkeep: &'a mut Upkeep,
     /// The size of the rows that this step has handled, in bytes.
@@ -82,7 +82,7 @@ impl Work<'_> {
 
     /// The view's name for the log.
     pub fn name(&self) -> String {
-        self.view.table_name(self.plan.table.table.id)
+        self.cluster.table_name(self.plan.table.table.id)
     }
 
     /// Adds to the view's counters and to the node's totals.
@@ -95,7 +95,7 @@ impl Work<'_> {
     pub fn begin_batch(&mut self) {
         let context = self.context();
         let now_s = context
-            .confirmed_now_s(self.view)
+            .confirmed_now_s(self.cluster)
             .filter(|_| context.clock.is_open() && self.now_ms() >= self.upkeep.retry_at_ms);
         // A value that has expired by this time has expired by the clocks of all readers.
         let Some(now_s) = now_s.map(|now_s| now_s.saturating_sub(context.watermark.margin_s)) else { return };
@@ -161,7 +161,7 @@ impl Work<'_> {
             work.size_bytes += found.encode().len() as u64;
             then(work, found);
         });
-        self.job.coordinator.read_stored_at(self.view, command, level, Box::new(then));
+        self.job.coordinator.read_stored_at(self.cluster, command, level, Box::new(then));
     }
 
     /// Writes entries, or deletions of entries.
@@ -172,7 +172,7 @@ impl Work<'_> {
         then: impl FnOnce(&mut Work<'_>) + Send + 'static,
     ) {
         let entries =
-            self.plan.mutations(rows, self.plan.table.table.incarnation, self.context().present_stamp(self.view));
+            self.plan.mutations(rows, self.plan.table.table.incarnation, self.context().present_stamp(self.cluster));
         let (then, dispatcher) = (self.continuation(|work, ()| then(work)), &self.job.coordinator.dispatcher);
         let write = dispatcher.own_entry_write(entries, level);
         self.job
@@ -183,12 +183,12 @@ impl Work<'_> {
     /// Proposes a change to the epoch log.
     pub fn propose(&mut self, request: ChangeRequest, then: impl FnOnce(&mut Work<'_>) + Send + 'static) {
         let then = self.continuation(|work, ()| then(work));
-        self.job.log.change(request, Box::new(|outcome| then(outcome.map(drop).map_err(refusal))));
+        self.job.epoch_log.change(request, Box::new(|outcome| then(outcome.map(drop).map_err(refusal))));
     }
 
     /// The entries that stored rows of the base table need.
     pub fn entries_of(&mut self, partitions: &[Partition]) -> NewEntries {
-        let (mut entries, stamp) = (NewEntries::default(), self.context().present_stamp(self.view));
+        let (mut entries, stamp) = (NewEntries::default(), self.context().present_stamp(self.cluster));
         partitions.iter().for_each(|partition| self.plan.add_entries(partition, stamp, &mut entries));
         if let Some(refusal) = entries.refusals.first() {
             self.count(|counts| counts.rows_left_out += entries.refusals.len() as u64);

@@ -15,7 +15,7 @@ use starling_storage::model::TableRef;
 use super::repair::{RepairTriggers, SharedRepairState};
 use super::tick::Tick;
 use crate::replica::resync::Resync;
-use crate::shared::cluster_state::View;
+use crate::shared::cluster_state::ClusterState;
 use crate::shared::context::Context;
 
 /// How long the list of caught-up ranges is cached, in microseconds. A longer time refuses reads for longer.
@@ -49,11 +49,18 @@ impl CatchUp {
     }
 
     /// Whether this node has all writes to a range that it has acknowledged: it lost none, or has got them back.
-    pub fn covers(&self, view: &View, repairs: &SharedRepairState, table: TableRef, start: Token, end: Token) -> bool {
+    pub fn covers(
+        &self,
+        cluster: &ClusterState,
+        repairs: &SharedRepairState,
+        table: TableRef,
+        start: Token,
+        end: Token,
+    ) -> bool {
         if self.resync.is_complete() {
             return true;
         }
-        let coverage = self.coverage(view, repairs);
+        let coverage = self.coverage(cluster, repairs);
         let Some(ranges) = coverage.ranges.get(&table) else { return false };
         let range = ranges.get(ranges.partition_point(|(_, last)| *last < end));
         range.is_some_and(|(first, _)| *first <= start && (*first < end || *first == Token::MIN))
@@ -71,12 +78,12 @@ impl CatchUp {
     /// While this node is catching up: requests the missing repair sessions, or finishes if none is missing.
     pub fn step(&self, tick: &Tick, triggers: &mut RepairTriggers) {
         // A joining node opens only after its join, which may wait for a range that this node must stream to another one.
-        let is_joining = || tick.view.metadata.joiner(tick.view.local).is_some();
+        let is_joining = || tick.cluster.metadata.joiner(tick.cluster.local).is_some();
         if self.resync.is_complete() || !(self.context.clock.is_open() || is_joining()) {
             return;
         }
         // A copy, so that reads do not wait for the lock while this thread sends messages or syncs the disk.
-        let pending = self.coverage(tick.view, &tick.shared.repairs).pending.clone();
+        let pending = self.coverage(tick.cluster, &tick.shared.repairs).pending.clone();
         if pending.is_empty() && self.context.clock.is_open() {
             // This write syncs the commit log, so the recovered data survives the next power failure too.
             return match self.resync.accept_loss() {
@@ -90,19 +97,19 @@ impl CatchUp {
     }
 
     /// Locks the cache, and computes it again if it is outdated. That takes the repair state's lock.
-    fn coverage(&self, view: &View, repairs: &SharedRepairState) -> MutexGuard<'_, Coverage> {
+    fn coverage(&self, cluster: &ClusterState, repairs: &SharedRepairState) -> MutexGuard<'_, Coverage> {
         let mut coverage = self.cache.lock();
-        let (position, now_us) = (view.metadata.position, self.context.now().us);
+        let (position, now_us) = (cluster.metadata.position, self.context.now().us);
         if coverage.position == position && now_us < coverage.expires_us {
             return coverage;
         }
         *coverage = Coverage { position, expires_us: now_us + CACHE_US, ..Coverage::default() };
-        for keyspace in view.metadata.schema.keyspaces.values().filter(|keyspace| !keyspace.is_virtual) {
-            let own = own_ranges(view, &keyspace.name);
+        for keyspace in cluster.metadata.schema.keyspaces.values().filter(|keyspace| !keyspace.is_virtual) {
+            let own = own_ranges(cluster, &keyspace.name);
             let peers: BTreeSet<HostId> = own.iter().flat_map(|(.., peers)| peers.iter().copied()).collect();
             for table in keyspace.stored_tables() {
                 let (in_sync, pending): (Vec<HostId>, Vec<HostId>) =
-                    peers.iter().partition(|peer| repairs.is_in_sync(view, table, **peer));
+                    peers.iter().partition(|peer| repairs.is_in_sync(cluster, table, **peer));
                 if !pending.is_empty() {
                     coverage.pending.insert(table, pending);
                 }
@@ -124,15 +131,15 @@ impl CatchUp {
 
 /// This node's ranges, each with the peers that may have the lost writes. Members that are gone for good are left out.
 /// So are new replicas, because the old replicas have all the data that the new ones need.
-fn own_ranges(view: &View, keyspace: &str) -> Vec<(Token, Token, Vec<HostId>)> {
-    let Some(ranges) = view.ranges(keyspace) else { return Vec::new() };
-    let own = ranges.written().ranges().filter(|(.., replicas)| replicas.contains(&view.local_index));
+fn own_ranges(cluster: &ClusterState, keyspace: &str) -> Vec<(Token, Token, Vec<HostId>)> {
+    let Some(ranges) = cluster.ranges(keyspace) else { return Vec::new() };
+    let own = ranges.written().ranges().filter(|(.., replicas)| replicas.contains(&cluster.local_index));
     own.map(|(start, end, replicas)| {
         let movement = ranges.movement(end);
-        let hosts = replicas.iter().filter_map(|index| Some(view.topology().member(*index)?.host_id));
+        let hosts = replicas.iter().filter_map(|index| Some(cluster.topology().member(*index)?.host_id));
         let peers = hosts.filter(|host| {
             let is_new = movement.is_some_and(|movement| movement.is_new_at(*host));
-            *host != view.local && !is_new && !view.metadata.is_gone(*host)
+            *host != cluster.local && !is_new && !cluster.metadata.is_gone(*host)
         });
         (start, end, peers.collect())
     })

@@ -40,14 +40,14 @@ impl ClockSteps {
         if self.has_checked_horizons || is_planted(Bug::WatermarkStaysAhead) {
             return Ok(());
         }
-        let Some(now_s) = tick.context.confirmed_now_s(tick.view) else { return Ok(()) };
+        let Some(now_s) = tick.context.confirmed_now_s(tick.cluster) else { return Ok(()) };
         // A watermark in the future would set the horizons again.
         tick.context.raise_floor();
-        for table in tick.view.stored_tables() {
+        for table in tick.cluster.stored_tables() {
             let horizon_s = tick.context.store.trees().purge_horizon_s(table.table)?;
             if tick.context.watermark.is_ahead(horizon_s, now_s) {
                 hasher.forget_horizon(tick, table.table)?;
-                let (table, ahead_s) = (tick.view.table_name(table.table.id), horizon_s - now_s);
+                let (table, ahead_s) = (tick.cluster.table_name(table.table.id), horizon_s - now_s);
                 if ahead_s > 0 {
                     tracing::warn!(%table, ahead_s, "tombstones were purged while the clocks were ahead; repair hashes the table again");
                 }

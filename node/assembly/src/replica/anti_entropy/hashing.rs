@@ -71,10 +71,10 @@ impl Hasher {
     }
 
     /// Forgets dropped tables, and records when the replicas of tables with moving ranges changed.
-    pub fn follow_view(&mut self, tick: &Tick) {
+    pub fn follow_cluster_state(&mut self, tick: &Tick) {
         self.hashed_us.retain(|table, _| tick.context.store.check_table(*table).is_ok());
-        let moving = tick.view.stored_tables().filter_map(|table| {
-            let ranges = tick.view.table_ranges(table.table.id).filter(|ranges| ranges.is_moving())?;
+        let moving = tick.cluster.stored_tables().filter_map(|table| {
+            let ranges = tick.cluster.table_ranges(table.table.id).filter(|ranges| ranges.is_moving())?;
             Some((table.table, ranges.history.last_change()))
         });
         let known = std::mem::take(&mut self.replicas_changed);
@@ -88,15 +88,15 @@ impl Hasher {
 
     /// Hashes the next rows. Returns whether there was work.
     pub fn step(&mut self, tick: &mut Tick) -> bool {
-        let Tick { view, context, shared, metrics, .. } = *tick;
+        let Tick { cluster, context, shared, metrics, .. } = *tick;
         let trees = context.store.trees();
         if self.pass.is_none() {
             let Some(table) = self.queue.pop_front() else { return false };
             if is_planted(Bug::HashByTheClock) {
                 let _ = trees.raise_purge_horizon(table, context.platform.wall_us().div_euclid(1_000_000));
             }
-            let placement = view.table(table.id).and_then(|known| view.written_placement(&known.keyspace));
-            let ranges = placement.map(|placement| shared_ranges(view, placement, view.local_index));
+            let placement = cluster.table(table.id).and_then(|known| cluster.written_placement(&known.keyspace));
+            let ranges = placement.map(|placement| shared_ranges(cluster, placement, cluster.local_index));
             match trees.begin_rehash(table, &ranges.unwrap_or_default()) {
                 Ok(Some(pass)) => self.pass = Some((pass, tick.began_us)),
                 Ok(None) => {

@@ -5,7 +5,7 @@
 //!
 //! | subject | state that only steps use | state that other threads use too |
 //! | --- | --- | --- |
-//! | [`range_transfer`] to new replicas | `StreamReceiver`, `StreamSender` | `StreamProgress` |
+//! | [`range_transfer`] to new replicas | `RangeReceiver`, `RangeSender` | `TransferProgress` |
 //! | [`repair`] sessions | `Initiator`, `RepairTriggers`, `ReturnWatch` | `SharedRepairState`, `RowApplier` |
 //! | [`hashing`] the Merkle trees | `Hasher` | |
 //! | [`scrub`] and verify | `Scrubber` | `VerifyQueue` |
@@ -15,9 +15,9 @@
 //!
 //! # Lock order
 //!
-//! 1. The locks of the worker, the stream receiver and the stream sender guard the middle column. A step takes one of them,
+//! 1. The locks of the worker, the range receiver and the range sender guard the middle column. A step takes one of them,
 //!    and holds it while it waits for the disk.
-//! 2. `Context::purging`, while the stream sender reads a block, or a purge horizon is taken back. The sender may send repair requests meanwhile.
+//! 2. `Context::purging`, while the range sender reads a block, or a purge horizon is taken back. The sender may send repair requests meanwhile.
 //! 3. The cache of `CatchUp`. Reads take it only while this node is catching up.
 //! 4. The leaf locks: the [`inbox`] and all other locks of the right column. No code holds two of them at once.
 //!
@@ -54,18 +54,18 @@ use super::epoch_log::EpochLog;
 use super::handoff::HintedHandoff;
 use super::resync::Resync;
 use crate::shared::background::{NodeJob, POLL_INTERVAL, Step, left};
-use crate::shared::cluster_state::View;
+use crate::shared::cluster_state::ClusterState;
 use crate::shared::context::Context;
 use catch_up::CatchUp;
 use inbox::{INBOX_MAX, SyncInbox, send_answer};
 pub use metrics::{AntiEntropyMetrics, Effort};
 pub use operator::{AntiEntropyStatus, RepairProgress};
-pub(super) use range_transfer::StreamedRange;
-use range_transfer::{StreamProgress, StreamReceiver, StreamSender};
+pub(super) use range_transfer::TransferredRange;
+use range_transfer::{RangeReceiver, RangeSender, TransferProgress};
 pub use repair::PairStatus;
 use repair::{RowApplier, SharedRepairState};
 use scrub::VerifyQueue;
-use tick::{Shared, Tick, is_stream_request};
+use tick::{Shared, Tick, is_transfer_request};
 use worker::Worker;
 
 /// The node is under load if more requests than this arrive between two calls of [`AntiEntropy::observe_load`].
@@ -77,8 +77,8 @@ const UNDER_LOAD_FOR_US: u64 = 1_000_000;
 pub struct AntiEntropy {
     shared: Shared,
     worker: Mutex<Worker>,
-    receiver: Mutex<StreamReceiver>,
-    sender: Mutex<StreamSender>,
+    receiver: Mutex<RangeReceiver>,
+    sender: Mutex<RangeSender>,
     /// Number of requests from clients and coordinators since the load was last observed.
     foreground_requests: AtomicU64,
     /// Monotonic time until which the node counts as under load, in microseconds.
@@ -91,7 +91,7 @@ impl AntiEntropy {
     /// `first_sequence` must be above every operation number that the node used before it restarted.
     pub(crate) fn new(
         context: Arc<Context>,
-        log: Arc<EpochLog>,
+        epoch_log: Arc<EpochLog>,
         handoff: Arc<HintedHandoff>,
         resync: Arc<Resync>,
         batch_log: Arc<BatchLog>,
@@ -103,13 +103,13 @@ impl AntiEntropy {
             receiver_inbox: SyncInbox::new(context.platform.clone(), NodeJob::StreamIn),
             repairs: SharedRepairState::new(context.clone()),
             applier: RowApplier::new(context.clone(), first_sequence),
-            stream_progress: StreamProgress::default(),
+            transfer_progress: TransferProgress::default(),
             verify_queue: VerifyQueue::default(),
             catch_up: CatchUp::new(context.clone(), resync.clone()),
             requests_sent: AtomicU64::new(first_sequence),
             restarted_us: Mutex::default(),
             context,
-            log,
+            epoch_log,
             handoff,
             resync,
             batch_log,
@@ -136,27 +136,29 @@ impl AntiEntropy {
 
     pub(crate) fn step(&self, job: NodeJob) -> Step {
         match job {
-            NodeJob::StreamIn => self.run(job, &self.receiver, StreamReceiver::step),
-            NodeJob::StreamOut => self.run(job, &self.sender, StreamSender::step),
+            NodeJob::StreamIn => self.run(job, &self.receiver, RangeReceiver::step),
+            NodeJob::StreamOut => self.run(job, &self.sender, RangeSender::step),
             _ => self.run(job, &self.worker, Worker::step),
         }
     }
 
     pub(crate) fn step_throttled(&self, job: NodeJob) {
         if job == NodeJob::StreamIn {
-            self.run(job, &self.receiver, StreamReceiver::step_throttled);
+            self.run(job, &self.receiver, RangeReceiver::step_throttled);
         }
     }
 
     fn run<T>(&self, job: NodeJob, state: &Mutex<T>, step: fn(&mut T, &mut Tick) -> Step) -> Step {
         let (shared, context, metrics) = (&self.shared, &self.shared.context, &self.metrics);
-        // The lock comes first, so that jobs that share their state never see the view or the time go back.
+        // The lock comes first, so that jobs that share their state never see the cluster state or the time go back.
         let mut state = state.lock();
-        let Some(view) = &context.view() else { return Step::Idle(POLL_INTERVAL) };
+        let Some(cluster) = &context.cluster_state() else { return Step::Idle(POLL_INTERVAL) };
         let began = Effort::now(context);
         let began_us = began.busy_us;
-        let step =
-            step(&mut state, &mut Tick { job, view, context, shared, metrics, began_us, bytes: 0, has_failed: false });
+        let step = step(
+            &mut state,
+            &mut Tick { job, cluster, context, shared, metrics, began_us, bytes: 0, has_failed: false },
+        );
         if matches!(step, Step::Worked { .. }) {
             let spent = Effort::now(context).since(began);
             metrics.busy_us.fetch_add(spent.busy_us, Ordering::Relaxed);
@@ -168,7 +170,7 @@ impl AntiEntropy {
     pub(crate) fn job_progress(&self, job: NodeJob) -> Option<String> {
         match job {
             NodeJob::StreamIn => self.receiver.lock().progress(),
-            NodeJob::StreamOut => self.sender.lock().progress(&*self.shared.context.view()?),
+            NodeJob::StreamOut => self.sender.lock().progress(&*self.shared.context.cluster_state()?),
             NodeJob::Repair => left("sessions", self.awaited(self.shared.context.now().us, |_| true)),
             NodeJob::Verify => left("tables", self.shared.verify_queue.len()),
             NodeJob::Scrub => left("tables", self.worker.lock().scrubber.tables_left()),
@@ -179,7 +181,7 @@ impl AntiEntropy {
     /// Takes a repair or streaming message from another node, and wakes the job that it is for.
     pub(crate) fn on_message(&self, from: HostId, message: SyncMessage) {
         let Shared { context, repairs, .. } = &self.shared;
-        if context.view().is_none_or(|view| self.shared.is_off(&view)) {
+        if context.cluster_state().is_none_or(|cluster| self.shared.is_off(&cluster)) {
             if let SyncMessage::Ask { number, .. } = message {
                 send_answer(context, from, number, SyncAnswer::Off);
             }
@@ -188,7 +190,7 @@ impl AntiEntropy {
         let table_ref = |(id, incarnation)| TableRef { id: TableId(id), incarnation };
         let inbox = match message {
             SyncMessage::Ask { ask: SyncAsk::Stream(_), .. } => &self.shared.sender_inbox,
-            SyncMessage::Answer { number, .. } if is_stream_request(number) => &self.shared.receiver_inbox,
+            SyncMessage::Answer { number, .. } if is_transfer_request(number) => &self.shared.receiver_inbox,
             _ => &self.shared.repair_inbox,
         };
         match message {
@@ -247,12 +249,12 @@ impl AntiEntropy {
         if is_resync || self.shared.resync.is_complete() {
             return Ok(());
         }
-        let view = self.shared.context.view();
+        let cluster = self.shared.context.cluster_state();
         let (start, end) = match &command.target {
             ReadTarget::Partition { token, .. } => (*token, *token),
             ReadTarget::TokenRange { start, end } => (*start, *end),
         };
-        if view.is_some_and(|view| self.has_caught_up(&view, command.table, start, end)) {
+        if cluster.is_some_and(|cluster| self.has_caught_up(&cluster, command.table, start, end)) {
             return Ok(());
         }
         Err(ReplicaFailure::CatchingUp.into())
@@ -261,11 +263,11 @@ impl AntiEntropy {
     /// Like [`AntiEntropy::check_read`], for several token ranges.
     pub(crate) fn check_ranges(
         &self,
-        view: &View,
+        cluster: &ClusterState,
         table: TableRef,
         ranges: &[(Token, Token)],
     ) -> Result<(), ReplicaAnswer> {
-        let has_caught_up = |(start, end): &(Token, Token)| self.has_caught_up(view, table, *start, *end);
+        let has_caught_up = |(start, end): &(Token, Token)| self.has_caught_up(cluster, table, *start, *end);
         if self.shared.resync.is_complete() || ranges.iter().all(has_caught_up) {
             Ok(())
         } else {
@@ -274,17 +276,17 @@ impl AntiEntropy {
     }
 
     /// See [`CatchUp::covers`].
-    pub(crate) fn has_caught_up(&self, view: &View, table: TableRef, start: Token, end: Token) -> bool {
-        self.shared.catch_up.covers(view, &self.shared.repairs, table, start, end)
+    pub(crate) fn has_caught_up(&self, cluster: &ClusterState, table: TableRef, start: Token, end: Token) -> bool {
+        self.shared.catch_up.covers(cluster, &self.shared.repairs, table, start, end)
     }
 
     /// See [`SharedRepairState::is_in_sync`].
-    pub(crate) fn is_in_sync(&self, view: &View, table: TableRef, peer: HostId) -> bool {
-        self.shared.repairs.is_in_sync(view, table, peer)
+    pub(crate) fn is_in_sync(&self, cluster: &ClusterState, table: TableRef, peer: HostId) -> bool {
+        self.shared.repairs.is_in_sync(cluster, table, peer)
     }
 
-    /// See [`StreamProgress::is_complete`].
-    pub(crate) fn is_streamed(&self, range: &StreamedRange) -> bool {
-        self.shared.stream_progress.is_complete(range)
+    /// See [`TransferProgress::is_complete`].
+    pub(crate) fn is_transferred(&self, range: &TransferredRange) -> bool {
+        self.shared.transfer_progress.is_complete(range)
     }
 }

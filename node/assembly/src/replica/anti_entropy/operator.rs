@@ -47,7 +47,10 @@ impl AntiEntropy {
 
     /// The tables whose ranges are being streamed to this node, because it is becoming a replica of them.
     pub fn transfers(&self) -> Vec<TableTransfer> {
-        self.shared.context.view().map_or_else(Vec::new, |view| self.shared.stream_progress.transfers(&view))
+        self.shared
+            .context
+            .cluster_state()
+            .map_or_else(Vec::new, |cluster| self.shared.transfer_progress.transfers(&cluster))
     }
 
     /// Makes the repair sessions that this node initiates for these tables due now. Returns the time of the request, to
@@ -91,9 +94,9 @@ impl AntiEntropy {
     /// Queues these tables for verification: this node hashes all their rows again and checks the Merkle trees. For a
     /// materialized view it also looks for missing entries.
     pub fn verify_now(&self, which: impl Fn(TableRef) -> bool) {
-        let Some(view) = self.shared.context.view() else { return };
-        self.shared.verify_queue.extend(view.stored_tables().map(|table| table.table).filter(|table| which(*table)));
-        let views = view.user_tables().flat_map(|table| table.stored_view_tables());
+        let Some(cluster) = self.shared.context.cluster_state() else { return };
+        self.shared.verify_queue.extend(cluster.stored_tables().map(|table| table.table).filter(|table| which(*table)));
+        let views = cluster.user_tables().flat_map(|table| table.stored_view_tables());
         self.shared.context.view_requests.verify(views.filter(|table| which(*table)).map(|table| table.id));
         self.shared.context.platform.wake_job(NodeJob::Verify);
     }

@@ -17,7 +17,7 @@ use starling_storage::trees::Interval;
 use super::repair::notify_all;
 use super::tick::Tick;
 use crate::replica::indexing::IndexVerifier;
-use crate::shared::cluster_state::View;
+use crate::shared::cluster_state::ClusterState;
 use crate::shared::context::Context;
 
 /// Key of the time at which the last scrub began, in milliseconds since 1970.
@@ -109,9 +109,9 @@ impl Scrubber {
 
     /// Continues the scrub. Returns whether there was work.
     pub fn scrub(&mut self, tick: &mut Tick) -> bool {
-        self.begin_scrub_if_due(tick.context, tick.view);
+        self.begin_scrub_if_due(tick.context, tick.cluster);
         let Some(cursor) = self.scrub_cursor.take().or_else(|| self.next_table()) else { return false };
-        if cursor.at.is_empty() && tick.view.table(cursor.table.id).is_some_and(|table| table.base.is_some()) {
+        if cursor.at.is_empty() && tick.cluster.table(cursor.table.id).is_some_and(|table| table.base.is_some()) {
             tick.context.view_requests.check_share(cursor.table.id);
         }
         let next = check_leaves(tick, cursor);
@@ -128,7 +128,7 @@ impl Scrubber {
     fn verify_some(&mut self, tick: &mut Tick, table: TableRef) -> bool {
         if let Some(verifier) = &mut self.index_verifier {
             let is_done = verifier.step(tick.context).unwrap_or_else(|error| {
-                let name = tick.view.table_name(table.id);
+                let name = tick.cluster.table_name(table.id);
                 tick.fail(format!("verification stopped before the end of the indexes of {name}: {error}"));
                 tick.metrics.tables_unverified.fetch_add(1, Ordering::Relaxed);
                 true
@@ -140,7 +140,7 @@ impl Scrubber {
         debug_assert_eq!(cursor.table, table, "the cursor is in the first table of the queue");
         self.verify_cursor = check_leaves(tick, cursor);
         if self.verify_cursor.is_none() {
-            self.index_verifier = IndexVerifier::new(tick.view, table);
+            self.index_verifier = IndexVerifier::new(tick.cluster, table);
         }
         self.verify_cursor.is_none() && self.index_verifier.is_none()
     }
@@ -150,12 +150,12 @@ impl Scrubber {
     }
 
     /// Begins the next scrub if it is due, or resumes the scrub that a restart interrupted.
-    fn begin_scrub_if_due(&mut self, context: &Context, view: &View) {
+    fn begin_scrub_if_due(&mut self, context: &Context, cluster: &ClusterState) {
         let interval_ms = context.config.settings.scrub_interval.ms;
         if interval_ms == 0 || self.scrub_cursor.is_some() {
             return;
         }
-        let tables = || view.stored_tables().map(|table| table.table).collect::<BTreeSet<TableRef>>();
+        let tables = || cluster.stored_tables().map(|table| table.table).collect::<BTreeSet<TableRef>>();
         let now_ms = context.wall_ms();
         // A failed write only shifts the time of the next scrub.
         let save_start =
@@ -199,36 +199,36 @@ impl Scrubber {
 /// Checks the next leaves of a table, and starts a repair if their data has changed. Returns where to continue; `None`
 /// if the table is done, was dropped or cannot be read.
 fn check_leaves(tick: &mut Tick, Cursor { table, at }: Cursor) -> Option<Cursor> {
-    let Tick { view, context, shared, metrics, began_us, .. } = *tick;
+    let Tick { cluster, context, shared, metrics, began_us, .. } = *tick;
     match context.store.trees().verify_some(table, &at, context.config.anti_entropy_rows_per_step) {
         Ok(progress) => {
             metrics.rows_verified.fetch_add(progress.rows as u64, Ordering::Relaxed);
             metrics.leaves_altered.fetch_add(progress.changed.len() as u64, Ordering::Relaxed);
-            progress.changed.iter().for_each(|leaf| log_altered(view, table, leaf));
+            progress.changed.iter().for_each(|leaf| log_altered(cluster, table, leaf));
             if progress.damaged > 0 {
                 metrics.leaves_unreadable.fetch_add(progress.damaged as u64, Ordering::Relaxed);
                 tracing::error!(?table, places = progress.damaged, "verification skipped data that cannot be read");
-                tick.note_error(format!("some data of {} cannot be read", view.table_name(table.id)));
+                tick.note_error(format!("some data of {} cannot be read", cluster.table_name(table.id)));
             }
             if !progress.changed.is_empty() {
                 shared.repairs.schedule_now(began_us, |pair| pair.table == table);
-                notify_all(context, view, table, &SyncAsk::Hurry { age_ms: 0 });
+                notify_all(context, cluster, table, &SyncAsk::Hurry { age_ms: 0 });
             }
             progress.resume.map(|at| Cursor { table, at })
         }
         Err(StoreError::Refused(_)) => None,
         Err(error) => {
-            tick.fail(format!("verification stopped before the end of {}: {error}", view.table_name(table.id)));
+            tick.fail(format!("verification stopped before the end of {}: {error}", cluster.table_name(table.id)));
             metrics.tables_unverified.fetch_add(1, Ordering::Relaxed);
             None
         }
     }
 }
 
-fn log_altered(view: &View, table: TableRef, leaf: &Interval) {
+fn log_altered(cluster: &ClusterState, table: TableRef, leaf: &Interval) {
     let (first, last) = leaf.tokens();
     tracing::error!(
-        table = view.table_name(table.id),
+        table = cluster.table_name(table.id),
         "the data between the tokens {} and {} changed on disk without a write; repairing it with the other replicas",
         first.0,
         last.0

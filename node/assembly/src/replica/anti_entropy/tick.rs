@@ -14,7 +14,7 @@ use starling_storage::store::Store;
 use super::AntiEntropyMetrics;
 use super::catch_up::CatchUp;
 use super::inbox::SyncInbox;
-use super::range_transfer::StreamProgress;
+use super::range_transfer::TransferProgress;
 use super::repair::{RowApplier, SharedRepairState};
 use super::scrub::VerifyQueue;
 use crate::replica::batch_log::BatchLog;
@@ -22,7 +22,7 @@ use crate::replica::epoch_log::EpochLog;
 use crate::replica::handoff::HintedHandoff;
 use crate::replica::resync::Resync;
 use crate::shared::background::NodeJob;
-use crate::shared::cluster_state::View;
+use crate::shared::cluster_state::ClusterState;
 use crate::shared::context::Context;
 use crate::shared::reply::refused;
 
@@ -32,7 +32,7 @@ const KEYS_PER_SCAN: usize = 1_000;
 /// The other parts of the node, and the state of the jobs that any thread may use. Each field does its own locking.
 pub(crate) struct Shared {
     pub context: Arc<Context>,
-    pub log: Arc<EpochLog>,
+    pub epoch_log: Arc<EpochLog>,
     pub handoff: Arc<HintedHandoff>,
     pub resync: Arc<Resync>,
     pub batch_log: Arc<BatchLog>,
@@ -41,7 +41,7 @@ pub(crate) struct Shared {
     pub receiver_inbox: SyncInbox,
     pub repairs: SharedRepairState,
     pub applier: RowApplier,
-    pub stream_progress: StreamProgress,
+    pub transfer_progress: TransferProgress,
     pub verify_queue: VerifyQueue,
     pub catch_up: CatchUp,
     /// Counts the requests to other nodes. It begins above the counts of earlier starts.
@@ -58,8 +58,8 @@ impl Shared {
 
     /// Whether anti-entropy is off on this node. The setting is overridden while ranges move or a member is catching
     /// up, because those replicas get their data from anti-entropy.
-    pub fn is_off(&self, view: &View) -> bool {
-        let is_needed = !view.metadata.movements.is_empty() || self.catch_up.is_any_member_catching_up();
+    pub fn is_off(&self, cluster: &ClusterState) -> bool {
+        let is_needed = !cluster.metadata.movements.is_empty() || self.catch_up.is_any_member_catching_up();
         !self.context.config.settings.anti_entropy_enabled && !is_needed
     }
 }
@@ -67,8 +67,8 @@ impl Shared {
 /// The arguments and the counters of a job's step.
 pub(crate) struct Tick<'a> {
     pub job: NodeJob,
-    /// The view of the cluster, which stays the same for the whole step.
-    pub view: &'a View,
+    /// The cluster state, which stays the same for the whole step.
+    pub cluster: &'a ClusterState,
     pub context: &'a Arc<Context>,
     pub shared: &'a Shared,
     pub metrics: &'a AntiEntropyMetrics,
@@ -89,7 +89,7 @@ impl Tick<'_> {
 
     /// Whether the node is still starting: it neither serves requests nor is joining.
     pub fn is_starting(&self) -> bool {
-        !self.context.clock.is_open() && self.view.metadata.joiner(self.view.local).is_none()
+        !self.context.clock.is_open() && self.cluster.metadata.joiner(self.cluster.local).is_none()
     }
 
     /// Shows an error in the list of jobs.
@@ -106,10 +106,10 @@ impl Tick<'_> {
 
     /// The response to a request whose table is gone, or whose sender disagrees with this node about the table's replicas.
     pub fn refusal(&self, from: HostId, table: TableRef, fence: Fence) -> Option<SyncAnswer> {
-        if fence.position > self.view.metadata.position {
-            self.shared.log.fetch_if_newer(from, fence.position);
+        if fence.position > self.cluster.metadata.position {
+            self.shared.epoch_log.fetch_if_newer(from, fence.position);
         }
-        Some(match self.view.check_table_fence(fence, from, table.id) {
+        Some(match self.cluster.check_table_fence(fence, from, table.id) {
             Ok(()) => SyncAnswer::Refused(refused(self.context.store.check_table(table).err()?)),
             Err(ReplicaAnswer::Stale(position)) => SyncAnswer::Stale(position),
             Err(ReplicaAnswer::Failed(failure)) => SyncAnswer::Refused(failure),
@@ -119,7 +119,7 @@ impl Tick<'_> {
 }
 
 /// Only its number tells which job a response is for. Streaming has the odd numbers, and repair the even numbers.
-pub(super) fn is_stream_request(number: u64) -> bool {
+pub(super) fn is_transfer_request(number: u64) -> bool {
     number % 2 == 1
 }
 

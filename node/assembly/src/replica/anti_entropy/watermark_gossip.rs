@@ -11,7 +11,7 @@ use starling_storage::model::TableId;
 use super::clock_steps::ClockSteps;
 use super::hashing::Hasher;
 use super::tick::Tick;
-use crate::shared::cluster_state::View;
+use crate::shared::cluster_state::ClusterState;
 use crate::shared::watermark::{CATCHING_UP, HoldBack, NEVER_IN_SYNC, NO_PEERS, REPAIR_DISABLED, TableTimes};
 
 /// Time between two updates, in microseconds.
@@ -41,42 +41,42 @@ impl WatermarkGossip {
     /// Publishes this node's in-sync time and reads the other nodes' times, if an update is due. `pairs_built_for` is
     /// the log entry that the list of repair pairs was built for.
     pub fn step(&mut self, tick: &Tick, pairs_built_for: LogPosition, hasher: &mut Hasher) {
-        let Tick { view, context, shared, began_us, .. } = *tick;
+        let Tick { cluster, context, shared, began_us, .. } = *tick;
         if began_us < self.next_update_us {
             return;
         }
         self.next_update_us = began_us + UPDATE_INTERVAL_US;
-        let metadata = &view.metadata;
+        let metadata = &cluster.metadata;
         let nodes = metadata.members.iter().chain(metadata.joining.iter().map(|joiner| &joiner.member));
-        let mut gossiped = shared.log.published_level_at(nodes.map(|member| member.host_id));
+        let mut gossiped = shared.epoch_log.published_level_at(nodes.map(|member| member.host_id));
         shared.catch_up.set_gossiped_catching_up(gossiped.values().any(|at_s| *at_s == Some(CATCHING_UP)));
         self.follow_clock(tick, hasher);
         if !shared.resync.is_complete() {
-            return shared.log.publish_level_at(CATCHING_UP);
+            return shared.epoch_log.publish_level_at(CATCHING_UP);
         }
         if began_us < self.clock_steps.settled_us || context.clock.check().is_err() {
             return;
         }
         let Some(now_s) = context.raise_floor() else { return };
         let is_enabled = context.config.settings.anti_entropy_enabled;
-        // The pairs are empty or outdated until they are built for this view; do not report that as "no peers".
+        // The pairs are empty or outdated until they are built for this cluster state; do not report that as "no peers".
         let has_pairs = pairs_built_for == metadata.position || !is_enabled;
         let no_peers_s = if is_enabled { NO_PEERS } else { REPAIR_DISABLED };
         let since_us = self.clock_steps.settled_us;
         let own = has_pairs.then(|| self.held_back(tick, &in_sync_times(tick, &gossiped, since_us), no_peers_s, now_s));
         let earliest_s = own.as_ref().map_or(NEVER_IN_SYNC, |own| own.values().copied().min().unwrap_or(no_peers_s));
         let own_s = if is_enabled { earliest_s } else { REPAIR_DISABLED };
-        shared.log.publish_level_at(own_s);
+        shared.epoch_log.publish_level_at(own_s);
         if let Some(own) = own {
             let times = TableTimes::new(metadata.position, own.into_iter(), metadata.schema.next_table_id);
-            shared.log.publish_table_times(times.encode());
+            shared.epoch_log.publish_table_times(times.encode());
         }
-        if context.confirmed_now_s(view).is_none() {
+        if context.confirmed_now_s(cluster).is_none() {
             return;
         }
-        let table_times = shared.log.published_table_times(gossiped.keys().copied());
+        let table_times = shared.epoch_log.published_table_times(gossiped.keys().copied());
         if self.holders.0 != metadata.position {
-            self.holders = (metadata.position, holders(view));
+            self.holders = (metadata.position, holders(cluster));
         }
         let believed = |at_s: u64| context.watermark.believed(at_s, now_s);
         let holders = || self.holders.1.iter();
@@ -88,11 +88,11 @@ impl WatermarkGossip {
             return;
         }
         // The tombstones of a materialized view wait for no replica, because an entry that comes back does no harm.
-        let is_view = |id: TableId| view.table(id).is_some_and(|table| table.base.is_some());
+        let is_view = |id: TableId| cluster.table(id).is_some_and(|table| table.base.is_some());
         let times = earliest().map(|(id, at_s)| (id, if is_view(id) { NO_PEERS } else { at_s }));
         context.watermark.advance_tables(&context.store, times, now_s);
         let all_repair = !gossiped.values().any(|at_s| *at_s == Some(REPAIR_DISABLED));
-        context.watermark.note_change(all_repair.then(|| view.ranges_changed_at()), now_s);
+        context.watermark.note_change(all_repair.then(|| cluster.ranges_changed_at()), now_s);
         // A node that does not repair tells of its unfinished writes only in the times of the tables.
         let held = earliest().filter(|_| !all_repair && metadata.format_version >= TRANSACTIONS_SINCE);
         context.watermark.advance(
@@ -104,17 +104,17 @@ impl WatermarkGossip {
 
     /// After a step of the wall clock, withdraws the times that this node has gossiped.
     fn follow_clock(&mut self, tick: &Tick, hasher: &mut Hasher) {
-        let Tick { view, context, shared, .. } = *tick;
+        let Tick { cluster, context, shared, .. } = *tick;
         // If the write fails, the next step tries again.
         let _ = context.clock.store_seen(&context.store);
         if self.clock_steps.has_stepped(tick) {
             self.holds.clear();
             context.watermark.forget_observations();
             let no_times =
-                TableTimes::new(view.metadata.position, std::iter::empty(), view.metadata.schema.next_table_id);
-            shared.log.publish_table_times(no_times.encode());
+                TableTimes::new(cluster.metadata.position, std::iter::empty(), cluster.metadata.schema.next_table_id);
+            shared.epoch_log.publish_table_times(no_times.encode());
             if context.config.settings.anti_entropy_enabled && shared.resync.is_complete() {
-                shared.log.publish_level_at(NEVER_IN_SYNC);
+                shared.epoch_log.publish_level_at(NEVER_IN_SYNC);
             }
         }
         if let Err(error) = self.clock_steps.check_horizons(tick, hasher) {
@@ -130,14 +130,14 @@ impl WatermarkGossip {
         no_peers_s: u64,
         now_s: i64,
     ) -> BTreeMap<TableId, u64> {
-        let Tick { view, context, shared, .. } = *tick;
+        let Tick { cluster, context, shared, .. } = *tick;
         let batches = shared.batch_log.oldest_by_table();
-        self.holds.retain(|table, _| view.table(*table).is_some());
+        self.holds.retain(|table, _| cluster.table(*table).is_some());
         let mut times = BTreeMap::new();
-        for table in view.primary_tables() {
+        for table in cluster.primary_tables() {
             let (id, ids) = (table.table.id, || table.with_companions().map(|stored| stored.id));
             let in_sync_s = ids().filter_map(|id| in_sync.get(&id).copied()).min().unwrap_or(no_peers_s);
-            let ranges = view.table_ranges(id).filter(|_| table.first_companion.is_some());
+            let ranges = cluster.table_ranges(id).filter(|_| table.first_companion.is_some());
             let proposals_s =
                 ranges.map(|ranges| context.watermark.unfinished_since_s(id, ranges.history.last_change()));
             let batches_s = batches.get(&id).map(|at_s| at_s.unsigned_abs());
@@ -172,14 +172,14 @@ impl Holders {
     }
 }
 
-fn holders(view: &View) -> Vec<Holders> {
-    let keyspaces = view.metadata.schema.keyspaces.values().filter(|keyspace| !keyspace.is_virtual);
+fn holders(cluster: &ClusterState) -> Vec<Holders> {
+    let keyspaces = cluster.metadata.schema.keyspaces.values().filter(|keyspace| !keyspace.is_virtual);
     let holders = keyspaces.filter_map(|keyspace| {
-        let ranges = view.ranges(&keyspace.name)?;
+        let ranges = cluster.ranges(&keyspace.name)?;
         let hosts = ranges
             .holders()
             .iter()
-            .map(|index| Some(view.topology().member(*index)?.host_id))
+            .map(|index| Some(cluster.topology().member(*index)?.host_id))
             .collect::<Option<_>>()?;
         let tables = keyspace.stored_tables().map(|table| table.id).collect();
         Some(Holders { tables, hosts, since: ranges.history.last_change() })

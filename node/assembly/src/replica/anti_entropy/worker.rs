@@ -50,7 +50,7 @@ pub(super) struct Worker {
 impl Worker {
     /// Takes a step of the job that `tick` names.
     pub fn step(&mut self, tick: &mut Tick) -> Step {
-        if tick.shared.is_off(tick.view) || tick.is_starting() {
+        if tick.shared.is_off(tick.cluster) || tick.is_starting() {
             self.watermark.step(tick, self.planned_for, &mut self.hasher);
             return Step::Idle(POLL_INTERVAL);
         }
@@ -68,7 +68,7 @@ impl Worker {
     }
 
     fn work(&mut self, tick: &mut Tick) -> Step {
-        self.follow_view(tick);
+        self.follow_cluster_state(tick);
         let job = tick.job;
         match job {
             NodeJob::Repair => self.repair(tick),
@@ -94,11 +94,11 @@ impl Worker {
     }
 
     fn repair(&mut self, tick: &mut Tick) -> Step {
-        let Tick { view, shared, began_us, .. } = *tick;
+        let Tick { cluster, shared, began_us, .. } = *tick;
         self.returns.follow_liveness(tick);
         shared.catch_up.step(tick, &mut self.triggers);
         let has_handled = self.drain_inbox(tick);
-        shared.repairs.repeat_manual_repairs(view, began_us);
+        shared.repairs.repeat_manual_repairs(cluster, began_us);
         let has_hashed = self.hasher.step(tick);
         let has_repaired = self.initiator.step(tick, &mut self.hasher);
         if has_handled || has_hashed || has_repaired || self.hasher.has_queue() {
@@ -109,14 +109,14 @@ impl Worker {
     }
 
     /// Tells the jobs about changes of members, tables and replicas.
-    fn follow_view(&mut self, tick: &Tick) {
-        let Tick { view, shared, began_us, .. } = *tick;
-        if self.planned_for != view.metadata.position {
+    fn follow_cluster_state(&mut self, tick: &Tick) {
+        let Tick { cluster, shared, began_us, .. } = *tick;
+        if self.planned_for != cluster.metadata.position {
             let is_first = self.planned_for == LogPosition::ZERO;
-            self.planned_for = view.metadata.position;
-            self.is_repair_awaited = is_repair_awaited(view);
-            shared.repairs.rebuild_pairs(view, is_first, began_us);
-            self.hasher.follow_view(tick);
+            self.planned_for = cluster.metadata.position;
+            self.is_repair_awaited = is_repair_awaited(cluster);
+            shared.repairs.rebuild_pairs(cluster, is_first, began_us);
+            self.hasher.follow_cluster_state(tick);
             self.triggers.forget_dropped_tables(tick);
         }
     }

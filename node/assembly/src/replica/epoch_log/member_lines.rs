@@ -3,10 +3,10 @@
 use starling_cluster::{Cluster, MemberState};
 use starling_ring::HostId;
 
-use crate::shared::cluster_state::View;
+use crate::shared::cluster_state::ClusterState;
 
-/// Logs the differences between two successive views.
-pub(super) fn log_changes(cluster: &Cluster, before: &View, after: &View) {
+/// Logs the differences between two successive cluster states.
+pub(super) fn log_changes(cluster: &Cluster, before: &ClusterState, after: &ClusterState) {
     let gone = before.topology().members().iter().filter(|member| is_alive(after, member.host_id).is_none());
     for member in after.topology().members().iter().chain(gone) {
         let (host_id, address) = (member.host_id, member.listen_address);
@@ -26,9 +26,9 @@ pub(super) fn log_changes(cluster: &Cluster, before: &View, after: &View) {
     }
 }
 
-/// `None` if the view does not have the node.
-fn is_alive(view: &View, host: HostId) -> Option<bool> {
-    view.topology().index_of(host).map(|index| view.is_alive(index))
+/// `None` if the cluster state does not have the node.
+fn is_alive(cluster_state: &ClusterState, host: HostId) -> Option<bool> {
+    cluster_state.topology().index_of(host).map(|index| cluster_state.is_alive(index))
 }
 
 fn describe(before: MemberState, after: MemberState) -> Option<&'static str> {

@@ -1,7 +1,7 @@
 //! This node's copy of the epoch log: membership and schema, agreed with the other nodes.
 //!
 //! `cluster` is the state machine; this module feeds it messages and time, and carries out the actions that it returns.
-//! Each change gives requests a new [`View`].
+//! Each change gives requests a new [`ClusterState`].
 
 mod actions;
 mod automatic_snapshots;
@@ -28,7 +28,7 @@ use starling_storage::store::StoreError;
 use uuid::Uuid;
 
 use super::epoch_log::actions::{ActionQueue, HaltOnPanic};
-use crate::shared::cluster_state::View;
+use crate::shared::cluster_state::ClusterState;
 use crate::shared::context::Context;
 use crate::shared::depths::Depth;
 use crate::shared::watermark::TableTimes;
@@ -92,7 +92,7 @@ impl EpochLog {
         // Data is prepared for an entry before that is stored.
         let prepared_to = Mutex::new(cluster.position());
         let has_untrimmed_checkpoints = AtomicBool::new(context.store.checkpointer().has_untrimmed().unwrap_or(true));
-        let log = EpochLog {
+        let epoch_log = EpochLog {
             context,
             prepared_to,
             actions: Mutex::default(),
@@ -105,10 +105,10 @@ impl EpochLog {
             has_untrimmed_checkpoints,
         };
         // Other nodes may still lack the checkpoint that this node took before its restart.
-        log.cluster.lock().metadata().into_iter().for_each(|metadata| log.context.cut.begin(metadata));
-        // Builds the first view from the stored log.
-        log.update(|cluster, _| log.announce_checkpoints(cluster));
-        log
+        epoch_log.cluster.lock().metadata().into_iter().for_each(|metadata| epoch_log.context.cut.begin(metadata));
+        // Builds the first cluster state from the stored log.
+        epoch_log.update(|cluster, _| epoch_log.announce_checkpoints(cluster));
+        epoch_log
     }
 
     /// State of the log and its nodes; `None` before this node belongs to a cluster.
@@ -273,22 +273,22 @@ impl EpochLog {
 
     /// Schema versions of the members that lack the last schema change, according to gossip. Drivers use them for
     /// schema agreement.
-    pub(crate) fn older_schema_versions(&self, view: &View) -> BTreeMap<HostId, Uuid> {
+    pub(crate) fn older_schema_versions(&self, cluster_state: &ClusterState) -> BTreeMap<HostId, Uuid> {
         let now_ms = self.context.now().us / 1_000;
         let cluster = self.cluster.lock();
         if !cluster.is_schema_gossiped(now_ms) {
             return BTreeMap::new();
         }
-        let metadata = &view.metadata;
+        let metadata = &cluster_state.metadata;
         let members = metadata.members.iter().map(|member| member.host_id);
         let positions = members.filter_map(|host| Some((host, cluster.gossiped_position(host)?)));
-        let behind = positions.filter(|(host, at)| *host != view.local && *at < metadata.schema_position);
+        let behind = positions.filter(|(host, at)| *host != cluster_state.local && *at < metadata.schema_position);
         behind.map(|(host, at)| (host, schema_version(metadata.cluster_id, at))).collect()
     }
 
-    /// Like [`EpochLog::fetch_if_newer`], but takes no lock if `view` has that position already.
-    pub(crate) fn fetch_if_behind(&self, view: &View, host: HostId, position: LogPosition) {
-        if position > view.metadata.position {
+    /// Like [`EpochLog::fetch_if_newer`], but takes no lock if `cluster_state` has that position already.
+    pub(crate) fn fetch_if_behind(&self, cluster_state: &ClusterState, host: HostId, position: LogPosition) {
+        if position > cluster_state.metadata.position {
             self.fetch_if_newer(host, position);
         }
     }
@@ -347,11 +347,11 @@ impl EpochLog {
 
     /// See [`Node::drop_moved_data`](crate::node::Node::drop_moved_data).
     pub(crate) fn drop_moved_data(&self) -> Result<bool, StoreError> {
-        let Some(view) = self.context.view() else { return Ok(true) };
-        for table in view.stored_tables() {
-            let Some(placement) = view.written_placement(&table.keyspace) else { continue };
+        let Some(cluster_state) = self.context.cluster_state() else { return Ok(true) };
+        for table in cluster_state.stored_tables() {
+            let Some(placement) = cluster_state.written_placement(&table.keyspace) else { continue };
             // Ranges without any replica are those of a keyspace that has none at present: the data may be wanted again.
-            let is_others = |replicas: &[u16]| !replicas.is_empty() && !replicas.contains(&view.local_index);
+            let is_others = |replicas: &[u16]| !replicas.is_empty() && !replicas.contains(&cluster_state.local_index);
             let mut found = Vec::new();
             for (start, end, _) in placement.scan_ranges().into_iter().filter(|(.., replicas)| is_others(replicas)) {
                 if self.context.store.has_data_in(table.table, start, end)? {
@@ -363,7 +363,7 @@ impl EpochLog {
             }
             // While the log is locked, this node cannot become a replica of these ranges again.
             let cluster = self.cluster.lock();
-            if cluster.position() != view.metadata.position {
+            if cluster.position() != cluster_state.metadata.position {
                 return Ok(false);
             }
             tracing::info!(table = %table.name, ranges = found.len(), "deleting data that others have now");
@@ -388,7 +388,7 @@ impl EpochLog {
                     platform.on_fatal(format!("cluster metadata cannot be stored: {reason}"));
                 }
             }
-            ClusterAction::ViewChanged => self.rebuild_view(cluster),
+            ClusterAction::ViewChanged => self.rebuild_cluster_state(cluster),
             ClusterAction::Ready => self.context.clock.on_known_to_all(),
             ClusterAction::ChangeDone(number, outcome) => {
                 let listener = self.listeners.lock().remove(&number);
@@ -402,27 +402,27 @@ impl EpochLog {
         }
     }
 
-    fn rebuild_view(&self, cluster: &Cluster) {
+    fn rebuild_cluster_state(&self, cluster: &Cluster) {
         self.note_addresses(cluster);
         let context = &self.context;
-        let previous = context.view();
-        match View::build(cluster, previous.as_ref()) {
-            Ok(Some(view)) => {
+        let previous = context.cluster_state();
+        match ClusterState::build(cluster, previous.as_ref()) {
+            Ok(Some(cluster_state)) => {
                 debug_assert!(
                     previous
                         .as_ref()
-                        .is_none_or(|old| old.is_expected || old.metadata.position <= view.metadata.position),
-                    "a view is never replaced by a view of an earlier entry"
+                        .is_none_or(|old| old.is_expected || old.metadata.position <= cluster_state.metadata.position),
+                    "a cluster state is never replaced by a cluster state of an earlier entry"
                 );
-                store_schema::configure_store(context, &view);
-                let view = Arc::new(view);
-                previous
-                    .iter()
-                    .for_each(|previous| super::epoch_log::member_lines::log_changes(cluster, previous, &view));
-                let events = previous.map(|p| view.events_since(&p)).unwrap_or_default();
-                context.clock.adopt(&view.metadata.accepted_clocks);
-                context.set_view(view.clone());
-                context.clock.members_changed(&view);
+                store_schema::configure_store(context, &cluster_state);
+                let cluster_state = Arc::new(cluster_state);
+                previous.iter().for_each(|previous| {
+                    super::epoch_log::member_lines::log_changes(cluster, previous, &cluster_state)
+                });
+                let events = previous.map(|p| cluster_state.events_since(&p)).unwrap_or_default();
+                context.clock.adopt(&cluster_state.metadata.accepted_clocks);
+                context.set_cluster_state(cluster_state.clone());
+                context.clock.members_changed(&cluster_state);
                 events.into_iter().for_each(|event| context.platform.publish(event));
             }
             Ok(None) => {}

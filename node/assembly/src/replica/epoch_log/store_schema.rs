@@ -9,31 +9,31 @@ use starling_storage::store::CapturedTable;
 
 use crate::replica::indexing::indexes_of;
 use crate::replica::resync::LOST_TAIL_KEY;
-use crate::shared::cluster_state::View;
+use crate::shared::cluster_state::ClusterState;
 use crate::shared::context::Context;
 
 /// The first format version whose nodes keep a purge index, remove the values of dropped columns and understand stubs.
 pub(crate) const PURGE_INDEX_SINCE: u8 = 6;
 
 /// Gives the store the tables of a new cluster state. Call it before any request uses that state.
-pub(super) fn configure_store(context: &Context, view: &View) {
-    let (store, metadata) = (&context.store, &view.metadata);
+pub(super) fn configure_store(context: &Context, cluster: &ClusterState) {
+    let (store, metadata) = (&context.store, &cluster.metadata);
     store.set_kept_tables(metadata.snapshots.iter().flat_map(|snapshot| snapshot.kept_tables()).collect());
     // The indexes and the capture of a new table come first, so that they miss no write.
     store
         .indexer()
-        .set_indexes(indexes_of(view).map(|(table, index)| (table.table, index.definition(table))).collect());
+        .set_indexes(indexes_of(cluster).map(|(table, index)| (table.table, index.definition(table))).collect());
     configure_capture(context, &metadata.schema);
-    let tables: Vec<TableRef> = view.stored_tables().map(|table| table.table).collect();
+    let tables: Vec<TableRef> = cluster.stored_tables().map(|table| table.table).collect();
     store.set_tables(&tables, metadata.schema.next_table_id);
-    store.set_dropped_columns(dropped_columns(view));
+    store.set_dropped_columns(dropped_columns(cluster));
     store
         .purger()
-        .set_transient_tables(view.stored_tables().filter(|table| table.is_companion()).map(|table| table.table.id));
+        .set_transient_tables(cluster.stored_tables().filter(|table| table.is_companion()).map(|table| table.table.id));
     if metadata.format_version.number() >= PURGE_INDEX_SINCE {
         store.enable_stubs();
     }
-    store.fence_groups(view.writes_fenced_epoch());
+    store.fence_groups(cluster.writes_fenced_epoch());
 }
 
 /// Tells the store which tables to capture. Call it before any request or checkpoint depends on this schema.
@@ -49,8 +49,8 @@ pub(super) fn configure_capture(context: &Context, schema: &Schema) {
 
 /// The dropped columns of the tables that have any. There are none while the cluster may have nodes of an older release: they
 /// keep the values, and every repair would send them again.
-fn dropped_columns(view: &View) -> HashMap<TableId, Vec<ColumnId>> {
-    let tables = view.user_tables().filter(|_| view.metadata.format_version.number() >= PURGE_INDEX_SINCE);
+fn dropped_columns(cluster: &ClusterState) -> HashMap<TableId, Vec<ColumnId>> {
+    let tables = cluster.user_tables().filter(|_| cluster.metadata.format_version.number() >= PURGE_INDEX_SINCE);
     let dropped = |table: &Arc<Table>| {
         let mut kept: Vec<ColumnId> = table.columns.iter().map(|column| column.id).collect();
         kept.sort_unstable();

@@ -245,11 +245,9 @@ impl PartitionLocks {
 
     /// Serves the holder's requests. The lock is free afterwards, unless a read or write is in flight.
     fn serve(&self, key: LockKey, jobs: Vec<Job>, last_promise: Option<Ballot>, may_wait: bool) -> Vec<Reply> {
-        let executed = self
-            .context
-            .view()
-            .ok_or(ReplicaFailure::Behind.into())
-            .and_then(|view| Ok((self.execute(&view, &jobs, last_promise, may_wait)?, view.metadata.position)));
+        let executed = self.context.cluster_state().ok_or(ReplicaFailure::Behind.into()).and_then(|cluster| {
+            Ok((self.execute(&cluster, &jobs, last_promise, may_wait)?, cluster.metadata.position))
+        });
         let (Effect { mutations, answers, promised }, position) = match executed {
             Ok(executed) => executed,
             Err(Stop::Refused(answer)) => return self.refuse(key, &jobs, &answer),

@@ -16,7 +16,7 @@ use starling_storage::store::StoreError;
 
 use super::{Deferred, Job, PartitionLocks};
 use crate::replica::serving::BRIEF_ROWS_MAX;
-use crate::shared::cluster_state::View;
+use crate::shared::cluster_state::ClusterState;
 use crate::shared::reply::{refused, storage_failure};
 
 /// The result of serving the holder's requests.
@@ -60,7 +60,7 @@ fn rejected(highest: Ballot) -> Stop {
 /// One execution, with what all steps need.
 struct Execution<'a> {
     locks: &'a PartitionLocks,
-    view: &'a View,
+    cluster: &'a ClusterState,
     table: &'a Table,
     job: &'a Job,
     may_wait: bool,
@@ -71,19 +71,19 @@ impl PartitionLocks {
     /// `last_promise` is the ballot that the last write under the lock has promised, if that is known.
     pub(super) fn execute(
         &self,
-        view: &View,
+        cluster: &ClusterState,
         jobs: &[Job],
         last_promise: Option<Ballot>,
         may_wait: bool,
     ) -> Result<Effect, Stop> {
         let job = &jobs[0];
         for job in jobs {
-            view.check_token(job.fence, job.coordinator, job.table().id, job.request.token)?;
+            cluster.check_token(job.fence, job.coordinator, job.table().id, job.request.token)?;
         }
         self.context.store.check_table(job.table()).map_err(refused)?;
-        let table = view.table(job.table().id).ok_or(ReplicaFailure::Behind)?;
-        let execution = Execution { locks: self, view, table, job, may_wait };
-        let horizon_s = |proposal| self.context.replay_horizon_s(view, table.table.id, proposal);
+        let table = cluster.table(job.table().id).ok_or(ReplicaFailure::Behind)?;
+        let execution = Execution { locks: self, cluster, table, job, may_wait };
+        let horizon_s = |proposal| self.context.replay_horizon_s(cluster, table.table.id, proposal);
         let mut mutations = match &job.request.step {
             PartitionStep::Prepare(prepare) => return execution.prepare(prepare),
             PartitionStep::Count { .. } => return execution.count(jobs),
@@ -184,7 +184,7 @@ impl Execution<'_> {
         if let Some(command) = &prepare.command {
             let command = ReadCommand::decode(&command.0).map_err(|_| ReplicaFailure::Malformed)?;
             data = Some(Payload(self.read(&command)?.encode()));
-            self.locks.context.check_answered(&command, self.view.metadata.position)?;
+            self.locks.context.check_answered(&command, self.cluster.metadata.position)?;
         }
         let mut outcomes = Vec::new();
         for id in &prepare.request_ids {
@@ -214,9 +214,9 @@ impl Execution<'_> {
         let current = self.read(&command)?.partitions.pop();
         let issue_stamp = updates.iter().map(|update| update.issue_stamp).max().unwrap_or(0);
         let after_us = current.as_ref().map_or(0, |current| newest_timestamp_us(current).saturating_add(1));
-        let ranges = self.view.table_ranges(table.id).ok_or(ReplicaFailure::Behind)?;
+        let ranges = self.cluster.table_ranges(table.id).ok_or(ReplicaFailure::Behind)?;
         let epoch = ranges.history.changed_at(request.token).epoch;
-        let may_fold = context.watermark.has_passed_change(table.id, self.view.ranges_changed_at());
+        let may_fold = context.watermark.has_passed_change(table.id, self.cluster.ranges_changed_at());
         let folding = may_fold.then(|| Folding { epoch, now_s: context.platform.wall_us().div_euclid(1_000_000) });
         let shard = leader_shard(epoch, context.local);
         let (partition, folded) = increments.apply(current, &shard, timestamp_us(issue_stamp).max(after_us), folding);

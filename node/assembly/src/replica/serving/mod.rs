@@ -22,7 +22,7 @@ use starling_storage::store::{ReadMode, StoreError};
 use super::anti_entropy::AntiEntropy;
 use super::epoch_log::EpochLog;
 use super::serving::file_latency::FileLatency;
-use crate::shared::cluster_state::View;
+use crate::shared::cluster_state::ClusterState;
 use crate::shared::context::Context;
 use crate::shared::platform::{CommitTicket, Deferral, PendingRead};
 use crate::shared::reply::{refused, storage_failure};
@@ -52,14 +52,14 @@ enum Attempt<T = PackedRead> {
 /// Applies mutations to this node's data, and reads it.
 pub struct Replica {
     context: Arc<Context>,
-    log: Arc<EpochLog>,
+    epoch_log: Arc<EpochLog>,
     anti_entropy: Arc<AntiEntropy>,
     files: FileLatency,
 }
 
 impl Replica {
-    pub fn new(context: Arc<Context>, log: Arc<EpochLog>, anti_entropy: Arc<AntiEntropy>) -> Self {
-        Replica { context, log, anti_entropy, files: FileLatency::default() }
+    pub fn new(context: Arc<Context>, epoch_log: Arc<EpochLog>, anti_entropy: Arc<AntiEntropy>) -> Self {
+        Replica { context, epoch_log, anti_entropy, files: FileLatency::default() }
     }
 
     /// Takes another coordinator's request for this replica.
@@ -71,26 +71,26 @@ impl Replica {
         fence: Fence,
         request: ReplicaRequest,
     ) {
-        let Some(view) = self.context.view() else { return };
+        let Some(cluster) = self.context.cluster_state() else { return };
         self.anti_entropy.note_foreground();
-        if fence.position > view.metadata.position {
-            self.log.fetch_if_newer(coordinator, fence.position);
+        if fence.position > cluster.metadata.position {
+            self.epoch_log.fetch_if_newer(coordinator, fence.position);
         }
         match request {
             ReplicaRequest::Mutate { mutation, forward_to } => {
                 self.forward(coordinator, reply_to, fence, &mutation, forward_to);
-                self.mutate(&view, fence, (coordinator, reply_to), &mutation, false);
+                self.mutate(&cluster, fence, (coordinator, reply_to), &mutation, false);
             }
-            ReplicaRequest::Hint { mutation } => self.mutate(&view, fence, (coordinator, reply_to), &mutation, true),
+            ReplicaRequest::Hint { mutation } => self.mutate(&cluster, fence, (coordinator, reply_to), &mutation, true),
             ReplicaRequest::Read { command, digest_only, is_resync } => {
                 let reply = ReadReply { coordinator: from, reply_to, digest_only, live_only: false };
-                self.read_for(&view, fence, reply, &command, is_resync);
+                self.read_for(&cluster, fence, reply, &command, is_resync);
             }
             ReplicaRequest::ReadLive(LiveReadRequest { command, digest_only }) => {
                 let reply = ReadReply { coordinator: from, reply_to, digest_only, live_only: true };
-                self.read_for(&view, fence, reply, &command, false);
+                self.read_for(&cluster, fence, reply, &command, false);
             }
-            ReplicaRequest::ReadRanges(read) => self.read_ranges_for(&view, fence, (from, reply_to), &read),
+            ReplicaRequest::ReadRanges(read) => self.read_ranges_for(&cluster, fence, (from, reply_to), &read),
             ReplicaRequest::Partition(_) | ReplicaRequest::BatchLog(_) | ReplicaRequest::Outbox(_) => {
                 unreachable!("the node passes these to their owners")
             }
@@ -221,7 +221,7 @@ impl Replica {
 
     fn mutate(
         &self,
-        view: &View,
+        cluster: &ClusterState,
         fence: Fence,
         (coordinator, reply_to): (HostId, ReplyTo),
         payload: &Payload,
@@ -229,14 +229,14 @@ impl Replica {
     ) {
         let decoded = Mutation::decode(&payload.0).map_err(|_| ReplicaFailure::Malformed.into());
         let taken = decoded.and_then(|mutation| {
-            view.check_write(fence, coordinator, &mutation)?;
+            cluster.check_write(fence, coordinator, &mutation)?;
             if !is_planted(Bug::LateWriteAfterTruncate) {
                 self.context.store.check_table(mutation.table).map_err(refused)?;
             }
             if is_hint && self.context.postpones_hints(mutation.table.id) {
                 return Err(ReplicaFailure::Overloaded.into());
             }
-            let place = Some(view.place_of(&mutation));
+            let place = Some(cluster.place_of(&mutation));
             self.commit(mutation, CommitTicket { coordinator, reply_to, hint_for: None, place })
         });
         if let Err(answer) = taken {
@@ -245,12 +245,12 @@ impl Replica {
     }
 
     /// Reads for another coordinator, at once or deferred.
-    fn read_for(&self, view: &View, fence: Fence, reply: ReadReply, command: &Payload, is_resync: bool) {
+    fn read_for(&self, cluster: &ClusterState, fence: Fence, reply: ReadReply, command: &Payload, is_resync: bool) {
         let decoded = ReadCommand::decode(&command.0).map_err(|_| ReplicaFailure::Malformed.into());
         let read = decoded.and_then(|command| {
             self.anti_entropy.check_read(is_resync, &command)?;
-            view.check_read(fence, reply.coordinator, &command)?;
-            let position = view.metadata.position;
+            cluster.check_read(fence, reply.coordinator, &command)?;
+            let position = cluster.metadata.position;
             match self.attempt(&command, reply.live_only)? {
                 Attempt::Found(found) => {
                     self.context.traces.watches.note_read((reply.coordinator, reply.reply_to), &found, command.now_s);

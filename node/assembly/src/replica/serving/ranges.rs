@@ -11,7 +11,7 @@ use starling_storage::range_read::{RangeAnswer, RangeRead};
 use starling_storage::store::ReadMode;
 
 use super::{Attempt, Replica, brief};
-use crate::shared::cluster_state::View;
+use crate::shared::cluster_state::ClusterState;
 use crate::shared::platform::{Deferral, PendingRanges, PendingRead};
 use crate::shared::reply::storage_failure;
 
@@ -22,9 +22,9 @@ type Outcome = Option<Result<RangeAnswer, ReplicaAnswer>>;
 
 impl Replica {
     /// Reads for another coordinator, at once or deferred.
-    pub(super) fn read_ranges_for(&self, view: &View, fence: Fence, request: Request, read: &Payload) {
+    pub(super) fn read_ranges_for(&self, cluster: &ClusterState, fence: Fence, request: Request, read: &Payload) {
         let outcome = match RangeRead::decode(&read.0) {
-            Ok(read) => self.read_ranges(view, fence, request, Arc::new(read), None),
+            Ok(read) => self.read_ranges(cluster, fence, request, Arc::new(read), None),
             Err(_) => Some(Err(ReplicaFailure::Malformed.into())),
         };
         self.answer_ranges(request, outcome);
@@ -41,16 +41,16 @@ impl Replica {
     /// Begins a read. With a `deferral`, even a short read moves to another thread.
     pub fn read_ranges(
         &self,
-        view: &View,
+        cluster: &ClusterState,
         fence: Fence,
         request: Request,
         read: Arc<RangeRead>,
         deferral: Option<Deferral>,
     ) -> Outcome {
-        let (command, position) = (read.command.clone(), view.metadata.position);
-        let checked = self.anti_entropy.check_ranges(view, command.table, &read.ranges);
-        let checked = checked.and_then(|()| self.context.view_barrier.check_scan(view, command.table.id, fence));
-        let attempt = view.check_ranges(fence, request.0, &read).and(checked).and_then(|()| match deferral {
+        let (command, position) = (read.command.clone(), cluster.metadata.position);
+        let checked = self.anti_entropy.check_ranges(cluster, command.table, &read.ranges);
+        let checked = checked.and_then(|()| self.context.view_barrier.check_scan(cluster, command.table.id, fence));
+        let attempt = cluster.check_ranges(fence, request.0, &read).and(checked).and_then(|()| match deferral {
             None if command.narrowing.is_some() => {
                 Ok(self.attempt_with(brief(&command, false), |mode| self.context.store.read_ranges(&read, mode))?)
             }

@@ -9,7 +9,7 @@ use starling_cluster::LogPosition;
 use starling_cql_lite::protocol::error::CqlError;
 
 use super::described::Described;
-use crate::shared::cluster_state::View;
+use crate::shared::cluster_state::ClusterState;
 
 /// State of a client's connection.
 #[derive(Default)]
@@ -76,14 +76,14 @@ impl Session {
     /// `Unauthorized` if the role may not log in, or not here, or not from this address.
     pub fn log_in(
         &self,
-        view: &View,
+        cluster: &ClusterState,
         role: &str,
         address: Option<IpAddr>,
         is_unrestricted: bool,
     ) -> Result<(), CqlError> {
-        let created = view.metadata.roles.get(role).map(|role| role.created).unwrap_or_default();
+        let created = cluster.metadata.roles.get(role).map(|role| role.created).unwrap_or_default();
         let mut user = User { role: Arc::from(role), created, address, is_unrestricted, grants: None };
-        user.current(view)?;
+        user.current(cluster)?;
         *self.login.lock() = Login::Done(user);
         Ok(())
     }
@@ -110,30 +110,34 @@ impl Session {
     ///
     /// # Errors
     /// `Unauthorized` if it has to log in first, or its role is gone or restricted; and those of `act`.
-    pub fn with_grants<T>(&self, view: &View, act: impl FnOnce(&Grants) -> Result<T, CqlError>) -> Result<T, CqlError> {
+    pub fn with_grants<T>(
+        &self,
+        cluster: &ClusterState,
+        act: impl FnOnce(&Grants) -> Result<T, CqlError>,
+    ) -> Result<T, CqlError> {
         match &mut *self.login.lock() {
             Login::NotNeeded => act(&ANONYMOUS),
             Login::Missing => Err(CqlError::Unauthorized("You have not logged in".into())),
-            Login::Done(user) => act(user.current(view)?),
+            Login::Done(user) => act(user.current(cluster)?),
         }
     }
 }
 
 impl User {
-    /// What the role may do as of the view's log entry.
-    fn current(&mut self, view: &View) -> Result<&Grants, CqlError> {
-        let position = view.metadata.position;
+    /// What the role may do as of the cluster state's log entry.
+    fn current(&mut self, cluster: &ClusterState) -> Result<&Grants, CqlError> {
+        let position = cluster.metadata.position;
         if self.grants.as_ref().is_none_or(|(known, _)| *known != position) {
-            self.grants = Some((position, self.look_up(view)?));
+            self.grants = Some((position, self.look_up(cluster)?));
         }
         self.grants.as_ref().map(|(_, grants)| &**grants).ok_or_else(|| CqlError::Server("no grants".into()))
     }
 
-    fn look_up(&self, view: &View) -> Result<Arc<Grants>, CqlError> {
+    fn look_up(&self, cluster: &ClusterState) -> Result<Arc<Grants>, CqlError> {
         let name = &self.role;
         let refused = |message: String| Err(CqlError::Unauthorized(message));
-        let grants = view.grants(name).filter(|grants| grants.created == self.created);
-        let roles = &view.metadata.roles;
+        let grants = cluster.grants(name).filter(|grants| grants.created == self.created);
+        let roles = &cluster.metadata.roles;
         let (Some(grants), Some(role)) = (grants, roles.get(name)) else {
             return refused(format!("Role {name} doesn't exist any more"));
         };
@@ -144,8 +148,8 @@ impl User {
         if grants.is_superuser {
             return Ok(grants);
         }
-        if !role.datacenters.is_empty() && !role.datacenters.contains(&view.local_datacenter) {
-            return refused(format!("You do not have access to this datacenter ({})", view.local_datacenter));
+        if !role.datacenters.is_empty() && !role.datacenters.contains(&cluster.local_datacenter) {
+            return refused(format!("You do not have access to this datacenter ({})", cluster.local_datacenter));
         }
         match self.address {
             Some(address) if !roles.allows_address(role, address) => {

@@ -9,7 +9,7 @@ use starling_ring::HostId;
 use starling_storage::store::Store;
 
 use super::{NodeClock, Opening};
-use crate::shared::cluster_state::View;
+use crate::shared::cluster_state::ClusterState;
 
 /// The highest timestamp of each node that has sent one from far ahead.
 #[derive(Debug, Default)]
@@ -30,13 +30,14 @@ impl FarStamps {
 
     /// The timestamp to adopt. Half of the live members are enough, because the dead members may have reached it too, and may never
     /// be able to tell. `knows_live` is false while this node starts, and has not seen all live members yet.
-    fn common(&mut self, view: &View, knows_live: bool) -> Option<Stamp> {
-        let all = view.metadata.members.iter().map(|member| member.host_id);
-        let mut members: Vec<HostId> = all.filter(|host| !view.metadata.is_gone(*host)).collect();
+    fn common(&mut self, cluster: &ClusterState, knows_live: bool) -> Option<Stamp> {
+        let all = cluster.metadata.members.iter().map(|member| member.host_id);
+        let mut members: Vec<HostId> = all.filter(|host| !cluster.metadata.is_gone(*host)).collect();
         self.0.retain(|host, _| members.contains(host));
         let of_all = self.of_half(&members);
-        members
-            .retain(|host| *host == view.local || view.topology().index_of(*host).is_some_and(|at| view.is_alive(at)));
+        members.retain(|host| {
+            *host == cluster.local || cluster.topology().index_of(*host).is_some_and(|at| cluster.is_alive(at))
+        });
         of_all.max(self.of_half(&members).filter(|_| knows_live))
     }
 }
@@ -56,7 +57,7 @@ impl NodeClock {
     /// Takes another node's timestamp that [`NodeClock::observe`] has rejected, and adopts it anyway once half of the members have
     /// reached it. This node then has data with such timestamps or will get it, and has to know them even after those members have left.
     #[cold]
-    pub(crate) fn note_rejected(&self, from: HostId, stamp: Stamp, view: Option<&View>, store: &Store) {
+    pub(crate) fn note_rejected(&self, from: HostId, stamp: Stamp, cluster: Option<&ClusterState>, store: &Store) {
         self.highest_rejected.fetch_max(stamp, Ordering::Relaxed);
         if self.is_plausible(stamp) {
             return;
@@ -64,7 +65,7 @@ impl NodeClock {
         let knows_live = *self.opening.lock() != Opening::NotYet;
         let mut far_stamps = self.far_stamps.lock();
         far_stamps.note(from, stamp);
-        let Some(common) = view.and_then(|view| far_stamps.common(view, knows_live)) else { return };
+        let Some(common) = cluster.and_then(|cluster| far_stamps.common(cluster, knows_live)) else { return };
         drop(far_stamps);
         self.hybrid.inherit(common);
         // At once, because a member can leave within a fraction of a second. If this fails, the watermark job tries again.

@@ -25,7 +25,7 @@ pub use seen_stamp::stored_stamp;
 pub(crate) use stamp_time::StampTime;
 pub use survey::ClockFinding;
 
-use super::cluster_state::View;
+use super::cluster_state::ClusterState;
 use super::platform::Platform;
 use far_stamps::FarStamps;
 use seen_stamp::SeenStamp;
@@ -217,14 +217,14 @@ impl NodeClock {
 
     /// Notes that members have come or gone, or that their liveness has changed: the clock is judged again before the
     /// next request.
-    pub(crate) fn members_changed(&self, view: &View) {
+    pub(crate) fn members_changed(&self, cluster: &ClusterState) {
         // A joining node may die before it has told its time, and must not make this node refuse requests.
         let is_member =
-            |index| view.topology().member(index).is_some_and(|m| view.metadata.member(m.host_id).is_some());
-        let is_live_other = |index: u16| index != view.local_index && view.is_alive(index) && is_member(index);
+            |index| cluster.topology().member(index).is_some_and(|m| cluster.metadata.member(m.host_id).is_some());
+        let is_live_other = |index: u16| index != cluster.local_index && cluster.is_alive(index) && is_member(index);
         let mut peers = self.peers.lock();
-        peers.has_company = (0..view.topology().members().len() as u16).any(is_live_other);
-        peers.tie.has_three_members = view.metadata.members.len() >= 3;
+        peers.has_company = (0..cluster.topology().members().len() as u16).any(is_live_other);
+        peers.tie.has_three_members = cluster.metadata.members.len() >= 3;
         self.trusted_lead_us.store(DISTRUSTED, Ordering::Relaxed);
     }
 
@@ -410,10 +410,10 @@ impl NodeClock {
     }
 
     /// Compares clocks with other members, and judges this node's. To be called every 50 to 200 ms.
-    pub(crate) fn tick(&self, view: Option<&View>) {
+    pub(crate) fn tick(&self, cluster: Option<&ClusterState>) {
         let (now_us, wall_us) = (self.platform.monotonic_us(), self.platform.wall_us());
-        if let Some(view) = view {
-            self.ask_for_clocks(view, now_us);
+        if let Some(cluster) = cluster {
+            self.ask_for_clocks(cluster, now_us);
         }
         let verdict = self.judge(now_us, wall_us);
         self.log_wait(wall_us);
@@ -548,23 +548,25 @@ impl NodeClock {
         ))
     }
 
-    fn ask_for_clocks(&self, view: &View, now_us: u64) {
+    fn ask_for_clocks(&self, cluster: &ClusterState, now_us: u64) {
         let mut peers = self.peers.lock();
         if now_us < peers.next_ask_us {
             return;
         }
         peers.next_ask_us = now_us + if peers.clocks.known() == 0 { ASK_SOON_US } else { ASK_EVERY_US };
-        let members = view.topology().members();
-        peers.clocks.forget(now_us, |host| view.topology().index_of(host).is_some());
-        peers.reports.retain(|host, _| view.topology().index_of(*host).is_some());
+        let members = cluster.topology().members();
+        peers.clocks.forget(now_us, |host| cluster.topology().index_of(host).is_some());
+        peers.reports.retain(|host, _| cluster.topology().index_of(*host).is_some());
         // A single node may be the only one that had a wrong clock, so its timestamp counts only while it is alive.
         let is_single = peers.stamps.len() == 1;
         peers
             .stamps
-            .retain(|host, _| view.topology().index_of(*host).is_some_and(|at| !is_single || view.is_alive(at)));
+            .retain(|host, _| cluster.topology().index_of(*host).is_some_and(|at| !is_single || cluster.is_alive(at)));
         self.set_cluster_stamp(&peers);
-        let others =
-            members.iter().enumerate().filter(|(index, m)| m.host_id != view.local && view.is_alive(*index as u16));
+        let others = members
+            .iter()
+            .enumerate()
+            .filter(|(index, m)| m.host_id != cluster.local && cluster.is_alive(*index as u16));
         let others: Vec<HostId> = others.map(|(_, member)| member.host_id).collect();
         let first = self.platform.random() as usize % others.len().max(1);
         for step in 0..others.len().min(ASKED_AT_A_TIME) {

@@ -11,7 +11,7 @@ use starling_ring::HostId;
 
 use super::seen_stamp::UNSYNCED_US_MAX;
 use super::{ACTIVE_FOR_US, CEILING_STEP_US_MAX, NodeClock, lead_us};
-use crate::shared::cluster_state::View;
+use crate::shared::cluster_state::ClusterState;
 
 /// New timestamps begin this far above the highest reported one, in microseconds, plus twice the allowed skew. That covers the
 /// ceilings at which nodes restart, and the timestamps that a power cut has taken back.
@@ -59,31 +59,33 @@ fn widest_gap(reports: &BTreeMap<HostId, Report>) -> Option<(HostId, HostId, u64
 impl NodeClock {
     /// Asks the live nodes that have not answered yet, or evaluates the answers of all.
     /// `began_us` is the monotonic time at which the survey began.
-    pub(crate) fn poll_survey(&self, view: &View, began_us: u64) -> ClockFinding {
-        if !view.metadata.can_accept_clocks() {
+    pub(crate) fn poll_survey(&self, cluster: &ClusterState, began_us: u64) -> ClockFinding {
+        if !cluster.metadata.can_accept_clocks() {
             return ClockFinding::Refused(format!("the clocks cannot be accepted yet: {TOO_OLD}"));
         }
         let (now_us, wall_us) = (self.platform.monotonic_us(), self.platform.wall_us());
         let own = Report { asked_us: now_us, lead_us: lead_us(now_us, wall_us), error_us: 0, highest: self.highest() };
-        let (mut reports, mut silent, mut down) = (BTreeMap::from([(view.local, own)]), Vec::new(), Vec::new());
-        for (index, member) in (0..).zip(view.topology().members()).filter(|(index, _)| *index != view.local_index) {
+        let (mut reports, mut silent, mut down) = (BTreeMap::from([(cluster.local, own)]), Vec::new(), Vec::new());
+        for (index, member) in
+            (0..).zip(cluster.topology().members()).filter(|(index, _)| *index != cluster.local_index)
+        {
             let host = member.host_id;
             let report = self.peers.lock().reports.get(&host).copied();
             match report.filter(|report| report.asked_us >= began_us) {
                 Some(report) => _ = reports.insert(host, report),
-                None if view.is_alive(index) => {
+                None if cluster.is_alive(index) => {
                     let question = self.stamped(PeerMessage::Clock(ClockMessage::Survey(now_us)));
                     self.platform.send(Destination::Host(host), question);
-                    silent.push(view.node_name(host));
+                    silent.push(cluster.node_name(host));
                 }
-                None => down.push(view.node_name(host)),
+                None => down.push(cluster.node_name(host)),
             }
         }
         if !silent.is_empty() {
             return ClockFinding::Waiting(silent);
         }
         if let Some((ahead, behind, by_us)) = widest_gap(&reports).filter(|(.., by_us)| *by_us > self.max_skew_us) {
-            let (ahead, behind, by_s) = (view.node_name(ahead), view.node_name(behind), by_us as f64 / 1e6);
+            let (ahead, behind, by_s) = (cluster.node_name(ahead), cluster.node_name(behind), by_us as f64 / 1e6);
             return ClockFinding::Refused(format!(
                 "the clock of {ahead} is {by_s:.1} s ahead of the clock of {behind}: correct the clocks first. Nothing was changed"
             ));

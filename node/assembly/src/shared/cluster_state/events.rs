@@ -1,4 +1,4 @@
-//! Events for clients (protocol EVENT messages): the differences between two successive views.
+//! Events for clients (protocol EVENT messages): the differences between two successive cluster states.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -8,12 +8,12 @@ use starling_catalog::schema::change::{ChangeTarget, ChangeType, SchemaChange};
 use starling_catalog::schema::{Keyspace, Table};
 use starling_ring::Member;
 
-use super::View;
+use super::ClusterState;
 use crate::shared::client_event::ClientEvent;
 
-impl View {
-    /// The events that lead from `previous` to this view: members that came, left, went up or down, and schema changes.
-    pub(crate) fn events_since(&self, previous: &View) -> Vec<ClientEvent> {
+impl ClusterState {
+    /// The events that lead from `previous` to this cluster state: members that came, left, went up or down, and schema changes.
+    pub(crate) fn events_since(&self, previous: &ClusterState) -> Vec<ClientEvent> {
         let mut events = member_events(&previous.members_for_clients(), &self.members_for_clients());
         if self.metadata.position != previous.metadata.position {
             let (before, after) = (&previous.metadata.schema.keyspaces, &self.metadata.schema.keyspaces);

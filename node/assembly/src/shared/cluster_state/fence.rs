@@ -6,8 +6,8 @@
 //! A new materialized view fences the writes to its base table, because a coordinator that lacks the view makes no entries.
 //!
 //! A snapshot counts as a change of replicas, so that a node that was away takes its checkpoint before it gets later writes by
-//! hints, repair or read repair. Requests of clients are fenced by a snapshot only from the view after the snapshot's
-//! first, so that they are not begun anew while the live replicas take their checkpoints. A node that comes back causes a new view.
+//! hints, repair or read repair. Requests of clients are fenced by a snapshot only from the cluster state after the snapshot's
+//! first, so that they are not begun anew while the live replicas take their checkpoints. A node that comes back causes a new cluster state.
 //! From format version 7 on, [`snapshot_cut`](crate::shared::snapshot_cut) keeps all later messages from a node that has no checkpoint.
 
 use starling_cluster::LogPosition;
@@ -17,13 +17,13 @@ use starling_ring::{HostId, Token};
 use starling_storage::model::{Mutation, ReadCommand, ReadTarget, TableId};
 use starling_storage::range_read::RangeRead;
 
-use super::{Ranges, View};
+use super::{ClusterState, Ranges};
 use crate::shared::platform::WritePlace;
 
 /// `Err` has the answer of a replica that refuses a request.
 type Check = Result<(), ReplicaAnswer>;
 
-impl View {
+impl ClusterState {
     /// The fence for a write: what this node knows about the replicas of `token` in a keyspace.
     pub(crate) fn fence(&self, ranges: &Ranges, token: Token) -> Fence {
         Fence {
@@ -84,7 +84,7 @@ impl View {
         }
     }
 
-    /// Where a mutation belongs, as of this view.
+    /// Where a mutation belongs, as of this cluster state.
     pub(crate) fn place_of(&self, mutation: &Mutation) -> WritePlace {
         let (table, token) = (mutation.table.id, mutation.partition.token);
         WritePlace { table, token, position: self.metadata.position }
@@ -224,7 +224,7 @@ pub(crate) mod tests {
         after_statement(&after_statement(&metadata, keyspace), "CREATE TABLE k.t (a int PRIMARY KEY)")
     }
 
-    fn view_of(local: u8, metadata: &Metadata) -> View {
+    fn state_of(local: u8, metadata: &Metadata) -> ClusterState {
         let records = journal::Journal::default().restart(metadata).expect("small");
         let stored = records.into_iter().filter_map(|(key, value)| Some((key, value?)));
         let identity = Identity {
@@ -238,11 +238,11 @@ pub(crate) mod tests {
         };
         let stored = StoredLog::load(stored).expect("what was written");
         let cluster = Cluster::new(ClusterConfig::default(), identity, stored, 0);
-        View::build(&cluster, None).expect("a topology").expect("a member")
+        ClusterState::build(&cluster, None).expect("a topology").expect("a member")
     }
 
-    fn fence_of(view: &View) -> Fence {
-        view.fence(view.ranges("k").expect("it is there"), Token(1_500))
+    fn fence_of(cluster_state: &ClusterState) -> Fence {
+        cluster_state.fence(cluster_state.ranges("k").expect("it is there"), Token(1_500))
     }
 
     fn write(metadata: &Metadata, token: i64) -> Mutation {
@@ -261,8 +261,8 @@ pub(crate) mod tests {
     #[test]
     fn what_neither_lacks_is_served_by_its_owner() {
         let metadata = cluster();
-        let (second, third) = (view_of(2, &metadata), view_of(3, &metadata));
-        let fence = fence_of(&view_of(1, &metadata));
+        let (second, third) = (state_of(2, &metadata), state_of(3, &metadata));
+        let fence = fence_of(&state_of(1, &metadata));
         let coordinator = member(1).host_id;
         assert_eq!(second.check_write(fence, coordinator, &write(&metadata, 1_500)), Ok(()));
         let refused = third.check_write(fence, coordinator, &write(&metadata, 1_500));
@@ -276,8 +276,8 @@ pub(crate) mod tests {
         let later = after_statement(&metadata, "CREATE TABLE k.u (a int PRIMARY KEY)");
         let write = write(&metadata, 1_500);
         for (here, there) in [(&metadata, &later), (&later, &metadata)] {
-            let fence = fence_of(&view_of(1, here));
-            assert_eq!(view_of(2, there).check_write(fence, member(1).host_id, &write), Ok(()));
+            let fence = fence_of(&state_of(1, here));
+            assert_eq!(state_of(2, there).check_write(fence, member(1).host_id, &write), Ok(()));
         }
     }
 
@@ -288,13 +288,13 @@ pub(crate) mod tests {
         let later = after_statement(&metadata, two);
         let write = write(&metadata, 1_500);
         let coordinator = member(1).host_id;
-        let stale = fence_of(&view_of(1, &metadata));
-        let refused = view_of(2, &later).check_write(stale, coordinator, &write);
+        let stale = fence_of(&state_of(1, &metadata));
+        let refused = state_of(2, &later).check_write(stale, coordinator, &write);
         assert_eq!(refused, Err(ReplicaAnswer::Stale(later.position)));
-        let newer = fence_of(&view_of(1, &later));
-        let behind = view_of(2, &metadata).check_write(newer, coordinator, &write);
+        let newer = fence_of(&state_of(1, &later));
+        let behind = state_of(2, &metadata).check_write(newer, coordinator, &write);
         assert_eq!(behind, Err(ReplicaFailure::Behind.into()));
-        assert_eq!(view_of(3, &later).check_write(newer, coordinator, &write), Ok(()), "it owns it now");
+        assert_eq!(state_of(3, &later).check_write(newer, coordinator, &write), Ok(()), "it owns it now");
     }
 
     #[test]
@@ -302,24 +302,24 @@ pub(crate) mod tests {
         let metadata = cluster();
         let later = after(&metadata, Change::SnapshotTaken(NewSnapshot { name: "s".into(), ..NewSnapshot::default() }));
         let (write, coordinator) = (write(&metadata, 1_500), member(1).host_id);
-        let fence = fence_of(&view_of(1, &later));
-        assert_eq!(view_of(2, &metadata).check_write(fence, coordinator, &write), Err(ReplicaFailure::Behind.into()));
-        assert_eq!(view_of(2, &later).check_write(fence, coordinator, &write), Ok(()));
+        let fence = fence_of(&state_of(1, &later));
+        assert_eq!(state_of(2, &metadata).check_write(fence, coordinator, &write), Err(ReplicaFailure::Behind.into()));
+        assert_eq!(state_of(2, &later).check_write(fence, coordinator, &write), Ok(()));
         let repair =
-            view_of(1, &later).check_table_fence(fence_of(&view_of(2, &metadata)), coordinator, write.table.id);
+            state_of(1, &later).check_table_fence(fence_of(&state_of(2, &metadata)), coordinator, write.table.id);
         assert_eq!(repair, Err(ReplicaAnswer::Stale(later.position)));
     }
 
     #[test]
     fn strangers_and_earlier_generations_are_not_served() {
         let metadata = cluster();
-        let view = view_of(2, &metadata);
-        let fence = fence_of(&view);
+        let cluster_state = state_of(2, &metadata);
+        let fence = fence_of(&cluster_state);
         let write = write(&metadata, 1_500);
         let stale = Err(ReplicaAnswer::Stale(metadata.position));
-        assert_eq!(view.check_write(fence, member(9).host_id, &write), stale);
+        assert_eq!(cluster_state.check_write(fence, member(9).host_id, &write), stale);
         let newer = Fence { position: fence.position.next(), ..fence };
-        assert_eq!(view.check_write(newer, member(9).host_id, &write), Err(ReplicaFailure::Behind.into()));
+        assert_eq!(cluster_state.check_write(newer, member(9).host_id, &write), Err(ReplicaFailure::Behind.into()));
         let generation = Generation::FIRST.next(5).expect("a second one");
         let position = LogPosition { generation, epoch: metadata.position.epoch + 1 };
         let id = EntryId { proposer: member(2).host_id, life: 1, number: 0 };
@@ -327,24 +327,28 @@ pub(crate) mod tests {
         let deciders = vec![member(2).host_id];
         let entry = Entry { position, id, proposed_at_ms: 0, summary: String::new(), change, deciders };
         let recovered = metadata.apply(&entry).expect("it fits");
-        let view = view_of(2, &recovered);
+        let cluster_state = state_of(2, &recovered);
         let stale = Err(ReplicaAnswer::Stale(recovered.position));
-        assert_eq!(view.check_write(fence, member(3).host_id, &write), stale, "it has not heard of the new generation");
+        assert_eq!(
+            cluster_state.check_write(fence, member(3).host_id, &write),
+            stale,
+            "it has not heard of the new generation"
+        );
         let renewed = Fence { position, ..fence };
-        assert_eq!(view.check_write(renewed, member(3).host_id, &write), Ok(()));
-        assert_eq!(view.check_write(renewed, member(1).host_id, &write), stale, "it was given up");
-        let earlier = view_of(3, &metadata);
+        assert_eq!(cluster_state.check_write(renewed, member(3).host_id, &write), Ok(()));
+        assert_eq!(cluster_state.check_write(renewed, member(1).host_id, &write), stale, "it was given up");
+        let earlier = state_of(3, &metadata);
         assert_eq!(earlier.check_write(renewed, member(2).host_id, &write), Err(ReplicaFailure::Behind.into()));
     }
 
     #[test]
     fn a_scan_needs_all_of_its_range() {
         let metadata = cluster();
-        let view = view_of(2, &metadata);
+        let cluster_state = state_of(2, &metadata);
         let read = |start, end| {
             let target = ReadTarget::TokenRange { start: Token(start), end: Token(end) };
             let table = metadata.schema.keyspaces["k"].tables["t"].table;
-            let fence = view.read_fence(view.ranges("k").expect("it is there"), &target);
+            let fence = cluster_state.read_fence(cluster_state.ranges("k").expect("it is there"), &target);
             let command = ReadCommand {
                 table,
                 has_clustering: false,
@@ -359,7 +363,7 @@ pub(crate) mod tests {
                 resume: None,
                 narrowing: None,
             };
-            view.check_read(fence, member(1).host_id, &command)
+            cluster_state.check_read(fence, member(1).host_id, &command)
         };
         assert_eq!(read(1_000, 2_000), Ok(()));
         assert_eq!(read(1_200, 1_300), Ok(()));

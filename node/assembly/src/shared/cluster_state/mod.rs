@@ -22,7 +22,7 @@ use starling_storage::model::{ReadTarget, TableId};
 
 use super::cluster_state::base_table::BaseTable;
 
-/// What is computed from one epoch of the metadata; all views of that epoch share it.
+/// What is computed from one epoch of the metadata; all cluster states of that epoch share it.
 struct Layout {
     topology: Topology,
     schema: Arc<Schema>,
@@ -83,7 +83,7 @@ impl Ranges {
     }
 
     /// Whether any of the tokens `start < token <= end` has a new replica that gets writes but answers no reads yet.
-    pub fn is_streaming_within(&self, start: Token, end: Token) -> bool {
+    pub fn is_transferring_within(&self, start: Token, end: Token) -> bool {
         let mut within = self.movements.iter().filter(|movement| start < movement.end && movement.start < end);
         within.any(|movement| !movement.is_joint && !movement.incoming().is_empty())
     }
@@ -97,14 +97,14 @@ impl Ranges {
 }
 
 /// The cluster as one request sees it, from its start to its end.
-pub struct View {
+pub struct ClusterState {
     /// Host id of this node.
     pub local: HostId,
     /// Index of this node among the topology's members.
     pub local_index: u16,
     /// Name of this node's datacenter.
     pub local_datacenter: String,
-    /// The metadata (membership and schema) that the view was computed from.
+    /// The metadata (membership and schema) that the cluster state was computed from.
     pub metadata: Arc<Metadata>,
     /// Whether the cluster is [expected](Cluster::expected), and not founded yet.
     pub is_expected: bool,
@@ -115,7 +115,7 @@ pub struct View {
 }
 
 impl Layout {
-    fn new(metadata: &Metadata, previous: Option<&View>) -> Result<Self, TopologyError> {
+    fn new(metadata: &Metadata, previous: Option<&ClusterState>) -> Result<Self, TopologyError> {
         let topology = metadata.topology()?;
         let schema = Arc::new(with_system(&metadata.schema));
         let ranges_of = |keyspace: &Keyspace| Ranges {
@@ -161,7 +161,7 @@ impl Layout {
     }
 }
 
-impl View {
+impl ClusterState {
     /// A node's address for the log, or its host id if it is no member.
     pub(crate) fn node_name(&self, host: HostId) -> String {
         self.metadata.node(host).map_or_else(|| host.to_string(), |member| member.listen_address.to_string())
@@ -172,9 +172,12 @@ impl View {
         self.table(table).map_or_else(|| "a dropped table".into(), |table| format!("{}.{}", table.keyspace, table.name))
     }
 
-    /// Builds the view of the cluster's present state; `None` before the node is a member. Reuses what `previous`
+    /// Builds the present cluster state; `None` before the node is a member. Reuses what `previous`
     /// computed from the metadata if that has not changed.
-    pub fn build(cluster: &Cluster, previous: Option<&Arc<View>>) -> Result<Option<View>, TopologyError> {
+    pub fn build(
+        cluster: &Cluster,
+        previous: Option<&Arc<ClusterState>>,
+    ) -> Result<Option<ClusterState>, TopologyError> {
         let is_expected = cluster.metadata().is_none();
         let Some(metadata) = cluster.metadata().or_else(|| cluster.expected()).cloned() else {
             return Ok(None);
@@ -191,7 +194,16 @@ impl View {
         let local_datacenter = member.datacenter.clone();
         let alive = topology.members().iter().map(|m| cluster.is_presumed_alive(m.host_id)).collect();
         let fenced_snapshot = previous.map_or(&metadata, |previous| &previous.metadata).last_snapshot();
-        Ok(Some(View { local, local_index, local_datacenter, metadata, is_expected, fenced_snapshot, layout, alive }))
+        Ok(Some(ClusterState {
+            local,
+            local_index,
+            local_datacenter,
+            metadata,
+            is_expected,
+            fenced_snapshot,
+            layout,
+            alive,
+        }))
     }
 
     /// What a role may do; `None` if there is no such role.
@@ -311,7 +323,7 @@ impl View {
 
     /// Index of this node's datacenter in the topology.
     pub(crate) fn local_datacenter_index(&self) -> u16 {
-        self.topology().datacenter_of(self.local_index).expect("a view has its own node")
+        self.topology().datacenter_of(self.local_index).expect("a cluster state has its own node")
     }
 
     /// Whether failure detection sees the member with this index alive.

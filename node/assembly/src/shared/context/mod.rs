@@ -1,4 +1,4 @@
-//! What all parts of a node share: settings, store, clock, the [`Platform`], and the newest view of the cluster.
+//! What all parts of a node share: settings, store, clock, the [`Platform`], and the newest cluster state.
 
 mod replay;
 
@@ -19,7 +19,7 @@ use starling_storage::store::Store;
 
 use super::background::NodeJob;
 use super::clock::NodeClock;
-use super::cluster_state::View;
+use super::cluster_state::ClusterState;
 use super::config::NodeConfig;
 use super::metrics::RequestMetrics;
 use super::outbox_admission::Admission;
@@ -62,8 +62,8 @@ pub(crate) struct Context {
     pub slow_us: AtomicU64,
     /// Chooses what is written to the audit log; `None` if there is none.
     pub audit: Option<AuditFilter>,
-    /// The newest view; `None` before the node is a member of a cluster.
-    view: RwLock<Option<Arc<View>>>,
+    /// The newest cluster state; `None` before the node is a member of a cluster.
+    cluster_state: RwLock<Option<Arc<ClusterState>>>,
     /// Epoch of the last entry that has changed the replicas of any range, or has created a materialized view.
     ranges_changed_epoch: AtomicU64,
 }
@@ -81,7 +81,8 @@ impl Context {
         let started_s = u32::try_from(platform.wall_us() / 1_000_000).unwrap_or(0);
         let watermark = RepairWatermark::new(&store, &config.settings, clock.stamp_time.clone());
         let audit = config.settings.has_audit_log().then(|| AuditFilter::new(&config.settings.audit_logging_options));
-        let (metrics, view, ranges_changed_epoch) = (RequestMetrics::default(), RwLock::new(None), AtomicU64::new(0));
+        let (metrics, cluster_state, ranges_changed_epoch) =
+            (RequestMetrics::default(), RwLock::new(None), AtomicU64::new(0));
         Context {
             statistics: Statistics::default(),
             traces: Traces::default(),
@@ -101,20 +102,23 @@ impl Context {
             admission: Admission::default(),
             metrics,
             audit,
-            view,
+            cluster_state,
             ranges_changed_epoch,
         }
     }
 
-    /// The newest view. A request keeps the one that it began with.
-    pub fn view(&self) -> Option<Arc<View>> {
-        self.view.read().clone()
+    /// The newest cluster state. A request keeps the one that it began with.
+    pub fn cluster_state(&self) -> Option<Arc<ClusterState>> {
+        self.cluster_state.read().clone()
     }
 
-    /// Checks a request that this node coordinates and serves itself against the newest view: the node may have ceased
+    /// Checks a request that this node coordinates and serves itself against the newest cluster state: the node may have ceased
     /// to be a replica of the data since the request began.
-    pub fn check_view(&self, check: impl FnOnce(&View) -> Result<(), ReplicaAnswer>) -> Result<(), ReplicaAnswer> {
-        self.view.read().as_ref().map_or(Ok(()), |view| check(view))
+    pub fn check_cluster_state(
+        &self,
+        check: impl FnOnce(&ClusterState) -> Result<(), ReplicaAnswer>,
+    ) -> Result<(), ReplicaAnswer> {
+        self.cluster_state.read().as_ref().map_or(Ok(()), |cluster_state| check(cluster_state))
     }
 
     /// Checks whether a committed write still counts, or the replicas of its range have changed since it was accepted.
@@ -124,7 +128,7 @@ impl Context {
         if self.ranges_changed_epoch.load(Ordering::SeqCst) <= place.position.epoch {
             return Ok(());
         }
-        self.check_view(|view| view.check_committed(place))
+        self.check_cluster_state(|cluster_state| cluster_state.check_committed(place))
     }
 
     /// Checks whether the answer to a read that was accepted as of `position` still counts, or the replicas of what it asks
@@ -133,13 +137,13 @@ impl Context {
         if self.ranges_changed_epoch.load(Ordering::SeqCst) <= position.epoch {
             return Ok(());
         }
-        self.check_view(|view| view.check_answered(command, position))
+        self.check_cluster_state(|cluster_state| cluster_state.check_answered(command, position))
     }
 
-    /// Makes `view` the newest one.
-    pub fn set_view(&self, view: Arc<View>) {
-        self.ranges_changed_epoch.store(view.writes_fenced_epoch(), Ordering::SeqCst);
-        *self.view.write() = Some(view);
+    /// Makes `cluster_state` the newest one.
+    pub fn set_cluster_state(&self, cluster_state: Arc<ClusterState>) {
+        self.ranges_changed_epoch.store(cluster_state.writes_fenced_epoch(), Ordering::SeqCst);
+        *self.cluster_state.write() = Some(cluster_state);
         for job in
             [NodeJob::StreamIn, NodeJob::StreamOut, NodeJob::Repair, NodeJob::Hints, NodeJob::Streams, NodeJob::Views]
         {
@@ -155,7 +159,8 @@ impl Context {
         };
         let now_s = now_us.div_euclid(1_000_000);
         // A node that has just started trusts its clock, even if it is behind.
-        let is_confirmed = self.view().is_some_and(|view| self.confirmed_now_s(&view).is_some());
+        let is_confirmed =
+            self.cluster_state().is_some_and(|cluster_state| self.confirmed_now_s(&cluster_state).is_some());
         let ahead_s = if is_confirmed { self.watermark.forget_if_ahead(&self.store, now_s) } else { None };
         // A watermark in the past has removed nothing early. It is forgotten if `max_clock_skew` was raised.
         if let Some(by_s) = ahead_s.filter(|by_s| *by_s > 0) {
@@ -171,14 +176,14 @@ impl Context {
 
     /// The time in seconds since 1970, if this node trusts its clock and another node's clock agrees. A node also trusts a clock
     /// that only wins a tie, which is not enough to remove data.
-    pub fn confirmed_now_s(&self, view: &View) -> Option<i64> {
+    pub fn confirmed_now_s(&self, cluster_state: &ClusterState) -> Option<i64> {
         let now_s = self.clock.trusted_wall_us()?.div_euclid(1_000_000);
-        (view.metadata.members.len() <= 1 || self.clock.is_confirmed()).then_some(now_s)
+        (cluster_state.metadata.members.len() <= 1 || self.clock.is_confirmed()).then_some(now_s)
     }
 
     /// The present time of the hybrid clock, which follows the other nodes if this node's wall clock is wrong.
-    pub fn present_stamp(&self, view: &View) -> Stamp {
-        if self.confirmed_now_s(view).is_some() { self.clock.peek() } else { self.clock.last_stamp() }
+    pub fn present_stamp(&self, cluster_state: &ClusterState) -> Stamp {
+        if self.confirmed_now_s(cluster_state).is_some() { self.clock.peek() } else { self.clock.last_stamp() }
     }
 
     /// The size from which an outbox is full, in bytes.
@@ -241,8 +246,8 @@ impl TracedNode for Context {
         &*self.platform
     }
 
-    fn view(&self) -> Option<Arc<View>> {
-        Context::view(self)
+    fn cluster_state(&self) -> Option<Arc<ClusterState>> {
+        Context::cluster_state(self)
     }
 
     fn exports_spans(&self) -> bool {

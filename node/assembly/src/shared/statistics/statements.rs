@@ -10,7 +10,7 @@ use starling_query::plan::Prepared;
 use starling_storage::model::TableId;
 
 use super::fingerprint::{fingerprint, without_values};
-use crate::shared::cluster_state::View;
+use crate::shared::cluster_state::ClusterState;
 use crate::shared::depths::Depth;
 use crate::shared::metrics::Histogram;
 
@@ -150,9 +150,9 @@ impl Statements {
     }
 
     /// Forgets the counters of dropped tables.
-    pub fn forget_dropped(&self, view: &View) {
-        self.tables.lock().retain(|id, _| view.table(*id).is_some());
-        self.by_fingerprint.write().retain(|_, statement| view.table(statement.table_id).is_some());
+    pub fn forget_dropped(&self, cluster: &ClusterState) {
+        self.tables.lock().retain(|id, _| cluster.table(*id).is_some());
+        self.by_fingerprint.write().retain(|_, statement| cluster.table(statement.table_id).is_some());
     }
 }
 

@@ -33,7 +33,7 @@ use visit::Visit;
 use watch::Watches;
 
 use super::client::{ClientResponse, ClientTicket};
-use super::cluster_state::View;
+use super::cluster_state::ClusterState;
 use super::depths::Depth;
 use super::platform::Platform;
 
@@ -50,7 +50,7 @@ const ABANDONED_US: u64 = 15 * 60 * 1_000_000;
 pub(crate) trait TracedNode {
     fn host_id(&self) -> HostId;
     fn platform(&self) -> &dyn Platform;
-    fn view(&self) -> Option<Arc<View>>;
+    fn cluster_state(&self) -> Option<Arc<ClusterState>>;
     /// Whether the node has a collector for OpenTelemetry.
     fn exports_spans(&self) -> bool;
     fn send(&self, to: Destination, message: PeerMessage);
@@ -300,15 +300,15 @@ impl Traces {
         trace.operations.iter().for_each(|operation| _ = running.by_operation.remove(operation));
         self.has_running.store(!running.traces.is_empty(), Ordering::Relaxed);
         drop(running);
-        let view = node.view();
+        let cluster = node.cluster_state();
         if let Some(span) = trace.coordinator_span() {
             node.platform().export_span(span);
         }
         if trace.wish.is_stored {
-            let finished = trace.finished(node.host_id(), view.as_deref());
-            for view in view.iter().filter(|_| all_nodes_trace(node)) {
-                let others = (0..).zip(view.topology().members()).filter(|(index, _)| *index != view.local_index);
-                for (_, member) in others.filter(|(index, _)| view.is_alive(*index)) {
+            let finished = trace.finished(node.host_id(), cluster.as_deref());
+            for cluster in cluster.iter().filter(|_| all_nodes_trace(node)) {
+                let others = (0..).zip(cluster.topology().members()).filter(|(index, _)| *index != cluster.local_index);
+                for (_, member) in others.filter(|(index, _)| cluster.is_alive(*index)) {
                     let message = TraceMessage::Finished(Box::new(finished.clone()));
                     node.send(Destination::Host(member.host_id), PeerMessage::Trace(message));
                 }
@@ -316,7 +316,9 @@ impl Traces {
             self.stored.add(finished);
         }
         match (trace.held.take(), trace.plan.take()) {
-            (Some((ticket, response)), Some(plan)) => ticket.respond(plan.analysed(&trace, &response, view.as_deref())),
+            (Some((ticket, response)), Some(plan)) => {
+                ticket.respond(plan.analysed(&trace, &response, cluster.as_deref()))
+            }
             (Some((ticket, response)), None) => ticket.respond(response),
             (None, _) => {}
         }
@@ -338,5 +340,5 @@ impl Trace {
 
 /// Whether the other nodes understand the messages about traces.
 fn all_nodes_trace(node: &impl TracedNode) -> bool {
-    node.view().is_some_and(|view| view.metadata.format_version.number() >= TRACES_SINCE)
+    node.cluster_state().is_some_and(|cluster| cluster.metadata.format_version.number() >= TRACES_SINCE)
 }

@@ -11,7 +11,7 @@ use uuid::Uuid;
 
 use super::Trace;
 use super::visit::work_text;
-use crate::shared::cluster_state::View;
+use crate::shared::cluster_state::ClusterState;
 
 /// The oldest traces are dropped when there are more traces or more events than this. Together they take about 10 MB at most.
 const TRACES_MAX: usize = 1_000;
@@ -34,7 +34,7 @@ impl StoredTraces {
     }
 
     /// The rows of `sessions` or `events`, of one trace or of all. Only a superuser sees the traces of other roles.
-    pub fn rows(&self, table: &str, only: Option<&[u8]>, reader: &Grants, view: &View) -> Vec<ReportRow> {
+    pub fn rows(&self, table: &str, only: Option<&[u8]>, reader: &Grants, cluster: &ClusterState) -> Vec<ReportRow> {
         let is_shown = |trace: &&FinishedTrace| {
             (reader.is_superuser || trace.role.as_ref() == Some(&reader.role))
                 && only.is_none_or(|id| id == trace.id.as_bytes())
@@ -42,21 +42,21 @@ impl StoredTraces {
         let kept = self.kept.lock();
         let shown = kept.0.iter().filter(is_shown);
         match table {
-            "sessions" => shown.map(|trace| session_row(trace, view)).collect(),
-            _ => {
-                shown.flat_map(|trace| (0..).zip(&trace.events).map(|event| event_row(trace.id, event, view))).collect()
-            }
+            "sessions" => shown.map(|trace| session_row(trace, cluster)).collect(),
+            _ => shown
+                .flat_map(|trace| (0..).zip(&trace.events).map(|event| event_row(trace.id, event, cluster)))
+                .collect(),
         }
     }
 }
 
-fn address_and_port(view: &View, host: HostId) -> (Fact, Fact) {
-    let member = view.topology().member_by_host(host);
+fn address_and_port(cluster: &ClusterState, host: HostId) -> (Fact, Fact) {
+    let member = cluster.topology().member_by_host(host);
     (member.map(|member| member.listen_address).into(), member.map(|member| member.storage_port).into())
 }
 
-fn session_row(trace: &FinishedTrace, view: &View) -> ReportRow {
-    let (address, port) = address_and_port(view, trace.coordinator);
+fn session_row(trace: &FinishedTrace, cluster: &ClusterState) -> ReportRow {
+    let (address, port) = address_and_port(cluster, trace.coordinator);
     vec![
         ("session_id", trace.id.into()),
         ("client", trace.client.into()),
@@ -70,8 +70,8 @@ fn session_row(trace: &FinishedTrace, view: &View) -> ReportRow {
     ]
 }
 
-fn event_row(trace: Uuid, (number, event): (u64, &TraceEvent), view: &View) -> ReportRow {
-    let (address, port) = address_and_port(view, event.source);
+fn event_row(trace: Uuid, (number, event): (u64, &TraceEvent), cluster: &ClusterState) -> ReportRow {
+    let (address, port) = address_and_port(cluster, event.source);
     vec![
         ("session_id", trace.into()),
         // The number keeps the events of one microsecond apart, and in their order.
@@ -92,7 +92,7 @@ fn later(id: Uuid, ticks: u64) -> Uuid {
 }
 
 impl Trace {
-    pub(super) fn finished(&self, coordinator: HostId, view: Option<&View>) -> FinishedTrace {
+    pub(super) fn finished(&self, coordinator: HostId, cluster: Option<&ClusterState>) -> FinishedTrace {
         let own = |at_us, activity| TraceEvent {
             source: coordinator,
             is_of_replica: false,
@@ -102,7 +102,7 @@ impl Trace {
         };
         let mut events = vec![own(0, "Request received".to_owned())];
         for visit in &self.visits {
-            let (name, task) = (visit.replica_name(view), visit.task);
+            let (name, task) = (visit.replica_name(cluster), visit.task);
             events.push(own(visit.sent_us, format!("Sending {task} to {name}")));
             let Some((answered_us, outcome)) = visit.answered else {
                 events.push(own(visit.sent_us, format!("No answer from {name} to this {task}")));

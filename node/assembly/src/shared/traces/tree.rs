@@ -11,7 +11,7 @@ use starling_storage::index::LookupPath;
 use super::Trace;
 use super::visit::{Visit, milliseconds, work_text};
 use crate::shared::client::{ClientResponse, ColumnMetadata, RowsMetadata};
-use crate::shared::cluster_state::View;
+use crate::shared::cluster_state::ClusterState;
 
 /// Lines are padded to the longest line, but not beyond this many characters.
 const PADDED_WIDTH_MAX: usize = 1_000;
@@ -35,7 +35,12 @@ impl From<String> for Plan {
 
 impl Plan {
     /// `probed` says how this node would answer the first lookup. `None` for statements that neither read nor write rows.
-    pub fn of(operation: &Operation, level: ConsistencyLevel, view: &View, probed: Option<LookupPath>) -> Option<Plan> {
+    pub fn of(
+        operation: &Operation,
+        level: ConsistencyLevel,
+        cluster: &ClusterState,
+        probed: Option<LookupPath>,
+    ) -> Option<Plan> {
         let (title, steps) = operation.explain_probed(probed)?;
         let indexes = if let Operation::Read(read) = operation { read.index_names() } else { Vec::new() };
         let mut plan = Plan {
@@ -45,12 +50,12 @@ impl Plan {
         };
         let mut listed = Vec::new();
         operation.for_each_partition(|table, token, _| {
-            let Some(placement) = view.placement(&table.keyspace).filter(|_| listed.len() < PARTITIONS_SHOWN) else {
+            let Some(placement) = cluster.placement(&table.keyspace).filter(|_| listed.len() < PARTITIONS_SHOWN) else {
                 return;
             };
             let replicas = placement.replicas(token).iter().filter_map(|index| {
-                let address = view.topology().member(*index)?.listen_address;
-                Some(if view.is_alive(*index) { address.to_string() } else { format!("{address} (down)") })
+                let address = cluster.topology().member(*index)?.listen_address;
+                Some(if cluster.is_alive(*index) { address.to_string() } else { format!("{address} (down)") })
             });
             listed.push(format!("replicas of token {token}: {}", replicas.collect::<Vec<_>>().join(", ")));
         });
@@ -60,10 +65,15 @@ impl Plan {
     }
 
     /// The plan, with what the replicas did for the trace's request.
-    pub(super) fn analysed(mut self, trace: &Trace, response: &ClientResponse, view: Option<&View>) -> ClientResponse {
+    pub(super) fn analysed(
+        mut self,
+        trace: &Trace,
+        response: &ClientResponse,
+        cluster: Option<&ClusterState>,
+    ) -> ClientResponse {
         let mut by_replica: BTreeMap<String, BTreeMap<&str, Vec<&Visit>>> = BTreeMap::new();
         for visit in &trace.visits {
-            by_replica.entry(visit.replica_name(view)).or_default().entry(visit.task).or_default().push(visit);
+            by_replica.entry(visit.replica_name(cluster)).or_default().entry(visit.task).or_default().push(visit);
         }
         let replicas = by_replica.into_iter().map(|(name, tasks)| Plan {
             children: tasks.into_iter().map(|(task, visits)| summary(task, &visits, &self.indexes).into()).collect(),

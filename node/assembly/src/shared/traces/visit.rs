@@ -6,7 +6,7 @@ use starling_query::plan::counted;
 use starling_ring::HostId;
 use starling_storage::index::LookupPath;
 
-use crate::shared::cluster_state::View;
+use crate::shared::cluster_state::ClusterState;
 
 /// Times are microseconds since the trace began.
 pub(super) struct Visit {
@@ -27,8 +27,8 @@ impl Visit {
     }
 
     /// The replica's address, or else its host id.
-    pub fn replica_name(&self, view: Option<&View>) -> String {
-        let member = view.and_then(|view| view.topology().member_by_host(self.replica));
+    pub fn replica_name(&self, cluster: Option<&ClusterState>) -> String {
+        let member = cluster.and_then(|cluster| cluster.topology().member_by_host(self.replica));
         member.map_or_else(|| self.replica.to_string(), |member| member.listen_address.to_string())
     }
 }

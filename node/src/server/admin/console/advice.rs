@@ -1,15 +1,15 @@
 //! Explains a statement that has failed in the console, as the shell does.
 
 use serde_json::{Value, json};
-use starling_assembly::View;
+use starling_assembly::ClusterState;
 use starling_catalog::schema::{Column, Schema};
 use starling_cql_advice::suggest::{self, Missing};
 use starling_cql_advice::{filtering, names, place, sql, table_of, words};
 
 /// The answer to the console: the server's message, the position of the wrong word in characters, and a sentence of advice.
 /// `current` is the keyspace in use.
-pub(super) fn explain(message: &str, statement: &str, current: Option<&str>, view: Option<&View>) -> Value {
-    let schema = view.map(|view| &**view.schema());
+pub(super) fn explain(message: &str, statement: &str, current: Option<&str>, cluster: Option<&ClusterState>) -> Value {
+    let schema = cluster.map(|cluster| &**cluster.schema());
     let (mistake, advice) = match place::offset(statement, message) {
         Some(offset) => {
             let advice = sql::for_syntax_error(statement, offset).map(str::to_owned);

@@ -83,10 +83,10 @@ async fn console(
             Json(answer).into_response()
         }
         Err(message) => {
-            let view = reports.node.view();
+            let cluster = reports.node.cluster_state();
             // Finding a mistyped keyword parses the statement many times.
             let explain =
-                move || advice::explain(&message, &input.statement, input.keyspace.as_deref(), view.as_deref());
+                move || advice::explain(&message, &input.statement, input.keyspace.as_deref(), cluster.as_deref());
             let explained = tokio::task::spawn_blocking(explain).await.unwrap_or_default();
             (StatusCode::BAD_REQUEST, Json(explained)).into_response()
         }

@@ -44,11 +44,11 @@ pub async fn create(node: Weak<Node>, passwords: Arc<Passwords>, settings: Setti
     let mut planned = None;
     // It may be stopped meanwhile.
     while let Some(node) = node.upgrade() {
-        match node.view() {
-            Some(view) if !view.metadata.roles.by_name.is_empty() => {
-                return tokio::task::spawn_blocking(move || forget_old_file(&settings, &view.metadata)).await?;
+        match node.cluster_state() {
+            Some(cluster) if !cluster.metadata.roles.by_name.is_empty() => {
+                return tokio::task::spawn_blocking(move || forget_old_file(&settings, &cluster.metadata)).await?;
             }
-            Some(view) if view.metadata.can_have_roles() => {
+            Some(cluster) if cluster.metadata.can_have_roles() => {
                 let plan = match planned.take() {
                     Some(plan) => plan,
                     None => plan(&settings)?,
@@ -58,9 +58,9 @@ pub async fn create(node: Weak<Node>, passwords: Arc<Passwords>, settings: Setti
             }
             _ => {}
         }
-        let created = node.view().filter(|view| !view.metadata.roles.by_name.is_empty());
-        if let Some((plan, view)) = planned.take_if(|_| created.is_some()).zip(created) {
-            return tokio::task::spawn_blocking(move || tell(&plan, &view.metadata)).await?;
+        let created = node.cluster_state().filter(|cluster| !cluster.metadata.roles.by_name.is_empty());
+        if let Some((plan, cluster)) = planned.take_if(|_| created.is_some()).zip(created) {
+            return tokio::task::spawn_blocking(move || tell(&plan, &cluster.metadata)).await?;
         }
         drop(node);
         tokio::time::sleep(RETRY).await;
@@ -73,15 +73,15 @@ pub async fn forget_file(node: Weak<Node>, settings: Settings) {
     let mut known = None;
     while settings.data_dir().join(PASSWORD_FILE).exists() {
         tokio::time::sleep(LOOK_EVERY).await;
-        let Some(view) = node.upgrade().and_then(|node| node.view()) else { return };
-        let role = view.metadata.roles.get(&settings.auth_superuser_name);
+        let Some(cluster) = node.upgrade().and_then(|node| node.cluster_state()) else { return };
+        let role = cluster.metadata.roles.get(&settings.auth_superuser_name);
         let hash = role.and_then(|role| role.password_hash.clone());
         if known.as_ref() == Some(&hash) {
             continue;
         }
         known = Some(hash);
         let settings = settings.clone();
-        let forgotten = tokio::task::spawn_blocking(move || forget_old_file(&settings, &view.metadata)).await;
+        let forgotten = tokio::task::spawn_blocking(move || forget_old_file(&settings, &cluster.metadata)).await;
         if let Ok(Err(error)) = forgotten {
             tracing::warn!("the file with an old password cannot be removed: {error:#}");
         }
@@ -139,7 +139,7 @@ async fn propose(node: &Node, passwords: &Passwords, planned: &Planned) -> Resul
         }
         Ok(roles)
     });
-    node.log.change(request, Box::new(|outcome| _ = tell.send(outcome)));
+    node.epoch_log.change(request, Box::new(|outcome| _ = tell.send(outcome)));
     if let Ok(Err(error)) = told.await {
         tracing::info!("the first superuser cannot be created yet: {error:?}");
     }

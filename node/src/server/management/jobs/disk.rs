@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail};
 use starling_assembly::background::{Step, left};
-use starling_assembly::{Node, View};
+use starling_assembly::{ClusterState, Node};
 use starling_cluster::{ChangeError, ChangeRequest, LogPosition};
 use starling_storage::engine::EngineError;
 use starling_storage::model::TableRef;
@@ -58,16 +58,19 @@ pub fn watcher(reports: &Arc<Reports>) -> Box<dyn Job> {
 /// Drops all automatic snapshots, oldest first, unless that is in progress. It happens on a thread of its own, because storing an
 /// entry of the epoch log may have to wait for the watcher to make room.
 fn give_up_automatic_snapshots(node: &Arc<Node>, is_dropping: &Arc<AtomicBool>) {
-    let Some(view) = node.view().filter(|view| view.metadata.automatic_snapshots().next().is_some()) else { return };
+    let Some(cluster) = node.cluster_state().filter(|cluster| cluster.metadata.automatic_snapshots().next().is_some())
+    else {
+        return;
+    };
     if is_dropping.swap(true, Ordering::Relaxed) {
         return;
     }
     let (node, flag) = (Arc::downgrade(node), is_dropping.clone());
     let drop_all = move || {
-        for name in view.metadata.automatic_snapshots().map(|snapshot| &snapshot.name) {
+        for name in cluster.metadata.automatic_snapshots().map(|snapshot| &snapshot.name) {
             let (tell, told) = std::sync::mpsc::channel();
             let Some(node) = node.upgrade() else { return };
-            node.log
+            node.epoch_log
                 .change(ChangeRequest::drop_snapshot(name.clone()), Box::new(move |outcome| _ = tell.send(outcome)));
             // A node that stops drops its listeners, which ends the wait.
             drop(node);
@@ -124,9 +127,9 @@ impl Job for Reclaimer {
                 released.context("old commit logs cannot be deleted now")?;
             }
         }
-        // Before the node has a view, the store does not know which tables are dropped.
-        let Some(view) = node.view() else { return Ok(Step::Idle(RECLAIM_PAUSE)) };
-        let (backlog, has_lost_table) = (world.store.reclaimer().backlog(), self.tables.follow(&view));
+        // Before the node has a cluster state, the store does not know which tables are dropped.
+        let Some(cluster) = node.cluster_state() else { return Ok(Step::Idle(RECLAIM_PAUSE)) };
+        let (backlog, has_lost_table) = (world.store.reclaimer().backlog(), self.tables.follow(&cluster));
         self.has_obsolete_hints =
             (self.has_obsolete_hints || has_lost_table) && !world.store.hints().pending().is_empty();
         if std::mem::replace(&mut self.deletions, backlog.deletions) != backlog.deletions || has_lost_table {
@@ -173,12 +176,12 @@ struct Tables {
 }
 
 impl Tables {
-    /// Takes the tables of `view`. Returns whether a table was dropped or truncated since the last call.
-    fn follow(&mut self, view: &View) -> bool {
-        if std::mem::replace(&mut self.position, view.metadata.position) == view.metadata.position {
+    /// Takes the tables of `cluster`. Returns whether a table was dropped or truncated since the last call.
+    fn follow(&mut self, cluster: &ClusterState) -> bool {
+        if std::mem::replace(&mut self.position, cluster.metadata.position) == cluster.metadata.position {
             return false;
         }
-        let before = std::mem::replace(&mut self.tables, view.stored_tables().map(|table| table.table).collect());
+        let before = std::mem::replace(&mut self.tables, cluster.stored_tables().map(|table| table.table).collect());
         !before.is_subset(&self.tables)
     }
 }

@@ -42,7 +42,7 @@ struct Indexer {
 
 impl Job for Indexer {
     fn step(&mut self, _: &dyn Fn() -> bool) -> Result<Step> {
-        let position = self.reports.node.view().map(|view| view.metadata.position);
+        let position = self.reports.node.cluster_state().map(|cluster| cluster.metadata.position);
         let is_due = self.look_at.take_if(|at| *at <= Instant::now()).is_some();
         if std::mem::replace(&mut self.position, position) != position || is_due {
             self.log_builds();

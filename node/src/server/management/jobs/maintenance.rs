@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
 use starling_assembly::background::Step;
-use starling_assembly::{Node, View};
+use starling_assembly::{ClusterState, Node};
 use starling_cluster::LogPosition;
 use starling_storage::store::Store;
 
@@ -36,11 +36,11 @@ struct Cleanup {
 
 impl Job for Cleanup {
     fn step(&mut self, _: &dyn Fn() -> bool) -> Result<Step> {
-        let Some(view) = self.node.view() else { return Ok(Step::Idle(LOOK_INTERVAL)) };
+        let Some(cluster) = self.node.cluster_state() else { return Ok(Step::Idle(LOOK_INTERVAL)) };
         // Each part runs even if an earlier part has failed.
-        self.drop_gone_tables(&view)
-            .and(self.drop_moved_data(&view))
-            .and(self.node.log.trim_checkpoints().context("the checkpoints of snapshots cannot be trimmed"))
+        self.drop_gone_tables(&cluster)
+            .and(self.drop_moved_data(&cluster))
+            .and(self.node.epoch_log.trim_checkpoints().context("the checkpoints of snapshots cannot be trimmed"))
             .and(self.store.hints().reclaim_space().context("the disk space of delivered hints cannot be reclaimed"))?;
         Ok(Step::Idle(LOOK_INTERVAL))
     }
@@ -48,21 +48,21 @@ impl Job for Cleanup {
 
 impl Cleanup {
     /// Deletes the data of dropped and truncated tables, and of dropped snapshots.
-    fn drop_gone_tables(&mut self, view: &View) -> Result<()> {
-        if view.metadata.position == self.known {
+    fn drop_gone_tables(&mut self, cluster: &ClusterState) -> Result<()> {
+        if cluster.metadata.position == self.known {
             return Ok(());
         }
         // First the snapshots, so that no checkpoint is made of an automatic snapshot whose rows are gone.
-        let snapshots = self.node.log.drop_old_snapshots().context("dropped snapshots cannot be deleted");
-        // The store learns the tables of a view before that view is published.
+        let snapshots = self.node.epoch_log.drop_old_snapshots().context("dropped snapshots cannot be deleted");
+        // The store learns the tables of a cluster state before that cluster state is published.
         self.store.drop_gone_tables().context("the data of dropped tables cannot be deleted")?;
-        self.known = view.metadata.position;
+        self.known = cluster.metadata.position;
         snapshots
     }
 
     /// Deletes the ranges that this node is no longer a replica of.
-    fn drop_moved_data(&mut self, view: &View) -> Result<()> {
-        let changed_at = view.ranges_changed_at();
+    fn drop_moved_data(&mut self, cluster: &ClusterState) -> Result<()> {
+        let changed_at = cluster.ranges_changed_at();
         let is_due = changed_at != self.moved || self.moved_at.elapsed() >= self.recheck_interval;
         if is_due && self.node.drop_moved_data().context("the data of moved ranges cannot be deleted")? {
             (self.moved, self.moved_at) = (changed_at, Instant::now());

@@ -130,10 +130,10 @@ impl Job for Purger {
 
 impl Purger {
     fn begin_due_passes(&mut self) -> Result<()> {
-        let Some(view) = self.node.view() else { return Ok(()) };
+        let Some(cluster) = self.node.cluster_state() else { return Ok(()) };
         let mut outcome = Ok(());
-        self.tables.retain(|known, _| view.table(known.id).is_some_and(|table| table.table == *known));
-        for table in view.stored_tables() {
+        self.tables.retain(|known, _| cluster.table(known.id).is_some_and(|table| table.table == *known));
+        for table in cluster.stored_tables() {
             let state = self.tables.entry(table.table).or_default();
             state.interval = pass_interval(table, self.interval);
             let dropped_columns = self.world.store.purger().dropped_column_count(table.table);

@@ -19,7 +19,7 @@ pub(super) fn write(page: &mut Page<'_>, node: &Node) -> fmt::Result {
         "Answers of other replicas that were compared with this node's data for that.",
         node.resync.pages(),
     )?;
-    page.counter("gossip_rounds", "Gossip rounds that this node began.", node.log.gossip_rounds())?;
+    page.counter("gossip_rounds", "Gossip rounds that this node began.", node.epoch_log.gossip_rounds())?;
     page.bounded("operations_parked", "Operations that wait for the log, to begin anew.", node.depths().parked)?;
     page.bounded(
         "snapshot_held_bytes",
@@ -32,19 +32,19 @@ pub(super) fn write(page: &mut Page<'_>, node: &Node) -> fmt::Result {
         node.metrics().begun_anew.load(Ordering::Relaxed),
     )?;
     write_log(page, node)?;
-    let Some(view) = node.view() else { return Ok(()) };
-    let members = view.metadata.members.iter();
-    let is_alive = |host| view.topology().index_of(host).is_some_and(|index| view.is_alive(index));
+    let Some(cluster) = node.cluster_state() else { return Ok(()) };
+    let members = cluster.metadata.members.iter();
+    let is_alive = |host| cluster.topology().index_of(host).is_some_and(|index| cluster.is_alive(index));
     let alive = members.clone().filter(|member| is_alive(member.host_id)).count();
-    page.gauge("metadata_epoch", "Epoch of the cluster metadata.", view.metadata.epoch())?;
+    page.gauge("metadata_epoch", "Epoch of the cluster metadata.", cluster.metadata.epoch())?;
     page.gauge("members", "Members of the cluster.", members.len() as u64)?;
     page.gauge("members_alive", "Members that this node sees alive, itself included.", alive as u64)?;
-    let moving = view.metadata.all_movements().count();
+    let moving = cluster.metadata.all_movements().count();
     page.gauge("ranges_moving", "Token ranges whose replicas are being changed.", moving as u64)
 }
 
 fn write_log(page: &mut Page<'_>, node: &Node) -> fmt::Result {
-    let Some(log) = node.log.status() else { return Ok(()) };
+    let Some(log) = node.epoch_log.status() else { return Ok(()) };
     let deciders = log.nodes.iter().filter(|node| node.decides);
     let alive = deciders.filter(|node| node.alive).count();
     let generation = log.metadata.position.generation.number();

@@ -47,7 +47,7 @@ pub(super) fn write(page: &mut Page<'_>, node: &Node, store: &Store) -> fmt::Res
 
 /// For `starling admin hints`.
 pub fn hints_of(node: &Node, store: &Store) -> Value {
-    let log = node.log.status();
+    let log = node.epoch_log.status();
     let standing = |target| log.as_ref()?.nodes.iter().find(|node| node.host_id == target);
     let pending = node.handoff.pending().into_iter().map(|hints| {
         let node = standing(hints.target);

@@ -3,7 +3,7 @@
 use std::fmt;
 
 use starling_assembly::Node;
-use starling_assembly::materialized::ViewStatus;
+use starling_assembly::materialized_views::ViewStatus;
 
 use super::page::Page;
 

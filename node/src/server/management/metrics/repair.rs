@@ -90,7 +90,7 @@ fn write_state(page: &mut Page<'_>, node: &Node, store: &Store) -> fmt::Result {
     page.gauge(
         "stream_changed_keys_bytes",
         "Memory for the keys that are written while their ranges are copied from this node.",
-        store.streams().changed_keys_bytes() as u64,
+        store.range_transfers().changed_keys_bytes() as u64,
     )?;
     page.gauge(
         "stream_cpu_share_ratio",
@@ -127,8 +127,8 @@ fn write_tables(page: &mut Page<'_>, node: &Node) -> fmt::Result {
     });
     let help = "When all replicas of each of this node's ranges were equal last, since 1970. 0: not yet.";
     page.gauges("anti_entropy_table_last_in_sync_seconds", help, level)?;
-    let view = node.view();
-    let watermarks = view.iter().flat_map(|view| view.user_tables()).map(|table| {
+    let cluster = node.cluster_state();
+    let watermarks = cluster.iter().flat_map(|cluster| cluster.user_tables()).map(|table| {
         (
             [("keyspace", table.keyspace.as_str()), ("table", table.name.as_str())],
             node.table_watermark_s(table.table.id),
@@ -154,7 +154,7 @@ pub fn transfers_of(node: &Node) -> Value {
             "seconds_left": transfer.left_s(),
         })
     });
-    let moving = node.view().map_or(0, |view| view.metadata.all_movements().count());
+    let moving = node.cluster_state().map_or(0, |cluster| cluster.metadata.all_movements().count());
     json!({ "transfers": transfers.collect::<Vec<Value>>(), "ranges_moving": moving })
 }
 

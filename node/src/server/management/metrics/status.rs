@@ -1,18 +1,18 @@
 //! The members of the cluster as this node sees them, for `starling admin status`.
 
 use serde_json::{Value, json};
-use starling_assembly::{LogStatus, Node, NodeStatus, View};
+use starling_assembly::{ClusterState, LogStatus, Node, NodeStatus};
 use starling_cluster::MemberState;
 use starling_cluster::movements::RangeMovement;
 use starling_ring::HostId;
 
-/// Members and nodes on their way in. There is no view before this node is a member; shares of the ring are not known
+/// Members and nodes on their way in. There is no cluster state before this node is a member; shares of the ring are not known
 /// then.
-pub fn status_of(log: &LogStatus, view: Option<&View>, is_level: bool) -> Value {
+pub fn status_of(log: &LogStatus, cluster: Option<&ClusterState>, is_level: bool) -> Value {
     let metadata = &log.metadata;
-    let shares = view.map(|view| view.topology().ownership()).unwrap_or_default();
-    let local_shares = view.map(|view| view.topology().datacenter_ownership()).unwrap_or_default();
-    let share = |shares: &[f64], host: HostId| shares.get(usize::from(view?.topology().index_of(host)?)).copied();
+    let shares = cluster.map(|cluster| cluster.topology().ownership()).unwrap_or_default();
+    let local_shares = cluster.map(|cluster| cluster.topology().datacenter_ownership()).unwrap_or_default();
+    let share = |shares: &[f64], host: HostId| shares.get(usize::from(cluster?.topology().index_of(host)?)).copied();
     let nodes: Vec<Value> = log
         .nodes
         .iter()
@@ -49,7 +49,8 @@ pub fn with_full_disks(mut status: Value, node: &Node, is_own_disk_full: bool) -
     for shown in status["nodes"].as_array_mut().into_iter().flatten() {
         let host = shown["host_id"].as_str().and_then(|id| id.parse().ok()).map(HostId);
         let is_up = shown["state"].as_str().is_some_and(|state| state.starts_with('U'));
-        let is_full = |host| if host == node.host_id() { is_own_disk_full } else { node.log.gossiped_disk_full(host) };
+        let is_full =
+            |host| if host == node.host_id() { is_own_disk_full } else { node.epoch_log.gossiped_disk_full(host) };
         shown["disk_full"] = (is_up && host.is_some_and(is_full)).into();
     }
     status

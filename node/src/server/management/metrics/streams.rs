@@ -4,7 +4,7 @@ use std::fmt;
 use std::sync::atomic::Ordering;
 
 use starling_assembly::Node;
-use starling_assembly::streams::{GroupStatus, StreamStatus};
+use starling_assembly::change_streams::{GroupStatus, StreamStatus};
 
 use super::page::Page;
 

@@ -14,8 +14,8 @@ fn labels(table: &Table) -> [(&'static str, String); 2] {
 }
 
 pub(super) fn write(page: &mut Page<'_>, reports: &Reports) -> fmt::Result {
-    let (view, statistics) = (reports.node.view(), reports.node.statistics());
-    let tables = view.iter().flat_map(|view| view.tables_and_views());
+    let (cluster, statistics) = (reports.node.cluster_state(), reports.node.statistics());
+    let tables = cluster.iter().flat_map(|cluster| cluster.tables_and_views());
     let tables: Vec<_> = tables
         .map(|table| (labels(table), reports.survey.of(table), statistics.statements.table(table.table.id)))
         .collect();

@@ -1,6 +1,6 @@
 //! The report on materialized views.
 
-use starling_assembly::materialized::ViewStatus;
+use starling_assembly::materialized_views::ViewStatus;
 use starling_query::system::ReportRow;
 
 use super::Reports;

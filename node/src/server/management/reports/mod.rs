@@ -64,16 +64,16 @@ impl Reports {
 
     /// The rows of the virtual table with this name; `None` if that is not a report.
     pub fn rows(&self, name: &str) -> Option<Vec<ReportRow>> {
-        let with_view = |build: &dyn Fn(&starling_assembly::View) -> Vec<ReportRow>| {
-            self.node.view().map(|view| build(&view)).unwrap_or_default()
+        let with_cluster_state = |build: &dyn Fn(&starling_assembly::ClusterState) -> Vec<ReportRow>| {
+            self.node.cluster_state().map(|cluster| build(&cluster)).unwrap_or_default()
         };
         Some(match name {
-            "table_stats" => with_view(&|view| tables::table_stats(self, view)),
-            "disk_usage" => with_view(&|view| tables::disk_usage(self, view)),
-            "large_partitions" => with_view(&|view| tables::large_partitions(self, view)),
-            "size_estimates" => with_view(&|view| estimates::size_estimates(&self.survey, view)),
-            "table_estimates" => with_view(&|view| estimates::table_estimates(&self.survey, view)),
-            "hot_partitions" => with_view(&|view| requests::hot_partitions(&self.node, view)),
+            "table_stats" => with_cluster_state(&|cluster| tables::table_stats(self, cluster)),
+            "disk_usage" => with_cluster_state(&|cluster| tables::disk_usage(self, cluster)),
+            "large_partitions" => with_cluster_state(&|cluster| tables::large_partitions(self, cluster)),
+            "size_estimates" => with_cluster_state(&|cluster| estimates::size_estimates(&self.survey, cluster)),
+            "table_estimates" => with_cluster_state(&|cluster| estimates::table_estimates(&self.survey, cluster)),
+            "hot_partitions" => with_cluster_state(&|cluster| requests::hot_partitions(&self.node, cluster)),
             "slow_requests" => requests::slow_requests(&self.node),
             "statements" => requests::statements(&self.node),
             "request_history" => self.history.rows(),
@@ -101,7 +101,10 @@ impl Reports {
             sampling.history.sample(sampling.node.metrics());
             sampling.health.check(&sampling);
             sampling.native.clients.sample_rates();
-            sampling.node.view().inspect(|view| sampling.node.statistics().statements.forget_dropped(view));
+            sampling
+                .node
+                .cluster_state()
+                .inspect(|cluster| sampling.node.statistics().statements.forget_dropped(cluster));
             Step::Idle(SAMPLE_INTERVAL)
         })
     }

@@ -3,7 +3,7 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use starling_assembly::statistics::{SlowRequest, StatementStats};
-use starling_assembly::{Node, View};
+use starling_assembly::{ClusterState, Node};
 use starling_catalog::schema::Table;
 use starling_query::plan::partition_key_text;
 use starling_query::system::{Fact, ReportRow};
@@ -16,10 +16,10 @@ pub(super) fn token_text(table: &Table, token: Token) -> Fact {
     table.partition_key().iter().all(|column| column.mask.is_none()).then(|| token.to_string()).into()
 }
 
-pub(super) fn hot_partitions(node: &Node, view: &View) -> Vec<ReportRow> {
+pub(super) fn hot_partitions(node: &Node, cluster: &ClusterState) -> Vec<ReportRow> {
     let (mut ranks, mut rows) = ([0_u64; 2], Vec::new());
     for hot in node.statistics().hot_partitions(clock::monotonic_us()) {
-        let Some(table) = view.table(hot.table) else { continue };
+        let Some(table) = cluster.table(hot.table) else { continue };
         let rank = &mut ranks[usize::from(hot.is_written)];
         *rank += 1;
         rows.push(vec![

@@ -1,7 +1,7 @@
 //! The reports on change streams and their consumer groups.
 
 use starling_assembly::Node;
-use starling_assembly::streams::StreamStatus;
+use starling_assembly::change_streams::StreamStatus;
 use starling_query::system::{Fact, ReportRow};
 
 fn row<const N: usize>(stream: &StreamStatus, facts: [(&'static str, Fact); N]) -> ReportRow {

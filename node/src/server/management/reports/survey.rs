@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use parking_lot::Mutex;
 use starling_assembly::background::Step;
-use starling_assembly::{Node, View};
+use starling_assembly::{ClusterState, Node};
 use starling_catalog::schema::Table;
 use starling_ring::Token;
 use starling_storage::live::{is_live, live_static_row};
@@ -99,13 +99,13 @@ impl Survey {
 
     /// Does one step, if a table is due.
     pub(super) fn tick(&self, node: &Node, store: &Store) -> Step {
-        let Some(view) = node.view() else { return Step::Idle(PLAN_INTERVAL) };
+        let Some(cluster) = node.cluster_state() else { return Step::Idle(PLAN_INTERVAL) };
         let mut schedule = self.schedule.lock();
         if schedule.planned.is_none_or(|planned| planned.elapsed() >= PLAN_INTERVAL) {
-            self.plan(&mut schedule, &view, store);
+            self.plan(&mut schedule, &cluster, store);
             self.publish_large_partitions(node);
         }
-        match self.step(&mut schedule, &view, store) {
+        match self.step(&mut schedule, &cluster, store) {
             Some(bytes) => Step::Worked { bytes, is_urgent: false },
             None => Step::Idle(PLAN_INTERVAL),
         }
@@ -113,26 +113,26 @@ impl Survey {
 
     /// Measures all tables now, for a short time at full speed. The passes over large tables then go on in the background.
     pub fn refresh(&self, node: &Node, store: &Store) {
-        let (Some(view), deadline) = (node.view(), Instant::now() + REFRESH_TIME) else { return };
+        let (Some(cluster), deadline) = (node.cluster_state(), Instant::now() + REFRESH_TIME) else { return };
         let mut schedule = self.schedule.lock();
         // A pass that began a moment ago would miss the latest writes, and has little to lose.
         schedule.passes.retain(|pass| pass.began.elapsed() > INTERVAL_MIN);
         (schedule.due, schedule.files_measured) = Default::default();
-        self.plan(&mut schedule, &view, store);
-        while Instant::now() < deadline && self.step(&mut schedule, &view, store).is_some() {}
+        self.plan(&mut schedule, &cluster, store);
+        while Instant::now() < deadline && self.step(&mut schedule, &cluster, store).is_some() {}
         self.publish_large_partitions(node);
     }
 
     /// Forgets dropped tables, begins the passes that are due, and updates the sizes of the files.
-    fn plan(&self, schedule: &mut Schedule, view: &View, store: &Store) {
+    fn plan(&self, schedule: &mut Schedule, cluster: &ClusterState, store: &Store) {
         let now = Instant::now();
-        let exists = |table: &TableRef| view.table(table.id).is_some_and(|known| known.table == *table);
+        let exists = |table: &TableRef| cluster.table(table.id).is_some_and(|known| known.table == *table);
         schedule.passes.retain(|pass| exists(&pass.table));
         schedule.due.retain(|table, _| exists(table));
         self.results.lock().retain(|table, _| exists(table));
         let running: Vec<TableRef> = schedule.passes.iter().map(|pass| pass.table).collect();
         let are_files_due = schedule.files_measured.is_none_or(|measured| measured.elapsed() >= INTERVAL_MIN);
-        for table in view.tables_and_views().map(|table| table.table) {
+        for table in cluster.tables_and_views().map(|table| table.table) {
             if schedule.due.get(&table).is_none_or(|due| *due <= now) && !running.contains(&table) {
                 let (total, largest) = Default::default();
                 schedule.passes.push_back(Pass { table, began: now, next: None, total, largest, open: None });
@@ -147,12 +147,12 @@ impl Survey {
     }
 
     /// Continues the pass whose turn it is. Returns the bytes read; `None` if no pass is in progress.
-    fn step(&self, schedule: &mut Schedule, view: &View, store: &Store) -> Option<u64> {
+    fn step(&self, schedule: &mut Schedule, cluster: &ClusterState, store: &Store) -> Option<u64> {
         let mut pass = schedule.passes.pop_front()?;
-        let Some(table) = view.table(pass.table.id) else { return Some(0) };
+        let Some(table) = cluster.table(pass.table.id) else { return Some(0) };
         let stepped = pass.step(table, store, clock::wall_us() / 1_000_000);
         match &stepped {
-            Ok(_) => self.note(&pass, table, view),
+            Ok(_) => self.note(&pass, table, cluster),
             // Reads and scrubs report a damaged table. The last measurement stays, with its time.
             Err(error) => tracing::debug!("{}.{} cannot be measured: {error}", table.keyspace, table.name),
         }
@@ -165,13 +165,13 @@ impl Survey {
     }
 
     /// Publishes what a pass has found. Until a pass has ended, an exact result is replaced only if the table has grown past it.
-    fn note(&self, pass: &Pass, table: &Table, view: &View) {
+    fn note(&self, pass: &Pass, table: &Table, cluster: &ClusterState) {
         let mut results = self.results.lock();
         let known = results.entry(pass.table).or_default();
         if pass.next.is_some() && known.at_ms.is_some() && !known.is_estimate && known.total.bytes >= pass.total.bytes {
             return;
         }
-        let share = |end| share_up_to(view, &table.keyspace, end);
+        let share = |end| share_up_to(cluster, &table.keyspace, end);
         let read = pass.next.as_ref().map(|next| share(next.token)).filter(|read| *read > 0.0);
         let scaled = |count: u64| read.map_or(count, |read| (count as f64 * share(Token::MAX) / read) as u64);
         let mut total = pass.total;

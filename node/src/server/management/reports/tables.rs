@@ -2,7 +2,7 @@
 
 use std::sync::atomic::Ordering;
 
-use starling_assembly::View;
+use starling_assembly::ClusterState;
 use starling_catalog::schema::Table;
 use starling_query::plan::partition_key_text;
 use starling_query::system::{Fact, ReportRow};
@@ -14,7 +14,7 @@ fn row(table: &Table, facts: impl IntoIterator<Item = (&'static str, Fact)>) -> 
     names.into_iter().chain(facts).collect()
 }
 
-pub(super) fn table_stats(reports: &Reports, view: &View) -> Vec<ReportRow> {
+pub(super) fn table_stats(reports: &Reports, cluster: &ClusterState) -> Vec<ReportRow> {
     let of_table = |table: &Table| {
         let (found, counters) = (reports.survey.of(table), reports.node.statistics().statements.table(table.table.id));
         let (reads, writes) = (counters.reads.values(), counters.writes.values());
@@ -44,17 +44,17 @@ pub(super) fn table_stats(reports: &Reports, view: &View) -> Vec<ReportRow> {
         ];
         row(table, facts)
     };
-    view.tables_and_views().map(|table| of_table(table)).collect()
+    cluster.tables_and_views().map(|table| of_table(table)).collect()
 }
 
-pub(super) fn disk_usage(reports: &Reports, view: &View) -> Vec<ReportRow> {
+pub(super) fn disk_usage(reports: &Reports, cluster: &ClusterState) -> Vec<ReportRow> {
     let mebibytes = |table: &Table| reports.survey.of(table).disk_bytes.div_ceil(1 << 20);
-    view.tables_and_views().map(|table| row(table, [("mebibytes", mebibytes(table).into())])).collect()
+    cluster.tables_and_views().map(|table| row(table, [("mebibytes", mebibytes(table).into())])).collect()
 }
 
-pub(super) fn large_partitions(reports: &Reports, view: &View) -> Vec<ReportRow> {
+pub(super) fn large_partitions(reports: &Reports, cluster: &ClusterState) -> Vec<ReportRow> {
     let mut rows = Vec::new();
-    for table in view.tables_and_views() {
+    for table in cluster.tables_and_views() {
         let found = reports.survey.of(table);
         for (rank, partition) in (1_u64..).zip(&found.largest) {
             let facts = [

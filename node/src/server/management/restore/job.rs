@@ -86,7 +86,7 @@ impl Job {
         }
         // Refuse as early as possible: the rows are not downloaded yet.
         self.check_coverage(&backup, &selection)?;
-        let now = self.node.view().ok_or("this node belongs to no cluster yet")?.metadata.clone();
+        let now = self.node.cluster_state().ok_or("this node belongs to no cluster yet")?.metadata.clone();
         let (record, is_resumed) = self.record(&backup, &now).await?;
         selection.add_to(&now, record.uuid).map_err(|error| error.to_string())?;
         let log = match self.request.until {
@@ -129,7 +129,7 @@ impl Job {
     ) -> Result<(LogSource, Arc<Metadata>), String> {
         let (table, stream) = until::captured_table(selection)?;
         let Some(source) = changes else {
-            let now = self.node.view().ok_or("this node belongs to no cluster yet")?.metadata.clone();
+            let now = self.node.cluster_state().ok_or("this node belongs to no cluster yet")?.metadata.clone();
             until::check_same_stream(&backup.metadata, &now, (&table, &stream))?;
             return Ok((LogSource::Cluster(self.node.clone()), now));
         };
@@ -235,7 +235,7 @@ impl Job {
     }
 
     async fn add_roles(&self, selection: &Selection, saved: &Metadata) -> Result<(), String> {
-        let now = self.node.view().map(|view| view.metadata.roles.clone()).unwrap_or_default();
+        let now = self.node.cluster_state().map(|cluster| cluster.metadata.roles.clone()).unwrap_or_default();
         let (kept, new): (Vec<&str>, Vec<&str>) =
             saved.roles.by_name.keys().map(String::as_str).partition(|name| now.get(name).is_some());
         let (selection, roles) = (selection.clone(), saved.roles.clone());

@@ -152,16 +152,17 @@ impl Restores {
     /// # Errors
     /// If the disk fails.
     pub async fn unfinished(&self) -> Result<Vec<String>, String> {
-        let (store, view) = (self.world.store.clone(), self.node.view());
+        let (store, cluster) = (self.world.store.clone(), self.node.cluster_state());
         let all = on_thread(move || Unfinished::all(&store)).await??.into_iter();
-        let resumable = all.filter(|one| view.as_ref().is_some_and(|view| one.has_tables_in(&view.metadata.schema)));
+        let resumable =
+            all.filter(|one| cluster.as_ref().is_some_and(|cluster| one.has_tables_in(&cluster.metadata.schema)));
         Ok(resumable.map(|one| one.request).collect())
     }
 
     /// The other live node that has begun this request, and has not finished it. Behind a load balancer, a repeated
     /// request may reach any node.
     pub async fn begun_elsewhere(&self, request: &RestoreRequest) -> Option<HostId> {
-        let (key, nodes) = (Value::from(request.key()), self.node.log.status()?.nodes);
+        let (key, nodes) = (Value::from(request.key()), self.node.epoch_log.status()?.nodes);
         for other in nodes.iter().filter(|other| other.alive && other.host_id != self.node.host_id()) {
             let reply =
                 self.world.relay.call(&self.node, other.host_id, &Method::GET, "/internal/restore", ASK_TIMEOUT);

@@ -38,14 +38,15 @@ const MANIFESTS_PATIENCE: Duration = Duration::from_secs(5);
 /// Lists the existing snapshots with their sizes, and the error of this node's last failed upload.
 pub async fn list(node: Arc<Node>, world: Arc<World>) -> Value {
     let answers = status::of_all_nodes(&node, &world, None).await;
-    let view = node.view();
+    let cluster = node.cluster_state();
     let address = |host: HostId| {
-        let member = view.as_ref().and_then(|view| view.metadata.node(host));
+        let member = cluster.as_ref().and_then(|cluster| cluster.metadata.node(host));
         member.map_or_else(|| host.to_string(), |member| member.listen_address.to_string())
     };
     // The automatic snapshots come last, so that they do not shift the others for scripts that go by position.
-    let snapshots =
-        view.iter().flat_map(|view| view.metadata.requested_snapshots().chain(view.metadata.automatic_snapshots()));
+    let snapshots = cluster
+        .iter()
+        .flat_map(|cluster| cluster.metadata.requested_snapshots().chain(cluster.metadata.automatic_snapshots()));
     let snapshots: Vec<&ClusterSnapshot> = snapshots.collect();
     let upload_error = snapshots.iter().find_map(|snapshot| world.uploads.state(snapshot).error);
     let snapshots = snapshots.into_iter().map(|snapshot| {
@@ -96,9 +97,9 @@ pub async fn check(node: Arc<Node>, world: Arc<World>, name: String, patience: D
 
 /// The snapshot with this name, and the current metadata.
 pub(crate) fn find(node: &Node, name: &str) -> Result<(Arc<Metadata>, ClusterSnapshot), Refused> {
-    let found = node.view().and_then(|view| {
-        let snapshot = view.metadata.snapshots.iter().find(|snapshot| snapshot.name == name)?;
-        Some((view.metadata.clone(), snapshot.clone()))
+    let found = node.cluster_state().and_then(|cluster| {
+        let snapshot = cluster.metadata.snapshots.iter().find(|snapshot| snapshot.name == name)?;
+        Some((cluster.metadata.clone(), snapshot.clone()))
     });
     found.ok_or_else(|| Refused::new(StatusCode::NOT_FOUND, format!("there is no snapshot {name}")))
 }
@@ -145,7 +146,7 @@ pub(crate) async fn prepare(world: Arc<World>) -> Result<(), String> {
 
 /// Has all live nodes [`prepare`]. A node that fails to do so only takes longer for its checkpoint.
 async fn prepare_all(node: &Arc<Node>, world: &Arc<World>) {
-    let Some(log) = node.log.status().filter(|log| log.metadata.format_version >= CUTS_SINCE) else { return };
+    let Some(log) = node.epoch_log.status().filter(|log| log.metadata.format_version >= CUTS_SINCE) else { return };
     let mut calls = JoinSet::new();
     for host in log.nodes.iter().filter(|other| other.alive).map(|other| other.host_id) {
         let (node, world) = (node.clone(), world.clone());
@@ -185,7 +186,7 @@ async fn take(node: Arc<Node>, world: &Arc<World>, new: NewSnapshot, patience: D
     loop {
         let dropped = || Refused::new(StatusCode::CONFLICT, format!("the snapshot {name} was dropped meanwhile"));
         let CheckpointProgress { taken: kept, missing: lacking } =
-            node.log.checkpoint_progress(position).ok_or_else(dropped)?;
+            node.epoch_log.checkpoint_progress(position).ok_or_else(dropped)?;
         let addresses = |nodes: &[NodeStatus]| nodes.iter().map(|node| node.address.to_string()).collect::<Vec<_>>();
         if !lacking.iter().any(|node| node.alive) {
             return Ok(json!({

@@ -7,7 +7,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use jiff::Timestamp;
-use starling_assembly::{Node, View};
+use starling_assembly::{ClusterState, Node};
 use starling_cluster::snapshots::NewSnapshot;
 
 use crate::server::machine::process::clock;
@@ -27,13 +27,14 @@ fn name_at(now_ms: i64, interval_ms: u64) -> String {
 }
 
 /// Whether this node is the first live member.
-fn is_first(view: &View) -> bool {
-    let is_alive = |host| view.topology().index_of(host).is_some_and(|index| view.is_alive(index));
-    view.metadata
+fn is_first(cluster: &ClusterState) -> bool {
+    let is_alive = |host| cluster.topology().index_of(host).is_some_and(|index| cluster.is_alive(index));
+    cluster
+        .metadata
         .members
         .iter()
         .find(|member| is_alive(member.host_id))
-        .is_some_and(|first| first.host_id == view.local)
+        .is_some_and(|first| first.host_id == cluster.local)
 }
 
 /// Runs the schedule. Never returns.
@@ -45,13 +46,15 @@ pub(crate) async fn run(node: Arc<Node>, world: Arc<World>) {
     }
     loop {
         tokio::time::sleep(LOOK_INTERVAL).await;
-        let Some(view) = node.view().filter(|_| node.is_ready() && node.clock().problem().is_none()) else { continue };
+        let Some(cluster) = node.cluster_state().filter(|_| node.is_ready() && node.clock().problem().is_none()) else {
+            continue;
+        };
         let name = name_at(clock::wall_us() / 1_000, interval_ms);
         // An operator may drop the snapshot of the present interval. It is not taken again then.
-        if view.metadata.snapshots.iter().any(|snapshot| snapshot.name == name) {
+        if cluster.metadata.snapshots.iter().any(|snapshot| snapshot.name == name) {
             last_taken.clone_from(&name);
         }
-        if name == last_taken || !is_first(&view) || !view.metadata.has_user_tables() {
+        if name == last_taken || !is_first(&cluster) || !cluster.metadata.has_user_tables() {
             continue;
         }
         // The previous snapshot stays at least until the next one is due.
@@ -77,7 +80,10 @@ pub(crate) async fn run(node: Arc<Node>, world: Arc<World>) {
 /// Takes a snapshot that stays on the nodes, unless it exists. A restore to a point in time needs it while the location is unusable.
 async fn take_without_location(node: &Arc<Node>, world: &Arc<World>, new: NewSnapshot) {
     let name = new.name.clone();
-    if node.view().is_some_and(|view| view.metadata.snapshots.iter().any(|snapshot| snapshot.name == name)) {
+    if node
+        .cluster_state()
+        .is_some_and(|cluster| cluster.metadata.snapshots.iter().any(|snapshot| snapshot.name == name))
+    {
         return;
     }
     match snapshots::take_and_seal(node.clone(), world.clone(), new, LOCATION_PATIENCE).await {

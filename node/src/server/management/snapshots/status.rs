@@ -44,9 +44,9 @@ pub type NodeCheckpoints = BTreeMap<String, CheckpointStatus>;
 /// This node's checkpoints: all of them with their sizes, or only the one of the snapshot `name`, without its size.
 /// Asking for an automatic snapshot by name has its checkpoint made.
 pub async fn of_this_node(node: &Node, world: &Arc<World>, name: Option<String>) -> Result<NodeCheckpoints, String> {
-    let (view, world) = (node.view(), world.clone());
+    let (cluster, world) = (node.cluster_state(), world.clone());
     let look = move || {
-        let snapshots = view.iter().flat_map(|view| &view.metadata.snapshots);
+        let snapshots = cluster.iter().flat_map(|cluster| &cluster.metadata.snapshots);
         let status = |snapshot: &ClusterSnapshot| {
             let state = world.uploads.state(snapshot);
             let (bytes, exclusive_bytes) = if name.is_some() {
@@ -77,7 +77,7 @@ pub async fn of_all_nodes(
     world: &Arc<World>,
     name: Option<&str>,
 ) -> Vec<(NodeStatus, Result<NodeCheckpoints, String>)> {
-    let mut nodes = node.log.status().map(|log| log.nodes).unwrap_or_default();
+    let mut nodes = node.epoch_log.status().map(|log| log.nodes).unwrap_or_default();
     nodes.retain(|other| other.standing.is_admitted());
     let mut all = Vec::new();
     for some in nodes.chunks(ASKED_AT_ONCE) {
@@ -158,7 +158,7 @@ pub async fn check(
         }
         None if now.format_version.number() < ASKING_SINCE_VERSION => {
             let hosts = then.admitted().map(|member| member.host_id);
-            let hosts = hosts.filter(|host| node.log.gossiped_snapshot(*host) >= Some(snapshot.position));
+            let hosts = hosts.filter(|host| node.epoch_log.gossiped_snapshot(*host) >= Some(snapshot.position));
             hosts.map(|host| Ok((host, ranges_of(&then, host)?))).collect::<Result<_, String>>()?
         }
         None => {

@@ -31,7 +31,7 @@ async fn system_table_reads_are_answered_at_once_and_other_statements_wait() {
     }
     // An existing cluster contacts the node. The node was a member of that cluster, so it must not create a new
     // cluster.
-    served.server.node.log.on_cluster_heard(Uuid::from_u128(9));
+    served.server.node.epoch_log.on_cluster_heard(Uuid::from_u128(9));
     let progress = served.server.world.progress.borrow().clone();
     assert!(matches!(&progress, Progress::Fatal(reason) if reason.contains("bring the data directory back")));
 }
@@ -41,5 +41,5 @@ async fn schema_changes_run_once_the_node_has_created_its_cluster() {
     let served = listening_for(100).await;
     let mut client = served.client().await;
     client.query(KEYSPACE).await;
-    assert!(served.server.node.view().is_some_and(|view| !view.is_expected));
+    assert!(served.server.node.cluster_state().is_some_and(|cluster| !cluster.is_expected));
 }

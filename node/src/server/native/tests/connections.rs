@@ -192,8 +192,8 @@ async fn a_stopping_node_answers_all_requests_that_it_has_received() {
     }
     drain(&served.server.node, &served.server).await;
     let written: usize = asking.join_all().await.into_iter().sum();
-    let view = served.server.node.view().expect("a member");
-    let table = view.schema().keyspaces["ks"].tables["t"].table;
+    let cluster = served.server.node.cluster_state().expect("a member");
+    let table = cluster.schema().keyspaces["ks"].tables["t"].table;
     let store = Store::open(engine, StoreSettings::default()).expect("the store reopens");
     let kept = store
         .read(&ReadCommand { table, row_limit: u32::MAX, size_limit_bytes: u32::MAX, ..scan() })

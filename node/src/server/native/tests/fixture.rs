@@ -111,7 +111,7 @@ pub async fn begin(config: NodeConfig, engine: Arc<dyn Engine>, found_alone_afte
             tokio::time::sleep(Duration::from_millis(2)).await;
         }
     });
-    until("the node is a member", || server.node.is_ready() && server.node.view().is_some()).await;
+    until("the node is a member", || server.node.is_ready() && server.node.cluster_state().is_some()).await;
     if settings.authenticator().needs_login() {
         let created =
             first_superuser::create(Arc::downgrade(&server.node), server.passwords.clone(), settings.clone()).await;

@@ -33,8 +33,8 @@ async fn gossip_and_point_reads_continue_during_scans() {
         scanners.push(scanner);
     }
     until("all pool threads run a scan", || engine.waiting.load(Ordering::Relaxed) == default_threads()).await;
-    let rounds = served.server.node.log.gossip_rounds();
-    until("gossip has run two more rounds", || served.server.node.log.gossip_rounds() >= rounds + 2).await;
+    let rounds = served.server.node.epoch_log.gossip_rounds();
+    until("gossip has run two more rounds", || served.server.node.epoch_log.gossip_rounds() >= rounds + 2).await;
     assert!(matches!(reader.query("SELECT v FROM ks.t WHERE k = 1").await, Response::Rows(_)));
     assert_eq!(engine.waiting.load(Ordering::Relaxed), default_threads(), "the scans are still blocked");
     engine.set_shut(false);

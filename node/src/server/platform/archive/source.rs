@@ -39,7 +39,7 @@ impl Source {
             }
             Source::Archive(archive) => archive.list().await,
             Source::Cluster { node, .. } => {
-                let nodes = node.log.status().map(|log| log.nodes).unwrap_or_default();
+                let nodes = node.epoch_log.status().map(|log| log.nodes).unwrap_or_default();
                 let live = nodes.iter().filter(|other| other.alive && other.standing.is_admitted());
                 Ok(live.map(|other| other.host_id.to_string()).collect())
             }
@@ -71,7 +71,7 @@ impl Source {
     pub fn label(&self, checkpoint: &str) -> String {
         match self {
             Source::Cluster { node, snapshot, .. } => {
-                let address = checkpoint.parse().ok().and_then(|host| node.log.internode_address(HostId(host)));
+                let address = checkpoint.parse().ok().and_then(|host| node.epoch_log.internode_address(HostId(host)));
                 format!(
                     "{}:snapshots/{snapshot}",
                     address.map_or_else(|| checkpoint.to_owned(), |at| at.ip().to_string())

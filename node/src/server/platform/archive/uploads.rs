@@ -116,14 +116,16 @@ impl Uploads {
         loop {
             tokio::time::sleep(POLL_INTERVAL).await;
             // A checkpoint has another name while it is being trimmed.
-            let Some(view) = node.view().filter(|_| !node.log.has_untrimmed_checkpoints()) else { continue };
-            let snapshots = &view.metadata.snapshots;
+            let Some(cluster) = node.cluster_state().filter(|_| !node.epoch_log.has_untrimmed_checkpoints()) else {
+                continue;
+            };
+            let snapshots = &cluster.metadata.snapshots;
             self.states.lock().retain(|at, _| snapshots.binary_search_by_key(at, |one| one.position).is_ok());
             let is_due = |one: &ClusterSnapshot, state: &CheckpointState| {
                 !state.is_sealed && (one.automatic.is_none() || state.is_wanted)
             };
             let Some(snapshot) = self.next_due(snapshots, is_due) else { continue };
-            let (directory, id) = (self.checkpoint(&snapshot.name), SnapshotId::of(&view.metadata, snapshot));
+            let (directory, id) = (self.checkpoint(&snapshot.name), SnapshotId::of(&cluster.metadata, snapshot));
             let (sealer, store, sums, taken) = (node.clone(), store.clone(), sums.clone(), snapshot.clone());
             let sealed = on_thread(move || {
                 let needs_checkpoint = taken.automatic.is_some() && !directory.join(MANIFEST_FILE).exists();
@@ -161,10 +163,10 @@ impl Uploads {
                 busy.remove(&to);
                 stored.insert(position, files);
             }
-            let Some(view) = node.view().filter(|_| running.len() < UPLOADS_MAX) else { continue };
+            let Some(cluster) = node.cluster_state().filter(|_| running.len() < UPLOADS_MAX) else { continue };
             let is_pending = |one: &ClusterSnapshot| one.to.is_some() && !one.stored.contains(&node.host_id());
             let is_free = |one: &ClusterSnapshot| one.to.as_ref().is_some_and(|to| !busy.contains(to));
-            let snapshots = &view.metadata.snapshots;
+            let snapshots = &cluster.metadata.snapshots;
             stored.retain(|at, _| snapshots.iter().any(|one| one.position == *at && is_pending(one)));
             self.silent.lock().retain(|to| snapshots.iter().any(|one| one.to.as_ref() == Some(to) && is_pending(one)));
             let next = self.next_due(snapshots, |one, state| state.is_sealed && is_pending(one) && is_free(one));
@@ -288,7 +290,8 @@ async fn until_dropped(node: &Node, snapshot: &ClusterSnapshot) {
 }
 
 fn is_kept(node: &Node, snapshot: &ClusterSnapshot) -> bool {
-    node.view().is_some_and(|view| view.metadata.snapshots.iter().any(|kept| kept.position == snapshot.position))
+    node.cluster_state()
+        .is_some_and(|cluster| cluster.metadata.snapshots.iter().any(|kept| kept.position == snapshot.position))
 }
 
 impl History {

@@ -111,12 +111,12 @@ async fn recover(node: Arc<Node>) -> Result<Value, Refused> {
     // Blocks on the disk.
     let recovered = tokio::task::spawn_blocking({
         let node = node.clone();
-        move || node.log.recover()
+        move || node.epoch_log.recover()
     });
     let recovered =
         recovered.await.map_err(|error| Refused::new(StatusCode::INTERNAL_SERVER_ERROR, error.to_string()))?;
     let position = recovered.map_err(|error| not_recovered(&error))?;
-    let log = node.log.status();
+    let log = node.epoch_log.status();
     let lost = log.iter().flat_map(|log| &log.metadata.lost).map(ToString::to_string).collect::<Vec<_>>();
     Ok(json!({ "position": position.to_string(), "generation": position.generation.number(), "lost": lost }))
 }
@@ -141,8 +141,10 @@ async fn begin_leave(
     host: HostId,
     accepted: Accepted,
 ) -> Result<(Arc<Metadata>, Option<String>), Refused> {
-    let log =
-        node.log.status().ok_or_else(|| Refused::new(StatusCode::CONFLICT, RecoverError::NoMember.to_string()))?;
+    let log = node
+        .epoch_log
+        .status()
+        .ok_or_else(|| Refused::new(StatusCode::CONFLICT, RecoverError::NoMember.to_string()))?;
     let state = log.metadata.member_state(host);
     let alive: BTreeSet<HostId> = log.nodes.iter().filter(|node| node.alive).map(|node| node.host_id).collect();
     let is_alive = alive.contains(&host);
@@ -216,7 +218,7 @@ async fn remove(node: &Arc<Node>, host: HostId, accepted: Accepted) -> Result<Va
     loop {
         // A joining node that is removed is forgotten.
         if matches!(standing(node, host)?, MemberState::Left | MemberState::Unknown) {
-            let position = node.log.status().map(|log| log.metadata.position.to_string());
+            let position = node.epoch_log.status().map(|log| log.metadata.position.to_string());
             return Ok(with_loss(json!({ "position": position, "host_id": host.to_string(), "state": "left" }), loss));
         }
         if Instant::now() >= until {
@@ -231,8 +233,10 @@ async fn remove(node: &Arc<Node>, host: HostId, accepted: Accepted) -> Result<Va
 }
 
 fn standing(node: &Node, host: HostId) -> Result<MemberState, Refused> {
-    let log =
-        node.log.status().ok_or_else(|| Refused::new(StatusCode::CONFLICT, RecoverError::NoMember.to_string()))?;
+    let log = node
+        .epoch_log
+        .status()
+        .ok_or_else(|| Refused::new(StatusCode::CONFLICT, RecoverError::NoMember.to_string()))?;
     Ok(log.metadata.member_state(host))
 }
 
@@ -251,7 +255,7 @@ pub(crate) async fn change(node: &Arc<Node>, request: ChangeRequest) -> Result<A
     let asking = node.clone();
     let asked = tokio::task::spawn_blocking(move || {
         let listener = move |outcome| _ = tell.send(outcome);
-        asking.log.change(request, Box::new(listener));
+        asking.epoch_log.change(request, Box::new(listener));
     });
     asked.await.map_err(|error| Refused::new(StatusCode::INTERNAL_SERVER_ERROR, error.to_string()))?;
     match tokio::time::timeout(CHANGE_TIMEOUT, told).await {

@@ -15,8 +15,8 @@ use crate::server::platform::refused::Refused;
 
 /// All groups with their ranges, as JSON.
 pub fn list(node: &Node) -> Value {
-    let view = node.view();
-    let groups = view.iter().flat_map(|view| &view.metadata.roles.cidr_groups);
+    let cluster = node.cluster_state();
+    let groups = cluster.iter().flat_map(|cluster| &cluster.metadata.roles.cidr_groups);
     let shown = groups.map(
         |(name, ranges)| json!({ "name": name, "ranges": ranges.iter().map(ToString::to_string).collect::<Vec<_>>() }),
     );

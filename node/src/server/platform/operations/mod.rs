@@ -125,7 +125,7 @@ impl Operations {
             OperationId::Leave { host, epoch } => {
                 let no_cluster =
                     || Refused::new(StatusCode::MISDIRECTED_REQUEST, "this node belongs to no cluster yet");
-                let report = leave::report(&node.log.status().ok_or_else(no_cluster)?, host, epoch);
+                let report = leave::report(&node.epoch_log.status().ok_or_else(no_cluster)?, host, epoch);
                 if host == node.host_id() {
                     self.linger_for(if report.has_ended() { LAST_RESPONSE } else { LINGER });
                 }

@@ -26,7 +26,7 @@ impl RepairRequest {
     /// The selected tables that exist.
     fn tables(&self, node: &Node) -> Result<Vec<TableRef>, Refused> {
         let not_ready = || Refused::new(StatusCode::SERVICE_UNAVAILABLE, "this node is not open yet");
-        let view = node.view().filter(|_| node.is_ready()).ok_or_else(not_ready)?;
+        let cluster = node.cluster_state().filter(|_| node.is_ready()).ok_or_else(not_ready)?;
         if !node.anti_entropy.is_enabled() {
             let error = "anti_entropy_enabled is false here: this node compares nothing";
             return Err(Refused::new(StatusCode::CONFLICT, error));
@@ -34,7 +34,7 @@ impl RepairRequest {
         let is_meant = |name: &str, wanted: &Option<String>| wanted.as_ref().is_none_or(|wanted| wanted == name);
         let missing = |what: String| Err(Refused::new(StatusCode::NOT_FOUND, format!("{what} does not exist")));
         if let Some(keyspace) = &self.keyspace
-            && !view.metadata.schema.keyspaces.contains_key(keyspace)
+            && !cluster.metadata.schema.keyspaces.contains_key(keyspace)
         {
             return missing(format!("keyspace '{keyspace}'"));
         }
@@ -42,7 +42,7 @@ impl RepairRequest {
         let has_name = |table: &Table| {
             is_meant(&table.name, &self.table) || table.views.iter().any(|view| is_meant(&view.name, &self.table))
         };
-        let tables = view.user_tables().filter(|table| is_meant(&table.keyspace, &self.keyspace) && has_name(table));
+        let tables = cluster.user_tables().filter(|table| is_meant(&table.keyspace, &self.keyspace) && has_name(table));
         let tables: Vec<TableRef> =
             tables.flat_map(|table| table.with_companions().chain(table.stored_view_tables())).collect();
         match (&self.keyspace, &self.table) {
@@ -128,10 +128,10 @@ fn verification_report(before: &Value, mut progress: Value) -> Report {
 
 /// Why the latest comparisons of these tables that this node led have failed, for the operator.
 pub(crate) fn failures(node: &Node, status: &AntiEntropyStatus, tables: &[TableRef]) -> Vec<String> {
-    let Some(view) = node.view() else { return Vec::new() };
+    let Some(cluster) = node.cluster_state() else { return Vec::new() };
     let failed = status.pairs.iter().filter(|(pair, _)| tables.contains(&pair.table));
     let said = failed.filter_map(|(pair, status)| {
-        let table = view.table(pair.table.id)?;
+        let table = cluster.table(pair.table.id)?;
         Some(format!("{}.{} with {}: {}", table.keyspace, table.name, pair.peer, status.failure.as_ref()?))
     });
     said.collect()
@@ -145,10 +145,11 @@ pub fn progress(node: &Node, wanted: &RepairRequest, since_us: u64) -> Result<Va
     let tables = wanted.tables(node)?;
     let RepairProgress { done, all, down } =
         node.anti_entropy.progress_since(since_us, |table| tables.contains(&table));
-    let address = |host| node.log.internode_address(host).map_or_else(|| host.to_string(), |at| at.ip().to_string());
-    let away = node.view().map_or(0, |view| {
-        let members = view.topology().members().len();
-        members - (0..members).filter(|index| view.is_alive(u16::try_from(*index).unwrap_or(u16::MAX))).count()
+    let address =
+        |host| node.epoch_log.internode_address(host).map_or_else(|| host.to_string(), |at| at.ip().to_string());
+    let away = node.cluster_state().map_or(0, |cluster| {
+        let members = cluster.topology().members().len();
+        members - (0..members).filter(|index| cluster.is_alive(u16::try_from(*index).unwrap_or(u16::MAX))).count()
     });
     let (figures, status) = (&node.anti_entropy.metrics, node.anti_entropy.status());
     let value = |counter: &std::sync::atomic::AtomicU64| counter.load(std::sync::atomic::Ordering::Relaxed);

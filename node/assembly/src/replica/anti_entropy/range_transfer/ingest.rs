@@ -1,5 +1,5 @@
 //! Writes streamed blocks on the new replica: collects them in memory, writes them to staged files, and ingests those
-//! files into the tables together with the streams' checkpoints.
+//! files into the tables together with the transfers' checkpoints.
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, mpsc};
@@ -11,8 +11,8 @@ use starling_storage::format::FormatError;
 use starling_storage::store::stream::{StagedStream, StreamBatch, StreamBlock, StreamPosition};
 use starling_storage::store::{Store, StoreError};
 
-use super::range::{Checkpoint, Stream, StreamedRange};
-use super::receiver::StreamReceiver;
+use super::range::{Checkpoint, RangeTransfer, TransferredRange};
+use super::receiver::RangeReceiver;
 use crate::replica::anti_entropy::tick::Tick;
 use crate::shared::context::Context;
 
@@ -26,7 +26,7 @@ const INGEST_BYTES: usize = 256 << 20;
 #[derive(Debug, Default)]
 pub(super) struct IngestBuffer {
     /// The ranges that have data in the buffer.
-    pub ranges: BTreeSet<StreamedRange>,
+    pub ranges: BTreeSet<TransferredRange>,
     /// The data in memory, and whether it is changes rather than a full copy.
     batch: Option<(StreamBatch, bool)>,
     /// Delivers the file that is being written.
@@ -46,7 +46,7 @@ impl IngestBuffer {
         self.staged_bytes += batch.size_bytes;
         let (sender, receiver) = mpsc::sync_channel(1);
         let writer = context.clone();
-        let write = move || _ = sender.send(writer.store.streams().stage_stream(batch));
+        let write = move || _ = sender.send(writer.store.range_transfers().stage_stream(batch));
         self.staging = Some(receiver);
         context.platform.in_background(Box::new(write));
         Ok(())
@@ -61,20 +61,25 @@ impl IngestBuffer {
     }
 }
 
-impl StreamReceiver {
+impl RangeReceiver {
     /// Adds a block to the buffer and requests the next block. Writes a file, or ingests, once there is enough data.
-    pub(super) fn on_block(&mut self, tick: &mut Tick, range: StreamedRange, part: StreamPart) -> Result<(), String> {
+    pub(super) fn on_block(
+        &mut self,
+        tick: &mut Tick,
+        range: TransferredRange,
+        part: StreamPart,
+    ) -> Result<(), String> {
         let Tick { context, shared, .. } = *tick;
         let (tokens, text) = ((range.start, range.end), |error: StoreError| error.to_string());
         let now_us = context.now().us;
         let next = StreamPosition::decode(&part.next.0).map_err(|error| error.to_string())?;
         let mut block = StreamBlock { entries: part.entries.0, next };
         // The range may have left the plan while the request was in flight.
-        let Some(stream) = self.streams.get_mut(&range) else { return Ok(()) };
-        stream.failures = 0;
-        let only_changed = stream.only_changed;
+        let Some(transfer) = self.transfers.get_mut(&range) else { return Ok(()) };
+        transfer.failures = 0;
+        let only_changed = transfer.only_changed;
         if only_changed {
-            let Some(values) = resolve_changes(&context.store, range, stream, block).map_err(text)? else {
+            let Some(values) = resolve_changes(&context.store, range, transfer, block).map_err(text)? else {
                 self.failures = 0;
                 self.request_next(tick);
                 return Ok(());
@@ -83,10 +88,10 @@ impl StreamReceiver {
         } else if is_planted(Bug::CopyFirstPartOnly) {
             block.next = StreamPosition::END;
         }
-        stream.advance(block.next.clone());
-        self.queue.update(range, stream);
+        transfer.advance(block.next.clone());
+        self.queue.update(range, transfer);
         self.buffer.ranges.insert(range);
-        shared.stream_progress.block_repair(range.table);
+        shared.transfer_progress.block_repair(range.table);
         self.failures = 0;
         // The source reads the next block while this node processes this one.
         self.request_next(tick);
@@ -98,9 +103,9 @@ impl StreamReceiver {
         let (batch, _) = self.buffer.batch.get_or_insert_with(|| (StreamBatch::new(range.table), only_changed));
         batch.add(tokens, &block).map_err(text)?;
         let is_full = batch.size_bytes >= FILE_BYTES;
-        shared.stream_progress.count_block(self, range.table, block.entries.len() as u64, context.now().us);
-        let continues_batch = |(next, stream): (&StreamedRange, &Stream)| {
-            next.table == range.table && stream.only_changed == only_changed
+        shared.transfer_progress.count_block(self, range.table, block.entries.len() as u64, context.now().us);
+        let continues_batch = |(next, transfer): (&TransferredRange, &RangeTransfer)| {
+            next.table == range.table && transfer.only_changed == only_changed
         };
         let is_last = !self.next_range(now_us).is_some_and(continues_batch);
         if is_full {
@@ -109,7 +114,7 @@ impl StreamReceiver {
         if is_last || self.buffer.staged_bytes >= INGEST_BYTES { self.ingest_buffer(tick) } else { Ok(()) }
     }
 
-    /// Ingests all buffered data into its tables, and stores the checkpoints of its streams.
+    /// Ingests all buffered data into its tables, and stores the checkpoints of its transfers.
     pub(super) fn ingest_buffer(&mut self, tick: &Tick) -> Result<(), String> {
         self.buffer.stage_batch(tick.context)?;
         self.buffer.wait_for_staging()?;
@@ -117,8 +122,8 @@ impl StreamReceiver {
         debug_assert!(batch.is_none() && staging.is_none(), "a checkpoint must not be ahead of the ingested data");
         let mut checkpoints = Vec::new();
         for range in &ranges {
-            let Stream { source, only_changed, at, .. } =
-                self.streams.get(range).expect("`replan` drops the buffer when one of its ranges leaves the plan");
+            let RangeTransfer { source, only_changed, at, .. } =
+                self.transfers.get(range).expect("`replan` drops the buffer when one of its ranges leaves the plan");
             let at = Payload(at.encode());
             let checkpoint = Checkpoint { since: range.since, source: *source, only_changed: *only_changed, at };
             let encoded = record::encode(FormatVersion::OLDEST, &checkpoint).map_err(|error| error.to_string())?;
@@ -128,9 +133,9 @@ impl StreamReceiver {
         if ranges.iter().any(|range| outboxes.of(range.table.id).is_some()) {
             outboxes.before_ingest(tick.context.clock.latest_received()).map_err(|error| error.to_string())?;
         }
-        tick.context.store.streams().ingest_stream(staged, &checkpoints).map_err(|error| error.to_string())?;
-        let is_done = |range: &StreamedRange| self.streams.get(range).is_some_and(Stream::is_done);
-        tick.shared.stream_progress.add_complete(ranges.into_iter().filter(is_done));
+        tick.context.store.range_transfers().ingest_stream(staged, &checkpoints).map_err(|error| error.to_string())?;
+        let is_done = |range: &TransferredRange| self.transfers.get(range).is_some_and(RangeTransfer::is_done);
+        tick.shared.transfer_progress.add_complete(ranges.into_iter().filter(is_done));
         Ok(())
     }
 }
@@ -139,16 +144,16 @@ impl StreamReceiver {
 /// digests before values, because most writes during the copy have reached this node directly.
 fn resolve_changes(
     store: &Store,
-    range: StreamedRange,
-    stream: &mut Stream,
+    range: TransferredRange,
+    transfer: &mut RangeTransfer,
     block: StreamBlock,
 ) -> Result<Option<StreamBlock>, StoreError> {
-    let Some((mut missing, next)) = stream.missing.take() else {
-        let missing = store.streams().lacking_keys(range.table, (range.start, range.end), &block)?;
+    let Some((mut missing, next)) = transfer.missing.take() else {
+        let missing = store.range_transfers().lacking_keys(range.table, (range.start, range.end), &block)?;
         if missing.is_empty() || is_planted(Bug::TakeChangesAsKnown) {
             return Ok(Some(StreamBlock::empty(block.next)));
         }
-        stream.missing = Some((missing, block.next));
+        transfer.missing = Some((missing, block.next));
         return Ok(None);
     };
     if !missing.remove_up_to(&block.next) {
@@ -157,6 +162,6 @@ fn resolve_changes(
     if missing.is_empty() {
         return Ok(Some(StreamBlock { next, ..block }));
     }
-    stream.missing = Some((missing, next));
-    Ok(Some(StreamBlock { next: stream.at.clone(), ..block }))
+    transfer.missing = Some((missing, next));
+    Ok(Some(StreamBlock { next: transfer.at.clone(), ..block }))
 }

@@ -2,8 +2,8 @@
 //!
 //! A range moves in two steps. In the first step the new replica makes a full copy. In the second (joint) step it gets
 //! the changes: the keys that were written on the source since the full copy began. If it needs the data of several
-//! replicas, it streams from only one of them, and in each step gets the changes once repair has brought that source in
-//! sync with the other replicas. A stream resumes at its last position after either side restarts.
+//! replicas, it transfers from only one of them, and in each step gets the changes once repair has brought that source in
+//! sync with the other replicas. A transfer resumes at its last position after either side restarts.
 //!
 //! On the new replica, [`receiver`] chooses and requests the blocks, and [`ingest`] writes them. On the source,
 //! [`sender`] reads them.
@@ -15,12 +15,12 @@ mod range;
 mod receiver;
 mod sender;
 
-pub(super) use progress::{StreamProgress, blocks_repair};
-pub(crate) use range::StreamedRange;
-pub(super) use receiver::StreamReceiver;
-pub(super) use sender::StreamSender;
+pub(super) use progress::{TransferProgress, blocks_repair};
+pub(crate) use range::TransferredRange;
+pub(super) use receiver::RangeReceiver;
+pub(super) use sender::RangeSender;
 
 /// How long the receiver waits for a response, in microseconds.
 const RESPONSE_TIMEOUT_US: u64 = 30_000_000;
-/// Time between two steps while nothing is streamed. A message or a new view wakes the jobs earlier.
+/// Time between two steps while nothing is streamed. A message or a new cluster state wakes the jobs earlier.
 const IDLE_INTERVAL: std::time::Duration = std::time::Duration::from_secs(5);

@@ -9,17 +9,17 @@ use starling_repair::schedule::Pair;
 use starling_ring::HostId;
 use starling_storage::model::TableRef;
 
-use super::{StreamReceiver, StreamedRange};
+use super::{RangeReceiver, TransferredRange};
 use crate::replica::anti_entropy::tick::Tick;
-use crate::shared::cluster_state::View;
+use crate::shared::cluster_state::ClusterState;
 
 /// How long repair waits for a full copy whose sources are all down, in microseconds. It is enough for a restart.
 const STALLED_PATIENCE_US: u64 = 60_000_000;
 
 /// A copy of the receiver's progress that other threads can read while the receiver waits for the disk.
 #[derive(Default)]
-pub(crate) struct StreamProgress {
-    complete: Mutex<BTreeSet<StreamedRange>>,
+pub(crate) struct TransferProgress {
+    complete: Mutex<BTreeSet<TransferredRange>>,
     tables: Mutex<BTreeMap<TableRef, TableProgress>>,
     blocked_repairs: Mutex<BlockedRepairs>,
 }
@@ -37,25 +37,25 @@ struct BlockedRepairs {
 /// Tells for each pair whether its repair must wait for a full copy, because repair would fetch the same data row by row.
 /// Repair does not wait while a member is catching up: that member needs repair before it can be a source.
 pub(crate) fn blocks_repair<'a>(tick: &Tick<'a>) -> impl Fn(Pair) -> bool + use<'a> {
-    let Tick { view, shared, .. } = *tick;
-    let BlockedRepairs { planned_for, tables, pairs } = shared.stream_progress.blocked_repairs.lock().clone();
+    let Tick { cluster, shared, .. } = *tick;
+    let BlockedRepairs { planned_for, tables, pairs } = shared.transfer_progress.blocked_repairs.lock().clone();
     let may_wait = !shared.catch_up.is_any_member_catching_up();
     move |pair| {
-        let mut movements = view.table_ranges(pair.table.id).into_iter().flat_map(|ranges| ranges.movements());
-        let is_unplanned = planned_for < view.metadata.position && movements.any(|one| one.is_new_at(view.local));
+        let mut movements = cluster.table_ranges(pair.table.id).into_iter().flat_map(|ranges| ranges.movements());
+        let is_unplanned = planned_for < cluster.metadata.position && movements.any(|one| one.is_new_at(cluster.local));
         may_wait && (is_unplanned || tables.contains(&pair.table) || pairs.contains(&pair))
     }
 }
 
-/// A stream from or to this node, for the log and the list of jobs.
+/// A transfer from or to this node, for the log and the list of jobs.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Transfer {
+pub(super) struct TransferTotals {
     /// Monotonic time, in microseconds.
     pub began_us: u64,
     pub bytes: u64,
 }
 
-impl Transfer {
+impl TransferTotals {
     pub fn seconds(&self, now_us: u64) -> f64 {
         (now_us.saturating_sub(self.began_us) / 100_000) as f64 / 10.0
     }
@@ -75,28 +75,28 @@ struct TableProgress {
     last_block_us: u64,
 }
 
-/// A summary of the streams of one table.
+/// A summary of the transfers of one table.
 #[derive(Clone, Debug, Default)]
 struct RangeSummary {
     /// The replicas that the ranges are streamed from.
     sources: BTreeSet<HostId>,
     ranges: usize,
-    /// Number of ranges whose stream is unfinished.
+    /// Number of ranges whose transfer is unfinished.
     ranges_left: usize,
     /// The fraction of the ranges' tokens that has been copied, from 0 to 1.
     done: f64,
 }
 
 impl RangeSummary {
-    fn of(receiver: &StreamReceiver, table: TableRef) -> Self {
-        let first = StreamedRange::first_of(table);
+    fn of(receiver: &RangeReceiver, table: TableRef) -> Self {
+        let first = TransferredRange::first_of(table);
         let (mut summary, mut copied, mut all) = (RangeSummary::default(), 0.0, 0.0);
-        for (range, stream) in receiver.streams.range(first..).take_while(|(range, _)| range.table == table) {
-            summary.sources.extend(stream.source.map_or_else(|| stream.sources.clone(), |source| vec![source]));
+        for (range, transfer) in receiver.transfers.range(first..).take_while(|(range, _)| range.table == table) {
+            summary.sources.extend(transfer.source.map_or_else(|| transfer.sources.clone(), |source| vec![source]));
             summary.ranges += 1;
-            summary.ranges_left += usize::from(!stream.is_done());
+            summary.ranges_left += usize::from(!transfer.is_done());
             let width = range.end.0 as f64 - range.start.0 as f64;
-            copied += width * if stream.only_changed { 1.0 } else { stream.at.done(range.start, range.end) };
+            copied += width * if transfer.only_changed { 1.0 } else { transfer.at.done(range.start, range.end) };
             all += width;
         }
         summary.done = if all > 0.0 { copied / all } else { 1.0 };
@@ -104,33 +104,33 @@ impl RangeSummary {
     }
 }
 
-impl StreamProgress {
+impl TransferProgress {
     /// Whether this node has ingested all data of a range that the current step of its movement needs.
-    pub fn is_complete(&self, range: &StreamedRange) -> bool {
+    pub fn is_complete(&self, range: &TransferredRange) -> bool {
         self.complete.lock().contains(range)
     }
 
-    pub(super) fn set_complete(&self, ranges: BTreeSet<StreamedRange>) {
+    pub(super) fn set_complete(&self, ranges: BTreeSet<TransferredRange>) {
         *self.complete.lock() = ranges;
     }
 
-    pub(super) fn add_complete(&self, ranges: impl Iterator<Item = StreamedRange>) {
+    pub(super) fn add_complete(&self, ranges: impl Iterator<Item = TransferredRange>) {
         self.complete.lock().extend(ranges);
     }
 
-    /// Blocks the repair of a table until the next call of [`StreamProgress::set_blocked_repairs`].
+    /// Blocks the repair of a table until the next call of [`TransferProgress::set_blocked_repairs`].
     pub(super) fn block_repair(&self, table: TableRef) {
         self.blocked_repairs.lock().tables.insert(table);
     }
 
     /// Publishes the answers of [`blocks_repair`]. A copy without a live source blocks only the peers that have its data.
-    pub(super) fn set_blocked_repairs(&self, tick: &Tick, receiver: &StreamReceiver) {
-        let mut blocked = BlockedRepairs { planned_for: tick.view.metadata.position, ..BlockedRepairs::default() };
-        for (&StreamedRange { table, end, .. }, stream) in receiver.queued(&receiver.queue.copies) {
-            match stream.stalled_since_us {
+    pub(super) fn set_blocked_repairs(&self, tick: &Tick, receiver: &RangeReceiver) {
+        let mut blocked = BlockedRepairs { planned_for: tick.cluster.metadata.position, ..BlockedRepairs::default() };
+        for (&TransferredRange { table, end, .. }, transfer) in receiver.queued(&receiver.queue.copies) {
+            match transfer.stalled_since_us {
                 None => _ = blocked.tables.insert(table),
                 Some(since_us) if tick.began_us < since_us + STALLED_PATIENCE_US => {
-                    let movement = tick.view.table_ranges(table.id).and_then(|ranges| ranges.movement(end));
+                    let movement = tick.cluster.table_ranges(table.id).and_then(|ranges| ranges.movement(end));
                     let old_replicas = movement.into_iter().flat_map(|movement| movement.from.hosts.iter());
                     blocked.pairs.extend(old_replicas.map(|peer| Pair { table, peer: *peer }));
                 }
@@ -143,7 +143,7 @@ impl StreamProgress {
     }
 
     /// Publishes a new plan. Tables that were in the old plan keep their counters.
-    pub(super) fn set_plan(&self, receiver: &StreamReceiver, now_us: u64) {
+    pub(super) fn set_plan(&self, receiver: &RangeReceiver, now_us: u64) {
         let mut tables = self.tables.lock();
         let before = std::mem::take(&mut *tables);
         for table in receiver.tables() {
@@ -155,7 +155,7 @@ impl StreamProgress {
     }
 
     /// Counts a block that has arrived.
-    pub(super) fn count_block(&self, receiver: &StreamReceiver, table: TableRef, bytes: u64, now_us: u64) {
+    pub(super) fn count_block(&self, receiver: &RangeReceiver, table: TableRef, bytes: u64, now_us: u64) {
         let mut tables = self.tables.lock();
         debug_assert!(tables.contains_key(&table), "blocks are accepted only for planned ranges");
         if let Some(progress) = tables.get_mut(&table) {
@@ -166,10 +166,11 @@ impl StreamProgress {
     }
 
     /// The progress of each table, for operators.
-    pub fn transfers(&self, view: &View) -> Vec<TableTransfer> {
+    pub fn transfers(&self, cluster: &ClusterState) -> Vec<TableTransfer> {
         let tables = self.tables.lock().clone();
-        let named = tables.into_iter().filter_map(|(table, progress)| Some((view.table(table.id)?, progress)));
-        let address = |host| Some(view.topology().member(view.topology().index_of(host)?)?.listen_address.to_string());
+        let named = tables.into_iter().filter_map(|(table, progress)| Some((cluster.table(table.id)?, progress)));
+        let address =
+            |host| Some(cluster.topology().member(cluster.topology().index_of(host)?)?.listen_address.to_string());
         named
             .map(|(table, TableProgress { summary, began_us, bytes, last_block_us })| TableTransfer {
                 keyspace: table.keyspace.clone(),

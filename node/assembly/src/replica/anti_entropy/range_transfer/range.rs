@@ -1,4 +1,4 @@
-//! One range that is streamed to this node, and the position of its stream.
+//! One range that is streamed to this node, and the position of its transfer.
 
 use serde::{Deserialize, Serialize};
 use starling_cluster::LogPosition;
@@ -9,12 +9,12 @@ use starling_storage::model::TableRef;
 use starling_storage::store::stream::StreamPosition;
 use starling_storage::store::stream_changes::LackingKeys;
 
-/// Prefix of the keys that store the position of each stream.
+/// Prefix of the keys that store the position of each transfer.
 pub(super) const CHECKPOINT_PREFIX: &[u8] = b"sync/stream/";
 
 /// A range of a table that is streamed to this node. Ranges are streamed in the sort order of this type.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct StreamedRange {
+pub(crate) struct TransferredRange {
     pub(super) table: TableRef,
     pub(super) start: Token,
     pub(super) end: Token,
@@ -22,15 +22,15 @@ pub(crate) struct StreamedRange {
     pub(super) since: LogPosition,
 }
 
-impl StreamedRange {
+impl TransferredRange {
     /// The range of a movement, in one table.
     pub fn of(table: TableRef, movement: &RangeMovement) -> Self {
-        StreamedRange { table, start: movement.start, end: movement.end, since: movement.since }
+        TransferredRange { table, start: movement.start, end: movement.end, since: movement.since }
     }
 
     /// The lower bound of a table's ranges in the sort order.
     pub(super) fn first_of(table: TableRef) -> Self {
-        StreamedRange { table, start: Token::MIN, end: Token::MIN, since: LogPosition::ZERO }
+        TransferredRange { table, start: Token::MIN, end: Token::MIN, since: LogPosition::ZERO }
     }
 
     /// Identifies the step of the movement. It is the same for all tables.
@@ -45,7 +45,7 @@ impl StreamedRange {
     }
 }
 
-/// The stored position of a stream, from which it resumes after a restart.
+/// The stored position of a transfer, from which it resumes after a restart.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct Checkpoint {
     /// The log entry that began the step of the movement that this position is for.
@@ -58,12 +58,12 @@ pub(super) struct Checkpoint {
     pub at: Payload,
 }
 
-/// The stream of one range.
+/// The transfer of one range.
 #[derive(Clone, Debug)]
-pub(super) struct Stream {
+pub(super) struct RangeTransfer {
     /// The replicas whose data this node needs.
     pub sources: Vec<HostId>,
-    /// The replica that this node streams from; `None` before the first request.
+    /// The replica that this node transfers from; `None` before the first request.
     pub source: Option<HostId>,
     /// Whether the movement is in its second step, so this node has made a full copy already.
     pub is_joint: bool,
@@ -76,14 +76,14 @@ pub(super) struct Stream {
     pub paused_until_us: u64,
     /// Number of consecutive failures with the current source.
     pub failures: u32,
-    /// Since when all sources have been down, in monotonic microseconds. Such a stream does not hold up the other streams.
+    /// Since when all sources have been down, in monotonic microseconds. Such a transfer does not hold up the other transfers.
     pub stalled_since_us: Option<u64>,
 }
 
-impl Stream {
-    /// A stream for the step that began with the log entry `since`. It resumes at the checkpoint if that still applies.
+impl RangeTransfer {
+    /// A transfer for the step that began with the log entry `since`. It resumes at the checkpoint if that still applies.
     pub fn new(sources: Vec<HostId>, is_joint: bool, since: LogPosition, stored: Option<Checkpoint>) -> Self {
-        let mut stream = Stream {
+        let mut transfer = RangeTransfer {
             sources,
             source: None,
             is_joint,
@@ -94,22 +94,22 @@ impl Stream {
             failures: 0,
             stalled_since_us: None,
         };
-        let Some(stored) = stored.filter(|stored| stored.source.is_some_and(|host| stream.sources.contains(&host)))
+        let Some(stored) = stored.filter(|stored| stored.source.is_some_and(|host| transfer.sources.contains(&host)))
         else {
-            return stream;
+            return transfer;
         };
-        stream.source = stored.source;
+        transfer.source = stored.source;
         if let Some(at) = StreamPosition::decode(&stored.at.0).ok().filter(|_| stored.since == since) {
-            (stream.only_changed, stream.at) = (stored.only_changed, at);
+            (transfer.only_changed, transfer.at) = (stored.only_changed, at);
         }
-        stream
+        transfer
     }
 
-    /// A stream that is already done, because there is nothing to copy.
+    /// A transfer that is already done, because there is nothing to copy.
     pub fn of_new_table(sources: Vec<HostId>, is_joint: bool) -> Self {
-        let mut stream = Stream::new(sources, is_joint, LogPosition::ZERO, None);
-        (stream.only_changed, stream.at) = (true, StreamPosition::END);
-        stream
+        let mut transfer = RangeTransfer::new(sources, is_joint, LogPosition::ZERO, None);
+        (transfer.only_changed, transfer.at) = (true, StreamPosition::END);
+        transfer
     }
 
     /// Starts again with another source. A source that has not tracked the changes sends all keys.
@@ -119,7 +119,7 @@ impl Stream {
         (self.missing, self.failures) = (None, 0);
     }
 
-    /// Whether nothing is left to stream in this step.
+    /// Whether nothing is left to transfer in this step.
     pub fn is_done(&self) -> bool {
         self.at.is_end()
     }
@@ -140,7 +140,7 @@ impl Stream {
 
     /// What to request from the source next.
     pub fn wanted(&self) -> StreamWanted {
-        debug_assert!(!self.is_done(), "a finished stream requests nothing");
+        debug_assert!(!self.is_done(), "a finished transfer requests nothing");
         debug_assert!(self.only_changed || self.missing.is_none(), "single values are requested only for changes");
         match &self.missing {
             Some((keys, _)) => StreamWanted::Lacking(Payload(keys.encode())),

@@ -15,14 +15,14 @@ use starling_storage::store::Store;
 use starling_storage::store::stream::StreamPosition;
 
 use super::ingest::IngestBuffer;
-use super::progress::Transfer;
+use super::progress::TransferTotals;
 use super::queue::RangeQueue;
-use super::range::{CHECKPOINT_PREFIX, Checkpoint, Stream, StreamedRange};
+use super::range::{CHECKPOINT_PREFIX, Checkpoint, RangeTransfer, TransferredRange};
 use super::{IDLE_INTERVAL, RESPONSE_TIMEOUT_US};
 use crate::replica::anti_entropy::replicas::{is_alive, live_members, table_fence};
 use crate::replica::anti_entropy::tick::{Tick, delete_stale_keys};
 use crate::shared::background::{POLL_INTERVAL, Step};
-use crate::shared::cluster_state::View;
+use crate::shared::cluster_state::ClusterState;
 
 /// After this many consecutive failures a range is streamed from another source, if it has one.
 const FAILURES_MAX: u32 = 15;
@@ -38,7 +38,7 @@ const WALKED_COPIES_MAX: usize = 256;
 /// A request for a block that is in flight.
 #[derive(Debug)]
 struct BlockRequest {
-    range: StreamedRange,
+    range: TransferredRange,
     source: HostId,
     number: u64,
     /// Monotonic time, in microseconds.
@@ -50,7 +50,7 @@ struct BlockRequest {
 impl BlockRequest {
     fn is_lost(&self, tick: &Tick, now_us: u64) -> bool {
         now_us > self.sent_us + RESPONSE_TIMEOUT_US
-            || !is_alive(tick.view, self.source)
+            || !is_alive(tick.cluster, self.source)
             || tick.shared.has_restarted(self.source, self.sent_us)
     }
 }
@@ -64,11 +64,11 @@ struct Prefetch {
 
 /// The ranges that are streamed to this node.
 #[derive(Debug, Default)]
-pub(crate) struct StreamReceiver {
-    pub(super) streams: BTreeMap<StreamedRange, Stream>,
+pub(crate) struct RangeReceiver {
+    pub(super) transfers: BTreeMap<TransferredRange, RangeTransfer>,
     pub(super) queue: RangeQueue,
     pub(super) buffer: IngestBuffer,
-    /// Number of consecutive failures of all streams. It decides the length of the pause.
+    /// Number of consecutive failures of all transfers. It decides the length of the pause.
     pub(super) failures: u32,
     /// For the tables that Paxos writes to: the companion with their Paxos state.
     paxos_tables: BTreeMap<TableRef, TableRef>,
@@ -80,20 +80,20 @@ pub(crate) struct StreamReceiver {
     paused_until_us: u64,
     /// Monotonic time at which the blocked repairs are published again, in microseconds.
     publish_at_us: u64,
-    /// The entry of the epoch log that the streams were planned for.
+    /// The entry of the epoch log that the transfers were planned for.
     planned_for: LogPosition,
     /// The members that were alive at the last step.
     alive: BTreeSet<HostId>,
-    transfer: Option<Transfer>,
+    totals: Option<TransferTotals>,
 }
 
-impl StreamReceiver {
+impl RangeReceiver {
     /// Handles one response, or requests the next block if none is in flight.
     pub fn step(&mut self, tick: &mut Tick) -> Step {
         if tick.is_starting() {
             return Step::Idle(POLL_INTERVAL);
         }
-        self.follow_view(tick);
+        self.follow_cluster_state(tick);
         let has_worked =
             if let Some((from, SyncMessage::Answer { number, answer }, _)) = tick.shared.receiver_inbox.pop() {
                 self.on_answer(tick, from, number, answer);
@@ -108,17 +108,17 @@ impl StreamReceiver {
         self.publish_blocked_repairs(tick);
         if has_worked {
             Step::Worked { bytes: tick.bytes, is_urgent: false }
-        } else if self.streams.is_empty() {
+        } else if self.transfers.is_empty() {
             Step::Idle(IDLE_INTERVAL)
         } else {
             Step::Waiting(self.paused_until_us.checked_sub(tick.began_us).map_or(POLL_INTERVAL, Duration::from_micros))
         }
     }
 
-    /// Follows the view during a pause for the byte rate, which can last for a minute. Requests and receives nothing.
+    /// Follows the cluster state during a pause for the byte rate, which can last for a minute. Requests and receives nothing.
     pub fn step_throttled(&mut self, tick: &mut Tick) -> Step {
         if !tick.is_starting() {
-            self.follow_view(tick);
+            self.follow_cluster_state(tick);
             self.publish_blocked_repairs(tick);
         }
         Step::Waiting(POLL_INTERVAL)
@@ -128,32 +128,32 @@ impl StreamReceiver {
     fn publish_blocked_repairs(&mut self, tick: &Tick) {
         if self.queue.copies.len() <= WALKED_COPIES_MAX || tick.began_us >= self.publish_at_us {
             self.publish_at_us = tick.began_us + POLL_INTERVAL.as_micros() as u64;
-            tick.shared.stream_progress.set_blocked_repairs(tick, self);
+            tick.shared.transfer_progress.set_blocked_repairs(tick, self);
         }
     }
 
     /// For the list of jobs.
     pub fn progress(&self) -> Option<String> {
-        let left = || self.streams.values().filter(|stream| !stream.is_done());
-        let progress = format!("{} received, ranges left: {}", self.transfer?.size(), left().count());
-        Some(match left().filter(|stream| stream.is_stalled()).count() {
+        let left = || self.transfers.values().filter(|transfer| !transfer.is_done());
+        let progress = format!("{} received, ranges left: {}", self.totals?.size(), left().count());
+        Some(match left().filter(|transfer| transfer.is_stalled()).count() {
             0 => progress,
             stalled => format!("{progress}, without a live source: {stalled}"),
         })
     }
 
-    fn follow_view(&mut self, tick: &Tick) {
-        let (position, alive) = (tick.view.metadata.position, live_members(tick.view));
+    fn follow_cluster_state(&mut self, tick: &Tick) {
+        let (position, alive) = (tick.cluster.metadata.position, live_members(tick.cluster));
         if (position, &alive) == (self.planned_for, &self.alive) {
             return;
         }
         (self.planned_for, self.alive) = (position, alive);
         self.replan(tick);
         self.resume();
-        if self.transfer.is_none() && !self.streams.is_empty() {
+        if self.totals.is_none() && !self.transfers.is_empty() {
             tracing::info!(tables = self.tables().len(), "streaming to this node has begun");
-            self.transfer = Some(Transfer { began_us: tick.began_us, bytes: 0 });
-        } else if let Some(ended) = self.transfer.take_if(|_| self.streams.is_empty()) {
+            self.totals = Some(TransferTotals { began_us: tick.began_us, bytes: 0 });
+        } else if let Some(ended) = self.totals.take_if(|_| self.transfers.is_empty()) {
             tracing::info!(
                 bytes = ended.bytes,
                 seconds = ended.seconds(tick.began_us),
@@ -162,61 +162,67 @@ impl StreamReceiver {
         }
     }
 
-    /// Finds the ranges to stream to this node, after members, liveness, tables or movements may have changed.
+    /// Finds the ranges to transfer to this node, after members, liveness, tables or movements may have changed.
     fn replan(&mut self, tick: &Tick) {
-        let Tick { view, context, shared, .. } = *tick;
-        let is_gone = |host| view.metadata.is_gone(host);
-        let new = view.metadata.all_movements().filter(|(_, movement)| movement.is_new_at(view.local));
-        let wanted: BTreeMap<StreamedRange, (Vec<HostId>, bool)> = new
+        let Tick { cluster, context, shared, .. } = *tick;
+        let is_gone = |host| cluster.metadata.is_gone(host);
+        let new = cluster.metadata.all_movements().filter(|(_, movement)| movement.is_new_at(cluster.local));
+        let wanted: BTreeMap<TransferredRange, (Vec<HostId>, bool)> = new
             .flat_map(|(keyspace, movement)| {
-                let tables = view.metadata.schema.keyspaces.get(keyspace).into_iter().flat_map(|k| k.stored_tables());
-                let sources = movement.sources(view.local, is_gone);
-                tables.map(move |table| (StreamedRange::of(table, movement), (sources.clone(), movement.is_joint)))
+                let tables =
+                    cluster.metadata.schema.keyspaces.get(keyspace).into_iter().flat_map(|k| k.stored_tables());
+                let sources = movement.sources(cluster.local, is_gone);
+                tables.map(move |table| (TransferredRange::of(table, movement), (sources.clone(), movement.is_joint)))
             })
             .collect();
-        let steps: BTreeSet<_> = self.streams.keys().map(StreamedRange::step).collect();
+        let steps: BTreeSet<_> = self.transfers.keys().map(TransferredRange::step).collect();
         let tables = self.tables();
         self.forget_outdated(|range, sources| wanted.get(range).is_some_and(|(wanted, _)| wanted == sources));
-        let mut before = std::mem::take(&mut self.streams);
+        let mut before = std::mem::take(&mut self.transfers);
         for (range, (sources, is_joint)) in wanted {
-            let mut stream = before.remove(&range).unwrap_or_else(|| {
+            let mut transfer = before.remove(&range).unwrap_or_else(|| {
                 let stored = load_checkpoint(&context.store, &range);
                 // If a table was created during this step, all writes to it were sent to this node too.
                 let is_new = !tables.contains(&range.table) && steps.contains(&range.step());
                 if is_new {
-                    Stream::of_new_table(sources, is_joint)
+                    RangeTransfer::of_new_table(sources, is_joint)
                 } else {
-                    Stream::new(sources, is_joint, range.since, stored)
+                    RangeTransfer::new(sources, is_joint, range.since, stored)
                 }
             });
-            let is_stalled = !stream.sources.iter().any(|source| is_alive(view, *source));
-            stream.stalled_since_us = is_stalled.then_some(stream.stalled_since_us.unwrap_or(tick.began_us));
-            self.streams.insert(range, stream);
+            let is_stalled = !transfer.sources.iter().any(|source| is_alive(cluster, *source));
+            transfer.stalled_since_us = is_stalled.then_some(transfer.stalled_since_us.unwrap_or(tick.began_us));
+            self.transfers.insert(range, transfer);
         }
-        (self.queue, self.paxos_tables, self.publish_at_us) = (RangeQueue::of(&self.streams), paxos_tables(view), 0);
-        delete_stale_keys(&context.store, CHECKPOINT_PREFIX, &self.streams.keys().map(StreamedRange::key).collect());
-        shared.stream_progress.set_plan(self, context.now().us);
-        shared.stream_progress.set_complete(self.complete_ranges());
+        (self.queue, self.paxos_tables, self.publish_at_us) =
+            (RangeQueue::of(&self.transfers), paxos_tables(cluster), 0);
+        delete_stale_keys(
+            &context.store,
+            CHECKPOINT_PREFIX,
+            &self.transfers.keys().map(TransferredRange::key).collect(),
+        );
+        shared.transfer_progress.set_plan(self, context.now().us);
+        shared.transfer_progress.set_complete(self.complete_ranges());
     }
 
-    /// Forgets the streams that are no longer wanted with their sources, and all that was received or requested for them. A new
-    /// stream of the same range resumes at its checkpoint, so a response to the old stream would make it skip rows.
-    fn forget_outdated(&mut self, is_wanted: impl Fn(&StreamedRange, &[HostId]) -> bool) {
-        self.streams.retain(|range, stream| is_wanted(range, &stream.sources));
-        if !self.buffer.ranges.iter().all(|range| self.streams.contains_key(range)) {
+    /// Forgets the transfers that are no longer wanted with their sources, and all that was received or requested for them. A new
+    /// transfer of the same range resumes at its checkpoint, so a response to the old transfer would make it skip rows.
+    fn forget_outdated(&mut self, is_wanted: impl Fn(&TransferredRange, &[HostId]) -> bool) {
+        self.transfers.retain(|range, transfer| is_wanted(range, &transfer.sources));
+        if !self.buffer.ranges.iter().all(|range| self.transfers.contains_key(range)) {
             // Part of the buffer must not be written any more. Drop all of it, and resume at the checkpoints.
             let dropped = std::mem::take(&mut self.buffer).ranges;
-            self.streams.retain(|range, _| !dropped.contains(range));
+            self.transfers.retain(|range, _| !dropped.contains(range));
         }
-        self.in_flight.take_if(|request| !self.streams.contains_key(&request.range));
-        self.prefetch.take_if(|prefetch| !self.streams.contains_key(&prefetch.request.range));
+        self.in_flight.take_if(|request| !self.transfers.contains_key(&request.range));
+        self.prefetch.take_if(|prefetch| !self.transfers.contains_key(&prefetch.request.range));
     }
 
     /// Ends all pauses, because a new log entry or a change of liveness may have removed their causes.
     fn resume(&mut self) {
         self.paused_until_us = 0;
         self.postponed.clear();
-        self.streams.values_mut().for_each(|stream| stream.paused_until_us = 0);
+        self.transfers.values_mut().for_each(|transfer| transfer.paused_until_us = 0);
     }
 
     fn on_answer(&mut self, tick: &mut Tick, from: HostId, number: u64, answer: SyncAnswer) {
@@ -240,13 +246,13 @@ impl StreamReceiver {
             SyncAnswer::NotYet => self.wait_for_source(range.table, from, number, now_us),
             other => {
                 if let SyncAnswer::Stale(position) = other {
-                    tick.shared.log.fetch_if_newer(from, position);
+                    tick.shared.epoch_log.fetch_if_newer(from, position);
                 }
                 tracing::debug!(?range, %from, "streaming request failed: {other:?}");
                 self.on_source_failure(&range, now_us);
                 // The first failures are normal, while a log entry has reached only one of the two nodes.
                 if self.paused_until_us >= now_us + RETRY_US {
-                    tick.note_error(format!("{} does not send its data: {other:?}", tick.view.node_name(from)));
+                    tick.note_error(format!("{} does not send its data: {other:?}", tick.cluster.node_name(from)));
                 }
             }
         }
@@ -258,21 +264,21 @@ impl StreamReceiver {
         if let (SyncAnswer::Streamed(part), false) = (answer, is_counted) {
             let size_bytes = part.entries.0.len() as u64;
             tick.bytes += size_bytes;
-            self.transfer.iter_mut().for_each(|transfer| transfer.bytes += size_bytes);
+            self.totals.iter_mut().for_each(|totals| totals.bytes += size_bytes);
             tick.metrics.stream_bytes_received.fetch_add(size_bytes, Ordering::Relaxed);
         }
     }
 
     /// Requests the next block, unless a request is in flight or the receiver is paused. Returns whether it did.
     pub(super) fn request_next(&mut self, tick: &mut Tick) -> bool {
-        let (view, now_us) = (tick.view, tick.context.now().us);
+        let (cluster, now_us) = (tick.cluster, tick.context.now().us);
         if let Some(lost) = self.in_flight.take_if(|request| request.is_lost(tick, now_us)) {
-            tick.note_error(format!("{} has not answered a request for data", view.node_name(lost.source)));
+            tick.note_error(format!("{} has not answered a request for data", cluster.node_name(lost.source)));
             self.on_source_failure(&lost.range, now_us);
         }
         // A prefetched block expires, because it must be written here before other replicas may purge any of its data.
         self.prefetch.take_if(|prefetch| prefetch.request.is_lost(tick, now_us));
-        let Some((range, source)) = self.next_with_source(now_us, |host| is_alive(view, host)) else { return false };
+        let Some((range, source)) = self.next_with_source(now_us, |host| is_alive(cluster, host)) else { return false };
         self.in_flight = match self.take_prefetch(&range, source) {
             Some(Prefetch { request, answer }) => {
                 if let Some(answer) = answer {
@@ -284,18 +290,18 @@ impl StreamReceiver {
             None => self.send_request(tick, range, source),
         };
         if self.prefetch.is_none() && may_prefetch(tick) {
-            let following = self.range_to_prefetch(&range, |host| is_alive(view, host));
+            let following = self.range_to_prefetch(&range, |host| is_alive(cluster, host));
             let request = following.and_then(|(range, source)| self.send_request(tick, range, source));
             self.prefetch = request.map(|request| Prefetch { request, answer: None });
         }
         self.in_flight.is_some()
     }
 
-    fn send_request(&self, tick: &mut Tick, range: StreamedRange, source: HostId) -> Option<BlockRequest> {
-        let stream = self.streams.get(&range).expect("the range was chosen from the planned streams");
-        debug_assert_eq!(stream.source, Some(source), "a stream's position is valid only for its own source");
-        let fence = table_fence(tick.view, tick.view.table_ranges(range.table.id)?);
-        let (after, wanted) = (Payload(stream.at.encode()), stream.wanted());
+    fn send_request(&self, tick: &mut Tick, range: TransferredRange, source: HostId) -> Option<BlockRequest> {
+        let transfer = self.transfers.get(&range).expect("the range was chosen from the planned transfers");
+        debug_assert_eq!(transfer.source, Some(source), "a transfer's position is valid only for its own source");
+        let fence = table_fence(tick.cluster, tick.cluster.table_ranges(range.table.id)?);
+        let (after, wanted) = (Payload(transfer.at.encode()), transfer.wanted());
         let ask = SyncAsk::Stream(StreamRequest { start: range.start, end: range.end, after, wanted });
         let (number, table) = (tick.next_request_number(), (range.table.id.0, range.table.incarnation));
         let message = SyncMessage::Ask { number, table, purge_before_s: i64::MIN, fence, ask };
@@ -309,54 +315,58 @@ impl StreamReceiver {
             let error = format!("cannot store streamed data, and will stream it again: {error}");
             tracing::warn!("{error}");
             tick.note_error(error);
-            let StreamReceiver { failures, planned_for, alive, transfer, .. } = std::mem::take(self);
-            *self = StreamReceiver { failures, planned_for, alive, transfer, ..StreamReceiver::default() };
+            let RangeReceiver { failures, planned_for, alive, totals, .. } = std::mem::take(self);
+            *self = RangeReceiver { failures, planned_for, alive, totals, ..RangeReceiver::default() };
             self.back_off(tick.context.now().us);
             self.replan(tick);
         }
     }
 
-    /// The tables that have ranges to stream.
+    /// The tables that have ranges to transfer.
     pub(super) fn tables(&self) -> BTreeSet<TableRef> {
-        self.streams.keys().map(|range| range.table).collect()
+        self.transfers.keys().map(|range| range.table).collect()
     }
 
     /// The ranges that have been received and ingested into their tables.
-    fn complete_ranges(&self) -> BTreeSet<StreamedRange> {
-        let done = self.streams.iter().filter(|(_, stream)| stream.is_done());
+    fn complete_ranges(&self) -> BTreeSet<TransferredRange> {
+        let done = self.transfers.iter().filter(|(_, transfer)| transfer.is_done());
         done.map(|(range, _)| *range).filter(|range| !self.buffer.ranges.contains(range)).collect()
     }
 
-    /// The streams of a part of the queue.
+    /// The transfers of a part of the queue.
     pub(super) fn queued<'a>(
         &'a self,
-        ranges: &'a BTreeSet<StreamedRange>,
-    ) -> impl Iterator<Item = (&'a StreamedRange, &'a Stream)> {
-        ranges.iter().map(|range| (range, self.streams.get(range).expect("`replan` rebuilds the queue")))
+        ranges: &'a BTreeSet<TransferredRange>,
+    ) -> impl Iterator<Item = (&'a TransferredRange, &'a RangeTransfer)> {
+        ranges.iter().map(|range| (range, self.transfers.get(range).expect("`replan` rebuilds the queue")))
     }
 
-    /// The next range to stream. Changes go before full copies, because the source has to track them until then.
-    pub(super) fn next_range(&self, now_us: u64) -> Option<(&StreamedRange, &Stream)> {
-        let is_ready = |(range, stream): &(&StreamedRange, &Stream)| {
-            debug_assert!(!stream.is_done(), "a finished stream leaves the queue");
-            let is_due = !stream.is_stalled() && now_us >= stream.paused_until_us;
-            is_due && !(stream.is_joint && self.lacks_paxos_state(range))
+    /// The next range to transfer. Changes go before full copies, because the source has to track them until then.
+    pub(super) fn next_range(&self, now_us: u64) -> Option<(&TransferredRange, &RangeTransfer)> {
+        let is_ready = |(range, transfer): &(&TransferredRange, &RangeTransfer)| {
+            debug_assert!(!transfer.is_done(), "a finished transfer leaves the queue");
+            let is_due = !transfer.is_stalled() && now_us >= transfer.paused_until_us;
+            is_due && !(transfer.is_joint && self.lacks_paxos_state(range))
         };
         self.queued(&self.queue.changes).chain(self.queued(&self.queue.copies)).find(is_ready)
     }
 
     /// Whether the Paxos state of a range has yet to arrive. That state tells which write a replica has applied, so it must not
     /// be newer than the data: in the last step it is streamed first.
-    fn lacks_paxos_state(&self, range: &StreamedRange) -> bool {
-        let Some(state) = self.paxos_tables.get(&range.table).map(|table| StreamedRange { table: *table, ..*range })
+    fn lacks_paxos_state(&self, range: &TransferredRange) -> bool {
+        let Some(state) = self.paxos_tables.get(&range.table).map(|table| TransferredRange { table: *table, ..*range })
         else {
             return false;
         };
-        self.streams.get(&state).is_some_and(|stream| !stream.is_done()) || self.buffer.ranges.contains(&state)
+        self.transfers.get(&state).is_some_and(|transfer| !transfer.is_done()) || self.buffer.ranges.contains(&state)
     }
 
-    /// The next range to stream and its source; `None` if nothing can be requested now.
-    fn next_with_source(&mut self, now_us: u64, is_alive: impl Fn(HostId) -> bool) -> Option<(StreamedRange, HostId)> {
+    /// The next range to transfer and its source; `None` if nothing can be requested now.
+    fn next_with_source(
+        &mut self,
+        now_us: u64,
+        is_alive: impl Fn(HostId) -> bool,
+    ) -> Option<(TransferredRange, HostId)> {
         if self.in_flight.is_some() || now_us < self.paused_until_us {
             return None;
         }
@@ -371,36 +381,38 @@ impl StreamReceiver {
     /// The range after `range` and its source, if both ranges need a full copy and the later one has not begun.
     fn range_to_prefetch(
         &mut self,
-        range: &StreamedRange,
+        range: &TransferredRange,
         is_alive: impl Fn(HostId) -> bool,
-    ) -> Option<(StreamedRange, HostId)> {
-        self.streams.get(range).filter(|stream| stream.needs_full_copy())?;
-        let mut later = self.streams.range((Bound::Excluded(range), Bound::Unbounded));
-        let next = later.find(|(_, stream)| stream.needs_full_copy() && !stream.is_stalled());
-        let next = *next.filter(|(_, stream)| stream.at == StreamPosition::default())?.0;
+    ) -> Option<(TransferredRange, HostId)> {
+        self.transfers.get(range).filter(|transfer| transfer.needs_full_copy())?;
+        let mut later = self.transfers.range((Bound::Excluded(range), Bound::Unbounded));
+        let next = later.find(|(_, transfer)| transfer.needs_full_copy() && !transfer.is_stalled());
+        let next = *next.filter(|(_, transfer)| transfer.at == StreamPosition::default())?.0;
         Some((next, self.choose_source(&next, is_alive)?))
     }
 
     /// Takes the prefetch, if it is for the next block of this range and from this source.
-    fn take_prefetch(&mut self, range: &StreamedRange, source: HostId) -> Option<Prefetch> {
-        self.streams.get(range).filter(|stream| !stream.only_changed && stream.at == StreamPosition::default())?;
+    fn take_prefetch(&mut self, range: &TransferredRange, source: HostId) -> Option<Prefetch> {
+        self.transfers
+            .get(range)
+            .filter(|transfer| !transfer.only_changed && transfer.at == StreamPosition::default())?;
         let prefetch = self.prefetch.take_if(|prefetch| prefetch.request.range == *range)?;
         Some(prefetch).filter(|prefetch| prefetch.request.source == source)
     }
 
     /// The source of a range, if it is alive. Chooses one if the range has none yet, or after too many failures.
-    fn choose_source(&mut self, range: &StreamedRange, is_alive: impl Fn(HostId) -> bool) -> Option<HostId> {
-        let stream = self.streams.get_mut(range).expect("the range was chosen from the planned streams");
-        let may_switch = stream.source.is_none() || stream.failures >= FAILURES_MAX;
-        let candidates: Vec<HostId> = stream.other_sources().into_iter().filter(|host| is_alive(*host)).collect();
+    fn choose_source(&mut self, range: &TransferredRange, is_alive: impl Fn(HostId) -> bool) -> Option<HostId> {
+        let transfer = self.transfers.get_mut(range).expect("the range was chosen from the planned transfers");
+        let may_switch = transfer.source.is_none() || transfer.failures >= FAILURES_MAX;
+        let candidates: Vec<HostId> = transfer.other_sources().into_iter().filter(|host| is_alive(*host)).collect();
         // The start token spreads neighbouring ranges over the sources.
         let candidate = candidates.get(range.start.0.unsigned_abs() as usize % candidates.len().max(1));
         if let Some(candidate) = candidate.filter(|_| may_switch) {
             self.failures = 0;
-            stream.switch_source(*candidate);
-            self.queue.update(*range, stream);
+            transfer.switch_source(*candidate);
+            self.queue.update(*range, transfer);
         }
-        stream.source.filter(|source| is_alive(*source))
+        transfer.source.filter(|source| is_alive(*source))
     }
 
     /// Whether the buffer has data and no further block is coming: the remaining ranges are no longer wanted, or their
@@ -411,8 +423,8 @@ impl StreamReceiver {
     }
 
     /// Counts a failure against the source of one range, and pauses.
-    fn on_source_failure(&mut self, range: &StreamedRange, now_us: u64) {
-        self.streams.entry(*range).and_modify(|stream| stream.failures = stream.failures.saturating_add(1));
+    fn on_source_failure(&mut self, range: &TransferredRange, now_us: u64) {
+        self.transfers.entry(*range).and_modify(|transfer| transfer.failures = transfer.failures.saturating_add(1));
         self.back_off(now_us);
     }
 
@@ -423,23 +435,23 @@ impl StreamReceiver {
         self.failures = self.failures.saturating_add(1);
     }
 
-    /// The source is not ready to send a range's changes. Pauses all streams of that table's changes from that source.
+    /// The source is not ready to send a range's changes. Pauses all transfers of that table's changes from that source.
     fn wait_for_source(&mut self, table: TableRef, source: HostId, number: u64, now_us: u64) {
         self.postponed.insert((table, source), number);
         self.pause_changes(table, source, now_us + RETRY_US);
     }
 
-    /// Resumes the streams that were paused by the request with this number. Returns whether there was such a request.
+    /// Resumes the transfers that were paused by the request with this number. Returns whether there was such a request.
     fn on_source_ready(&mut self, source: HostId, number: u64) -> bool {
         let ready = self.postponed.extract_if(.., |(_, host), asked| (*host, *asked) == (source, number)).next();
         ready.inspect(|((table, _), _)| self.pause_changes(*table, source, 0)).is_some()
     }
 
     fn pause_changes(&mut self, table: TableRef, source: HostId, until_us: u64) {
-        let from_table = self.streams.range_mut(StreamedRange::first_of(table)..);
-        for (_, stream) in from_table.take_while(|(range, _)| range.table == table) {
-            if stream.source == Some(source) && stream.only_changed {
-                stream.paused_until_us = until_us;
+        let from_table = self.transfers.range_mut(TransferredRange::first_of(table)..);
+        for (_, transfer) in from_table.take_while(|(range, _)| range.table == table) {
+            if transfer.source == Some(source) && transfer.only_changed {
+                transfer.paused_until_us = until_us;
             }
         }
     }
@@ -450,12 +462,12 @@ fn may_prefetch(tick: &Tick) -> bool {
     tick.context.live_settings.read().anti_entropy_throttle.bytes >= tick.context.config.stream_part_bytes as u64
 }
 
-fn load_checkpoint(store: &Store, range: &StreamedRange) -> Option<Checkpoint> {
+fn load_checkpoint(store: &Store, range: &TransferredRange) -> Option<Checkpoint> {
     record::decode(&store.meta().get(&range.key()).ok()??).ok()
 }
 
-fn paxos_tables(view: &View) -> BTreeMap<TableRef, TableRef> {
-    let owners = view.primary_tables().filter_map(|table| Some((table, table.companion(Companion::Paxos)?)));
+fn paxos_tables(cluster: &ClusterState) -> BTreeMap<TableRef, TableRef> {
+    let owners = cluster.primary_tables().filter_map(|table| Some((table, table.companion(Companion::Paxos)?)));
     let written = owners.flat_map(|(table, paxos)| table.with_companions().map(move |table| (table, paxos)));
     written.filter(|(table, paxos)| table != paxos).collect()
 }
@@ -469,23 +481,23 @@ mod tests {
     use super::*;
 
     /// Two adjacent ranges of a table. The first is in the buffer, and the second, which is returned, has not begun.
-    fn half_streamed() -> (StreamReceiver, StreamedRange) {
+    fn half_streamed() -> (RangeReceiver, TransferredRange) {
         let table = TableRef { id: TableId(1), incarnation: 0 };
         let range =
-            |start| StreamedRange { table, start: Token(start), end: Token(start + 1), since: LogPosition::ZERO };
+            |start| TransferredRange { table, start: Token(start), end: Token(start + 1), since: LogPosition::ZERO };
         let sources = vec![HostId(Uuid::from_u128(1))];
-        let streams = [
-            (range(0), Stream::of_new_table(sources.clone(), false)),
-            (range(1), Stream::new(sources, false, LogPosition::ZERO, None)),
+        let transfers = [
+            (range(0), RangeTransfer::of_new_table(sources.clone(), false)),
+            (range(1), RangeTransfer::new(sources, false, LogPosition::ZERO, None)),
         ];
-        let mut receiver = StreamReceiver { streams: streams.into(), ..StreamReceiver::default() };
-        receiver.queue = RangeQueue::of(&receiver.streams);
+        let mut receiver = RangeReceiver { transfers: transfers.into(), ..RangeReceiver::default() };
+        receiver.queue = RangeQueue::of(&receiver.transfers);
         receiver.buffer.ranges.insert(range(0));
         (receiver, range(1))
     }
 
     #[test]
-    fn requests_and_data_of_a_stream_are_forgotten_when_its_sources_change() {
+    fn requests_and_data_of_a_transfer_are_forgotten_when_its_sources_change() {
         let (mut receiver, second) = half_streamed();
         let request = |range| BlockRequest {
             range,
@@ -496,7 +508,7 @@ mod tests {
         };
         receiver.in_flight = Some(request(second));
         receiver.forget_outdated(|_, _| true);
-        assert!(receiver.in_flight.is_some() && receiver.streams.len() == 2);
+        assert!(receiver.in_flight.is_some() && receiver.transfers.len() == 2);
 
         receiver.prefetch = Some(Prefetch { request: request(second), answer: None });
         receiver.forget_outdated(|range, _| *range != second);
@@ -511,9 +523,9 @@ mod tests {
     fn changes_are_requested_again_as_soon_as_the_source_is_ready() {
         let (mut receiver, second) = half_streamed();
         let source = HostId(Uuid::from_u128(1));
-        let stream = receiver.streams.get_mut(&second).unwrap();
-        (stream.source, stream.only_changed) = (Some(source), true);
-        receiver.queue = RangeQueue::of(&receiver.streams);
+        let transfer = receiver.transfers.get_mut(&second).unwrap();
+        (transfer.source, transfer.only_changed) = (Some(source), true);
+        receiver.queue = RangeQueue::of(&receiver.transfers);
         receiver.wait_for_source(second.table, source, 7, 0);
         assert!(!receiver.on_source_ready(source, 8), "this response is for another request");
         assert!(receiver.next_range(1).is_none());
@@ -523,7 +535,7 @@ mod tests {
     }
 
     #[test]
-    fn pause_after_failures_begins_short_and_ends_when_the_view_changes() {
+    fn pause_after_failures_begins_short_and_ends_when_the_cluster_changes() {
         let (mut receiver, _) = half_streamed();
         let pauses_ms = [(); 8].map(|()| {
             receiver.back_off(0);
@@ -536,18 +548,18 @@ mod tests {
     }
 
     #[test]
-    fn only_the_stream_whose_source_is_dead_switches_to_another_source() {
+    fn only_the_transfer_whose_source_is_dead_switches_to_another_source() {
         let (mut receiver, copying) = half_streamed();
         let [dead, live, other] = [1, 2, 3].map(|number| HostId(Uuid::from_u128(number)));
-        for (range, stream) in &mut receiver.streams {
-            *stream = Stream::new(vec![dead, live, other], false, LogPosition::ZERO, None);
-            (stream.source, stream.only_changed) =
+        for (range, transfer) in &mut receiver.transfers {
+            *transfer = RangeTransfer::new(vec![dead, live, other], false, LogPosition::ZERO, None);
+            (transfer.source, transfer.only_changed) =
                 if *range == copying { (Some(dead), false) } else { (Some(live), true) };
         }
-        receiver.queue = RangeQueue::of(&receiver.streams);
+        receiver.queue = RangeQueue::of(&receiver.transfers);
         let switches = (0..=u64::from(FAILURES_MAX)).any(|second| {
             let now_us = second * RETRY_US;
-            // The other stream goes first, and its source is never ready.
+            // The other transfer goes first, and its source is never ready.
             assert_eq!(receiver.next_with_source(now_us, |host| host != dead).map(|(_, source)| source), Some(live));
             receiver.wait_for_source(copying.table, live, second, now_us);
             receiver.next_with_source(now_us, |host| host != dead).is_some_and(|(range, _)| range == copying)
@@ -559,8 +571,8 @@ mod tests {
     fn buffer_is_flushed_when_no_further_block_is_coming() {
         let (mut receiver, second) = half_streamed();
         assert!(!receiver.should_flush(0), "the second range follows");
-        receiver.streams.remove(&second);
-        receiver.queue = RangeQueue::of(&receiver.streams);
+        receiver.transfers.remove(&second);
+        receiver.queue = RangeQueue::of(&receiver.transfers);
         assert!(receiver.should_flush(0), "the second range is no longer wanted");
         assert!(receiver.complete_ranges().is_empty());
 

@@ -13,16 +13,16 @@ use starling_storage::store::StoreError;
 use starling_storage::store::stream::{StreamBlock, StreamPosition, Streamed};
 use starling_storage::store::stream_changes::LackingKeys;
 
-use super::progress::Transfer;
+use super::progress::TransferTotals;
 use super::{IDLE_INTERVAL, RESPONSE_TIMEOUT_US};
 use crate::replica::anti_entropy::inbox::send_answer;
 use crate::replica::anti_entropy::repair::RepairTriggers;
 use crate::replica::anti_entropy::tick::Tick;
 use crate::shared::background::{POLL_INTERVAL, Step};
-use crate::shared::cluster_state::View;
+use crate::shared::cluster_state::ClusterState;
 use crate::shared::reply::storage_failure;
 
-/// Maximum number of blocks that are read ahead. A new replica streams two ranges at a time.
+/// Maximum number of blocks that are read ahead. A new replica transfers two ranges at a time.
 const READ_AHEAD_MAX: usize = 4;
 /// At a low byte rate, blocks are small enough for this many per second. So no request waits long for its turn.
 const BLOCKS_PER_S_MIN: u64 = 4;
@@ -38,7 +38,7 @@ struct ReadAhead {
 
 /// Streams ranges from this node to new replicas.
 #[derive(Default)]
-pub(crate) struct StreamSender {
+pub(crate) struct RangeSender {
     upcoming: VecDeque<ReadAhead>,
     /// The ranges whose changes are no longer tracked, by table and last token, each with the log entry that began the
     /// second step in which tracking ended.
@@ -51,16 +51,16 @@ pub(crate) struct StreamSender {
     /// The entry of the epoch log at the last step.
     position: LogPosition,
     /// The transfer to each new replica.
-    transfers: BTreeMap<HostId, Transfer>,
+    totals_by_peer: BTreeMap<HostId, TransferTotals>,
 }
 
-impl StreamSender {
+impl RangeSender {
     /// Responds to one request, or reads one block ahead.
     pub fn step(&mut self, tick: &mut Tick) -> Step {
         if tick.is_starting() {
             return Step::Idle(POLL_INTERVAL);
         }
-        self.follow_view(tick);
+        self.follow_cluster_state(tick);
         self.announce_readiness(tick);
         if let Some((from, message, arrived_us)) = tick.shared.sender_inbox.pop() {
             // The receiver has given up an older request, so a response would only use up the byte rate.
@@ -68,31 +68,36 @@ impl StreamSender {
                 self.respond(tick, from, message);
             }
         } else if !self.read_ahead(tick) {
-            return if self.transfers.is_empty() { Step::Idle(IDLE_INTERVAL) } else { Step::Waiting(POLL_INTERVAL) };
+            return if self.totals_by_peer.is_empty() {
+                Step::Idle(IDLE_INTERVAL)
+            } else {
+                Step::Waiting(POLL_INTERVAL)
+            };
         }
         Step::Worked { bytes: tick.bytes, is_urgent: false }
     }
 
     /// For the list of jobs.
-    pub fn progress(&self, view: &View) -> Option<String> {
-        let each = self.transfers.iter().map(|(to, sent)| format!("{} sent to {}", sent.size(), view.node_name(*to)));
+    pub fn progress(&self, cluster: &ClusterState) -> Option<String> {
+        let each =
+            self.totals_by_peer.iter().map(|(to, sent)| format!("{} sent to {}", sent.size(), cluster.node_name(*to)));
         each.reduce(|all, next| format!("{all}, {next}"))
     }
 
     /// After a new log entry: drops the blocks that were read ahead, and forgets the ranges that no longer move.
-    fn follow_view(&mut self, tick: &Tick) {
-        let Tick { view, context, began_us, .. } = *tick;
-        if std::mem::replace(&mut self.position, view.metadata.position) == view.metadata.position {
+    fn follow_cluster_state(&mut self, tick: &Tick) {
+        let Tick { cluster, context, began_us, .. } = *tick;
+        if std::mem::replace(&mut self.position, cluster.metadata.position) == cluster.metadata.position {
             return;
         }
         self.upcoming.clear();
         self.triggers.forget_dropped_tables(tick);
-        context.store.streams().forget_changes(|table, _, end| is_source(view, table, end));
-        self.closed_in.retain(|(table, end), _| is_source(view, *table, *end));
-        let is_receiving = |host| view.metadata.all_movements().any(|(_, movement)| movement.is_new_at(host));
-        for (host, ended) in self.transfers.extract_if(.., |host, _| !is_receiving(*host)) {
+        context.store.range_transfers().forget_changes(|table, _, end| is_source(cluster, table, end));
+        self.closed_in.retain(|(table, end), _| is_source(cluster, *table, *end));
+        let is_receiving = |host| cluster.metadata.all_movements().any(|(_, movement)| movement.is_new_at(host));
+        for (host, ended) in self.totals_by_peer.extract_if(.., |host, _| !is_receiving(*host)) {
             let (bytes, seconds) = (ended.bytes, ended.seconds(began_us));
-            tracing::info!(to = %view.node_name(host), bytes, seconds, "streaming from this node has ended");
+            tracing::info!(to = %cluster.node_name(host), bytes, seconds, "streaming from this node has ended");
         }
     }
 
@@ -102,7 +107,7 @@ impl StreamSender {
         let answer =
             tick.refusal(from, table, fence).map_or_else(|| self.read(tick, (from, number), table, &request), Ok);
         let answer = answer.unwrap_or_else(|error| {
-            tick.note_error(format!("cannot read {}: {error}", tick.view.table_name(table.id)));
+            tick.note_error(format!("cannot read {}: {error}", tick.cluster.table_name(table.id)));
             SyncAnswer::Refused(storage_failure(&error))
         });
         send_answer(tick.context, from, number, answer);
@@ -116,9 +121,9 @@ impl StreamSender {
         table: TableRef,
         request: &StreamRequest,
     ) -> Result<SyncAnswer, StoreError> {
-        let Tick { view, context, shared, metrics, .. } = *tick;
+        let Tick { cluster, context, shared, metrics, .. } = *tick;
         // A new replica must not copy a range from a node that may have lost writes to it.
-        if !shared.catch_up.covers(view, &shared.repairs, table, request.start, request.end) {
+        if !shared.catch_up.covers(cluster, &shared.repairs, table, request.start, request.end) {
             return Ok(SyncAnswer::Refused(ReplicaFailure::CatchingUp));
         }
         let after = StreamPosition::decode(&request.after.0)?;
@@ -128,41 +133,41 @@ impl StreamSender {
         let _no_purge = context.purging.lock();
         let block = match &request.wanted {
             StreamWanted::All => {
-                if after == StreamPosition::default() && is_source(view, table, range.1) {
-                    store.streams().track_changes(table, range);
+                if after == StreamPosition::default() && is_source(cluster, table, range.1) {
+                    store.range_transfers().track_changes(table, range);
                     self.closed_in.remove(&(table, range.1));
                 }
                 self.next_block(tick, (table, range), &after, block_bytes)?
             }
             StreamWanted::Changed(others) => {
                 let pending: Vec<HostId> =
-                    others.iter().copied().filter(|other| !shared.repairs.is_in_sync(view, table, *other)).collect();
+                    others.iter().copied().filter(|other| !shared.repairs.is_in_sync(cluster, table, *other)).collect();
                 if !pending.is_empty() {
                     self.triggers.require_in_sync(tick, table, &pending);
                     self.postponed.insert((table, from), (number, pending));
                     return Ok(SyncAnswer::NotYet);
                 }
-                let movement = view.table_ranges(table.id).and_then(|ranges| ranges.movement(range.1));
+                let movement = cluster.table_ranges(table.id).and_then(|ranges| ranges.movement(range.1));
                 if let Some(movement) = movement.filter(|movement| movement.is_joint) {
                     // If the movement was taken back since tracking ended, the tracked keys are incomplete.
                     if self.closed_in.insert((table, range.1), movement.since).is_some_and(|at| at != movement.since) {
-                        store.streams().forget_changes(|of, _, end| (of, end) != (table, range.1));
+                        store.range_transfers().forget_changes(|of, _, end| (of, end) != (table, range.1));
                     }
                     // From the second step on, a write must reach its consistency level among the new replicas too, so
                     // later changes need not be tracked.
-                    store.streams().close_changes(table, range);
+                    store.range_transfers().close_changes(table, range);
                 }
-                store.streams().stream_block(table, range, &after, Streamed::Changed, block_bytes)?
+                store.range_transfers().stream_block(table, range, &after, Streamed::Changed, block_bytes)?
             }
             StreamWanted::Lacking(keys) => {
-                store.streams().lacking_values(table, range, &LackingKeys::decode(&keys.0)?, block_bytes)?
+                store.range_transfers().lacking_values(table, range, &LackingKeys::decode(&keys.0)?, block_bytes)?
             }
         };
-        let transfer = self.transfers.entry(from).or_insert_with(|| {
-            tracing::info!(to = %view.node_name(from), "streaming from this node has begun");
-            Transfer { began_us: tick.began_us, bytes: 0 }
+        let totals = self.totals_by_peer.entry(from).or_insert_with(|| {
+            tracing::info!(to = %cluster.node_name(from), "streaming from this node has begun");
+            TransferTotals { began_us: tick.began_us, bytes: 0 }
         });
-        transfer.bytes += block.entries.len() as u64;
+        totals.bytes += block.entries.len() as u64;
         tick.bytes += block.entries.len() as u64;
         metrics.stream_bytes_sent.fetch_add(block.entries.len() as u64, Ordering::Relaxed);
         Ok(SyncAnswer::Streamed(StreamPart { entries: Payload(block.entries), next: Payload(block.next.encode()) }))
@@ -170,13 +175,13 @@ impl StreamSender {
 
     /// Tells new replicas that the repair that their requests have waited for is done, so that they ask again at once.
     fn announce_readiness(&mut self, tick: &Tick) {
-        let Tick { view, context, shared, .. } = *tick;
+        let Tick { cluster, context, shared, .. } = *tick;
         self.postponed.retain(|(table, host), (number, peers)| {
-            let is_ready = peers.iter().all(|peer| shared.repairs.is_in_sync(view, *table, *peer));
+            let is_ready = peers.iter().all(|peer| shared.repairs.is_in_sync(cluster, *table, *peer));
             if is_ready {
                 send_answer(context, *host, *number, SyncAnswer::Ready(i64::MIN));
             }
-            !is_ready && view.table_ranges(table.id).is_some_and(|ranges| ranges.is_moving())
+            !is_ready && cluster.table_ranges(table.id).is_some_and(|ranges| ranges.is_moving())
         });
     }
 
@@ -193,7 +198,9 @@ impl StreamSender {
         let next = index.and_then(|index| self.upcoming.remove(index));
         let block = match next.filter(|next| next.after == *after).and_then(|next| next.block) {
             Some(block) => block,
-            None => tick.context.store.streams().stream_block(table, range, after, Streamed::All, block_bytes)?,
+            None => {
+                tick.context.store.range_transfers().stream_block(table, range, after, Streamed::All, block_bytes)?
+            }
         };
         if !block.next.is_end() {
             if self.upcoming.len() == READ_AHEAD_MAX {
@@ -212,8 +219,13 @@ impl StreamSender {
         };
         let _no_purge = tick.context.purging.lock();
         let block_bytes = block_bytes(tick);
-        match tick.context.store.streams().stream_block(next.table, next.range, &next.after, Streamed::All, block_bytes)
-        {
+        match tick.context.store.range_transfers().stream_block(
+            next.table,
+            next.range,
+            &next.after,
+            Streamed::All,
+            block_bytes,
+        ) {
             Ok(block) => next.block = Some(block),
             // The block is read again when it is requested, and the requester then gets the error.
             Err(_) => _ = self.upcoming.remove(index),
@@ -228,9 +240,9 @@ fn block_bytes(tick: &Tick) -> usize {
 }
 
 /// Whether a new replica of the range that contains `token` needs this node's data.
-fn is_source(view: &View, table: TableRef, token: Token) -> bool {
-    let is_gone = |host| view.metadata.is_gone(host);
-    let exists = view.table(table.id).is_some_and(|current| current.table == table);
-    let movement = view.table_ranges(table.id).and_then(|ranges| ranges.movement(token));
-    exists && movement.is_some_and(|movement| movement.is_source(view.local, is_gone))
+fn is_source(cluster: &ClusterState, table: TableRef, token: Token) -> bool {
+    let is_gone = |host| cluster.metadata.is_gone(host);
+    let exists = cluster.table(table.id).is_some_and(|current| current.table == table);
+    let movement = cluster.table_ranges(table.id).and_then(|ranges| ranges.movement(token));
+    exists && movement.is_some_and(|movement| movement.is_source(cluster.local, is_gone))
 }

@@ -14,7 +14,7 @@ use starling_storage::model::Mutation;
 
 use crate::replica::anti_entropy::inbox::send_answer;
 use crate::shared::background::NodeJob;
-use crate::shared::cluster_state::View;
+use crate::shared::cluster_state::ClusterState;
 use crate::shared::context::Context;
 use crate::shared::platform::CommitTicket;
 use crate::shared::reply::ReplyOwner;
@@ -62,12 +62,13 @@ impl RowApplier {
         let batch = Batch { pending: rows.len() + 1, failure: None, waiter };
         self.batches.lock().insert(operation, batch);
         self.context.store.outboxes().before_repair(self.context.clock.latest_received());
-        let view = self.context.view();
+        let cluster = self.context.cluster_state();
         for (leg, mutation) in (0..).zip(rows) {
             let (coordinator, reply_to) = (self.context.local, ReplyTo { operation, leg });
             let ticket = CommitTicket { coordinator, reply_to, hint_for: None, place: None };
-            if let Err(failure) =
-                self.write_of(view.as_deref(), mutation).and_then(|write| self.context.platform.commit(write, ticket))
+            if let Err(failure) = self
+                .write_of(cluster.as_deref(), mutation)
+                .and_then(|write| self.context.platform.commit(write, ticket))
             {
                 self.on_committed(operation, &ReplicaResponse::Failed(failure));
             }
@@ -77,9 +78,10 @@ impl RowApplier {
     }
 
     /// The write of a received row. Paxos state that calls a proposal applied is written together with that proposal's mutations.
-    fn write_of(&self, view: Option<&View>, mutation: Mutation) -> Result<Write, ReplicaFailure> {
-        let view = view.filter(|view| view.table(mutation.table.id).is_some()).ok_or(ReplicaFailure::Behind)?;
-        if !view.is_paxos_table(mutation.table.id) {
+    fn write_of(&self, cluster: Option<&ClusterState>, mutation: Mutation) -> Result<Write, ReplicaFailure> {
+        let cluster =
+            cluster.filter(|cluster| cluster.table(mutation.table.id).is_some()).ok_or(ReplicaFailure::Behind)?;
+        if !cluster.is_paxos_table(mutation.table.id) {
             return Ok(mutation.into());
         }
         let accepted = acceptor::decode(&mutation.partition)?.accepted;
@@ -90,7 +92,7 @@ impl RowApplier {
         if self.applied_ballot(&mutation) == Some(ballot) {
             return Ok(mutation.into());
         }
-        let horizon_s = self.context.replay_horizon_s(view, mutation.table.id, &proposal)?;
+        let horizon_s = self.context.replay_horizon_s(cluster, mutation.table.id, &proposal)?;
         let mut mutations = acceptor::mutations_to_apply(&proposal, horizon_s)?;
         let token = mutation.partition.token;
         mutations.push(mutation);

@@ -71,16 +71,16 @@ impl Initiator {
 
 /// A session for the next pair that is due, whose peer is alive, and that need not wait for hints or streaming.
 fn next_session(tick: &Tick, now_us: u64) -> Option<Session> {
-    let Tick { view, context, shared, .. } = *tick;
+    let Tick { cluster, context, shared, .. } = *tick;
     let hints =
         if context.config.settings.hinted_handoff_enabled { context.store.hints().pending() } else { Vec::new() };
     // Hints that go to new owners may wait for an owner that is down, and must not hold up a moving range.
-    let is_urgent = shared.catch_up.is_any_member_catching_up() || !hints.is_empty() && is_repair_awaited(view);
+    let is_urgent = shared.catch_up.is_any_member_catching_up() || !hints.is_empty() && is_repair_awaited(cluster);
     let is_blocked = blocks_repair(tick);
     let may_begin = |pair: &Pair, overdue_us: u64| {
         let has_hints = hints.iter().any(|(target, _)| *target == pair.peer);
         let waits_for_hints = has_hints && overdue_us <= HINTS_FIRST_US && !is_urgent;
-        is_alive(view, pair.peer) && !waits_for_hints && !is_blocked(*pair)
+        is_alive(cluster, pair.peer) && !waits_for_hints && !is_blocked(*pair)
     };
     let (pair, since_us) = shared.repairs.records.lock().schedule.next(now_us, may_begin)?;
     debug_assert!(context.local < pair.peer, "the replica with the lower host id initiates");
@@ -139,7 +139,7 @@ fn finish(tick: &Tick, session: &Session, end: SessionEnd, now_us: u64) {
 
 /// Tells operators about the end of a session that has found differences, or has failed.
 fn report(tick: &Tick, session: &Session, end: &SessionEnd) {
-    let (table, with) = (tick.view.table_name(session.pair.table.id), tick.view.node_name(session.pair.peer));
+    let (table, with) = (tick.cluster.table_name(session.pair.table.id), tick.cluster.node_name(session.pair.peer));
     let outcome = match end {
         SessionEnd::InSync(_) => "in sync",
         SessionEnd::Postponed => "postponed",

@@ -11,7 +11,7 @@ use starling_storage::model::TableRef;
 use super::{SharedRepairState, notify_all};
 use crate::replica::anti_entropy::replicas::is_alive;
 use crate::shared::background::NodeJob;
-use crate::shared::cluster_state::View;
+use crate::shared::cluster_state::ClusterState;
 
 /// Age at which a request is first repeated, in microseconds. After that it is repeated whenever its age has doubled,
 /// so that a session that keeps failing still backs off.
@@ -29,17 +29,17 @@ impl SharedRepairState {
     pub fn repair_now(&self, asked_us: Option<u64>, which: impl Fn(TableRef) -> bool) -> u64 {
         let now_us = self.context.now().us;
         let as_of_us = asked_us.map_or(now_us, |asked_us| asked_us.min(now_us));
-        let Some(view) = self.context.view() else { return as_of_us };
+        let Some(cluster) = self.context.cluster_state() else { return as_of_us };
         let unfinished: BTreeSet<TableRef> = {
             let mut records = self.records.lock();
             records.schedule.request(now_us, as_of_us, |pair| which(pair.table));
-            let alive = records.pairs.iter().filter(|(pair, _)| is_alive(&view, pair.peer));
+            let alive = records.pairs.iter().filter(|(pair, _)| is_alive(&cluster, pair.peer));
             alive.filter(|(_, status)| status.level_us < Some(as_of_us)).map(|(pair, _)| pair.table).collect()
         };
-        let tables = view.stored_tables().map(|table| table.table).filter(|table| which(*table));
+        let tables = cluster.stored_tables().map(|table| table.table).filter(|table| which(*table));
         let age_ms = (now_us - as_of_us) / 1_000;
         for table in tables.filter(|table| asked_us.is_none() || unfinished.contains(table)) {
-            notify_all(&self.context, &view, table, &SyncAsk::Hurry { age_ms });
+            notify_all(&self.context, &cluster, table, &SyncAsk::Hurry { age_ms });
         }
         self.context.platform.wake_job(NodeJob::Repair);
         as_of_us
@@ -54,7 +54,7 @@ impl SharedRepairState {
     }
 
     /// Repeats the requests that are due, and forgets the requests that no longer wait for a live peer.
-    pub fn repeat_manual_repairs(&self, view: &View, now_us: u64) {
+    pub fn repeat_manual_repairs(&self, cluster: &ClusterState, now_us: u64) {
         let mut records = self.records.lock();
         let due: BTreeMap<TableRef, ManualRepair> =
             records.manual.extract_if(.., |_, request| request.repeat_at_us <= now_us).collect();
@@ -62,7 +62,7 @@ impl SharedRepairState {
             return;
         }
         let mut unfinished: BTreeMap<u64, BTreeSet<TableRef>> = BTreeMap::new();
-        for (pair, status) in records.pairs.iter().filter(|(pair, _)| is_alive(view, pair.peer)) {
+        for (pair, status) in records.pairs.iter().filter(|(pair, _)| is_alive(cluster, pair.peer)) {
             if let Some(request) = due.get(&pair.table).filter(|request| status.level_us < Some(request.asked_us)) {
                 unfinished.entry(request.asked_us).or_default().insert(pair.table);
             }

@@ -14,23 +14,25 @@ use super::{PairStatus, SharedRepairState};
 use crate::replica::anti_entropy::replicas::{peers, shared_since};
 use crate::replica::anti_entropy::tick::delete_stale_keys;
 use crate::shared::background::NodeJob;
-use crate::shared::cluster_state::View;
+use crate::shared::cluster_state::ClusterState;
 
 /// Prefix of the keys that store when a pair was last in sync. Table, incarnation and peer follow it.
 const IN_SYNC_PREFIX: &[u8] = b"sync/level/";
 
 impl SharedRepairState {
     /// Builds the pairs and their schedule again, after members, tables or replicas may have changed.
-    pub fn rebuild_pairs(&self, view: &View, is_first: bool, now_us: u64) {
+    pub fn rebuild_pairs(&self, cluster: &ClusterState, is_first: bool, now_us: u64) {
         let store = &self.context.store;
         // Only the worker changes the pairs, so they stay the same while it reads the store without the lock.
         let before = self.records.lock().pairs.clone();
         let mut pairs = BTreeMap::new();
-        for keyspace in view.metadata.schema.keyspaces.values().filter(|keyspace| !keyspace.is_virtual) {
-            let peers =
-                view.written_placement(&keyspace.name).map(|placement| peers(view, placement)).unwrap_or_default();
-            let Some(ranges) = view.ranges(&keyspace.name) else { continue };
-            let peers: Vec<_> = peers.into_iter().map(|peer| (peer, shared_since(view, ranges, peer))).collect();
+        for keyspace in cluster.metadata.schema.keyspaces.values().filter(|keyspace| !keyspace.is_virtual) {
+            let peers = cluster
+                .written_placement(&keyspace.name)
+                .map(|placement| peers(cluster, placement))
+                .unwrap_or_default();
+            let Some(ranges) = cluster.ranges(&keyspace.name) else { continue };
+            let peers: Vec<_> = peers.into_iter().map(|peer| (peer, shared_since(cluster, ranges, peer))).collect();
             for table in keyspace.stored_tables() {
                 for (pair, owners) in peers.iter().map(|(peer, owners)| (Pair { table, peer: *peer }, *owners)) {
                     let known = before.get(&pair).filter(|status| status.owners == owners).cloned();
@@ -51,7 +53,7 @@ impl SharedRepairState {
         // A node that has become a replica needs the existing data now.
         records.schedule.request(now_us, now_us, |pair| {
             let owners = |pairs: &BTreeMap<Pair, PairStatus>| pairs.get(pair).map(|status| status.owners);
-            owners(&before) != owners(&pairs) && is_needed_by_new_replica(view, pair)
+            owners(&before) != owners(&pairs) && is_needed_by_new_replica(cluster, pair)
         });
         records.pairs = pairs;
         records.ranges.retain(|(table, _), _| store.check_table(*table).is_ok());
@@ -80,11 +82,11 @@ impl SharedRepairState {
 
     /// Whether this node has been in sync with a peer at some time after both the node's start and the last change of
     /// the replicas of their shared ranges.
-    pub fn is_in_sync(&self, view: &View, table: TableRef, peer: HostId) -> bool {
-        let Some(ranges) = view.table_ranges(table.id) else { return false };
+    pub fn is_in_sync(&self, cluster: &ClusterState, table: TableRef, peer: HostId) -> bool {
+        let Some(ranges) = cluster.table_ranges(table.id) else { return false };
         let records = self.records.lock();
         let status = records.pairs.get(&Pair { table, peer }).filter(|status| status.level_us.is_some());
-        status.is_some_and(|status| status.owners == shared_since(view, ranges, peer))
+        status.is_some_and(|status| status.owners == shared_since(cluster, ranges, peer))
     }
 
     /// For each table that has pairs with these peers: the oldest in-sync time of those pairs, in monotonic microseconds. It is
@@ -104,10 +106,10 @@ impl SharedRepairState {
 }
 
 /// Whether a pair must be in sync before some new replica of the table is complete.
-fn is_needed_by_new_replica(view: &View, pair: &Pair) -> bool {
-    let is_gone = |host| view.metadata.is_gone(host);
-    let movements = view.table_ranges(pair.table.id).map_or(&[][..], |ranges| ranges.movements());
-    !view.metadata.can_move_ranges() || movements.iter().any(|m| m.compares(view.local, pair.peer, is_gone))
+fn is_needed_by_new_replica(cluster: &ClusterState, pair: &Pair) -> bool {
+    let is_gone = |host| cluster.metadata.is_gone(host);
+    let movements = cluster.table_ranges(pair.table.id).map_or(&[][..], |ranges| ranges.movements());
+    !cluster.metadata.can_move_ranges() || movements.iter().any(|m| m.compares(cluster.local, pair.peer, is_gone))
 }
 
 /// Reads a pair's status from the store. The stored time counts only if it is for the same `owners`.

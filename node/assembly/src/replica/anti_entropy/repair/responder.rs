@@ -49,7 +49,7 @@ pub(crate) fn compare(
     scope: SyncScope,
     request: &CompareRequest,
 ) -> Result<Option<SyncAnswer>, StoreError> {
-    let Tick { view, context, shared, .. } = *tick;
+    let Tick { cluster, context, shared, .. } = *tick;
     shared.resync.count_page();
     let own_s = context.store.trees().purge_horizon_s(scope.table)?;
     if own_s > scope.purge_before_s {
@@ -68,7 +68,7 @@ pub(crate) fn compare(
         Ok(mut reply) => {
             tick.bytes += request.row_bytes() + reply.answer.row_bytes();
             let answer = SyncAnswer::Compared(reply.answer);
-            reply.apply.retain(|row| view.is_owner(row.table.id, row.partition.token));
+            reply.apply.retain(|row| cluster.is_owner(row.table.id, row.partition.token));
             shared.applier.apply(reply.apply, Waiter::Peer { host: from, number, answer });
             Ok(None)
         }
@@ -84,7 +84,7 @@ pub(crate) fn compare(
 /// Handles the initiator's report that the pair was in sync `age_ms` ago.
 pub(crate) fn on_in_sync(tick: &Tick, pair: Pair, age_ms: u64) {
     // The message has passed the fence, so both nodes know the last change of the table's replicas.
-    let owners = tick.view.table_ranges(pair.table.id).map(|ranges| shared_since(tick.view, ranges, pair.peer));
+    let owners = tick.cluster.table_ranges(pair.table.id).map(|ranges| shared_since(tick.cluster, ranges, pair.peer));
     tick.shared.repairs.record_in_sync(pair, age_ms, owners.unwrap_or_default());
 }
 

@@ -23,20 +23,20 @@ pub(crate) struct ReturnWatch {
 impl ReturnWatch {
     /// Calls [`ReturnWatch::look`] if the set of live members has changed.
     pub fn follow_liveness(&mut self, tick: &Tick) {
-        if live_members(tick.view) != self.alive {
+        if live_members(tick.cluster) != self.alive {
             self.look(tick);
         }
     }
 
     /// Starts repair with the peers that are up again or have restarted. It takes the lock of the epoch log.
     pub fn look(&mut self, tick: &Tick) {
-        let Tick { view, context, shared, .. } = *tick;
-        let before = std::mem::replace(&mut self.alive, live_members(view));
-        let (generations, now_us) = (shared.log.generations(self.alive.iter().copied()), context.now().us);
+        let Tick { cluster, context, shared, .. } = *tick;
+        let before = std::mem::replace(&mut self.alive, live_members(cluster));
+        let (generations, now_us) = (shared.epoch_log.generations(self.alive.iter().copied()), context.now().us);
         let mut back: BTreeSet<HostId> = self.alive.difference(&before).copied().collect();
         for (host, generation) in &generations {
             if self.generations.get(host).is_some_and(|known| known != generation) {
-                tracing::info!(host_id = %host, "node {} has restarted", view.node_name(*host));
+                tracing::info!(host_id = %host, "node {} has restarted", cluster.node_name(*host));
                 back.insert(*host);
                 shared.restarted_us.lock().insert(*host, now_us);
             }
@@ -49,11 +49,11 @@ impl ReturnWatch {
             };
             let pairs: Vec<Pair> = shared.repairs.records.lock().pairs.keys().copied().filter(must_ask).collect();
             for Pair { table, peer } in pairs {
-                notify(context, view, table, &SyncAsk::Hurry { age_ms: 0 }, |member| member == peer);
+                notify(context, cluster, table, &SyncAsk::Hurry { age_ms: 0 }, |member| member == peer);
             }
         }
         self.generations.extend(generations);
-        self.generations.retain(|host, _| view.topology().index_of(*host).is_some());
+        self.generations.retain(|host, _| cluster.topology().index_of(*host).is_some());
         shared.restarted_us.lock().retain(|host, _| self.generations.contains_key(host));
     }
 }

@@ -19,7 +19,7 @@ use super::responder::is_plausible_horizon;
 use crate::replica::anti_entropy::hashing::Hasher;
 use crate::replica::anti_entropy::replicas::{is_alive, shared_ranges, shared_since, table_fence};
 use crate::replica::anti_entropy::tick::Tick;
-use crate::shared::cluster_state::View;
+use crate::shared::cluster_state::ClusterState;
 use crate::shared::context::Context;
 
 /// How long the session waits for a response before it aborts, in microseconds.
@@ -155,9 +155,9 @@ impl Session {
 
     /// Takes the next step, if one is possible. An `Err` ends the session, successfully or not.
     pub fn advance(&mut self, tick: &mut Tick, hasher: &mut Hasher, now_us: u64) -> Result<(), SessionEnd> {
-        let Tick { view, context, shared, .. } = *tick;
+        let Tick { cluster, context, shared, .. } = *tick;
         let table = self.pair.table;
-        if !is_alive(view, self.pair.peer) {
+        if !is_alive(cluster, self.pair.peer) {
             return Err(aborted("the other replica is down"));
         }
         if shared.has_restarted(self.pair.peer, self.sent_us) {
@@ -167,10 +167,10 @@ impl Session {
         match &self.phase {
             Phase::Hashing if hasher.is_hashed_since(table, self.since_us) => {
                 let scope = SyncScope { table, purge_before_s: context.store.trees().purge_horizon_s(table)? };
-                let ranges = view.table_ranges(table.id).ok_or_else(|| aborted(TABLE_GONE))?;
-                self.owners = shared_since(view, ranges, self.pair.peer);
-                self.owners_checked_at = view.metadata.position;
-                self.protocol = Some(SyncSession::new(scope, ranges_to_compare(view, self.pair)?));
+                let ranges = cluster.table_ranges(table.id).ok_or_else(|| aborted(TABLE_GONE))?;
+                self.owners = shared_since(cluster, ranges, self.pair.peer);
+                self.owners_checked_at = cluster.metadata.position;
+                self.protocol = Some(SyncSession::new(scope, ranges_to_compare(cluster, self.pair)?));
                 self.phase = Phase::Preparing;
                 self.send_prepare(tick, now_us)?;
                 self.resend_at_us = now_us + FIRST_RESEND_US;
@@ -214,7 +214,7 @@ impl Session {
     fn count_rows(&mut self, tick: &mut Tick, bytes: u64) {
         tick.bytes += bytes;
         if bytes > 0 && !std::mem::replace(&mut self.has_differences, true) {
-            let (table, with) = (tick.view.table_name(self.pair.table.id), tick.view.node_name(self.pair.peer));
+            let (table, with) = (tick.cluster.table_name(self.pair.table.id), tick.cluster.node_name(self.pair.peer));
             tracing::info!(%table, %with, "repair of differing rows has begun");
         }
     }
@@ -246,7 +246,7 @@ impl Session {
                 self.send_request(tick, SyncAsk::Compare(request), now_us)
             }
             Ok(None) if protocol.is_incomplete() => Err(aborted("some rows were skipped: unreadable, or too many")),
-            Ok(None) => Err(SessionEnd::InSync(self.fence(tick.view)?)),
+            Ok(None) => Err(SessionEnd::InSync(self.fence(tick.cluster)?)),
             Err(SyncError::NotHashed) => {
                 hasher.enqueue(self.pair.table);
                 self.wait_for_hashing(now_us)
@@ -256,19 +256,19 @@ impl Session {
     }
 
     fn send_request(&mut self, tick: &mut Tick, ask: SyncAsk, now_us: u64) -> Result<(), SessionEnd> {
-        let fence = self.fence(tick.view)?;
+        let fence = self.fence(tick.cluster)?;
         (self.request_number, self.sent_us, self.resend_at_us) = (tick.next_request_number(), now_us, 0);
         self.send(tick.context, fence, ask);
         Ok(())
     }
 
     /// The fence for the next message. Aborts the session if the replicas of its ranges have changed since it began.
-    fn fence(&mut self, view: &View) -> Result<Fence, SessionEnd> {
-        let ranges = view.table_ranges(self.pair.table.id).ok_or_else(|| aborted(TABLE_GONE))?;
-        let fence = table_fence(view, ranges);
+    fn fence(&mut self, cluster: &ClusterState) -> Result<Fence, SessionEnd> {
+        let ranges = cluster.table_ranges(self.pair.table.id).ok_or_else(|| aborted(TABLE_GONE))?;
+        let fence = table_fence(cluster, ranges);
         if self.owners_checked_at != fence.position {
             self.owners_checked_at = fence.position;
-            if shared_since(view, ranges, self.pair.peer) != self.owners {
+            if shared_since(cluster, ranges, self.pair.peer) != self.owners {
                 return Err(aborted(OWNERS_CHANGED));
             }
         }
@@ -298,14 +298,14 @@ impl Session {
                 self.wait_for_hashing(now_us)
             }
             // A joining node gives this answer until it has learnt that it is a member.
-            SyncAnswer::Off if tick.view.metadata.member_state(self.pair.peer) == MemberState::Joining => {
+            SyncAnswer::Off if tick.cluster.metadata.member_state(self.pair.peer) == MemberState::Joining => {
                 Err(aborted(PEER_BEHIND))
             }
             SyncAnswer::Off => Err(aborted("the other replica has anti-entropy switched off")),
             SyncAnswer::Refused(ReplicaFailure::Behind) => Err(aborted(PEER_BEHIND)),
             SyncAnswer::Refused(failure) => Err(aborted(format!("refused: {failure:?}"))),
             SyncAnswer::Stale(position) => {
-                tick.shared.log.fetch_if_newer(self.pair.peer, position);
+                tick.shared.epoch_log.fetch_if_newer(self.pair.peer, position);
                 Err(aborted(OWNERS_CHANGED))
             }
             SyncAnswer::Ready(horizon_s) if matches!(self.phase, Phase::Preparing | Phase::AwaitingResponse(_)) => {
@@ -360,12 +360,12 @@ impl Session {
 }
 
 /// The ranges of the table that both nodes of a pair are replicas of.
-fn ranges_to_compare(view: &View, pair: Pair) -> Result<Vec<Interval>, SessionEnd> {
-    let placement = view.table(pair.table.id).and_then(|table| view.written_placement(&table.keyspace));
-    let (Some(placement), Some(peer)) = (placement, view.topology().index_of(pair.peer)) else {
+fn ranges_to_compare(cluster: &ClusterState, pair: Pair) -> Result<Vec<Interval>, SessionEnd> {
+    let placement = cluster.table(pair.table.id).and_then(|table| cluster.written_placement(&table.keyspace));
+    let (Some(placement), Some(peer)) = (placement, cluster.topology().index_of(pair.peer)) else {
         return Err(aborted(OWNERS_CHANGED));
     };
-    Ok(shared_ranges(view, placement, peer))
+    Ok(shared_ranges(cluster, placement, peer))
 }
 
 #[cfg(test)]

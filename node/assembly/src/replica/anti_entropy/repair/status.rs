@@ -14,27 +14,27 @@ use crate::replica::anti_entropy::{AntiEntropyStatus, RepairProgress};
 impl SharedRepairState {
     /// `verifying` is the length of the verify queue.
     pub fn status(&self, verifying: usize) -> AntiEntropyStatus {
-        let (now_us, view) = (self.context.now().us, self.context.view());
+        let (now_us, cluster) = (self.context.now().us, self.context.cluster_state());
         let records = self.records.lock();
         let pairs = records.pairs.iter().map(|(pair, status)| (*pair, status.clone())).collect();
-        let is_peer_alive = |pair: &Pair| view.as_ref().is_some_and(|view| is_alive(view, pair.peer));
+        let is_peer_alive = |pair: &Pair| cluster.as_ref().is_some_and(|cluster| is_alive(cluster, pair.peer));
         let (led, due) = records.schedule.count(now_us, is_peer_alive);
         AntiEntropyStatus { pairs, led, due, verifying }
     }
 
     pub fn ranges(&self) -> Vec<RangeInSync> {
-        let Some(view) = self.context.view() else { return Vec::new() };
+        let Some(cluster) = self.context.cluster_state() else { return Vec::new() };
         let (now_ms, records) = (self.context.wall_ms(), self.records.lock());
         let mut ranges = Vec::new();
-        for table in view.user_tables() {
-            let Some(placement) = view.written_placement(&table.keyspace) else { continue };
+        for table in cluster.user_tables() {
+            let Some(placement) = cluster.written_placement(&table.keyspace) else { continue };
             for (start, end, replicas) in placement.scan_ranges() {
-                if !replicas.contains(&view.local_index) {
+                if !replicas.contains(&cluster.local_index) {
                     continue;
                 }
-                let others = replicas.iter().filter(|index| **index != view.local_index);
+                let others = replicas.iter().filter(|index| **index != cluster.local_index);
                 let others: Vec<HostId> =
-                    others.filter_map(|index| Some(view.topology().member(*index)?.host_id)).collect();
+                    others.filter_map(|index| Some(cluster.topology().member(*index)?.host_id)).collect();
                 let in_sync_at_ms = |peer: &HostId| {
                     let pair = Pair { table: table.table, peer: *peer };
                     records.pairs.get(&pair).and_then(|status| status.level_at_ms)
@@ -63,15 +63,15 @@ impl SharedRepairState {
 
     pub fn repair_progress(&self, asked_us: u64, which: impl Fn(TableRef) -> bool) -> RepairProgress {
         let mut progress = RepairProgress::default();
-        let Some(view) = self.context.view() else { return progress };
+        let Some(cluster) = self.context.cluster_state() else { return progress };
         let records = self.records.lock();
-        for keyspace in view.metadata.schema.keyspaces.values().filter(|keyspace| !keyspace.is_virtual) {
-            let Some(placement) = view.written_placement(&keyspace.name) else { continue };
-            let peers = peers(&view, placement);
+        for keyspace in cluster.metadata.schema.keyspaces.values().filter(|keyspace| !keyspace.is_virtual) {
+            let Some(placement) = cluster.written_placement(&keyspace.name) else { continue };
+            let peers = peers(&cluster, placement);
             let tables = keyspace.stored_tables().filter(|table| which(*table));
             for pair in tables.flat_map(|table| peers.iter().map(move |peer| Pair { table, peer: *peer })) {
                 let is_in_sync = records.pairs.get(&pair).and_then(|status| status.level_us) >= Some(asked_us);
-                if is_in_sync || is_alive(&view, pair.peer) {
+                if is_in_sync || is_alive(&cluster, pair.peer) {
                     progress.done += usize::from(is_in_sync);
                     progress.all += 1;
                 } else {
@@ -84,7 +84,7 @@ impl SharedRepairState {
 
     /// Number of pairs of these tables whose session was due at `at_us` and has not ended, and whose peer is alive.
     pub fn count_due(&self, at_us: u64, which: impl Fn(TableRef) -> bool) -> usize {
-        let Some(view) = self.context.view() else { return 0 };
-        self.records.lock().schedule.count(at_us, |pair| is_alive(&view, pair.peer) && which(pair.table)).1
+        let Some(cluster) = self.context.cluster_state() else { return 0 };
+        self.records.lock().schedule.count(at_us, |pair| is_alive(&cluster, pair.peer) && which(pair.table)).1
     }
 }

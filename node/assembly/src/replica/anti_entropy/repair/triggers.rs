@@ -14,7 +14,7 @@ use super::SharedRepairState;
 use crate::replica::anti_entropy::replicas::table_fence;
 use crate::replica::anti_entropy::tick::Tick;
 use crate::shared::background::NodeJob;
-use crate::shared::cluster_state::View;
+use crate::shared::cluster_state::ClusterState;
 use crate::shared::context::Context;
 
 /// "Soon" means within `anti_entropy_interval` divided by this number.
@@ -54,14 +54,14 @@ impl RepairTriggers {
     /// Asks all initiators to repair soon the tables whose replicas answered a read differently, or all tables if a
     /// hint was dropped. A replica that is down is repaired when it is up again.
     pub fn schedule_suspect_tables(&mut self, tick: &Tick) {
-        let Tick { view, context, shared, began_us: now_us, .. } = *tick;
+        let Tick { cluster, context, shared, began_us: now_us, .. } = *tick;
         let repairs = &shared.repairs;
         let mut tables = std::mem::take(&mut *repairs.mismatched.lock());
         let hints = context.store.hints().stats();
         let counters = [&hints.dropped_full, &hints.dropped_window, &shared.handoff.metrics.dropped];
         let dropped = counters.iter().map(|counter| counter.load(Ordering::Relaxed)).sum();
         if std::mem::replace(&mut self.hints_dropped, dropped) != dropped {
-            tables.extend(view.stored_tables().map(|table| table.table));
+            tables.extend(cluster.stored_tables().map(|table| table.table));
         }
         // A table that was announced recently stays in the set for a later call.
         let pause_us = context.config.settings.anti_entropy_interval.ms * 1_000 / SOON_DIVISOR;
@@ -73,16 +73,16 @@ impl RepairTriggers {
         repairs.records.lock().schedule.bring_forward(now_us, SOON_DIVISOR, |pair| tables.contains(&pair.table));
         for table in tables {
             self.notified_us.insert(table, now_us);
-            notify_all(context, view, table, &SyncAsk::Soon);
+            notify_all(context, cluster, table, &SyncAsk::Soon);
         }
     }
 
     /// Requests sessions between this node and these peers, whichever side initiates them. Call it again until the
     /// pairs are in sync.
     pub fn require_in_sync(&mut self, tick: &Tick, table: TableRef, peers: &[HostId]) {
-        let Tick { view, context, shared, .. } = *tick;
+        let Tick { cluster, context, shared, .. } = *tick;
         let now_us = context.now().us;
-        let owners = view.ranges_changed_at();
+        let owners = cluster.ranges_changed_at();
         let first = RequiredRepair { owners, as_of_us: now_us, resend_at_us: now_us, renew_after_us: FIRST_RENEWAL_US };
         let mut request = self.required.get(&table).filter(|known| known.owners == owners).copied().unwrap_or(first);
         if now_us < request.resend_at_us {
@@ -97,7 +97,7 @@ impl RepairTriggers {
         shared.repairs.records.lock().schedule.request(now_us, request.as_of_us, is_required);
         context.platform.wake_job(NodeJob::Repair);
         let is_initiator = |member| peers.contains(&member) && member < context.local;
-        notify(context, view, table, &SyncAsk::Hurry { age_ms: (now_us - request.as_of_us) / 1_000 }, is_initiator);
+        notify(context, cluster, table, &SyncAsk::Hurry { age_ms: (now_us - request.as_of_us) / 1_000 }, is_initiator);
     }
 
     pub fn forget_dropped_tables(&mut self, tick: &Tick) {
@@ -132,29 +132,29 @@ impl SharedRepairState {
         let in_sync_us = records.pairs.get(&with_sender).and_then(|status| status.level_us);
         drop(records);
         let in_sync_us = in_sync_us.filter(|at_us| is_repeated && at_us + SAME_REQUEST_US >= asked_us);
-        if let (Some(in_sync_us), Some(view)) = (in_sync_us, self.context.view()) {
+        if let (Some(in_sync_us), Some(cluster)) = (in_sync_us, self.context.cluster_state()) {
             // The sender may have missed the result, so send it again.
             let age_ms = now_us.saturating_sub(in_sync_us) / 1_000;
-            notify(&self.context, &view, table, &SyncAsk::Level { age_ms }, |member| member == from);
+            notify(&self.context, &cluster, table, &SyncAsk::Level { age_ms }, |member| member == from);
         }
     }
 }
 
 /// Sends all other members a message about a table that expects no response.
-pub(crate) fn notify_all(context: &Context, view: &View, table: TableRef, ask: &SyncAsk) {
-    notify(context, view, table, ask, |member| member != context.local);
+pub(crate) fn notify_all(context: &Context, cluster: &ClusterState, table: TableRef, ask: &SyncAsk) {
+    notify(context, cluster, table, ask, |member| member != context.local);
 }
 
 pub(super) fn notify(
     context: &Context,
-    view: &View,
+    cluster: &ClusterState,
     table: TableRef,
     ask: &SyncAsk,
     is_recipient: impl Fn(HostId) -> bool,
 ) {
-    let Some(ranges) = view.table_ranges(table.id) else { return };
-    let (fence, table) = (table_fence(view, ranges), (table.id.0, table.incarnation));
-    for member in view.topology().members().iter().filter(|member| is_recipient(member.host_id)) {
+    let Some(ranges) = cluster.table_ranges(table.id) else { return };
+    let (fence, table) = (table_fence(cluster, ranges), (table.id.0, table.incarnation));
+    for member in cluster.topology().members().iter().filter(|member| is_recipient(member.host_id)) {
         let message = SyncMessage::Ask { number: 0, table, purge_before_s: i64::MIN, fence, ask: ask.clone() };
         context.send(Destination::Host(member.host_id), PeerMessage::Sync(message));
     }

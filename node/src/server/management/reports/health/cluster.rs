@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use starling_assembly::{Node, View};
+use starling_assembly::{ClusterState, Node};
 use starling_catalog::schema::Keyspace;
 use starling_cluster::MemberState;
 use starling_ring::ReplicationStrategy;
@@ -11,7 +11,9 @@ use super::{Problem, Severity};
 
 pub(super) fn problems(node: &Node) -> Vec<Problem> {
     // A node that is starting has not heard from the others yet.
-    let Some((log, view)) = node.log.status().zip(node.view()).filter(|_| node.is_ready()) else { return Vec::new() };
+    let Some((log, cluster)) = node.epoch_log.status().zip(node.cluster_state()).filter(|_| node.is_ready()) else {
+        return Vec::new();
+    };
     let is_member = |state| !matches!(state, MemberState::Left | MemberState::Replaced | MemberState::Unknown);
     let down = log.nodes.iter().filter(|member| !member.alive && is_member(member.standing)).map(|member| Problem {
         summary: format!("Node {} is down", member.address),
@@ -23,7 +25,8 @@ pub(super) fn problems(node: &Node) -> Vec<Problem> {
     let no_majority = (!log.has_majority).then(|| {
         critical("Schema and membership cannot change".to_owned(), "Half or more of the voters are down.".to_owned())
     });
-    let keyspaces = view.metadata.schema.keyspaces.values().filter_map(|keyspace| unavailability(&view, keyspace));
+    let keyspaces =
+        cluster.metadata.schema.keyspaces.values().filter_map(|keyspace| unavailability(&cluster, keyspace));
     down.chain(no_majority).chain(keyspaces).collect()
 }
 
@@ -41,14 +44,14 @@ struct Level<'a> {
 }
 
 /// The levels to check, weakest first.
-fn levels<'a>(view: &'a View, replication: &'a ReplicationStrategy) -> Vec<Level<'a>> {
+fn levels<'a>(cluster: &'a ClusterState, replication: &'a ReplicationStrategy) -> Vec<Level<'a>> {
     let total = replication.replication_factor();
     let mut local_factors: BTreeMap<&str, u32> = match replication {
         ReplicationStrategy::NetworkTopology { datacenters } => {
             datacenters.iter().map(|(name, factor)| (name.as_str(), *factor)).collect()
         }
         // SimpleStrategy ignores datacenters, so LOCAL_QUORUM needs a quorum of all replicas in one datacenter.
-        _ => view.topology().members().iter().map(|member| (member.datacenter.as_str(), total)).collect(),
+        _ => cluster.topology().members().iter().map(|member| (member.datacenter.as_str(), total)).collect(),
     };
     local_factors.retain(|_, factor| *factor > 0);
     let quorum = |name, datacenter, factor: u32| Level { name, datacenter, factor, needed: factor as usize / 2 + 1 };
@@ -65,14 +68,15 @@ fn levels<'a>(view: &'a View, replication: &'a ReplicationStrategy) -> Vec<Level
 }
 
 /// The weakest consistency level that fails for a part of the keyspace.
-fn unavailability(view: &View, keyspace: &Keyspace) -> Option<Problem> {
-    let placement = view.placement(&keyspace.name).filter(|_| !keyspace.is_virtual)?;
-    levels(view, &keyspace.replication).into_iter().find_map(|Level { name, datacenter, factor, needed }| {
+fn unavailability(cluster: &ClusterState, keyspace: &Keyspace) -> Option<Problem> {
+    let placement = cluster.placement(&keyspace.name).filter(|_| !keyspace.is_virtual)?;
+    levels(cluster, &keyspace.replication).into_iter().find_map(|Level { name, datacenter, factor, needed }| {
         let is_there = |index: u16| {
-            datacenter.is_none_or(|name| view.topology().member(index).is_some_and(|member| member.datacenter == name))
+            datacenter
+                .is_none_or(|name| cluster.topology().member(index).is_some_and(|member| member.datacenter == name))
         };
         let running =
-            |replicas: &[u16]| replicas.iter().filter(|index| is_there(**index) && view.is_alive(**index)).count();
+            |replicas: &[u16]| replicas.iter().filter(|index| is_there(**index) && cluster.is_alive(**index)).count();
         let failing = placement.ranges().filter(|(.., replicas)| running(replicas) < needed);
         let shares = failing.map(|(start, end, _)| start.distance_to(end) as f64 / u64::MAX as f64);
         let percent = (100.0 * shares.reduce(|sum, share| sum + share)?).max(1.0);
