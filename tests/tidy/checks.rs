@@ -5,6 +5,7 @@
 #![allow(clippy::unwrap_used)]
 
 mod documents;
+mod floors;
 mod layers;
 mod rules;
 mod scan;
@@ -69,6 +70,23 @@ fn dependencies_run_one_way() {
     }
     complaints.extend(stale("LAYERS", rules::LAYERS.iter().map(|layer| layer.package), &seen));
     assert_none("layers", &complaints);
+}
+
+#[test]
+fn modules_use_only_lower_floors() {
+    let sources = rust_sources();
+    assert_none("floors", &rules::FLOORS.iter().flat_map(|floors| floors.check(&sources)).collect::<Vec<_>>());
+}
+
+#[test]
+fn no_write_bypasses_its_preparation() {
+    let mut committers = Vec::new();
+    for source in rust_sources().into_iter().filter(|source| source.is_in("node/assembly/src")) {
+        let code: String = source.code.split_whitespace().collect();
+        committers.extend(code.contains("platform.commit(").then_some(source.path));
+    }
+    let listed: BTreeSet<&str> = rules::COMMITTERS.iter().map(|(path, _)| *path).collect();
+    assert_eq!(committers.iter().map(String::as_str).collect::<BTreeSet<_>>(), listed, "see COMMITTERS");
 }
 
 /// `test = false` saves linking an empty test binary, but cargo would silently leave out a unit test that is added later.
@@ -172,7 +190,7 @@ fn files_are_short() {
 
 #[test]
 fn every_exception_has_a_reason() {
-    let tables = [rules::NOT_PURE, rules::LONG_FUNCTIONS, rules::LONG_FILES];
+    let tables = [rules::COMMITTERS, rules::NOT_PURE, rules::LONG_FUNCTIONS, rules::LONG_FILES];
     for (what, reason) in tables.into_iter().flatten() {
         assert!(reason.len() >= 10, "{what} is excepted without a reason");
     }

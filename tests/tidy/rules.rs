@@ -1,5 +1,6 @@
 //! The rules: what may depend on what, what is pure, and every exception with its reason.
 
+use crate::floors::Floors;
 use crate::layers::Layer;
 
 /// A function longer than this wants a reason.
@@ -228,6 +229,88 @@ pub const LAYERS: &[Layer] = &[
         ],
         never: &[],
     },
+];
+
+/// The order of the modules in the two largest crates. A module may use only the modules before it.
+pub const FLOORS: &[Floors] = &[
+    Floors {
+        sources: "node/assembly/src",
+        root: "",
+        modules: &[
+            "shared/config",
+            "shared/depths",
+            "shared/background",
+            "shared/reply",
+            "shared/span",
+            "shared/client_event",
+            "shared/metrics",
+            "shared/platform",
+            "shared/cluster_state",
+            "shared/client",
+            "shared/mailbox",
+            "shared/clock",
+            "shared/statistics",
+            "shared/watermark",
+            "shared/snapshot_cut",
+            "shared/outbox_admission",
+            "shared/view_requests",
+            "shared/view_barrier",
+            "shared/traces",
+            "shared/context",
+            "replica/resync",
+            "replica/indexing",
+            "replica/epoch_log",
+            "replica/batch_log",
+            "replica/handoff",
+            "replica/anti_entropy",
+            "replica/bootstrap",
+            "replica/serving",
+            "replica/partition",
+            "coordinator",
+            "statements",
+            "derived/change_streams",
+            "derived/materialized_views",
+            "derived/restore",
+            "node",
+        ],
+    },
+    Floors {
+        sources: "node/src",
+        root: "server/",
+        modules: &[
+            "machine/process",
+            "machine/disk",
+            "machine/identity",
+            "machine/audit_log",
+            "machine/security",
+            "platform/refused",
+            "platform/relay",
+            "platform/operations",
+            "platform/archive",
+            "platform/job_runner",
+            "platform/otlp",
+            "platform/world",
+            "native",
+            "management/snapshots",
+            "management/restore",
+            "management/reports",
+            "management/jobs",
+            "management/metrics",
+            "admin",
+            "lifecycle",
+        ],
+    },
+];
+
+/// The files that may queue a commit, and why that needs no further preparation. Every other write begins in
+/// `coordinator/write/preparation.rs`.
+pub const COMMITTERS: &[(&str, &str)] = &[
+    ("node/assembly/src/replica/serving/mod.rs", "a coordinator has prepared the mutation"),
+    ("node/assembly/src/replica/partition/mod.rs", "a proposal was prepared before it was made"),
+    ("node/assembly/src/replica/anti_entropy/repair/applier.rs", "another replica has the row already"),
+    ("node/assembly/src/replica/batch_log.rs", "stores a batch, and not its rows"),
+    ("node/assembly/src/replica/handoff.rs", "stores a hint, and not its rows"),
+    ("node/assembly/src/shared/view_barrier.rs", "writes no rows"),
 ];
 
 /// Directories and files of pure code: time and randomness come in as arguments, actions go out as values.

@@ -47,6 +47,7 @@ pub struct Coordinator {
     epoch_log: Arc<EpochLog>,
     anti_entropy: Arc<AntiEntropy>,
     replica: Arc<Replica>,
+    handoff: Arc<HintedHandoff>,
     parked: Parked,
     hint_window: Mutex<HintWindow>,
     pub(crate) locks: Arc<PartitionLocks>,
@@ -70,7 +71,7 @@ pub struct Parts {
 impl Coordinator {
     /// `first_sequence` must be above every operation number that this node gave out before it was restarted.
     pub fn new(context: Arc<Context>, parts: Parts, shard_count: u8, first_sequence: u64) -> Self {
-        let Parts { epoch_log, anti_entropy, replica, batch_log, .. } = parts.clone();
+        let Parts { epoch_log, anti_entropy, replica, batch_log, handoff } = parts.clone();
         let shards = (0..shard_count.max(1)).map(|i| Shard::new(i, first_sequence)).collect();
         let locks = Arc::new(PartitionLocks::new(context.clone(), anti_entropy.clone()));
         let dispatcher = Arc::new(Dispatcher::new(context.clone(), parts, locks.clone(), shards));
@@ -84,6 +85,7 @@ impl Coordinator {
             epoch_log,
             anti_entropy,
             replica,
+            handoff,
             locks,
             batch_log,
             dispatcher,

@@ -16,9 +16,9 @@ use super::Coordinator;
 use super::dispatcher::shard::InFlight;
 use super::dispatcher::turn::WorkBatch;
 use super::read::ReadRun;
-use super::write::entries::{EntryLevel, EntryWrite};
+use super::write::WriteRun;
 use super::write::legs::write_leg;
-use super::write::{AfterWrite, WriteRun};
+use crate::coordinator::write::preparation::{Origin, Ready};
 use crate::shared::depths::Depth;
 
 /// Maximum number of operations that wait for the log. Further ones end with a timeout.
@@ -79,7 +79,7 @@ impl Coordinator {
             }
             self.context.metrics.begun_anew.fetch_add(1, Ordering::Relaxed);
             match operation {
-                InFlight::Write(write, run) => self.write_anew(write, run),
+                InFlight::Write(write, run) => self.write_anew(write.into_inner(), run),
                 // Neither is ever parked.
                 InFlight::Settling(_) | InFlight::Step(..) => {}
                 InFlight::Read(_, run) | InFlight::Ranges(_, run) => self.read_anew(run),
@@ -131,34 +131,33 @@ impl Coordinator {
                 Err(_) => return run.fail(self, unknown),
             }
         }
-        let Some(level) = anew.first().map(|leg| EntryLevel::Client(leg.requirement.level())) else {
+        let Some(origin) = anew.first().map(|leg| Origin::Restarted(leg.requirement.level())) else {
             return self.in_turn(|turn| run.finish(self, Ok(()), turn));
         };
-        // The write may have been refused because of a new materialized view.
-        let Ok(entries) = cluster.late_entries(context, anew.iter().map(|leg| &leg.encoded)) else {
+        let Ok(prepared) = self.dispatcher.prepare_write(&cluster, anew, origin) else {
             return run.fail(self, unknown);
         };
-        let (entries, datacenter) =
-            (EntryWrite { entries, level, deadline_ms, trace: run.trace() }, cluster.local_datacenter_index());
-        let then: AfterWrite = Box::new(move |this, outcome, turn| match outcome {
-            Ok(()) => this.send_anew((anew, kind, deadline_ms), datacenter, run, unknown, turn),
-            Err(_) => run.finish(this, Err(unknown), turn),
+        let (limits, datacenter) = ((deadline_ms, run.trace()), cluster.local_datacenter_index());
+        self.in_turn(|turn| {
+            self.dispatcher.when_ready(prepared, limits, turn, move |this, legs, turn| match legs {
+                Ok(legs) => this.send_anew((legs, kind, deadline_ms), datacenter, run, unknown, turn),
+                Err(_) => run.finish(this, Err(unknown), turn),
+            })
         });
-        self.in_turn(|turn| self.dispatcher.write_entries(entries, turn, then));
     }
 
     /// `unknown` is the error if the write cannot be sent. Replicas may have applied the first attempt, so that Unavailable would be a
     /// false promise.
     fn send_anew(
         &self,
-        (legs, kind, deadline_ms): (Vec<WriteLeg>, WriteType, u64),
+        (legs, kind, deadline_ms): (Ready<Vec<WriteLeg>>, WriteType, u64),
         datacenter: u16,
         run: WriteRun,
         unknown: CqlError,
         turn: &mut WorkBatch,
     ) {
         let (now_ms, mut orders) = (self.dispatcher.now_ms(), Vec::new());
-        match WriteCoordination::start(legs, kind, self.context.local, datacenter, now_ms, deadline_ms, &mut orders) {
+        match legs.start(kind, (self.context.local, datacenter), (now_ms, deadline_ms), &mut orders) {
             Ok(write) => {
                 if let Err(InFlight::Write(_, run)) = self.dispatcher.start(InFlight::Write(write, run), orders, turn) {
                     run.finish(self, Err(unknown), turn);

@@ -111,6 +111,7 @@ impl Node {
             batch_log,
         };
         let coordinator = Arc::new(Coordinator::new(context.clone(), parts, shard_count, first_sequence));
+        handoff.set_own_receiver(Arc::<Coordinator>::downgrade(&coordinator));
         let queries =
             QueryProcessor::new(context.clone(), epoch_log.clone(), anti_entropy.clone(), coordinator.clone());
         let streams = ChangeStreams::new(context.clone(), epoch_log.clone(), coordinator.clone(), first_sequence);

@@ -9,9 +9,9 @@ use starling_message::{
 use starling_ring::HostId;
 use uuid::Uuid;
 
-use crate::coordinator::write::hints::ReceivedHint;
 use crate::derived::change_streams::Event;
 use crate::node::Node;
+use crate::replica::handoff::{HintEnvelope, HintReceiver};
 use crate::shared::platform::{CommitTicket, Deferral, PendingRead};
 use crate::shared::reply::{ReplyOwner, storage_failure};
 
@@ -40,7 +40,7 @@ impl Node {
                     self.streams.post(Event::Pull { coordinator, reply_to, fence, pull: pull.0 })
                 }
                 ReplicaRequest::Hint { mutation } => {
-                    self.coordinator.on_hint(ReceivedHint { from, coordinator, reply_to, fence, mutation })
+                    self.coordinator.on_hint(HintEnvelope { sender: coordinator, reply_to, fence }, mutation)
                 }
                 request => self.replica.on_request(from, coordinator, reply_to, fence, request),
             },

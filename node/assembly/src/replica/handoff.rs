@@ -1,8 +1,8 @@
 //! Hinted handoff: what a replica misses is kept here for it, and delivered when it is back; to whoever owns the data by then.
 
 use std::collections::{BTreeMap, HashMap};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock, Weak};
 
 use bytes::Bytes;
 use parking_lot::Mutex;
@@ -68,6 +68,8 @@ pub struct HintedHandoff {
     state: Mutex<State>,
     /// Answers that wait for the next tick, so that whoever brings one does not wait for the disk.
     answers: Mailbox<HintAnswer>,
+    /// Gets the hints of ranges that have moved to this node.
+    own_receiver: OnceLock<Weak<dyn HintReceiver>>,
     /// Counters since the node's start.
     pub metrics: HandoffMetrics,
 }
@@ -97,6 +99,20 @@ struct HintAnswer {
     outcome: DeliveryOutcome,
 }
 
+/// The sender of a hint, and what that sender knows of the replicas.
+#[derive(Clone, Copy)]
+pub(crate) struct HintEnvelope {
+    pub sender: HostId,
+    pub reply_to: ReplyTo,
+    pub fence: Fence,
+}
+
+/// Takes the hints for this node, whichever node has kept them.
+pub(crate) trait HintReceiver: Send + Sync {
+    /// Stores a hint, and answers its sender.
+    fn on_hint(&self, envelope: HintEnvelope, mutation: Payload);
+}
+
 /// Where a hint goes.
 enum Route {
     /// To these, with what is known of who owns the data.
@@ -120,7 +136,12 @@ impl HintedHandoff {
             paused_until_us: BTreeMap::new(),
         };
         let (answers, metrics) = (Mailbox::polled(), HandoffMetrics::default());
-        HintedHandoff { context, epoch_log, state: Mutex::new(state), answers, metrics }
+        HintedHandoff { context, epoch_log, state: Mutex::new(state), answers, own_receiver: OnceLock::new(), metrics }
+    }
+
+    /// Names the receiver of this node's own hints. It is created after this part, because it uses this part.
+    pub(crate) fn set_own_receiver(&self, receiver: Weak<dyn HintReceiver>) {
+        let _ = self.own_receiver.set(receiver);
     }
 
     /// The hints for each node that has missed something.
@@ -361,12 +382,8 @@ impl HintedHandoff {
                 let request = ReplicaRequest::Hint { mutation: Payload(mutation.clone()) };
                 let message = PeerMessage::Request { coordinator: local, reply_to, fence, request };
                 self.context.send(Destination::Host(*host), message);
-                continue;
-            }
-            let ticket = CommitTicket { coordinator: local, reply_to, hint_for: None, place: None };
-            let own = Mutation::decode(mutation).map_err(|_| ReplicaFailure::Malformed);
-            if let Err(failure) = own.and_then(|mutation| self.context.platform.commit(mutation.into(), ticket)) {
-                self.on_answer(operation, local, &ReplicaResponse::Failed(failure));
+            } else if let Some(receiver) = self.own_receiver.get().and_then(Weak::upgrade) {
+                receiver.on_hint(HintEnvelope { sender: local, reply_to, fence }, Payload(mutation.clone()));
             }
         }
     }

@@ -21,6 +21,7 @@ use super::step::AfterStep;
 use super::timers::Timers;
 use crate::coordinator::read::ReadRun;
 use crate::coordinator::write::WriteRun;
+use crate::coordinator::write::preparation::Ready;
 use crate::shared::traces::TraceKey;
 
 /// Memory limit of writes that were answered to the client while some replicas had not acknowledged them, in bytes.
@@ -31,9 +32,9 @@ const SETTLING_BYTES_MAX: usize = 8 << 20;
 /// An operation under way.
 pub enum InFlight {
     /// A write, and the client's call that waits for it.
-    Write(WriteCoordination, WriteRun),
+    Write(Ready<WriteCoordination>, WriteRun),
     /// A write that was answered to the client, while some replicas have yet to acknowledge it.
-    Settling(WriteCoordination),
+    Settling(Ready<WriteCoordination>),
     /// One command of a read, and the read that it is part of.
     Read(Box<ReadCoordination>, Box<ReadRun>),
     /// One command of a read that covers token ranges, and the read that it is part of.

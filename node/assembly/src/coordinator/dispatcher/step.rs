@@ -1,16 +1,18 @@
 //! Operations that are made of several steps: Paxos rounds, counter updates and logged batches. Each step is registered like any
 //! operation, with the code that continues after it.
 
-use starling_coordinate::{Gather, Order, ReplicaResponse, Work, WriteCoordination, WriteLeg};
+use starling_coordinate::{Gather, Order, ReplicaResponse, Work, WriteLeg};
 use starling_cql_lite::protocol::error::{CqlError, WriteType};
 use starling_message::{Fence, ReplicaRequest, ReplyTo};
 use starling_ring::HostId;
+use starling_storage::model::Mutation;
 
 use super::Dispatcher;
 use super::shard::{Ended, InFlight};
 use super::turn::WorkBatch;
 use crate::coordinator::Coordinator;
 use crate::coordinator::write::WriteRun;
+use crate::coordinator::write::preparation::Ready;
 use crate::replica::partition::Deferred;
 use crate::shared::cluster_state::ClusterState;
 use crate::shared::traces::TraceKey;
@@ -20,7 +22,7 @@ pub type AfterStep = Box<dyn FnOnce(&Coordinator, Gather, &mut WorkBatch) + Send
 
 /// A write that some replicas have applied already.
 pub(crate) struct Replication {
-    pub leg: WriteLeg,
+    pub leg: Ready<WriteLeg>,
     pub kind: WriteType,
     /// The replicas that have applied it, under the fence of the leg.
     pub applied_by: Vec<HostId>,
@@ -40,6 +42,11 @@ impl Dispatcher {
         self.context.now().us / 1_000
     }
 
+    /// The monotonic time at which a write that begins now times out, in milliseconds.
+    pub(crate) fn write_deadline_ms(&self) -> u64 {
+        self.now_ms() + self.context.config.settings.write_request_timeout.ms
+    }
+
     /// Sends a request to the replicas that `gather` awaits, and continues with `then` when the step has ended.
     pub(crate) fn step(
         &self,
@@ -53,8 +60,21 @@ impl Dispatcher {
         self.step_with(gather, fence, &Work::Serve(request.clone()), trace, turn, then);
     }
 
-    /// Like [`Dispatcher::step`], for any kind of work.
-    pub(crate) fn step_with(
+    /// Like [`Dispatcher::step`], for a read repair: `read` has rows that a replica has answered with.
+    pub(crate) fn repair_step(
+        &self,
+        gather: Gather,
+        fence: Fence,
+        read: &Mutation,
+        trace: Option<TraceKey>,
+        turn: &mut WorkBatch,
+        then: impl FnOnce(&Coordinator, Gather, &mut WorkBatch) + Send + 'static,
+    ) {
+        let work = Work::Mutate { encoded: read.encode(), mutation: None, forward_to: Vec::new() };
+        self.step_with(gather, fence, &work, trace, turn, then);
+    }
+
+    fn step_with(
         &self,
         gather: Gather,
         fence: Fence,
@@ -132,8 +152,7 @@ impl Dispatcher {
         let (now_ms, mut orders) = (self.now_ms(), Vec::new());
         let deadline_ms = now_ms + self.context.config.settings.write_request_timeout.ms;
         let (local, datacenter) = (self.context.local, cluster.local_datacenter_index());
-        let Ok(write) = WriteCoordination::start(vec![leg], kind, local, datacenter, now_ms, deadline_ms, &mut orders)
-        else {
+        let Ok(write) = leg.alone().start(kind, (local, datacenter), (now_ms, deadline_ms), &mut orders) else {
             let error = CqlError::write_timeout(unknown.0, 0, unknown.1, kind);
             return turn.ended.push(Ended::Write(WriteRun::Step(Box::new(then)), Err(error)));
         };

@@ -16,6 +16,7 @@ use super::round::{Round, Setting};
 use crate::coordinator::dispatcher::step::Replication;
 use crate::coordinator::dispatcher::turn::WorkBatch;
 use crate::coordinator::write::legs::write_leg;
+use crate::coordinator::write::preparation::{Exemption, Ready};
 
 impl Proposer {
     /// Commits a proposal that a quorum has accepted. `deciding` has the answers of the replicas that commit as they accept.
@@ -102,7 +103,7 @@ impl Proposer {
         let Round { mut transaction, setting: Setting { cluster, .. }, .. } = *round;
         let mutation = TableMutation { table: transaction.table.clone(), mutation };
         let leg = match write_leg(&self.context, &cluster, mutation, transaction.level) {
-            Ok(leg) => leg,
+            Ok(leg) => Ready::exempt(&cluster, leg, Exemption::DecidedProposal),
             Err(error) => return self.fail(transaction, error, turn),
         };
         // As in Cassandra, the type SIMPLE tells the client that the write is decided.

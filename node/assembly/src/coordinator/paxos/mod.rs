@@ -8,7 +8,7 @@
 mod append;
 mod commit;
 mod companions;
-mod entries;
+mod proposing;
 mod purpose;
 mod queue;
 mod round;

@@ -211,8 +211,8 @@ impl Proposer {
             self.release(&round, is_clean, turn);
             return self.fail(round.transaction, crate::coordinator::write::legs::too_large(size, max), turn);
         }
-        match round.entries_of(&mutations) {
-            Ok(entries) => self.propose_own(round, proposal, outcome, entries, turn),
+        match self.dispatcher.prepare_write(&round.setting.cluster, proposal, round.origin()) {
+            Ok(proposal) => self.propose_own(round, proposal, outcome, turn),
             Err(error) => {
                 self.release(&round, is_clean, turn);
                 self.fail(round.transaction, error, turn);

@@ -6,7 +6,7 @@ use std::sync::atomic::Ordering;
 use starling_coordinate::paxos::acceptor::Seen;
 use starling_coordinate::paxos::outcome::Outcome;
 use starling_coordinate::paxos::{Findings, Previous};
-use starling_coordinate::{Gather, Replica, Voters, Work};
+use starling_coordinate::{Gather, Replica, Voters};
 use starling_cql_lite::protocol::error::CqlError;
 use starling_message::{
     Ballot, Fence, PartitionAnswer, PartitionRequest, PartitionStep, Payload, Prepare, Proposal, ReplicaRequest,
@@ -22,6 +22,7 @@ use crate::coordinator::Coordinator;
 use crate::coordinator::dispatcher::step::order;
 use crate::coordinator::dispatcher::turn::WorkBatch;
 use crate::coordinator::write::legs::{requirements, written_replicas};
+use crate::coordinator::write::preparation::Ready;
 use crate::replica::partition::Deferred;
 use crate::shared::cluster_state::ClusterState;
 use crate::shared::traces::TraceKey;
@@ -242,11 +243,10 @@ impl Proposer {
         let Some((mutation, complete)) = repair else { return self.decide(round, &findings, turn) };
         self.context.metrics.read_repairs.fetch_add(1, Ordering::Relaxed);
         let gather = Gather::quorum(&round.setting.voters, &complete, round.until_ms(self.dispatcher.now_ms()));
-        let work = Work::Mutate { encoded: mutation.encode(), mutation: None, forward_to: Vec::new() };
-        self.dispatcher.step_with(
+        self.dispatcher.repair_step(
             gather,
             round.setting.fence,
-            &work,
+            &mutation,
             round.trace(),
             turn,
             move |this, gather, turn| match gather.is_met() {
@@ -260,7 +260,7 @@ impl Proposer {
     pub(super) fn propose(
         &self,
         round: Box<Round>,
-        proposal: Proposal,
+        proposal: Ready<Proposal>,
         outcome: Option<Outcome>,
         turn: &mut WorkBatch,
     ) {
@@ -298,7 +298,7 @@ impl Proposer {
     fn ask_to_accept(
         &self,
         round: Box<Round>,
-        proposal: Proposal,
+        proposal: Ready<Proposal>,
         outcome: Option<Outcome>,
         (gather, decides): (Gather, bool),
         turn: &mut WorkBatch,
@@ -307,7 +307,7 @@ impl Proposer {
             round.request(PartitionStep::Accept { ballot: round.setting.ballot, proposal: proposal.clone(), decides });
         let (fence, trace, deferred) = (round.setting.fence, round.trace(), round.deferred.map(Deferred::Confirm));
         let then = move |this: &Coordinator, gather: Gather, turn: &mut WorkBatch| match gather.is_met() {
-            true => this.proposer.commit(round, proposal, outcome, decides.then_some(&gather), turn),
+            true => this.proposer.commit(round, proposal.into_inner(), outcome, decides.then_some(&gather), turn),
             false => this.proposer.retry(round.transaction, &gather, turn),
         };
         if deferred.is_none() {

@@ -15,6 +15,7 @@ use starling_ring::{ConsistencyLevel, HostId, Token};
 use starling_storage::model::Mutation;
 
 use super::legs::{checked_legs, write_leg, written_replicas};
+use super::preparation::{Exemption, Ready};
 use crate::coordinator::call::ClientCall;
 use crate::coordinator::dispatcher::Dispatcher;
 use crate::coordinator::dispatcher::step::Replication;
@@ -214,7 +215,7 @@ impl Counters {
             return update.time_out(&self.context);
         };
         let replication = Replication {
-            leg,
+            leg: Ready::exempt(cluster, leg, Exemption::CounterTotals),
             kind: WriteType::Counter,
             applied_by: vec![leader],
             request: None,

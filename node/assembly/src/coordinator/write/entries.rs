@@ -1,14 +1,12 @@
-//! Writes the entries of materialized views. Every mutation of a base table has its entries written before any replica gets it.
+//! Sends the entries of materialized views to their replicas.
 
-use std::sync::atomic::Ordering;
-
-use starling_coordinate::{WriteCoordination, WriteLeg};
+use starling_coordinate::WriteLeg;
 use starling_cql_lite::protocol::error::{CqlError, WriteType};
-use starling_query::plan::{NewEntries, TableMutation};
+use starling_query::plan::TableMutation;
 use starling_ring::ConsistencyLevel;
-use starling_storage::model::Mutation;
 
 use super::legs::limited_write_leg;
+use super::preparation::{Exemption, Ready};
 use super::{AfterWrite, WriteRun};
 use crate::coordinator::dispatcher::Dispatcher;
 use crate::coordinator::dispatcher::shard::{Ended, InFlight};
@@ -34,55 +32,6 @@ pub(crate) enum EntryLevel {
     AllPlaced,
     /// One replica, and the others get no hints. This is for deletions, which may be lost.
     Unhinted,
-}
-
-/// Entries that are to be written.
-#[derive(Default)]
-pub(crate) struct Entries {
-    pub mutations: Vec<TableMutation>,
-    /// The error for a row whose key in a view would be too long. A client's write has to fail with it.
-    pub refusal: Option<CqlError>,
-}
-
-impl ClusterState {
-    /// The entries for mutations. `late_stamp` is the present time if the mutations were issued earlier: the sweep may have deleted
-    /// the entries with their own stamps by now.
-    #[inline]
-    pub(crate) fn entries_of<'a>(
-        &self,
-        mutations: impl Iterator<Item = &'a Mutation>,
-        late_stamp: Option<u64>,
-    ) -> Result<Entries, CqlError> {
-        let mut entries = Entries::default();
-        if self.base_tables().is_empty() {
-            return Ok(entries);
-        }
-        for mutation in mutations {
-            let Some(base) = self.base_tables().get(&mutation.table.id) else { continue };
-            base.writes.fetch_add(mutation.partition.rows.len().max(1) as u64, Ordering::Relaxed);
-            let stamp = mutation.issue_stamp.max(late_stamp.unwrap_or(0));
-            for plan in base.plans.as_ref().map_err(Clone::clone)? {
-                let mut new = NewEntries::default();
-                plan.add_entries(&mutation.partition, stamp, &mut new);
-                entries.refusal = entries.refusal.or(new.refusals.pop());
-                entries.mutations.extend(plan.mutations(new.rows, mutation.table.incarnation, stamp));
-            }
-        }
-        Ok(entries)
-    }
-
-    /// The entries for mutations that were issued earlier, and that may reach their first replica only now.
-    pub(crate) fn late_entries<'a>(
-        &self,
-        context: &Context,
-        encoded: impl Iterator<Item = &'a bytes::Bytes>,
-    ) -> Result<Vec<TableMutation>, CqlError> {
-        if self.base_tables().is_empty() {
-            return Ok(Vec::new());
-        }
-        let mutations: Vec<Mutation> = encoded.filter_map(|encoded| Mutation::decode(encoded).ok()).collect();
-        Ok(self.entries_of(mutations.iter(), Some(context.present_stamp(self)))?.mutations)
-    }
 }
 
 fn add_legs(
@@ -127,12 +76,7 @@ pub(crate) struct EntryWrite {
 impl Dispatcher {
     /// A write of entries that no client's request limits.
     pub(crate) fn own_entry_write(&self, entries: Vec<TableMutation>, level: EntryLevel) -> EntryWrite {
-        EntryWrite {
-            entries,
-            level,
-            deadline_ms: self.now_ms() + self.context.config.settings.write_request_timeout.ms,
-            trace: None,
-        }
+        EntryWrite { entries, level, deadline_ms: self.write_deadline_ms(), trace: None }
     }
 
     /// Writes entries, and continues with `then` once all have met their level, or one has failed.
@@ -148,13 +92,10 @@ impl Dispatcher {
         let (datacenter, deadline_ms, is_empty) =
             (cluster.local_datacenter_index(), write.deadline_ms, legs.is_empty());
         let started = built.and_then(|()| {
-            WriteCoordination::start(
-                legs,
+            Ready::exempt(&cluster, legs, Exemption::ViewEntries).start(
                 WriteType::View,
-                context.local,
-                datacenter,
-                self.now_ms(),
-                deadline_ms,
+                (context.local, datacenter),
+                (self.now_ms(), deadline_ms),
                 &mut orders,
             )
         });

@@ -1,17 +1,16 @@
-//! Writes the view entries of the hints that this node receives, for a limited number of hints at a time.
+//! Prepares and stores the hints for this node, a limited number at a time.
 //!
-//! Each hint causes several writes, and a sender repeats a hint that fails. Without a limit, those writes can keep slow replicas so
+//! Each hint for a table with views causes several writes, and a sender repeats a hint that fails. Without a limit, those writes can keep slow replicas so
 //! busy that all of them time out, for good.
 
 use std::collections::VecDeque;
 
-use starling_message::{Fence, Payload, ReplicaFailure, ReplicaRequest, ReplyTo};
-use starling_query::plan::TableMutation;
-use starling_ring::HostId;
+use starling_message::{Payload, ReplicaAnswer, ReplicaFailure};
 
-use super::entries::EntryLevel;
+use super::preparation::{Origin, Pending, Prepared, Ready};
 use crate::coordinator::Coordinator;
 use crate::coordinator::dispatcher::turn::WorkBatch;
+use crate::replica::handoff::{HintEnvelope, HintReceiver};
 use crate::shared::depths::Depth;
 
 /// The number of hints whose entries are written at a time: at first, and at most. It is halved by each failure.
@@ -24,19 +23,10 @@ const OVERHEAD_BYTES: usize = 512;
 /// A hint that has waited longer is refused, because its sender will soon stop waiting for the answer. In milliseconds.
 const WAIT_MAX_MS: u64 = 2_000;
 
-/// A hint for this node.
-pub(crate) struct ReceivedHint {
-    pub from: HostId,
-    pub coordinator: HostId,
-    pub reply_to: ReplyTo,
-    pub fence: Fence,
-    pub mutation: Payload,
-}
-
 /// A hint whose entries are not written yet.
 struct WaitingHint {
-    hint: ReceivedHint,
-    entries: Vec<TableMutation>,
+    envelope: HintEnvelope,
+    mutation: Pending<Payload>,
     /// The entries cover the views of this epoch.
     epoch: u64,
     /// The monotonic time of its arrival, in milliseconds.
@@ -45,7 +35,7 @@ struct WaitingHint {
 
 impl WaitingHint {
     fn size_bytes(&self) -> usize {
-        self.hint.mutation.0.len() + OVERHEAD_BYTES * (1 + self.entries.len())
+        self.mutation.write().0.len() + OVERHEAD_BYTES * (1 + self.mutation.entry_count())
     }
 }
 
@@ -69,9 +59,9 @@ impl HintWindow {
     }
 
     /// Queues a hint, or returns it if the queue is full. An empty queue takes a hint of any size.
-    fn push(&mut self, hint: WaitingHint) -> Option<ReceivedHint> {
+    fn push(&mut self, hint: WaitingHint) -> Option<HintEnvelope> {
         if !self.waiting.is_empty() && self.waiting_bytes + hint.size_bytes() > WAITING_BYTES_MAX {
-            return Some(hint.hint);
+            return Some(hint.envelope);
         }
         self.waiting_bytes += hint.size_bytes();
         self.waiting.push_back(hint);
@@ -97,62 +87,65 @@ impl HintWindow {
     }
 }
 
-impl Coordinator {
-    /// Takes a hint for this node. Its coordinator may not have known a view, so the entries are written once more.
-    pub(crate) fn on_hint(&self, hint: ReceivedHint) {
+impl HintReceiver for Coordinator {
+    fn on_hint(&self, envelope: HintEnvelope, mutation: Payload) {
         let Some(cluster) = self.context.cluster_state() else { return };
         let epoch = cluster.metadata.position.epoch;
-        let entries = match cluster.late_entries(&self.context, std::iter::once(&hint.mutation.0)) {
-            Ok(entries) if entries.is_empty() => return self.apply_hint(hint, epoch),
-            Ok(entries) => entries,
-            Err(_) => return self.refuse_hint(&hint),
+        let mutation = match self.dispatcher.prepare_write(&cluster, mutation, Origin::Hint) {
+            Ok(Prepared::Ready(mutation)) => return self.store_hint(envelope, &mutation, epoch),
+            Ok(Prepared::Pending(mutation)) => mutation,
+            Err(_) => return self.refuse_hint(envelope),
         };
-        let waiting = WaitingHint { hint, entries, epoch, arrived_ms: self.dispatcher.now_ms() };
+        let waiting = WaitingHint { envelope, mutation, epoch, arrived_ms: self.dispatcher.now_ms() };
         let refused = self.hint_window.lock().push(waiting);
         match refused {
-            Some(hint) => self.refuse_hint(&hint),
-            None => self.in_turn(|turn| self.write_entries_of_hints(turn)),
+            Some(envelope) => self.refuse_hint(envelope),
+            None => self.in_turn(|turn| self.begin_waiting_hints(turn)),
         }
     }
+}
 
-    fn write_entries_of_hints(&self, turn: &mut WorkBatch) {
+impl Coordinator {
+    fn begin_waiting_hints(&self, turn: &mut WorkBatch) {
         let next = || self.hint_window.lock().begin_next();
-        while let Some(WaitingHint { hint, entries, epoch, arrived_ms }) = next() {
+        while let Some(WaitingHint { envelope, mutation, epoch, arrived_ms }) = next() {
             if self.dispatcher.now_ms().saturating_sub(arrived_ms) > WAIT_MAX_MS {
                 self.hint_window.lock().end(None);
-                self.refuse_hint(&hint);
+                self.refuse_hint(envelope);
                 continue;
             }
-            let write = self.dispatcher.own_entry_write(entries, EntryLevel::Available);
-            self.dispatcher.write_entries(
-                write,
-                turn,
-                Box::new(move |this, outcome, turn| {
-                    this.hint_window.lock().end(Some(outcome.is_ok()));
-                    match outcome {
-                        Ok(()) => this.apply_hint(hint, epoch),
-                        Err(_) => this.refuse_hint(&hint),
-                    }
-                    this.write_entries_of_hints(turn);
-                }),
-            );
+            let limits = (self.dispatcher.write_deadline_ms(), None);
+            self.dispatcher.when_ready(Prepared::Pending(mutation), limits, turn, move |this, mutation, turn| {
+                this.hint_window.lock().end(Some(mutation.is_ok()));
+                match mutation {
+                    Ok(mutation) => this.store_hint(envelope, &mutation, epoch),
+                    Err(_) => this.refuse_hint(envelope),
+                }
+                this.begin_waiting_hints(turn);
+            });
         }
     }
 
-    /// Stores a hint whose entries are written for the views of `epoch`, unless there is a newer view.
-    fn apply_hint(&self, hint: ReceivedHint, epoch: u64) {
-        if self
-            .context
-            .cluster_state()
-            .is_some_and(|cluster| cluster.base_tables().values().any(|base| base.since_epoch > epoch))
-        {
-            return self.refuse_hint(&hint);
+    /// Stores a hint that was prepared in `epoch`, unless a view was created since.
+    fn store_hint(&self, envelope: HintEnvelope, mutation: &Ready<Payload>, epoch: u64) {
+        let Some(cluster) = self.context.cluster_state() else { return };
+        if cluster.base_tables().values().any(|base| base.since_epoch > epoch) {
+            return self.refuse_hint(envelope);
         }
-        let ReceivedHint { from, coordinator, reply_to, fence, mutation } = hint;
-        self.replica.on_request(from, coordinator, reply_to, fence, ReplicaRequest::Hint { mutation });
+        if let Err(answer) = self.replica.commit_hint(&cluster, envelope, mutation) {
+            self.answer_hint(envelope, answer);
+        }
     }
 
-    fn refuse_hint(&self, hint: &ReceivedHint) {
-        self.replica.answer(hint.coordinator, hint.reply_to, ReplicaFailure::Overloaded.into());
+    fn refuse_hint(&self, envelope: HintEnvelope) {
+        self.answer_hint(envelope, ReplicaFailure::Overloaded.into());
+    }
+
+    fn answer_hint(&self, HintEnvelope { sender, reply_to, .. }: HintEnvelope, answer: ReplicaAnswer) {
+        if sender == self.context.local {
+            self.handoff.on_answer(reply_to.operation, sender, &answer.into());
+        } else {
+            self.replica.answer(sender, reply_to, answer);
+        }
     }
 }

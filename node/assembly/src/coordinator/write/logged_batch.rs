@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use starling_coordinate::{Gather, Replica, ReplicaPart, WriteCoordination, WriteLeg};
+use starling_coordinate::{Gather, Replica, ReplicaPart, WriteLeg};
 use starling_cql_lite::protocol::error::{CqlError, WriteType};
 use starling_message::{BatchLogRequest, Fence, LoggedBatch, Payload, ReplicaFailure, ReplicaRequest, ReplyTo};
 use starling_query::plan::TableMutation;
@@ -12,9 +12,9 @@ use starling_ring::{ConsistencyLevel, HostId};
 use starling_storage::model::{Mutation, TableId};
 use starling_storage::store::Refusal;
 
-use super::entries::EntryLevel;
+use super::WriteRun;
 use super::legs::write_leg;
-use super::{AfterWrite, WriteRun};
+use super::preparation::{Origin, Prepared, Ready};
 use crate::coordinator::dispatcher::Dispatcher;
 use crate::coordinator::dispatcher::shard::{Ended, InFlight};
 use crate::coordinator::dispatcher::turn::WorkBatch;
@@ -38,7 +38,7 @@ const REPLAYS_PER_TICK: usize = 128;
 struct Logging {
     id: u128,
     request: ReplicaRequest,
-    legs: Vec<WriteLeg>,
+    legs: Ready<Vec<WriteLeg>>,
     run: WriteRun,
     datacenter: u16,
     deadline_ms: u64,
@@ -67,7 +67,7 @@ impl LoggedBatches {
     pub(super) fn write_logged(
         &self,
         cluster: &ClusterState,
-        legs: Vec<WriteLeg>,
+        legs: Ready<Vec<WriteLeg>>,
         run: WriteRun,
         deadline_ms: u64,
         turn: &mut WorkBatch,
@@ -170,16 +170,9 @@ impl LoggedBatches {
         let hosts: BTreeSet<HostId> =
             candidates.iter().take(asked).map(|candidate| candidate.host).chain(stored_by).collect();
         let (local, mut orders) = (self.context.local, Vec::new());
-        let mut write = WriteCoordination::start(
-            legs,
-            WriteType::Batch,
-            local,
-            datacenter,
-            self.dispatcher.now_ms(),
-            deadline_ms,
-            &mut orders,
-        )
-        .expect("the legs were found available before the batch was stored");
+        let mut write = legs
+            .start(WriteType::Batch, (local, datacenter), (self.dispatcher.now_ms(), deadline_ms), &mut orders)
+            .expect("the legs were found available before the batch was stored");
         write.set_logged(id, hosts.into_iter().collect(), copies_min);
         let trace = run.trace();
         self.dispatcher.carry_out(self.dispatcher.register(InFlight::Write(write, run), trace), orders, turn);
@@ -207,32 +200,30 @@ impl LoggedBatches {
             if candidates.len() < COPIES.min(cluster.metadata.members.len()) && legs.iter().any(is_replicated) {
                 continue;
             }
-            // The batch may be older than a materialized view.
-            let Ok(entries) = cluster.late_entries(&self.context, legs.iter().map(|leg| &leg.encoded)) else {
-                continue;
-            };
-            let logging = Logging {
+            let (local, datacenter) = (cluster.local, cluster.local_datacenter_index());
+            let deadline_ms = self.dispatcher.write_deadline_ms();
+            let logging = move |legs| Logging {
                 id,
                 candidates,
                 request: ReplicaRequest::BatchLog(Box::new(BatchLogRequest::Copy(batch))),
                 legs,
                 run: WriteRun::Step(Box::new(|_, _, _| {})),
-                datacenter: cluster.local_datacenter_index(),
-                deadline_ms: self.dispatcher.now_ms() + self.context.config.settings.write_request_timeout.ms,
+                datacenter,
+                deadline_ms,
                 asked: 0,
-                stored_by: vec![cluster.local],
+                stored_by: vec![local],
                 refusals: 0,
             };
-            if entries.is_empty() {
-                self.store_batch(Box::new(logging), turn);
-                continue;
+            // After an error, the batch stays in the log for the next replay.
+            match self.dispatcher.prepare_write(cluster, legs, Origin::ReplayedBatch) {
+                Ok(Prepared::Ready(legs)) => self.store_batch(Box::new(logging(legs)), turn),
+                Ok(pending) => self.dispatcher.when_ready(pending, (deadline_ms, None), turn, |this, legs, turn| {
+                    if let Ok(legs) = legs {
+                        this.batches.store_batch(Box::new(logging(legs)), turn);
+                    }
+                }),
+                Err(_) => {}
             }
-            let then: AfterWrite = Box::new(|this, outcome, turn| {
-                if outcome.is_ok() {
-                    this.batches.store_batch(Box::new(logging), turn);
-                }
-            });
-            self.dispatcher.write_entries(self.dispatcher.own_entry_write(entries, EntryLevel::Available), turn, then);
         }
     }
 

@@ -1,14 +1,15 @@
-//! Writes of clients: finds the replicas of each mutation, and checks the limits of batches.
+//! Writes. This file has the plain writes of clients and of restores. Every kind of write passes its [`preparation`].
 
 pub(crate) mod counter;
 pub(crate) mod entries;
 pub(crate) mod hints;
 pub(crate) mod legs;
 pub(crate) mod logged_batch;
+mod outbox;
+pub(crate) mod preparation;
 
-use starling_coordinate::{WriteCoordination, WriteLeg};
+use starling_coordinate::WriteLeg;
 use starling_cql_lite::protocol::error::{CqlError, WriteType};
-use starling_planted::{Bug, is_planted};
 use starling_query::plan::WriteOperation;
 use starling_ring::ConsistencyLevel;
 
@@ -16,8 +17,8 @@ use super::Coordinator;
 use super::call::ClientCall;
 use super::dispatcher::shard::InFlight;
 use super::dispatcher::turn::WorkBatch;
-use super::write::entries::{EntryLevel, EntryWrite};
 use crate::coordinator::write::legs::checked_legs;
+use crate::coordinator::write::preparation::{Origin, Pending, Prepared, Ready};
 use crate::shared::client::ClientResponse;
 use crate::shared::cluster_state::ClusterState;
 use crate::shared::traces::TraceKey;
@@ -73,13 +74,13 @@ impl Coordinator {
         level: ConsistencyLevel,
         now_us: u64,
     ) {
-        self.begin_write(cluster, call, write, level, now_us, Origin::Client);
+        self.begin_write(cluster, call, write, level, now_us, Origin::Client(level));
     }
 
     /// Writes rows of a snapshot at QUORUM.
     pub fn write_restored(&self, cluster: &ClusterState, call: ClientCall, write: WriteOperation) {
-        let now_us = call.began_us;
-        self.begin_write(cluster, call, write, ConsistencyLevel::Quorum, now_us, Origin::Snapshot);
+        let (level, now_us) = (ConsistencyLevel::Quorum, call.began_us);
+        self.begin_write(cluster, call, write, level, now_us, Origin::Snapshot(level));
     }
 
     fn begin_write(
@@ -100,52 +101,32 @@ impl Coordinator {
         };
         let now_ms = now_us / 1_000;
         let deadline_ms = now_ms + context.config.settings.write_request_timeout.ms;
-        if !cluster.base_tables().is_empty() {
-            return self.write_with_entries(cluster, (legs, kind), run, (level, origin), deadline_ms);
+        match self.dispatcher.prepare_write(cluster, legs, origin) {
+            Ok(Prepared::Ready(legs)) => {
+                self.in_turn(|turn| self.send_write(cluster, (legs, kind), run, (now_ms, deadline_ms), turn))
+            }
+            Ok(Prepared::Pending(legs)) => self.send_when_ready((legs, kind), run, deadline_ms),
+            Err(error) => run.fail(self, error),
         }
-        self.in_turn(|turn| self.send_write(cluster, (legs, kind), run, (now_ms, deadline_ms), turn));
     }
 
-    /// Writes the entries that a write needs in materialized views, and then the write itself.
+    /// Sends a write after its preparation. A write that cannot succeed is refused before that preparation sends anything.
     #[inline(never)]
-    fn write_with_entries(
-        &self,
-        cluster: &ClusterState,
-        (legs, kind): (Vec<WriteLeg>, WriteType),
-        run: WriteRun,
-        (level, origin): (ConsistencyLevel, Origin),
-        deadline_ms: u64,
-    ) {
-        let entries =
-            cluster.entries_of(legs.iter().filter_map(|leg| leg.mutation.as_ref()), None).and_then(|entries| {
-                match entries.refusal {
-                    Some(refusal) if origin == Origin::Client => Err(refusal),
-                    _ if entries.mutations.is_empty() => Ok(Vec::new()),
-                    _ => self
-                        .dispatcher
-                        .admit()
-                        .and_then(|()| legs.iter().try_for_each(WriteLeg::check_available))
-                        .map(|()| entries.mutations),
-                }
-            });
-        let entries = match entries {
-            Ok(entries) => EntryWrite { entries, level: EntryLevel::Client(level), deadline_ms, trace: run.trace() },
-            Err(error) => return run.fail(self, error),
-        };
-        self.in_turn(|turn| {
-            if entries.entries.is_empty() || is_planted(Bug::RowBeforeEntry) {
-                self.dispatcher.write_entries(entries, turn, Box::new(|_, _, _| {}));
-                return self.send_write(cluster, (legs, kind), run, (self.dispatcher.now_ms(), deadline_ms), turn);
+    fn send_when_ready(&self, (legs, kind): (Pending<Vec<WriteLeg>>, WriteType), run: WriteRun, deadline_ms: u64) {
+        if let Err(error) =
+            self.dispatcher.admit().and_then(|()| legs.write().iter().try_for_each(WriteLeg::check_available))
+        {
+            return run.fail(self, error);
+        }
+        let limits = (deadline_ms, run.trace());
+        let send = move |this: &Coordinator, legs, turn: &mut WorkBatch| match legs {
+            Ok(legs) => {
+                let cluster = this.context.cluster_state().expect("a node keeps its cluster state");
+                this.send_write(&cluster, (legs, kind), run, (this.dispatcher.now_ms(), deadline_ms), turn);
             }
-            let then: AfterWrite = Box::new(move |this, outcome, turn| match (outcome, this.context.cluster_state()) {
-                (Ok(()), Some(cluster)) => {
-                    this.send_write(&cluster, (legs, kind), run, (this.dispatcher.now_ms(), deadline_ms), turn)
-                }
-                (Ok(()), None) => unreachable!("a node keeps its view"),
-                (error, _) => run.finish(this, error, turn),
-            });
-            self.dispatcher.write_entries(entries, turn, then);
-        });
+            Err(error) => run.finish(this, Err(error), turn),
+        };
+        self.in_turn(|turn| self.dispatcher.when_ready(Prepared::Pending(legs), limits, turn, send));
     }
 
     /// Sends a client's write to its replicas, or first to the batch log.
@@ -153,7 +134,7 @@ impl Coordinator {
     fn send_write(
         &self,
         cluster: &ClusterState,
-        (legs, kind): (Vec<WriteLeg>, WriteType),
+        (legs, kind): (Ready<Vec<WriteLeg>>, WriteType),
         run: WriteRun,
         (now_ms, deadline_ms): (u64, u64),
         turn: &mut WorkBatch,
@@ -162,7 +143,7 @@ impl Coordinator {
             return self.batches.write_logged(cluster, legs, run, deadline_ms, turn);
         }
         let (datacenter, mut orders) = (cluster.local_datacenter_index(), Vec::new());
-        match WriteCoordination::start(legs, kind, self.context.local, datacenter, now_ms, deadline_ms, &mut orders) {
+        match legs.start(kind, (self.context.local, datacenter), (now_ms, deadline_ms), &mut orders) {
             Ok(write) => {
                 if let Err(InFlight::Write(_, run)) = self.dispatcher.start(InFlight::Write(write, run), orders, turn) {
                     run.finish(self, Err(self.dispatcher.overloaded()), turn);
@@ -171,12 +152,4 @@ impl Coordinator {
             Err(error) => run.finish(self, Err(error), turn),
         }
     }
-}
-
-/// Where a write comes from.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Origin {
-    Client,
-    /// A row of a snapshot is restored even if its key is too long for a materialized view. It may be older than the view.
-    Snapshot,
 }

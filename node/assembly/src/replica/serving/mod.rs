@@ -21,6 +21,7 @@ use starling_storage::store::{ReadMode, StoreError};
 
 use super::anti_entropy::AntiEntropy;
 use super::epoch_log::EpochLog;
+use super::handoff::HintEnvelope;
 use super::serving::file_latency::FileLatency;
 use crate::shared::cluster_state::ClusterState;
 use crate::shared::context::Context;
@@ -79,9 +80,10 @@ impl Replica {
         match request {
             ReplicaRequest::Mutate { mutation, forward_to } => {
                 self.forward(coordinator, reply_to, fence, &mutation, forward_to);
-                self.mutate(&cluster, fence, (coordinator, reply_to), &mutation, false);
+                if let Err(answer) = self.mutate(&cluster, fence, (coordinator, reply_to), &mutation, false) {
+                    self.answer(coordinator, reply_to, answer);
+                }
             }
-            ReplicaRequest::Hint { mutation } => self.mutate(&cluster, fence, (coordinator, reply_to), &mutation, true),
             ReplicaRequest::Read { command, digest_only, is_resync } => {
                 let reply = ReadReply { coordinator: from, reply_to, digest_only, live_only: false };
                 self.read_for(&cluster, fence, reply, &command, is_resync);
@@ -91,10 +93,25 @@ impl Replica {
                 self.read_for(&cluster, fence, reply, &command, false);
             }
             ReplicaRequest::ReadRanges(read) => self.read_ranges_for(&cluster, fence, (from, reply_to), &read),
-            ReplicaRequest::Partition(_) | ReplicaRequest::BatchLog(_) | ReplicaRequest::Outbox(_) => {
+            ReplicaRequest::Hint { .. }
+            | ReplicaRequest::Partition(_)
+            | ReplicaRequest::BatchLog(_)
+            | ReplicaRequest::Outbox(_) => {
                 unreachable!("the node passes these to their owners")
             }
         }
+    }
+
+    /// Queues a prepared hint for commit. `Err` has the answer if it is known at once.
+    pub(crate) fn commit_hint(
+        &self,
+        cluster: &ClusterState,
+        HintEnvelope { sender, reply_to, fence }: HintEnvelope,
+        mutation: &Payload,
+    ) -> Result<(), ReplicaAnswer> {
+        self.anti_entropy.note_foreground();
+        self.epoch_log.fetch_if_behind(cluster, sender, fence.position);
+        self.mutate(cluster, fence, (sender, reply_to), mutation, true)
     }
 
     /// Sends a replica's answer to the coordinator.
@@ -226,22 +243,17 @@ impl Replica {
         (coordinator, reply_to): (HostId, ReplyTo),
         payload: &Payload,
         is_hint: bool,
-    ) {
-        let decoded = Mutation::decode(&payload.0).map_err(|_| ReplicaFailure::Malformed.into());
-        let taken = decoded.and_then(|mutation| {
-            cluster.check_write(fence, coordinator, &mutation)?;
-            if !is_planted(Bug::LateWriteAfterTruncate) {
-                self.context.store.check_table(mutation.table).map_err(refused)?;
-            }
-            if is_hint && self.context.postpones_hints(mutation.table.id) {
-                return Err(ReplicaFailure::Overloaded.into());
-            }
-            let place = Some(cluster.place_of(&mutation));
-            self.commit(mutation, CommitTicket { coordinator, reply_to, hint_for: None, place })
-        });
-        if let Err(answer) = taken {
-            self.answer(coordinator, reply_to, answer);
+    ) -> Result<(), ReplicaAnswer> {
+        let mutation = Mutation::decode(&payload.0).map_err(|_| ReplicaFailure::Malformed)?;
+        cluster.check_write(fence, coordinator, &mutation)?;
+        if !is_planted(Bug::LateWriteAfterTruncate) {
+            self.context.store.check_table(mutation.table).map_err(refused)?;
         }
+        if is_hint && self.context.postpones_hints(mutation.table.id) {
+            return Err(ReplicaFailure::Overloaded.into());
+        }
+        let place = Some(cluster.place_of(&mutation));
+        self.commit(mutation, CommitTicket { coordinator, reply_to, hint_for: None, place })
     }
 
     /// Reads for another coordinator, at once or deferred.

@@ -97,6 +97,34 @@ fn a_rerouted_hint_does_not_wait_for_a_member_that_is_gone() {
     assert!(lone.node.handoff.metrics.rerouted.load(Ordering::Relaxed) > 0);
 }
 
+/// A hint is older than a view, and its range has moved to the node that keeps the hint.
+#[test]
+fn a_hint_that_is_rerouted_to_its_keeper_gets_its_view_entry() {
+    let mut lone = Lone::start();
+    let (key, view_key) = (lone.key_of(2), lone.key_of(3));
+    lone.decide("ALTER KEYSPACE k WITH replication = {'class': 'SimpleStrategy', 'replication_factor': 2}");
+    lone.bury(host(3));
+    lone.ask_at(ConsistencyLevel::One, INSERT, vec![key, view_key], 1);
+    assert_eq!(lone.write_hints(), 1);
+    lone.decide("ALTER KEYSPACE k WITH replication = {'class': 'SimpleStrategy', 'replication_factor': 1}");
+    lone.decide(
+        "CREATE MATERIALIZED VIEW k.v AS SELECT * FROM k.t WHERE a IS NOT NULL AND b IS NOT NULL PRIMARY KEY (b, a)",
+    );
+    lone.revive(3);
+    lone.give_up(2);
+    // The first attempt fails at the commit, which this node refuses. The hint must stay, and be tried again.
+    for _ in 0..2 {
+        lone.node.handoff.tick();
+        let entries = mutations(&lone);
+        let [(to, reply_to, _)] = entries[..] else { panic!("one entry is written first, not {entries:?}") };
+        assert_eq!(to, host(3));
+        answer(&lone, to, reply_to, ReplicaAnswer::Applied);
+        assert!(lone.sent().is_empty(), "a node sends no answer to itself");
+        assert!(delivered(&lone).is_empty());
+        lone.pass_ms(200);
+    }
+}
+
 #[test]
 fn what_was_truncated_meanwhile_stays_gone() {
     for statement in ["TRUNCATE k.t", "DROP TABLE k.t"] {
