@@ -22,3 +22,4 @@ pub mod store;
 pub mod stub;
 pub mod threads;
 pub mod trees;
+pub mod walk;

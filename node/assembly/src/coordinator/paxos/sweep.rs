@@ -13,7 +13,8 @@ use starling_coordinate::paxos::acceptor;
 use starling_message::Accepted;
 use starling_planted::{Limit, limit};
 use starling_ring::Token;
-use starling_storage::model::{Partition, Position, ReadCommand, ReadTarget, TableRef};
+use starling_storage::model::{Partition, ReadCommand, ReadTarget, TableRef};
+use starling_storage::walk::TableWalk;
 
 use super::purpose::Purpose;
 use super::{Proposer, Transaction};
@@ -44,7 +45,7 @@ struct Sweep {
     replicas_since: LogPosition,
     /// The earliest origin that an unfinished proposal may have, in seconds since 1970.
     oldest_s: i64,
-    resume: Option<Position>,
+    walk: TableWalk,
     finished: usize,
 }
 
@@ -64,7 +65,7 @@ impl Sweeper {
             let State::Running(sweep) = state else { continue };
             step = Step::WORKED;
             match sweep.next_page(coordinator, cluster, table) {
-                Some(()) if sweep.resume.is_some() => continue,
+                Some(()) if !sweep.walk.is_done() => continue,
                 Some(()) => context.watermark.set_swept(table.table.id, sweep.replicas_since, sweep.oldest_s),
                 None if context.store.check_table(table.table).is_err() => {}
                 None => {
@@ -91,27 +92,23 @@ impl Sweep {
         let issued_s = |origin| coordinator.context.clock.stamp_time.issued_s(origin);
         let oldest_s = coordinator.locks.oldest_origin(table.table.id).map_or(now_s, issued_s).min(now_s);
         let replicas_since = cluster.table_ranges(table.table.id)?.history.last_change();
-        Some(Sweep { replicas_since, oldest_s, resume: None, finished: 0 })
+        Some(Sweep { replicas_since, oldest_s, walk: TableWalk::whole(None), finished: 0 })
     }
 
     /// `None` if the state cannot be read.
     fn next_page(&mut self, coordinator: &Coordinator, cluster: &ClusterState, table: &Arc<Table>) -> Option<()> {
         let all = ReadTarget::TokenRange { start: Token::MIN, end: Token::MAX };
         let command = ReadCommand::of_stored(table.companion(Companion::Paxos)?, false, all);
-        let command = ReadCommand {
-            size_limit_bytes: limit(Limit::SweepBytes, PAGE_BYTES),
-            resume: self.resume.take(),
-            ..command
-        };
-        let page = coordinator.context.store.read(&command).ok()?;
-        self.resume = page.truncated_at;
+        let command = ReadCommand { size_limit_bytes: limit(Limit::SweepBytes, PAGE_BYTES), ..command };
+        let page =
+            self.walk.next_page(|resume| coordinator.context.store.read(&ReadCommand { resume, ..command })).ok()?;
         let timeout_ms = coordinator.context.config.settings.write_request_timeout.ms;
         let abandoned_before_us = (coordinator.context.wall_ms().saturating_sub(timeout_ms) * 1_000).cast_signed();
         let stamp_time = &coordinator.context.clock.stamp_time;
         let unfinished = |partition: &Partition| {
             acceptor::is_unfinished(partition) && cluster.is_owner(table.table.id, partition.token)
         };
-        for partition in page.partitions.into_iter().filter(unfinished) {
+        for partition in page.into_iter().filter(unfinished) {
             let Accepted { ballot, proposal, .. } = acceptor::decode(&partition).ok()?.accepted?;
             let proposal = proposal?;
             self.oldest_s = self.oldest_s.min(stamp_time.issued_s(proposal.origin));

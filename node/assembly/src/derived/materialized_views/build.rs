@@ -9,8 +9,9 @@ use starling_query::plan::ViewPlan;
 use starling_ring::{ConsistencyLevel, Token};
 use starling_storage::engine::Durability;
 use starling_storage::model::TableId;
+use starling_storage::walk::TableWalk;
 
-use super::walk::{Walk, own_share};
+use super::batches::{batch_command, own_share};
 use super::work::{Upkeep, Work};
 use crate::coordinator::write::entries::EntryLevel;
 use crate::shared::cluster_state::ClusterState;
@@ -24,7 +25,7 @@ const NUMBERS: usize = 5;
 /// The range that this node builds.
 pub(super) struct Build {
     start: Token,
-    walk: Walk,
+    walk: TableWalk,
     /// Whether the stored progress is outdated.
     has_advanced: bool,
 }
@@ -33,14 +34,15 @@ pub(super) fn begin_batch(work: &mut Work<'_>, now_s: i64) {
     if work.upkeep.build.is_none() {
         work.upkeep.build = stored_build(work).or_else(|| {
             let range = work.plan.definition.build.first_gap(own_share(work.cluster, &work.plan.base.keyspace)?)?;
-            Some(Build { start: range.0, walk: Walk::new(range), has_advanced: false })
+            Some(Build { start: range.0, walk: TableWalk::new(range), has_advanced: false })
         });
     }
     let Some(Build { start, walk, .. }) = &work.upkeep.build else { return };
-    if walk.reached == walk.end {
-        return record(work, (*start, walk.end));
+    let (reached, end) = walk.rest();
+    if reached == end {
+        return record(work, (*start, end));
     }
-    work.read(walk.command(&work.plan.base, now_s), ConsistencyLevel::All, |work, found| {
+    work.read(batch_command(walk, &work.plan.base, now_s), ConsistencyLevel::All, |work, found| {
         let entries = work.entries_of(&found.partitions);
         work.write(entries.rows, EntryLevel::AllPlaced, |work| {
             if let Some(build) = &mut work.upkeep.build {
@@ -69,7 +71,7 @@ fn stored_build(work: &Work<'_>) -> Option<Build> {
         return None;
     };
     work.plan.definition.build.first_gap((Token(start), Token(end)))?;
-    Some(Build { start: Token(start), walk: Walk::new((Token(reached), Token(end))), has_advanced: false })
+    Some(Build { start: Token(start), walk: TableWalk::new((Token(reached), Token(end))), has_advanced: false })
 }
 
 /// Stores how far the builds are, if any has advanced.
@@ -78,13 +80,8 @@ pub(super) fn save_progress(context: &Context, views: &mut BTreeMap<TableId, Upk
     for (id, upkeep) in views {
         let Some(build) = &mut upkeep.build else { continue };
         has_advanced |= std::mem::take(&mut build.has_advanced);
-        numbers.extend([
-            id.0.into(),
-            upkeep.since_epoch.cast_signed(),
-            build.start.0,
-            build.walk.reached.0,
-            build.walk.end.0,
-        ]);
+        let (reached, end) = build.walk.rest();
+        numbers.extend([id.0.into(), upkeep.since_epoch.cast_signed(), build.start.0, reached.0, end.0]);
     }
     if has_advanced {
         let encoded: Vec<u8> = numbers.into_iter().flat_map(i64::to_be_bytes).collect();
@@ -100,6 +97,6 @@ pub(super) fn percent(cluster: &ClusterState, plan: &ViewPlan, build: Option<&Bu
     else {
         return 100;
     };
-    let reached = build.map_or(gap, |build| build.walk.reached).clamp(start, end);
+    let reached = build.map_or(gap, |build| build.walk.rest().0).clamp(start, end);
     (start.distance_to(reached) / (start.distance_to(end) / 100).max(1)).min(99)
 }

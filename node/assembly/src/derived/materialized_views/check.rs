@@ -7,8 +7,9 @@ use starling_cql_lite::protocol::error::CqlError;
 use starling_query::plan::{NewEntries, RowFetch, ViewPlan};
 use starling_ring::{ConsistencyLevel, Token};
 use starling_storage::model::Position;
+use starling_storage::walk::TableWalk;
 
-use super::walk::{RING, Walk, own_share};
+use super::batches::{RING, batch_command, own_share};
 use super::work::Work;
 use crate::coordinator::write::entries::EntryLevel;
 use crate::shared::background::NodeJob;
@@ -24,7 +25,7 @@ const FAILURES_MAX: u32 = 5;
 #[derive(Default)]
 pub(super) struct Checks {
     /// The ranges that are left of the check in flight, the next one last.
-    walks: Vec<Walk>,
+    walks: Vec<TableWalk>,
     /// The number of the operator's request that it serves.
     request: Option<u64>,
     failures: u32,
@@ -89,10 +90,10 @@ pub(super) fn begin_batch(work: &mut Work<'_>, now_s: i64) {
     }
     if check.walks.is_empty() {
         check.request.take().into_iter().for_each(|request| requests.end_verification(id, request));
-        check.walks.extend(check.wanted.take().map(Walk::new));
+        check.walks.extend(check.wanted.take().map(TableWalk::new));
     }
     let Some(walk) = check.walks.last().filter(|_| check.request.is_some() || now_ms >= check.due_ms) else { return };
-    let command = walk.command(&work.plan.base, now_s);
+    let command = batch_command(walk, &work.plan.base, now_s);
     check.due_ms = now_ms + INTERVAL_MS;
     work.read(command, ConsistencyLevel::EachQuorum, move |work, found| {
         let entries = work.entries_of(&found.partitions);
@@ -102,18 +103,18 @@ pub(super) fn begin_batch(work: &mut Work<'_>, now_s: i64) {
 }
 
 /// The ranges of which this node is a replica, with neighbours joined.
-fn own_ranges(cluster: &ClusterState, plan: &ViewPlan) -> Vec<Walk> {
+fn own_ranges(cluster: &ClusterState, plan: &ViewPlan) -> Vec<TableWalk> {
     let ranges = cluster.placement(&plan.base.keyspace).map(|placement| placement.scan_ranges()).unwrap_or_default();
     let own = ranges.into_iter().filter(|(.., replicas)| replicas.contains(&cluster.local_index));
-    let mut walks: Vec<Walk> = own.map(|(start, end, _)| Walk::new((start, end))).collect();
-    walks.dedup_by(|next, joined| {
-        let touches = next.reached == joined.end;
+    let mut own: Vec<(Token, Token)> = own.map(|(start, end, _)| (start, end)).collect();
+    own.dedup_by(|next, joined| {
+        let touches = next.0 == joined.1;
         if touches {
-            joined.end = next.end;
+            joined.1 = next.1;
         }
         touches
     });
-    walks
+    own.into_iter().map(TableWalk::new).collect()
 }
 
 /// Reads the stored entries of a batch of rows, and writes the missing entries.

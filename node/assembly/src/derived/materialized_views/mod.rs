@@ -6,10 +6,10 @@
 //!
 //! Each view has at most one batch of such [`work`] in flight. Other threads only add to the job's mailbox and to its requests.
 
+mod batches;
 mod build;
 mod check;
 mod sweep;
-mod walk;
 mod work;
 
 use std::collections::BTreeMap;

@@ -6,8 +6,9 @@
 use starling_planted::{Bug, is_planted};
 use starling_query::plan::{RowFetch, Standing, StoredEntry};
 use starling_ring::{ConsistencyLevel, Token};
+use starling_storage::walk::TableWalk;
 
-use super::walk::{BATCH_ROWS, RING, Walk};
+use super::batches::{BATCH_ROWS, RING, batch_command};
 use super::work::Work;
 use crate::coordinator::write::entries::EntryLevel;
 
@@ -27,7 +28,7 @@ const UNMATCHED_GRACE_S: u32 = 3_600;
 #[derive(Default)]
 pub(super) struct Sweep {
     /// The ranges that are left of the present lap, the next one last.
-    lap: Vec<Walk>,
+    lap: Vec<TableWalk>,
     /// The credit, in written rows.
     credit: u64,
     /// The monotonic times of the next batch without credit, of the next batch of reported entries, and of the next lap, in
@@ -67,10 +68,10 @@ pub(super) fn begin_batch(work: &mut Work<'_>, now_s: i64) {
     if lap.is_empty() {
         // Each node walks the whole ring, because any node may get all the writes. A random start keeps the nodes apart.
         let start = Token(work.job.context.platform.random().cast_signed()).max(Token(RING.0.0 + 1));
-        (*lap, *lap_at_ms) = (vec![Walk::new((RING.0, start)), Walk::new((start, RING.1))], u64::MAX);
+        (*lap, *lap_at_ms) = (vec![TableWalk::new((RING.0, start)), TableWalk::new((start, RING.1))], u64::MAX);
     }
     (*credit, *slow_at_ms) = (credit.saturating_sub(price), now_ms + SLOW_INTERVAL_MS);
-    let Some(command) = lap.last().map(|walk| walk.command(&work.plan.table, now_s)) else { return };
+    let Some(command) = lap.last().map(|walk| batch_command(walk, &work.plan.table, now_s)) else { return };
     work.read(command, ConsistencyLevel::One, move |work, found| {
         let lap = &mut work.upkeep.sweep.lap;
         lap.pop_if(|walk| walk.advance(found.truncated_at));

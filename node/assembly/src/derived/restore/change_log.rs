@@ -5,6 +5,7 @@ use starling_storage::changes::block::{Block, Head};
 use starling_storage::changes::log;
 use starling_storage::model::{ReadCommand, ReadResult, Slice, TableId, TableRef};
 use starling_storage::store::Store;
+use starling_storage::walk::TableWalk;
 
 /// Size of the blocks that are read at a time, in bytes.
 const PAGE_BYTES: u32 = 1 << 20;
@@ -54,15 +55,15 @@ impl<'a> ChangeLog<'a> {
 
     /// The next blocks that have not expired, at most so many, beginning with the block of a sequence number or a later one.
     fn blocks(&self, shard: u16, sequence: u64, count_max: u32) -> Result<Vec<Block>, String> {
-        let mut command = ReadCommand { row_limit: count_max, ..self.command(shard, log::blocks_from(sequence)) };
+        let command = ReadCommand { row_limit: count_max, ..self.command(shard, log::blocks_from(sequence)) };
+        let mut walk = TableWalk::whole(None);
         loop {
-            let found = (self.read)(command.clone())?;
-            let blocks = found.partitions.iter().flat_map(|partition| log::blocks(partition, self.now_s));
+            let page = walk.next_page(|resume| (self.read)(ReadCommand { resume, ..command.clone() }))?;
+            let blocks = page.iter().flat_map(|partition| log::blocks(partition, self.now_s));
             let blocks: Vec<Block> = blocks.collect::<Result<_, _>>().map_err(damaged)?;
-            if !blocks.is_empty() || found.truncated_at.is_none() {
+            if !blocks.is_empty() || walk.is_done() {
                 return Ok(blocks);
             }
-            command.resume = found.truncated_at;
         }
     }
 

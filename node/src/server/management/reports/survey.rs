@@ -11,8 +11,9 @@ use starling_assembly::{ClusterState, Node};
 use starling_catalog::schema::Table;
 use starling_ring::Token;
 use starling_storage::live::{is_live, live_static_row};
-use starling_storage::model::{CellContent, Partition, Position, ReadCommand, ReadTarget, Row, TableRef};
+use starling_storage::model::{CellContent, Partition, ReadCommand, ReadTarget, Row, TableRef};
 use starling_storage::store::{Store, StoreError};
+use starling_storage::walk::TableWalk;
 
 use super::estimates::share_up_to;
 use crate::server::machine::process::clock;
@@ -69,7 +70,7 @@ pub struct Measurement {
 struct Pass {
     table: TableRef,
     began: Instant,
-    next: Option<Position>,
+    walk: TableWalk,
     total: Amount,
     largest: Vec<PartitionSize>,
     /// The partition that the next step may continue.
@@ -135,7 +136,14 @@ impl Survey {
         for table in cluster.tables_and_views().map(|table| table.table) {
             if schedule.due.get(&table).is_none_or(|due| *due <= now) && !running.contains(&table) {
                 let (total, largest) = Default::default();
-                schedule.passes.push_back(Pass { table, began: now, next: None, total, largest, open: None });
+                schedule.passes.push_back(Pass {
+                    table,
+                    began: now,
+                    walk: TableWalk::whole(None),
+                    total,
+                    largest,
+                    open: None,
+                });
             }
             if are_files_due {
                 let disk_bytes = store.reclaimer().table_file_bytes(table);
@@ -156,7 +164,7 @@ impl Survey {
             // Reads and scrubs report a damaged table. The last measurement stays, with its time.
             Err(error) => tracing::debug!("{}.{} cannot be measured: {error}", table.keyspace, table.name),
         }
-        if stepped.is_ok() && pass.next.is_some() {
+        if stepped.is_ok() && !pass.walk.is_done() {
             schedule.passes.push_back(pass);
         } else {
             schedule.due.insert(pass.table, Instant::now() + INTERVAL_MIN.max(pass.began.elapsed() * REST_FACTOR));
@@ -168,11 +176,12 @@ impl Survey {
     fn note(&self, pass: &Pass, table: &Table, cluster: &ClusterState) {
         let mut results = self.results.lock();
         let known = results.entry(pass.table).or_default();
-        if pass.next.is_some() && known.at_ms.is_some() && !known.is_estimate && known.total.bytes >= pass.total.bytes {
+        if !pass.walk.is_done() && known.at_ms.is_some() && !known.is_estimate && known.total.bytes >= pass.total.bytes
+        {
             return;
         }
         let share = |end| share_up_to(cluster, &table.keyspace, end);
-        let read = pass.next.as_ref().map(|next| share(next.token)).filter(|read| *read > 0.0);
+        let read = pass.walk.position().map(|next| share(next.token)).filter(|read| *read > 0.0);
         let scaled = |count: u64| read.map_or(count, |read| (count as f64 * share(Token::MAX) / read) as u64);
         let mut total = pass.total;
         pass.open.iter().for_each(|open| total.add(open.amount));
@@ -186,7 +195,7 @@ impl Survey {
         };
         known.largest = pass.largest.clone();
         pass.open.iter().for_each(|open| rank(&mut known.largest, open));
-        (known.at_ms, known.is_estimate) = (Some(clock::wall_us() / 1_000), pass.next.is_some());
+        (known.at_ms, known.is_estimate) = (Some(clock::wall_us() / 1_000), !pass.walk.is_done());
     }
 
     fn publish_large_partitions(&self, node: &Node) {
@@ -199,18 +208,14 @@ impl Survey {
 }
 
 impl Pass {
-    /// Reads the next rows, and returns their size. `next` is `None` afterwards if the table has ended.
+    /// Reads the next rows, and returns their size.
     fn step(&mut self, table: &Table, store: &Store, now_s: i64) -> Result<u64, StoreError> {
         let target = ReadTarget::TokenRange { start: Token::MIN, end: Token::MAX };
         let whole = ReadCommand::of_stored(self.table, !table.clustering().is_empty(), target);
-        let result = store.read(&ReadCommand {
-            row_limit: STEP_ROWS,
-            size_limit_bytes: STEP_BYTES,
-            resume: self.next.take(),
-            ..whole
-        })?;
+        let command = ReadCommand { row_limit: STEP_ROWS, size_limit_bytes: STEP_BYTES, ..whole };
+        let page = self.walk.next_page(|resume| store.read(&ReadCommand { resume, ..command }))?;
         let mut bytes = 0;
-        for partition in &result.partitions {
+        for partition in &page {
             let amount = Amount::of(partition, now_s);
             bytes += amount.bytes;
             match &mut self.open {
@@ -224,8 +229,7 @@ impl Pass {
                 }
             }
         }
-        self.next = result.truncated_at;
-        if self.next.is_none() {
+        if self.walk.is_done() {
             self.close_partition();
         }
         Ok(bytes)

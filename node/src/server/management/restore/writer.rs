@@ -12,6 +12,7 @@ use starling_catalog::schema::Table;
 use starling_cql_lite::protocol::error::CqlError;
 use starling_storage::model::{Partition, TableRef};
 use starling_storage::store::Store;
+use starling_storage::walk::TableWalk;
 
 use super::progress::Tracker;
 use super::resume::{TableProgress, Unfinished};
@@ -119,12 +120,14 @@ impl<'a> Writer<'a> {
         let recorded = self.record.tables.get(&id.0).filter(|table| table.is_valid_for(incarnation));
         let mut table = recorded.cloned().unwrap_or_else(|| TableProgress::new(incarnation));
         self.count(table.partitions, table.bytes);
-        let (mut reader, mut position) = (TableReader::new(checkpoints, source)?, table.position());
+        let (mut reader, mut walk) = (TableReader::new(checkpoints, source)?, TableWalk::whole(table.position()));
         let mut recorded_at = None::<Instant>;
         while !table.is_done {
-            let page =
-                reader.page(position.clone()).map_err(|error| format!("the snapshot cannot be read: {error}"))?;
-            for partition in page.partitions {
+            let position = walk.position().cloned();
+            let page = walk
+                .next_page(|after| reader.page(after))
+                .map_err(|error| format!("the snapshot cannot be read: {error}"))?;
+            for partition in page {
                 let is_new = position.as_ref().is_none_or(|previous| previous.key != partition.key);
                 let mut size_bytes = 0;
                 for piece in split(partition, MUTATION_BYTES_MAX) {
@@ -135,8 +138,7 @@ impl<'a> Writer<'a> {
                 table.bytes += size_bytes;
                 self.count(u64::from(is_new), size_bytes);
             }
-            position = page.truncated_at;
-            table.advance_to(position.as_ref());
+            table.advance_to(walk.position());
             if table.is_done || recorded_at.is_none_or(|at| at.elapsed() >= RECORD_INTERVAL) {
                 self.wait_for(0, target)?;
                 self.record.tables.insert(id.0, table.clone());
