@@ -153,8 +153,7 @@ impl Grants {
     /// # Errors
     /// `Unauthorized`, worded as Cassandra does.
     pub fn check_table(&self, permission: Permission, table: &Table) -> Result<(), CqlError> {
-        // A role that may read a table may also read its changes, and store its cursors.
-        let permission = if table.stream_part.is_some() { Permission::Select } else { permission };
+        let permission = if table.role().rules().needs_only_select { Permission::Select } else { permission };
         if self.allows_on_table(permission, &table.keyspace, table.owner_name()) {
             return Ok(());
         }

@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use starling_storage::model::{TableId, TableRef};
 
-use super::{Keyspace, Schema, Table, TableOptions};
+use super::{Schema, Table, TableOptions, TableRole};
 
 /// `gc_grace_seconds` of companions. They need none, because it counts from the repair watermark and they get no hints.
 const GC_GRACE_S: u32 = 0;
@@ -43,7 +43,7 @@ impl Table {
 
     /// Whether this is the companion of another table.
     pub fn is_companion(&self) -> bool {
-        self.columns.is_empty()
+        self.role() == TableRole::Companion
     }
 
     /// This table and its companions.
@@ -73,15 +73,6 @@ impl Table {
                 views: Vec::new(),
                 ..self.clone()
             })
-        })
-    }
-}
-
-impl Keyspace {
-    /// All tables of this keyspace that have data on disk: the user tables, their companions, streams and views.
-    pub fn stored_tables(&self) -> impl Iterator<Item = TableRef> + use<'_> {
-        self.tables.values().flat_map(|table| {
-            table.with_companions().chain(table.stored_stream_tables()).chain(table.stored_view_tables())
         })
     }
 }

@@ -8,7 +8,7 @@ use starling_cql_lite::types::CqlType;
 use super::name::{quote_name, quote_text};
 use super::property::PropertyValue;
 use super::table_options::{CLIENT_TIMESTAMPS, ClientTimestamps, TEXT_OPTIONS};
-use super::{Column, ColumnKind, Index, Keyspace, MaterializedView, Table};
+use super::{Column, ColumnKind, Index, Keyspace, MaterializedView, Table, TableRole};
 
 /// The CREATE KEYSPACE statement of a keyspace; a CQL comment for system keyspaces.
 pub fn create_keyspace(keyspace: &Keyspace) -> String {
@@ -147,7 +147,7 @@ fn options(table: &Table, internals: bool, is_virtual: bool) -> String {
         if options.client_timestamps() != ClientTimestamps::Honour {
             named.push((CLIENT_TIMESTAMPS, options.text_value(CLIENT_TIMESTAMPS)));
         }
-        if table.base.is_none() {
+        if table.role() != TableRole::ViewEntries {
             named.push(("default_time_to_live", PropertyValue::bare(options.default_ttl_s.to_string())));
         }
         named.push(("gc_grace_seconds", PropertyValue::bare(options.gc_grace_s.to_string())));

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use starling_catalog::schema::name::quote_name;
-use starling_catalog::schema::{Column, ColumnKind, Keyspace, Schema, StreamPart, Table, UserTypes};
+use starling_catalog::schema::{Column, ColumnKind, Keyspace, Schema, StreamPart, Table, TableRole, UserTypes};
 use starling_cql_lite::ast::{Identifier, QualifiedName};
 use starling_cql_lite::protocol::error::CqlError;
 
@@ -114,7 +114,7 @@ pub(crate) fn table(schema: &Schema, session: Option<&str>, name: &QualifiedName
     } else {
         Arc::new(keyspace.stream_table(name).ok_or_else(|| no_table(keyspace, name))?)
     };
-    let owner = keyspace.tables.get(table.owner_name()).filter(|_| table.stream_part == Some(StreamPart::Changes));
+    let owner = keyspace.tables.get(table.owner_name()).filter(|_| table.role() == TableRole::ChangeLog);
     let captured = owner.map(|owner| Arc::new(TableInfo::new(Arc::clone(owner), false)));
     Ok(TableInfo { types: keyspace.types.clone(), captured, view, ..TableInfo::new(table, keyspace.is_virtual) })
 }

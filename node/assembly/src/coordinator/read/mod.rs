@@ -10,7 +10,7 @@ mod warnings;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use starling_catalog::schema::{StreamPart, TableOptions};
+use starling_catalog::schema::TableOptions;
 use starling_cluster::LogPosition;
 use starling_coordinate::{Instant, Latencies, Order, ReadCoordination, ReadPlan, errors, plan_joint_read, plan_read};
 use starling_cql_lite::protocol::error::CqlError;
@@ -261,10 +261,9 @@ impl Coordinator {
         if let Err(error) = self.context.clock.check() {
             return call.fail(&self.context, error);
         }
-        // A single replica can lack a block of changes, which the reader would take for a gap.
-        let level =
-            if operation.table().stream_part == Some(StreamPart::Changes) { ConsistencyLevel::Quorum } else { level };
-        let is_linearizable = level.is_serial() && operation.table().base.is_none();
+        let rules = operation.table().role().rules();
+        let level = if rules.is_read_at_quorum { ConsistencyLevel::Quorum } else { level };
+        let is_linearizable = level.is_serial() && rules.supports_paxos;
         if is_linearizable {
             // As in Cassandra, a paged read is answered partition by partition.
             let is_single = !operation.names_several_unpaged();

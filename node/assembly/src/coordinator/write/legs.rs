@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use starling_catalog::schema::{Keyspace, StreamPart, Table};
+use starling_catalog::schema::{Keyspace, Table};
 use starling_cluster::movements::RangeMovement;
 use starling_coordinate::{Replica, ReplicaPart, WriteLeg, replicas_of};
 use starling_cql_lite::protocol::error::{CqlError, WriteType};
@@ -98,13 +98,13 @@ pub(crate) fn too_large(size: usize, max: usize) -> CqlError {
     CqlError::Invalid(format!("Mutation of {size} bytes is too large for the maximum size of {max}"))
 }
 
-/// The maximum size of a mutation of a table. A block of a change stream has no limit, because it may hold the largest mutation.
+/// The maximum size of a mutation of a table.
 #[inline]
 pub(crate) fn mutation_bytes_max(context: &Context, table: &Table) -> usize {
-    if table.stream_part == Some(StreamPart::Changes) {
-        usize::MAX
-    } else {
+    if table.role().rules().limits_mutation_size {
         context.config.settings.max_mutation_size.bytes as usize
+    } else {
+        usize::MAX
     }
 }
 

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
-use starling_catalog::schema::{StreamPart, Table};
+use starling_catalog::schema::{StreamPart, Table, TableRole};
 use starling_ring::Token;
 use starling_storage::changes::block::Head;
 use starling_storage::changes::log;
@@ -88,8 +88,7 @@ impl Monitor {
         drop(state);
         for table in cluster.stream_tables() {
             let all = ReadTarget::TokenRange { start: Token::MIN, end: Token::MAX };
-            let slices =
-                if table.stream_part == Some(StreamPart::Changes) { vec![log::no_blocks()] } else { Vec::new() };
+            let slices = if table.role() == TableRole::ChangeLog { vec![log::no_blocks()] } else { Vec::new() };
             let (now_s, gc_grace_s) = (context.wall_s(), table.options.gc_grace_s);
             let command = ReadCommand::of_stored(table.table, true, all);
             let command = ReadCommand { slices, now_s, gc_grace_s, size_limit_bytes: CURSOR_BYTES_MAX, ..command };

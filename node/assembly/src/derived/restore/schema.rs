@@ -1,6 +1,6 @@
 //! Selects the tables to restore, and adds them to the cluster's schema.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use starling_catalog::schema::{Keyspace, Schema, Table};
@@ -145,9 +145,9 @@ impl Selection {
     /// Pairs each selected table of the snapshot with the table that was created for it in `schema`.
     pub fn tables(&self, schema: &Schema) -> Vec<(Arc<Table>, Arc<Table>)> {
         let all = self.keyspaces.iter().flat_map(|(keyspace, name)| {
-            let new = schema.keyspaces.get(name);
-            let both = |table: &Arc<Table>| Some((table.clone(), new?.tables.get(&table.name)?.clone()));
-            keyspace.tables.values().filter_map(both).collect::<Vec<_>>()
+            let new = schema.keyspaces.get(name).into_iter().flat_map(|new| new.restored_tables());
+            let mut new: BTreeMap<String, Arc<Table>> = new.map(|table| (table.name.clone(), table)).collect();
+            keyspace.restored_tables().filter_map(move |table| new.remove(&table.name).map(|new| (table, new)))
         });
         all.collect()
     }

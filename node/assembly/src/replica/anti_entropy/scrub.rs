@@ -8,6 +8,7 @@ use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
+use starling_catalog::schema::TableRole;
 use starling_message::SyncAsk;
 use starling_storage::engine::Durability;
 use starling_storage::model::{TableId, TableRef};
@@ -111,7 +112,9 @@ impl Scrubber {
     pub fn scrub(&mut self, tick: &mut Tick) -> bool {
         self.begin_scrub_if_due(tick.context, tick.cluster);
         let Some(cursor) = self.scrub_cursor.take().or_else(|| self.next_table()) else { return false };
-        if cursor.at.is_empty() && tick.cluster.table(cursor.table.id).is_some_and(|table| table.base.is_some()) {
+        if cursor.at.is_empty()
+            && tick.cluster.table(cursor.table.id).is_some_and(|table| table.role() == TableRole::ViewEntries)
+        {
             tick.context.view_requests.check_share(cursor.table.id);
         }
         let next = check_leaves(tick, cursor);

@@ -87,9 +87,9 @@ impl WatermarkGossip {
         if context.watermark.note_passed(&context.store, latest_s, now_s, context.clock.last_stamp()).is_err() {
             return;
         }
-        // The tombstones of a materialized view wait for no replica, because an entry that comes back does no harm.
-        let is_view = |id: TableId| cluster.table(id).is_some_and(|table| table.base.is_some());
-        let times = earliest().map(|(id, at_s)| (id, if is_view(id) { NO_PEERS } else { at_s }));
+        let waits_for_nobody =
+            |id: TableId| cluster.table(id).is_some_and(|table| !table.role().rules().keeps_tombstones);
+        let times = earliest().map(|(id, at_s)| (id, if waits_for_nobody(id) { NO_PEERS } else { at_s }));
         context.watermark.advance_tables(&context.store, times, now_s);
         let all_repair = !gossiped.values().any(|at_s| *at_s == Some(REPAIR_DISABLED));
         context.watermark.note_change(all_repair.then(|| cluster.ranges_changed_at()), now_s);

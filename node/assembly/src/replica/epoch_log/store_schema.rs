@@ -27,9 +27,9 @@ pub(super) fn configure_store(context: &Context, cluster: &ClusterState) {
     let tables: Vec<TableRef> = cluster.stored_tables().map(|table| table.table).collect();
     store.set_tables(&tables, metadata.schema.next_table_id);
     store.set_dropped_columns(dropped_columns(cluster));
-    store
-        .purger()
-        .set_transient_tables(cluster.stored_tables().filter(|table| table.is_companion()).map(|table| table.table.id));
+    store.purger().set_transient_tables(
+        cluster.stored_tables().filter(|table| table.role().rules().is_transient).map(|table| table.table.id),
+    );
     if metadata.format_version.number() >= PURGE_INDEX_SINCE {
         store.enable_stubs();
     }

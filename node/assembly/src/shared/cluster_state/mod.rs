@@ -9,7 +9,7 @@ use std::sync::{Arc, OnceLock};
 
 use parking_lot::RwLock;
 use starling_catalog::auth::Grants;
-use starling_catalog::schema::{ChangeStream, Companion, Keyspace, Schema, Table};
+use starling_catalog::schema::{ChangeStream, Companion, Keyspace, Schema, Table, TableRole};
 use starling_cluster::movements::{RangeMovement, RangeReplicas};
 use starling_cluster::ownership::RangeHistory;
 use starling_cluster::{Cluster, LogPosition, Metadata};
@@ -32,12 +32,9 @@ struct Layout {
     table_ranges: BTreeMap<TableId, Arc<Ranges>>,
     /// All tables, including system tables and companions.
     tables: BTreeMap<TableId, Arc<Table>>,
-    /// The logs and the cursors of the change streams.
-    stream_tables: Vec<Arc<Table>>,
+    /// The tables that have data on disk, in any role.
+    stored: Vec<Arc<Table>>,
     captured: Vec<Arc<Table>>,
-    companions: Vec<Arc<Table>>,
-    /// The tables in which materialized views store their entries.
-    entry_tables: Vec<Arc<Table>>,
     /// The tables that have materialized views.
     base_tables: BTreeMap<TableId, BaseTable>,
     paxos_tables: BTreeSet<TableId>,
@@ -128,16 +125,12 @@ impl Layout {
             schema.keyspaces.values().map(|k| (k.name.clone(), Arc::new(ranges_of(k)))).collect();
         let of_table = |table: &Arc<Table>| Some((table.table.id, ranges.get(&table.keyspace)?.clone()));
         let captured: Vec<Arc<Table>> = schema.tables().filter(|table| table.stream.is_some()).cloned().collect();
-        let stream_tables: Vec<Arc<Table>> =
-            schema.tables().flat_map(|table| table.stream_tables()).map(Arc::new).collect();
-        let primary = || schema.tables().chain(&stream_tables);
-        let companions: Vec<Arc<Table>> = primary().flat_map(|table| table.companion_tables()).map(Arc::new).collect();
-        let entry_tables: Vec<Arc<Table>> = schema.tables().flat_map(Table::view_tables).map(Arc::new).collect();
+        let stored = metadata.schema.stored_tables();
+        let all = || schema.tables().chain(&stored);
         let base_tables = BaseTable::all(&schema);
-        let table_ranges = primary().chain(&companions).chain(&entry_tables).filter_map(of_table).collect();
-        let tables =
-            primary().chain(&companions).chain(&entry_tables).map(|table| (table.table.id, table.clone())).collect();
-        let paxos_tables = primary().filter_map(|table| Some(table.companion(Companion::Paxos)?.id)).collect();
+        let table_ranges = all().filter_map(of_table).collect();
+        let tables = all().map(|table| (table.table.id, table.clone())).collect();
+        let paxos_tables = all().filter_map(|table| Some(table.companion(Companion::Paxos)?.id)).collect();
         let ranges_changed_at = ranges.values().map(|ranges| ranges.history.last_change()).max().unwrap_or_default();
         let schema_version = metadata.schema_version();
         let same_roles = previous.filter(|previous| Arc::ptr_eq(&previous.metadata.roles, &metadata.roles));
@@ -150,10 +143,8 @@ impl Layout {
             ranges,
             table_ranges,
             tables,
-            stream_tables,
+            stored,
             captured,
-            companions,
-            entry_tables,
             base_tables,
             paxos_tables,
             ranges_changed_at,
@@ -271,7 +262,7 @@ impl ClusterState {
 
     /// The user tables, then the tables of their materialized views.
     pub fn tables_and_views(&self) -> impl Iterator<Item = &Arc<Table>> {
-        self.user_tables().chain(&self.layout.entry_tables)
+        self.stored_tables().filter(|table| table.role().rules().is_reported)
     }
 
     /// The user tables that have a change stream.
@@ -281,17 +272,17 @@ impl ClusterState {
 
     /// The logs and the cursors of the change streams.
     pub fn stream_tables(&self) -> impl Iterator<Item = &Arc<Table>> {
-        self.layout.stream_tables.iter()
+        self.stored_tables().filter(|table| matches!(table.role(), TableRole::ChangeLog | TableRole::Cursors))
     }
 
     /// The tables that can have companions: the user tables, then the tables of their change streams.
     pub fn primary_tables(&self) -> impl Iterator<Item = &Arc<Table>> {
-        self.user_tables().chain(self.stream_tables())
+        self.stored_tables().filter(|table| table.role().rules().supports_paxos)
     }
 
-    /// All tables that have data on disk: the primary tables, their companions, and the materialized views.
+    /// All tables that have data on disk, in any [role](TableRole).
     pub fn stored_tables(&self) -> impl Iterator<Item = &Arc<Table>> {
-        self.primary_tables().chain(&self.layout.companions).chain(&self.layout.entry_tables)
+        self.layout.stored.iter()
     }
 
     /// The tables that have materialized views.

@@ -90,11 +90,6 @@ impl Table {
         let base = self.base.as_ref()?;
         Some((base, base.views.iter().find(|view| view.id == self.table.id)?))
     }
-
-    /// For how many seconds tombstones are kept. A view keeps none, because a deleted entry that comes back does no harm.
-    pub fn tombstone_grace_s(&self) -> u32 {
-        if self.base.is_some() { 0 } else { self.options.gc_grace_s }
-    }
 }
 
 impl Keyspace {

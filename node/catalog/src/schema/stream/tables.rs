@@ -188,21 +188,10 @@ impl Table {
         StreamPart::ALL.into_iter().filter_map(|part| self.stream_table(part))
     }
 
-    /// The stored tables of this table's stream, with their companions.
-    pub(in crate::schema) fn stored_stream_tables(&self) -> impl Iterator<Item = TableRef> + use<'_> {
-        let ids = StreamPart::ALL
-            .into_iter()
-            .filter_map(|part| self.stream_table_id(part))
-            .flat_map(|id| id.0..id.0 + ChangeStream::IDS);
+    /// A stored table of this table's stream, with its companions.
+    pub(in crate::schema) fn stored_stream_tables(&self, part: StreamPart) -> impl Iterator<Item = TableRef> + use<'_> {
+        let ids = self.stream_table_id(part).into_iter().flat_map(|id| id.0..id.0 + ChangeStream::IDS);
         ids.map(|id| TableRef { id: TableId(id), incarnation: 0 })
-    }
-
-    /// The name of the table whose permissions apply: the base table of a view, the captured table of a stream, or else this table.
-    pub fn owner_name(&self) -> &str {
-        if let Some(base) = &self.base {
-            return &base.name;
-        }
-        self.stream_part.and_then(|part| self.name.strip_suffix(part.suffix())).unwrap_or(&self.name)
     }
 }
 

@@ -16,6 +16,7 @@ mod options;
 mod roles;
 mod session;
 mod streams;
+mod table_roles;
 mod tables;
 mod user_types;
 mod views;

@@ -155,7 +155,7 @@ impl Purger {
 }
 
 fn pass_interval(table: &Table, longest: Duration) -> Duration {
-    if table.is_companion() {
+    if table.role().rules().is_transient {
         return COMPANION_INTERVAL.min(longest);
     }
     if table.stream.is_some() {

@@ -43,8 +43,7 @@ impl RepairRequest {
             is_meant(&table.name, &self.table) || table.views.iter().any(|view| is_meant(&view.name, &self.table))
         };
         let tables = cluster.user_tables().filter(|table| is_meant(&table.keyspace, &self.keyspace) && has_name(table));
-        let tables: Vec<TableRef> =
-            tables.flat_map(|table| table.with_companions().chain(table.stored_view_tables())).collect();
+        let tables: Vec<TableRef> = tables.flat_map(|table| table.stored_family()).collect();
         match (&self.keyspace, &self.table) {
             (Some(keyspace), Some(table)) if tables.is_empty() => missing(format!("table '{keyspace}.{table}'")),
             _ => Ok(tables),
