@@ -6,6 +6,7 @@ use starling_assembly::client::ClientRequest;
 use starling_assembly::{ClockFinding, ClockSurvey};
 
 use crate::features::Feature;
+use crate::machine::Life;
 use crate::platform::EPOCH_US;
 use crate::random::Random;
 use crate::world::{Event, Phase, World};
@@ -101,10 +102,11 @@ impl World {
         outcome
     }
 
-    /// Moves a request's timestamp into its statement. The oracles rely on that timestamp, and after the command the server keeps only
-    /// `USING TIMESTAMP`.
-    pub(crate) fn with_kept_timestamp(&self, mut request: ClientRequest) -> ClientRequest {
+    /// Moves a request's timestamp into its statement, if the coordinator has accepted the clocks and its timestamps are still ahead.
+    /// That coordinator replaces a driver's timestamp by design, but the oracles rely on the timestamp.
+    pub(crate) fn with_kept_timestamp(&self, coordinator: &Life, mut request: ClientRequest) -> ClientRequest {
         if self.has_far_clocks()
+            && coordinator.node.clock().stamp_lead_us() > 0
             && let ClientRequest::Query { text, parameters } = &mut request
             && let Some(timestamp_us) = parameters.timestamp_us.take()
         {

@@ -62,7 +62,6 @@ impl World {
 
     /// Sends a client's request to its coordinator.
     pub(crate) fn send_request(&mut self, client: usize, node: usize, operation: ClientOperation, body: ClientRequest) {
-        let body = self.with_kept_timestamp(body);
         self.next_request += 1;
         let request = self.next_request;
         let life = self.machines[node].lives;
@@ -215,6 +214,7 @@ impl World {
         self.clients[client].arrived = Some((self.now(), self.machines[node].lives));
         self.clients[client].position = running.view().map_or(LogPosition::ZERO, |view| view.metadata.position);
         let before = running.clock().last_stamp();
+        let body = self.with_kept_timestamp(life, body);
         running.on_client_request(ClientTicket { sink, request }, &self.clients[client].session, body);
         self.check_clock(node, before);
         self.carry_out(node);

@@ -11,8 +11,9 @@ use starling_assembly::restore::TableReader;
 use starling_catalog::schema::Table;
 use starling_cluster::snapshots::NewSnapshot;
 use starling_cluster::{ChangeRequest, LogPosition, Metadata};
+use starling_storage::engine::EngineError;
 use starling_storage::model::Partition;
-use starling_storage::store::Store;
+use starling_storage::store::{Store, StoreError};
 
 use crate::features::Feature;
 use crate::oracle::snapshots::{self, Held};
@@ -23,6 +24,8 @@ use crate::world::{Event, Phase, World};
 const POLL_INTERVAL_US: u64 = 50_000;
 /// A node learns of a snapshot up to so many microseconds late.
 const LATE_US_MAX: u64 = 3_000_000;
+/// The registers have the default `gc_grace_seconds`.
+const REGISTERS_GC_GRACE_S: i64 = 864_000;
 
 /// Progress of a snapshot.
 #[derive(Debug)]
@@ -50,12 +53,20 @@ pub(crate) fn name_of(number: usize) -> String {
     format!("simulated-{number}")
 }
 
-/// The data that a restore of a table writes, in order. `None` if a checkpoint is damaged.
+/// The data that a restore of a table writes, in order. `None` if a disk fault has damaged the table in a checkpoint.
+///
+/// # Panics
+/// On any other error, which is thereby a violation.
 pub(crate) fn restored_parts(checkpoints: &[Store], table: &Table) -> Option<Vec<Partition>> {
     checkpoints.iter().for_each(|checkpoint| checkpoint.set_tables(&[table.table], table.table.id.0 + 1));
-    let (mut reader, mut parts, mut position) = (TableReader::new(checkpoints, table).ok()?, Vec::new(), None);
+    let mut reader = TableReader::new(checkpoints, table).expect("no fault damages a batch log");
+    let (mut parts, mut position) = (Vec::new(), None);
     loop {
-        let page = reader.page(position).ok()?;
+        let page = match reader.page(position) {
+            // The simulated engine returns this error only for a value that a fault has damaged.
+            Err(StoreError::Engine(EngineError::Corrupt(_))) => return None,
+            page => page.expect("an undamaged checkpoint can be read"),
+        };
         parts.extend(page.partitions);
         position = page.truncated_at;
         if position.is_none() {
@@ -128,9 +139,10 @@ impl World {
             let Held { newest_us, is_damaged } = held(*key);
             let problem =
                 format!("snapshot {number} has timestamp {newest_us:?} for key {key}, expected at least {floor}");
-            // Clocks that are far ahead let replicas purge a tombstone at once.
-            let is_purged =
-                newest_us.is_none() && self.has_far_clocks() && self.oracle.registers.may_be_deleted(*key, *floor);
+            // A clock that is ahead by more than `gc_grace_seconds` lets a replica purge a tombstone at once.
+            let is_purged = newest_us.is_none()
+                && self.shape.clock_lead_s() > REGISTERS_GC_GRACE_S
+                && self.oracle.registers.may_be_deleted(*key, *floor);
             (newest_us < Some(*floor) && !is_damaged && !is_purged).then_some(problem)
         });
         problem.into_iter().for_each(|problem| self.violation(problem));

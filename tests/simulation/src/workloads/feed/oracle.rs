@@ -19,8 +19,8 @@ pub(super) struct Write {
     acknowledged_us: Option<u64>,
     pub is_refused: bool,
     level: ConsistencyLevel,
-    /// Whether it is a part of a logged batch.
-    pub is_batched: bool,
+    /// The timestamp of its batch, if it is a part of one. No other request has that timestamp.
+    pub batch_timestamp: Option<i64>,
     pub seen: Option<Seen>,
 }
 
@@ -60,13 +60,13 @@ impl Oracle {
     }
 
     pub fn request_begins(&mut self, request: &Request, is_owed: bool, began_us: u64) {
-        let (level, is_batched) = (request.level, request.writes.len() > 1);
+        let (level, batch_timestamp) = (request.level, request.writes.get(1).map(|(id, _)| *id));
         for (id, effect) in request.writes.iter().copied() {
             let write = Write {
                 effect,
                 is_owed,
                 level,
-                is_batched,
+                batch_timestamp,
                 began_us,
                 acknowledged_us: None,
                 is_refused: false,

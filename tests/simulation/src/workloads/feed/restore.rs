@@ -3,15 +3,16 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
+use starling_assembly::for_each_logged_batch;
 use starling_assembly::restore::{ChangeLog, History, latest_write, read_merged};
 use starling_cluster::{StoredLog, journal};
-use starling_storage::canonical::canonical;
+use starling_storage::canonical::{canonical, newest_timestamp_us};
 use starling_storage::live::{live_rows, live_static_row};
 use starling_storage::merge::merge_partition;
-use starling_storage::model::Partition;
+use starling_storage::model::{Mutation, Partition, TableRef};
 use starling_storage::store::Store;
 
-use super::oracle::Oracle;
+use super::oracle::{Oracle, Write};
 use super::writes::{Effect, UNCAPTURED_FROM};
 use crate::snapshots::{Restorable, restored_parts};
 use crate::world::World;
@@ -19,26 +20,34 @@ use crate::world::World;
 /// A time at which all values with a TTL have expired, in seconds since 1970.
 const END_OF_TIME_S: i64 = i64::MAX - 1;
 
+/// The table at a point in time.
+struct Restored {
+    until: u64,
+    parts: Vec<Partition>,
+    /// The timestamps of the table's batches in the batch logs of the restored checkpoints.
+    logged_batches: BTreeSet<i64>,
+}
+
 /// The first restore that fails, or has a wrong result.
 pub(super) fn problem(world: &mut World, oracle: &Oracle) -> Option<String> {
     world.restorable_snapshots().into_iter().find_map(|snapshot| {
         let name = snapshot.name.clone();
-        let was_damaged = world.machines.iter().any(|machine| machine.was_damaged);
         match restore(world, snapshot) {
             Ok(None) => None,
-            Ok(Some((until, restored))) => {
+            Ok(Some(restored)) => {
+                let until = restored.until;
                 world.features.insert(crate::features::Feature::PointInTime);
-                difference(oracle, until, restored, world.has_lost_disk() || world.shape.is_periodic)
+                difference(oracle, restored, world.has_lost_disk() || world.shape.is_periodic)
                     .map(|problem| format!("sim.feed, restored from {name} until {until}, {problem}"))
             }
-            Err(error) if was_damaged && error.contains("corrupt") => None,
             Err(error) => Some(format!("sim.feed cannot be restored from {name}: {error}")),
         }
     })
 }
 
-/// A random stamp and the table at that time. `None` if the snapshot has no stream, or no time can be restored yet.
-fn restore(world: &mut World, snapshot: Restorable) -> Result<Option<(u64, Vec<Partition>)>, String> {
+/// The table at a random stamp. `None` if the snapshot has no stream, if no time can be restored yet, or if a disk fault has damaged the
+/// table in a checkpoint that the restore reads.
+fn restore(world: &mut World, snapshot: Restorable) -> Result<Option<Restored>, String> {
     let Restorable { name, mut checkpoints, is_complete, .. } = snapshot;
     let (Some(metadata), Some(first)) = (world.newest_metadata(), checkpoints.first()) else { return Ok(None) };
     let records = first.scan_meta(journal::PREFIX, None, usize::MAX).map_err(|error| error.to_string())?;
@@ -74,20 +83,30 @@ fn restore(world: &mut World, snapshot: Restorable) -> Result<Option<(u64, Vec<P
     let until = earliest + world.random.below(span_us);
     checkpoints.retain(|checkpoint: &Store| latest_write(checkpoint).is_ok_and(|latest| latest <= until));
     let point = history.at(&log, &saved.schema, until)?;
-    let mut parts = if point.is_truncated {
-        Vec::new()
-    } else {
-        restored_parts(&checkpoints, table).ok_or("a checkpoint is corrupt")?
-    };
+    let parts = if point.is_truncated { Some(Vec::new()) } else { restored_parts(&checkpoints, table) };
+    let Some(mut parts) = parts else { return Ok(None) };
     point.replay(&log, |partition| {
         parts.push(partition);
         Ok(())
     })?;
-    Ok(Some((until, parts)))
+    Ok(Some(Restored { until, parts, logged_batches: logged_batches(&checkpoints, table.table)? }))
+}
+
+fn logged_batches(checkpoints: &[Store], table: TableRef) -> Result<BTreeSet<i64>, String> {
+    let mut timestamps = BTreeSet::new();
+    for checkpoint in checkpoints {
+        for_each_logged_batch(checkpoint, |batch, _| {
+            let parts = batch.mutations.iter().filter_map(|part| Mutation::decode(&part.0).ok());
+            timestamps
+                .extend(parts.filter(|part| part.table == table).map(|part| newest_timestamp_us(&part.partition)));
+        })?;
+    }
+    Ok(timestamps)
 }
 
 /// The first write that the restored table should have and lacks, or has and should lack.
-fn difference(oracle: &Oracle, until: u64, parts: Vec<Partition>, loses_copies: bool) -> Option<String> {
+fn difference(oracle: &Oracle, restored: Restored, loses_copies: bool) -> Option<String> {
+    let Restored { until, parts, logged_batches } = restored;
     let is_truncated = oracle.truncated_at.is_some_and(|stamp| stamp <= until);
     let seen = oracle.writes.iter().filter_map(|(id, write)| Some((*id, write.effect, write.seen?)));
     let due: Vec<_> =
@@ -100,8 +119,9 @@ fn difference(oracle: &Oracle, until: u64, parts: Vec<Partition>, loses_copies: 
     // Some writes have no known stamp: those from before the stream's start, batches that were given up after a checkpoint had them, and
     // unacknowledged writes that were repaired before their only captured copy was lost.
     let unseen = oracle.writes.values().filter(|write| write.seen.is_none() && !write.is_refused);
+    let is_logged = |write: &Write| write.batch_timestamp.is_some_and(|timestamp| logged_batches.contains(&timestamp));
     let unknown =
-        unseen.filter(|write| loses_copies || write.is_batched || write.effect.partition() >= UNCAPTURED_FROM);
+        unseen.filter(|write| loses_copies || is_logged(write) || write.effect.partition() >= UNCAPTURED_FROM);
     let unknown: Vec<Effect> = unknown.map(|write| write.effect).collect();
     let is_known = |id: &i64| match oracle.writes.get(id).map(|write| write.effect) {
         Some(Effect::Set { key, .. }) => !unknown.iter().any(|effect| effect.covers(key)),
