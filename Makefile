@@ -10,13 +10,16 @@ SHELL := /bin/bash
 export CARGO_TARGET_DIR ?= $(HOME)/.cache/starling/target
 export BUILD_TOOLS_DIR ?= $(abspath $(CARGO_TARGET_DIR)/../tools)
 export PATH := $(BUILD_TOOLS_DIR)/bin:$(HOME)/.cargo/bin:$(PATH)
+export CARGO_BUILD_JOBS := $(or $(CARGO_BUILD_JOBS),$(shell .ci/compiler-jobs))
 export SECONDS_EACH ?= 1200
 export CARGO_TERM_COLOR ?= never
 
 CARGO := cargo
+# The commit that `make semver` compares with.
+RELEASE = $(firstword $(shell tail -n 1 .ci/releases.txt))
 
 .PHONY: help env demo test soak check fmt bench fuzz fuzz-planted build dist perf setup-build setup-test deny
-.PHONY: setup-lint setup-all test-ecosystem test-instructions
+.PHONY: setup-lint setup-all setup-semver semver test-ecosystem test-instructions
 
 help:
 	@echo 'make demo    build quickly, and start a cluster of three nodes on loopback with a shell'
@@ -25,6 +28,7 @@ help:
 	@echo 'make test-instructions  the instruction counts of requests, in a release build'
 	@echo '.ci/run      those three, the lints and the licences'
 	@echo 'make soak    the long forms of the tests: hours'
+	@echo 'make semver  check that the crates keep the public items of the last release'
 	@echo 'make build   the optimised binary: $(CARGO_TARGET_DIR)/release/starling'
 	@echo 'make dist    an archive and a Debian package with a smaller binary, in $(CARGO_TARGET_DIR)/packages'
 	@echo 'make perf    an optimised binary that rebuilds quickly, for experiments: $(CARGO_TARGET_DIR)/perf/starling'
@@ -36,9 +40,10 @@ help:
 
 env:
 	@printf 'export CARGO_TARGET_DIR=%q BUILD_TOOLS_DIR=%q PATH=%q\n' "$$CARGO_TARGET_DIR" "$$BUILD_TOOLS_DIR" "$$PATH"
+	@printf 'export CARGO_BUILD_JOBS=%q\n' "$$CARGO_BUILD_JOBS"
 	@.ci/programs env
 
-setup-build setup-test setup-lint setup-all:
+setup-build setup-test setup-lint setup-all setup-semver:
 	@.ci/setup $(@:setup-%=%)
 
 build: setup-build
@@ -65,6 +70,9 @@ test-ecosystem test-instructions: setup-all
 soak: setup-all
 	@.ci/soak
 
+semver: setup-semver
+	@.ci/semver $(RELEASE)
+
 # The advisory database is not fetched: it cannot be reached from everywhere, and a build must not hang on it.
 deny: setup-lint
 	cargo-deny --locked check --hide-inclusion-graph licenses bans sources
@@ -72,6 +80,7 @@ deny: setup-lint
 check: setup-lint
 	$(CARGO) fmt --all --check
 	.ci/lint-scripts
+	actionlint .github/workflows/*.yml
 	$(CARGO) clippy --locked --workspace --all-targets --features starling-simulation/planted -- -D warnings
 
 fmt:

@@ -2,6 +2,7 @@
 //! slower is seen at once.
 #![allow(clippy::unwrap_used, clippy::print_stdout)]
 
+use std::env::consts::ARCH;
 use std::path::Path;
 use std::process::Command;
 
@@ -17,6 +18,8 @@ const NOTED: [(&str, usize, Kind, f64); 6] = [
     ("slice of 100 rows, one node", 1, Kind::Slice, 1113.5),
     ("slice of 100 rows, three nodes", 3, Kind::Slice, 1760.9),
 ];
+/// The architecture of the noted counts. On any other, the test prints its counts and is reported as skipped.
+const NOTED_ARCH: &str = "x86_64";
 /// By how much a count may differ from what is noted: processors differ in the instructions that they have, and compilers in those
 /// that they choose.
 const TOLERANCE: f64 = 0.05;
@@ -36,10 +39,13 @@ fn a_request_costs_what_is_noted() {
     let mut wrong = Vec::new();
     for (number, (name, _, kind, noted)) in NOTED.iter().enumerate() {
         let counted = thousands(Path::new(&valgrind), number) / requests(*kind) as f64;
-        println!("{name}: {counted:.1} thousand instructions, {noted} noted");
+        println!("{name}: {counted:.1} thousand instructions, {noted} noted for {NOTED_ARCH}");
         if (counted / noted - 1.0).abs() > TOLERANCE {
             wrong.push(format!("{name}: {counted:.1} instead of {noted}"));
         }
+    }
+    if ARCH != NOTED_ARCH {
+        return eprintln!("skipped: instruction counts: no counts are noted for {ARCH}");
     }
     assert!(wrong.is_empty(), "thousands of instructions per request: {}", wrong.join("; "));
 }
