@@ -1,6 +1,7 @@
 //! What the README and the manual show does what they say: the first statements, the driver's example, the procedures.
 
 mod closed_cluster;
+mod demo;
 mod indexes;
 mod ipv6;
 mod lessons;
@@ -21,14 +22,10 @@ fn first_statements() -> &'static str {
     readme.split("```sql\n").nth(1).and_then(|rest| rest.split("```").next()).expect("a block of CQL")
 }
 
+/// The Debian package has one node. [`demo`] runs the same statements on three nodes.
 #[test]
 fn the_readme_writes_and_reads_a_row() {
-    // The demo has three nodes, and the Debian package has one.
-    [1, 3].into_iter().for_each(write_and_read_a_row);
-}
-
-fn write_and_read_a_row(nodes: usize) {
-    let cluster = Cluster::of("documented-readme", nodes);
+    let cluster = Cluster::of("documented-readme", 1);
     let host = cluster.address(0).to_string();
     let output = Command::new(program()).args(["shell", &host, "-e", first_statements()]).output().unwrap();
     let printed = String::from_utf8_lossy(&output.stdout);
