@@ -21,6 +21,21 @@ const SECOND_NAMES: &[&str] = &[
     "admin removenode",
     "admin statusbinary",
     "admin updatecidrgroup",
+    "admin views",
+];
+
+/// Commands with flags that the help does not list. Most of these flags are accepted for nodetool's scripts.
+const HIDDEN_FLAGS: &[&str] = &[
+    "admin clientstats --all",
+    "admin clearsnapshot --tag name",
+    "admin compact --split-output",
+    "admin repair --in-dc dc --in-hosts host --start-token -1 --end-token 1 --job-threads 2",
+    "admin repair --sequential --dc-parallel --in-local-dc --optimise-streams --ignore-unreplicated-keyspaces",
+    "admin snapshot --kt-list ks.t --skip-flush",
+    "admin snapshot ks --column-family t",
+    "admin snapshot ks --table t",
+    "admin tablestats --human-readable",
+    "manual-pages directory",
 ];
 
 /// What `starling COMMAND -h` prints; `None` if there is no such command.
@@ -81,7 +96,7 @@ fn details(entry: &str) -> String {
 fn subcommands_and_flags_are_kept() {
     let mut offered = Entries::new();
     add("", &mut offered);
-    for name in SECOND_NAMES.iter().filter(|name| help(name).is_some()) {
+    for name in SECOND_NAMES.iter().chain(HIDDEN_FLAGS).filter(|name| help(name).is_some()) {
         offered.insert(format!("starling {name}"), String::new());
     }
     // A flag may take more values than it did.

@@ -42,6 +42,14 @@ const MAINTENANCE: &[&str] = &[
     "GET /v1/reports/queues",
     "GET /v1/cluster/reports/queues",
     "GET /v1/cluster/info",
+    "GET /v1/health",
+    "GET /v1/events",
+    "GET /v1/schema?keyspace=kept&table=t",
+    "GET /v1/reports/jobs",
+    "GET /v1/reports/materialized_views",
+    "GET /v1/reports/streams",
+    "GET /v1/reports/stream_groups",
+    "POST /v1/clocks/accept",
     // These may have no rows. The list `tables` has their columns.
     "GET /v1/reports/clients?last=0",
     "GET /v1/reports/compactions?last=0",
@@ -118,6 +126,7 @@ pub fn check_backups(address: Ipv4Addr, nodes: usize, directory: &str) -> Vec<St
     send("GET /v1/restore");
     send("POST /v1/snapshots/verify?folder=DIRECTORY/kept");
     send("POST /v1/snapshots/drop?name=kept");
+    send("POST /v1/snapshots?name=expiring&of=kept.t&ttl=1h");
     compare("backups", &offered)
 }
 

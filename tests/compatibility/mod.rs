@@ -5,6 +5,7 @@ mod cases;
 mod closed_cluster;
 mod commands;
 mod driver;
+mod driver_changes;
 pub mod http;
 mod lists;
 mod metrics;
@@ -15,9 +16,9 @@ mod statements;
 mod tables;
 mod typed_driver;
 
-use starling_driver::{ConsistencyLevel, QueryOptions, Session, SessionOptions};
+use starling_driver::{ConsistencyLevel, QueryOptions, Row, Session, SessionOptions};
 
-use crate::harness::{Cluster, wait_until};
+use crate::harness::{Cluster, Exposition, wait_until, wait_until_async};
 
 /// Checks everything that needs a running node, on one cluster. The second node gives the first node a peer to report.
 /// It is in a datacenter of its own, so that clients do not use it.
@@ -38,6 +39,15 @@ async fn a_node_keeps_its_statements_tables_routes_metrics_and_shell() {
     run(&session, "CREATE TABLE kept.t (k int PRIMARY KEY, v int)").await;
     run(&session, "CREATE INDEX ON kept.t (v)").await;
     run(&session, "INSERT INTO kept.t (k, v) VALUES (2, 2)").await;
+    create_derived_data(&session).await;
+    wait_until_async("the recall is sampled", async || {
+        run(&session, "SELECT k FROM kept.captured ORDER BY at ANN OF [1, 1] LIMIT 1").await;
+        Exposition::of(first).sum("starling_index_recall_expected_rows_total", &[]) > 0.0
+    })
+    .await;
+    wait_until("the consumer group is reported", || {
+        http::get(first, "/v1/reports/stream_groups")["rows"][0].is_object()
+    });
     broken.extend(http::check_maintenance(first));
     cluster.node(1).pause();
     run(&session, "INSERT INTO kept.t (k) VALUES (1)").await;
@@ -71,6 +81,23 @@ async fn a_survivor_keeps_the_routes_of_a_recovery() {
     std::fs::write(&boot_id_file, "second").unwrap();
     cluster.node(0).start();
     lists::assert_none(&http::check_recovery(cluster.address(0), &lost_host_id));
+}
+
+/// Some reports and metrics appear only with a view, a consumer group, or an approximate search.
+async fn create_derived_data(session: &Session) {
+    for statement in [
+        "CREATE TABLE kept.captured (k int PRIMARY KEY, v int, at vector<float, 2>) \
+         WITH cdc = {'enabled': true, 'shards': 1}",
+        "CREATE INDEX ON kept.captured (at) USING 'sai' WITH OPTIONS = {'search': 'approximate'}",
+        "CREATE MATERIALIZED VIEW kept.by_v AS SELECT * FROM kept.captured \
+         WHERE v IS NOT NULL AND k IS NOT NULL PRIMARY KEY (v, k)",
+        "INSERT INTO kept.captured (k, v, at) VALUES (1, 1, [1, 0])",
+    ] {
+        run(session, statement).await;
+    }
+    let mut consumer = session.changes::<Row>("kept", "captured").group("kept").start().await.unwrap();
+    consumer.next_batch().await.unwrap();
+    consumer.close().await.unwrap();
 }
 
 async fn run(session: &Session, statement: &str) {

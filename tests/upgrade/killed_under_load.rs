@@ -102,6 +102,13 @@ pub fn wait_for_recovery(cluster: &Cluster) {
     wait_until("the batch logs are empty", || sum("starling_batch_log_bytes") == 0.0);
 }
 
+/// Decides the writes that are still unfinished, so that the numbers no longer change.
+pub async fn settle(session: &Session) {
+    for client in 0..CLIENTS {
+        read(session, client).await;
+    }
+}
+
 /// Checks that no acknowledged write is lost or counted twice, and that each client can continue.
 pub async fn check(session: &Session, file: &Path) {
     let numbers: [i64; CLIENTS] = serde_json::from_slice(&std::fs::read(file).unwrap()).unwrap();

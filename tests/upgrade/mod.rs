@@ -4,6 +4,7 @@
 //! version that it knows (default: 1). Without that binary, today's binary is limited to that version and stands in for it.
 
 mod data;
+mod derived_data;
 mod killed_under_load;
 mod newer_data;
 mod packed;

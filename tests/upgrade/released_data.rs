@@ -6,7 +6,7 @@
 use starling_driver::{ConsistencyLevel, Session, SessionOptions};
 use starling_format::FormatVersion;
 
-use super::{data, killed_under_load, packed, released_program, rich_schema, secured};
+use super::{data, derived_data, killed_under_load, packed, released_program, rich_schema, secured};
 use crate::harness::{Cluster, Exposition, Node, http_get, wait_until};
 
 /// A release of which a data set is kept.
@@ -22,6 +22,11 @@ impl Release {
     /// Whether the data set has what is in [`rich_schema`] and [`killed_under_load`].
     fn has_transactions(self) -> bool {
         self.version >= 6
+    }
+
+    /// Whether the data set has what is in [`derived_data`].
+    fn has_derived_data(self) -> bool {
+        self.version >= 7
     }
 
     fn cluster(self) -> Cluster {
@@ -48,7 +53,8 @@ impl Release {
     async fn contents(self, session: &Session, level: ConsistencyLevel) -> String {
         let more = if self.is_secured { secured::QUERIES } else { &[] };
         let rich = if self.has_transactions() { rich_schema::QUERIES } else { &[] };
-        data::contents(session, &[data::QUERIES, more, rich].concat(), level).await
+        let derived = if self.has_derived_data() { derived_data::QUERIES } else { &[] };
+        data::contents(session, &[data::QUERIES, more, rich, derived].concat(), level).await
     }
 }
 
@@ -66,6 +72,9 @@ async fn write_data_set(release: Release) {
         data::run(&session, &rich_schema::statements(), ConsistencyLevel::All).await;
         killed_under_load::create_tables(&session).await;
     }
+    if release.has_derived_data() {
+        derived_data::write(&session).await;
+    }
     if release.is_secured {
         // A restart flushes the commit log, so the data set has encrypted table files too.
         (0..3).for_each(|index| cluster.node(index).kill_and_restart());
@@ -81,6 +90,9 @@ async fn write_data_set(release: Release) {
     let alive = |index: usize| Exposition::of(cluster.address(index)).value("starling_members_alive");
     wait_until("the third node is seen down", || alive(0) == Some(2.0) && alive(1) == Some(2.0));
     data::run(&session, data::HINTED, ConsistencyLevel::Quorum).await;
+    if release.has_derived_data() {
+        derived_data::write_hinted(&session).await;
+    }
     let contents = release.contents(&session, ConsistencyLevel::Quorum).await;
     assert!(Exposition::of(cluster.address(0)).sum("starling_hints_pending", &[]) > 0.0);
     if release.has_transactions() {
@@ -164,6 +176,20 @@ async fn data_of_version_6_opens_whole() {
     let cluster = open_data_set(release).await;
     let session = release.connect(&cluster, 0).await;
     killed_under_load::check(&session, &release.file("json")).await;
+    rich_schema::check_constraint(&session).await;
+    secured::check_snapshot(&cluster, &session).await;
+}
+
+/// The data set of commit f4cd2baa.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn data_of_version_7_opens_whole() {
+    let release = Release { version: 7, is_secured: true };
+    let cluster = open_data_set(release).await;
+    let session = release.connect(&cluster, 0).await;
+    killed_under_load::settle(&session).await;
+    derived_data::check_last_writes(&session).await;
+    killed_under_load::check(&session, &release.file("json")).await;
+    derived_data::check_new_writes(&cluster, &session).await;
     rich_schema::check_constraint(&session).await;
     secured::check_snapshot(&cluster, &session).await;
 }
