@@ -1,7 +1,7 @@
 //! `SELECT` from `NAME_changes`.
 
 use super::{ORDERS, Shop};
-use crate::harness::{Cluster, wait_until};
+use crate::harness::{Cluster, admin_ok, wait_until};
 use crate::operators::{Client, settings_file};
 
 #[test]
@@ -141,4 +141,13 @@ fn a_write_that_is_only_a_hint_appears_once_it_is_delivered() {
         shop.client.runtime.block_on(shop.client.session.cql(select, ()).run()).map_or(0, |found| found.rows().len())
     };
     wait_until("all writes appear", || count() == 20);
+}
+
+#[test]
+fn an_operators_repair_covers_the_log_and_the_cursors() {
+    let shop = Shop::with_orders("streams-repair", 2, "");
+    shop.insert("ada", 0..3, "");
+    // The table, its log, its cursors, and two companions each for the log and the cursors.
+    let printed = admin_ok(shop.cluster.address(0), &["repair", "shop", "orders"]);
+    assert!(printed.contains("7 tables: all"), "{printed}");
 }
