@@ -5,6 +5,24 @@
 //! the voters (acceptors) that the entry before it names; any node can propose. Decided entries are sent to all
 //! nodes. Gossip spreads each node's position, so that nodes that missed an entry fetch it. docs/EPOCH-LOG.md describes
 //! the protocol and why it is safe.
+//!
+//! | part | does |
+//! | --- | --- |
+//! | `membership.rs` | the newest metadata, gossip's news of its members, and what is sent to them |
+//! | `log.rs`, `journal.rs` | this node's copy of the log: adopts entries and snapshots, says what to write, sends what others lack |
+//! | `acceptor.rs` | this node's promises, if it is a voter |
+//! | `movements.rs` | ranges whose replicas are being changed, step by step |
+//! | `handover.rs`, `probes.rs` | take a movement back when its new replica stops answering |
+//! | `data_loss.rs` | who holds which ranges, and what is lost without a node |
+//! | `tokens.rs` | who has which tokens: chosen for newcomers, and handed on by those who leave |
+//! | `snapshots.rs` | snapshots of the whole cluster, each an entry |
+//! | `automatic_snapshots.rs` | the snapshots that DROP and TRUNCATE take |
+//! | `proposals.rs` | changes that this node proposes; `change.rs` computes them, `apply.rs` is what an entry does |
+//! | `join.rs`, `admission.rs`, `announce.rs` | creating or joining a cluster; admitting other nodes; opening for clients |
+//! | `stop.rs` | tells the other nodes that this node stops: the gossip value `STATUS` is `stopping` until it restarts |
+//! | `upkeep.rs` | what is due without anybody asking |
+//! | `senders.rs` | who is listened to |
+//! | `recover.rs` | a new generation after a majority is lost |
 
 mod accepted_clocks;
 mod acceptor;
@@ -84,7 +102,7 @@ pub enum ClusterAction {
     },
     /// Store these records durably and atomically before any later action.
     Persist(Records),
-    /// Membership, schema or liveness has changed: build a new view for requests.
+    /// Membership, schema or liveness has changed: build a new cluster state for requests.
     ViewChanged,
     /// The node is a member and all live members know it: it may accept clients.
     Ready,

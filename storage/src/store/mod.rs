@@ -1,4 +1,15 @@
 //! The store: applies mutations and executes reads, on top of an engine.
+//!
+//! | part | does | owns |
+//! | --- | --- | --- |
+//! | `Meta`, `Checkpointer` | the node's own metadata; checkpoints | nothing in memory |
+//! | `Folds` | merges the fragments of hot keys | a queue for each shard |
+//! | `Reclaimer` | deletes tables and token ranges, and frees their space | the queue of deleted ranges |
+//! | `Purger` | purges tombstones and expired values | the inboxes of the purge index |
+//! | `Indexer` | builds, sweeps and searches secondary indexes | the lock for background work on indexes |
+//! | `RangeTransfers` | reads and ingests token ranges | the keys that change during a transfer |
+//! | `MerkleTrees` (`storage/src/trees`) | hashes data for repair | dirty marks and cached sums |
+//! | `HintLog` (`storage/src/hints`) | stores hints | the hints of each replica |
 
 mod arena;
 mod changed_keys;

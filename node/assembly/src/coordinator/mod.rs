@@ -5,6 +5,13 @@
 //! 2. The [`dispatcher`] sends each replica its part. Answers and timeouts then advance the operation until it ends. If the replicas
 //!    have changed, the operation is [`parked`] until this node has the newer entries of the epoch log.
 //! 3. The [`call`] answers the client, counts the request, and notes it for the [`audit`] log.
+//!
+//! | part | does | owns |
+//! | --- | --- | --- |
+//! | `Dispatcher` | sends requests to replicas, and takes their answers and timeouts | the shards with the operations in flight |
+//! | `Proposer` | Paxos rounds | the queues of transactions, and the requests for companion tables |
+//! | `Counters`, `LoggedBatches` | counter updates; storing and replaying logged batches | nothing: each operation carries its state |
+//! | `Coordinator` | plain reads and writes | the operations that wait for the epoch log |
 
 pub(crate) mod audit;
 pub(crate) mod call;

@@ -1,4 +1,25 @@
 //! CQL clients over TCP and QUIC: the listeners and their connections (native protocol).
+//!
+//! A connection passes through these files:
+//!
+//! 1. `mod.rs` accepts connections, up to a limit, and `encryption.rs` configures TLS. Connection setup, login and teardown
+//!    run on a thread of their own (`login_runtime.rs`), so hundreds of clients that connect at once do not delay the
+//!    established connections.
+//! 2. `login.rs` authenticates clients by password or certificate; `machine/security/passwords.rs` hashes passwords on its own
+//!    threads. Permissions are checked for each request, by the node.
+//! 3. `reader.rs` reads into one buffer, and `inbound.rs` splits that buffer into frames. In protocol version 5, frames
+//!    arrive in checksummed segments (`cql-lite/src/protocol/{segment,assembler}.rs`). `handshake.rs` negotiates OPTIONS
+//!    and STARTUP, and the reader answers them and REGISTER itself. `cluster_creation.rs` decides which other requests a
+//!    new node answers before it knows its cluster.
+//! 4. `budget.rs` accounts for the memory that all connections share.
+//! 5. Requests are queued in `backlog.rs` until it is their connection's turn (`turns.rs`). A request that would wait too
+//!    long is refused with OVERLOADED, either on arrival or while it is queued. All other requests go to the node
+//!    (`assembly`), which answers them in any order.
+//! 6. The reader executes requests itself, which is the shortest path. If it has a backlog of expensive requests, `spread.rs` hands
+//!    the SELECTs to the other cores. Writes stay with the reader, so that they get their timestamps in the order of their arrival.
+//! 7. `outgoing.rs` collects responses, and the connection's writer encodes and sends them in batches. `events.rs` sends
+//!    events to the connections that registered for them.
+//! 8. `closing.rs` ends the connections of a node that stops or leaves.
 
 mod backlog;
 pub mod budget;

@@ -438,8 +438,7 @@ impl Coordinator {
             return turn.ended.push(Ended::Read(run, Ok(found)));
         }
         let spread = self.context.platform.random();
-        let shard = self.dispatcher.pick_shard();
-        let mut orders = Vec::new();
+        let (shard, mut orders) = (self.dispatcher.pick_shard(), Vec::new());
         let started = {
             let mut shard = self.dispatcher.lock_shard(shard);
             match run.plan(liveness, ranges, (token, replicas), &shard.latencies, spread) {
