@@ -74,9 +74,12 @@ impl World {
 
     /// The first node that knows of an interrupted change of the schema or the members. The change could still take effect.
     fn undecided_proposal(&self) -> Option<String> {
-        let can_decide = |node: &Node| node.log.status().is_some_and(|status| status.has_majority);
+        let can_decide = |node: &Node| node.epoch_log.status().is_some_and(|status| status.has_majority);
         let node = self.machines.iter().position(|machine| {
-            machine.life.as_ref().is_some_and(|life| life.node.log.has_undecided_proposal() && can_decide(&life.node))
+            machine
+                .life
+                .as_ref()
+                .is_some_and(|life| life.node.epoch_log.has_undecided_proposal() && can_decide(&life.node))
         })?;
         Some(format!("node {node} does not finish a proposal for the epoch log"))
     }

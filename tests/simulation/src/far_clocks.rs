@@ -94,7 +94,7 @@ impl World {
             ClockFinding::Ahead { change, .. } => {
                 self.trace.add_line(now, format_args!("node {node} is asked for {change:?}"));
                 self.note(Feature::AcceptedClocks);
-                running.log.change(change, Box::new(|_| ()));
+                running.epoch_log.change(change, Box::new(|_| ()));
                 Some(Ok(true))
             }
         };

@@ -213,7 +213,8 @@ impl HotPath {
     /// Changes the schema, and waits until all nodes know.
     fn change(&mut self, statement: &str) -> Result<()> {
         self.ask(plain(statement))?;
-        let position = |machine: &Machine| machine.life.as_ref()?.node.view().map(|view| view.metadata.position);
+        let position =
+            |machine: &Machine| machine.life.as_ref()?.node.cluster_state().map(|view| view.metadata.position);
         self.wait(|path| path.machines.iter().all(|machine| position(machine) == position(&path.machines[0])))
     }
 

@@ -212,7 +212,8 @@ impl World {
         let sink: Arc<dyn ClientSink> = life.platform.clone();
         let running = life.node.clone();
         self.clients[client].arrived = Some((self.now(), self.machines[node].lives));
-        self.clients[client].position = running.view().map_or(LogPosition::ZERO, |view| view.metadata.position);
+        self.clients[client].position =
+            running.cluster_state().map_or(LogPosition::ZERO, |view| view.metadata.position);
         let before = running.clock().last_stamp();
         let body = self.with_kept_timestamp(life, body);
         running.on_client_request(ClientTicket { sink, request }, &self.clients[client].session, body);

@@ -345,7 +345,7 @@ impl Machine {
     /// Purges the chosen tables.
     pub fn purge_where(&self, is_chosen: fn(&Table) -> bool) -> Result<(), StoreError> {
         let Some(life) = &self.life else { return Ok(()) };
-        let Some(view) = life.node.view() else { return Ok(()) };
+        let Some(view) = life.node.cluster_state() else { return Ok(()) };
         for table in view.stored_tables().filter(|table| is_chosen(table)) {
             let purged = life.node.begin_purge(table).and_then(|mut pass| {
                 while !pass.is_done() {
@@ -392,7 +392,7 @@ impl Machine {
         let Some(life) = &mut self.life else { return };
         let mut batch: Vec<Pending<CommitTicket>> = Vec::new();
         life.committer.take_batch(&mut batch);
-        let position = life.node.view().map_or(LogPosition::ZERO, |view| view.metadata.position);
+        let position = life.node.cluster_state().map_or(LogPosition::ZERO, |view| view.metadata.position);
         let outcome = life.store.commit_each(batch.iter().map(|p| &p.write), durability);
         life.committer.complete(&batch);
         life.platform.commits.leave(batch.len());

@@ -65,8 +65,8 @@ impl World {
     }
 
     /// A running node's view of the cluster.
-    pub(crate) fn view_of(&self, node: usize) -> Option<std::sync::Arc<starling_assembly::View>> {
-        self.machines[node].life.as_ref()?.node.view()
+    pub(crate) fn view_of(&self, node: usize) -> Option<std::sync::Arc<starling_assembly::ClusterState>> {
+        self.machines[node].life.as_ref()?.node.cluster_state()
     }
 
     /// Whether a node knows that the rolling upgrade has ended.
@@ -84,7 +84,8 @@ impl World {
 
     /// The newest metadata of all running nodes.
     pub(crate) fn newest_metadata(&self) -> Option<std::sync::Arc<Metadata>> {
-        let known = self.machines.iter().filter_map(|machine| Some(machine.life.as_ref()?.node.log.status()?.metadata));
+        let known =
+            self.machines.iter().filter_map(|machine| Some(machine.life.as_ref()?.node.epoch_log.status()?.metadata));
         known.max_by_key(|metadata| metadata.position)
     }
 
@@ -100,7 +101,8 @@ impl World {
         self.machines[node].has_left = true;
         self.by_host.remove(&self.machines[node].host_id);
         // It may have been the seed of nodes that are still waiting to be let in: their operator names another one.
-        let is_outside = |machine: &Machine| machine.life.as_ref().is_some_and(|life| life.node.log.status().is_none());
+        let is_outside =
+            |machine: &Machine| machine.life.as_ref().is_some_and(|life| life.node.epoch_log.status().is_none());
         for waiting in (0..self.machines.len()).filter(|other| is_outside(&self.machines[*other])).collect::<Vec<_>>() {
             self.crash(waiting);
             self.after(1_000_000, Event::Start { node: waiting });

@@ -60,7 +60,7 @@ impl World {
     /// Looks at the ranges that move, if a node has learnt of a new entry.
     pub(crate) fn follow_moved_ranges(&mut self, node: usize) {
         let machine = &self.machines[node];
-        let Some(view) = machine.life.as_ref().and_then(|life| life.node.view()) else { return };
+        let Some(view) = machine.life.as_ref().and_then(|life| life.node.cluster_state()) else { return };
         let position = view.metadata.position;
         if self.moved_ranges.seen.insert((node, machine.lives), position) == Some(position) {
             return;

@@ -124,7 +124,7 @@ impl World {
             self.snapshots[number] = SnapshotRun::Unknown;
             return;
         };
-        let progress = outcome.flatten().and_then(|position| running.node.log.checkpoint_progress(position));
+        let progress = outcome.flatten().and_then(|position| running.node.epoch_log.checkpoint_progress(position));
         let Some(progress) = progress.filter(|progress| !progress.missing.iter().any(|node| node.alive)) else {
             return self.after(POLL_INTERVAL_US, Event::PollSnapshot { number });
         };

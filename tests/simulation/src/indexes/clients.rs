@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
-use starling_assembly::View;
+use starling_assembly::ClusterState;
 use starling_assembly::client::{ClientRequest, ClientResponse, Parameters};
 use starling_cql_lite::protocol::error::CqlError;
 use starling_query::plan::{BoundValues, Page};
@@ -84,7 +84,7 @@ impl Indexes {
     }
 
     /// Takes note of a node's new view of the cluster.
-    pub fn observe(&mut self, view: &View) {
+    pub fn observe(&mut self, view: &ClusterState) {
         self.incarnation = self.incarnation.max(incarnation(view));
     }
 
@@ -129,7 +129,7 @@ impl Indexes {
     }
 }
 
-fn incarnation(view: &View) -> u32 {
+fn incarnation(view: &ClusterState) -> u32 {
     view.user_tables()
         .find(|table| table.keyspace == "sim" && table.name == "items")
         .map_or(0, |table| table.table.incarnation)
@@ -177,7 +177,11 @@ impl World {
     }
 
     fn incarnation_at(&self, node: usize) -> u32 {
-        self.machines[node].life.as_ref().and_then(|life| life.node.view()).map_or(0, |view| incarnation(&view))
+        self.machines[node]
+            .life
+            .as_ref()
+            .and_then(|life| life.node.cluster_state())
+            .map_or(0, |view| incarnation(&view))
     }
 
     fn draw_request(&mut self, state: &mut Indexes, node: usize) -> Option<(Task, ClientRequest)> {

@@ -103,7 +103,9 @@ impl World {
 
     /// The names of the indexes of the table `items` that a node knows.
     pub(super) fn index_names(&self, node: usize) -> Vec<String> {
-        let Some(view) = self.machines[node].life.as_ref().and_then(|life| life.node.view()) else { return Vec::new() };
+        let Some(view) = self.machines[node].life.as_ref().and_then(|life| life.node.cluster_state()) else {
+            return Vec::new();
+        };
         view.user_tables()
             .filter(|table| table.keyspace == "sim" && table.name == "items")
             .flat_map(|table| &table.indexes)

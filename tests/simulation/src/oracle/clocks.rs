@@ -11,7 +11,7 @@ use crate::machine::Machine;
 pub fn inheritable(machines: &[Machine], node: usize, stamp: u64) -> u64 {
     let Some(life) = &machines[node].life else { return 0 };
     let is_beyond = stamp > life.node.clock().stamp_now() + machines[node].max_clock_skew_us();
-    let Some(view) = is_beyond.then(|| life.node.view()).flatten() else { return 0 };
+    let Some(view) = is_beyond.then(|| life.node.cluster_state()).flatten() else { return 0 };
     let members = view.metadata.members.iter().filter(|member| !view.metadata.is_gone(member.host_id));
     let machine_of = |member: &Member| machines.iter().find(|machine| machine.address.ip() == member.listen_address);
     let is_alive = |member: &Member| view.topology().index_of(member.host_id).is_some_and(|index| view.is_alive(index));

@@ -8,7 +8,7 @@ use crate::machine::Machine;
 
 /// The first difference between replicas.
 pub fn problem(machines: &[Machine]) -> Option<String> {
-    let views = machines.iter().filter_map(|machine| machine.life.as_ref()?.node.view());
+    let views = machines.iter().filter_map(|machine| machine.life.as_ref()?.node.cluster_state());
     let view = views.max_by_key(|view| view.metadata.position)?;
     let machine_of = |index: u16| {
         let member = view.topology().member(index)?;

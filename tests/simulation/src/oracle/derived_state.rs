@@ -13,7 +13,7 @@ use crate::machine::Machine;
 /// The first mismatch on a machine. Data that cannot be read is left to the oracles of disk faults.
 pub fn problem(machine: &Machine, now_s: i64) -> Option<String> {
     let life = machine.life.as_ref()?;
-    life.node.view()?.stored_tables().find_map(|table| {
+    life.node.cluster_state()?.stored_tables().find_map(|table| {
         let stale = stale_leaf(&life.store, table.table).ok().flatten();
         let problem = stale.or_else(|| {
             table.has_clustering().then(|| skipped_row(&life.store, table.table, now_s).ok().flatten()).flatten()

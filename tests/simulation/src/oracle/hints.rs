@@ -31,7 +31,7 @@ pub fn missing(machines: &[Machine], by_host: &HashMap<HostId, usize>, moved_ran
     kept().find_map(|(hint, position)| {
         let target = *by_host.get(&hint.target)?;
         let mutation = Mutation::decode(&hint.mutation).ok();
-        let view = machines[target].life.as_ref().and_then(|life| life.node.view());
+        let view = machines[target].life.as_ref().and_then(|life| life.node.cluster_state());
         let table = view.as_ref().zip(mutation.as_ref()).and_then(|(view, mutation)| view.table(mutation.table.id));
         if table.is_some_and(|table| moved_ranges.has_begun_since(target, &table.keyspace, hint.token, *position)) {
             return None;
@@ -62,7 +62,7 @@ impl<'a> Disk<'a> {
 
     /// Whether a replica lacks a write.
     pub fn lacks(&mut self, mutation: &Mutation) -> bool {
-        let Some(view) = self.machine.life.as_ref().and_then(|life| life.node.view()) else { return false };
+        let Some(view) = self.machine.life.as_ref().and_then(|life| life.node.cluster_state()) else { return false };
         // The table may have been dropped or truncated meanwhile.
         let table = view.table(mutation.table.id).filter(|table| table.table == mutation.table);
         let Some(table) = table else { return false };

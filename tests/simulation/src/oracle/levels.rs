@@ -47,7 +47,7 @@ pub fn replica_sets(
     key: &[u8],
     began_at: LogPosition,
 ) -> Option<Vec<Vec<usize>>> {
-    let views = machines.iter().filter_map(|machine| machine.life.as_ref()?.node.view());
+    let views = machines.iter().filter_map(|machine| machine.life.as_ref()?.node.cluster_state());
     let view = views.max_by_key(|view| view.metadata.position)?;
     let (token, movements) = (Token::from_key(key), view.metadata.movements.get(keyspace));
     let is_here = |movement: &&RangeMovement| movement.start < token && token <= movement.end && movement.is_joint;
@@ -71,7 +71,7 @@ pub fn replica_sets(
 
 /// Whether a running machine has data with this timestamp or a higher one under a key. If the read fails, the answer is yes.
 pub fn holds(machine: &Machine, keyspace: &str, table: &str, key: &[u8], timestamp_us: i64) -> bool {
-    let Some(log) = machine.life.as_ref().and_then(|life| life.node.log.status()) else { return true };
+    let Some(log) = machine.life.as_ref().and_then(|life| life.node.epoch_log.status()) else { return true };
     let table = log.metadata.schema.keyspaces.get(keyspace).and_then(|keyspace| keyspace.tables.get(table));
     let Some(table) = table.map(|table| table.table) else { return true };
     let command = whole_partition(table, false, Bytes::copy_from_slice(key));

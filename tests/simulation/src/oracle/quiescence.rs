@@ -17,7 +17,7 @@ pub fn problem(machines: &[Machine]) -> Option<String> {
 /// The queue depths of a node, if one exceeds what the clients can have caused. Checked under faults too.
 pub fn overflow(machine: &Machine) -> Option<String> {
     let node = &machine.life.as_ref()?.node;
-    let (depths, view) = (node.depths(), node.view());
+    let (depths, view) = (node.depths(), node.cluster_state());
     let has_own_writes = view.is_some_and(|view| view.user_tables().any(|t| t.stream.is_some() || !t.views.is_empty()));
     let most = depths.operations.now.max(depths.parked.now).max(depths.changes.now).max(depths.timers / TIMERS_EACH);
     (most > UNDER_WAY_MAX + if has_own_writes { OWN_WRITES_MAX } else { 0 }).then(|| format!("{depths:?}"))

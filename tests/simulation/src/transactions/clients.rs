@@ -107,7 +107,7 @@ impl World {
 
     /// The call to send to this coordinator: a retry, or a new request.
     fn next_call(&mut self, node: usize) -> Option<usize> {
-        let view = self.machines[node].life.as_ref()?.node.view()?;
+        let view = self.machines[node].life.as_ref()?.node.cluster_state()?;
         let has_counters = view.user_tables().any(|table| table.keyspace == "sim" && table.name == "counters");
         let (state, datacenter) = (&mut self.transactions, node % self.shape.datacenters);
         let fits = |call: &usize| match state.calls[*call].request.work {

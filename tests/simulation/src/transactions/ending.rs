@@ -154,7 +154,7 @@ fn never_expires(partition: &Partition) -> bool {
 /// Describes the first partition of a machine's companion tables that `is_wanted`.
 pub(super) fn companion_data(machine: &Machine, is_wanted: fn(&Partition) -> bool) -> Option<String> {
     let life = machine.life.as_ref()?;
-    let view = life.node.view()?;
+    let view = life.node.cluster_state()?;
     // Publishers never stop appending.
     let is_of_stream =
         |id| view.stream_tables().flat_map(|table| table.with_companions()).any(|stored| stored.id == id);

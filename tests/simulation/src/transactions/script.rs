@@ -232,7 +232,7 @@ impl Script {
             let machines = &script.world.machines;
             let running = || machines.iter().filter_map(|machine| machine.life.as_ref());
             let sees_all = |node: &Node| {
-                let Some(view) = node.view() else { return false };
+                let Some(view) = node.cluster_state() else { return false };
                 running().all(|other| view.topology().index_of(other.node.host_id()).is_some_and(|i| view.is_alive(i)))
             };
             nodes.iter().all(|node| machines[*node].is_ready() && machines[*node].is_resynced())
@@ -302,7 +302,7 @@ impl Script {
     pub fn decommission(&mut self, leaving: usize, asked: usize) {
         let host = self.world.machines[leaving].host_id;
         if let Some(node) = self.node(asked) {
-            node.log.change(ChangeRequest::begin_leave_if_enough_stay(host), Box::new(|_| ()));
+            node.epoch_log.change(ChangeRequest::begin_leave_if_enough_stay(host), Box::new(|_| ()));
         }
         self.world.carry_out(asked);
         self.run_until("the node begins to leave", Script::is_moving);
@@ -315,7 +315,7 @@ impl Script {
 
     /// The replicas of a partition key, as a node knows them, in ascending order. Empty if that node is down.
     pub fn replicas(&self, key: i32, known_to: usize) -> Vec<usize> {
-        let Some(view) = self.node(known_to).and_then(|node| node.view()) else { return Vec::new() };
+        let Some(view) = self.node(known_to).and_then(|node| node.cluster_state()) else { return Vec::new() };
         let indexes = view.placement("sim").map(|placement| placement.replicas(Token::from_key(&key.to_be_bytes())));
         let hosts = indexes.unwrap_or_default().iter().filter_map(|index| view.topology().member(*index));
         let machine_of = |host| self.world.machines.iter().position(|machine| machine.host_id == host);

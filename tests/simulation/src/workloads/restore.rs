@@ -153,7 +153,7 @@ impl Job {
             let schema = selection.add_to(metadata, Uuid::from_u128(0x5e5c << 64))?;
             Ok((schema != metadata.schema).then_some(schema))
         });
-        node.log.change(create, Box::new(|_| ()));
+        node.epoch_log.change(create, Box::new(|_| ()));
     }
 
     /// Creates the table, or sends the next writes. Any node may do that, as if the operator had resumed the restore there.
@@ -161,7 +161,7 @@ impl Job {
         let machine = &world.machines[number];
         let Some(node) = machine.life.as_ref().filter(|_| machine.paused_until_us <= world.now()) else { return };
         let (node, life) = (node.node.clone(), machine.lives);
-        match node.view().and_then(|view| self.target(&view.metadata)) {
+        match node.cluster_state().and_then(|view| self.target(&view.metadata)) {
             None => self.request_table(&node, world.now()),
             Some(table) => {
                 self.is_created = true;

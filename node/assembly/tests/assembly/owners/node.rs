@@ -183,7 +183,7 @@ impl Lone {
     }
 
     fn sees_both(&self) -> bool {
-        let view = self.node.view().unwrap();
+        let view = self.node.cluster_state().unwrap();
         (0..3).all(|index| view.is_alive(index))
     }
 
@@ -266,7 +266,7 @@ impl Lone {
 
     /// One of at least this value.
     pub fn key_from(&self, least: i32, number: u8) -> i32 {
-        let view = self.node.view().unwrap();
+        let view = self.node.cluster_state().unwrap();
         let owner = view.topology().index_of(host(number)).unwrap();
         let placement = view.placement("k").unwrap();
         (least..).find(|key: &i32| placement.replicas(Token::from_key(&key.to_be_bytes())) == [owner]).unwrap()
@@ -323,7 +323,7 @@ impl Lone {
         self.others.lock().push(gossiper(4, 1, now_ms));
         self.others.lock().iter_mut().for_each(|other| other.set_members(now_ms, &[1, 2, 3, 4].map(host)));
         self.pass_ms(5_000);
-        let view = self.node.view().unwrap();
+        let view = self.node.cluster_state().unwrap();
         assert!(view.is_alive(view.topology().index_of(host(4)).unwrap()));
         self.sent();
     }
@@ -373,9 +373,9 @@ impl Lone {
     /// Another node dies, and this one comes to know it.
     pub fn bury(&self, dead: HostId) {
         self.others.lock().retain(|other| other.host() != dead);
-        let index = self.node.view().unwrap().topology().index_of(dead).unwrap();
+        let index = self.node.cluster_state().unwrap().topology().index_of(dead).unwrap();
         for _ in 0..1_000 {
-            if !self.node.view().unwrap().is_alive(index) {
+            if !self.node.cluster_state().unwrap().is_alive(index) {
                 self.sent();
                 return;
             }

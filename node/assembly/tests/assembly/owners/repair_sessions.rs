@@ -25,7 +25,7 @@ fn with_three_replicas() -> (Lone, TableRef) {
     lone.decide("CREATE KEYSPACE r WITH replication = {'class': 'SimpleStrategy', 'replication_factor': 3}");
     lone.decide("CREATE TABLE r.t (a int PRIMARY KEY)");
     wait_until_ready(&lone);
-    let table = lone.node.view().unwrap().user_tables().find(|table| table.keyspace == "r").unwrap().table;
+    let table = lone.node.cluster_state().unwrap().user_tables().find(|table| table.keyspace == "r").unwrap().table;
     (lone, table)
 }
 
@@ -77,7 +77,7 @@ fn change_of_replicas_resets_the_in_sync_time() {
     lone.decide("ALTER KEYSPACE k WITH replication = {'class': 'SimpleStrategy', 'replication_factor': 2}");
     wait_until_ready(&lone);
     lone.node.anti_entropy.tick();
-    let view = lone.node.view().unwrap();
+    let view = lone.node.cluster_state().unwrap();
     let table = view.user_tables().next().unwrap().table;
     // The last entry of the log is that change.
     let fence = Fence { position: lone.metadata.position, changed_at: lone.metadata.position };
