@@ -39,7 +39,12 @@ async fn a_node_keeps_its_statements_tables_routes_metrics_and_shell() {
     run(&session, "CREATE TABLE kept.t (k int PRIMARY KEY, v int)").await;
     run(&session, "CREATE INDEX ON kept.t (v)").await;
     run(&session, "INSERT INTO kept.t (k, v) VALUES (2, 2)").await;
+    // This keyspace lacks a quorum, so the health report has a problem to show.
+    run(&session, "CREATE KEYSPACE short WITH replication = {'class': 'SimpleStrategy', 'replication_factor': 5}")
+        .await;
+    run(&session, "CREATE TABLE short.t (k int PRIMARY KEY)").await;
     create_derived_data(&session).await;
+    wait_until("the problem is an event", || http::get(first, "/v1/events").to_string().contains("short"));
     wait_until_async("the recall is sampled", async || {
         run(&session, "SELECT k FROM kept.captured ORDER BY at ANN OF [1, 1] LIMIT 1").await;
         Exposition::of(first).sum("starling_index_recall_expected_rows_total", &[]) > 0.0
@@ -49,6 +54,7 @@ async fn a_node_keeps_its_statements_tables_routes_metrics_and_shell() {
         http::get(first, "/v1/reports/stream_groups")["rows"][0].is_object()
     });
     broken.extend(http::check_maintenance(first));
+    run(&session, "DROP KEYSPACE short").await;
     cluster.node(1).pause();
     run(&session, "INSERT INTO kept.t (k) VALUES (1)").await;
     wait_until("a hint is kept", || http::get(first, "/v1/hints").to_string().contains("host_id"));
