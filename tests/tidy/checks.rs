@@ -80,13 +80,13 @@ fn modules_use_only_lower_floors() {
 
 #[test]
 fn no_write_bypasses_its_preparation() {
-    let mut committers = Vec::new();
-    for source in rust_sources().into_iter().filter(|source| source.is_in("node/assembly/src")) {
+    let (sources, mut calls) = (rust_sources(), Vec::new());
+    for source in &sources {
+        let Some(path) = source.path.strip_prefix("node/assembly/src/") else { continue };
         let code: String = source.code.split_whitespace().collect();
-        committers.extend(code.contains("platform.commit(").then_some(source.path));
+        calls.extend(rules::COMMIT_CALLS.iter().flat_map(|call| code.matches(call)).map(|_| path));
     }
-    let listed: BTreeSet<&str> = rules::COMMITTERS.iter().map(|(path, _)| *path).collect();
-    assert_eq!(committers.iter().map(String::as_str).collect::<BTreeSet<_>>(), listed, "see COMMITTERS");
+    assert_eq!(calls, rules::COMMITS.iter().map(|(path, _)| *path).collect::<Vec<_>>(), "see COMMITS");
 }
 
 /// `test = false` saves linking an empty test binary, but cargo would silently leave out a unit test that is added later.
@@ -190,7 +190,7 @@ fn files_are_short() {
 
 #[test]
 fn every_exception_has_a_reason() {
-    let tables = [rules::COMMITTERS, rules::NOT_PURE, rules::LONG_FUNCTIONS, rules::LONG_FILES];
+    let tables = [rules::COMMITS, rules::NOT_PURE, rules::LONG_FUNCTIONS, rules::LONG_FILES];
     for (what, reason) in tables.into_iter().flatten() {
         assert!(reason.len() >= 10, "{what} is excepted without a reason");
     }

@@ -23,7 +23,7 @@ impl Floors {
             sources.iter().filter(|source| source.path.starts_with(&directory) && !source.path.contains("/tests/"))
         {
             let module = source.path[self.sources.len() + 1..].trim_end_matches(".rs").trim_end_matches("/mod");
-            // Nothing can use the items of a file that stands above the listed modules.
+            // No listed module may import from a file that stands above them all.
             let is_above = ["lib", "former_names"].contains(&module)
                 || self
                     .modules
@@ -31,7 +31,7 @@ impl Floors {
                     .any(|listed| format!("{}{listed}", self.root).starts_with(&format!("{module}/")));
             match self.rank(module) {
                 Some(rank) => files.push((source, module, rank, tokens(&source.code))),
-                None if is_above => {}
+                None if is_above && (module == "former_names" || !tokens(&source.code).contains(&"impl")) => {}
                 None => complaints.push(format!("{} is in no module of FLOORS", source.path)),
             }
         }
@@ -117,7 +117,7 @@ fn read_tree<'a, 'b>(mut path: Vec<&'b str>, mut tokens: &'a [&'b str], found: &
     tokens
 }
 
-/// The types that get methods in `impl` blocks without a trait.
+/// The types that get methods in `impl` blocks without a trait. The parameters of macros are left out.
 fn extended_types<'a>(tokens: &[&'a str]) -> impl Iterator<Item = &'a str> {
     let blocks =
         (0..tokens.len()).filter(|at| tokens[*at] == "impl" && (*at == 0 || ["}", ";", "]"].contains(&tokens[at - 1])));
@@ -127,7 +127,7 @@ fn extended_types<'a>(tokens: &[&'a str]) -> impl Iterator<Item = &'a str> {
             match pair[1] {
                 "<" => depth += 1,
                 ">" if pair[0] != "-" => depth -= 1,
-                "for" if depth == 0 => return None,
+                "for" | "$" if depth == 0 => return None,
                 token if depth == 0 => name = Some(token),
                 _ => {}
             }
@@ -159,5 +159,6 @@ fn each_way_to_reach_a_higher_module_is_found() {
         assert_eq!(complaints("src/low/b/c.rs", code).len(), 1, "{code}");
     }
     assert_eq!(complaints("src/low/a/c.rs", "use crate::low::b::B;").len(), 1);
+    assert_eq!(complaints("src/low/mod.rs", "impl a::A {}").len(), 1);
     assert_eq!(complaints("src/low/new.rs", "").len(), 1);
 }

@@ -302,15 +302,22 @@ pub const FLOORS: &[Floors] = &[
     },
 ];
 
-/// The files that may queue a commit, and why that needs no further preparation. Every other write begins in
+/// The calls that store rows without asking for a prepared write.
+pub const COMMIT_CALLS: &[&str] = &["platform.commit(", "replica.commit", "store.commit", ".repair_step("];
+
+/// Each such call in `node/assembly/src`, with the reason why it needs no preparation. Every other write begins in
 /// `coordinator/write/preparation.rs`.
-pub const COMMITTERS: &[(&str, &str)] = &[
-    ("node/assembly/src/replica/serving/mod.rs", "a coordinator has prepared the mutation"),
-    ("node/assembly/src/replica/partition/mod.rs", "a proposal was prepared before it was made"),
-    ("node/assembly/src/replica/anti_entropy/repair/applier.rs", "another replica has the row already"),
-    ("node/assembly/src/replica/batch_log.rs", "stores a batch, and not its rows"),
-    ("node/assembly/src/replica/handoff.rs", "stores a hint, and not its rows"),
-    ("node/assembly/src/shared/view_barrier.rs", "writes no rows"),
+pub const COMMITS: &[(&str, &str)] = &[
+    ("coordinator/dispatcher/mod.rs", "this node's part of a write in flight, or of a read repair"),
+    ("coordinator/paxos/round.rs", "a read repair"),
+    ("coordinator/write/hints.rs", "a prepared hint"),
+    ("replica/anti_entropy/repair/applier.rs", "another replica has the row already"),
+    ("replica/batch_log.rs", "stores a batch, and not its rows"),
+    ("replica/handoff.rs", "stores a hint, and not its rows"),
+    ("replica/partition/mod.rs", "a proposal was prepared before it was made"),
+    ("replica/serving/mod.rs", "a coordinator has prepared the mutation"),
+    ("replica/serving/mod.rs", "the same, with a planted bug"),
+    ("shared/view_barrier.rs", "writes no rows"),
 ];
 
 /// Directories and files of pure code: time and randomness come in as arguments, actions go out as values.

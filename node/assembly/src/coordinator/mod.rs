@@ -29,14 +29,6 @@ use starling_coordinate::ReplicaResponse;
 use starling_message::{Fence, ReplicaRequest, ReplyTo};
 use starling_ring::HostId;
 
-use crate::coordinator::dispatcher::Dispatcher;
-use crate::coordinator::dispatcher::shard::{Ended, Shard};
-use crate::coordinator::dispatcher::turn::WorkBatch;
-use crate::coordinator::parked::Parked;
-use crate::coordinator::paxos::Proposer;
-use crate::coordinator::write::counter::Counters;
-use crate::coordinator::write::hints::HintWindow;
-use crate::coordinator::write::logged_batch::LoggedBatches;
 use crate::replica::anti_entropy::AntiEntropy;
 use crate::replica::batch_log::BatchLog;
 use crate::replica::epoch_log::EpochLog;
@@ -47,6 +39,14 @@ use crate::shared::context::Context;
 use crate::shared::depths::{Depth, Depths};
 use crate::shared::platform::{Deferral, PendingRead};
 use crate::shared::reply::Reply;
+use dispatcher::Dispatcher;
+use dispatcher::shard::{Ended, Shard};
+use dispatcher::turn::WorkBatch;
+use parked::Parked;
+use paxos::Proposer;
+use write::counter::Counters;
+use write::hints::HintWindow;
+use write::logged_batch::LoggedBatches;
 
 /// Coordinates the requests of this node's clients.
 pub struct Coordinator {

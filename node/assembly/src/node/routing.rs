@@ -77,6 +77,7 @@ impl Node {
                     .coordinator
                     .send_replies(self.coordinator.batch_log.on_committed(reply_to.operation, outcome));
             }
+            // The other owners get the outcome as an answer.
             _ => {}
         }
         let moved = place.filter(|_| outcome.is_ok()).and_then(|place| self.context.check_committed(place).err());

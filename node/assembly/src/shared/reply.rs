@@ -5,17 +5,30 @@ use starling_ring::HostId;
 use starling_storage::engine::EngineError;
 use starling_storage::store::{Refusal, StoreError};
 
-/// A part of the node that gets answers or the outcomes of commits, and is not the coordinator.
-///
-/// Its number stands in its operation ids, where the coordinator's operations have the number of their shard.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum ReplyOwner {
-    Handoff = 255,
-    Repair = 254,
-    PartitionLocks = 253,
-    BatchLog = 252,
-    ChangeStreams = 251,
-    ViewBarrier = 250,
+/// Declares the enum together with the list of its variants, so that the list cannot lack a variant.
+macro_rules! with_list {
+    ($(#[$meta:meta])* $vis:vis enum $name:ident { $($variant:ident = $number:literal,)* }) => {
+        $(#[$meta])* $vis enum $name { $($variant = $number,)* }
+
+        impl $name {
+            const ALL: &[$name] = &[$($name::$variant),*];
+        }
+    };
+}
+
+with_list! {
+    /// A part of the node that gets answers or the outcomes of commits, and is not the coordinator.
+    ///
+    /// Its number stands in its operation ids, where the coordinator's operations have the number of their shard.
+    #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+    pub(crate) enum ReplyOwner {
+        Handoff = 255,
+        Repair = 254,
+        PartitionLocks = 253,
+        BatchLog = 252,
+        ChangeStreams = 251,
+        ViewBarrier = 250,
+    }
 }
 
 impl ReplyOwner {
@@ -27,15 +40,7 @@ impl ReplyOwner {
     /// The part that an operation belongs to; `None` for the coordinator.
     #[inline]
     pub fn of(operation: OperationId) -> Option<ReplyOwner> {
-        Some(match operation.shard() {
-            255 => ReplyOwner::Handoff,
-            254 => ReplyOwner::Repair,
-            253 => ReplyOwner::PartitionLocks,
-            252 => ReplyOwner::BatchLog,
-            251 => ReplyOwner::ChangeStreams,
-            250 => ReplyOwner::ViewBarrier,
-            _ => return None,
-        })
+        ReplyOwner::ALL.iter().copied().find(|owner| *owner as usize == operation.shard())
     }
 }
 

@@ -1,7 +1,8 @@
 //! The roles that a stored table can have, with the rules of each role.
 //!
 //! A user table owns hidden tables, which have its replicas and go when it is dropped. To add a kind of hidden table, add a
-//! [`TableRole`]. The compiler then asks for its rules and its tables here, and repair, purging and range transfers cover it.
+//! [`TableRole`], and let [`Table::role`] recognise it. The compiler then asks for its rules and its tables here, and repair, purging
+//! and range transfers cover it.
 
 use std::sync::Arc;
 
@@ -9,20 +10,33 @@ use starling_storage::model::TableRef;
 
 use super::{Companion, Keyspace, Schema, StreamPart, Table};
 
-/// What a table is for. Other crates should ask for its [rules](TableRole::rules) instead of listing roles.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
-pub enum TableRole {
-    /// A table that a user has created, or a system table. It has no owner.
-    User,
-    /// Paxos state, or the outcomes of requests. Its owner is the table whose partitions it is about.
-    Companion,
-    /// The log of a change stream. Its owner is the captured table.
-    ChangeLog,
-    /// The cursors of a change stream's consumers. Its owner is the captured table.
-    Cursors,
-    /// The entries of a materialized view. Its owner is the base table.
-    ViewEntries,
+/// Declares the enum together with the list of its variants, so that the list cannot lack a variant.
+macro_rules! with_list {
+    ($(#[$meta:meta])* $vis:vis enum $name:ident { $($(#[$doc:meta])* $variant:ident,)* }) => {
+        $(#[$meta])* $vis enum $name { $($(#[$doc])* $variant,)* }
+
+        impl $name {
+            const ALL: &[$name] = &[$($name::$variant),*];
+        }
+    };
+}
+
+with_list! {
+    /// What a table is for. Other crates should ask for its [rules](TableRole::rules) instead of listing roles.
+    #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+    #[non_exhaustive]
+    pub enum TableRole {
+        /// A table that a user has created, or a system table. It has no owner.
+        User,
+        /// Paxos state, or the outcomes of requests. Its owner is the table whose partitions it is about.
+        Companion,
+        /// The log of a change stream. Its owner is the captured table.
+        ChangeLog,
+        /// The cursors of a change stream's consumers. Its owner is the captured table.
+        Cursors,
+        /// The entries of a materialized view. Its owner is the base table.
+        ViewEntries,
+    }
 }
 
 /// How the tables of one role are treated.
@@ -48,10 +62,6 @@ pub struct RoleRules {
 }
 
 impl TableRole {
-    /// All roles, in the order in which a table's [family](Table::stored_family) is listed.
-    const ALL: [TableRole; 5] =
-        [TableRole::User, TableRole::Companion, TableRole::ChangeLog, TableRole::Cursors, TableRole::ViewEntries];
-
     /// The rules for the tables of this role.
     #[inline]
     pub fn rules(self) -> RoleRules {
@@ -166,6 +176,7 @@ impl Table {
     fn owned_tables(self: &Arc<Self>) -> Vec<Table> {
         let mut owned = Vec::new();
         for role in TableRole::ALL {
+            let first = owned.len();
             match role {
                 TableRole::User => {}
                 TableRole::Companion => owned.extend(self.companion_tables()),
@@ -173,6 +184,7 @@ impl Table {
                 TableRole::Cursors => owned.extend(self.stream_table(StreamPart::Cursors)),
                 TableRole::ViewEntries => owned.extend(self.view_tables()),
             }
+            debug_assert!(owned[first..].iter().all(|table| table.role() == *role), "{role:?} is not recognised");
         }
         owned
     }

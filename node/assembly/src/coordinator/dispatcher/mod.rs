@@ -21,8 +21,6 @@ use starling_ring::HostId;
 use starling_storage::model::Mutation;
 
 use super::Parts;
-use super::dispatcher::shard::{InFlight, Shard};
-use super::dispatcher::turn::WorkBatch;
 use crate::replica::partition::{Deferred, Job, PartitionLocks};
 use crate::replica::serving::ReadReply;
 use crate::shared::context::Context;
@@ -30,6 +28,8 @@ use crate::shared::depths::{Depth, Depths};
 use crate::shared::platform::CommitTicket;
 use crate::shared::reply::Reply;
 use crate::shared::traces::TraceKey;
+use shard::{InFlight, Shard};
+use turn::WorkBatch;
 
 pub(crate) struct Dispatcher {
     pub(crate) context: Arc<Context>,
@@ -172,7 +172,13 @@ impl Dispatcher {
                     }
                 }
                 Work::ReadRanges(read) => ReplicaRequest::ReadRanges(Payload(read.encode())),
-                Work::Serve(request) => request,
+                Work::Serve(request) => {
+                    debug_assert!(
+                        !matches!(request, ReplicaRequest::Mutate { .. } | ReplicaRequest::Hint { .. }),
+                        "a write needs its preparation"
+                    );
+                    request
+                }
                 Work::Hint { .. } => continue,
             };
             let reply_to = ReplyTo { operation, leg };

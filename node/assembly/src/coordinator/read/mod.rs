@@ -30,10 +30,6 @@ use super::call::ClientCall;
 use super::dispatcher::shard::{Ended, InFlight, Shard};
 use super::dispatcher::turn::WorkBatch;
 use super::paxos::check_format;
-use super::read::newer_data::retryable_if_newer;
-use super::read::serial_page::{SerialPage, Version};
-use super::read::stored::{StoredRead, all_placed};
-use super::read::warnings::ReadCosts;
 use super::write::legs::{with_planted_bug, written_replicas};
 use crate::shared::client::{ClientResponse, ColumnMetadata, RowsMetadata};
 use crate::shared::cluster_state::{ClusterState, Ranges, token_of};
@@ -41,6 +37,10 @@ use crate::shared::context::Context;
 use crate::shared::metrics::Locality;
 use crate::shared::statistics::count_rows;
 use crate::shared::traces::TraceKey;
+use newer_data::retryable_if_newer;
+use serial_page::{SerialPage, Version};
+use stored::{StoredRead, all_placed};
+use warnings::ReadCosts;
 
 /// The warning for a scan at SERIAL or LOCAL_SERIAL, which Cassandra answers too.
 const SERIAL_SCAN: &str =

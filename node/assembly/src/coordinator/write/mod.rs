@@ -17,11 +17,11 @@ use super::Coordinator;
 use super::call::ClientCall;
 use super::dispatcher::shard::InFlight;
 use super::dispatcher::turn::WorkBatch;
-use crate::coordinator::write::legs::checked_legs;
-use crate::coordinator::write::preparation::{Origin, Pending, Prepared, Ready};
 use crate::shared::client::ClientResponse;
 use crate::shared::cluster_state::ClusterState;
 use crate::shared::traces::TraceKey;
+use legs::checked_legs;
+use preparation::{Origin, Pending, Prepared, Ready};
 
 /// Continues a longer operation after its write.
 pub type AfterWrite = Box<dyn FnOnce(&Coordinator, Result<(), CqlError>, &mut WorkBatch) + Send>;

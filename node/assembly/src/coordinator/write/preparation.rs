@@ -1,7 +1,8 @@
 //! The one entry for all writes. It keeps the rule of materialized views: no replica gets a row before the row's entries are stored.
 //!
-//! The dispatcher, Paxos and the delivery of hints accept only a [`Ready`] write, and only this module can make that value. So a new
-//! path for writes does not compile until it has named its [`Origin`] or its [`Exemption`].
+//! A write in flight, a proposal and the storing of a hint each need a [`Ready`] value, which only this module can make. So a new
+//! path for writes does not compile until it has named its [`Origin`] or its [`Exemption`]. The calls below this level,
+//! which commit on this node, are counted by `COMMITS` in `tests/tidy`.
 //!
 //! Repair, read repair and range transfers are not writes in this sense. They copy rows that a replica has already.
 

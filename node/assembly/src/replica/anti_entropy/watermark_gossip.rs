@@ -134,9 +134,19 @@ impl WatermarkGossip {
         let batches = shared.batch_log.oldest_by_table();
         self.holds.retain(|table, _| cluster.table(*table).is_some());
         let mut times = BTreeMap::new();
-        for table in cluster.primary_tables() {
-            let (id, ids) = (table.table.id, || table.with_companions().map(|stored| stored.id));
-            let in_sync_s = ids().filter_map(|id| in_sync.get(&id).copied()).min().unwrap_or(no_peers_s);
+        let keeps_tombstones =
+            |id: &&TableId| cluster.table(**id).is_some_and(|table| table.role().rules().keeps_tombstones);
+        // A hidden table without Paxos has the time of its nearest owner, so the owners come last.
+        for table in Vec::from_iter(cluster.primary_tables()).into_iter().rev() {
+            let (id, family) = (table.table.id, table.stored_family());
+            let ids: Vec<TableId> =
+                family.iter().map(|stored| stored.id).filter(|id| !times.contains_key(id)).collect();
+            let in_sync_s = ids
+                .iter()
+                .filter(keeps_tombstones)
+                .filter_map(|id| in_sync.get(id).copied())
+                .min()
+                .unwrap_or(no_peers_s);
             let ranges = cluster.table_ranges(id).filter(|_| table.first_companion.is_some());
             let proposals_s =
                 ranges.map(|ranges| context.watermark.unfinished_since_s(id, ranges.history.last_change()));
@@ -148,7 +158,7 @@ impl WatermarkGossip {
             });
             let unfinished_s = [proposals_s, batches_s, outbox_s].into_iter().flatten().min();
             let at_s = self.holds.entry(id).or_default().limit(in_sync_s, unfinished_s, now_s.unsigned_abs());
-            times.extend(ids().chain(table.stored_view_tables().map(|stored| stored.id)).map(|id| (id, at_s)));
+            times.extend(ids.into_iter().map(|id| (id, at_s)));
         }
         times
     }

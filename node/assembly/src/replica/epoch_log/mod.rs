@@ -27,11 +27,11 @@ use starling_storage::model::TableRef;
 use starling_storage::store::StoreError;
 use uuid::Uuid;
 
-use super::epoch_log::actions::{ActionQueue, HaltOnPanic};
 use crate::shared::cluster_state::ClusterState;
 use crate::shared::context::Context;
 use crate::shared::depths::Depth;
 use crate::shared::watermark::TableTimes;
+use actions::{ActionQueue, HaltOnPanic};
 
 /// Called with the outcome of a change of schema or membership.
 pub type ChangeListener = Box<dyn FnOnce(Result<Arc<Metadata>, ChangeError>) + Send>;
@@ -416,9 +416,7 @@ impl EpochLog {
                 );
                 store_schema::configure_store(context, &cluster_state);
                 let cluster_state = Arc::new(cluster_state);
-                previous.iter().for_each(|previous| {
-                    super::epoch_log::member_lines::log_changes(cluster, previous, &cluster_state)
-                });
+                previous.iter().for_each(|previous| member_lines::log_changes(cluster, previous, &cluster_state));
                 let events = previous.map(|p| cluster_state.events_since(&p)).unwrap_or_default();
                 context.clock.adopt(&cluster_state.metadata.accepted_clocks);
                 context.set_cluster_state(cluster_state.clone());

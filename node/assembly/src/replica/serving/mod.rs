@@ -22,11 +22,11 @@ use starling_storage::store::{ReadMode, StoreError};
 use super::anti_entropy::AntiEntropy;
 use super::epoch_log::EpochLog;
 use super::handoff::HintEnvelope;
-use super::serving::file_latency::FileLatency;
 use crate::shared::cluster_state::ClusterState;
 use crate::shared::context::Context;
 use crate::shared::platform::{CommitTicket, Deferral, PendingRead};
 use crate::shared::reply::{refused, storage_failure};
+use file_latency::FileLatency;
 
 /// Maximum number of rows that a read may scan on the thread on which it arrived. Longer reads start again on other
 /// threads: one just above the limit costs twice its work, one of 1,000 rows a quarter more. 256 rows take about 0.2

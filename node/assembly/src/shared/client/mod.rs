@@ -16,9 +16,9 @@ use starling_ordering::time::Stamp;
 use starling_query::plan::{BoundValue, BoundValues, EncodedPage, Page, Prepared, ResultColumn, ResultMetadata};
 use starling_ring::ConsistencyLevel;
 
-pub use super::client::session::Session;
 pub use super::client_event::ClientEvent;
 use super::metrics::RequestOutcome;
+pub use session::Session;
 
 /// Identifier of a prepared statement: a hash of keyspace and text, so that all nodes compute the same one.
 pub type StatementId = [u8; 16];

@@ -20,7 +20,7 @@ use starling_ring::topology::{Topology, TopologyError};
 use starling_ring::{HostId, Token};
 use starling_storage::model::{ReadTarget, TableId};
 
-use super::cluster_state::base_table::BaseTable;
+use base_table::BaseTable;
 
 /// What is computed from one epoch of the metadata; all cluster states of that epoch share it.
 struct Layout {
@@ -105,7 +105,7 @@ pub struct ClusterState {
     pub metadata: Arc<Metadata>,
     /// Whether the cluster is [expected](Cluster::expected), and not founded yet.
     pub is_expected: bool,
-    /// The snapshot that replicas must know of before they serve this node's requests: see [`super::cluster_state::fence`].
+    /// The snapshot that replicas must know of before they serve this node's requests: see [`fence`].
     pub(super) fenced_snapshot: LogPosition,
     layout: Arc<Layout>,
     alive: Vec<bool>,

@@ -1,5 +1,7 @@
 //! Keeps the log filters of earlier releases working, although the modules that they name have moved.
 
+use tracing::level_filters::LevelFilter;
+
 /// Modules that log and have moved: the common start of their paths, and each old path with its new path.
 struct Moves(&'static str, &'static [(&'static str, &'static str)]);
 
@@ -66,18 +68,32 @@ impl Moves {
         let mut given: Vec<(&str, &str)> = split.collect();
         // Of two directives for one target the later one wins, so the more specific ones have to come last.
         given.sort_by_key(|(target, _)| target.len());
-        let mut all = Vec::new();
-        for (target, level) in given {
-            for (old, new) in moves.iter().map(|(old, new)| (format!("{start}{old}"), format!("{start}{new}"))) {
+        let moves = moves.iter().map(|(old, new)| (format!("{start}{old}"), format!("{start}{new}")));
+        let mut added = Vec::new();
+        for (target, level) in &given {
+            for (old, new) in moves.clone() {
                 if let Some(submodule) = target.strip_prefix(&old) {
-                    all.push(format!("{new}{submodule}{level}"));
+                    added.push((format!("{new}{submodule}"), *level));
                 } else if old.starts_with(target) && !new.starts_with(target) {
-                    all.push(format!("{new}{level}"));
+                    added.push((new, *level));
                 }
             }
         }
-        all.push(directives.to_owned());
-        all.join(",")
+        // A module that has moved into a module with an added directive keeps its own level.
+        let default = directives
+            .split(',')
+            .rfind(|directive| !directive.is_empty() && directive.parse::<LevelFilter>().is_ok())
+            .unwrap_or("off");
+        let nested = moves
+            .map(|(_, new)| new)
+            .filter(|new| added.iter().any(|(outer, _)| new.starts_with(&format!("{outer}::"))));
+        let kept =
+            nested.map(|new| match given.iter().rfind(|(target, _)| !target.is_empty() && new.starts_with(target)) {
+                Some((_, level)) => format!("{new}{level}"),
+                None => format!("{new}={default}"),
+            });
+        let all = kept.chain(added.iter().map(|(target, level)| format!("{target}{level}")));
+        all.chain([directives.to_owned()]).collect::<Vec<_>>().join(",")
     }
 }
 
@@ -111,6 +127,16 @@ mod tests {
         assert!(!logs_debug(directives, "starling_assembly::replica::anti_entropy::range_transfer::sender"));
         assert!(!logs_debug(directives, "starling_assembly::replica::handoff"));
         assert!(logs_debug("info,starling_node::server::jobs=debug", "starling_node::server::platform::job_runner"));
+    }
+
+    #[test]
+    fn an_old_directive_does_not_silence_the_modules_that_have_moved_into_its_module() {
+        for directives in
+            ["debug,starling_assembly::log=off", "warn,starling_assembly=debug,starling_assembly::log=off"]
+        {
+            assert!(!logs_debug(directives, "starling_assembly::replica::epoch_log"));
+            assert!(logs_debug(directives, "starling_assembly::replica::epoch_log::member_lines"));
+        }
     }
 
     #[test]

@@ -95,8 +95,15 @@ async fn supported_announces_request_ids() {
 #[tokio::test]
 async fn the_result_of_a_conditional_write_is_not_a_read_and_always_describes_its_columns() {
     let served = serve(NodeConfig::default()).await;
-    let table =
-        served.server.node.cluster_state().expect("a view").schema().table("ks", "t").expect("the table").clone();
+    let table = served
+        .server
+        .node
+        .cluster_state()
+        .expect("a cluster state")
+        .schema()
+        .table("ks", "t")
+        .expect("the table")
+        .clone();
     for descriptions in [ColumnMetadata::Omitted, ColumnMetadata::Changed([7; 16])] {
         let columns = vec![ResultColumn { name: "[applied]".to_owned(), cql_type: CqlType::Boolean }];
         let page = Page { width: 1, cells: vec![Some(Bytes::from_static(&[1]))], paging_state: None };

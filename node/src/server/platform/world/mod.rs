@@ -31,12 +31,12 @@ use super::job_runner::JobBoard;
 use super::operations::Operations;
 use super::otlp::SpanExporter;
 use super::relay::Relay;
-use super::world::read_pool::{DISK_WAITING_MAX, ReadPool, WAITING_MAX, default_threads};
 use crate::server::machine::audit_log::AuditLog;
 use crate::server::machine::disk::disk_space::DiskSpace;
 use crate::server::machine::process::background::BackgroundThread;
 use crate::server::machine::process::{clock, time_slices};
 use crate::server::machine::security::passwords::Passwords;
+use read_pool::{DISK_WAITING_MAX, ReadPool, WAITING_MAX, default_threads};
 
 /// Told when a mutation is committed.
 pub struct Committed {
