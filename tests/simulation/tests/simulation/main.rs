@@ -7,6 +7,8 @@ mod mixed;
 mod movement_pace;
 #[cfg(feature = "planted")]
 mod planted;
+#[cfg(feature = "planted")]
+mod recorded_seeds;
 mod seeds;
 mod strikes;
 mod transactions;

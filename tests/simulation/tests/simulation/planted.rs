@@ -5,6 +5,8 @@ use starling_planted::{Bug, Scenario};
 use starling_simulation::log::LogWorld;
 use starling_simulation::{Feature, Focus, Report, RunOptions, ViewLoad, World, has_overflow_checks};
 
+use crate::recorded_seeds;
+
 /// The number of seeds within which a bug must be found. A bug that one of 20 seeds finds escapes 200 seeds once in 28,000
 /// searches. Seeds of the log are much cheaper, so its bugs may be rarer.
 fn seeds_max(bug: Bug) -> u64 {
@@ -53,10 +55,13 @@ fn may_find(bug: Bug, seed: u64) -> bool {
     needed.iter().all(|feature| world.has_drawn(*feature))
 }
 
-/// Checks that a seed fails because of the bug, and that the bug does no harm without faults. Returns the failing report.
-fn check_bug(bug: Bug) -> Report {
+/// Returns the report of a seed that finds the bug. Tries the recorded seed first, and then all other seeds up to the limit.
+fn search(bug: Bug) -> Report {
     let (name, seeds) = (bug.name(), seeds_max(bug));
-    let Some(found) = (0..seeds)
+    let recorded = recorded_seeds::get(bug).filter(|seed| *seed < seeds);
+    let Some(found) = recorded
+        .into_iter()
+        .chain((0..seeds).filter(|seed| Some(*seed) != recorded))
         .filter(|seed| may_find(bug, *seed))
         .map(|seed| run_with(bug, seed))
         .find(|report| report.has_found(bug))
@@ -64,6 +69,15 @@ fn check_bug(bug: Bug) -> Report {
         panic!("{name} was not found in {seeds} seeds: an oracle is broken, or the bug needs a focus (src/focus.rs)")
     };
     println!("{name}: found in seed {}", found.seed);
+    if recorded != Some(found.seed) {
+        recorded_seeds::replace_or_report(bug, found.seed);
+    }
+    found
+}
+
+/// Checks that a seed fails because of the bug, and that the bug does no harm without faults. Returns the failing report.
+fn check_bug(bug: Bug) -> Report {
+    let (name, found) = (bug.name(), search(bug));
     if bug.scenario() == Scenario::Mixed {
         let control = run(found.seed, Scenario::Mixed, RunOptions::to_search(bug));
         assert!(control.violations.is_empty(), "the seed fails without {name}: {control:?}");
