@@ -129,7 +129,9 @@ fn a_cursor_survives_a_dead_replica_and_the_replacement_of_every_node() {
     let mut all = shop.export("shop.orders --group g");
     shop.cluster.node(2).kill();
     let at_quorum = shop.client.session.cql("DELETE FROM shop.orders WHERE customer = 'first' AND id < 5", ());
-    shop.client.runtime.block_on(at_quorum.consistency(starling_driver::ConsistencyLevel::Quorum).run()).unwrap();
+    // The driver may not have noticed the kill yet, and then has to retry on another node.
+    let at_quorum = at_quorum.idempotent().consistency(starling_driver::ConsistencyLevel::Quorum);
+    shop.client.runtime.block_on(at_quorum.run()).unwrap();
     all.extend(shop.export("shop.orders --group g"));
     assert_eq!(rebuild(&all).len(), 5);
     shop.cluster.node(2).start();
