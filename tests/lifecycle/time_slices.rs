@@ -70,6 +70,7 @@ fn only_password_hashing_has_a_raised_nice_value() {
     assert!(threads.iter().all(|(name, nice)| *nice == usual || name == "passwords"), "{threads:?}");
 }
 
+/// `.ci/summary` names the tests that call this, because older kernels skip them.
 fn expect_short_slices(pid: u32) {
     let Some((SCHED_OTHER, usual_ns)) = scheduling(Path::new("/proc/self")).filter(|_| has_slices_of_choice()) else {
         return skip("time slices", "this is not Linux 6.12 or newer with the normal policy, or it does not show them");

@@ -53,7 +53,9 @@ fn sizes_under_load(replicas: &Replicas, insert: &str, more: impl Fn(u64) -> Opt
 }
 
 fn replicas_with(name: &str, gc_grace_s: u64, options: &str) -> Replicas {
-    let replicas = Replicas::new(name, &[("STARLING_ANTI_ENTROPY_INTERVAL", "3s")]);
+    // Other tests write gigabytes to the same disk meanwhile, which can hold up a sync.
+    let settings = [("STARLING_ANTI_ENTROPY_INTERVAL", "3s"), ("STARLING_WRITE_REQUEST_TIMEOUT", "60s")];
+    let replicas = Replicas::new(name, &settings);
     let columns = "(k int, n bigint, v blob, PRIMARY KEY (k, n))";
     replicas.change(&[&format!("CREATE TABLE sync.t {columns} WITH gc_grace_seconds = {gc_grace_s} {options}")]);
     replicas

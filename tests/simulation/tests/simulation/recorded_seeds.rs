@@ -1,6 +1,6 @@
 //! The seed that last found each planted bug. A recorded seed only saves time: if it is stale, the test searches.
 //!
-//! To record the seeds anew: `STARLING_RECORD_SEEDS=1 cargo t --test simulation planted::`.
+//! `make record-seeds` replaces the stale seeds.
 #![allow(clippy::unwrap_used)]
 
 use std::collections::BTreeMap;
