@@ -19,15 +19,17 @@ CARGO := cargo
 RELEASE = $(firstword $(shell tail -n 1 .ci/releases.txt))
 
 .PHONY: help env demo test soak check fmt bench fuzz fuzz-planted build dist perf setup-build setup-test deny
-.PHONY: setup-lint setup-all setup-semver semver test-ecosystem test-instructions
+.PHONY: setup-lint setup-all setup-semver semver test-slow test-ecosystem test-instructions record-seeds
 
 help:
 	@echo 'make demo    build quickly, and start a cluster of three nodes on loopback with a shell'
 	@echo 'make test    one build, and the tests in their short forms; the summary comes last'
+	@echo 'make test-slow          the planted bugs, and the tests with much data; in the build of make test'
 	@echo 'make test-ecosystem     the tests with drivers of other languages, a browser and Kubernetes'
 	@echo 'make test-instructions  the instruction counts of requests, in a release build'
-	@echo '.ci/run      those three, the lints and the licences'
+	@echo '.ci/run      those four, the lints and the licences'
 	@echo 'make soak    the long forms of the tests: hours'
+	@echo 'make record-seeds       record the seeds that find the planted bugs, if make test-slow reports stale seeds'
 	@echo 'make semver  check that the crates keep the public items of the last release'
 	@echo 'make build   the optimised binary: $(CARGO_TARGET_DIR)/release/starling'
 	@echo 'make dist    an archive and a Debian package with a smaller binary, in $(CARGO_TARGET_DIR)/packages'
@@ -63,6 +65,12 @@ demo: setup-build
 
 test: setup-test
 	@.ci/tests core
+
+test-slow: setup-test
+	@.ci/tests slow
+
+record-seeds: setup-test
+	@STARLING_RECORD_SEEDS=1 .ci/tests slow planted::
 
 test-ecosystem test-instructions: setup-all
 	@.ci/tests $(@:test-%=%)
