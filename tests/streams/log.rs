@@ -149,5 +149,5 @@ fn an_operators_repair_covers_the_log_and_the_cursors() {
     shop.insert("ada", 0..3, "");
     // The table, its log, its cursors, and two companions each for the log and the cursors.
     let printed = admin_ok(shop.cluster.address(0), &["repair", "shop", "orders"]);
-    assert!(printed.contains("7 tables: all"), "{printed}");
+    assert!(printed.contains("1 table: all 7 comparisons"), "{printed}");
 }

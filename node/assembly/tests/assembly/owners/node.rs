@@ -135,7 +135,8 @@ fn entry_after(metadata: &Metadata, change: Change) -> Entry {
 fn statement(metadata: &Metadata, text: &str) -> Entry {
     let statement = parse_statement(text).unwrap().statement;
     let datacenters = BTreeMap::from([("dc1".to_owned(), 3)]);
-    let context = ChangeContext { new_uuid: Uuid::from_u128(9), datacenters: &datacenters };
+    let context =
+        ChangeContext { new_uuid: Uuid::from_u128(metadata.position.epoch.into()), datacenters: &datacenters };
     let schema = apply(&metadata.schema, None, &statement, &context).unwrap().schema;
     entry_after(metadata, Change::Schema(SchemaDelta::between(&metadata.schema, &schema)))
 }

@@ -9,7 +9,7 @@ use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::util::SubscriberInitExt;
 use tracing_subscriber::{EnvFilter, Layer, Registry, reload};
 
-use super::moved_modules::with_moved_modules;
+use super::moved_modules::{present_path, with_moved_modules};
 
 /// The filter of this process's log, with the directives that it started with and those that are in force.
 struct Filter {
@@ -69,8 +69,9 @@ fn with_level(directives: &str, target: Option<&str>, level: &str) -> Result<Str
             "{wrong} is not a module; a module is named as in the log, such as starling_assembly::replica::handoff"
         ));
     }
-    let others =
-        directives.split(',').filter(|old| !old.is_empty() && old.split_once('=').map(|(name, _)| name) != target);
+    let others = directives.split(',').filter(|old| {
+        !old.is_empty() && old.split_once('=').map(|(name, _)| present_path(name)) != target.map(present_path)
+    });
     let new = target.map_or(level.to_string(), |target| format!("{target}={level}"));
     Ok(others.chain([new.as_str()]).collect::<Vec<_>>().join(","))
 }
@@ -78,6 +79,13 @@ fn with_level(directives: &str, target: Option<&str>, level: &str) -> Result<Str
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_level_replaces_that_of_the_same_module_under_another_path() {
+        let changed =
+            with_level("info,starling_assembly::replica::handoff=off", Some("starling_assembly::handoff"), "debug");
+        assert_eq!(changed.as_deref(), Ok("info,starling_assembly::handoff=debug"));
+    }
 
     #[test]
     fn a_level_replaces_only_that_of_its_target() {

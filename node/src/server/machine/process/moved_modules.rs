@@ -60,6 +60,18 @@ pub(super) fn with_moved_modules(directives: &str) -> String {
     MOVES.iter().fold(directives.to_owned(), |directives, moves| moves.add_to(&directives))
 }
 
+/// The present path of a module that is named by any of its paths.
+pub(super) fn present_path(module: &str) -> String {
+    MOVES.iter().fold(module.to_owned(), |module, Moves(start, moves)| {
+        // A submodule is listed after its module.
+        let moved = moves
+            .iter()
+            .rev()
+            .find_map(|(old, new)| Some(format!("{start}{new}{}", module.strip_prefix(start)?.strip_prefix(old)?)));
+        moved.unwrap_or(module)
+    })
+}
+
 impl Moves {
     fn add_to(&self, directives: &str) -> String {
         let Moves(start, moves) = self;

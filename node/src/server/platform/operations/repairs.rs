@@ -56,16 +56,19 @@ impl RepairRequest {
 /// # Errors
 /// If there is no such table, or if anti-entropy is turned off at this node.
 pub fn begin(node: &Node, wanted: &RepairRequest) -> Result<Value, Refused> {
-    let tables = wanted.tables(node)?;
+    let (tables, cluster) = (wanted.tables(node)?, node.cluster_state());
+    // Operators count the tables that they can see.
+    let known = tables.iter().filter_map(|table| cluster.as_ref()?.table(table.id));
+    let count = known.filter(|table| table.role().rules().is_reported).count();
     if wanted.verify {
         node.anti_entropy.verify_now(|table| tables.contains(&table));
-        return Ok(json!({ "tables": tables.len() }));
+        return Ok(json!({ "tables": count }));
     }
     let since_us = match wanted.asked_us {
         None => node.anti_entropy.begin_repair(&tables),
         asked_us => node.anti_entropy.repair_now(asked_us, |table| tables.contains(&table)),
     };
-    Ok(json!({ "since_us": since_us, "tables": tables.len() }))
+    Ok(json!({ "since_us": since_us, "tables": count }))
 }
 
 /// Like [`begin`], and adds the id of an operation under which any node reports the progress.
