@@ -68,14 +68,7 @@ pub fn bytes(form: &Value) -> Result<Vec<u8>> {
 
 /// Bytes as hex digits.
 pub fn hex(bytes: &[u8]) -> Value {
-    // The script has values of megabytes, for which `format!` is too slow.
-    const DIGITS: &[u8; 16] = b"0123456789abcdef";
-    let mut text = String::with_capacity(2 * bytes.len());
-    for &byte in bytes {
-        text.push(DIGITS[(byte >> 4) as usize] as char);
-        text.push(DIGITS[(byte & 15) as usize] as char);
-    }
-    Value::String(text)
+    Value::String(bytes.iter().map(|byte| format!("{byte:02x}")).collect())
 }
 
 /// The unscaled number and the scale of a decimal.
