@@ -232,7 +232,7 @@ impl Node {
         Ok(())
     }
 
-    /// Number of operations under way, including writes whose client has its answer but that still wait for replicas.
+    /// Number of operations in flight, including writes whose client has its answer but that still wait for replicas.
     pub fn operations(&self) -> usize {
         self.coordinator.dispatcher.operations()
     }

@@ -22,7 +22,7 @@ macro_rules! with_list {
 }
 
 with_list! {
-    /// What a table is for. Other crates should ask for its [rules](TableRole::rules) instead of listing roles.
+    /// The purpose of a table. Other crates should ask for its [rules](TableRole::rules) instead of listing roles.
     #[derive(Clone, Copy, Debug, PartialEq, Eq)]
     #[non_exhaustive]
     pub enum TableRole {
@@ -125,7 +125,7 @@ impl TableRole {
 }
 
 impl Table {
-    /// What this table is for.
+    /// The role of this table.
     #[inline]
     pub fn role(&self) -> TableRole {
         match self.stream_part {

@@ -7,7 +7,7 @@ use axum::http::StatusCode;
 pub struct Refused {
     /// The HTTP status.
     pub status: StatusCode,
-    /// What happened, and what the operator can do.
+    /// The cause, and the remedy for the operator.
     pub error: String,
 }
 

@@ -161,7 +161,7 @@ impl ReadRun {
         Ok(())
     }
 
-    /// Whom to ask among the `replicas` of a token. `liveness` is the cluster state that tells who is alive.
+    /// Chooses which of a token's `replicas` to ask. `liveness` tells which nodes are alive.
     fn plan(
         &self,
         liveness: &ClusterState,

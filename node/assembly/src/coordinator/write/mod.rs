@@ -26,7 +26,7 @@ use preparation::{Origin, Pending, Prepared, Ready};
 /// Continues a longer operation after its write.
 pub type AfterWrite = Box<dyn FnOnce(&Coordinator, Result<(), CqlError>, &mut WorkBatch) + Send>;
 
-/// Who waits for a write.
+/// The client or the operation that waits for a write.
 pub enum WriteRun {
     /// A client, which gets these warnings.
     Client(ClientCall, Vec<String>),

@@ -124,7 +124,7 @@ impl Session {
 }
 
 impl User {
-    /// What the role may do as of the cluster state's log entry.
+    /// The role's permissions as of the cluster state's log entry.
     fn current(&mut self, cluster: &ClusterState) -> Result<&Grants, CqlError> {
         let position = cluster.metadata.position;
         if self.grants.as_ref().is_none_or(|(known, _)| *known != position) {

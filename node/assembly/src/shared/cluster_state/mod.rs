@@ -22,7 +22,7 @@ use starling_storage::model::{ReadTarget, TableId};
 
 use base_table::BaseTable;
 
-/// What is computed from one epoch of the metadata; all cluster states of that epoch share it.
+/// The placement and the tables of one epoch. All cluster states of that epoch share them.
 struct Layout {
     topology: Topology,
     schema: Arc<Schema>,

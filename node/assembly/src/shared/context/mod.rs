@@ -1,4 +1,4 @@
-//! What all parts of a node share: settings, store, clock, the [`Platform`], and the newest cluster state.
+//! The state that all parts of a node share: settings, store, clock, the [`Platform`], and the newest cluster state.
 
 mod replay;
 

@@ -24,7 +24,7 @@ pub(in crate::server) fn load(options: &StorageEncryptionOptions) -> Result<Keys
     keys.with_context(|| format!("storage_encryption_options.{name}"))
 }
 
-/// What a command prints. Its errors go where the node's do.
+/// Returns a command's standard output. The command shares the node's standard error.
 fn print(command: &str, patience: Duration) -> Result<String> {
     let mut shell = Command::new("sh");
     shell.args(["-c", command]).stdin(Stdio::null()).stdout(Stdio::piped());

@@ -53,7 +53,7 @@ impl Job for Reencryption {
     }
 }
 
-/// What is encrypted with which key.
+/// Lists the files and snapshots that use each key.
 pub(crate) fn key_uses(store: &Store) -> Result<Value, Refused> {
     let uses = store.engine().key_uses();
     let uses = uses.map_err(|error| Refused::new(StatusCode::INTERNAL_SERVER_ERROR, error.to_string()))?;
