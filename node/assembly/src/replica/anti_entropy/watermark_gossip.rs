@@ -141,6 +141,7 @@ impl WatermarkGossip {
             let (id, family) = (table.table.id, table.stored_family());
             let ids: Vec<TableId> =
                 family.iter().map(|stored| stored.id).filter(|id| !times.contains_key(id)).collect();
+            debug_assert!(ids.contains(&id), "a table with Paxos needs its own time, which its proposals hold back");
             let in_sync_s = ids
                 .iter()
                 .filter(keeps_tombstones)
