@@ -191,9 +191,10 @@ impl NodeClock {
     /// The clock's figures, for the metrics page.
     pub fn metrics(&self) -> ClockMetrics {
         let (now_us, wall_us) = (self.platform.monotonic_us(), self.platform.wall_us());
+        let is_trusted = self.trusted_wall_us().is_some() && self.beyond_us(wall_us).is_none();
         let peers = self.peers.lock();
         ClockMetrics {
-            is_trusted: self.is_as_judged(now_us, wall_us) && self.beyond_us(wall_us).is_none(),
+            is_trusted,
             ahead_us: peers.clocks.ahead_us(now_us, wall_us),
             drawn_us: self.hybrid.last().saturating_sub(self.stamp_now()),
             compared: peers.clocks.known(),

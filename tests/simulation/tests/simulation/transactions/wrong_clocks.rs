@@ -429,3 +429,13 @@ fn a_snapshot_through_a_node_with_a_wrong_clock_has_the_time_of_the_other_nodes(
         assert!(error_ms.abs() < 2_000, "the snapshot's time is wrong by {error_ms} ms");
     }
 }
+
+#[test]
+fn the_metric_shows_a_good_clock_as_trusted_during_a_schema_change() {
+    let mut script = Script::new(Layout::of(3));
+    let epoch = |script: &Script| script.node(1).unwrap().cluster_state().unwrap().metadata.epoch();
+    let before = epoch(&script);
+    script.begin(0, cql("CREATE TABLE sim.t (p int PRIMARY KEY)"));
+    script.run_until("the node has the table", |script| epoch(script) > before);
+    assert!(script.node(1).unwrap().clock().metrics().is_trusted);
+}
