@@ -10,6 +10,9 @@ use starling_storage::model::TableRef;
 
 use super::{Companion, Keyspace, Schema, StreamPart, Table};
 
+/// How long dead rows stay if a role does not keep tombstones, in seconds. A query of a view needs the entries that have expired since it began.
+const READER_GRACE_S: u32 = 15;
+
 /// Declares the enum together with the list of its variants, so that the list cannot lack a variant.
 macro_rules! with_list {
     ($(#[$meta:meta])* $vis:vis enum $name:ident { $($(#[$doc:meta])* $variant:ident,)* }) => {
@@ -152,7 +155,7 @@ impl Table {
 
     /// For how many seconds tombstones are kept.
     pub fn tombstone_grace_s(&self) -> u32 {
-        if self.role().rules().keeps_tombstones { self.options.gc_grace_s } else { 0 }
+        if self.role().rules().keeps_tombstones { self.options.gc_grace_s } else { READER_GRACE_S }
     }
 
     /// The ids of this table, of the tables that it owns, and of the tables that those own.

@@ -23,6 +23,9 @@ const CLAIMS: ColumnId = ColumnId(0);
 /// An entry outlives its value by at most this fraction of the TTL. So an entry has few cells, however often its row is written.
 const TTL_STEPS: u32 = 8;
 
+/// The TTL that marks the cells of an entry that the sweep has removed. All other cells have a TTL of 1, whenever they expire.
+const LEAVING_TTL_S: u32 = 2;
+
 /// The statement that a base row may belong at an entry's position.
 ///
 /// Each time of expiry has its own cell. Otherwise the entry of a write with a TTL would replace an older entry, although that
@@ -49,15 +52,23 @@ impl<'a> Claim<'a> {
         entry.marker.map(|marker| (Claim::PLAIN, marker.timestamp_us)).into_iter().chain(cells)
     }
 
-    fn into_row(self, timestamp_us: i64) -> Row {
+    fn into_row(self, timestamp_us: i64, ttl_s: u32) -> Row {
         if self.until_s == i64::MAX && self.base_key.is_empty() {
             return Row { marker: Some(Marker { timestamp_us, expiry: None }), ..Row::default() };
         }
-        let expiry = (self.until_s != i64::MAX).then_some(Expiry { ttl_s: 1, expires_at_s: self.until_s });
+        let expiry = (self.until_s != i64::MAX).then_some(Expiry { ttl_s, expires_at_s: self.until_s });
         let path = Some([&self.until_s.to_be_bytes(), self.base_key].concat().into());
         let cell = Cell { path, timestamp_us, content: CellContent::Live { value: Bytes::new(), expiry } };
         Row { columns: vec![ColumnData { column: CLAIMS, deletion: None, cells: vec![cell] }], ..Row::default() }
     }
+}
+
+/// Whether the sweep has removed an entry, and no write has renewed it.
+pub(super) fn is_leaving(entry: &Row) -> bool {
+    let lingers = |cell: &Cell| {
+        matches!(cell.content, CellContent::Live { expiry: Some(Expiry { ttl_s: LEAVING_TTL_S, .. }), .. })
+    };
+    entry.marker.is_none() && entry.columns.iter().flat_map(|column| &column.cells).all(lingers)
 }
 
 /// The end of the claim for a value with this expiry; `None` if the value is never alive.
@@ -148,7 +159,7 @@ impl ViewPlan {
             let expiry = (until_s != i64::MAX).then_some(Expiry { ttl_s: 1, expires_at_s: until_s });
             return Ok(Some((position, Row { marker: Some(Marker { timestamp_us, expiry }), ..Row::default() })));
         }
-        Ok(Some((position, claim.into_row(timestamp_us))))
+        Ok(Some((position, claim.into_row(timestamp_us, 1))))
     }
 
     /// One mutation for each partition of the view that gets some of these rows.
@@ -167,9 +178,38 @@ impl ViewPlan {
     /// # Errors
     /// If a key is damaged.
     pub fn stored_entries(&self, partitions: &[Partition], now_s: i64) -> Result<Vec<StoredEntry>, CqlError> {
+        self.entries_where(partitions, |row| is_live(row, now_s))
+    }
+
+    /// Like [`ViewPlan::stored_entries`], without the entries that only linger after their [removal](ViewPlan::removal).
+    ///
+    /// # Errors
+    /// If a key is damaged.
+    pub fn lasting_entries(&self, partitions: &[Partition], now_s: i64) -> Result<Vec<StoredEntry>, CqlError> {
+        self.entries_where(partitions, |row| is_live(row, now_s) && !is_leaving(row))
+    }
+
+    /// The removal of a stale entry at `now_s`. If rows can move within the view, the entry stays for the queries that begin within
+    /// `linger_s`.
+    pub fn removal(&self, entry: StoredEntry, now_s: i64, linger_s: u64, stamp: u64) -> (Position, Row) {
+        let (until_s, usual) = (now_s.saturating_add_unsigned(linger_s), self.base_position(&entry.position).ok());
+        let (rows, timestamp_us) = (entry.rows.clone(), entry.timestamp_us.saturating_add(1));
+        let (position, mut removal) = entry.into_deletion(now_s, stamp);
+        for row in rows.iter().filter(|_| self.key_column.is_some()) {
+            let base_key = if Some(row) == usual.as_ref() { &[] } else { &row.key[..] };
+            merge_row(&mut removal, Claim { until_s, base_key }.into_row(timestamp_us, LEAVING_TTL_S));
+        }
+        (position, removal)
+    }
+
+    fn entries_where(
+        &self,
+        partitions: &[Partition],
+        is_wanted: impl Fn(&Row) -> bool,
+    ) -> Result<Vec<StoredEntry>, CqlError> {
         let mut entries = Vec::new();
         for partition in partitions {
-            for (clustering, row) in partition.rows.iter().filter(|(_, row)| is_live(row, now_s)) {
+            for (clustering, row) in partition.rows.iter().filter(|(_, row)| is_wanted(row)) {
                 let position = Position {
                     token: partition.token,
                     key: partition.key.clone(),
@@ -231,7 +271,7 @@ impl StoredEntry {
 }
 
 /// Collects rows in ascending order into partitions. Rows with the same position are merged.
-pub(super) fn group(rows: impl IntoIterator<Item = (Position, Row)>) -> Vec<Partition> {
+pub(crate) fn group(rows: impl IntoIterator<Item = (Position, Row)>) -> Vec<Partition> {
     let mut partitions: Vec<Partition> = Vec::new();
     for (Position { token, key, clustering }, row) in rows {
         let clustering = clustering.unwrap_or_default();

@@ -1,16 +1,20 @@
 //! SELECT from a view. The coordinator reads entries, reads their base rows, and shows each row where it belongs now. The rest of the
 //! planner then reads these rows like those of any table.
+//!
+//! Writers may move a row during the read. The row's old entry outlasts the read, so the read meets the row at least once. The row then
+//! counts at the place that it has at that moment. If the read has yet to reach that place, it meets the row again there.
 
 use std::cmp::Ordering;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use starling_cql_lite::protocol::error::CqlError;
 use starling_planted::{Bug, Limit, is_planted, limit};
 use starling_ring::Token;
-use starling_storage::model::{Marker, Position, ReadCommand, ReadResult, ReadTarget, Row, Slice};
+use starling_storage::model::{Marker, Partition, Position, ReadCommand, ReadResult, ReadTarget, Row, Slice};
+use xxhash_rust::xxh3::{xxh3_128, xxh3_128_with_seed};
 
-use super::entries::group;
+use super::entries::{group, is_leaving};
 use super::fetch::{row_bytes, scan_command};
 use super::{RowFetch, StoredEntry, ViewPlan};
 use crate::plan::errors::invalid;
@@ -26,7 +30,15 @@ const UNBUILT_BYTES_MAX: usize = 16 << 20;
 const SUSPECTS_MAX: usize = 1_024;
 
 /// An answer for the planner, and the last token that it covers if that is not the end of its range.
-type Answer = (ReadResult, Option<Token>);
+pub(crate) type Answer = (ReadResult, Option<Token>);
+
+/// The part of the view that a page reads.
+#[derive(Clone, Copy)]
+pub(crate) struct Scope<'a> {
+    pub targets: &'a [ReadTarget],
+    /// The index of the target that is being read.
+    pub present: usize,
+}
 
 /// The state of a read of a view.
 #[derive(Debug)]
@@ -38,6 +50,10 @@ pub(crate) struct ViewRead {
     entries_max: u32,
     /// The entries whose rows did not match.
     pub suspects: Vec<StoredEntry>,
+    /// Hashes of the base rows that have got their place, or have none in the query. It stays empty if rows cannot move.
+    settled: BTreeSet<u128>,
+    /// The rows that have moved to places which earlier answers have covered, each with the index of its target.
+    pub passed: Vec<(usize, Position, Row)>,
 }
 
 #[derive(Debug)]
@@ -53,6 +69,8 @@ enum Stage {
 struct Batch {
     /// In the order of the read.
     entries: Vec<StoredEntry>,
+    /// The entries that the sweep has removed already.
+    leaving: BTreeSet<Position>,
     /// The replicas have listed at most so many entries of each partition.
     per_partition_limit: u32,
     /// The position up to which the entries are complete; `None`: up to `covered_to`.
@@ -93,7 +111,14 @@ impl ViewRead {
             spare: 0,
             entries_max: limit(Limit::AnswerRows, ENTRIES_MAX),
             suspects: Vec::new(),
+            settled: BTreeSet::new(),
+            passed: Vec::new(),
         }
+    }
+
+    /// Whether writers can move a row to another place while it is read.
+    pub fn can_rows_move(&self) -> bool {
+        self.plan.key_column.is_some() && !matches!(self.stage, Stage::Scan(_))
     }
 
     /// The next command on the way to the answer to `wanted`.
@@ -113,7 +138,7 @@ impl ViewRead {
     /// Takes the answer to the last command. Returns the answer to `wanted`, unless that needs a further command.
     pub fn feed(
         &mut self,
-        wanted: &ReadCommand,
+        (wanted, scope): (&ReadCommand, Scope<'_>),
         found: ReadResult,
         covered_to: Option<Token>,
     ) -> Result<Option<Answer>, CqlError> {
@@ -140,7 +165,7 @@ impl ViewRead {
             self.stage = Stage::Rows(batch);
             return Ok(None);
         }
-        Ok(Some(self.end_batch(wanted, *batch)))
+        Ok(Some(self.end_batch(wanted, scope, *batch)))
     }
 
     /// The answer to `wanted` without any further command, once the base table has been scanned.
@@ -161,24 +186,28 @@ impl ViewRead {
         if wanted.reversed {
             entries.chunk_by_mut(|a, b| a.position.key == b.position.key).for_each(<[_]>::reverse);
         }
-        let rows = RowFetch::new(&self.plan.base, entries.iter().flat_map(|entry| &entry.rows).cloned(), wanted.now_s);
+        let unsettled =
+            entries.iter().flat_map(|entry| &entry.rows).filter(|row| !self.settled.contains(&hash_of(row)));
+        let rows = RowFetch::new(&self.plan.base, unsettled.cloned(), wanted.now_s);
+        let leaving =
+            ungroup(found.partitions).filter(|(_, row)| is_leaving(row)).map(|(position, _)| position).collect();
         let per_partition_limit = wanted.per_partition_limit.saturating_add(self.spare);
-        Ok(Box::new(Batch { entries, per_partition_limit, until: found.truncated_at, covered_to, rows }))
+        Ok(Box::new(Batch { entries, leaving, per_partition_limit, until: found.truncated_at, covered_to, rows }))
     }
 
-    fn end_batch(&mut self, wanted: &ReadCommand, batch: Batch) -> Answer {
-        let Batch { entries, per_partition_limit, mut until, covered_to, rows } = batch;
-        let mut shown: BTreeMap<Position, Row> = BTreeMap::new();
+    fn end_batch(&mut self, wanted: &ReadCommand, scope: Scope<'_>, batch: Batch) -> Answer {
+        let Batch { entries, leaving, per_partition_limit, mut until, covered_to, rows } = batch;
+        let mut shown: BTreeMap<Position, (u128, Row)> = BTreeMap::new();
         for (base_row, row) in rows.into_rows() {
             let mut position = self.plan.shown_at(&base_row, &row, wanted.now_s);
             if is_planted(Bug::TrustViewEntry) && position.is_some() {
                 position =
                     entries.iter().find(|entry| entry.rows.contains(&base_row)).map(|entry| entry.position.clone());
             }
-            shown.extend(position.map(|position| (position, self.plan.view_row(row))));
+            shown.extend(position.map(|position| (position, (hash_of(&base_row), self.plan.view_row(row)))));
         }
         for entry in entries.iter().filter(|_| is_planted(Bug::ShowEntryWithoutRow)) {
-            shown.entry(entry.position.clone()).or_insert_with(|| self.plan.view_row(Row::default()));
+            shown.entry(entry.position.clone()).or_insert_with(|| (0, self.plan.view_row(Row::default())));
         }
         let is_stale = |entry: &StoredEntry| !shown.contains_key(&entry.position);
         // The replicas may have further entries in a partition that has reached its limit. Those have to replace the stale ones.
@@ -193,14 +222,27 @@ impl ViewRead {
             self.spare = self.spare.saturating_add(stale.len() as u32).saturating_mul(2).min(ENTRIES_MAX);
         }
         let room = SUSPECTS_MAX - self.suspects.len();
-        self.suspects.extend(stale.into_iter().take(room));
-        // A row that has moved since its entry was read is still shown, if it has stayed within this answer.
+        self.suspects.extend(stale.into_iter().filter(|entry| !leaving.contains(&entry.position)).take(room));
         let is_covered = |position: &Position| match &until {
             Some(until) => compare(position, until, wanted.reversed).is_le(),
             None => covered_to.is_none_or(|covered_to| position.token <= covered_to),
         };
-        let partitions =
-            group(shown.into_iter().filter(|(position, _)| is_wanted(wanted, position) && is_covered(position)));
+        let mut answered = Vec::new();
+        for (position, (hash, row)) in shown {
+            let target = match is_in_target(&wanted.target, &position) {
+                true => Some(scope.present),
+                false => scope.targets.iter().position(|target| is_in_target(target, &position)),
+            };
+            match target.filter(|_| is_in_slices(&wanted.slices, &position)) {
+                Some(target) if target > scope.present => continue,
+                Some(target) if !is_wanted(wanted, &position) => self.passed.push((target, position, row)),
+                Some(_) if is_covered(&position) => answered.push((position, row)),
+                Some(_) => continue,
+                None => {}
+            }
+            self.settled.extend(self.plan.key_column.map(|_| hash));
+        }
+        let partitions = group(answered);
         (ReadResult { partitions, cuts: Vec::new(), truncated_at: until }, covered_to)
     }
 }
@@ -259,7 +301,20 @@ fn compare(row: &Position, end: &Position, is_reversed: bool) -> Ordering {
     })
 }
 
-fn is_wanted(command: &ReadCommand, row: &Position) -> bool {
+fn hash_of(row: &Position) -> u128 {
+    xxh3_128(&row.key)
+        .wrapping_add(xxh3_128_with_seed(row.clustering.as_deref().unwrap_or_default(), row.token.0.cast_unsigned()))
+}
+
+/// The rows of partitions, with their positions.
+pub(crate) fn ungroup(partitions: Vec<Partition>) -> impl Iterator<Item = (Position, Row)> {
+    partitions.into_iter().flat_map(|Partition { token, key, rows, .. }| {
+        rows.into_iter()
+            .map(move |(clustering, row)| (Position { token, key: key.clone(), clustering: Some(clustering) }, row))
+    })
+}
+
+pub(crate) fn is_wanted(command: &ReadCommand, row: &Position) -> bool {
     is_in_target(&command.target, row)
         && is_in_slices(&command.slices, row)
         && command.resume.as_ref().is_none_or(|resume| compare(row, resume, command.reversed).is_gt())

@@ -46,6 +46,11 @@ impl NeededCells {
         NeededCells(needed.into_iter().collect())
     }
 
+    /// Whether any cell of a regular column is needed.
+    pub fn has(&self, column: ColumnId) -> bool {
+        self.0.binary_search_by_key(&column, |(needed, _)| *needed).is_ok()
+    }
+
     /// A decoder for one execution of the statement, whose select clause has these constants.
     pub fn decoder(&self, constants: &[TermValue]) -> CellDecoder {
         let empty = |(column, _): &(ColumnId, _)| ColumnData { column: *column, deletion: None, cells: Vec::new() };

@@ -6,6 +6,7 @@ mod indexed;
 mod listing;
 mod one_answer;
 mod vector_search;
+mod view;
 mod walk;
 
 use bytes::Bytes;
@@ -17,6 +18,7 @@ use starling_storage::packed::PackedRead;
 
 use self::indexed::SearchProgress;
 use self::one_answer::Part;
+use self::view::ViewPage;
 use super::output::Output;
 use super::page::{EncodedPage, Page};
 use super::paging::PagingState;
@@ -26,7 +28,6 @@ use crate::plan::changes::{ChangeRead, block_command};
 use crate::plan::errors::invalid;
 use crate::plan::keys::DecodedClustering;
 use crate::plan::materialized_view::StoredEntry;
-use crate::plan::materialized_view::read::ViewRead;
 
 /// Number of rows to fetch per command if not every row is returned, or without paging.
 const FETCH_ROWS: u32 = 5_000;
@@ -79,14 +80,14 @@ enum Derived {
     /// A read of `NAME_changes`.
     Changes(ChangeRead),
     /// A read of a materialized view.
-    View(ViewRead),
+    View(Box<ViewPage>),
 }
 
 impl Derived {
     fn of(operation: &ReadOperation) -> Option<Box<Derived>> {
         let info = &operation.plan.info;
         match &info.view {
-            Some(view) => Some(Box::new(Derived::View(ViewRead::new(view, operation.now_s)))),
+            Some(view) => Some(Box::new(Derived::View(Box::new(ViewPage::new(view, operation))))),
             None => info.captured.as_ref().map(|_| Box::new(Derived::Changes(ChangeRead::default()))),
         }
     }
@@ -199,7 +200,7 @@ impl ReadProgress {
             (None, Some(Derived::Changes(_))) => {
                 Some(block_command(self.plain_command()?, !self.operation.plan.distinct))
             }
-            (None, Some(Derived::View(view))) => view.next_command(self.plain_command()?),
+            (None, Some(Derived::View(view))) => view.read.next_command(self.plain_command()?),
         }
     }
 
@@ -293,28 +294,24 @@ impl ReadProgress {
     /// Takes an answer from which the rows still have to be derived.
     #[inline(never)]
     fn feed_derived(&mut self, found: ReadResult, covered_to: Option<Token>) -> Result<(), CqlError> {
-        let (Some(wanted), plan) = (self.plain_command(), &self.operation.plan) else { return Ok(()) };
-        let mut answer = match (self.derived.as_deref_mut(), &plan.info.captured) {
-            (Some(Derived::View(view)), _) => view.feed(&wanted, found, covered_to)?,
-            (Some(Derived::Changes(changes)), Some(captured)) => {
-                Some((changes.expand(captured, (&wanted, !plan.distinct), found)?, covered_to))
-            }
-            _ => None,
+        let Some((wanted, mut derived)) = self.plain_command().zip(self.derived.take()) else { return Ok(()) };
+        let plan = &self.operation.plan;
+        let fed = match (&mut *derived, &plan.info.captured) {
+            (Derived::View(view), _) => self.feed_view(view, &wanted, (found, covered_to)),
+            (Derived::Changes(changes), Some(captured)) => changes
+                .expand(captured, (&wanted, !plan.distinct), found)
+                .and_then(|rows| self.feed_rows(rows, covered_to)),
+            _ => Ok(()),
         };
-        while let Some((rows, covered_to)) = answer.take() {
-            self.feed_rows(rows, covered_to)?;
-            if let (Some(Derived::View(view)), State::Reading) = (self.derived.as_deref(), &self.state) {
-                answer = self.plain_command().and_then(|wanted| view.scanned_answer(&wanted));
-            }
-        }
-        Ok(())
+        self.derived = Some(derived);
+        fed
     }
 
     /// Takes the entries of a materialized view whose rows did not match.
     #[inline]
     pub fn take_stale_entries(&mut self) -> Vec<StoredEntry> {
         if let Some(Derived::View(view)) = self.derived.as_deref_mut() {
-            std::mem::take(&mut view.suspects)
+            std::mem::take(&mut view.read.suspects)
         } else {
             Vec::new()
         }

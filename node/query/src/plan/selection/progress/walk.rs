@@ -141,18 +141,28 @@ impl ReadProgress {
         if self.partition_is_exhausted() {
             return Ok(Next::Partition);
         }
-        let plan = &self.operation.plan;
-        self.values.set_row(&plan.shape, &plan.layout, row, &mut self.clustering)?;
-        for filter in &self.operation.filters {
-            if !filter.passes(&plan.info, |column| self.values.value(column))? {
-                return Ok(Next::Row);
-            }
+        if !self.passes_filters(row)? {
+            return Ok(Next::Row);
         }
+        let plan = &self.operation.plan;
         if plan.combines_rows {
             return if plan.nearest.is_some() { self.rank(partition, row) } else { self.aggregate(partition, row) };
         }
         self.output.push(&self.operation, &self.values)?;
         self.count_row(partition, row.map(|row| row.clustering))
+    }
+
+    /// Makes a row of the present partition the present row, and tests it.
+    #[inline]
+    pub(super) fn passes_filters(&mut self, row: Option<&LiveRow<'_>>) -> Result<bool, CqlError> {
+        let plan = &self.operation.plan;
+        self.values.set_row(&plan.shape, &plan.layout, row, &mut self.clustering)?;
+        for filter in &self.operation.filters {
+            if !filter.passes(&plan.info, |column| self.values.value(column))? {
+                return Ok(false);
+            }
+        }
+        Ok(true)
     }
 
     /// Applies the limits after a row was added to the page. `clustering` is `None` for a partition with static columns only.
