@@ -65,9 +65,8 @@
 //! Sessions do not share their stamps. Where one session continues the work of another, in this process or elsewhere,
 //! pass the value of [`Session::last_stamp`] along and call [`Session::observe_stamp`] with it first.
 //!
-//! A node whose clock is too far behind the session's stamp refuses the request, and the driver tries the next node. If
-//! all refuse, [`DriverError::NoHostAvailable`] says how far they are behind: then the stamp came from a node with a
-//! wrong clock, or was made up.
+//! A stamp that is further ahead of a node's time than `max_clock_skew` came from a wrong clock, or was made up. The node then reads
+//! the rows of the next write to order it, and the session continues with that node's stamp.
 //!
 //! # Example
 //!

@@ -171,8 +171,8 @@ impl Session {
     }
 
     /// Makes everything that this session writes from here on later than `stamp`, a value of [`Session::last_stamp`]
-    /// from another session. A stamp lower than the session's own changes nothing. Never make a stamp up: nodes refuse
-    /// the requests of a session whose stamp is further ahead of their clocks than `max_clock_skew`.
+    /// from another session. A stamp lower than the session's own changes nothing. Never make a stamp up: nodes do not
+    /// adopt a stamp that is further ahead of their clocks than `max_clock_skew`.
     pub fn observe_stamp(&self, stamp: u64) {
         self.inner.stamp.observe(stamp);
     }

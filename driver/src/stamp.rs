@@ -6,7 +6,10 @@ use starling_cql_lite::protocol::client::{Response, ResponseFrame};
 use starling_cql_lite::protocol::payload::{STAMP_OPTION, STAMP_VERSION};
 use starling_cql_lite::protocol::{CqlError, Request};
 
-/// A stamp in microseconds since 1970 that only grows; 0 before the first one was received. Relaxed memory ordering
+/// The lowest `max_clock_skew`, in microseconds.
+const SKEW_US_MIN: u64 = 100_000;
+
+/// A stamp in microseconds since 1970 that grows unless the nodes' time goes back; 0 before the first one was received. Relaxed memory ordering
 /// suffices: passing work to another task synchronises by itself.
 #[derive(Debug, Default)]
 pub(crate) struct HighestStamp(AtomicU64);
@@ -21,12 +24,23 @@ impl HighestStamp {
     }
 
     /// Raises the stamp to that of an answer. Ignores refusals (IS_BOOTSTRAPPING): the clock of a node that refuses may
-    /// be far ahead, and then all other nodes would refuse this session's requests.
+    /// be far ahead.
     pub fn follow(&self, answer: &ResponseFrame) {
         if let Some(stamp) = answer.stamp
             && !matches!(answer.response, Response::Error(CqlError::IsBootstrapping(_)))
         {
             self.observe(stamp);
+        }
+    }
+
+    /// Gives up the stamp that was `sent` with a write, if the node has not adopted it. That stamp is from the future, and would hide
+    /// all later stamps.
+    pub fn forget_if_rejected(&self, sent: u64, answer: &ResponseFrame) {
+        let is_rejected = |stamp: &u64| sent.saturating_sub(*stamp) >= SKEW_US_MIN;
+        if let Some(stamp) = answer.stamp.filter(is_rejected)
+            && matches!(answer.response, Response::Void)
+        {
+            let _ = self.0.compare_exchange(sent, stamp, Ordering::Relaxed, Ordering::Relaxed);
         }
     }
 }

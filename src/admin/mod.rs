@@ -96,8 +96,8 @@ enum AdminCommand {
     /// Let this node answer reads although it may have lost acknowledged writes in a power failure. Use this only if a replica
     /// that the node waits for is gone for good. Writes that only that replica had are lost.
     AcceptLoss,
-    /// Tell the cluster that its clocks are right now, after they were ahead. Nodes that refuse requests because of timestamps from
-    /// the future then work again. Correct the clocks of all nodes first.
+    /// Tell the cluster that its clocks are right now, after they were ahead. Writes then no longer have to look for stored
+    /// timestamps from the future. Correct the clocks of all nodes first.
     AcceptClocks,
     #[command(flatten)]
     Control(control::ControlCommand),

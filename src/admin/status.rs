@@ -65,7 +65,10 @@ pub fn print(status: &Value) {
         );
     }
     if let Some(problem) = status["clock_problem"].as_str() {
-        println!("This node refuses requests: {problem}.");
+        println!("This node has a clock problem: {problem}.");
+    }
+    if let Some(nodes) = status["background_waits_for"].as_str() {
+        println!("Repair, purging, change streams and the builds of views may wait: {nodes}.");
     }
     super::clocks::print_lead(status);
     if let Some(waiting_for) = status["waiting_for"].as_str() {

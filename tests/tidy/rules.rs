@@ -255,6 +255,8 @@ pub const FLOORS: &[Floors] = &[
             "shared/outbox_admission",
             "shared/view_requests",
             "shared/view_barrier",
+            "shared/troubles",
+            "shared/paging_key",
             "shared/traces",
             "shared/context",
             "replica/resync",

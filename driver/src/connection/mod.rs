@@ -182,7 +182,9 @@ impl Connection {
         is_traced: bool,
     ) -> Result<ResponseFrame, Failure> {
         let stamp = (self.agreement.takes_stamps && is_stamped(request)).then_some(highest);
+        let sent = highest.get();
         let frame = self.exchange(request, stamp, id, is_traced && is_stamped(request)).await?;
+        highest.forget_if_rejected(sent, &frame);
         highest.follow(&frame);
         Ok(frame)
     }

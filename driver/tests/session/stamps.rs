@@ -166,3 +166,12 @@ async fn a_node_that_refuses_use_is_passed_over() {
     assert_eq!(written.iter().sum::<usize>(), 6);
     assert!(written.iter().filter(|count| **count > 0).count() <= 2, "only where the keyspace is used: {written:?}");
 }
+
+#[tokio::test]
+async fn a_stamp_from_the_future_is_given_up_after_a_write() {
+    let stub = Stub::start_telling(&[0], &[500], |_, _| Action::Void).await;
+    let session = connect(&stub).await;
+    session.observe_stamp(1 << 60);
+    session.query("write", &[], &default()).await.unwrap();
+    assert_eq!((carried(&stub, "QUERY write"), session.last_stamp()), (vec![Some(1 << 60)], 500));
+}

@@ -20,7 +20,7 @@ mod statements;
 
 pub use derived::{change_streams, materialized_views, restore};
 pub use former_names::{View, materialized, streams};
-pub use node::{ClockSurvey, Node};
+pub use node::{AwaitedNode, ClockSurvey, Node};
 pub use replica::anti_entropy::{
     AntiEntropy, AntiEntropyMetrics, AntiEntropyStatus, Effort, PairStatus, RepairProgress,
 };

@@ -58,7 +58,7 @@ impl Readiness {
             .filter(|h| *h != own && is_needed(h) && !(self.known_by.contains(h) && members.is_alive(*h)))
             .collect();
         // A member that does not answer delays readiness for a while only; one that answers without knowing this node
-        // delays it until it does.
+        // delays it for three times as long.
         let patience_ms = members.config.announce_patience_ms;
         let answers = |h: &HostId| self.heard_ms.get(h).is_some_and(|at| now_ms < at + patience_ms);
         let waits = missing.iter().any(|h| patient || answers(h))
@@ -83,8 +83,12 @@ impl Readiness {
         known: bool,
         position: LogPosition,
     ) {
-        self.heard_ms.insert(from, now_ms);
         let current = position <= members.position();
+        // A member that cannot catch up must not keep this node from its clients for good.
+        if !current || self.since_ms.is_none_or(|since_ms| now_ms < since_ms + 2 * members.config.announce_patience_ms)
+        {
+            self.heard_ms.insert(from, now_ms);
+        }
         // The member must also be seen alive from here: a ready node can reach every live member, as schema changes
         // need.
         if known && current && members.is_alive(from) {

@@ -58,6 +58,7 @@ use std::collections::VecDeque;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
+use starling_ring::gossip::StateKey;
 use starling_ring::{HostId, Member};
 use uuid::Uuid;
 
@@ -249,6 +250,16 @@ impl Cluster {
     /// A node's gossip generation, which rises with each start of that node.
     pub fn gossiped_generation(&self, host: HostId) -> Option<u64> {
         self.log.members.gossiped_generation(host)
+    }
+
+    /// Publishes a value of at most 1,024 bytes, under a key that the epoch log does not use itself.
+    pub fn publish_value(&mut self, key: StateKey, value: &[u8]) {
+        self.log.members.publish_value(key, value);
+    }
+
+    /// A value that a node has published, as gossip reports it.
+    pub fn gossiped_value(&self, host: HostId, key: StateKey) -> Option<&[u8]> {
+        self.log.members.gossiped_value(host, key)
     }
 
     /// Publishes whether this node refuses writes because its disk is full.

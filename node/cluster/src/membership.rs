@@ -201,6 +201,19 @@ impl Membership {
         LogPosition::from_bytes(self.gossiper.state(host)?.value(StateKey::SNAPSHOT)?)
     }
 
+    /// Publishes a value of at most 1,024 bytes.
+    pub fn publish_value(&mut self, key: StateKey, value: &[u8]) {
+        if self.gossiped_value(self.host_id(), key) != Some(value) {
+            let published = self.gossiper.set_local(key, value.to_vec());
+            debug_assert!(published.is_ok(), "the value fits the default gossip settings");
+        }
+    }
+
+    /// A value that a node has published.
+    pub fn gossiped_value(&self, host: HostId, key: StateKey) -> Option<&[u8]> {
+        self.gossiper.state(host)?.value(key)
+    }
+
     /// Publishes whether this node refuses writes because its disk is full.
     pub fn publish_disk_full(&mut self, is_full: bool) {
         if self.gossiped_disk_full(self.host_id()) != is_full {

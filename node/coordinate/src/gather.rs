@@ -4,6 +4,7 @@ use starling_cluster::LogPosition;
 use starling_cql_lite::protocol::error::{CqlError, FailedReplica, WriteType};
 use starling_message::{Ballot, PartitionAnswer, ReplicaFailure};
 use starling_ring::{HostId, Requirement};
+use starling_storage::model::ReadResult;
 
 use super::joint_tally::JointTally;
 use super::replicas::{Replica, check_joint};
@@ -55,6 +56,8 @@ pub struct Gather {
     until_ms: u64,
     /// The replicas that have succeeded, with their answers if those have content.
     pub succeeded: Vec<(HostId, Option<PartitionAnswer>)>,
+    /// The answers to a read.
+    pub rows: Vec<ReadResult>,
     /// The replicas that have failed. A replica whose range has changed has no reason.
     pub failures: Vec<(Replica, Option<ReplicaFailure>)>,
     /// The highest ballot that a replica wants exceeded.
@@ -77,6 +80,7 @@ impl Gather {
             tally: None,
             until_ms,
             succeeded: Vec::new(),
+            rows: Vec::new(),
             failures: Vec::new(),
             rejected: None,
             stale: None,
@@ -149,6 +153,10 @@ impl Gather {
         let before = self.succeeded.len();
         match answer {
             ReplicaResponse::Applied => self.succeeded.push((from, None)),
+            ReplicaResponse::Packed(found) => {
+                self.succeeded.push((from, None));
+                self.rows.push(found.into_result());
+            }
             ReplicaResponse::Partition(answer) => match *answer {
                 PartitionAnswer::Rejected(ballot) => {
                     self.rejected = self.rejected.max(Some(ballot));

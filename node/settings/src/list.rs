@@ -220,7 +220,7 @@ settings! {
     /// [downgrade](upgrading.md#going-back) possible.
     format_version_max: u8 = FormatVersion::NEWEST.number(), in 1..=FormatVersion::NEWEST.number();
 
-    /// Maximum difference between the nodes' clocks. A node whose clock is further off coordinates no requests
+    /// Maximum difference between the nodes' clocks. A node whose clock is further off uses the other nodes' time
     /// ([clocks](clocks.md)).
     max_clock_skew: Duration = seconds(2), in milliseconds(100)..=hours(1);
 

@@ -33,6 +33,10 @@ impl StateKey {
     pub const DISK_FULL: StateKey = StateKey(9);
     /// The ids of the change streams whose outbox is full at the member, each in 4 bytes, big-endian.
     pub const FULL_OUTBOXES: StateKey = StateKey(10);
+    /// One byte that is 1 while the member's disk is slow or fails, and then the host ids of some nodes that do not answer the member.
+    pub const TROUBLES: StateKey = StateKey(11);
+    /// The secret key for paging states: the time of its creation in 8 bytes, big-endian, and then 32 random bytes.
+    pub const PAGING_KEY: StateKey = StateKey(12);
 }
 
 /// A published value.

@@ -28,13 +28,19 @@ pub(super) fn list(node: &Endpoint, selection: &Selection) -> Result<()> {
     }
     report.rows.retain(|row| names.is_empty() || names.iter().any(|name| has_name(row, name)));
     // The merged row has the progress and the error of its first node, which is the node that is furthest behind.
-    report.rows.sort_by_key(|row| (row["build_percent"].as_u64(), row["last_error"].is_null()));
+    report.rows.sort_by_key(|row| {
+        (row["build_percent"].as_u64(), row["is_check_pending"] != true, row["last_error"].is_null())
+    });
     report.merge(&["view"], &["disk_bytes", "entries_removed", "entries_missing"], &["is_built"]);
     for row in &mut report.rows {
-        let state =
-            if row["is_built"] == true { "built".to_owned() } else { format!("building, {}%", row["build_percent"]) };
+        let state = match row["is_built"] == true {
+            true if row["is_check_pending"] == true => "checking for missing entries".to_owned(),
+            true => "built".to_owned(),
+            false => format!("building, {}%", row["build_percent"]),
+        };
+        let reasons: Vec<&str> = ["waiting_for", "last_error"].iter().filter_map(|field| row[field].as_str()).collect();
         row["state"] =
-            row["last_error"].as_str().map_or(state.clone(), |error| format!("{state}; waiting: {error}")).into();
+            if reasons.is_empty() { state } else { format!("{state}; waiting: {}", reasons.join("; ")) }.into();
     }
     report.show(&selection.output, &COLUMNS, ["There are no materialized views.", ""])
 }

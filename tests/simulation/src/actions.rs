@@ -79,6 +79,7 @@ impl World {
         self.trace_event(2, node as u64, 0);
         let now = self.now();
         self.trace.add_line(now, format_args!("node {node} crashes"));
+        self.health.note_injected(node, node, now);
         let in_a_write = self.random.one_in(2);
         self.machines[node].crash(in_a_write);
         // Clients notice that the connection is closed; the outcome of their requests is unknown.
@@ -99,8 +100,6 @@ impl World {
                 self.trace
                     .add_line(now, format_args!("node {to} <- node {from}: {}", MessageSummary(&message.message)));
                 let before = node.clock().last_stamp();
-                self.machines[from].sent_stamp = message.stamp.max(self.machines[from].sent_stamp);
-                let inheritable = clocks::inheritable(&self.machines, to, message.stamp);
                 let is_sync = matches!(message.message, PeerMessage::Sync(_));
                 let is_pull = matches!(
                     message.message,
@@ -118,7 +117,7 @@ impl World {
                 if is_sync {
                     run_anti_entropy(&node, SYNC_STEPS);
                 }
-                self.check_clock(to, before.max(inheritable));
+                self.check_clock(to, before);
                 if let Some(taken) = taken {
                     self.carry_out(to);
                     self.strike(to, &taken);
@@ -230,6 +229,11 @@ impl World {
             // Others may still take the node that it replaces for alive: the operator tries again.
             NodeAction::Fatal(reason) if self.machines[node].replaces && reason.contains("is alive") => {
                 self.power_cycle(&[node], 3_000_000);
+            }
+            // The operator corrects the clock of a node that may not join, and starts it again.
+            NodeAction::Fatal(reason) if reason.contains("correct the wrong clock") && self.view_of(node).is_none() => {
+                self.correct_clock(node, false);
+                self.power_cycle(&[node], 1_000_000);
             }
             NodeAction::Fatal(reason) => self.violation(format!("node {node} gave up: {reason}")),
         }

@@ -5,7 +5,7 @@ use std::ops::Range;
 use clap::{Parser, ValueEnum};
 use starling_planted::{Bug, CAN_BE_PLANTED, Scenario as Ground};
 use starling_simulation::log::LogWorld;
-use starling_simulation::{Focus, Report, RunOptions, ViewLoad, World, has_overflow_checks};
+use starling_simulation::{Focus, Incident, Report, RunOptions, ViewLoad, World, has_overflow_checks};
 
 /// Runs simulated clusters and checks what their clients saw.
 #[derive(Parser)]
@@ -35,6 +35,12 @@ pub struct Arguments {
     /// Whether the scenario `mixed` has materialized views.
     #[arg(long, value_enum, default_value_t)]
     pub views: ViewLoad,
+    /// The scenario `mixed` checks neither availability nor moving rows, as in the searches for planted bugs.
+    #[arg(long)]
+    pub without_probes: bool,
+    /// In the scenario `mixed`, every seed has this incident, and only checks availability.
+    #[arg(long, value_enum, conflicts_with_all = ["without_probes", "views"])]
+    pub incident: Option<Incident>,
     /// Plant a bug on purpose (a build with the feature `planted`); the run ends at the first violation.
     #[arg(long, value_name = "NAME", value_parser = parse_bug)]
     pub plant: Option<Bug>,
@@ -202,6 +208,8 @@ impl Arguments {
             lacks_streams: self.without_streams,
             has_streams: self.with_streams,
             views: self.views,
+            lacks_probes: self.without_probes,
+            incident: self.incident,
         }
     }
 
@@ -234,10 +242,15 @@ impl Arguments {
             ViewLoad::Off => " --views off",
             ViewLoad::Only => " --views only",
         };
+        let probes = match self.incident.and_then(|incident| incident.to_possible_value()) {
+            Some(incident) => format!(" --incident {}", incident.get_name()),
+            None if self.without_probes => " --without-probes".into(),
+            None => String::new(),
+        };
         let plant = self.plant.map_or(String::new(), |bug| format!(" --plant {}", bug.name()));
         let focus = self.focus.map_or(String::new(), |focus| format!(" --focus {}", focus.name()));
         format!(
-            "starling-simulation{scenario} --seed {seed} --seconds {}{calm}{streams}{views}{plant}{focus}",
+            "starling-simulation{scenario} --seed {seed} --seconds {}{calm}{streams}{views}{probes}{plant}{focus}",
             self.seconds(self.scenario)
         )
     }

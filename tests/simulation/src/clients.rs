@@ -54,6 +54,8 @@ pub enum ClientOperation {
     Indexing,
     /// A plain read or write that its workload remembers.
     Plain,
+    /// Like `Plain`, for an oracle that lets the server replace a driver's timestamp.
+    Probing,
 }
 
 impl ClientOperation {
@@ -74,6 +76,7 @@ impl ClientOperation {
                 | ClientOperation::Transacting
                 | ClientOperation::Indexing
                 | ClientOperation::Plain
+                | ClientOperation::Probing
         )
     }
 }

@@ -19,10 +19,8 @@ pub const POLL_US: u64 = 100_000;
 /// Range of the operator's pause between two commands, in microseconds.
 const PAUSE_US: (u64, u64) = (300_000, 5_000_000);
 
-/// The cluster has this long after the faults before a wait for the clocks extends the run, in microseconds.
-const WAIT_COUNTS_AFTER_US: u64 = 10_000_000;
-/// The leads of timestamps that the operator waits for, in microseconds.
-const AWAITED_LEADS_US: std::ops::Range<u64> = 2_000_000..600_000_000;
+/// A node may lift any driver's write while the stored timestamps are ahead by less than this, in microseconds.
+const PASSING_US: u64 = 600_000_000;
 
 /// A command in flight.
 #[derive(Clone, Copy, Debug)]
@@ -41,16 +39,6 @@ impl World {
     /// Whether the clocks of this seed get so far ahead that the operator has to accept them.
     pub(crate) fn has_far_clocks(&self) -> bool {
         FAR_LEADS_S.contains(&self.shape.clock_lead_s())
-    }
-
-    /// Whether all nodes still refuse requests after the faults, because they have adopted the timestamps of a clock that was minutes
-    /// ahead. The time limit of the recovery counts from the end of that wait.
-    pub(crate) fn all_wait_for_their_clocks(&self, at_us: u64) -> bool {
-        let mut running = self.machines.iter().filter_map(|machine| machine.life.as_ref()).peekable();
-        at_us > self.end_us.saturating_add(WAIT_COUNTS_AFTER_US)
-            && !self.has_far_clocks()
-            && running.peek().is_some()
-            && running.all(|life| AWAITED_LEADS_US.contains(&life.node.clock().metrics().drawn_us))
     }
 
     /// Tells the oracle that a node whose clock was a year ahead may have let its earlier hints expire.
@@ -102,11 +90,12 @@ impl World {
         outcome
     }
 
-    /// Moves a request's timestamp into its statement, if the coordinator has accepted the clocks and its timestamps are still ahead.
-    /// That coordinator replaces a driver's timestamp by design, but the oracles rely on the timestamp.
+    /// Moves a request's timestamp into its statement, if the coordinator may replace a driver's timestamp by design. Most oracles rely on
+    /// the timestamp.
     pub(crate) fn with_kept_timestamp(&self, coordinator: &Life, mut request: ClientRequest) -> ClientRequest {
-        if self.has_far_clocks()
-            && coordinator.node.clock().stamp_lead_us() > 0
+        let clock = coordinator.node.clock();
+        let is_passing_future_data = clock.reads_before_writes() && clock.metrics().drawn_us < PASSING_US;
+        if (self.has_far_clocks() && clock.stamp_lead_us() > 0 || is_passing_future_data)
             && let ClientRequest::Query { text, parameters } = &mut request
             && let Some(timestamp_us) = parameters.timestamp_us.take()
         {

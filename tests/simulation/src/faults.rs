@@ -35,6 +35,7 @@ impl World {
         let (now, number) = (self.now(), self.faults);
         self.trace.add_line(now, format_args!("fault {number}: {fault:?}"));
         self.inject_fault(fault);
+        self.note_injection();
     }
 
     fn inject_fault(&mut self, fault: Fault) {
@@ -78,8 +79,15 @@ impl World {
                     self.after(delay_us, Event::CorrectClock { node, restarts });
                 }
             }
-            Fault::Clock { node, ahead_us } => self.machines[node].clock.ahead_us.store(ahead_us, Ordering::Relaxed),
-            Fault::DiskError { .. } | Fault::DiskFull { .. } | Fault::Wipe { .. } => {}
+            Fault::Clock { node, ahead_us } => {
+                self.forget_expired_hints(node);
+                self.machines[node].clock.ahead_us.store(ahead_us, Ordering::Relaxed);
+            }
+            Fault::Newcomer { ahead_us } if self.newest_metadata().is_some_and(|known| known.can_move_ranges()) => {
+                self.add_machine();
+                self.machines[self.machines.len() - 1].clock.ahead_us.store(ahead_us, Ordering::Relaxed);
+            }
+            Fault::DiskError { .. } | Fault::DiskFull { .. } | Fault::Wipe { .. } | Fault::Newcomer { .. } => {}
         }
     }
 

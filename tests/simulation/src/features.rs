@@ -29,6 +29,10 @@ pub enum Feature {
     ChangeStreams,
     /// Materialized views are compared with their table.
     Views,
+    /// Rows move within views and an index while they are read.
+    MovingRows,
+    /// Requests must succeed during faults.
+    Availability,
     /// Tables and columns are created and dropped.
     AlterTable,
     /// TRUNCATE.
@@ -81,8 +85,13 @@ pub enum Feature {
     ShortRetention,
 }
 
-/// The pairs that never meet, because they lose acknowledged writes by design: a write at QUORUM may be on these two replicas only.
-const APART: &[(Feature, Feature)] = &[(Feature::LostDisk, Feature::PeriodicLog)];
+/// The pairs that never meet.
+const APART: &[(Feature, Feature)] = &[
+    // They lose acknowledged writes by design: a write at QUORUM may be on these two replicas only.
+    (Feature::LostDisk, Feature::PeriodicLog),
+    // A node with a full queue refuses requests by design.
+    (Feature::Availability, Feature::SmallQueues),
+];
 
 impl Feature {
     /// All features.

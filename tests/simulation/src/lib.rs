@@ -8,6 +8,7 @@
 //! queries by index. `workloads` lists all workloads, and `mixed` runs any of them together.
 
 mod actions;
+mod availability;
 mod clients;
 mod convergence;
 mod ddl;
@@ -35,6 +36,7 @@ mod platform;
 mod random;
 mod read_your_writes;
 mod rollback;
+mod seed;
 mod shape;
 mod snapshots;
 mod strike;
@@ -45,6 +47,7 @@ mod wide;
 mod workloads;
 mod world;
 
+pub use availability::Incident;
 pub use features::Feature;
 pub use focus::Focus;
 pub use mixed::ViewLoad;

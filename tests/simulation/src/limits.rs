@@ -100,6 +100,12 @@ impl SmallLimits {
         small
     }
 
+    /// Gives all queues their usual sizes.
+    pub fn keep_queues(&mut self) {
+        self.values.retain(|(limit, _)| QUEUES.iter().all(|(queue, _)| queue != limit));
+        self.features.retain(|feature| *feature != Feature::SmallQueues);
+    }
+
     /// The limits that stay small after the faults. These queues get their usual size again: with a few places, the retries of hints
     /// or of two coordinators alone would keep them full.
     pub fn after_faults(&self) -> Vec<(Limit, u16)> {

@@ -80,12 +80,9 @@ impl World {
         self.after(CLIENT_TIMEOUT_US, Event::ClientTimesOut { client, request, is_lost: false });
     }
 
-    /// Whether clients use a node. After the faults they avoid those that refuse requests because their hybrid clock is ahead
-    /// of the true time.
+    /// Whether clients use a node.
     pub(crate) fn is_open(&self, node: usize) -> bool {
-        let is_end = matches!(self.phase, Phase::Healing | Phase::Convergence | Phase::Final);
-        let life = self.machines[node].life.as_ref().filter(|life| life.ready);
-        life.is_some_and(|life| !is_end || life.node.clock().metrics().is_trusted)
+        self.machines[node].is_ready()
     }
 
     /// The next read after the replicas have converged.
@@ -215,7 +212,8 @@ impl World {
         self.clients[client].position =
             running.cluster_state().map_or(LogPosition::ZERO, |view| view.metadata.position);
         let before = running.clock().last_stamp();
-        let body = self.with_kept_timestamp(life, body);
+        let is_probe = matches!(self.clients[client].operation, ClientOperation::Probing);
+        let body = if is_probe { body } else { self.with_kept_timestamp(life, body) };
         running.on_client_request(ClientTicket { sink, request }, &self.clients[client].session, body);
         self.check_clock(node, before);
         self.carry_out(node);
@@ -279,9 +277,9 @@ impl World {
         operation: ClientOperation,
         response: Option<&ClientResponse>,
     ) -> Option<String> {
-        use ClientOperation::{Administering, Indexing, Plain, Setup, Thinking, Transacting};
+        use ClientOperation::{Administering, Indexing, Plain, Probing, Setup, Thinking, Transacting};
         match operation {
-            Thinking | Setup { .. } | Transacting | Indexing | Plain | Administering => None,
+            Thinking | Setup { .. } | Transacting | Indexing | Plain | Probing | Administering => None,
             ClientOperation::Replicating => {
                 self.has_replicas |= self.write_outcome(15, 0, response, ddl::outcome) == Outcome::Acknowledged;
                 None

@@ -110,8 +110,6 @@ pub struct Machine {
     pub has_lost_disk: bool,
     /// A value on its disk was corrupted at some time.
     pub was_damaged: bool,
-    /// The highest timestamp that another node has received from it.
-    pub sent_stamp: u64,
     /// Its node replaces the one that ran here before its disk was lost.
     pub replaces: bool,
     /// The operator has asked its node to leave.
@@ -168,7 +166,7 @@ impl Machine {
             is_wiped: false,
             has_lost_disk: false,
             was_damaged: false,
-            sent_stamp: 0,
+
             replaces: false,
             is_asked_to_leave: false,
             has_left: false,

@@ -6,6 +6,7 @@ use std::sync::atomic::Ordering;
 use clap::ValueEnum;
 use starling_planted::Bug;
 
+use crate::availability::{Incident, Plan, Probes};
 use crate::clients::Client;
 use crate::features::Feature;
 use crate::limits::SmallLimits;
@@ -13,12 +14,14 @@ use crate::machine::Machine;
 use crate::model_clients::give_models;
 use crate::nemesis::{self, Fault};
 use crate::random::Random;
-use crate::shape::Shape;
-use crate::workloads::{STREAMS, VIEWS, WORKLOADS, Workload};
+use crate::shape::{Clocks, Shape};
+use crate::workloads::{INBOX, STREAMS, VIEWS, WORKLOADS, Workload};
 use crate::world::{Event, RunOptions, World};
 
 /// Faults and the operator's pauses take a third of their usual time, because a run is short.
 const PACE: u64 = 3;
+/// The default of `write_request_timeout`, in milliseconds.
+const DEFAULT_TIMEOUT_MS: u64 = 2_000;
 /// The kinds of faults that a seed switches on and off.
 const FAULTS: [Feature; 5] =
     [Feature::NetworkFaults, Feature::Pauses, Feature::Crashes, Feature::DiskFaults, Feature::ClockJumps];
@@ -46,6 +49,8 @@ pub struct Mix {
     first_lead_s: i64,
     /// The number of snapshots at random times.
     pub snapshots: u64,
+    /// The incident that replaces the random faults.
+    pub(crate) plan: Option<Plan>,
 }
 
 impl Mix {
@@ -54,19 +59,20 @@ impl Mix {
             if random.one_in(5) { random.between(8, 25) as i64 * random.pick(&[1, 1, 1, -1]) } else { 0 };
         Mix {
             weights: FAULTS.map(|_| random.pick(&[0, 0, 1, 2, WEIGHT_MAX])),
-            timeout_ms: random.pick(&[300, 400, 700, 2_000]),
+            timeout_ms: random.pick(&[300, 400, 700, DEFAULT_TIMEOUT_MS]),
             limits: SmallLimits::drawn(random, has_streams),
             rolls_back: random.one_in(3),
             purges: random.one_in(if clock_error_s == 0 { 6 } else { 2 }),
             clock_error_s: crate::far_clocks::sometimes_far(random, clock_error_s),
             first_lead_s: if random.one_in(5) { random.pick(&[60, 3_600, 365 * 86_400]) } else { 0 },
             snapshots: random.pick(&[0, 1, 3, 6]),
+            plan: None,
         }
     }
 
-    /// Purging, and the recovery from wrong clocks, need a longer run.
+    /// Purging, incidents, and the recovery from wrong clocks need a longer run.
     pub fn stretch(&self) -> u64 {
-        if self.purges || self.clock_error_s != 0 { 2 } else { 1 }
+        if self.purges || self.plan.is_some() || self.clock_error_s != 0 { 2 } else { 1 }
     }
 
     /// Draws the next fault among the kinds that are on.
@@ -112,6 +118,25 @@ fn draw_shape(random: &mut Random, has_streams: bool) -> Shape {
     }
 }
 
+/// Gives a quarter of the seeds an incident. Returns whether the seed checks availability, which needs the default timeouts and queues.
+fn draw_incident(random: &mut Random, shape: &mut Shape, chosen: Option<Incident>) -> bool {
+    if let Some(incident) = chosen {
+        (shape.nodes, shape.datacenters, shape.replicas) = incident.cluster();
+        (shape.is_upgraded, shape.changes_members, shape.is_periodic) = (false, false, false);
+    }
+    let incident = chosen.or_else(|| random.one_in(4).then(|| random.pick(Incident::value_variants())));
+    let plan = incident.map(|incident| Plan::drawn(incident, random, shape));
+    let Some(mix) = &mut shape.mix else { return false };
+    if let Some(plan) = plan {
+        (mix.timeout_ms, mix.clock_error_s) = (DEFAULT_TIMEOUT_MS, plan.clock_error_s);
+        mix.plan = Some(plan);
+        mix.limits.keep_queues();
+        shape.stays_away = false;
+        shape.clocks = if shape.clocks == Clocks::Wild { Clocks::Drifting } else { shape.clocks };
+    }
+    mix.timeout_ms == DEFAULT_TIMEOUT_MS && !mix.limits.features.contains(&Feature::SmallQueues)
+}
+
 /// Whether the scenario has materialized views.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
 pub enum ViewLoad {
@@ -143,6 +168,7 @@ impl RunOptions {
         );
         RunOptions {
             lacks_streams: !needs_streams,
+            lacks_probes: true,
             views: if needs_views { ViewLoad::Only } else { ViewLoad::Off },
             ..RunOptions::default()
         }
@@ -166,11 +192,17 @@ impl World {
             let mut shape = draw_shape(&mut random, !options.lacks_streams);
             let mut drawn: Vec<(Box<dyn Workload>, usize)> = Vec::new();
             let (has_others, has_streams) = (options.views != ViewLoad::Only, options.has_streams);
+            if has_others && !options.lacks_probes && draw_incident(&mut random, &mut shape, options.incident) {
+                drawn.push(Probes::drawn(&mut random, &mut shape));
+            }
             // Each workload comes with whether every seed has it.
             let others = WORKLOADS.iter().filter(|_| has_others).map(|draw| (draw, false));
             let streams = (has_streams || has_others && !options.lacks_streams).then_some((&STREAMS, has_streams));
             let views = (options.views != ViewLoad::Off).then_some((&VIEWS, has_streams && !has_others));
-            for (draw, is_certain) in others.chain(streams).chain(views) {
+            let inbox = (options.views != ViewLoad::Off && !options.lacks_probes).then_some((&INBOX, false));
+            for (draw, is_certain) in
+                others.chain(streams).chain(views).chain(inbox).filter(|_| options.incident.is_none())
+            {
                 drawn.extend((is_certain || random.one_in(2)).then(|| draw(&mut random, &mut shape)));
             }
             // Some workload has to create the keyspace before the faults begin, and has to check the data.
@@ -222,7 +254,10 @@ impl World {
             let delay_us = self.random.below(run_us);
             self.after(delay_us, Event::Snapshot { node: None });
         }
-        if mix.clock_error_s != 0 {
+        self.after(0, Event::WatchHealth);
+        if let Some(plan) = &mix.plan {
+            self.begin_incident(plan);
+        } else if mix.clock_error_s != 0 {
             let (nodes, ahead_us) = (draw_nodes(&mut self.random, self.machines.len()), mix.clock_error_s * 1_000_000);
             let (delay_us, for_us) = (self.random.below(run_us / 4), self.random.between(1_000_000, run_us / 2));
             self.after(delay_us, Event::Fault(Fault::WrongClocks { nodes, ahead_us, for_us }));

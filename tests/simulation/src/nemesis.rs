@@ -36,6 +36,8 @@ pub enum Fault {
     Wipe { node: usize, back_after_us: u64 },
     /// A wall clock is set to this offset from the true time.
     Clock { node: usize, ahead_us: i64 },
+    /// A new node wants to join, with this offset of its wall clock.
+    Newcomer { ahead_us: i64 },
     /// Several wall clocks are set to this offset for a while, and are then corrected one after the other.
     WrongClocks { nodes: Vec<usize>, ahead_us: i64, for_us: u64 },
 }
@@ -53,7 +55,7 @@ impl Fault {
             Fault::DiskError { .. } | Fault::DiskFull { .. } | Fault::DiskSlow { .. } | Fault::Damage { .. } => {
                 Feature::DiskFaults
             }
-            Fault::Clock { .. } => Feature::ClockJumps,
+            Fault::Clock { .. } | Fault::Newcomer { .. } => Feature::ClockJumps,
             Fault::WrongClocks { .. } => Feature::WrongClocks,
         })
     }

@@ -58,6 +58,16 @@ impl Network {
         self.cut.contains(&(from, to))
     }
 
+    /// The pairs of a sender and a receiver between which nothing arrives.
+    pub fn cuts(&self) -> impl Iterator<Item = (usize, usize)> {
+        self.cut.iter().copied()
+    }
+
+    /// Whether some of a node's messages are lost or late.
+    pub fn is_poor(&self, node: usize) -> bool {
+        self.slow.contains_key(&node) || self.weather.loss + self.weather.straggling > 0
+    }
+
     /// Cuts the links between two sides: both ways, or only one.
     pub fn partition(&mut self, side: &[usize], others: &[usize], one_way: bool) {
         for &a in side {

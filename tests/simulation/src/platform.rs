@@ -108,6 +108,10 @@ impl Platform for SimulatedPlatform {
         self.random.lock().bits()
     }
 
+    fn secret(&self) -> Option<[u8; 32]> {
+        [self.random().to_be_bytes(); 4].concat().try_into().ok()
+    }
+
     fn send(&self, to: Destination, message: Stamped) {
         self.push(NodeAction::Send(to, message));
     }

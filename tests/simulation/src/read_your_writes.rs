@@ -9,7 +9,7 @@ use crate::clients::{self, ClientOperation};
 use crate::platform::EPOCH_US;
 use crate::world::World;
 
-/// How far a clock stamp is ahead that nodes must refuse, in microseconds.
+/// How far a clock stamp is ahead that nodes must not adopt, in microseconds.
 const FAR_AHEAD_US: u64 = 1_000_000_000;
 
 /// The key of a client's register. `carries`: requests carry the clock stamp, and any node may coordinate them.
@@ -27,12 +27,10 @@ pub fn only_coordinator(operation: &ClientOperation, client: usize, nodes: usize
     }
 }
 
-/// What is wrong with the response to a clock stamp that is minutes ahead; nodes must refuse it.
+/// The problem with the response to a read whose stamp is minutes ahead. The node must answer, and must not adopt the stamp.
 pub fn far_ahead_stamp_problem(response: &ClientResponse) -> Option<String> {
-    match response {
-        ClientResponse::Error(CqlError::IsBootstrapping(_)) => None,
-        other => Some(format!("a stamp that is minutes ahead was answered with {}", clients::response_summary(other))),
-    }
+    matches!(response, ClientResponse::Error(CqlError::IsBootstrapping(_)))
+        .then(|| format!("a read with a stamp from the future was refused: {}", clients::response_summary(response)))
 }
 
 impl World {

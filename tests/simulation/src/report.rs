@@ -42,7 +42,9 @@ pub fn print_seed(arguments: &Arguments, report: &Report) {
 
 /// The sums that only some scenarios report, with their names.
 fn scenario_counts(reports: &[Report]) -> Vec<(&'static str, u64)> {
-    [transaction_counts(reports), index_counts(reports)].concat()
+    let promised: u64 = reports.iter().map(|report| report.promised).sum();
+    let promised = Vec::from_iter((promised > 0).then_some(("promised during faults", promised)));
+    [transaction_counts(reports), index_counts(reports), promised].concat()
 }
 
 /// The sums of what the clients of the scenario `indexes` have completed, with their names. Empty for other scenarios.

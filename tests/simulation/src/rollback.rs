@@ -82,10 +82,7 @@ impl World {
     }
 
     fn await_recovery(&mut self) {
-        // A node whose clock was ahead at the snapshot waits for that time, unless the operator accepts the clocks.
-        let running = self.machines.iter().filter_map(|machine| machine.life.as_ref());
-        let lead_us = running.map(|life| life.node.clock().metrics().drawn_us).max();
-        let until_us = self.now() + RECOVERY_US + lead_us.filter(|_| !self.has_far_clocks()).unwrap_or(0);
+        let until_us = self.now() + RECOVERY_US;
         while let Some(problem) = self.recovery_problem().filter(|_| !self.has_failed()) {
             if self.now() > until_us {
                 return self.violation(format!("after the rollback, it did not come good: {problem}"));
@@ -98,23 +95,13 @@ impl World {
     }
 
     fn recovery_problem(&self) -> Option<String> {
-        let closed = (0..self.machines.len()).find(|node| !self.machines[*node].has_left && !self.is_open(*node));
         self.health_problem()
             .or_else(|| self.movement_problem())
-            .or_else(|| closed.map(|node| format!("node {node} serves no clients: {}", self.why_closed(node))))
             .or_else(|| self.unready_node())
             .or_else(|| oracle::hints::undelivered(&self.machines, &self.by_host))
             .or_else(|| self.unfinished_transactions())
             .or_else(|| self.unbuilt_index())
             .or_else(|| oracle::convergence::problem(&self.machines))
-    }
-
-    fn why_closed(&self, node: usize) -> String {
-        match &self.machines[node].life {
-            None => "it is down".to_owned(),
-            Some(life) if !life.ready => "it is not ready".to_owned(),
-            Some(life) => life.node.clock().problem().unwrap_or("its clock has not been judged".to_owned()),
-        }
     }
 
     /// Handles the events of so many microseconds, or until a violation.

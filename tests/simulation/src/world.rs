@@ -9,14 +9,15 @@ use starling_assembly::PendingRead;
 use starling_assembly::client::{ClientRequest, ClientResponse};
 use starling_cluster::LogPosition;
 use starling_format::FormatVersion;
-use starling_planted::{Bug, plant, shrink_limits};
+use starling_planted::{plant, shrink_limits};
 use starling_ring::HostId;
 
+use crate::availability::Health;
 use crate::clients::Client;
 use crate::ddl::SideSchema;
 use crate::features::Feature;
 use crate::focus::Focus;
-use crate::indexes::{self, Indexes};
+use crate::indexes::Indexes;
 use crate::jobs::{SYNC_STEPS, run_anti_entropy};
 use crate::joiners::JoinTrigger;
 use crate::machine::Machine;
@@ -27,11 +28,11 @@ use crate::network::Network;
 use crate::oracle::Oracle;
 use crate::panics;
 use crate::random::Random;
+pub use crate::seed::{Report, RunOptions};
 use crate::shape::Shape;
 use crate::snapshots::SnapshotRun;
-use crate::strike::Strike;
 use crate::trace::Trace;
-use crate::transactions::{Totals, Transactions, Wiretap};
+use crate::transactions::{Transactions, Wiretap};
 use crate::workloads::{RegisterLoad, Running, WideLoad, Workload};
 
 /// Interval of a node's cluster tick, in microseconds.
@@ -44,87 +45,6 @@ pub(crate) const CLIENT_TIMEOUT_US: u64 = 15_000_000;
 const HEALING_US: u64 = 180_000_000;
 /// Time within which the cluster must form and the tables be created, in microseconds.
 const SETUP_US: u64 = 60_000_000;
-
-/// The result of one seed.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Report {
-    /// The seed.
-    pub seed: u64,
-    /// Violated invariants. The run ends at the first.
-    pub violations: Vec<String>,
-    /// The place and the message of the panic that ended the run, if any. The panic is also the last of the violations.
-    pub panic: Option<String>,
-    /// Simulated time, in microseconds.
-    pub simulated_us: u64,
-    /// Operations that clients invoked.
-    pub operations_begun: u64,
-    /// Operations that completed, with success or not.
-    pub operations: u64,
-    /// Operations that were acknowledged.
-    pub acknowledged: u64,
-    /// Replica reads that went through the read queue.
-    pub reads_in_turn: u64,
-    /// Faults that the nemesis drew.
-    pub faults: u64,
-    /// Steps of a join at which a machine could be struck.
-    pub steps: u64,
-    /// Messages sent between nodes.
-    pub messages: u64,
-    /// What the clients have completed, in the scenario `transactions`.
-    pub transactions: Option<Totals>,
-    /// Counts of the completed operations, in the scenario `indexes`.
-    pub indexes: Option<indexes::Totals>,
-    /// The features that have taken effect.
-    pub features: BTreeSet<Feature>,
-    /// Hash over every event: equal traces are equal runs.
-    pub trace: u64,
-    /// The trace as text, if [`RunOptions::with_lines`] is set.
-    pub lines: Vec<String>,
-}
-
-impl Report {
-    /// Whether no client or replica was harmed. A missing dirty mark does no harm by itself, although the check of the Merkle
-    /// trees reports it.
-    pub fn is_harmless(&self) -> bool {
-        self.violations.iter().all(|violation| violation.contains("does not match its rows"))
-    }
-
-    /// Whether the run has found a planted bug in the intended way: an overflow by an overflow check, and any other bug
-    /// by an oracle.
-    pub fn has_found(&self, bug: Bug) -> bool {
-        if bug.is_overflow() {
-            return self.panic.as_ref().is_some_and(|panic| panic.contains("with overflow"));
-        }
-        self.violations.len() > usize::from(self.panic.is_some())
-    }
-}
-
-/// Options of a run.
-#[derive(Clone, Debug, Default)]
-pub struct RunOptions {
-    /// The planted bug; only in builds with the feature `planted`.
-    pub plant: Option<Bug>,
-    /// The kind of trouble that the run concentrates on. It must belong to the scenario.
-    pub focus: Option<Focus>,
-    /// No faults, a calm network, one client of registers and one of wide partitions.
-    pub is_calm: bool,
-    /// Record the trace as text.
-    pub with_lines: bool,
-    /// Numbers of the faults to skip.
-    pub skipped_faults: BTreeSet<u64>,
-    /// Numbers of the operations to skip.
-    pub skipped_operations: BTreeSet<u64>,
-    /// A node joins, and this machine crashes meanwhile.
-    pub strike: Option<Strike>,
-    /// The replication factor, instead of the one that the seed draws.
-    pub replicas: Option<usize>,
-    /// The scenario `mixed` draws no change stream, which saves time.
-    pub lacks_streams: bool,
-    /// Every seed of the scenario `mixed` has a change stream.
-    pub has_streams: bool,
-    /// Whether the scenario `mixed` has materialized views.
-    pub views: crate::ViewLoad,
-}
 
 pub(crate) enum Event {
     Deliver { from: usize, to: usize, format: FormatVersion, bytes: Arc<[u8]>, is_fatal: bool },
@@ -145,6 +65,7 @@ pub(crate) enum Event {
     ClientTimesOut { client: usize, request: u64, is_lost: bool },
     CompareReplicas,
     Nemesis,
+    WatchHealth,
     Fault(Fault),
     CorrectClock { node: usize, restarts: bool },
     AcceptClocks(Option<crate::far_clocks::Command>),
@@ -199,6 +120,7 @@ pub struct World {
     pub(crate) workloads: Vec<Running>,
     pub(crate) features: BTreeSet<Feature>,
     pub(crate) oracle: Oracle,
+    pub(crate) health: Health,
     pub(crate) side: SideSchema,
     pub(crate) transactions: Transactions,
     /// Set if there are queries by index.
@@ -299,6 +221,7 @@ impl World {
             network: Network::new(),
             clients,
             oracle: Oracle::default(),
+            health: Health::default(),
             side: SideSchema::default(),
             phase: Phase::Setup,
             rounds_when_equal: (0, 0, 0),
@@ -364,6 +287,7 @@ impl World {
             operations_begun: self.operations_begun,
             operations: self.operations,
             acknowledged: self.acknowledged,
+            promised: self.health.judged,
             reads_in_turn: self.reads_in_turn,
             faults: self.faults,
             steps: self.steps,
@@ -414,8 +338,6 @@ impl World {
             self.violation("the cluster did not form, or its table was not made, in time".into());
         } else if self.phase == Phase::Faults && at_us >= self.end_us {
             self.begin_healing();
-        } else if self.all_wait_for_their_clocks(at_us) {
-            self.end_us = at_us;
         } else if at_us >= self.end_us.saturating_add(HEALING_US + self.purge_wait_us()) {
             let kept = || crate::oracle::hints::undelivered(&self.machines, &self.by_host);
             let problem = self
@@ -436,7 +358,7 @@ impl World {
     pub(crate) fn begin_faults(&mut self) {
         self.phase = Phase::Faults;
         self.end_us = self.now() + self.seconds * 1_000_000;
-        if !self.shape.is_calm {
+        if !self.shape.is_calm && self.incident().is_none() {
             self.after(1_000_000, Event::Nemesis);
         }
         if self.shape.changes_members {
@@ -579,6 +501,7 @@ impl World {
             Event::CheckLevel { key, timestamp, began_at } => self.check_level(key, timestamp, began_at),
             Event::CompareReplicas => self.compare_replicas(),
             Event::Nemesis => self.nemesis(),
+            Event::WatchHealth => self.watch_health(),
             Event::Fault(fault) => self.cause(fault),
             Event::CorrectClock { node, restarts } => self.correct_clock(node, restarts),
             Event::AcceptClocks(command) => self.accept_clocks(command),

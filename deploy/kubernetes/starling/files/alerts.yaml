@@ -49,7 +49,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: The clock of {{ or $labels.pod $labels.instance }} is wrong
-          description: The node refuses requests until the clock is set right. If it is right, see `starling admin status`.
+          description: Set the clock right. If it is right, stored timestamps are in the future. See `starling admin status`.
       - alert: StarlingDiskFull
         expr: starling_disk_low == 1
         labels: {severity: critical}

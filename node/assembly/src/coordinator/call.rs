@@ -30,6 +30,10 @@ pub struct ClientCall {
     pub statement: Option<Arc<StatementStats>>,
     /// Its trace, if it has one.
     pub trace: Option<TraceKey>,
+    /// The timestamp that the driver has sent with a write.
+    pub driver_timestamp_us: Option<i64>,
+    /// An upper bound of the timestamps that the client has seen, if those are too far ahead for this node's clock.
+    pub seen_until: Option<u64>,
 }
 
 impl ClientCall {
@@ -53,6 +57,8 @@ impl ClientCall {
             audit: None,
             statement: None,
             trace: None,
+            driver_timestamp_us: None,
+            seen_until: None,
         }
     }
 
@@ -68,6 +74,8 @@ impl ClientCall {
             audit: None,
             statement: None,
             trace: None,
+            driver_timestamp_us: None,
+            seen_until: None,
         }
     }
 
@@ -83,6 +91,8 @@ impl ClientCall {
             audit: None,
             statement: None,
             trace: None,
+            driver_timestamp_us: None,
+            seen_until: None,
         }
     }
 

@@ -15,7 +15,7 @@ impl Node {
     /// # Errors
     /// If the disk fails or a row is damaged. A later call tries again.
     pub fn maintain_indexes(&self, is_disk_low: bool) -> Result<IndexStep, StoreError> {
-        let (config, now_s) = (&self.context.config, self.context.platform.wall_us().div_euclid(1_000_000));
+        let (config, now_s) = (&self.context.config, self.context.wall_s());
         // A lookup carries its coordinator's time. Entries outlive their values until no such lookup can be in flight.
         let margin_ms = config.settings.range_request_timeout.ms.saturating_add(config.settings.max_clock_skew.ms);
         let expired_s = now_s.saturating_sub_unsigned(margin_ms.div_ceil(1_000));

@@ -40,7 +40,12 @@ impl Node {
             NodeJob::Hints => left("hints", self.handoff.pending().iter().map(|to| to.summary.count as usize).sum()),
             NodeJob::BatchReplay => left("batches", self.logged_batches()),
             NodeJob::PaxosSweep => left("tables", self.sweeper.tables_left()),
-            NodeJob::Views => left("views to build or check", self.views.unfinished()),
+            NodeJob::Views => {
+                left("views to build or check", self.views.unfinished()).map(|left| match self.describe_awaited() {
+                    Some(nodes) => format!("{left}; {nodes}"),
+                    None => left,
+                })
+            }
             _ => self.anti_entropy.job_progress(job),
         }
     }

@@ -4,6 +4,7 @@ mod clock_survey;
 mod indexing;
 mod jobs;
 mod marked_messages;
+mod peers;
 mod purging;
 mod routing;
 
@@ -46,6 +47,7 @@ use crate::shared::statistics::Statistics;
 use crate::shared::traces::Traces;
 use crate::statements::processor::QueryProcessor;
 pub use clock_survey::ClockSurvey;
+pub use peers::AwaitedNode;
 
 /// One database node: coordinates clients' requests, holds replicas of data, and takes part in the epoch log.
 pub struct Node {
@@ -71,6 +73,7 @@ pub struct Node {
     coordinator: Arc<Coordinator>,
     replica: Arc<Replica>,
     sweeper: Sweeper,
+    generations: peers::Generations,
     has_clients: AtomicBool,
 }
 
@@ -118,8 +121,9 @@ impl Node {
         let views =
             MaterializedViews::new(context.clone(), epoch_log.clone(), coordinator.clone(), !resync.is_complete());
         let (sweeper, has_clients) = (Sweeper::default(), AtomicBool::new(false));
-        Node {
+        let node = Node {
             context,
+            generations: Default::default(),
             log: epoch_log.clone(),
             epoch_log,
             handoff,
@@ -133,7 +137,10 @@ impl Node {
             replica,
             sweeper,
             has_clients,
-        }
+        };
+        // Before the first gossip, in which a node without a key for paging states counts as an older release.
+        node.follow_gossip();
+        node
     }
 
     /// Notes whether this node accepts clients. It is a member for as long as it does, so that their requests can end.
@@ -317,7 +324,8 @@ impl Node {
         self.release_marked_messages();
         self.bootstrap.tick();
         self.anti_entropy.observe_load();
-        self.context.clock.tick(self.cluster_state().as_deref());
+        self.context.clock.tick();
+        self.follow_gossip();
         self.context.raise_floor();
         self.context.traces.tick(&*self.context);
         self.coordinator.send_replies(self.coordinator.locks.tick());

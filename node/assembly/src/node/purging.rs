@@ -48,7 +48,7 @@ impl Node {
 
     fn purge_rules(&self, table: &Table) -> PurgeRules {
         let PurgeCommand { table, gc_grace_s, now_s: grace_ends_s, .. } = self.purge_command(table, 1);
-        let now_s = self.context.platform.wall_us().div_euclid(1_000_000);
+        let now_s = self.context.wall_s();
         PurgeRules {
             table,
             purge_before_s: grace_ends_s.saturating_sub(gc_grace_s.into()),
@@ -65,7 +65,7 @@ impl Node {
     /// The command that purges expired tombstones and data from a table, beginning at its first partition,
     /// `partitions_max` partitions at a time.
     pub fn purge_command(&self, table: &Table, partitions_max: usize) -> PurgeCommand {
-        let now_s = self.context.platform.wall_us().div_euclid(1_000_000);
+        let now_s = self.context.wall_s();
         let (cluster_state, id) = (self.context.cluster_state(), table.table.id);
         // A new replica may have copied deleted data from here, and not yet the tombstone.
         let is_moving =

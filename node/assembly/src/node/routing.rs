@@ -3,9 +3,7 @@
 use std::net::SocketAddr;
 
 use starling_coordinate::ReplicaResponse;
-use starling_message::{
-    ClockMessage, Inbox, PeerMessage, ReplicaAnswer, ReplicaFailure, ReplicaRequest, ReplyTo, Stamped,
-};
+use starling_message::{Inbox, PeerMessage, ReplicaAnswer, ReplicaFailure, ReplicaRequest, ReplyTo, Stamped};
 use starling_ring::HostId;
 use uuid::Uuid;
 
@@ -13,17 +11,16 @@ use crate::derived::change_streams::Event;
 use crate::node::Node;
 use crate::replica::handoff::{HintEnvelope, HintReceiver};
 use crate::shared::platform::{CommitTicket, Deferral, PendingRead};
-use crate::shared::reply::{ReplyOwner, storage_failure};
+use crate::shared::reply::ReplyOwner;
 
 impl Node {
     /// Takes a message from another node.
     pub fn on_peer_message(&self, from: HostId, stamped: Stamped) {
         let Stamped { stamp, message } = stamped;
-        if self.context.clock.observe(stamp).is_err() {
-            self.context.clock.note_rejected(from, stamp, self.cluster_state().as_deref(), &self.context.store);
-        }
-        if let PeerMessage::Clock(ClockMessage::Answer { .. }) = message {
-            self.context.clock.note_stamp(from, stamp);
+        if !matches!(message, PeerMessage::Clock(_)) {
+            self.context.clock.receive(stamp);
+        } else if self.cluster_state().is_some_and(|cluster| cluster.topology().index_of(from).is_some()) {
+            self.context.clock.note_stored_elsewhere(stamp);
         }
         self.take_message(from, message);
     }
@@ -62,8 +59,7 @@ impl Node {
     /// promises, or failed.
     pub fn on_committed(&self, ticket: CommitTicket, outcome: Result<(), ReplicaFailure>) {
         let CommitTicket { coordinator, reply_to, hint_for, place } = ticket;
-        let store_seen = || self.context.clock.store_seen_after_jump(&self.context.store);
-        let outcome = outcome.and_then(|()| store_seen().map_err(|error| storage_failure(&error)));
+        self.context.troubles.after_commit(&*self.context.platform, outcome);
         // The operation id of another coordinator names a part of that node.
         match (ReplyOwner::of(reply_to.operation), place) {
             (Some(ReplyOwner::PartitionLocks), Some(place)) if coordinator == self.context.local => {

@@ -373,7 +373,7 @@ impl HintedHandoff {
     fn send(&self, operation: OperationId, hosts: &[HostId], fence: Fence, mutation: &Bytes) {
         let (local, reply_to) = (self.context.local, ReplyTo { operation, leg: 0 });
         let mutation = if is_planted(Bug::HintWithNewStamp) {
-            &stamped_anew(mutation, self.context.platform.wall_us())
+            &stamped_anew(mutation, self.context.clock.now_us())
         } else {
             mutation
         };

@@ -117,6 +117,10 @@ pub trait Platform: Send + Sync {
     /// Queues a write for commit; its outcome comes with the ticket through `Node::on_committed`. An error means that
     /// the write was not queued and will not be applied.
     fn commit(&self, write: Write, ticket: CommitTicket) -> Result<(), ReplicaFailure>;
+    /// Random bytes that nobody can guess; `None` if the platform has no source for them.
+    fn secret(&self) -> Option<[u8; 32]> {
+        None
+    }
     /// Whether the disk has room for writes. If not, [`Platform::commit`] refuses them.
     fn takes_writes(&self) -> bool {
         true

@@ -109,9 +109,7 @@ impl QueryProcessor {
         session: &Session,
         request: ClientRequest,
     ) -> Result<(), CqlError> {
-        if let Some(stamp) = request.stamp() {
-            self.context.clock.follow_client(stamp)?;
-        }
+        call.seen_until = request.stamp().and_then(|stamp| self.context.clock.follow_client(stamp));
         let statements = &self.context.statistics.statements;
         match request {
             ClientRequest::Query { text, parameters } => {
@@ -162,12 +160,11 @@ impl QueryProcessor {
         }
     }
 
-    /// What binding needs besides the values. If the statement `writes`, this issues its timestamp, which fails while
-    /// this node's clock is wrong.
+    /// What binding needs besides the values. If the statement `writes`, this issues its timestamp.
     fn bind_context(&self, parameters: &Parameters, writes: bool) -> Result<BindContext, CqlError> {
         let platform = &self.context.platform;
-        let now_us = platform.wall_us();
         let stamp = if writes { self.context.clock.issue()? } else { 0 };
+        let now_us = self.context.clock.now_us();
         // A driver's timestamp would lose to the stored data while the cluster's timestamps are ahead of the wall clock.
         let client_timestamp_us = parameters.timestamp_us.filter(|_| self.context.clock.stamp_us(now_us) == now_us);
         Ok(BindContext {
@@ -192,6 +189,9 @@ impl QueryProcessor {
         call.operation = OperationKind::expected(prepared);
         let sees_all = authorize(cluster_state, session, prepared)?;
         self.admit(cluster_state, prepared)?;
+        if let Some(state) = &mut parameters.paging_state {
+            *state = self.context.paging_key.open(state, prepared.first_user_table(), call.began_us)?;
+        }
         let context = self.bind_context(&parameters, prepared.writes())?;
         let values = std::mem::replace(&mut parameters.values, BoundValues::NONE);
         let bound = prepared.bind(values, &context)?;
@@ -271,12 +271,13 @@ impl QueryProcessor {
     fn write(
         &self,
         cluster_state: &Arc<ClusterState>,
-        call: ClientCall,
+        mut call: ClientCall,
         operation: Operation,
         sees_all: bool,
         parameters: &Parameters,
     ) {
         let level = parameters.consistency;
+        call.driver_timestamp_us = parameters.timestamp_us;
         match operation {
             Operation::Write(write) => self.coordinator.write(cluster_state, call, write, level),
             Operation::ReadThenWrite(pending) => self.coordinator.read_then_write(cluster_state, call, pending, level),

@@ -82,6 +82,6 @@ impl QueryProcessor {
         while let Some(command) = progress.next_command() {
             progress.feed(read_partitions(&command, &partitions), None)?;
         }
-        rows(&mut progress, descriptions)
+        rows(&self.context, &mut progress, descriptions)
     }
 }

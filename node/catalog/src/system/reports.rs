@@ -124,6 +124,7 @@ pub(super) const REPORTS: &[Definition] = &[
         "CREATE TABLE materialized_views (
             keyspace_name text, table_name text, view_name text, is_built boolean, build_percent bigint,
             disk_bytes bigint, entries_removed bigint, entries_missing bigint, last_error text,
+            is_check_pending boolean, waiting_for text,
             PRIMARY KEY (keyspace_name, table_name, view_name))",
     ),
 ];

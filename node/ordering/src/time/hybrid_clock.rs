@@ -107,6 +107,12 @@ impl HybridClock {
         Ok(())
     }
 
+    /// Goes back to this timestamp, after the time was ahead. The next timestamp needs a new ceiling.
+    pub fn restart_at(&self, stamp: Stamp) {
+        self.last.store(stamp, Ordering::Relaxed);
+        self.ceiling.store(0, Ordering::Release);
+    }
+
     /// Adopts a timestamp however far ahead it is. No timestamp is issued until the wall clock is near it.
     pub fn inherit(&self, stamp: Stamp) {
         self.last.fetch_max(stamp, Ordering::Relaxed);

@@ -1,5 +1,7 @@
 //! Comparison with other nodes' wall clocks, to decide whether this node's own can be trusted.
 //!
+//! The server does not use this module. It stays for programs that were written against an earlier release.
+//!
 //! Clocks are compared as in the Network Time Protocol (Mills): the other clock was read at some time between question
 //! and answer, so assuming the middle is wrong by at most half of the round trip. Each sample stores the other wall
 //! clock's lead over this node's monotonic clock. So if this node's wall clock is set to another time, the stored

@@ -158,6 +158,16 @@ pub(crate) fn positions_before(environment: &Environment<'_>, count: usize) -> V
     positions
 }
 
+/// The time in the cell path of a list element. It is negative if the element was prepended.
+pub(crate) fn time_of_position(path: &[u8]) -> Option<i64> {
+    Some(i64::from_be_bytes(*path.first_chunk()?) ^ i64::MIN)
+}
+
+/// The cell path of a list element, with another time.
+pub(crate) fn position_at(path: &[u8], time_us: i64) -> Bytes {
+    [&(time_us ^ i64::MIN).to_be_bytes(), path.get(8..).unwrap_or_default()].concat().into()
+}
+
 /// Cell path of a list element: the time, a tag that tells apart requests of the same microsecond, and the element's
 /// number within the request.
 fn position(environment: &Environment<'_>, time_us: i64, number: u32) -> Bytes {

@@ -29,6 +29,8 @@ pub use key_text::{partition_key_of, partition_key_text};
 pub(crate) use materialized_view::check_views;
 pub use materialized_view::{NewEntries, RowFetch, Standing, StoredEntry, ViewPlan, scan_command};
 pub use modification::conditional::{ConditionalWrite, Verdict};
+#[doc(hidden)]
+pub use modification::conflicts::{for_each_conflict, lift, read_of_written};
 pub use modification::pending::PendingWrite;
 pub use names::TableInfo;
 pub use operation::{Operation, TableMutation, WriteOperation};

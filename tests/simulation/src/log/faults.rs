@@ -46,6 +46,7 @@ impl LogWorld {
             | Fault::Damage { .. }
             | Fault::Wipe { .. }
             | Fault::WrongClocks { .. }
+            | Fault::Newcomer { .. }
             | Fault::Clock { .. } => unreachable!("links and power alone are drawn"),
         }
     }

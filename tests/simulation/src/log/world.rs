@@ -196,6 +196,7 @@ impl LogWorld {
             self.violation(panic.clone());
         }
         Report {
+            promised: 0,
             seed: self.seed,
             violations: self.oracle.violations.all().to_vec(),
             panic,

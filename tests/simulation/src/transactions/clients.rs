@@ -223,6 +223,12 @@ impl World {
         let is_calm = self.shape.is_calm && self.transactions.profile.has_load;
         let problem = match reply {
             Reply::Error(Invalid(message)) if !flight.was_upgraded && message.contains("Upgrade all") => return None,
+            // Only scripts write timestamps from the future.
+            Reply::Error(Invalid(message))
+                if !self.transactions.profile.has_load && message.contains("in the future") =>
+            {
+                return None;
+            }
             Reply::Error(Invalid(_) | Syntax(_) | Config(_) | Protocol(_) | Unauthorized(_)) => "but it is valid",
             Reply::Error(_) | Reply::Lost | Reply::Silence if is_calm => "although there are no faults",
             _ if must_be_refused && reply.is_success() => "although the cluster is not upgraded",

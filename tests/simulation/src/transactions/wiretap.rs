@@ -136,6 +136,7 @@ impl World {
                 None => self.treat_for_snapshots(&envelope).unwrap_or_else(|| self.treat_for_workloads(&envelope)),
             },
         };
+        let treatment = self.confine(&envelope, treatment);
         if treatment != Treatment::Deliver {
             let now = self.now();
             self.trace.add_line(now, format_args!("{treatment:?}: {envelope:?}"));

@@ -4,6 +4,7 @@
 //! all other workloads, operations and faults.
 
 mod feed;
+mod inbox;
 mod names;
 mod orders;
 mod presets;
@@ -51,6 +52,9 @@ pub(crate) const WORKLOADS: &[Draw] = &[
 pub(crate) const STREAMS: Draw = feed::Feed::drawn;
 /// The workload with materialized views, which a run can leave out or have alone.
 pub(crate) const VIEWS: Draw = views::Views::drawn;
+
+/// The workload with rows that move within views. The searches for planted bugs leave it out.
+pub(crate) const INBOX: Draw = inbox::Inbox::drawn;
 
 /// Clients that use some tables, and the oracle that checks their responses. It reports problems with `World::violation`.
 pub(crate) trait Workload {

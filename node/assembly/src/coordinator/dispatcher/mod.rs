@@ -7,7 +7,7 @@ mod timers;
 pub(crate) mod turn;
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 
 use parking_lot::{Mutex, MutexGuard};
 use starling_cluster::LogPosition;
@@ -38,12 +38,14 @@ pub(crate) struct Dispatcher {
     /// A shard is locked for bookkeeping only, never while data is read, encoded or sent.
     shards: Vec<Mutex<Shard>>,
     next_shard: AtomicU64,
+    /// The last timestamp that a write has got to win over data from the future.
+    pub(super) lifted_us: AtomicI64,
 }
 
 impl Dispatcher {
     pub(crate) fn new(context: Arc<Context>, parts: Parts, locks: Arc<PartitionLocks>, shards: Vec<Shard>) -> Self {
         let shards = shards.into_iter().map(Mutex::new).collect();
-        Dispatcher { context, parts, locks, shards, next_shard: AtomicU64::new(0) }
+        Dispatcher { context, parts, locks, shards, next_shard: AtomicU64::new(0), lifted_us: AtomicI64::new(0) }
     }
 
     /// Sizes and limits of the operations and their timers. The other queues are left empty.

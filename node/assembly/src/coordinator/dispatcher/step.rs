@@ -5,7 +5,7 @@ use starling_coordinate::{Gather, Order, ReplicaResponse, Work, WriteLeg};
 use starling_cql_lite::protocol::error::{CqlError, WriteType};
 use starling_message::{Fence, ReplicaRequest, ReplyTo};
 use starling_ring::HostId;
-use starling_storage::model::Mutation;
+use starling_storage::model::{Mutation, ReadCommand};
 
 use super::Dispatcher;
 use super::shard::{Ended, InFlight};
@@ -72,6 +72,19 @@ impl Dispatcher {
     ) {
         let work = Work::Mutate { encoded: read.encode(), mutation: None, forward_to: Vec::new() };
         self.step_with(gather, fence, &work, trace, turn, then);
+    }
+
+    /// Like [`Dispatcher::step`], for a read whose answers are not reconciled.
+    pub(crate) fn read_step(
+        &self,
+        gather: Gather,
+        fence: Fence,
+        command: ReadCommand,
+        turn: &mut WorkBatch,
+        then: impl FnOnce(&Coordinator, Gather, &mut WorkBatch) + Send + 'static,
+    ) {
+        let work = Work::Read { command: command.into(), digest_only: false, live_only: false };
+        self.step_with(gather, fence, &work, None, turn, then);
     }
 
     fn step_with(

@@ -6,6 +6,7 @@
 //! [`short_round`]. A proposal waits for its [`entries`]. The [`sweep`] finishes the proposals that their proposers have left behind.
 
 mod append;
+mod ballots;
 mod commit;
 mod companions;
 mod proposing;
@@ -69,6 +70,10 @@ pub(super) struct Transaction {
     promises: bool,
     /// Whether it has restarted once because the data has later timestamps than its ballot.
     has_followed_data: bool,
+    /// The lowest ballot that can win. It is ahead of the clock only if the partition has ballots or data from the future.
+    ballot_min: Ballot,
+    /// Whether a replica has asked for a ballot that no stored data explains.
+    has_met_wrong_clock: bool,
     /// Its proposals that some replica may have accepted, each with its origin and what it would mean for the client.
     proposed: Vec<(Ballot, Outcome)>,
     /// Whether the partition's other transactions wait for this one.
@@ -90,6 +95,8 @@ impl Transaction {
             promises: !matches!(purpose, Purpose::Read(..)),
             purpose,
             has_followed_data: false,
+            ballot_min: 0,
+            has_met_wrong_clock: false,
             proposed: Vec::new(),
             holds_queue: false,
         })
@@ -160,10 +167,13 @@ impl Proposer {
         let is_local = cluster.is_owner(table.table.id, token);
         call.count_arrival(&self.context, if is_local { Locality::Local } else { Locality::Remote });
         let deadline_ms = call.began_us / 1_000 + self.context.config.settings.write_request_timeout.ms;
+        // The rounds cannot see whether a row that they do not read has data from the future.
+        let is_blind = self.context.clock.future_until().is_some() && !write.reads_all_written_rows();
         let purpose = Purpose::Write { call, write, request_id: parameters.request_id, now_s: parameters.now_s };
         let mut transaction = Transaction::new(table, token, key, purpose, deadline_ms);
         transaction.set_serial(cluster, parameters.serial_consistency);
         transaction.level = parameters.consistency;
+        transaction.ballot_min = if is_blind { self.context.clock.latest_stored().saturating_add(2) } else { 0 };
         self.enqueue(transaction, turn);
     }
 

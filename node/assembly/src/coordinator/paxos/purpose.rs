@@ -11,7 +11,6 @@ use starling_coordinate::paxos::outcome::{self, Outcome};
 use starling_coordinate::paxos::{Fate, Findings, timestamp_us};
 use starling_cql_lite::protocol::error::{CqlError, WriteType};
 use starling_query::plan::{ConditionalWrite, Verdict};
-use starling_storage::canonical::newest_timestamp_us;
 use starling_storage::model::{Mutation, Partition, ReadCommand, ReadResult, ReadTarget};
 
 use super::append::PendingAppend;
@@ -62,8 +61,8 @@ enum Decision {
     Known(Outcome),
     /// The outcome holds once these mutations are decided. There may be none.
     New(Outcome, Vec<Mutation>),
-    /// The data has a later timestamp than the ballot, and would hide the write.
-    Outbid,
+    /// The data has this timestamp, and would hide the write.
+    Outbid(u64),
 }
 
 impl Purpose {
@@ -192,8 +191,8 @@ impl Proposer {
                 self.release(&round, is_clean, turn);
                 return self.repeat(round, outcome, turn);
             }
-            Ok(Decision::Outbid) => {
-                round.transaction.has_followed_data = true;
+            Ok(Decision::Outbid(timestamp)) => {
+                round.transaction.has_followed_data = self.outbid(&mut round.transaction, timestamp);
                 return self.dispatcher.pause(0, turn, |this, turn| this.proposer.prepare(round.transaction, turn));
             }
             Err(error) => {
@@ -221,17 +220,29 @@ impl Proposer {
     }
 
     fn evaluate(&self, round: &Round, findings: &Findings) -> Result<Decision, CqlError> {
-        let Setting { command, ballot, now_s, covers_level, .. } = &round.setting;
+        let Setting { command, ballot, now_s, clock_s, covers_level, .. } = &round.setting;
         let Some(command) = command else { return Ok(Decision::New(Outcome::Applied(None), Vec::new())) };
         let data = findings.data(command).ok_or_else(|| CqlError::Server("a replica's data is damaged".into()))?;
+        if matches!(round.transaction.purpose, Purpose::Append(_) | Purpose::Count(_))
+            && !round.transaction.has_followed_data
+            && let Some(timestamp) = self.newer_than_ballot(round, &data)
+        {
+            return Ok(Decision::Outbid(timestamp));
+        }
         match &round.transaction.purpose {
             Purpose::Write { write, request_id, .. } => {
                 if let Some(outcome) = round.earlier_outcome(findings, *request_id)? {
                     return Ok(Decision::Known(outcome));
                 }
-                let clock_s = self.context.clock.stamp_time.issued_s(*ballot);
-                let (outcome, mutation) = match write.evaluate_at(&data, *ballot, *now_s, clock_s)? {
-                    Verdict::Apply(Some(_)) if self.follows(round, &data) => return Ok(Decision::Outbid),
+                let verdict = write.evaluate_at(&data, *ballot, *now_s, *clock_s)?;
+                // Data that is still later after one restart is from a concurrent plain write, which may win.
+                if let Verdict::Apply(Some(mutation)) = &verdict
+                    && let Some(timestamp) = self.hiding_timestamp(round, &data, mutation)?
+                    && !round.transaction.has_followed_data
+                {
+                    return Ok(Decision::Outbid(timestamp));
+                }
+                let (outcome, mutation) = match verdict {
                     Verdict::Apply(mutation) => {
                         let mutation = mutation.map(|mutation| Mutation { table: command.table, ..mutation });
                         (Outcome::Applied(mutation.clone()), mutation)
@@ -262,18 +273,10 @@ impl Proposer {
                     (None, None) => Decision::New(Outcome::Rejected(data, *now_s), Vec::new()),
                 },
             ),
-            Purpose::Count(_) if self.follows(round, &data) => Ok(Decision::Outbid),
+
             Purpose::Count(updates) => self.add_up(round, findings, updates, data),
             Purpose::Read(..) | Purpose::Finish => Ok(Decision::New(Outcome::Rejected(data, *now_s), Vec::new())),
         }
-    }
-
-    /// Whether the data is later than the ballot, as after a plain write by a client whose clock is a little ahead. The clock
-    /// then moves past it, for the next ballot.
-    fn follows(&self, round: &Round, data: &ReadResult) -> bool {
-        let newest = data.partitions.first().and_then(|partition| u64::try_from(newest_timestamp_us(partition)).ok());
-        let later = newest.filter(|newest| *newest >= round.setting.ballot && !round.transaction.has_followed_data);
-        later.is_some_and(|newest| self.context.clock.follow_data(newest))
     }
 
     /// Adds the counter updates whose request ids are new to the shard that Paxos writes.

@@ -62,6 +62,8 @@ pub(super) struct Setting {
     pub ballot: Ballot,
     /// The time for TTLs, in seconds since 1970.
     pub now_s: i64,
+    /// The time for deletions, likewise.
+    pub clock_s: i64,
     pub command: Option<ReadCommand>,
 }
 
@@ -143,7 +145,7 @@ impl Proposer {
         // TRUNCATE has removed the Paxos state, which would have told what became of the earlier proposals.
         let is_truncated = table.table != transaction.table.table && !transaction.proposed.is_empty();
         if self.dispatcher.now_ms() >= transaction.deadline_ms || is_truncated {
-            return Err(transaction.timeout());
+            return Err(self.timeout_of(transaction));
         }
         voters.check_available()?;
         let (commit, new_commit) = requirements(&cluster, keyspace, movement, transaction.level)?;
@@ -161,11 +163,8 @@ impl Proposer {
         if transaction.proposed.is_empty() {
             self.queues.absorb(transaction);
         }
-        if transaction.promises && voters.requirement.required() > 1 {
-            self.context.clock.check_confirmed()?;
-        }
-        let ballot = if transaction.promises { self.context.clock.issue()? } else { self.context.clock.peek() };
-        let now_s = transaction.purpose.now_s().unwrap_or_else(|| self.context.clock.stamp_time.issued_s(ballot));
+        let (ballot, clock_s) = self.next_ballot(transaction)?;
+        let now_s = transaction.purpose.now_s().unwrap_or(clock_s);
         let live_replicas: Vec<HostId> =
             replicas.iter().filter(|replica| replica.alive).map(|replica| replica.host).collect();
         Ok(Some(Setting {
@@ -179,6 +178,7 @@ impl Proposer {
             covers_level,
             ballot,
             now_s,
+            clock_s,
         }))
     }
 
@@ -342,18 +342,12 @@ impl Proposer {
         if let Some((replica, position)) = gather.stale {
             self.epoch_log.fetch_if_newer(replica, position);
         }
-        if let Some(Err(error)) = gather
-            .rejected
-            .filter(|_| transaction.retries >= QUICK_RETRIES)
-            .map(|to| self.context.clock.check_can_outbid(to))
-        {
-            return self.fail(transaction, error, turn);
-        }
+
         transaction.retries += 1;
         if !matches!(transaction.purpose, Purpose::Append(_) | Purpose::Finish) {
             self.context.metrics.transactions.retries.fetch_add(1, Ordering::Relaxed);
         }
-        let can_outbid = gather.rejected.is_some_and(|ballot| self.context.clock.observe(ballot).is_ok());
+        let can_outbid = gather.rejected.is_some_and(|ballot| self.outbid(&mut transaction, ballot));
         let pause_ms = match can_outbid && transaction.retries <= QUICK_RETRIES {
             true => 0,
             false => 1 + self.context.platform.random() % (1 << transaction.retries.min(16)).min(PAUSE_MS_MAX),

@@ -111,8 +111,10 @@ impl Sweep {
         for partition in page.into_iter().filter(unfinished) {
             let Accepted { ballot, proposal, .. } = acceptor::decode(&partition).ok()?.accepted?;
             let proposal = proposal?;
-            self.oldest_s = self.oldest_s.min(stamp_time.issued_s(proposal.origin));
-            if stamp_time.issued_us(ballot) < abandoned_before_us
+            // The age of a ballot from the future is unknown.
+            let is_dated = coordinator.context.clock.is_plausible(ballot);
+            self.oldest_s = self.oldest_s.min(if is_dated { stamp_time.issued_s(proposal.origin) } else { 0 });
+            if (!is_dated || stamp_time.issued_us(ballot) < abandoned_before_us)
                 && self.finished < limit(Limit::SweepProposals, FINISHED_MAX)
             {
                 self.finished += 1;

@@ -258,9 +258,6 @@ impl Coordinator {
         level: ConsistencyLevel,
         descriptions: ColumnMetadata,
     ) {
-        if let Err(error) = self.context.clock.check() {
-            return call.fail(&self.context, error);
-        }
         let rules = operation.table().role().rules();
         let level = if rules.is_read_at_quorum { ConsistencyLevel::Quorum } else { level };
         let is_linearizable = level.is_serial() && rules.supports_paxos;
@@ -509,7 +506,7 @@ impl Coordinator {
                     );
                     warnings
                 });
-                match (outcome.and_then(|()| rows(&mut progress, descriptions)), warnings) {
+                match (outcome.and_then(|()| rows(context, &mut progress, descriptions)), warnings) {
                     (Ok(rows), None) => run.call.respond(context, rows),
                     (Ok(rows), Some(warnings)) => run.call.respond(context, rows.with_warnings(warnings)),
                     (Err(error), _) => run.call.fail(context, retryable_if_newer(error)),
@@ -546,9 +543,17 @@ impl Coordinator {
 }
 
 /// The page of rows for the client.
-pub(crate) fn rows(progress: &mut ReadProgress, descriptions: ColumnMetadata) -> Result<ClientResponse, CqlError> {
+pub(crate) fn rows(
+    context: &Context,
+    progress: &mut ReadProgress,
+    descriptions: ColumnMetadata,
+) -> Result<ClientResponse, CqlError> {
     let metadata = RowsMetadata::Select(progress.operation().metadata());
-    Ok(ClientResponse::EncodedRows { metadata, page: progress.take_encoded_page()?, descriptions })
+    let mut page = progress.take_encoded_page()?;
+    if let Some(state) = &mut page.rest.paging_state {
+        *state = context.paging_key.seal(state, progress.operation().table(), &*context.platform)?;
+    }
+    Ok(ClientResponse::EncodedRows { metadata, page, descriptions })
 }
 
 /// How many answers a read needs from which replicas, at a consistency level.

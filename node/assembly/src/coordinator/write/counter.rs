@@ -7,7 +7,7 @@ use std::sync::atomic::Ordering;
 use bytes::Bytes;
 use parking_lot::Mutex;
 use starling_catalog::schema::Table;
-use starling_coordinate::{Gather, ReplicaPart, WriteLeg};
+use starling_coordinate::{Gather, Replica, ReplicaPart, WriteLeg};
 use starling_cql_lite::protocol::error::{CqlError, WriteType};
 use starling_message::{PartitionAnswer, PartitionRequest, PartitionStep, Payload, ReplicaFailure, ReplicaRequest};
 use starling_query::plan::{TableMutation, WriteOperation};
@@ -155,9 +155,19 @@ impl Counters {
             replica.alive && replica.part != ReplicaPart::Comes && !update.refused_by.contains(&replica.host)
         });
         let datacenter = cluster.local_datacenter_index();
-        let Some(leader) =
-            candidates.min_by_key(|replica| (replica.host != cluster.local, replica.datacenter != datacenter))
-        else {
+        // An update is lost with its leader, so a reliable leader matters more than a near one.
+        let (troubles, is_local) = (&self.context.troubles, update.call.level.is_datacenter_local());
+        let preference = |replica: &Replica| {
+            let is_remote = replica.datacenter != datacenter;
+            (
+                is_remote && is_local,
+                troubles.is_unfit(replica.host),
+                replica.host != cluster.local,
+                is_remote,
+                troubles.rank(replica.host),
+            )
+        };
+        let Some(leader) = candidates.min_by_key(preference) else {
             update.refused_by.clear();
             return self.dispatcher.pause(PAUSE_MS, turn, |this, turn| this.counters.ask_leader(update, turn));
         };

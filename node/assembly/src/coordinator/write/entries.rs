@@ -5,9 +5,11 @@ use starling_cql_lite::protocol::error::{CqlError, WriteType};
 use starling_query::plan::TableMutation;
 use starling_ring::ConsistencyLevel;
 
+use super::future_data::{Liftable, Lifting};
 use super::legs::limited_write_leg;
 use super::preparation::{Exemption, Ready};
 use super::{AfterWrite, WriteRun};
+use crate::coordinator::Coordinator;
 use crate::coordinator::dispatcher::Dispatcher;
 use crate::coordinator::dispatcher::shard::{Ended, InFlight};
 use crate::coordinator::dispatcher::turn::WorkBatch;
@@ -32,6 +34,8 @@ pub(crate) enum EntryLevel {
     AllPlaced,
     /// One replica, and the others get no hints. This is for deletions, which may be lost.
     Unhinted,
+    /// Like `AllPlaced`, for empty mutations of the base table. A replica acknowledges those after its earlier commits of their partitions.
+    Barrier,
 }
 
 fn add_legs(
@@ -53,7 +57,7 @@ fn add_legs(
             quorum if quorum.check_available().is_ok() => WriteLeg { is_hinted: false, ..quorum },
             _ => leg(entry, ConsistencyLevel::Any)?,
         },
-        EntryLevel::AllPlaced => {
+        EntryLevel::AllPlaced | EntryLevel::Barrier => {
             let placed = all_placed(cluster, &entry.table.keyspace);
             let all = leg(entry, ConsistencyLevel::All)?;
             WriteLeg { requirement: placed.unwrap_or(all.requirement), is_hinted: false, ..all }
@@ -81,6 +85,25 @@ impl Dispatcher {
 
     /// Writes entries, and continues with `then` once all have met their level, or one has failed.
     pub(crate) fn write_entries(&self, mut write: EntryWrite, turn: &mut WorkBatch, then: AfterWrite) {
+        let level = match write.level {
+            EntryLevel::Client(level) | EntryLevel::Both(level, _) => level,
+            EntryLevel::Available | EntryLevel::AllPlaced => ConsistencyLevel::Quorum,
+            EntryLevel::Unhinted | EntryLevel::Barrier => return self.send_entries(write, turn, then),
+        };
+        // The sweep may have deleted an entry with a timestamp from the future.
+        let Some(until) = self.context.clock.future_until().filter(|_| !write.entries.is_empty()) else {
+            return self.send_entries(write, turn, then);
+        };
+        let lifting = Lifting { liftable: Liftable::All, level, until, deadline_ms: write.deadline_ms };
+        let entries = std::mem::take(&mut write.entries);
+        let then = move |this: &Coordinator, lifted, turn: &mut WorkBatch| match lifted {
+            Ok((entries, _)) => this.dispatcher.send_entries(EntryWrite { entries, ..write }, turn, then),
+            Err(error) => then(this, Err(error), turn),
+        };
+        self.lift_if_hidden(entries, lifting, turn, Box::new(then));
+    }
+
+    fn send_entries(&self, mut write: EntryWrite, turn: &mut WorkBatch, then: AfterWrite) {
         let Some(cluster) = self.context.cluster_state().filter(|_| !write.entries.is_empty()) else {
             return turn.ended.push(Ended::Write(WriteRun::Step(then), Ok(())));
         };
@@ -92,7 +115,9 @@ impl Dispatcher {
         let (datacenter, deadline_ms, is_empty) =
             (cluster.local_datacenter_index(), write.deadline_ms, legs.is_empty());
         let started = built.and_then(|()| {
-            Ready::exempt(&cluster, legs, Exemption::ViewEntries).start(
+            let exemption =
+                if matches!(write.level, EntryLevel::Barrier) { Exemption::NoRows } else { Exemption::ViewEntries };
+            Ready::exempt(&cluster, legs, exemption).start(
                 WriteType::View,
                 (context.local, datacenter),
                 (self.now_ms(), deadline_ms),
@@ -100,7 +125,7 @@ impl Dispatcher {
             )
         });
         let run = WriteRun::Step(Box::new(move |this, outcome, turn| match outcome {
-            Ok(()) if !write.entries.is_empty() => this.dispatcher.write_entries(write, turn, then),
+            Ok(()) if !write.entries.is_empty() => this.dispatcher.send_entries(write, turn, then),
             outcome => then(this, outcome, turn),
         }));
         match started {

@@ -96,7 +96,7 @@ impl LoggedBatches {
             run,
             datacenter: cluster.local_datacenter_index(),
             deadline_ms,
-            candidates: candidates(cluster, &tables, id as usize),
+            candidates: candidates(&self.context, cluster, &tables, id as usize),
             asked: 0,
             stored_by: Vec::new(),
             refusals: 0,
@@ -194,7 +194,8 @@ impl LoggedBatches {
                 continue;
             }
             // This may be the only copy. It could be lost with its disk after a part of the batch is written.
-            let candidates = candidates(cluster, &batch.tables.iter().copied().map(TableId).collect(), id as usize);
+            let candidates =
+                candidates(&self.context, cluster, &batch.tables.iter().copied().map(TableId).collect(), id as usize);
             let is_replicated =
                 |leg: &WriteLeg| leg.replicas.iter().filter(|replica| replica.part != ReplicaPart::Comes).count() > 1;
             if candidates.len() < COPIES.min(cluster.metadata.members.len()) && legs.iter().any(is_replicated) {
@@ -250,7 +251,7 @@ impl LoggedBatches {
 /// The nodes that may store a batch: this node, then those in other racks, in the same rack, and in other datacenters.
 /// Nodes that hold data of all its tables are preferred, because their logs hold back the repair watermarks. `spread`
 /// is a random number.
-fn candidates(cluster: &ClusterState, tables: &BTreeSet<TableId>, spread: usize) -> Vec<Replica> {
+fn candidates(context: &Context, cluster: &ClusterState, tables: &BTreeSet<TableId>, spread: usize) -> Vec<Replica> {
     let (topology, members) = (cluster.topology(), cluster.topology().members());
     let own = &members[usize::from(cluster.local_index)];
     let holds_all = |index: u16| {
@@ -266,7 +267,8 @@ fn candidates(cluster: &ClusterState, tables: &BTreeSet<TableId>, spread: usize)
     });
     live.sort_by_cached_key(|(index, member)| {
         let (is_remote, is_other) = (member.datacenter != own.datacenter, member.host_id != own.host_id);
-        (!stays(member.host_id), !holds_all(*index), is_remote, is_other, member.rack == own.rack)
+        let is_unfit = is_other && context.troubles.is_unfit(member.host_id);
+        (!stays(member.host_id), !holds_all(*index), is_unfit, is_remote, is_other, member.rack == own.rack)
     });
     let replica = |(index, member): (u16, &starling_ring::Member)| {
         let (host, address) = (member.host_id, member.listen_address);

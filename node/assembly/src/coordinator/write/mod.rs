@@ -2,6 +2,7 @@
 
 pub(crate) mod counter;
 pub(crate) mod entries;
+mod future_data;
 pub(crate) mod hints;
 pub(crate) mod legs;
 pub(crate) mod logged_batch;
@@ -10,7 +11,7 @@ pub(crate) mod preparation;
 
 use starling_coordinate::WriteLeg;
 use starling_cql_lite::protocol::error::{CqlError, WriteType};
-use starling_query::plan::WriteOperation;
+use starling_query::plan::{TableMutation, WriteOperation};
 use starling_ring::ConsistencyLevel;
 
 use super::Coordinator;
@@ -20,7 +21,8 @@ use super::dispatcher::turn::WorkBatch;
 use crate::shared::client::ClientResponse;
 use crate::shared::cluster_state::ClusterState;
 use crate::shared::traces::TraceKey;
-use legs::checked_legs;
+use future_data::{Liftable, Lifting};
+use legs::{checked_legs, write_leg};
 use preparation::{Origin, Pending, Prepared, Ready};
 
 /// Continues a longer operation after its write.
@@ -74,7 +76,39 @@ impl Coordinator {
         level: ConsistencyLevel,
         now_us: u64,
     ) {
-        self.begin_write(cluster, call, write, level, now_us, Origin::Client(level));
+        match self.context.clock.future_until().max(call.seen_until).filter(|_| !write.mutations.is_empty()) {
+            None => self.begin_write(cluster, call, write, level, now_us, Origin::Client(level)),
+            Some(until) => {
+                let deadline_ms = now_us / 1_000 + self.context.config.settings.write_request_timeout.ms;
+                let liftable = Liftable::Defaults(call.driver_timestamp_us);
+                self.write_over_future_data(cluster, call, write, Lifting { liftable, level, until, deadline_ms });
+            }
+        }
+    }
+
+    #[cold]
+    fn write_over_future_data(
+        &self,
+        cluster: &ClusterState,
+        call: ClientCall,
+        write: WriteOperation,
+        lifting: Lifting,
+    ) {
+        let WriteOperation { mutations, kind, is_batch } = write;
+        let check =
+            |part: &TableMutation| write_leg(&self.context, cluster, part.clone(), lifting.level)?.check_available();
+        if let Err(error) = self.dispatcher.admit().and_then(|()| mutations.iter().try_for_each(check)) {
+            return call.fail(&self.context, error);
+        }
+        let then = move |this: &Coordinator, lifted, _: &mut WorkBatch| match lifted {
+            Ok((mutations, level)) => {
+                let cluster = this.context.cluster_state().expect("a node keeps its cluster state");
+                let write = WriteOperation { mutations, kind, is_batch };
+                this.begin_write(&cluster, call, write, level, this.context.now().us, Origin::Client(level));
+            }
+            Err(error) => call.fail(&this.context, error),
+        };
+        self.in_turn(|turn| self.dispatcher.lift_if_hidden(mutations, lifting, turn, Box::new(then)));
     }
 
     /// Writes rows of a snapshot at QUORUM.
@@ -139,6 +173,9 @@ impl Coordinator {
         (now_ms, deadline_ms): (u64, u64),
         turn: &mut WorkBatch,
     ) {
+        let stamp = legs.first().and_then(|leg| leg.mutation.as_ref()).map_or(0, |mutation| mutation.issue_stamp);
+        // This node may be the only one to store the write, as a hint or in its batch log.
+        self.context.clock.note_write(stamp, || legs.iter().any(|leg| leg.check_available().is_err()));
         if kind == WriteType::Batch {
             return self.batches.write_logged(cluster, legs, run, deadline_ms, turn);
         }

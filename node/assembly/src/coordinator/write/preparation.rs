@@ -84,6 +84,8 @@ pub(crate) enum Exemption {
     CounterTotals,
     /// Its entries were written before it was proposed.
     DecidedProposal,
+    /// Its mutations are empty.
+    NoRows,
 }
 
 /// A form in which a write travels.
@@ -130,7 +132,10 @@ impl<W: Mutations> Ready<W> {
     /// Passes a write that needs no entries.
     pub fn exempt(cluster: &ClusterState, write: W, exemption: Exemption) -> Self {
         let has_views = || write.mutations().any(|mutation| cluster.base_tables().contains_key(&mutation.table.id));
-        debug_assert!(exemption == Exemption::DecidedProposal || !has_views(), "{exemption:?} for a table with views");
+        debug_assert!(
+            matches!(exemption, Exemption::DecidedProposal | Exemption::NoRows) || !has_views(),
+            "{exemption:?} for a table with views"
+        );
         Ready(write)
     }
 }
@@ -253,7 +258,15 @@ impl Dispatcher {
             Prepared::Pending(pending) => pending,
         };
         let entries = EntryWrite { entries, level: origin.rules().level, deadline_ms, trace };
-        let then: AfterWrite = Box::new(|this, written, turn| then(this, written.map(|()| Ready(write)), turn));
+        let then: AfterWrite = Box::new(move |this, written, turn| {
+            // After a long pause of this process, the sweep may have removed the entries again.
+            let timeout_ms = this.context.config.settings.write_request_timeout.ms;
+            let ready = written.and_then(|()| match this.dispatcher.now_ms() <= deadline_ms + timeout_ms {
+                true => Ok(Ready(write)),
+                false => Err(CqlError::write_timeout(ConsistencyLevel::Quorum, 0, 1, WriteType::View)),
+            });
+            then(this, ready, turn)
+        });
         if is_planted(Bug::RowBeforeEntry) && matches!(origin, Origin::Client(_) | Origin::Snapshot(_)) {
             self.write_entries(entries, turn, Box::new(|_, _, _| {}));
             return self.pause(0, turn, |this, turn| then(this, Ok(()), turn));

@@ -123,8 +123,8 @@ impl Shard {
         if self.due_ms().is_none_or(|due_ms| tick.now_ms < due_ms) {
             return false;
         }
-        let captured =
-            captured(tick.cluster, self.table).filter(|_| self.leads(tick) && tick.context.clock.problem().is_none());
+        let captured = captured(tick.cluster, self.table)
+            .filter(|_| self.leads(tick) && tick.context.clock.trusted_now_us().is_some());
         match (captured, &self.publisher) {
             (Some(_), Some(_)) => self.phase = Phase::Pull,
             (Some((_, stream)), None) => self.claim(tick, first_head(tick, stream), false),
@@ -262,7 +262,7 @@ impl Shard {
             self.moved.filter(|moved| moved.epoch == epoch).unwrap_or(Moved { epoch, until: round.now + round.skew_us })
         });
         // The wall clock may have jumped ahead and back during the pull.
-        (round.began_at <= round.now && clock.trusted_wall_us().is_some()).then_some((round, answers.have_all_answered))
+        (round.began_at <= round.now && clock.trusted_now_us().is_some()).then_some((round, answers.have_all_answered))
     }
 
     /// Chooses the entries of the block, and writes those at QUORUM that too few replicas have listed.
@@ -368,6 +368,6 @@ fn captured(cluster: &ClusterState, table: TableId) -> Option<(&Arc<Table>, &Cha
 
 /// The head before a shard's first append.
 fn first_head(tick: &Tick, stream: &ChangeStream) -> Head {
-    let started_us = tick.context.platform.wall_us();
+    let started_us = tick.context.clock.now_us();
     Head { shards: stream.shards, started_us, incarnation: stream.first_incarnation, ..Head::default() }
 }

@@ -42,8 +42,8 @@ pub(super) fn begin_batch(work: &mut Work<'_>, now_s: i64) {
     if reached == end {
         return record(work, (*start, end));
     }
-    work.read(batch_command(walk, &work.plan.base, now_s), ConsistencyLevel::All, |work, found| {
-        let entries = work.entries_of(&found.partitions);
+    work.read(batch_command(walk, &work.plan.base, now_s), ConsistencyLevel::All, move |work, found| {
+        let entries = work.entries_of(found.partitions, now_s);
         work.write(entries.rows, EntryLevel::AllPlaced, |work| {
             if let Some(build) = &mut work.upkeep.build {
                 build.walk.advance(found.truncated_at);

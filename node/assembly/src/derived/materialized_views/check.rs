@@ -1,25 +1,32 @@
 //! Looks for rows that lack their entries, and writes those entries. Only a lost disk or a lost commit log can cause that.
 
+use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
 
-use starling_cluster::LogPosition;
 use starling_cql_lite::protocol::error::CqlError;
 use starling_query::plan::{NewEntries, RowFetch, ViewPlan};
 use starling_ring::{ConsistencyLevel, Token};
-use starling_storage::model::Position;
+use starling_storage::engine::Durability;
+use starling_storage::model::{Position, TableId};
 use starling_storage::walk::TableWalk;
 
 use super::batches::{RING, batch_command, own_share};
-use super::work::Work;
+use super::work::{Upkeep, Work};
 use crate::coordinator::write::entries::EntryLevel;
 use crate::shared::background::NodeJob;
 use crate::shared::cluster_state::ClusterState;
+use crate::shared::context::Context;
 use crate::shared::view_requests::RequestedChecks;
 
 /// Time between two batches of a check that no operator waits for, in milliseconds.
 const INTERVAL_MS: u64 = 100;
 /// An operator's check ends after so many failures in a row.
 const FAILURES_MAX: u32 = 5;
+
+/// Key of the checks that are owed. Each view has seven big-endian numbers of 8 bytes: its id, the epoch of its build, the last noticed
+/// change of replicas, and the first and last tokens of the check in flight and of the next check.
+const OWED_KEY: &[u8] = b"views/checks";
+const NUMBERS: usize = 7;
 
 /// The checks of one view.
 #[derive(Default)]
@@ -31,13 +38,27 @@ pub(super) struct Checks {
     failures: u32,
     /// The range that is to be checked next.
     wanted: Option<(Token, Token)>,
-    /// The last change of the keyspace's replicas that has been noticed.
-    replicas_since: Option<LogPosition>,
+    /// The epoch of the last change of the keyspace's replicas that has been noticed; at first that of the view's build.
+    replicas_epoch: u64,
     /// The monotonic time of the next batch, in milliseconds.
     due_ms: u64,
 }
 
 impl Checks {
+    /// The checks that a view was owed when the node stopped. `saved` is from [`load`].
+    pub fn new(plan: &ViewPlan, saved: &[i64]) -> Self {
+        let since_epoch = plan.definition.build.since_epoch;
+        let own = [plan.table.table.id.0.into(), since_epoch.cast_signed()];
+        let Some(&[_, _, epoch, reached, end, next_start, next_end]) =
+            saved.chunks_exact(NUMBERS).find(|view| view.starts_with(&own))
+        else {
+            return Checks { replicas_epoch: since_epoch, ..Checks::default() };
+        };
+        let range = |start: i64, end: i64| (start < end).then_some((Token(start), Token(end)));
+        let (walks, wanted) = (Vec::from_iter(range(reached, end).map(TableWalk::new)), range(next_start, next_end));
+        Checks { walks, wanted, replicas_epoch: epoch.cast_unsigned(), ..Checks::default() }
+    }
+
     pub fn is_pending(&self) -> bool {
         !self.walks.is_empty() || self.wanted.is_some()
     }
@@ -47,13 +68,38 @@ impl Checks {
         let id = plan.table.table.id;
         let changed_at =
             cluster.table_ranges(id).filter(|ranges| !ranges.is_moving()).map(|ranges| ranges.history.last_change());
-        let has_new_replicas =
-            changed_at.is_some_and(|at| self.replicas_since.replace(at).is_some_and(|before| before != at));
+        let has_new_replicas = changed_at.is_some_and(|at| at.epoch > self.replicas_epoch);
+        self.replicas_epoch = changed_at.map_or(0, |at| at.epoch).max(self.replicas_epoch);
         if requested.checks_all {
             self.wanted = Some(RING);
         } else if self.wanted != Some(RING) && (has_new_replicas || requested.shares.contains(&id)) {
             self.wanted = own_share(cluster, &plan.base.keyspace);
         }
+    }
+}
+
+/// The stored form of the checks that are owed.
+pub(super) fn load(context: &Context) -> Vec<i64> {
+    let stored = context.store.meta().get(OWED_KEY).ok().flatten().unwrap_or_default();
+    stored.chunks_exact(8).filter_map(|number| Some(i64::from_be_bytes(number.try_into().ok()?))).collect()
+}
+
+/// Stores the checks that are owed, if they differ from `saved`. An operator's check ends with the node.
+pub(super) fn save(context: &Context, views: &BTreeMap<TableId, Upkeep>, saved: &mut Vec<i64>) {
+    let mut numbers = Vec::with_capacity(saved.len());
+    for (id, Upkeep { since_epoch, check, .. }) in views {
+        let in_flight = check.walks.last().filter(|_| check.request.is_none()).map(TableWalk::rest);
+        numbers.extend([id.0.into(), since_epoch.cast_signed(), check.replicas_epoch.cast_signed()]);
+        numbers.extend(
+            [in_flight, check.wanted]
+                .into_iter()
+                .flat_map(|range| range.map_or([0; 2], |(start, end)| [start.0, end.0])),
+        );
+    }
+    let encoded = || numbers.iter().copied().flat_map(i64::to_be_bytes).collect::<Vec<u8>>();
+    // No sync is needed: each reason for a check is stored too, and stays until a later write.
+    if numbers != *saved && context.store.meta().put_all(&[(OWED_KEY, Some(&encoded()))], Durability::NoSync).is_ok() {
+        *saved = numbers;
     }
 }
 
@@ -96,7 +142,7 @@ pub(super) fn begin_batch(work: &mut Work<'_>, now_s: i64) {
     let command = batch_command(walk, &work.plan.base, now_s);
     check.due_ms = now_ms + INTERVAL_MS;
     work.read(command, ConsistencyLevel::EachQuorum, move |work, found| {
-        let entries = work.entries_of(&found.partitions);
+        let entries = work.entries_of(found.partitions, now_s);
         let stored = RowFetch::new(&work.plan.table, entries.rows.iter().map(|(position, _)| position.clone()), now_s);
         compare(work, entries, stored, found.truncated_at);
     });

@@ -1,7 +1,7 @@
 //! The background work on materialized views (docs/MATERIALIZED-VIEWS.md). One job does all of it:
 //!
 //! - [`build`] writes the entries of the rows that a table had before its view. It begins after each replica's barrier.
-//! - [`sweep`] removes stale entries.
+//! - [`sweep`] looks for stale entries, which [`judging`] removes.
 //! - [`check`] looks for missing entries.
 //!
 //! Each view has at most one batch of such [`work`] in flight. Other threads only add to the job's mailbox and to its requests.
@@ -9,6 +9,7 @@
 mod batches;
 mod build;
 mod check;
+mod judging;
 mod sweep;
 mod work;
 
@@ -78,6 +79,8 @@ struct State {
     views: BTreeMap<TableId, Upkeep>,
     /// The view that has last begun a batch. The next views get the first turn.
     last_begun: Option<TableId>,
+    /// The checks that are owed, as they are stored.
+    saved_checks: Vec<i64>,
 }
 
 impl MaterializedViews {
@@ -92,14 +95,8 @@ impl MaterializedViews {
             context.view_requests.check_all();
         }
         let mailbox = Arc::new(Mailbox::new(context.platform.clone(), NodeJob::Views));
-        MaterializedViews {
-            context,
-            epoch_log,
-            coordinator,
-            mailbox,
-            state: Mutex::default(),
-            totals: Mutex::default(),
-        }
+        let state = Mutex::new(State { saved_checks: check::load(&context), ..State::default() });
+        MaterializedViews { context, epoch_log, coordinator, mailbox, state, totals: Mutex::default() }
     }
 
     /// The state of each view.
@@ -117,6 +114,11 @@ impl MaterializedViews {
             }
         });
         status.collect()
+    }
+
+    /// Whether this node has yet to finish a check of a view. Until then, the view may lack rows whose entries were lost.
+    pub fn is_check_pending(&self, view: TableId) -> bool {
+        self.state.lock().views.get(&view).is_some_and(|upkeep| upkeep.check.is_pending())
     }
 
     /// The number of stale entries that reads have reported and that wait for the sweep, and its limit.
@@ -147,7 +149,7 @@ impl MaterializedViews {
     /// Takes one step of the job.
     pub(crate) fn step(&self, cluster: &Arc<ClusterState>) -> Step {
         let (context, requests) = (&*self.context, &self.context.view_requests);
-        let State { views, last_begun } = &mut *self.state.lock();
+        let State { views, last_begun, saved_checks } = &mut *self.state.lock();
         let plans: BTreeMap<TableId, &Arc<ViewPlan>> =
             cluster.view_plans().map(|plan| (plan.table.table.id, plan)).collect();
         views.retain(|id, upkeep| {
@@ -162,7 +164,9 @@ impl MaterializedViews {
         for base in cluster.base_tables().values() {
             let writes = base.writes.swap(0, Ordering::Relaxed);
             for plan in base.plans.iter().flatten() {
-                let upkeep = views.entry(plan.table.table.id).or_insert_with(|| Upkeep::new(plan));
+                let upkeep = views
+                    .entry(plan.table.table.id)
+                    .or_insert_with(|| Upkeep::new(plan, check::Checks::new(plan, saved_checks)));
                 upkeep.sweep.note_writes(writes);
                 upkeep.check.note_requests(cluster, plan, &requested);
             }
@@ -190,6 +194,7 @@ impl MaterializedViews {
             }
         }
         build::save_progress(context, views);
+        check::save(context, views, saved_checks);
         match (has_worked, busy) {
             (true, _) => Step::Worked { bytes: size_bytes, is_urgent: false },
             (false, 0) => Step::Idle(POLL_INTERVAL),

@@ -1,12 +1,13 @@
 //! A batch of work on one view: a chain of reads and writes. Each continues on the job's thread, in the step after it has ended.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use starling_cluster::ChangeRequest;
 use starling_cql_lite::protocol::error::CqlError;
-use starling_query::plan::{NewEntries, ViewPlan};
+use starling_query::plan::{NewEntries, TableMutation, ViewPlan};
 use starling_ring::ConsistencyLevel;
-use starling_storage::model::{Partition, Position, ReadCommand, ReadResult, Row};
+use starling_storage::model::{CellContent, Expiry, Mutation, Partition, Position, ReadCommand, ReadResult, Row};
 
 use super::build::{self, Build};
 use super::check::{self, Checks};
@@ -43,8 +44,8 @@ pub(super) struct Upkeep {
 }
 
 impl Upkeep {
-    pub fn new(plan: &ViewPlan) -> Self {
-        let (sweep, check, counts) = Default::default();
+    pub fn new(plan: &ViewPlan, check: Checks) -> Self {
+        let (sweep, counts) = Default::default();
         let since_epoch = plan.definition.build.since_epoch;
         Upkeep {
             since_epoch,
@@ -173,6 +174,29 @@ impl Work<'_> {
     ) {
         let entries =
             self.plan.mutations(rows, self.plan.table.table.incarnation, self.context().present_stamp(self.cluster));
+        self.send(entries, level, then);
+    }
+
+    /// Continues once all replicas have committed the writes to these rows of the base table that they have received so far.
+    pub fn await_commits<'a>(
+        &mut self,
+        rows: impl Iterator<Item = &'a Position>,
+        then: impl FnOnce(&mut Work<'_>) + Send + 'static,
+    ) {
+        let (partitions, base) = (BTreeSet::from_iter(rows.map(|row| (row.token, row.key.clone()))), &self.plan.base);
+        let empty = |(token, key)| TableMutation {
+            table: base.clone(),
+            mutation: Mutation { table: base.table, issue_stamp: 0, partition: Partition::empty(token, key) },
+        };
+        self.send(partitions.into_iter().map(empty).collect(), EntryLevel::Barrier, then);
+    }
+
+    fn send(
+        &mut self,
+        entries: Vec<TableMutation>,
+        level: EntryLevel,
+        then: impl FnOnce(&mut Work<'_>) + Send + 'static,
+    ) {
         let (then, dispatcher) = (self.continuation(|work, ()| then(work)), &self.job.coordinator.dispatcher);
         let write = dispatcher.own_entry_write(entries, level);
         self.job
@@ -186,8 +210,17 @@ impl Work<'_> {
         self.job.epoch_log.change(request, Box::new(|outcome| then(outcome.map(drop).map_err(refusal))));
     }
 
-    /// The entries that stored rows of the base table need.
-    pub fn entries_of(&mut self, partitions: &[Partition]) -> NewEntries {
+    /// The entries that stored rows of the base table need. Values that have expired by `now_s` need none.
+    pub fn entries_of(&mut self, mut partitions: Vec<Partition>, now_s: i64) -> NewEntries {
+        let has_expired = |expiry: Option<Expiry>| expiry.is_some_and(|expiry| expiry.expires_at_s <= now_s);
+        for (_, row) in partitions.iter_mut().flat_map(|partition| &mut partition.rows) {
+            row.marker.take_if(|marker| has_expired(marker.expiry));
+            for column in &mut row.columns {
+                column
+                    .cells
+                    .retain(|cell| matches!(cell.content, CellContent::Live { expiry, .. } if !has_expired(expiry)));
+            }
+        }
         let (mut entries, stamp) = (NewEntries::default(), self.context().present_stamp(self.cluster));
         partitions.iter().for_each(|partition| self.plan.add_entries(partition, stamp, &mut entries));
         if let Some(refusal) = entries.refusals.first() {

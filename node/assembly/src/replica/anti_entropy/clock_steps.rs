@@ -25,7 +25,7 @@ impl ClockSteps {
     pub fn has_stepped(&mut self, tick: &Tick) -> bool {
         let context = tick.context;
         let now_us = context.now().us;
-        let lead_us = context.platform.wall_us().saturating_sub_unsigned(now_us);
+        let lead_us = context.clock.now_us().saturating_sub_unsigned(now_us);
         if self.lead_us.get_or_insert(lead_us).abs_diff(lead_us) <= context.config.settings.max_clock_skew.ms * 1_000 {
             return false;
         }

@@ -93,7 +93,7 @@ impl Hasher {
         if self.pass.is_none() {
             let Some(table) = self.queue.pop_front() else { return false };
             if is_planted(Bug::HashByTheClock) {
-                let _ = trees.raise_purge_horizon(table, context.platform.wall_us().div_euclid(1_000_000));
+                let _ = trees.raise_purge_horizon(table, context.wall_s());
             }
             let placement = cluster.table(table.id).and_then(|known| cluster.written_placement(&known.keyspace));
             let ranges = placement.map(|placement| shared_ranges(cluster, placement, cluster.local_index));

@@ -54,7 +54,7 @@ impl WatermarkGossip {
         if !shared.resync.is_complete() {
             return shared.epoch_log.publish_level_at(CATCHING_UP);
         }
-        if began_us < self.clock_steps.settled_us || context.clock.check().is_err() {
+        if began_us < self.clock_steps.settled_us {
             return;
         }
         let Some(now_s) = context.raise_floor() else { return };
@@ -84,7 +84,8 @@ impl WatermarkGossip {
             || holders().flat_map(|holders| holders.earliest_times(&table_times, metadata.position, believed));
         gossiped.insert(context.local, Some(own_s));
         let latest_s = earliest().map(|(_, at_s)| at_s).chain(gossiped.values().copied().min().flatten()).max();
-        if context.watermark.note_passed(&context.store, latest_s, now_s, context.clock.last_stamp()).is_err() {
+        let latest = [context.clock.latest_stored(), context.clock.last_stamp()];
+        if context.watermark.note_passed(&context.store, latest_s, now_s, latest).is_err() {
             return;
         }
         let waits_for_nobody =
@@ -105,8 +106,7 @@ impl WatermarkGossip {
     /// After a step of the wall clock, withdraws the times that this node has gossiped.
     fn follow_clock(&mut self, tick: &Tick, hasher: &mut Hasher) {
         let Tick { cluster, context, shared, .. } = *tick;
-        // If the write fails, the next step tries again.
-        let _ = context.clock.store_seen(&context.store);
+
         if self.clock_steps.has_stepped(tick) {
             self.holds.clear();
             context.watermark.forget_observations();

@@ -15,12 +15,13 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use parking_lot::{Mutex, RwLock};
+use starling_cluster::message::ClusterTraffic;
 use starling_cluster::movements::RangeMovement;
 use starling_cluster::{
     CHANGES_WAITING_MAX, ChangeError, ChangeRequest, Cluster, ClusterAction, Entry, LogPosition, MemberState, Metadata,
     RecoverError, schema_version,
 };
-use starling_message::PeerMessage;
+use starling_message::{ClusterMessage, Destination, JoinAnswer, PeerMessage, SenderState};
 use starling_ring::{HostId, Token};
 use starling_storage::engine::EngineError;
 use starling_storage::model::TableRef;
@@ -229,8 +230,22 @@ impl EpochLog {
 
     /// Takes another node's gossip, or its message about the log.
     pub(crate) fn on_message(&self, from: HostId, message: PeerMessage) {
+        if let PeerMessage::Cluster(_, ClusterMessage::Join { .. }) = message
+            && let Some(refusal) = self.refusal_for_clock(from)
+        {
+            return self.context.send(Destination::Host(from), refusal);
+        }
         let mut random = || self.context.platform.random();
         self.update(|cluster, now_ms| cluster.receive(now_ms, from, message, &mut random));
+    }
+
+    /// The answer to a node that wants to join, if its clock is wrong.
+    fn refusal_for_clock(&self, applicant: HostId) -> Option<PeerMessage> {
+        let cluster = self.context.cluster_state().filter(|cluster| !cluster.is_expected)?;
+        let reason =
+            self.context.clock.objection_to(applicant).filter(|_| cluster.topology().index_of(applicant).is_none())?;
+        let sender = SenderState { cluster_id: Some(cluster.metadata.cluster_id), position: cluster.metadata.position };
+        Some(PeerMessage::Cluster(sender, ClusterMessage::JoinAnswer(JoinAnswer::Refused { reason, is_final: false })))
     }
 
     /// Sets the addresses of the seeds, as they are now.
@@ -296,8 +311,7 @@ impl EpochLog {
     /// Runs `act` on the cluster's state and carries out the resulting actions in order.
     fn update<T>(&self, act: impl FnOnce(&mut Cluster, u64) -> T) -> T {
         let now_ms = self.context.platform.monotonic_us() / 1_000;
-        // Snapshots are dated and expire by this time, so a clock that is known to be wrong must not give it.
-        let wall_us = self.context.clock.others_wall_us().unwrap_or_else(|| self.context.platform.wall_us());
+        let wall_us = self.context.clock.now_us();
         let mut cluster = self.cluster.lock();
         cluster.note_wall_ms(wall_us / 1_000);
         let halt_on_panic = HaltOnPanic(self);
@@ -375,7 +389,12 @@ impl EpochLog {
     pub(crate) fn perform(&self, cluster: &Cluster, action: ClusterAction) {
         let platform = &self.context.platform;
         match action {
-            ClusterAction::Send(to, message) => self.context.send(to, message.into()),
+            ClusterAction::Send(to, message) => {
+                if matches!(message, ClusterTraffic::Log(_, ClusterMessage::Join { .. })) {
+                    self.context.clock.introduce(to);
+                }
+                self.context.send(to, message.into());
+            }
             // Before other nodes learn that the entry is adopted, so that no write that follows from it arrives earlier.
             ClusterAction::Adopting { before, after } => {
                 before.iter().for_each(|before| self.record_automatic_snapshots(before, &after));

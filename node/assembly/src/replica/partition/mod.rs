@@ -268,11 +268,12 @@ impl PartitionLocks {
         self.context.metrics.transactions.partition_commits.fetch_add(1, Ordering::Relaxed);
         let place = Some(WritePlace { table: key.0, token: key.1, position });
         let ticket = CommitTicket { coordinator: self.context.local, reply_to: own_reply(), hint_for: None, place };
-        match self
+        self.context.before_commit(key.0, mutations.iter().map(|mutation| mutation.issue_stamp).max().unwrap_or(0));
+        let queued = self
             .context
             .platform
-            .commit(Write::Group(Group { token: key.1, mutations, epoch: position.epoch }), ticket)
-        {
+            .commit(Write::Group(Group { token: key.1, mutations, epoch: position.epoch }), ticket);
+        match queued.inspect_err(|_| self.context.troubles.after_commit(&*self.context.platform, queued)) {
             Ok(()) => Vec::new(),
             // The coordinator of a counter update asks another leader only if it is sure that nothing was written.
             Err(_) if jobs[0].claim() == Claim::Other => self.end_write(key, Err(ReplicaFailure::Overloaded)),

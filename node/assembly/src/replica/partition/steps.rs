@@ -2,7 +2,7 @@
 
 use std::sync::atomic::Ordering;
 
-use starling_catalog::schema::{Companion, Table};
+use starling_catalog::schema::{Companion, Table, TableRole};
 use starling_coordinate::counter::{Folding, Increments, leader_shard};
 use starling_coordinate::paxos::{Slot, acceptor, outcome, timestamp_us};
 use starling_message::{
@@ -95,7 +95,7 @@ impl PartitionLocks {
                     true => PaxosState { promised: *ballot, ..PaxosState::default() },
                     false => execution.confirmed_state(&slot, *ballot)?,
                 };
-                acceptor::check_accept(&state, execution.floor(*ballot)?, *ballot).map_err(rejected)?;
+                acceptor::check_accept(&state, execution.floor()?, *ballot).map_err(rejected)?;
                 match decides {
                     true => acceptor::commit(&slot, *ballot, proposal, horizon_s(proposal)?)?,
                     false => vec![acceptor::accept(&slot, *ballot, proposal)?],
@@ -130,10 +130,10 @@ impl Execution<'_> {
         Ok(Slot { table: self.companion(Companion::Paxos)?, token: request.token, key: request.key.0.clone() })
     }
 
-    /// The ballot that all others must exceed. Does not vote on a ballot from the future, which would block the partition until then.
-    fn floor(&self, ballot: Ballot) -> Result<Ballot, Stop> {
-        let context = &self.locks.context;
-        let floor = context.watermark.ballot_floor(self.table.table.id).filter(|_| context.clock.is_plausible(ballot));
+    /// The ballot that all others must exceed.
+    fn floor(&self) -> Result<Ballot, Stop> {
+        let floor =
+            self.locks.context.watermark.ballot_floor(self.table.table.id, self.table.role() == TableRole::ChangeLog);
         Ok(floor.ok_or(ReplicaFailure::CatchingUp)?)
     }
 
@@ -172,7 +172,7 @@ impl Execution<'_> {
     fn prepare(&self, prepare: &Prepare) -> Result<Effect, Stop> {
         // The state is read first: the data then has every write that the state calls applied.
         let slot = self.slot()?;
-        let (mut state, floor) = (self.state(&slot)?, self.floor(prepare.ballot)?);
+        let (mut state, floor) = (self.state(&slot)?, self.floor()?);
         let failed = self.locks.failed_accepts.ballot((self.job.table().id, slot.token));
         state.promised = state.promised.max(failed.unwrap_or(0));
         let promised = prepare.promises.then_some(prepare.ballot);
@@ -217,7 +217,7 @@ impl Execution<'_> {
         let ranges = self.cluster.table_ranges(table.id).ok_or(ReplicaFailure::Behind)?;
         let epoch = ranges.history.changed_at(request.token).epoch;
         let may_fold = context.watermark.has_passed_change(table.id, self.cluster.ranges_changed_at());
-        let folding = may_fold.then(|| Folding { epoch, now_s: context.platform.wall_us().div_euclid(1_000_000) });
+        let folding = may_fold.then(|| Folding { epoch, now_s: context.wall_s() });
         let shard = leader_shard(epoch, context.local);
         let (partition, folded) = increments.apply(current, &shard, timestamp_us(issue_stamp).max(after_us), folding);
         context.metrics.transactions.shards_folded.fetch_add(folded as u64, Ordering::Relaxed);

@@ -130,7 +130,9 @@ impl Replica {
         if mutation.issue_stamp == 0 {
             self.context.store.outboxes().before_repair(self.context.clock.latest_received());
         }
-        Ok(self.context.platform.commit(mutation.into(), ticket)?)
+        self.context.before_commit(mutation.table.id, mutation.issue_stamp);
+        let queued = self.context.platform.commit(mutation.into(), ticket);
+        Ok(queued.inspect_err(|_| self.context.troubles.after_commit(&*self.context.platform, queued))?)
     }
 
     /// Reads this node's own data for a request that it coordinates. `None`: the read was deferred, which happens to

@@ -5,29 +5,19 @@ use std::sync::atomic::Ordering;
 
 use starling_cluster::{ChangeRequest, ClockAcceptance, TOO_OLD};
 use starling_coordinate::paxos::timestamp_us;
-use starling_message::{ClockMessage, ClockReport, Destination, PeerMessage};
+use starling_message::{ClockMessage, Destination};
 use starling_ordering::time::Stamp;
 use starling_ring::HostId;
 
-use super::seen_stamp::UNSYNCED_US_MAX;
+use super::election::Reading;
+use super::stored_stamps::UNKNOWN_US_MAX;
 use super::{ACTIVE_FOR_US, CEILING_STEP_US_MAX, NodeClock, lead_us};
 use crate::shared::cluster_state::ClusterState;
 
 /// New timestamps begin this far above the highest reported one, in microseconds, plus twice the allowed skew. That covers the
 /// ceilings at which nodes restart, and the timestamps that a power cut has taken back.
 const MARGIN_US: u64 = ACTIVE_FOR_US.unsigned_abs() + CEILING_STEP_US_MAX;
-const _: () = assert!(MARGIN_US >= UNSYNCED_US_MAX);
-
-/// A node's answer. Times are microseconds.
-#[derive(Clone, Copy)]
-pub(super) struct Report {
-    /// This node's monotonic time when it asked.
-    asked_us: u64,
-    /// The lead of the other wall clock over this node's monotonic clock, and its maximum error.
-    lead_us: i64,
-    error_us: i64,
-    highest: Stamp,
-}
+const _: () = assert!(MARGIN_US >= UNKNOWN_US_MAX);
 
 /// The result of a [`ClockSurvey`](crate::ClockSurvey) so far.
 #[derive(Debug)]
@@ -48,11 +38,11 @@ pub enum ClockFinding {
 }
 
 /// The node whose clock is furthest ahead, the node whose clock is furthest behind, and their least difference in microseconds.
-fn widest_gap(reports: &BTreeMap<HostId, Report>) -> Option<(HostId, HostId, u64)> {
+fn widest_gap(reports: &BTreeMap<HostId, Reading>) -> Option<(HostId, HostId, u64)> {
     let (ahead_us, ahead) =
-        reports.iter().map(|(host, one)| (one.lead_us.saturating_sub(one.error_us), *host)).max()?;
+        reports.iter().map(|(host, one)| (one.lead_us.saturating_sub_unsigned(one.error_us), *host)).max()?;
     let (behind_us, behind) =
-        reports.iter().map(|(host, one)| (one.lead_us.saturating_add(one.error_us), *host)).min()?;
+        reports.iter().map(|(host, one)| (one.lead_us.saturating_add_unsigned(one.error_us), *host)).min()?;
     Some((ahead, behind, u64::try_from(ahead_us.saturating_sub(behind_us)).ok()?))
 }
 
@@ -64,18 +54,20 @@ impl NodeClock {
             return ClockFinding::Refused(format!("the clocks cannot be accepted yet: {TOO_OLD}"));
         }
         let (now_us, wall_us) = (self.platform.monotonic_us(), self.platform.wall_us());
-        let own = Report { asked_us: now_us, lead_us: lead_us(now_us, wall_us), error_us: 0, highest: self.highest() };
+        let (own, mut highest) = (Reading::exact(lead_us(now_us, wall_us)), self.highest());
         let (mut reports, mut silent, mut down) = (BTreeMap::from([(cluster.local, own)]), Vec::new(), Vec::new());
         for (index, member) in
             (0..).zip(cluster.topology().members()).filter(|(index, _)| *index != cluster.local_index)
         {
             let host = member.host_id;
-            let report = self.peers.lock().reports.get(&host).copied();
-            match report.filter(|report| report.asked_us >= began_us) {
-                Some(report) => _ = reports.insert(host, report),
+            let report = self.comparison.lock().peers.get(&host).and_then(|peer| Some((peer.clock?, peer.highest)));
+            match report.filter(|((_, asked_us), _)| *asked_us >= began_us) {
+                Some(((clock, _), own)) => {
+                    reports.insert(host, clock);
+                    highest = highest.max(own);
+                }
                 None if cluster.is_alive(index) => {
-                    let question = self.stamped(PeerMessage::Clock(ClockMessage::Survey(now_us)));
-                    self.platform.send(Destination::Host(host), question);
+                    self.send(Destination::Host(host), ClockMessage::Survey(now_us));
                     silent.push(cluster.node_name(host));
                 }
                 None => down.push(cluster.node_name(host)),
@@ -90,7 +82,10 @@ impl NodeClock {
                 "the clock of {ahead} is {by_s:.1} s ahead of the clock of {behind}: correct the clocks first. Nothing was changed"
             ));
         }
-        let highest = reports.values().map(|report| report.highest).max().unwrap_or(0);
+        self.compare();
+        if self.now_us().abs_diff(wall_us) > self.max_skew_us {
+            return ClockFinding::Refused("too few members are up to confirm the clocks. Nothing was changed".into());
+        }
         if highest <= self.reachable() {
             return ClockFinding::NothingAhead;
         }
@@ -98,19 +93,8 @@ impl NodeClock {
         ClockFinding::Ahead { change: ChangeRequest::accept_clocks(ClockAcceptance { stamp_us, wall_us }), down }
     }
 
-    /// The highest timestamp that this node has used, has needed to exceed, or waits for.
-    fn highest(&self) -> Stamp {
-        self.hybrid.last().max(self.needed.load(Ordering::Relaxed)).max(self.cluster_stamp.load(Ordering::Relaxed))
-    }
-
-    pub(super) fn answer_survey(&self, to: HostId, asked_us: u64) {
-        let report = ClockReport { asked_us, wall_us: self.platform.wall_us(), highest: self.highest() };
-        self.platform.send(Destination::Host(to), self.stamped(PeerMessage::Clock(ClockMessage::Report(report))));
-    }
-
-    pub(super) fn note_report(&self, from: HostId, ClockReport { asked_us, wall_us, highest }: ClockReport) {
-        let Some(trip_us) = self.platform.monotonic_us().checked_sub(asked_us) else { return };
-        let (lead_us, error_us) = (lead_us(asked_us + trip_us / 2, wall_us), (trip_us / 2).cast_signed());
-        self.peers.lock().reports.insert(from, Report { asked_us, lead_us, error_us, highest });
+    /// The highest timestamp that this node knows of, in the cluster or in a backup that it could not restore.
+    pub(super) fn highest(&self) -> Stamp {
+        self.stored.latest().max(self.needed.load(Ordering::Relaxed))
     }
 }

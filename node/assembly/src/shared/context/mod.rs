@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use parking_lot::{Mutex, RwLock};
+use starling_catalog::schema::TableRole;
 use starling_cluster::LogPosition;
 use starling_coordinate::Instant;
 use starling_message::{Destination, PeerMessage, ReplicaAnswer, ReplyTo, TraceMessage};
@@ -23,10 +24,12 @@ use super::cluster_state::ClusterState;
 use super::config::NodeConfig;
 use super::metrics::RequestMetrics;
 use super::outbox_admission::Admission;
+use super::paging_key::PagingKey;
 use super::platform::{Platform, WritePlace};
 use super::snapshot_cut::SnapshotCut;
 use super::statistics::Statistics;
 use super::traces::{TracedNode, Traces};
+use super::troubles::Troubles;
 use super::view_barrier::Barrier;
 use super::view_requests::ViewRequests;
 use super::watermark::RepairWatermark;
@@ -52,6 +55,8 @@ pub(crate) struct Context {
     /// The work that waits for the job that maintains the materialized views.
     pub view_requests: ViewRequests,
     pub view_barrier: Barrier,
+    pub troubles: Troubles,
+    pub paging_key: PagingKey,
     /// Counters of clients' requests.
     pub metrics: RequestMetrics,
     pub statistics: Statistics,
@@ -77,9 +82,11 @@ impl Context {
         platform: Arc<dyn Platform>,
         clock_ceiling: Stamp,
     ) -> Self {
-        let clock = NodeClock::new(platform.clone(), &store, config.settings.max_clock_skew.ms * 1_000, clock_ceiling);
+        let mut clock =
+            NodeClock::new(platform.clone(), store.clone(), config.settings.max_clock_skew.ms * 1_000, clock_ceiling);
         let started_s = u32::try_from(platform.wall_us() / 1_000_000).unwrap_or(0);
         let watermark = RepairWatermark::new(&store, &config.settings, clock.stamp_time.clone());
+        clock.passed_us = watermark.stored_s().saturating_mul(1_000_000);
         let audit = config.settings.has_audit_log().then(|| AuditFilter::new(&config.settings.audit_logging_options));
         let (metrics, cluster_state, ranges_changed_epoch) =
             (RequestMetrics::default(), RwLock::new(None), AtomicU64::new(0));
@@ -90,6 +97,8 @@ impl Context {
             slow_us: AtomicU64::new(slow_us(&config.settings)),
             view_requests: ViewRequests::new(platform.clone()),
             view_barrier: Barrier::default(),
+            troubles: Troubles::default(),
+            paging_key: PagingKey::new(&store, &*platform),
             local,
             config,
             store,
@@ -151,10 +160,11 @@ impl Context {
         }
     }
 
-    /// Raises the [floor](RepairWatermark::floor) of ballots. Returns the time in seconds since 1970; `None` if the clock is wrong.
+    /// Raises the [floor](RepairWatermark::floor) of ballots. Returns the time in seconds since 1970; `None` if it is disputed.
     pub fn raise_floor(&self) -> Option<i64> {
-        let Some(now_us) = self.clock.trusted_wall_us() else {
-            self.watermark.lower_floor(self.clock.others_wall_us()?.div_euclid(1_000_000));
+        let Some(now_us) = self.clock.trusted_now_us() else {
+            // Any of the clocks may be the right one, and this node has to vote for its ballots.
+            self.watermark.raise_floor(self.clock.earliest_disputed_us()?.div_euclid(1_000_000));
             return None;
         };
         let now_s = now_us.div_euclid(1_000_000);
@@ -174,16 +184,29 @@ impl Context {
         Some(now_s)
     }
 
-    /// The time in seconds since 1970, if this node trusts its clock and another node's clock agrees. A node also trusts a clock
-    /// that only wins a tie, which is not enough to remove data.
+    /// The time in seconds since 1970, if another node's clock has confirmed it. A node that has started alone trusts its
+    /// clock too, which is not enough to remove data.
     pub fn confirmed_now_s(&self, cluster_state: &ClusterState) -> Option<i64> {
-        let now_s = self.clock.trusted_wall_us()?.div_euclid(1_000_000);
+        let now_s = self.clock.trusted_now_us()?.div_euclid(1_000_000);
         (cluster_state.metadata.members.len() <= 1 || self.clock.is_confirmed()).then_some(now_s)
     }
 
-    /// The present time of the hybrid clock, which follows the other nodes if this node's wall clock is wrong.
+    /// The present time of the hybrid clock, which only follows the other nodes while this node's time is not confirmed.
     pub fn present_stamp(&self, cluster_state: &ClusterState) -> Stamp {
         if self.confirmed_now_s(cluster_state).is_some() { self.clock.peek() } else { self.clock.last_stamp() }
+    }
+
+    /// Takes note of a mutation that this node is about to commit.
+    #[inline]
+    pub fn before_commit(&self, table: TableId, stamp: Stamp) {
+        self.clock.note_write(stamp, || self.is_change_log(table));
+        self.troubles.before_commit(&*self.platform);
+    }
+
+    /// Whether a table is the log of a change stream, which no client writes to.
+    fn is_change_log(&self, table: TableId) -> bool {
+        self.cluster_state()
+            .is_some_and(|cluster| cluster.table(table).is_some_and(|table| table.role() == TableRole::ChangeLog))
     }
 
     /// The size from which an outbox is full, in bytes.
@@ -202,14 +225,14 @@ impl Context {
         Instant { us: self.platform.monotonic_us() }
     }
 
-    /// The wall clock's time, in milliseconds since 1970.
+    /// This node's time, in milliseconds since 1970.
     pub fn wall_ms(&self) -> u64 {
-        u64::try_from(self.platform.wall_us() / 1_000).unwrap_or(0)
+        u64::try_from(self.clock.now_us() / 1_000).unwrap_or(0)
     }
 
-    /// The wall clock's time, in seconds since 1970.
+    /// This node's time, in seconds since 1970.
     pub fn wall_s(&self) -> i64 {
-        self.platform.wall_us().div_euclid(1_000_000)
+        self.clock.now_us().div_euclid(1_000_000)
     }
 
     /// Sends a replica's answer to another node. If the request is traced, the report on it goes first.

@@ -67,7 +67,8 @@ pub(crate) struct RepairWatermark {
     /// The setting `max_clock_skew`, in seconds.
     skew_s: i64,
     /// The highest timestamp that this node has seen and a watermark has passed. The Paxos state up to this ballot may be purged.
-    passed: AtomicU64,
+    /// The second value is for the logs of change streams, whose ballots must not affect clients.
+    passed: [AtomicU64; 2],
     /// This node refuses older ballots and logged batches, in seconds since 1970. No time that it gossips lets a watermark pass
     /// this. `i64::MIN` until its clock is trusted.
     floor_s: AtomicI64,
@@ -100,7 +101,7 @@ impl RepairWatermark {
             tables_stored_s,
             margin_s,
             skew_s: i64::try_from(settings.max_clock_skew.ms.div_ceil(1_000)).unwrap_or(i64::MAX),
-            passed: wrong_clocks::load_passed(store).into(),
+            passed: wrong_clocks::load_passed(store),
             floor_s: AtomicI64::new(i64::MIN),
             swept: RwLock::default(),
             last_change: RwLock::default(),
@@ -149,6 +150,11 @@ impl RepairWatermark {
     pub fn has_passed_change(&self, table: TableId, position: LogPosition) -> bool {
         let last = *self.last_change.read();
         last.is_some_and(|(known, at_s)| known == position && self.of_table_s(table) > at_s)
+    }
+
+    /// The cluster's watermark on this node's disk, in seconds since 1970.
+    pub fn stored_s(&self) -> i64 {
+        self.stored_s.load(Ordering::Relaxed)
     }
 
     /// The cluster's watermark, in seconds since 1970; `i64::MIN` while it is not known.

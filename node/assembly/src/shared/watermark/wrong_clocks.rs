@@ -5,7 +5,7 @@
 //! forgets its watermarks, and repair establishes them again. The node still refuses the ballots whose Paxos state it
 //! may have purged.
 
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use starling_ordering::time::Stamp;
 use starling_planted::{Bug, is_planted};
@@ -15,12 +15,12 @@ use starling_storage::store::{Store, StoreError};
 
 use super::{NEVER_IN_SYNC, NO_PEERS, RepairWatermark, TABLES_KEY, WATERMARK_KEY, watermark_s};
 
-/// Key of the highest timestamp that a watermark has passed.
-const PASSED_KEY: &[u8] = b"node/passed_stamp";
+/// Keys of the highest timestamp that a watermark has passed: of stored writes, and of anything.
+const PASSED_KEYS: [&[u8]; 2] = [b"node/passed_stamp", b"node/passed_log_stamp"];
 
-pub(super) fn load_passed(store: &Store) -> Stamp {
-    let stored = store.meta().get(PASSED_KEY).ok().flatten();
-    stored.and_then(|value| Some(Stamp::from_be_bytes(value[..].try_into().ok()?))).unwrap_or(0)
+pub(super) fn load_passed(store: &Store) -> [AtomicU64; 2] {
+    let load = |key| Some(Stamp::from_be_bytes(store.meta().get(key).ok()??[..].try_into().ok()?));
+    PASSED_KEYS.map(|key| load(key).or_else(|| load(PASSED_KEYS[0])).unwrap_or(0).into())
 }
 
 impl RepairWatermark {
@@ -51,12 +51,6 @@ impl RepairWatermark {
         Some(latest_s.saturating_sub(now_s))
     }
 
-    /// Takes back a floor that this node's wrong clock has set, given the other nodes' time. The node can then vote again.
-    pub fn lower_floor(&self, now_s: i64) {
-        let lowered = |floor_s: i64| (floor_s > now_s).then(|| now_s.saturating_sub(self.margin_s));
-        let _ = self.floor_s.fetch_update(Ordering::SeqCst, Ordering::SeqCst, lowered);
-    }
-
     /// Forgets the times of the last sweeps and of the last change of replicas, because the clock that measured them was set.
     pub fn forget_observations(&self) {
         self.swept.write().clear();
@@ -64,7 +58,7 @@ impl RepairWatermark {
     }
 
     /// Stores the highest timestamp that the watermarks are about to pass. `gossiped_s` is the latest time that a watermark will
-    /// follow, and `last` the latest timestamp that this node has seen.
+    /// follow, and `latest` has the latest stamp of a stored write, and the latest stamp of any kind.
     ///
     /// # Errors
     /// If the disk fails. The watermarks must then stay.
@@ -73,21 +67,23 @@ impl RepairWatermark {
         store: &Store,
         gossiped_s: Option<u64>,
         now_s: i64,
-        last: Stamp,
+        latest: [Stamp; 2],
     ) -> Result<(), StoreError> {
         let at_s =
             watermark_s([gossiped_s].into_iter(), now_s, self.margin_s).and_then(|at_s| u64::try_from(at_s).ok());
-        let passed = last.min(self.stamp_time.stamp_at(at_s.unwrap_or(0)));
-        if passed > self.passed.load(Ordering::SeqCst) {
-            store.meta().put_all(&[(PASSED_KEY, Some(&passed.to_be_bytes()))], Durability::NoSync)?;
-            self.passed.store(passed, Ordering::SeqCst);
+        for ((latest, key), known) in latest.into_iter().zip(PASSED_KEYS).zip(&self.passed) {
+            let passed = latest.min(self.stamp_time.stamp_at(at_s.unwrap_or(0)));
+            if passed > known.load(Ordering::SeqCst) {
+                store.meta().put_all(&[(key, Some(&passed.to_be_bytes()))], Durability::NoSync)?;
+                known.store(passed, Ordering::SeqCst);
+            }
         }
         Ok(())
     }
 
     /// Like [`RepairWatermark::floor`], for ballots. A lower ballot than one that is purged could be acknowledged, and then lose to
     /// the data of that ballot.
-    pub fn ballot_floor(&self, table: TableId) -> Option<Stamp> {
-        Some(self.floor(table)?.max(self.passed.load(Ordering::SeqCst)))
+    pub fn ballot_floor(&self, table: TableId, is_change_log: bool) -> Option<Stamp> {
+        Some(self.floor(table)?.max(self.passed[usize::from(is_change_log)].load(Ordering::SeqCst)))
     }
 }

@@ -119,6 +119,15 @@ impl ConditionalWrite {
         self.is_masked = true;
     }
 
+    /// Whether [`ConditionalWrite::read_command`] returns all stored data that the write would replace.
+    pub fn reads_all_written_rows(&self) -> bool {
+        let is_read = |step: &Step| match &step.row {
+            Some(row) => self.rows_to_read.contains(row),
+            None => step.modification.action != Action::Delete,
+        };
+        !self.table().has_clustering() || self.steps.iter().all(is_read)
+    }
+
     /// The read of all data that the conditions and the operations on lists need.
     pub fn read_command(&self, now_s: i64) -> ReadCommand {
         let table = self.table();

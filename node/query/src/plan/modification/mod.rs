@@ -8,6 +8,7 @@ pub(crate) mod comparison;
 pub(crate) mod condition;
 pub(crate) mod conditional;
 pub(crate) mod conditional_result;
+pub(crate) mod conflicts;
 mod constraints;
 pub(crate) mod counter;
 pub(crate) mod expectation;

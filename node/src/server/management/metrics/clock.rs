@@ -10,7 +10,7 @@ pub(super) fn write(page: &mut Page<'_>, node: &Node) -> fmt::Result {
     let clock = node.clock().metrics();
     page.gauge(
         "clock_trusted",
-        "1 while this node coordinates, as far as its clock goes.",
+        "1 while the clock agrees with the cluster's time, and no stored timestamp is in the future.",
         u64::from(clock.is_trusted),
     )?;
     page.gauge(
@@ -20,7 +20,7 @@ pub(super) fn write(page: &mut Page<'_>, node: &Node) -> fmt::Result {
     )?;
     page.gauge(
         "clock_drawn_seconds",
-        "How far the hybrid clock is ahead of this node's wall clock.",
+        "How far the latest issued or stored timestamp is ahead of this node's time.",
         clock.drawn_us as f64 / 1e6,
     )?;
     page.gauge(

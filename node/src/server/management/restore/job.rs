@@ -17,7 +17,6 @@ use super::resume::Unfinished;
 use super::until::{self, LogSource, Rewind};
 use super::writer::Writer;
 use super::{RestoreRequest, roles};
-use crate::server::machine::process::clock;
 use crate::server::platform::archive::on_thread;
 use crate::server::platform::archive::source::Source;
 use crate::server::platform::operations::changes::change;
@@ -97,7 +96,7 @@ impl Job {
         self.check_coverage(&backup, &selection)?;
         if now.can_accept_clocks() {
             // The backup's cluster may have run on accepted clocks, and its nodes have stored their latest timestamps.
-            let followed = backup.metadata.accepted_clocks.line().stamp_us(clock::wall_us()).unsigned_abs();
+            let followed = backup.metadata.accepted_clocks.line().stamp_us(self.node.clock().now_us()).unsigned_abs();
             self.node.clock().check_restorable(stores.iter().map(stored_stamp).fold(followed, u64::max))?;
         }
         let mut notes = self.notes(&backup, &selection, is_resumed);

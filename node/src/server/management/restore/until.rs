@@ -12,7 +12,6 @@ use starling_storage::model::{ReadCommand, ReadResult};
 use starling_storage::store::Store;
 
 use super::backup::Backup;
-use crate::server::machine::process::clock;
 use crate::server::platform::archive::on_thread;
 
 /// How long a restore waits for the stream to pass a time that is not in the future.
@@ -138,7 +137,7 @@ pub(super) async fn rewind(
     let log = match source {
         LogSource::Cluster(node) => ChangeLog::new(
             stream.id(),
-            clock::wall_us() / 1_000_000,
+            node.clock().now_us() / 1_000_000,
             Box::new(move |command| read_from_cluster(&node, &command)),
         ),
         // A backup keeps its blocks, however old they are.

@@ -10,7 +10,6 @@ use jiff::Timestamp;
 use starling_assembly::{ClusterState, Node};
 use starling_cluster::snapshots::NewSnapshot;
 
-use crate::server::machine::process::clock;
 use crate::server::management::snapshots;
 use crate::server::platform::world::World;
 
@@ -46,10 +45,10 @@ pub(crate) async fn run(node: Arc<Node>, world: Arc<World>) {
     }
     loop {
         tokio::time::sleep(LOOK_INTERVAL).await;
-        let Some(cluster) = node.cluster_state().filter(|_| node.is_ready() && node.clock().problem().is_none()) else {
+        let Some(cluster) = node.cluster_state().filter(|_| node.is_ready()) else {
             continue;
         };
-        let name = name_at(clock::wall_us() / 1_000, interval_ms);
+        let name = name_at(node.clock().now_us() / 1_000, interval_ms);
         // An operator may drop the snapshot of the present interval. It is not taken again then.
         if cluster.metadata.snapshots.iter().any(|snapshot| snapshot.name == name) {
             last_taken.clone_from(&name);

@@ -136,7 +136,7 @@ async fn consecutive_writes_through_two_nodes_keep_their_order() {
 }
 
 #[tokio::test]
-async fn errors_carry_a_timestamp_and_timestamps_too_far_ahead_are_refused() {
+async fn errors_carry_a_timestamp_and_timestamps_too_far_ahead_are_not_adopted() {
     let served = served().await;
     for (mut client, version) in clients(&served).await.into_iter().zip([4, 5]) {
         let unprepared = Request::Execute { id: &[9; 16], result_metadata_id: &[9; 16], parameters: parameters() };
@@ -149,14 +149,11 @@ async fn errors_carry_a_timestamp_and_timestamps_too_far_ahead_are_refused() {
         let before = served.server.node.clock().last_stamp();
         let stamp = later(&served) + TOO_FAR_US;
         let frame = client.ask_with(version, Some(stamp), &query("INSERT INTO ks.t (k, v) VALUES (9, 0x09)")).await;
-        let Response::Error(CqlError::IsBootstrapping(message)) = frame.response else {
-            panic!("the timestamp was accepted")
-        };
-        assert!(message.starts_with("This node does not coordinate now: its clock is "), "{message}");
+        assert!(matches!(frame.response, Response::Void));
         let returned = frame.stamp.expect("a timestamp");
         assert!((before..stamp).contains(&returned));
-        let none = client.ask_with(version, None, &query("SELECT * FROM ks.t WHERE k = 9")).await.response;
-        assert!(matches!(none, Response::Rows(rows) if rows.rows.is_empty()), "nothing was done");
+        let found = client.ask_with(version, Some(stamp), &query("SELECT * FROM ks.t WHERE k = 9")).await.response;
+        assert!(matches!(found, Response::Rows(rows) if rows.rows.len() == 1));
     }
 }
 

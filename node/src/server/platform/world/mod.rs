@@ -263,6 +263,10 @@ impl Platform for World {
         taken.map_err(|(_, error)| starling_assembly::storage_failure(&error))
     }
 
+    fn secret(&self) -> Option<[u8; 32]> {
+        Some(ring::rand::generate(&ring::rand::SystemRandom::new()).ok()?.expose())
+    }
+
     fn takes_writes(&self) -> bool {
         self.disk.takes_writes()
     }

@@ -92,6 +92,6 @@ pub(crate) fn on_in_sync(tick: &Tick, pair: Pair, age_ms: u64) {
 /// `gc_grace_seconds` is raised.
 pub(super) fn is_plausible_horizon(context: &Context, purge_before_s: i64) -> bool {
     let limit_us =
-        context.clock.trusted_wall_us().unwrap_or_else(|| context.platform.wall_us() + HORIZON_AHEAD_MAX_S * 1_000_000);
+        context.clock.trusted_now_us().unwrap_or_else(|| context.clock.now_us() + HORIZON_AHEAD_MAX_S * 1_000_000);
     purge_before_s <= limit_us.div_euclid(1_000_000)
 }

@@ -57,7 +57,17 @@ pub(super) fn problems(reports: &Reports, counters: &mut Counters) -> Vec<Proble
         add(Critical, "refuses writes", format!("The reason: {reason}. Free some space, or add a node."));
     }
     if let Some(reason) = node.clock().problem() {
-        add(Critical, "refuses requests", format!("The reason: {reason}."));
+        add(Warning, "has a clock problem", format!("The reason: {reason}."));
+    }
+    // A node that is down or has just started is reported elsewhere, or needs nothing.
+    let lasting: Vec<String> =
+        node.awaited().into_iter().filter(|node| node.is_hidden).map(|node| node.description).collect();
+    if !lasting.is_empty() {
+        add(
+            Warning,
+            "waits for a faulty node",
+            format!("Repair, purging and the builds of views wait: {}.", lasting.join(", ")),
+        );
     }
     if counters.requests.has_risen(failed_requests(reports), MINUTE) {
         add(
