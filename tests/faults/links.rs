@@ -23,7 +23,7 @@ use crate::log::client::Client;
 const NODES: usize = 3;
 /// Of each level: one at each node.
 const WRITERS: usize = 3;
-const CUT: Quality =
+pub(super) const CUT: Quality =
     Quality { is_cut: true, loss_percent: 0, delay: Duration::ZERO, late_percent: 0, late: Duration::ZERO };
 /// Long enough for a node to be taken for dead.
 const LONG: Duration = Duration::from_secs(8);
@@ -54,17 +54,21 @@ const FAULTS: [Fault; 8] = [
     Fault::ClientsSlow,
 ];
 
-/// Three nodes that reach each other, and are reached by clients, through what the test has in its hands.
-struct Wired {
-    cluster: Cluster,
+/// Nodes that reach each other, and are reached by clients, through what the test has in its hands.
+pub(super) struct Wired {
+    pub cluster: Cluster,
     doors: Vec<Door>,
-    relay: Relay,
+    pub relay: Relay,
 }
 
 impl Wired {
     fn of(name: &str, draw: &mut Draw) -> Wired {
+        Wired::with_nodes(name, NODES, draw)
+    }
+
+    pub fn with_nodes(name: &str, count: usize, draw: &mut Draw) -> Wired {
         let mut cluster = Cluster::new(name);
-        let spaces: Vec<Arc<Space>> = (0..NODES).map(|_| Arc::new(Space::make())).collect();
+        let spaces: Vec<Arc<Space>> = (0..count).map(|_| Arc::new(Space::make())).collect();
         let nodes: Vec<(Ipv4Addr, &Space)> =
             spaces.iter().enumerate().map(|(index, space)| (cluster.address(index), &**space)).collect();
         let relay = Relay::between(&nodes, draw);

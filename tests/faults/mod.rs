@@ -21,6 +21,7 @@ mod load;
 mod members;
 mod mixture;
 mod mount;
+mod one_bad_node;
 mod power_cut;
 mod relay;
 mod rows;

@@ -25,10 +25,19 @@ impl WrongClock {
 
     /// Adds a node that uses this clock.
     pub fn add_node<'a>(&self, cluster: &'a mut Cluster) -> &'a mut Node {
-        let mut node = cluster.prepare(&[]);
+        self.add_node_with(cluster, &[])
+    }
+
+    pub fn add_node_with<'a>(&self, cluster: &'a mut Cluster, arguments: &[&str]) -> &'a mut Node {
+        let mut node = cluster.prepare(arguments);
+        self.apply_to(&mut node);
+        cluster.add_prepared(node)
+    }
+
+    /// Has a node use this clock from its next start on.
+    pub fn apply_to(&self, node: &mut Node) {
         node.set_environment("LD_PRELOAD", self.library.to_str().unwrap());
         node.set_environment("CLOCK_AHEAD_FILE", self.switch.to_str().unwrap());
-        cluster.add_prepared(node)
     }
 
     /// Sets the clock ten minutes ahead.

@@ -90,6 +90,16 @@ impl Client {
         }
     }
 
+    /// Reads a page of one row at ONE. Returns its rows, and the state for the next page.
+    pub fn page(&mut self, cql: &str, paging_state: Option<&[u8]>) -> Result<(Cells, Option<Bytes>), String> {
+        let parameters =
+            QueryParameters { page_size: Some(1), paging_state, ..QueryParameters::new(ConsistencyLevel::One) };
+        match self.ask(&Request::Query { query: cql, parameters }) {
+            Ok(Response::Rows(rows)) => Ok((rows.rows, rows.metadata.paging_state)),
+            other => Err(format!("{other:?}")),
+        }
+    }
+
     /// The texts of a statement's rows, which have text columns only.
     pub fn texts(&mut self, cql: &str) -> Vec<Vec<String>> {
         let rows = self.query(cql, ConsistencyLevel::One).unwrap();

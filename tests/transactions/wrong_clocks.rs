@@ -1,11 +1,11 @@
-//! All clocks are ahead, and are corrected. The cluster never acknowledges a write that it then drops.
+//! Clocks are wrong, and are corrected. The cluster keeps serving, and never acknowledges a write that it then drops.
 
 use std::fs;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use starling_cql_lite::protocol::CqlError;
 use starling_cql_lite::protocol::request::QueryParameters;
-use starling_ring::ConsistencyLevel::{All, One, Quorum, Serial};
+use starling_ring::ConsistencyLevel::{All, LocalQuorum, One, Quorum, Serial};
 
 use super::{numbers, repeat_until_answered, wait_until_all_are_up};
 use crate::harness::clock::WrongClock;
@@ -99,14 +99,16 @@ fn write_round(cluster: &Cluster, round: i64, lead_s: u64) {
     assert_eq!(numbers(address(2), "SELECT n FROM ks.counts WHERE k = 1", All), [[2 * round]]);
 }
 
+/// Waits until all nodes use a time that is so far ahead.
+fn wait_for_time(cluster: &Cluster, lead_s: u64) {
+    let time_s =
+        |node: &Node| numbers(node.address, "SELECT toUnixTimestamp(now()) FROM system.local", One)[0][0] / 1_000;
+    let has_time = |node: &Node| (time_s(node) - now_us() / 1_000_000).abs_diff(lead_s as i64) < 30;
+    wait_until("the nodes follow their clocks", || cluster.nodes().iter().all(has_time));
+}
+
 fn wait_until_all_name_the_command(cluster: &Cluster) {
     for node in cluster.nodes() {
-        wait_until("the node says why it refuses writes", || {
-            match Client::connect(node.address).query("INSERT INTO ks.names (k, v) VALUES (1, -1)", Quorum) {
-                Err(Failure::Error(CqlError::IsBootstrapping(reason))) => reason.contains(COMMAND),
-                other => panic!("the write would lose to the stored one, but has ended with {other:?}"),
-            }
-        });
         wait_until("it is logged", || log_of(node).contains(COMMAND));
         wait_until("status says it", || admin_ok(node.address, &["status"]).contains(COMMAND));
     }
@@ -123,27 +125,31 @@ fn assert_ttls_follow_the_wall_clock(cluster: &Cluster) {
 }
 
 #[test]
-fn one_command_ends_the_wait_after_an_hour_and_after_a_year() {
+fn writes_are_kept_with_and_without_the_command_after_an_hour_and_after_a_year() {
     let (mut cluster, clock) = nodes_that_are_ahead("clocks-accepted");
     clock.set_ahead_by(HOUR_S);
+    wait_for_time(&cluster, HOUR_S);
     let counts = "CREATE TABLE IF NOT EXISTS ks.counts (k bigint PRIMARY KEY, n counter)";
     repeat_until_answered(&mut create_table(&cluster), counts, All);
     assert!(admin_ok(cluster.address(0), &["accept-clocks"]).contains("Nothing was changed"));
-    for (round, lead_s) in [(1, HOUR_S), (4, YEAR_S)] {
+    for (round, lead_s) in [(1, HOUR_S), (5, YEAR_S)] {
         clock.set_ahead_by(lead_s);
+        wait_for_time(&cluster, lead_s);
         write_round(&cluster, round, lead_s);
         clock.correct();
+        wait_for_time(&cluster, 0);
         if lead_s == YEAR_S {
             restart_all(&mut cluster);
         }
         wait_until_all_name_the_command(&cluster);
+        write_round(&cluster, round + 1, 0);
 
         assert!(admin_ok(cluster.address(1), &["accept-clocks"]).contains("The clocks are accepted"));
-        write_round(&cluster, round + 1, 0);
+        write_round(&cluster, round + 2, 0);
         assert_ttls_follow_the_wall_clock(&cluster);
         assert!(admin_ok(cluster.address(2), &["accept-clocks"]).contains("Nothing was changed"));
         restart_all(&mut cluster);
-        write_round(&cluster, round + 2, 0);
+        write_round(&cluster, round + 3, 0);
         let status = admin_ok(cluster.address(0), &["status"]);
         assert!(status.contains("s ahead of the clocks") && !status.contains(COMMAND), "{status}");
         assert!((metric(&cluster.nodes()[2], "clock_timestamps_ahead_seconds") - lead_s as f64).abs() < 120.0);
@@ -201,7 +207,7 @@ fn a_new_node_knows_the_timestamps_of_its_data_after_the_old_node_has_left() {
     repeat_until_answered(&mut Client::connect(old), "INSERT INTO ks.t (k, v) VALUES (1, 'old')", All);
     clock.correct();
     clock.add_node(&mut cluster);
-    assert_second_node_waits_after_the_first_has_left(cluster);
+    assert_second_node_overwrites_after_the_first_has_left(cluster);
 }
 
 #[test]
@@ -218,21 +224,17 @@ fn a_node_that_was_down_knows_the_timestamps_of_its_data_after_the_other_node_ha
     clock.correct();
     cluster.node(1).start();
     wait_until_all_are_up(&cluster);
-    assert_second_node_waits_after_the_first_has_left(cluster);
+    assert_second_node_overwrites_after_the_first_has_left(cluster);
 }
 
-fn assert_second_node_waits_after_the_first_has_left(mut cluster: Cluster) {
+fn assert_second_node_overwrites_after_the_first_has_left(mut cluster: Cluster) {
     let new = cluster.address(1);
     admin_ok(cluster.address(0), &["decommission", "--force"]);
     cluster.node(0).kill();
     cluster.node(1).kill_and_restart();
 
     let update = "INSERT INTO ks.t (k, v) VALUES (1, 'new')";
-    let refusal = Client::connect(new).query(update, One);
-    let names_the_command =
-        matches!(&refusal, Err(Failure::Error(CqlError::IsBootstrapping(reason))) if reason.contains(COMMAND));
-    assert!(names_the_command, "{refusal:?}");
-    assert!(admin_ok(new, &["accept-clocks"]).contains("The clocks are accepted"));
+
     let mut client = Client::connect(new);
     repeat_until_answered(&mut client, update, One);
     assert_eq!(client.texts("SELECT v FROM ks.t"), [["new"]]);
@@ -280,8 +282,14 @@ fn one_node_of_three_with_timestamps_from_the_future_stops_no_other_node() {
     wait_until_all_are_up(&cluster);
     let mut client = Client::connect(cluster.address(0));
     repeat_until_answered(&mut client, "INSERT INTO ks.names (k, v) VALUES (2, 2)", All);
+    repeat_until_answered(&mut client, "INSERT INTO ks.names (k, v) VALUES (1, 3)", All);
     cluster.node(2).kill();
-    repeat_until_answered(&mut client, "INSERT INTO ks.names (k, v) VALUES (3, 3)", Quorum);
+    repeat_until_answered(&mut client, "INSERT INTO ks.names (k, v) VALUES (1, 4)", Quorum);
+    assert_eq!(numbers(cluster.address(1), "SELECT v FROM ks.names WHERE k = 1", Quorum), [[4]]);
+    assert!(
+        numbers(cluster.address(1), "SELECT writetime(v) FROM ks.names WHERE k = 2", Quorum)[0][0]
+            < now_us() + 5_000_000
+    );
 }
 
 /// With two members, and with three of which one stays down.
@@ -301,7 +309,6 @@ fn a_node_keeps_the_timestamps_of_the_only_other_live_member() {
         );
 
         cluster.node(others).start();
-        assert!(admin_ok(cluster.address(0), &["accept-clocks"]).contains("The clocks are accepted"));
         let mut client = Client::connect(cluster.address(0));
         repeat_until_answered(&mut client, update, Quorum);
         assert_eq!(numbers(cluster.address(0), "SELECT v FROM ks.names WHERE k = 1", Quorum), [[2]]);
@@ -322,4 +329,39 @@ fn a_node_that_starts_behind_or_with_a_higher_skew_reports_no_loss() {
         wait_until("the node has compared its clock", || metric(node, "clocks_compared") == 2.0);
         assert!(!log_of(node).contains("have gone back"), "{}", node.log_tail());
     }
+}
+
+#[test]
+fn a_newcomer_with_a_wrong_clock_is_refused() {
+    let cluster = Cluster::of("clocks-newcomer", 1);
+    let (clock, mut newcomer) = (WrongClock::new(&cluster), cluster.prepare(&[]));
+    crate::backups::create(cluster.address(0), "ks", 1);
+    clock.set_ahead_by(60);
+    clock.apply_to(&mut newcomer);
+    assert!(newcomer.refused().contains("ahead of the cluster's time"));
+    Client::connect(cluster.address(0)).query("INSERT INTO ks.t (k, v) VALUES (1, 'a')", One).unwrap();
+    clock.correct();
+    newcomer.start();
+}
+
+#[test]
+fn both_datacenters_keep_their_time_when_the_clocks_of_one_jump() {
+    let mut cluster = Cluster::with_long_timeouts("clocks-datacenters");
+    let clock = WrongClock::new(&cluster);
+    (0..2).for_each(|_| _ = cluster.add(&["--datacenter", "east"]));
+    (0..2).for_each(|_| _ = clock.add_node_with(&mut cluster, &["--datacenter", "west"]));
+    let mut client = Client::connect(cluster.address(0));
+    client
+        .query("CREATE KEYSPACE ks WITH replication = {'class': 'NetworkTopologyStrategy', 'east': 2, 'west': 2}", One)
+        .unwrap();
+    create_table(&cluster);
+    wait_until("all clocks are compared", || cluster.nodes().iter().all(|node| metric(node, "clocks_compared") == 3.0));
+    clock.set_ahead_by(60);
+    wait_until("the jump is noticed", || cluster.nodes()[2..].iter().all(|node| metric(node, "clock_trusted") == 0.0));
+    wait_for_time(&cluster, 0);
+    repeat_until_answered(&mut Client::connect(cluster.address(3)), "UPDATE ks.names SET v = 1 WHERE k = 1", All);
+    (2..4).for_each(|node| cluster.node(node).kill());
+    client.query("UPDATE ks.names SET v = 2 WHERE k = 1", LocalQuorum).unwrap();
+    assert_eq!(numbers(cluster.address(1), "SELECT v FROM ks.names WHERE k = 1", LocalQuorum), [[2]]);
+    assert_eq!(metric(&cluster.nodes()[0], "clock_trusted"), 1.0);
 }

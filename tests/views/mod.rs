@@ -1,5 +1,8 @@
 //! Materialized views with real processes: the build, the tools that write to a table, the sweep and the checks.
 
+mod masks;
+mod moving_rows;
+
 use std::process::Command;
 
 use serde_json::Value as Json;

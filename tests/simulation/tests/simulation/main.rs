@@ -1,5 +1,6 @@
 //! Runs seeds of the simulation, with and without planted bugs.
 
+mod availability;
 mod coverage;
 mod indexes;
 mod log;

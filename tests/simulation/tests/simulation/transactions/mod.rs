@@ -4,6 +4,7 @@
 mod batch_log;
 mod checker;
 mod every_message;
+mod future_data;
 mod limits;
 mod moving_ranges;
 mod oracles;
@@ -15,6 +16,7 @@ mod seeds;
 mod short_round;
 mod snapshots;
 mod streams;
+mod view_upkeep;
 mod views;
 mod wrong_clocks;
 

@@ -10,7 +10,7 @@ use starling_simulation::transactions::{Envelope, Layout, Reply, Script, Step, T
 use super::{BACKGROUND_MS, cluster, cql, decide_without_commit, dropping, leave_out};
 
 const TABLE: &str = "CREATE TABLE sim.t (p int PRIMARY KEY, k int, v int) WITH gc_grace_seconds = 600";
-const VIEW: &str =
+pub(super) const VIEW: &str =
     "CREATE MATERIALIZED VIEW sim.mv AS SELECT * FROM sim.t WHERE k IS NOT NULL AND p IS NOT NULL PRIMARY KEY (k, p)";
 const NO_ROWS: [i64; 0] = [];
 
@@ -19,7 +19,7 @@ thread_local! {
     static PLANTED: Cell<Option<Bug>> = const { Cell::new(None) };
 }
 
-fn run(script: &mut Script, node: usize, statement: &str) {
+pub(super) fn run(script: &mut Script, node: usize, statement: &str) {
     assert_eq!(script.ask(node, cql(statement)), Reply::Done, "{statement}");
 }
 
@@ -29,11 +29,11 @@ fn is_built(script: &Script) -> bool {
         .all(|node| node.views.status().first().is_some_and(|view| view.is_built))
 }
 
-fn with_view(nodes: usize, view: &str) -> Script {
+pub(super) fn with_view(nodes: usize, view: &str) -> Script {
     with_view_in(Layout::of(nodes), view)
 }
 
-fn with_view_in(layout: Layout, view: &str) -> Script {
+pub(super) fn with_view_in(layout: Layout, view: &str) -> Script {
     let mut script = Script::new(layout);
     #[cfg(feature = "planted")]
     starling_planted::plant(PLANTED.get());
@@ -44,14 +44,14 @@ fn with_view_in(layout: Layout, view: &str) -> Script {
 }
 
 /// The values of one column in all rows of the view, read at QUORUM.
-fn shown(script: &mut Script, node: usize, column: &str) -> Vec<i64> {
+pub(super) fn shown(script: &mut Script, node: usize, column: &str) -> Vec<i64> {
     match script.ask(node, cql(&format!("SELECT {column} FROM sim.mv"))) {
         Reply::Rows(rows) => rows.iter().flat_map(|row| row[column].clone()).collect(),
         other => panic!("{other:?}"),
     }
 }
 
-fn removed(script: &Script) -> u64 {
+pub(super) fn removed(script: &Script) -> u64 {
     (0..3).filter_map(|node| script.node(node)).map(|node| node.views.totals().entries_removed).sum()
 }
 

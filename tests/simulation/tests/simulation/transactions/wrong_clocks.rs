@@ -88,7 +88,7 @@ fn repair_spreads_a_deletion_after_the_correction() {
     script.finish();
 }
 
-/// The node adopts its peers' purge horizons while their clocks outvote its own. No step of its own clock tells it to check them.
+/// The node adopts its peers' purge horizons while their clocks outvote its own.
 #[test]
 fn the_only_node_with_a_right_clock_takes_back_the_horizons_of_its_peers() {
     let mut script = Script::new(Layout { purges: true, ..Layout::of(4) });
@@ -119,35 +119,24 @@ fn assert_refused(reply: &Reply, reason: &str) {
 }
 
 #[test]
-fn writes_wait_for_the_timestamps_of_the_wrong_clocks() {
-    for is_purged in [false, true] {
-        let mut script = cluster_ahead_by(LEAD_US);
-        assert_eq!(script.ask(0, on_key(Operation::Overwrite(0, 2))), APPLIED);
-        if is_purged {
-            purge_ahead(&mut script, LEAD_US);
+fn writes_win_over_the_timestamps_of_the_wrong_clocks() {
+    for (is_purged, restarts) in [(false, false), (false, true), (true, false), (true, true)] {
+        let mut script = corrected_cluster(LEAD_US, is_purged);
+        if restarts {
+            restart_all(&mut script);
         }
-        script.run_for(4_000);
-        set_clocks(&mut script, 0);
-        restart_all(&mut script);
-        assert_refused(&script.ask(1, on_key(Operation::Overwrite(0, 3))), "catches up with them in");
-        script.run_for(LEAD_US as u64 / 1_000);
-        assert_eq!(script.ask(1, on_key(Operation::Overwrite(0, 4))), APPLIED);
-        assert_eq!(read(&mut script, 0).value(0), Some(4));
+        // Until well after the clocks have reached those timestamps.
+        for value in 3..70 {
+            assert_writes_are_kept(&mut script, [value as usize % 3, 1], value);
+            script.run_for(1_700);
+        }
+        assert!(!names_the_command(&script, 0));
         script.finish();
     }
 }
 
-#[test]
-fn a_new_node_waits_too() {
-    let mut script = cluster_ahead_by(LEAD_US);
-    assert_eq!(script.ask(0, cql("INSERT INTO sim.parts (k, c, v) VALUES (1, 1, 1)").at(All)), Reply::Done);
-    set_clocks(&mut script, 0);
-    let new = script.add_node();
-    script.start(&[new]);
-    assert_refused(
-        &script.ask(new, cql("UPDATE sim.parts SET v = 2 WHERE k = 1 AND c = 1")),
-        "catches up with them in",
-    );
+fn names_the_command(script: &Script, node: usize) -> bool {
+    script.node(node).unwrap().clock().problem().is_some_and(|problem| problem.contains(COMMAND))
 }
 
 /// The nodes lose power right after their promises.
@@ -163,12 +152,9 @@ fn a_power_cut_does_not_forget_a_jump() {
         set_clocks(&mut script, 0);
         script.start(&[1, 2]);
         for node in [1, 2] {
-            assert!(
-                script.node(node).unwrap().clock().last_stamp() as i64 > script.now_us() + LEAD_US / 2,
-                "seed {seed}"
-            );
+            assert!(names_the_command(&script, node), "seed {seed}");
         }
-        assert_refused(&script.ask(1, set_part(2)), COMMAND);
+        assert_writes_are_kept(&mut script, [1, 2], 3);
     }
 }
 
@@ -204,12 +190,13 @@ fn corrected_cluster(lead_us: i64, is_purged: bool) -> Script {
 }
 
 #[test]
-fn the_command_ends_the_wait_also_a_second_time() {
+fn the_command_ends_the_reads_before_writes_also_a_second_time() {
     for is_purged in [false, true] {
         let mut script = corrected_cluster(36 * LEAD_US, is_purged);
-        assert_refused(&script.ask(1, set_part(2)), COMMAND);
+        assert!(names_the_command(&script, 1));
         assert_eq!(script.accept_clocks(1), Ok(true));
         assert_writes_are_kept(&mut script, [0, 1], 3);
+        assert!(!names_the_command(&script, 0));
         assert_eq!(script.accept_clocks(2), Ok(false));
         restart_all(&mut script);
         assert_writes_are_kept(&mut script, [1, 2], 4);
@@ -220,7 +207,7 @@ fn the_command_ends_the_wait_also_a_second_time() {
         assert_eq!(script.ask(0, on_key(Operation::Overwrite(0, 5))), APPLIED);
         set_clocks(&mut script, 0);
         script.run_for(3_000);
-        assert_refused(&script.ask(1, set_part(6)), COMMAND);
+        assert_writes_are_kept(&mut script, [1, 2], 6);
         assert_eq!(script.accept_clocks(0), Ok(true));
         assert_writes_are_kept(&mut script, [2, 0], 7);
         script.finish();
@@ -251,7 +238,7 @@ fn the_command_is_refused_while_the_clocks_disagree() {
 }
 
 #[test]
-fn a_node_that_returns_with_later_timestamps_needs_the_command_again() {
+fn a_node_that_returns_with_later_timestamps_hides_no_later_write() {
     let mut script = cluster_ahead_by(LEAD_US);
     assert_eq!(script.ask(0, set_part(1).at(All)), Reply::Done);
     script.crash(0);
@@ -266,7 +253,7 @@ fn a_node_that_returns_with_later_timestamps_needs_the_command_again() {
     assert_eq!(script.accept_clocks(0), Ok(true));
     assert_writes_are_kept(&mut script, [0, 1], 3);
     script.start(&[2]);
-    assert_refused(&script.ask(2, set_part(4)), COMMAND);
+    assert_writes_are_kept(&mut script, [0, 1], 4);
     assert_eq!(script.accept_clocks(0), Ok(true));
     assert_writes_are_kept(&mut script, [0, 2], 5);
     script.finish();
@@ -286,17 +273,17 @@ fn nodes_that_were_down_or_are_new_follow_the_command() {
 }
 
 #[test]
-fn nodes_that_join_before_the_command_refuse_writes_even_without_the_old_nodes() {
+fn nodes_that_join_before_the_command_know_the_timestamps_even_without_the_old_nodes() {
     let mut script = corrected_cluster(YEAR_US, false);
     let new: Vec<usize> = (0..4).map(|_| script.add_node()).collect();
     script.start(&new);
     script.run_until("the nodes have joined", |script| !script.is_moving());
     script.run_for(3_000);
-    new.iter().for_each(|node| assert_refused(&script.ask(*node, set_part(3)), COMMAND));
+    assert_writes_are_kept(&mut script, [new[0], new[1]], 3);
 
     (0..7).for_each(|node| script.crash(node));
     script.start(&new);
-    new.iter().for_each(|node| assert_refused(&script.ask(*node, set_part(3).at(One)), COMMAND));
+    new.iter().for_each(|node| assert!(names_the_command(&script, *node)));
     script.start(&NODES);
     assert_eq!(script.accept_clocks(new[0]), Ok(true));
     assert_writes_are_kept(&mut script, [new[1], 0], 4);
@@ -315,10 +302,11 @@ fn a_node_that_was_down_keeps_the_timestamps_of_the_other_nodes() {
     NODES.iter().for_each(|node| script.crash(*node));
     script.start(&[2]);
     assert_refused(&script.ask(2, set_part(2).at(One)), COMMAND);
+    assert!(script.ask(2, cql("SELECT * FROM sim.parts").at(One)).is_success());
 }
 
 #[test]
-fn a_join_does_not_spread_the_timestamps_of_a_single_node() {
+fn the_timestamps_of_a_single_node_stop_no_node() {
     let mut script = Script::new(Layout::of(3));
     NODES.iter().for_each(|node| script.crash(*node));
     script.set_clock(2, YEAR_US);
@@ -330,10 +318,9 @@ fn a_join_does_not_spread_the_timestamps_of_a_single_node() {
     script.start(&[new]);
     script.run_until("the node has joined", |script| !script.is_moving());
     script.run_for(5_000);
-    for node in [0, 1, new] {
+    for node in [0, 1, 2, new] {
         assert_eq!(script.ask(node, set_part(2)), Reply::Done);
     }
-    assert_refused(&script.ask(2, set_part(3)), COMMAND);
 }
 
 #[test]
@@ -369,23 +356,70 @@ fn a_proposal_of_the_wrong_clocks_is_finished_and_releases_the_watermark() {
     script.finish();
 }
 
-/// Its writes would have future timestamps, and win over the writes of the next minutes.
 #[test]
-fn a_restarted_node_whose_clock_is_ahead_waits_for_a_third_clock() {
-    for is_third_reachable in [true, false] {
+fn a_restarted_node_whose_clock_is_wrong_takes_the_time_of_its_only_live_peer() {
+    for ahead_us in [LEAD_US, -10_000_000] {
         let mut script = Script::new(Layout::of(3));
+        assert_eq!(script.ask(0, on_key(Operation::Insert(0, 1))), APPLIED);
+        script.crash(1);
         script.crash(2);
-        script.set_clock(2, LEAD_US);
-        script.intercept(dropping(|message| message.from == 0 && message.to == 2));
-        script.power_on(2);
-        script.run_for(3_000);
-        let is_trusted = |script: &Script| script.node(2).unwrap().clock().metrics().is_trusted;
-        assert!(!is_trusted(&script));
-        if is_third_reachable {
-            script.deliver_all();
+        script.set_clock(2, ahead_us);
+        script.start(&[2]);
+        assert!(script.node(2).unwrap().clock().now_us().abs_diff(script.now_us()) < 100_000);
+        assert_writes_are_kept(&mut script, [0, 2], 2);
+        assert_writes_are_kept(&mut script, [2, 0], 3);
+        assert!(!names_the_command(&script, 0));
+        script.finish();
+    }
+}
+
+/// Neither node can tell which clock is right.
+#[test]
+fn two_nodes_that_start_with_different_clocks_vote_for_each_other() {
+    for ahead_us in [LEAD_US, -LEAD_US] {
+        let mut script = Script::new(Layout::of(3));
+        assert_eq!(script.ask(0, on_key(Operation::Insert(0, 1))), APPLIED);
+        NODES.iter().for_each(|node| script.crash(*node));
+        script.set_clock(2, ahead_us);
+        script.start(&[0, 2]);
+        assert_writes_are_kept(&mut script, [0, 0], 2);
+        script.finish();
+    }
+}
+
+#[test]
+fn a_refused_write_leaves_no_stamp() {
+    let mut script = Script::new(Layout::of(5));
+    (0..5).for_each(|node| script.crash(node));
+    script.set_clock(0, YEAR_US);
+    script.start(&[0]);
+    script.run_for(15_000);
+    assert!(matches!(script.ask(0, set_part(1)), Reply::Error(CqlError::Unavailable { .. })));
+    script.set_clock(0, 0);
+    (1..5).for_each(|node| script.start(&[node]));
+    script.crash(0);
+    script.start(&[0]);
+    for node in 0..5 {
+        assert_eq!(script.node(node).unwrap().clock().problem(), None);
+        assert_eq!(script.ask(node, set_part(2).at(One)), Reply::Done);
+    }
+}
+
+#[test]
+fn the_appends_to_an_idle_stream_leave_no_stamp() {
+    for nodes in [1, 3] {
+        let mut script = Script::new(Layout { replicas: nodes, purges: true, ..Layout::of(nodes) });
+        assert_eq!(
+            script.ask(0, cql("CREATE TABLE sim.t (p int PRIMARY KEY) WITH cdc = {'enabled': true, 'shards': 1}")),
+            Reply::Done
+        );
+        for (ahead_us, for_ms) in [(0, 3_000), (36 * LEAD_US, 40_000), (0, 1_500)] {
+            (0..nodes).for_each(|node| script.set_clock(node, ahead_us));
+            script.run_for(for_ms);
         }
-        script.run_for(5_000);
-        assert_eq!(is_trusted(&script), !is_third_reachable, "the node wins the tie only if it lasts");
+        assert!(script.ask(0, cql("INSERT INTO sim.t (p) VALUES (1) IF NOT EXISTS")).is_success());
+        script.run_until("the write is published", |script| script.node(0).unwrap().streams.status()[0].changes > 0);
+        assert_eq!(script.node(0).unwrap().clock().problem(), None);
     }
 }
 

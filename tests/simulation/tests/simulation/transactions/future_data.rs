@@ -1,0 +1,140 @@
+//! Every form of write wins over data from the future, or fails with an error that names the cause.
+
+use starling_simulation::transactions::{Layout, Reply, Request, Script};
+
+use super::cql;
+
+const TABLE: &str = "CREATE TABLE sim.t (p int, c int, s int STATIC, v int, l list<bigint>, PRIMARY KEY (p, c))";
+const INSERT: &str = "INSERT INTO sim.t (p, c, s, v, l) VALUES (P, 1, 1, 1, [1])";
+const SET: &str = "UPDATE sim.t SET v = 2 WHERE p = P AND c = 1";
+
+/// A write under wrong clocks, a write after their correction, a column, and its values in the end.
+const CASES: [(&str, &str, &str, &[i64]); 16] = [
+    (INSERT, SET, "v", &[2]),
+    (INSERT, "UPDATE sim.t SET s = 2 WHERE p = P", "s", &[2]),
+    (INSERT, "UPDATE sim.t SET l = [2] WHERE p = P AND c = 1", "l", &[2]),
+    (INSERT, "UPDATE sim.t SET l = l + [2, 3] WHERE p = P AND c = 1", "l", &[1, 2, 3]),
+    (INSERT, "UPDATE sim.t SET l[0] = 2 WHERE p = P AND c = 1", "l", &[2]),
+    (
+        "UPDATE sim.t SET l = [1] + l WHERE p = P AND c = 1",
+        "UPDATE sim.t SET l = [2] + l WHERE p = P AND c = 1",
+        "l",
+        &[2, 1],
+    ),
+    (INSERT, "DELETE v FROM sim.t WHERE p = P AND c = 1", "v", &[]),
+    (INSERT, "DELETE FROM sim.t WHERE p = P AND c = 1", "c", &[]),
+    (INSERT, "DELETE FROM sim.t WHERE p = P AND c > 0", "c", &[]),
+    (INSERT, "DELETE FROM sim.t WHERE p = P", "p", &[]),
+    (INSERT, "UPDATE sim.t SET v = 2 WHERE p = P AND c = 1 IF v = 1", "v", &[2]),
+    ("DELETE FROM sim.t WHERE p = P", SET, "v", &[2]),
+    ("DELETE FROM sim.t WHERE p = P AND c < 5", SET, "v", &[2]),
+    ("DELETE FROM sim.t WHERE p = P AND c = 1", "INSERT INTO sim.t (p, c) VALUES (P, 1)", "c", &[1]),
+    (
+        INSERT,
+        "BEGIN BATCH UPDATE sim.t SET v = 2 WHERE p = P AND c = 1; UPDATE sim.t SET v = 2 WHERE p = -1 AND c = 1; APPLY BATCH",
+        "v",
+        &[2],
+    ),
+    (
+        INSERT,
+        "BEGIN BATCH UPDATE sim.t SET v = 2 WHERE p = P AND c = 1; INSERT INTO sim.t (p, c) VALUES (P, 2) IF NOT EXISTS; APPLY BATCH",
+        "v",
+        &[2],
+    ),
+];
+
+fn on_partition(statement: &str, partition: usize) -> Request {
+    cql(&statement.replace("= P", &format!("= {partition}")).replace("(P,", &format!("({partition},")))
+}
+
+fn values(script: &mut Script, column: &str, rest: &str) -> Vec<i64> {
+    match script.ask(2, cql(&format!("SELECT {column} AS x FROM {rest}"))) {
+        Reply::Rows(rows) => rows.iter().filter_map(|row| row.get("x")).flatten().copied().collect(),
+        other => panic!("{other:?}"),
+    }
+}
+
+fn set_clocks(script: &mut Script, ahead_s: i64) {
+    (0..3).for_each(|node| script.set_clock(node, ahead_s * 1_000_000));
+    script.run_for(3_000);
+}
+
+fn has_error(reply: &Reply, words: &str) -> bool {
+    matches!(reply, Reply::Error(error) if error.to_string().contains(words))
+}
+
+#[test]
+fn each_form_of_write_wins_and_other_rows_get_the_present_time() {
+    for has_driver_timestamp in [false, true] {
+        let mut script = Script::new(Layout::of(3));
+        assert_eq!(script.ask(0, cql(TABLE)), Reply::Done);
+        set_clocks(&mut script, 3_600);
+        for (partition, (first, ..)) in CASES.iter().enumerate() {
+            assert_eq!(script.ask(0, on_partition(first, partition)), Reply::Done);
+        }
+        set_clocks(&mut script, 0);
+        for (partition, (_, second, column, expected)) in CASES.iter().enumerate() {
+            let timestamp_us = has_driver_timestamp.then(|| script.now_us());
+            assert!(
+                script.ask(1, Request { timestamp_us, ..on_partition(second, partition) }).is_success(),
+                "{second}"
+            );
+            assert_eq!(values(&mut script, column, &format!("sim.t WHERE p = {partition}")), *expected, "{second}");
+        }
+        assert!(values(&mut script, "writetime(v)", "sim.t WHERE p = -1")[0] < script.now_us() + 1_000_000);
+        let now_us = script.now_us();
+        let explicit = |c| cql(&format!("UPDATE sim.t USING TIMESTAMP {now_us} SET v = 3 WHERE p = 0 AND c = {c}"));
+        assert!(has_error(&script.ask(0, explicit(1)), "while a clock was ahead"));
+        assert_eq!(script.ask(0, explicit(2)), Reply::Done);
+    }
+}
+
+#[test]
+fn an_entry_that_the_sweep_has_removed_under_wrong_clocks_is_written_again() {
+    let mut script = Script::new(Layout::of(3));
+    let view = "CREATE MATERIALIZED VIEW sim.mv AS SELECT * FROM sim.t WHERE k IS NOT NULL AND p IS NOT NULL PRIMARY KEY (k, p)";
+    for statement in ["CREATE TABLE sim.t (p int PRIMARY KEY, k int)", view] {
+        assert_eq!(script.ask(0, cql(statement)), Reply::Done);
+    }
+    set_clocks(&mut script, 3_600);
+    let set = |script: &mut Script, k: i32| {
+        let request =
+            Request { timestamp_us: Some(script.now_us()), ..cql(&format!("UPDATE sim.t SET k = {k} WHERE p = 1")) };
+        assert_eq!(script.ask(0, request), Reply::Done);
+    };
+    set(&mut script, 1);
+    set(&mut script, 2);
+    script.run_until("the entry is removed", |script| {
+        (0..3).any(|node| script.node(node).unwrap().views.totals().entries_removed > 0)
+    });
+    set_clocks(&mut script, 0);
+    set(&mut script, 1);
+    // The removed entry lingers until its time, and must not be the only one.
+    set_clocks(&mut script, 7_200);
+    assert_eq!(values(&mut script, "p", "sim.mv WHERE k = 1"), [1]);
+}
+
+#[test]
+fn a_conditional_write_that_is_reported_as_applied_can_be_read() {
+    let mut script = Script::new(Layout::of(3));
+    assert_eq!(script.ask(0, cql(TABLE)), Reply::Done);
+    for (partition, ahead_us) in [500_000, 1_800_000, 60_000_000].into_iter().enumerate() {
+        let delete = format!("DELETE FROM sim.t USING TIMESTAMP {} WHERE p = P AND c = 1", script.now_us() + ahead_us);
+        assert_eq!(script.ask(0, on_partition(&delete, partition)), Reply::Done);
+        let is_within_skew = ahead_us < 2_000_000;
+        for node in 0..3 {
+            let reply = script.ask(
+                node,
+                on_partition(&format!("INSERT INTO sim.t (p, c, v) VALUES (P, 1, {node}) IF NOT EXISTS"), partition),
+            );
+            assert!(
+                if is_within_skew { reply.is_success() } else { has_error(&reply, "s in the future") },
+                "{reply:?}"
+            );
+        }
+        assert_eq!(
+            values(&mut script, "v", &format!("sim.t WHERE p = {partition}")),
+            Vec::from_iter(is_within_skew.then_some(0))
+        );
+    }
+}
