@@ -250,7 +250,7 @@ fn a_node_that_starts_with_its_clock_ahead_still_votes() {
     cluster.node(2).kill();
     clock.set_ahead();
     cluster.node(2).start();
-    wait_until("the node finds its clock wrong", || log_of(&cluster.nodes()[2]).contains("2 of 2 other nodes' clocks"));
+    wait_until("the node finds its clock wrong", || log_of(&cluster.nodes()[2]).contains("which it uses instead"));
     // The quorum now needs node 2.
     cluster.node(1).pause();
     repeat_until_answered(&mut client, "UPDATE ks.names SET v = 2 WHERE k = 1 IF v IN (1, 2)", Quorum);
@@ -348,8 +348,8 @@ fn a_newcomer_with_a_wrong_clock_is_refused() {
 fn both_datacenters_keep_their_time_when_the_clocks_of_one_jump() {
     let mut cluster = Cluster::with_long_timeouts("clocks-datacenters");
     let clock = WrongClock::new(&cluster);
-    (0..2).for_each(|_| _ = cluster.add(&["--datacenter", "east"]));
-    (0..2).for_each(|_| _ = clock.add_node_with(&mut cluster, &["--datacenter", "west"]));
+    (0..2).for_each(|_| _ = cluster.add(&["--dc", "east"]));
+    (0..2).for_each(|_| _ = clock.add_node_with(&mut cluster, &["--dc", "west"]));
     let mut client = Client::connect(cluster.address(0));
     client
         .query("CREATE KEYSPACE ks WITH replication = {'class': 'NetworkTopologyStrategy', 'east': 2, 'west': 2}", One)

@@ -213,7 +213,8 @@ impl World {
             running.cluster_state().map_or(LogPosition::ZERO, |view| view.metadata.position);
         let before = running.clock().last_stamp();
         let is_probe = matches!(self.clients[client].operation, ClientOperation::Probing);
-        let body = if is_probe { body } else { self.with_kept_timestamp(life, body) };
+        let body =
+            if is_probe || self.clients[client].is_scripted { body } else { self.with_kept_timestamp(life, body) };
         running.on_client_request(ClientTicket { sink, request }, &self.clients[client].session, body);
         self.check_clock(node, before);
         self.carry_out(node);

@@ -4,7 +4,7 @@ use starling_simulation::transactions::{Layout, Script};
 
 /// With one replica, only the clock limits the watermark. A watermark in the future would purge rows before their TTL ends.
 #[test]
-fn a_clock_that_only_wins_a_tie_does_not_advance_the_watermark() {
+fn a_jump_of_one_of_two_clocks_does_not_advance_the_watermark() {
     let mut script = Script::new(Layout { replicas: 1, ..Layout::of(2) });
     let node = script.node(1).unwrap();
     let table = node.view().unwrap().user_tables().find(|table| table.keyspace == "sim").unwrap().table.id;
@@ -13,7 +13,7 @@ fn a_clock_that_only_wins_a_tie_does_not_advance_the_watermark() {
 
     script.set_clock(1, 3_600_000_000);
     script.run_for(5_000);
-    assert!(node.clock().metrics().is_trusted, "the clock that is ahead wins the tie");
+    assert!(!node.clock().metrics().is_trusted, "the node has not noticed the jump");
     assert!(watermark_us() < script.now_us(), "the watermark is in the future");
 
     script.set_clock(1, 0);

@@ -61,7 +61,7 @@ struct Progress {
     waiting: Vec<TableMutation>,
     done: Vec<TableMutation>,
     remaining: usize,
-    is_lifted: bool,
+    needs_quorum: bool,
     then: Option<Then>,
 }
 
@@ -78,6 +78,7 @@ struct Lookup {
     cut_at: Option<Position>,
     /// The replicas that have answered for the present page; `None` before all have been asked.
     answered: Option<Vec<HostId>>,
+    has_quorum: bool,
 }
 
 /// The quorum that goes with a level.
@@ -97,7 +98,7 @@ impl Dispatcher {
         then: Then,
     ) {
         let progress =
-            Progress { remaining: waiting.len(), waiting, done: Vec::new(), is_lifted: false, then: Some(then) };
+            Progress { remaining: waiting.len(), waiting, done: Vec::new(), needs_quorum: false, then: Some(then) };
         let write = Arc::new((lifting, Mutex::new(progress)));
         (0..READS_MAX).for_each(|_| self.begin_lookup(write.clone(), turn));
     }
@@ -106,7 +107,8 @@ impl Dispatcher {
         let Some(part) = write.1.lock().waiting.pop() else { return };
         let now = self.context.clock.stamp_now().min(part.mutation.issue_stamp.saturating_sub(1));
         let (future_us, conflicts) = (timestamp_us(now)..=timestamp_us(write.0.until), BTreeMap::new());
-        let lookup = Lookup { write, part, future_us, conflicts, resume: None, cut_at: None, answered: None };
+        let lookup =
+            Lookup { write, part, future_us, conflicts, resume: None, cut_at: None, answered: None, has_quorum: false };
         self.pause(0, turn, |this, turn| this.continue_lookup(lookup, turn));
     }
 
@@ -148,9 +150,10 @@ impl Coordinator {
             return self.give_up_lookup(lookup, turn);
         };
         if let Some(answered) = &lookup.answered {
-            // A small cluster may have fewer replicas than a quorum.
+            // A small cluster may have fewer replicas than a quorum. Each read then covers all of them, so any level is enough.
             let has_all = voters.replicas.iter().all(|replica| answered.contains(&replica.host));
-            if has_all || Gather::quorum(&voters, answered, now_ms).is_met() {
+            lookup.has_quorum = Gather::quorum(&voters, answered, now_ms).is_met();
+            if has_all || lookup.has_quorum {
                 (lookup.resume, lookup.answered) = (lookup.cut_at.take(), None);
                 if lookup.resume.is_none() {
                     return self.end_lookup(lookup, Ok(()), turn);
@@ -184,11 +187,11 @@ impl Coordinator {
 
     fn end_lookup(&self, mut lookup: Lookup, outcome: Result<(), &str>, turn: &mut WorkBatch) {
         let outcome = outcome.and_then(|()| lookup.lift(&self.dispatcher));
-        let Lookup { write, part, .. } = lookup;
+        let Lookup { write, part, has_quorum, .. } = lookup;
         let mut progress = write.1.lock();
         progress.done.push(part);
         progress.remaining -= 1;
-        progress.is_lifted |= outcome == Ok(true);
+        progress.needs_quorum |= has_quorum && outcome == Ok(true);
         if outcome.is_ok() && progress.remaining > 0 {
             drop(progress);
             return self.dispatcher.begin_lookup(write, turn);
@@ -197,7 +200,7 @@ impl Coordinator {
         let Some(then) = progress.then.take() else { return };
         let is_weak =
             matches!(write.0.level, ConsistencyLevel::Any | ConsistencyLevel::One | ConsistencyLevel::LocalOne);
-        let level = if progress.is_lifted && is_weak { quorum_of(write.0.level) } else { write.0.level };
+        let level = if progress.needs_quorum && is_weak { quorum_of(write.0.level) } else { write.0.level };
         let lifted = outcome.map(|_| (std::mem::take(&mut progress.done), level));
         drop(progress);
         then(self, lifted.map_err(|reason| self.context.clock.refuse(reason)), turn);
