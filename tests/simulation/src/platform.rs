@@ -10,7 +10,7 @@ use starling_assembly::{CommitTicket, PendingRead, Platform};
 use starling_cluster::Records;
 use starling_message::{Destination, ReplicaFailure, Stamped};
 use starling_planted::{Limit, limit};
-use starling_storage::committer::Write;
+use starling_storage::committer::{CommitterLimits, Write};
 use starling_storage::engine::Durability;
 use starling_storage::store::Store;
 
@@ -117,13 +117,13 @@ impl Platform for SimulatedPlatform {
     }
 
     fn commit(&self, write: Write, ticket: CommitTicket) -> Result<(), ReplicaFailure> {
-        self.commits.enter(Limit::CommitQueue)?;
+        self.commits.enter(limit(Limit::CommitQueue, CommitterLimits::default().count_max))?;
         self.push(NodeAction::Commit(Box::new(write), ticket));
         Ok(())
     }
 
     fn read_later(&self, read: PendingRead) -> Result<(), ReplicaFailure> {
-        self.reads.enter(Limit::ReadQueue)?;
+        self.reads.enter(limit(Limit::ReadQueue, usize::MAX))?;
         self.push(NodeAction::ReadLater(read));
         Ok(())
     }
@@ -160,8 +160,8 @@ pub struct QueueLength(AtomicUsize);
 
 impl QueueLength {
     /// Counts a new entry, unless the queue is full.
-    fn enter(&self, capacity: Limit) -> Result<(), ReplicaFailure> {
-        if self.0.load(Ordering::Relaxed) >= limit(capacity, usize::MAX) {
+    fn enter(&self, capacity: usize) -> Result<(), ReplicaFailure> {
+        if self.0.load(Ordering::Relaxed) >= capacity {
             return Err(ReplicaFailure::Overloaded);
         }
         self.0.fetch_add(1, Ordering::Relaxed);

@@ -1,9 +1,11 @@
 //! Runs each incident with the probes alone. The scenario `mixed` adds the other workloads.
 
 use clap::ValueEnum;
+use starling_simulation::transactions::{Layout, Script, Step, Treatment};
 use starling_simulation::{Incident, RunOptions, World};
 
 use crate::seed_count;
+use crate::transactions::cql;
 
 #[test]
 fn requests_succeed_during_each_incident_as_the_manual_says() {
@@ -16,4 +18,24 @@ fn requests_succeed_during_each_incident_as_the_manual_says() {
         }
         assert!(judged > 300, "only {judged} requests were judged during {incident:?}");
     }
+}
+
+#[test]
+fn a_batch_that_a_full_disk_cannot_remove_does_not_stop_a_stream() {
+    let mut script = Script::new(Layout::of(5));
+    let create = "CREATE TABLE sim.t (p int PRIMARY KEY) WITH cdc = {'enabled': true, 'shards': 2}";
+    assert!(script.ask(0, cql(create)).is_success());
+    script.run_for(2_000);
+    script.intercept(|message| if message.step == Step::RemoveBatch { Treatment::Hold } else { Treatment::Deliver });
+    let batch = "BEGIN BATCH INSERT INTO sim.t (p) VALUES (1); INSERT INTO sim.t (p) VALUES (2); APPLY BATCH";
+    assert!(script.ask(0, cql(batch)).is_success());
+    script.run_for(2_000);
+    let holder = (1..5).find(|node| script.node(*node).unwrap().logged_batches() > 0).unwrap();
+    script.set_disk_full(holder, true);
+    script.deliver_all();
+    script.release();
+    let later_ms = script.now_us() / 1_000 + 10_000;
+    script.run_until("the stream is complete", |script| {
+        script.node(0).unwrap().streams.status()[0].complete_until_ms > Some(later_ms)
+    });
 }

@@ -9,6 +9,9 @@ use starling_storage::changes::pull::{Pull, PullAnswer};
 use super::{Event, Tick};
 use crate::shared::reply::storage_failure;
 
+/// Age from which the unfinished work of a node with a bad disk counts as stuck, in microseconds.
+const STUCK_US: u64 = 10_000_000;
+
 /// Tells the outboxes the time, which their touches need.
 pub(super) fn set_time(Tick { context, cluster, .. }: &Tick) {
     let outboxes = context.store.outboxes().all();
@@ -53,6 +56,12 @@ fn list(tick: &Tick, coordinator: HostId, fence: Fence, pull: &Bytes) -> Result<
     // Before the listing: work that ends in between has its entries in the listing.
     let unfinished = oldest_transaction(tick, table).min(outbox.unexpanded_deletion());
     let listings = context.store.outboxes().pull(&outbox, &pull.shards).map_err(|error| storage_failure(&error))?;
+    let is_stuck =
+        context.troubles.is_unfit(context.local) && unfinished.saturating_add(STUCK_US) < context.clock.stamp_now();
+    if is_stuck && listings.iter().all(|listing| listing.entries.is_empty()) {
+        // This node would hold the mark back until its disk works. So it counts as missing, like a node that is down.
+        return Err(ReplicaFailure::Storage.into());
+    }
     Ok(PullAnswer { unfinished, listings })
 }
 

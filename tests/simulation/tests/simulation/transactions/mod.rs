@@ -56,7 +56,7 @@ fn increment(number: u32) -> Request {
     Request::new(Work::Count(vec![Increment { key: KEY, number }]))
 }
 
-fn cql(text: &str) -> Request {
+pub(crate) fn cql(text: &str) -> Request {
     Request::new(Work::Cql(text.to_owned()))
 }
 
