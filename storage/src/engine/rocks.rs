@@ -9,6 +9,8 @@ mod damaged_log;
 mod disk_use;
 mod encryption;
 mod errors;
+mod file_sizes;
+mod index_layout;
 mod ingestion;
 mod log_release;
 mod options;
@@ -19,7 +21,7 @@ mod shape;
 mod trash;
 
 use std::path::{Path, PathBuf};
-use std::sync::atomic::AtomicU64;
+use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
@@ -34,6 +36,8 @@ use background::BackgroundWrites;
 use disk_use::DiskUse;
 use encryption::OldFiles;
 use errors::{engine_error, open_error};
+use file_sizes::KnownFiles;
+use index_layout::IndexLayout;
 use ingestion::INGESTED;
 use options::{compacting_space_options, database_options, environment, memtable_bytes, space_options};
 use reads::{copied, read_options};
@@ -104,6 +108,9 @@ pub struct RocksEngine {
     background: BackgroundWrites,
     /// Number of files that were written to be ingested.
     ingested: AtomicU64,
+    known_files: KnownFiles,
+    /// Whether flushes and compactions write [`IndexLayout::Partitioned`].
+    is_partitioned: AtomicBool,
     failure: OnceLock<EngineError>,
 }
 
@@ -158,9 +165,9 @@ impl RocksEngine {
         }
         let shape = background.disk.shape;
         shape.apply_to_database(&mut options, settings);
-        let mut spaces = Vec::new();
+        let (mut spaces, layout) = (Vec::new(), IndexLayout::before_open(path, settings));
         for space in Space::ALL {
-            let mut options = compacting_space_options(space, settings, &cache)?;
+            let mut options = compacting_space_options(space, settings, &cache, layout)?;
             shape.apply_to_space(&mut options, memtable_bytes(space, settings));
             spaces.push(ColumnFamilyDescriptor::new(space.name(), options));
         }
@@ -194,6 +201,8 @@ impl RocksEngine {
             cache,
             background,
             ingested,
+            known_files: KnownFiles::default(),
+            is_partitioned: AtomicBool::new(layout == IndexLayout::Partitioned),
             failure,
         })
     }
@@ -284,13 +293,6 @@ impl RocksEngine {
     /// A property of the whole database, which each space returns.
     fn shared(&self, property: &properties::PropName) -> u64 {
         self.values_of(property).max().unwrap_or(0)
-    }
-
-    /// Size of the log on disk, in bytes.
-    fn wal_bytes(&self) -> u64 {
-        let entries = std::fs::read_dir(&self.path).into_iter().flatten().flatten();
-        let logs = entries.filter(|entry| entry.path().extension().is_some_and(|extension| extension == "log"));
-        logs.filter_map(|log| log.metadata().ok()).map(|log| log.len()).sum()
     }
 }
 
@@ -470,6 +472,10 @@ impl Engine for RocksEngine {
 
     fn limit_disk_use(&self, limit: DiskLimit, needs: &DiskNeeds) {
         self.limit(limit, needs);
+        // RocksDB writes changed options to a file.
+        if limit.spare_bytes > 0 {
+            self.follow_growth();
+        }
     }
 
     fn reencrypt_part(&self) -> Result<bool, EngineError> {
@@ -483,15 +489,15 @@ impl Engine for RocksEngine {
 
     fn space_bytes(&self, space: Space) -> u64 {
         let Ok(family) = self.family(space) else { return 0 };
-        let value = |name: &properties::PropName| self.db.property_int_value_cf(family, name).ok().flatten();
-        let sizes = [properties::TOTAL_SST_FILES_SIZE, properties::CUR_SIZE_ALL_MEM_TABLES];
-        sizes.iter().filter_map(|name| value(name)).sum()
+        let memtable_bytes = self.db.property_int_value_cf(family, properties::CUR_SIZE_ALL_MEM_TABLES).ok().flatten();
+        self.file_sizes().0[space.index()].total_bytes + memtable_bytes.unwrap_or(0)
     }
 
     fn size(&self) -> EngineSize {
+        let sizes = self.file_sizes();
         EngineSize {
-            live_bytes: self.sum_of(properties::ESTIMATE_LIVE_DATA_SIZE),
-            disk_bytes: self.sum_of(properties::TOTAL_SST_FILES_SIZE),
+            live_bytes: sizes.0.iter().map(|space| space.live_bytes).sum(),
+            disk_bytes: sizes.total_bytes(),
             unflushed_bytes: self.sum_of(properties::CUR_SIZE_ALL_MEM_TABLES),
         }
     }
@@ -521,7 +527,7 @@ impl Engine for RocksEngine {
             block_cache_hits: ticker(Ticker::BlockCacheHit),
             block_cache_misses: ticker(Ticker::BlockCacheMiss),
             table_reader_bytes: self.sum_of(properties::ESTIMATE_TABLE_READERS_MEM),
-            sst_bytes: self.sum_of(properties::TOTAL_SST_FILES_SIZE),
+            sst_bytes: self.file_sizes().total_bytes(),
             level_files: (0..LEVELS).map(files_at).collect(),
             trash_bytes: self.background.trash.size_bytes(),
             trash_limit_bytes: trash::BYTES_MAX,

@@ -159,21 +159,14 @@ pub struct Store {
 }
 
 impl Store {
-    /// Opens the store, and scans the partition headers for the filter. All tables are accepted until
+    /// Opens the store. All tables are accepted until
     /// [`Store::set_tables`] is called.
     pub fn open(engine: Arc<dyn Engine>, settings: StoreSettings) -> Result<Store, StoreError> {
         let engine: Arc<dyn Engine> = match settings.row_cache_bytes {
             0 => engine,
             bytes => Arc::new(CachingEngine::new(engine, bytes)),
         };
-        let filter = HeaderFilter::new(settings.header_filter_bytes);
-        {
-            let snapshot = engine.snapshot()?;
-            let mut headers = snapshot.cursor(Space::Headers, &[], &[0xFF; 32], Direction::Forward)?;
-            while headers.advance()? {
-                filter.insert(headers.key());
-            }
-        }
+        let filter = HeaderFilter::load(&*engine, settings.header_filter_bytes)?;
         let hints = HintLog::open(engine.clone(), settings.hints)?;
         let marks = trees::open(&*engine, || stored_tables(&*engine), &settings)?;
         let tables = RwLock::new(Tables::new(Indexes::load(&*engine, settings.is_read_only)?));

@@ -13,6 +13,8 @@ use rocksdb::{
     ReadTier, WriteOptions,
 };
 
+use super::file_sizes::KnownFiles;
+use super::index_layout::IndexLayout;
 use super::reads::read_options;
 use super::{
     BackgroundWrites, Batch, Durability, Engine, EngineError, Keys, OldFiles, RocksEngine, RocksSettings, Space,
@@ -53,8 +55,9 @@ impl RocksEngine {
         records::check(path, keys).map_err(|error| encryption::explain(error, path, keys))?;
         let settings = RocksSettings { block_cache_bytes: CACHE_BYTES, ..RocksSettings::default() };
         let cache = Cache::new_lru_cache(settings.block_cache_bytes);
-        let spaces =
-            Space::ALL.map(|space| ColumnFamilyDescriptor::new(space.name(), space_options(space, &settings, &cache)));
+        let spaces = Space::ALL.map(|space| {
+            ColumnFamilyDescriptor::new(space.name(), space_options(space, &settings, &cache, IndexLayout::Whole))
+        });
         let mut options = database_options(&settings, keys)?;
         options.create_if_missing(false);
         options.create_missing_column_families(false);
@@ -80,6 +83,8 @@ impl RocksEngine {
             cache,
             background,
             ingested: AtomicU64::new(0),
+            known_files: KnownFiles::default(),
+            is_partitioned: false.into(),
             failure: OnceLock::new(),
         })
     }

@@ -12,6 +12,7 @@ use rocksdb::statistics::Ticker;
 use rocksdb::{WriteBatch, WriteOptions, properties};
 
 use super::RocksEngine;
+use super::file_sizes::SpaceSizes;
 use super::options::memtable_bytes;
 use super::shape::Shape;
 use super::trash::Trash;
@@ -64,10 +65,7 @@ impl DiskUse {
     /// For a store that is about to be opened. RocksDB starts compactions while it opens, so they need a limit already.
     pub(super) fn before_open(folder: &Path, volume: Volume, files: &Trash) -> Self {
         let disk = DiskUse { shape: Shape::of(Some(volume)), ..DiskUse::unlimited() };
-        let entries = std::fs::read_dir(folder).into_iter().flatten().flatten();
-        let sorted = entries.filter(|entry| entry.path().extension().is_some_and(|extension| extension == "sst"));
-        let sorted_bytes: u64 = sorted.filter_map(|entry| entry.metadata().ok()).map(|file| file.len()).sum();
-        let capacity_bytes = sorted_bytes.saturating_add(volume.free_bytes);
+        let capacity_bytes = sorted_bytes_in(folder).saturating_add(volume.free_bytes);
         let admission = Admission { capacity_bytes, kept_bytes: volume.free_bytes / 2 };
         disk.admit(files, |(limit, _)| *limit = Some(admission));
         disk
@@ -180,21 +178,17 @@ impl RocksEngine {
 
     /// Space for the largest compaction that may come next, less what the running compaction has written already.
     fn compaction_bytes(&self) -> u64 {
-        let largest = Space::ALL.into_iter().filter_map(|space| self.largest_compaction_bytes(space)).max();
+        let sizes = self.file_sizes();
+        let largest = sizes.0.iter().filter_map(|space| self.largest_compaction_bytes(space)).max();
         let files = &self.background.trash;
-        let installed_bytes = self.sum_of(properties::TOTAL_SST_FILES_SIZE) + files.size_bytes();
+        let installed_bytes = sizes.total_bytes() + files.size_bytes();
         largest.unwrap_or(0).saturating_sub(files.tracked_bytes().saturating_sub(installed_bytes))
     }
 
     /// A compaction of L0 takes all of L0 and of the base level, whatever their size. The others are limited.
-    fn largest_compaction_bytes(&self, space: Space) -> Option<u64> {
-        let family = self.family(space).ok()?;
-        let base_level = self.db.property_int_value_cf(family, properties::BASE_LEVEL).ok()??;
-        // Two lines of headings, then for each level its number, its files and its size in MiB.
-        let table = self.db.property_value_cf(family, properties::LEVELSTATS).ok()??;
-        let size_bytes = |line: &str| Some(line.split_whitespace().nth(2)?.parse::<u64>().ok()? << 20);
-        let levels: Vec<u64> = table.lines().skip(2).filter_map(size_bytes).collect();
-        let top_bytes = levels.first()? + levels.get(base_level as usize).unwrap_or(&0);
+    fn largest_compaction_bytes(&self, space: &SpaceSizes) -> Option<u64> {
+        let levels = &space.level_bytes;
+        let top_bytes = levels.first()? + levels.get(space.base_level).unwrap_or(&0);
         Some(top_bytes.max(levels.iter().sum::<u64>().min(self.background.disk.shape.compaction_bytes())))
     }
 
@@ -222,4 +216,11 @@ impl RocksEngine {
 /// memtables, and one more memtable of writes.
 fn flush_bytes(unflushed_bytes: u64, memtable_bytes: u64) -> u64 {
     unflushed_bytes + memtable_bytes * 21 / 10 + METADATA_BYTES
+}
+
+/// Size of the sorted files of a store that is not open, in bytes.
+pub(super) fn sorted_bytes_in(directory: &Path) -> u64 {
+    let entries = std::fs::read_dir(directory).into_iter().flatten().flatten();
+    let sorted = entries.filter(|entry| entry.path().extension().is_some_and(|extension| extension == "sst"));
+    sorted.filter_map(|entry| entry.metadata().ok()).map(|file| file.len()).sum()
 }

@@ -5,6 +5,7 @@ use rocksdb::{BlockBasedOptions, Cache, DBCompressionType, DataBlockIndexType, E
 use starling_encryption::Keys;
 
 use super::RocksSettings;
+use super::index_layout::IndexLayout;
 use crate::engine::{EngineError, Space};
 
 /// Bits per key in the Bloom filters, for 1% false positives.
@@ -88,6 +89,7 @@ pub(super) fn compacting_space_options(
     space: Space,
     settings: &RocksSettings,
     cache: &Cache,
+    layout: IndexLayout,
 ) -> Result<Options, EngineError> {
     let zstandard = |options: &str| format!("bottommost_compression=kZSTD;bottommost_compression_opts={{{options}}}");
     let last_level = match space {
@@ -97,17 +99,23 @@ pub(super) fn compacting_space_options(
     };
     // The crate has no setters for some of these options.
     let options = Options::default().get_options_from_string(last_level);
-    Ok(complete(options.map_err(|error| EngineError::Open(error.to_string()))?, space, settings, cache))
+    Ok(complete(options.map_err(|error| EngineError::Open(error.to_string()))?, space, settings, cache, layout))
 }
 
 /// Options of one space with LZ4 on all levels. They are for reading checkpoints, and for the files of streamed ranges, which must
 /// be written quickly.
-pub(super) fn space_options(space: Space, settings: &RocksSettings, cache: &Cache) -> Options {
-    complete(Options::default(), space, settings, cache)
+pub(super) fn space_options(space: Space, settings: &RocksSettings, cache: &Cache, layout: IndexLayout) -> Options {
+    complete(Options::default(), space, settings, cache, layout)
 }
 
 /// Adds the options that a space always has.
-fn complete(mut options: Options, space: Space, settings: &RocksSettings, cache: &Cache) -> Options {
+fn complete(
+    mut options: Options,
+    space: Space,
+    settings: &RocksSettings,
+    cache: &Cache,
+    layout: IndexLayout,
+) -> Options {
     let mut blocks = BlockBasedOptions::default();
     blocks.set_block_cache(cache);
     // Index entries are found by seeks, which use no filter.
@@ -117,6 +125,7 @@ fn complete(mut options: Options, space: Space, settings: &RocksSettings, cache:
     // Keeps index and filter blocks within the size of the cache, and those of the newest files in it.
     blocks.set_cache_index_and_filter_blocks(true);
     blocks.set_pin_l0_filter_and_index_blocks_in_cache(true);
+    layout.apply(&mut blocks);
     if space == Space::Rows {
         // Lookups find their key in a block at once, instead of by a binary search. The other spaces are walked, or small.
         blocks.set_data_block_index_type(DataBlockIndexType::BinaryAndHash);

@@ -1,0 +1,109 @@
+//! Remembers the sizes of the files until RocksDB changes its files.
+//!
+//! RocksDB adds up these sizes file by file, and holds the mutex that writes need meanwhile. The disk watcher asks ten times a second.
+
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use parking_lot::Mutex;
+use rocksdb::properties;
+
+use super::RocksEngine;
+use crate::engine::Space;
+
+/// The sorted files of one space.
+#[derive(Default)]
+pub(super) struct SpaceSizes {
+    /// It includes the replaced files that cursors still read.
+    pub total_bytes: u64,
+    pub live_bytes: u64,
+    /// By level, rounded to MiB.
+    pub level_bytes: Vec<u64>,
+    /// The level into which level 0 is compacted.
+    pub base_level: usize,
+}
+
+/// The sorted files of all spaces, by the spaces' indexes.
+pub(super) struct FileSizes(pub [SpaceSizes; Space::ALL.len()]);
+
+impl FileSizes {
+    pub fn total_bytes(&self) -> u64 {
+        self.0.iter().map(|space| space.total_bytes).sum()
+    }
+}
+
+/// A value, and the versions of the files for which it was computed.
+type Remembered<T> = Mutex<Option<(Vec<u64>, Arc<T>)>>;
+
+#[derive(Default)]
+pub(super) struct KnownFiles {
+    sizes: Remembered<FileSizes>,
+    logs: Remembered<Vec<PathBuf>>,
+}
+
+impl RocksEngine {
+    pub(super) fn file_sizes(&self) -> Arc<FileSizes> {
+        let compute = || FileSizes(Space::ALL.map(|space| self.sizes_of(space).unwrap_or_default()));
+        self.remembered(&self.known_files.sizes, compute)
+    }
+
+    /// Size of the commit logs on disk, in bytes. A new log comes with a new memtable.
+    pub(super) fn wal_bytes(&self) -> u64 {
+        let logs = self.remembered(&self.known_files.logs, || {
+            let paths = std::fs::read_dir(&self.path).into_iter().flatten().flatten().map(|entry| entry.path());
+            paths.filter(|path| path.extension().is_some_and(|extension| extension == "log")).collect()
+        });
+        logs.iter().filter_map(|log| log.metadata().ok()).map(|log| log.len()).sum()
+    }
+
+    fn remembered<T>(&self, known: &Remembered<T>, compute: impl FnOnce() -> T) -> Arc<T> {
+        let mut known = known.lock();
+        // The first number grows with each new memtable or file. The second falls when the last cursor has left a replaced file.
+        let numbers = [properties::CURRENT_SUPER_VERSION_NUMBER, properties::NUM_LIVE_VERSIONS];
+        let versions: Vec<u64> = numbers.into_iter().flat_map(|number| self.values_of(number)).collect();
+        known.take_if(|(known_versions, _)| *known_versions != versions);
+        known.get_or_insert_with(|| (versions, Arc::new(compute()))).1.clone()
+    }
+
+    fn sizes_of(&self, space: Space) -> Option<SpaceSizes> {
+        let family = self.family(space).ok()?;
+        let value = |property: &properties::PropName| self.db.property_int_value_cf(family, property).ok()?;
+        // Two lines of headings, then for each level its number, its files and its size in MiB.
+        let table = self.db.property_value_cf(family, properties::LEVELSTATS).ok()??;
+        let size_bytes = |line: &str| Some(line.split_whitespace().nth(2)?.parse::<u64>().ok()? << 20);
+        Some(SpaceSizes {
+            total_bytes: value(properties::TOTAL_SST_FILES_SIZE)?,
+            live_bytes: value(properties::ESTIMATE_LIVE_DATA_SIZE)?,
+            level_bytes: table.lines().skip(2).filter_map(size_bytes).collect(),
+            base_level: value(properties::BASE_LEVEL)? as usize,
+        })
+    }
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use super::*;
+    use crate::engine::rocks::RocksSettings;
+    use crate::engine::{Batch, Direction, Durability, Engine};
+
+    #[test]
+    fn sizes_are_added_up_only_when_the_files_change() {
+        let directory = tempfile::tempdir().unwrap();
+        let engine = RocksEngine::open(directory.path(), &RocksSettings::default()).unwrap();
+        let (empty, mut batch) = (engine.file_sizes(), Batch::new());
+        assert_eq!(engine.wal_bytes(), 0);
+        batch.put(Space::Rows, &b"key"[..], &b"value"[..]);
+        engine.write(batch, Durability::Sync).unwrap();
+        assert!(Arc::ptr_eq(&empty, &engine.file_sizes()) && engine.wal_bytes() > 0);
+
+        engine.flush().unwrap();
+        let (flushed_bytes, snapshot) = (engine.size().disk_bytes, engine.snapshot().unwrap());
+        let cursor = snapshot.cursor(Space::Rows, b"a", b"z", Direction::Forward).unwrap();
+        engine.compact().unwrap();
+        let both_bytes = engine.size().disk_bytes;
+        assert!(0 < flushed_bytes && flushed_bytes * 3 / 2 < both_bytes, "{flushed_bytes}, then {both_bytes}");
+        drop(cursor);
+        assert_eq!(engine.size().disk_bytes, both_bytes - flushed_bytes);
+    }
+}
