@@ -2,11 +2,13 @@
 
 use std::sync::Arc;
 
+use starling_assembly::background::NodeJob;
 use starling_format::{FormatVersion, codec};
 use starling_message::{Destination, PeerMessage, ReplicaAnswer, ReplicaRequest, Stamped};
 use starling_storage::engine::EngineError;
 use starling_storage::store::StoreError;
 
+use crate::cost::{Activity, Payer, run_job};
 use crate::focus::Focus;
 use crate::jobs::{SYNC_STEPS, run_anti_entropy};
 use crate::machine::Machine;
@@ -54,12 +56,17 @@ impl World {
     }
 
     pub(crate) fn purge(&mut self, node: usize, life: u32) {
+        self.set_payer(Payer::Purge);
         let is_faulty = self.machines[node].is_disk_faulty();
         match self.machines[node].purge() {
             // Corrupted values cannot be purged, and a faulty disk takes no writes.
             Ok(()) | Err(StoreError::Engine(EngineError::Corrupt(_))) => {}
             Err(_) if is_faulty => {}
             Err(error) => self.violation(format!("node {node} cannot purge: {error}")),
+        }
+        if self.ledger.is_some() {
+            // The checks below read all data.
+            return self.after(self.shape.purge_interval_us(), Event::Purge { node, life });
         }
         if self.shape.changes_members || self.shape.is_short() {
             self.machines[node].drop_moved_data();
@@ -114,7 +121,9 @@ impl World {
                 if is_pull {
                     self.publish_changes(to);
                 }
-                if is_sync {
+                if is_sync && self.ledger.is_some() {
+                    run_job(&node, NodeJob::Repair);
+                } else if is_sync {
                     run_anti_entropy(&node, SYNC_STEPS);
                 }
                 self.check_clock(to, before);
@@ -258,6 +267,7 @@ impl World {
         let format = self.machines[from].newest_format().min(self.machines[to].newest_format());
         let Ok(bytes) = codec::encode_as(format, message) else { return };
         self.messages += 1;
+        self.ledger.iter().for_each(|ledger| ledger.charge(Activity::Sent, 1, bytes.len()));
         self.trace_event(3, ((from as u64) << 8) | to as u64, xxhash_rust::xxh3::xxh3_64(&bytes));
         let bytes: Arc<[u8]> = bytes.into();
         let deliver = |is_fatal| Event::Deliver { from, to, format, bytes: bytes.clone(), is_fatal };

@@ -11,6 +11,7 @@ mod actions;
 mod availability;
 mod clients;
 mod convergence;
+pub mod cost;
 mod ddl;
 mod far_clocks;
 mod faults;

@@ -20,6 +20,7 @@ use starling_storage::model::{Mutation, ReadCommand, ReadResult, TableRef};
 use starling_storage::store::{IndexSettings, Refusal, Store, StoreError, StoreSettings};
 use uuid::Uuid;
 
+use crate::cost::{Ledger, Metered};
 use crate::focus;
 use crate::nemesis::clock_error_us;
 use crate::platform::{Clock, SimulatedPlatform};
@@ -126,6 +127,8 @@ pub struct Machine {
     pub kept_hints: Vec<(Hint, LogPosition)>,
     /// All writes to its own data that were ever synced to its disk.
     pub applied: Vec<Mutation>,
+    /// Set if the run counts costs.
+    pub ledger: Option<Arc<Ledger>>,
 }
 
 impl Machine {
@@ -176,6 +179,7 @@ impl Machine {
             old_lives: if shape.is_upgraded && number < shape.nodes { 1 + number as u32 % 3 } else { 0 },
             kept_hints: Vec::new(),
             applied: Vec::new(),
+            ledger: None,
         }
     }
 
@@ -227,7 +231,12 @@ impl Machine {
             },
             ..usual
         };
-        let store = Arc::new(Store::open(engine, settings)?);
+        let store = Arc::new(match self.ledger.clone() {
+            Some(ledger) => {
+                Store::open(Arc::new(Metered(engine, ledger)), StoreSettings { row_cache_bytes: 0, ..usual })?
+            }
+            None => Store::open(engine, settings)?,
+        });
         if self.is_periodic && self.lives > 1 {
             store.put_meta(LOST_TAIL_KEY, b"1")?;
         }

@@ -14,6 +14,7 @@ use starling_ring::HostId;
 
 use crate::availability::Health;
 use crate::clients::Client;
+use crate::cost::Ledger;
 use crate::ddl::SideSchema;
 use crate::features::Feature;
 use crate::focus::Focus;
@@ -127,6 +128,8 @@ pub struct World {
     pub(crate) indexes: Option<Indexes>,
     /// Set in all scenarios but `data`, and with a focus.
     pub(crate) wiretap: Option<Wiretap>,
+    /// Set if the run counts [costs](crate::cost).
+    pub(crate) ledger: Option<Arc<Ledger>>,
     pub(crate) trace: Trace,
     pub(crate) phase: Phase,
     /// The replication factor has its final value.
@@ -205,6 +208,7 @@ impl World {
             transactions: Transactions::new(&shape),
             indexes: shape.indexes.clone().map(Indexes::new),
             wiretap: (shape.is_short() || shape.focus.is_some()).then(Wiretap::default),
+            ledger: None,
             workloads: Running::all(workloads, &shape),
             features: BTreeSet::new(),
             has_replicas: !shape.gets_replicas,
@@ -255,6 +259,7 @@ impl World {
         let number = self.next_event;
         self.next_event += 1;
         self.events.insert(number, event);
+        self.ledger.iter().for_each(|ledger| ledger.on_scheduled(number));
         self.queue.push(Reverse((at_us.max(self.now()), number)));
     }
 
@@ -322,6 +327,7 @@ impl World {
         self.now_us.store(at_us, Ordering::Relaxed);
         self.check_progress(at_us);
         if let Some(event) = self.events.remove(&number) {
+            self.ledger.iter().for_each(|ledger| ledger.on_due(number));
             self.handle(event);
         }
         true
@@ -420,6 +426,10 @@ impl World {
     }
 
     fn cluster_tick(&mut self, node: usize, life: u32) {
+        if self.ledger.is_some() {
+            self.metered_tick(node);
+            return self.after(CLUSTER_TICK_US, Event::ClusterTick { node, life });
+        }
         if let Some(life) = &self.machines[node].life {
             let running = life.node.clone();
             running.on_cluster_time();

@@ -17,6 +17,7 @@ use super::reply::Reply;
 use super::request::{Request, table_and_key};
 use super::wiretap::{Envelope, Treatment, Wiretap};
 use crate::clients::Client;
+use crate::cost::{Costs, Ledger, Payer};
 use crate::platform::EPOCH_US;
 use crate::random::Random;
 use crate::shape::Shape;
@@ -79,6 +80,20 @@ pub struct Script {
 impl Script {
     /// Starts the cluster and creates the scenario's tables.
     pub fn new(layout: Layout) -> Self {
+        Script::with_ledger(layout, None)
+    }
+
+    /// Like [`Script::new`], for a cluster that counts its costs.
+    pub fn metered(layout: Layout) -> Self {
+        Script::with_ledger(layout, Some(Arc::default()))
+    }
+
+    /// The costs of a metered cluster since the last call.
+    pub fn take_costs(&mut self) -> Costs {
+        self.world.ledger.as_ref().expect("the cluster is metered").take()
+    }
+
+    fn with_ledger(layout: Layout, ledger: Option<Arc<Ledger>>) -> Self {
         let mut random = Random::new(layout.seed);
         let gc_grace_s = if layout.purges { SHORT_GC_GRACE_S } else { DEFAULT_GC_GRACE_S };
         let quiet = Profile::quiet(gc_grace_s);
@@ -107,6 +122,8 @@ impl Script {
         if layout.has_remote_node {
             world.machines[layout.nodes - 1].datacenter = "remote".into();
         }
+        world.machines.iter_mut().for_each(|machine| machine.ledger.clone_from(&ledger));
+        world.ledger = ledger;
         // `finish` ends the phase of faults.
         world.begin(1_000_000);
         let mut script = Script { world };
@@ -151,6 +168,7 @@ impl Script {
     /// Sends the request of a ticket again, and does not wait for the reply.
     pub fn retry(&mut self, node: usize, Ticket { call, .. }: Ticket) -> Ticket {
         let world = &mut self.world;
+        world.set_payer(Payer::Requests);
         let attempt = world.transactions.calls[call].attempts.len();
         world.clients.push(Client { is_scripted: true, ..Client::new(&mut world.random) });
         world.attempt(world.clients.len() - 1, node, call);

@@ -1,6 +1,7 @@
 //! Runs seeds of the simulation, with and without planted bugs.
 
 mod availability;
+mod cost;
 mod coverage;
 mod indexes;
 mod log;

@@ -1,0 +1,199 @@
+//! The uses of the database whose costs are compared. A new feature adds its case here.
+
+use starling_simulation::cost::Payer::{Indexes, Purge, Repair, Streams, Views};
+
+use super::Case;
+
+const TABLE: &str = "CREATE TABLE sim.t (k int PRIMARY KEY, v int, body text) WITH gc_grace_seconds = 10";
+const WIDE_TABLE: &str = "CREATE TABLE sim.t (k int, c int, v int, PRIMARY KEY (k, c)) WITH gc_grace_seconds = 10";
+const CAPTURED_WIDE_TABLE: &str =
+    "CREATE TABLE sim.t (k int, c int, v int, PRIMARY KEY (k, c)) WITH cdc = {'enabled': true, 'shards': 2}";
+const INDEX: &str = "CREATE INDEX ON sim.t (v)";
+const VIEW: &str = "CREATE MATERIALIZED VIEW sim.by_v AS SELECT k, v FROM sim.t WHERE v IS NOT NULL AND k IS NOT NULL PRIMARY KEY (v, k)";
+const UPDATE: &str = "UPDATE sim.t SET v = $new WHERE k = $k";
+
+const PLAIN: Case = Case {
+    schema: &[TABLE],
+    load: &["INSERT INTO sim.t (k, v) VALUES ($k, $k)"],
+    change: &[UPDATE, "SELECT v FROM sim.t WHERE k = $k"],
+    growing: &[],
+};
+const WIDE: Case = Case {
+    schema: &[WIDE_TABLE],
+    load: &["INSERT INTO sim.t (k, c, v) VALUES (0, $k, $k)"],
+    change: &["UPDATE sim.t SET v = 1 WHERE k = 0 AND c = $k", "SELECT v FROM sim.t WHERE k = 0 AND c >= $k LIMIT 5"],
+    growing: &[],
+};
+
+#[test]
+fn no_changes() {
+    const BY_C: &str = "CREATE MATERIALIZED VIEW sim.by_c AS SELECT * FROM sim.t WHERE c IS NOT NULL AND k IS NOT NULL PRIMARY KEY (c, k)";
+    Case {
+        schema: &[CAPTURED_WIDE_TABLE, INDEX, BY_C],
+        load: &["INSERT INTO sim.t (k, c, v) VALUES ($k, $k, $k) USING TTL 86400"],
+        change: &[],
+        growing: &[Repair, Indexes, Streams],
+    }
+    .check();
+}
+
+#[test]
+fn plain_rows() {
+    Case { growing: &[Repair], ..PLAIN }.check();
+}
+
+#[test]
+fn a_wide_partition() {
+    Case { growing: &[Repair], ..WIDE }.check();
+}
+
+#[test]
+fn appends() {
+    Case {
+        change: &[
+            "INSERT INTO sim.t (k, c, v) VALUES (0, $new, 1)",
+            "SELECT v FROM sim.t WHERE k = 0 ORDER BY c DESC LIMIT 5",
+        ],
+        growing: &[Repair],
+        ..WIDE
+    }
+    .check();
+}
+
+#[test]
+fn large_rows() {
+    Case { load: &["INSERT INTO sim.t (k, v, body) VALUES ($k, $k, $text)"], growing: &[Repair], ..PLAIN }.check();
+}
+
+#[test]
+fn expiring_rows() {
+    Case {
+        load: &["INSERT INTO sim.t (k, v) VALUES ($k, $k) USING TTL 86400"],
+        change: &["INSERT INTO sim.t (k, v) VALUES ($k, 1) USING TTL 5"],
+        growing: &[Repair],
+        ..PLAIN
+    }
+    .check();
+}
+
+#[test]
+fn deleted_partitions() {
+    Case { change: &["DELETE FROM sim.t WHERE k = $k"], growing: &[Repair], ..PLAIN }.check();
+}
+
+#[test]
+fn deleted_rows() {
+    Case { change: &["DELETE FROM sim.t WHERE k = 0 AND c = $k"], growing: &[Repair, Purge], ..WIDE }.check();
+}
+
+#[test]
+fn deleted_ranges() {
+    Case { change: &["DELETE FROM sim.t WHERE k = 0 AND c >= $k AND c <= $k"], growing: &[Repair, Purge], ..WIDE }
+        .check();
+}
+
+#[test]
+fn a_queue() {
+    Case {
+        schema: &["CREATE TABLE sim.t (k int, c int, PRIMARY KEY (k, c))"],
+        load: &["DELETE FROM sim.t WHERE k = 0 AND c = $k"],
+        change: &[
+            "INSERT INTO sim.t (k, c) VALUES (0, $new)",
+            "SELECT c FROM sim.t WHERE k = 0 LIMIT 1",
+            "DELETE FROM sim.t WHERE k = 0 AND c = $new",
+        ],
+        growing: &[Repair],
+    }
+    .check();
+}
+
+#[test]
+fn counters() {
+    Case {
+        schema: &["CREATE TABLE sim.t (k int PRIMARY KEY, n counter)"],
+        load: &["UPDATE sim.t SET n = n + 1 WHERE k = $k"],
+        change: &["UPDATE sim.t SET n = n + 1 WHERE k = $k"],
+        growing: &[Repair],
+    }
+    .check();
+}
+
+#[test]
+fn conditional_writes() {
+    Case { change: &["UPDATE sim.t SET v = -1 WHERE k = $k IF v = $k"], growing: &[Repair], ..PLAIN }.check();
+}
+
+#[test]
+fn logged_batches() {
+    Case {
+        change: &[
+            "BEGIN BATCH UPDATE sim.t SET v = 1 WHERE k = $k; UPDATE sim.t SET v = 1 WHERE k = $new; APPLY BATCH",
+        ],
+        growing: &[Repair],
+        ..PLAIN
+    }
+    .check();
+}
+
+#[test]
+fn an_index() {
+    Case {
+        schema: &[TABLE, INDEX],
+        change: &[UPDATE, "SELECT k FROM sim.t WHERE v = $new"],
+        growing: &[Repair, Indexes],
+        ..PLAIN
+    }
+    .check();
+}
+
+#[test]
+fn vectors() {
+    Case {
+        schema: &[
+            "CREATE TABLE sim.t (k int PRIMARY KEY, v vector<float, 8>)",
+            "CREATE INDEX ON sim.t (v) USING 'sai'",
+        ],
+        load: &["INSERT INTO sim.t (k, v) VALUES ($k, $vector)"],
+        change: &["UPDATE sim.t SET v = $vector WHERE k = $k"],
+        growing: &[Repair],
+    }
+    .check();
+}
+
+#[test]
+fn a_view_whose_keys_change() {
+    Case {
+        schema: &[TABLE, VIEW],
+        change: &[UPDATE, "SELECT k FROM sim.by_v WHERE v = $new"],
+        growing: &[Repair, Views],
+        ..PLAIN
+    }
+    .check();
+}
+
+#[test]
+fn a_view_whose_keys_stay() {
+    Case {
+        schema: &[TABLE, VIEW],
+        change: &["UPDATE sim.t SET body = 'a' WHERE k = $k"],
+        growing: &[Repair, Views],
+        ..PLAIN
+    }
+    .check();
+}
+
+#[test]
+fn a_stream() {
+    Case { schema: &[CAPTURED_WIDE_TABLE], growing: &[Repair, Purge, Streams], ..WIDE }.check();
+}
+
+#[test]
+fn a_stream_with_expiring_values() {
+    Case {
+        schema: &[CAPTURED_WIDE_TABLE],
+        change: &["UPDATE sim.t USING TTL 5 SET v = 1 WHERE k = 0 AND c = $k"],
+        growing: &[Repair, Purge, Streams],
+        ..WIDE
+    }
+    .check();
+}
