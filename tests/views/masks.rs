@@ -1,6 +1,8 @@
 //! A paging state does not show the value of a masked key column.
 
 use starling_ring::ConsistencyLevel::All;
+use starling_storage::engine::rocks::{RocksEngine, RocksSettings};
+use starling_storage::engine::{Batch, Durability, Engine, Space};
 
 use crate::harness::Cluster;
 use crate::log::client::Client;
@@ -39,4 +41,15 @@ fn paging_states_hide_masked_keys_and_work_on_every_node() {
         state[20] ^= 1;
         assert!(client.page(query, Some(&state)).is_err_and(|error| error.contains("paging state")));
     }
+
+    // Without its key, the node looks like the last node of a rolling upgrade.
+    cluster.node(1).stop();
+    let mut batch = Batch::new();
+    batch.delete(Space::Meta, &b"node/paging_key"[..]);
+    RocksEngine::open(&cluster.node(1).data_dir, &RocksSettings::default())
+        .unwrap()
+        .write(batch, Durability::Sync)
+        .unwrap();
+    cluster.node(1).start();
+    Client::connect(cluster.address(1)).page(queries[0], Some(&plain)).unwrap();
 }

@@ -58,3 +58,31 @@ fn each_chat_is_in_each_answer_once() {
         });
     }
 }
+
+/// The last page passes the stale entries of all rows, which have more bytes than a page may keep.
+#[test]
+fn the_rows_of_earlier_pages_take_no_memory() {
+    const CHATS: usize = 140;
+    let cluster = Cluster::with_long_timeouts("views-pages").with_nodes(1);
+    let mut client = Client::connect(cluster.address(0));
+    for statement in [&SCHEMA[0].replace('3', "1"), &SCHEMA[1].replace("last int", "last int, body text"), SCHEMA[3]] {
+        client.query(statement, Quorum).unwrap();
+    }
+    wait_until("the view is built", || !client.texts("SELECT view_name FROM system.built_views").is_empty());
+    // With these timestamps, the sweep leaves the stale entries for half a minute.
+    for (timestamp, change) in
+        [format!("body = '{}'", "x".repeat(1_000_000)), "last = 1".into(), "last = 2".into()].iter().enumerate()
+    {
+        for chat in 0..CHATS {
+            let update =
+                format!("UPDATE ks.chats USING TIMESTAMP {timestamp} SET {change} WHERE user = 0 AND chat = {chat}");
+            client.query(&update, Quorum).unwrap();
+        }
+    }
+    let (mut state, mut count) = (None::<Vec<u8>>, 0);
+    while count == 0 || state.is_some() {
+        let (rows, next) = client.page("SELECT * FROM ks.inbox WHERE user = 0", state.as_deref()).unwrap();
+        (state, count) = (next.map(|next| next.to_vec()), count + rows.len());
+    }
+    assert_eq!(count, CHATS);
+}

@@ -7,6 +7,7 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use ring::aead::{Aad, CHACHA20_POLY1305, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
 use starling_catalog::schema::Table;
+use starling_cluster::journal;
 use starling_cql_lite::protocol::error::CqlError;
 use starling_storage::engine::Durability;
 use starling_storage::store::Store;
@@ -24,7 +25,6 @@ type DatedKey = [u8; 40];
 
 pub(crate) struct PagingKey(Mutex<State>);
 
-#[derive(Default)]
 struct State {
     key: Option<DatedKey>,
     is_stored: bool,
@@ -46,7 +46,15 @@ impl PagingKey {
     pub fn new(store: &Store, platform: &dyn Platform) -> Self {
         let stored = store.meta().get(STORED_KEY).ok().flatten().and_then(|key| key[..].try_into().ok());
         let new = || [&platform.wall_us().to_be_bytes()[..], &platform.secret()?].concat().try_into().ok();
-        PagingKey(Mutex::new(State { key: stored.or_else(new), is_stored: stored.is_some(), ..State::default() }))
+        // The last node of a rolling upgrade sees no older member.
+        let is_upgraded = stored.is_none() && store.meta().get(journal::SNAPSHOT_KEY).is_ok_and(|log| log.is_some());
+        let plain_until_us = if is_upgraded { platform.monotonic_us() + PLAIN_GRACE_US } else { 0 };
+        PagingKey(Mutex::new(State {
+            key: stored.or_else(new),
+            is_stored: stored.is_some(),
+            has_old_member: false,
+            plain_until_us,
+        }))
     }
 
     /// The key to gossip.

@@ -13,8 +13,8 @@ use crate::coordinator::write::entries::EntryLevel;
 /// A write reaches its first replica within this many seconds after its entries, plus twice the margin of the repair watermark. A later
 /// write comes as a hint, a replay or a new proposal, and brings new entries.
 const IN_FLIGHT_S: u64 = 18;
-/// An entry from the future is removed only if its table keeps tombstones for this long, in seconds. The removal hides the entries of
-/// older writes, so the row must go on hiding those writes.
+/// An entry from the future is removed only if its row has moved for good, and its table keeps tombstones for this long, in seconds. The
+/// removal hides the entries of older writes, so the row must go on hiding those writes.
 const FUTURE_GRACE_S_MIN: u32 = 3_600;
 
 /// Entries whose rows are being read.
@@ -26,6 +26,8 @@ struct Judging {
     stale: Vec<StoredEntry>,
     /// The entries for the second pass.
     unmatched: Vec<StoredEntry>,
+    /// The stamp time at which the pass began.
+    began_us: i64,
 }
 
 pub(super) fn judge(work: &mut Work<'_>, mut entries: Vec<StoredEntry>, now_s: i64) {
@@ -36,22 +38,29 @@ pub(super) fn judge(work: &mut Work<'_>, mut entries: Vec<StoredEntry>, now_s: i
     if entries.iter().any(|entry| young_us.contains(&entry.timestamp_us)) {
         work.upkeep.sweep.come_back_by(0);
     }
-    let may_be_future = work.plan.base.options.gc_grace_s >= FUTURE_GRACE_S_MIN;
-    entries.retain(|entry| entry.timestamp_us < young_us.start || may_be_future && entry.timestamp_us >= young_us.end);
+    entries.retain(|entry| !young_us.contains(&entry.timestamp_us));
     begin_pass(work, entries, ConsistencyLevel::EachQuorum, now_s);
 }
 
 fn begin_pass(work: &mut Work<'_>, entries: Vec<StoredEntry>, level: ConsistencyLevel, now_s: i64) {
     let rows =
         RowFetch::new(&work.plan.base, entries.iter().flat_map(|entry| &entry.rows).cloned(), now_s).with_deletions();
-    judge_read_rows(work, Judging { entries, rows, level, stale: Vec::new(), unmatched: Vec::new() });
+    let began_us = work.context().clock.stamp_now().cast_signed();
+    judge_read_rows(work, Judging { entries, rows, level, stale: Vec::new(), unmatched: Vec::new(), began_us });
 }
 
 fn judge_read_rows(work: &mut Work<'_>, mut judging: Judging) {
-    let Judging { entries, rows, level, stale, unmatched } = &mut judging;
+    let Judging { entries, rows, level, stale, unmatched, began_us } = &mut judging;
+    let keeps_tombstones = work.plan.base.options.gc_grace_s >= FUTURE_GRACE_S_MIN;
     for entry in entries.extract_if(.., |entry| !entry.rows.iter().any(|row| rows.is_pending(row))) {
         match work.plan.standing(&entry, rows) {
             Standing::Current => {}
+            _ if entry.timestamp_us >= *began_us
+                && !(keeps_tombstones && work.plan.has_moved_for_good(&entry, rows)) =>
+            {
+                let at_ms = work.now_ms() + entry.timestamp_us.abs_diff(*began_us) / 1_000;
+                work.upkeep.sweep.come_back_by(at_ms);
+            }
             Standing::Unmatched if *level != ConsistencyLevel::All && !is_planted(Bug::SweepUnmatchedEntry) => {
                 unmatched.push(entry)
             }

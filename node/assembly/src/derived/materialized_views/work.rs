@@ -127,6 +127,8 @@ impl Work<'_> {
     pub fn fail(&mut self, error: &CqlError) {
         self.upkeep.retry_at_ms = self.now_ms() + RETRY_MS / 2 + self.context().platform.random() % RETRY_MS;
         self.upkeep.last_error = Some(error.to_string());
+        // The sweep may have passed entries without judging them.
+        self.upkeep.sweep.come_back_by(0);
         check::note_failure(self, error);
         // Missing replicas have alerts of their own.
         if matches!(error, CqlError::Server(_)) {

@@ -244,6 +244,14 @@ impl ViewPlan {
         };
         entry.rows.iter().map(of_row).max().unwrap_or(Standing::Unmatched)
     }
+
+    /// Whether each row of a stale entry has another place in the view, by a value without a TTL.
+    pub fn has_moved_for_good(&self, entry: &StoredEntry, base: &RowFetch) -> bool {
+        entry
+            .rows
+            .iter()
+            .all(|position| base.row(position).and_then(|row| self.shown_at(position, row, i64::MAX)).is_some())
+    }
 }
 
 impl StoredEntry {

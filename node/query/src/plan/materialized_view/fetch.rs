@@ -147,7 +147,7 @@ pub fn scan_command(table: &Table, (start, end): (Token, Token), rows: u32, now_
 }
 
 /// The approximate memory of a row, in bytes.
-pub(crate) fn row_bytes(row: &Row) -> usize {
+pub(super) fn row_bytes(row: &Row) -> usize {
     let value_bytes =
         |content: &CellContent| if let CellContent::Live { value, .. } = content { value.len() } else { 0 };
     let cells = row.columns.iter().flat_map(|column| &column.cells);

@@ -21,7 +21,6 @@ use starling_storage::model::{ColumnId, Position, Row};
 
 pub(crate) use entries::group;
 pub use entries::{NewEntries, Standing, StoredEntry};
-pub(crate) use fetch::row_bytes;
 pub use fetch::{RowFetch, scan_command};
 
 use super::errors::invalid;

@@ -2,16 +2,19 @@
 //! planner then reads these rows like those of any table.
 //!
 //! Writers may move a row during the read. The row's old entry outlasts the read, so the read meets the row at least once. The row then
-//! counts at the place that it has at that moment. If the read has yet to reach that place, it meets the row again there.
+//! counts at the place that it has at that moment. If the read has yet to reach that place, the row waits for it.
 
 use std::cmp::Ordering;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use bytes::Bytes;
 use starling_cql_lite::protocol::error::CqlError;
 use starling_planted::{Bug, Limit, is_planted, limit};
 use starling_ring::Token;
-use starling_storage::model::{Marker, Partition, Position, ReadCommand, ReadResult, ReadTarget, Row, Slice};
+use starling_storage::model::{
+    CellContent, ColumnId, Marker, Partition, Position, ReadCommand, ReadResult, ReadTarget, Row, Slice,
+};
 use xxhash_rust::xxh3::{xxh3_128, xxh3_128_with_seed};
 
 use super::entries::{group, is_leaving};
@@ -28,6 +31,10 @@ const UNBUILT_ROWS_MAX: usize = 10_000;
 const UNBUILT_BYTES_MAX: usize = 16 << 20;
 /// Maximum number of stale entries that one read reports.
 const SUSPECTS_MAX: usize = 1_024;
+/// Maximum memory of the rows that wait for the read to reach their places, in bytes. Further such rows are read again there.
+const AHEAD_BYTES_MAX: u32 = 4 << 20;
+/// The memory of a kept row besides its keys and cells, in bytes.
+const ROW_BYTES: usize = 256;
 
 /// An answer for the planner, and the last token that it covers if that is not the end of its range.
 pub(crate) type Answer = (ReadResult, Option<Token>);
@@ -38,6 +45,8 @@ pub(crate) struct Scope<'a> {
     pub targets: &'a [ReadTarget],
     /// The index of the target that is being read.
     pub present: usize,
+    /// Whether the query needs the cells of a column.
+    pub needs: &'a dyn Fn(ColumnId) -> bool,
 }
 
 /// The state of a read of a view.
@@ -52,6 +61,8 @@ pub(crate) struct ViewRead {
     pub suspects: Vec<StoredEntry>,
     /// Hashes of the base rows that have got their place, or have none in the query. It stays empty if rows cannot move.
     settled: BTreeSet<u128>,
+    /// The settled rows whose places the read has yet to reach, with their hashes.
+    ahead: BTreeMap<Position, (u128, Row)>,
     /// The rows that have moved to places which earlier answers have covered, each with the index of its target.
     pub passed: Vec<(usize, Position, Row)>,
 }
@@ -112,6 +123,7 @@ impl ViewRead {
             entries_max: limit(Limit::AnswerRows, ENTRIES_MAX),
             suspects: Vec::new(),
             settled: BTreeSet::new(),
+            ahead: BTreeMap::new(),
             passed: Vec::new(),
         }
     }
@@ -165,6 +177,9 @@ impl ViewRead {
             self.stage = Stage::Rows(batch);
             return Ok(None);
         }
+        if 4 * batch.rows.size_bytes() < limit(Limit::LargeAnswerBytes, ROWS_BYTES_MAX) as usize {
+            self.entries_max = (2 * self.entries_max).min(limit(Limit::AnswerRows, ENTRIES_MAX));
+        }
         Ok(Some(self.end_batch(wanted, scope, *batch)))
     }
 
@@ -197,7 +212,7 @@ impl ViewRead {
 
     fn end_batch(&mut self, wanted: &ReadCommand, scope: Scope<'_>, batch: Batch) -> Answer {
         let Batch { entries, leaving, per_partition_limit, mut until, covered_to, rows } = batch;
-        let mut shown: BTreeMap<Position, (u128, Row)> = BTreeMap::new();
+        let mut shown = std::mem::take(&mut self.ahead);
         for (base_row, row) in rows.into_rows() {
             let mut position = self.plan.shown_at(&base_row, &row, wanted.now_s);
             if is_planted(Bug::TrustViewEntry) && position.is_some() {
@@ -227,17 +242,29 @@ impl ViewRead {
             Some(until) => compare(position, until, wanted.reversed).is_le(),
             None => covered_to.is_none_or(|covered_to| position.token <= covered_to),
         };
-        let mut answered = Vec::new();
-        for (position, (hash, row)) in shown {
+        let (mut answered, mut room_bytes) = (Vec::new(), limit(Limit::LargeAnswerBytes, AHEAD_BYTES_MAX) as usize);
+        for (mut position, (hash, mut row)) in shown {
             let target = match is_in_target(&wanted.target, &position) {
                 true => Some(scope.present),
                 false => scope.targets.iter().position(|target| is_in_target(target, &position)),
             };
             match target.filter(|_| is_in_slices(&wanted.slices, &position)) {
-                Some(target) if target > scope.present => continue,
-                Some(target) if !is_wanted(wanted, &position) => self.passed.push((target, position, row)),
-                Some(_) if is_covered(&position) => answered.push((position, row)),
-                Some(_) => continue,
+                Some(target) if target <= scope.present && !is_wanted(wanted, &position) => {
+                    self.passed.push((target, position, row))
+                }
+                Some(target) if target == scope.present && is_covered(&position) => answered.push((position, row)),
+                Some(_) => {
+                    row.columns.retain(|data| (scope.needs)(data.column));
+                    room_bytes = room_bytes.saturating_sub(kept_bytes(&position, &row));
+                    if room_bytes == 0 || self.plan.key_column.is_none() {
+                        self.settled.remove(&hash);
+                        continue;
+                    }
+                    if !self.settled.contains(&hash) {
+                        detach(&mut position, &mut row);
+                    }
+                    self.ahead.insert(position, (hash, row));
+                }
                 None => {}
             }
             self.settled.extend(self.plan.key_column.map(|_| hash));
@@ -332,4 +359,21 @@ pub(super) fn is_in_slices(slices: &[Slice], row: &Position) -> bool {
     let key = row.clustering.as_deref().unwrap_or_default();
     slices.is_empty()
         || slices.get(slices.partition_point(|slice| slice.end[..] <= *key)).is_some_and(|slice| slice.contains(key))
+}
+
+/// Copies a row's bytes, which share the memory of a whole answer.
+pub(crate) fn detach(position: &mut Position, row: &mut Row) {
+    let copy = |bytes: &mut Bytes| *bytes = Bytes::copy_from_slice(bytes);
+    copy(&mut position.key);
+    for cell in row.columns.iter_mut().flat_map(|data| &mut data.cells) {
+        cell.path.iter_mut().for_each(copy);
+        if let CellContent::Live { value, .. } = &mut cell.content {
+            copy(value);
+        }
+    }
+}
+
+/// The memory of a row that a read keeps, in bytes.
+pub(crate) fn kept_bytes(position: &Position, row: &Row) -> usize {
+    ROW_BYTES + position.key.len() + position.clustering.as_ref().map_or(0, Bytes::len) + row_bytes(row)
 }

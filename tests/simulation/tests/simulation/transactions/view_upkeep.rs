@@ -1,6 +1,7 @@
 //! The sweep removes the stale entries of all writes without disturbing queries, and the check finds exactly the missing entries.
 
 use starling_ring::Token;
+use starling_simulation::cost::{Activity, Payer};
 use starling_simulation::transactions::{Layout, Reply, Script, Step, Treatment};
 use starling_storage::live::live_rows;
 use starling_storage::model::{ReadCommand, ReadTarget};
@@ -112,4 +113,39 @@ fn a_view_can_be_created_without_a_grace_time() {
     run(&mut script, 0, "INSERT INTO sim.t (p, k) VALUES (1, 1)");
     script.start(&[2]);
     assert_eq!(shown(&mut script, 2, "k"), [1]);
+}
+
+/// The entry's tombstone could outlast the row's tombstone, and would then hide the entry of a new row.
+#[test]
+fn the_entry_of_a_row_that_was_deleted_in_the_future_stays_until_that_time() {
+    let mut script = with_view(3, VIEW);
+    run(&mut script, 0, "ALTER TABLE sim.t WITH gc_grace_seconds = 864000");
+    let at_us = script.now_us() + 60_000_000;
+    run(&mut script, 0, &format!("UPDATE sim.t USING TIMESTAMP {at_us} SET k = 1 WHERE p = 1"));
+    run(&mut script, 0, &format!("DELETE FROM sim.t USING TIMESTAMP {} WHERE p = 1", at_us + 1));
+    script.run_until("the entry is removed", |script| removed(script) > 0);
+    assert!(script.now_us() > at_us);
+}
+
+#[test]
+fn a_query_reads_a_row_once_however_often_the_row_has_moved() {
+    let mut script = Script::metered(Layout::of(3));
+    run(&mut script, 0, "CREATE TABLE sim.t (p int, c int, k int, body text, PRIMARY KEY (p, c))");
+    run(
+        &mut script,
+        0,
+        "CREATE MATERIALIZED VIEW sim.mv AS SELECT * FROM sim.t WHERE p IS NOT NULL AND c IS NOT NULL AND k IS NOT NULL PRIMARY KEY (c, k, p)",
+    );
+    script.run_for(10_000);
+    let body = "x".repeat(500_000);
+    (0..24).for_each(|p| run(&mut script, 0, &format!("INSERT INTO sim.t (p, c, body) VALUES ({p}, 0, '{body}')")));
+    let [settled, moved] = [0..24, 24..240].map(|moves| {
+        moves.for_each(|k| run(&mut script, 0, &format!("UPDATE sim.t SET k = {k} WHERE p = {} AND c = 0", k % 24)));
+        script.take_costs();
+        assert!(
+            matches!(script.ask(0, cql("SELECT p FROM sim.mv WHERE c = 0")), Reply::Rows(rows) if rows.len() == 24)
+        );
+        script.take_costs()[&(Payer::Requests, Activity::Read)].bytes
+    });
+    assert!(moved < 2 * settled, "{moved} bytes instead of {settled}");
 }

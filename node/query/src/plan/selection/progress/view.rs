@@ -4,29 +4,28 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use bytes::Bytes;
 use starling_cql_lite::protocol::error::CqlError;
 use starling_ring::Token;
 use starling_storage::live::live_rows;
-use starling_storage::model::{CellContent, Partition, Position, ReadCommand, ReadResult, Row};
+use starling_storage::model::{Partition, Position, ReadCommand, ReadResult, Row};
 use starling_storage::packed::PackedRows;
 
 use super::{ReadProgress, State};
 use crate::plan::errors::invalid;
-use crate::plan::materialized_view::read::{Answer, Scope, ViewRead, is_wanted, ungroup};
-use crate::plan::materialized_view::{ViewPlan, group, row_bytes};
+use crate::plan::materialized_view::read::{Answer, Scope, ViewRead, detach, is_wanted, kept_bytes, ungroup};
+use crate::plan::materialized_view::{ViewPlan, group};
 use crate::plan::selection::paging::PagingState;
 use crate::plan::selection::read::ReadOperation;
 
 /// Maximum memory of the kept rows, in bytes. A page that needs more fails if a row moves to a place that it has passed.
 const KEPT_BYTES_MAX: usize = 128 << 20;
-/// The memory of a kept row besides its keys and cells, in bytes.
-const ROW_BYTES: usize = 256;
 
 #[derive(Debug)]
 pub(super) struct ViewPage {
     pub read: ViewRead,
     start: Option<PagingState>,
+    /// The index of the first target, and the first command. Earlier rows belong to earlier pages.
+    first: Option<(usize, ReadCommand)>,
     /// The rows so far that pass the filters, by the index of their target. They have only the needed cells.
     kept: BTreeMap<usize, BTreeMap<Position, Row>>,
     kept_bytes: usize,
@@ -37,7 +36,7 @@ pub(super) struct ViewPage {
 impl ViewPage {
     pub fn new(plan: &Arc<ViewPlan>, operation: &ReadOperation) -> Self {
         let (read, start) = (ViewRead::new(plan, operation.now_s), operation.resume.clone());
-        ViewPage { read, start, kept: BTreeMap::new(), kept_bytes: 0, lacking: 0 }
+        ViewPage { read, start, first: None, kept: BTreeMap::new(), kept_bytes: 0, lacking: 0 }
     }
 }
 
@@ -49,7 +48,9 @@ impl ReadProgress {
         wanted: &ReadCommand,
         (found, covered_to): Answer,
     ) -> Result<(), CqlError> {
-        let scope = Scope { targets: &self.operation.targets, present: self.target };
+        page.first.get_or_insert_with(|| (self.target, wanted.clone()));
+        let needs = |column| self.operation.plan.needed_cells.has(column);
+        let scope = Scope { targets: &self.operation.targets, present: self.target, needs: &needs };
         let mut answer = page.read.feed((wanted, scope), found, covered_to)?;
         if page.read.can_rows_move() {
             return answer.map_or(Ok(()), |answer| self.feed_moving_rows(page, answer));
@@ -67,10 +68,14 @@ impl ReadProgress {
         let ignores_order =
             plan.aggregates() && plan.grouping.is_none() && self.operation.per_partition_limit.is_none();
         for (target, position, row) in std::mem::take(&mut page.read.passed) {
+            let is_of_earlier_page = page
+                .first
+                .as_ref()
+                .is_some_and(|(first, command)| target < *first || target == *first && !is_wanted(command, &position));
             let partitions = group([(position, row)]);
             if ignores_order {
                 self.add_out_of_order(&partitions[0])?;
-            } else {
+            } else if !is_of_earlier_page {
                 page.lacking += self.keep(page, target, partitions)?;
             }
         }
@@ -108,8 +113,7 @@ impl ReadProgress {
         let count = partitions.iter().map(|partition| partition.rows.len()).sum();
         for (mut position, mut row) in ungroup(partitions) {
             row.columns.retain(|data| self.operation.plan.needed_cells.has(data.column));
-            page.kept_bytes +=
-                ROW_BYTES + position.key.len() + position.clustering.as_ref().map_or(0, Bytes::len) + row_bytes(&row);
+            page.kept_bytes += kept_bytes(&position, &row);
             if page.kept_bytes > KEPT_BYTES_MAX {
                 page.kept.clear();
                 break;
@@ -144,17 +148,5 @@ impl ReadProgress {
             self.feed_rows(ReadResult { partitions, cuts: Vec::new(), truncated_at }, covered_to)?;
         }
         Ok(())
-    }
-}
-
-/// Copies a row's bytes, which share the memory of a whole answer.
-fn detach(position: &mut Position, row: &mut Row) {
-    let copy = |bytes: &mut Bytes| *bytes = Bytes::copy_from_slice(bytes);
-    copy(&mut position.key);
-    for cell in row.columns.iter_mut().flat_map(|data| &mut data.cells) {
-        cell.path.iter_mut().for_each(copy);
-        if let CellContent::Live { value, .. } = &mut cell.content {
-            copy(value);
-        }
     }
 }
