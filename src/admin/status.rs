@@ -67,6 +67,9 @@ pub fn print(status: &Value) {
     if let Some(problem) = status["clock_problem"].as_str() {
         println!("This node has a clock problem: {problem}.");
     }
+    if let Some(nodes) = status["disagreeing_clocks"].as_str() {
+        println!("Clocks disagree: {nodes}.");
+    }
     if let Some(nodes) = status["background_waits_for"].as_str() {
         println!("Repair, purging, change streams and the builds of views may wait: {nodes}.");
     }

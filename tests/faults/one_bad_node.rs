@@ -210,6 +210,9 @@ fn jump_and_restart(name: &str, is_ahead: bool) {
     assert_available(&all, || ());
     assert!(admin_ok(cluster.address(BAD), &["status"]).contains("the cluster's time, which it uses instead"));
     assert!(!admin_ok(cluster.address(0), &["status"]).contains("clock problem"));
+    assert!(
+        admin_ok(cluster.address(0), &["status"]).contains(&format!("Clocks disagree: {} is", cluster.address(BAD)))
+    );
 }
 
 #[test]

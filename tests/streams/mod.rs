@@ -7,6 +7,7 @@ mod limits;
 mod log;
 mod recipes;
 mod restore;
+mod wrong_clocks;
 
 use std::collections::BTreeMap;
 use std::process::Command;

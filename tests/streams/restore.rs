@@ -7,14 +7,14 @@ use crate::harness::{admin, admin_ok, admin_refused, wait_until};
 
 impl Shop {
     /// The cluster's time in the form that `--until` takes, between two writes.
-    fn moment(&self) -> String {
+    pub(super) fn moment(&self) -> String {
         std::thread::sleep(Duration::from_millis(30));
         let now = self.client.lines("SELECT toTimestamp(now()) FROM system.local").remove(0);
         std::thread::sleep(Duration::from_millis(30));
         now
     }
 
-    fn restore(&self, snapshot: &str, until: &str, into: &str) -> String {
+    pub(super) fn restore(&self, snapshot: &str, until: &str, into: &str) -> String {
         admin_ok(self.cluster.address(0), &["restore", snapshot, "shop.orders", "--until", until, "--into", into])
     }
 

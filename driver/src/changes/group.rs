@@ -46,13 +46,16 @@ struct Member {
 }
 
 impl Member {
-    async fn renew(&self) -> Result<(), DriverError> {
-        let (update, began) = (
-            format!("UPDATE {} USING TTL {MEMBER_TTL_S} SET members = members + ? WHERE group_name = ?", self.table),
-            Instant::now(),
-        );
+    async fn write_entries(&self, ids: Vec<Value>) -> Result<(), DriverError> {
+        let update =
+            format!("UPDATE {} USING TTL {MEMBER_TTL_S} SET members = members + ? WHERE group_name = ?", self.table);
         let options = quorum().idempotent().timeout_ms(3_000);
-        self.session.cql(&update, (Value::Set(vec![Value::Uuid(self.id)]), &self.group)).options(options).run().await?;
+        self.session.cql(&update, (Value::Set(ids), &self.group)).options(options).run().await.map(drop)
+    }
+
+    async fn renew(&self) -> Result<(), DriverError> {
+        let began = Instant::now();
+        self.write_entries(vec![Value::Uuid(self.id)]).await?;
         let since = self.leased_since().unwrap_or_else(Instant::now);
         *self.lease.lock().unwrap_or_else(PoisonError::into_inner) = Some((since, began));
         Ok(())
@@ -67,6 +70,8 @@ impl Member {
 pub(super) struct Group {
     member: Member,
     renewals: Option<JoinHandle<()>>,
+    /// When this member has last shortened the entries of other members.
+    shortened_at: Mutex<Option<Instant>>,
 }
 
 impl Drop for Group {
@@ -86,7 +91,7 @@ impl Group {
             id: Uuid::new_v4(),
             lease: Arc::default(),
         };
-        Group { member, renewals: None }
+        Group { member, renewals: None, shortened_at: Mutex::default() }
     }
 
     pub fn id(&self) -> Uuid {
@@ -118,7 +123,9 @@ impl Group {
     /// Reads the live members in their order, and the cursors. A new group has no cursors.
     pub async fn read(&self) -> Result<(Vec<Uuid>, Vec<Cursor>), ChangeError> {
         let Member { session, table, group, .. } = &self.member;
-        let select = format!("SELECT members, shard, {} FROM {table} WHERE group_name = ?", COLUMNS.join(", "));
+        let columns =
+            format!("members, ttl(members) AS ttls, toTimestamp(now()) AS now, shard, {}", COLUMNS.join(", "));
+        let select = format!("SELECT {columns} FROM {table} WHERE group_name = ?");
         let rows: Vec<Row> = session.cql(&select, (group,)).options(quorum()).all().await?;
         let cursor = |(shard, row): (i32, &Row)| {
             if row.get::<i32>("shard")? != shard {
@@ -126,7 +133,9 @@ impl Group {
             }
             let position = Position {
                 sequence: row.get("sequence")?,
-                complete_until: milliseconds(row, "complete_until"),
+                // A time in the future comes from clocks that were wrong.
+                complete_until: milliseconds(row, "complete_until")
+                    .filter(|at_ms| Some(*at_ms) <= milliseconds(row, "now")),
                 started_at: milliseconds(row, "started_at").unwrap_or(0),
                 began_with: milliseconds(row, "began_with").unwrap_or(0),
                 scan_from: row.get("scan_from")?,
@@ -136,8 +145,28 @@ impl Group {
             Ok(Cursor { owner: row.get("owner")?, fencing_token: row.get("fencing_token")?, position })
         };
         let members: Option<Vec<Uuid>> = rows.first().map(|row| row.get("members")).transpose()?.flatten();
+        if let (Some(members), Some(Value::List(ttls))) = (&members, rows.first().and_then(|row| row.value("ttls"))) {
+            self.shorten_entries(members, ttls).await?;
+        }
         let cursors = (0..).zip(rows.iter().filter(|row| row.value("shard") != Some(&Value::Null))).map(cursor);
         Ok((members.unwrap_or_default(), cursors.collect::<Result<_, _>>()?))
+    }
+
+    /// Renews the entries that were written while a clock was ahead. A dead member would otherwise keep its shards for as long as that
+    /// clock's error.
+    async fn shorten_entries(&self, members: &[Uuid], ttls: &[Value]) -> Result<(), DriverError> {
+        let is_long =
+            |ttl: &Value| matches!(ttl, Value::Int(ttl_s) if u64::from(ttl_s.unsigned_abs()) > 2 * MEMBER_TTL_S);
+        let long =
+            Vec::from_iter(members.iter().zip(ttls).filter(|(_, ttl)| is_long(ttl)).map(|(id, _)| Value::Uuid(*id)));
+        let shortened_at = || self.shortened_at.lock().unwrap_or_else(PoisonError::into_inner);
+        // The pause lets an entry expire even if the nodes disagree about its TTL.
+        let is_due = shortened_at().is_none_or(|at| at.elapsed().as_secs() >= 3 * MEMBER_TTL_S);
+        if is_due && !long.is_empty() {
+            self.member.write_entries(long).await?;
+            *shortened_at() = Some(Instant::now());
+        }
+        Ok(())
     }
 
     /// Writes some cursors, each with its shard and the fencing token that it must have; `None` for a new cursor. Returns whether all were

@@ -86,6 +86,8 @@ impl ShardReader {
 
     pub fn on_head(&mut self, tables: &Tables, head: Head) -> Result<(), ChangeError> {
         self.position.check(&head, &tables.name)?;
+        // The stream takes its mark back after the clocks were ahead.
+        self.position.complete_until.take_if(|at_ms| Some(*at_ms) > head.complete_until);
         self.head = Some(head);
         self.note_progress();
         Ok(())

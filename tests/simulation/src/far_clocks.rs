@@ -19,9 +19,6 @@ pub const POLL_US: u64 = 100_000;
 /// Range of the operator's pause between two commands, in microseconds.
 const PAUSE_US: (u64, u64) = (300_000, 5_000_000);
 
-/// A node may lift any driver's write while the stored timestamps are ahead by less than this, in microseconds.
-const PASSING_US: u64 = 600_000_000;
-
 /// A command in flight.
 #[derive(Clone, Copy, Debug)]
 pub struct Command {
@@ -94,8 +91,7 @@ impl World {
     /// the timestamp.
     pub(crate) fn with_kept_timestamp(&self, coordinator: &Life, mut request: ClientRequest) -> ClientRequest {
         let clock = coordinator.node.clock();
-        let is_passing_future_data = clock.reads_before_writes() && clock.metrics().drawn_us < PASSING_US;
-        if (self.has_far_clocks() && clock.stamp_lead_us() > 0 || is_passing_future_data)
+        if (self.has_far_clocks() && clock.stamp_lead_us() > 0 || clock.reads_before_writes())
             && let ClientRequest::Query { text, parameters } = &mut request
             && let Some(timestamp_us) = parameters.timestamp_us.take()
         {

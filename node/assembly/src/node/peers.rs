@@ -55,6 +55,14 @@ impl Node {
         (!named.is_empty()).then(|| named.join(", "))
     }
 
+    /// Names the first nodes whose clocks disagree with this node's time; `None` if there are none.
+    pub fn describe_other_clocks(&self) -> Option<String> {
+        let (cluster, clocks) = (self.cluster_state()?, self.context.clock.disagreeing().into_iter().take(NAMED_MAX));
+        let named =
+            Vec::from_iter(clocks.map(|(host, offset)| format!("{} is {offset} this node", cluster.node_name(host))));
+        (!named.is_empty()).then(|| named.join(", "))
+    }
+
     /// Publishes this node's values, and reads the values of the other nodes.
     pub(super) fn follow_gossip(&self) {
         let (context, now_us) = (&*self.context, self.context.now().us);

@@ -167,9 +167,10 @@ impl QueryProcessor {
         let now_us = self.context.clock.now_us();
         // A driver's timestamp would lose to the stored data while the cluster's timestamps are ahead of the wall clock.
         let client_timestamp_us = parameters.timestamp_us.filter(|_| self.context.clock.stamp_us(now_us) == now_us);
+        let disputed_s = if writes { 0 } else { self.context.clock.disputed_s() };
         Ok(BindContext {
             now_us,
-            now_s: parameters.now_s.unwrap_or_else(|| now_us.div_euclid(1_000_000)),
+            now_s: parameters.now_s.unwrap_or_else(|| now_us.div_euclid(1_000_000) - disputed_s),
             client_timestamp_us,
             stamp,
             entropy: (u128::from(platform.random()) << 64) | u128::from(platform.random()),

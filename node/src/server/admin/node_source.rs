@@ -62,6 +62,7 @@ impl AdminSource for NodeSource {
                 let mut status =
                     status::status_of(&log, self.node.cluster_state().as_deref(), self.node.resync.is_complete());
                 status["clock_problem"] = self.node.clock().problem().into();
+                status["disagreeing_clocks"] = self.node.describe_other_clocks().into();
                 status["background_waits_for"] = self.node.describe_awaited().into();
                 status["timestamps_ahead_seconds"] = self.node.clock().stamp_lead_us().div_ceil(1_000_000).into();
                 status::with_full_disks(status, &self.node, self.world.disk.is_low())

@@ -165,9 +165,9 @@ impl Kafka {
         .await
     }
 
-    /// Sends `complete_until` to its own topic, if it has advanced and the last one is not too recent.
+    /// Sends `complete_until` to its own topic, if it has changed and the last one is not too recent.
     pub async fn write_mark(&mut self, encoder: &Encoder, at_ms: i64, is_last: bool) -> Result<(), String> {
-        if self.mark.is_some_and(|(last_ms, sent_at)| last_ms >= at_ms || sent_at.elapsed() < MARK_INTERVAL && !is_last)
+        if self.mark.is_some_and(|(last_ms, sent_at)| last_ms == at_ms || sent_at.elapsed() < MARK_INTERVAL && !is_last)
         {
             return Ok(());
         }

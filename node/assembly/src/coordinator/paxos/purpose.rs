@@ -109,6 +109,7 @@ impl Transaction {
         let table = self.table.table;
         match &self.purpose {
             Purpose::Write { write, .. } => {
+                let now_s = self.purpose.now_s().unwrap_or(now_s - context.clock.disputed_s());
                 let command = write.read_command(now_s);
                 Some(ReadCommand {
                     table,
@@ -234,7 +235,7 @@ impl Proposer {
                 if let Some(outcome) = round.earlier_outcome(findings, *request_id)? {
                     return Ok(Decision::Known(outcome));
                 }
-                let verdict = write.evaluate_at(&data, *ballot, *now_s, *clock_s)?;
+                let verdict = write.evaluate_as_of((&data, command.now_s), *ballot, *now_s, *clock_s)?;
                 // Data that is still later after one restart is from a concurrent plain write, which may win.
                 if let Verdict::Apply(Some(mutation)) = &verdict
                     && let Some(timestamp) = self.hiding_timestamp(round, &data, mutation)?
@@ -247,7 +248,7 @@ impl Proposer {
                         let mutation = mutation.map(|mutation| Mutation { table: command.table, ..mutation });
                         (Outcome::Applied(mutation.clone()), mutation)
                     }
-                    Verdict::Reject => (Outcome::Rejected(data, *now_s), None),
+                    Verdict::Reject => (Outcome::Rejected(data, command.now_s), None),
                 };
                 let record = |id| match &outcome {
                     Outcome::Applied(_) if *covers_level => round.record(&self.context, id, &Outcome::Applied(None)),
@@ -255,7 +256,7 @@ impl Proposer {
                         let partition = Partition::empty(mutation.partition.token, mutation.partition.key.clone());
                         round.record(&self.context, id, &Outcome::Applied(Some(Mutation { partition, ..*mutation })))
                     }
-                    Outcome::Rejected(data, _) => {
+                    Outcome::Rejected(data, now_s) => {
                         let shown = Some(write.shown_part(data, *now_s))
                             .filter(|shown| shown.encode().len() <= SHOWN_BYTES_MAX);
                         round.record(&self.context, id, &Outcome::Rejected(shown.unwrap_or_default(), *now_s))

@@ -15,7 +15,7 @@ use starling_cql_lite::protocol::error::CqlError;
 use starling_ordering::time::Stamp;
 use starling_query::plan::{TableMutation, for_each_conflict, lift, read_of_written};
 use starling_ring::{ConsistencyLevel, HostId};
-use starling_storage::model::Position;
+use starling_storage::model::{Partition, Position};
 
 use super::legs::{requirements, written_replicas};
 use crate::coordinator::Coordinator;
@@ -29,9 +29,9 @@ const PAUSE_MS: u64 = 20;
 /// Maximum number of partitions that one write reads at a time.
 const READS_MAX: usize = 32;
 
-/// A stored timestamp that is ahead by less than the allowed skew may be from a driver's good clock. So a driver's write is lifted above
-/// it only while the wrong timestamps end within this time, in microseconds.
-const ENDING_US: i64 = 600_000_000;
+/// A deletion that cannot read all its rows is lifted this far above the latest stored stamp, in microseconds. That covers the lifted
+/// writes that other nodes have not told yet.
+const UNREAD_LEAD_US: i64 = 100_000;
 
 /// The timestamps of a write that may be lifted.
 #[derive(Clone, Copy)]
@@ -162,6 +162,16 @@ impl Coordinator {
                 return self.give_up_lookup(lookup, turn);
             }
         }
+        let is_late = deadline_ms - now_ms < self.context.config.settings.write_request_timeout.ms / 2;
+        if is_late
+            && lookup.resume.is_some()
+            && let Some(conflicts) = self.conflicts_of_unread_rows(&mutation.partition)
+        {
+            for (written_us, stored_us) in conflicts {
+                note_conflict(&mut lookup.conflicts, written_us, stored_us);
+            }
+            return self.end_lookup(lookup, Ok(()), turn);
+        }
         let gather = match &lookup.answered {
             Some(answered) => Gather::quorum(&voters, answered, (now_ms + deadline_ms).div_ceil(2)),
             None => {
@@ -179,9 +189,17 @@ impl Coordinator {
         });
     }
 
+    /// The conflicts that a deletion of many rows may have; `None` for other writes.
+    fn conflicts_of_unread_rows(&self, written: &Partition) -> Option<Vec<(i64, i64)>> {
+        self.context.clock.future_until().filter(|_| written.rows.is_empty())?;
+        let stored_us = timestamp_us(self.context.clock.latest_stored()).saturating_add(UNREAD_LEAD_US);
+        let deletions = written.range_tombstones.iter().map(|range| range.deletion).chain(written.deletion);
+        Some(deletions.filter(|one| one.timestamp_us <= stored_us).map(|one| (one.timestamp_us, stored_us)).collect())
+    }
+
     fn give_up_lookup(&self, lookup: Lookup, turn: &mut WorkBatch) {
         let reason = "stored timestamps from the future could hide it, and no quorum of its replicas has answered a read of \
-                      its rows. Start the replicas that are down, and run `starling admin accept-clocks`";
+                      its rows in time. Start any replicas that are down, and run `starling admin accept-clocks`";
         self.end_lookup(lookup, Err(reason), turn);
     }
 
@@ -207,6 +225,11 @@ impl Coordinator {
     }
 }
 
+fn note_conflict(conflicts: &mut BTreeMap<i64, i64>, written_us: i64, stored_us: i64) {
+    let newest_us = conflicts.entry(written_us).or_insert(stored_us);
+    *newest_us = stored_us.max(*newest_us);
+}
+
 impl Lookup {
     fn take(&mut self, gather: Gather) {
         self.answered.get_or_insert_default().extend(gather.succeeded.iter().map(|(host, _)| *host));
@@ -214,8 +237,7 @@ impl Lookup {
             for stored in &found.partitions {
                 for_each_conflict(&self.part.table, stored, &self.part.mutation, |written_us, stored_us| {
                     if self.future_us.contains(&stored_us) {
-                        let newest_us = self.conflicts.entry(written_us).or_insert(stored_us);
-                        *newest_us = stored_us.max(*newest_us);
+                        note_conflict(&mut self.conflicts, written_us, stored_us);
                     }
                 });
             }
@@ -231,14 +253,17 @@ impl Lookup {
             Liftable::All => self.conflicts.keys().copied().collect(),
             Liftable::Defaults(driver_us) => {
                 let stamp_us = timestamp_us(self.part.mutation.issue_stamp);
-                let is_ending = *self.future_us.end() < reachable_us.saturating_add(ENDING_US);
                 self.conflicts.retain(|written_us, stored_us| {
                     let is_from = |at_us: i64| (at_us.saturating_sub(1)..=at_us).contains(written_us);
-                    let is_wrong = *stored_us > reachable_us || is_ending && driver_us.is_some_and(is_from);
-                    // A client that sends timestamps from the future orders its writes itself.
-                    is_from(stamp_us) || is_wrong && *written_us <= reachable_us
+                    // USING TIMESTAMP may lose to a timestamp that a good clock can have given.
+                    is_from(stamp_us) || driver_us.is_some_and(is_from) || *stored_us > reachable_us
                 });
-                driver_us.filter(|at_us| *at_us <= reachable_us).into_iter().chain([stamp_us]).collect()
+                let newest_us = self.conflicts.values().max().copied();
+                driver_us
+                    .filter(|at_us| Some(at_us.saturating_sub(1)) <= newest_us)
+                    .into_iter()
+                    .chain([stamp_us])
+                    .collect()
             }
         };
         let is_lifted =

@@ -165,7 +165,8 @@ fn group(
         let sequence = number(&row, "sequence").unwrap_or(0).unsigned_abs();
         let behind = head.map_or(0, |head| head.last_sequence.saturating_sub(sequence));
         let is_lost = head.is_some_and(|head| number(&row, "started_at") != Some(head.started_us / 1_000));
-        let since_ms = number(&row, "complete_until").or(number(&row, "began_with")).filter(|_| behind > 0 || is_lost);
+        let complete_until_ms = number(&row, "complete_until").filter(|at_ms| at_ms / 1_000 <= now_s);
+        let since_ms = complete_until_ms.or(number(&row, "began_with")).filter(|_| behind > 0 || is_lost);
         let since_s =
             since_ms.map_or(now_s, |at_ms| at_ms / 1_000).min(if is_lost { now_s - i64::from(ttl_s) } else { now_s });
         status.changes_behind += behind;

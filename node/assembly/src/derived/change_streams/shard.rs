@@ -305,7 +305,12 @@ impl Shard {
         };
         publisher.postpone(&postponed);
         match publisher.draft(&round) {
-            Some(draft) => {
+            Some(mut draft) => {
+                if let Some(block) = &mut draft.append.block {
+                    // A restore skips the blocks from before its snapshot, whose clocks may have been ahead.
+                    block.appended_at = block.appended_at.max(tick.context.clock.latest_stored());
+                    draft.append.head.last_block_at = block.appended_at;
+                }
                 self.send_append(tick, &draft);
                 self.phase = Phase::Append(draft);
             }

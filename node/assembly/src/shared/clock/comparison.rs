@@ -94,6 +94,21 @@ impl Comparison {
         self.jumped_us.is_some_and(|at_us| now_us < at_us + PATIENCE_US) && self.awaits_clocks(now_us)
     }
 
+    /// How far an unconfirmed time is ahead of the earliest clock. A clock whose lead is below `least_us` is certainly wrong.
+    fn disputed_us(&self, least_us: i64) -> i64 {
+        let leads_us = self.clocks().map(|(clock, _)| clock.lead_us).filter(|lead_us| *lead_us >= least_us);
+        let earliest_us = leads_us.min().filter(|_| self.time.support == Support::Own);
+        earliest_us.map_or(0, |earliest_us| self.time.lead_us.saturating_sub(earliest_us).max(0))
+    }
+
+    /// The number of members that use their own clock, although it disagrees with this node's time. That happens if the clocks of a
+    /// datacenter drift away together.
+    pub fn count_apart(&self, max_skew_us: u64) -> usize {
+        let time = Reading::exact(self.time.lead_us);
+        let readings = self.other_members().filter_map(|peer| Some([peer.clock?.0, peer.vouched?.0]));
+        readings.filter(|both| both.iter().all(|one| !one.agrees(time, 2 * max_skew_us))).count()
+    }
+
     fn elect(&mut self, now_us: u64, own_us: i64, max_skew_us: u64) {
         if own_us.saturating_sub(std::mem::replace(&mut self.own_us, own_us)) > max_skew_us.cast_signed() {
             (self.jumped_us, self.next_ask_us) = (Some(now_us), now_us);
@@ -174,6 +189,7 @@ impl NodeClock {
         let own_us = lead_us(now_us, wall_us);
         comparison.elect(now_us, own_us, self.max_skew_us);
         self.lead_us.store(comparison.time.lead_us, Ordering::Relaxed);
+        self.disputed_s.store(comparison.disputed_us(lead_us(now_us, self.passed_us)) / 1_000_000, Ordering::Relaxed);
         self.follow_time_back();
         let may_write = self.reason_to_refuse(&comparison).is_none();
         self.checked_lead_us.store(if may_write { own_us } else { i64::MIN }, Ordering::Relaxed);

@@ -57,6 +57,8 @@ pub struct NodeClock {
     lead_us: AtomicI64,
     /// The same for the wall clock, at the last comparison; `i64::MIN` if that comparison has found a reason to refuse writes.
     checked_lead_us: AtomicI64,
+    /// See [`NodeClock::disputed_s`].
+    disputed_s: AtomicI64,
     /// A time that had passed before this node started, in microseconds since 1970.
     pub(super) passed_us: i64,
     /// How far the clocks of the nodes that want to join are ahead, in microseconds.
@@ -105,6 +107,7 @@ impl NodeClock {
             comparison: Mutex::new(Comparison::new(own_us)),
             lead_us: AtomicI64::new(own_us),
             checked_lead_us: AtomicI64::new(i64::MIN),
+            disputed_s: AtomicI64::new(0),
             passed_us: i64::MIN,
             applicants: Mutex::default(),
             stored,
@@ -233,6 +236,13 @@ impl NodeClock {
         let others_us = comparison.clocks().map(|(clock, _)| clock.lead_us).min()?;
         let lead_us = (comparison.time.support == Support::Own).then_some(others_us.min(comparison.time.lead_us))?;
         Some(lead_us.saturating_add_unsigned(self.platform.monotonic_us()))
+    }
+
+    /// By how many seconds this node's time may be ahead, if no two clocks of the live members agree; otherwise 0. Reads and conditions
+    /// go back by that much, so that one clock cannot make live values look expired.
+    #[inline]
+    pub(crate) fn disputed_s(&self) -> i64 {
+        self.disputed_s.load(Ordering::Relaxed)
     }
 
     /// The highest timestamp that this clock would adopt now.

@@ -2,6 +2,8 @@
 
 use std::sync::atomic::Ordering;
 
+use starling_ring::HostId;
+
 use super::election::Reading;
 use super::{NodeClock, describe_offset, lead_us};
 
@@ -46,9 +48,20 @@ impl NodeClock {
         (!problems.is_empty()).then(|| problems.join("; "))
     }
 
+    /// The other nodes whose clocks disagree with this node's time, each with words like "3.5 s ahead of".
+    pub(crate) fn disagreeing(&self) -> Vec<(HostId, String)> {
+        let comparison = self.comparison.lock();
+        let time = Reading::exact(comparison.time.lead_us);
+        let clocks = comparison.peers.iter().filter_map(|(host, peer)| Some((*host, peer.clock?.0)));
+        let disagreeing = clocks.filter(|(_, clock)| !clock.agrees(time, self.max_skew_us));
+        disagreeing.map(|(host, clock)| (host, describe_offset(clock.lead_us.saturating_sub(time.lead_us)))).collect()
+    }
+
     fn clock_problem(&self) -> Option<String> {
         let is_disputed = self.earliest_disputed_us().is_some();
         let comparison = self.comparison.lock();
+        // One such node is about to follow the others.
+        let is_disputed = is_disputed || comparison.count_apart(self.max_skew_us) > 1;
         let own = Reading::exact(lead_us(self.platform.monotonic_us(), self.platform.wall_us()));
         let votes = || {
             let disagree = comparison.clocks().filter(|(clock, _)| !clock.agrees(own, self.max_skew_us)).count();

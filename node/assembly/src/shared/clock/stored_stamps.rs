@@ -44,7 +44,7 @@ impl StoredStamps {
         let (latest, is_saved) = (stored_stamp(&store), load(&store, SEEN_KEY).is_some());
         let stamps = StoredStamps { store, latest: latest.into(), saved: latest.into(), save_at_us: Mutex::new(0) };
         if !is_saved {
-            stamps.save(Durability::NoSync);
+            stamps.save();
         }
         stamps
     }
@@ -73,7 +73,7 @@ impl StoredStamps {
         self.note_told(stamp);
         let _saving = self.save_at_us.lock();
         if !self.note_near(stamp) {
-            self.save(Durability::NoSync);
+            self.save();
         }
     }
 
@@ -85,14 +85,19 @@ impl StoredStamps {
         let is_urgent = unsaved_us > UNSAVED_US_MAX && self.latest() > reachable;
         if is_urgent || unsaved_us > 0 && now_us >= *save_at_us {
             *save_at_us = now_us + SAVE_INTERVAL_US;
-            self.save(if is_urgent { Durability::Sync } else { Durability::NoSync });
+            self.save();
+        }
+        drop(save_at_us);
+        if is_urgent {
+            // Commits report a failing disk.
+            let _ = self.store.sync();
         }
     }
 
     /// After a failure the next call tries again. Commits fail meanwhile too, and report the error.
-    fn save(&self, durability: Durability) {
+    fn save(&self) {
         let latest = self.latest();
-        if self.store.meta().put_all(&[(SEEN_KEY, Some(&latest.to_be_bytes()))], durability).is_ok() {
+        if self.store.meta().put_all(&[(SEEN_KEY, Some(&latest.to_be_bytes()))], Durability::NoSync).is_ok() {
             self.saved.store(latest, Ordering::Release);
         }
     }

@@ -171,6 +171,20 @@ impl ConditionalWrite {
         now_s: i64,
         clock_s: i64,
     ) -> Result<Verdict, CqlError> {
+        self.evaluate_as_of((current, now_s), ballot, now_s, clock_s)
+    }
+
+    /// Like [`ConditionalWrite::evaluate_at`], for rows that were read as of another time. New TTLs still count from `now_s`.
+    ///
+    /// # Errors
+    /// As for [`ConditionalWrite::evaluate`].
+    pub fn evaluate_as_of(
+        &self,
+        (current, read_s): (&ReadResult, i64),
+        ballot: Stamp,
+        now_s: i64,
+        clock_s: i64,
+    ) -> Result<Verdict, CqlError> {
         let read_up_to = current.truncated_at.as_ref().and_then(|position| position.clustering.as_ref());
         if read_up_to.zip(self.rows_to_read.last()).is_some_and(|(read, needed)| read < needed) {
             return Err(invalid(format!(
@@ -178,16 +192,16 @@ impl ConditionalWrite {
                  use conditions on fewer rows"
             )));
         }
-        let partition = self.visible(current, now_s);
-        if !self.expectations.are_met(&self.info, partition.as_deref(), now_s)? {
+        let partition = self.visible(current, read_s);
+        if !self.expectations.are_met(&self.info, partition.as_deref(), read_s)? {
             return Ok(Verdict::Reject);
         }
         let mut lists = ListStates::default();
         if let Some(partition) = partition.filter(|_| self.steps.iter().any(|step| step.modification.reads_lists())) {
-            lists.add_partition(self.table(), &partition, now_s)?;
+            lists.add_partition(self.table(), &partition, read_s)?;
             let increased = self.steps.iter().flat_map(|step| step.modification.increased_columns());
             for column in increased.collect::<BTreeSet<usize>>() {
-                lists.add_values(self.table(), &partition, self.info.column(column), now_s)?;
+                lists.add_values(self.table(), &partition, self.info.column(column), read_s)?;
             }
         }
         self.mutation(lists, ballot, now_s, clock_s).map(Verdict::Apply)

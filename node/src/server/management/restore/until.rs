@@ -154,10 +154,16 @@ pub(super) async fn rewind(
         }
         std::thread::sleep(PAUSE);
     };
-    let (history, writes, log, stores) = on_thread(find).await??;
+    let (history, writes, log, stores) =
+        on_thread(find).await?.map_err(|error| match node.clock().reads_before_writes() {
+            true => {
+                format!("{error}. Clocks have been ahead: run `starling admin accept-clocks` before the next snapshot")
+            }
+            false => error,
+        })?;
 
     let earliest = backup.earliest_restorable(selection, &writes).max(history.earliest);
-    let interval = describe_interval(&later, &source, earliest, history.latest);
+    let interval = describe_interval(&later, &source, earliest, history.latest) + clock_warning(node, until);
     if !(earliest..=history.latest).contains(&until) {
         return Err(format!(
             "{} is outside the interval that can be restored. {interval} Nothing was written",
@@ -170,6 +176,17 @@ pub(super) async fn rewind(
     let schema = backup.metadata.schema.clone();
     let (point, log) = on_thread(move || history.at(&log, &schema, until).map(|point| (point, log))).await??;
     Ok((Rewind { source, point, log }, stores, format!("{interval} Restoring it as of {}.", show(&later, until))))
+}
+
+/// The log has only the stamps of writes, so it cannot tell when a write from the future really happened.
+fn clock_warning(node: &Node, until: u64) -> &'static str {
+    let clock = node.clock();
+    if clock.reads_before_writes() || clock.stamp_lead_us() > 0 && until <= clock.now_us().unsigned_abs() {
+        " Warning: clocks have been ahead. The writes of that period count as later, so this restore leaves them out. To include them, \
+         restore to a time after `starling admin accept-clocks`."
+    } else {
+        ""
+    }
 }
 
 fn show(metadata: &Metadata, stamp: u64) -> String {

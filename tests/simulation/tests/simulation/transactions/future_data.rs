@@ -1,8 +1,8 @@
 //! Every form of write wins over data from the future, or fails with an error that names the cause.
 
-use starling_simulation::transactions::{Layout, Reply, Request, Script};
+use starling_simulation::transactions::{Layout, Reply, Request, Script, Step};
 
-use super::cql;
+use super::{cql, dropping};
 
 const TABLE: &str = "CREATE TABLE sim.t (p int, c int, s int STATIC, v int, l list<bigint>, PRIMARY KEY (p, c))";
 const INSERT: &str = "INSERT INTO sim.t (p, c, s, v, l) VALUES (P, 1, 1, 1, [1])";
@@ -137,4 +137,53 @@ fn a_conditional_write_that_is_reported_as_applied_can_be_read() {
             Vec::from_iter(is_within_skew.then_some(0))
         );
     }
+}
+
+#[test]
+fn a_client_whose_clock_is_a_little_ahead_loses_no_write() {
+    let mut script = Script::new(Layout::of(3));
+    assert_eq!(script.ask(0, cql(TABLE)), Reply::Done);
+    for (partition, ahead_s) in [(0, 3_600), (1, 5)] {
+        set_clocks(&mut script, ahead_s);
+        assert_eq!(script.ask(0, on_partition(INSERT, partition)), Reply::Done);
+    }
+    set_clocks(&mut script, 0);
+    script.run_for(500);
+    // The timestamp of partition 1 is within the allowed skew by now.
+    for (partition, ahead_us) in [(1, 0), (0, 3_000_000)] {
+        let request = Request { timestamp_us: Some(script.now_us() + ahead_us), ..on_partition(SET, partition) };
+        assert_eq!(script.ask(1, request), Reply::Done);
+        assert_eq!(values(&mut script, "v", &format!("sim.t WHERE p = {partition}")), [2]);
+    }
+    let explicit = format!("DELETE FROM sim.t USING TIMESTAMP {} WHERE p = 0", script.now_us() + 5_000_000);
+    assert!(has_error(&script.ask(0, cql(&explicit)), "while a clock was ahead"));
+}
+
+#[test]
+fn a_deletion_wins_even_if_it_cannot_read_all_its_rows_in_time() {
+    let mut script = Script::new(Layout { timeout_ms: Some(2_000), ..Layout::of(3) });
+    assert_eq!(script.ask(0, cql("CREATE TABLE sim.t (p int, c int, v text, PRIMARY KEY (p, c))")), Reply::Done);
+    let insert = |c: i32, bytes| cql(&format!("INSERT INTO sim.t (p, c, v) VALUES (0, {c}, '{}')", "x".repeat(bytes)));
+    (0..40).for_each(|c| assert_eq!(script.ask(0, insert(c, 600_000)), Reply::Done));
+    set_clocks(&mut script, 3_600);
+    assert_eq!(script.ask(0, insert(40, 1)), Reply::Done);
+    set_clocks(&mut script, 0);
+    // Each page waits for this replica.
+    script.intercept(dropping(|message| message.step == Step::Read && message.to == 2));
+    assert_eq!(script.ask(0, cql("DELETE FROM sim.t WHERE p = 0")), Reply::Done);
+    script.deliver_all();
+    assert_eq!(script.ask(1, insert(7, 1)), Reply::Done);
+    assert_eq!(values(&mut script, "c", "sim.t WHERE p = 0"), [7]);
+}
+
+#[test]
+fn one_of_two_disagreeing_clocks_expires_nothing() {
+    let mut script = Script::new(Layout::of(3));
+    assert_eq!(script.ask(0, cql(TABLE)), Reply::Done);
+    assert!(script.ask(0, on_partition(&format!("{INSERT} IF NOT EXISTS USING TTL 3000"), 0)).is_success());
+    (0..3).for_each(|node| script.crash(node));
+    script.set_clock(2, 86_400_000_000);
+    script.start(&[0, 2]);
+    assert!(script.ask(2, cql("INSERT INTO sim.t (p, c, v) VALUES (0, 1, 2) IF NOT EXISTS")).is_success());
+    assert_eq!(values(&mut script, "v", "sim.t WHERE p = 0"), [1]);
 }
