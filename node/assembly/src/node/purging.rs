@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use starling_catalog::schema::Table;
+use starling_planted::{Bug, is_planted};
 use starling_ring::Token;
 use starling_storage::model::{Position, TableId};
 use starling_storage::store::{PurgeCommand, PurgePass, PurgeProgress, PurgeRules, Refusal, StoreError};
@@ -49,11 +50,13 @@ impl Node {
     fn purge_rules(&self, table: &Table) -> PurgeRules {
         let PurgeCommand { table, gc_grace_s, now_s: grace_ends_s, .. } = self.purge_command(table, 1);
         let now_s = self.context.wall_s();
+        // That bug is about tombstones. Early stubs would show even without faults, in reads with an earlier `now_in_seconds`.
+        let stubs_until_s = if is_planted(Bug::PurgeByTimeAlone) { 0 } else { now_s };
         PurgeRules {
             table,
             purge_before_s: grace_ends_s.saturating_sub(gc_grace_s.into()),
             // The watermark is behind the clocks of all replicas, so one wrong clock cannot destroy live values.
-            stub_before_s: self.context.watermark.of_table_s(table.id).min(now_s),
+            stub_before_s: self.context.watermark.of_table_s(table.id).min(stubs_until_s),
             now_s,
             gc_grace_s,
             may_be_downgraded: self
