@@ -14,6 +14,7 @@ mod queue;
 mod range;
 mod receiver;
 mod sender;
+mod tracking;
 
 pub(super) use progress::{TransferProgress, blocks_repair};
 pub(crate) use range::TransferredRange;

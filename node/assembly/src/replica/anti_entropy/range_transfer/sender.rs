@@ -14,6 +14,7 @@ use starling_storage::store::stream::{StreamBlock, StreamPosition, Streamed};
 use starling_storage::store::stream_changes::LackingKeys;
 
 use super::progress::TransferTotals;
+use super::tracking::Tracking;
 use super::{IDLE_INTERVAL, RESPONSE_TIMEOUT_US};
 use crate::replica::anti_entropy::inbox::send_answer;
 use crate::replica::anti_entropy::repair::RepairTriggers;
@@ -40,6 +41,7 @@ struct ReadAhead {
 #[derive(Default)]
 pub(crate) struct RangeSender {
     upcoming: VecDeque<ReadAhead>,
+    tracking: Tracking,
     /// The ranges whose changes are no longer tracked, by table and last token, each with the log entry that began the
     /// second step in which tracking ended.
     closed_in: BTreeMap<(TableRef, Token), LogPosition>,
@@ -92,7 +94,7 @@ impl RangeSender {
         }
         self.upcoming.clear();
         self.triggers.forget_dropped_tables(tick);
-        context.store.range_transfers().forget_changes(|table, _, end| is_source(cluster, table, end));
+        self.tracking.retain(&context.store, |table, _, end| is_source(cluster, table, end));
         self.closed_in.retain(|(table, end), _| is_source(cluster, *table, *end));
         let is_receiving = |host| cluster.metadata.all_movements().any(|(_, movement)| movement.is_new_at(host));
         for (host, ended) in self.totals_by_peer.extract_if(.., |host, _| !is_receiving(*host)) {
@@ -134,7 +136,7 @@ impl RangeSender {
         let block = match &request.wanted {
             StreamWanted::All => {
                 if after == StreamPosition::default() && is_source(cluster, table, range.1) {
-                    store.range_transfers().track_changes(table, range);
+                    self.tracking.begin_copy(store, from, table, range);
                     self.closed_in.remove(&(table, range.1));
                 }
                 self.next_block(tick, (table, range), &after, block_bytes)?
@@ -151,12 +153,13 @@ impl RangeSender {
                 if let Some(movement) = movement.filter(|movement| movement.is_joint) {
                     // If the movement was taken back since tracking ended, the tracked keys are incomplete.
                     if self.closed_in.insert((table, range.1), movement.since).is_some_and(|at| at != movement.since) {
-                        store.range_transfers().forget_changes(|of, _, end| (of, end) != (table, range.1));
+                        self.tracking.retain(store, |of, _, end| (of, end) != (table, range.1));
                     }
                     // From the second step on, a write must reach its consistency level among the new replicas too, so
                     // later changes need not be tracked.
-                    store.range_transfers().close_changes(table, range);
+                    self.tracking.close(store, table, range);
                 }
+                self.tracking.before_changes(store, from, table, range);
                 store.range_transfers().stream_block(table, range, &after, Streamed::Changed, block_bytes)?
             }
             StreamWanted::Lacking(keys) => {
