@@ -239,7 +239,7 @@ impl NodeClock {
     }
 
     /// By how many seconds this node's time may be ahead, if no two clocks of the live members agree; otherwise 0. Reads and conditions
-    /// go back by that much, so that one clock cannot make live values look expired.
+    /// subtract these seconds, so that a single wrong clock cannot make live values look expired.
     #[inline]
     pub(crate) fn disputed_s(&self) -> i64 {
         self.disputed_s.load(Ordering::Relaxed)

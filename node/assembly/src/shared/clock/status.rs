@@ -60,7 +60,7 @@ impl NodeClock {
     fn clock_problem(&self) -> Option<String> {
         let is_disputed = self.earliest_disputed_us().is_some();
         let comparison = self.comparison.lock();
-        // One such node is about to follow the others.
+        // A single member with another time is usually about to adopt the cluster's time.
         let is_disputed = is_disputed || comparison.count_apart(self.max_skew_us) > 1;
         let own = Reading::exact(lead_us(self.platform.monotonic_us(), self.platform.wall_us()));
         let votes = || {
