@@ -8,6 +8,8 @@ use bytes::Bytes;
 use proptest::collection::vec;
 use proptest::prelude::*;
 use starling_ring::Token;
+use starling_storage::changes::EntryKind;
+use starling_storage::changes::pull::ShardPull;
 use starling_storage::engine::memory::{MemoryEngine, MemorySettings};
 use starling_storage::engine::{Direction, Durability, Engine, Space};
 use starling_storage::model::*;
@@ -357,4 +359,22 @@ fn scan_of_a_transient_table_loses_no_concurrent_write() {
         (0..PARTITIONS).for_each(|number| drop(store.commit(&[newer(number)], Durability::NoSync).unwrap()));
     });
     assert_eq!(count_keys(&store, Space::Rows, b""), PARTITIONS as usize);
+}
+
+#[test]
+fn a_value_that_expired_under_wrong_clocks_is_touched_when_it_revives_and_when_it_expires_again() {
+    let store = open(&memory(1));
+    let outbox = capture(&store);
+    write(&store, 0..1, 0, Some(NOW_S + 5));
+    // An entry with the id of an earlier entry would replace it.
+    let kinds_after = |expired_s: i64| -> Vec<EntryKind> {
+        outbox.set_time(1, Some(expired_s));
+        pass(&store, 0);
+        let listing = store.outboxes().pull(&outbox, &[ShardPull::default()]).unwrap().remove(0);
+        listing.entries.iter().skip(1).map(|entry| entry.kind).collect()
+    };
+    assert_eq!(kinds_after(NOW_S), []);
+    assert_eq!(kinds_after(NOW_S + 11), [EntryKind::Expired]);
+    assert_eq!(kinds_after(NOW_S + 1), [EntryKind::Repaired, EntryKind::Expired]);
+    assert_eq!(kinds_after(NOW_S + 5), [EntryKind::Repaired, EntryKind::Expired, EntryKind::Expired]);
 }

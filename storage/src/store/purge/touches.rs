@@ -28,12 +28,29 @@ pub(super) struct Touches {
     /// The pass touches the values that have expired after the first of these seconds, up to the second.
     after_s: i64,
     pub until_s: i64,
+    early: EarlyTouches,
+    is_unindexed: bool,
+}
+
+/// The touches that were made too early, because the clocks were ahead. Their values are alive again, and expire a second time.
+#[derive(Clone, Copy, Debug, Default)]
+struct EarlyTouches {
+    /// The latest expiry that has such a touch, in seconds since 1970.
+    until_s: i64,
+    /// This is added to the stamps of the second touches. Otherwise the publisher would drop them as repeats. It is below a second.
+    offset_us: i64,
 }
 
 impl Touches {
     /// The same for rows that the index knows nothing about.
     pub fn for_unindexed_rows(&self) -> Touches {
-        Touches { after_s: self.after_s.saturating_sub(STREAMED_SLACK_S), ..self.clone() }
+        Touches { after_s: self.after_s.saturating_sub(STREAMED_SLACK_S), is_unindexed: true, ..self.clone() }
+    }
+
+    /// The stamp of a touch whose cause is in this second.
+    fn stamp(&self, at_s: i64) -> u64 {
+        let offset_us = if at_s <= self.early.until_s { self.early.offset_us } else { 0 };
+        at_s.saturating_mul(1_000_000).saturating_add(offset_us).unsigned_abs()
     }
 
     /// The touch of a stored row, if it needs one. `covering` is the range or partition deletion above the row.
@@ -46,12 +63,15 @@ impl Touches {
         };
         let expired_s = expiries(row).filter(|at_s| self.after_s < *at_s && *at_s <= self.until_s).max();
         let deleted = covering.filter(is_shadowed).map(|deletion| (EntryKind::Deleted, deletion.issue_stamp));
-        let expired = expired_s.map(|at_s| (EntryKind::Expired, at_s.unsigned_abs().saturating_mul(1_000_000)));
+        let expired = expired_s.map(|at_s| (EntryKind::Expired, self.stamp(at_s)));
         let is_emptied =
             || row.columns.iter().any(|column| dropped.contains(&column.column)) && !outlives(row, dropped);
-        deleted.or(expired).or_else(|| {
-            is_emptied().then(|| (EntryKind::Deleted, self.until_s.unsigned_abs().saturating_mul(1_000_000)))
-        })
+        let is_revived =
+            || self.is_unindexed && expiries(row).any(|at_s| self.until_s < at_s && at_s <= self.early.until_s);
+        deleted
+            .or(expired)
+            .or_else(|| is_emptied().then(|| (EntryKind::Deleted, self.stamp(self.until_s))))
+            .or_else(|| is_revived().then(|| (EntryKind::Repaired, self.stamp(self.until_s))))
     }
 
     /// The next visit of a partition that could not be read.
@@ -66,7 +86,8 @@ impl Touches {
 
     /// Adds the record that all values up to the end of this pass's interval have their touches.
     pub fn record(&self, rules: &PurgeRules, batch: &mut Batch) {
-        let value = [&self.outbox.stream().0.to_be_bytes()[..], &self.until_s.to_be_bytes()].concat();
+        let numbers = [self.until_s, self.early.until_s, self.early.offset_us].map(i64::to_be_bytes);
+        let value = [&self.outbox.stream().0.to_be_bytes()[..], numbers.as_flattened()].concat();
         batch.put(Space::Trees, Section::LastTouch.key(rules.table, &[]), value);
     }
 }
@@ -90,17 +111,23 @@ fn expiries(row: &Row) -> impl Iterator<Item = i64> {
 
 impl Purger {
     /// The touches for a purge that begins now; `None` if the table is not captured. The first purge of a stream queues the whole
-    /// table, because the index has no visits for the values that were written before.
+    /// table, because the index has no visits for the values that were written before. So does the first purge after the clocks
+    /// have gone back.
     pub(super) fn touches(&self, rules: &PurgeRules) -> Result<Option<Touches>, StoreError> {
         let Some(outbox) = self.shared.tables.read().outboxes.get(&rules.table.id).cloned() else { return Ok(None) };
         let stored = self.shared.engine.get(Space::Trees, &Section::LastTouch.key(rules.table, &[]))?;
         let own = stored.as_deref().and_then(|stored| stored.strip_prefix(&outbox.stream().0.to_be_bytes()));
-        let (last_s, expired_s) =
-            (own.and_then(<[u8]>::first_chunk).copied().map(i64::from_be_bytes), outbox.expired_s());
+        let number = |index: usize| own?.as_chunks().0.get(index).copied().map(i64::from_be_bytes);
+        let (last_s, expired_s) = (number(0), outbox.expired_s());
         let until_s = expired_s.or(last_s).unwrap_or(rules.now_s.saturating_sub(STREAMED_SLACK_S));
+        let mut early = EarlyTouches { until_s: number(1).unwrap_or(0), offset_us: number(2).unwrap_or(0) };
         // The last pass is in the future if the clocks were ahead.
-        let touches = Touches { outbox, after_s: last_s.unwrap_or(until_s).min(until_s), until_s };
-        if last_s.is_none() {
+        if let Some(last_s) = last_s.filter(|last_s| *last_s > until_s) {
+            early = EarlyTouches { until_s: early.until_s.max(last_s), offset_us: 1 + until_s.rem_euclid(999_999) };
+        }
+        let touches =
+            Touches { outbox, after_s: last_s.unwrap_or(until_s).min(until_s), until_s, early, is_unindexed: false };
+        if last_s.is_none_or(|last_s| last_s > until_s) {
             let mut batch = Batch::new();
             touches.record(rules, &mut batch);
             Section::Inbox(!self.inboxes.uses_second(rules.table)).add_interval(
