@@ -5,9 +5,11 @@
 //! makes small.
 
 mod bug;
+mod flaw;
 mod limits;
 
 pub use bug::{Bug, Needs, Scenario};
+pub use flaw::Flaw;
 #[cfg(feature = "small-limits")]
 pub use limits::shrink_limits;
 pub use limits::{Limit, limit};

@@ -173,6 +173,13 @@ impl ComparisonSchedule {
         }
     }
 
+    /// Records that a pair's session has paused. Its next session is due after the sessions that are due already.
+    pub fn paused(&mut self, now_us: u64, pair: Pair) {
+        if let Some(entry) = self.entries.get_mut(&pair) {
+            (entry.due_us, entry.as_of_us, entry.failures) = (now_us, None, 0);
+        }
+    }
+
     /// The number of all pairs, and the number of eligible pairs that are due.
     pub fn count(&self, now_us: u64, is_eligible: impl Fn(&Pair) -> bool) -> (usize, usize) {
         let due = self.entries.iter().filter(|(pair, entry)| entry.due_us <= now_us && is_eligible(pair));

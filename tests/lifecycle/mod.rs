@@ -1,6 +1,7 @@
 //! The life of real processes: how they start, stop, die, come back and are turned away.
 
 mod admin_side;
+mod cores;
 mod data;
 mod demo;
 mod encryption_at_rest;

@@ -5,6 +5,7 @@ use std::time::Instant;
 use starling_driver::ConsistencyLevel::{All, One};
 
 use super::replicas::{Replicas, is_full, neighbours};
+use crate::harness::{Exposition, wait_until};
 
 #[test]
 fn the_cost_follows_the_difference() {
@@ -37,9 +38,28 @@ fn the_cost_follows_the_difference() {
         let name = format!("{count} {}", if is_scattered { "scattered" } else { "clustered" });
         report(&name, cost, data_bytes, began.elapsed().as_secs_f64());
         assert_eq!(cost.rows, count as f64, "each row goes once");
-        let allowed = 1.5 * cost.row_bytes + 4_096.0 * cost.leaves_differing;
+        let allowed = 1.5 * cost.row_bytes + 256.0 * cost.rows + 4_096.0;
         assert!(cost.bytes <= allowed, "{name}: {} bytes, {allowed} allowed", cost.bytes);
         assert!(cost.bytes <= data_bytes / 10.0, "{name}: {} bytes", cost.bytes);
+    }
+}
+
+#[test]
+fn writes_that_all_replicas_have_are_not_read_also_after_a_kill() {
+    let mut replicas = Replicas::new("repair-journal", &[]);
+    replicas.write(&Vec::from_iter(0..5_000), Some(0), All);
+    replicas.compare();
+    let before = replicas.counters_of_first();
+    replicas.write(&Vec::from_iter(0..200), Some(1), All);
+    replicas.cluster.node(1).kill();
+    replicas.cluster.node(1).start();
+    replicas.compare();
+    assert_eq!(replicas.counters().since(before).rows_hashed, 0.0);
+    replicas.compare();
+    for node in replicas.cluster.nodes() {
+        wait_until("the journal is empty", || {
+            Exposition::of(node.address).value("starling_anti_entropy_journal_bytes") == Some(0.0)
+        });
     }
 }
 

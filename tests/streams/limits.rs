@@ -3,7 +3,7 @@
 use starling_driver::{ConsistencyLevel, CqlError, DriverError};
 
 use super::{Shop, rebuild};
-use crate::harness::{admin_ok, http_get, wait_until};
+use crate::harness::{Exposition, admin_ok, http_get, wait_until};
 
 #[test]
 fn a_full_outbox_refuses_writes_and_loses_none() {
@@ -33,4 +33,26 @@ fn a_full_outbox_refuses_writes_and_loses_none() {
     let copy = rebuild(&shop.export("shop.orders"));
     assert_eq!(copy.len(), acknowledged as usize + 1);
     assert!(copy == shop.rows("shop.orders"));
+}
+
+#[test]
+fn the_touches_of_a_large_deletion_wait_for_room_in_the_outbox() {
+    const ROWS: i32 = 20_000;
+    let shop = Shop::start("streams-large-deletion", 1, "cdc_outbox_size: 1MiB\n");
+    shop.run("CREATE TABLE shop.wide (k text, c int, PRIMARY KEY (k, c))");
+    let key = "k".repeat(150);
+    for first in (0..ROWS).step_by(500) {
+        let inserts =
+            Vec::from_iter((first..first + 500).map(|c| format!("INSERT INTO shop.wide (k, c) VALUES ('{key}', {c})")));
+        shop.run(&format!("BEGIN UNLOGGED BATCH {} APPLY BATCH", inserts.join(" ")));
+    }
+    shop.run("ALTER TABLE shop.wide WITH cdc = true");
+    shop.wait_until_complete("shop.wide");
+    shop.run(&format!("DELETE FROM shop.wide WHERE k = '{key}'"));
+    wait_until("all touches are published", || {
+        let page = Exposition::of(shop.cluster.address(0));
+        let outbox_bytes = page.sum("starling_stream_outbox_bytes", &[]);
+        assert!(outbox_bytes < f64::from(1 << 20), "the outbox has {outbox_bytes} bytes, so writes are refused");
+        page.sum("starling_stream_changes_published_total", &[]) > f64::from(ROWS)
+    });
 }

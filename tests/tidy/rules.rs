@@ -38,7 +38,7 @@ pub const LAYERS: &[Layer] = &[
     },
     Layer {
         package: "starling-repair",
-        may_use: &["starling-planted", "starling-ring", "starling-storage"],
+        may_use: &["starling-format", "starling-planted", "starling-ring", "starling-storage"],
         never: IMPURE_CRATES,
     },
     Layer { package: "starling-ordering", may_use: &["starling-planted", "starling-ring"], never: IMPURE_CRATES },

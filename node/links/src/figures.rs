@@ -39,7 +39,7 @@ pub struct PeerMetrics {
 impl Links {
     /// Metrics of each connected node.
     pub fn peers(&self) -> BTreeMap<HostId, PeerMetrics> {
-        let links = self.peers.lock().all();
+        let links = self.peers.read().all();
         let mut peers: BTreeMap<HostId, PeerMetrics> = BTreeMap::new();
         for link in links {
             let peer = peers.entry(link.host_id).or_default();
@@ -56,7 +56,7 @@ impl Links {
 
     /// Largest size of messages that wait for a connection to a single node, in bytes.
     pub fn most_kept_bytes(&self) -> usize {
-        self.peers.lock().most_kept_bytes()
+        self.peers.read().most_kept_bytes()
     }
 
     /// Number of incoming handshakes in progress.

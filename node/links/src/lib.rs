@@ -21,7 +21,7 @@ use std::sync::{Arc, OnceLock, Weak};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
-use parking_lot::Mutex;
+use parking_lot::{Mutex, RwLock};
 use starling_format::FormatVersion;
 use starling_message::{Destination, MESSAGE_KINDS, Stamped};
 use starling_ring::HostId;
@@ -95,7 +95,7 @@ pub struct Links {
     compression: Mutex<InternodeCompression>,
     runtime: Handle,
     inbox: OnceLock<Weak<dyn Inbox>>,
-    peers: Mutex<Peers>,
+    peers: RwLock<Peers>,
     handshakes: Arc<()>,
     warned: Mutex<Option<Instant>>,
     /// Counters for the metrics page.
@@ -123,7 +123,7 @@ impl Links {
             compression: Mutex::default(),
             runtime: Handle::current(),
             inbox: OnceLock::new(),
-            peers: Mutex::default(),
+            peers: RwLock::default(),
             handshakes: Arc::new(()),
             warned: Mutex::new(None),
             figures: LinkMetrics::default(),
@@ -173,7 +173,7 @@ impl Links {
         greeting.cluster_id = Some(cluster_id);
         greeting.cluster_format = format;
         drop(greeting);
-        let links = self.peers.lock().all();
+        let links = self.peers.read().all();
         links.iter().for_each(|link| link.check_cluster(cluster_id, format));
     }
 
@@ -198,7 +198,7 @@ impl Links {
 
     /// Sends the queued messages, then closes all connections and the endpoint.
     pub async fn close(&self) {
-        let open = self.peers.lock().all();
+        let open = self.peers.read().all();
         open.iter().for_each(|link| link.finish());
         let written = async {
             while !open.iter().all(|link| link.is_written()) {
@@ -218,7 +218,8 @@ impl Links {
     /// that need an answer have timeouts.
     pub fn send(self: &Arc<Self>, to: Destination, message: Stamped) {
         self.figures.offered[message.message.kind()].fetch_add(1, Ordering::Relaxed);
-        let route = self.peers.lock().route(to, &message, Instant::now());
+        let link = self.peers.read().open_link(to);
+        let route = link.map_or_else(|| self.peers.write().route(to, &message, Instant::now()), Route::Link);
         match route {
             Route::Link(link) => match link.lane(message.message.lane()).push(&message) {
                 Ok(()) => self.count_sent(1),
@@ -248,7 +249,7 @@ impl Links {
     /// after a failure, the next message starts a new attempt.
     fn dial_again(self: &Arc<Self>, host: HostId) {
         let to = Destination::Host(host);
-        if self.peers.lock().may_dial_again(to, Instant::now()) {
+        if self.peers.write().may_dial_again(to, Instant::now()) {
             self.spawn_dial(to);
         }
     }
@@ -257,7 +258,7 @@ impl Links {
         let links = self.clone();
         self.runtime.spawn(async move {
             let outcome = links.dial(to).await;
-            let lost = links.peers.lock().dialled(to, outcome.is_ok(), Instant::now());
+            let lost = links.peers.write().dialled(to, outcome.is_ok(), Instant::now());
             if let Err(error) = outcome {
                 links.count_dropped(lost, &format!("{error:#}"));
                 links.warn_seldom("a connection to another node was not made", &error);
@@ -269,7 +270,7 @@ impl Links {
     fn register(&self, destinations: &[Destination], link: &Arc<Link>) {
         let mut superseded = Vec::new();
         let mut kept = Vec::new();
-        let mut peers = self.peers.lock();
+        let mut peers = self.peers.write();
         for destination in destinations {
             kept.extend(peers.add(*destination, link, &mut superseded));
         }
@@ -284,22 +285,22 @@ impl Links {
     }
 
     fn forget(&self, link: &Arc<Link>) {
-        self.peers.lock().remove(link);
+        self.peers.write().remove(link);
     }
 
     /// Bytes queued in all lanes of all connections.
     pub fn queued_bytes(&self) -> usize {
-        self.peers.lock().all().iter().map(|link| link.queued_bytes()).sum()
+        self.peers.read().all().iter().map(|link| link.queued_bytes()).sum()
     }
 
     /// Whether a connection that was made to this address, such as a seed's, is open.
     pub fn is_connected_to(&self, address: SocketAddr) -> bool {
-        self.peers.lock().is_linked(Destination::Address(address))
+        self.peers.read().is_linked(Destination::Address(address))
     }
 
     /// Number of open connections.
     pub fn open_links(&self) -> usize {
-        self.peers.lock().all().len()
+        self.peers.read().all().len()
     }
 
     /// Logs refused connections as warnings, at a limited rate. Nodes that do not answer are left to failure detection.

@@ -63,10 +63,10 @@ pub struct Peers(HashMap<Destination, Peer>);
 impl Peers {
     /// Decides what to do with a message for `to`. If it has to wait, it is encoded and stored here.
     pub fn route(&mut self, to: Destination, message: &Stamped, now: Instant) -> Route {
-        let peer = self.0.entry(to).or_default();
-        if let Some(link) = peer.links.iter().rev().find(|link| link.is_open()) {
-            return Route::Link(link.clone());
+        if let Some(link) = self.open_link(to) {
+            return Route::Link(link);
         }
+        let peer = self.0.entry(to).or_default();
         if peer.not_before.is_some_and(|at| now < at) {
             return Route::Dropped(RouteError::Paused);
         }
@@ -74,6 +74,11 @@ impl Peers {
             Ok(()) => Route::Kept { dial: !std::mem::replace(&mut peer.dialing, true) },
             Err(error) => Route::Dropped(error),
         }
+    }
+
+    /// The newest open connection to a node.
+    pub fn open_link(&self, to: Destination) -> Option<Arc<Link>> {
+        self.0.get(&to)?.links.iter().rev().find(|link| link.is_open()).cloned()
     }
 
     /// Whether to reconnect to a node after its connection was lost. Not if there is another connection, an attempt in

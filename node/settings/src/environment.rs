@@ -4,11 +4,13 @@ use std::ffi::OsString;
 
 use anyhow::{Result, bail};
 
+use super::cores::CORES_VARIABLE;
 use super::{Setting, Settings};
 
 const PREFIX: &str = "STARLING_";
 /// Variables that Starling reads, but that are not settings of a node.
-const NOT_SETTINGS: [&str; 4] = ["STARLING_DEV_CA", "STARLING_FROM_PASSWORD", "STARLING_LOG", "STARLING_PASSWORD"];
+const NOT_SETTINGS: [&str; 5] =
+    [CORES_VARIABLE, "STARLING_DEV_CA", "STARLING_FROM_PASSWORD", "STARLING_LOG", "STARLING_PASSWORD"];
 /// The protocols of a Kubernetes service's ports.
 const PROTOCOLS: [&str; 3] = ["tcp", "udp", "sctp"];
 /// A warning suggests a setting whose name is at least this similar, on a scale from 0 to 1.

@@ -4,6 +4,7 @@
 mod access;
 pub mod audit;
 mod conflicts;
+mod cores;
 mod descriptor;
 mod environment;
 mod file;
@@ -22,6 +23,7 @@ use std::path::{Path, PathBuf};
 
 pub use access::{Authenticator, Authorizer, Secret};
 use anyhow::{Context, Result, bail};
+pub use cores::available_processors;
 pub use descriptor::Setting;
 pub use environment::environment_warnings;
 pub use file::Remarks;
@@ -71,7 +73,8 @@ impl Settings {
         let rack_properties =
             file.and_then(|path| std::fs::read_to_string(path.with_file_name("cassandra-rackdc.properties")).ok());
         let container_limit = MachineMemory::of_process().container_limit;
-        let surroundings = Surroundings { resolve: &resolve, rack_properties, container_limit };
+        let surroundings =
+            Surroundings { resolve: &resolve, rack_properties, container_limit, cores: cores::of_process()? };
         let read = Self::read(&text, &surroundings, environment::of_process(), flags);
         match file {
             Some(path) => read.with_context(|| format!("settings {}", path.display())),
@@ -114,6 +117,7 @@ impl Settings {
         }
         let is_given = |key: &str| given.iter().any(|given| given == key);
         settings.fit_memory(surroundings.container_limit, is_given);
+        settings.fit_cores(surroundings.cores, is_given);
         settings.streaming_cpu_limit_enabled |=
             is_given("streaming_cpu_percent") && !is_given("streaming_cpu_limit_enabled");
         let remarks = file.finish(&settings, &given)?;

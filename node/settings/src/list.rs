@@ -240,11 +240,11 @@ settings! {
     /// Whether the node [repairs](healing.md#anti-entropy-repair) its ranges continuously in the background.
     anti_entropy_enabled: bool = true;
 
-    /// Time between two repairs of a table with the same replica. A longer interval costs less CPU, and finds missing
-    /// writes later.
+    /// Time between two repairs of a table with the same replica. A table with many writes is repaired more often.
     anti_entropy_interval: Duration = minutes(10), in seconds(1)..=days(30);
 
-    /// Maximum share of one core that repair uses while clients send requests, in percent.
+    /// Maximum share of one core that repair uses while clients send requests, in percent. The default
+    /// [grows with the cores](sizing.md#cores).
     anti_entropy_cpu_percent: u8 = 10, in 1..=100;
 
     /// Maximum share of all cores that streaming uses while clients send requests, in percent. It applies only if you
@@ -269,7 +269,7 @@ settings! {
     /// Encryption of the files in the data directory.
     storage_encryption_options: StorageEncryptionOptions = StorageEncryptionOptions::default();
 
-    /// Number of threads that write and sync the commit log.
+    /// Number of threads that write and sync the commit log. The default [grows with the cores](sizing.md#cores).
     committers: u16 = 1, in 1..=64;
 
     /// Number of threads for short reads that wait for the disk. Raise it for disks that need a deep queue.

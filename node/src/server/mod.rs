@@ -28,7 +28,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::Result;
 use machine::process::{descriptors, logging, supervision, time_slices};
-use starling_settings::{Remarks, Settings};
+use starling_settings::{Remarks, Settings, available_processors};
 
 /// How long a node that has stopped waits for blocking calls.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(5);
@@ -82,7 +82,11 @@ pub fn run_node_with_remarks(settings: Settings, Remarks { ignored, warnings }: 
 
 /// A runtime for [`start_node`], whose threads get a busy core before background work does.
 pub fn runtime() -> std::io::Result<tokio::runtime::Runtime> {
-    tokio::runtime::Builder::new_multi_thread().on_thread_start(time_slices::shorten).enable_all().build()
+    let mut builder = tokio::runtime::Builder::new_multi_thread();
+    if std::env::var_os("TOKIO_WORKER_THREADS").is_none() {
+        builder.worker_threads(available_processors());
+    }
+    builder.on_thread_start(time_slices::shorten).enable_all().build()
 }
 
 /// Prints the ready line once the node is ready; returns when the node has left its cluster or failed for good.

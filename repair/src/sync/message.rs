@@ -3,6 +3,7 @@
 use serde::{Deserialize, Serialize};
 use starling_storage::trees::ItemDigest;
 
+use super::journal::message::is_message;
 use crate::payload::Payload;
 
 /// Maximum number of spans in a request, about 30 KiB.
@@ -105,11 +106,15 @@ pub enum CompareRequest {
     Take(Vec<Sent>),
 }
 
+fn row_bytes(payload: &Payload) -> u64 {
+    if is_message(payload) { 0 } else { payload.0.len() as u64 }
+}
+
 impl CompareRequest {
     /// Size of the rows in the request, in bytes.
     pub fn row_bytes(&self) -> u64 {
         match self {
-            CompareRequest::Take(sent) => sent.iter().map(|sent| sent.rows.0.len() as u64).sum(),
+            CompareRequest::Take(sent) => sent.iter().map(|sent| row_bytes(&sent.rows)).sum(),
             CompareRequest::Spans(_) | CompareRequest::Rows(_) => 0,
         }
     }
@@ -153,7 +158,7 @@ pub enum CompareResponse {
 impl CompareResponse {
     /// Size of the rows in the response, in bytes.
     pub fn row_bytes(&self) -> u64 {
-        let size_bytes = |rows: &Vec<Payload>| rows.iter().map(|rows| rows.0.len() as u64).sum::<u64>();
+        let size_bytes = |rows: &Vec<Payload>| rows.iter().map(row_bytes).sum::<u64>();
         match self {
             CompareResponse::Spans(_) => 0,
             CompareResponse::Rows(parts) => parts.iter().map(|part| size_bytes(&part.rows)).sum(),

@@ -1,16 +1,19 @@
-//! The protocol of a repair session: two replicas compare the sums of their Merkle trees, narrow the differences down
+//! The protocol of a repair session: two replicas compare their journals or the sums of their Merkle trees, narrow the differences down
 //! to rows, and exchange those rows.
 //!
 //! The initiator keeps the state ([`SyncSession`]); the responder ([`answer`]) keeps none. Both return mutations, which
 //! the caller applies like all other writes before the next message. See docs/ANTI-ENTROPY.md.
 
 mod corruption;
+mod journal;
 mod message;
 mod responder;
 mod row_transfer;
 mod session;
 mod spans;
 
+pub use journal::message::JOURNALS_SINCE;
+pub use journal::replica::answer_peer;
 pub use message::{CompareRequest, CompareResponse, Different, Digest, RowsAnswer, RowsOf, Sent, Span, SpansOf};
 pub use responder::{SyncReply, answer};
 pub use session::{SyncSession, SyncStats};

@@ -39,6 +39,8 @@ pub fn answer(store: &Store, scope: SyncScope, request: &CompareRequest) -> Resu
             if parts.iter().map(|part| part.spans.len()).sum::<usize>() > limit(Limit::RepairSpans, SPANS_MAX) {
                 return Err(SyncError::Malformed("too many spans"));
             }
+            // The initiator may have no journal yet, and then has not asked for sums before.
+            store.trees().journal(scope.table).map_or(Ok(()), |journal| journal.invalidate_leaves())?;
             let different: Result<_, _> = parts.iter().map(|part| differing(store, scope, part)).collect();
             (CompareResponse::Spans(different?), Vec::new())
         }

@@ -5,11 +5,14 @@ use std::ops::Bound;
 
 use bytes::Bytes;
 use starling_planted::{Bug, Limit, is_planted, limit};
+use starling_ring::HostId;
 use starling_storage::model::{Mutation, Partition};
-use starling_storage::store::Store;
-use starling_storage::trees::Interval;
+use starling_storage::store::{Store, StoreError};
+use starling_storage::trees::{Interval, Journal};
 
 use super::corruption::split_at_corruption;
+use super::journal::message::Response;
+use super::journal::{JournalComparison, Next, Places};
 use super::message::{
     CompareRequest, CompareResponse, DIGESTS_MAX, Different, ROWS_BYTES_MAX, RowsAnswer, RowsOf, SPANS_MAX, Sent,
     SpansOf,
@@ -73,6 +76,7 @@ enum PendingRequest {
     /// The intervals, each with the positions of its rows.
     Rows(Vec<(Interval, Vec<Bytes>)>),
     Take,
+    Journal,
 }
 
 /// A repair session: compares ranges of one table with another replica.
@@ -92,6 +96,10 @@ pub struct SyncSession {
     at: Bytes,
     /// Whether the session skipped data that was unreadable or did not fit into a message.
     is_incomplete: bool,
+    /// The same since the journals were last asked for places to compare.
+    has_skipped: bool,
+    /// `None` if the session compares only the Merkle trees.
+    journals: Option<Box<JournalComparison>>,
 }
 
 impl SyncSession {
@@ -109,12 +117,31 @@ impl SyncSession {
             ranges,
             at: Bytes::new(),
             is_incomplete: false,
+            has_skipped: false,
+            journals: None,
         }
+    }
+
+    /// Creates a session that compares only what has changed in these ranges, by the journals of this replica and of `peer`. The same
+    /// replica must initiate all sessions of the two, and the peer must respond with [`answer_peer`](super::answer_peer).
+    pub fn with_journals(scope: SyncScope, ranges: Vec<Interval>, peer: HostId) -> Self {
+        let journals = Some(Box::new(JournalComparison::new(peer, ranges.clone())));
+        SyncSession { tasks: VecDeque::new(), journals, ..SyncSession::new(scope, ranges) }
+    }
+
+    /// Lets a session with journals end early. The next session continues its work.
+    pub fn pause(&mut self) {
+        self.journals.iter_mut().for_each(|journals| journals.wants_pause = true);
+    }
+
+    /// Whether a session that has ended has left work for the next session.
+    pub fn is_paused(&self) -> bool {
+        self.journals.as_ref().is_some_and(|journals| !journals.has_compared_all())
     }
 
     /// Whether the session skipped some data, so that the replicas may still differ when it ends.
     pub fn is_incomplete(&self) -> bool {
-        self.is_incomplete
+        self.is_incomplete || self.has_skipped
     }
 
     /// Counters of each range, by its start.
@@ -161,6 +188,19 @@ impl SyncSession {
         if !self.send_back.is_empty() || !self.lacking.is_empty() {
             return Ok(Some(self.send(store)?));
         }
+        while self.tasks.is_empty()
+            && let Some(journals) = &mut self.journals
+        {
+            self.is_incomplete |= self.has_skipped;
+            match journals.next(&journal_of(store, self.scope)?, std::mem::take(&mut self.has_skipped))? {
+                Next::Ask(request) => {
+                    self.in_flight = Some(PendingRequest::Journal);
+                    return Ok(Some(request));
+                }
+                Next::Compare(places) => self.add_places(places),
+                Next::End => break,
+            }
+        }
         let Some(first) = self.tasks.front() else { return Ok(None) };
         self.at = first.interval().start.clone();
         let request = if matches!(first, Task::Rows(_)) { self.ask_rows(store)? } else { self.ask_spans(store)? };
@@ -168,6 +208,10 @@ impl SyncSession {
             Some(request) => Ok(Some(request)),
             None => self.ask(store),
         }
+    }
+
+    fn add_places(&mut self, Places { rows, intervals }: Places) {
+        self.tasks.extend(rows.into_iter().map(Task::Rows).chain(intervals.into_iter().map(Task::Narrow)));
     }
 
     /// See [`BREADTH_FIRST_MAX`].
@@ -226,7 +270,7 @@ impl SyncSession {
                     count -= digests.len();
                     match split_at_corruption(store, self.scope, &interval)? {
                         Some(at) => self.split_rows_task(interval, at),
-                        None => self.is_incomplete = true,
+                        None => self.has_skipped = true,
                     }
                     continue;
                 }
@@ -313,8 +357,14 @@ impl SyncSession {
                 Ok(mutations(self.scope, apply))
             }
             (Some(PendingRequest::Take), CompareResponse::Taken(rest, has_more)) => {
-                self.is_incomplete |= has_more;
+                self.has_skipped |= has_more;
                 Ok(mutations(self.scope, self.received(&rest)?))
+            }
+            (Some(PendingRequest::Journal), CompareResponse::Taken(payloads, _)) => {
+                let journals = self.journals.as_mut().expect("only the journals make such a request");
+                let places = journals.on_response(&journal_of(store, self.scope)?, Response::within(&payloads)?)?;
+                self.add_places(places);
+                Ok(Vec::new())
             }
             _ => Err(SyncError::Malformed("the response does not match the request")),
         }
@@ -354,12 +404,12 @@ impl SyncSession {
             // The received rows are applied before the next request, so they do not show up as differences again.
             self.split_rows_task(interval, cut_at);
         }
-        self.is_incomplete |= answer.is_damaged;
+        self.has_skipped |= answer.is_damaged;
         let rows = self.received(&answer.rows)?;
         let mut rest_bytes = 0;
         for partition in &rows {
             if rest_bytes >= limit(Limit::RepairBytes, ROWS_BYTES_MAX) {
-                self.is_incomplete = true;
+                self.has_skipped = true;
                 break;
             }
             let rest = missing_from(store, self.scope, partition)?;
@@ -379,6 +429,11 @@ impl SyncSession {
         }
         Ok(rows)
     }
+}
+
+fn journal_of(store: &Store, scope: SyncScope) -> Result<Journal<'_>, SyncError> {
+    store.check_table(scope.table).map_err(StoreError::from)?;
+    store.trees().journal(scope.table).ok_or(SyncError::NotHashed)
 }
 
 #[cfg(test)]

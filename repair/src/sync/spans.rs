@@ -4,6 +4,7 @@ use bytes::Bytes;
 use starling_storage::store::Store;
 use starling_storage::trees::Interval;
 
+use super::journal::replica::hash_budget_bytes;
 use super::message::{Different, Span, SpansOf};
 use super::{SyncError, SyncScope};
 use crate::payload::Payload;
@@ -12,6 +13,22 @@ use crate::payload::Payload;
 /// more round trips. 2 to 256.
 pub(super) const FAN_OUT: usize = 16;
 
+/// Number of budgets that a replica spends on an interval. It has hashed the interval just before, so it rarely needs more than one.
+const REFRESHES_MAX: usize = 128;
+
+/// Hashes the leaves of an interval that have become stale, if the table has a journal.
+fn refresh(store: &Store, scope: SyncScope, interval: &Interval) -> Result<(), SyncError> {
+    let Some(journal) = store.trees().journal(scope.table) else { return Ok(()) };
+    let mut rest = interval.clone();
+    for _ in 0..REFRESHES_MAX {
+        (rest.start, _) = journal.refresh(&rest, &mut hash_budget_bytes())?;
+        if rest.start == rest.end {
+            return Ok(());
+        }
+    }
+    Err(SyncError::NotHashed)
+}
+
 /// Groups this replica's leaves in an interval into at most `count_max` spans.
 pub(super) fn spans_of(
     store: &Store,
@@ -19,6 +36,7 @@ pub(super) fn spans_of(
     interval: &Interval,
     count_max: usize,
 ) -> Result<SpansOf, SyncError> {
+    refresh(store, scope, interval)?;
     if count_max == 1 {
         let sum = store.trees().sum_of(scope.table, interval)?.ok_or(SyncError::NotHashed)?;
         let spans = vec![Span { end: Payload(interval.end.clone()), sum }];
@@ -64,6 +82,7 @@ pub(super) fn differing(store: &Store, scope: SyncScope, theirs: &SpansOf) -> Re
     let mut matcher = SpanMatcher { theirs: &theirs.spans, next: 0, first: 0, balance: 0, different: Vec::new() };
     let end = theirs.spans.last().ok_or(SyncError::Malformed("no spans"))?.end.0.clone();
     let interval = Interval { start: theirs.start.0.clone(), end };
+    refresh(store, scope, &interval)?;
     if let [span] = theirs.spans.as_slice() {
         let sum = store.trees().sum_of(scope.table, &interval)?.ok_or(SyncError::NotHashed)?;
         return Ok(if sum == span.sum { Vec::new() } else { vec![Different { first: 0, count: 1 }] });

@@ -21,7 +21,7 @@ use thiserror::Error;
 use crate::format;
 use crate::header::Header;
 use crate::model::Row;
-use crate::store::purge::index as purge_index;
+use crate::store::purge::row_list;
 use crate::trees;
 
 /// A key space (column family) of the engine. Tables are key prefixes within the spaces.
@@ -78,8 +78,8 @@ impl Space {
             Space::Headers => format::combine::<Header>(parts),
             Space::Trees => {
                 let mut parts = parts.peekable();
-                let names_rows = parts.peek().is_some_and(|value| purge_index::names_rows(value));
-                if names_rows { purge_index::combine_rows(parts) } else { trees::combine_marks(parts) }
+                let names_rows = parts.peek().is_some_and(|value| row_list::names_rows(value));
+                if names_rows { row_list::combine_rows(parts) } else { trees::combine_marks(parts) }
             }
             Space::Meta | Space::Hints | Space::Indexes => parts.last().unwrap_or_default().to_vec(),
         }

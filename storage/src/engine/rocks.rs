@@ -526,7 +526,7 @@ impl Engine for RocksEngine {
             block_cache_pinned_bytes: self.shared(properties::BLOCK_CACHE_PINNED_USAGE),
             block_cache_hits: ticker(Ticker::BlockCacheHit),
             block_cache_misses: ticker(Ticker::BlockCacheMiss),
-            table_reader_bytes: self.sum_of(properties::ESTIMATE_TABLE_READERS_MEM),
+            table_reader_bytes: self.table_reader_bytes(),
             sst_bytes: self.file_sizes().total_bytes(),
             level_files: (0..LEVELS).map(files_at).collect(),
             trash_bytes: self.background.trash.size_bytes(),

@@ -4,6 +4,7 @@ use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 use starling_planted::{Bug, is_planted};
+use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
 use super::indexes::EntryRoom;
 use super::outbox::Captures;
@@ -138,6 +139,7 @@ impl Store {
             writes.map(Into::into).try_for_each(|write| self.write_entries(write))?;
         }
         let kept = (!hints.is_empty()).then(|| self.hints.add(&hints, &mut batch, &mut committed.refused));
+        gathered.commit_marks.finish(&mut batch);
         if !batch.is_empty() {
             self.write_batch(batch, if must_sync { Durability::Sync } else { durability }, &mut guards)?;
         }
@@ -260,7 +262,7 @@ impl Store {
         Ok(())
     }
 
-    /// Adds the fragments of a mutation to the batch, with their dirty marks, their index entries and their entry in the
+    /// Adds the fragments of a mutation to the batch, with their journal entry or dirty marks, their index entries and their entry in the
     /// purge index.
     fn add(
         &self,
@@ -271,9 +273,14 @@ impl Store {
         Gathered { commit_marks, hot_keys, entry_room, .. }: &mut Gathered<'_>,
     ) {
         let partition = &mutation.partition;
+        let (record, mut hash, mut size_bytes) = (commit_marks.record_of(mutation.table), 0, 0);
         let mut merge =
             |batch: &mut Batch, locked: Option<&mut &mut LockedShard<'_>>, space, key: Vec<u8>, value: Vec<u8>| {
                 let is_hot = locked.is_some_and(|locked| locked.recent.heavy_hitters.add(&key));
+                if record.is_some() {
+                    (hash, size_bytes) =
+                        (xxh3_64_with_seed(&xxh3_64(&value).to_be_bytes(), hash), size_bytes + key.len() + value.len());
+                }
                 let key = Bytes::from(key);
                 self.range_transfers.changed_keys().note(mutation.table, partition.token, space, &key);
                 if is_hot {
@@ -290,7 +297,9 @@ impl Store {
         if let Some(header) = Header::of(partition) {
             // Before the write, so that reads that follow it look up the header.
             self.shared.filter.insert(&prefix);
-            commit_marks.touch_header(mutation.table, &prefix, partition, batch);
+            if record.is_none() {
+                commit_marks.touch_header(mutation.table, &prefix, partition, batch);
+            }
             merge(batch, locked.as_mut(), Space::Headers, prefix.clone(), fragment(&header));
         }
         for (clustering, row) in &partition.rows {
@@ -299,8 +308,13 @@ impl Store {
                 1 if clustering.is_empty() => std::mem::take(&mut prefix),
                 _ => [&prefix, clustering.as_ref()].concat(),
             };
-            commit_marks.touch(mutation.table, &key, batch);
+            if record.is_none() {
+                commit_marks.touch(mutation.table, &key, batch);
+            }
             merge(batch, locked.as_mut(), Space::Rows, key, fragment(row));
+        }
+        if let Some(record) = record.filter(|_| size_bytes > 0) {
+            commit_marks.add_entry(record, mutation, hash, size_bytes);
         }
     }
 }

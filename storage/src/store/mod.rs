@@ -8,7 +8,7 @@
 //! | `Purger` | purges tombstones and expired values | the inboxes of the purge index |
 //! | `Indexer` | builds, sweeps and searches secondary indexes | the lock for background work on indexes |
 //! | `RangeTransfers` | reads and ingests token ranges | the keys that change during a transfer |
-//! | `MerkleTrees` (`storage/src/trees`) | hashes data for repair | dirty marks and cached sums |
+//! | `MerkleTrees` (`storage/src/trees`) | hashes data for repair | journals, dirty marks and cached sums |
 //! | `HintLog` (`storage/src/hints`) | stores hints | the hints of each replica |
 
 mod arena;
@@ -66,6 +66,7 @@ pub use memory_read::read_partitions;
 pub use meta::Meta;
 pub use outbox::{CapturedTable, Outbox, Outboxes};
 pub use purge::{PurgeCommand, PurgePass, PurgeProgress, PurgeRules, Purger};
+pub(crate) use recent::oldest_timestamp_us;
 pub use reclaim::{ReclaimBacklog, Reclaimer};
 pub(crate) use shared::Shared;
 pub use stats::StoreStats;

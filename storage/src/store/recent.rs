@@ -71,7 +71,7 @@ impl RecentCommits {
     }
 }
 
-fn oldest_timestamp_us(partition: &Partition) -> i64 {
+pub(crate) fn oldest_timestamp_us(partition: &Partition) -> i64 {
     fn of_row(row: &Row) -> impl Iterator<Item = i64> {
         let deletions = row.deletion.iter().chain(row.columns.iter().flat_map(|data| &data.deletion));
         let cells = row.columns.iter().flat_map(|data| &data.cells).map(|cell| cell.timestamp_us);

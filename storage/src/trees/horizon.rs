@@ -1,18 +1,20 @@
 //! The purge horizon of a table, in seconds since 1970. Tombstones and expired cells from before the horizon may be
 //! purged, so the hashes of the leaves leave them out. Nothing newer is purged.
 
+use std::sync::atomic::Ordering;
+
 use bytes::Bytes;
 
-use crate::engine::{Batch, Durability, Space};
+use crate::engine::{Batch, Durability, Engine, Space};
 use crate::format::FormatError;
 use crate::format::wire::{Reader, put_signed};
 use crate::model::TableRef;
 use crate::store::StoreError;
 use crate::stub::HashForm;
 
-use super::MerkleTrees;
 use super::leaf::{TABLES, tree_key};
-use super::marks::put_mark;
+use super::lookup::next_leaf;
+use super::{Interval, MerkleTrees};
 
 /// The horizons of a table, in seconds since 1970.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -51,7 +53,7 @@ impl MerkleTrees<'_> {
             let _raising = self.shared.trees.raising.lock();
             let known = self.horizons(table)?;
             if known.purge_before_s < purge_before_s {
-                self.put_horizons(table, Horizons { purge_before_s, ..known })?;
+                self.write_horizons(table, Horizons { purge_before_s, ..known }, Batch::new())?;
             }
         }
         Ok(())
@@ -61,9 +63,18 @@ impl MerkleTrees<'_> {
     pub(crate) fn forget_purge_horizon(&self, table: TableRef) -> Result<(), StoreError> {
         let _raising = self.shared.trees.raising.lock();
         let mut batch = Batch::new();
-        put_mark(&mut batch, table, 0, &[], Some(&[]));
-        put_horizons(&mut batch, table, Horizons { form: self.horizons(table)?.form, ..NONE });
-        Ok(self.shared.engine.write(batch, Durability::NoSync)?)
+        self.mark_again(table, &Interval::ALL, &mut batch);
+        self.write_horizons(table, Horizons { form: self.horizons(table)?.form, ..NONE }, batch)
+    }
+
+    /// Writes a batch, and gives the table the store's hash form. Leaves of another form are marked as dirty.
+    pub(super) fn write_with_hash_form(&self, table: TableRef, mut batch: Batch) -> Result<(), StoreError> {
+        let _raising = self.shared.trees.raising.lock();
+        let (known, form) = (self.horizons(table)?, self.shared.hash_form());
+        if known.form != form && next_leaf(&*self.shared.engine.snapshot()?, table, &[])?.is_some() {
+            self.mark_again(table, &Interval::ALL, &mut batch);
+        }
+        self.write_horizons(table, Horizons { form, ..known }, batch)
     }
 
     pub(super) fn raise_leaves_horizon(
@@ -74,19 +85,23 @@ impl MerkleTrees<'_> {
     ) -> Result<(), StoreError> {
         let _raising = self.shared.trees.raising.lock();
         let known = self.horizons(table)?;
-        self.put_horizons(table, Horizons { leaves_s: known.leaves_s.max(leaves_s), form, ..known })
+        self.write_horizons(table, Horizons { leaves_s: known.leaves_s.max(leaves_s), form, ..known }, Batch::new())
     }
 
     pub(super) fn horizons(&self, table: TableRef) -> Result<Horizons, StoreError> {
-        let stored = self.shared.engine.get(Space::Trees, &tree_key(TABLES, table, &[]))?;
-        stored.map_or(Ok(NONE), |stored| Ok(decode(&stored)?))
+        stored(&*self.shared.engine, table)
     }
 
-    fn put_horizons(&self, table: TableRef, horizons: Horizons) -> Result<(), StoreError> {
-        let mut batch = Batch::new();
+    fn write_horizons(&self, table: TableRef, horizons: Horizons, mut batch: Batch) -> Result<(), StoreError> {
+        self.shared.trees.marks.table(table).journal.purge_before_s.store(horizons.purge_before_s, Ordering::Release);
         put_horizons(&mut batch, table, horizons);
         Ok(self.shared.engine.write(batch, Durability::NoSync)?)
     }
+}
+
+pub(super) fn stored(engine: &dyn Engine, table: TableRef) -> Result<Horizons, StoreError> {
+    let stored = engine.get(Space::Trees, &tree_key(TABLES, table, &[]))?;
+    stored.map_or(Ok(NONE), |stored| Ok(decode(&stored)?))
 }
 
 fn put_horizons(batch: &mut Batch, table: TableRef, horizons: Horizons) {

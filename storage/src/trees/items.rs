@@ -7,7 +7,7 @@ use bytes::Bytes;
 use xxhash_rust::xxh3::{xxh3_64, xxh3_128};
 
 use crate::canonical::{PurgeTimes, RowTimes, reduce_row, row_is_empty};
-use crate::engine::{Snapshot, Space};
+use crate::engine::{Cursor, EngineError, Snapshot, Space};
 use crate::format::{Stored, put_header, put_row};
 use crate::header::Header;
 use crate::key;
@@ -112,6 +112,31 @@ struct OpenPartition {
     header: Header,
 }
 
+/// A cursor over one key that was looked up. Unlike a seek, a lookup skips the files whose Bloom filters lack the key.
+struct OneKey {
+    key: Vec<u8>,
+    value: Option<Bytes>,
+    is_read: bool,
+}
+
+impl Cursor for OneKey {
+    fn advance(&mut self) -> Result<bool, EngineError> {
+        Ok(!std::mem::replace(&mut self.is_read, true) && self.value.is_some())
+    }
+
+    fn seek(&mut self, key: &[u8]) {
+        self.is_read = key > self.key.as_slice();
+    }
+
+    fn key(&self) -> &[u8] {
+        &self.key
+    }
+
+    fn value(&self) -> &[u8] {
+        self.value.as_deref().unwrap_or_default()
+    }
+}
+
 /// An iterator over the items of an interval.
 pub(crate) struct Items<'a> {
     snapshot: &'a dyn Snapshot,
@@ -124,6 +149,8 @@ pub(crate) struct Items<'a> {
     start: Vec<u8>,
     /// Number of keys read, including the keys that yielded no item because all their data is shadowed or purgeable.
     pub(crate) walked: usize,
+    /// The size of those keys and their values, in bytes.
+    pub(crate) walked_bytes: usize,
 }
 
 impl<'a> Items<'a> {
@@ -136,7 +163,14 @@ impl<'a> Items<'a> {
         form: HashForm,
     ) -> Result<Self, StoreError> {
         let (start, end) = interval.engine_keys(table);
-        let walk = |space| PositionedCursor::new(snapshot.cursor_uncached(space, &start, &end)?);
+        let walk = |space| match end.strip_suffix(&[0]) == Some(&start) {
+            true => PositionedCursor::new(Box::new(OneKey {
+                key: start.clone(),
+                value: snapshot.get(space, &start)?,
+                is_read: false,
+            })),
+            false => PositionedCursor::new(snapshot.cursor_uncached(space, &start, &end)?),
+        };
         let times = PurgeTimes { now_s: i64::MIN, purge_before_s };
         Ok(Items {
             snapshot,
@@ -147,6 +181,7 @@ impl<'a> Items<'a> {
             open: None,
             start,
             walked: 0,
+            walked_bytes: 0,
         })
     }
 
@@ -161,6 +196,9 @@ impl<'a> Items<'a> {
             self.walked += 1;
             let has_row = row_key == Some(key.as_slice());
             let has_header = header_key == Some(key.as_slice());
+            let value_bytes =
+                |is_here: bool, at: &PositionedCursor<'_>| if is_here { at.cursor.value().len() } else { 0 };
+            self.walked_bytes += key.len() + value_bytes(has_row, &self.rows) + value_bytes(has_header, &self.headers);
             let header = self.enter(&key, has_header)?;
             let row = if has_row { self.row(&key)? } else { None };
             if header.is_some() || row.is_some() {

@@ -10,6 +10,10 @@ use crate::model::TableRef;
 use super::interval::{TABLE_LENGTH, put_engine_key};
 use super::leaf_builder::ROWS_MAX;
 
+/// First byte of the keys of journal records.
+pub(super) const JOURNALS: u8 = b'J';
+/// First byte of the keys of the journals' offsets and sync points.
+pub(super) const JOURNAL_STATES: u8 = b'K';
 /// First byte of the keys of leaves.
 pub(super) const LEAVES: u8 = b'L';
 /// First byte of the keys of dirty marks.
@@ -29,7 +33,7 @@ pub struct Leaf {
     /// The earliest time at which data in the leaf becomes purgeable, in seconds since 1970. When the purge horizon
     /// passes this time, the leaf is hashed again.
     pub purge_from_s: i64,
-    /// False if the leaf has not been hashed yet.
+    /// False if the leaf has not been hashed yet, or is stale.
     pub is_hashed: bool,
 }
 

@@ -3,22 +3,79 @@
 use bytes::Bytes;
 
 use super::interval::{Interval, depth_bits, halfway, separator};
+use super::items::Items;
 use super::leaf::Leaf;
+use crate::engine::Snapshot;
+use crate::model::TableRef;
+use crate::store::StoreError;
+use crate::stub::HashForm;
 
 /// Maximum number of rows in a leaf. A lower number makes a single difference cheaper to repair, and the trees larger.
 pub(super) const ROWS_MAX: usize = 128;
 /// Neighbouring leaves are joined if they have at most this many rows together.
 pub(super) const ROWS_JOINED_MAX: u32 = ROWS_MAX as u32 / 2;
 
+/// How a table's rows are hashed.
+#[derive(Clone, Copy)]
+pub(super) struct HashRules {
+    pub table: TableRef,
+    pub purge_before_s: i64,
+    pub form: HashForm,
+    /// Makes the sum of an unreadable leaf differ from its earlier sums.
+    pub salt: u64,
+}
+
+/// New leaves, and the rows and bytes that were read for them.
+pub(super) struct Built {
+    pub leaves: Vec<(Interval, Leaf)>,
+    pub rows: usize,
+    pub bytes: usize,
+    /// Whether the last leaf has unreadable data.
+    pub is_damaged: bool,
+}
+
+/// Divides the rows of an interval into leaves. Stops early at unreadable data, and at the end of a leaf if `is_enough` says so.
+pub(super) fn build_leaves(
+    snapshot: &dyn Snapshot,
+    rules: HashRules,
+    run: &Interval,
+    is_fixed_cut: bool,
+    is_enough: impl Fn(&Items<'_>) -> bool,
+) -> Result<Built, StoreError> {
+    let (mut builder, mut rows, mut bytes) = (LeafBuilder::new(run.start.clone(), is_fixed_cut), 0, 0);
+    let mut reaches_end = || -> Result<bool, StoreError> {
+        let mut items = Items::new(snapshot, rules.table, run, rules.purge_before_s, rules.form)?;
+        let mut buffer = Vec::with_capacity(512);
+        loop {
+            let next = items.next();
+            (rows, bytes) = (items.walked, items.walked_bytes);
+            let Some(item) = next? else { return Ok(true) };
+            let hash = item.hash(&mut buffer);
+            let hashed = HashedRow { position: item.position().to_vec(), hash, purge_from_s: item.purge_from_s() };
+            if builder.add(hashed) && is_enough(&items) {
+                return Ok(false);
+            }
+        }
+    };
+    let (leaves, is_damaged) = match reaches_end() {
+        Ok(true) => (builder.finish(run.end.clone()), false),
+        Ok(false) => (builder.leaves, false),
+        // Unreadable data must not prevent the repair of the other rows.
+        Err(error) if error.is_damage() => (builder.skip_unreadable(&run.end, rules.salt), true),
+        Err(error) => return Err(error),
+    };
+    Ok(Built { leaves, rows, bytes, is_damaged })
+}
+
 /// A row with its hash.
-pub(super) struct HashedRow {
+struct HashedRow {
     pub position: Vec<u8>,
     pub hash: u128,
     pub purge_from_s: i64,
 }
 
 /// Collects rows in order, and ends each leaf where a binary trie over the rows' positions branches.
-pub(super) struct LeafBuilder {
+struct LeafBuilder {
     /// The start of the current leaf. `start_bits` is the depth of that position in the trie, or 0 if the position is a
     /// fixed boundary, such as the start of a token range.
     start: Bytes,

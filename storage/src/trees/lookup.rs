@@ -168,6 +168,7 @@ impl MerkleTrees<'_> {
                 break;
             }
         }
+        self.shared.trees.count_hashed(items.walked, 0);
         Ok(())
     }
 

@@ -14,12 +14,15 @@ use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 
 use bytes::Bytes;
 use parking_lot::{Mutex, RwLock};
-use starling_planted::{Bug, is_planted};
+use starling_planted::{Bug, Flaw, is_planted};
 
+use super::journal::entry::{Kind, Record};
+use super::journal::state::JournalState;
 use crate::engine::{Batch, Space};
 use crate::format::FormatError;
 use crate::key;
-use crate::model::{Partition, TableRef};
+use crate::model::{Mutation, Partition, TableRef};
+use crate::store::oldest_timestamp_us;
 
 use super::interval::{Interval, TABLE_LENGTH, is_before_end};
 use super::leaf::{MARKS, put_tree_key, tree_key};
@@ -40,12 +43,13 @@ struct KnownLeaf {
     marked_in: Option<Arc<AtomicU64>>,
 }
 
-/// The current cycle and the cached leaves of one table.
+/// The current cycle, the cached leaves and the journal of one table.
 #[derive(Debug)]
 pub(super) struct TableMarks {
     cycle: AtomicU64,
     /// The leaves by their start. They do not overlap.
     leaves: RwLock<BTreeMap<Box<[u8]>, KnownLeaf>>,
+    pub journal: JournalState,
 }
 
 /// The cycles and the cached leaves of all tables.
@@ -89,11 +93,21 @@ impl DirtyMarks {
         self.is_off.load(Ordering::Acquire)
     }
 
-    fn table(&self, table: TableRef) -> Arc<TableMarks> {
-        if let Some(known) = self.tables.read().get(&table) {
-            return known.clone();
+    pub(super) fn existing(&self, table: TableRef) -> Option<Arc<TableMarks>> {
+        self.tables.read().get(&table).cloned()
+    }
+
+    pub(super) fn table(&self, table: TableRef) -> Arc<TableMarks> {
+        if let Some(known) = self.existing(table) {
+            return known;
         }
-        let new = || Arc::new(TableMarks { cycle: AtomicU64::new(self.first_cycle), leaves: RwLock::default() });
+        let new = || {
+            Arc::new(TableMarks {
+                cycle: AtomicU64::new(self.first_cycle),
+                leaves: RwLock::default(),
+                journal: JournalState::default(),
+            })
+        };
         self.tables.write().entry(table).or_insert_with(new).clone()
     }
 
@@ -178,7 +192,7 @@ impl DirtyMarks {
     /// Begins to collect the marks of a commit. The caller must hold the commit's shard locks until the commit is
     /// written.
     pub(crate) fn commit_marks(&self) -> CommitMarks<'_> {
-        CommitMarks { marks: self, table: None, made: Vec::new() }
+        CommitMarks { marks: self, table: None, made: Vec::new(), records: Vec::new() }
     }
 }
 
@@ -187,7 +201,7 @@ fn find<'l>(leaves: &'l BTreeMap<Box<[u8]>, KnownLeaf>, position: &[u8]) -> Opti
     before.map(|(start, leaf)| (start.as_ref(), leaf)).filter(|(_, leaf)| is_before_end(position, &leaf.end))
 }
 
-/// The marks of a commit.
+/// The marks and the journal entries of a commit.
 pub(crate) struct CommitMarks<'a> {
     marks: &'a DirtyMarks,
     /// The table of the last mutation, with its cycle at the start of the commit.
@@ -195,9 +209,52 @@ pub(crate) struct CommitMarks<'a> {
     /// The leaves that this commit marks as a whole. Other writes may rely on these marks only after the batch is
     /// written.
     made: Vec<(Arc<AtomicU64>, u64)>,
+    /// The journal record of each table that has a journal.
+    records: Vec<(TableRef, Arc<TableMarks>, Record)>,
 }
 
 impl CommitMarks<'_> {
+    /// The number of this commit's journal record for a table; `None` if the table's writes add dirty marks.
+    pub(crate) fn record_of(&mut self, table: TableRef) -> Option<usize> {
+        self.records.iter().rposition(|(other, ..)| *other == table).or_else(|| {
+            let (marks, _) = self.of_table(table);
+            marks.journal.is_on.load(Ordering::Acquire).then(|| {
+                self.records.push((table, marks, Record::new()));
+                self.records.len() - 1
+            })
+        })
+    }
+
+    /// Adds a write to a journal record. `hash` and `size_bytes` are those of the write's encoded fragments.
+    pub(crate) fn add_entry(&mut self, record: usize, mutation: &Mutation, hash: u64, size_bytes: usize) {
+        let (_, marks, record) = &mut self.records[record];
+        // One replica may have purged a tombstone that still shadows such a write on another replica.
+        let is_old =
+            oldest_timestamp_us(&mutation.partition) / 1_000_000 < marks.journal.purge_before_s.load(Ordering::Acquire);
+        let hash = if Flaw::JournalHashesOnlyKeys.is_planted() { 0 } else { hash };
+        if !is_planted(Bug::ForgetMarks) {
+            record.add_write(
+                mutation.issue_stamp,
+                &mutation.partition,
+                (!is_old || Flaw::JournalTrustsOldWrites.is_planted()).then_some(hash),
+            );
+        }
+        marks.journal.written_bytes.fetch_add(size_bytes as u64, Ordering::Relaxed);
+        self.marks.made.fetch_add(1, Ordering::Relaxed);
+    }
+
+    /// Notes that the purge has changed the hash of a key. Each replica makes that change by itself.
+    pub(crate) fn touch_purged(&mut self, table: TableRef, key: &[u8], batch: &mut Batch) {
+        let Some(record) = self.record_of(table) else { return self.touch(table, key, batch) };
+        let start = Bytes::copy_from_slice(key.get(TABLE_LENGTH..).unwrap_or_default());
+        self.records[record].2.add_interval(Kind::Stale, &Interval { end: key::successor(&start), start });
+    }
+
+    /// Adds the journal records to the batch. Call it last, before the batch is written.
+    pub(crate) fn finish(&mut self, batch: &mut Batch) {
+        self.records.drain(..).for_each(|(table, marks, record)| marks.journal.append(table, record, batch));
+    }
+
     /// Marks the leaf of a written key.
     pub(crate) fn touch(&mut self, table: TableRef, key: &[u8], batch: &mut Batch) {
         if self.marks.is_off() || is_planted(Bug::ForgetMarks) {
@@ -242,7 +299,9 @@ impl CommitMarks<'_> {
 
     /// Marks all leaves of an interval.
     pub(super) fn touch_interval(&mut self, table: TableRef, interval: &Interval, batch: &mut Batch) {
-        if !self.marks.is_off() {
+        if let Some(record) = self.record_of(table).filter(|_| !Flaw::JournalOmitsRanges.is_planted()) {
+            self.records[record].2.add_interval(Kind::Changed, interval);
+        } else if !self.marks.is_off() {
             let (_, cycle) = self.of_table(table);
             self.put(table, cycle, &interval.start, Some(&interval.end), batch);
         }

@@ -1,7 +1,8 @@
 //! Merkle trees for anti-entropy: stored on disk, and hashed again only where data has changed.
 //!
 //! Each table is divided into leaves of at most 128 rows. A leaf stores the sum of its row hashes, and the upper levels
-//! are computed on demand. A write marks its leaf as dirty, and a *rehash* later hashes the dirty leaves.
+//! are computed on demand. A write adds an entry to its table's [`Journal`]. In a table without a journal, a write marks its
+//! leaf as dirty, and a *rehash* later hashes the dirty leaves.
 //!
 //! Rows are hashed in canonical form, without the tombstones and expired cells that are older than the table's purge
 //! horizon. Nothing newer than the horizon is ever purged. So compaction, expiry and purging do not change the sums.
@@ -10,6 +11,7 @@
 mod horizon;
 mod interval;
 mod items;
+mod journal;
 mod leaf;
 mod leaf_builder;
 mod lookup;
@@ -21,6 +23,7 @@ mod verify;
 pub use interval::Interval;
 pub(crate) use interval::TABLE_LENGTH;
 pub use items::{Item, ItemDigest};
+pub use journal::{Journal, JournalEntry};
 pub use leaf::Leaf;
 pub(crate) use marks::{CommitMarks, DirtyMarks, combine_marks};
 pub use rehash::{RehashProgress, TreeRehash};
@@ -28,7 +31,7 @@ pub(crate) use sums::SumCache;
 pub use verify::VerifyProgress;
 
 use std::collections::BTreeSet;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use parking_lot::Mutex;
 use starling_planted::{Bug, is_planted};
@@ -39,8 +42,11 @@ use crate::model::{TableId, TableRef};
 use crate::store::purge::index;
 use crate::store::{Shared, StoreError, StoreSettings, stored_tables};
 
-use leaf::{LEAVES, MARKS, TABLES};
+use journal::entry::Kind;
+use leaf::{JOURNAL_STATES, JOURNALS, LEAVES, MARKS, TABLES};
 
+/// The first bytes of all keys in [`Space::Trees`].
+const KINDS: [u8; 6] = [JOURNALS, JOURNAL_STATES, LEAVES, MARKS, index::KIND, TABLES];
 /// Key of a counter: how often the store has been opened with Merkle trees enabled. Each opening starts a *life*.
 const LIVES_KEY: &[u8] = b"storage/trees";
 /// The counter's value after the first opening.
@@ -49,7 +55,7 @@ const FIRST_LIFE: u32 = 1;
 /// Statistics of the Merkle trees since the store was opened.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct TreeStats {
-    /// Number of dirty marks written.
+    /// Number of dirty marks and journal entries written.
     pub marks: u64,
     /// Number of leaves whose boundaries are cached in memory.
     pub known_leaves: u64,
@@ -58,7 +64,7 @@ pub struct TreeStats {
 /// Opens the trees. Data that was written while the trees were disabled is marked as dirty.
 pub(crate) fn open(
     engine: &dyn Engine,
-    stored: impl FnOnce() -> Result<BTreeSet<TableRef>, StoreError>,
+    stored: impl Fn() -> Result<BTreeSet<TableRef>, StoreError>,
     settings: &StoreSettings,
 ) -> Result<DirtyMarks, StoreError> {
     if settings.is_read_only {
@@ -69,6 +75,7 @@ pub(crate) fn open(
         if before.is_some() {
             let mut batch = Batch::new();
             batch.delete(Space::Meta, LIVES_KEY);
+            batch.delete_range(Space::Trees, vec![JOURNALS], vec![LEAVES]);
             engine.write(batch, Durability::NoSync)?;
         }
         return Ok(DirtyMarks::off(first_cycle(FIRST_LIFE), settings.known_leaves_max));
@@ -81,15 +88,27 @@ pub(crate) fn open(
     let mut batch = Batch::new();
     if before.is_none() {
         // Any stored trees are outdated, because writes add no dirty marks while the trees are disabled.
-        batch.delete_range(Space::Trees, vec![LEAVES], vec![MARKS + 1]);
+        batch.delete_range(Space::Trees, vec![JOURNALS], vec![MARKS + 1]);
         mark_tables(&mut batch, &stored()?);
     }
     if is_planted(Bug::ForgetMarksAtStart) {
         batch.delete_range(Space::Trees, vec![MARKS], vec![MARKS + 1]);
+        batch.delete_range(Space::Trees, vec![JOURNALS], vec![JOURNALS + 1]);
     }
     batch.put(Space::Meta, LIVES_KEY, life.to_be_bytes().to_vec());
     engine.write(batch, Durability::NoSync)?;
-    Ok(DirtyMarks::new(first_cycle(life), settings.known_leaves_max))
+    let marks = DirtyMarks::new(first_cycle(life), settings.known_leaves_max);
+    match journal::state::resume_journals(engine, &marks) {
+        // Journals and leaves can be made again from the rows, so their damage must not stop the node.
+        Err(error) if error.is_damage() && before.is_some() => {
+            let mut batch = Batch::new();
+            batch.delete(Space::Meta, LIVES_KEY);
+            engine.write(batch, Durability::NoSync)?;
+            open(engine, stored, settings)
+        }
+        Err(error) if !error.is_damage() => Err(error),
+        _ => Ok(marks),
+    }
 }
 
 /// The first cycle number after the store was opened `life` times. It is above all earlier cycle numbers.
@@ -105,8 +124,13 @@ fn mark_tables(batch: &mut Batch, tables: &BTreeSet<TableRef>) {
 
 /// The tables that have trees. This takes one seek per table.
 pub(crate) fn known_tables(snapshot: &dyn Snapshot) -> Result<BTreeSet<TableRef>, StoreError> {
+    tables_with(snapshot, &KINDS)
+}
+
+/// The tables that have keys with one of these first bytes.
+fn tables_with(snapshot: &dyn Snapshot, kinds: &[u8]) -> Result<BTreeSet<TableRef>, StoreError> {
     let mut tables = BTreeSet::new();
-    for kind in [LEAVES, MARKS, index::KIND, TABLES] {
+    for &kind in kinds {
         let mut cursor = snapshot.cursor(Space::Trees, &[kind], &[kind + 1], Direction::Forward)?;
         while cursor.advance()? {
             let number = |at: usize| {
@@ -123,7 +147,7 @@ pub(crate) fn known_tables(snapshot: &dyn Snapshot) -> Result<BTreeSet<TableRef>
 
 /// Deletes the trees and the purge index of the tables in a range of engine keys.
 pub(crate) fn delete_tables(batch: &mut Batch, start: &[u8], end: &[u8]) {
-    for kind in [LEAVES, MARKS, index::KIND, TABLES] {
+    for kind in KINDS {
         batch.delete_range(Space::Trees, [&[kind], start].concat(), [&[kind], end].concat());
     }
 }
@@ -131,7 +155,9 @@ pub(crate) fn delete_tables(batch: &mut Batch, start: &[u8], end: &[u8]) {
 /// Marks an interval of a table as dirty, in the batch that changes the interval. The caller must hold the shard locks
 /// until the batch is written.
 pub(crate) fn mark_changed(batch: &mut Batch, trees: &TreeState, table: TableRef, interval: &Interval) {
-    trees.commit_marks().touch_interval(table, interval, batch);
+    let mut marks = trees.commit_marks();
+    marks.touch_interval(table, interval, batch);
+    marks.finish(batch);
 }
 
 /// The in-memory state of the Merkle trees.
@@ -140,11 +166,18 @@ pub(crate) struct TreeState {
     sums: SumCache,
     /// Locked while a purge horizon is raised.
     raising: Mutex<()>,
+    /// See [`MerkleTrees::take_hashed`].
+    hashed: [AtomicU64; 2],
 }
 
 impl TreeState {
     pub fn new(marks: DirtyMarks) -> Self {
-        TreeState { marks, sums: SumCache::default(), raising: Mutex::default() }
+        TreeState { marks, sums: SumCache::default(), raising: Mutex::default(), hashed: Default::default() }
+    }
+
+    fn count_hashed(&self, rows: usize, leaves: usize) {
+        self.hashed[0].fetch_add(rows as u64, Ordering::Relaxed);
+        self.hashed[1].fetch_add(leaves as u64, Ordering::Relaxed);
     }
 
     /// Begins to collect the dirty marks of a commit.
@@ -182,7 +215,7 @@ impl MerkleTrees<'_> {
             return Ok(());
         }
         let mut batch = Batch::new();
-        batch.delete_range(Space::Trees, vec![LEAVES], vec![MARKS + 1]);
+        batch.delete_range(Space::Trees, vec![JOURNALS], vec![MARKS + 1]);
         engine.write(batch, Durability::NoSync)?;
         marks.switch_on();
         // Commits in flight may not write marks yet. Wait for them, so that their tables are marked below.
@@ -218,12 +251,17 @@ impl MerkleTrees<'_> {
         Ok(())
     }
 
-    /// Marks an interval as dirty, with the cycle number `cycle`. The next rehash with a higher cycle number hashes the
-    /// interval.
-    fn mark_again(&self, table: TableRef, interval: &Interval, cycle: u64) -> Result<(), StoreError> {
-        let mut batch = Batch::new();
-        marks::put_mark(&mut batch, table, cycle, &interval.start, Some(interval.end.as_ref()));
-        Ok(self.shared.engine.write(batch, Durability::NoSync)?)
+    /// Adds to a batch that an interval has changed without a write. Its leaves are hashed again, and compared with the other replicas.
+    fn mark_again(&self, table: TableRef, interval: &Interval, batch: &mut Batch) {
+        match self.journal(table) {
+            Some(journal) => journal.add_interval(Kind::Changed, interval, batch),
+            None => marks::put_mark(batch, table, 0, &interval.start, Some(interval.end.as_ref())),
+        }
+    }
+
+    /// The numbers of rows and of leaves that were hashed since the last call, apart from rehashes and verifications.
+    pub fn take_hashed(&self) -> [u64; 2] {
+        self.shared.trees.hashed.each_ref().map(|count| count.swap(0, Ordering::Relaxed))
     }
 
     /// Statistics of the trees since the store was opened.

@@ -10,9 +10,8 @@ use crate::stub::HashForm;
 
 use super::MerkleTrees;
 use super::interval::{Interval, is_before_end};
-use super::items::Items;
 use super::leaf::{LEAVES, Leaf, tree_key};
-use super::leaf_builder::{HashedRow, LeafBuilder, ROWS_JOINED_MAX};
+use super::leaf_builder::{Built, HashRules, ROWS_JOINED_MAX, build_leaves};
 use super::lookup::{leaf_at, leaf_keys, next_leaf, position_of, previous_leaf};
 use super::marks::{Mark, marks_of, put_mark};
 
@@ -221,8 +220,11 @@ impl MerkleTrees<'_> {
             start: interval.start.clone(),
             end: rehash.cut_within(&interval).unwrap_or(&interval.end).clone(),
         };
-        let damaged_before = progress.damaged;
-        let mut leaves = self.build_leaves(&*snapshot, rehash, &run, rows_max, progress)?;
+        let TreeRehash { table, purge_before_s, form, below_cycle: salt, .. } = *rehash;
+        let rules = HashRules { table, purge_before_s, form, salt };
+        let Built { mut leaves, rows, is_damaged, .. } =
+            build_leaves(&*snapshot, rules, &run, rehash.is_cut(&run.start), |items| items.walked >= rows_max)?;
+        (progress.rows, progress.damaged) = (progress.rows + rows.max(1), progress.damaged + usize::from(is_damaged));
         progress.leaves += leaves.len();
         let to = leaves.last().map_or_else(|| run.end.clone(), |(last, _)| last.end.clone());
         let reached = Reached { cycle: mark.cycle, to: (!to.is_empty()).then(|| to.clone()) };
@@ -236,7 +238,7 @@ impl MerkleTrees<'_> {
                 put_mark(&mut batch, rehash.table, mark.cycle, &to, Some(interval.end.as_ref()));
             }
         }
-        if let Some((unread, _)) = leaves.last().filter(|_| progress.damaged > damaged_before) {
+        if let Some((unread, _)) = leaves.last().filter(|_| is_damaged) {
             // Mark the unreadable leaf, so that the next rehash tries to read it again.
             put_mark(&mut batch, rehash.table, rehash.below_cycle, &unread.start, Some(unread.end.as_ref()));
         }
@@ -263,47 +265,6 @@ impl MerkleTrees<'_> {
             self.shared.trees.marks.learn(rehash.table, &interval, &leaves.chain(rest).collect::<Vec<_>>());
         }
         Ok(reached)
-    }
-
-    /// Divides the rows of an interval into leaves. Stops early, at the end of a leaf, once it has read `rows_max`
-    /// rows.
-    fn build_leaves(
-        &self,
-        snapshot: &dyn Snapshot,
-        rehash: &TreeRehash,
-        run: &Interval,
-        rows_max: usize,
-        progress: &mut RehashProgress,
-    ) -> Result<Vec<(Interval, Leaf)>, StoreError> {
-        let mut builder = LeafBuilder::new(run.start.clone(), rehash.is_cut(&run.start));
-        let mut items = match Items::new(snapshot, rehash.table, run, rehash.purge_before_s, rehash.form) {
-            Err(error) if error.is_damage() => {
-                (progress.damaged, progress.rows) = (progress.damaged + 1, progress.rows + 1);
-                return Ok(builder.skip_unreadable(&run.end, rehash.below_cycle));
-            }
-            items => items?,
-        };
-        let mut buffer = Vec::with_capacity(512);
-        loop {
-            let item = match items.next() {
-                Ok(Some(item)) => item,
-                Ok(None) => break,
-                // Unreadable data must not prevent the repair of the other rows.
-                Err(error) if error.is_damage() => {
-                    (progress.damaged, progress.rows) = (progress.damaged + 1, progress.rows + items.walked.max(1));
-                    return Ok(builder.skip_unreadable(&run.end, rehash.below_cycle));
-                }
-                Err(error) => return Err(error),
-            };
-            let hash = item.hash(&mut buffer);
-            let hashed = HashedRow { position: item.position().to_vec(), hash, purge_from_s: item.purge_from_s() };
-            if builder.add(hashed) && items.walked >= rows_max {
-                progress.rows += items.walked;
-                return Ok(builder.leaves);
-            }
-        }
-        progress.rows += items.walked.max(1);
-        Ok(builder.finish(run.end.clone()))
     }
 
     /// Merges a small leaf with a small neighbour, unless a fixed boundary lies between them.

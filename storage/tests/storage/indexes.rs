@@ -444,3 +444,31 @@ fn ingested_files_are_scanned_until_they_are_indexed() {
     settle(&store, NOW_S);
     assert!(stored_keys(&store).is_empty() && entry_bytes() < before / 2, "{} of {before} bytes", entry_bytes());
 }
+
+#[test]
+fn a_large_index_is_swept_without_further_writes_once_its_values_have_expired() {
+    let store = indexed(memory(1));
+    commit(&store, (0..5_000).map(|number| write(number, b"value", 1, Some(NOW_S + 1_000))));
+    settle(&store, NOW_S + 10);
+    assert_eq!(store.maintain_indexes(&rules(NOW_S + 900, 256)), Ok(IndexStep::Idle));
+    settle(&store, NOW_S + 1_000);
+    assert_eq!(stored_keys(&store).len(), 1, "only the index's state is left");
+}
+
+#[cfg(feature = "rocksdb")]
+#[test]
+fn an_empty_poll_does_not_step_over_swept_entries() {
+    use rocksdb::perf::{PerfContext, PerfMetric, PerfStatsLevel, set_perf_stats};
+    use starling_storage::engine::rocks::{RocksEngine, RocksSettings};
+    let directory = tempfile::tempdir().unwrap();
+    let store = indexed(Arc::new(RocksEngine::open(directory.path(), &RocksSettings::default()).unwrap()));
+    for (timestamp_us, status) in [(1, "pending"), (2, "done")] {
+        commit(&store, (0..10_000).map(|number| write(number, status.as_bytes(), timestamp_us, None)));
+        settle(&store, NOW_S + 10 * timestamp_us);
+    }
+    set_perf_stats(PerfStatsLevel::EnableCount);
+    let mut counts = PerfContext::default();
+    counts.reset();
+    assert_eq!(candidates(&store, terms_from(b"pending", 10)), []);
+    assert_eq!(counts.metric(PerfMetric::InternalDeleteSkippedCount), 0);
+}

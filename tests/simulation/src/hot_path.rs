@@ -7,6 +7,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use anyhow::{Context, Result, bail};
 use bytes::Bytes;
+use starling_assembly::background::NodeJob;
 use starling_assembly::client::{ClientRequest, ClientResponse, ClientSink, ClientTicket, Parameters, Session};
 use starling_format::{FormatVersion, codec};
 use starling_message::{Destination, Stamped};
@@ -128,6 +129,11 @@ pub fn run(nodes: usize, kind: Kind, requests: u64) -> Result<()> {
             path.carry_out(Kind::Append, (PARTITIONS * PARTITION_ROWS).next_multiple_of(TOGETHER))?;
         }
     }
+    // This starts the journals, as in a running cluster.
+    path.machines
+        .iter()
+        .filter_map(|machine| machine.life.as_ref())
+        .for_each(|life| _ = life.node.step(NodeJob::Watermark));
     path.carry_out(kind, WARMUP)?;
     path.counts = true;
     path.carry_out(kind, requests)

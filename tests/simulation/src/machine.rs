@@ -123,6 +123,8 @@ pub struct Machine {
     row_cache_bytes: usize,
     /// How many of its first starts run the previous release.
     old_lives: u32,
+    /// The newest format version of those starts.
+    old_format: FormatVersion,
     /// All hints that were ever synced to its disk.
     pub kept_hints: Vec<(Hint, LogPosition)>,
     /// All writes to its own data that were ever synced to its disk.
@@ -176,6 +178,7 @@ impl Machine {
             is_periodic: shape.is_periodic && number + 1 == shape.nodes
                 || shape.transactions.as_ref().is_some_and(|profile| profile.is_all_periodic),
             row_cache_bytes: if number == 0 { ROW_CACHE_BYTES } else { 0 },
+            old_format: shape.old_format,
             old_lives: if shape.is_upgraded && number < shape.nodes { 1 + number as u32 % 3 } else { 0 },
             kept_hints: Vec::new(),
             applied: Vec::new(),
@@ -203,7 +206,7 @@ impl Machine {
     /// The newest format version that its release supports.
     pub fn newest_format(&self) -> FormatVersion {
         let is_old = self.lives <= self.old_lives && !self.has_lost_disk;
-        if is_old { FormatVersion::OLDEST } else { FormatVersion::NEWEST }
+        if is_old { self.old_format } else { FormatVersion::NEWEST }
     }
 
     /// Makes all later starts run the newest release. Returns whether the last start ran the previous release.

@@ -69,9 +69,9 @@ impl World {
         self.machines[node].life.as_ref()?.node.cluster_state()
     }
 
-    /// Whether a node knows that the rolling upgrade has ended.
+    /// Whether a node knows that the cluster has a format version with all features of the workloads.
     pub(crate) fn knows_upgrade(&self, node: usize) -> bool {
-        self.view_of(node).is_some_and(|view| view.metadata.format_version == starling_format::FormatVersion::NEWEST)
+        self.view_of(node).is_some_and(|view| view.metadata.format_version.number() >= 7)
     }
 
     /// Restarts a node with the new release, unless it runs that release already.

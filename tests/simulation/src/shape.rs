@@ -1,5 +1,6 @@
 //! The configuration that a seed draws for its cluster: nodes, datacenters, clock errors, frequency of faults.
 
+use starling_format::FormatVersion;
 use starling_ring::ConsistencyLevel;
 
 use crate::focus::Focus;
@@ -48,6 +49,8 @@ pub struct Shape {
     pub gets_replicas: bool,
     /// Rolling upgrade: the nodes begin with the previous release, and change to the current one at a restart.
     pub is_upgraded: bool,
+    /// The format version before that upgrade: that of release 1 or 4.
+    pub old_format: FormatVersion,
     /// Members come and go during the faults.
     pub changes_members: bool,
     /// The first machine that crashes is away for longer than `gc_grace_seconds`.
@@ -97,6 +100,7 @@ impl Shape {
             gets_replicas: !is_calm && !two && nodes > 3 && random.one_in(2),
             // Drawn from a copy, so that later draws do not change.
             is_upgraded: random.clone().one_in(3),
+            old_format: FormatVersion::new([1, 7][random.clone().below(1_001) as usize % 2]).unwrap_or_default(),
             replaces_lost: may_lose_disk && random.clone().below(8) % 4 < 3,
             stays_away: !is_calm && random.clone().below(12) % 4 == 2,
             changes_members: !is_calm && !may_lose_disk && random.clone().below(9) % 3 == 1,

@@ -34,6 +34,11 @@ impl Node {
         self.context.store.purger().begin_purge(self.purge_rules(table))
     }
 
+    /// Whether a pass has to wait until its table's outbox has room. Like hints, its touches must not cause a client's write to be refused.
+    pub fn postpones_purge(&self, pass: &PurgePass) -> bool {
+        self.context.postpones_hints(pass.table().id)
+    }
+
     /// Does the next step of a pass.
     ///
     /// # Errors

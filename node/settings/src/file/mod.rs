@@ -27,11 +27,13 @@ pub(crate) struct Surroundings<'a> {
     pub rack_properties: Option<String>,
     /// The memory limit of the process's cgroup.
     pub container_limit: Option<Size>,
+    /// The number of cores that the node is sized for.
+    pub cores: usize,
 }
 
 impl Surroundings<'_> {
     pub const NONE: Surroundings<'static> =
-        Surroundings { resolve: &|_| None, rack_properties: None, container_limit: None };
+        Surroundings { resolve: &|_| None, rack_properties: None, container_limit: None, cores: 1 };
 }
 
 /// The things that a node tells its operator about a valid settings file.

@@ -12,7 +12,7 @@ fn load(text: &str, rack_properties: Option<&str>) -> Result<(Settings, Vec<Stri
 fn load_with_remarks(text: &str, rack_properties: Option<&str>) -> Result<(Settings, Remarks), String> {
     let resolve = |name: &str| (name == "localhost").then_some([127, 0, 0, 1].into());
     let surroundings =
-        Surroundings { resolve: &resolve, rack_properties: rack_properties.map(str::to_owned), container_limit: None };
+        Surroundings { resolve: &resolve, rack_properties: rack_properties.map(str::to_owned), ..Surroundings::NONE };
     Settings::read(text, &surroundings, std::iter::empty(), &Flags::new()).map_err(|error| error.to_string())
 }
 

@@ -12,7 +12,7 @@ use starling_format::FormatVersion;
 use starling_links::hello::Greeting;
 use starling_links::{Inbox, Links};
 use starling_ring::Member;
-use starling_settings::{CommitlogSync, Settings};
+use starling_settings::{CommitlogSync, Settings, available_processors};
 use starling_storage::committer::CommitterLimits;
 use starling_storage::engine::{Engine, Space};
 use starling_storage::hints::HintLimits;
@@ -41,8 +41,9 @@ use crate::server::native::drain::drain;
 use crate::server::platform::job_runner::JobThread;
 use crate::server::platform::world::{Progress, World};
 
-/// Number of coordinator shards: more than the usual number of cores, so that two threads seldom need the same one.
-const SHARDS: u8 = 8;
+/// Bounds of the number of coordinator shards. A node has two for each core, so that two threads seldom need the same shard.
+const SHARDS_MIN: usize = 8;
+const SHARDS_MAX: usize = 64;
 /// Interval of the periodic work on gossip, joining and schema changes.
 const CLUSTER_TICK: Duration = Duration::from_millis(50);
 
@@ -92,7 +93,7 @@ pub async fn start_node(settings: Settings) -> Result<Running> {
     disk.adjust(&**store.engine());
     let audit = settings.has_audit_log().then(|| AuditLog::start(&settings, store.clone()));
     let audit = audit.transpose().context("the audit log")?;
-    let world = World::new(links.clone(), store.clone(), committers, usize::from(SHARDS), disk, audit, &settings)?;
+    let world = World::new(links.clone(), store.clone(), committers, shard_count(), disk, audit, &settings)?;
     let mut config = ClusterConfig { format_version_max, ..ClusterConfig::default() };
     config.gossip.phi_convict_threshold = settings.phi_convict_threshold;
     config.founding_seeds = settings.founding_seeds.into();
@@ -102,8 +103,15 @@ pub async fn start_node(settings: Settings) -> Result<Running> {
     let platform: Arc<dyn Platform> = world.clone();
     // Operation numbers are above those of all earlier starts.
     let first_sequence = stored.generation << 36;
-    let node =
-        Node::new(settings.clone().into(), cluster, store, platform, SHARDS, first_sequence, stored.clock_ceiling);
+    let node = Node::new(
+        settings.clone().into(),
+        cluster,
+        store,
+        platform,
+        shard_count() as u8,
+        first_sequence,
+        stored.clock_ceiling,
+    );
     let node = Arc::new(node);
     world.attach(&node);
     tell_cluster(&node, &links);
@@ -183,6 +191,17 @@ fn open_store(settings: &Settings) -> Result<Arc<Store>> {
     Ok(Arc::new(store))
 }
 
+fn shard_count() -> usize {
+    (2 * available_processors()).clamp(SHARDS_MIN, SHARDS_MAX)
+}
+
+/// The number of threads for flushes and compactions: one for two cores, and for 256 MiB of the `memory_limit`.
+#[cfg(feature = "rocksdb")]
+fn background_jobs(settings: &Settings) -> i32 {
+    let by_memory = settings.memory_limit.map_or(usize::MAX, |limit| (limit.bytes >> 28) as usize);
+    (available_processors() / 2).min(by_memory).clamp(2, 32) as i32
+}
+
 #[cfg(feature = "rocksdb")]
 fn open_engine(dir: &Path, settings: &Settings) -> Result<Arc<dyn Engine>> {
     use starling_storage::engine::rocks::{RocksEngine, RocksSettings};
@@ -191,6 +210,7 @@ fn open_engine(dir: &Path, settings: &Settings) -> Result<Arc<dyn Engine>> {
         block_cache_bytes: settings.block_cache_size.bytes as usize,
         write_buffer_bytes,
         wal_bytes_max: (4 * write_buffer_bytes as u64).max(256 << 20),
+        background_jobs: background_jobs(settings),
         open_files_max: crate::server::machine::process::descriptors::for_data_files(),
         // If there are other nodes, they have what a damaged end of the commit log has lost.
         may_lose_tail: !settings.seed_hosts.is_empty()

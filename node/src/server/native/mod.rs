@@ -54,7 +54,7 @@ use budget::Budget;
 pub(in crate::server) use connection::Peer;
 use parking_lot::RwLock;
 use starling_assembly::{Node, Platform};
-use starling_settings::{Authenticator, Authorizer, ClientEncryptionOptions, Settings};
+use starling_settings::{Authenticator, Authorizer, ClientEncryptionOptions, Settings, available_processors};
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
 use tokio::runtime::Handle;
 use tokio::sync::{Semaphore, watch};
@@ -430,7 +430,7 @@ async fn negotiate_tls(stream: TcpStream, tls: &TlsAcceptor, accepts_plaintext: 
 /// Maximum number of large requests that are decoded and planned at once. It is half of the cores, so that small
 /// requests still find a free core.
 pub(in crate::server) fn large_requests_max() -> usize {
-    std::thread::available_parallelism().map_or(1, |cores| (cores.get() / 2).max(1))
+    (available_processors() / 2).max(1)
 }
 
 /// Opens a listener whose connections have TCP keepalive, which detects clients whose machine has failed.

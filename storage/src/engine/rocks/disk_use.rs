@@ -27,9 +27,15 @@ const LARGE_BATCH_BYTES: usize = 256 << 10;
 const TRASH_SPARE_BYTES: u64 = 2 * super::trash::BYTES_MAX;
 /// Number of files in L0 from which RocksDB is about to stall writes.
 const NEAR_STALL_FILES: u64 = 16;
-/// Numbers of files in L0 at which RocksDB slows and stops writes: its defaults, and values that are never reached.
-const STALL_FILES: [&str; 2] = ["20", "36"];
-const NO_STALL_FILES: [&str; 2] = ["1000000", "1000000"];
+/// The same for the backlog of compactions, in bytes.
+const NEAR_STALL_BYTES: u64 = 48 << 30;
+/// The limits at which RocksDB slows and stops writes, each with its default and with a value that turns it off.
+const STALL_LIMITS: [(&str, [&str; 2]); 4] = [
+    ("level0_slowdown_writes_trigger", ["20", "1000000"]),
+    ("level0_stop_writes_trigger", ["36", "1000000"]),
+    ("soft_pending_compaction_bytes_limit", ["64G", "0"]),
+    ("hard_pending_compaction_bytes_limit", ["256G", "0"]),
+];
 
 /// The state of a store's use of its disk.
 pub(super) struct DiskUse {
@@ -192,18 +198,19 @@ impl RocksEngine {
         Some(top_bytes.max(levels.iter().sum::<u64>().min(self.background.disk.shape.compaction_bytes())))
     }
 
-    /// A write stall waits for a compaction of L0. Without room for that compaction it would block the deletions that make
+    /// A write stall waits for a compaction. Without room for that compaction it would block the deletions that make
     /// room, so stalls are lifted while space is short.
     fn lift_stalls(&self, is_short: bool) {
         let mut are_lifted = self.background.disk.are_stalls_lifted.lock();
-        let is_near_stall =
-            || self.values_of(&properties::num_files_at_level(0)).any(|files| files >= NEAR_STALL_FILES);
+        let is_near_stall = || {
+            self.values_of(&properties::num_files_at_level(0)).any(|files| files >= NEAR_STALL_FILES)
+                || self.sum_of(properties::ESTIMATE_PENDING_COMPACTION_BYTES) >= NEAR_STALL_BYTES
+        };
         let should_lift = is_short && is_near_stall();
         if are_lifted.replace(should_lift) == Some(should_lift) {
             return;
         }
-        let [slow, stop] = if should_lift { NO_STALL_FILES } else { STALL_FILES };
-        let options = [("level0_slowdown_writes_trigger", slow), ("level0_stop_writes_trigger", stop)];
+        let options = STALL_LIMITS.map(|(name, values)| (name, values[usize::from(should_lift)]));
         for family in Space::ALL.into_iter().filter_map(|space| self.family(space).ok()) {
             if self.db.set_options_cf(family, &options).is_err() {
                 *are_lifted = None;

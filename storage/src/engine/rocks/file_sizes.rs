@@ -38,6 +38,7 @@ type Remembered<T> = Mutex<Option<(Vec<u64>, Arc<T>)>>;
 #[derive(Default)]
 pub(super) struct KnownFiles {
     sizes: Remembered<FileSizes>,
+    readers: Remembered<u64>,
     logs: Remembered<Vec<PathBuf>>,
 }
 
@@ -45,6 +46,11 @@ impl RocksEngine {
     pub(super) fn file_sizes(&self) -> Arc<FileSizes> {
         let compute = || FileSizes(Space::ALL.map(|space| self.sizes_of(space).unwrap_or_default()));
         self.remembered(&self.known_files.sizes, compute)
+    }
+
+    /// Memory of the open files outside the block cache, in bytes, as of the last change of the files.
+    pub(super) fn table_reader_bytes(&self) -> u64 {
+        *self.remembered(&self.known_files.readers, || self.sum_of(properties::ESTIMATE_TABLE_READERS_MEM))
     }
 
     /// Size of the commit logs on disk, in bytes. A new log comes with a new memtable.

@@ -18,13 +18,15 @@ const HASH_INDEX_RATIO: f64 = 0.75;
 const MEMTABLE_BLOOM_RATIO: f64 = 0.02;
 /// Memtable size of the small spaces, in bytes.
 const SMALL_WRITE_BUFFER_BYTES: usize = 4 << 20;
+/// The memtables of headers and trees grow with those of rows, at this fraction.
+const SMALL_WRITE_BUFFER_SHARE: usize = 12;
 /// Memtable size of the hints, in bytes. As hints are written in order, each memtable becomes one file without overlap.
 /// 4 to 64 MiB.
 const HINTS_WRITE_BUFFER_BYTES: usize = 16 << 20;
 /// A memtable of index entries is this fraction of a memtable of rows, and there are two instead of three.
 const INDEXES_WRITE_BUFFER_SHARE: usize = 3;
-/// A file of index entries is compacted if this share of it is tombstones, which lookups would have to step over.
-const INDEXES_TOMBSTONE_SHARE: f64 = 0.3;
+/// A file of index entries or of leaves is compacted if this share of it is tombstones, which lookups would have to step over.
+const TOMBSTONE_SHARE: f64 = 0.3;
 /// How much a flush or compaction gathers before it writes and meets its rate limit, in bytes. It keeps a core meanwhile: 4 ms for
 /// each MiB. 64 KiB to 1 MiB.
 const FILE_BUFFER_BYTES: u64 = 128 << 10;
@@ -47,6 +49,8 @@ pub(super) fn database_options(settings: &RocksSettings, keys: &Keys) -> Result<
     options.set_track_and_verify_wals_in_manifest(true);
     options.set_max_total_wal_size(settings.wal_bytes_max);
     options.set_max_background_jobs(settings.background_jobs.max(2));
+    // Only one compaction of level 0 runs at a time, so it needs several threads.
+    options.set_max_subcompactions((settings.background_jobs / 4).max(1).unsigned_abs());
     // Compactions keep the normal CPU priority: they take RocksDB's mutex, and must keep up while clients use all cores.
     options.set_env(&environment(keys)?);
     if keys.newest().is_some() {
@@ -78,7 +82,10 @@ pub(super) fn environment(keys: &Keys) -> Result<Env, EngineError> {
 pub(super) fn memtable_bytes(space: Space, settings: &RocksSettings) -> usize {
     match space {
         Space::Rows => settings.write_buffer_bytes,
-        Space::Headers | Space::Meta | Space::Trees => SMALL_WRITE_BUFFER_BYTES,
+        Space::Meta => SMALL_WRITE_BUFFER_BYTES,
+        Space::Headers | Space::Trees => {
+            SMALL_WRITE_BUFFER_BYTES.max(settings.write_buffer_bytes / SMALL_WRITE_BUFFER_SHARE)
+        }
         Space::Hints => HINTS_WRITE_BUFFER_BYTES,
         Space::Indexes => settings.write_buffer_bytes / INDEXES_WRITE_BUFFER_SHARE,
     }
@@ -144,7 +151,9 @@ fn complete(
     options.set_max_successive_merges(settings.successive_merges_max);
     if space == Space::Indexes {
         options.set_max_write_buffer_number(2);
-        options.add_compact_on_deletion_collector_factory(0, 0, INDEXES_TOMBSTONE_SHARE);
+    }
+    if matches!(space, Space::Indexes | Space::Trees) {
+        options.add_compact_on_deletion_collector_factory(0, 0, TOMBSTONE_SHARE);
     }
     if !matches!(space, Space::Meta | Space::Hints | Space::Indexes) {
         let merge = move |_: &[u8], existing: Option<&[u8]>, operands: &MergeOperands| {

@@ -1,4 +1,4 @@
-//! Sizes of memtables, files and levels, scaled down on small volumes.
+//! Sizes of memtables, files and levels, which follow the size of the volume.
 //!
 //! A compaction needs free space for a copy of its inputs. With RocksDB's default sizes that can be 1.6 GiB, so below
 //! about 12 GiB the volume's size limits them.
@@ -17,20 +17,27 @@ const LEVEL_UNITS: u64 = 4;
 const COMPACTION_UNITS: u64 = 8;
 /// RocksDB's defaults, which apply on large volumes.
 const FILE_BYTES: u64 = 64 << 20;
-const COMPACTION_BYTES: u64 = 25 * FILE_BYTES;
+const COMPACTION_FILES: u64 = 25;
 const MANIFEST_PREALLOCATION_BYTES: u64 = 4 << 20;
+/// On a volume that holds more files than this, the files grow up to `FILE_BYTES_MAX`.
+const FILES_PER_VOLUME: u64 = 8_192;
+const FILE_BYTES_MAX: u64 = 256 << 20;
 
 /// The sizes for one volume.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Shape {
     unit_bytes: u64,
+    file_bytes: u64,
 }
 
 impl Shape {
     /// The sizes for this volume; without a volume, the defaults.
     pub(super) fn of(volume: Option<Volume>) -> Shape {
         let size_bytes = volume.map_or(u64::MAX, |volume| volume.size_bytes);
-        Shape { unit_bytes: (size_bytes / UNITS_PER_VOLUME).max(UNIT_BYTES_MIN) }
+        let unit_bytes = (size_bytes / UNITS_PER_VOLUME).max(UNIT_BYTES_MIN);
+        let file_bytes =
+            volume.map_or(0, |volume| volume.size_bytes / FILES_PER_VOLUME).clamp(FILE_BYTES, FILE_BYTES_MAX);
+        Shape { unit_bytes, file_bytes: file_bytes.min(unit_bytes) }
     }
 
     /// The size of a memtable that is configured to have `wanted_bytes`.
@@ -40,12 +47,12 @@ impl Shape {
 
     /// The size of the files that compactions write.
     pub(super) fn file_bytes(self) -> u64 {
-        self.unit_bytes.min(FILE_BYTES)
+        self.file_bytes
     }
 
     /// The maximum size of the inputs of a compaction below L0.
     pub(super) fn compaction_bytes(self) -> u64 {
-        (COMPACTION_UNITS * self.unit_bytes).min(COMPACTION_BYTES)
+        (COMPACTION_UNITS * self.unit_bytes).min(COMPACTION_FILES * self.file_bytes)
     }
 
     pub(super) fn apply_to_database(self, options: &mut Options, settings: &RocksSettings) {
@@ -56,7 +63,20 @@ impl Shape {
     pub(super) fn apply_to_space(self, options: &mut Options, memtable_bytes: usize) {
         options.set_write_buffer_size(self.memtable_bytes(memtable_bytes));
         options.set_target_file_size_base(self.file_bytes());
-        options.set_max_bytes_for_level_base(LEVEL_UNITS * self.file_bytes());
+        // Each compaction of level 0 rewrites the level below it, so both have about the same size.
+        let flushed_bytes = self.memtable_bytes(memtable_bytes.max(FILE_BYTES as usize)) as u64;
+        options.set_max_bytes_for_level_base(LEVEL_UNITS * flushed_bytes);
         options.set_max_compaction_bytes(self.compaction_bytes());
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn files_grow_with_the_volume() {
+        let file_mib = |gib: u64| Shape::of(Some(Volume { size_bytes: gib << 30, free_bytes: 0 })).file_bytes() >> 20;
+        assert_eq!([1, 100, 1_024, 16_384].map(file_mib), [16, 64, 128, 256]);
     }
 }

@@ -5,6 +5,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
 
+use super::expiries::Expiries;
 use super::state::{IndexState, Progress};
 use super::sweep::Sweep;
 use super::vectors::ListWork;
@@ -16,9 +17,18 @@ use crate::store::{Indexer, StoreError};
 /// Sets the sweep interval of an index with few changes: its number of entries divided by this rate. Such sweeps take
 /// about 0.5% of a core.
 const SWEPT_ENTRIES_PER_S: u64 = 20_000;
-/// A sweep that only samples misses some stale entries. So a full sweep checks every entry once a day. For a very large
-/// index the interval is longer: its number of entries divided by `FULLY_SWEPT_ENTRIES_PER_S`.
-const FULL_SWEEP_INTERVAL_S: u64 = 86_400;
+/// Such a sweep needs one change for so many entries, unless the index has at most `FEW_ENTRIES`. So sweeps cost in proportion to the changes.
+const ENTRIES_PER_CHANGE: u64 = 16;
+const FEW_ENTRIES: u64 = 1_024;
+/// An index is compacted once sweeps have removed one of `ENTRIES_PER_REMOVAL` entries, because lookups step over the tombstones until then.
+/// A compaction rewrites at least about `COMPACTED_BYTES_MIN` of all indexes, and may write `BYTES_PER_REMOVAL` for each removed entry.
+const ENTRIES_PER_REMOVAL: u64 = 4;
+const COMPACTED_BYTES_MIN: u64 = 128 << 20;
+const BYTES_PER_REMOVAL: u64 = 2 << 10;
+/// A sweep that only samples misses some stale entries. So a full sweep checks every entry, after as many seconds as the index has entries,
+/// within these bounds. The upper bound is the default interval of the scrub. It yields to `FULLY_SWEPT_ENTRIES_PER_S`.
+const FULL_SWEEP_INTERVAL_MIN_S: u64 = 86_400;
+const FULL_SWEEP_INTERVAL_MAX_S: u64 = 30 * 86_400;
 const FULLY_SWEPT_ENTRIES_PER_S: u64 = 1_000;
 /// For a vector index, the number of changes that triggers a sweep is divided by this number. It needs earlier sweeps,
 /// because each search reads all rows that have changed since the last sweep.
@@ -69,8 +79,11 @@ pub(super) struct Schedule {
     /// When the last sweep began, in seconds since 1970. Before the first sweep, it is the time at which the index was
     /// first considered for a sweep.
     swept_s: Option<i64>,
-    /// Whether the last sweep has seen values that will expire.
-    pub has_expiring: bool,
+    /// When the entries expire that the last sweep has seen.
+    pub expiries: Expiries,
+    /// Number of entries that were removed since the last compaction, and the key at which the compaction in flight continues.
+    removed: u64,
+    compact_from: Option<Vec<u8>>,
     pub lists: ListWork,
 }
 
@@ -86,16 +99,21 @@ impl Schedule {
     ) -> Option<(bool, u64)> {
         let Progress { entries, fully_swept_s, .. } = *state.progress.lock();
         let has_passed = |since_s: i64, interval_s: u64| since_s.abs_diff(rules.now_s) >= interval_s.max(1);
-        let full_interval_s = FULL_SWEEP_INTERVAL_S.max(entries / FULLY_SWEPT_ENTRIES_PER_S);
+        let full_interval_s = entries
+            .clamp(FULL_SWEEP_INTERVAL_MIN_S, FULL_SWEEP_INTERVAL_MAX_S)
+            .max(entries / FULLY_SWEPT_ENTRIES_PER_S);
         let is_full = state.wants_full_sweep.swap(false, Ordering::Relaxed)
             || fully_swept_s.is_some_and(|swept_s| has_passed(swept_s, full_interval_s));
         let cost = if definition.is_vector { VECTOR_SWEEP_COST } else { 1 };
         let interval_s = settings.sweep_interval_min_s.max(entries * cost / SWEPT_ENTRIES_PER_S);
         let is_old = has_passed(*self.swept_s.get_or_insert(rules.now_s), interval_s);
-        let has_changed = self.has_expiring || changes.load(Ordering::Relaxed) > 0;
+        let stale = changes.load(Ordering::Relaxed) + self.expiries.expired(entries, rules.expired_s);
+        let weight = if definition.is_vector { VECTOR_CHANGES_DIVISOR } else { 1 };
+        let has_changed = stale * weight * ENTRIES_PER_CHANGE > entries.saturating_sub(FEW_ENTRIES);
         let is_due = is_full || fully_swept_s.is_none() || is_old && has_changed || is_late;
         is_due.then(|| {
             changes.store(0, Ordering::Relaxed);
+            self.expiries = Expiries::default();
             (self.swept_s, self.sweeps) = (Some(rules.now_s), self.sweeps + 1);
             (is_full, self.sweeps)
         })
@@ -130,10 +148,11 @@ impl Indexer {
             };
             if step.is_err() {
                 schedule.failed_s = Some(rules.now_s);
-                // A sweep resets the count of changes when it begins. Count one change, so that a failed sweep is
+                // A sweep resets the count of changes when it begins. Count changes again, so that a failed sweep is
                 // repeated.
-                state.changes.fetch_add(1, Ordering::Relaxed);
-                state.unmarked_changes.fetch_add(1, Ordering::Relaxed);
+                let changes = 1 + state.progress.lock().entries / ENTRIES_PER_CHANGE;
+                state.changes.fetch_add(changes, Ordering::Relaxed);
+                state.unmarked_changes.fetch_add(changes, Ordering::Relaxed);
             }
             if step != Ok(IndexStep::Idle) {
                 *self.work.lock() = Some(state.index);
@@ -150,6 +169,13 @@ impl Indexer {
         schedule: &mut Schedule,
         rules: &IndexRules,
     ) -> Result<IndexStep, StoreError> {
+        if let Some(from) = schedule.compact_from.take() {
+            let compacted = self.shared.engine.compact_range(Space::Indexes, &from, &state.index.entries().1, 0)?;
+            if let Compacted::UpTo(next) = compacted {
+                schedule.compact_from = Some(next);
+            }
+            return Ok(IndexStep::Swept { is_late: false });
+        }
         let _work = self.work.lock();
         let mut progress = state.progress.lock();
         if progress.expired_s > rules.now_s {
@@ -181,12 +207,20 @@ impl Indexer {
             false => self.sweep_some(definition, state, &mut sweep, rules)?,
         }
         if sweep.is_done() {
-            schedule.has_expiring = sweep.has_expiring;
             self.end_sweep(state, &sweep, rules)?;
+            (schedule.expiries, schedule.removed) = (sweep.expiries, schedule.removed + sweep.removed);
+            if self.is_worth_compacting(schedule.removed, sweep.kept) {
+                (schedule.removed, schedule.compact_from) = (0, Some(state.index.entries().0));
+            }
         } else {
             schedule.sweep = Some(sweep);
         }
         Ok(IndexStep::Swept { is_late: self.has_many_changes(definition, state, &state.changes) })
+    }
+
+    fn is_worth_compacting(&self, removed: u64, kept: u64) -> bool {
+        removed > FEW_ENTRIES.max(kept / ENTRIES_PER_REMOVAL)
+            && removed * BYTES_PER_REMOVAL >= self.shared.engine.space_bytes(Space::Indexes).min(COMPACTED_BYTES_MIN)
     }
 
     /// Whether the index needs a sweep at once. An ordinary index does if half of its entries may be stale. A vector

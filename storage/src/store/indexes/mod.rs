@@ -18,6 +18,7 @@
 
 mod area;
 mod build;
+mod expiries;
 mod keys;
 mod lookup;
 mod maintain;

@@ -13,6 +13,7 @@ use starling_planted::{Bug, is_planted};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::build::STEP_BYTES_MAX;
+use super::expiries::Expiries;
 use super::keys::{self, IndexRef};
 use super::maintain::IndexRules;
 use super::rewrites::Watch;
@@ -101,15 +102,26 @@ pub(super) struct Sweep {
     /// Number of entries that the sweep has kept, and an estimate of how many kept entries are stale.
     pub kept: u64,
     pub kept_stale: u64,
-    /// Whether the sweep has kept an entry whose value will expire, or whose real term is not known yet. The index then
-    /// needs another sweep even without further writes.
-    pub has_expiring: bool,
+    /// When the kept entries expire. An entry whose real term is not known yet counts as expired, because it needs another sweep too.
+    pub expiries: Expiries,
+    /// Number of entries that the sweep has removed.
+    pub removed: u64,
 }
 
 impl Sweep {
     pub fn new(start: Vec<u8>, is_full: bool, seed: u64) -> Sweep {
         let (unchecked, postponed) = (Vec::new(), Postponed::default());
-        Sweep { is_full, next: Some(start), unchecked, postponed, seed, kept: 0, kept_stale: 0, has_expiring: false }
+        Sweep {
+            is_full,
+            next: Some(start),
+            unchecked,
+            postponed,
+            seed,
+            kept: 0,
+            kept_stale: 0,
+            expiries: Expiries::default(),
+            removed: 0,
+        }
     }
 
     pub fn is_done(&self) -> bool {
@@ -206,7 +218,9 @@ impl Sweep {
     fn is_term_stale(&mut self, rows: &EntryCheck<'_>, term: &[u8], rules: &IndexRules) -> bool {
         let needed_until_s = rows.term_needed_until_s(term);
         let is_stale = needed_until_s <= rules.expired_s;
-        self.has_expiring |= !is_stale && (needed_until_s != NEVER || rows.is_unknown(term));
+        if !is_stale {
+            self.expiries.add(if rows.is_unknown(term) { rules.expired_s } else { needed_until_s }, rules.expired_s);
+        }
         is_stale
     }
 
@@ -317,7 +331,8 @@ impl Indexer {
             by_shard.entry(shard).or_default().insert(row_key, terms);
         }
         for (shard, entries) in by_shard {
-            sweep.kept -= self.remove_if_stale((definition, state), shard, &entries, rules)?;
+            let removed = self.remove_if_stale((definition, state), shard, &entries, rules)?;
+            (sweep.kept, sweep.removed) = (sweep.kept - removed, sweep.removed + removed);
         }
         Ok(())
     }

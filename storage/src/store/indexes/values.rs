@@ -113,7 +113,7 @@ impl<'a> Values<'a> {
                 }
             }
             Source::PartitionKey => {
-                if let Some(expires_s) = self.partition_expires_s(place.key)? {
+                if let Some(expires_s) = self.partition_expires_s(place.key, NEVER - 1)? {
                     found(Value { path: None, bytes: &key::parse_engine_key(place.key)?.key, expires_s });
                 }
             }
@@ -180,6 +180,9 @@ impl<'a> Values<'a> {
         let mut is_found = false;
         if key_matches == Some(false) {
             self.read_bytes += place.key.len() + place.stored.map_or(0, <[u8]>::len);
+        } else if matches!(definition.source, Source::PartitionKey) {
+            self.read_bytes += place.key.len();
+            is_found = self.partition_expires_s(place.key, now_s)? > Some(now_s);
         } else {
             self.visit(place, &mut |value| {
                 is_found =
@@ -234,13 +237,13 @@ impl<'a> Values<'a> {
     }
 
     /// An upper bound for the time at which all data of a partition has expired; `None` if the partition has only
-    /// deletions.
-    fn partition_expires_s(&mut self, prefix: &[u8]) -> Result<Option<i64>, StoreError> {
+    /// deletions. The search ends at the first value that expires after `enough_s`.
+    fn partition_expires_s(&mut self, prefix: &[u8], enough_s: i64) -> Result<Option<i64>, StoreError> {
         let mut latest_s = self.header(Place::at(prefix))?.static_row.as_ref().and_then(row_expires_s);
         let snapshot = self.snapshot;
         let mut rows = snapshot.cursor(Space::Rows, prefix, &key::partition_end(prefix), Direction::Forward)?;
         for _ in 0..PARTITION_ROWS_MAX {
-            if latest_s == Some(NEVER) || !rows.advance()? {
+            if latest_s > Some(enough_s) || !rows.advance()? {
                 return Ok(latest_s);
             }
             let row = self.row(Place { key: rows.key(), stored: Some(rows.value()) })?;

@@ -10,7 +10,8 @@ use std::collections::{BTreeMap, VecDeque};
 use bytes::Bytes;
 
 use super::dropped_columns::strip;
-use super::index::{ALL_ROWS, NO_ROWS, Section, widen};
+use super::index::Section;
+use super::row_list::{ALL_ROWS, normalize};
 use super::touches::{Touch, Touches};
 use super::{PurgeProgress, PurgeRules};
 use crate::canonical::{PurgeTimes, RowTimes, reduce_row, row_is_empty};
@@ -35,16 +36,19 @@ const STEP_BYTES_MAX: usize = 1 << 20;
 /// data stays longer than necessary by at most this fraction.
 const DUE_STEPS: i64 = 8;
 
+/// Rows that are at most so many rows apart are filed as one slice.
+const GAP_ROWS_MAX: usize = 4;
+
 /// The header and some rows of a partition.
 pub(super) struct Target {
     /// The partition's engine prefix.
     pub prefix: Vec<u8>,
-    pub rows: Slice,
+    pub rows: Vec<Slice>,
 }
 
 impl Target {
     pub fn whole(prefix: Vec<u8>) -> Self {
-        Target { prefix, rows: ALL_ROWS }
+        Target { prefix, rows: vec![ALL_ROWS] }
     }
 }
 
@@ -53,7 +57,7 @@ struct Job {
     prefix: Vec<u8>,
     shard: usize,
     /// The rows that the index names.
-    requested: Slice,
+    requested: Vec<Slice>,
     /// The header without shadowed data, and the rows that are left to read; `None` before the first step.
     begun: Option<(Header, VecDeque<Slice>)>,
     stored_header: Option<Bytes>,
@@ -211,42 +215,64 @@ impl Purger<'_> {
         if job.begun.is_none() {
             self.read_header(snapshot, job, step)?;
         }
-        let Job { prefix, begun, changes, is_damaged, .. } = job;
-        let (header, slices) = begun.as_mut().expect("the header was read above");
-        let mut later: BTreeMap<Section, Slice> = BTreeMap::new();
-        let mut read_slice = |slice: &mut Slice, step: &mut Step| -> Result<bool, StoreError> {
-            let (start, end) = ([prefix, &slice.start[..]].concat(), [prefix, &slice.end[..]].concat());
-            let mut rows = snapshot.cursor_uncached(Space::Rows, &start, &end)?;
-            while rows.advance()? {
-                let clustering = Bytes::copy_from_slice(rows.key().get(prefix.len()..).unwrap_or_default());
-                if step.is_full() {
-                    slice.start = clustering;
-                    return Ok(false);
-                }
-                (step.rows_read, step.bytes_read) = (step.rows_read + 1, step.bytes_read + rows.value().len());
-                let Ok((change, visits)) = self.purge_row(rows.key(), rows.value(), header.covering(&clustering))
-                else {
-                    // One corrupt value must not keep the other rows from being purged.
-                    *is_damaged = true;
-                    continue;
-                };
-                changes.extend(change);
-                for section in visits.into_iter().flatten() {
-                    widen(later.entry(section).or_insert(NO_ROWS), Slice::of_row(clustering.clone()));
-                }
-            }
-            step.rows_read += 1;
-            Ok(true)
-        };
-        let mut outcome = Ok(true);
-        while let (Ok(true), Some(slice)) = (&outcome, slices.front_mut()) {
-            outcome = read_slice(slice, step);
-            slices.pop_front_if(|_| outcome == Ok(true));
-        }
-        for (section, rows) in later {
-            section.add_rows(&mut step.later, self.rules.table, prefix, &rows);
+        let mut later = BTreeMap::new();
+        let outcome = self.read_rows(snapshot, job, step, &mut later);
+        for (section, (rows, _)) in later {
+            section.add_rows(&mut step.later, self.rules.table, &job.prefix, rows);
         }
         outcome
+    }
+
+    /// `later` gets the rows to file in each section, with the number of the last of those rows.
+    fn read_rows(
+        &self,
+        snapshot: &dyn Snapshot,
+        Job { prefix, begun, changes, is_damaged, .. }: &mut Job,
+        step: &mut Step,
+        later: &mut BTreeMap<Section, (Vec<Slice>, usize)>,
+    ) -> Result<bool, StoreError> {
+        let (header, slices) = begun.as_mut().expect("the header is read first");
+        let Some((first, last)) = slices.front().zip(slices.back()) else { return Ok(true) };
+        let key_of = |clustering: &[u8]| [prefix, clustering].concat();
+        let mut rows =
+            PositionedCursor::new(snapshot.cursor_uncached(Space::Rows, &key_of(&first.start), &key_of(&last.end))?)?;
+        step.rows_read += 1;
+        while rows.valid
+            && let Some(slice) = slices.front_mut()
+        {
+            let clustering = rows.cursor.key().get(prefix.len()..).unwrap_or_default();
+            if *clustering >= slice.end {
+                slices.pop_front();
+                continue;
+            }
+            if *clustering < slice.start {
+                // Any number of rows may lie in between, so the next row begins a new slice in `later`.
+                step.rows_read += GAP_ROWS_MAX;
+                rows.skip_to(&key_of(&slice.start))?;
+                continue;
+            }
+            let clustering = Bytes::copy_from_slice(clustering);
+            if step.is_full() {
+                slice.start = clustering;
+                return Ok(false);
+            }
+            (step.rows_read, step.bytes_read) = (step.rows_read + 1, step.bytes_read + rows.cursor.value().len());
+            let purged = self.purge_row(rows.cursor.key(), rows.cursor.value(), header.covering(&clustering));
+            // One corrupt value must not keep the other rows from being purged.
+            *is_damaged |= purged.is_err();
+            let (change, visits) = purged.unwrap_or_default();
+            changes.extend(change);
+            for section in visits.into_iter().flatten() {
+                let (filed, last_row) = later.entry(section).or_default();
+                match filed.last_mut().filter(|_| step.rows_read - *last_row <= GAP_ROWS_MAX) {
+                    Some(last) => last.end = key::successor(&clustering),
+                    None => filed.push(Slice::of_row(clustering.clone())),
+                }
+                *last_row = step.rows_read;
+            }
+            rows.advance()?;
+        }
+        Ok(true)
     }
 
     /// Reads the header, and chooses the rows to read: the requested rows, and all rows under a purgeable tombstone.
@@ -262,16 +288,8 @@ impl Purger<'_> {
         let mut slices: Vec<Slice> =
             ranges.map(|range| Slice { start: range.start.clone(), end: range.end.clone() }).collect();
         slices.extend(header.deletion.filter(|deletion| times.may_purge_deletion(deletion)).map(|_| ALL_ROWS));
-        slices.push(job.requested.clone());
-        slices.retain(|slice| slice.start < slice.end);
-        slices.sort_unstable_by(|a, b| a.start.cmp(&b.start));
-        slices.dedup_by(|next, kept| {
-            let overlaps = next.start <= kept.end;
-            if overlaps {
-                widen(kept, next.clone());
-            }
-            overlaps
-        });
+        slices.extend_from_slice(&job.requested);
+        normalize(&mut slices);
         job.begun = Some((header, slices.into()));
         Ok(())
     }
@@ -350,7 +368,7 @@ impl Purger<'_> {
                 _ => {
                     progress.damaged += 1;
                     let retry = self.touches.map_or(self.rules.retry_section(), Touches::retry_section);
-                    retry.add_rows(&mut step.later, self.rules.table, &job.prefix, &job.requested);
+                    retry.add_rows(&mut step.later, self.rules.table, &job.prefix, job.requested.clone());
                 }
             }
             if *is_read {
@@ -360,6 +378,7 @@ impl Purger<'_> {
         if changes.has_changed_content {
             changes.locked.forget_dead_runs();
         }
+        changes.marks.finish(&mut changes.batch);
         if !changes.batch.is_empty() {
             self.shared.engine.write(changes.batch, Durability::NoSync)?;
         }
@@ -439,7 +458,7 @@ impl Purger<'_> {
             visits = [Some(self.rules.retry_section()), None, visits[2]];
         }
         for section in visits.into_iter().flatten() {
-            section.add_rows(&mut step.later, self.rules.table, &job.prefix, &NO_ROWS);
+            section.add_rows(&mut step.later, self.rules.table, &job.prefix, Vec::new());
         }
         if header != before {
             let kept = (!header.is_empty()).then(|| header.to_stored(0));
@@ -465,7 +484,7 @@ impl Purger<'_> {
     fn put(&self, changes: &mut ShardChanges<'_>, space: Space, key: &[u8], value: Option<Vec<u8>>, is_counted: bool) {
         if is_counted {
             changes.has_changed_content = true;
-            changes.marks.touch(self.rules.table, key, &mut changes.batch);
+            changes.marks.touch_purged(self.rules.table, key, &mut changes.batch);
         }
         match value {
             Some(value) => changes.batch.put(space, key.to_vec(), value),

@@ -10,11 +10,11 @@ use std::collections::{BTreeSet, HashMap, HashSet};
 use bytes::Bytes;
 use parking_lot::RwLock;
 
+use super::row_list;
+use super::row_list::ALL_ROWS;
 use crate::canonical::row_is_empty;
 use crate::engine::{Batch, Space};
 use crate::format::FormatError;
-use crate::format::wire::{Reader, put_bytes};
-use crate::key;
 use crate::model::{CellContent, Partition, Row, Slice, TableId, TableRef};
 use crate::trees::{Interval, TABLE_LENGTH};
 
@@ -22,8 +22,6 @@ use crate::trees::{Interval, TABLE_LENGTH};
 pub(crate) const KIND: u8 = b'P';
 /// First byte of a value that names an interval of any partitions. Dirty marks have the same form.
 const INTERVAL: u8 = 1;
-/// First byte of a value that names some rows of one partition.
-const ROWS: u8 = 2;
 /// Length of an entry's key before its position: kind, table, section and due time.
 const HEAD_LENGTH: usize = 1 + TABLE_LENGTH + 1 + 8;
 
@@ -74,9 +72,9 @@ impl Section {
     }
 
     /// Adds an entry for the header and some rows of the partition with this engine prefix.
-    pub(super) fn add_rows(self, batch: &mut Batch, table: TableRef, prefix: &[u8], rows: &Slice) {
+    pub(super) fn add_rows(self, batch: &mut Batch, table: TableRef, prefix: &[u8], rows: Vec<Slice>) {
         let position = prefix.get(TABLE_LENGTH..).unwrap_or_default();
-        batch.merge(Space::Trees, self.key(table, position), encode_rows(rows));
+        batch.merge(Space::Trees, self.key(table, position), row_list::encode(rows));
     }
 
     /// Adds an entry for all partitions in an interval.
@@ -88,7 +86,7 @@ impl Section {
 /// A decoded entry.
 pub(super) enum Entry {
     /// The header and these rows of the partition with this engine prefix.
-    Rows(Vec<u8>, Slice),
+    Rows(Vec<u8>, Vec<Slice>),
     /// All partitions in this interval.
     Interval(Interval),
 }
@@ -100,7 +98,7 @@ impl Entry {
             let (start, end) = (Bytes::copy_from_slice(position), Bytes::copy_from_slice(end));
             return Ok(Entry::Interval(Interval { start, end }));
         }
-        Ok(Entry::Rows([&head[1..=TABLE_LENGTH], position].concat(), decode_rows(value)))
+        Ok(Entry::Rows([&head[1..=TABLE_LENGTH], position].concat(), row_list::decode(value)))
     }
 
     /// Replaces the interval entry under `key` by one for the rest of its interval, in the same section.
@@ -111,51 +109,6 @@ impl Entry {
             batch.merge(Space::Trees, key, [&[INTERVAL], rest.end.as_ref()].concat());
         }
     }
-}
-
-/// No rows: the entry is for the partition's header alone.
-pub(super) const NO_ROWS: Slice = Slice { start: Bytes::new(), end: Bytes::new() };
-/// All rows. No clustering key begins with 0xFF.
-pub(super) const ALL_ROWS: Slice = Slice { start: Bytes::new(), end: Bytes::from_static(&[0xFF]) };
-
-/// Widens `slice` so that it covers `other` too.
-pub(super) fn widen(slice: &mut Slice, other: Slice) {
-    if slice.start >= slice.end {
-        *slice = other;
-    } else if other.start < other.end {
-        slice.start = std::mem::take(&mut slice.start).min(other.start);
-        slice.end = std::mem::take(&mut slice.end).max(other.end);
-    }
-}
-
-fn encode_rows(rows: &Slice) -> Vec<u8> {
-    let mut value = Vec::with_capacity(4 + rows.start.len() + rows.end.len());
-    value.push(ROWS);
-    put_bytes(&mut value, &rows.start);
-    put_bytes(&mut value, &rows.end);
-    value
-}
-
-/// A damaged value counts as the whole partition, which is always safe.
-fn decode_rows(value: &[u8]) -> Slice {
-    let value = Bytes::copy_from_slice(value.get(1..).unwrap_or_default());
-    let mut reader = Reader::new(&value);
-    match (reader.bytes(), reader.bytes()) {
-        (Ok(start), Ok(end)) => Slice { start, end },
-        _ => ALL_ROWS,
-    }
-}
-
-/// Whether a value of [`Space::Trees`] has to be merged by [`combine_rows`].
-pub(crate) fn names_rows(value: &[u8]) -> bool {
-    value.first() == Some(&ROWS)
-}
-
-/// Merges the entries of one partition into one that covers all their rows.
-pub(crate) fn combine_rows<'a>(values: impl Iterator<Item = &'a [u8]>) -> Vec<u8> {
-    let mut rows = NO_ROWS;
-    values.for_each(|value| widen(&mut rows, decode_rows(value)));
-    encode_rows(&rows)
 }
 
 /// Which inbox of each table the writes use.
@@ -214,17 +167,11 @@ impl Inboxes {
         if self.transient.read().contains(&table.id) {
             return;
         }
-        let mut slice = match (partition.deletion, first) {
-            (Some(_), _) => ALL_ROWS,
-            (None, Some(first)) => {
-                Slice { start: first.clone(), end: key::successor(rows.next_back().unwrap_or(first)) }
-            }
-            (None, None) => NO_ROWS,
-        };
-        for range in &partition.range_tombstones {
-            widen(&mut slice, Slice { start: range.start.clone(), end: range.end.clone() });
-        }
-        Section::Inbox(self.uses_second(table)).add_rows(batch, table, prefix, &slice);
+        let rows = first.into_iter().chain(rows).cloned().map(Slice::of_row);
+        let ranges =
+            partition.range_tombstones.iter().map(|range| Slice { start: range.start.clone(), end: range.end.clone() });
+        let slices = if partition.deletion.is_some() { vec![ALL_ROWS] } else { rows.chain(ranges).collect() };
+        Section::Inbox(self.uses_second(table)).add_rows(batch, table, prefix, slices);
     }
 
     /// Adds an entry for an interval that receives data of unknown content. The caller must hold all shard locks until the

@@ -1,7 +1,7 @@
 //! Purging removes shadowed data, expired values and the values of dropped columns. After `gc_grace_seconds` it removes the
 //! tombstones and expired cells. docs/ANTI-ENTROPY.md describes the design. Compaction frees the disk space later.
 //!
-//! - [`index`] records where there is something to purge, and when.
+//! - [`index`] records where there is something to purge, and when. [`row_list`] encodes its rows.
 //! - [`pass`] works through a table's due entries of that index.
 //! - [`group`] purges partitions while they are being written.
 //! - [`scan`] lists the partitions of an interval that the index knows nothing about yet.
@@ -12,6 +12,7 @@ pub(super) mod dropped_columns;
 mod group;
 pub(crate) mod index;
 mod pass;
+pub(crate) mod row_list;
 mod scan;
 mod touches;
 mod transient;

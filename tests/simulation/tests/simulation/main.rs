@@ -4,6 +4,7 @@ mod availability;
 mod cost;
 mod coverage;
 mod indexes;
+mod journals;
 mod log;
 mod mixed;
 mod movement_pace;

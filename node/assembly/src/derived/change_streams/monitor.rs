@@ -1,13 +1,14 @@
 //! The state of the streams and their consumer groups, for operators. Each node reads the heads and the cursors every few seconds.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use parking_lot::Mutex;
-use starling_catalog::schema::{StreamPart, Table, TableRole};
+use starling_catalog::schema::{StreamPart, Table};
 use starling_ring::Token;
 use starling_storage::changes::block::Head;
 use starling_storage::changes::log;
+use starling_storage::index::{Narrowing, RowKeys};
 use starling_storage::live::{LiveRow, live_rows, live_static_row};
 use starling_storage::model::{Partition, ReadCommand, ReadTarget, TableId};
 
@@ -86,12 +87,14 @@ impl Monitor {
         let since_ms = |id: TableId| (id, state.known_since_ms.get(&id).copied().unwrap_or(*now_ms));
         state.known_since_ms = cluster.stream_tables().map(|table| since_ms(table.table.id)).collect();
         drop(state);
+        let shards: BTreeMap<TableId, u16> =
+            cluster.captured_tables().map(|(_, stream)| (stream.id(), stream.shards)).collect();
         for table in cluster.stream_tables() {
             let all = ReadTarget::TokenRange { start: Token::MIN, end: Token::MAX };
-            let slices = if table.role() == TableRole::ChangeLog { vec![log::no_blocks()] } else { Vec::new() };
+            let narrowing = shards.get(&table.table.id).map(|shards| Arc::new(heads_only(*shards)));
             let (now_s, gc_grace_s) = (context.wall_s(), table.options.gc_grace_s);
             let command = ReadCommand::of_stored(table.table, true, all);
-            let command = ReadCommand { slices, now_s, gc_grace_s, size_limit_bytes: CURSOR_BYTES_MAX, ..command };
+            let command = ReadCommand { narrowing, now_s, gc_grace_s, size_limit_bytes: CURSOR_BYTES_MAX, ..command };
             let (state, id) = (self.0.clone(), table.table.id);
             // After a failure the last result stays, and so the lag grows.
             let keep = move |found: Result<starling_storage::model::ReadResult, _>| {
@@ -100,6 +103,14 @@ impl Monitor {
             coordinator.read_stored(cluster, command, Box::new(keep));
         }
     }
+}
+
+/// Narrows a scan of a log to its heads. A plain scan would also read the first blocks of each shard.
+fn heads_only(shards: u16) -> Narrowing {
+    let partitions: BTreeSet<_> = (0..shards).map(log::partition_of).collect();
+    Narrowing::Listed(
+        partitions.into_iter().map(|(token, key)| RowKeys { token, key, slices: vec![log::no_blocks()] }).collect(),
+    )
 }
 
 impl ChangeStreams {

@@ -70,6 +70,7 @@ fn judge_read_rows(work: &mut Work<'_>, mut judging: Judging) {
     rows.keep_only(&entries.iter().flat_map(|entry| &entry.rows).collect());
     if let Some(command) = rows.next_command() {
         return work.read(command, judging.level, |work, found| {
+            work.upkeep.sweep.charge(0, work.size_bytes);
             judging.rows.feed(found, None);
             judge_read_rows(work, judging);
         });

@@ -1,4 +1,5 @@
-//! Brings the Merkle trees up to date before repair compares them: hashes the dirty leaves, one table at a time.
+//! Brings the Merkle trees up to date before repair compares them: hashes the dirty leaves, one table at a time. A table with a
+//! journal needs no such pass.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::atomic::Ordering;
@@ -10,6 +11,7 @@ use starling_storage::store::StoreError;
 use starling_storage::trees::TreeRehash;
 
 use super::Effort;
+use super::refreshing::Refreshes;
 use super::replicas::shared_ranges;
 use super::tick::Tick;
 
@@ -26,6 +28,7 @@ pub(crate) struct Hasher {
     replicas_changed: BTreeMap<TableRef, (LogPosition, u64)>,
     /// Whether a peer's purge horizon was adopted that is ahead of this node's clock.
     has_adopted_future: bool,
+    refreshes: Refreshes,
 }
 
 impl Hasher {
@@ -41,9 +44,26 @@ impl Hasher {
         !self.queue.is_empty()
     }
 
+    /// Prepares a table for a session that covers all writes up to `since_us`. Returns whether the session can begin.
+    pub fn prepare(&mut self, tick: &Tick, table: TableRef, since_us: u64) -> Result<bool, StoreError> {
+        let trees = tick.context.store.trees();
+        tick.context.store.check_table(table)?;
+        if let Some(journal) = trees.journal(table) {
+            if is_planted(Bug::HashByTheClock) {
+                trees.raise_purge_horizon(table, tick.context.wall_s())?;
+            }
+            return self.refreshes.begin(table, &journal).map(|()| true);
+        }
+        let is_hashed = self.is_hashed_since(table, since_us);
+        if !is_hashed {
+            self.enqueue(table);
+        }
+        Ok(is_hashed)
+    }
+
     /// Whether the table's tree covers all writes up to `since_us`. If the table's replicas changed later, the tree
     /// must cover all writes up to that change, because the new replicas were not sent those writes.
-    pub fn is_hashed_since(&self, table: TableRef, since_us: u64) -> bool {
+    fn is_hashed_since(&self, table: TableRef, since_us: u64) -> bool {
         let changed_us = self.replicas_changed.get(&table).map_or(0, |(_, changed_us)| *changed_us);
         self.hashed_us.get(&table).is_some_and(|began_us| *began_us >= since_us.max(changed_us))
     }
@@ -90,8 +110,12 @@ impl Hasher {
     pub fn step(&mut self, tick: &mut Tick) -> bool {
         let Tick { cluster, context, shared, metrics, .. } = *tick;
         let trees = context.store.trees();
+        self.pass.take_if(|(pass, _)| trees.journal(pass.table()).is_some());
+        self.queue.retain(|table| trees.journal(*table).is_none());
         if self.pass.is_none() {
-            let Some(table) = self.queue.pop_front() else { return false };
+            let Some(table) = self.queue.pop_front() else {
+                return self.refreshes.step(&context.store).unwrap_or_else(|error| self.abort_pass(tick, &error));
+            };
             if is_planted(Bug::HashByTheClock) {
                 let _ = trees.raise_purge_horizon(table, context.wall_s());
             }

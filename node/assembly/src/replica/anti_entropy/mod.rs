@@ -7,7 +7,8 @@
 //! | --- | --- | --- |
 //! | [`range_transfer`] to new replicas | `RangeReceiver`, `RangeSender` | `TransferProgress` |
 //! | [`repair`] sessions | `Initiator`, `RepairTriggers`, `ReturnWatch` | `SharedRepairState`, `RowApplier` |
-//! | [`hashing`] the Merkle trees | `Hasher` | |
+//! | [`journals`] | `Journals` | |
+//! | [`hashing`] and [`refreshing`] the Merkle trees | `Hasher` | |
 //! | [`scrub`] and verify | `Scrubber` | `VerifyQueue` |
 //! | [`catch_up`] after a lost commit log tail | | `CatchUp` |
 //! | [`watermark_gossip`] | `WatermarkGossip` | |
@@ -29,9 +30,11 @@ mod catch_up;
 mod clock_steps;
 mod hashing;
 mod inbox;
+mod journals;
 mod metrics;
 mod operator;
 mod range_transfer;
+mod refreshing;
 mod repair;
 mod replicas;
 mod scrub;

@@ -203,7 +203,7 @@ impl Scrubber {
 /// if the table is done, was dropped or cannot be read.
 fn check_leaves(tick: &mut Tick, Cursor { table, at }: Cursor) -> Option<Cursor> {
     let Tick { cluster, context, shared, metrics, began_us, .. } = *tick;
-    match context.store.trees().verify_some(table, &at, context.config.anti_entropy_rows_per_step) {
+    match context.store.trees().scrub_some(table, &at, context.config.anti_entropy_rows_per_step) {
         Ok(progress) => {
             metrics.rows_verified.fetch_add(progress.rows as u64, Ordering::Relaxed);
             metrics.leaves_altered.fetch_add(progress.changed.len() as u64, Ordering::Relaxed);

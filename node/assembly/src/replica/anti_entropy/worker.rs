@@ -1,5 +1,6 @@
 //! The jobs that use the Merkle trees: repair, the watermark, verification and the scrub. Only one of them runs at a time.
 
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use starling_cluster::LogPosition;
@@ -11,6 +12,7 @@ use starling_storage::model::{TableId, TableRef};
 
 use super::hashing::Hasher;
 use super::inbox::send_answer;
+use super::journals::Journals;
 use super::range_transfer::blocks_repair;
 use super::repair::{Initiator, RepairTriggers, ReturnWatch, responder};
 use super::replicas::is_repair_awaited;
@@ -34,6 +36,7 @@ const DISK_FAILURE_PAUSE_US: u64 = 1_000_000;
 #[derive(Default)]
 pub(super) struct Worker {
     hasher: Hasher,
+    journals: Journals,
     initiator: Initiator,
     triggers: RepairTriggers,
     returns: ReturnWatch,
@@ -50,13 +53,18 @@ pub(super) struct Worker {
 impl Worker {
     /// Takes a step of the job that `tick` names.
     pub fn step(&mut self, tick: &mut Tick) -> Step {
-        if tick.shared.is_off(tick.cluster) || tick.is_starting() {
+        let is_off = tick.shared.is_off(tick.cluster);
+        if is_off && let Err(error) = self.journals.follow_cluster_state(tick, is_off) {
+            tick.note_error(format!("cannot delete the journals: {error}"));
+        }
+        if is_off || tick.is_starting() {
             self.watermark.step(tick, self.planned_for, &mut self.hasher);
             return Step::Idle(POLL_INTERVAL);
         }
         let mut step = Step::Waiting(POLL_INTERVAL);
         if tick.began_us >= self.paused_until_us {
-            match tick.context.store.trees().switch_on() {
+            match tick.context.store.trees().switch_on().and_then(|()| self.journals.follow_cluster_state(tick, is_off))
+            {
                 Ok(()) => step = self.work(tick),
                 Err(error) => tick.fail(format!("cannot enable the Merkle trees: {error}")),
             }
@@ -101,7 +109,14 @@ impl Worker {
         shared.repairs.repeat_manual_repairs(cluster, began_us);
         let has_hashed = self.hasher.step(tick);
         let has_repaired = self.initiator.step(tick, &mut self.hasher);
-        if has_handled || has_hashed || has_repaired || self.hasher.has_queue() {
+        let has_trimmed = self.journals.step(tick).unwrap_or_else(|error| {
+            tick.fail(format!("cannot trim a journal: {error}"));
+            false
+        });
+        let [rows, leaves] = tick.context.store.trees().take_hashed();
+        tick.metrics.rows_hashed.fetch_add(rows, Ordering::Relaxed);
+        tick.metrics.leaves_hashed.fetch_add(leaves, Ordering::Relaxed);
+        if has_handled || has_trimmed || has_hashed || has_repaired || self.hasher.has_queue() {
             let is_urgent = self.is_repair_awaited || shared.catch_up.is_any_member_catching_up();
             return Step::Worked { bytes: tick.bytes, is_urgent };
         }

@@ -1,11 +1,14 @@
 //! Repair on a whole node: which peers it asks for sessions, and which replicas it reports as in sync.
 
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use starling_message::{Fence, PeerMessage, SyncAnswer, SyncAsk, SyncMessage};
-use starling_repair::sync::{CompareRequest, CompareResponse};
+use starling_repair::sync::{SyncScope, answer_peer};
 use starling_ring::{ConsistencyLevel, HostId};
+use starling_storage::engine::memory::{MemoryEngine, MemorySettings};
 use starling_storage::model::{TableId, TableRef};
+use starling_storage::store::{Store, StoreSettings};
 
 use super::node::{Lone, host, unstamped};
 
@@ -177,14 +180,20 @@ fn result_from_before_a_manual_repair_does_not_count_for_it() {
 /// Lets two seconds pass in which the peers respond that they have the same data. Returns the total number of completed
 /// sessions.
 fn run_sessions_with_equal_peers(lone: &Lone) -> u64 {
+    let empty = Store::open(Arc::new(MemoryEngine::new(MemorySettings::default())), StoreSettings::default()).unwrap();
     for _ in 0..40 {
         lone.node.anti_entropy.tick();
         for (to, message) in lone.sent() {
-            let PeerMessage::Sync(SyncMessage::Ask { number, purge_before_s, ask, .. }) = message else { continue };
+            let PeerMessage::Sync(SyncMessage::Ask { number, table, purge_before_s, ask, .. }) = message else {
+                continue;
+            };
             let answer = match ask {
                 SyncAsk::Prepare { .. } => SyncAnswer::Ready(purge_before_s),
-                SyncAsk::Compare(CompareRequest::Spans(spans)) => {
-                    SyncAnswer::Compared(CompareResponse::Spans(vec![Vec::new(); spans.len()]))
+                SyncAsk::Compare(request) => {
+                    let scope =
+                        SyncScope { table: TableRef { id: TableId(table.0), incarnation: table.1 }, purge_before_s };
+                    empty.trees().start_journal(scope.table, 1).unwrap();
+                    SyncAnswer::Compared(answer_peer(&empty, scope, to, &request).unwrap().answer)
                 }
                 _ => continue,
             };

@@ -2,7 +2,6 @@
 
 use std::collections::{HashSet, VecDeque};
 use std::net::IpAddr;
-use std::num::NonZeroUsize;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::mpsc::{self, Receiver, RecvTimeoutError, SyncSender, TrySendError};
@@ -15,7 +14,7 @@ use starling_assembly::HashListener;
 use starling_catalog::auth::password::{self, HashMemory};
 use starling_catalog::auth::throttle::LoginThrottle;
 use starling_cql_lite::protocol::error::CqlError;
-use starling_settings::Size;
+use starling_settings::{Size, available_processors};
 use tokio::sync::{Notify, oneshot};
 
 use crate::server::machine::process::background::{BackgroundThread, Stop, lower_priority};
@@ -152,7 +151,7 @@ impl Passwords {
         let (others, queue) = mpsc::sync_channel::<Job>(WAITING_MAX);
         let queue = Arc::new(Mutex::new(queue));
         // This respects the CPU affinity and the CPU quota of the process's cgroup.
-        let cores = std::thread::available_parallelism().map_or(1, NonZeroUsize::get);
+        let cores = available_processors();
         for _ in 0..low_priority_threads(cores, memory_limit) {
             let queue = queue.clone();
             threads.push(BackgroundThread::start("passwords", move |stop| {

@@ -14,6 +14,7 @@ use std::time::Duration;
 
 use starling_assembly::Node;
 use starling_assembly::background::{NodeJob, Pace, Step};
+use starling_settings::available_processors;
 
 use super::reports::Reports;
 use crate::server::platform::job_runner::{Job, JobSpec, JobThread, Priority};
@@ -75,8 +76,9 @@ fn unlimited(_: &Node) -> Pace {
     Pace::UNLIMITED
 }
 
+/// So many percent of a core on a machine with two cores. A larger machine gives the job the same share of all its cores, up to one core.
 fn share<const PERCENT: u64>(_: &Node) -> Pace {
-    Pace::share(PERCENT)
+    Pace::share((PERCENT * available_processors().max(2) as u64 / 2).min(100))
 }
 
 fn surveying(_: &Node) -> Pace {

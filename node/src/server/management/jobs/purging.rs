@@ -19,6 +19,8 @@ use crate::server::platform::world::World;
 
 /// Interval at which the job looks for tables that are due.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// Pause while all passes wait for room in their outboxes.
+const OUTBOX_PAUSE: Duration = Duration::from_millis(50);
 /// A table is purged twice per `gc_grace_seconds` and four times per `default_time_to_live`, but at most this often.
 const INTERVAL_MIN: Duration = Duration::from_secs(5);
 /// Interval between two passes over a captured table. The passes tell its stream about deleted ranges and expired values.
@@ -37,12 +39,21 @@ const COMPACTED_BYTES_MAX: u64 = 512 << 20;
 pub fn job(reports: &Arc<Reports>) -> Box<dyn Job> {
     let (node, world) = (reports.node.clone(), reports.world.clone());
     let interval = Duration::from_millis(node.settings().purge_interval.ms);
-    Box::new(Purger { node, world, interval, tables: BTreeMap::new(), passes: VecDeque::new(), polled_at: None })
+    Box::new(Purger {
+        node,
+        world,
+        reports: reports.clone(),
+        interval,
+        tables: BTreeMap::new(),
+        passes: VecDeque::new(),
+        polled_at: None,
+    })
 }
 
 struct Purger {
     node: Arc<Node>,
     world: Arc<World>,
+    reports: Arc<Reports>,
     /// The longest time between two passes over a table.
     interval: Duration,
     tables: BTreeMap<TableRef, TableState>,
@@ -64,6 +75,8 @@ struct TableState {
     damaged: usize,
     /// Size of what was purged since the table was last compacted, in bytes.
     freed_bytes: u64,
+    /// Size of the table's rows by the last survey, in bytes. Like `freed_bytes`, it is without compression.
+    surveyed_bytes: u64,
     /// Whether the last pass has ended too early to remove the values of a dropped column.
     has_dropped_values: bool,
 }
@@ -86,7 +99,8 @@ impl TableState {
             return Ok(());
         }
         let least_bytes = (store.size().disk_bytes / STORE_SHARE).clamp(COMPACTED_BYTES_MIN, COMPACTED_BYTES_MAX);
-        if self.freed_bytes >= least_bytes.max(store.reclaimer().table_file_bytes(pass.table()) / COMPACTED_SHARE) {
+        let table_bytes = store.reclaimer().table_file_bytes(pass.table()).max(self.surveyed_bytes);
+        if self.freed_bytes >= least_bytes.max(table_bytes / COMPACTED_SHARE) {
             store.reclaimer().reclaim_space(pass.table(), Token::MIN, Token::MAX)?;
             self.freed_bytes = 0;
         }
@@ -105,7 +119,10 @@ impl Job for Purger {
             self.polled_at = Some(began);
             self.begin_due_passes()?;
         }
-        let Some(mut pass) = self.passes.pop_front() else { return Ok(Step::Idle(POLL_INTERVAL)) };
+        let next = self.passes.iter().position(|pass| !self.node.postpones_purge(pass));
+        let Some(mut pass) = next.and_then(|index| self.passes.remove(index)) else {
+            return Ok(if self.passes.is_empty() { Step::Idle(POLL_INTERVAL) } else { Step::Waiting(OUTBOX_PAUSE) });
+        };
         let outcome = self.node.purge_some(&mut pass);
         let state = self.tables.entry(pass.table()).or_default();
         let mut outcome = outcome.map(|progress| state.damaged += progress.damaged);
@@ -140,6 +157,7 @@ impl Purger {
             if state.is_in_flight || !(state.is_due() || dropped_columns != state.dropped_columns) {
                 continue;
             }
+            state.surveyed_bytes = self.reports.survey.of(table).total.bytes;
             state.name = format!("{}.{}", table.keyspace, table.name);
             (state.begun_at, state.dropped_columns) = (Some(Instant::now()), dropped_columns);
             match self.node.begin_purge(table) {

@@ -44,11 +44,7 @@ pub(super) fn write(page: &mut Page<'_>, node: &Node, store: &Store) -> fmt::Res
             value(&figures.stream_bytes_received),
         ),
         ("stream_sent_bytes", "The same, sent to other nodes.", value(&figures.stream_bytes_sent)),
-        (
-            "anti_entropy_rows_hashed",
-            "Rows that were hashed because something was written near them.",
-            value(&figures.rows_hashed),
-        ),
+        ("anti_entropy_rows_hashed", "Rows that repair has read and hashed.", value(&figures.rows_hashed)),
         ("anti_entropy_leaves_hashed", "Leaves that were hashed.", value(&figures.leaves_hashed)),
         (
             "anti_entropy_rows_verified",
@@ -65,7 +61,11 @@ pub(super) fn write(page: &mut Page<'_>, node: &Node, store: &Store) -> fmt::Res
             "Leaves whose data could not be read when they were verified.",
             value(&figures.leaves_unreadable),
         ),
-        ("anti_entropy_marks", "Marks of leaves that writes have put out of date.", store.trees().tree_stats().marks),
+        (
+            "anti_entropy_marks",
+            "Journal entries and dirty marks that writes have added.",
+            store.trees().tree_stats().marks,
+        ),
         ("anti_entropy_messages_dropped", "Messages of other replicas that found no room.", value(&figures.dropped)),
     ];
     for (name, help, count) in counters {
@@ -96,6 +96,14 @@ fn write_state(page: &mut Page<'_>, node: &Node, store: &Store) -> fmt::Result {
         "stream_cpu_share_ratio",
         "The share of one core that streaming may use while this node serves requests.",
         value(&figures.stream_share_percent) as f64 / 100.0,
+    )?;
+    let tables = node.cluster_state().map(|cluster| Vec::from_iter(cluster.stored_tables().map(|table| table.table)));
+    let journals = tables.into_iter().flatten().filter_map(|table| Some(store.trees().journal(table)?.offsets()));
+    let journal_bytes: u64 = journals.map(|offsets| offsets.end - offsets.start).sum();
+    page.gauge(
+        "anti_entropy_journal_bytes",
+        "Size of the lists of recent writes that repair compares.",
+        journal_bytes,
     )?;
     page.gauge("anti_entropy_due", "Comparisons that this node leads and that are due.", status.due as u64)?;
     page.gauge(

@@ -1,4 +1,4 @@
-//! Measures each table by reading all its rows on this node, slowly and again and again: rows, tombstones, bytes and the largest
+//! Measures each table by reading all its rows on this node, at the pace at which the table changes: rows, tombstones, bytes and the largest
 //! partitions. The tables take turns, so that a large table does not delay a small one.
 
 use std::collections::{BTreeMap, VecDeque};
@@ -30,6 +30,30 @@ const PLAN_INTERVAL: Duration = Duration::from_secs(5);
 const REFRESH_TIME: Duration = Duration::from_secs(2);
 /// Number of the largest partitions that are kept for each table. Only these can cause a warning.
 const LARGEST_KEPT: usize = 10;
+
+/// How much the survey may read of a table, in bytes. It is negative after a step that was too large.
+#[derive(Clone, Copy, Debug)]
+struct Allowance(i64);
+
+impl Allowance {
+    /// Enough for an estimate of any table after a start.
+    const FIRST: Allowance = Allowance(16 << 20);
+    /// For a pass that an operator has asked for.
+    const UNLIMITED: Allowance = Allowance(i64::MAX);
+    /// The rows that the survey reads are assumed to be so many times as large as their files.
+    const EXPANSION: u64 = 4;
+    /// An unchanged table is read once in so many intervals, which is about as often as the scrub reads it.
+    const INTERVALS_PER_PASS: u64 = 30 * 24 * 60;
+    const BYTES_PER_INTERVAL: u64 = 1 << 20;
+
+    /// Adds the allowance for one [`INTERVAL_MIN`], in which the table's files have gone from one size to another.
+    fn earn(&mut self, before_bytes: u64, disk_bytes: u64) {
+        let earned = Self::BYTES_PER_INTERVAL
+            + Self::EXPANSION * before_bytes.abs_diff(disk_bytes)
+            + disk_bytes / Self::INTERVALS_PER_PASS;
+        self.0 = self.0.saturating_add_unsigned(earned);
+    }
+}
 
 /// The amount of data in a table or a partition.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -82,6 +106,7 @@ struct Schedule {
     passes: VecDeque<Pass>,
     /// When each table's next pass is due.
     due: BTreeMap<TableRef, Instant>,
+    allowances: BTreeMap<TableRef, Allowance>,
     planned: Option<Instant>,
     files_measured: Option<Instant>,
 }
@@ -120,6 +145,7 @@ impl Survey {
         schedule.passes.retain(|pass| pass.began.elapsed() > INTERVAL_MIN);
         (schedule.due, schedule.files_measured) = Default::default();
         self.plan(&mut schedule, &cluster, store);
+        schedule.allowances.values_mut().for_each(|allowance| *allowance = Allowance::UNLIMITED);
         while Instant::now() < deadline && self.step(&mut schedule, &cluster, store).is_some() {}
         self.publish_large_partitions(node);
     }
@@ -130,6 +156,7 @@ impl Survey {
         let exists = |table: &TableRef| cluster.table(table.id).is_some_and(|known| known.table == *table);
         schedule.passes.retain(|pass| exists(&pass.table));
         schedule.due.retain(|table, _| exists(table));
+        schedule.allowances.retain(|table, _| exists(table));
         self.results.lock().retain(|table, _| exists(table));
         let running: Vec<TableRef> = schedule.passes.iter().map(|pass| pass.table).collect();
         let are_files_due = schedule.files_measured.is_none_or(|measured| measured.elapsed() >= INTERVAL_MIN);
@@ -145,18 +172,25 @@ impl Survey {
                     open: None,
                 });
             }
-            if are_files_due {
+            if are_files_due || !schedule.allowances.contains_key(&table) {
                 let disk_bytes = store.reclaimer().table_file_bytes(table);
-                self.results.lock().entry(table).or_default().disk_bytes = disk_bytes;
+                let before_bytes =
+                    std::mem::replace(&mut self.results.lock().entry(table).or_default().disk_bytes, disk_bytes);
+                schedule
+                    .allowances
+                    .entry(table)
+                    .and_modify(|allowance| allowance.earn(before_bytes, disk_bytes))
+                    .or_insert(Allowance::FIRST);
             }
         }
         schedule.planned = Some(now);
         schedule.files_measured = if are_files_due { Some(now) } else { schedule.files_measured };
     }
 
-    /// Continues the pass whose turn it is. Returns the bytes read; `None` if no pass is in progress.
+    /// Continues the pass whose turn it is. Returns the bytes read; `None` if no pass may go on.
     fn step(&self, schedule: &mut Schedule, cluster: &ClusterState, store: &Store) -> Option<u64> {
-        let mut pass = schedule.passes.pop_front()?;
+        let may_read = |pass: &Pass| schedule.allowances.get(&pass.table).is_some_and(|allowance| allowance.0 > 0);
+        let mut pass = schedule.passes.remove(schedule.passes.iter().position(may_read)?)?;
         let Some(table) = cluster.table(pass.table.id) else { return Some(0) };
         let stepped = pass.step(table, store, clock::wall_us() / 1_000_000);
         match &stepped {
@@ -164,9 +198,12 @@ impl Survey {
             // Reads and scrubs report a damaged table. The last measurement stays, with its time.
             Err(error) => tracing::debug!("{}.{} cannot be measured: {error}", table.keyspace, table.name),
         }
+        let allowance = schedule.allowances.entry(pass.table).or_insert(Allowance::FIRST);
+        allowance.0 -= stepped.as_ref().map_or(0, |bytes| bytes.cast_signed());
         if stepped.is_ok() && !pass.walk.is_done() {
             schedule.passes.push_back(pass);
         } else {
+            allowance.0 = allowance.0.min(Allowance::FIRST.0);
             schedule.due.insert(pass.table, Instant::now() + INTERVAL_MIN.max(pass.began.elapsed() * REST_FACTOR));
         }
         Some(stepped.unwrap_or(0))

@@ -18,7 +18,7 @@ use starling_message::{AdminMessage, Destination, ReplicaFailure, Stamped};
 use starling_query::system::ReportRow;
 use starling_ring::HostId;
 use starling_settings::audit::AuditEvent;
-use starling_settings::{CommitlogSync, Settings};
+use starling_settings::{CommitlogSync, Settings, available_processors};
 use starling_storage::committer::Write;
 use starling_storage::engine::{Durability, EngineError};
 use starling_storage::store::{Store, StoreError};
@@ -240,8 +240,7 @@ impl Platform for World {
     }
 
     fn cores(&self) -> usize {
-        static CORES: OnceLock<usize> = OnceLock::new();
-        *CORES.get_or_init(|| std::thread::available_parallelism().map_or(1, std::num::NonZero::get))
+        available_processors()
     }
 
     fn random(&self) -> u64 {

@@ -10,6 +10,7 @@ use std::thread::JoinHandle;
 use parking_lot::{Condvar, Mutex};
 use starling_assembly::PendingRead;
 use starling_message::ReplicaFailure;
+use starling_settings::available_processors;
 
 /// Maximum number of queued long reads. Further ones are refused: the coordinator counts this replica as failed, asks
 /// another one, and answers READ_FAILURE if there is none. A queued read takes some hundred bytes; its result takes
@@ -67,7 +68,7 @@ pub struct ReadPoolMetrics {
 /// Default number of threads: half of the cores, so that short requests have the other half; at least two, as one may
 /// wait for the disk.
 pub fn default_threads() -> usize {
-    std::thread::available_parallelism().map_or(2, |cores| (cores.get() / 2).max(2))
+    (available_processors() / 2).max(2)
 }
 
 impl ReadPool {

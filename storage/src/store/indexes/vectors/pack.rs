@@ -89,7 +89,7 @@ impl Indexer {
             block.replace(&mut batch, index, &after, self.shared.settings.indexes.vector_block_bytes);
         }
         sweep.kept += after.iter().filter(|(position, _)| is_in_step(position)).count() as u64;
-        sweep.has_expiring |= rows.has_expiring;
+        sweep.expiries.extend(&rows.expiries);
         rows.record_expiry(state, &mut batch);
         if !batch.is_empty() {
             self.shared.engine.write(batch, Durability::NoSync)?;

@@ -6,10 +6,11 @@ use super::block::Record;
 use super::{code, vector_at};
 use crate::engine::Batch;
 use crate::store::StoreError;
+use crate::store::indexes::expiries::Expiries;
 use crate::store::indexes::keys::IndexRef;
 use crate::store::indexes::maintain::IndexRules;
 use crate::store::indexes::state::IndexState;
-use crate::store::indexes::values::{NEVER, Place, Values};
+use crate::store::indexes::values::{Place, Values};
 
 /// A sweep checks one of this many unmarked codes against its row. Sampling is needed because expiry and range
 /// deletions leave no marks.
@@ -35,14 +36,14 @@ pub(super) struct Rows<'a> {
     pub values: Values<'a>,
     pub index: IndexRef,
     pub rules: &'a IndexRules,
-    pub has_expiring: bool,
+    pub expiries: Expiries,
     /// The latest expiry time of the vectors that this step has treated as expired, in seconds since 1970.
     expired_s: i64,
 }
 
 impl<'a> Rows<'a> {
     pub fn new(values: Values<'a>, index: IndexRef, rules: &'a IndexRules) -> Self {
-        Rows { values, index, rules, has_expiring: false, expired_s: i64::MIN }
+        Rows { values, index, rules, expiries: Expiries::default(), expired_s: i64::MIN }
     }
 
     pub fn read(&mut self, position: &[u8]) -> Result<Found, StoreError> {
@@ -55,7 +56,7 @@ impl<'a> Rows<'a> {
                 Found::Nothing
             }
             Ok(Some((vector, expires_s))) => {
-                self.has_expiring |= expires_s != NEVER;
+                self.expiries.add(expires_s, self.rules.expired_s);
                 Found::Value(vector)
             }
         })

@@ -1,7 +1,5 @@
 //! The uses of the database whose costs are compared. A new feature adds its case here.
 
-use starling_simulation::cost::Payer::{Indexes, Purge, Repair, Streams, Views};
-
 use super::Case;
 
 const TABLE: &str = "CREATE TABLE sim.t (k int PRIMARY KEY, v int, body text) WITH gc_grace_seconds = 10";
@@ -16,13 +14,11 @@ const PLAIN: Case = Case {
     schema: &[TABLE],
     load: &["INSERT INTO sim.t (k, v) VALUES ($k, $k)"],
     change: &[UPDATE, "SELECT v FROM sim.t WHERE k = $k"],
-    growing: &[],
 };
 const WIDE: Case = Case {
     schema: &[WIDE_TABLE],
     load: &["INSERT INTO sim.t (k, c, v) VALUES (0, $k, $k)"],
     change: &["UPDATE sim.t SET v = 1 WHERE k = 0 AND c = $k", "SELECT v FROM sim.t WHERE k = 0 AND c >= $k LIMIT 5"],
-    growing: &[],
 };
 
 #[test]
@@ -32,19 +28,18 @@ fn no_changes() {
         schema: &[CAPTURED_WIDE_TABLE, INDEX, BY_C],
         load: &["INSERT INTO sim.t (k, c, v) VALUES ($k, $k, $k) USING TTL 86400"],
         change: &[],
-        growing: &[Repair, Indexes, Streams],
     }
     .check();
 }
 
 #[test]
 fn plain_rows() {
-    Case { growing: &[Repair], ..PLAIN }.check();
+    PLAIN.check();
 }
 
 #[test]
 fn a_wide_partition() {
-    Case { growing: &[Repair], ..WIDE }.check();
+    WIDE.check();
 }
 
 #[test]
@@ -54,7 +49,6 @@ fn appends() {
             "INSERT INTO sim.t (k, c, v) VALUES (0, $new, 1)",
             "SELECT v FROM sim.t WHERE k = 0 ORDER BY c DESC LIMIT 5",
         ],
-        growing: &[Repair],
         ..WIDE
     }
     .check();
@@ -62,7 +56,7 @@ fn appends() {
 
 #[test]
 fn large_rows() {
-    Case { load: &["INSERT INTO sim.t (k, v, body) VALUES ($k, $k, $text)"], growing: &[Repair], ..PLAIN }.check();
+    Case { load: &["INSERT INTO sim.t (k, v, body) VALUES ($k, $k, $text)"], ..PLAIN }.check();
 }
 
 #[test]
@@ -70,7 +64,6 @@ fn expiring_rows() {
     Case {
         load: &["INSERT INTO sim.t (k, v) VALUES ($k, $k) USING TTL 86400"],
         change: &["INSERT INTO sim.t (k, v) VALUES ($k, 1) USING TTL 5"],
-        growing: &[Repair],
         ..PLAIN
     }
     .check();
@@ -78,18 +71,17 @@ fn expiring_rows() {
 
 #[test]
 fn deleted_partitions() {
-    Case { change: &["DELETE FROM sim.t WHERE k = $k"], growing: &[Repair], ..PLAIN }.check();
+    Case { change: &["DELETE FROM sim.t WHERE k = $k"], ..PLAIN }.check();
 }
 
 #[test]
 fn deleted_rows() {
-    Case { change: &["DELETE FROM sim.t WHERE k = 0 AND c = $k"], growing: &[Repair, Purge], ..WIDE }.check();
+    Case { change: &["DELETE FROM sim.t WHERE k = 0 AND c = $k"], ..WIDE }.check();
 }
 
 #[test]
 fn deleted_ranges() {
-    Case { change: &["DELETE FROM sim.t WHERE k = 0 AND c >= $k AND c <= $k"], growing: &[Repair, Purge], ..WIDE }
-        .check();
+    Case { change: &["DELETE FROM sim.t WHERE k = 0 AND c >= $k AND c <= $k"], ..WIDE }.check();
 }
 
 #[test]
@@ -102,7 +94,6 @@ fn a_queue() {
             "SELECT c FROM sim.t WHERE k = 0 LIMIT 1",
             "DELETE FROM sim.t WHERE k = 0 AND c = $new",
         ],
-        growing: &[Repair],
     }
     .check();
 }
@@ -113,14 +104,13 @@ fn counters() {
         schema: &["CREATE TABLE sim.t (k int PRIMARY KEY, n counter)"],
         load: &["UPDATE sim.t SET n = n + 1 WHERE k = $k"],
         change: &["UPDATE sim.t SET n = n + 1 WHERE k = $k"],
-        growing: &[Repair],
     }
     .check();
 }
 
 #[test]
 fn conditional_writes() {
-    Case { change: &["UPDATE sim.t SET v = -1 WHERE k = $k IF v = $k"], growing: &[Repair], ..PLAIN }.check();
+    Case { change: &["UPDATE sim.t SET v = -1 WHERE k = $k IF v = $k"], ..PLAIN }.check();
 }
 
 #[test]
@@ -129,7 +119,6 @@ fn logged_batches() {
         change: &[
             "BEGIN BATCH UPDATE sim.t SET v = 1 WHERE k = $k; UPDATE sim.t SET v = 1 WHERE k = $new; APPLY BATCH",
         ],
-        growing: &[Repair],
         ..PLAIN
     }
     .check();
@@ -137,11 +126,18 @@ fn logged_batches() {
 
 #[test]
 fn an_index() {
+    Case { schema: &[TABLE, INDEX], change: &[UPDATE, "SELECT k FROM sim.t WHERE v = $new"], ..PLAIN }.check();
+}
+
+#[test]
+fn an_index_on_the_partition_key_of_expiring_rows() {
     Case {
-        schema: &[TABLE, INDEX],
-        change: &[UPDATE, "SELECT k FROM sim.t WHERE v = $new"],
-        growing: &[Repair, Indexes],
-        ..PLAIN
+        schema: &[
+            "CREATE TABLE sim.t (k int, day int, c int, PRIMARY KEY ((k, day), c))",
+            "CREATE INDEX ON sim.t (day)",
+        ],
+        load: &["INSERT INTO sim.t (k, day, c) VALUES ($k % 50, 1, $k) USING TTL 86400"],
+        change: &["SELECT c FROM sim.t WHERE day = 1 LIMIT 5"],
     }
     .check();
 }
@@ -155,36 +151,33 @@ fn vectors() {
         ],
         load: &["INSERT INTO sim.t (k, v) VALUES ($k, $vector)"],
         change: &["UPDATE sim.t SET v = $vector WHERE k = $k"],
-        growing: &[Repair],
     }
     .check();
 }
 
 #[test]
 fn a_view_whose_keys_change() {
-    Case {
-        schema: &[TABLE, VIEW],
-        change: &[UPDATE, "SELECT k FROM sim.by_v WHERE v = $new"],
-        growing: &[Repair, Views],
-        ..PLAIN
-    }
-    .check();
+    Case { schema: &[TABLE, VIEW], change: &[UPDATE, "SELECT k FROM sim.by_v WHERE v = $new"], ..PLAIN }.check();
 }
 
 #[test]
 fn a_view_whose_keys_stay() {
+    Case { schema: &[TABLE, VIEW], change: &["UPDATE sim.t SET body = 'a' WHERE k = $k"], ..PLAIN }.check();
+}
+
+#[test]
+fn a_view_of_large_rows() {
     Case {
         schema: &[TABLE, VIEW],
+        load: &["INSERT INTO sim.t (k, v, body) VALUES ($k, $k, $text)"],
         change: &["UPDATE sim.t SET body = 'a' WHERE k = $k"],
-        growing: &[Repair, Views],
-        ..PLAIN
     }
     .check();
 }
 
 #[test]
 fn a_stream() {
-    Case { schema: &[CAPTURED_WIDE_TABLE], growing: &[Repair, Purge, Streams], ..WIDE }.check();
+    Case { schema: &[CAPTURED_WIDE_TABLE], ..WIDE }.check();
 }
 
 #[test]
@@ -192,7 +185,6 @@ fn a_stream_with_expiring_values() {
     Case {
         schema: &[CAPTURED_WIDE_TABLE],
         change: &["UPDATE sim.t USING TTL 5 SET v = 1 WHERE k = 0 AND c = $k"],
-        growing: &[Repair, Purge, Streams],
         ..WIDE
     }
     .check();

@@ -31,8 +31,6 @@ struct Case {
     load: &'static [&'static str],
     /// The statements that change or read a row.
     change: &'static [&'static str],
-    /// Known faults: the payers whose costs still grow with the table. The test also fails if one of them has been fixed.
-    growing: &'static [Payer],
 }
 
 fn statement(template: &str, row: usize) -> String {
@@ -94,6 +92,6 @@ impl Case {
             );
             growing.extend(grows.then_some(payer));
         }
-        assert_eq!(growing, self.growing.iter().copied().collect(), "the payers whose costs grow with the table");
+        assert_eq!(growing, BTreeSet::new(), "the payers whose costs grow with the table");
     }
 }

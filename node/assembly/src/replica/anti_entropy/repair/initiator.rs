@@ -128,6 +128,7 @@ fn finish(tick: &Tick, session: &Session, end: SessionEnd, now_us: u64) {
             shared.repairs.record_in_sync(pair, age_ms, session.owners);
         }
         SessionEnd::Postponed => {}
+        SessionEnd::Paused => records.schedule.paused(now_us, pair),
         SessionEnd::Aborted(reason) => {
             metrics.failed.fetch_add(1, Ordering::Relaxed);
             if let Some(status) = records.pairs.get_mut(&pair) {
@@ -143,6 +144,7 @@ fn report(tick: &Tick, session: &Session, end: &SessionEnd) {
     let outcome = match end {
         SessionEnd::InSync(_) => "in sync",
         SessionEnd::Postponed => "postponed",
+        SessionEnd::Paused => "to be continued",
         SessionEnd::Aborted(reason) => reason,
     };
     if session.has_differences {

@@ -93,6 +93,11 @@ impl SharedRepairState {
         self.records.lock().schedule.request(now_us, now_us, which);
     }
 
+    /// Makes the regular sessions of a table due now.
+    pub fn make_due(&self, now_us: u64, table: TableRef) {
+        self.records.lock().schedule.bring_forward(now_us, u64::MAX, |pair| pair.table == table);
+    }
+
     /// Adds time to the metrics of the range that begins at `start`.
     pub fn add_effort(&self, table: TableRef, start: Bytes, effort: Effort) {
         let mut records = self.records.lock();

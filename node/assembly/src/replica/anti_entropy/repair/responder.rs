@@ -2,7 +2,7 @@
 
 use starling_message::{ReplicaFailure, SyncAnswer};
 use starling_repair::schedule::Pair;
-use starling_repair::sync::{CompareRequest, SyncError, SyncScope, answer};
+use starling_repair::sync::{CompareRequest, SyncError, SyncScope, answer_peer};
 use starling_ring::HostId;
 use starling_storage::store::StoreError;
 
@@ -32,12 +32,8 @@ pub(crate) fn prepare(
         }
         hasher.raise_horizon(tick, table, purge_before_s)?;
     }
-    if hasher.is_hashed_since(table, since_us) {
-        debug_assert!(own_s >= purge_before_s, "a table must be hashed again after its horizon was raised");
-        return Ok(SyncAnswer::Ready(own_s));
-    }
-    hasher.enqueue(table);
-    Ok(SyncAnswer::NotYet)
+    let is_ready = hasher.prepare(tick, table, since_us)?;
+    Ok(if is_ready { SyncAnswer::Ready(own_s.max(purge_before_s)) } else { SyncAnswer::NotYet })
 }
 
 /// Compares the initiator's sums, digests or rows with this node's data. Returns `None` if the request brought rows:
@@ -60,7 +56,7 @@ pub(crate) fn compare(
         // This node has taken back a horizon that was in the future.
         return Ok(Some(SyncAnswer::Refused(ReplicaFailure::Behind)));
     }
-    match answer(&context.store, scope, request) {
+    match answer_peer(&context.store, scope, from, request) {
         Ok(reply) if reply.apply.is_empty() => {
             tick.bytes += reply.answer.row_bytes();
             Ok(Some(SyncAnswer::Compared(reply.answer)))

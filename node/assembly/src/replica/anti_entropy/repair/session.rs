@@ -37,6 +37,8 @@ const POLL_INTERVAL_MAX_US: u64 = 100_000;
 const PREPARE_TIMEOUT_US: u64 = 1_000_000;
 /// How long a session that has begun comparing waits for either side to hash again, in microseconds.
 const REHASH_TIMEOUT_US: u64 = 10_000_000;
+/// After this time a session with journals stores its progress and lets other pairs go first, in microseconds.
+const TURN_US: u64 = 20_000_000;
 
 const TABLE_GONE: &str = "the table is gone";
 const OWNERS_CHANGED: &str = "the owners have changed";
@@ -89,6 +91,8 @@ pub(super) struct Session {
 pub(super) enum SessionEnd {
     /// The peer is still hashing, so other pairs go first.
     Postponed,
+    /// The session has had its turn. The pair's next session continues its work.
+    Paused,
     /// The session failed for this reason, and is retried later.
     Aborted(String),
     /// Both replicas have the same data. The message that tells the peer carries this fence.
@@ -165,22 +169,8 @@ impl Session {
         }
         let is_resend_due = self.resend_at_us != 0 && now_us >= self.resend_at_us;
         match &self.phase {
-            Phase::Hashing if hasher.is_hashed_since(table, self.since_us) => {
-                let scope = SyncScope { table, purge_before_s: context.store.trees().purge_horizon_s(table)? };
-                let ranges = cluster.table_ranges(table.id).ok_or_else(|| aborted(TABLE_GONE))?;
-                self.owners = shared_since(cluster, ranges, self.pair.peer);
-                self.owners_checked_at = cluster.metadata.position;
-                self.protocol = Some(SyncSession::new(scope, ranges_to_compare(cluster, self.pair)?));
-                self.phase = Phase::Preparing;
-                self.send_prepare(tick, now_us)?;
-                self.resend_at_us = now_us + FIRST_RESEND_US;
-                Ok(())
-            }
-            Phase::Hashing => {
-                context.store.check_table(table).map_err(StoreError::from)?;
-                hasher.enqueue(table);
-                Ok(())
-            }
+            Phase::Hashing if hasher.prepare(tick, table, self.since_us)? => self.begin(tick, now_us),
+            Phase::Hashing => Ok(()),
             Phase::Applying(operation) => match shared.applier.take_own_outcome(*operation) {
                 Some(Ok(())) => {
                     self.phase = Phase::ReadyToSend;
@@ -210,6 +200,25 @@ impl Session {
         }
     }
 
+    /// Begins to compare, or begins again at another purge horizon.
+    fn begin(&mut self, tick: &mut Tick, now_us: u64) -> Result<(), SessionEnd> {
+        let (cluster, trees, Pair { table, peer }) = (tick.cluster, tick.context.store.trees(), self.pair);
+        let scope = SyncScope { table, purge_before_s: trees.purge_horizon_s(table)? };
+        self.owners = shared_since(cluster, cluster.table_ranges(table.id).ok_or_else(|| aborted(TABLE_GONE))?, peer);
+        self.owners_checked_at = cluster.metadata.position;
+        let ranges = ranges_to_compare(cluster, self.pair)?;
+        self.protocol = Some(if trees.journal(table).is_some() {
+            self.since_us = now_us;
+            SyncSession::with_journals(scope, ranges, peer)
+        } else {
+            SyncSession::new(scope, ranges)
+        });
+        self.phase = Phase::Preparing;
+        self.send_prepare(tick, now_us)?;
+        self.resend_at_us = now_us + FIRST_RESEND_US;
+        Ok(())
+    }
+
     /// Counts the bytes of rows that are sent or received, and logs the first difference.
     fn count_rows(&mut self, tick: &mut Tick, bytes: u64) {
         tick.bytes += bytes;
@@ -236,6 +245,9 @@ impl Session {
     /// Sends the protocol's next request, or ends the session if nothing is left to compare.
     fn send_next(&mut self, tick: &mut Tick, hasher: &mut Hasher, now_us: u64) -> Result<(), SessionEnd> {
         let protocol = self.protocol.as_mut().expect(HAS_PROTOCOL);
+        if now_us >= self.since_us + TURN_US {
+            protocol.pause();
+        }
         let next = protocol.ask(&tick.context.store);
         self.build_time_us = tick.context.now().us.saturating_sub(now_us);
         match next {
@@ -245,12 +257,14 @@ impl Session {
                 self.phase = Phase::AwaitingResponse(request.clone());
                 self.send_request(tick, SyncAsk::Compare(request), now_us)
             }
+            Ok(None) if protocol.is_paused() && !protocol.is_incomplete() => Err(SessionEnd::Paused),
             Ok(None) if protocol.is_incomplete() => Err(aborted("some rows were skipped: unreadable, or too many")),
             Ok(None) => Err(SessionEnd::InSync(self.fence(tick.cluster)?)),
             Err(SyncError::NotHashed) => {
                 hasher.enqueue(self.pair.table);
                 self.wait_for_hashing(now_us)
             }
+            Err(SyncError::Store(error)) => Err(error.into()),
             Err(error) => Err(aborted(error)),
         }
     }

@@ -87,7 +87,6 @@ impl Indexer {
                 let stage = || Stage::Members(all_keys(state.index, MEMBER).0);
                 let due = schedule.begin_sweep(settings, (definition, state), changes, rules);
                 schedule.lists.sweep = due.map(|(is_full, seed)| ListSweep { is_full, seed, stage: stage() });
-                schedule.has_expiring &= due.is_none();
             }
             let work = &mut schedule.lists;
             work.is_turn_of_sweep = work.drain.is_none() || !work.is_turn_of_sweep;
@@ -204,7 +203,7 @@ impl Indexer {
                 }
             }
         }
-        schedule.has_expiring |= rows.has_expiring;
+        schedule.expiries.extend(&rows.expiries);
         if !batch.is_empty() {
             let marks = batch.operations().len() as u64;
             self.shared.engine.write(batch, Durability::NoSync)?;
@@ -233,7 +232,7 @@ impl Indexer {
         self.shared.stats.index_entries_swept.fetch_add(edit.removed, Ordering::Relaxed);
         let mut progress = state.progress.lock();
         (progress.entries, progress.live_entries) = (root.members, root.members);
-        schedule.has_expiring |= edit.rows.has_expiring;
+        schedule.expiries.extend(&edit.rows.expiries);
         schedule.lists.unbalanced.extend(unbalanced);
         Ok(outcome)
     }

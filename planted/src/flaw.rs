@@ -1,0 +1,47 @@
+//! Planted bugs that a scripted or a model test finds. New bugs go here, because the released [`Bug`](crate::Bug) cannot get variants.
+
+/// A bug that can be planted.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Flaw {
+    /// The hash of a journal entry covers the keys of a write, and not its values.
+    JournalHashesOnlyKeys,
+    /// Equal journal entries count as equal rows, even if the write is older than the purge horizon.
+    JournalTrustsOldWrites,
+    /// A deleted or streamed range gets no journal entry.
+    JournalOmitsRanges,
+    /// A journal is trimmed before the leaves of its entries are stale.
+    TrimBeforeInvalidating,
+    /// A session continues from a sync point whose journal entries are gone.
+    IgnoreTrimmedJournal,
+    /// A session trusts the initiator's sync point, even if the responder's disk was rolled back.
+    TrustOwnSyncPoint,
+    /// A session continues although the responder has restarted.
+    IgnorePeerRestart,
+    /// A sync point also counts for ranges that the replicas have begun to share later.
+    SyncPointCoversNewRanges,
+    /// The scrub does not have its leaves compared with the other replicas.
+    ScrubWithoutComparison,
+}
+
+#[cfg(feature = "planted")]
+thread_local! {
+    static PLANTED: std::cell::Cell<Option<Flaw>> = const { std::cell::Cell::new(None) };
+}
+
+impl Flaw {
+    /// Plants a flaw, or none, for the calling thread.
+    #[cfg(feature = "planted")]
+    pub fn plant(flaw: Option<Flaw>) {
+        PLANTED.set(flaw);
+    }
+
+    /// Whether this flaw is planted. It never is in a build without the feature `planted`.
+    #[inline(always)]
+    pub fn is_planted(self) -> bool {
+        #[cfg(feature = "planted")]
+        return PLANTED.get() == Some(self);
+        #[cfg(not(feature = "planted"))]
+        false
+    }
+}

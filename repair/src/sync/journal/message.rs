@@ -1,0 +1,145 @@
+//! The messages of a comparison of journals, since format version 8.
+//!
+//! The released [`CompareRequest`] and [`CompareResponse`] cannot get variants. So a message travels as the only payload of a `Take` or
+//! a `Taken`, as a versioned record. No encoded partition begins like such a record.
+
+use std::ops::Range;
+
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+use starling_format::{FormatVersion, record};
+
+use super::interval_set::IntervalSet;
+use super::sync_point::SyncPoint;
+use crate::payload::Payload;
+use crate::sync::{CompareRequest, CompareResponse, Sent, Span, SyncError};
+
+/// The first format version whose nodes compare journals.
+pub const JOURNALS_SINCE: FormatVersion = FormatVersion::new(8).expect("8 is a version");
+
+/// The state of one replica at the start of a session.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Opening {
+    /// The journal's `run`.
+    pub run: u64,
+    /// The offsets of the journal's records. The session covers all writes before their end.
+    pub offsets: Range<u64>,
+    /// The stored sync points with the other replica, the latest first.
+    pub points: Vec<SyncPoint>,
+}
+
+/// The entries of some records of a journal, as far as they concern the compared ranges.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Page {
+    /// The highest issue stamp in the records.
+    pub stamp: u64,
+    /// The hashes of the writes.
+    pub hashes: Vec<u64>,
+    /// Whether some entries have no hash.
+    pub has_unique: bool,
+}
+
+/// Where the replicas may differ because of some entries.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Suspects {
+    /// Written rows, which are compared one by one.
+    pub rows: IntervalSet,
+    /// Intervals of any size, which are compared by the Merkle trees.
+    pub intervals: IntervalSet,
+}
+
+/// A request. It is sent with the responder's `run`, which is 0 in an `Open`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum Request {
+    /// Begins a session.
+    Open(Opening),
+    /// Asks for a [`Page`].
+    Page { offsets: Range<u64>, ranges: IntervalSet },
+    /// Asks for the [`Suspects`] of the entries that have one of these ascending hashes, or no hash.
+    Suspects { offsets: Range<u64>, hashes: Vec<u64> },
+    /// Asks for the sums of the first of these intervals. The last sum may be that of a first part.
+    Sums(IntervalSet),
+    /// Asks the responder to store the new sync point, and the point at which the session began.
+    Save(Vec<SyncPoint>),
+}
+
+/// The response to the [`Request`] of the same name.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum Response {
+    Open(Opening),
+    Page(Page),
+    Suspects(Suspects),
+    Sums(Vec<Span>),
+    Save,
+    /// The responder has restarted, or has dropped the records. The session must begin again.
+    Outdated,
+}
+
+pub(super) fn encode<T: Serialize>(value: &T) -> Result<Vec<u8>, SyncError> {
+    record::encode(JOURNALS_SINCE, value).map_err(|_| SyncError::Malformed("a message about journals is too large"))
+}
+
+fn decode<T: DeserializeOwned>(payload: &Payload) -> Result<T, SyncError> {
+    record::decode(&payload.0).map_err(|_| SyncError::Malformed("a message about journals does not decode"))
+}
+
+/// Whether a payload is one of these messages, and not rows.
+pub(crate) fn is_message(payload: &Payload) -> bool {
+    record::version(&payload.0) >= JOURNALS_SINCE
+}
+
+impl Request {
+    pub fn wrap(&self, run: u64) -> Result<CompareRequest, SyncError> {
+        Ok(CompareRequest::Take(vec![Sent { rows: Payload(encode(&(run, self))?.into()), wants_rest: false }]))
+    }
+
+    /// The wrapped request with its `run`; `None` if this is a request of another kind.
+    pub fn within(request: &CompareRequest) -> Result<Option<(u64, Request)>, SyncError> {
+        let CompareRequest::Take(sent) = request else { return Ok(None) };
+        sent.first().filter(|sent| is_message(&sent.rows)).map(|sent| decode(&sent.rows)).transpose()
+    }
+}
+
+impl Response {
+    pub fn wrap(&self) -> Result<CompareResponse, SyncError> {
+        Ok(CompareResponse::Taken(vec![Payload(encode(self)?.into())], false))
+    }
+
+    pub fn within(payloads: &[Payload]) -> Result<Response, SyncError> {
+        decode(payloads.first().filter(|payload| is_message(payload)).ok_or(super::UNEXPECTED)?)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use starling_storage::trees::Interval;
+
+    use super::*;
+
+    /// These bytes must not change once format version 8 is released.
+    #[test]
+    fn messages_keep_their_bytes() {
+        let ranges = || IntervalSet::new(vec![Interval { start: vec![7].into(), end: vec![].into() }]);
+        let point = SyncPoint { runs: [8, 9], offsets: [4, 5], ranges: ranges() };
+        let opening = Opening { run: 1, offsets: 2..3, points: vec![point.clone()] };
+        let requests: [(Request, &[u8]); 5] = [
+            (Request::Open(opening.clone()), &[0, 1, 2, 3, 1, 8, 9, 4, 5, 1, 1, 7, 0]),
+            (Request::Page { offsets: 2..3, ranges: ranges() }, &[1, 2, 3, 1, 1, 7, 0]),
+            (Request::Suspects { offsets: 2..3, hashes: vec![9] }, &[2, 2, 3, 1, 9]),
+            (Request::Sums(ranges()), &[3, 1, 1, 7, 0]),
+            (Request::Save(vec![point]), &[4, 1, 8, 9, 4, 5, 1, 1, 7, 0]),
+        ];
+        let responses: [(Response, &[u8]); 6] = [
+            (Response::Open(opening), &[0, 1, 2, 3, 1, 8, 9, 4, 5, 1, 1, 7, 0]),
+            (Response::Page(Page { stamp: 6, hashes: vec![9], has_unique: false }), &[1, 6, 1, 9, 0]),
+            (Response::Suspects(Suspects { rows: ranges(), intervals: IntervalSet::default() }), &[2, 1, 1, 7, 0, 0]),
+            (Response::Sums(vec![Span { end: Payload(vec![7].into()), sum: 9 }]), &[3, 1, 1, 7, 9]),
+            (Response::Save, &[4]),
+            (Response::Outdated, &[5]),
+        ];
+        let requests = requests.iter().map(|(request, bytes)| (encode(request), bytes));
+        for (encoded, bytes) in requests.chain(responses.iter().map(|(response, bytes)| (encode(response), bytes))) {
+            assert_eq!(encoded, Ok([&[0xFF, 8], *bytes].concat()));
+        }
+    }
+}

@@ -1,0 +1,241 @@
+//! Finds out from two replicas' journals where they may differ. The session then compares only those places.
+//!
+//! 1. The replicas exchange their [sync points](sync_point).
+//! 2. The [`matcher`] finds the later entries that only one journal has.
+//! 3. The ranges that the sync point does not cover are compared by the Merkle trees, a piece at a time.
+//! 4. Both replicas store the new sync point. A session that is paused stores how far it has come.
+
+mod interval_set;
+mod matcher;
+pub(super) mod message;
+pub(super) mod replica;
+mod sync_point;
+
+use starling_planted::Flaw;
+use starling_ring::HostId;
+use starling_storage::trees::{Interval, Journal};
+
+use super::{CompareRequest, Span, SyncError};
+use interval_set::IntervalSet;
+use matcher::{Matcher, Need};
+use message::{Opening, Request, Response};
+use replica::{hash_budget_bytes, opening, respond, sums};
+use sync_point::SyncPoint;
+
+/// The indexes of the two replicas in arrays.
+const INITIATOR: usize = 0;
+const RESPONDER: usize = 1;
+/// A sync point forgets further ranges, which the next session compares by the Merkle trees again.
+const RANGES_MAX: usize = 16_384;
+/// Maximum number of intervals in a request for sums.
+const SUMS_MAX: usize = 256;
+
+const UNEXPECTED: SyncError = SyncError::Malformed("the response does not match the request");
+
+/// What the session has to do next.
+pub(super) enum Next {
+    /// Send this request.
+    Ask(CompareRequest),
+    /// Compare these places.
+    Compare(Places),
+    /// End.
+    End,
+}
+
+/// The places at which the replicas may differ.
+#[derive(Default)]
+pub(super) struct Places {
+    /// Short intervals, to be compared row by row.
+    pub rows: Vec<Interval>,
+    /// Intervals to be narrowed down by the Merkle trees.
+    pub intervals: Vec<Interval>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Stage {
+    Opening,
+    Journals,
+    Trees,
+    /// Both replicas store the sync point, the initiator first. The flag says whether all data was compared.
+    Saving(bool),
+    Ended(bool),
+}
+
+/// The initiator's state.
+#[derive(Debug)]
+pub(super) struct JournalComparison {
+    peer: HostId,
+    stage: Stage,
+    /// The ranges that the replicas share. In [`Stage::Trees`], only those that are left to compare.
+    ranges: IntervalSet,
+    /// The sync point that holds so far, and the stored point at which the session began.
+    point: SyncPoint,
+    first_point: Option<SyncPoint>,
+    matcher: Matcher,
+    /// The pieces that the session is comparing by the Merkle trees.
+    pieces: IntervalSet,
+    /// Whether the rows of some entries could not be compared. The offsets of `point` stay before those entries.
+    has_skipped_entries: bool,
+    /// Whether `point` has advanced in the present stage.
+    has_progressed: bool,
+    /// Whether the session should end as soon as it has made progress.
+    pub wants_pause: bool,
+    in_flight: Option<Request>,
+}
+
+impl JournalComparison {
+    pub fn new(peer: HostId, ranges: Vec<Interval>) -> Self {
+        JournalComparison {
+            peer,
+            stage: Stage::Opening,
+            ranges: IntervalSet::new(ranges),
+            point: SyncPoint::default(),
+            first_point: None,
+            has_progressed: false,
+            matcher: Matcher::default(),
+            pieces: IntervalSet::default(),
+            has_skipped_entries: false,
+            wants_pause: false,
+            in_flight: None,
+        }
+    }
+
+    pub fn has_compared_all(&self) -> bool {
+        self.stage == Stage::Ended(true)
+    }
+
+    /// Call this when all places so far are compared. `has_skipped` says that some of the last places could not be compared.
+    pub fn next(&mut self, journal: &Journal<'_>, has_skipped: bool) -> Result<Next, SyncError> {
+        self.note_progress(has_skipped);
+        let (side, request) = match self.stage {
+            Stage::Opening => (RESPONDER, Request::Open(opening(journal, self.peer)?)),
+            Stage::Trees if self.ranges.intervals().is_empty() => return self.end(journal, true),
+            Stage::Journals | Stage::Trees if self.may_pause() => return self.end(journal, false),
+            Stage::Journals => match self.matcher.next() {
+                Some((side, Need::Page(offsets))) => {
+                    (side, Request::Page { offsets, ranges: self.point.ranges.clone() })
+                }
+                Some((side, Need::Comparison(offsets, hashes))) => (side, Request::Suspects { offsets, hashes }),
+                None => {
+                    self.note_progress(false);
+                    self.has_progressed = false;
+                    (self.stage, self.ranges) = (Stage::Trees, self.ranges.without(&self.point.ranges));
+                    return Ok(Next::Compare(Places::default()));
+                }
+            },
+            Stage::Trees => (RESPONDER, Request::Sums(self.ranges.first(SUMS_MAX))),
+            Stage::Saving(_) => (RESPONDER, self.saving()),
+            Stage::Ended(_) => return Ok(Next::End),
+        };
+        if side == INITIATOR {
+            let response = respond(journal, self.peer, &request)?;
+            return self.handle(journal, side, request, response).map(Next::Compare);
+        }
+        self.in_flight.insert(request).wrap(self.point.runs[RESPONDER]).map(Next::Ask)
+    }
+
+    fn note_progress(&mut self, has_skipped: bool) {
+        let pieces = std::mem::take(&mut self.pieces);
+        self.has_skipped_entries |= has_skipped && self.stage == Stage::Journals;
+        match self.stage {
+            Stage::Journals if !self.has_skipped_entries => {
+                self.has_progressed |= self.point.offsets != self.matcher.reached();
+                self.point.offsets = self.matcher.reached();
+            }
+            Stage::Trees if !has_skipped && !pieces.intervals().is_empty() => {
+                (self.point.ranges, self.has_progressed) = (self.point.ranges.union(&pieces), true);
+            }
+            _ => {}
+        }
+    }
+
+    /// A pause must not make the next session repeat all of this session's work.
+    fn may_pause(&self) -> bool {
+        self.wants_pause && self.has_progressed && !self.has_skipped_entries
+    }
+
+    fn saving(&self) -> Request {
+        Request::Save(std::iter::once(&self.point).chain(&self.first_point).cloned().collect())
+    }
+
+    fn end(&mut self, journal: &Journal<'_>, has_compared_all: bool) -> Result<Next, SyncError> {
+        self.point.ranges = self.point.ranges.first(RANGES_MAX);
+        let is_same = |first: &SyncPoint| first.offsets == self.point.offsets && first.ranges == self.point.ranges;
+        self.stage = if self.first_point.as_ref().is_some_and(is_same) {
+            Stage::Ended(has_compared_all)
+        } else {
+            respond(journal, self.peer, &self.saving())?;
+            Stage::Saving(has_compared_all)
+        };
+        self.next(journal, false)
+    }
+
+    /// Handles the responder's response to the last request.
+    pub fn on_response(&mut self, journal: &Journal<'_>, response: Response) -> Result<Places, SyncError> {
+        let request = self.in_flight.take().ok_or(UNEXPECTED)?;
+        self.handle(journal, RESPONDER, request, response)
+    }
+
+    fn handle(
+        &mut self,
+        journal: &Journal<'_>,
+        side: usize,
+        request: Request,
+        response: Response,
+    ) -> Result<Places, SyncError> {
+        let mut places = Places::default();
+        match (request, response) {
+            (Request::Open(own), Response::Open(theirs)) => self.open(journal, [&own, &theirs]),
+            (Request::Page { offsets, .. }, Response::Page(page)) => self.matcher.add(side, offsets, page),
+            (Request::Suspects { .. }, Response::Suspects(suspects)) => {
+                self.point.ranges = self.point.ranges.without(&suspects.intervals);
+                places.rows = suspects.rows.intersection(&self.point.ranges).intervals().to_vec();
+            }
+            (Request::Sums(asked), Response::Sums(spans)) => {
+                places.intervals = self.differing(journal, &asked, &spans)?
+            }
+            (Request::Save(_), Response::Save) => self.stage = Stage::Ended(self.stage == Stage::Saving(true)),
+            (_, Response::Outdated) => self.stage = Stage::Ended(false),
+            _ => return Err(UNEXPECTED),
+        }
+        Ok(places)
+    }
+
+    fn open(&mut self, journal: &Journal<'_>, openings: [&Opening; 2]) {
+        self.first_point = SyncPoint::common(openings);
+        let without_ranges = SyncPoint { offsets: openings.map(|side| side.offsets.end), ..SyncPoint::default() };
+        let mut point =
+            SyncPoint { runs: openings.map(|side| side.run), ..self.first_point.clone().unwrap_or(without_ranges) };
+        if Flaw::SyncPointCoversNewRanges.is_planted() && !point.ranges.intervals().is_empty() {
+            point.ranges = self.ranges.clone();
+        }
+        point.ranges = point.ranges.intersection(&self.ranges);
+        // Records are kept from the start of the last session on, because the responder may miss the end of a session.
+        journal.release(self.peer, point.offsets[INITIATOR]);
+        self.matcher = Matcher::new([INITIATOR, RESPONDER].map(|side| point.offsets[side]..openings[side].offsets.end));
+        (self.stage, self.point) = (Stage::Journals, point);
+    }
+
+    /// Compares the responder's sums with this replica's sums. Returns the pieces that may differ.
+    fn differing(
+        &mut self,
+        journal: &Journal<'_>,
+        asked: &IntervalSet,
+        theirs: &[Span],
+    ) -> Result<Vec<Interval>, SyncError> {
+        let piece =
+            |(whole, span): (&Interval, &Span)| Interval { start: whole.start.clone(), end: span.end.0.clone() };
+        let their_pieces: Vec<Interval> = asked.intervals().iter().zip(theirs).map(piece).collect();
+        let is_outside = !IntervalSet::new(their_pieces.clone()).without(asked).intervals().is_empty();
+        if their_pieces.is_empty() || their_pieces.iter().any(Interval::is_empty) || is_outside {
+            return Err(UNEXPECTED);
+        }
+        // The larger budget usually reaches the responder's end.
+        let own = sums(journal, &their_pieces, 2 * hash_budget_bytes())?;
+        let pieces: Vec<Interval> = their_pieces.iter().zip(&own).map(piece).collect();
+        self.pieces = IntervalSet::new(pieces.clone());
+        self.ranges = self.ranges.without(&self.pieces);
+        let sums = own.iter().zip(theirs);
+        Ok(pieces.into_iter().zip(sums).filter(|(_, (own, theirs))| own != theirs).map(|(piece, _)| piece).collect())
+    }
+}

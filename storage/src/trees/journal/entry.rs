@@ -1,0 +1,154 @@
+//! The encoding of journal records and their entries. docs/FORMATS.md describes it.
+
+use bytes::Bytes;
+use starling_ring::Token;
+use xxhash_rust::xxh3::xxh3_64_with_seed;
+
+use crate::format::FormatError;
+use crate::format::wire::{Reader, put_bytes, put_varint};
+use crate::key;
+use crate::model::Partition;
+use crate::trees::Interval;
+
+/// A record begins with the highest issue stamp of its writes.
+const STAMP_BYTES: usize = 8;
+/// An entry begins with its kind, its hash and the length of its body.
+const HEAD_BYTES: usize = 1 + 8 + 4;
+/// A write lists its rows only while their positions repeat at most this many bytes of its partition key.
+const REPEATED_BYTES_MAX: usize = 256 << 10;
+/// The hash of an entry that equals no entry of another replica.
+const UNIQUE: u64 = 0;
+
+/// What an entry says.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(in crate::trees) enum Kind {
+    /// Some rows of a partition were written.
+    Write,
+    /// Any rows of an interval may have changed.
+    Changed,
+    /// The leaves of an interval are stale, after a change that every replica makes by itself.
+    Stale,
+    /// The scrub has checked the leaves of an interval, and wants them compared with the other replicas.
+    Scrubbed,
+}
+
+/// The entries of one table in one batch.
+pub(in crate::trees) struct Record(pub Vec<u8>);
+
+impl Record {
+    pub fn new() -> Self {
+        let mut bytes = Vec::with_capacity(256);
+        bytes.extend_from_slice(&[0; STAMP_BYTES]);
+        Record(bytes)
+    }
+
+    /// Adds a write. `content` is the hash of its values; `None` makes repair compare its rows in any case.
+    pub fn add_write(&mut self, stamp: u64, partition: &Partition, content: Option<u64>) {
+        if let Some(highest) = self.0.first_chunk_mut() {
+            *highest = u64::from_be_bytes(*highest).max(stamp).to_be_bytes();
+        }
+        self.add(Kind::Write, content, |out| put_write(out, partition));
+    }
+
+    pub fn add_interval(&mut self, kind: Kind, interval: &Interval) {
+        self.add(kind, None, |out| put_slice(out, &interval.start, &interval.end));
+    }
+
+    fn add(&mut self, kind: Kind, content: Option<u64>, put_body: impl FnOnce(&mut Vec<u8>)) {
+        let start = self.0.len();
+        self.0.extend_from_slice(&[kind as u8; HEAD_BYTES]);
+        put_body(&mut self.0);
+        let (head, body) = self.0[start..].split_at_mut(HEAD_BYTES);
+        head[1..9].copy_from_slice(&content.map_or(UNIQUE, |seed| xxh3_64_with_seed(body, seed)).to_be_bytes());
+        head[9..].copy_from_slice(&(body.len() as u32).to_be_bytes());
+    }
+}
+
+fn put_slice(out: &mut Vec<u8>, start: &[u8], end: &[u8]) {
+    put_bytes(out, start);
+    put_bytes(out, end);
+}
+
+fn put_write(out: &mut Vec<u8>, Partition { token, key, deletion, range_tombstones, static_row, rows }: &Partition) {
+    out.extend_from_slice(&token.0.to_be_bytes());
+    put_bytes(out, key);
+    if deletion.is_some() || (rows.len() + range_tombstones.len()) * key.len() > REPEATED_BYTES_MAX {
+        put_varint(out, 0);
+        // No clustering key begins with 0xFF.
+        return put_slice(out, &[], &[0xFF]);
+    }
+    // The header has the position of an empty clustering key.
+    let has_header = static_row.is_some() || !range_tombstones.is_empty();
+    put_varint(out, rows.len() as u64 + u64::from(has_header));
+    out.extend(has_header.then_some(0));
+    rows.iter().for_each(|(clustering, _)| put_bytes(out, clustering));
+    range_tombstones.iter().for_each(|range| put_slice(out, &range.start, &range.end));
+}
+
+/// An entry of a [`Journal`](super::Journal).
+#[derive(Clone, Copy, Debug)]
+pub struct JournalEntry<'a> {
+    pub(in crate::trees) kind: Kind,
+    stamp: u64,
+    hash: u64,
+    body: &'a [u8],
+}
+
+impl<'a> JournalEntry<'a> {
+    /// Calls `visit` with each entry of a record.
+    pub(super) fn visit_record(
+        record: &'a [u8],
+        visit: &mut impl FnMut(JournalEntry<'a>) -> Result<(), FormatError>,
+    ) -> Result<(), FormatError> {
+        fn take<const N: usize>(rest: &mut &[u8]) -> Result<[u8; N], FormatError> {
+            rest.split_off(..N).and_then(<[u8]>::first_chunk).copied().ok_or(FormatError::Truncated)
+        }
+        let mut rest = record;
+        let stamp = u64::from_be_bytes(take(&mut rest)?);
+        while !rest.is_empty() {
+            let [kind] = take(&mut rest)?;
+            let kinds = [Kind::Write, Kind::Changed, Kind::Stale, Kind::Scrubbed];
+            let kind = *kinds.get(usize::from(kind)).ok_or(FormatError::Malformed("kind of a journal entry"))?;
+            let (hash, length) = (u64::from_be_bytes(take(&mut rest)?), u32::from_be_bytes(take(&mut rest)?));
+            let body = rest.split_off(..length as usize).ok_or(FormatError::Truncated)?;
+            visit(JournalEntry { kind, stamp, hash, body })?;
+        }
+        Ok(())
+    }
+
+    /// The highest issue stamp in the entry's batch; 0 if the batch had none.
+    pub fn stamp(&self) -> u64 {
+        self.stamp
+    }
+
+    /// The hash that each replica computes for the same write; `None` if the entry's rows have to be compared in any case.
+    pub fn hash(&self) -> Option<u64> {
+        (self.hash != UNIQUE).then_some(self.hash)
+    }
+
+    /// The token of a write; `None` for an entry about an interval of any size.
+    pub fn token(&self) -> Option<Token> {
+        self.body.first_chunk().filter(|_| self.kind == Kind::Write).map(|token| Token(i64::from_be_bytes(*token)))
+    }
+
+    /// Appends the intervals that the entry is about.
+    ///
+    /// # Errors
+    /// If the entry is damaged.
+    pub fn add_intervals(&self, intervals: &mut Vec<Interval>) -> Result<(), FormatError> {
+        let mut reader = Reader::borrowing(self.body);
+        let mut prefix = Bytes::new();
+        if self.kind == Kind::Write {
+            prefix = Interval::position(Token(reader.token()?), reader.slice()?, &[]);
+            for _ in 0..reader.count(1)? {
+                let end = key::successor(&[&prefix, reader.slice()?].concat());
+                intervals.push(Interval { start: end.slice(..end.len() - 1), end });
+            }
+        }
+        while reader.remaining() > 0 {
+            let mut position = || reader.slice().map(|rest| Bytes::from([&prefix, rest].concat()));
+            intervals.push(Interval { start: position()?, end: position()? });
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,195 @@
+//! A table's journal lists its recent writes: the keys of each write, and a hash of it. Repair compares two replicas' journals, and
+//! reads only the rows of the entries that one of them lacks. See docs/ANTI-ENTROPY.md.
+//!
+//! A journal takes the place of the table's dirty marks. Its entries make leaves stale in the background ([`invalidation`]), and a
+//! stale leaf is hashed only when its sum is needed ([`refresh`]). Any thread may commit, but only one thread at a time may use a [`Journal`].
+
+pub(super) mod entry;
+mod invalidation;
+mod refresh;
+pub(super) mod state;
+mod trimming;
+
+use std::ops::Range;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use bytes::Bytes;
+use starling_ring::HostId;
+
+pub use entry::JournalEntry;
+
+use super::leaf::{JOURNAL_STATES, JOURNALS, tree_key};
+use super::marks::{TableMarks, put_mark};
+use super::{Interval, MerkleTrees};
+use crate::engine::{Batch, Durability, Space};
+use crate::format::FormatError;
+use crate::key;
+use crate::model::TableRef;
+use crate::store::{Shared, StoreError};
+use entry::{Kind, Record};
+use state::{JournalState, Progress, offset_of, record_key};
+
+/// The journal of one table: [`MerkleTrees::journal`].
+pub struct Journal<'a> {
+    shared: &'a Shared,
+    table: TableRef,
+    marks: Arc<TableMarks>,
+}
+
+impl<'a> MerkleTrees<'a> {
+    /// The journal of a table; `None` if its writes add dirty marks instead.
+    pub fn journal(&self, table: TableRef) -> Option<Journal<'a>> {
+        let marks = self.shared.trees.marks.existing(table)?;
+        marks.journal.is_on.load(Ordering::Acquire).then_some(Journal { shared: self.shared, table, marks })
+    }
+
+    /// Starts a table's journal unless it has one. No release before format version 8 may open the store afterwards.
+    /// `run` must not be 0, and must differ from the numbers of all earlier calls, also of those before a restart.
+    ///
+    /// # Errors
+    /// If the table is gone, or the disk fails.
+    pub fn start_journal(&self, table: TableRef, run: u64) -> Result<(), StoreError> {
+        self.shared.check_table(table)?;
+        let marks = self.shared.trees.marks.table(table);
+        let mut progress = marks.journal.progress.lock();
+        if !marks.journal.is_on.load(Ordering::Acquire) {
+            let (mut batch, end) = (Batch::new(), marks.journal.end.load(Ordering::Acquire));
+            // A crash in `Journal::stop` can leave records behind.
+            let (first, last) = (record_key(table, 0), record_key(table, u64::MAX));
+            if self.shared.engine.snapshot()?.cursor_uncached(Space::Trees, &first, &last)?.advance()? {
+                batch.delete_range(Space::Trees, first, last);
+            }
+            Progress::store(table, [end; 3], &mut batch);
+            self.write_with_hash_form(table, batch)?;
+            *progress = Progress { floor: end, applied: end, cut: end, ..Progress::default() };
+            marks.journal.is_on.store(true, Ordering::Release);
+            // Commits in flight may still add dirty marks.
+            self.shared.shards.wait_for_commits();
+            self.shared.trees.marks.learn(table, &Interval::ALL, &[]);
+        }
+        if progress.run == 0 {
+            progress.run = run;
+        }
+        Ok(())
+    }
+}
+
+impl Journal<'_> {
+    fn state(&self) -> &JournalState {
+        &self.marks.journal
+    }
+
+    /// A number that changes when the node restarts, and so may have lost entries, or when the journal is started again.
+    pub fn run(&self) -> u64 {
+        self.state().progress.lock().run
+    }
+
+    /// The offsets of the stored records. Their difference is the journal's size in bytes. Any thread may call this.
+    pub fn offsets(&self) -> Range<u64> {
+        let floor = self.state().progress.lock().floor;
+        floor..self.state().end.load(Ordering::Acquire)
+    }
+
+    /// Like [`Journal::offsets`], but waits until all these records are written.
+    pub fn cut(&self) -> Range<u64> {
+        let offsets = self.offsets();
+        if self.state().progress.lock().cut < offsets.end {
+            self.shared.shards.wait_for_commits();
+            self.state().progress.lock().cut = offsets.end;
+        }
+        offsets
+    }
+
+    /// Calls `visit` with the entries that other replicas have to know of, from the records that begin at these offsets. The offsets
+    /// must be below a [cut](Journal::cut). Returns false if some of those records are gone.
+    ///
+    /// # Errors
+    /// If the disk fails.
+    pub fn read(
+        &self,
+        offsets: Range<u64>,
+        mut visit: impl FnMut(JournalEntry<'_>) -> Result<(), FormatError>,
+    ) -> Result<bool, StoreError> {
+        if offsets.start < self.offsets().start {
+            return Ok(false);
+        }
+        match self.visit(offsets, |entry| if entry.kind == Kind::Stale { Ok(()) } else { visit(entry) }) {
+            Err(error) if error.is_damage() => self.trim(self.cut().end).map(|()| false),
+            visited => visited.map(|()| true),
+        }
+    }
+
+    fn visit(
+        &self,
+        offsets: Range<u64>,
+        mut visit: impl FnMut(JournalEntry<'_>) -> Result<(), FormatError>,
+    ) -> Result<(), StoreError> {
+        self.visit_records(offsets, |_, record| JournalEntry::visit_record(record, &mut visit))
+    }
+
+    fn visit_records(
+        &self,
+        offsets: Range<u64>,
+        mut visit: impl FnMut(u64, &[u8]) -> Result<(), FormatError>,
+    ) -> Result<(), StoreError> {
+        let [start, end] = [offsets.start, offsets.end].map(|offset| record_key(self.table, offset));
+        let snapshot = self.shared.engine.snapshot()?;
+        let mut records = snapshot.cursor_uncached(Space::Trees, &start, &end)?;
+        while records.advance()? {
+            visit(offset_of(records.key()), records.value())?;
+        }
+        Ok(())
+    }
+
+    /// Adds an entry about an interval to a batch.
+    pub(super) fn add_interval(&self, kind: Kind, interval: &Interval, batch: &mut Batch) {
+        let mut record = Record::new();
+        record.add_interval(kind, interval);
+        self.state().append(self.table, record, batch);
+    }
+
+    fn sync_point_key(&self, peer: HostId) -> Vec<u8> {
+        tree_key(JOURNAL_STATES, self.table, peer.0.as_bytes())
+    }
+
+    /// The record that [`Journal::save_sync_point`] has stored last.
+    ///
+    /// # Errors
+    /// If the disk fails.
+    pub fn sync_point(&self, peer: HostId) -> Result<Option<Bytes>, StoreError> {
+        Ok(self.shared.engine.get(Space::Trees, &self.sync_point_key(peer))?)
+    }
+
+    /// Stores how far this replica is in sync with another replica. That also makes all earlier writes durable.
+    ///
+    /// # Errors
+    /// If the table is gone, or the disk fails.
+    pub fn save_sync_point(&self, peer: HostId, record: Vec<u8>) -> Result<(), StoreError> {
+        self.shared.check_table(self.table)?;
+        let (mut batch, progress) = (Batch::new(), self.state().progress.lock());
+        // Offsets below the cut must never be used again, even if their commits have failed.
+        Progress::store(self.table, [progress.floor, progress.applied, progress.cut], &mut batch);
+        drop(progress);
+        batch.put(Space::Trees, self.sync_point_key(peer), record);
+        Ok(self.shared.engine.write(batch, Durability::Sync)?)
+    }
+
+    /// Deletes the journal and its sync points. The table's writes add dirty marks again.
+    ///
+    /// # Errors
+    /// If the disk fails.
+    pub fn stop(self) -> Result<(), StoreError> {
+        let delete = |kind: u8, mut batch: Batch| {
+            let end = [&[kind], &key::incarnation_end(self.table)[..]].concat();
+            batch.delete_range(Space::Trees, tree_key(kind, self.table, &[]), end);
+            self.shared.engine.write(batch, Durability::NoSync)
+        };
+        let mut batch = Batch::new();
+        put_mark(&mut batch, self.table, 0, &[], Some(&[]));
+        delete(JOURNAL_STATES, batch)?;
+        self.state().is_on.store(false, Ordering::Release);
+        self.shared.shards.wait_for_commits();
+        Ok(delete(JOURNALS, Batch::new())?)
+    }
+}

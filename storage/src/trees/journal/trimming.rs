@@ -1,0 +1,87 @@
+//! Deletes the journal records that no replica needs any more, and keeps a journal within its limit.
+
+use std::collections::BTreeSet;
+
+use starling_planted::{Flaw, Limit, limit};
+use starling_ring::HostId;
+
+use super::Journal;
+use super::invalidation::CHUNK_BYTES;
+use super::state::{Progress, record_key};
+use crate::engine::{Batch, Durability, Space};
+use crate::store::StoreError;
+use crate::trees::Interval;
+
+/// A journal may have this fraction of the size of its table's files. A replica that has missed more is repaired by the Merkle trees,
+/// which is cheaper by then.
+const TABLE_SHARE: u64 = 4;
+/// The limit for small tables, in KiB.
+const LIMIT_MIN_KIB: u64 = 16 << 10;
+/// Fewer bytes of records are deleted key by key, because many range deletions would slow down all cursors.
+const RANGE_DELETION_BYTES_MIN: u64 = 64 << 10;
+
+impl Journal<'_> {
+    /// Notes that another replica needs no records before this offset.
+    pub fn release(&self, peer: HostId, offset: u64) {
+        self.state().progress.lock().released.insert(peer, offset);
+    }
+
+    /// The size of the table's rows in files, in bytes.
+    pub(super) fn file_bytes(&self) -> u64 {
+        let (start, end) = Interval::ALL.engine_keys(self.table);
+        self.shared.engine.range_bytes(Space::Rows, &start, &end)
+    }
+
+    /// Whether a journal of this size is above the table's limit.
+    pub fn exceeds_limit(&self, size_bytes: u64) -> bool {
+        size_bytes > limit(Limit::KnownLeaves, LIMIT_MIN_KIB) << 10 && size_bytes > self.file_bytes() / TABLE_SHARE
+    }
+
+    /// Takes a short step of the journal's background work, and returns whether there was any. `peers` are all other replicas of the
+    /// table. A journal that is above its limit loses its oldest quarter.
+    ///
+    /// # Errors
+    /// If the table is gone, or the disk fails.
+    pub fn maintain(&self, peers: &BTreeSet<HostId>) -> Result<bool, StoreError> {
+        self.shared.check_table(self.table)?;
+        let offsets = self.offsets();
+        let (released, applied) = {
+            let progress = self.state().progress.lock();
+            (peers.iter().map(|peer| progress.released.get(peer).copied()).min().flatten(), progress.applied)
+        };
+        let size_bytes = offsets.end - offsets.start;
+        let dropped_bytes = if self.exceeds_limit(size_bytes) { size_bytes / 4 } else { 0 };
+        let floor = released.unwrap_or(0).clamp(offsets.start + dropped_bytes, offsets.end);
+        if floor > offsets.start {
+            // Without an overflow, a step applies only one chunk.
+            self.trim(if dropped_bytes > 0 { floor } else { floor.min(applied + CHUNK_BYTES) })?;
+        } else if offsets.end - applied >= CHUNK_BYTES {
+            self.apply_before(applied + CHUNK_BYTES)?;
+        } else {
+            return Ok(false);
+        }
+        Ok(true)
+    }
+
+    /// Deletes the records before an offset.
+    pub(super) fn trim(&self, floor: u64) -> Result<(), StoreError> {
+        if !Flaw::TrimBeforeInvalidating.is_planted() {
+            self.apply_before(floor)?;
+        }
+        let (mut batch, offsets) = (Batch::new(), self.cut());
+        let delete = |offset, _: &[u8]| {
+            batch.delete(Space::Trees, record_key(self.table, offset));
+            Ok(())
+        };
+        if floor - offsets.start >= RANGE_DELETION_BYTES_MIN
+            || self.visit_records(offsets.start..floor, delete).is_err()
+        {
+            batch.delete_range(Space::Trees, record_key(self.table, offsets.start), record_key(self.table, floor));
+        }
+        let applied = self.state().progress.lock().applied;
+        Progress::store(self.table, [floor, applied, offsets.end], &mut batch);
+        self.shared.engine.write(batch, Durability::NoSync)?;
+        self.state().progress.lock().floor = floor;
+        Ok(())
+    }
+}

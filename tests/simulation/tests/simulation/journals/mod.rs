@@ -1,0 +1,213 @@
+//! Repair by journals between two stores. Whatever has happened before, replicas are equal after a session that reports them as in sync.
+#![allow(clippy::unwrap_used)]
+
+mod replicas;
+
+use bytes::Bytes;
+use starling_planted::{Limit, shrink_limits};
+use starling_ring::Token;
+use starling_storage::engine::{Batch, Durability, Engine, Space};
+use starling_storage::key;
+use starling_storage::model::{Deletion, Partition, RangeTombstone};
+use starling_storage::store::PurgeCommand;
+use starling_storage::trees::Interval;
+use xxhash_rust::xxh3::xxh3_64_with_seed;
+
+use replicas::{Replica, TABLE, repair, session, write};
+
+/// These seeds must be clean, and must find the planted bugs.
+const SEEDS: u64 = 150;
+
+/// A history of writes, faults and sessions.
+struct History {
+    seed: u64,
+    draws: u64,
+    rows: u64,
+}
+
+impl History {
+    fn below(&mut self, bound: u64) -> u64 {
+        self.draws += 1;
+        xxh3_64_with_seed(&self.draws.to_be_bytes(), self.seed) % bound
+    }
+
+    /// A write or a deletion, which a replica may miss.
+    fn write(&mut self, pair: &[Replica; 2]) {
+        let mut mutation = write(self.below(self.rows), self.draws as i64);
+        let deletion = Deletion { timestamp_us: self.draws as i64, local_deletion_time_s: 1, issue_stamp: self.draws };
+        let Partition { deletion: whole, range_tombstones, static_row, rows, .. } = &mut mutation.partition;
+        match self.below(20) {
+            0 => *whole = Some(deletion),
+            1 => range_tombstones.push(RangeTombstone { start: rows.remove(0).0, end: vec![0x41].into(), deletion }),
+            2 => *static_row = rows.pop().map(|(_, row)| row),
+            _ => {}
+        }
+        let missing = self.below(6);
+        (0..)
+            .zip(pair)
+            .filter(|(side, _)| *side != missing)
+            .for_each(|(_, replica)| replica.apply(&[mutation.clone()]));
+    }
+
+    fn fault(&mut self, replica: &mut Replica) {
+        match self.below(16) {
+            0..3 => replica.lose_power(),
+            3 | 4 => replica.engine.checkpoint("old").unwrap(),
+            5 => replica.roll_back("old"),
+            6 => replica.restart_journal(),
+            7 => {
+                let start = self.below(1 << 62) as i64 - (1 << 62);
+                replica.store.reclaimer().clear_ranges(&[(TABLE, Token(start), Token(start + (1 << 62)))]).unwrap();
+            }
+            _ => replica.trim(),
+        }
+    }
+
+    fn disturbed_session(&mut self, pair: &mut [Replica; 2], range: &Interval) {
+        session(pair, range, |pair, session| {
+            match self.below(30) {
+                0 => return false,
+                1 | 2 => self.fault(&mut pair[1]),
+                3 => pair[0].trim(),
+                4 => session.pause(),
+                5..10 => self.write(pair),
+                _ => {}
+            }
+            true
+        });
+    }
+}
+
+/// Whether the replicas are equal after each undisturbed session of a random history.
+fn history_converges(seed: u64) -> bool {
+    shrink_limits(&[
+        (Limit::RepairDigests, [2, 8, 0][seed as usize % 3]),
+        (Limit::KnownLeaves, [1, 0][seed as usize % 2]),
+    ]);
+    let mut history = History { seed, draws: 0, rows: if seed.is_multiple_of(5) { 2_000 } else { 40 } };
+    let mut pair = loaded(seed, history.rows / 2);
+    (0..100).all(|_| {
+        let range = Interval::of_tokens(Token::MIN, if history.below(8) == 0 { Token(0) } else { Token::MAX });
+        match history.below(10) {
+            0..3 => (0..history.below(20)).for_each(|_| history.write(&pair)),
+            side @ 3..7 => history.fault(&mut pair[side as usize % 2]),
+            7 | 8 => history.disturbed_session(&mut pair, &range),
+            _ => return session(&mut pair, &range, |_, _| true) && pair[0].rows(&range) == pair[1].rows(&range),
+        }
+        true
+    })
+}
+
+/// Two replicas that are in sync.
+fn loaded(seed: u64, rows: u64) -> [Replica; 2] {
+    let mut pair = [seed, !seed].map(Replica::new);
+    pair.iter().for_each(|replica| replica.apply(&Vec::from_iter((0..rows).map(|row| write(row, 1)))));
+    repair(&mut pair);
+    pair
+}
+
+fn are_equal(pair: &[Replica; 2]) -> bool {
+    pair[0].rows(&Interval::ALL) == pair[1].rows(&Interval::ALL)
+}
+
+/// Both replicas get the same late write, but only one of them has purged the tombstone that shadows it.
+fn late_write_converges() -> bool {
+    let (mut pair, mut deletion) = (loaded(1, 0), write(0, 1));
+    deletion.partition.deletion =
+        Some(Deletion { timestamp_us: 5_000_000, local_deletion_time_s: 5, issue_stamp: 5_000_000 });
+    pair.iter().for_each(|replica| replica.apply(&[deletion.clone()]));
+    repair(&mut pair);
+    let command = PurgeCommand {
+        table: TABLE,
+        gc_grace_s: 0,
+        now_s: 100,
+        start: Token::MIN,
+        end: Token::MAX,
+        resume: None,
+        partitions_max: 9,
+    };
+    pair[0].store.purger().purge(&command).unwrap();
+    pair.iter().for_each(|replica| replica.apply(&[write(0, 2)]));
+    repair(&mut pair);
+    pair[1].store.purger().purge(&command).unwrap();
+    repair(&mut pair);
+    are_equal(&pair)
+}
+
+/// A row vanishes from one disk while its leaf is stale, so that no sum shows the loss.
+fn scrub_finds_lost_row() -> bool {
+    let (mut pair, mutation) = (loaded(1, 500), write(7, 2));
+    pair.iter().for_each(|replica| replica.apply(std::slice::from_ref(&mutation)));
+    let (mut batch, Partition { token, key, rows, .. }) = (Batch::new(), mutation.partition);
+    batch.delete(Space::Rows, key::row_key(TABLE, token, &key, &rows[0].0));
+    pair[1].engine.write(batch, Durability::Sync).unwrap();
+    repair(&mut pair);
+    assert!(!are_equal(&pair));
+    let mut from = Some(Bytes::new());
+    while let Some(at) = from {
+        from = pair[1].store.trees().scrub_some(TABLE, &at, 100).unwrap().resume;
+    }
+    repair(&mut pair);
+    are_equal(&pair)
+}
+
+#[test]
+fn replicas_converge_after_any_history() {
+    assert!(late_write_converges() && scrub_finds_lost_row());
+    assert_eq!((0..crate::seed_count(SEEDS, 20_000)).find(|seed| !history_converges(*seed)), None);
+}
+
+#[cfg(feature = "planted")]
+#[test]
+fn each_broken_rule_leaves_replicas_different() {
+    use starling_planted::Flaw;
+    let histories: fn() -> bool = || (0..SEEDS).all(history_converges);
+    for (flaw, converges) in [
+        (Flaw::JournalTrustsOldWrites, late_write_converges as fn() -> bool),
+        (Flaw::ScrubWithoutComparison, scrub_finds_lost_row),
+        (Flaw::JournalHashesOnlyKeys, histories),
+        (Flaw::JournalOmitsRanges, histories),
+        (Flaw::TrimBeforeInvalidating, histories),
+        (Flaw::IgnoreTrimmedJournal, histories),
+        (Flaw::TrustOwnSyncPoint, histories),
+        (Flaw::IgnorePeerRestart, histories),
+        (Flaw::SyncPointCoversNewRanges, histories),
+    ] {
+        Flaw::plant(Some(flaw));
+        assert!(!converges(), "{flaw:?} was not found");
+    }
+}
+
+#[test]
+fn only_missed_writes_are_read_also_after_a_power_failure() {
+    let mut pair = loaded(1, 10_000);
+    pair.iter().for_each(|replica| (0..100).for_each(|row| replica.apply(&[write(97 * row, 2)])));
+    assert_eq!(repair(&mut pair), [0, 0]);
+    pair.iter_mut().for_each(Replica::lose_power);
+    (0..100).for_each(|row| pair[0].apply(&[write(97 * row, 3)]));
+    // Each row is read for its digest, and again when it is sent or received.
+    assert_eq!(repair(&mut pair), [200, 200]);
+    assert_eq!([repair(&mut pair), repair(&mut pair)], [[100, 100], [0, 0]]);
+    pair.iter().for_each(Replica::trim);
+    assert!(
+        are_equal(&pair)
+            && pair.iter().all(|replica| replica.store.trees().journal(TABLE).unwrap().offsets().is_empty())
+    );
+}
+
+#[test]
+fn a_full_journal_stays_small_and_paused_sessions_finish_its_repair() {
+    shrink_limits(&[(Limit::KnownLeaves, 4), (Limit::RepairDigests, 8)]);
+    let mut pair = loaded(1, 3_000);
+    (0..1_000).for_each(|row| pair[0].apply(&[write(3 * row, 2)]));
+    pair[0].trim();
+    assert!(pair[0].store.trees().journal(TABLE).unwrap().offsets().count() <= 4 << 10);
+    let sessions = (0..100).position(|_| {
+        pair.iter_mut().for_each(Replica::lose_power);
+        session(&mut pair, &Interval::ALL, |_, session| {
+            session.pause();
+            true
+        })
+    });
+    assert!(sessions > Some(3) && are_equal(&pair), "{sessions:?}");
+}

@@ -1,0 +1,116 @@
+//! Two stores with journals, and the sessions between them.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use starling_repair::sync::{SyncScope, SyncSession, answer_peer};
+use starling_ring::{HostId, Token};
+use starling_storage::engine::Durability;
+use starling_storage::engine::memory::{MemoryEngine, MemorySettings};
+use starling_storage::model::{Marker, Mutation, Partition, Row, TableId, TableRef};
+use starling_storage::store::{Store, StoreSettings};
+use starling_storage::trees::{Interval, Item};
+use uuid::Uuid;
+
+pub const TABLE: TableRef = TableRef { id: TableId(1), incarnation: 0 };
+/// Each replica knows the other replica by this id.
+const PEER: HostId = HostId(Uuid::nil());
+
+pub struct Replica {
+    pub engine: Arc<MemoryEngine>,
+    pub store: Store,
+    run: u64,
+}
+
+impl Replica {
+    pub fn new(seed: u64) -> Self {
+        Replica::open(Arc::new(MemoryEngine::new(MemorySettings { seed, ..MemorySettings::default() })), 1)
+    }
+
+    fn open(engine: Arc<MemoryEngine>, run: u64) -> Self {
+        let store = Store::open(engine.clone(), StoreSettings::default()).unwrap();
+        store.trees().start_journal(TABLE, run).unwrap();
+        Replica { engine, store, run }
+    }
+
+    /// Loses some of the writes since the last sync.
+    pub fn lose_power(&mut self) {
+        self.engine.crash();
+        self.engine.restart();
+        *self = Replica::open(self.engine.clone(), self.run + 1);
+    }
+
+    pub fn roll_back(&mut self, checkpoint: &str) {
+        if let Some(engine) = self.engine.open_checkpoint(checkpoint) {
+            *self = Replica::open(Arc::new(engine), self.run + 1);
+        }
+    }
+
+    pub fn restart_journal(&mut self) {
+        self.store.trees().journal(TABLE).unwrap().stop().unwrap();
+        *self = Replica::open(self.engine.clone(), self.run + 1);
+    }
+
+    pub fn apply(&self, mutations: &[Mutation]) {
+        self.store.commit(mutations, Durability::NoSync).unwrap();
+    }
+
+    pub fn trim(&self) {
+        while self.store.trees().journal(TABLE).unwrap().maintain(&[PEER].into()).unwrap() {}
+    }
+
+    pub fn horizon_s(&self) -> i64 {
+        self.store.trees().purge_horizon_s(TABLE).unwrap()
+    }
+
+    pub fn rows(&self, range: &Interval) -> Vec<Item> {
+        let mut items = Vec::new();
+        let keep = |item| {
+            items.push(item);
+            true
+        };
+        self.store.trees().visit_items(TABLE, range, self.horizon_s(), keep).unwrap();
+        items
+    }
+}
+
+/// A write of a row that has only a marker. A partition has four rows.
+pub fn write(row: u64, timestamp_us: i64) -> Mutation {
+    let key = Bytes::copy_from_slice(&(row / 4).to_be_bytes());
+    let marker = Some(Marker { timestamp_us, expiry: None });
+    let rows = vec![(vec![0x40, row as u8 % 4].into(), Row { marker, ..Row::default() })];
+    let partition = Partition { rows, ..Partition::empty(Token::from_key(&key), key) };
+    Mutation { table: TABLE, issue_stamp: timestamp_us.unsigned_abs(), partition }
+}
+
+/// Runs a session, and returns whether it reports the replicas as in sync. `deliver` is called before each message arrives, and may
+/// lose the message by returning false.
+pub fn session(
+    pair: &mut [Replica; 2],
+    range: &Interval,
+    mut deliver: impl FnMut(&mut [Replica; 2], &mut SyncSession) -> bool,
+) -> bool {
+    let scope = SyncScope { table: TABLE, purge_before_s: pair[0].horizon_s().max(pair[1].horizon_s()) };
+    pair.iter().for_each(|replica| replica.store.trees().raise_purge_horizon(TABLE, scope.purge_before_s).unwrap());
+    let mut session = SyncSession::with_journals(scope, vec![range.clone()], PEER);
+    while let Some(request) = session.ask(&pair[0].store).unwrap() {
+        if !deliver(pair, &mut session) {
+            return false;
+        }
+        let reply = answer_peer(&pair[1].store, scope, PEER, &request).unwrap();
+        pair[1].apply(&reply.apply);
+        if !deliver(pair, &mut session) {
+            return false;
+        }
+        pair[0].apply(&session.on_answer(&pair[0].store, reply.answer).unwrap());
+    }
+    !session.is_paused() && !session.is_incomplete()
+}
+
+/// Runs an undisturbed session of the whole table. Returns the number of rows that each replica has read.
+pub fn repair(pair: &mut [Replica; 2]) -> [u64; 2] {
+    let hashed = |pair: &[Replica; 2]| pair.each_ref().map(|replica| replica.store.trees().take_hashed()[0]);
+    hashed(pair);
+    assert!(session(pair, &Interval::ALL, |_, _| true));
+    hashed(pair)
+}
