@@ -12,6 +12,7 @@ mod row_transfer;
 mod session;
 mod spans;
 
+pub use journal::SyncGoal;
 pub use journal::message::JOURNALS_SINCE;
 pub use journal::replica::answer_peer;
 pub use message::{CompareRequest, CompareResponse, Different, Digest, RowsAnswer, RowsOf, Sent, Span, SpansOf};

@@ -12,7 +12,7 @@ use starling_storage::trees::{Interval, Journal};
 
 use super::corruption::split_at_corruption;
 use super::journal::message::Response;
-use super::journal::{JournalComparison, Next, Places};
+use super::journal::{JournalComparison, Next, Places, SyncGoal};
 use super::message::{
     CompareRequest, CompareResponse, DIGESTS_MAX, Different, ROWS_BYTES_MAX, RowsAnswer, RowsOf, SPANS_MAX, Sent,
     SpansOf,
@@ -123,10 +123,16 @@ impl SyncSession {
     }
 
     /// Creates a session that compares only what has changed in these ranges, by the journals of this replica and of `peer`. The same
-    /// replica must initiate all sessions of the two, and the peer must respond with [`answer_peer`](super::answer_peer).
-    pub fn with_journals(scope: SyncScope, ranges: Vec<Interval>, peer: HostId) -> Self {
-        let journals = Some(Box::new(JournalComparison::new(peer, ranges.clone())));
+    /// replica must initiate all sessions of the two, and the peer must respond with [`answer_peer`](super::answer_peer). With the `goal` of a paused
+    /// session, it covers only the writes before that session.
+    pub fn with_journals(scope: SyncScope, ranges: Vec<Interval>, peer: HostId, goal: Option<SyncGoal>) -> Self {
+        let journals = Some(Box::new(JournalComparison::new(peer, ranges.clone(), goal.unwrap_or_default())));
         SyncSession { tasks: VecDeque::new(), journals, ..SyncSession::new(scope, ranges) }
+    }
+
+    /// The goal of a session with journals.
+    pub fn goal(&self) -> Option<SyncGoal> {
+        self.journals.as_ref().map(|journals| journals.goal)
     }
 
     /// Lets a session with journals end early. The next session continues its work.

@@ -97,8 +97,7 @@ impl Store {
             WriteRef::Group(group) => Some(group.token),
             WriteRef::Hint(_) | WriteRef::Record(_) => None,
         }));
-        let mut batch = Batch::new();
-        let mut gathered = Gathered::new(self.shared.trees.commit_marks());
+        let (mut batch, mut gathered) = (Batch::new(), Gathered::new(self.shared.trees.commit_marks()));
         {
             let tables = self.shared.tables.read();
             for (index, write) in writes.clone().enumerate() {

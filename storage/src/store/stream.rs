@@ -308,7 +308,8 @@ impl RangeTransfers {
         if !files.is_empty() {
             let ranges: Vec<_> = streamed.iter().map(|part| (part.table, &part.ranges[..])).collect();
             // As files do not go through the log, the marks of what they change have to be durable before.
-            self.shared.engine.write(self.marks_of(&ranges), Durability::Sync)?;
+            self.change_ranges(&ranges, Batch::new(), || Ok(()))?;
+            self.shared.engine.sync()?;
             let _index_work = self.indexer.pause();
             streamed.iter().try_for_each(|part| self.indexer.mark_unindexed(part.table, &part.file_keys))?;
             self.shared.engine.prepare_ingest(&files)?;

@@ -447,9 +447,13 @@ fn ingested_files_are_scanned_until_they_are_indexed() {
 
 #[test]
 fn a_large_index_is_swept_without_further_writes_once_its_values_have_expired() {
-    let store = indexed(memory(1));
+    let engine = memory(1);
+    let store = indexed(engine.clone());
     commit(&store, (0..5_000).map(|number| write(number, b"value", 1, Some(NOW_S + 1_000))));
     settle(&store, NOW_S + 10);
+    // A restart forgets when the values expire.
+    let store = indexed(engine);
+    settle(&store, NOW_S + 20);
     assert_eq!(store.maintain_indexes(&rules(NOW_S + 900, 256)), Ok(IndexStep::Idle));
     settle(&store, NOW_S + 1_000);
     assert_eq!(stored_keys(&store).len(), 1, "only the index's state is left");

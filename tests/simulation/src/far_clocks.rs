@@ -38,11 +38,13 @@ impl World {
         FAR_LEADS_S.contains(&self.shape.clock_lead_s())
     }
 
-    /// Tells the oracle that a node whose clock was a year ahead may have let its earlier hints expire.
-    pub(crate) fn forget_expired_hints(&mut self, node: usize) {
+    /// Tells the oracle that earlier hints may have expired while most clocks were a year ahead. The other nodes follow those clocks.
+    pub(crate) fn forget_expired_hints(&mut self) {
         let expired_ms = (EPOCH_US as u64 + self.now()) / 1_000 + DAY_S as u64 * 1_000;
         if self.shape.clock_lead_s() > DAY_S {
-            self.machines[node].kept_hints.retain(|(hint, _)| hint.created_ms > expired_ms);
+            self.machines
+                .iter_mut()
+                .for_each(|machine| machine.kept_hints.retain(|(hint, _)| hint.created_ms > expired_ms));
         }
     }
 

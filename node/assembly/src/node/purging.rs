@@ -36,7 +36,7 @@ impl Node {
 
     /// Whether a pass has to wait until its table's outbox has room. Like hints, its touches must not cause a client's write to be refused.
     pub fn postpones_purge(&self, pass: &PurgePass) -> bool {
-        self.context.postpones_hints(pass.table().id)
+        pass.has_touched() && self.context.postpones_hints(pass.table().id)
     }
 
     /// Does the next step of a pass.

@@ -93,7 +93,8 @@ pub async fn start_node(settings: Settings) -> Result<Running> {
     disk.adjust(&**store.engine());
     let audit = settings.has_audit_log().then(|| AuditLog::start(&settings, store.clone()));
     let audit = audit.transpose().context("the audit log")?;
-    let world = World::new(links.clone(), store.clone(), committers, shard_count(), disk, audit, &settings)?;
+    let shards = shard_count(&settings);
+    let world = World::new(links.clone(), store.clone(), committers, shards, disk, audit, &settings)?;
     let mut config = ClusterConfig { format_version_max, ..ClusterConfig::default() };
     config.gossip.phi_convict_threshold = settings.phi_convict_threshold;
     config.founding_seeds = settings.founding_seeds.into();
@@ -108,7 +109,7 @@ pub async fn start_node(settings: Settings) -> Result<Running> {
         cluster,
         store,
         platform,
-        shard_count() as u8,
+        shards as u8,
         first_sequence,
         stored.clock_ceiling,
     );
@@ -191,8 +192,10 @@ fn open_store(settings: &Settings) -> Result<Arc<Store>> {
     Ok(Arc::new(store))
 }
 
-fn shard_count() -> usize {
-    (2 * available_processors()).clamp(SHARDS_MIN, SHARDS_MAX)
+/// Each shard has its own limits, so it needs 128 MiB of the `memory_limit`.
+fn shard_count(settings: &Settings) -> usize {
+    let by_memory = settings.memory_limit.map_or(usize::MAX, |limit| (limit.bytes >> 27) as usize);
+    (2 * available_processors()).min(by_memory).clamp(SHARDS_MIN, SHARDS_MAX)
 }
 
 /// The number of threads for flushes and compactions: one for two cores, and for 256 MiB of the `memory_limit`.

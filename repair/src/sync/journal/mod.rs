@@ -11,7 +11,7 @@ pub(super) mod message;
 pub(super) mod replica;
 mod sync_point;
 
-use starling_planted::Flaw;
+use starling_planted::{Flaw, Limit, limit};
 use starling_ring::HostId;
 use starling_storage::trees::{Interval, Journal};
 
@@ -29,6 +29,10 @@ const RESPONDER: usize = 1;
 const RANGES_MAX: usize = 16_384;
 /// Maximum number of intervals in a request for sums.
 const SUMS_MAX: usize = 256;
+/// Comparing one place costs about as much as hashing so many bytes of files. Once the places have cost as much as hashing the whole table, and
+/// are more than `COMPARED_MIN`, the Merkle trees take over.
+const BYTES_PER_PLACE: u64 = 1 << 10;
+const COMPARED_MIN: u64 = 4_096;
 
 const UNEXPECTED: SyncError = SyncError::Malformed("the response does not match the request");
 
@@ -61,6 +65,16 @@ enum Stage {
     Ended(bool),
 }
 
+/// How far a session has to compare. A paused session hands that to the next session, which could otherwise chase new writes for ever.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct SyncGoal {
+    runs: [u64; 2],
+    /// The ends of the journals when the first of these sessions began.
+    ends: [u64; 2],
+    /// The number of places that these sessions have compared row by row.
+    compared: u64,
+}
+
 /// The initiator's state.
 #[derive(Debug)]
 pub(super) struct JournalComparison {
@@ -71,6 +85,7 @@ pub(super) struct JournalComparison {
     /// The sync point that holds so far, and the stored point at which the session began.
     point: SyncPoint,
     first_point: Option<SyncPoint>,
+    pub goal: SyncGoal,
     matcher: Matcher,
     /// The pieces that the session is comparing by the Merkle trees.
     pieces: IntervalSet,
@@ -84,7 +99,7 @@ pub(super) struct JournalComparison {
 }
 
 impl JournalComparison {
-    pub fn new(peer: HostId, ranges: Vec<Interval>) -> Self {
+    pub fn new(peer: HostId, ranges: Vec<Interval>, goal: SyncGoal) -> Self {
         JournalComparison {
             peer,
             stage: Stage::Opening,
@@ -92,6 +107,7 @@ impl JournalComparison {
             point: SyncPoint::default(),
             first_point: None,
             has_progressed: false,
+            goal,
             matcher: Matcher::default(),
             pieces: IntervalSet::default(),
             has_skipped_entries: false,
@@ -190,6 +206,13 @@ impl JournalComparison {
             (Request::Suspects { .. }, Response::Suspects(suspects)) => {
                 self.point.ranges = self.point.ranges.without(&suspects.intervals);
                 places.rows = suspects.rows.intersection(&self.point.ranges).intervals().to_vec();
+                self.goal.compared += places.rows.len() as u64;
+                if self.goal.compared > limit(Limit::RepairSpans, COMPARED_MIN)
+                    && self.goal.compared * BYTES_PER_PLACE > journal.file_bytes()
+                {
+                    self.matcher = Matcher::new(self.goal.ends.map(|end| end..end));
+                    (self.point.ranges, places.rows) = Default::default();
+                }
             }
             (Request::Sums(asked), Response::Sums(spans)) => {
                 places.intervals = self.differing(journal, &asked, &spans)?
@@ -212,7 +235,10 @@ impl JournalComparison {
         point.ranges = point.ranges.intersection(&self.ranges);
         // Records are kept from the start of the last session on, because the responder may miss the end of a session.
         journal.release(self.peer, point.offsets[INITIATOR]);
-        self.matcher = Matcher::new([INITIATOR, RESPONDER].map(|side| point.offsets[side]..openings[side].offsets.end));
+        if self.goal.runs != point.runs || self.first_point.is_none() {
+            self.goal = SyncGoal { runs: point.runs, ends: openings.map(|side| side.offsets.end), compared: 0 };
+        }
+        self.matcher = Matcher::new([INITIATOR, RESPONDER].map(|side| point.offsets[side]..self.goal.ends[side]));
         (self.stage, self.point) = (Stage::Journals, point);
     }
 

@@ -91,7 +91,8 @@ fn suspects(journal: &Journal<'_>, offsets: Range<u64>, hashes: &[u64]) -> Resul
         Some(hash) if hashes.binary_search(&hash).is_err() => Ok(()),
         _ => entry.add_intervals(if entry.token().is_some() { &mut rows } else { &mut intervals }),
     })?;
-    let suspects = Suspects { rows: IntervalSet::new(rows), intervals: IntervalSet::new(intervals) };
+    let suspects =
+        Suspects { rows: IntervalSet::new(journal.join_neighbours(rows)?), intervals: IntervalSet::new(intervals) };
     Ok(if is_stored { Response::Suspects(suspects) } else { Response::Outdated })
 }
 

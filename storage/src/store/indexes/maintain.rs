@@ -107,12 +107,15 @@ impl Schedule {
         let cost = if definition.is_vector { VECTOR_SWEEP_COST } else { 1 };
         let interval_s = settings.sweep_interval_min_s.max(entries * cost / SWEPT_ENTRIES_PER_S);
         let is_old = has_passed(*self.swept_s.get_or_insert(rules.now_s), interval_s);
-        let stale = changes.load(Ordering::Relaxed) + self.expiries.expired(entries, rules.expired_s);
+        let stale = changes.load(Ordering::Relaxed)
+            + state.vanished_rows.load(Ordering::Relaxed)
+            + self.expiries.expired(entries, rules.expired_s);
         let weight = if definition.is_vector { VECTOR_CHANGES_DIVISOR } else { 1 };
         let has_changed = stale * weight * ENTRIES_PER_CHANGE > entries.saturating_sub(FEW_ENTRIES);
         let is_due = is_full || fully_swept_s.is_none() || is_old && has_changed || is_late;
         is_due.then(|| {
             changes.store(0, Ordering::Relaxed);
+            state.vanished_rows.store(0, Ordering::Relaxed);
             self.expiries = Expiries::default();
             (self.swept_s, self.sweeps) = (Some(rules.now_s), self.sweeps + 1);
             (is_full, self.sweeps)

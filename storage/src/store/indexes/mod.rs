@@ -162,6 +162,11 @@ impl Indexes {
         self.of(table).iter().for_each(|index| index.state.wants_full_sweep.store(true, Ordering::Relaxed));
     }
 
+    /// Counts rows that the purge has removed or rewritten towards the next sweeps of a table's indexes.
+    pub(super) fn note_purged(&self, table: TableRef, rows: usize) {
+        self.of(table).iter().for_each(|index| _ = index.state.vanished_rows.fetch_add(rows as u64, Ordering::Relaxed));
+    }
+
     /// Forgets a dropped index whose entries are deleted.
     fn forget(&mut self, state: &Arc<IndexState>) {
         if let Some(indexes) = self.by_table.get_mut(&state.index.table) {

@@ -37,6 +37,8 @@ pub(super) struct IndexState {
     pub is_outdated: AtomicBool,
     /// Approximate number of entries that may have become stale since the last sweep began.
     pub changes: AtomicU64,
+    /// Approximate number of rows that have vanished since then without a write of their own. Unlike changes, they never make a sweep late.
+    pub vanished_rows: AtomicU64,
     /// For an approximate vector index: the number of signs that it has vectors which are gone without leaving a mark.
     pub unmarked_changes: AtomicU64,
     /// For an approximate vector index: the searches that sample its recall, and the hashes of areas too large for an exact search.
@@ -74,7 +76,9 @@ impl IndexState {
             index,
             progress: Mutex::new(progress),
             is_outdated: AtomicBool::new(false),
-            // Changes from before a restart are not counted. Assume one change, so that the index is swept.
+            // Changes from before a restart are not counted. These counts get an index of up to a million entries swept. A larger index waits
+            // for further changes, or for the purge.
+            vanished_rows: AtomicU64::new(1 << 16),
             changes: AtomicU64::new(1),
             unmarked_changes: AtomicU64::new(1),
             recall: Mutex::default(),

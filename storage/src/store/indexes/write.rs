@@ -20,6 +20,8 @@ use crate::store::{Indexer, StoreError};
 
 /// A deletion counts as two changes: the index may gain a stale entry, and it loses a live entry.
 const DELETION_CHANGES: u64 = 2;
+/// A partition or range deletion counts as so many vanished rows. The purge adds the real number later.
+const ASSUMED_RANGE_ROWS: u64 = 512;
 
 /// Maximum size of the index entries in one batch, in bytes. Each entry repeats the key of its row, so the entries of a
 /// small write can exceed this limit by far.
@@ -100,6 +102,9 @@ impl Indexes {
                 state.invalidate(batch);
                 continue;
             };
+            if partition.deletion.is_some() || !partition.range_tombstones.is_empty() {
+                state.vanished_rows.fetch_add(ASSUMED_RANGE_ROWS, Ordering::Relaxed);
+            }
             let changes = add(&mut InBatch(batch, room), definition, state, prefix, partition);
             if changes > 0 {
                 state.changes.fetch_add(changes, Ordering::Relaxed);

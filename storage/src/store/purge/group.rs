@@ -6,6 +6,7 @@
 //! enough to be shadowed by it.
 
 use std::collections::{BTreeMap, VecDeque};
+use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 
@@ -38,6 +39,8 @@ const DUE_STEPS: i64 = 8;
 
 /// Rows that are at most so many rows apart are filed as one slice.
 const GAP_ROWS_MAX: usize = 4;
+/// Up to so many slices of a partition get a cursor each.
+const OWN_CURSORS_MAX: usize = 32;
 
 /// The header and some rows of a partition.
 pub(super) struct Target {
@@ -216,14 +219,17 @@ impl Purger<'_> {
             self.read_header(snapshot, job, step)?;
         }
         let mut later = BTreeMap::new();
-        let outcome = self.read_rows(snapshot, job, step, &mut later);
+        let mut outcome = Ok(true);
+        while outcome == Ok(true) && job.begun.as_ref().is_some_and(|(_, slices)| !slices.is_empty()) {
+            outcome = self.read_rows(snapshot, job, step, &mut later);
+        }
         for (section, (rows, _)) in later {
             section.add_rows(&mut step.later, self.rules.table, &job.prefix, rows);
         }
         outcome
     }
 
-    /// `later` gets the rows to file in each section, with the number of the last of those rows.
+    /// Reads the next slices with one cursor, and returns whether it has reached their end. `later` gets the rows to file in each section, with the number of the last of those rows.
     fn read_rows(
         &self,
         snapshot: &dyn Snapshot,
@@ -232,11 +238,13 @@ impl Purger<'_> {
         later: &mut BTreeMap<Section, (Vec<Slice>, usize)>,
     ) -> Result<bool, StoreError> {
         let (header, slices) = begun.as_mut().expect("the header is read first");
-        let Some((first, last)) = slices.front().zip(slices.back()) else { return Ok(true) };
+        // A shared cursor also reads a few rows after each slice, which may be large.
+        let last = if slices.len() > OWN_CURSORS_MAX { slices.back() } else { slices.front() };
+        let Some((first, end)) = slices.front().zip(last.map(|last| last.end.clone())) else { return Ok(true) };
         let key_of = |clustering: &[u8]| [prefix, clustering].concat();
         let mut rows =
-            PositionedCursor::new(snapshot.cursor_uncached(Space::Rows, &key_of(&first.start), &key_of(&last.end))?)?;
-        step.rows_read += 1;
+            PositionedCursor::new(snapshot.cursor_uncached(Space::Rows, &key_of(&first.start), &key_of(&end))?)?;
+        step.rows_read += if later.is_empty() { 1 } else { GAP_ROWS_MAX };
         while rows.valid
             && let Some(slice) = slices.front_mut()
         {
@@ -272,6 +280,7 @@ impl Purger<'_> {
             }
             rows.advance()?;
         }
+        slices.retain(|slice| slice.end > end);
         Ok(true)
     }
 
@@ -477,6 +486,7 @@ impl Purger<'_> {
         touch: Option<Touch>,
     ) -> Result<(), StoreError> {
         let Some((touches, touch)) = self.touches.zip(touch) else { return Ok(()) };
+        touches.has_touched.store(true, Ordering::Relaxed);
         Ok(changes.captures.add_touch(&touches.outbox, touch, key, &mut changes.batch)?)
     }
 

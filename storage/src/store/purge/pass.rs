@@ -3,6 +3,8 @@
 //! An entry is removed only after its work is done. So the index is also the pass's stored position: after a restart, the next
 //! pass continues where this one stopped.
 
+use std::sync::atomic::Ordering;
+
 use bytes::Bytes;
 use starling_ring::Token;
 
@@ -97,6 +99,11 @@ impl PurgePass {
     /// Whether the pass has ended.
     pub fn is_done(&self) -> bool {
         self.stage == Stage::Done
+    }
+
+    /// Whether the pass has added touches to its table's outbox.
+    pub fn has_touched(&self) -> bool {
+        self.touches.as_ref().is_some_and(|touches| touches.has_touched.load(Ordering::Relaxed))
     }
 
     /// Size of the keys and values that the pass has removed so far, in bytes before compression.
@@ -335,6 +342,7 @@ impl Purger {
             pass.group.take().into_iter().for_each(|(mut group, _)| group.abandon(&self.shared));
         }
         self.shared.stats.purged(&progress);
+        self.shared.tables.read().indexes.note_purged(pass.table(), progress.keys);
         stepped.map(|()| progress)
     }
 }

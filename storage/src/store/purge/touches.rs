@@ -2,6 +2,7 @@
 //! dropped column. The purge visits those rows anyway, and adds a touch for each to the table's outbox.
 
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 
 use super::PurgeRules;
 use super::index::Section;
@@ -30,6 +31,7 @@ pub(super) struct Touches {
     pub until_s: i64,
     early: EarlyTouches,
     is_unindexed: bool,
+    pub has_touched: Arc<AtomicBool>,
 }
 
 /// The touches that were made too early, because the clocks were ahead. Their values are alive again, and expire a second time.
@@ -125,8 +127,14 @@ impl Purger {
         if let Some(last_s) = last_s.filter(|last_s| *last_s > until_s) {
             early = EarlyTouches { until_s: early.until_s.max(last_s), offset_us: 1 + until_s.rem_euclid(999_999) };
         }
-        let touches =
-            Touches { outbox, after_s: last_s.unwrap_or(until_s).min(until_s), until_s, early, is_unindexed: false };
+        let touches = Touches {
+            outbox,
+            after_s: last_s.unwrap_or(until_s).min(until_s),
+            until_s,
+            early,
+            is_unindexed: false,
+            has_touched: Arc::default(),
+        };
         if last_s.is_none_or(|last_s| last_s > until_s) {
             let mut batch = Batch::new();
             touches.record(rules, &mut batch);

@@ -16,6 +16,8 @@ const STAMP_BYTES: usize = 8;
 const HEAD_BYTES: usize = 1 + 8 + 4;
 /// A write lists its rows only while their positions repeat at most this many bytes of its partition key.
 const REPEATED_BYTES_MAX: usize = 256 << 10;
+/// Repeats of so many bytes of a partition key do not count towards the size of a record.
+const SHORT_KEY_BYTES: usize = 32;
 /// The hash of an entry that equals no entry of another replica.
 const UNIQUE: u64 = 0;
 
@@ -33,20 +35,26 @@ pub(in crate::trees) enum Kind {
 }
 
 /// The entries of one table in one batch.
-pub(in crate::trees) struct Record(pub Vec<u8>);
+pub(in crate::trees) struct Record {
+    pub bytes: Vec<u8>,
+    /// The record counts as this much longer, because each of its rows repeats a long partition key once it is decoded.
+    pub repeated_bytes: usize,
+}
 
 impl Record {
     pub fn new() -> Self {
         let mut bytes = Vec::with_capacity(256);
         bytes.extend_from_slice(&[0; STAMP_BYTES]);
-        Record(bytes)
+        Record { bytes, repeated_bytes: 0 }
     }
 
     /// Adds a write. `content` is the hash of its values; `None` makes repair compare its rows in any case.
     pub fn add_write(&mut self, stamp: u64, partition: &Partition, content: Option<u64>) {
-        if let Some(highest) = self.0.first_chunk_mut() {
+        if let Some(highest) = self.bytes.first_chunk_mut() {
             *highest = u64::from_be_bytes(*highest).max(stamp).to_be_bytes();
         }
+        let repeats = (partition.rows.len() + partition.range_tombstones.len()).saturating_sub(1);
+        self.repeated_bytes += (repeats * partition.key.len().saturating_sub(SHORT_KEY_BYTES)).min(REPEATED_BYTES_MAX);
         self.add(Kind::Write, content, |out| put_write(out, partition));
     }
 
@@ -55,10 +63,10 @@ impl Record {
     }
 
     fn add(&mut self, kind: Kind, content: Option<u64>, put_body: impl FnOnce(&mut Vec<u8>)) {
-        let start = self.0.len();
-        self.0.extend_from_slice(&[kind as u8; HEAD_BYTES]);
-        put_body(&mut self.0);
-        let (head, body) = self.0[start..].split_at_mut(HEAD_BYTES);
+        let start = self.bytes.len();
+        self.bytes.extend_from_slice(&[kind as u8; HEAD_BYTES]);
+        put_body(&mut self.bytes);
+        let (head, body) = self.bytes[start..].split_at_mut(HEAD_BYTES);
         head[1..9].copy_from_slice(&content.map_or(UNIQUE, |seed| xxh3_64_with_seed(body, seed)).to_be_bytes());
         head[9..].copy_from_slice(&(body.len() as u32).to_be_bytes());
     }

@@ -19,16 +19,20 @@ use starling_ring::HostId;
 
 pub use entry::JournalEntry;
 
+use super::interval::{TABLE_LENGTH, engine_key};
 use super::leaf::{JOURNAL_STATES, JOURNALS, tree_key};
 use super::marks::{TableMarks, put_mark};
 use super::{Interval, MerkleTrees};
-use crate::engine::{Batch, Durability, Space};
+use crate::engine::{Batch, Direction, Durability, Space};
 use crate::format::FormatError;
 use crate::key;
 use crate::model::TableRef;
 use crate::store::{Shared, StoreError};
 use entry::{Kind, Record};
 use state::{JournalState, Progress, offset_of, record_key};
+
+/// Written rows are compared together if at most so many rows lie between them.
+const GAP_ROWS_MAX: usize = 2;
 
 /// The journal of one table: [`MerkleTrees::journal`].
 pub struct Journal<'a> {
@@ -140,6 +144,31 @@ impl Journal<'_> {
             visit(offset_of(records.key()), records.value())?;
         }
         Ok(())
+    }
+
+    /// Sorts the intervals of written rows, and joins those that have only a few stored rows of their partition between them.
+    ///
+    /// # Errors
+    /// If the disk fails.
+    pub fn join_neighbours(&self, mut rows: Vec<Interval>) -> Result<Vec<Interval>, StoreError> {
+        rows.sort_unstable();
+        let (snapshot, (first, last)) = (self.shared.engine.snapshot()?, Interval::ALL.engine_keys(self.table));
+        let mut stored = snapshot.cursor(Space::Rows, &first, &last, Direction::Forward)?;
+        rows.dedup_by(|next, kept| {
+            let mut is_near = || {
+                stored.seek(&engine_key(self.table, &kept.end));
+                // The comparison reports rows that cannot be read.
+                (0..=GAP_ROWS_MAX).any(|_| {
+                    stored.advance().is_ok_and(|is_found| !is_found || stored.key()[TABLE_LENGTH..] >= next.start)
+                })
+            };
+            let joins = next.start <= kept.end || next.tokens().0 == kept.tokens().0 && is_near();
+            if joins && next.end > kept.end {
+                kept.end = next.end.clone();
+            }
+            joins
+        });
+        Ok(rows)
     }
 
     /// Adds an entry about an interval to a batch.

@@ -47,9 +47,9 @@ pub(super) struct Progress {
 
 impl JournalState {
     /// Adds a record to a batch. A commit must hold a shard lock until the batch is written.
-    pub fn append(&self, table: TableRef, Record(record): Record, batch: &mut Batch) {
-        let offset = self.end.fetch_add(record.len() as u64, Ordering::AcqRel);
-        batch.put(Space::Trees, record_key(table, offset), record);
+    pub fn append(&self, table: TableRef, Record { bytes, repeated_bytes }: Record, batch: &mut Batch) {
+        let offset = self.end.fetch_add((bytes.len() + repeated_bytes) as u64, Ordering::AcqRel);
+        batch.put(Space::Trees, record_key(table, offset), bytes);
     }
 }
 

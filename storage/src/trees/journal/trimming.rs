@@ -27,7 +27,7 @@ impl Journal<'_> {
     }
 
     /// The size of the table's rows in files, in bytes.
-    pub(super) fn file_bytes(&self) -> u64 {
+    pub fn file_bytes(&self) -> u64 {
         let (start, end) = Interval::ALL.engine_keys(self.table);
         self.shared.engine.range_bytes(Space::Rows, &start, &end)
     }

@@ -61,7 +61,7 @@ impl Reading {
 impl Election {
     /// The time with the best support. A majority of present clocks beats a majority of the past.
     pub fn choose(&self) -> Time {
-        let held = Reading::exact(self.held.lead_us);
+        let (held, own) = (Reading::exact(self.held.lead_us), Reading::exact(self.own_us));
         let votes = |time: &Reading| self.showing(*time).count();
         // Of equal maxima the last one wins, so the held time stays in a tie.
         let commonest = self.clocks.iter().map(|(clock, _)| *clock).chain([held]).max_by_key(votes).unwrap_or(held);
@@ -76,6 +76,8 @@ impl Election {
         let vouchers = |time: &Reading| vouched().filter(|other| other.agrees(*time, self.max_skew_us)).count();
         match vouched().max_by_key(|time| (vouchers(time), votes(time))) {
             Some(time) => self.follow(time, Support::Majority),
+            // The held time may only be that of the clocks that a starting node has heard first.
+            None if votes(&own) >= votes(&commonest).max(2) => self.follow(own, Support::Several),
             None if votes(&commonest) > 1 => self.follow(commonest, Support::Several),
             None if self.held.support == Support::Several => self.follow(held, Support::Several),
             None => Time { lead_us: self.own_us, support: Support::Own, is_own: true },
@@ -156,6 +158,11 @@ mod tests {
         assert_eq!(choose((60, Own), &[&[60, 0, 0]], &[], 5), (0, Several));
         assert_eq!(choose((0, Own), &[&[0, 60]], &[], 5), (0, Own));
         assert_eq!(choose((60, Own), &[&[0]], &[], 5), (0, Own));
+    }
+
+    #[test]
+    fn equal_datacenters_that_never_agreed_keep_their_own_times() {
+        assert_eq!(choose((25, Several), &[&[0, 0, 0], &[25, 25, 25]], &[], 6), (0, Several));
     }
 
     /// The monotonic clock stands still while a machine is suspended.

@@ -21,9 +21,8 @@ use crate::server::machine::process::clock;
 /// The limits of one step.
 const STEP_ROWS: u32 = 2_048;
 const STEP_BYTES: u32 = 256 << 10;
-/// A table is measured again after this time, or after [`REST_FACTOR`] times the duration of its last pass if that is longer.
+/// A table is measured again after this time, as far as its [`Allowance`] goes.
 const INTERVAL_MIN: Duration = Duration::from_secs(60);
-const REST_FACTOR: u32 = 10;
 /// Interval between two looks for tables that are due.
 const PLAN_INTERVAL: Duration = Duration::from_secs(5);
 /// How long a refresh reads at full speed.
@@ -204,7 +203,7 @@ impl Survey {
             schedule.passes.push_back(pass);
         } else {
             allowance.0 = allowance.0.min(Allowance::FIRST.0);
-            schedule.due.insert(pass.table, Instant::now() + INTERVAL_MIN.max(pass.began.elapsed() * REST_FACTOR));
+            schedule.due.insert(pass.table, Instant::now() + INTERVAL_MIN);
         }
         Some(stepped.unwrap_or(0))
     }

@@ -13,7 +13,7 @@ use starling_storage::store::PurgeCommand;
 use starling_storage::trees::Interval;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-use replicas::{Replica, TABLE, repair, session, write};
+use replicas::{Replica, TABLE, repair, resume, session, write};
 
 /// These seeds must be clean, and must find the planted bugs.
 const SEEDS: u64 = 150;
@@ -82,6 +82,7 @@ impl History {
 fn history_converges(seed: u64) -> bool {
     shrink_limits(&[
         (Limit::RepairDigests, [2, 8, 0][seed as usize % 3]),
+        (Limit::RepairSpans, if seed.is_multiple_of(7) { 16 } else { 0 }),
         (Limit::KnownLeaves, [1, 0][seed as usize % 2]),
     ]);
     let mut history = History { seed, draws: 0, rows: if seed.is_multiple_of(5) { 2_000 } else { 40 } };
@@ -210,4 +211,51 @@ fn a_full_journal_stays_small_and_paused_sessions_finish_its_repair() {
         })
     });
     assert!(sessions > Some(3) && are_equal(&pair), "{sessions:?}");
+}
+
+#[test]
+fn paused_sessions_reach_their_goal_while_faster_writes_go_on() {
+    shrink_limits(&[(Limit::RepairDigests, 2)]);
+    let (mut pair, mut goal) = (loaded(1, 0), None);
+    let sessions = (0..50).position(|round| {
+        (0..100).for_each(|row| pair[0].apply(&[write(4 * (100 * round + row), 2)]));
+        resume(&mut pair, &Interval::ALL, &mut goal, |_, session| {
+            session.pause();
+            true
+        })
+    });
+    assert!(sessions > Some(3), "{sessions:?}");
+    assert_eq!(pair[1].rows(&Interval::ALL).len(), 100);
+}
+
+#[test]
+fn many_missed_writes_to_a_small_table_are_left_to_the_trees() {
+    let mut pair = loaded(1, 0);
+    (2..22).for_each(|timestamp_us| pair[0].apply(&Vec::from_iter((0..5_000).map(|row| write(4 * row, timestamp_us)))));
+    let [read, _] = repair(&mut pair);
+    assert!(read < 4 * 5_000 && are_equal(&pair), "{read} rows were read");
+}
+
+#[test]
+fn missed_rows_under_a_long_key_travel_in_small_messages_and_together() {
+    let batch = |first: u32, step: usize, timestamp_us: i64| {
+        let mut mutation = write(0, timestamp_us);
+        let row = |number: u32| {
+            (Bytes::from([&[0x40][..], &number.to_be_bytes()].concat()), mutation.partition.rows[0].1.clone())
+        };
+        (mutation.partition.rows, mutation.partition.key) =
+            ((first..first + 250).step_by(step).map(row).collect(), vec![7; 1_000].into());
+        mutation
+    };
+    let (mut pair, mut row_bytes) = (loaded(1, 0), 0);
+    (0..40).for_each(|number| pair[1].apply(&[batch(250 * number, 1, 1)]));
+    session(&mut pair, &Interval::ALL, |_, session| {
+        row_bytes = session.stats().row_bytes;
+        true
+    });
+    assert!(row_bytes < 10_000 * 50 && are_equal(&pair), "{row_bytes} bytes");
+    // These rows are too far apart to be joined.
+    (0..40).for_each(|number| pair[1].apply(&[batch(250 * number, 5, 2)]));
+    repair(&mut pair);
+    assert!(are_equal(&pair));
 }

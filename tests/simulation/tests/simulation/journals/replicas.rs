@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use starling_repair::sync::{SyncScope, SyncSession, answer_peer};
+use starling_repair::sync::{SyncGoal, SyncScope, SyncSession, answer_peer};
 use starling_ring::{HostId, Token};
 use starling_storage::engine::Durability;
 use starling_storage::engine::memory::{MemoryEngine, MemorySettings};
@@ -88,22 +88,34 @@ pub fn write(row: u64, timestamp_us: i64) -> Mutation {
 pub fn session(
     pair: &mut [Replica; 2],
     range: &Interval,
+    deliver: impl FnMut(&mut [Replica; 2], &mut SyncSession) -> bool,
+) -> bool {
+    resume(pair, range, &mut None, deliver)
+}
+
+/// Like [`session`], with the goal of the last session.
+pub fn resume(
+    pair: &mut [Replica; 2],
+    range: &Interval,
+    goal: &mut Option<SyncGoal>,
     mut deliver: impl FnMut(&mut [Replica; 2], &mut SyncSession) -> bool,
 ) -> bool {
     let scope = SyncScope { table: TABLE, purge_before_s: pair[0].horizon_s().max(pair[1].horizon_s()) };
     pair.iter().for_each(|replica| replica.store.trees().raise_purge_horizon(TABLE, scope.purge_before_s).unwrap());
-    let mut session = SyncSession::with_journals(scope, vec![range.clone()], PEER);
+    let mut session = SyncSession::with_journals(scope, vec![range.clone()], PEER, *goal);
     while let Some(request) = session.ask(&pair[0].store).unwrap() {
         if !deliver(pair, &mut session) {
             return false;
         }
         let reply = answer_peer(&pair[1].store, scope, PEER, &request).unwrap();
+        assert!(starling_format::codec::encode(&reply.answer).unwrap().len() < 3 << 20, "a response is too large");
         pair[1].apply(&reply.apply);
         if !deliver(pair, &mut session) {
             return false;
         }
         pair[0].apply(&session.on_answer(&pair[0].store, reply.answer).unwrap());
     }
+    *goal = session.goal();
     !session.is_paused() && !session.is_incomplete()
 }
 

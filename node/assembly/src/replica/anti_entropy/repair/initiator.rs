@@ -1,5 +1,6 @@
 //! Runs the repair sessions that this node initiates, one at a time, and records their results.
 
+use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
@@ -8,7 +9,7 @@ use starling_repair::schedule::{ComparisonOutcome, Pair};
 use starling_repair::sync::{SyncSession, SyncStats};
 use starling_ring::HostId;
 
-use super::session::{Session, SessionEnd};
+use super::session::{Handover, Session, SessionEnd};
 use super::triggers::SOON_DIVISOR;
 use crate::replica::anti_entropy::Effort;
 use crate::replica::anti_entropy::hashing::Hasher;
@@ -24,6 +25,7 @@ const HINTS_FIRST_US: u64 = 600_000_000;
 #[derive(Default)]
 pub(crate) struct Initiator {
     session: Option<Session>,
+    paused: BTreeMap<Pair, Handover>,
 }
 
 impl Initiator {
@@ -38,6 +40,7 @@ impl Initiator {
         let Some(mut session) = self.session.take().or_else(|| next_session(tick, now_us)) else {
             return false;
         };
+        session.resumed = self.paused.remove(&session.pair).or(session.resumed);
         let before = session.progress();
         let began = Effort::now(tick.context);
         let outcome = session.advance(tick, hasher, now_us);
@@ -52,6 +55,10 @@ impl Initiator {
                 has_progressed
             }
             Err(end) => {
+                if let (SessionEnd::Paused, Some(handover)) = (&end, session.handover()) {
+                    self.paused.retain(|pair, _| tick.shared.repairs.records.lock().pairs.contains_key(pair));
+                    self.paused.insert(session.pair, handover);
+                }
                 finish(tick, &session, end, now_us);
                 true
             }

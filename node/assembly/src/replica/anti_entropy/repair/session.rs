@@ -9,7 +9,7 @@ use starling_message::{
     Destination, Fence, OperationId, PeerMessage, ReplicaFailure, SyncAnswer, SyncAsk, SyncMessage,
 };
 use starling_repair::schedule::Pair;
-use starling_repair::sync::{CompareRequest, SyncError, SyncScope, SyncSession};
+use starling_repair::sync::{CompareRequest, SyncError, SyncGoal, SyncScope, SyncSession};
 use starling_ring::HostId;
 use starling_storage::store::{Refusal, StoreError};
 use starling_storage::trees::Interval;
@@ -74,6 +74,8 @@ pub(super) struct Session {
     owners_checked_at: LogPosition,
     /// Whether rows have been sent or received.
     pub has_differences: bool,
+    pub resumed: Option<Handover>,
+    began_us: u64,
     phase: Phase,
     /// The number of the last request.
     request_number: u64,
@@ -85,6 +87,14 @@ pub(super) struct Session {
     build_time_us: u64,
     /// Since when the session has been waiting for either side to hash.
     hashing_wait_since_us: Option<u64>,
+}
+
+/// What a paused session hands to the next session of its pair.
+#[derive(Clone, Copy)]
+pub(super) struct Handover {
+    goal: SyncGoal,
+    since_us: u64,
+    owners: LogPosition,
 }
 
 /// How a session ended.
@@ -128,6 +138,8 @@ impl Session {
             owners: LogPosition::ZERO,
             owners_checked_at: LogPosition::ZERO,
             has_differences: false,
+            resumed: None,
+            began_us: now_us,
             phase: Phase::Hashing,
             request_number: 0,
             sent_us: now_us,
@@ -151,6 +163,10 @@ impl Session {
     pub fn wait(&self, now_us: u64) -> Duration {
         let wait_us = self.resend_at_us.checked_sub(now_us).unwrap_or(POLL_INTERVAL_MAX_US);
         Duration::from_micros(wait_us.min(POLL_INTERVAL_MAX_US))
+    }
+
+    pub fn handover(&self) -> Option<Handover> {
+        Some(Handover { goal: self.protocol.as_ref()?.goal()?, since_us: self.since_us, owners: self.owners })
     }
 
     pub fn is_waiting_for_hashing(&self) -> bool {
@@ -208,8 +224,9 @@ impl Session {
         self.owners_checked_at = cluster.metadata.position;
         let ranges = ranges_to_compare(cluster, self.pair)?;
         self.protocol = Some(if trees.journal(table).is_some() {
-            self.since_us = now_us;
-            SyncSession::with_journals(scope, ranges, peer)
+            let resumed = self.resumed.filter(|resumed| resumed.owners == self.owners);
+            self.since_us = resumed.map_or(now_us, |resumed| resumed.since_us);
+            SyncSession::with_journals(scope, ranges, peer, resumed.map(|resumed| resumed.goal))
         } else {
             SyncSession::new(scope, ranges)
         });
@@ -245,7 +262,7 @@ impl Session {
     /// Sends the protocol's next request, or ends the session if nothing is left to compare.
     fn send_next(&mut self, tick: &mut Tick, hasher: &mut Hasher, now_us: u64) -> Result<(), SessionEnd> {
         let protocol = self.protocol.as_mut().expect(HAS_PROTOCOL);
-        if now_us >= self.since_us + TURN_US {
+        if now_us >= self.began_us + TURN_US {
             protocol.pause();
         }
         let next = protocol.ask(&tick.context.store);
