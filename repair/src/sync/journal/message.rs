@@ -44,6 +44,8 @@ pub(crate) struct Page {
 pub(crate) struct Suspects {
     /// Written rows, which are compared one by one.
     pub rows: IntervalSet,
+    /// Their number, before neighbours were joined.
+    pub row_count: u64,
     /// Intervals of any size, which are compared by the Merkle trees.
     pub intervals: IntervalSet,
 }
@@ -132,7 +134,10 @@ mod tests {
         let responses: [(Response, &[u8]); 6] = [
             (Response::Open(opening), &[0, 1, 2, 3, 1, 8, 9, 4, 5, 1, 1, 7, 0]),
             (Response::Page(Page { stamp: 6, hashes: vec![9], has_unique: false }), &[1, 6, 1, 9, 0]),
-            (Response::Suspects(Suspects { rows: ranges(), intervals: IntervalSet::default() }), &[2, 1, 1, 7, 0, 0]),
+            (
+                Response::Suspects(Suspects { rows: ranges(), row_count: 3, intervals: IntervalSet::default() }),
+                &[2, 1, 1, 7, 0, 3, 0],
+            ),
             (Response::Sums(vec![Span { end: Payload(vec![7].into()), sum: 9 }]), &[3, 1, 1, 7, 9]),
             (Response::Save, &[4]),
             (Response::Outdated, &[5]),

@@ -29,9 +29,9 @@ const RESPONDER: usize = 1;
 const RANGES_MAX: usize = 16_384;
 /// Maximum number of intervals in a request for sums.
 const SUMS_MAX: usize = 256;
-/// Comparing one place costs about as much as hashing so many bytes of files. Once the places have cost as much as hashing the whole table, and
+/// Comparing one row costs about as much as hashing so many bytes of files. Once the rows have cost as much as hashing the whole table, and
 /// are more than `COMPARED_MIN`, the Merkle trees take over.
-const BYTES_PER_PLACE: u64 = 1 << 10;
+const BYTES_PER_ROW: u64 = 1 << 10;
 const COMPARED_MIN: u64 = 4_096;
 
 const UNEXPECTED: SyncError = SyncError::Malformed("the response does not match the request");
@@ -71,7 +71,7 @@ pub struct SyncGoal {
     runs: [u64; 2],
     /// The ends of the journals when the first of these sessions began.
     ends: [u64; 2],
-    /// The number of places that these sessions have compared row by row.
+    /// The number of written rows that these sessions have compared.
     compared: u64,
 }
 
@@ -206,9 +206,9 @@ impl JournalComparison {
             (Request::Suspects { .. }, Response::Suspects(suspects)) => {
                 self.point.ranges = self.point.ranges.without(&suspects.intervals);
                 places.rows = suspects.rows.intersection(&self.point.ranges).intervals().to_vec();
-                self.goal.compared += places.rows.len() as u64;
+                self.goal.compared = self.goal.compared.saturating_add(suspects.row_count);
                 if self.goal.compared > limit(Limit::RepairSpans, COMPARED_MIN)
-                    && self.goal.compared * BYTES_PER_PLACE > journal.file_bytes()
+                    && self.goal.compared > journal.file_bytes() / BYTES_PER_ROW
                 {
                     self.matcher = Matcher::new(self.goal.ends.map(|end| end..end));
                     (self.point.ranges, places.rows) = Default::default();

@@ -91,8 +91,13 @@ fn suspects(journal: &Journal<'_>, offsets: Range<u64>, hashes: &[u64]) -> Resul
         Some(hash) if hashes.binary_search(&hash).is_err() => Ok(()),
         _ => entry.add_intervals(if entry.token().is_some() { &mut rows } else { &mut intervals }),
     })?;
-    let suspects =
-        Suspects { rows: IntervalSet::new(journal.join_neighbours(rows)?), intervals: IntervalSet::new(intervals) };
+    rows.sort_unstable();
+    rows.dedup();
+    let suspects = Suspects {
+        row_count: rows.len() as u64,
+        rows: IntervalSet::new(journal.join_neighbours(rows)?),
+        intervals: IntervalSet::new(intervals),
+    };
     Ok(if is_stored { Response::Suspects(suspects) } else { Response::Outdated })
 }
 

@@ -45,6 +45,11 @@ impl Allowance {
     const INTERVALS_PER_PASS: u64 = 30 * 24 * 60;
     const BYTES_PER_INTERVAL: u64 = 1 << 20;
 
+    /// Keeps enough for about two more passes, because this pass may have missed the changes that have earned the allowance.
+    fn end_pass(&mut self, read_bytes: u64) {
+        self.0 = self.0.min(Self::FIRST.0.saturating_add_unsigned(2 * read_bytes));
+    }
+
     /// Adds the allowance for one [`INTERVAL_MIN`], in which the table's files have gone from one size to another.
     fn earn(&mut self, before_bytes: u64, disk_bytes: u64) {
         let earned = Self::BYTES_PER_INTERVAL
@@ -202,7 +207,7 @@ impl Survey {
         if stepped.is_ok() && !pass.walk.is_done() {
             schedule.passes.push_back(pass);
         } else {
-            allowance.0 = allowance.0.min(Allowance::FIRST.0);
+            allowance.end_pass(pass.total.bytes);
             schedule.due.insert(pass.table, Instant::now() + INTERVAL_MIN);
         }
         Some(stepped.unwrap_or(0))
@@ -328,5 +333,21 @@ impl Amount {
         self.rows += other.rows;
         self.tombstones += other.tombstones;
         self.deleted_cells += other.deleted_cells;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_table_is_read_again_when_it_has_grown_and_otherwise_about_once_a_month() {
+        const GIB: u64 = 1 << 30;
+        let (mut idle, mut grown) = (Allowance::FIRST, Allowance::FIRST);
+        (0..24 * 60).for_each(|_| idle.earn(1_000 * GIB, 1_000 * GIB));
+        assert_eq!(idle.0 >> 30, 34, "GiB in a day");
+        grown.earn(GIB, 2 * GIB);
+        grown.end_pass(GIB);
+        assert_eq!(grown.0 >> 30, 2);
     }
 }

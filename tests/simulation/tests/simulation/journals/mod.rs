@@ -231,7 +231,7 @@ fn paused_sessions_reach_their_goal_while_faster_writes_go_on() {
 #[test]
 fn many_missed_writes_to_a_small_table_are_left_to_the_trees() {
     let mut pair = loaded(1, 0);
-    (2..22).for_each(|timestamp_us| pair[0].apply(&Vec::from_iter((0..5_000).map(|row| write(4 * row, timestamp_us)))));
+    (2..22).for_each(|timestamp_us| pair[0].apply(&Vec::from_iter((0..5_000).map(|row| write(row, timestamp_us)))));
     let [read, _] = repair(&mut pair);
     assert!(read < 4 * 5_000 && are_equal(&pair), "{read} rows were read");
 }
@@ -248,12 +248,14 @@ fn missed_rows_under_a_long_key_travel_in_small_messages_and_together() {
         mutation
     };
     let (mut pair, mut row_bytes) = (loaded(1, 0), 0);
-    (0..40).for_each(|number| pair[1].apply(&[batch(250 * number, 1, 1)]));
+    (0..16).for_each(|number| pair[1].apply(&[batch(250 * number, 1, 1)]));
     session(&mut pair, &Interval::ALL, |_, session| {
         row_bytes = session.stats().row_bytes;
         true
     });
-    assert!(row_bytes < 10_000 * 50 && are_equal(&pair), "{row_bytes} bytes");
+    assert!(row_bytes < 4_000 * 50 && are_equal(&pair), "{row_bytes} bytes");
+    pair.iter().for_each(|replica| (16..40).for_each(|number| replica.apply(&[batch(250 * number, 1, 1)])));
+    repair(&mut pair);
     // These rows are too far apart to be joined.
     (0..40).for_each(|number| pair[1].apply(&[batch(250 * number, 5, 2)]));
     repair(&mut pair);

@@ -60,14 +60,12 @@ pub(super) fn removed(script: &Script) -> u64 {
 fn an_entry_whose_coordinator_died_before_the_row_shows_nothing() {
     let mut script = with_view(3, VIEW);
     script.intercept(|message| {
-        if message.step == Step::Write && message.is_answer && message.to == 0 {
-            Treatment::KillReceiver
-        } else {
-            Treatment::Deliver
-        }
+        if message.step == Step::Write && message.is_answer { Treatment::KillReceiver } else { Treatment::Deliver }
     });
     assert_eq!(script.ask(0, cql("INSERT INTO sim.t (p, k) VALUES (1, 1)")), Reply::Lost);
     script.deliver_all();
+    // An answer that is still in flight would kill the node again.
+    script.run_for(100);
     script.start(&[0]);
     assert_eq!(shown(&mut script, 1, "k"), NO_ROWS);
     script.finish();
