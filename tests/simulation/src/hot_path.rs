@@ -129,10 +129,11 @@ pub fn run(nodes: usize, kind: Kind, requests: u64) -> Result<()> {
             path.carry_out(Kind::Append, (PARTITIONS * PARTITION_ROWS).next_multiple_of(TOGETHER))?;
         }
     }
-    // This starts the journals, as in a running cluster.
+    // This starts the journals, as in a running cluster. A single node has none.
     path.machines
         .iter()
         .filter_map(|machine| machine.life.as_ref())
+        .filter(|_| nodes > 1)
         .for_each(|life| _ = life.node.step(NodeJob::Watermark));
     path.carry_out(kind, WARMUP)?;
     path.counts = true;

@@ -13,7 +13,7 @@ use starling_simulation::hot_path::{self, Kind};
 const NOTED: [(&str, usize, Kind, f64); 6] = [
     ("write, one node", 1, Kind::Write, 24.2),
     ("read, one node", 1, Kind::Read, 15.7),
-    ("write, three nodes", 3, Kind::Write, 56.0),
+    ("write, three nodes", 3, Kind::Write, 54.0),
     ("read, three nodes", 3, Kind::Read, 41.9),
     ("slice of 100 rows, one node", 1, Kind::Slice, 1113.5),
     ("slice of 100 rows, three nodes", 3, Kind::Slice, 1760.9),
