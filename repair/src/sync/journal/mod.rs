@@ -33,10 +33,12 @@ const SUMS_MAX: usize = 256;
 /// are more than `COMPARED_MIN`, the Merkle trees take over.
 const BYTES_PER_ROW: u64 = 1 << 10;
 const COMPARED_MIN: u64 = 4_096;
+/// A goal is extended once a journal has grown beyond it by this fraction of the journal's limit.
+const EXTENSION_SHARE: u64 = 8;
 
 const UNEXPECTED: SyncError = SyncError::Malformed("the response does not match the request");
 
-/// What the session has to do next.
+/// The session's next step.
 pub(super) enum Next {
     /// Send this request.
     Ask(CompareRequest),
@@ -73,6 +75,8 @@ pub struct SyncGoal {
     ends: [u64; 2],
     /// The number of written rows that these sessions have compared.
     compared: u64,
+    /// Whether `ends` has moved on during a long comparison of the Merkle trees. That comparison must not begin again.
+    is_extended: bool,
 }
 
 /// The initiator's state.
@@ -80,7 +84,7 @@ pub struct SyncGoal {
 pub(super) struct JournalComparison {
     peer: HostId,
     stage: Stage,
-    /// The ranges that the replicas share. In [`Stage::Trees`], only those that are left to compare.
+    /// The ranges that the replicas share. In [`Stage::Trees`], only the ranges that are left to compare.
     ranges: IntervalSet,
     /// The sync point that holds so far, and the stored point at which the session began.
     point: SyncPoint,
@@ -167,7 +171,9 @@ impl JournalComparison {
 
     /// A pause must not make the next session repeat all of this session's work.
     fn may_pause(&self) -> bool {
-        self.wants_pause && self.has_progressed && !self.has_skipped_entries
+        // The trees get a step before the goal can be extended again.
+        let is_turn_of_trees = self.stage == Stage::Journals && self.point.offsets == self.goal.ends;
+        self.wants_pause && self.has_progressed && !self.has_skipped_entries && !is_turn_of_trees
     }
 
     fn saving(&self) -> Request {
@@ -207,7 +213,8 @@ impl JournalComparison {
                 self.point.ranges = self.point.ranges.without(&suspects.intervals);
                 places.rows = suspects.rows.intersection(&self.point.ranges).intervals().to_vec();
                 self.goal.compared = self.goal.compared.saturating_add(suspects.row_count);
-                if self.goal.compared > limit(Limit::RepairSpans, COMPARED_MIN)
+                if !self.goal.is_extended
+                    && self.goal.compared > limit(Limit::RepairSpans, COMPARED_MIN)
                     && self.goal.compared > journal.file_bytes() / BYTES_PER_ROW
                 {
                     self.matcher = Matcher::new(self.goal.ends.map(|end| end..end));
@@ -226,7 +233,8 @@ impl JournalComparison {
 
     fn open(&mut self, journal: &Journal<'_>, openings: [&Opening; 2]) {
         self.first_point = SyncPoint::common(openings);
-        let without_ranges = SyncPoint { offsets: openings.map(|side| side.offsets.end), ..SyncPoint::default() };
+        let ends = openings.map(|side| side.offsets.end);
+        let without_ranges = SyncPoint { offsets: ends, ..SyncPoint::default() };
         let mut point =
             SyncPoint { runs: openings.map(|side| side.run), ..self.first_point.clone().unwrap_or(without_ranges) };
         if Flaw::SyncPointCoversNewRanges.is_planted() && !point.ranges.intervals().is_empty() {
@@ -236,7 +244,14 @@ impl JournalComparison {
         // Records are kept from the start of the last session on, because the responder may miss the end of a session.
         journal.release(self.peer, point.offsets[INITIATOR]);
         if self.goal.runs != point.runs || self.first_point.is_none() {
-            self.goal = SyncGoal { runs: point.runs, ends: openings.map(|side| side.offsets.end), compared: 0 };
+            self.goal = SyncGoal { runs: point.runs, ends, ..SyncGoal::default() };
+        }
+        let has_grown = |side: usize| {
+            journal.exceeds_limit(ends[side].saturating_sub(point.offsets[side]).saturating_mul(EXTENSION_SHARE))
+        };
+        if point.offsets == self.goal.ends && (has_grown(INITIATOR) || has_grown(RESPONDER)) {
+            // Otherwise the journals would overflow before the trees are compared, which voids the sync point.
+            (self.goal.ends, self.goal.is_extended) = (ends, true);
         }
         self.matcher = Matcher::new([INITIATOR, RESPONDER].map(|side| point.offsets[side]..self.goal.ends[side]));
         (self.stage, self.point) = (Stage::Journals, point);

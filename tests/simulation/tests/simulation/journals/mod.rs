@@ -261,3 +261,27 @@ fn missed_rows_under_a_long_key_travel_in_small_messages_and_together() {
     repair(&mut pair);
     assert!(are_equal(&pair));
 }
+
+#[test]
+fn a_comparison_of_trees_ends_although_more_is_written_than_the_journals_hold() {
+    shrink_limits(&[(Limit::KnownLeaves, 4), (Limit::RepairDigests, 8)]);
+    let (mut pair, mut goal) = (loaded(1, 10_000), None);
+    pair[0].apply(&Vec::from_iter((0..1_000).map(|row| write(10 * row, 2))));
+    pair[0].restart_journal();
+    let journal_end = |replica: &Replica| replica.store.trees().journal(TABLE).unwrap().offsets().end;
+    let start = journal_end(&pair[0]);
+    let sessions = (3..1_000).position(|timestamp_us| {
+        for replica in &pair {
+            replica.apply(&Vec::from_iter(
+                (0..10).map(|row| write(40 * (timestamp_us as u64 + 25 * row) % 10_000, timestamp_us)),
+            ));
+            replica.trim();
+        }
+        resume(&mut pair, &Interval::ALL, &mut goal, |_, session| {
+            session.pause();
+            true
+        })
+    });
+    assert!(sessions.is_some() && are_equal(&pair), "{sessions:?}");
+    assert!(journal_end(&pair[0]) - start > 4 << 10, "too little was written");
+}
