@@ -28,6 +28,9 @@ struct Judging {
     unmatched: Vec<StoredEntry>,
     /// The stamp time at which the pass began.
     began_us: i64,
+    /// The number of entries with which the pass began, and the size of the rows that it has read, in bytes.
+    entry_count: u64,
+    size_bytes: u64,
 }
 
 pub(super) fn judge(work: &mut Work<'_>, mut entries: Vec<StoredEntry>, now_s: i64) {
@@ -46,11 +49,12 @@ fn begin_pass(work: &mut Work<'_>, entries: Vec<StoredEntry>, level: Consistency
     let rows =
         RowFetch::new(&work.plan.base, entries.iter().flat_map(|entry| &entry.rows).cloned(), now_s).with_deletions();
     let began_us = work.context().clock.stamp_now().cast_signed();
-    judge_read_rows(work, Judging { entries, rows, level, stale: Vec::new(), unmatched: Vec::new(), began_us });
+    let (stale, unmatched, entry_count) = (Vec::new(), Vec::new(), entries.len() as u64);
+    judge_read_rows(work, Judging { entries, rows, level, stale, unmatched, began_us, entry_count, size_bytes: 0 });
 }
 
 fn judge_read_rows(work: &mut Work<'_>, mut judging: Judging) {
-    let Judging { entries, rows, level, stale, unmatched, began_us } = &mut judging;
+    let Judging { entries, rows, level, stale, unmatched, began_us, .. } = &mut judging;
     let keeps_tombstones = work.plan.base.options.gc_grace_s >= FUTURE_GRACE_S_MIN;
     for entry in entries.extract_if(.., |entry| !entry.rows.iter().any(|row| rows.is_pending(row))) {
         match work.plan.standing(&entry, rows) {
@@ -71,6 +75,7 @@ fn judge_read_rows(work: &mut Work<'_>, mut judging: Judging) {
     if let Some(command) = rows.next_command() {
         return work.read(command, judging.level, |work, found| {
             work.upkeep.sweep.charge(0, work.size_bytes);
+            judging.size_bytes += work.size_bytes;
             judging.rows.feed(found, None);
             judge_read_rows(work, judging);
         });
@@ -89,7 +94,7 @@ fn judge_read_rows(work: &mut Work<'_>, mut judging: Judging) {
     let removals = judging.stale.into_iter().map(|entry| work.plan.removal(entry, wall_s, linger_s, stamp)).collect();
     work.write(removals, EntryLevel::Unhinted, move |work| {
         work.count(|counts| counts.entries_removed += count);
-        work.upkeep.sweep.note_removals(count);
+        work.upkeep.sweep.note_removals(count, judging.size_bytes * count / judging.entry_count);
         judge_unmatched(work, judging.unmatched, now_s);
     });
 }

@@ -52,9 +52,11 @@ impl Sweep {
         self.lap_at_ms = self.lap_at_ms.min(at_ms);
     }
 
-    pub fn note_removals(&mut self, count: u64) {
-        self.credit += count.cast_signed() * CREDIT_PER_REMOVAL * WRITES_PER_ENTRY;
-        self.allow(count.cast_signed() * SLOW_ENTRIES_PER_WRITE);
+    /// Credits the walk for removed entries, and for the bytes of their rows.
+    pub fn note_removals(&mut self, count: u64, size_bytes: u64) {
+        let entries = cost(count, size_bytes);
+        self.credit += entries * CREDIT_PER_REMOVAL * WRITES_PER_ENTRY;
+        self.allow(entries * SLOW_ENTRIES_PER_WRITE);
     }
 
     fn allow(&mut self, entries: i64) {
@@ -63,7 +65,7 @@ impl Sweep {
 
     /// Charges the walk for the entries and bytes that its batch has read.
     pub fn charge(&mut self, entries: usize, size_bytes: u64) {
-        let entries = (entries as u64 + size_bytes / BYTES_PER_ENTRY).cast_signed();
+        let entries = cost(entries as u64, size_bytes);
         match self.is_on_credit {
             Some(true) => self.credit -= entries * WRITES_PER_ENTRY,
             Some(false) => self.allowance -= entries,
@@ -100,6 +102,11 @@ impl Sweep {
     }
 }
 
+/// The cost of reading entries and their rows, in entries.
+fn cost(entries: u64, size_bytes: u64) -> i64 {
+    (entries + size_bytes / BYTES_PER_ENTRY).cast_signed()
+}
+
 pub(super) fn remove_reported(work: &mut Work<'_>, now_s: i64) {
     let now_ms = work.now_ms();
     if now_ms >= work.upkeep.sweep.reported_at_ms {
@@ -133,4 +140,17 @@ pub(super) fn begin_batch(work: &mut Work<'_>, now_s: i64) {
             Err(error) => work.fail(&error),
         }
     });
+}
+
+#[test]
+fn a_walk_that_finds_half_of_the_entries_stale_goes_on_at_any_row_size() {
+    for row_bytes in [0, 1 << 10, 100 << 10] {
+        let (mut sweep, rows) = (Sweep::default(), u64::from(BATCH_ROWS));
+        sweep.note_writes(rows * WRITES_PER_ENTRY.unsigned_abs());
+        for _ in 0..10 {
+            assert_eq!(sweep.next_batch(0), Some(BATCH_ROWS), "rows of {row_bytes} bytes");
+            sweep.charge(0, rows * row_bytes);
+            sweep.note_removals(rows / 2, rows / 2 * row_bytes);
+        }
+    }
 }
