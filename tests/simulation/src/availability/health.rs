@@ -22,8 +22,6 @@ pub(crate) struct Health {
     pub(super) injected_us: u64,
     /// The last time at which each node's clock was wrong. Such a node still counts as a replica.
     wrong_clock_us: BTreeMap<usize, u64>,
-    /// The last time at which more than half of the clocks were ahead.
-    pub(super) most_ahead_us: Option<u64>,
     /// The number of requests that had to succeed while another node or link had a fault.
     pub judged: u64,
 }
@@ -109,11 +107,6 @@ impl World {
             if is_faulty {
                 self.health.note(node, node, now_us);
             }
-        }
-        let is_ahead =
-            |machine: &&Machine| has_wrong_clock(machine) && machine.clock.ahead_us.load(Ordering::Relaxed) > 0;
-        if 2 * self.machines.iter().filter(is_ahead).count() > self.shape.nodes {
-            self.health.most_ahead_us = Some(now_us);
         }
         self.network.cuts().for_each(|(from, to)| self.health.note(from, to, now_us));
     }

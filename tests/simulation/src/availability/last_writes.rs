@@ -5,7 +5,6 @@ use std::collections::BTreeMap;
 use starling_ring::ConsistencyLevel;
 
 use super::table::{Kind, Probe};
-use crate::world::World;
 
 /// Good clocks may order two writes wrongly if less than this lies between them, in microseconds.
 const SKEW_US: u64 = 4_000_000;
@@ -17,8 +16,6 @@ struct Write {
     ended_us: u64,
     /// Whether all replicas were healthy.
     has_reached_all: bool,
-    /// Whether most clocks were ahead. A driver's right timestamp then looks like one that was chosen to lose.
-    has_wrong_majority: bool,
 }
 
 impl Write {
@@ -31,7 +28,6 @@ impl Write {
         let is_of_driver = |write: &Write| write.probe.kind == Kind::WriteWithDriverTimestamp;
         self.probe.key == earlier.probe.key
             && self.probe.began_us > earlier.ended_us + SKEW_US
-            && !(is_of_driver(self) && self.has_wrong_majority)
             && self.is_at_quorum()
             && (earlier.is_at_quorum() || self.has_reached_all)
             && (is_of_driver(self) || !is_of_driver(earlier))
@@ -43,9 +39,8 @@ impl Write {
 pub(super) struct LastWrites(BTreeMap<i64, Write>);
 
 impl LastWrites {
-    pub fn acknowledged(&mut self, value: i64, probe: Probe, world: &World, has_reached_all: bool) {
-        let has_wrong_majority = world.health.most_ahead_us.is_some_and(|at_us| probe.began_us < at_us + SKEW_US);
-        self.0.insert(value, Write { probe, ended_us: world.now(), has_reached_all, has_wrong_majority });
+    pub fn acknowledged(&mut self, value: i64, probe: Probe, ended_us: u64, has_reached_all: bool) {
+        self.0.insert(value, Write { probe, ended_us, has_reached_all });
     }
 
     /// The write that a read at QUORUM has lost, if it shows this value.

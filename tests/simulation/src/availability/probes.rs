@@ -155,7 +155,7 @@ impl Workload for Probes {
             (Some(_), Kind::Write | Kind::WriteWithDriverTimestamp) => {
                 let cluster = world.view_of(probe.coordinator);
                 let has_reached_all = cluster.is_some_and(|cluster| probe.has_replicas(world, &cluster, All));
-                self.last_writes.acknowledged(value, probe, world, has_reached_all);
+                self.last_writes.acknowledged(value, probe, world.now(), has_reached_all);
                 None
             }
             (Some(rows), Kind::Read) if probe.level == Quorum => {
