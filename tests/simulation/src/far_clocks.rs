@@ -6,7 +6,7 @@ use starling_assembly::client::ClientRequest;
 use starling_assembly::{ClockFinding, ClockSurvey};
 
 use crate::features::Feature;
-use crate::machine::Life;
+use crate::machine::{Life, Machine};
 use crate::platform::EPOCH_US;
 use crate::random::Random;
 use crate::world::{Event, Phase, World};
@@ -38,13 +38,15 @@ impl World {
         FAR_LEADS_S.contains(&self.shape.clock_lead_s())
     }
 
-    /// Tells the oracle that earlier hints may have expired while most clocks were a year ahead. The other nodes follow those clocks.
-    pub(crate) fn forget_expired_hints(&mut self) {
+    /// Tells the oracle that a node whose clock was a year ahead may have let earlier hints expire. If most clocks are that far
+    /// ahead, all nodes follow them.
+    pub(crate) fn forget_expired_hints(&mut self, node: usize) {
         let expired_ms = (EPOCH_US as u64 + self.now()) / 1_000 + DAY_S as u64 * 1_000;
         if self.shape.clock_lead_s() > DAY_S {
-            self.machines
-                .iter_mut()
-                .for_each(|machine| machine.kept_hints.retain(|(hint, _)| hint.created_ms > expired_ms));
+            let is_far = |machine: &&Machine| machine.clock.ahead_us.load(Ordering::Relaxed) > DAY_S * 1_000_000;
+            let are_most_far = 2 * self.machines.iter().filter(is_far).count() > self.shape.nodes;
+            let affected = if are_most_far { &mut self.machines[..] } else { &mut self.machines[node..=node] };
+            affected.iter_mut().for_each(|machine| machine.kept_hints.retain(|(hint, _)| hint.created_ms > expired_ms));
         }
     }
 

@@ -80,7 +80,7 @@ impl World {
                 }
             }
             Fault::Clock { node, ahead_us } => {
-                self.forget_expired_hints();
+                self.forget_expired_hints(node);
                 self.machines[node].clock.ahead_us.store(ahead_us, Ordering::Relaxed);
             }
             Fault::Newcomer { ahead_us } if self.newest_metadata().is_some_and(|known| known.can_move_ranges()) => {
@@ -95,7 +95,7 @@ impl World {
     pub(crate) fn correct_clock(&mut self, node: usize, restarts: bool) {
         let now = self.now();
         self.trace.add_line(now, format_args!("the clock of node {node} is corrected"));
-        self.forget_expired_hints();
+        self.forget_expired_hints(node);
         if restarts && matches!(self.phase, Phase::Setup | Phase::Faults) {
             self.power_cycle(&[node], 300_000);
         }
