@@ -3,6 +3,7 @@
 use std::sync::atomic::Ordering;
 
 use starling_assembly::Node;
+use starling_planted::Bug;
 
 use crate::oracle;
 use crate::world::{Event, Phase, World};
@@ -49,6 +50,10 @@ impl World {
             // A write in flight may arrive after a comparison, and the next regular one may be hours away.
             if !is_open && self.now() >= self.rounds_when_equal.1 + COMPARE_INTERVAL_US / self.shape.pace {
                 self.rounds_when_equal.1 = self.now();
+                if self.shape.is_calm && self.options.plant == Some(Bug::FoldDropsDeletions) {
+                    // This bug changes rows without a write, so no journal lists them. The remedy is `starling admin repair --verify`.
+                    nodes.iter().for_each(|node| node.anti_entropy.verify_now(|_| true));
+                }
                 nodes.iter().for_each(|node| _ = node.anti_entropy.compare_now(|_| true));
             }
             return self.after(CHECK_INTERVAL_US, Event::CompareReplicas);

@@ -88,8 +88,7 @@ fn check_bug(bug: Bug) -> Report {
         assert!(control.violations.is_empty(), "the focus {} fails without {name}: {control:?}", focus.name());
     }
     let calm = run(0, bug.scenario(), RunOptions { plant: Some(bug), is_calm: true, ..RunOptions::default() });
-    // This bug changes a row on one replica without a write, and only the scrub repairs that.
-    assert!(calm.is_harmless() || bug == Bug::FoldDropsDeletions, "{name} shows without faults: {:?}", calm.violations);
+    assert!(calm.is_harmless(), "{name} shows without faults: {:?}", calm.violations);
     found
 }
 
