@@ -350,6 +350,8 @@ impl World {
                 .health_problem()
                 .or_else(kept)
                 .or_else(|| self.movement_problem())
+                // Change streams rest while the replicas converge, so their outboxes are not the cause.
+                .or_else(|| self.convergence_problem().filter(|_| self.phase == Phase::Convergence))
                 .or_else(|| self.unfinished_workload())
                 .or_else(|| self.unpurged_companion())
                 .or_else(|| self.convergence_problem().filter(|_| self.phase != Phase::Final))
