@@ -1,6 +1,6 @@
 //! What comparing costs follows what differs.
 
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use starling_driver::ConsistencyLevel::{All, One};
 
@@ -14,10 +14,10 @@ fn the_cost_follows_the_difference() {
     replicas.write(&(0..rows).collect::<Vec<_>>(), Some(0), All);
     let data_bytes = rows as f64 * 300.0;
     replicas.compare();
+    // Each step of a comparison also takes a step of the hashing, if any is left.
     wait_until("the loaded table is hashed in the background", || {
         let before = replicas.counters();
         replicas.compare();
-        std::thread::sleep(Duration::from_millis(500));
         replicas.counters().since(before).leaves_hashed == 0.0
     });
     println!("{rows} rows, {:.0} MB", data_bytes / 1e6);
