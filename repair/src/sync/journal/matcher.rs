@@ -20,7 +20,7 @@ pub(super) fn page_bytes() -> u64 {
     256 * limit(Limit::RepairDigests, DIGESTS_MAX) as u64
 }
 
-/// What the matcher needs next from one side.
+/// The matcher's next request to one replica.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Need {
     /// The page with these offsets.

@@ -17,7 +17,7 @@ const LIST_BYTES_MAX: usize = 12 << 10;
 /// All rows. No clustering key begins with 0xFF.
 pub(super) const ALL_ROWS: Slice = Slice { start: Bytes::new(), end: Bytes::from_static(&[0xFF]) };
 
-/// Sorts slices, and joins those that overlap or touch.
+/// Sorts slices, and joins overlapping or adjacent slices.
 pub(super) fn normalize(slices: &mut Vec<Slice>) {
     slices.retain(|slice| slice.start < slice.end);
     slices.sort_by(|a, b| a.start.cmp(&b.start));

@@ -21,7 +21,7 @@ const SHORT_KEY_BYTES: usize = 32;
 /// The hash of an entry that equals no entry of another replica.
 const UNIQUE: u64 = 0;
 
-/// What an entry says.
+/// The kind of a journal entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::trees) enum Kind {
     /// Some rows of a partition were written.

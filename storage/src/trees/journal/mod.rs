@@ -1,5 +1,5 @@
 //! A table's journal lists its recent writes: the keys of each write, and a hash of it. Repair compares two replicas' journals, and
-//! reads only the rows of the entries that one of them lacks. See docs/ANTI-ENTROPY.md.
+//! reads only the rows of the entries that one journal lacks. See docs/ANTI-ENTROPY.md.
 //!
 //! A journal takes the place of the table's dirty marks. Its entries make leaves stale in the background ([`invalidation`]), and a
 //! stale leaf is hashed only when its sum is needed ([`refresh`]). Any thread may commit, but only one thread at a time may use a [`Journal`].
@@ -146,7 +146,7 @@ impl Journal<'_> {
         Ok(())
     }
 
-    /// Sorts the intervals of written rows, and joins those that have only a few stored rows of their partition between them.
+    /// Sorts the intervals of written rows. Joins two intervals of a partition if only a few stored rows lie in between.
     ///
     /// # Errors
     /// If the disk fails.

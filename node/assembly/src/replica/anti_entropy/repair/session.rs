@@ -89,7 +89,7 @@ pub(super) struct Session {
     hashing_wait_since_us: Option<u64>,
 }
 
-/// What a paused session hands to the next session of its pair.
+/// The state that a paused session hands to the next session of its pair.
 #[derive(Clone, Copy)]
 pub(super) struct Handover {
     goal: SyncGoal,
