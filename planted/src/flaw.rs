@@ -8,6 +8,8 @@ pub enum Flaw {
     JournalHashesOnlyKeys,
     /// Equal journal entries count as equal rows, even if the write is older than the purge horizon.
     JournalTrustsOldWrites,
+    /// The purge of a tombstone with a future timestamp does not have its rows compared.
+    PurgeWithoutComparison,
     /// A deleted or streamed range gets no journal entry.
     JournalOmitsRanges,
     /// A journal is trimmed before the leaves of its entries are stale.

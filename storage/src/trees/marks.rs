@@ -250,6 +250,13 @@ impl CommitMarks<'_> {
         self.records[record].2.add_interval(Kind::Stale, &Interval { end: key::successor(&start), start });
     }
 
+    /// Has repair compare the rows that a write of this partition would change.
+    pub(crate) fn request_comparison(&mut self, table: TableRef, partition: &Partition) {
+        if let Some(record) = self.record_of(table).filter(|_| !Flaw::PurgeWithoutComparison.is_planted()) {
+            self.records[record].2.add_write(0, partition, None);
+        }
+    }
+
     /// Adds the journal records to the batch. Call it last, before the batch is written.
     pub(crate) fn finish(&mut self, batch: &mut Batch) {
         self.records.drain(..).for_each(|(table, marks, record)| marks.journal.append(table, record, batch));

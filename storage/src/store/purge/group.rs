@@ -12,6 +12,7 @@ use bytes::Bytes;
 
 use super::dropped_columns::strip;
 use super::index::Section;
+use super::postdated::{Postdated, naming_row};
 use super::row_list::{ALL_ROWS, normalize};
 use super::touches::{Touch, Touches};
 use super::{PurgeProgress, PurgeRules};
@@ -80,6 +81,7 @@ struct RowChange {
     touch: Option<Touch>,
     freed_bytes: usize,
     had_dropped_columns: bool,
+    was_postdated: bool,
 }
 
 /// Partitions that are purged together, so that they share the shards' locks.
@@ -229,7 +231,8 @@ impl Purger<'_> {
         outcome
     }
 
-    /// Reads the next slices with one cursor, and returns whether it has reached their end. `later` gets the rows to file in each section, with the number of the last of those rows.
+    /// Reads the next slices with one cursor, and returns whether it has reached their end.
+    /// `later` gets the rows to file in each section, and the number of the last filed row.
     fn read_rows(
         &self,
         snapshot: &dyn Snapshot,
@@ -322,7 +325,14 @@ impl Purger<'_> {
             let kept = (!is_empty).then(|| row.to_stored(0));
             let freed_bytes =
                 kept.as_ref().map_or(key.len() + value.len(), |kept| value.len().saturating_sub(kept.len()));
-            RowChange { key: key.to_vec(), value: is_changed.then_some(kept), touch, freed_bytes, had_dropped_columns }
+            RowChange {
+                key: key.to_vec(),
+                value: is_changed.then_some(kept),
+                touch,
+                freed_bytes,
+                had_dropped_columns,
+                was_postdated: Postdated(self.rules.purge_before_s).is_in_row(&before),
+            }
         });
         Ok((change, self.visits(RowTimes::of(&row).purge_from_s, stub_from_s, Some(&row))))
     }
@@ -409,6 +419,9 @@ impl Purger<'_> {
                 (progress.keys, step.freed_bytes) = (progress.keys + 1, step.freed_bytes + change.freed_bytes);
                 self.put(changes, Space::Rows, &change.key, value.clone(), change.had_dropped_columns);
             }
+            if change.was_postdated {
+                changes.marks.request_comparison(self.rules.table, &naming_row(&change.key)?);
+            }
             self.touch(changes, (Space::Rows, &change.key), change.touch)
         };
         let (Some((header, _)), Some(first), Some(last)) = (&job.begun, job.changes.first(), job.changes.last()) else {
@@ -474,6 +487,9 @@ impl Purger<'_> {
             step.freed_bytes += stored.len().saturating_sub(kept.as_ref().map_or(0, Vec::len));
             progress.keys += 1;
             self.put(changes, Space::Headers, &job.prefix, kept, had_dropped_columns);
+            if let Some(postdated) = Postdated(self.rules.purge_before_s).of_header(&job.prefix, before)? {
+                changes.marks.request_comparison(self.rules.table, &postdated);
+            }
         }
         Ok(())
     }

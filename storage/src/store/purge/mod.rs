@@ -4,6 +4,7 @@
 //! - [`index`] records where there is something to purge, and when. [`row_list`] encodes its rows.
 //! - [`pass`] works through a table's due entries of that index.
 //! - [`group`] purges partitions while they are being written.
+//! - [`postdated`] finds the purged data whose rows repair has to compare.
 //! - [`scan`] lists the partitions of an interval that the index knows nothing about yet.
 //! - [`touches`] tells a change stream about the rows that have vanished.
 //! - [`transient`] scans the tables whose writes the index leaves out.
@@ -12,6 +13,7 @@ pub(super) mod dropped_columns;
 mod group;
 pub(crate) mod index;
 mod pass;
+mod postdated;
 pub(crate) mod row_list;
 mod scan;
 mod touches;

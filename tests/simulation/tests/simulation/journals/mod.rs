@@ -8,7 +8,7 @@ use starling_planted::{Limit, shrink_limits};
 use starling_ring::Token;
 use starling_storage::engine::{Batch, Durability, Engine, Space};
 use starling_storage::key;
-use starling_storage::model::{Deletion, Partition, RangeTombstone};
+use starling_storage::model::{Deletion, Expiry, Marker, Mutation, Partition, RangeTombstone};
 use starling_storage::store::PurgeCommand;
 use starling_storage::trees::Interval;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
@@ -111,12 +111,30 @@ fn are_equal(pair: &[Replica; 2]) -> bool {
     pair[0].rows(&Interval::ALL) == pair[1].rows(&Interval::ALL)
 }
 
-/// Both replicas get the same late write, but only one of them has purged the tombstone that shadows it.
+/// Writes of each kind that shadow row 0 up to a timestamp, and are purgeable after second 5.
+fn shadowing_writes(timestamp_us: i64) -> [Mutation; 4] {
+    let deletion = Deletion { timestamp_us, local_deletion_time_s: 5, issue_stamp: 5_000_000 };
+    let mut writes = [(); 4].map(|()| write(0, 1));
+    let [whole, range, row, expired] = writes.each_mut().map(|write| &mut write.partition);
+    whole.deletion = Some(deletion);
+    range.range_tombstones.push(RangeTombstone { start: vec![0x40].into(), end: vec![0x41].into(), deletion });
+    row.rows[0].1.deletion = Some(deletion);
+    expired.rows[0].1.marker = Some(Marker { timestamp_us, expiry: Some(Expiry { ttl_s: 1, expires_at_s: 5 }) });
+    writes
+}
+
 fn late_write_converges() -> bool {
-    let (mut pair, mut deletion) = (loaded(1, 0), write(0, 1));
-    deletion.partition.deletion =
-        Some(Deletion { timestamp_us: 5_000_000, local_deletion_time_s: 5, issue_stamp: 5_000_000 });
-    pair.iter().for_each(|replica| replica.apply(&[deletion.clone()]));
+    shadowing_writes(5_000_000).iter().all(|deletion| shadowed_write_converges(deletion, 2))
+}
+
+fn write_under_future_timestamp_converges() -> bool {
+    shadowing_writes(300_000_000).iter().all(|deletion| shadowed_write_converges(deletion, 200_000_000))
+}
+
+/// Both replicas get the same write, but only one replica has purged the deletion that shadows the write.
+fn shadowed_write_converges(deletion: &Mutation, timestamp_us: i64) -> bool {
+    let mut pair = loaded(1, 0);
+    pair.iter().for_each(|replica| replica.apply(std::slice::from_ref(deletion)));
     repair(&mut pair);
     let command = PurgeCommand {
         table: TABLE,
@@ -128,7 +146,7 @@ fn late_write_converges() -> bool {
         partitions_max: 9,
     };
     pair[0].store.purger().purge(&command).unwrap();
-    pair.iter().for_each(|replica| replica.apply(&[write(0, 2)]));
+    pair.iter().for_each(|replica| replica.apply(&[write(0, timestamp_us)]));
     repair(&mut pair);
     pair[1].store.purger().purge(&command).unwrap();
     repair(&mut pair);
@@ -154,7 +172,7 @@ fn scrub_finds_lost_row() -> bool {
 
 #[test]
 fn replicas_converge_after_any_history() {
-    assert!(late_write_converges() && scrub_finds_lost_row());
+    assert!(late_write_converges() && write_under_future_timestamp_converges() && scrub_finds_lost_row());
     assert_eq!((0..crate::seed_count(SEEDS, 20_000)).find(|seed| !history_converges(*seed)), None);
 }
 
@@ -165,6 +183,7 @@ fn each_broken_rule_leaves_replicas_different() {
     let histories: fn() -> bool = || (0..SEEDS).all(history_converges);
     for (flaw, converges) in [
         (Flaw::JournalTrustsOldWrites, late_write_converges as fn() -> bool),
+        (Flaw::PurgeWithoutComparison, write_under_future_timestamp_converges),
         (Flaw::ScrubWithoutComparison, scrub_finds_lost_row),
         (Flaw::JournalHashesOnlyKeys, histories),
         (Flaw::JournalOmitsRanges, histories),
