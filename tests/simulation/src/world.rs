@@ -38,6 +38,8 @@ use crate::workloads::{RegisterLoad, Running, WideLoad, Workload};
 
 /// Interval of a node's cluster tick, in microseconds.
 pub(crate) const CLUSTER_TICK_US: u64 = 100_000;
+/// Maximum number of steps of hinted handoff in one tick.
+const HINT_STEPS: usize = 5;
 /// Interval at which a node purges tombstones and expired cells, in microseconds.
 pub(crate) const PURGE_US: u64 = 15_000_000;
 /// Request timeout of clients, in microseconds. The outcome of a write that timed out is unknown.
@@ -436,7 +438,8 @@ impl World {
             let running = life.node.clone();
             running.on_cluster_time();
             running.clock().keep_ceiling_ahead();
-            running.handoff.tick();
+            // The real job takes 20 steps in the time of a tick. With one step, a small limit of bytes would starve the delivery.
+            let _ = (0..HINT_STEPS).all(|_| running.handoff.tick());
             running.tick_transactions();
             let steps = if self.random.one_in(2) { 1 } else { SYNC_STEPS };
             run_anti_entropy(&running, steps);
