@@ -46,6 +46,8 @@ pub(super) enum Liftable {
 pub(super) struct Lifting {
     pub liftable: Liftable,
     pub level: ConsistencyLevel,
+    /// The driver's time, if the cluster has jumped away from it. The future then begins there.
+    pub since: Option<Stamp>,
     /// An upper bound of the servers' timestamps. Later timestamps are the choice of clients.
     pub until: Stamp,
     /// The monotonic time at which the write times out, in milliseconds.
@@ -106,7 +108,8 @@ impl Dispatcher {
     fn begin_lookup(&self, write: Arc<(Lifting, Mutex<Progress>)>, turn: &mut WorkBatch) {
         let Some(part) = write.1.lock().waiting.pop() else { return };
         let now = self.context.clock.stamp_now().min(part.mutation.issue_stamp.saturating_sub(1));
-        let (future_us, conflicts) = (timestamp_us(now)..=timestamp_us(write.0.until), BTreeMap::new());
+        let since = write.0.since.map_or(now, |since| since.min(now));
+        let (future_us, conflicts) = (timestamp_us(since)..=timestamp_us(write.0.until), BTreeMap::new());
         let lookup =
             Lookup { write, part, future_us, conflicts, resume: None, cut_at: None, answered: None, has_quorum: false };
         self.pause(0, turn, |this, turn| this.continue_lookup(lookup, turn));

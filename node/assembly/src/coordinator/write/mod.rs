@@ -76,12 +76,20 @@ impl Coordinator {
         level: ConsistencyLevel,
         now_us: u64,
     ) {
-        match self.context.clock.future_until().max(call.seen_until).filter(|_| !write.mutations.is_empty()) {
+        let clock = &self.context.clock;
+        let since = clock.of_former_time(call.driver_timestamp_us);
+        let until = clock.future_until().max(call.seen_until).max(since.map(|_| clock.reachable()));
+        match until.filter(|_| !write.mutations.is_empty()) {
             None => self.begin_write(cluster, call, write, level, now_us, Origin::Client(level)),
             Some(until) => {
                 let deadline_ms = now_us / 1_000 + self.context.config.settings.write_request_timeout.ms;
                 let liftable = Liftable::Defaults(call.driver_timestamp_us);
-                self.write_over_future_data(cluster, call, write, Lifting { liftable, level, until, deadline_ms });
+                self.write_over_future_data(
+                    cluster,
+                    call,
+                    write,
+                    Lifting { liftable, level, since, until, deadline_ms },
+                );
             }
         }
     }

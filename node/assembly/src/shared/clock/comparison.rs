@@ -13,6 +13,7 @@ use starling_ring::HostId;
 
 use super::applicants::UNASKED;
 use super::election::{Election, Reading, Support, Time};
+use super::former_times::FORMER;
 use super::{NodeClock, lead_us};
 use crate::shared::cluster_state::ClusterState;
 
@@ -187,7 +188,13 @@ impl NodeClock {
         let mut comparison = self.comparison.lock();
         let (wall_us, now_us) = (self.platform.wall_us(), self.platform.monotonic_us());
         let own_us = lead_us(now_us, wall_us);
+        let held = comparison.time;
         comparison.elect(now_us, own_us, self.max_skew_us);
+        if held.support > Support::Own
+            && comparison.time.lead_us > held.lead_us.saturating_add_unsigned(self.max_skew_us)
+        {
+            self.note_former_time(held.lead_us);
+        }
         self.lead_us.store(comparison.time.lead_us, Ordering::Relaxed);
         self.disputed_s.store(comparison.disputed_us(lead_us(now_us, self.passed_us)) / 1_000_000, Ordering::Relaxed);
         self.follow_time_back();
@@ -210,11 +217,13 @@ impl NodeClock {
         match message {
             ClockMessage::Ask { asked_us } => self.send(to, ClockMessage::Answer { asked_us, wall_us }),
             ClockMessage::Survey(asked_us) => {
+                self.tell_former_times(from);
                 if self.comparison.lock().time.support == Support::Majority {
                     self.send(to, ClockMessage::Answer { asked_us, wall_us: self.now_us() });
                 }
                 self.send(to, ClockMessage::Report(ClockReport { asked_us, wall_us, highest: self.highest() }));
             }
+            ClockMessage::Answer { asked_us: FORMER, wall_us } => self.learn_former_time(wall_us),
             ClockMessage::Answer { asked_us: UNASKED, wall_us } => self.note_applicant(from, wall_us),
             ClockMessage::Answer { asked_us, wall_us } => self.note_reading(from, asked_us, wall_us, None),
             ClockMessage::Report(report) => {

@@ -6,6 +6,7 @@
 mod applicants;
 mod comparison;
 mod election;
+mod former_times;
 mod future_data;
 mod stamp_time;
 mod status;
@@ -33,6 +34,7 @@ pub use survey::ClockFinding;
 use super::platform::Platform;
 use comparison::Comparison;
 use election::Support;
+use former_times::FormerTimes;
 use stored_stamps::StoredStamps;
 
 /// Key of the stored clock ceiling, an upper bound of all timestamps issued so far. The value has 8 bytes, big endian.
@@ -64,6 +66,7 @@ pub struct NodeClock {
     /// How far the clocks of the nodes that want to join are ahead, in microseconds.
     applicants: Mutex<BTreeMap<HostId, i64>>,
     stored: StoredStamps,
+    former: FormerTimes,
     /// See [`NodeClock::future_until`]; 0 for none.
     future_until: AtomicU64,
     /// The highest timestamp of a backup that was too far ahead to be restored.
@@ -100,6 +103,7 @@ impl NodeClock {
         let settings = ClockSettings { max_skew_us, ceiling_step_us: ceiling_step_us(max_skew_us) };
         let ceiling = if is_planted(Bug::ClockRestartsInPast) { 0 } else { ceiling.max(stored.latest()) };
         NodeClock {
+            former: FormerTimes::new(platform.monotonic_us()),
             platform,
             hybrid: HybridClock::new(settings, ceiling),
             stamp_time: Arc::default(),

@@ -187,3 +187,35 @@ fn one_of_two_disagreeing_clocks_expires_nothing() {
     assert!(script.ask(2, cql("INSERT INTO sim.t (p, c, v) VALUES (0, 1, 2) IF NOT EXISTS")).is_success());
     assert_eq!(values(&mut script, "v", "sim.t WHERE p = 0"), [1]);
 }
+
+#[test]
+fn a_driver_with_the_right_time_wins_while_all_clocks_are_ahead() {
+    let mut script = Script::new(Layout::of(3));
+    assert_eq!(script.ask(0, cql(TABLE)), Reply::Done);
+    set_clocks(&mut script, 3_600);
+    // Node 1 forgets the jump.
+    script.crash(1);
+    script.start(&[1]);
+    let write = |script: &mut Script, statement: &str, partition, ahead_s: i64| {
+        let timestamp_us = Some(script.now_us() + ahead_s * 1_000_000);
+        let reply = script.ask(1, Request { timestamp_us, ..on_partition(statement, partition) });
+        assert!(reply.is_success(), "{statement}: {reply:?}");
+    };
+    for (partition, (first, second, column, expected)) in CASES.iter().enumerate() {
+        assert_eq!(script.ask(0, on_partition(first, partition)), Reply::Done);
+        write(&mut script, second, partition, 0);
+        assert_eq!(values(&mut script, column, &format!("sim.t WHERE p = {partition}")), *expected, "{second}");
+    }
+    assert!(values(&mut script, "writetime(v)", "sim.t WHERE p = -1")[0] <= script.now_us());
+
+    write(&mut script, SET, 99, 0);
+    script.run_for(100);
+    write(&mut script, INSERT, 99, -1);
+    assert_eq!(values(&mut script, "v", "sim.t WHERE p = 99"), [2], "the drivers' writes keep their order");
+    write(&mut script, INSERT, 0, -60);
+    assert_eq!(values(&mut script, "v", "sim.t WHERE p = 0"), [2], "a chosen old timestamp loses");
+    script.run_for(61_000);
+    write(&mut script, SET, 0, 3_600);
+    write(&mut script, INSERT, 0, 0);
+    assert_eq!(values(&mut script, "v", "sim.t WHERE p = 0"), [2], "the drivers have confirmed the jump");
+}
