@@ -24,6 +24,12 @@ pub enum Flaw {
     SyncPointCoversNewRanges,
     /// The scrub does not have its leaves compared with the other replicas.
     ScrubWithoutComparison,
+    /// A shard gets an idle mark although an outbox has entries for it.
+    IdleMarkOfBusyShard,
+    /// A shard gets an idle mark although a quorum of nodes is missing.
+    IdleMarkWithoutQuorum,
+    /// An idle mark passes unfinished batches, proposals and range deletions.
+    IdleMarkIgnoresUnfinished,
 }
 
 #[cfg(feature = "planted")]

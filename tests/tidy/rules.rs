@@ -253,6 +253,7 @@ pub const FLOORS: &[Floors] = &[
             "shared/watermark",
             "shared/snapshot_cut",
             "shared/outbox_admission",
+            "shared/idle_marks",
             "shared/view_requests",
             "shared/view_barrier",
             "shared/troubles",

@@ -224,6 +224,7 @@ impl QueryProcessor {
                 if !sees_all {
                     read.mask();
                 }
+                read.set_idle_marks(|stream| self.context.idle_marks.shown_us(stream, &self.context.clock));
                 self.read(cluster_state, call, session, *read, level, parameters.descriptions);
             }
             Operation::Use(keyspace) => {

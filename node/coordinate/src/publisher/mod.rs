@@ -84,6 +84,12 @@ impl Publisher {
         !self.removals.is_empty()
     }
 
+    /// Whether the last pull has left nothing to publish or to remove.
+    #[doc(hidden)]
+    pub fn is_at_rest(&self) -> bool {
+        self.entries.is_empty() && self.barriers.is_empty() && self.removals.is_empty()
+    }
+
     /// Whether the outboxes have more than one block takes.
     pub fn has_backlog(&self) -> bool {
         self.cut.is_some() || self.entries.iter().map(Entry::size_bytes).sum::<usize>() > block_bytes()

@@ -86,6 +86,12 @@ impl Outbox {
         self.shards.iter().map(|buckets| buckets.lock().size_bytes()).sum()
     }
 
+    /// Whether a shard has an entry or a barrier.
+    #[doc(hidden)]
+    pub fn has_entries(&self, shard: u16) -> bool {
+        self.shards.get(usize::from(shard)).is_some_and(|buckets| buckets.lock().size_bytes() > 0)
+    }
+
     /// The second of the lowest stamp of an entry.
     pub fn oldest_second(&self) -> Option<u64> {
         self.shards.iter().filter_map(|buckets| buckets.lock().oldest()).min()

@@ -1,4 +1,4 @@
-//! The state of the streams and their consumer groups, for operators. Each node reads the heads and the cursors every few seconds.
+//! The state of the streams and their consumer groups, for operators. Each node reads the heads and the cursors soon after they have changed.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -12,10 +12,13 @@ use starling_storage::index::{Narrowing, RowKeys};
 use starling_storage::live::{LiveRow, live_rows, live_static_row};
 use starling_storage::model::{Partition, ReadCommand, ReadTarget, TableId};
 
+use super::idle::IdleChecks;
 use super::{ChangeStreams, Tick};
 
 /// Time between two reads, in milliseconds.
 const INTERVAL_MS: u64 = 3_000;
+/// A table that no node reports as written is read this often, in milliseconds. Repair may have changed it.
+const REFRESH_MS: u64 = 600_000;
 /// Only this many bytes of cursors are read, which is enough for about 2,000 groups of 16 shards.
 const CURSOR_BYTES_MAX: u32 = 4 << 20;
 
@@ -73,11 +76,13 @@ struct State {
     partitions: BTreeMap<TableId, Vec<Partition>>,
     /// The monotonic time of the first read of each table, in milliseconds.
     known_since_ms: BTreeMap<TableId, u64>,
+    /// The monotonic time until which each table needs no read unless it is written, in milliseconds.
+    fresh_until_ms: BTreeMap<TableId, u64>,
     due_ms: u64,
 }
 
 impl Monitor {
-    pub fn step(&self, Tick { context, coordinator, cluster, now_ms, .. }: &Tick) {
+    pub fn step(&self, Tick { context, coordinator, cluster, now_ms, .. }: &Tick, idle: &mut IdleChecks) {
         let mut state = self.0.lock();
         if *now_ms < state.due_ms || !context.clock.is_open() {
             return;
@@ -86,19 +91,27 @@ impl Monitor {
         state.partitions.retain(|table, _| cluster.table(*table).is_some());
         let since_ms = |id: TableId| (id, state.known_since_ms.get(&id).copied().unwrap_or(*now_ms));
         state.known_since_ms = cluster.stream_tables().map(|table| since_ms(table.table.id)).collect();
+        let written = idle.take_written();
+        state.fresh_until_ms.retain(|table, until_ms| {
+            now_ms < until_ms && written.as_ref().is_some_and(|written| !written.contains(table))
+        });
+        let stale: Vec<_> =
+            cluster.stream_tables().filter(|table| !state.fresh_until_ms.contains_key(&table.table.id)).collect();
         drop(state);
         let shards: BTreeMap<TableId, u16> =
             cluster.captured_tables().map(|(_, stream)| (stream.id(), stream.shards)).collect();
-        for table in cluster.stream_tables() {
+        for table in stale {
             let all = ReadTarget::TokenRange { start: Token::MIN, end: Token::MAX };
             let narrowing = shards.get(&table.table.id).map(|shards| Arc::new(heads_only(*shards)));
             let (now_s, gc_grace_s) = (context.wall_s(), table.options.gc_grace_s);
             let command = ReadCommand::of_stored(table.table, true, all);
             let command = ReadCommand { narrowing, now_s, gc_grace_s, size_limit_bytes: CURSOR_BYTES_MAX, ..command };
-            let (state, id) = (self.0.clone(), table.table.id);
+            let (state, id, until_ms) = (self.0.clone(), table.table.id, now_ms + REFRESH_MS);
             // After a failure the last result stays, and so the lag grows.
             let keep = move |found: Result<starling_storage::model::ReadResult, _>| {
-                state.lock().partitions.extend(found.map(|found| (id, found.partitions)));
+                let (Ok(found), mut state) = (found, state.lock()) else { return };
+                state.partitions.insert(id, found.partitions);
+                state.fresh_until_ms.insert(id, until_ms);
             };
             coordinator.read_stored(cluster, command, Box::new(keep));
         }
@@ -122,8 +135,11 @@ impl ChangeStreams {
         let status = cluster.captured_tables().filter_map(|(table, stream)| {
             let head = |partition: &Partition| Some((log::shard_of_key(&partition.key)?, log::head(partition).ok()??));
             let heads: BTreeMap<u16, Head> = partitions(stream.id()).filter_map(head).collect();
-            let mark_ms =
-                |shard| heads.get(&shard).filter(|head| head.mark > 0).map(|head| head.complete_until_us / 1_000);
+            let idle_us = context.idle_marks.shown_us(stream.id(), &context.clock);
+            let mark_ms = |shard: u16| {
+                let head = heads.get(&shard).filter(|head| head.mark > 0)?;
+                Some(head.complete_until_us.max(idle_us.get(usize::from(shard)).copied().unwrap_or(0)) / 1_000)
+            };
             let (cursors, outbox) =
                 (table.stream_table(StreamPart::Cursors)?, context.store.outboxes().of(table.table.id)?);
             let groups = partitions(cursors.table.id)

@@ -1,5 +1,4 @@
-//! Publishes the shards of one stream that this node leads. The shards that are due share one pull, so an idle stream costs one
-//! message to each node, whatever its number of shards.
+//! Publishes the shards of one stream that this node leads. The shards that are due share one pull.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -8,6 +7,7 @@ use starling_catalog::schema::{ChangeStream, Table};
 use starling_coordinate::ReplicaResponse;
 use starling_message::{Destination, Fence, OperationId, Payload, PeerMessage, ReplicaRequest, ReplyTo};
 use starling_ring::HostId;
+use starling_storage::changes::block::Head;
 use starling_storage::changes::pull::{Pull, PullAnswer, ShardPull};
 use starling_storage::model::TableId;
 
@@ -18,7 +18,7 @@ use crate::shared::cluster_state::ClusterState;
 use crate::shared::reply::ReplyOwner;
 
 /// How long a pull waits for a live node, in milliseconds.
-const PULL_TIMEOUT_MS: u64 = 1_500;
+pub(super) const PULL_TIMEOUT_MS: u64 = 1_500;
 /// How long it waits for a node that has not answered the last pull. That node is probably down, and gossip does not know it yet.
 const SILENT_TIMEOUT_MS: u64 = 250;
 /// The slowest rate at which a pull expects an entry that is larger than a block. The pull's timeout grows accordingly.
@@ -60,6 +60,29 @@ impl StreamPublisher {
         StreamPublisher { table: table.table.id, stream: stream.id(), shards, pulls, ended, silent }
     }
 
+    /// Whether this node publishes any shard.
+    pub fn publishes(&self) -> bool {
+        self.shards.iter().any(Shard::publishes)
+    }
+
+    /// The shards that this node publishes, and whose heads lack nothing but a later mark.
+    pub fn settled_shards(&self, tick: &Tick, table: &Table) -> impl Iterator<Item = u16> {
+        let changed_epoch =
+            tick.cluster.table_ranges(self.table).map_or(u64::MAX, |ranges| ranges.history.last_change().epoch);
+        let (latest, altered_at) =
+            (tick.context.clock.reachable(), table.stream.as_ref().map_or(0, ChangeStream::altered_at));
+        let is_settled = move |head: &Head| {
+            (1..=latest).contains(&head.mark)
+                && head.incarnation >= table.table.incarnation
+                && head.altered_at >= altered_at
+                && head.drained.is_some_and(|drained| drained.epoch >= changed_epoch)
+        };
+        (0..)
+            .zip(&self.shards)
+            .filter(move |(_, shard)| shard.head_at_rest().is_some_and(is_settled))
+            .map(|(number, _)| number)
+    }
+
     /// Takes a node's answer, if it belongs to a pull of this stream.
     pub fn on_answer(&mut self, operation: OperationId, from: HostId, response: &ReplicaResponse) {
         if self.pulls.contains_key(&operation) || self.ended.contains(&operation) {
@@ -80,32 +103,32 @@ impl StreamPublisher {
 
     /// Ends the pulls that have their answers, and begins the rounds that are due. Returns the monotonic time at which the next step
     /// is due, in milliseconds.
-    pub fn step(&mut self, tick: &Tick, next_pull: &mut u64) -> u64 {
+    pub fn step(&mut self, tick: &Tick, sleeping: &[bool], next_pull: &mut u64) -> u64 {
         self.pulls.values_mut().for_each(|pull| pull.give_up_on_dead_nodes(tick.cluster));
         let ended: Vec<_> =
             self.pulls.extract_if(.., |_, pull| pull.deadline_ms(&self.silent) <= tick.now_ms).collect();
         ended.into_iter().for_each(|(operation, pull)| self.end_pull(tick, operation, pull));
-        let due: Vec<u16> = (0..)
-            .zip(&mut self.shards)
-            .filter_map(|(number, shard)| shard.begin_round(tick).then_some(number))
-            .collect();
+        let (mut due, mut due_ms) = (Vec::new(), u64::MAX);
+        for (number, shard) in (0..).zip(&mut self.shards) {
+            if sleeping.get(usize::from(number)) == Some(&true) {
+                shard.sleep();
+                continue;
+            }
+            due.extend(shard.begin_round(tick).then_some(number));
+            due_ms = due_ms.min(shard.due_ms().unwrap_or(u64::MAX));
+        }
         for shards in due.chunks(PULL_SHARDS_MAX) {
             *next_pull += 1;
             self.begin_pull(tick, ReplyOwner::ChangeStreams.operation(*next_pull), shards);
         }
         let deadlines = self.pulls.values().map(|pull| pull.deadline_ms(&self.silent));
-        deadlines.chain(self.shards.iter().filter_map(Shard::due_ms)).min().unwrap_or(u64::MAX)
+        deadlines.fold(due_ms, u64::min)
     }
 
-    /// Asks all live nodes, not only the replicas: a former replica may have entries, and any node may have a logged batch.
     fn begin_pull(&mut self, tick: &Tick, operation: OperationId, shards: &[u16]) {
         let Tick { context, cluster, .. } = *tick;
         let began = (tick.now_ms, context.clock.stamp_now());
-        let live = (0..)
-            .zip(cluster.topology().members())
-            .filter(|(index, _)| cluster.is_alive(*index) || *index == cluster.local_index);
-        let hosts = live.map(|(_, node)| node.host_id).filter(|host| !cluster.metadata.is_gone(*host));
-        let mut awaited: BTreeMap<HostId, u64> = hosts.map(|host| (host, 0)).collect();
+        let mut awaited: BTreeMap<HostId, u64> = live_nodes(cluster).map(|host| (host, 0)).collect();
         let mut pulls: Vec<_> =
             shards.iter().map(|shard| self.shards[usize::from(*shard)].pulls(context.local)).collect();
         let changed_at =
@@ -173,4 +196,12 @@ impl PullInFlight {
         let timeout_ms = |host: &HostId| if silent.contains(host) { SILENT_TIMEOUT_MS } else { PULL_TIMEOUT_MS };
         self.began.0 + self.awaited.iter().map(|(host, extra_ms)| timeout_ms(host) + extra_ms).max().unwrap_or(0)
     }
+}
+
+/// The nodes to ask. Those are not only the replicas: a former replica may have entries, and any node may have a logged batch.
+pub(super) fn live_nodes(cluster: &ClusterState) -> impl Iterator<Item = HostId> {
+    let live = (0..)
+        .zip(cluster.topology().members())
+        .filter(|(index, _)| cluster.is_alive(*index) || *index == cluster.local_index);
+    live.map(|(_, node)| node.host_id).filter(|host| !cluster.metadata.is_gone(*host))
 }

@@ -74,19 +74,30 @@ pub(super) fn count(
         of_current_replicas.is_ordered &= reach.is_ordered;
         of_current_replicas.is_complete &= reach.is_complete;
     }
-    let nodes = metadata.members.iter().chain(metadata.joining.iter().map(|joiner| &joiner.member));
-    let missing = nodes.filter(|node| !answered.reliable.contains(&node.host_id)).count();
+    let missing = missing_nodes(cluster, |host| answered.reliable.contains(&host));
     let left = metadata.former.iter().filter(|former| former.since.epoch > drained_epoch).count();
-    let earlier = ranges.movements().iter().map(|movement| quorums(&movement.from.replication));
+    Some(RangeAnswers {
+        have_all_answered,
+        of_current_replicas,
+        missing_nodes: missing + left as u32,
+        changed_epoch: ranges.history.last_change().epoch,
+        quorums: lowest_quorums(cluster, table)?,
+    })
+}
+
+/// The smallest quorums of a table, also by the former replication of ranges that move.
+pub(super) fn lowest_quorums(cluster: &ClusterState, table: &Table) -> Option<Quorums> {
+    let movements = cluster.table_ranges(table.table.id)?.movements();
     let lower = |a: Quorums, b: Quorums| Quorums {
         quorum: a.quorum.min(b.quorum),
         local_quorum: a.local_quorum.min(b.local_quorum),
     };
-    Some(RangeAnswers {
-        have_all_answered,
-        of_current_replicas,
-        missing_nodes: (missing + left) as u32,
-        changed_epoch: ranges.history.last_change().epoch,
-        quorums: earlier.fold(quorums(replication), lower),
-    })
+    let present = quorums(&cluster.schema().keyspace(&table.keyspace)?.replication);
+    Some(movements.iter().map(|movement| quorums(&movement.from.replication)).fold(present, lower))
+}
+
+/// The number of members and joining nodes that have not answered.
+pub(super) fn missing_nodes(cluster: &ClusterState, has_answered: impl Fn(HostId) -> bool) -> u32 {
+    let nodes = cluster.metadata.members.iter().chain(cluster.metadata.joining.iter().map(|joiner| &joiner.member));
+    nodes.filter(|node| !has_answered(node.host_id)).count() as u32
 }

@@ -1,10 +1,13 @@
 //! Answers the publishers' pulls of this node's outboxes.
 
+use std::sync::Arc;
+
 use bytes::Bytes;
-use starling_catalog::schema::Table;
+use starling_catalog::schema::{ChangeStream, Table};
 use starling_message::{Fence, Payload, ReplicaAnswer, ReplicaFailure, ReplyTo};
 use starling_ring::HostId;
 use starling_storage::changes::pull::{Pull, PullAnswer};
+use starling_storage::store::Outbox;
 
 use super::{Event, Tick};
 use crate::shared::reply::storage_failure;
@@ -44,17 +47,9 @@ fn list(tick: &Tick, coordinator: HostId, fence: Fence, pull: &Bytes) -> Result<
     let (table, stream) =
         cluster.captured_tables().find(|(_, stream)| stream.id() == pull.stream).ok_or(ReplicaFailure::Behind)?;
     cluster.check_table_fence(fence, coordinator, table.table.id)?;
-    let outbox = context
-        .store
-        .outboxes()
-        .of(table.table.id)
-        .filter(|outbox| outbox.stream() == pull.stream && outbox.is_loaded());
-    let outbox = outbox.ok_or(ReplicaFailure::Behind)?;
-    if table.columns.len() < table.next_column_id as usize {
-        outbox.note_alteration(stream.altered_at());
-    }
+    let outbox = loaded_outbox(tick, table, stream).ok_or(ReplicaFailure::Behind)?;
     // Before the listing: work that ends in between has its entries in the listing.
-    let unfinished = oldest_transaction(tick, table).min(outbox.unexpanded_deletion());
+    let unfinished = unfinished(tick, table, &outbox);
     let listings = context.store.outboxes().pull(&outbox, &pull.shards).map_err(|error| storage_failure(&error))?;
     let is_stuck =
         context.troubles.is_unfit(context.local) && unfinished.saturating_add(STUCK_US) < context.clock.stamp_now();
@@ -63,6 +58,21 @@ fn list(tick: &Tick, coordinator: HostId, fence: Fence, pull: &Bytes) -> Result<
         return Err(ReplicaFailure::Storage.into());
     }
     Ok(PullAnswer { unfinished, listings })
+}
+
+/// The stream's outbox, once it knows its entries and the table's dropped columns.
+pub(super) fn loaded_outbox(tick: &Tick, table: &Table, stream: &ChangeStream) -> Option<Arc<Outbox>> {
+    let outbox = tick.context.store.outboxes().of(table.table.id);
+    let outbox = outbox.filter(|outbox| outbox.stream() == stream.id() && outbox.is_loaded())?;
+    if table.columns.len() < table.next_column_id as usize {
+        outbox.note_alteration(stream.altered_at());
+    }
+    Some(outbox)
+}
+
+/// The lowest stamp of the work at this node that may still add entries; `u64::MAX` if there is none.
+pub(super) fn unfinished(tick: &Tick, table: &Table, outbox: &Outbox) -> u64 {
+    oldest_transaction(tick, table).min(outbox.unexpanded_deletion())
 }
 
 /// A lower bound of the stamps of the table's unfinished logged batches and Paxos proposals at this node.

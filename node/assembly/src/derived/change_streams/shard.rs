@@ -25,7 +25,7 @@ use crate::shared::cluster_state::ClusterState;
 
 /// Time from one pull to the next, in milliseconds. A change is published by the second pull that lists it. A shorter time makes
 /// the stream faster, and costs more appends.
-const INTERVAL_MS: u64 = 300;
+pub(super) const INTERVAL_MS: u64 = 300;
 /// A replica stands in after the head has not changed for this long, times the number of live replicas before it, in milliseconds.
 const STAND_IN_MS: u64 = 15_000;
 /// Time between two looks of a replica that does not lead, in milliseconds.
@@ -116,6 +116,20 @@ impl Shard {
 
     pub fn due_ms(&self) -> Option<u64> {
         if let Phase::Idle(due_ms) = self.phase { Some(due_ms) } else { None }
+    }
+
+    pub fn publishes(&self) -> bool {
+        self.publisher.is_some()
+    }
+
+    /// The shard's head, if this node publishes the shard and has nothing left to publish.
+    pub fn head_at_rest(&self) -> Option<&Head> {
+        self.publisher.as_ref().filter(|publisher| publisher.is_at_rest()).map(Publisher::head)
+    }
+
+    /// Skips a round. An idle shard's head does not change, which is no reason to stand in.
+    pub fn sleep(&mut self) {
+        self.stored_version = None;
     }
 
     /// Begins a round if one is due. Returns whether the shard needs a pull.

@@ -7,6 +7,8 @@ use starling_storage::model::{ReadCommand, ReadResult, Slice, TableId, TableRef}
 use starling_storage::store::Store;
 use starling_storage::walk::TableWalk;
 
+use crate::shared::idle_marks::saved_marks;
+
 /// Size of the blocks that are read at a time, in bytes.
 const PAGE_BYTES: u32 = 1 << 20;
 
@@ -19,6 +21,7 @@ pub struct ChangeLog<'a> {
     table: TableRef,
     /// The time for the expiry of blocks, in seconds since 1970.
     now_s: i64,
+    idle_marks: Box<dyn Fn() -> Vec<u64> + Send + 'a>,
 }
 
 /// Reads from all these stores, and merges their answers.
@@ -40,7 +43,29 @@ fn damaged(error: impl std::fmt::Display) -> String {
 impl<'a> ChangeLog<'a> {
     /// The log of the stream with this id. Blocks that have expired by `now_s` are not read.
     pub fn new(stream: TableId, now_s: i64, read: LogReader<'a>) -> Self {
-        ChangeLog { read, table: TableRef { id: stream, incarnation: 0 }, now_s }
+        ChangeLog { read, table: TableRef { id: stream, incarnation: 0 }, now_s, idle_marks: Box::new(Vec::new) }
+    }
+
+    /// Raises the mark of each shard to the stamp that `marks` gives before its head is read.
+    #[doc(hidden)]
+    pub fn with_idle_marks(self, marks: impl Fn() -> Vec<u64> + Send + 'a) -> Self {
+        ChangeLog { idle_marks: Box::new(marks), ..self }
+    }
+
+    /// The latest idle marks of a stream in the checkpoints of one snapshot. A snapshot is a consistent cut, so it has all appends that
+    /// came before any of these marks.
+    #[doc(hidden)]
+    pub fn saved_idle_marks<'s>(
+        stream: TableId,
+        stores: impl IntoIterator<Item = &'s Store>,
+    ) -> Result<Vec<u64>, String> {
+        let mut latest = Vec::new();
+        for store in stores {
+            let marks = saved_marks(store).map_err(damaged)?.remove(&stream).unwrap_or_default();
+            latest.resize(latest.len().max(marks.len()), 0);
+            latest.iter_mut().zip(marks).for_each(|(stamp, mark)| *stamp = mark.stamp.max(*stamp));
+        }
+        Ok(latest)
     }
 
     fn command(&self, shard: u16, slice: Slice) -> ReadCommand {
@@ -49,8 +74,10 @@ impl<'a> ChangeLog<'a> {
 
     /// The head of a shard; the default head before the first append.
     pub(super) fn head(&self, shard: u16) -> Result<Head, String> {
+        let idle = (self.idle_marks)().get(usize::from(shard)).copied().unwrap_or(0);
         let found = (self.read)(self.command(shard, log::no_blocks()))?;
-        Ok(found.partitions.first().map(log::head).transpose().map_err(damaged)?.flatten().unwrap_or_default())
+        let head = found.partitions.first().map(log::head).transpose().map_err(damaged)?.flatten().unwrap_or_default();
+        Ok(Head { mark: if head.mark > 0 { head.mark.max(idle) } else { 0 }, ..head })
     }
 
     /// The next blocks that have not expired, at most so many, beginning with the block of a sequence number or a later one.

@@ -22,6 +22,7 @@ use super::background::NodeJob;
 use super::clock::NodeClock;
 use super::cluster_state::ClusterState;
 use super::config::NodeConfig;
+use super::idle_marks::IdleMarks;
 use super::metrics::RequestMetrics;
 use super::outbox_admission::Admission;
 use super::paging_key::PagingKey;
@@ -52,6 +53,7 @@ pub(crate) struct Context {
     pub cut: SnapshotCut,
     /// The change streams whose outboxes are full.
     pub admission: Admission,
+    pub idle_marks: IdleMarks,
     /// The work that waits for the job that maintains the materialized views.
     pub view_requests: ViewRequests,
     pub view_barrier: Barrier,
@@ -98,6 +100,7 @@ impl Context {
             view_requests: ViewRequests::new(platform.clone()),
             view_barrier: Barrier::default(),
             troubles: Troubles::default(),
+            idle_marks: IdleMarks::new(&store, config.settings.max_clock_skew.ms * 1_000),
             paging_key: PagingKey::new(&store, &*platform),
             local,
             config,
@@ -200,6 +203,7 @@ impl Context {
     #[inline]
     pub fn before_commit(&self, table: TableId, stamp: Stamp) {
         self.clock.note_write(stamp, || self.is_change_log(table));
+        self.idle_marks.note_write(table);
         self.troubles.before_commit(&*self.platform);
     }
 

@@ -3,6 +3,8 @@
 
 mod rows;
 
+use std::sync::Arc;
+
 use bytes::Bytes;
 use starling_cql_lite::protocol::error::CqlError;
 use starling_storage::changes::block::{Block, Head};
@@ -27,6 +29,8 @@ pub(crate) struct ChangeRead {
     /// Whether the read skips that gap if it finds it again. A read without a lower bound does so between two blocks, because a block
     /// that was written with a shorter `ttl` expires before its predecessor.
     skips_gap: bool,
+    /// The time up to which each shard was idle before the read began, in microseconds since 1970.
+    idle_marks_us: Arc<[i64]>,
 }
 
 /// The command that reads the blocks with the changes that `wanted` asks for.
@@ -83,6 +87,10 @@ struct Expansion<'a> {
 }
 
 impl ChangeRead {
+    pub fn new(idle_marks_us: Option<Arc<[i64]>>) -> Self {
+        ChangeRead { idle_marks_us: idle_marks_us.unwrap_or_default(), ..ChangeRead::default() }
+    }
+
     /// Turns the answer to a [`block_command`] into the answer to `wanted`.
     ///
     /// # Errors
@@ -97,7 +105,9 @@ impl ChangeRead {
         let mut expansion = Expansion { maker, wanted, ranges, rows_left: wanted.row_limit, size_bytes: 0 };
         let mut result = ReadResult { truncated_at: found.truncated_at, ..ReadResult::default() };
         for stored in &found.partitions {
-            let Some(head) = log::head(stored).map_err(damaged)? else { continue };
+            let Some(mut head) = log::head(stored).map_err(damaged)? else { continue };
+            let idle_us = log::shard_of_key(&stored.key).and_then(|shard| self.idle_marks_us.get(usize::from(shard)));
+            head.complete_until_us = head.complete_until_us.max(idle_us.copied().unwrap_or(0));
             let mut shown = Partition::empty(stored.token, stored.key.clone());
             shown.static_row = Some(rows::head_row(&head));
             let end = expansion.expand_shard(stored, &mut shown)?;

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use starling_cql_lite::protocol::error::CqlError;
 use starling_ring::Token;
-use starling_storage::model::{ReadTarget, Slice};
+use starling_storage::model::{ReadTarget, Slice, TableId};
 
 use super::clause::ResultColumn;
 use super::paging::{self, PagingState};
@@ -38,6 +38,8 @@ pub struct ReadOperation {
     pub(crate) entropy: u128,
     /// Whether masked columns show what their masks make of them.
     pub(crate) is_masked: bool,
+    /// See [`ReadOperation::set_idle_marks`].
+    pub(crate) idle_marks_us: Option<Arc<[i64]>>,
 }
 
 /// The result columns of a SELECT. Cheap to clone.
@@ -75,6 +77,15 @@ impl ReadOperation {
     /// Hides the values of masked columns.
     pub fn mask(&mut self) {
         self.is_masked = true;
+    }
+
+    /// In a read of changes, raises each shard's `complete_until` to the time that `marks_us` gives for the log.
+    #[doc(hidden)]
+    #[inline]
+    pub fn set_idle_marks(&mut self, marks_us: impl FnOnce(TableId) -> Vec<i64>) {
+        if self.plan.info.captured.is_some() {
+            self.idle_marks_us = Some(marks_us(self.table().table.id).into());
+        }
     }
 
     /// Filters all rows of the named partitions instead of asking an index. A serial read needs this, because lookups are not
@@ -187,6 +198,7 @@ impl ReadOperation {
             now_us: context.now_us,
             entropy: context.entropy,
             is_masked: false,
+            idle_marks_us: None,
         })
     }
 }

@@ -8,7 +8,7 @@ use starling_assembly::Node;
 use starling_assembly::restore::{ChangeLog, History, PointInTime, Selection, latest_write, read_merged};
 use starling_catalog::schema::{ChangeStream, Schema, Table, TableOptions};
 use starling_cluster::Metadata;
-use starling_storage::model::{ReadCommand, ReadResult};
+use starling_storage::model::{ReadCommand, ReadResult, TableId};
 use starling_storage::store::Store;
 
 use super::backup::Backup;
@@ -57,6 +57,24 @@ pub(super) enum LogSource {
     Cluster(Arc<Node>),
     /// The checkpoints of a later backup.
     Backup(Vec<Store>),
+}
+
+impl LogSource {
+    fn open(self, stream: TableId) -> Result<ChangeLog<'static>, String> {
+        Ok(match self {
+            LogSource::Cluster(node) => {
+                let (reader, now_s) = (node.clone(), node.clock().now_us() / 1_000_000);
+                ChangeLog::new(stream, now_s, Box::new(move |command| read_from_cluster(&reader, &command)))
+                    .with_idle_marks(move || node.streams.idle_marks(stream))
+            }
+            // A backup keeps its blocks, however old they are.
+            LogSource::Backup(stores) => {
+                let marks = ChangeLog::saved_idle_marks(stream, &stores)?;
+                ChangeLog::new(stream, 0, Box::new(move |command| read_merged(&stores, &command)))
+                    .with_idle_marks(move || marks.clone())
+            }
+        })
+    }
 }
 
 /// A table at a point in time, with the log that has its changes.
@@ -134,17 +152,7 @@ pub(super) async fn rewind(
     let taken_at =
         stamp_at(backup.id().ok_or("--until needs a snapshot of this release")?.taken_at_ms.saturating_mul(1_000));
     let may_wait = matches!(source, LogSource::Cluster(_)) && until <= node.clock().stamp_now();
-    let log = match source {
-        LogSource::Cluster(node) => ChangeLog::new(
-            stream.id(),
-            node.clock().now_us() / 1_000_000,
-            Box::new(move |command| read_from_cluster(&node, &command)),
-        ),
-        // A backup keeps its blocks, however old they are.
-        LogSource::Backup(stores) => {
-            ChangeLog::new(stream.id(), 0, Box::new(move |command| read_merged(&stores, &command)))
-        }
-    };
+    let log = source.open(stream.id())?;
     let (settings, source, began) = (node.settings(), table.clone(), Instant::now());
     let find = move || loop {
         let history = History::find(&log, (&table, &stream), (taken_at, &stores), &settings)?;

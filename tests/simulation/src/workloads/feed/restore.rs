@@ -64,11 +64,13 @@ fn restore(world: &mut World, snapshot: Restorable) -> Result<Option<Restored>, 
     let running: Vec<_> =
         world.machines.iter().filter(|machine| !machine.is_wiped).filter_map(|machine| machine.life.as_ref()).collect();
     let stores: Vec<_> = running.iter().map(|life| life.store.clone()).collect();
+    let marks = ChangeLog::saved_idle_marks(stream.id(), stores.iter().map(|store| &**store))?;
     let log = ChangeLog::new(
         stream.id(),
         0,
         Box::new(move |command| read_merged(stores.iter().map(|store| &**store), &command)),
-    );
+    )
+    .with_idle_marks(move || marks.clone());
     let history = History::find(&log, (table, stream), (taken_at, &checkpoints), &running[0].node.settings())?;
 
     // The checkpoint of one replica of three may be skipped, if it is too late.

@@ -5,6 +5,7 @@ mod batch_log;
 mod checker;
 mod every_message;
 mod future_data;
+mod idle_streams;
 mod limits;
 mod moving_ranges;
 mod oracles;

@@ -88,7 +88,10 @@ impl Derived {
         let info = &operation.plan.info;
         match &info.view {
             Some(view) => Some(Box::new(Derived::View(Box::new(ViewPage::new(view, operation))))),
-            None => info.captured.as_ref().map(|_| Box::new(Derived::Changes(ChangeRead::default()))),
+            None => info
+                .captured
+                .as_ref()
+                .map(|_| Box::new(Derived::Changes(ChangeRead::new(operation.idle_marks_us.clone())))),
         }
     }
 }

@@ -1,0 +1,100 @@
+//! The marks of idle shards of change streams, which this node has proven without an append (docs/CHANGE-STREAMS.md).
+//!
+//! An idle mark holds for any head that is read at QUORUM *afterwards*. So a reader must take the mark first.
+
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use parking_lot::RwLock;
+use serde::{Deserialize, Serialize};
+use starling_format::{FormatVersion, record};
+use starling_storage::engine::Durability;
+use starling_storage::model::TableId;
+use starling_storage::store::Store;
+
+use super::clock::NodeClock;
+
+/// The first format version with idle checks.
+pub(crate) const IDLE_CHECKS_SINCE: FormatVersion = FormatVersion::new(8).expect("8 is a version");
+const KEY: &[u8] = b"node/idle_marks";
+/// Clients see a mark after this delay, and rounded down to this step, in microseconds. All healthy nodes have proven that time, so
+/// `complete_until` does not go back when a client asks another node.
+const SHOWN_DELAY_US: u64 = 1_200_000;
+const SHOWN_STEP_US: i64 = 4_000_000;
+/// The number of flags for written tables. Tables that share a flag only cause needless reads.
+const FLAGS: usize = 4_096;
+
+/// The two times of a mark, as in a head. The default is no mark.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(crate) struct IdleMark {
+    pub stamp: u64,
+    pub complete_until_us: i64,
+}
+
+/// The mark of each shard, by stream.
+pub(crate) type Marks = BTreeMap<TableId, Vec<IdleMark>>;
+/// The stored form: for each stream, the runs of shards with equal marks.
+type Runs = Vec<(u32, Vec<(u16, IdleMark)>)>;
+
+pub(crate) struct IdleMarks {
+    pub marks: RwLock<Marks>,
+    skew_us: u64,
+    written: Box<[AtomicBool; FLAGS]>,
+}
+
+/// The marks that the store of a node or a checkpoint has saved.
+pub(crate) fn saved_marks(store: &Store) -> Result<Marks, String> {
+    let Some(saved) = store.meta().get(KEY).map_err(|error| error.to_string())? else { return Ok(Marks::new()) };
+    let streams: Runs = record::decode(&saved).map_err(|error| error.to_string())?;
+    let expand = |(count, mark): (u16, IdleMark)| std::iter::repeat_n(mark, count.into());
+    Ok(streams.into_iter().map(|(id, runs)| (TableId(id), runs.into_iter().flat_map(expand).collect())).collect())
+}
+
+impl IdleMarks {
+    pub fn new(store: &Store, skew_us: u64) -> Self {
+        let marks = saved_marks(store).unwrap_or_else(|error| {
+            tracing::warn!(%error, "the marks of idle change streams cannot be read, and will be proven again");
+            Marks::new()
+        });
+        IdleMarks { marks: RwLock::new(marks), skew_us, written: Box::new([const { AtomicBool::new(false) }; FLAGS]) }
+    }
+
+    /// Saves the marks for backups and restarts.
+    pub fn save(&self, store: &Store) -> Result<(), String> {
+        let runs = |marks: &[IdleMark]| marks.chunk_by(|a, b| a == b).map(|run| (run.len() as u16, run[0])).collect();
+        let streams: Runs = self.marks.read().iter().map(|(id, marks)| (id.0, runs(marks))).collect();
+        let encoded = record::encode(IDLE_CHECKS_SINCE, &streams).map_err(|error| error.to_string())?;
+        store.meta().put_all(&[(KEY, Some(&encoded))], Durability::Sync).map_err(|error| error.to_string())
+    }
+
+    /// The marks of a stream's shards, without those that come from wrong clocks.
+    pub fn of(&self, stream: TableId, clock: &NodeClock) -> Vec<IdleMark> {
+        let latest = clock.reachable();
+        let checked = |mark: &IdleMark| if mark.stamp <= latest { *mark } else { IdleMark::default() };
+        self.marks.read().get(&stream).into_iter().flatten().map(checked).collect()
+    }
+
+    /// The `complete_until` of each shard for clients, in microseconds since 1970.
+    pub fn shown_us(&self, stream: TableId, clock: &NodeClock) -> Vec<i64> {
+        let latest_us = clock.now_us().saturating_sub_unsigned(self.skew_us + SHOWN_DELAY_US);
+        let shown = |mark: IdleMark| mark.complete_until_us.min(latest_us) / SHOWN_STEP_US * SHOWN_STEP_US;
+        self.of(stream, clock).into_iter().map(shown).collect()
+    }
+
+    /// Notes a write, so that heads and cursors are only read after they have changed.
+    #[inline]
+    pub fn note_write(&self, table: TableId) {
+        let flag = &self.written[table.0 as usize % FLAGS];
+        if !flag.load(Ordering::Relaxed) {
+            flag.store(true, Ordering::Relaxed);
+        }
+    }
+
+    /// Returns those of these tables that may have been written since the last call.
+    pub fn take_written(&self, tables: impl Iterator<Item = TableId>) -> Vec<TableId> {
+        let flag = |table: &TableId| &self.written[table.0 as usize % FLAGS];
+        let written: Vec<TableId> = tables.filter(|table| flag(table).load(Ordering::Relaxed)).collect();
+        written.iter().for_each(|table| flag(table).store(false, Ordering::Relaxed));
+        written
+    }
+}
