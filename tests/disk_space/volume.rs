@@ -62,7 +62,9 @@ impl Drop for Volume {
 
 /// Size of the sorted files and logs in a data directory, including those that wait to be deleted, in bytes.
 pub fn stored_bytes(data_dir: &Path) -> u64 {
-    let is_data = |path: &Path| path.extension().is_some_and(|end| end == "sst" || end == "log" || end == "trash");
+    let is_data = |path: &Path| {
+        path.extension().is_some_and(|end| end == "sst" || end == "blob" || end == "log" || end == "trash")
+    };
     let files = fs::read_dir(data_dir).unwrap().flatten().filter(|entry| is_data(&entry.path()));
     files.filter_map(|entry| entry.metadata().ok()).map(|file| file.len()).sum()
 }

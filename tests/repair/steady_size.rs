@@ -22,7 +22,9 @@ const LIVE_BYTES: u64 = LIFE_S * ROWS_PER_S * VALUE_BYTES as u64;
 /// The table files and commit logs in a data directory.
 fn data_files(directory: &Path) -> impl Iterator<Item = std::fs::DirEntry> {
     let files = std::fs::read_dir(directory).unwrap().flatten();
-    files.filter(|file| file.path().extension().is_some_and(|extension| extension == "sst" || extension == "log"))
+    files.filter(|file| {
+        file.path().extension().is_some_and(|extension| extension == "sst" || extension == "blob" || extension == "log")
+    })
 }
 
 /// Writes row after row at a constant rate, with the further statements that `more` gives for each row's number. Returns

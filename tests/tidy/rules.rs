@@ -23,12 +23,16 @@ pub const LAYERS: &[Layer] = &[
     Layer { package: "starling-cql-lite", may_use: &["starling-ring"], never: IMPURE_CRATES },
     Layer { package: "starling-cql-advice", may_use: &["starling-cql-lite"], never: IMPURE_CRATES },
     Layer { package: "starling-encryption", may_use: &[], never: &["tokio", "quinn", "axum", "rand"] },
+    Layer { package: "starling-sharded-lock", may_use: &[], never: &["tokio", "quinn", "axum", "rand"] },
+    Layer { package: "starling-blob-files", may_use: &[], never: &["tokio", "quinn", "axum", "rand"] },
     Layer { package: "starling-file-index", may_use: &[], never: &["tokio", "quinn", "axum", "rand"] },
     Layer { package: "starling-rate-limiter", may_use: &[], never: &["tokio", "quinn", "axum", "rand"] },
     Layer {
         package: "starling-storage",
         may_use: &[
+            "starling-sharded-lock",
             "starling-encryption",
+            "starling-blob-files",
             "starling-file-index",
             "starling-planted",
             "starling-rate-limiter",
@@ -102,6 +106,7 @@ pub const LAYERS: &[Layer] = &[
     Layer {
         package: "starling-assembly",
         may_use: &[
+            "starling-sharded-lock",
             "starling-catalog",
             "starling-cluster",
             "starling-coordinate",
@@ -120,12 +125,20 @@ pub const LAYERS: &[Layer] = &[
     },
     Layer {
         package: "starling-links",
-        may_use: &["starling-cluster", "starling-format", "starling-message", "starling-ring", "starling-settings"],
+        may_use: &[
+            "starling-sharded-lock",
+            "starling-cluster",
+            "starling-format",
+            "starling-message",
+            "starling-ring",
+            "starling-settings",
+        ],
         never: &["axum"],
     },
     Layer {
         package: "starling-node",
         may_use: &[
+            "starling-sharded-lock",
             "starling-assembly",
             "starling-catalog",
             "starling-cluster",
@@ -389,6 +402,7 @@ pub const FORBIDDEN_WORDS: &[(&str, &str)] = &[
 /// Files with unsafe code, and the decision that allows it.
 pub const UNSAFE: &[(&str, &str)] = &[
     ("storage/encryption/src/environment.rs", "docs/decisions/0007-encryption-at-rest.md"),
+    ("storage/blob_files/src/lib.rs", "docs/decisions/0024-large-values.md"),
     ("storage/file_index/src/compression.rs", "docs/decisions/0014-data-files.md"),
     ("storage/file_index/src/lib.rs", "docs/decisions/0014-data-files.md"),
     ("storage/rate_limiter/src/lib.rs", "docs/decisions/0008-rate-limiter.md"),

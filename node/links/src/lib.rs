@@ -21,11 +21,12 @@ use std::sync::{Arc, OnceLock, Weak};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
-use parking_lot::{Mutex, RwLock};
+use parking_lot::Mutex;
 use starling_format::FormatVersion;
 use starling_message::{Destination, MESSAGE_KINDS, Stamped};
 use starling_ring::HostId;
 use starling_settings::{InternodeCompression, ServerEncryptionOptions};
+use starling_sharded_lock::ShardedLock;
 use tokio::runtime::Handle;
 use uuid::Uuid;
 
@@ -95,7 +96,7 @@ pub struct Links {
     compression: Mutex<InternodeCompression>,
     runtime: Handle,
     inbox: OnceLock<Weak<dyn Inbox>>,
-    peers: RwLock<Peers>,
+    peers: ShardedLock<Peers>,
     handshakes: Arc<()>,
     warned: Mutex<Option<Instant>>,
     /// Counters for the metrics page.
@@ -123,7 +124,7 @@ impl Links {
             compression: Mutex::default(),
             runtime: Handle::current(),
             inbox: OnceLock::new(),
-            peers: RwLock::default(),
+            peers: ShardedLock::default(),
             handshakes: Arc::new(()),
             warned: Mutex::new(None),
             figures: LinkMetrics::default(),

@@ -140,6 +140,10 @@ impl Engine for CachingEngine {
         self.engine.has_files()
     }
 
+    fn large_values(&self) -> Option<&dyn super::large_values::LargeValues> {
+        self.engine.large_values()
+    }
+
     fn range_bytes(&self, space: Space, start: &[u8], end: &[u8]) -> u64 {
         self.engine.range_bytes(space, start, end)
     }

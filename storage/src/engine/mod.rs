@@ -2,6 +2,8 @@
 
 pub mod caching;
 mod disk;
+#[doc(hidden)]
+pub mod large_values;
 pub mod memory;
 #[cfg(feature = "rocksdb")]
 mod records;
@@ -104,6 +106,10 @@ pub enum BatchOperation {
 pub struct Batch {
     operations: Vec<BatchOperation>,
     size_bytes: usize,
+    /// Whether the writer has locked the batch's rows. The engine may then replace a merge by a read and a put.
+    pub(crate) has_locked_rows: bool,
+    /// The tables that may begin to keep large values separately with this batch.
+    pub(crate) separable_tables: Vec<crate::model::TableId>,
 }
 
 impl Batch {
@@ -381,6 +387,12 @@ pub trait Engine: Send + Sync {
     /// Whether the engine keeps its data in files, whose space has to be reclaimed after deletions.
     fn has_files(&self) -> bool {
         false
+    }
+
+    /// `None` if the engine keeps large values with the other rows.
+    #[doc(hidden)]
+    fn large_values(&self) -> Option<&dyn large_values::LargeValues> {
+        None
     }
 
     /// Estimated size of the keys `start..end` in files, deleted ones included, in bytes.

@@ -12,6 +12,7 @@ mod errors;
 mod file_sizes;
 mod index_layout;
 mod ingestion;
+mod large_values;
 mod log_release;
 mod options;
 mod orphans;
@@ -30,6 +31,7 @@ use rocksdb::{
     BottommostLevelCompaction, Cache, ColumnFamily, ColumnFamilyDescriptor, CompactOptions, DB, DBRecoveryMode,
     FlushOptions, Options, ReadOptions, ReadTier, WriteBatch, WriteOptions, properties,
 };
+use starling_blob_files::{Database, Family};
 pub use starling_encryption::{KeyId, Keys, KeysError};
 
 use background::BackgroundWrites;
@@ -39,8 +41,9 @@ use errors::{engine_error, open_error};
 use file_sizes::KnownFiles;
 use index_layout::IndexLayout;
 use ingestion::INGESTED;
+use large_values::Separation;
 use options::{compacting_space_options, database_options, environment, memtable_bytes, space_options};
-use reads::{copied, read_options};
+use reads::read_options;
 
 use super::{
     Batch, BatchOperation, Compacted, DiskLimit, DiskNeeds, Durability, Engine, EngineError, EngineSize, EngineStats,
@@ -92,7 +95,8 @@ const WHOLE_LOG: DBRecoveryMode = DBRecoveryMode::TolerateCorruptedTailRecords;
 const LEVELS: usize = 7;
 /// The engine on RocksDB.
 pub struct RocksEngine {
-    db: DB,
+    db: Database,
+    separation: Separation,
     path: PathBuf,
     synced: WriteOptions,
     unsynced: WriteOptions,
@@ -171,7 +175,8 @@ impl RocksEngine {
             shape.apply_to_space(&mut options, memtable_bytes(space, settings));
             spaces.push(ColumnFamilyDescriptor::new(space.name(), options));
         }
-        let db = DB::open_cf_descriptors(&options, path, spaces);
+        spaces.extend(large_values::stored_family(path, &options, settings, &cache, shape)?);
+        let db = DB::open_cf_descriptors(&options, path, spaces).map(Database::new);
         let db = db.map_err(|error| encryption::explain(open_error(path, &error), path, keys))?;
         // Not before: another process may have the store open.
         remove_ingested(path);
@@ -188,6 +193,7 @@ impl RocksEngine {
         let (settings, ingested, failure) = (*settings, AtomicU64::new(0), OnceLock::new());
         let keys = keys.clone();
         Ok(RocksEngine {
+            separation: Separation::load(&db)?,
             db,
             path,
             synced,
@@ -237,6 +243,11 @@ impl RocksEngine {
         self.db.cf_handle(space.name()).ok_or_else(missing)
     }
 
+    /// The column families of all spaces, and that of large values.
+    fn families(&self) -> impl Iterator<Item = Family<'_>> {
+        Space::ALL.into_iter().filter_map(|space| self.db.family(space.name())).chain(self.db.blob_family())
+    }
+
     fn check(&self) -> Result<(), EngineError> {
         match self.failure.get() {
             Some(failure) => Err(EngineError::Stopped(failure.to_string())),
@@ -266,7 +277,11 @@ impl RocksEngine {
         let families = [rows?, headers?, meta?, hints?, trees?, indexes?];
         let family = |space: &Space| families[space.index()];
         let mut native = WriteBatch::with_capacity_bytes(batch.size_bytes() + 24 * batch.operations().len() + 16);
+        let mut row_writer = self.row_writer(batch)?;
         for operation in batch.operations() {
+            if row_writer.as_mut().is_some_and(|writer| writer.add(operation, &mut native)) {
+                continue;
+            }
             match operation {
                 BatchOperation::Put(space, key, value) => native.put_cf(family(space), key, value),
                 BatchOperation::Merge(space, key, value) => native.merge_cf(family(space), key, value),
@@ -281,8 +296,7 @@ impl RocksEngine {
     }
 
     fn values_of(&self, property: &properties::PropName) -> impl Iterator<Item = u64> {
-        let value = move |space: Space| self.db.property_int_value_cf(self.family(space).ok()?, property).ok()?;
-        Space::ALL.into_iter().filter_map(value)
+        self.families().filter_map(move |family| self.db.property_int_value_cf(&family, property).ok()?)
     }
 
     /// Sum of a property over all spaces.
@@ -339,7 +353,7 @@ impl Engine for RocksEngine {
     }
 
     fn get(&self, space: Space, key: &[u8]) -> Result<Option<Bytes>, EngineError> {
-        copied(self.db.get_pinned_cf_opt(self.family(space)?, key, &self.reads))
+        self.lookup(space, key, ReadTier::All)
     }
 
     fn snapshot(&self) -> Result<Box<dyn Snapshot + '_>, EngineError> {
@@ -347,7 +361,7 @@ impl Engine for RocksEngine {
     }
 
     fn get_cached(&self, space: Space, key: &[u8]) -> Result<Option<Bytes>, EngineError> {
-        copied(self.db.get_pinned_cf_opt(self.family(space)?, key, &self.cached_reads))
+        self.lookup(space, key, ReadTier::BlockCache)
     }
 
     fn snapshot_cached(&self) -> Result<Box<dyn Snapshot + '_>, EngineError> {
@@ -364,10 +378,7 @@ impl Engine for RocksEngine {
 
     fn flush(&self) -> Result<(), EngineError> {
         self.check()?;
-        for space in Space::ALL {
-            self.stop_on(self.db.flush_cf_opt(self.family(space)?, &FlushOptions::default()))?;
-        }
-        Ok(())
+        self.families().try_for_each(|family| self.stop_on(self.db.flush_cf_opt(&family, &FlushOptions::default())))
     }
 
     fn release_logs(&self) -> Result<(), EngineError> {
@@ -379,11 +390,10 @@ impl Engine for RocksEngine {
         self.flush()?;
         let mut options = CompactOptions::default();
         options.set_bottommost_level_compaction(BottommostLevelCompaction::Force);
-        for space in Space::ALL {
-            let family = self.family(space)?;
-            self.db.compact_range_cf_opt(family, None::<&[u8]>, None::<&[u8]>, &options);
+        for family in self.families() {
+            self.db.compact_range_cf_opt(&family, None::<&[u8]>, None::<&[u8]>, &options);
         }
-        Ok(())
+        self.collect_all()
     }
 
     fn checkpoint(&self, name: &str) -> Result<(), EngineError> {
@@ -392,6 +402,7 @@ impl Engine for RocksEngine {
             // There is no room for the checkpoint's copy of the log.
             self.flush()?;
         }
+        let _adding = self.separation.adding.lock();
         checkpoints::create(&self.db, &self.path, name)
     }
 
@@ -418,7 +429,7 @@ impl Engine for RocksEngine {
     }
 
     fn sorted_files(&self) -> Result<Vec<super::SortedFile>, EngineError> {
-        checkpoints::sorted_files(&self.db)
+        checkpoints::sorted_files(self)
     }
 
     fn remove_checkpoint(&self, name: &str) -> Result<(), EngineError> {
@@ -442,6 +453,10 @@ impl Engine for RocksEngine {
 
     fn has_files(&self) -> bool {
         true
+    }
+
+    fn large_values(&self) -> Option<&dyn super::large_values::LargeValues> {
+        Some(self)
     }
 
     fn range_bytes(&self, space: Space, start: &[u8], end: &[u8]) -> u64 {
@@ -490,13 +505,13 @@ impl Engine for RocksEngine {
     fn space_bytes(&self, space: Space) -> u64 {
         let Ok(family) = self.family(space) else { return 0 };
         let memtable_bytes = self.db.property_int_value_cf(family, properties::CUR_SIZE_ALL_MEM_TABLES).ok().flatten();
-        self.file_sizes().0[space.index()].total_bytes + memtable_bytes.unwrap_or(0)
+        self.file_sizes().spaces[space.index()].total_bytes + memtable_bytes.unwrap_or(0)
     }
 
     fn size(&self) -> EngineSize {
         let sizes = self.file_sizes();
         EngineSize {
-            live_bytes: sizes.0.iter().map(|space| space.live_bytes).sum(),
+            live_bytes: sizes.spaces.iter().map(|space| space.live_bytes).sum(),
             disk_bytes: sizes.total_bytes(),
             unflushed_bytes: self.sum_of(properties::CUR_SIZE_ALL_MEM_TABLES),
         }
@@ -504,11 +519,7 @@ impl Engine for RocksEngine {
 
     fn stats(&self) -> Option<EngineStats> {
         let ticker = |ticker| self.options.get_ticker_count(ticker);
-        let files_at = |level| {
-            let property = properties::num_files_at_level(level);
-            let files = |space: Space| self.db.property_int_value_cf(self.family(space).ok()?, &property).ok()?;
-            Space::ALL.into_iter().filter_map(files).sum()
-        };
+        let files_at = |level| self.sum_of(&properties::num_files_at_level(level));
         Some(EngineStats {
             memtable_bytes: self.sum_of(properties::CUR_SIZE_ALL_MEM_TABLES),
             memtables_waiting: self.sum_of(properties::NUM_IMMUTABLE_MEM_TABLE),

@@ -13,6 +13,7 @@ use super::shards::LockedShard;
 use super::tables::Tables;
 use super::{Refusal, Store, StoreError};
 use crate::committer::{Group, Record, Write};
+use crate::engine::large_values::LARGE_VALUE_BYTES;
 use crate::engine::{Batch, Durability, EngineError, Space};
 use crate::format::fragment;
 use crate::header::Header;
@@ -107,7 +108,7 @@ impl Store {
                         Ok(())
                     }
                     WriteRef::Apply(mutation) => {
-                        self.add_if_current(&tables, mutation, &mut guards, &mut batch, &mut gathered)
+                        self.add_plain(&tables, mutation, &mut guards, &mut batch, &mut gathered)
                     }
                     WriteRef::Group(group) => self.check_group(&tables, group).and_then(|()| {
                         must_sync |= !is_planted(Bug::GroupNotSynced);
@@ -158,10 +159,11 @@ impl Store {
 
     fn write_batch(
         &self,
-        batch: Batch,
+        mut batch: Batch,
         durability: Durability,
         guards: &mut [LockedShard<'_>],
     ) -> Result<(), EngineError> {
+        batch.has_locked_rows = true;
         let is_synced = !is_planted(Bug::LoseUnsyncedTail);
         let written = self.shared.engine.write(batch, if is_synced { durability } else { Durability::NoSync });
         if written.is_err() {
@@ -228,6 +230,27 @@ impl Store {
             return Err(Refusal::Behind);
         }
         group.mutations.iter().try_for_each(|mutation| tables.check(mutation.table))
+    }
+
+    /// Adds a mutation that is no part of a group. Only such a write makes a table keep its large values separately, because the
+    /// proposals of Paxos are soon replaced.
+    #[inline]
+    fn add_plain(
+        &self,
+        tables: &Tables,
+        mutation: &Mutation,
+        guards: &mut [LockedShard<'_>],
+        batch: &mut Batch,
+        gathered: &mut Gathered<'_>,
+    ) -> Result<(), Refusal> {
+        let before_bytes = batch.size_bytes();
+        self.add_if_current(tables, mutation, guards, batch, gathered)?;
+        if batch.size_bytes() - before_bytes >= LARGE_VALUE_BYTES
+            && !batch.separable_tables.contains(&mutation.table.id)
+        {
+            batch.separable_tables.push(mutation.table.id);
+        }
+        Ok(())
     }
 
     /// Adds a mutation to the batch without its dropped columns, and captures it for the change stream. Refuses an outdated table.

@@ -42,8 +42,8 @@ use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use parking_lot::RwLock;
 use starling_ring::Token;
+use starling_sharded_lock::ShardedLock;
 
 use crate::engine::caching::CachingEngine;
 use crate::engine::{Direction, Engine, EngineSize, Space};
@@ -170,7 +170,7 @@ impl Store {
         let filter = HeaderFilter::load(&*engine, settings.header_filter_bytes)?;
         let hints = HintLog::open(engine.clone(), settings.hints)?;
         let marks = trees::open(&*engine, || stored_tables(&*engine), &settings)?;
-        let tables = RwLock::new(Tables::new(Indexes::load(&*engine, settings.is_read_only)?));
+        let tables = ShardedLock::new(Tables::new(Indexes::load(&*engine, settings.is_read_only)?));
         let (shards, trees) = (Shards::new(settings.shards.clamp(1, 64)), TreeState::new(marks));
         let (has_stubs, stats) = Default::default();
         let shared = Arc::new(Shared { engine, settings, shards, trees, filter, tables, has_stubs, stats });

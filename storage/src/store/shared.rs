@@ -3,8 +3,8 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use parking_lot::RwLock;
 use starling_ring::Token;
+use starling_sharded_lock::ShardedLock;
 
 use super::{HeaderFilter, Refusal, Shards, StoreError, StoreSettings, StoreStats, Tables};
 use crate::engine::{Direction, Engine, Space};
@@ -19,7 +19,7 @@ pub(crate) struct Shared {
     pub shards: Shards,
     pub trees: TreeState,
     pub(super) filter: HeaderFilter,
-    pub(super) tables: RwLock<Tables>,
+    pub(super) tables: ShardedLock<Tables>,
     pub(super) has_stubs: AtomicBool,
     pub(super) stats: StoreStats,
 }

@@ -12,6 +12,7 @@ mod hooked_engine;
 mod indexes;
 mod keys;
 mod large_indexed_rows;
+mod large_values;
 mod limits;
 mod live;
 mod memory_store;

@@ -87,7 +87,7 @@ fn damaged_fragments() {
 }
 
 /// Incompressible bytes.
-fn noise(seed: u64, length: usize) -> Bytes {
+pub fn noise(seed: u64, length: usize) -> Bytes {
     let mut state = seed.wrapping_mul(0x9E37_79B9_7F4A_7C15) | 1;
     let mut next = || {
         state ^= state << 13;

@@ -6,13 +6,13 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use bytes::Bytes;
-use parking_lot::RwLock;
 use starling_cluster::LogPosition;
 use starling_cql_lite::parser::parse_statement;
 use starling_cql_lite::protocol::error::CqlError;
 use starling_cql_lite::types::CqlType;
 use starling_query::plan::{self, Prepared};
 use starling_settings::audit::statement::syntax_error_message;
+use starling_sharded_lock::ShardedLock;
 use xxhash_rust::xxh3::xxh3_128;
 
 use crate::shared::client::StatementId;
@@ -67,7 +67,7 @@ struct Entries {
 
 /// The prepared-statement cache.
 pub struct PreparedStatements {
-    entries: RwLock<Entries>,
+    entries: ShardedLock<Entries>,
     max: usize,
     max_bytes: usize,
     /// Number of statements evicted from the cache.
@@ -77,7 +77,7 @@ pub struct PreparedStatements {
 impl PreparedStatements {
     /// A cache for at most `max` statements that take at most `max_bytes` of memory.
     pub fn new(max: usize, max_bytes: usize) -> Self {
-        PreparedStatements { entries: RwLock::default(), max: max.max(1), max_bytes, evicted: AtomicU64::new(0) }
+        PreparedStatements { entries: ShardedLock::default(), max: max.max(1), max_bytes, evicted: AtomicU64::new(0) }
     }
 
     /// Prepares a statement and caches it.

@@ -31,6 +31,8 @@ struct Backlog {
     flushed_files: u64,
     /// Estimated size of what has to be compacted, in bytes.
     compaction_bytes: u64,
+    /// Whether the garbage in blob files grows faster than it is collected.
+    has_much_garbage: bool,
 }
 
 impl Backlog {
@@ -38,7 +40,10 @@ impl Backlog {
     /// has caught up only below that.
     fn is_behind(self, was_behind: bool) -> bool {
         let files_max = if was_behind { 4 } else { 7 };
-        self.memtables >= 2 || self.flushed_files >= files_max || self.compaction_bytes >= 8 << 30
+        self.memtables >= 2
+            || self.flushed_files >= files_max
+            || self.compaction_bytes >= 8 << 30
+            || self.has_much_garbage
     }
 }
 
@@ -117,6 +122,7 @@ impl RocksEngine {
             memtables: most(properties::NUM_IMMUTABLE_MEM_TABLE),
             flushed_files: most(&properties::num_files_at_level(0)),
             compaction_bytes: self.sum_of(properties::ESTIMATE_PENDING_COMPACTION_BYTES),
+            has_much_garbage: self.separation.is_behind.load(Ordering::Relaxed),
         }
     }
 }

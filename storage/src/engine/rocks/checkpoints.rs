@@ -12,14 +12,17 @@ use rocksdb::{
     BottommostLevelCompaction, Cache, ColumnFamilyDescriptor, CompactOptions, DB, DBRecoveryMode, ReadOptions,
     ReadTier, WriteOptions,
 };
+use starling_blob_files::{BLOB_FAMILY, Database, Family};
 
 use super::file_sizes::KnownFiles;
 use super::index_layout::IndexLayout;
+use super::large_values::{Separation, stored_family};
 use super::reads::read_options;
 use super::{
     BackgroundWrites, Batch, Durability, Engine, EngineError, Keys, OldFiles, RocksEngine, RocksSettings, Space,
     WHOLE_LOG, database_options, encryption, engine_error, open_error, space_options, trash,
 };
+use crate::engine::large_values::LargeValues;
 use crate::engine::{CopyMode, SortedFile, records};
 
 /// Subdirectory of the data directory that holds the checkpoints.
@@ -67,9 +70,12 @@ impl RocksEngine {
         options.set_wal_recovery_mode(if is_strict { DBRecoveryMode::AbsoluteConsistency } else { WHOLE_LOG });
         options.set_paranoid_checks(mode != Some(CopyMode::Partial));
         let background = BackgroundWrites::limit(&mut options)?;
-        let db = DB::open_cf_descriptors_read_only(&options, path, spaces, false);
+        let large = stored_family(path, &options, &settings, &cache, background.disk.shape)?;
+        let db = DB::open_cf_descriptors_read_only(&options, path, spaces.into_iter().chain(large), false)
+            .map(Database::new);
         let db = db.map_err(|error| encryption::explain(open_error(path, &error), path, keys))?;
         Ok(RocksEngine {
+            separation: Separation::load(&db)?,
             cached_reads: read_options(ReadTier::BlockCache),
             db,
             path: path.to_owned(),
@@ -120,8 +126,8 @@ fn sync(path: &Path) -> std::io::Result<()> {
     File::open(path)?.sync_all()
 }
 
-/// Lists the SST files, each with the keys for which a scan opens it.
-pub(super) fn sorted_files(db: &DB) -> Result<Vec<SortedFile>, EngineError> {
+/// Lists the SST and blob files, each with the keys for which a scan opens it.
+pub(super) fn sorted_files(RocksEngine { db, separation, .. }: &RocksEngine) -> Result<Vec<SortedFile>, EngineError> {
     let mut live = db.live_files().map_err(|error| engine_error(&error))?;
     live.sort_by(|a, b| (a.level, &a.start_key, &a.end_key).cmp(&(b.level, &b.start_key, &b.end_key)));
     let mut files = Vec::new();
@@ -137,6 +143,16 @@ pub(super) fn sorted_files(db: &DB) -> Result<Vec<SortedFile>, EngineError> {
             files.push(SortedFile { name, space, opened_for: (file.level > 0).then_some((first, last)) });
         }
     }
+    let keys = live
+        .iter()
+        .filter(|file| file.column_family_name == BLOB_FAMILY)
+        .map(|file| file.name.trim_start_matches('/').to_owned());
+    let values = db.blob_family().into_iter().flat_map(Family::blob_files).map(|file| file.name());
+    files.extend(keys.chain(values).map(|name| SortedFile {
+        name,
+        space: Space::Rows,
+        opened_for: separation.columns.bounds(),
+    }));
     Ok(files)
 }
 
@@ -194,7 +210,21 @@ impl RocksEngine {
                 return Err(EngineError::Io(format!("{directory}: a compaction has failed; is the disk full?")));
             }
         }
-        Ok(())
+        if self.drop_separate_parts(erased)? { self.collect_all() } else { Ok(()) }
+    }
+
+    /// Turns the large values in deleted ranges into garbage. Returns whether those ranges have ever had any.
+    fn drop_separate_parts(&self, deleted: &[(Space, Vec<u8>, Vec<u8>)]) -> Result<bool, EngineError> {
+        let mut had_any = false;
+        for (_, start, end) in
+            deleted.iter().filter(|(space, start, end)| self.separate_family_in(*space, start, end).is_some())
+        {
+            had_any = true;
+            if !self.compact_keys(start, end)? {
+                return Err(EngineError::Full(format!("{}: a compaction has no room", self.path.display())));
+            }
+        }
+        Ok(had_any)
     }
 }
 
@@ -258,6 +288,7 @@ fn write_to(
     let engine = open_for_change(directory, keys)?;
     engine.write(batch, Durability::Sync)?;
     reclaimed.iter().try_for_each(|(space, start, last)| engine.reclaim(*space, start, last, false))?;
+    engine.drop_separate_parts(reclaimed)?;
     drop(engine);
     trash::remove(directory).map_err(|error| io_error(directory, &error))
 }

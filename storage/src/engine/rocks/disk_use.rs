@@ -43,6 +43,7 @@ pub(super) struct DiskUse {
     /// The last limit, and the size of the deleted data that the running manual compaction will not write again.
     admission: Mutex<(Option<Admission>, u64)>,
     spare_bytes: AtomicU64,
+    room_bytes: AtomicU64,
     /// Number of operations that failed for lack of space since RocksDB last accepted a write.
     full_errors: AtomicU64,
     /// `None` after a change that has failed, and may have taken effect in part.
@@ -63,6 +64,7 @@ impl DiskUse {
             shape: Shape::of(None),
             admission: Mutex::default(),
             spare_bytes: AtomicU64::new(u64::MAX),
+            room_bytes: AtomicU64::new(u64::MAX),
             full_errors: AtomicU64::new(0),
             are_stalls_lifted: Mutex::new(Some(false)),
         }
@@ -73,6 +75,7 @@ impl DiskUse {
         let disk = DiskUse { shape: Shape::of(Some(volume)), ..DiskUse::unlimited() };
         let capacity_bytes = sorted_bytes_in(folder).saturating_add(volume.free_bytes);
         let admission = Admission { capacity_bytes, kept_bytes: volume.free_bytes / 2 };
+        disk.room_bytes.store(volume.free_bytes / 2, Ordering::Relaxed);
         disk.admit(files, |(limit, _)| *limit = Some(admission));
         disk
     }
@@ -89,6 +92,11 @@ impl DiskUse {
     /// Size of the new data that still fits, in bytes.
     pub(super) fn spare_bytes(&self) -> u64 {
         self.spare_bytes.load(Ordering::Relaxed)
+    }
+
+    /// The space that a compaction may fill, in bytes.
+    pub(super) fn room_bytes(&self) -> u64 {
+        self.room_bytes.load(Ordering::Relaxed)
     }
 
     /// Whether obsolete files have to be deleted at once.
@@ -146,6 +154,7 @@ impl RocksEngine {
             kept_bytes: limit.kept_bytes.saturating_add(written_bytes),
         };
         disk.admit(files, |(limit, _)| *limit = Some(admission));
+        disk.room_bytes.store(limit.free_bytes.saturating_sub(admission.kept_bytes), Ordering::Relaxed);
         if disk.is_tight() {
             files.hurry();
         }
@@ -185,7 +194,10 @@ impl RocksEngine {
     /// Space for the largest compaction that may come next, less what the running compaction has written already.
     fn compaction_bytes(&self) -> u64 {
         let sizes = self.file_sizes();
-        let largest = sizes.0.iter().filter_map(|space| self.largest_compaction_bytes(space)).max();
+        // A collection of garbage moves at least one blob file.
+        let moved_bytes = sizes.blobs.file_bytes.min(2 * self.background.disk.shape.file_bytes());
+        let largest =
+            sizes.spaces.iter().filter_map(|space| self.largest_compaction_bytes(space)).chain([moved_bytes]).max();
         let files = &self.background.trash;
         let installed_bytes = sizes.total_bytes() + files.size_bytes();
         largest.unwrap_or(0).saturating_sub(files.tracked_bytes().saturating_sub(installed_bytes))
@@ -211,8 +223,8 @@ impl RocksEngine {
             return;
         }
         let options = STALL_LIMITS.map(|(name, values)| (name, values[usize::from(should_lift)]));
-        for family in Space::ALL.into_iter().filter_map(|space| self.family(space).ok()) {
-            if self.db.set_options_cf(family, &options).is_err() {
+        for family in self.families() {
+            if self.db.set_options_cf(&family, &options).is_err() {
                 *are_lifted = None;
             }
         }
@@ -225,9 +237,10 @@ fn flush_bytes(unflushed_bytes: u64, memtable_bytes: u64) -> u64 {
     unflushed_bytes + memtable_bytes * 21 / 10 + METADATA_BYTES
 }
 
-/// Size of the sorted files of a store that is not open, in bytes.
+/// Size of the data files of a store that is not open, in bytes.
 pub(super) fn sorted_bytes_in(directory: &Path) -> u64 {
     let entries = std::fs::read_dir(directory).into_iter().flatten().flatten();
-    let sorted = entries.filter(|entry| entry.path().extension().is_some_and(|extension| extension == "sst"));
+    let sorted = entries
+        .filter(|entry| entry.path().extension().is_some_and(|extension| extension == "sst" || extension == "blob"));
     sorted.filter_map(|entry| entry.metadata().ok()).map(|file| file.len()).sum()
 }

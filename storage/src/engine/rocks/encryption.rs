@@ -5,12 +5,13 @@ use std::fs::{self, DirEntry};
 use std::path::Path;
 
 use parking_lot::Mutex;
-use rocksdb::{BottommostLevelCompaction, CompactOptions, DB};
+use rocksdb::{BottommostLevelCompaction, CompactOptions};
+use starling_blob_files::{Database, Family};
 use starling_encryption::{Content, KeyId, Keys, content_of, key_of};
 
 use super::checkpoints::{self, io_error};
 use super::{RocksEngine, engine_error, trash};
-use crate::engine::{EngineError, KeyUse, Space};
+use crate::engine::{EngineError, KeyUse};
 
 /// Names of those files.
 #[derive(Debug, Default)]
@@ -21,20 +22,21 @@ impl OldFiles {
     ///
     /// # Errors
     /// If a key is missing: better now than when the file is needed.
-    pub fn find(db: &DB, folder: &Path, keys: &Keys) -> Result<OldFiles, EngineError> {
+    pub fn find(db: &Database, folder: &Path, keys: &Keys) -> Result<OldFiles, EngineError> {
         let mut old = BTreeSet::new();
         if keys.is_empty() {
             // RocksDB refuses encrypted files by their size.
             return Ok(OldFiles::default());
         }
-        for file in db.live_files().map_err(|error| engine_error(&error))? {
-            let path = folder.join(file.name.trim_start_matches('/'));
+        let sorted = db.live_files().map_err(|error| engine_error(&error))?.into_iter().map(|file| file.name);
+        for name in sorted.chain(db.blob_family().into_iter().flat_map(Family::blob_files).map(|file| file.name())) {
+            let path = folder.join(name.trim_start_matches('/'));
             let key = key_of(&path).map_err(|error| io_error(&path, &error))?;
             if let Some(key) = key.filter(|key| !keys.has(*key)) {
                 return Err(missing_key(&path, key));
             }
             if key != keys.newest() {
-                old.insert(file.name);
+                old.insert(name);
             }
         }
         Ok(OldFiles(Mutex::new(old)))
@@ -47,10 +49,27 @@ impl OldFiles {
 }
 
 impl RocksEngine {
+    /// Writes the oldest blob files anew. Returns false if no blob file has an old key.
+    fn reencrypt_blob_files(&self) -> Result<bool, EngineError> {
+        let Some(family) = self.db.blob_family() else { return Ok(false) };
+        let files: BTreeMap<String, u64> = family.blob_files().iter().map(|file| (file.name(), file.number)).collect();
+        let mut old = self.old_files.0.lock();
+        old.retain(|name| !name.ends_with(".blob") || files.contains_key(name));
+        let Some(last) = old.iter().filter_map(|name| files.get(name)).max() else { return Ok(false) };
+        drop(old);
+        match self.empty_oldest_files(family, *last, &|| false)? {
+            true => Ok(true),
+            false => Err(EngineError::Full("the disk has no room to encrypt large values anew".into())),
+        }
+    }
+
     /// Writes one of them anew, with what else has its keys. Returns whether there are more.
     pub(super) fn reencrypt_file(&self) -> Result<bool, EngineError> {
         if self.old_files.count() == 0 {
             return Ok(false);
+        }
+        if self.reencrypt_blob_files()? {
+            return Ok(true);
         }
         let mut live = self.db.live_files().map_err(|error| engine_error(&error))?;
         let next = {
@@ -61,7 +80,7 @@ impl RocksEngine {
             live.into_iter().max_by_key(|file| file.level)
         };
         let Some(file) = next else { return Ok(false) };
-        let Some(space) = Space::ALL.into_iter().find(|space| space.name() == file.column_family_name) else {
+        let Some(family) = self.db.family(&file.column_family_name) else {
             return Err(EngineError::Open(format!("no space {}", file.column_family_name)));
         };
         let mut options = CompactOptions::default();
@@ -73,7 +92,7 @@ impl RocksEngine {
         };
         // The first time it may only be moved to a lower level.
         for _ in 0..2 {
-            self.db.compact_range_cf_opt(self.family(space)?, file.start_key.as_ref(), file.end_key.as_ref(), &options);
+            self.db.compact_range_cf_opt(&family, file.start_key.as_ref(), file.end_key.as_ref(), &options);
             if !is_live()? {
                 let mut old = self.old_files.0.lock();
                 old.remove(&file.name);
@@ -135,7 +154,7 @@ fn files_with_keys(folder: &Path) -> Result<Vec<(DirEntry, Option<KeyId>)>, Engi
     let entries = entries(folder).map_err(|error| io_error(folder, &error))?;
     let has_data = |entry: &DirEntry| {
         let name = entry.file_name().to_string_lossy().into_owned();
-        [".sst", ".log", trash::ENDING].iter().any(|end| name.ends_with(end)) || name.starts_with("MANIFEST-")
+        [".sst", ".blob", ".log", trash::ENDING].iter().any(|end| name.ends_with(end)) || name.starts_with("MANIFEST-")
     };
     let with_key = |entry: DirEntry| match content_of(&entry.path()).ok()? {
         Content::Nothing => None,

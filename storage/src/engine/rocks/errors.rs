@@ -14,7 +14,7 @@ pub(super) fn open_error(path: &Path, error: &rocksdb::Error) -> EngineError {
     }
     match error.kind() {
         ErrorKind::Corruption => EngineError::Corrupt(message + &candidate_logs(path, error)),
-        _ if is_full(error) => EngineError::Full(message),
+        _ if is_full(error.as_ref()) => EngineError::Full(message),
         _ => EngineError::Open(message),
     }
 }
@@ -22,7 +22,7 @@ pub(super) fn open_error(path: &Path, error: &rocksdb::Error) -> EngineError {
 /// RocksDB does not tell which log was damaged: lists the candidates.
 fn candidate_logs(path: &Path, error: &rocksdb::Error) -> String {
     let message: &str = error.as_ref();
-    if [".sst", ".log", "CURRENT"].iter().any(|name| message.contains(name)) {
+    if [".sst", ".blob", ".log", "CURRENT"].iter().any(|name| message.contains(name)) {
         return String::new();
     }
     // RocksDB also names the MANIFEST if the end of a table file is damaged.
@@ -43,12 +43,20 @@ pub(super) fn engine_error(error: &rocksdb::Error) -> EngineError {
     let message = error.to_string();
     match error.kind() {
         ErrorKind::Corruption => EngineError::Corrupt(message),
-        _ if is_full(error) => EngineError::Full(message),
+        _ if is_full(error.as_ref()) => EngineError::Full(message),
         _ => EngineError::Io(message),
     }
 }
 
-fn is_full(error: &rocksdb::Error) -> bool {
-    let message: &str = error.as_ref();
+/// The error of an operation on blob files.
+pub(super) fn blob_error(error: &starling_blob_files::Error) -> EngineError {
+    match error.to_string() {
+        message if message.starts_with("Corruption") => EngineError::Corrupt(message),
+        message if is_full(&message) => EngineError::Full(message),
+        message => EngineError::Io(message),
+    }
+}
+
+fn is_full(message: &str) -> bool {
     ["No space left", "Disk quota exceeded", "Max allowed space"].iter().any(|text| message.contains(text))
 }

@@ -7,9 +7,9 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 use rocksdb::properties;
+use starling_blob_files::Family;
 
 use super::RocksEngine;
-use crate::engine::Space;
 
 /// The sorted files of one space.
 #[derive(Default)]
@@ -23,12 +23,23 @@ pub(super) struct SpaceSizes {
     pub base_level: usize,
 }
 
-/// The sorted files of all spaces, by the spaces' indexes.
-pub(super) struct FileSizes(pub [SpaceSizes; Space::ALL.len()]);
+/// The current blob files.
+#[derive(Clone, Copy, Default)]
+pub(super) struct BlobSizes {
+    pub count: u64,
+    pub file_bytes: u64,
+    pub garbage_bytes: u64,
+}
+
+pub(super) struct FileSizes {
+    /// By the spaces' indexes. The blob family comes last, and includes its blob files.
+    pub spaces: Vec<SpaceSizes>,
+    pub blobs: BlobSizes,
+}
 
 impl FileSizes {
     pub fn total_bytes(&self) -> u64 {
-        self.0.iter().map(|space| space.total_bytes).sum()
+        self.spaces.iter().map(|space| space.total_bytes).sum()
     }
 }
 
@@ -44,7 +55,10 @@ pub(super) struct KnownFiles {
 
 impl RocksEngine {
     pub(super) fn file_sizes(&self) -> Arc<FileSizes> {
-        let compute = || FileSizes(Space::ALL.map(|space| self.sizes_of(space).unwrap_or_default()));
+        let compute = || FileSizes {
+            spaces: self.families().map(|family| self.sizes_of(&family).unwrap_or_default()).collect(),
+            blobs: self.blob_sizes().unwrap_or_default(),
+        };
         self.remembered(&self.known_files.sizes, compute)
     }
 
@@ -71,14 +85,23 @@ impl RocksEngine {
         known.get_or_insert_with(|| (versions, Arc::new(compute()))).1.clone()
     }
 
-    fn sizes_of(&self, space: Space) -> Option<SpaceSizes> {
-        let family = self.family(space).ok()?;
+    fn blob_sizes(&self) -> Option<BlobSizes> {
+        let value = |property: &str| self.db.property_int_value_cf(&self.db.blob_family()?, property).ok()?;
+        Some(BlobSizes {
+            count: value("rocksdb.num-blob-files")?,
+            file_bytes: value("rocksdb.live-blob-file-size")?,
+            garbage_bytes: value("rocksdb.live-blob-file-garbage-size")?,
+        })
+    }
+
+    fn sizes_of(&self, family: &Family<'_>) -> Option<SpaceSizes> {
+        let blob_bytes = self.db.property_int_value_cf(family, "rocksdb.total-blob-file-size").ok()??;
         let value = |property: &properties::PropName| self.db.property_int_value_cf(family, property).ok()?;
         // Two lines of headings, then for each level its number, its files and its size in MiB.
         let table = self.db.property_value_cf(family, properties::LEVELSTATS).ok()??;
         let size_bytes = |line: &str| Some(line.split_whitespace().nth(2)?.parse::<u64>().ok()? << 20);
         Some(SpaceSizes {
-            total_bytes: value(properties::TOTAL_SST_FILES_SIZE)?,
+            total_bytes: value(properties::TOTAL_SST_FILES_SIZE)? + blob_bytes,
             live_bytes: value(properties::ESTIMATE_LIVE_DATA_SIZE)?,
             level_bytes: table.lines().skip(2).filter_map(size_bytes).collect(),
             base_level: value(properties::BASE_LEVEL)? as usize,
@@ -91,7 +114,7 @@ impl RocksEngine {
 mod tests {
     use super::*;
     use crate::engine::rocks::RocksSettings;
-    use crate::engine::{Batch, Direction, Durability, Engine};
+    use crate::engine::{Batch, Direction, Durability, Engine, Space};
 
     #[test]
     fn sizes_are_added_up_only_when_the_files_change() {

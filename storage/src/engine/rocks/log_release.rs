@@ -16,12 +16,21 @@ impl RocksEngine {
     pub(super) fn flush_small_spaces_if_logs_are_stale(&self) -> Result<(), EngineError> {
         self.check()?;
         let is_flushing = self.sum_of(properties::NUM_IMMUTABLE_MEM_TABLE) > 0;
-        if is_flushing || self.wal_bytes() <= self.sum_of(properties::CUR_SIZE_ALL_MEM_TABLES) + NEEDLESS_BYTES_MAX {
+        let needless_bytes = self.wal_bytes().saturating_sub(self.sum_of(properties::CUR_SIZE_ALL_MEM_TABLES));
+        if is_flushing || needless_bytes <= NEEDLESS_BYTES_MAX {
             return Ok(());
         }
         self.check_space()?;
         for space in Space::ALL.into_iter().filter(|space| *space != Space::Rows) {
             self.stop_on(self.db.flush_cf_opt(self.family(space)?, &FlushOptions::default()))?;
+        }
+        // With large values, either kind of rows may be the one that is seldom written.
+        for family in self.db.blob_family().zip(self.db.family(Space::Rows.name())).into_iter().flat_map(<[_; 2]>::from)
+        {
+            let size_bytes = self.db.property_int_value_cf(&family, properties::CUR_SIZE_ALL_MEM_TABLES).ok().flatten();
+            if size_bytes < Some(needless_bytes / 8) {
+                self.stop_on(self.db.flush_cf_opt(&family, &FlushOptions::default()))?;
+            }
         }
         Ok(())
     }

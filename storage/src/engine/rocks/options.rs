@@ -6,6 +6,7 @@ use starling_encryption::Keys;
 
 use super::RocksSettings;
 use super::index_layout::IndexLayout;
+use super::shape::Shape;
 use crate::engine::{EngineError, Space};
 
 /// Bits per key in the Bloom filters, for 1% false positives.
@@ -25,6 +26,12 @@ const SMALL_WRITE_BUFFER_SHARE: usize = 12;
 const HINTS_WRITE_BUFFER_BYTES: usize = 16 << 20;
 /// A memtable of index entries is this fraction of a memtable of rows, and there are two instead of three.
 const INDEXES_WRITE_BUFFER_SHARE: usize = 3;
+/// A memtable of large values is this fraction of a memtable of rows.
+const BLOBS_WRITE_BUFFER_SHARE: usize = 2;
+/// Size of a file with the keys of large values, in bytes. It stands for a few GB of values.
+const KEY_FILE_BYTES: u64 = 2 << 20;
+/// Length of the table's id and incarnation at the start of a key.
+const TABLE_PREFIX_BYTES: usize = 8;
 /// A file of index entries or of leaves is compacted if this share of it is tombstones, which lookups would have to step over.
 const TOMBSTONE_SHARE: f64 = 0.3;
 /// How much a flush or compaction gathers before it writes and meets its rate limit, in bytes. It keeps a core meanwhile: 4 ms for
@@ -113,6 +120,29 @@ pub(super) fn compacting_space_options(
 /// be written quickly.
 pub(super) fn space_options(space: Space, settings: &RocksSettings, cache: &Cache, layout: IndexLayout) -> Options {
     complete(Options::default(), space, settings, cache, layout)
+}
+
+/// Options of the family that keeps its values in blob files. RocksDB's own collection of garbage stays off, because it moves old
+/// values in every compaction, and does not look at the free space.
+pub(super) fn blob_family_options(
+    settings: &RocksSettings,
+    cache: &Cache,
+    shape: Shape,
+) -> Result<Options, EngineError> {
+    let options =
+        Options::default().get_options_from_string("blob_compression_type=kZSTD;blob_compression_opts={level=1}");
+    let options = options.map_err(|error| EngineError::Open(error.to_string()))?;
+    // Like metadata, the family has filters and no merge operator.
+    let mut options = complete(options, Space::Meta, settings, cache, IndexLayout::Partitioned);
+    options.set_write_buffer_size(shape.memtable_bytes(settings.write_buffer_bytes / BLOBS_WRITE_BUFFER_SHARE));
+    options.set_target_file_size_base(KEY_FILE_BYTES);
+    options.set_max_bytes_for_level_base(4 * KEY_FILE_BYTES);
+    options.add_compact_on_deletion_collector_factory(0, 0, TOMBSTONE_SHARE);
+    options.set_enable_blob_files(true);
+    options.set_blob_file_size(shape.file_bytes());
+    options.set_blob_cache(cache);
+    starling_blob_files::count_by_prefix(&mut options, TABLE_PREFIX_BYTES);
+    Ok(options)
 }
 
 /// Adds the options that a space always has.

@@ -5,19 +5,20 @@ use std::collections::BTreeSet;
 use std::ffi::OsString;
 use std::path::Path;
 
-use super::{Keys, RocksEngine, trash};
+use super::{Engine, Keys, RocksEngine, trash};
 
 /// Deletes the data files that are no part of the store, which has just failed to open. Returns whether there were any.
 pub(super) fn remove(path: &Path, keys: &Keys) -> bool {
     // Listed first, so that no file of a process that opens the store meanwhile is among them.
     let names = std::fs::read_dir(path).into_iter().flatten().flatten().map(|entry| entry.file_name());
-    let is_data =
-        |name: &OsString| name.to_str().is_some_and(|name| name.ends_with(".sst") || name.ends_with(trash::ENDING));
+    let is_data = |name: &OsString| {
+        name.to_str().is_some_and(|name| [".sst", ".blob", trash::ENDING].iter().any(|end| name.ends_with(end)))
+    };
     let mut orphans: BTreeSet<OsString> = names.filter(is_data).collect();
-    let live = RocksEngine::open_read_only(path, keys, None).ok().and_then(|store| store.db.live_files().ok());
+    let live = RocksEngine::open_read_only(path, keys, None).ok().and_then(|store| store.sorted_files().ok());
     let Some(live) = live else { return false };
     for file in live {
-        orphans.remove(&OsString::from(file.name.trim_start_matches('/')));
+        orphans.remove(&OsString::from(file.name));
     }
     orphans.into_iter().filter(|name| std::fs::remove_file(path.join(name)).is_ok()).count() > 0
 }

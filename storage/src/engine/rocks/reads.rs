@@ -5,6 +5,7 @@ use rocksdb::{DBPinnableSlice, DBRawIterator, ErrorKind, ReadOptions, ReadTier};
 
 use super::RocksEngine;
 use super::errors::engine_error;
+use super::large_values::{BothParts, whole_row};
 use crate::engine::{Cursor, Direction, EngineError, Snapshot, Space};
 
 /// Options of reads that go no further than `tier`.
@@ -15,13 +16,26 @@ pub(super) fn read_options(tier: ReadTier) -> ReadOptions {
 }
 
 impl RocksEngine {
+    #[inline]
+    pub(super) fn lookup(&self, space: Space, key: &[u8], tier: ReadTier) -> Result<Option<Bytes>, EngineError> {
+        if self.separate_family(space, key).is_none() {
+            let options = if tier == ReadTier::All { &self.reads } else { &self.cached_reads };
+            let found = copied(self.db.get_pinned_cf_opt(self.family(space)?, key, options));
+            // The table's first large write may have moved the row meanwhile.
+            if self.separate_family(space, key).is_none() {
+                return found;
+            }
+        }
+        self.snapshot_of(tier).get(space, key)
+    }
+
     pub(super) fn snapshot_of(&self, tier: ReadTier) -> Box<dyn Snapshot + '_> {
         Box::new(RocksSnapshot { engine: self, snapshot: self.db.snapshot(), tier })
     }
 }
 
 /// The outcome of a lookup, in memory of its own.
-pub(super) fn copied(found: Result<Option<DBPinnableSlice<'_>>, rocksdb::Error>) -> Result<Option<Bytes>, EngineError> {
+fn copied(found: Result<Option<DBPinnableSlice<'_>>, rocksdb::Error>) -> Result<Option<Bytes>, EngineError> {
     Ok(found.map_err(|error| read_error(&error))?.map(|value| Bytes::copy_from_slice(&value)))
 }
 
@@ -38,22 +52,32 @@ struct RocksSnapshot<'a> {
 impl RocksSnapshot<'_> {
     fn cursor_with(
         &self,
-        mut options: ReadOptions,
+        fills_cache: bool,
         space: Space,
         (start, end): (&[u8], &[u8]),
         direction: Direction,
     ) -> Result<Box<dyn Cursor + '_>, EngineError> {
-        options.set_iterate_lower_bound(start);
-        options.set_iterate_upper_bound(end);
-        let iterator = self.snapshot.raw_iterator_cf_opt(self.engine.family(space)?, options);
-        let next = if start < end { Next::First } else { Next::End };
-        Ok(Box::new(RocksCursor { iterator, direction, next }))
+        let options = || {
+            let mut options = read_options(self.tier);
+            options.fill_cache(fills_cache);
+            options.set_iterate_lower_bound(start);
+            options.set_iterate_upper_bound(end);
+            options
+        };
+        let cursor = |iterator| {
+            Box::new(RocksCursor { iterator, direction, next: if start < end { Next::First } else { Next::End } })
+        };
+        let inline = cursor(self.snapshot.raw_iterator_cf_opt(self.engine.family(space)?, options()));
+        let Some(family) = self.engine.separate_family_in(space, start, end) else { return Ok(inline) };
+        Ok(Box::new(BothParts::new(cursor(self.snapshot.raw_iterator_cf_opt(&family, options())), inline, direction)))
     }
 }
 
 impl Snapshot for RocksSnapshot<'_> {
     fn get(&self, space: Space, key: &[u8]) -> Result<Option<Bytes>, EngineError> {
-        copied(self.snapshot.get_pinned_cf_opt(self.engine.family(space)?, key, read_options(self.tier)))
+        let inline = copied(self.snapshot.get_pinned_cf_opt(self.engine.family(space)?, key, read_options(self.tier)))?;
+        let Some(family) = self.engine.separate_family(space, key) else { return Ok(inline) };
+        Ok(whole_row(copied(self.snapshot.get_pinned_cf_opt(&family, key, read_options(self.tier)))?, inline))
     }
 
     fn cursor(
@@ -63,13 +87,11 @@ impl Snapshot for RocksSnapshot<'_> {
         end: &[u8],
         direction: Direction,
     ) -> Result<Box<dyn Cursor + '_>, EngineError> {
-        self.cursor_with(read_options(self.tier), space, (start, end), direction)
+        self.cursor_with(true, space, (start, end), direction)
     }
 
     fn cursor_uncached(&self, space: Space, start: &[u8], end: &[u8]) -> Result<Box<dyn Cursor + '_>, EngineError> {
-        let mut options = read_options(self.tier);
-        options.fill_cache(false);
-        self.cursor_with(options, space, (start, end), Direction::Forward)
+        self.cursor_with(false, space, (start, end), Direction::Forward)
     }
 }
 

@@ -6,6 +6,7 @@
 mod delete;
 mod queue;
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
@@ -14,6 +15,7 @@ use starling_ring::Token;
 
 use super::shards::LockedShard;
 use super::{Refusal, Shared, StoreError};
+use crate::engine::large_values::Collection;
 use crate::engine::{Batch, BatchOperation, Compacted, Direction, Durability, Space};
 use crate::model::TableRef;
 use queue::{Kind, Progress, REQUESTS_MAX, ReclaimQueue, Request};
@@ -66,9 +68,24 @@ impl Reclaimer {
         self.write_and_reclaim(Batch::new(), &[Request { kind: Kind::Mixed, table, start, end }], Durability::NoSync)
     }
 
+    /// Like [`Reclaimer::reclaim_space`] for a whole table, but leaves the garbage in blob files to the routine collection.
+    #[doc(hidden)]
+    pub fn reclaim_purged(&self, table: TableRef) -> Result<(), StoreError> {
+        if !self.shared.engine.has_files() {
+            return Ok(());
+        }
+        let (request, mut queue) = (Request::whole(Kind::Mixed, table), self.queue.lock());
+        let is_routine = queue.requests.get(&request).is_none_or(|progress| progress.is_routine);
+        queue.add(&[request], Batch::new(), |batch| Ok(self.shared.engine.write(batch, Durability::NoSync)?))?;
+        queue.requests.entry(request).and_modify(|progress| progress.is_routine = is_routine);
+        Ok(())
+    }
+
     /// Estimated size of a table in files, deleted data included, in bytes.
     pub fn table_file_bytes(&self, table: TableRef) -> u64 {
-        self.file_bytes_of(&Request { kind: Kind::Mixed, table, start: Token::MIN, end: Token::MAX })
+        // Reads of the table report a file that cannot be opened.
+        let large_bytes = self.shared.engine.large_values().and_then(|large| large.table_bytes(table).ok());
+        self.file_bytes_of(&Request::whole(Kind::Mixed, table)) + large_bytes.unwrap_or(0)
     }
 
     /// The state of the queue.
@@ -112,19 +129,56 @@ impl Reclaimer {
         let is_negligible = !is_short && deleted_bytes < negligible_bytes;
         let is_interrupted = || must_stop() || self.queue.lock().deletions != deletions;
         let mut is_all_served = true;
+        let (with_large_values, mut waiting) = (self.compact_large_keys(&requests)?, Vec::new());
         for (request, progress) in requests.into_iter().take_while(|_| !is_interrupted()) {
             let is_deleted = deleted.binary_search(&request).is_ok();
             let size_bytes = self.file_bytes_of(&request);
             let (credit_bytes, is_skipped) =
                 if is_deleted { (deleted_bytes.max(1), is_negligible) } else { (0, false) };
             if is_skipped || self.compact_request(&request, progress, credit_bytes, &is_interrupted)? {
-                self.finish(&request)?;
+                match with_large_values.get(&request) {
+                    None => self.finish(&request)?,
+                    Some(true) => waiting.push(request),
+                    Some(false) => is_all_served = false,
+                }
                 deleted_bytes = deleted_bytes.saturating_sub(if is_deleted { size_bytes } else { 0 });
             } else if !is_interrupted() {
                 is_all_served = false;
             }
         }
-        Ok(is_all_served)
+        Ok((self.collect_large_values(&waiting, is_short, &is_interrupted)? || is_interrupted()) && is_all_served)
+    }
+
+    /// Turns the deleted large values into garbage. Returns the requests whose tables have large values, each with whether that has worked.
+    fn compact_large_keys(&self, requests: &[(Request, Progress)]) -> Result<BTreeMap<Request, bool>, StoreError> {
+        let Some(large) = self.shared.engine.large_values() else { return Ok(BTreeMap::new()) };
+        let compact = |(request, _): &(Request, Progress)| {
+            let (start, end) = request.keys();
+            Ok((*request, large.compact_keys(&start, &end)?))
+        };
+        requests.iter().filter(|(request, _)| large.has_table(request.table.id)).map(compact).collect()
+    }
+
+    /// Collects the garbage of these requests, and finishes them. Returns false if that was postponed or interrupted.
+    fn collect_large_values(
+        &self,
+        requests: &[Request],
+        is_short: bool,
+        is_interrupted: &dyn Fn() -> bool,
+    ) -> Result<bool, StoreError> {
+        let wanted = |request: &Request| match request.kind {
+            Kind::Mixed if self.queue.lock().requests.get(request).is_some_and(|progress| progress.is_routine) => {
+                Collection::Routine
+            }
+            Kind::Dropped | Kind::Cleared if !is_short => Collection::Thorough,
+            _ => Collection::Complete,
+        };
+        let Some((large, collection)) = self.shared.engine.large_values().zip(requests.iter().map(wanted).max()) else {
+            return Ok(true);
+        };
+        let is_done = large.collect(collection, is_interrupted)?;
+        requests.iter().filter(|_| is_done).try_for_each(|request| self.finish(request))?;
+        Ok(is_done)
     }
 
     /// Writes a batch of deletions together with the requests to reclaim their space.
@@ -240,7 +294,7 @@ impl Reclaimer {
     fn finish(&self, request: &Request) -> Result<(), StoreError> {
         let mut queue = self.queue.lock();
         if let Some(progress) = queue.requests.get_mut(request).filter(|progress| progress.is_repeated) {
-            *progress = Progress::default();
+            *progress = Progress { is_routine: progress.is_routine, ..Progress::default() };
             return Ok(());
         }
         let mut batch = Batch::new();

@@ -81,6 +81,8 @@ pub(super) struct ReclaimQueue {
 pub(super) struct Progress {
     /// The request was repeated after the work on it had begun, so it must be served once more.
     pub is_repeated: bool,
+    /// Only the purge has asked, so garbage may stay in the blob files.
+    pub is_routine: bool,
     /// Number of times that its whole files were deleted.
     pub file_deletions: u8,
     /// Where its compaction goes on: the index of the key range, and the key. `None` before the first step.
@@ -116,7 +118,10 @@ impl ReclaimQueue {
         write(batch)?;
         for request in requests {
             self.deletions += u64::from(request.kind != Kind::Mixed);
-            self.requests.entry(request).and_modify(|progress| progress.is_repeated = true).or_default();
+            self.requests
+                .entry(request)
+                .and_modify(|progress| (progress.is_repeated, progress.is_routine) = (true, false))
+                .or_default();
         }
         Ok(())
     }

@@ -14,6 +14,8 @@ use crate::shared::context::Context;
 
 /// The first format version whose nodes keep a purge index, remove the values of dropped columns and understand stubs.
 pub(crate) const PURGE_INDEX_SINCE: u8 = 6;
+/// The first format version whose nodes can open a store with blob files.
+const BLOB_FILES_SINCE: u8 = 8;
 
 /// Gives the store the tables of a new cluster state. Call it before any request uses that state.
 pub(super) fn configure_store(context: &Context, cluster: &ClusterState) {
@@ -32,6 +34,10 @@ pub(super) fn configure_store(context: &Context, cluster: &ClusterState) {
     );
     if metadata.format_version.number() >= PURGE_INDEX_SINCE {
         store.enable_stubs();
+    }
+    if let Some(large) = store.engine().large_values().filter(|_| metadata.format_version.number() >= BLOB_FILES_SINCE)
+    {
+        large.enable();
     }
     store.fence_groups(cluster.writes_fenced_epoch());
 }

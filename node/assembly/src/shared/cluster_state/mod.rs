@@ -7,7 +7,6 @@ pub(crate) mod fence;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, OnceLock};
 
-use parking_lot::RwLock;
 use starling_catalog::auth::Grants;
 use starling_catalog::schema::{ChangeStream, Companion, Keyspace, Schema, Table, TableRole};
 use starling_cluster::movements::{RangeMovement, RangeReplicas};
@@ -18,6 +17,7 @@ use starling_query::system::with_system;
 use starling_ring::placement::Placement;
 use starling_ring::topology::{Topology, TopologyError};
 use starling_ring::{HostId, Token};
+use starling_sharded_lock::ShardedLock;
 use starling_storage::model::{ReadTarget, TableId};
 
 use base_table::BaseTable;
@@ -40,7 +40,7 @@ struct Layout {
     paxos_tables: BTreeSet<TableId>,
     ranges_changed_at: LogPosition,
     /// What roles may do, of those that have asked.
-    grants: Arc<RwLock<BTreeMap<String, Arc<Grants>>>>,
+    grants: Arc<ShardedLock<BTreeMap<String, Arc<Grants>>>>,
 }
 
 /// The replicas of a keyspace's token ranges, and when they last changed.

@@ -5,7 +5,7 @@ mod replay;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use parking_lot::{Mutex, RwLock};
+use parking_lot::Mutex;
 use starling_catalog::schema::TableRole;
 use starling_cluster::LogPosition;
 use starling_coordinate::Instant;
@@ -15,6 +15,7 @@ use starling_planted::{Limit, limit};
 use starling_ring::HostId;
 use starling_settings::Settings;
 use starling_settings::audit::AuditFilter;
+use starling_sharded_lock::ShardedLock;
 use starling_storage::model::{ReadCommand, TableId};
 use starling_storage::store::Store;
 
@@ -64,13 +65,13 @@ pub(crate) struct Context {
     pub statistics: Statistics,
     pub traces: Traces,
     /// The settings with the changes since the start. Requests use `config`, which needs no lock.
-    pub live_settings: RwLock<Settings>,
+    pub live_settings: ShardedLock<Settings>,
     /// The duration from which a request counts as slow, in microseconds.
     pub slow_us: AtomicU64,
     /// Chooses what is written to the audit log; `None` if there is none.
     pub audit: Option<AuditFilter>,
     /// The newest cluster state; `None` before the node is a member of a cluster.
-    cluster_state: RwLock<Option<Arc<ClusterState>>>,
+    cluster_state: ShardedLock<Option<Arc<ClusterState>>>,
     /// Epoch of the last entry that has changed the replicas of any range, or has created a materialized view.
     ranges_changed_epoch: AtomicU64,
 }
@@ -91,11 +92,11 @@ impl Context {
         clock.passed_us = watermark.stored_s().saturating_mul(1_000_000);
         let audit = config.settings.has_audit_log().then(|| AuditFilter::new(&config.settings.audit_logging_options));
         let (metrics, cluster_state, ranges_changed_epoch) =
-            (RequestMetrics::default(), RwLock::new(None), AtomicU64::new(0));
+            (RequestMetrics::default(), ShardedLock::new(None), AtomicU64::new(0));
         Context {
             statistics: Statistics::default(),
             traces: Traces::default(),
-            live_settings: RwLock::new(config.settings.clone()),
+            live_settings: ShardedLock::new(config.settings.clone()),
             slow_us: AtomicU64::new(slow_us(&config.settings)),
             view_requests: ViewRequests::new(platform.clone()),
             view_barrier: Barrier::default(),

@@ -4,9 +4,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use parking_lot::{Mutex, RwLock};
+use parking_lot::Mutex;
 use starling_catalog::schema::Table;
 use starling_query::plan::Prepared;
+use starling_sharded_lock::ShardedLock;
 use starling_storage::model::TableId;
 
 use super::fingerprint::{fingerprint, without_values};
@@ -81,7 +82,7 @@ impl StatementStats {
 /// The counters of all statements that read or write user tables.
 #[derive(Default)]
 pub struct Statements {
-    by_fingerprint: RwLock<BTreeMap<u64, Arc<StatementStats>>>,
+    by_fingerprint: ShardedLock<BTreeMap<u64, Arc<StatementStats>>>,
     tables: Mutex<BTreeMap<TableId, Arc<TableStats>>>,
     /// Number of times that a new fingerprint found no room.
     pub untracked: AtomicU64,

@@ -11,6 +11,7 @@ use starling_assembly::background::{Step, left};
 use starling_assembly::{ClusterState, Node};
 use starling_cluster::{ChangeError, ChangeRequest, LogPosition};
 use starling_storage::engine::EngineError;
+use starling_storage::engine::large_values::Collection;
 use starling_storage::model::TableRef;
 use starling_storage::store::StoreError;
 
@@ -98,6 +99,7 @@ pub fn reclaimer(reports: &Arc<Reports>) -> Box<dyn Job> {
         retry_pause: RETRY_PAUSE_MIN,
         retry_at: Instant::now(),
         deletions: 0,
+        garbage_due_at: Instant::now(),
         tables: Tables::default(),
         // A table may have been dropped just before the last process ended.
         has_obsolete_hints: true,
@@ -114,6 +116,27 @@ struct Reclaimer {
     tables: Tables,
     has_obsolete_hints: bool,
     logs_due_at: Instant,
+    garbage_due_at: Instant,
+}
+
+impl Reclaimer {
+    /// Takes a step of the routine collection in the blob files, if one is due.
+    fn collect_garbage(&mut self, must_stop: &dyn Fn() -> bool) -> Result<()> {
+        let store = &self.reports.world.store;
+        let Some(large) = store.engine().large_values().filter(|_| Instant::now() >= self.garbage_due_at) else {
+            return Ok(());
+        };
+        let is_interrupted = || must_stop() || store.reclaimer().backlog().deletions != self.deletions;
+        let collected = large.collect(Collection::Routine, &is_interrupted);
+        if collected != Ok(true) {
+            self.garbage_due_at = Instant::now() + RETRY_PAUSE_MIN;
+        }
+        match collected {
+            // The watcher reports a full disk, and a stopped engine has reported its failure.
+            Ok(_) | Err(EngineError::Full(_) | EngineError::Stopped(_)) => Ok(()),
+            Err(error) => bail!("the disk space of replaced large values cannot be reclaimed now: {error}"),
+        }
+    }
 }
 
 impl Job for Reclaimer {
@@ -136,9 +159,9 @@ impl Job for Reclaimer {
             (self.retry_pause, self.retry_at) = (RETRY_PAUSE_MIN, Instant::now());
         }
         if backlog.ranges == 0 && !self.has_obsolete_hints {
-            return Ok(Step::Idle(RECLAIM_PAUSE));
+            return self.collect_garbage(must_stop).map(|()| Step::Idle(RECLAIM_PAUSE));
         } else if Instant::now() < self.retry_at {
-            return Ok(Step::Waiting(RECLAIM_PAUSE));
+            return self.collect_garbage(must_stop).map(|()| Step::Waiting(RECLAIM_PAUSE));
         }
         // A disk that takes writes again may still have too little room for the compaction.
         let lacks_room = world.disk.is_low() || self.retry_pause > RETRY_PAUSE_MIN;

@@ -9,7 +9,6 @@ use anyhow::{Context, Result, bail};
 use starling_assembly::Node;
 use starling_assembly::background::{Step, left};
 use starling_catalog::schema::Table;
-use starling_ring::Token;
 use starling_storage::model::TableRef;
 use starling_storage::store::{PurgePass, Store, StoreError};
 
@@ -101,7 +100,7 @@ impl TableState {
         let least_bytes = (store.size().disk_bytes / STORE_SHARE).clamp(COMPACTED_BYTES_MIN, COMPACTED_BYTES_MAX);
         let table_bytes = store.reclaimer().table_file_bytes(pass.table()).max(self.surveyed_bytes);
         if self.freed_bytes >= least_bytes.max(table_bytes / COMPACTED_SHARE) {
-            store.reclaimer().reclaim_space(pass.table(), Token::MIN, Token::MAX)?;
+            store.reclaimer().reclaim_purged(pass.table())?;
             self.freed_bytes = 0;
         }
         Ok(())

@@ -59,6 +59,10 @@ fn write_upkeep(page: &mut Page<'_>, store: &Store) -> fmt::Result {
     let backlog = store.reclaimer().backlog();
     let backlog = Depth::new(backlog.ranges, backlog.ranges_max);
     page.bounded("reclaim_queue", "Key ranges whose deleted data is still on the disk.", backlog)?;
+    let (file_bytes, garbage_bytes) =
+        store.engine().large_values().map_or((0, 0), |large| large.file_and_garbage_bytes());
+    page.gauge("blob_file_bytes", "Files with large values.", file_bytes)?;
+    page.gauge("blob_garbage_bytes", "Replaced and deleted values in those files.", garbage_bytes)?;
     let figures = store.stats();
     let counters = [
         ("folded_keys", "Keys whose fragments were written back as one value.", &figures.folded),
@@ -93,7 +97,7 @@ fn write_engine(page: &mut Page<'_>, figures: &EngineStats) -> fmt::Result {
         ("engine_background_errors", "Background errors.", figures.background_errors),
         ("engine_block_cache_pinned_bytes", "Blocks in use.", figures.block_cache_pinned_bytes),
         ("engine_table_reader_bytes", "Readers of open files.", figures.table_reader_bytes),
-        ("engine_sst_bytes", "Sorted files on disk.", figures.sst_bytes),
+        ("engine_sst_bytes", "Data files on disk, with blob files.", figures.sst_bytes),
         ("engine_wal_bytes", "The log on disk.", figures.wal_bytes),
         (
             "engine_reencryption_files",

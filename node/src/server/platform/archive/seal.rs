@@ -66,6 +66,11 @@ fn strip(store: &Store, name: &str, of: &[String], contents: &Contents) -> Resul
     store.checkpointer().strip(name, &tables, NODE_PREFIX, &meta).map_err(|error| error.to_string())
 }
 
+/// Whether a file never changes, so that later checkpoints may have it too.
+pub(super) fn is_data_file(name: &str) -> bool {
+    name.ends_with(".sst") || name.ends_with(".blob")
+}
+
 fn list_files(directory: &Path, sorted: &[SortedFile], sums: &mut KnownSums) -> Result<Vec<ManifestFile>, String> {
     let tables: HashMap<&str, _> = sorted.iter().map(|file| (file.name.as_str(), tables_that_need(file))).collect();
     let (mut files, mut new_sums) = (Vec::new(), KnownSums::new());
@@ -76,7 +81,7 @@ fn list_files(directory: &Path, sorted: &[SortedFile], sums: &mut KnownSums) -> 
             File::open(&path).and_then(|file| file.sync_all().and_then(|()| file.metadata())).map_err(failed)?;
         let key = (name.clone(), found.ino(), found.len(), found.mtime(), found.mtime_nsec());
         let sha256 = sums.get(&key).cloned().map_or_else(|| sha256_of_file(&path), Ok).map_err(failed)?;
-        if name.ends_with(".sst") {
+        if is_data_file(&name) {
             new_sums.insert(key, sha256.clone());
         }
         let tables = tables.get(name.as_str()).copied().flatten();

@@ -103,7 +103,7 @@ impl EarlierBackups {
             let Ok(Ok(Some(manifest))) = Source::Archive(Archive::open(place)?).manifest(directory).await else {
                 continue;
             };
-            for file in manifest.files.into_iter().filter(|file| file.name.ends_with(".sst")) {
+            for file in manifest.files.into_iter().filter(|file| super::seal::is_data_file(&file.name)) {
                 earlier.files.extend(file.sha256.clone().map(|sum| (sum, (earlier.archives.len(), file))));
             }
             earlier.archives.push(Archive::open(place)?);

@@ -19,6 +19,7 @@ use starling_query::system::ReportRow;
 use starling_ring::HostId;
 use starling_settings::audit::AuditEvent;
 use starling_settings::{CommitlogSync, Settings, available_processors};
+use starling_sharded_lock::ShardedLock;
 use starling_storage::committer::Write;
 use starling_storage::engine::{Durability, EngineError};
 use starling_storage::store::{Store, StoreError};
@@ -83,7 +84,7 @@ pub struct World {
     pub event_sink: OnceLock<EventSink>,
     pub progress: watch::Sender<Progress>,
     node: Arc<OnceLock<Weak<Node>>>,
-    committers: parking_lot::RwLock<Option<CommitterThreads<Committed>>>,
+    committers: ShardedLock<Option<CommitterThreads<Committed>>>,
     commitlog_sync: CommitlogSync,
     /// The deadlines of requests.
     pub timers: timers::Timers,
@@ -153,7 +154,7 @@ impl World {
             event_sink: OnceLock::new(),
             progress: watch::Sender::new(Progress::Starting),
             node,
-            committers: parking_lot::RwLock::new(Some(committers)),
+            committers: ShardedLock::new(Some(committers)),
             commitlog_sync: settings.commitlog_sync,
             timers: timers::Timers::new(shards),
             passwords: Passwords::start(settings.memory_limit)?,

@@ -1,0 +1,17 @@
+//! Compiles the part in C++ against the headers of the RocksDB that is linked.
+
+use std::env::{self, VarError};
+use std::path::Path;
+
+fn main() -> Result<(), VarError> {
+    // Set by librocksdb-sys, which has the sources.
+    let rocksdb = env::var("DEP_ROCKSDB_CARGO_MANIFEST_DIR")?;
+    cxx_build::bridge("src/lib.rs")
+        .file("src/blobs.cc")
+        .include(Path::new(&rocksdb).join("rocksdb/include"))
+        .std("c++20")
+        .flag_if_supported("-Wno-unused-parameter")
+        .compile("starling_blob_files");
+    println!("cargo:rerun-if-changed=src");
+    Ok(())
+}

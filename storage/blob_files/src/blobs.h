@@ -1,0 +1,24 @@
+// What lib.rs calls. Each function throws RocksDB's message if it fails.
+#pragma once
+
+#include <cstdint>
+
+#include "rust/cxx.h"
+
+struct rocksdb_t;
+struct rocksdb_options_t;
+struct rocksdb_column_family_handle_t;
+
+namespace starling::blobs {
+
+struct BlobFile;
+using Key = rust::Slice<const uint8_t>;
+using Family = rocksdb_column_family_handle_t;
+
+Family* create_family(rocksdb_t* db, const rocksdb_options_t* options, rust::Str name);
+rust::Vec<BlobFile> list_files(rocksdb_t* db, Family* family);
+bool compact(rocksdb_t* db, Family* family, Key first, Key last, double moved_share);
+void count_by_prefix(rocksdb_options_t* options, size_t prefix_bytes);
+uint64_t bytes_of_prefix(rocksdb_t* db, Family* family, Key prefix, Key end);
+
+}  // namespace starling::blobs

@@ -1,0 +1,39 @@
+//! What a store asks of an engine that keeps large values out of its compactions.
+
+use super::EngineError;
+use crate::model::{TableId, TableRef};
+
+/// A cell's value counts as large from this size, in bytes.
+pub(crate) const LARGE_VALUE_BYTES: usize = 16 << 10;
+
+/// How much garbage a collection leaves in the blob files.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Collection {
+    /// One step, if a third of the files' bytes are garbage, or if the disk needs the space.
+    Routine,
+    /// A twentieth of the files' bytes.
+    Thorough,
+    /// None.
+    Complete,
+}
+
+/// The large values of an engine. They belong to [`Space::Rows`](super::Space::Rows).
+pub trait LargeValues {
+    /// Allows blob files from now on. Releases before format version 8 cannot open a store that has any.
+    fn enable(&self);
+
+    /// Whether a table has ever had a separate value.
+    fn has_table(&self, table: TableId) -> bool;
+
+    /// The size of a table's separate values in files, in bytes.
+    fn table_bytes(&self, table: TableRef) -> Result<u64, EngineError>;
+
+    /// The size of all blob files, and of the garbage in them, in bytes.
+    fn file_and_garbage_bytes(&self) -> (u64, u64);
+
+    /// Turns the deleted and overwritten values of the keys `start..end` into garbage. Returns false if the disk has no room for that.
+    fn compact_keys(&self, start: &[u8], end: &[u8]) -> Result<bool, EngineError>;
+
+    /// Frees the space of garbage. Returns false if that was stopped, or if the disk has no room for it.
+    fn collect(&self, collection: Collection, must_stop: &dyn Fn() -> bool) -> Result<bool, EngineError>;
+}

@@ -1,0 +1,127 @@
+//! Keeps rows with large values in blob files, which compactions do not rewrite (docs/decisions/0024-large-values.md).
+//!
+//! Such a row has a *separate part* in the blob family, under its usual key. Later small writes are merge operands among the other
+//! rows, and a read merges both parts.
+//!
+//! - [`columns`] knows which tables can have separate parts.
+//! - [`writes`] decides where each write goes.
+//! - [`cursor`] walks over both parts.
+//! - [`garbage`] frees the space of replaced parts.
+
+mod columns;
+mod cursor;
+mod garbage;
+mod writes;
+
+use std::path::Path;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use bytes::Bytes;
+use parking_lot::Mutex;
+use rocksdb::{Cache, ColumnFamilyDescriptor, DB, Options};
+use starling_blob_files::{BLOB_FAMILY, Database, Family};
+
+pub(super) use cursor::BothParts;
+
+use super::errors::blob_error;
+use super::options::blob_family_options;
+use super::shape::Shape;
+use super::{RocksEngine, RocksSettings};
+use crate::engine::large_values::{Collection, LargeValues};
+use crate::engine::{EngineError, Space};
+use crate::key;
+use crate::model::{TableId, TableRef};
+use columns::LargeColumns;
+
+/// The state of a store's large values.
+pub(super) struct Separation {
+    is_enabled: AtomicBool,
+    pub columns: LargeColumns,
+    /// Held while a column or the family is added, and during a checkpoint. A checkpoint must not get the writes to a family
+    /// that its MANIFEST lacks.
+    pub adding: Mutex<()>,
+    /// Held while blobs are moved.
+    moving: Mutex<()>,
+    /// Whether garbage grows faster than it is collected.
+    pub is_behind: AtomicBool,
+}
+
+impl Separation {
+    pub fn load(db: &Database) -> Result<Self, EngineError> {
+        let (is_enabled, adding, moving, is_behind) = Default::default();
+        Ok(Separation { is_enabled, columns: LargeColumns::load(db)?, adding, moving, is_behind })
+    }
+}
+
+/// The blob family of a store that is about to be opened, if it has that family.
+pub(super) fn stored_family(
+    path: &Path,
+    database: &Options,
+    settings: &RocksSettings,
+    cache: &Cache,
+    shape: Shape,
+) -> Result<Option<ColumnFamilyDescriptor>, EngineError> {
+    // A new store has no list. Opening the store reports any other error.
+    let is_stored = DB::list_cf(database, path).is_ok_and(|names| names.iter().any(|name| name == BLOB_FAMILY));
+    is_stored
+        .then(|| Ok(ColumnFamilyDescriptor::new(BLOB_FAMILY, blob_family_options(settings, cache, shape)?)))
+        .transpose()
+}
+
+/// Merges the two parts of a row.
+pub(super) fn whole_row(separate: Option<Bytes>, inline: Option<Bytes>) -> Option<Bytes> {
+    match (separate, inline) {
+        (Some(separate), Some(inline)) => Some(Space::Rows.combine([&separate[..], &inline].into_iter()).into()),
+        (separate, inline) => separate.or(inline),
+    }
+}
+
+impl RocksEngine {
+    /// Removes all garbage from the blob files.
+    pub(super) fn collect_all(&self) -> Result<(), EngineError> {
+        let is_done = self.collect(Collection::Complete, &|| false)?;
+        is_done.then_some(()).ok_or_else(|| EngineError::Full("the disk has no room to move large values".into()))
+    }
+
+    /// The blob family, if this key may have a separate part.
+    #[inline]
+    pub(super) fn separate_family(&self, space: Space, key: &[u8]) -> Option<Family<'_>> {
+        self.db.blob_family().filter(|_| space == Space::Rows && self.separation.columns.has_key(key))
+    }
+
+    /// The blob family, if the keys `start..end` may have separate parts.
+    #[inline]
+    pub(super) fn separate_family_in(&self, space: Space, start: &[u8], end: &[u8]) -> Option<Family<'_>> {
+        self.db.blob_family().filter(|_| space == Space::Rows && self.separation.columns.has_keys_in(start, end))
+    }
+}
+
+impl LargeValues for RocksEngine {
+    fn enable(&self) {
+        self.separation.is_enabled.store(true, Ordering::Relaxed);
+    }
+
+    fn has_table(&self, table: TableId) -> bool {
+        self.separation.columns.has_key(&table.0.to_be_bytes())
+    }
+
+    fn table_bytes(&self, table: TableRef) -> Result<u64, EngineError> {
+        let prefix = [table.id.0.to_be_bytes(), table.incarnation.to_be_bytes()].concat();
+        let Some(family) = self.separate_family(Space::Rows, &prefix) else { return Ok(0) };
+        family.blob_bytes_of(&prefix, &key::incarnation_end(table)).map_err(|error| blob_error(&error))
+    }
+
+    fn file_and_garbage_bytes(&self) -> (u64, u64) {
+        let blobs = self.file_sizes().blobs;
+        (blobs.file_bytes, blobs.garbage_bytes)
+    }
+
+    fn compact_keys(&self, start: &[u8], end: &[u8]) -> Result<bool, EngineError> {
+        let Some(family) = self.separate_family_in(Space::Rows, start, end) else { return Ok(true) };
+        self.compact_blob_family(family, (start, end), 0.0)
+    }
+
+    fn collect(&self, collection: Collection, must_stop: &dyn Fn() -> bool) -> Result<bool, EngineError> {
+        self.db.blob_family().map_or(Ok(true), |family| self.collect_garbage(family, collection, must_stop))
+    }
+}

@@ -1,0 +1,259 @@
+//! Rows with large values in blob files: they read as without them, are seldom rewritten, and leave the disk when they have to.
+#![cfg(feature = "rocksdb")]
+#![allow(clippy::unwrap_used, reason = "a test panics where it fails")]
+
+use std::ops::Range;
+use std::path::Path;
+use std::sync::Arc;
+
+use starling_ring::Token;
+use starling_storage::engine::large_values::{Collection, LargeValues};
+use starling_storage::engine::rocks::{Keys, RocksEngine, RocksSettings};
+use starling_storage::engine::{Batch, CopyMode, Direction, DiskLimit, Durability, Space, Volume};
+use starling_storage::key;
+use starling_storage::model::{
+    Cell, CellContent, ColumnData, ColumnId, Deletion, Mutation, ReadCommand, Row, TableId, TableRef,
+};
+use starling_storage::store::{Store, StoreSettings};
+use xxhash_rust::xxh3::xxh3_64;
+
+use crate::common::{NOW_S, TABLE, clustering, read_all};
+use crate::rocks_store::{mutation_of, noise};
+
+const OTHER: TableRef = TableRef { id: TableId(TABLE.id.0 + 5), ..TABLE };
+const VALUE_BYTES: usize = 40_000;
+
+/// A store with files of 1 MiB, as before format version 8.
+fn open_plain(directory: &Path, keys: &Keys) -> Store {
+    let volume = Volume { size_bytes: 64 << 20, free_bytes: u64::MAX };
+    let engine = RocksEngine::open_on(Some(volume), directory, &RocksSettings::default(), keys).unwrap();
+    engine_store(engine)
+}
+
+fn engine_store(engine: RocksEngine) -> Store {
+    Store::open(Arc::new(engine), StoreSettings::default()).unwrap()
+}
+
+fn open(directory: &Path) -> Store {
+    let store = open_plain(directory, &Keys::default());
+    large(&store).enable();
+    store
+}
+
+fn large(store: &Store) -> &dyn LargeValues {
+    store.engine().large_values().unwrap()
+}
+
+fn value_row(column: u32, timestamp_us: i64, seed: u64, size_bytes: usize) -> Row {
+    let content = CellContent::Live { value: noise(seed, size_bytes), expiry: None };
+    let cells = vec![Cell { path: None, timestamp_us, content }];
+    Row { columns: vec![ColumnData { column: ColumnId(column), deletion: None, cells }], ..Row::default() }
+}
+
+fn deleted_row(timestamp_us: i64) -> Row {
+    Row { deletion: Some(Deletion { timestamp_us, local_deletion_time_s: NOW_S, issue_stamp: 0 }), ..Row::default() }
+}
+
+fn mutation(table: TableRef, number: u64, row: Row) -> Mutation {
+    Mutation { table, ..mutation_of(number, |partition| partition.rows = vec![(clustering(0), row)]) }
+}
+
+fn write(store: &Store, table: TableRef, number: u64, row: Row) {
+    assert_eq!(store.commit(&[mutation(table, number, row)], Durability::NoSync).unwrap().refused, []);
+}
+
+/// Writes to both tables in turn, so that they share their files.
+fn fill_both(store: &Store, numbers: Range<u64>) {
+    for number in numbers {
+        write(store, TABLE, number, value_row(1, 1, number + 1, VALUE_BYTES));
+        write(store, OTHER, number, value_row(1, 1, number + 1_000, VALUE_BYTES / 2));
+    }
+    store.flush().unwrap();
+}
+
+fn row_key(number: u64) -> Vec<u8> {
+    key::row_key(TABLE, Token(number as i64), &number.to_be_bytes(), &clustering(0))
+}
+
+fn count_rows(store: &Store, table: TableRef) -> usize {
+    store.read(&ReadCommand { table, ..read_all() }).unwrap().partitions.len()
+}
+
+fn random(mut state: u64) -> impl FnMut(u64) -> u64 {
+    move |limit| {
+        state = xxh3_64(&state.to_be_bytes());
+        state % limit
+    }
+}
+
+/// The keys that a cursor gives, if it seeks before some of its steps.
+fn walk(store: &Store, seed: u64) -> Vec<Option<Vec<u8>>> {
+    let (mut draw, snapshot) = (random(seed), store.engine().snapshot().unwrap());
+    let direction = [Direction::Forward, Direction::Reverse][draw(2) as usize];
+    let mut cursor = snapshot.cursor(Space::Rows, &row_key(0), &row_key(99), direction).unwrap();
+    let step = |_| {
+        (0..draw(4).saturating_sub(1)).for_each(|_| cursor.seek(&row_key(draw(13))));
+        let key = cursor.advance().unwrap().then(|| cursor.key().to_vec())?;
+        assert!(snapshot.get(Space::Rows, &key).unwrap().unwrap() == cursor.value());
+        assert!(store.engine().get(Space::Rows, &key).unwrap().unwrap() == cursor.value());
+        Some(key)
+    };
+    (0..20).map(step).collect()
+}
+
+#[test]
+fn any_history_reads_as_without_blob_files() {
+    let ([first, second], mut draw) = ([(); 2].map(|()| tempfile::tempdir().unwrap()), random(1));
+    let (mut store, plain) = (open(first.path()), open_plain(second.path(), &Keys::default()));
+    for step in 1..1_500 {
+        let (number, mut batch, mut mutations) = (draw(12), Batch::new(), Vec::new());
+        match draw(100) {
+            0 => {
+                drop(store);
+                store = open(first.path());
+            }
+            1 => store.engine().compact().unwrap(),
+            2..5 => store.flush().unwrap(),
+            5..8 => batch.delete_range(Space::Rows, row_key(number), row_key(number + 3)),
+            8..14 => batch.delete(Space::Rows, row_key(number)),
+            14..24 => plain
+                .engine()
+                .get(Space::Rows, &row_key(draw(12)))
+                .unwrap()
+                .into_iter()
+                .for_each(|row| batch.put(Space::Rows, row_key(number), row)),
+            _ => mutations.extend((0..=draw(3)).map(|_| {
+                let (at_us, size_bytes) = (step + draw(40) as i64, [8, 8, 17_000, 90_000][draw(4) as usize]);
+                let row = if draw(6) == 0 {
+                    deleted_row(at_us)
+                } else {
+                    value_row(draw(3) as u32, at_us, 1 + draw(99), size_bytes)
+                };
+                mutation(TABLE, number + draw(2), row)
+            })),
+        }
+        for each in [&store, &plain] {
+            each.engine().write(batch.clone(), Durability::NoSync).unwrap();
+            each.commit(&mutations, Durability::NoSync).unwrap();
+        }
+        assert!(store.read(&read_all()) == plain.read(&read_all()), "step {step}");
+        assert_eq!(walk(&store, step as u64), walk(&plain, step as u64), "step {step}");
+    }
+    assert!(large(&store).file_and_garbage_bytes().0 > 0 && !large(&plain).has_table(TABLE.id));
+}
+
+#[test]
+fn overwritten_values_are_seldom_rewritten_and_their_garbage_is_bounded() {
+    let (directory, mut draw) = (tempfile::tempdir().unwrap(), random(2));
+    let store = open(directory.path());
+    for step in 0..1_250 {
+        write(
+            &store,
+            TABLE,
+            if step < 500 { step } else { draw(500) },
+            value_row(1, step as i64, step + 1, VALUE_BYTES),
+        );
+        assert_eq!(large(&store).collect(Collection::Routine, &|| false), Ok(true));
+    }
+    store.flush().unwrap();
+    let (stats, live_bytes) = (store.engine().stats().unwrap(), 500 * VALUE_BYTES as u64);
+    assert!(stats.compaction_written_bytes < stats.wal_written_bytes / 2, "{stats:?}");
+    assert!((live_bytes..2 * live_bytes).contains(&large(&store).file_and_garbage_bytes().0), "{stats:?}");
+    assert_eq!(count_rows(&store, TABLE), 500);
+}
+
+#[test]
+fn a_small_write_moves_no_value_unless_it_replaces_that_value() {
+    let directory = tempfile::tempdir().unwrap();
+    let store = open(directory.path());
+    fill_both(&store, 0..100);
+    (0..100).for_each(|number| write(&store, TABLE, number, value_row(2, 2, 1, 8)));
+    store.engine().compact().unwrap();
+    assert!(store.engine().stats().unwrap().compaction_written_bytes < 200_000);
+    assert_eq!([TABLE, OTHER].map(|table| store.reclaimer().table_file_bytes(table) / 100_000), [40, 20]);
+
+    (0..50).for_each(|number| write(&store, TABLE, number, value_row(1, 3, 1, 8)));
+    (50..100).for_each(|number| write(&store, TABLE, number, deleted_row(3)));
+    store.reclaimer().reclaim_space(TABLE, Token::MIN, Token::MAX).unwrap();
+    assert_eq!(store.reclaimer().reclaim_queued(false, &|| false), Ok(true));
+    assert_eq!(large(&store).file_and_garbage_bytes().0 / 100_000, 20);
+}
+
+#[test]
+fn a_dropped_table_leaves_shared_files_with_little_free_space() {
+    let directory = tempfile::tempdir().unwrap();
+    let store = open(directory.path());
+    fill_both(&store, 0..400);
+    store.set_tables(&[OTHER], OTHER.id.0 + 1);
+    assert_eq!(store.drop_gone_tables(), Ok(1));
+    for (free_bytes, is_served) in [(0, false), (6 << 20, true)] {
+        store.engine().limit_disk_use(
+            DiskLimit { free_bytes: free_bytes + (1 << 20), kept_bytes: 0, spare_bytes: 0 },
+            &store.engine().disk_needs(),
+        );
+        assert_eq!(store.reclaimer().reclaim_queued(true, &|| false), Ok(is_served));
+    }
+    assert_eq!((large(&store).file_and_garbage_bytes().0 / 1_000_000, count_rows(&store, OTHER)), (8, 400));
+}
+
+#[test]
+fn the_small_files_of_rare_writes_are_joined() {
+    let directory = tempfile::tempdir().unwrap();
+    let store = open(directory.path());
+    for number in 0..320 {
+        write(&store, TABLE, number, value_row(1, 1, number + 1, 17_000));
+        store.flush().unwrap();
+        assert_eq!(large(&store).collect(Collection::Routine, &|| false), Ok(true));
+    }
+    assert!(store.engine().sorted_files().unwrap().iter().filter(|file| file.name.ends_with(".blob")).count() < 270);
+}
+
+/// Whether a file in a directory has the start of the value with this seed.
+fn has_value(directory: &Path, seed: u64) -> bool {
+    let mut files = std::fs::read_dir(directory).unwrap().filter_map(|entry| std::fs::read(entry.unwrap().path()).ok());
+    files.any(|file| memchr::memmem::find(&file, &noise(seed, 64)).is_some())
+}
+
+#[test]
+fn a_stripped_checkpoint_has_no_values_of_other_tables() {
+    let directory = tempfile::tempdir().unwrap();
+    let (store, copy) = (open(directory.path()), directory.path().join("snapshots/one"));
+    fill_both(&store, 0..50);
+    store.engine().checkpoint("one").unwrap();
+    assert!(has_value(&copy, 1_007));
+    store.checkpointer().strip("one", &[TABLE.id], b"node/", &[]).unwrap();
+    assert!(has_value(&copy, 7) && !has_value(&copy, 1_007));
+    let stripped = engine_store(RocksEngine::open_checkpoint(&copy).unwrap());
+    assert_eq!([count_rows(&stripped, TABLE), count_rows(&stripped, OTHER), count_rows(&store, OTHER)], [50, 0, 50]);
+}
+
+#[test]
+fn a_table_without_large_values_is_restored_without_their_files() {
+    let directory = tempfile::tempdir().unwrap();
+    let (store, copy) = (open(directory.path()), directory.path().join("snapshots/one"));
+    write(&store, TABLE, 1, value_row(1, 1, 1, 8));
+    write(&store, OTHER, 1, value_row(1, 1, 1, VALUE_BYTES));
+    store.flush().unwrap();
+    store.engine().checkpoint("one").unwrap();
+    let mut files = store.engine().open_copy(&copy).unwrap().sorted_files().unwrap();
+    files.retain(|file| file.opened_for.as_ref().is_some_and(|(first, _)| *first == OTHER.id.0.to_be_bytes()));
+    assert_eq!(files.len(), 2);
+    files.iter().for_each(|file| std::fs::remove_file(copy.join(&file.name)).unwrap());
+    let partial =
+        Store::open(store.engine().open_copy_as(&copy, CopyMode::Partial).unwrap(), StoreSettings::default()).unwrap();
+    assert_eq!(count_rows(&partial, TABLE), 1);
+    assert!(partial.read(&ReadCommand { table: OTHER, ..read_all() }).is_err());
+}
+
+#[test]
+fn blob_files_are_encrypted_anew() {
+    let directory = tempfile::tempdir().unwrap();
+    fill_both(&open(directory.path()), 0..50);
+    let (first, second) = ("01".repeat(32), "02".repeat(32));
+    for lines in [first.clone(), format!("{second}\n{first}")] {
+        let store = open_plain(directory.path(), &Keys::parse(&lines).unwrap());
+        while store.engine().reencrypt_part().unwrap() {}
+    }
+    let store = open_plain(directory.path(), &Keys::parse(&second).unwrap());
+    assert_eq!(count_rows(&store, TABLE), 50);
+}
