@@ -2,12 +2,18 @@
 
 #include "starling-blob-files/src/blobs.h"
 
+#include <algorithm>
 #include <map>
+#include <mutex>
+#include <set>
 #include <stdexcept>
 #include <string>
 
+#include "rocksdb/compaction_filter.h"
 #include "rocksdb/db.h"
+#include "rocksdb/sst_file_reader.h"
 #include "rocksdb/table_properties.h"
+#include "rocksdb/utilities/types_util.h"
 #include "starling-blob-files/src/lib.rs.h"
 
 // As in RocksDB's c.cc.
@@ -25,6 +31,7 @@ struct rocksdb_column_family_handle_t {
 namespace starling::blobs {
 namespace {
 
+using rocksdb::CompactionFilter;
 using rocksdb::Slice;
 using rocksdb::Status;
 
@@ -38,18 +45,95 @@ Slice slice_of(Key key) { return {reinterpret_cast<const char*>(key.data()), key
 
 std::string property_of(const Slice& prefix) { return "starling.blob_bytes." + prefix.ToString(true); }
 
+struct Reference {
+  uint64_t file;
+  uint64_t size;
+};
+
 // A reference to a blob has one byte for its type, and then three varints: the file, the offset and the size.
-uint64_t size_of_blob(const Slice& reference) {
-  uint64_t size = 0;
+Reference parse_reference(const Slice& reference) {
+  uint64_t fields[3] = {};
   for (size_t at = 1, field = 0, shift = 0; at < reference.size() && field < 3 && shift < 64; ++at) {
     const auto byte = static_cast<uint8_t>(reference[at]);
-    if (field == 2) {
-      size |= uint64_t{byte & 0x7Fu} << shift;
-      shift += 7;
-    }
+    fields[field] |= uint64_t{byte & 0x7Fu} << shift;
+    shift = byte < 0x80 ? 0 : shift + 7;
     field += byte < 0x80;
   }
-  return size;
+  return {fields[0], fields[2]};
+}
+
+// Has manual compactions write the blobs of some keys again, each once. No value changes, so a wrong key only costs time.
+class Mover : public rocksdb::CompactionFilterFactory {
+ public:
+  static constexpr std::string_view kName = "StarlingBlobMover";
+
+  const char* Name() const override { return kName.data(); }
+
+  std::unique_ptr<CompactionFilter> CreateCompactionFilter(const CompactionFilter::Context& context) override {
+    return context.is_manual_compaction ? std::make_unique<MovingFilter>(*this) : nullptr;
+  }
+
+  void set_keys(rust::Slice<const Blob> blobs) {
+    const std::lock_guard lock(mutex_);
+    keys_.clear();
+    for (const Blob& blob : blobs) {
+      keys_.emplace(reinterpret_cast<const char*>(blob.key.data()), blob.key.size());
+    }
+  }
+
+ private:
+  class MovingFilter : public CompactionFilter {
+   public:
+    explicit MovingFilter(Mover& mover) : mover_(mover) {}
+
+    const char* Name() const override { return kName.data(); }
+
+    // After kUndetermined, RocksDB reads the blob and calls FilterV2.
+    Decision FilterBlobByKey(int, const Slice& key, std::string*, std::string*) const override {
+      const std::lock_guard lock(mover_.mutex_);
+      return mover_.keys_.erase(key.ToString()) > 0 ? Decision::kUndetermined : Decision::kKeep;
+    }
+
+    Decision FilterV2(int, const Slice&, ValueType, const Slice& value, std::string* new_value, std::string*) const override {
+      new_value->assign(value.data(), value.size());
+      return Decision::kChangeValue;
+    }
+
+   private:
+    Mover& mover_;
+  };
+
+  std::mutex mutex_;
+  std::set<std::string> keys_;
+};
+
+void set_moved_keys(rocksdb_t* db, Family* family, rust::Slice<const Blob> moved) {
+  const auto factory = db->rep->GetOptions(family->rep).compaction_filter_factory;
+  if (factory == nullptr || factory->Name() != Mover::kName) {
+    throw std::runtime_error("the options of the column family were not prepared for moving blobs");
+  }
+  static_cast<Mover&>(*factory).set_keys(moved);
+}
+
+// Adds the blobs that one sorted file has in `files`, for the keys from `first` to `last`.
+void add_blobs(rocksdb::SstFileReader& reader, Slice first, Slice last, rust::Slice<const uint64_t> files, rust::Vec<Blob>& blobs) {
+  const auto entries = reader.NewTableIterator();
+  std::string start;
+  check(rocksdb::GetInternalKeyForSeek(first, rocksdb::BytewiseComparator(), &start));
+  for (entries->Seek(start); entries->Valid(); entries->Next()) {
+    rocksdb::ParsedEntryInfo entry;
+    check(rocksdb::ParseEntry(entries->key(), rocksdb::BytewiseComparator(), &entry));
+    if (entry.user_key.compare(last) > 0) {
+      break;
+    }
+    const Reference reference = parse_reference(entries->value());
+    if (entry.type == rocksdb::kEntryBlobIndex && std::binary_search(files.data(), files.data() + files.size(), reference.file)) {
+      Blob blob{{}, reference.file, entry.user_key.size() + reference.size};
+      std::copy_n(entry.user_key.data(), entry.user_key.size(), std::back_inserter(blob.key));
+      blobs.push_back(std::move(blob));
+    }
+  }
+  check(entries->status());
 }
 
 // Adds up the sizes of a sorted file's blobs, for each prefix of their keys.
@@ -61,7 +145,7 @@ class Counter : public rocksdb::TablePropertiesCollector {
 
   Status AddUserKey(const Slice& key, const Slice& value, rocksdb::EntryType type, rocksdb::SequenceNumber, uint64_t) override {
     if (type == rocksdb::kEntryBlobIndex && key.size() >= prefix_bytes_) {
-      sums_[std::string(key.data(), prefix_bytes_)] += key.size() + size_of_blob(value);
+      sums_[std::string(key.data(), prefix_bytes_)] += key.size() + parse_reference(value).size;
     }
     return Status::OK();
   }
@@ -114,16 +198,40 @@ rust::Vec<BlobFile> list_files(rocksdb_t* db, Family* family) {
   return files;
 }
 
-bool compact(rocksdb_t* db, Family* family, Key first, Key last, double moved_share) {
+rust::Vec<Blob> list_blobs(rocksdb_t* db, Family* family, Key first, Key last, rust::Slice<const uint64_t> files) {
+  // The iterator keeps the present files on the disk.
+  const std::unique_ptr<rocksdb::Iterator> pin(db->rep->NewIterator(rocksdb::ReadOptions(), family->rep));
+  rocksdb::ColumnFamilyMetaData metadata;
+  db->rep->GetColumnFamilyMetaData(family->rep, &metadata);
+  rust::Vec<Blob> blobs;
+  for (const auto& level : metadata.levels) {
+    for (const auto& file : level.files) {
+      if (slice_of(last).compare(file.smallestkey) < 0 || slice_of(first).compare(file.largestkey) > 0) {
+        continue;
+      }
+      rocksdb::SstFileReader reader(db->rep->GetOptions(family->rep));
+      const Status opened = reader.Open(file.directory + "/" + file.relative_filename);
+      if (!opened.IsPathNotFound()) {
+        check(opened);
+        add_blobs(reader, slice_of(first), slice_of(last), files, blobs);
+      }
+    }
+  }
+  return blobs;
+}
+
+bool compact(rocksdb_t* db, Family* family, Key first, Key last, rust::Slice<const Blob> moved) {
   rocksdb::CompactRangeOptions options;
   options.exclusive_manual_compaction = false;
   options.bottommost_level_compaction = rocksdb::BottommostLevelCompaction::kForceOptimized;
-  if (moved_share > 0) {
-    options.blob_garbage_collection_policy = rocksdb::BlobGarbageCollectionPolicy::kForce;
-    options.blob_garbage_collection_age_cutoff = moved_share;
+  if (!moved.empty()) {
+    set_moved_keys(db, family, moved);
   }
   const Slice begin = slice_of(first), end = slice_of(last);
   const Status status = db->rep->CompactRange(options, family->rep, first.empty() ? nullptr : &begin, last.empty() ? nullptr : &end);
+  if (!moved.empty()) {
+    set_moved_keys(db, family, {});
+  }
   if (status.IsCompactionTooLarge()) {
     return false;
   }
@@ -131,7 +239,8 @@ bool compact(rocksdb_t* db, Family* family, Key first, Key last, double moved_sh
   return true;
 }
 
-void count_by_prefix(rocksdb_options_t* options, size_t prefix_bytes) {
+void prepare(rocksdb_options_t* options, size_t prefix_bytes) {
+  options->rep.compaction_filter_factory = std::make_shared<Mover>();
   options->rep.table_properties_collector_factories.push_back(std::make_shared<CounterFactory>(prefix_bytes));
 }
 

@@ -6,7 +6,7 @@
 use std::ops::Deref;
 use std::sync::atomic::{AtomicPtr, Ordering};
 
-pub use bridge::BlobFile;
+pub use bridge::{Blob, BlobFile};
 pub use cxx::Exception as Error;
 use librocksdb_sys::{rocksdb_column_family_handle_destroy, rocksdb_column_family_handle_t as Handle};
 use rocksdb::{AsColumnFamilyRef, AsRawPtr, DB, Options};
@@ -20,6 +20,13 @@ mod bridge {
         number: u64,
         live_bytes: u64,
         garbage_bytes: u64,
+    }
+
+    /// A blob, with the number of its file.
+    struct Blob {
+        key: Vec<u8>,
+        file: u64,
+        size_bytes: u64,
     }
 
     unsafe extern "C++" {
@@ -37,14 +44,21 @@ mod bridge {
 
         unsafe fn create_family(db: *mut RawDb, options: *const RawOptions, name: &str) -> Result<*mut RawFamily>;
         unsafe fn list_files(db: *mut RawDb, family: *mut RawFamily) -> Vec<BlobFile>;
+        unsafe fn list_blobs(
+            db: *mut RawDb,
+            family: *mut RawFamily,
+            first: &[u8],
+            last: &[u8],
+            files: &[u64],
+        ) -> Result<Vec<Blob>>;
         unsafe fn compact(
             db: *mut RawDb,
             family: *mut RawFamily,
             first: &[u8],
             last: &[u8],
-            moved_share: f64,
+            moved: &[Blob],
         ) -> Result<bool>;
-        unsafe fn count_by_prefix(options: *mut RawOptions, prefix_bytes: usize);
+        unsafe fn prepare(options: *mut RawOptions, prefix_bytes: usize);
         unsafe fn bytes_of_prefix(db: *mut RawDb, family: *mut RawFamily, prefix: &[u8], end: &[u8]) -> Result<u64>;
     }
 }
@@ -52,10 +66,10 @@ mod bridge {
 /// The name of the column family with blob files.
 pub const BLOB_FAMILY: &str = "large";
 
-/// Has each sorted file record the size of its blobs, for [`Family::blob_bytes_of`].
-pub fn count_by_prefix(options: &mut Options, prefix_bytes: usize) {
+/// Prepares a family's options for moving blobs, and for [`Family::blob_bytes_of`] with prefixes of this length.
+pub fn prepare(options: &mut Options, prefix_bytes: usize) {
     // SAFETY: the options are borrowed for the whole call, which keeps no pointer to them.
-    unsafe { bridge::count_by_prefix(options.as_raw_ptr().cast(), prefix_bytes) }
+    unsafe { bridge::prepare(options.as_raw_ptr().cast(), prefix_bytes) }
 }
 
 /// A database that has the [`BLOB_FAMILY`], or can get it.
@@ -134,11 +148,17 @@ impl Family<'_> {
         unsafe { bridge::list_files(self.db.as_raw_ptr().cast(), self.handle.cast()) }
     }
 
-    /// Compacts the keys from `first` to `last`; an empty key is no limit. Their blobs in the oldest `moved_share` of the blob files move to
-    /// new files. Returns false if the disk has no room for the sorted files.
-    pub fn compact(self, (first, last): (&[u8], &[u8]), moved_share: f64) -> Result<bool, Error> {
+    /// The blobs of the keys from `first` to `last` that lie in these ascending files. A concurrent compaction may hide some.
+    pub fn blobs(self, (first, last): (&[u8], &[u8]), files: &[u64]) -> Result<Vec<Blob>, Error> {
         // SAFETY: the handle belongs to the database, which is borrowed.
-        unsafe { bridge::compact(self.db.as_raw_ptr().cast(), self.handle.cast(), first, last, moved_share) }
+        unsafe { bridge::list_blobs(self.db.as_raw_ptr().cast(), self.handle.cast(), first, last, files) }
+    }
+
+    /// Compacts the keys from `first` to `last`; an empty key is no limit. The `moved` blobs go to
+    /// new files. Returns false if the disk has no room for the sorted files.
+    pub fn compact(self, (first, last): (&[u8], &[u8]), moved: &[Blob]) -> Result<bool, Error> {
+        // SAFETY: the handle belongs to the database, which is borrowed.
+        unsafe { bridge::compact(self.db.as_raw_ptr().cast(), self.handle.cast(), first, last, moved) }
     }
 
     /// The size of the blobs whose keys have this prefix, in bytes. `end` is above all those keys.

@@ -7,15 +7,18 @@ use crate::model::{TableId, TableRef};
 pub(crate) const LARGE_VALUE_BYTES: usize = 16 << 10;
 
 /// How much garbage a collection leaves in the blob files.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Collection {
     /// One step, if a third of the files' bytes are garbage, or if the disk needs the space.
     Routine,
-    /// A twentieth of the files' bytes.
-    Thorough,
-    /// None.
-    Complete,
+    /// So many bytes, as far as the files up to this number have a twentieth of garbage.
+    DownTo { garbage_bytes: u64, last_file: u64 },
+    /// None, in the files up to this number.
+    Complete { last_file: u64 },
 }
+
+/// Takes the key of a row.
+pub type RowVisitor<'a> = dyn FnMut(&[u8]) -> Result<(), EngineError> + 'a;
 
 /// The large values of an engine. They belong to [`Space::Rows`](super::Space::Rows).
 pub trait LargeValues {
@@ -30,6 +33,18 @@ pub trait LargeValues {
 
     /// The size of all blob files, and of the garbage in them, in bytes.
     fn file_and_garbage_bytes(&self) -> (u64, u64);
+
+    /// The number of the newest blob file. Moved values get higher numbers.
+    fn last_file(&self) -> u64;
+
+    /// Calls `visit` for the rows `start..end` in which later writes have replaced much of the separate value. A put of such a row frees
+    /// that value. Returns false if it was stopped.
+    fn visit_replaced(
+        &self,
+        keys: (&[u8], &[u8]),
+        must_stop: &dyn Fn() -> bool,
+        visit: &mut RowVisitor<'_>,
+    ) -> Result<bool, EngineError>;
 
     /// Turns the deleted and overwritten values of the keys `start..end` into garbage. Returns false if the disk has no room for that.
     fn compact_keys(&self, start: &[u8], end: &[u8]) -> Result<bool, EngineError>;

@@ -42,7 +42,7 @@ use file_sizes::KnownFiles;
 use index_layout::IndexLayout;
 use ingestion::INGESTED;
 use large_values::Separation;
-use options::{compacting_space_options, database_options, environment, memtable_bytes, space_options};
+use options::{compacting_space_options, database_options, environment, space_options};
 use reads::read_options;
 
 use super::{
@@ -172,7 +172,7 @@ impl RocksEngine {
         let (mut spaces, layout) = (Vec::new(), IndexLayout::before_open(path, settings));
         for space in Space::ALL {
             let mut options = compacting_space_options(space, settings, &cache, layout)?;
-            shape.apply_to_space(&mut options, memtable_bytes(space, settings));
+            shape.apply_to_space(&mut options, space, settings);
             spaces.push(ColumnFamilyDescriptor::new(space.name(), options));
         }
         spaces.extend(large_values::stored_family(path, &options, settings, &cache, shape)?);
@@ -393,7 +393,7 @@ impl Engine for RocksEngine {
         for family in self.families() {
             self.db.compact_range_cf_opt(&family, None::<&[u8]>, None::<&[u8]>, &options);
         }
-        self.collect_all()
+        self.collect_all(u64::MAX)
     }
 
     fn checkpoint(&self, name: &str) -> Result<(), EngineError> {
@@ -421,7 +421,7 @@ impl Engine for RocksEngine {
         batch: Batch,
         erased: &[(Space, Vec<u8>, Vec<u8>)],
     ) -> Result<(), EngineError> {
-        checkpoints::erase(&self.path, &self.keys, name, batch, erased)
+        checkpoints::erase(&self.path, &self.keys, name, batch, erased, self.background.disk.spare_bytes() / 2)
     }
 
     fn open_copy_as(&self, directory: &Path, mode: super::CopyMode) -> Result<Arc<dyn Engine>, EngineError> {

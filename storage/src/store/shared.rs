@@ -25,6 +25,11 @@ pub(crate) struct Shared {
 }
 
 impl Shared {
+    /// The size of a table's values in blob files, in bytes. Reads of the table report a file that cannot be opened.
+    pub(crate) fn large_value_bytes(&self, table: TableRef) -> u64 {
+        self.engine.large_values().and_then(|large| large.table_bytes(table).ok()).unwrap_or(0)
+    }
+
     pub fn check_table(&self, table: TableRef) -> Result<(), Refusal> {
         self.tables.read().check(table)
     }

@@ -27,11 +27,12 @@ const VALUE_BYTES: usize = 40_000;
 fn open_plain(directory: &Path, keys: &Keys) -> Store {
     let volume = Volume { size_bytes: 64 << 20, free_bytes: u64::MAX };
     let engine = RocksEngine::open_on(Some(volume), directory, &RocksSettings::default(), keys).unwrap();
-    engine_store(engine)
+    Store::open(Arc::new(engine), StoreSettings::default()).unwrap()
 }
 
-fn engine_store(engine: RocksEngine) -> Store {
-    Store::open(Arc::new(engine), StoreSettings::default()).unwrap()
+fn open_copy(store: &Store, directory: &Path, mode: CopyMode) -> Store {
+    let engine = store.engine().open_copy_as(directory, mode).unwrap();
+    Store::open(engine, StoreSettings { is_read_only: true, ..StoreSettings::default() }).unwrap()
 }
 
 fn open(directory: &Path) -> Store {
@@ -223,7 +224,7 @@ fn a_stripped_checkpoint_has_no_values_of_other_tables() {
     assert!(has_value(&copy, 1_007));
     store.checkpointer().strip("one", &[TABLE.id], b"node/", &[]).unwrap();
     assert!(has_value(&copy, 7) && !has_value(&copy, 1_007));
-    let stripped = engine_store(RocksEngine::open_checkpoint(&copy).unwrap());
+    let stripped = open_copy(&store, &copy, CopyMode::Strict);
     assert_eq!([count_rows(&stripped, TABLE), count_rows(&stripped, OTHER), count_rows(&store, OTHER)], [50, 0, 50]);
 }
 
@@ -239,8 +240,7 @@ fn a_table_without_large_values_is_restored_without_their_files() {
     files.retain(|file| file.opened_for.as_ref().is_some_and(|(first, _)| *first == OTHER.id.0.to_be_bytes()));
     assert_eq!(files.len(), 2);
     files.iter().for_each(|file| std::fs::remove_file(copy.join(&file.name)).unwrap());
-    let partial =
-        Store::open(store.engine().open_copy_as(&copy, CopyMode::Partial).unwrap(), StoreSettings::default()).unwrap();
+    let partial = open_copy(&store, &copy, CopyMode::Partial);
     assert_eq!(count_rows(&partial, TABLE), 1);
     assert!(partial.read(&ReadCommand { table: OTHER, ..read_all() }).is_err());
 }
@@ -256,4 +256,86 @@ fn blob_files_are_encrypted_anew() {
     }
     let store = open_plain(directory.path(), &Keys::parse(&second).unwrap());
     assert_eq!(count_rows(&store, TABLE), 50);
+}
+
+fn compacted_mb(store: &Store) -> u64 {
+    store.engine().stats().unwrap().compaction_written_bytes / 1_000_000
+}
+
+fn drop_other(store: &Store) {
+    store.set_tables(&[TABLE], OTHER.id.0 + 1);
+    assert_eq!(store.drop_gone_tables(), Ok(1));
+}
+
+#[test]
+fn dropping_a_small_table_and_a_restarted_purge_leave_the_other_files_alone() {
+    let directory = tempfile::tempdir().unwrap();
+    let store = open(directory.path());
+    (0..400)
+        .chain((0..400).step_by(8))
+        .zip(1..)
+        .for_each(|(number, at_us)| write(&store, TABLE, number, value_row(1, at_us, number + 1, VALUE_BYTES)));
+    fill_both(&store, 400..401);
+    store.reclaimer().reclaim_purged(TABLE).unwrap();
+    drop(store);
+    let store = open(directory.path());
+    assert_eq!(store.reclaimer().reclaim_queued(false, &|| false), Ok(true));
+    drop_other(&store);
+    assert_eq!(store.reclaimer().reclaim_queued(true, &|| false), Ok(true));
+    assert!(compacted_mb(&store) <= 2, "{} MB", compacted_mb(&store));
+}
+
+#[test]
+fn stripping_copies_only_shared_files_and_only_if_they_fit() {
+    let directory = tempfile::tempdir().unwrap();
+    let store = open(directory.path());
+    (0..200).for_each(|number| write(&store, TABLE, number, value_row(1, 1, number + 1, VALUE_BYTES)));
+    fill_both(&store, 200..205);
+    store.engine().checkpoint("one").unwrap();
+    for (spare_bytes, fits) in [(100_000, false), (4 << 20, true)] {
+        store.engine().limit_disk_use(
+            DiskLimit { free_bytes: 1 << 30, kept_bytes: 0, spare_bytes },
+            &store.engine().disk_needs(),
+        );
+        assert_eq!(store.checkpointer().strip("one", &[TABLE.id], b"node/", &[]).is_ok(), fits);
+    }
+}
+
+#[test]
+fn values_that_small_writes_have_replaced_are_freed() {
+    let directory = tempfile::tempdir().unwrap();
+    let (store, small) = (open(directory.path()), |number, column| mutation(TABLE, number, value_row(column, 2, 1, 8)));
+    (0..200).for_each(|number| write(&store, TABLE, number, value_row(1, 1, number + 1, VALUE_BYTES)));
+    store.flush().unwrap();
+    store.commit(&(0..100).map(|number| small(number, 1)).collect::<Vec<_>>(), Durability::NoSync).unwrap();
+    assert_eq!(large(&store).collect(Collection::Routine, &|| false), Ok(true));
+    assert!(large(&store).file_and_garbage_bytes().0 < 5_200_000, "without a flush");
+    // A row's second write in a batch does not read the row.
+    store
+        .commit(
+            &(100..200).flat_map(|number| [small(number, 2), small(number, 1)]).collect::<Vec<_>>(),
+            Durability::NoSync,
+        )
+        .unwrap();
+    store.reclaimer().reclaim_space(TABLE, Token::MIN, Token::MAX).unwrap();
+    assert_eq!(store.reclaimer().reclaim_queued(false, &|| false), Ok(true));
+    assert_eq!((large(&store).file_and_garbage_bytes().0, count_rows(&store, TABLE)), (0, 200));
+}
+
+#[test]
+fn a_damaged_blob_is_named_and_stops_neither_writes_nor_the_collection() {
+    let directory = tempfile::tempdir().unwrap();
+    let store = open(directory.path());
+    fill_both(&store, 0..100);
+    let name =
+        store.engine().sorted_files().unwrap().into_iter().find(|file| file.name.ends_with(".blob")).unwrap().name;
+    let mut content = std::fs::read(directory.path().join(&name)).unwrap();
+    content[1_000] ^= 1;
+    std::fs::write(directory.path().join(&name), content).unwrap();
+    drop_other(&store);
+    let error = store.reclaimer().reclaim_queued(false, &|| false).unwrap_err().to_string();
+    assert!(error.contains(&name), "{error}");
+    assert_eq!(store.reclaimer().reclaim_queued(false, &|| false), Ok(true));
+    write(&store, TABLE, 7, value_row(1, 2, 1, VALUE_BYTES));
+    assert!(store.engine().get(Space::Rows, &row_key(0)).is_err());
 }

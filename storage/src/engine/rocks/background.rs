@@ -8,7 +8,7 @@ use starling_rate_limiter::RateLimiter;
 use super::RocksEngine;
 use super::disk_use::DiskUse;
 use super::trash::Trash;
-use crate::engine::EngineError;
+use crate::engine::{EngineError, Space};
 
 /// The default rate of flushes and compactions while they keep up, in bytes per second. Bursts would delay the syncs of the
 /// commit log. Sensible: 30 to 100 MiB/s.
@@ -27,7 +27,7 @@ const BYTES_PER_LOOK: u64 = 1 << 20;
 struct Backlog {
     /// Most memtables of a space that wait for a flush, or have one.
     memtables: u64,
-    /// Most files of a space that were flushed and not yet compacted.
+    /// Most files of a space that were flushed and not yet compacted, without the extra files that its shape allows.
     flushed_files: u64,
     /// Estimated size of what has to be compacted, in bytes.
     compaction_bytes: u64,
@@ -118,9 +118,15 @@ impl RocksEngine {
 
     fn backlog(&self) -> Backlog {
         let most = |property: &properties::PropName| self.values_of(property).max().unwrap_or(0);
+        let extra = Space::ALL.map(|space| self.background.disk.shape.extra_flushed_files(space, &self.settings));
+        let property = properties::num_files_at_level(0);
+        let flushed = self
+            .values_of(&property)
+            .zip(extra.into_iter().chain([0]))
+            .map(|(files, extra)| files.saturating_sub(extra));
         Backlog {
             memtables: most(properties::NUM_IMMUTABLE_MEM_TABLE),
-            flushed_files: most(&properties::num_files_at_level(0)),
+            flushed_files: flushed.max().unwrap_or(0),
             compaction_bytes: self.sum_of(properties::ESTIMATE_PENDING_COMPACTION_BYTES),
             has_much_garbage: self.separation.is_behind.load(Ordering::Relaxed),
         }

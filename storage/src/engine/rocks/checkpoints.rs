@@ -167,17 +167,22 @@ pub(super) fn change(
     modify(path, name, |directory| write_to(directory, keys, batch, reclaimed))
 }
 
-/// Writes `batch` to a checkpoint, and removes every trace of the `erased` key ranges from the checkpoint's files.
+/// Writes `batch` to a checkpoint, and removes every trace of the `erased` key ranges from the checkpoint's files. It may
+/// copy up to `room_bytes` of large values.
 pub(super) fn erase(
     path: &Path,
     keys: &Keys,
     name: &str,
     batch: Batch,
     erased: &[(Space, Vec<u8>, Vec<u8>)],
+    room_bytes: u64,
 ) -> Result<(), EngineError> {
     modify(path, name, |directory| {
         let engine = open_for_change(directory, keys)?;
         engine.erase(batch, erased)?;
+        if engine.drop_separate_parts(erased)? {
+            engine.collect_all(room_bytes)?;
+        }
         drop(engine);
         // The MANIFEST names the first and last key of the files that were deleted. Opening the store writes a new one.
         drop(open_for_change(directory, keys)?);
@@ -210,7 +215,7 @@ impl RocksEngine {
                 return Err(EngineError::Io(format!("{directory}: a compaction has failed; is the disk full?")));
             }
         }
-        if self.drop_separate_parts(erased)? { self.collect_all() } else { Ok(()) }
+        Ok(())
     }
 
     /// Turns the large values in deleted ranges into garbage. Returns whether those ranges have ever had any.

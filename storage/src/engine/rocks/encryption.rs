@@ -10,6 +10,7 @@ use starling_blob_files::{Database, Family};
 use starling_encryption::{Content, KeyId, Keys, content_of, key_of};
 
 use super::checkpoints::{self, io_error};
+use super::large_values::Moved;
 use super::{RocksEngine, engine_error, trash};
 use crate::engine::{EngineError, KeyUse};
 
@@ -57,9 +58,12 @@ impl RocksEngine {
         old.retain(|name| !name.ends_with(".blob") || files.contains_key(name));
         let Some(last) = old.iter().filter_map(|name| files.get(name)).max() else { return Ok(false) };
         drop(old);
-        match self.empty_oldest_files(family, *last, &|| false)? {
-            true => Ok(true),
-            false => Err(EngineError::Full("the disk has no room to encrypt large values anew".into())),
+        match self.move_blobs(family, |files| files.retain(|file| file.number <= *last))? {
+            Moved::All | Moved::Some => Ok(true),
+            Moved::Postponed => Err(EngineError::Full(
+                "large values cannot be encrypted anew now: the disk has no room, or a read still needs their file"
+                    .into(),
+            )),
         }
     }
 

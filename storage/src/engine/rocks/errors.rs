@@ -42,6 +42,9 @@ fn candidate_logs(path: &Path, error: &rocksdb::Error) -> String {
 pub(super) fn engine_error(error: &rocksdb::Error) -> EngineError {
     let message = error.to_string();
     match error.kind() {
+        ErrorKind::Corruption if message.contains("Blob") => {
+            EngineError::Corrupt(message + " (in one of the *.blob files)")
+        }
         ErrorKind::Corruption => EngineError::Corrupt(message),
         _ if is_full(error.as_ref()) => EngineError::Full(message),
         _ => EngineError::Io(message),

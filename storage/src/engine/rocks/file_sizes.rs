@@ -2,6 +2,7 @@
 //!
 //! RocksDB adds up these sizes file by file, and holds the mutex that writes need meanwhile. The disk watcher asks ten times a second.
 
+use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::Arc;
 
@@ -10,6 +11,8 @@ use rocksdb::properties;
 use starling_blob_files::Family;
 
 use super::RocksEngine;
+use crate::engine::EngineError;
+use crate::model::TableRef;
 
 /// The sorted files of one space.
 #[derive(Default)]
@@ -35,6 +38,8 @@ pub(super) struct FileSizes {
     /// By the spaces' indexes. The blob family comes last, and includes its blob files.
     pub spaces: Vec<SpaceSizes>,
     pub blobs: BlobSizes,
+    /// It is filled on demand.
+    pub blob_bytes_by_table: Mutex<BTreeMap<TableRef, Result<u64, EngineError>>>,
 }
 
 impl FileSizes {
@@ -57,6 +62,7 @@ impl RocksEngine {
     pub(super) fn file_sizes(&self) -> Arc<FileSizes> {
         let compute = || FileSizes {
             spaces: self.families().map(|family| self.sizes_of(&family).unwrap_or_default()).collect(),
+            blob_bytes_by_table: Mutex::default(),
             blobs: self.blob_sizes().unwrap_or_default(),
         };
         self.remembered(&self.known_files.sizes, compute)

@@ -141,7 +141,7 @@ pub(super) fn blob_family_options(
     options.set_enable_blob_files(true);
     options.set_blob_file_size(shape.file_bytes());
     options.set_blob_cache(cache);
-    starling_blob_files::count_by_prefix(&mut options, TABLE_PREFIX_BYTES);
+    starling_blob_files::prepare(&mut options, TABLE_PREFIX_BYTES);
     Ok(options)
 }
 

@@ -6,13 +6,16 @@
 use rocksdb::Options;
 
 use super::RocksSettings;
-use crate::engine::Volume;
+use super::options::memtable_bytes;
+use crate::engine::{Space, Volume};
 
 /// A memtable or a file takes at most this fraction of the volume.
 const UNITS_PER_VOLUME: u64 = 64;
 const UNIT_BYTES_MIN: u64 = 1 << 20;
 /// Size of the log and of the first level below L0, in units. RocksDB compacts L0 once it has four files.
 const LEVEL_UNITS: u64 = 4;
+/// From this size on, a volume has room for twice as many small files of rows in L0 (docs/decisions/0014-data-files.md).
+const LARGE_VOLUME_BYTES: u64 = 32 << 30;
 /// Maximum size of the inputs of a compaction below L0, in units.
 const COMPACTION_UNITS: u64 = 8;
 /// RocksDB's defaults, which apply on large volumes.
@@ -28,6 +31,7 @@ const FILE_BYTES_MAX: u64 = 256 << 20;
 pub(super) struct Shape {
     unit_bytes: u64,
     file_bytes: u64,
+    is_large: bool,
 }
 
 impl Shape {
@@ -37,7 +41,11 @@ impl Shape {
         let unit_bytes = (size_bytes / UNITS_PER_VOLUME).max(UNIT_BYTES_MIN);
         let file_bytes =
             volume.map_or(0, |volume| volume.size_bytes / FILES_PER_VOLUME).clamp(FILE_BYTES, FILE_BYTES_MAX);
-        Shape { unit_bytes, file_bytes: file_bytes.min(unit_bytes) }
+        Shape {
+            unit_bytes,
+            file_bytes: file_bytes.min(unit_bytes),
+            is_large: volume.is_some() && size_bytes >= LARGE_VOLUME_BYTES,
+        }
     }
 
     /// The size of a memtable that is configured to have `wanted_bytes`.
@@ -60,12 +68,21 @@ impl Shape {
         options.set_manifest_preallocation_size(self.unit_bytes.min(MANIFEST_PREALLOCATION_BYTES) as usize);
     }
 
-    pub(super) fn apply_to_space(self, options: &mut Options, memtable_bytes: usize) {
+    /// How many files L0 gathers beyond the usual four.
+    pub(super) fn extra_flushed_files(self, space: Space, settings: &RocksSettings) -> u64 {
+        let has_small_files = space == Space::Rows && settings.write_buffer_bytes as u64 <= 2 * FILE_BYTES;
+        if self.is_large && has_small_files { LEVEL_UNITS } else { 0 }
+    }
+
+    pub(super) fn apply_to_space(self, options: &mut Options, space: Space, settings: &RocksSettings) {
+        let (memtable_bytes, flushed_files) =
+            (memtable_bytes(space, settings), LEVEL_UNITS + self.extra_flushed_files(space, settings));
+        options.set_level_zero_file_num_compaction_trigger(flushed_files as i32);
         options.set_write_buffer_size(self.memtable_bytes(memtable_bytes));
         options.set_target_file_size_base(self.file_bytes());
         // Each compaction of level 0 rewrites the level below it, so both have about the same size.
         let flushed_bytes = self.memtable_bytes(memtable_bytes.max(FILE_BYTES as usize)) as u64;
-        options.set_max_bytes_for_level_base(LEVEL_UNITS * flushed_bytes);
+        options.set_max_bytes_for_level_base(flushed_files * flushed_bytes);
         options.set_max_compaction_bytes(self.compaction_bytes());
     }
 }

@@ -4,9 +4,9 @@
 //! deleted range, which needs no free space; flushes, so that the log can go; and compacts the remaining files.
 
 mod delete;
+mod large_values;
 mod queue;
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
@@ -15,7 +15,6 @@ use starling_ring::Token;
 
 use super::shards::LockedShard;
 use super::{Refusal, Shared, StoreError};
-use crate::engine::large_values::Collection;
 use crate::engine::{Batch, BatchOperation, Compacted, Direction, Durability, Space};
 use crate::model::TableRef;
 use queue::{Kind, Progress, REQUESTS_MAX, ReclaimQueue, Request};
@@ -76,16 +75,19 @@ impl Reclaimer {
         }
         let (request, mut queue) = (Request::whole(Kind::Mixed, table), self.queue.lock());
         let is_routine = queue.requests.get(&request).is_none_or(|progress| progress.is_routine);
-        queue.add(&[request], Batch::new(), |batch| Ok(self.shared.engine.write(batch, Durability::NoSync)?))?;
+        queue.add(&[request], Batch::new(), |mut batch| {
+            if is_routine {
+                batch.put(Space::Meta, request.meta_key(), queue::ROUTINE);
+            }
+            Ok(self.shared.engine.write(batch, Durability::NoSync)?)
+        })?;
         queue.requests.entry(request).and_modify(|progress| progress.is_routine = is_routine);
         Ok(())
     }
 
     /// Estimated size of a table in files, deleted data included, in bytes.
     pub fn table_file_bytes(&self, table: TableRef) -> u64 {
-        // Reads of the table report a file that cannot be opened.
-        let large_bytes = self.shared.engine.large_values().and_then(|large| large.table_bytes(table).ok());
-        self.file_bytes_of(&Request::whole(Kind::Mixed, table)) + large_bytes.unwrap_or(0)
+        self.file_bytes_of(&Request::whole(Kind::Mixed, table)) + self.shared.large_value_bytes(table)
     }
 
     /// The state of the queue.
@@ -108,7 +110,7 @@ impl Reclaimer {
         if !self.shared.engine.wait_for_snapshots() {
             return Ok(false);
         }
-        let mut deleted = Vec::new();
+        let (mut deleted, large_bytes) = (Vec::new(), self.large_value_sizes(&requests));
         for (request, progress) in requests.iter().take_while(|_| !must_stop()) {
             if self.is_deleted(request) {
                 if progress.file_deletions < FILE_DELETIONS_MAX {
@@ -129,56 +131,21 @@ impl Reclaimer {
         let is_negligible = !is_short && deleted_bytes < negligible_bytes;
         let is_interrupted = || must_stop() || self.queue.lock().deletions != deletions;
         let mut is_all_served = true;
-        let (with_large_values, mut waiting) = (self.compact_large_keys(&requests)?, Vec::new());
+        let mut waiting = Vec::new();
+        self.turn_into_garbage(&requests, &large_bytes, &is_interrupted)?;
         for (request, progress) in requests.into_iter().take_while(|_| !is_interrupted()) {
             let is_deleted = deleted.binary_search(&request).is_ok();
             let size_bytes = self.file_bytes_of(&request);
             let (credit_bytes, is_skipped) =
                 if is_deleted { (deleted_bytes.max(1), is_negligible) } else { (0, false) };
             if is_skipped || self.compact_request(&request, progress, credit_bytes, &is_interrupted)? {
-                match with_large_values.get(&request) {
-                    None => self.finish(&request)?,
-                    Some(true) => waiting.push(request),
-                    Some(false) => is_all_served = false,
-                }
+                waiting.extend(self.finish_unless_large(request)?);
                 deleted_bytes = deleted_bytes.saturating_sub(if is_deleted { size_bytes } else { 0 });
             } else if !is_interrupted() {
                 is_all_served = false;
             }
         }
-        Ok((self.collect_large_values(&waiting, is_short, &is_interrupted)? || is_interrupted()) && is_all_served)
-    }
-
-    /// Turns the deleted large values into garbage. Returns the requests whose tables have large values, each with whether that has worked.
-    fn compact_large_keys(&self, requests: &[(Request, Progress)]) -> Result<BTreeMap<Request, bool>, StoreError> {
-        let Some(large) = self.shared.engine.large_values() else { return Ok(BTreeMap::new()) };
-        let compact = |(request, _): &(Request, Progress)| {
-            let (start, end) = request.keys();
-            Ok((*request, large.compact_keys(&start, &end)?))
-        };
-        requests.iter().filter(|(request, _)| large.has_table(request.table.id)).map(compact).collect()
-    }
-
-    /// Collects the garbage of these requests, and finishes them. Returns false if that was postponed or interrupted.
-    fn collect_large_values(
-        &self,
-        requests: &[Request],
-        is_short: bool,
-        is_interrupted: &dyn Fn() -> bool,
-    ) -> Result<bool, StoreError> {
-        let wanted = |request: &Request| match request.kind {
-            Kind::Mixed if self.queue.lock().requests.get(request).is_some_and(|progress| progress.is_routine) => {
-                Collection::Routine
-            }
-            Kind::Dropped | Kind::Cleared if !is_short => Collection::Thorough,
-            _ => Collection::Complete,
-        };
-        let Some((large, collection)) = self.shared.engine.large_values().zip(requests.iter().map(wanted).max()) else {
-            return Ok(true);
-        };
-        let is_done = large.collect(collection, is_interrupted)?;
-        requests.iter().filter(|_| is_done).try_for_each(|request| self.finish(request))?;
-        Ok(is_done)
+        Ok((self.collect_large_values(&waiting, &is_interrupted)? || is_interrupted()) && is_all_served)
     }
 
     /// Writes a batch of deletions together with the requests to reclaim their space.
@@ -192,7 +159,8 @@ impl Reclaimer {
     /// The queued requests, and the number of deletions so far.
     fn begin_pass(&self) -> (Vec<(Request, Progress)>, u64) {
         let mut queue = self.queue.lock();
-        let unstarted = queue.requests.values_mut().filter(|progress| progress.resume.is_none());
+        let unstarted =
+            queue.requests.values_mut().filter(|progress| progress.resume.is_none() && progress.collection.is_none());
         unstarted.for_each(|progress| progress.is_repeated = false);
         (queue.requests.iter().map(|(request, progress)| (*request, progress.clone())).collect(), queue.deletions)
     }

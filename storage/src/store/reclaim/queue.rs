@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use starling_ring::Token;
 
 use super::StoreError;
+use crate::engine::large_values::Collection;
 use crate::engine::{Batch, Direction, Engine, Space};
 use crate::key;
 use crate::model::{TableId, TableRef};
@@ -17,6 +18,9 @@ const PREFIX: &[u8] = b"reclaim/";
 /// Number of requests from which a request for a token range is widened to its whole table. Requests for whole tables are
 /// always accepted, so the queue exceeds this by at most the number of tables.
 pub(super) const REQUESTS_MAX: usize = 10_000;
+
+/// The stored value of a request that only the purge has made. Other requests have an empty value.
+pub(super) const ROUTINE: &[u8] = &[1];
 
 /// What has happened to the data of a request. Requests are served in this order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -83,6 +87,8 @@ pub(super) struct Progress {
     pub is_repeated: bool,
     /// Only the purge has asked, so garbage may stay in the blob files.
     pub is_routine: bool,
+    /// The collection that it waits for, once its large values have become garbage.
+    pub collection: Option<Collection>,
     /// Number of times that its whole files were deleted.
     pub file_deletions: u8,
     /// Where its compaction goes on: the index of the key range, and the key. `None` before the first step.
@@ -95,7 +101,8 @@ impl ReclaimQueue {
         let mut cursor = snapshot.cursor(Space::Meta, PREFIX, &[PREFIX, &[0xFF]].concat(), Direction::Forward)?;
         let mut queue = ReclaimQueue::default();
         while cursor.advance()? {
-            queue.requests.extend(Request::parse(cursor.key()).map(|request| (request, Progress::default())));
+            let progress = Progress { is_routine: cursor.value() == ROUTINE, ..Progress::default() };
+            queue.requests.extend(Request::parse(cursor.key()).map(|request| (request, progress)));
         }
         Ok(queue)
     }

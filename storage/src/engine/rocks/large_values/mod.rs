@@ -6,28 +6,30 @@
 //! - [`columns`] knows which tables can have separate parts.
 //! - [`writes`] decides where each write goes.
 //! - [`cursor`] walks over both parts.
-//! - [`garbage`] frees the space of replaced parts.
+//! - [`garbage`] frees the space of replaced parts, by [`moving`] the live parts.
 
 mod columns;
 mod cursor;
 mod garbage;
+mod moving;
 mod writes;
 
 use std::path::Path;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use bytes::Bytes;
 use parking_lot::Mutex;
-use rocksdb::{Cache, ColumnFamilyDescriptor, DB, Options};
+use rocksdb::{Cache, ColumnFamilyDescriptor, DB, IteratorMode, Options, ReadOptions};
 use starling_blob_files::{BLOB_FAMILY, Database, Family};
 
 pub(super) use cursor::BothParts;
+pub(super) use moving::Moved;
 
-use super::errors::blob_error;
+use super::errors::{blob_error, engine_error};
 use super::options::blob_family_options;
 use super::shape::Shape;
 use super::{RocksEngine, RocksSettings};
-use crate::engine::large_values::{Collection, LargeValues};
+use crate::engine::large_values::{Collection, LARGE_VALUE_BYTES, LargeValues, RowVisitor};
 use crate::engine::{EngineError, Space};
 use crate::key;
 use crate::model::{TableId, TableRef};
@@ -40,16 +42,17 @@ pub(super) struct Separation {
     /// Held while a column or the family is added, and during a checkpoint. A checkpoint must not get the writes to a family
     /// that its MANIFEST lacks.
     pub adding: Mutex<()>,
-    /// Held while blobs are moved.
-    moving: Mutex<()>,
+    moves: Mutex<moving::Moves>,
+    /// The size of the separate parts that were replaced since all keys were last compacted, in bytes.
+    uncounted_bytes: AtomicU64,
     /// Whether garbage grows faster than it is collected.
     pub is_behind: AtomicBool,
 }
 
 impl Separation {
     pub fn load(db: &Database) -> Result<Self, EngineError> {
-        let (is_enabled, adding, moving, is_behind) = Default::default();
-        Ok(Separation { is_enabled, columns: LargeColumns::load(db)?, adding, moving, is_behind })
+        let (is_enabled, adding, moves, uncounted_bytes, is_behind) = Default::default();
+        Ok(Separation { is_enabled, columns: LargeColumns::load(db)?, adding, moves, uncounted_bytes, is_behind })
     }
 }
 
@@ -77,10 +80,15 @@ pub(super) fn whole_row(separate: Option<Bytes>, inline: Option<Bytes>) -> Optio
 }
 
 impl RocksEngine {
-    /// Removes all garbage from the blob files.
-    pub(super) fn collect_all(&self) -> Result<(), EngineError> {
-        let is_done = self.collect(Collection::Complete, &|| false)?;
-        is_done.then_some(()).ok_or_else(|| EngineError::Full("the disk has no room to move large values".into()))
+    /// Removes all garbage from the blob files, unless that would copy more than `room_bytes`.
+    pub(super) fn collect_all(&self, room_bytes: u64) -> Result<(), EngineError> {
+        let files = self.db.blob_family().into_iter().flat_map(Family::blob_files);
+        let moved_bytes: u64 = files.filter(|file| file.garbage_bytes > 0).map(|file| file.live_bytes).sum();
+        let is_done = moved_bytes <= room_bytes
+            && self.collect(Collection::Complete { last_file: self.last_file() }, &|| false)?;
+        is_done.then_some(()).ok_or_else(|| {
+            EngineError::Full(format!("the disk has no room to copy {moved_bytes} bytes of large values"))
+        })
     }
 
     /// The blob family, if this key may have a separate part.
@@ -108,7 +116,9 @@ impl LargeValues for RocksEngine {
     fn table_bytes(&self, table: TableRef) -> Result<u64, EngineError> {
         let prefix = [table.id.0.to_be_bytes(), table.incarnation.to_be_bytes()].concat();
         let Some(family) = self.separate_family(Space::Rows, &prefix) else { return Ok(0) };
-        family.blob_bytes_of(&prefix, &key::incarnation_end(table)).map_err(|error| blob_error(&error))
+        let sizes = self.file_sizes();
+        let count = || family.blob_bytes_of(&prefix, &key::incarnation_end(table)).map_err(|error| blob_error(&error));
+        sizes.blob_bytes_by_table.lock().entry(table).or_insert_with(count).clone()
     }
 
     fn file_and_garbage_bytes(&self) -> (u64, u64) {
@@ -116,9 +126,38 @@ impl LargeValues for RocksEngine {
         (blobs.file_bytes, blobs.garbage_bytes)
     }
 
+    fn last_file(&self) -> u64 {
+        self.db.blob_family().and_then(|family| family.blob_files().pop()).map_or(0, |file| file.number)
+    }
+
+    fn visit_replaced(
+        &self,
+        (start, end): (&[u8], &[u8]),
+        must_stop: &dyn Fn() -> bool,
+        visit: &mut RowVisitor<'_>,
+    ) -> Result<bool, EngineError> {
+        let Some(family) = self.separate_family_in(Space::Rows, start, end) else { return Ok(true) };
+        let mut options = ReadOptions::default();
+        options.fill_cache(false);
+        options.set_iterate_range(start..end);
+        for entry in self.db.iterator_cf_opt(self.family(Space::Rows)?, options, IteratorMode::Start) {
+            let (key, inline) = entry.map_err(|error| engine_error(&error))?;
+            if must_stop() {
+                return Ok(false);
+            }
+            // Reads and the collection report a damaged blob.
+            let Ok(Some(separate)) = self.db.get_pinned_cf(&family, &key) else { continue };
+            let whole = Space::Rows.combine([&separate[..], &inline].into_iter());
+            if whole.len() + LARGE_VALUE_BYTES / 2 < separate.len() + inline.len() {
+                visit(&key)?;
+            }
+        }
+        Ok(true)
+    }
+
     fn compact_keys(&self, start: &[u8], end: &[u8]) -> Result<bool, EngineError> {
         let Some(family) = self.separate_family_in(Space::Rows, start, end) else { return Ok(true) };
-        self.compact_blob_family(family, (start, end), 0.0)
+        self.compact_blob_family(family, (start, end), &[])
     }
 
     fn collect(&self, collection: Collection, must_stop: &dyn Fn() -> bool) -> Result<bool, EngineError> {

@@ -11,6 +11,7 @@ use rocksdb::{ColumnFamily, WriteBatch};
 use starling_blob_files::Family;
 
 use super::columns::{LargeTable, table_of};
+use crate::canonical::{PurgeTimes, reduce_row};
 use crate::engine::large_values::LARGE_VALUE_BYTES;
 use crate::engine::rocks::RocksEngine;
 use crate::engine::{Batch, BatchOperation, EngineError, Space};
@@ -26,6 +27,13 @@ const DEBT_PER_WRITE: usize = 128 << 10;
 /// Elements of collections do not count, because a write seldom replaces all of them.
 fn is_large(column: &ColumnData) -> bool {
     matches!(&column.cells[..], [Cell { path: None, content: CellContent::Live { value, .. }, .. }] if value.len() >= LARGE_VALUE_BYTES)
+}
+
+/// Drops the values under a row's deletion, and resets the count of fragments, so that no read has the row folded again.
+fn folded(stored: Bytes) -> Bytes {
+    let Ok((mut row, _)) = Row::from_stored(&stored) else { return stored };
+    reduce_row(&mut row, None, &PurgeTimes::keep_all());
+    row.to_stored(0).into()
 }
 
 /// Translates the rows of one batch.
@@ -96,6 +104,7 @@ impl<'a> RowWriter<'a> {
                 merged.map(|(row, has_inline_part)| self.replace(key, &row, has_inline_part, native)).is_some()
             }
             Put(_, _, row) if row.len() >= LARGE_VALUE_BYTES => {
+                self.note_replaced(row.len());
                 self.replace(key, row, true, native);
                 true
             }
@@ -106,6 +115,10 @@ impl<'a> RowWriter<'a> {
                 false
             }
         }
+    }
+
+    fn note_replaced(&self, size_bytes: usize) {
+        self.engine.separation.uncounted_bytes.fetch_add(size_bytes as u64, Ordering::Relaxed);
     }
 
     fn replace(&self, key: &[u8], row: &[u8], has_inline_part: bool, native: &mut WriteBatch) {
@@ -141,12 +154,13 @@ impl<'a> RowWriter<'a> {
         let whole = if stored_bytes == 0 {
             fragment.clone()
         } else {
-            Space::Rows.combine(stored().chain([&fragment[..]])).into()
+            folded(Space::Rows.combine(stored().chain([&fragment[..]])).into())
         };
         if whole.len() > REWRITE_FACTOR * fragment.len().max(stored_bytes.saturating_sub(whole.len())) {
             table.debt_bytes.fetch_add(stored_bytes.saturating_sub(FREE_READ_BYTES), Ordering::Relaxed);
             return None;
         }
+        self.note_replaced(separate.as_deref().map_or(0, <[u8]>::len));
         Some((whole, inline.is_some()))
     }
 }
