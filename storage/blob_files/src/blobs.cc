@@ -220,6 +220,34 @@ rust::Vec<Blob> list_blobs(rocksdb_t* db, Family* family, Key first, Key last, r
   return blobs;
 }
 
+bool has_keys_in(rocksdb_t* db, rust::Str name, Key start, Key end) {
+  // A blob file has a header, records and a footer. A record's header begins with the lengths of its key and its value.
+  constexpr uint64_t kFileHeaderBytes = 30, kRecordHeaderBytes = 32, kFooterBytes = 32;
+  const std::string path = db->rep->GetName() + "/" + std::string(name);
+  std::unique_ptr<rocksdb::RandomAccessFile> file;
+  uint64_t file_bytes = 0;
+  check(db->rep->GetEnv()->GetFileSize(path, &file_bytes));
+  check(db->rep->GetEnv()->NewRandomAccessFile(path, &file, rocksdb::EnvOptions()));
+  std::string buffer(kRecordHeaderBytes + std::max(start.size(), end.size()), 0);
+  for (uint64_t at = kFileHeaderBytes; at + kFooterBytes != file_bytes;) {
+    Slice record;
+    check(file->Read(at, buffer.size(), &record, buffer.data()));
+    uint64_t lengths[2] = {};
+    for (size_t byte = 0; byte < sizeof lengths && byte < record.size(); ++byte) {
+      lengths[byte / 8] |= uint64_t{static_cast<uint8_t>(record[byte])} << (byte % 8 * 8);
+    }
+    if (record.size() < kRecordHeaderBytes || std::max(lengths[0], lengths[1]) > file_bytes) {
+      check(Status::Corruption(path, "a blob does not end within its file"));
+    }
+    const Slice key(record.data() + kRecordHeaderBytes, std::min<uint64_t>(lengths[0], record.size() - kRecordHeaderBytes));
+    if (key.compare(slice_of(start)) >= 0 && key.compare(slice_of(end)) < 0) {
+      return true;
+    }
+    at += kRecordHeaderBytes + lengths[0] + lengths[1];
+  }
+  return false;
+}
+
 bool compact(rocksdb_t* db, Family* family, Key first, Key last, rust::Slice<const Blob> moved) {
   rocksdb::CompactRangeOptions options;
   options.exclusive_manual_compaction = false;

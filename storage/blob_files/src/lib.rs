@@ -51,6 +51,7 @@ mod bridge {
             last: &[u8],
             files: &[u64],
         ) -> Result<Vec<Blob>>;
+        unsafe fn has_keys_in(db: *mut RawDb, name: &str, start: &[u8], end: &[u8]) -> Result<bool>;
         unsafe fn compact(
             db: *mut RawDb,
             family: *mut RawFamily,
@@ -152,6 +153,12 @@ impl Family<'_> {
     pub fn blobs(self, (first, last): (&[u8], &[u8]), files: &[u64]) -> Result<Vec<Blob>, Error> {
         // SAFETY: the handle belongs to the database, which is borrowed.
         unsafe { bridge::list_blobs(self.db.as_raw_ptr().cast(), self.handle.cast(), first, last, files) }
+    }
+
+    /// Whether a file has any blob of the keys `start..end`, live or not.
+    pub fn has_keys_in(self, file: &BlobFile, start: &[u8], end: &[u8]) -> Result<bool, Error> {
+        // SAFETY: the database is borrowed for the whole call.
+        unsafe { bridge::has_keys_in(self.db.as_raw_ptr().cast(), &file.name(), start, end) }
     }
 
     /// Compacts the keys from `first` to `last`; an empty key is no limit. The `moved` blobs go to

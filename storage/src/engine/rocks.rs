@@ -45,6 +45,7 @@ use large_values::Separation;
 use options::{compacting_space_options, database_options, environment, space_options};
 use reads::read_options;
 
+use super::large_values::{Collection, LargeValues};
 use super::{
     Batch, BatchOperation, Compacted, DiskLimit, DiskNeeds, Durability, Engine, EngineError, EngineSize, EngineStats,
     KeyUse, Snapshot, Space, StagedEntries, StagedFile, Volume,
@@ -393,7 +394,7 @@ impl Engine for RocksEngine {
         for family in self.families() {
             self.db.compact_range_cf_opt(&family, None::<&[u8]>, None::<&[u8]>, &options);
         }
-        self.collect_all(u64::MAX)
+        self.collect(Collection::Complete { last_file: self.last_file() }, &|| false).map(drop)
     }
 
     fn checkpoint(&self, name: &str) -> Result<(), EngineError> {
@@ -455,7 +456,7 @@ impl Engine for RocksEngine {
         true
     }
 
-    fn large_values(&self) -> Option<&dyn super::large_values::LargeValues> {
+    fn large_values(&self) -> Option<&dyn LargeValues> {
         Some(self)
     }
 

@@ -255,7 +255,9 @@ fn blob_files_are_encrypted_anew() {
         while store.engine().reencrypt_part().unwrap() {}
     }
     let store = open_plain(directory.path(), &Keys::parse(&second).unwrap());
-    assert_eq!(count_rows(&store, TABLE), 50);
+    store.engine().checkpoint("one").unwrap();
+    store.checkpointer().strip("one", &[TABLE.id], b"node/", &[]).unwrap();
+    assert_eq!(count_rows(&open_copy(&store, &directory.path().join("snapshots/one"), CopyMode::Strict), TABLE), 50);
 }
 
 fn compacted_mb(store: &Store) -> u64 {
@@ -290,6 +292,7 @@ fn stripping_copies_only_shared_files_and_only_if_they_fit() {
     let directory = tempfile::tempdir().unwrap();
     let store = open(directory.path());
     (0..200).for_each(|number| write(&store, TABLE, number, value_row(1, 1, number + 1, VALUE_BYTES)));
+    (0..200).step_by(8).for_each(|number| write(&store, TABLE, number, value_row(1, 2, 1, VALUE_BYTES)));
     fill_both(&store, 200..205);
     store.engine().checkpoint("one").unwrap();
     for (spare_bytes, fits) in [(100_000, false), (4 << 20, true)] {

@@ -22,7 +22,6 @@ use super::{
     BackgroundWrites, Batch, Durability, Engine, EngineError, Keys, OldFiles, RocksEngine, RocksSettings, Space,
     WHOLE_LOG, database_options, encryption, engine_error, open_error, space_options, trash,
 };
-use crate::engine::large_values::LargeValues;
 use crate::engine::{CopyMode, SortedFile, records};
 
 /// Subdirectory of the data directory that holds the checkpoints.
@@ -180,9 +179,7 @@ pub(super) fn erase(
     modify(path, name, |directory| {
         let engine = open_for_change(directory, keys)?;
         engine.erase(batch, erased)?;
-        if engine.drop_separate_parts(erased)? {
-            engine.collect_all(room_bytes)?;
-        }
+        engine.erase_separate_parts(erased, room_bytes)?;
         drop(engine);
         // The MANIFEST names the first and last key of the files that were deleted. Opening the store writes a new one.
         drop(open_for_change(directory, keys)?);
@@ -216,20 +213,6 @@ impl RocksEngine {
             }
         }
         Ok(())
-    }
-
-    /// Turns the large values in deleted ranges into garbage. Returns whether those ranges have ever had any.
-    fn drop_separate_parts(&self, deleted: &[(Space, Vec<u8>, Vec<u8>)]) -> Result<bool, EngineError> {
-        let mut had_any = false;
-        for (_, start, end) in
-            deleted.iter().filter(|(space, start, end)| self.separate_family_in(*space, start, end).is_some())
-        {
-            had_any = true;
-            if !self.compact_keys(start, end)? {
-                return Err(EngineError::Full(format!("{}: a compaction has no room", self.path.display())));
-            }
-        }
-        Ok(had_any)
     }
 }
 

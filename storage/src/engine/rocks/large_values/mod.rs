@@ -6,10 +6,12 @@
 //! - [`columns`] knows which tables can have separate parts.
 //! - [`writes`] decides where each write goes.
 //! - [`cursor`] walks over both parts.
+//! - [`erasure`] removes tables from checkpoints.
 //! - [`garbage`] frees the space of replaced parts, by [`moving`] the live parts.
 
 mod columns;
 mod cursor;
+mod erasure;
 mod garbage;
 mod moving;
 mod writes;
@@ -80,17 +82,6 @@ pub(super) fn whole_row(separate: Option<Bytes>, inline: Option<Bytes>) -> Optio
 }
 
 impl RocksEngine {
-    /// Removes all garbage from the blob files, unless that would copy more than `room_bytes`.
-    pub(super) fn collect_all(&self, room_bytes: u64) -> Result<(), EngineError> {
-        let files = self.db.blob_family().into_iter().flat_map(Family::blob_files);
-        let moved_bytes: u64 = files.filter(|file| file.garbage_bytes > 0).map(|file| file.live_bytes).sum();
-        let is_done = moved_bytes <= room_bytes
-            && self.collect(Collection::Complete { last_file: self.last_file() }, &|| false)?;
-        is_done.then_some(()).ok_or_else(|| {
-            EngineError::Full(format!("the disk has no room to copy {moved_bytes} bytes of large values"))
-        })
-    }
-
     /// The blob family, if this key may have a separate part.
     #[inline]
     pub(super) fn separate_family(&self, space: Space, key: &[u8]) -> Option<Family<'_>> {
