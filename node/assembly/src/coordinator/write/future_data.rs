@@ -116,7 +116,7 @@ impl Dispatcher {
     }
 
     /// A timestamp above `stored_us` that no other write gets, so that the cells of concurrent writes do not mix.
-    fn timestamp_above(&self, stored_us: i64) -> i64 {
+    fn timestamp_above(&self, stored_us: i64, lifting: &Lifting) -> i64 {
         let place =
             self.context.cluster_state().map(|cluster| (cluster.local_index, cluster.topology().members().len()));
         // A write uses two timestamps, because it deletes a collection just before it sets the elements.
@@ -124,7 +124,12 @@ impl Dispatcher {
         let next = |last_us: i64| {
             (last_us.max(stored_us).saturating_add(1) / stride + 1).saturating_mul(stride).saturating_add(offset)
         };
-        if self.context.clock.future_until().is_none_or(|until| timestamp_us(until) < stored_us) {
+        let clock = &self.context.clock;
+        if clock
+            .future_until()
+            .max(lifting.since.map(|_| clock.reachable()))
+            .is_none_or(|until| timestamp_us(until) < stored_us)
+        {
             // Only the client's stamp has announced this data, and a client must not affect other writes.
             return next(stored_us);
         }
@@ -168,7 +173,7 @@ impl Coordinator {
         let is_late = deadline_ms - now_ms < self.context.config.settings.write_request_timeout.ms / 2;
         if is_late
             && lookup.resume.is_some()
-            && let Some(conflicts) = self.conflicts_of_unread_rows(&mutation.partition)
+            && let Some(conflicts) = self.conflicts_of_unread_rows(&mutation.partition, &lookup.write.0)
         {
             for (written_us, stored_us) in conflicts {
                 note_conflict(&mut lookup.conflicts, written_us, stored_us);
@@ -193,8 +198,8 @@ impl Coordinator {
     }
 
     /// The conflicts that a deletion of many rows may have; `None` for other writes.
-    fn conflicts_of_unread_rows(&self, written: &Partition) -> Option<Vec<(i64, i64)>> {
-        self.context.clock.future_until().filter(|_| written.rows.is_empty())?;
+    fn conflicts_of_unread_rows(&self, written: &Partition, lifting: &Lifting) -> Option<Vec<(i64, i64)>> {
+        self.context.clock.future_until().or(lifting.since).filter(|_| written.rows.is_empty())?;
         let stored_us = timestamp_us(self.context.clock.latest_stored()).saturating_add(UNREAD_LEAD_US);
         let deletions = written.range_tombstones.iter().map(|range| range.deletion).chain(written.deletion);
         Some(deletions.filter(|one| one.timestamp_us <= stored_us).map(|one| (one.timestamp_us, stored_us)).collect())
@@ -203,6 +208,9 @@ impl Coordinator {
     fn give_up_lookup(&self, lookup: Lookup, turn: &mut WorkBatch) {
         let reason = "stored timestamps from the future could hide it, and no quorum of its replicas has answered a read of \
                       its rows in time. Start any replicas that are down, and run `starling admin accept-clocks`";
+        let after_jump = "most nodes' clocks have jumped ahead of this driver's clock, and no quorum of its replicas has answered a \
+                          read of its rows in time. Start any replicas that are down, and correct the clocks";
+        let reason = if lookup.write.0.since.is_some() { after_jump } else { reason };
         self.end_lookup(lookup, Err(reason), turn);
     }
 
@@ -251,7 +259,9 @@ impl Lookup {
 
     /// Lifts the mutation if it has conflicts, and returns whether it had. The error is the reason for a refusal.
     fn lift(&mut self, dispatcher: &Dispatcher) -> Result<bool, &'static str> {
-        let reachable_us = timestamp_us(dispatcher.context.clock.reachable());
+        let (context, since) = (&dispatcher.context, self.write.0.since);
+        let skew_us = context.config.settings.max_clock_skew.ms * 1_000;
+        let reachable_us = timestamp_us(since.map_or(context.clock.reachable(), |since| since + skew_us));
         let lifted: Vec<i64> = match self.write.0.liftable {
             Liftable::All => self.conflicts.keys().copied().collect(),
             Liftable::Defaults(driver_us) => {
@@ -276,7 +286,7 @@ impl Lookup {
                         Leave out USING TIMESTAMP");
         }
         let Some(newest_us) = self.conflicts.values().max() else { return Ok(false) };
-        lift(&self.part.table, &mut self.part.mutation, &lifted, dispatcher.timestamp_above(*newest_us));
+        lift(&self.part.table, &mut self.part.mutation, &lifted, dispatcher.timestamp_above(*newest_us, &self.write.0));
         Ok(true)
     }
 }

@@ -9,6 +9,7 @@ pub(crate) mod logged_batch;
 mod outbox;
 pub(crate) mod preparation;
 
+use starling_catalog::schema::ClientTimestamps;
 use starling_coordinate::WriteLeg;
 use starling_cql_lite::protocol::error::{CqlError, WriteType};
 use starling_query::plan::{TableMutation, WriteOperation};
@@ -77,7 +78,9 @@ impl Coordinator {
         now_us: u64,
     ) {
         let clock = &self.context.clock;
-        let since = clock.of_former_time(call.driver_timestamp_us);
+        let honours_driver = |part: &TableMutation| part.table.options.client_timestamps() == ClientTimestamps::Honour;
+        let since =
+            clock.of_former_time(call.driver_timestamp_us).filter(|_| write.mutations.iter().any(honours_driver));
         let until = clock.future_until().max(call.seen_until).max(since.map(|_| clock.reachable()));
         match until.filter(|_| !write.mutations.is_empty()) {
             None => self.begin_write(cluster, call, write, level, now_us, Origin::Client(level)),

@@ -190,10 +190,8 @@ impl NodeClock {
         let own_us = lead_us(now_us, wall_us);
         let held = comparison.time;
         comparison.elect(now_us, own_us, self.max_skew_us);
-        if held.support > Support::Own
-            && comparison.time.lead_us > held.lead_us.saturating_add_unsigned(self.max_skew_us)
-        {
-            self.note_former_time(held.lead_us);
+        if held.support > Support::Own && comparison.time.lead_us.abs_diff(held.lead_us) > self.max_skew_us {
+            self.note_jump(held.lead_us, comparison.time.lead_us);
         }
         self.lead_us.store(comparison.time.lead_us, Ordering::Relaxed);
         self.disputed_s.store(comparison.disputed_us(lead_us(now_us, self.passed_us)) / 1_000_000, Ordering::Relaxed);
@@ -217,13 +215,15 @@ impl NodeClock {
         match message {
             ClockMessage::Ask { asked_us } => self.send(to, ClockMessage::Answer { asked_us, wall_us }),
             ClockMessage::Survey(asked_us) => {
-                self.tell_former_times(from);
+                self.tell_former_times(from, asked_us);
                 if self.comparison.lock().time.support == Support::Majority {
                     self.send(to, ClockMessage::Answer { asked_us, wall_us: self.now_us() });
                 }
                 self.send(to, ClockMessage::Report(ClockReport { asked_us, wall_us, highest: self.highest() }));
             }
-            ClockMessage::Answer { asked_us: FORMER, wall_us } => self.learn_former_time(wall_us),
+            ClockMessage::Answer { asked_us: flagged_us @ FORMER..UNASKED, wall_us } => {
+                self.learn_former_time(flagged_us, wall_us)
+            }
             ClockMessage::Answer { asked_us: UNASKED, wall_us } => self.note_applicant(from, wall_us),
             ClockMessage::Answer { asked_us, wall_us } => self.note_reading(from, asked_us, wall_us, None),
             ClockMessage::Report(report) => {

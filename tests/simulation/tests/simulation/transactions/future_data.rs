@@ -214,8 +214,40 @@ fn a_driver_with_the_right_time_wins_while_all_clocks_are_ahead() {
     assert_eq!(values(&mut script, "v", "sim.t WHERE p = 99"), [2], "the drivers' writes keep their order");
     write(&mut script, INSERT, 0, -60);
     assert_eq!(values(&mut script, "v", "sim.t WHERE p = 0"), [2], "a chosen old timestamp loses");
-    script.run_for(61_000);
+    script.run_for(130_000);
     write(&mut script, SET, 0, 3_600);
     write(&mut script, INSERT, 0, 0);
     assert_eq!(values(&mut script, "v", "sim.t WHERE p = 0"), [2], "the drivers have confirmed the jump");
+}
+
+#[test]
+fn a_driver_with_the_former_time_is_protected_on_all_nodes_and_in_retries() {
+    let mut script = Script::new(Layout::of(3));
+    for create in [TABLE, "CREATE TABLE sim.s (p int PRIMARY KEY) WITH client_timestamps = 'server'"] {
+        assert_eq!(script.ask(0, cql(create)), Reply::Done);
+    }
+    set_clocks(&mut script, 3_600);
+    let at = |script: &Script, statement: &str, partition, ahead_s: i64| Request {
+        timestamp_us: Some(script.now_us() + ahead_s * 1_000_000),
+        ..on_partition(statement, partition)
+    };
+    for partition in 0..8 {
+        assert_eq!(script.ask(0, on_partition(INSERT, partition)), Reply::Done);
+        assert_eq!(script.ask(0, at(&script, SET, 98, 0)), Reply::Done);
+        script.run_for(20_000);
+        assert_eq!(script.ask(1, at(&script, SET, 99, 3_600)), Reply::Done);
+    }
+    assert_eq!(script.ask(1, at(&script, SET, 0, -5)), Reply::Done);
+    assert_eq!(values(&mut script, "v", "sim.t WHERE p = 0"), [2]);
+
+    let both =
+        ["s = 3, v = 9", "s = 9, v = 3"].map(|cells| script.begin(1, at(&script, &SET.replace("v = 2", cells), 1, 0)));
+    assert_eq!(both.map(|ticket| script.reply(ticket)), [Reply::Done, Reply::Done]);
+    assert_eq!(values(&mut script, "s + v", "sim.t WHERE p = 1"), [12], "concurrent writes do not mix");
+    let explicit = SET.replace("SET", &format!("USING TIMESTAMP {} SET", script.now_us() - 500));
+    assert!(has_error(&script.ask(1, at(&script, &explicit, 2, 0)), "Leave out USING TIMESTAMP"));
+
+    script.intercept(dropping(|message| message.step == Step::Read));
+    assert!(has_error(&script.ask(1, at(&script, SET, 3, 0)), "correct the clocks"));
+    assert_eq!(script.ask(1, at(&script, "INSERT INTO sim.s (p) VALUES (1)", 0, 0)), Reply::Done);
 }
