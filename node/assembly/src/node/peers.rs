@@ -78,7 +78,11 @@ impl Node {
         context.paging_key.follow(heard.map(|host| gossip.gossiped_value(host, StateKey::PAGING_KEY)), now_us);
         let troubles = self.troubles(&cluster, &gossip, &silent, now_us);
         drop(gossip);
-        context.troubles.set_present(troubles, now_us);
+        context.troubles.set_present(
+            troubles,
+            cluster.metadata.joining.iter().map(|joiner| joiner.member.host_id),
+            now_us,
+        );
         context.paging_key.save(&context.store);
     }
 

@@ -67,10 +67,11 @@ impl Troubles {
         now_us < self.slow_until_us.load(Ordering::Relaxed)
     }
 
-    pub fn set_present(&self, present: BTreeMap<HostId, Trouble>, now_us: u64) {
+    /// Requests also avoid the `joining` nodes for a while, which have yet to prove reliable.
+    pub fn set_present(&self, present: BTreeMap<HostId, Trouble>, joining: impl Iterator<Item = HostId>, now_us: u64) {
         let mut last_us = self.last_us.write();
         let own = present.iter().filter(|(_, trouble)| !matches!(trouble, Trouble::SilentTo(_)));
-        last_us.extend(own.map(|(host, _)| (*host, now_us)));
+        last_us.extend(own.map(|(host, _)| *host).chain(joining).map(|host| (host, now_us)));
         last_us.retain(|_, at_us| now_us < *at_us + AVOID_US);
         *self.present.write() = present;
     }

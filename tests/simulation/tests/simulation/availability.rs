@@ -39,3 +39,22 @@ fn a_batch_that_a_full_disk_cannot_remove_does_not_stop_a_stream() {
         script.node(0).unwrap().streams.status()[0].complete_until_ms > Some(later_ms)
     });
 }
+
+#[test]
+fn a_node_that_dies_right_after_its_join_fails_no_counter_update() {
+    let mut script = Script::new(Layout::of(4));
+    assert!(script.ask(0, cql("CREATE TABLE sim.t (p int PRIMARY KEY, n counter)")).is_success());
+    (1..4).for_each(|node| script.crash(node));
+    script.start(&[1, 2, 3]);
+    script.run_for(12_000);
+    let new = script.add_node();
+    let is_led_elsewhere =
+        |script: &Script, key: i32| script.replicas(key, 0).contains(&new) && !script.replicas(key, 0).contains(&0);
+    script.run_until("the node has joined", |script| {
+        !script.is_moving() && (0..50).any(|key| is_led_elsewhere(script, key))
+    });
+    script.crash(new);
+    for key in 0..50 {
+        assert!(script.ask(0, cql(&format!("UPDATE sim.t SET n = n + 1 WHERE p = {key}"))).is_success());
+    }
+}
