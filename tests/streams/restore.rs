@@ -174,3 +174,22 @@ fn a_time_amid_many_truncations_is_restored_exactly_or_refused() {
         }
     }
 }
+
+#[test]
+fn a_table_that_was_idle_for_longer_than_its_ttl_is_restored_to_the_time_before_many_truncations() {
+    let shop = Shop::start("streams-until-idle", 1, "auto_snapshot: false");
+    shop.run(ORDERS);
+    shop.run("ALTER TABLE shop.orders WITH cdc = {'shards': 1, 'ttl': 2}");
+    shop.insert("ada", 0..3, "");
+    wait_until("the changes are published and have expired", || {
+        shop.client.lines("SELECT DISTINCT last_sequence FROM shop.orders_changes WHERE shard = 0") == ["3"]
+            && shop.client.lines("SELECT count(sequence) FROM shop.orders_changes") == ["0"]
+    });
+    shop.run("ALTER TABLE shop.orders WITH cdc = {'ttl': 3600}");
+    admin_ok(shop.cluster.address(0), &["snapshot", "--name", "idle"]);
+    let (time, rows) = (shop.moment(), shop.rows("shop.orders"));
+    shop.restore("idle", &time, "first");
+    shop.run(&["TRUNCATE shop.orders"; 40].join(";\n"));
+    shop.restore("idle", &time, "second");
+    assert_eq!([shop.rows("first.orders"), shop.rows("second.orders")], [rows.clone(), rows]);
+}

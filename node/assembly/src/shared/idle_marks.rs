@@ -17,18 +17,46 @@ use super::clock::NodeClock;
 /// The first format version with idle checks.
 pub(crate) const IDLE_CHECKS_SINCE: FormatVersion = FormatVersion::new(8).expect("8 is a version");
 const KEY: &[u8] = b"node/idle_marks";
-/// Clients see a mark after this delay, and rounded down to this step, in microseconds. All healthy nodes have proven that time, so
-/// `complete_until` does not go back when a client asks another node.
-const SHOWN_DELAY_US: u64 = 1_200_000;
-const SHOWN_STEP_US: i64 = 4_000_000;
+/// Clients see marks in steps of the wall clock, each from a delay after its start. In microseconds. All healthy nodes have proven the same
+/// mark by then, so `complete_until` does not go back when a client asks another node.
+const STEP_US: i64 = 4_000_000;
+const SHOWN_DELAY_US: i64 = 1_200_000;
 /// The number of flags for written tables. Tables that share a flag only cause needless reads.
 const FLAGS: usize = 4_096;
 
-/// The two times of a mark, as in a head. The default is no mark.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+/// The default is no mark. Times are in microseconds since 1970.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct IdleMark {
+    /// As in a head.
     pub stamp: u64,
-    pub complete_until_us: i64,
+    /// The start of the step of the last check.
+    step_us: i64,
+    /// `complete_until` before that step is shown, and afterwards.
+    until_us: [i64; 2],
+}
+
+/// The start of the step that has this time.
+pub(crate) fn step_of(wall_us: i64) -> i64 {
+    wall_us - wall_us.rem_euclid(STEP_US)
+}
+
+impl IdleMark {
+    /// Takes the stamp that a check has proven. The check began at `began_us`, and stamps are `lead_us` ahead of the wall clock.
+    pub fn raise(&mut self, stamp: u64, began_us: i64, lead_us: u64, skew_us: u64) {
+        self.stamp = self.stamp.max(stamp);
+        if step_of(began_us) > self.step_us {
+            (self.step_us, self.until_us[0]) = (step_of(began_us), self.until_us[1]);
+        } else if began_us >= self.step_us + SHOWN_DELAY_US {
+            return;
+        }
+        let proven_us = stamp.saturating_sub(lead_us).cast_signed().min(self.step_us);
+        self.until_us[1] = self.until_us[1].max(proven_us.saturating_sub_unsigned(skew_us));
+    }
+
+    /// Whether the mark comes from clocks that were wrong, by the latest stamp and the time of the present.
+    pub fn is_ahead(&self, latest: u64, now_us: i64) -> bool {
+        self.stamp > latest || self.step_us > now_us + STEP_US
+    }
 }
 
 /// The mark of each shard, by stream.
@@ -38,7 +66,6 @@ type Runs = Vec<(u32, Vec<(u16, IdleMark)>)>;
 
 pub(crate) struct IdleMarks {
     pub marks: RwLock<Marks>,
-    skew_us: u64,
     written: Box<[AtomicBool; FLAGS]>,
 }
 
@@ -51,12 +78,12 @@ pub(crate) fn saved_marks(store: &Store) -> Result<Marks, String> {
 }
 
 impl IdleMarks {
-    pub fn new(store: &Store, skew_us: u64) -> Self {
+    pub fn new(store: &Store) -> Self {
         let marks = saved_marks(store).unwrap_or_else(|error| {
             tracing::warn!(%error, "the marks of idle change streams cannot be read, and will be proven again");
             Marks::new()
         });
-        IdleMarks { marks: RwLock::new(marks), skew_us, written: Box::new([const { AtomicBool::new(false) }; FLAGS]) }
+        IdleMarks { marks: RwLock::new(marks), written: Box::new([const { AtomicBool::new(false) }; FLAGS]) }
     }
 
     /// Saves the marks for backups and restarts.
@@ -76,8 +103,8 @@ impl IdleMarks {
 
     /// The `complete_until` of each shard for clients, in microseconds since 1970.
     pub fn shown_us(&self, stream: TableId, clock: &NodeClock) -> Vec<i64> {
-        let latest_us = clock.now_us().saturating_sub_unsigned(self.skew_us + SHOWN_DELAY_US);
-        let shown = |mark: IdleMark| mark.complete_until_us.min(latest_us) / SHOWN_STEP_US * SHOWN_STEP_US;
+        let now_us = clock.now_us();
+        let shown = |mark: IdleMark| mark.until_us[usize::from(now_us >= mark.step_us + SHOWN_DELAY_US)];
         self.of(stream, clock).into_iter().map(shown).collect()
     }
 

@@ -84,6 +84,14 @@ impl Publisher {
         !self.removals.is_empty()
     }
 
+    /// Takes a mark that was proven without an append.
+    #[doc(hidden)]
+    pub fn raise_mark(&mut self, mark: u64) {
+        if self.head.mark > 0 {
+            self.head.mark = self.head.mark.max(mark);
+        }
+    }
+
     /// Whether the last pull has left nothing to publish or to remove.
     #[doc(hidden)]
     pub fn is_at_rest(&self) -> bool {

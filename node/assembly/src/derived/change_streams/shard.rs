@@ -318,6 +318,11 @@ impl Shard {
             return;
         };
         publisher.postpone(&postponed);
+        if round.events.is_truncation_earlier {
+            // The mark becomes the earliest possible time of that truncation.
+            let idle = tick.context.idle_marks.of(self.stream, &tick.context.clock);
+            publisher.raise_mark(idle.get(usize::from(self.number)).map_or(0, |mark| mark.stamp));
+        }
         match publisher.draft(&round) {
             Some(mut draft) => {
                 if let Some(block) = &mut draft.append.block {

@@ -53,17 +53,22 @@ impl<'a> ChangeLog<'a> {
     }
 
     /// The latest idle marks of a stream in the checkpoints of one snapshot. A snapshot is a consistent cut, so it has all appends that
-    /// came before any of these marks.
+    /// came before any of these marks. A mark after `taken_at` comes from a wrong clock.
     #[doc(hidden)]
     pub fn saved_idle_marks<'s>(
         stream: TableId,
+        taken_at: u64,
         stores: impl IntoIterator<Item = &'s Store>,
     ) -> Result<Vec<u64>, String> {
         let mut latest = Vec::new();
         for store in stores {
             let marks = saved_marks(store).map_err(damaged)?.remove(&stream).unwrap_or_default();
             latest.resize(latest.len().max(marks.len()), 0);
-            latest.iter_mut().zip(marks).for_each(|(stamp, mark)| *stamp = mark.stamp.max(*stamp));
+            latest
+                .iter_mut()
+                .zip(marks)
+                .filter(|(_, mark)| mark.stamp <= taken_at)
+                .for_each(|(stamp, mark)| *stamp = mark.stamp.max(*stamp));
         }
         Ok(latest)
     }
@@ -110,6 +115,13 @@ impl<'a> ChangeLog<'a> {
             }
         }
         Ok(None)
+    }
+
+    /// The sequence number after `last`; `None` if that change has expired.
+    pub(super) fn first_after(&self, shard: u16, head: &Head, last: u64) -> Result<Option<u64>, String> {
+        let is_kept = head.last_sequence == last
+            || self.blocks(shard, last + 1, 1)?.first().is_some_and(|block| block.first_sequence == last + 1);
+        Ok(is_kept.then_some(last + 1))
     }
 
     /// Visits the blocks with the sequence numbers `first..=last`.

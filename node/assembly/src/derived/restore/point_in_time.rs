@@ -14,6 +14,7 @@ use starling_storage::store::Store;
 
 use super::ChangeLog;
 use crate::replica::batch_log::for_each_logged_batch;
+use crate::replica::epoch_log::published::published_sequences;
 use crate::shared::clock::stored_stamp;
 
 /// The stamp of the latest captured write in a checkpoint, or a few milliseconds more. A restore to an earlier time must skip that
@@ -67,9 +68,17 @@ impl History {
         let began_at = checkpoints.iter().map(stored_stamp).max().unwrap_or(0).min(taken_at);
         let since = began_at.saturating_sub(2 * skew_us).max(1);
         let heads: Vec<Head> = (0..stream.shards).map(|shard| log.head(shard)).collect::<Result<_, _>>()?;
+        let published = checkpoints.iter().map(published_sequences).collect::<Result<Vec<_>, _>>()?;
         let mut sequences = Vec::new();
         for (shard, head) in (0..).zip(&heads) {
-            let first = log.first_since(shard, head, since)?.ok_or_else(|| {
+            let saved =
+                published.iter().filter_map(|sequences| sequences.get(&(stream.id().0, shard, head.started_us))).max();
+            let first = match (log.first_since(shard, head, since)?, saved) {
+                // The last write before the snapshot may be older than the stream's ttl.
+                (None, Some(last)) => log.first_after(shard, head, *last)?,
+                (first, _) => first,
+            };
+            let first = first.ok_or_else(|| {
                 format!(
                     "the change stream of {}.{} does not reach back to the snapshot, because changes are kept only for its ttl. Use a \
                      later snapshot",

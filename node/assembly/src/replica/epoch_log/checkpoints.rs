@@ -56,6 +56,7 @@ impl EpochLog {
                 if !tables.is_empty() {
                     self.has_untrimmed_checkpoints.store(true, Ordering::Relaxed);
                 }
+                super::published::save(store, before)?;
                 store.checkpointer().create(&snapshot.name, &tables)
             });
             if let Err(error) = taken {

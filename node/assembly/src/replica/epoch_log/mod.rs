@@ -7,6 +7,7 @@ mod actions;
 mod automatic_snapshots;
 pub(crate) mod checkpoints;
 mod member_lines;
+pub(crate) mod published;
 pub(crate) mod store_schema;
 
 use std::collections::{BTreeMap, HashMap};

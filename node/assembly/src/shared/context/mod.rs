@@ -101,7 +101,7 @@ impl Context {
             view_requests: ViewRequests::new(platform.clone()),
             view_barrier: Barrier::default(),
             troubles: Troubles::default(),
-            idle_marks: IdleMarks::new(&store, config.settings.max_clock_skew.ms * 1_000),
+            idle_marks: IdleMarks::new(&store),
             paging_key: PagingKey::new(&store, &*platform),
             local,
             config,

@@ -143,7 +143,11 @@ impl Job {
         until::check_same_stream(&backup.metadata, &later.metadata, (&table, &stream))?;
         let stores = later.load(vec![stream.id()]).await?;
         self.check_coverage(&later, &Selection::of(&later.metadata.schema, &self.request.table_choice())?)?;
-        Ok((LogSource::Backup(stores), Arc::new(later.metadata)))
+        let latest_ms =
+            later.id().map(|id| id.taken_at_ms.saturating_add_unsigned(self.node.settings().max_clock_skew.ms));
+        let stamp_at =
+            |at_ms: i64| later.metadata.accepted_clocks.stamp_at_us(at_ms.saturating_mul(1_000)).unsigned_abs();
+        Ok((LogSource::Backup(stores, latest_ms.map_or(u64::MAX, stamp_at)), Arc::new(later.metadata)))
     }
 
     fn check_coverage(&self, backup: &Backup, selection: &Selection) -> Result<(), String> {

@@ -55,8 +55,8 @@ impl std::str::FromStr for Until {
 /// Where the changes come from.
 pub(super) enum LogSource {
     Cluster(Arc<Node>),
-    /// The checkpoints of a later backup.
-    Backup(Vec<Store>),
+    /// The checkpoints of a later backup, and an upper bound of the stamp of its snapshot.
+    Backup(Vec<Store>, u64),
 }
 
 impl LogSource {
@@ -68,8 +68,8 @@ impl LogSource {
                     .with_idle_marks(move || node.streams.idle_marks(stream))
             }
             // A backup keeps its blocks, however old they are.
-            LogSource::Backup(stores) => {
-                let marks = ChangeLog::saved_idle_marks(stream, &stores)?;
+            LogSource::Backup(stores, taken_at) => {
+                let marks = ChangeLog::saved_idle_marks(stream, taken_at, &stores)?;
                 ChangeLog::new(stream, 0, Box::new(move |command| read_merged(&stores, &command)))
                     .with_idle_marks(move || marks.clone())
             }
@@ -152,10 +152,12 @@ pub(super) async fn rewind(
     let taken_at =
         stamp_at(backup.id().ok_or("--until needs a snapshot of this release")?.taken_at_ms.saturating_mul(1_000));
     let may_wait = matches!(source, LogSource::Cluster(_)) && until <= node.clock().stamp_now();
+    let ends_at = if let LogSource::Backup(_, taken_at) = source { taken_at } else { u64::MAX };
     let log = source.open(stream.id())?;
     let (settings, source, began) = (node.settings(), table.clone(), Instant::now());
     let find = move || loop {
-        let history = History::find(&log, (&table, &stream), (taken_at, &stores), &settings)?;
+        let mut history = History::find(&log, (&table, &stream), (taken_at, &stores), &settings)?;
+        history.latest = history.latest.min(ends_at);
         if history.latest >= until.max(taken_at) || !may_wait || began.elapsed() >= MARK_PATIENCE {
             let writes = stores.iter().map(latest_write).collect::<Result<Vec<u64>, String>>()?;
             return Ok::<_, String>((history, writes, log, stores));

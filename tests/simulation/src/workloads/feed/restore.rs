@@ -64,7 +64,11 @@ fn restore(world: &mut World, snapshot: Restorable) -> Result<Option<Restored>, 
     let running: Vec<_> =
         world.machines.iter().filter(|machine| !machine.is_wiped).filter_map(|machine| machine.life.as_ref()).collect();
     let stores: Vec<_> = running.iter().map(|life| life.store.clone()).collect();
-    let marks = ChangeLog::saved_idle_marks(stream.id(), stores.iter().map(|store| &**store))?;
+    let marks = ChangeLog::saved_idle_marks(
+        stream.id(),
+        running[0].node.clock().stamp_now(),
+        stores.iter().map(|store| &**store),
+    )?;
     let log = ChangeLog::new(
         stream.id(),
         0,

@@ -3,6 +3,7 @@
 use std::cell::Cell;
 use std::rc::Rc;
 
+use starling_assembly::restore::ChangeLog;
 use starling_simulation::transactions::{Layout, Reply, Script, Step, Treatment};
 
 use super::{cql, dropping};
@@ -154,4 +155,30 @@ fn each_broken_rule_lets_a_mark_pass_a_write() {
         Flaw::plant(Some(flaw));
         assert!(passes(), "{flaw:?}");
     }
+}
+
+#[test]
+fn all_nodes_show_the_same_mark_while_the_paxos_sweep_holds_it_back() {
+    let mut script = idle_cluster(3, 1, 1);
+    assert!(script.ask(0, cql("INSERT INTO sim.t0 (p) VALUES (1) IF NOT EXISTS")).is_success());
+    script.run_for(20_000);
+    let shown = (0..600).map(|turn| {
+        script.run_for(100);
+        progress(&mut script, turn % 3).1
+    });
+    let shown_us: Vec<i64> = shown.collect();
+    assert!(shown_us.is_sorted() && shown_us[599] > shown_us[0] + 50_000_000, "{shown_us:?}");
+}
+
+#[test]
+fn a_restore_ignores_the_saved_marks_of_clocks_that_were_ahead() {
+    let mut script = idle_cluster(3, 1, 1);
+    let stream = script.node(0).unwrap().streams.status()[0].table.stream.as_ref().unwrap().id();
+    let saved = |script: &Script| {
+        ChangeLog::saved_idle_marks(stream, script.now_us().unsigned_abs(), script.store(0)).unwrap()[0]
+    };
+    assert!(saved(&script) > script.now_us().unsigned_abs() - 7_000_000);
+    (0..3).for_each(|node| script.set_clock(node, 600_000_000));
+    script.run_for(10_000);
+    assert_eq!(saved(&script), 0);
 }

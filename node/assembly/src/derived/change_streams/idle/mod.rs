@@ -22,7 +22,7 @@ use super::shard::INTERVAL_MS;
 use super::{Tick, reach};
 use crate::shared::background::NodeJob;
 use crate::shared::cluster_state::ClusterState;
-use crate::shared::idle_marks::{IDLE_CHECKS_SINCE, IdleMark};
+use crate::shared::idle_marks::{IDLE_CHECKS_SINCE, IdleMark, step_of};
 use crate::shared::reply::ReplyOwner;
 use report::{Report, StreamReport};
 
@@ -41,7 +41,9 @@ type Publishers = BTreeMap<TableId, StreamPublisher>;
 struct Check {
     operation: OperationId,
     cluster: Arc<ClusterState>,
+    /// Its start, as a stamp and in microseconds since 1970.
     began_at: u64,
+    began_us: i64,
     deadline_ms: u64,
     awaited: BTreeSet<HostId>,
     reports: BTreeMap<HostId, Report>,
@@ -61,6 +63,8 @@ pub(super) struct IdleChecks {
     written_here: BTreeMap<TableId, u64>,
     /// The tables that any node has reported as written; `None` if a report is missing.
     written: Option<BTreeSet<TableId>>,
+    /// The present step of the marks, and each stream's unfinished work when that step began. All nodes get the same answer during a step.
+    unfinished: (i64, BTreeMap<u32, Option<u64>>),
     save_at_ms: u64,
 }
 
@@ -91,12 +95,21 @@ impl IdleChecks {
         self.written_here.retain(|_, until_ms| now_ms < *until_ms);
         self.written_here
             .extend(context.idle_marks.take_written(tables).into_iter().map(|table| (table, now_ms + WRITTEN_MS)));
+        let step_us = step_of(context.clock.now_us());
+        if self.unfinished.0 != step_us {
+            self.unfinished = (step_us, BTreeMap::new());
+        }
+        let steady = |report: StreamReport| {
+            let earlier = *self.unfinished.1.entry(report.stream).or_insert(report.unfinished);
+            StreamReport { unfinished: earlier.into_iter().chain(report.unfinished).min(), ..report }
+        };
         (!context.troubles.is_unfit(context.local)).then(|| Report {
             epoch: cluster.metadata.epoch(),
             reached: self.reached.map(|(nodes, _)| nodes),
             streams: cluster
                 .captured_tables()
                 .map(|(table, stream)| StreamReport::new(tick, (table, stream), publishers))
+                .map(steady)
                 .collect(),
             written: self.written_here.keys().map(|table| table.0).collect(),
         })
@@ -158,12 +171,10 @@ impl IdleChecks {
     fn begin(&mut self, tick: &Tick, publishers: &Publishers, operation: OperationId) {
         let Tick { context, cluster, now_ms, .. } = *tick;
         // A mark that is ahead of all clocks comes from clocks that were wrong.
-        let latest = context.clock.reachable();
-        context
-            .idle_marks
-            .marks
-            .write()
-            .retain(|stream, marks| publishers.contains_key(stream) && marks.iter().all(|mark| mark.stamp <= latest));
+        let (latest, began_us) = (context.clock.reachable(), context.clock.now_us());
+        context.idle_marks.marks.write().retain(|stream, marks| {
+            publishers.contains_key(stream) && marks.iter().all(|mark| !mark.is_ahead(latest, began_us))
+        });
         if !context.clock.is_open() || context.clock.trusted_now_us().is_none() {
             return;
         }
@@ -175,7 +186,8 @@ impl IdleChecks {
             context.send(Destination::Host(*host), PeerMessage::Request { coordinator, reply_to, fence, request });
         }
         let (cluster, deadline_ms) = (cluster.clone(), now_ms + PULL_TIMEOUT_MS);
-        self.running = Some(Check { operation, cluster, began_at, deadline_ms, awaited, reports: BTreeMap::new() });
+        self.running =
+            Some(Check { operation, cluster, began_at, began_us, deadline_ms, awaited, reports: BTreeMap::new() });
         let own = self.report(tick, publishers);
         self.take_report(coordinator, own);
     }
@@ -191,7 +203,7 @@ impl IdleChecks {
         // A node that reaches other nodes than this node may be unable to prove marks. It needs the marks of appends.
         let may_sleep = check.reports.values().all(|report| report.reached == Some(reached));
         let missing = reach::missing_nodes(cluster, |host| check.reports.contains_key(&host));
-        let lead_us = context.clock.stamp_lead_us() + context.config.settings.max_clock_skew.ms * 1_000;
+        let (lead_us, skew_us) = (context.clock.stamp_lead_us(), context.config.settings.max_clock_skew.ms * 1_000);
         let mut all_marks = context.idle_marks.marks.write();
         self.sleeping.clear();
         for (place, (table, stream)) in cluster.captured_tables().enumerate() {
@@ -202,14 +214,13 @@ impl IdleChecks {
             }
             let reports: Vec<&StreamReport> = check.reports.values().map(|report| &report.streams[place]).collect();
             let stamp = reports.iter().filter_map(|report| report.unfinished).fold(check.began_at, u64::min);
-            let proven = IdleMark { stamp, complete_until_us: stamp.saturating_sub(lead_us).cast_signed() };
             let marks = all_marks.entry(stream.id()).or_default();
             marks.resize(stream.shards.into(), IdleMark::default());
             let sleeping = (0..).zip(marks).map(|(shard, mark)| {
                 let is_idle = reports.iter().any(|report| report.settled.contains(shard))
                     && !reports.iter().any(|report| report.busy.contains(shard));
                 if is_idle || Flaw::IdleMarkOfBusyShard.is_planted() {
-                    *mark = proven.max(*mark);
+                    mark.raise(stamp, check.began_us, lead_us, skew_us);
                 }
                 is_idle && may_sleep
             });
