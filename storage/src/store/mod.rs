@@ -383,7 +383,9 @@ impl Store {
     /// Returns their number.
     pub fn drop_gone_tables(&self) -> Result<usize, StoreError> {
         let mut gone = 0;
-        let mut stored = stored_tables(&*self.shared.engine)?;
+        // The first row of a table may be damaged. The tables that the trees know are dropped all the same.
+        let listed = stored_tables(&*self.shared.engine);
+        let mut stored = listed.clone().unwrap_or_default();
         stored.extend(trees::known_tables(&*self.shared.engine.snapshot()?)?);
         self.shared.trees.retain(|table| self.shared.check_table(table) != Err(Refusal::Gone));
         for table in stored {
@@ -394,7 +396,7 @@ impl Store {
                 self.shared.stats.tables_dropped.fetch_add(1, Ordering::Relaxed);
             }
         }
-        Ok(gone)
+        listed.map(|_| gone)
     }
 
     /// Writes what is in memory to files, so that the next start has no log to replay.

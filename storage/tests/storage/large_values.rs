@@ -335,7 +335,8 @@ fn a_damaged_blob_is_named_and_stops_neither_writes_nor_the_collection() {
     let mut content = std::fs::read(directory.path().join(&name)).unwrap();
     content[1_000] ^= 1;
     std::fs::write(directory.path().join(&name), content).unwrap();
-    drop_other(&store);
+    store.set_tables(&[TABLE], OTHER.id.0 + 1);
+    assert!(store.drop_gone_tables().is_err() && store.reclaimer().backlog().has_deleted_data);
     let error = store.reclaimer().reclaim_queued(false, &|| false).unwrap_err().to_string();
     assert!(error.contains(&name), "{error}");
     assert_eq!(store.reclaimer().reclaim_queued(false, &|| false), Ok(true));
