@@ -186,7 +186,7 @@ impl Proposer {
             run.note_version(Version { key: key.clone(), table: table.table, last_write: findings.last_write() });
         }
         let is_clean = findings.is_clean();
-        let (outcome, mutations) = match self.evaluate(&round, findings) {
+        let (outcome, mut mutations) = match self.evaluate(&round, findings) {
             Ok(Decision::New(outcome, mutations)) => (outcome, mutations),
             Ok(Decision::Known(outcome)) => {
                 self.release(&round, is_clean, turn);
@@ -205,6 +205,8 @@ impl Proposer {
             self.release(&round, true, turn);
             return self.end(round.transaction, Ok(outcome), turn);
         }
+        let gc_grace_s = round.transaction.table.options.gc_grace_s;
+        mutations.iter_mut().for_each(|one| self.context.watermark.date_deletions(&mut one.partition, gc_grace_s));
         let proposal = findings.propose(round.setting.ballot, round.transaction.datacenter.clone(), &mutations);
         let max = crate::coordinator::write::legs::mutation_bytes_max(&self.context, &round.transaction.table);
         if let Some(size) = proposal.mutations.iter().map(|mutation| mutation.0.len()).find(|size| *size > max) {

@@ -73,10 +73,13 @@ impl Coordinator {
         &self,
         cluster: &ClusterState,
         call: ClientCall,
-        write: WriteOperation,
+        mut write: WriteOperation,
         level: ConsistencyLevel,
         now_us: u64,
     ) {
+        for TableMutation { table, mutation } in &mut write.mutations {
+            self.context.watermark.date_deletions(&mut mutation.partition, table.options.gc_grace_s);
+        }
         let clock = &self.context.clock;
         let honours_driver = |part: &TableMutation| part.table.options.client_timestamps() == ClientTimestamps::Honour;
         let since =

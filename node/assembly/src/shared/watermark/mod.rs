@@ -13,6 +13,7 @@
 //! and 2 gossip only one time for all tables. The earliest of those is the cluster's watermark, which holds for every table.
 
 mod hold_back;
+mod peak;
 mod table_times;
 mod wrong_clocks;
 
@@ -69,6 +70,7 @@ pub(crate) struct RepairWatermark {
     /// The highest timestamp that this node has seen and a watermark has passed. The Paxos state up to this ballot may be purged.
     /// The second value is for the logs of change streams, whose ballots must not affect clients.
     passed: [AtomicU64; 2],
+    peak: peak::Peak,
     /// This node refuses older ballots and logged batches, in seconds since 1970. No time that it gossips lets a watermark pass
     /// this. `i64::MIN` until its clock is trusted.
     floor_s: AtomicI64,
@@ -102,6 +104,7 @@ impl RepairWatermark {
             margin_s,
             skew_s: i64::try_from(settings.max_clock_skew.ms.div_ceil(1_000)).unwrap_or(i64::MAX),
             passed: wrong_clocks::load_passed(store),
+            peak: peak::Peak::load(store, stored_s),
             floor_s: AtomicI64::new(i64::MIN),
             swept: RwLock::default(),
             last_change: RwLock::default(),
@@ -192,6 +195,7 @@ impl RepairWatermark {
     pub fn advance(&self, store: &Store, gossiped: impl Iterator<Item = Option<u64>>, now_s: i64) {
         let Some(at_s) = watermark_s(gossiped, now_s, self.margin_s) else { return };
         debug_assert!(at_s <= now_s.saturating_sub(self.margin_s), "the watermark lags the clock by the margin");
+        self.lower_peak(store, now_s);
         if self.at_s.fetch_max(at_s, Ordering::Relaxed) >= at_s {
             return;
         }

@@ -71,6 +71,9 @@ impl RepairWatermark {
     ) -> Result<(), StoreError> {
         let at_s =
             watermark_s([gossiped_s].into_iter(), now_s, self.margin_s).and_then(|at_s| u64::try_from(at_s).ok());
+        if let Some(at_s) = at_s {
+            self.peak.raise(store, at_s.cast_signed(), latest[1] <= self.passed[1].load(Ordering::SeqCst))?;
+        }
         for ((latest, key), known) in latest.into_iter().zip(PASSED_KEYS).zip(&self.passed) {
             let passed = latest.min(self.stamp_time.stamp_at(at_s.unwrap_or(0)));
             if passed > known.load(Ordering::SeqCst) {

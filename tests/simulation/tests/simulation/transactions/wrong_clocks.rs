@@ -88,6 +88,33 @@ fn repair_spreads_a_deletion_after_the_correction() {
     script.finish();
 }
 
+#[test]
+fn a_replica_that_was_down_while_the_clocks_were_behind_gets_the_deletions() {
+    let mut script = cluster_ahead_by(0);
+    for c in 1..=2 {
+        assert_eq!(
+            script.ask(0, cql(&format!("INSERT INTO sim.parts (k, c, v) VALUES (1, {c}, 1)")).at(All)),
+            Reply::Done
+        );
+    }
+    purge_ahead(&mut script, 0);
+    script.crash(2);
+    set_clocks(&mut script, -YEAR_US);
+    script.run_for(15_000);
+    // The last write replaces the deletion in the state of Paxos.
+    for statement in [
+        "DELETE FROM sim.parts WHERE k = 1 AND c = 1",
+        "DELETE FROM sim.parts WHERE k = 1 AND c = 2 IF EXISTS",
+        "INSERT INTO sim.parts (k, c, v) VALUES (1, 3, 1) IF NOT EXISTS",
+    ] {
+        assert!(script.ask(0, cql(statement)).is_success(), "{statement}");
+    }
+    set_clocks(&mut script, 0);
+    script.start(&[2]);
+    script.run_for(60_000);
+    assert_eq!(script.ask(2, cql("SELECT c FROM sim.parts WHERE k = 1 AND c < 3").at(All)), Reply::Rows(Vec::new()));
+}
+
 /// The node adopts its peers' purge horizons while their clocks outvote its own.
 #[test]
 fn the_only_node_with_a_right_clock_takes_back_the_horizons_of_its_peers() {
