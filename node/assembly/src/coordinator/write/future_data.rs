@@ -15,12 +15,13 @@ use starling_cql_lite::protocol::error::CqlError;
 use starling_ordering::time::Stamp;
 use starling_query::plan::{TableMutation, for_each_conflict, lift, read_of_written};
 use starling_ring::{ConsistencyLevel, HostId};
-use starling_storage::model::{Partition, Position};
+use starling_storage::model::Position;
 
 use super::legs::{requirements, written_replicas};
 use crate::coordinator::Coordinator;
 use crate::coordinator::dispatcher::Dispatcher;
 use crate::coordinator::dispatcher::turn::WorkBatch;
+use crate::shared::context::Context;
 
 /// How long the read waits for the replicas beyond a quorum, in milliseconds. They may have a write at ONE.
 const PATIENCE_MS: u64 = 100;
@@ -32,6 +33,8 @@ const READS_MAX: usize = 32;
 /// A deletion that cannot read all its rows is lifted this far above the latest stored stamp, in microseconds. That covers the lifted
 /// writes that other nodes have not told yet.
 const UNREAD_LEAD_US: i64 = 100_000;
+/// After a jump of the clocks, that also needs so many rows. A slow network alone must not give a driver's deletion a wrong timestamp.
+const MANY_ROWS: usize = 1_000;
 
 /// The timestamps of a write that may be lifted.
 #[derive(Clone, Copy)]
@@ -81,6 +84,8 @@ struct Lookup {
     /// The replicas that have answered for the present page; `None` before all have been asked.
     answered: Option<Vec<HostId>>,
     has_quorum: bool,
+    /// The number of rows in all answers.
+    rows_read: usize,
 }
 
 /// The quorum that goes with a level.
@@ -108,10 +113,19 @@ impl Dispatcher {
     fn begin_lookup(&self, write: Arc<(Lifting, Mutex<Progress>)>, turn: &mut WorkBatch) {
         let Some(part) = write.1.lock().waiting.pop() else { return };
         let now = self.context.clock.stamp_now().min(part.mutation.issue_stamp.saturating_sub(1));
-        let since = write.0.since.map_or(now, |since| since.min(now));
-        let (future_us, conflicts) = (timestamp_us(since)..=timestamp_us(write.0.until), BTreeMap::new());
-        let lookup =
-            Lookup { write, part, future_us, conflicts, resume: None, cut_at: None, answered: None, has_quorum: false };
+
+        let (future_us, conflicts) = (timestamp_us(now)..=timestamp_us(write.0.until), BTreeMap::new());
+        let lookup = Lookup {
+            write,
+            part,
+            future_us,
+            conflicts,
+            resume: None,
+            cut_at: None,
+            answered: None,
+            has_quorum: false,
+            rows_read: 0,
+        };
         self.pause(0, turn, |this, turn| this.continue_lookup(lookup, turn));
     }
 
@@ -173,7 +187,7 @@ impl Coordinator {
         let is_late = deadline_ms - now_ms < self.context.config.settings.write_request_timeout.ms / 2;
         if is_late
             && lookup.resume.is_some()
-            && let Some(conflicts) = self.conflicts_of_unread_rows(&mutation.partition, &lookup.write.0)
+            && let Some(conflicts) = self.conflicts_of_unread_rows(&lookup)
         {
             for (written_us, stored_us) in conflicts {
                 note_conflict(&mut lookup.conflicts, written_us, stored_us);
@@ -192,14 +206,17 @@ impl Coordinator {
         self.dispatcher.read_step(gather, fence, command, turn, |this, gather, turn| {
             gather.stale.into_iter().for_each(|(replica, position)| this.epoch_log.fetch_if_newer(replica, position));
             let pause_ms = if lookup.answered.is_some() && !gather.is_met() { PAUSE_MS } else { 0 };
+            lookup.follow_former_time(&this.context);
             lookup.take(gather);
             this.dispatcher.pause(pause_ms, turn, |this, turn| this.continue_lookup(lookup, turn));
         });
     }
 
     /// The conflicts that a deletion of many rows may have; `None` for other writes.
-    fn conflicts_of_unread_rows(&self, written: &Partition, lifting: &Lifting) -> Option<Vec<(i64, i64)>> {
-        self.context.clock.future_until().or(lifting.since).filter(|_| written.rows.is_empty())?;
+    fn conflicts_of_unread_rows(&self, lookup: &Lookup) -> Option<Vec<(i64, i64)>> {
+        let (written, since) =
+            (&lookup.part.mutation.partition, lookup.write.0.since.filter(|_| lookup.rows_read >= MANY_ROWS));
+        self.context.clock.future_until().or(since).filter(|_| written.rows.is_empty())?;
         let stored_us = timestamp_us(self.context.clock.latest_stored()).saturating_add(UNREAD_LEAD_US);
         let deletions = written.range_tombstones.iter().map(|range| range.deletion).chain(written.deletion);
         Some(deletions.filter(|one| one.timestamp_us <= stored_us).map(|one| (one.timestamp_us, stored_us)).collect())
@@ -242,10 +259,18 @@ fn note_conflict(conflicts: &mut BTreeMap<i64, i64>, written_us: i64, stored_us:
 }
 
 impl Lookup {
+    /// The driver's time goes on during the read. The writes of other drivers meanwhile are not from the future.
+    fn follow_former_time(&mut self, context: &Context) {
+        let Lifting { since: Some(since), deadline_ms, .. } = self.write.0 else { return };
+        let began_us = (deadline_ms - context.config.settings.write_request_timeout.ms) * 1_000;
+        self.future_us = timestamp_us(since + context.now().us.saturating_sub(began_us))..=*self.future_us.end();
+    }
+
     fn take(&mut self, gather: Gather) {
         self.answered.get_or_insert_default().extend(gather.succeeded.iter().map(|(host, _)| *host));
         for found in gather.rows {
             for stored in &found.partitions {
+                self.rows_read += stored.rows.len();
                 for_each_conflict(&self.part.table, stored, &self.part.mutation, |written_us, stored_us| {
                     if self.future_us.contains(&stored_us) {
                         note_conflict(&mut self.conflicts, written_us, stored_us);

@@ -1,6 +1,6 @@
 //! Every form of write wins over data from the future, or fails with an error that names the cause.
 
-use starling_simulation::transactions::{Layout, Reply, Request, Script, Step};
+use starling_simulation::transactions::{Layout, Reply, Request, Script, Step, Treatment};
 
 use super::{cql, dropping};
 
@@ -244,6 +244,14 @@ fn a_driver_with_the_former_time_is_protected_on_all_nodes_and_in_retries() {
         ["s = 3, v = 9", "s = 9, v = 3"].map(|cells| script.begin(1, at(&script, &SET.replace("v = 2", cells), 1, 0)));
     assert_eq!(both.map(|ticket| script.reply(ticket)), [Reply::Done, Reply::Done]);
     assert_eq!(values(&mut script, "s + v", "sim.t WHERE p = 1"), [12], "concurrent writes do not mix");
+    script.intercept(|message| {
+        if message.step == Step::Read && message.from == 1 { Treatment::Delay(500_000) } else { Treatment::Deliver }
+    });
+    let slow = script.begin(1, at(&script, INSERT, 97, 0));
+    script.run_for(100);
+    assert_eq!([script.ask(0, at(&script, SET, 97, 0)), script.reply(slow)], [Reply::Done, Reply::Done]);
+    script.deliver_all();
+    assert_eq!(values(&mut script, "v", "sim.t WHERE p = 97"), [2], "a slow read does not change the drivers' order");
     let explicit = SET.replace("SET", &format!("USING TIMESTAMP {} SET", script.now_us() - 500));
     assert!(has_error(&script.ask(1, at(&script, &explicit, 2, 0)), "Leave out USING TIMESTAMP"));
 
