@@ -64,10 +64,10 @@ pub fn insert(address: Ipv4Addr, table: &str, keys: Range<u32>) {
     run(address, keys.map(|key| format!("INSERT INTO {table} (k, v) VALUES ({key}, 'value {key}')")));
 }
 
-/// Inserts rows of 100 kB that do not compress.
+/// Inserts rows that take 100 kB in a blob file.
 fn insert_large(address: Ipv4Addr, table: &str, keys: Range<u32>) {
     let mut draw = Draw::of(keys.start.into());
-    let mut text = || (0..100_000).map(|_| char::from(b'0' + draw.below(75) as u8)).collect::<String>();
+    let mut text = || (0..129_000).map(|_| char::from(b'0' + draw.below(75) as u8)).collect::<String>();
     run(address, keys.map(|key| format!("INSERT INTO {table} (k, v) VALUES ({key}, '{}')", text())));
 }
 

@@ -169,7 +169,13 @@ fn an_upload_over_a_slow_link_finishes() {
 
 #[test]
 fn a_repeated_backup_sends_only_new_files_and_never_reuses_a_damaged_file() {
-    let (mut cluster, store) = with_store("backup-repeated", 1, &[]);
+    repeat_backup("blob", &[]);
+    repeat_backup("sst", &[("STARLING_FORMAT_VERSION_MAX", "7")]);
+}
+
+/// `extension` is that of the file with the rows.
+fn repeat_backup(extension: &str, environment: &[(&str, &str)]) {
+    let (mut cluster, store) = with_store(&format!("backup-repeated-{extension}"), 1, environment);
     let (address, directory) = (cluster.address(0), cluster.folder().join("location"));
     create(address, "ks", 1);
     insert_large(address, "ks.t", 0..20);
@@ -185,7 +191,7 @@ fn a_repeated_backup_sends_only_new_files_and_never_reuses_a_damaged_file() {
         assert!(sent_bytes("second", to) < 0.5e6);
     }
     assert!(store.objects().uploaded_bytes < 3_000_000);
-    assert_eq!(largest(&directory.join("second"), "sst").metadata().unwrap().nlink(), 2);
+    assert_eq!(largest(&directory.join("second"), extension).metadata().unwrap().nlink(), 2);
 
     // Each backup is complete by itself.
     store.objects().whole.retain(|key, _| !key.contains("/first/"));
@@ -195,9 +201,12 @@ fn a_repeated_backup_sends_only_new_files_and_never_reuses_a_damaged_file() {
     }
 
     flip_middle(store.objects().whole.values_mut().max_by_key(|content| content.len()).unwrap());
-    change(&largest(&directory, "sst"), |content| flip_middle(content));
+    change(&largest(&directory, extension), |content| flip_middle(content));
     for (to, into) in [(LOCATION, "from_store"), (text(&directory), "from_directory")] {
-        assert!(admin_refused(address, &["verify-snapshot", &format!("{to}/second")]).contains(".sst is damaged"));
+        assert!(
+            admin_refused(address, &["verify-snapshot", &format!("{to}/second")])
+                .contains(&format!(".{extension} is damaged"))
+        );
         assert!(sent_bytes("third", to) > 2e6);
         admin_ok(address, &["restore", &format!("{to}/third"), "ks", "--into", into]);
         assert_eq!(keys(address, &format!("{into}.t")).len(), 21);

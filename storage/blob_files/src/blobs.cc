@@ -6,6 +6,7 @@
 #include <map>
 #include <mutex>
 #include <set>
+#include <sstream>
 #include <stdexcept>
 #include <string>
 
@@ -43,7 +44,16 @@ void check(const Status& status) {
 
 Slice slice_of(Key key) { return {reinterpret_cast<const char*>(key.data()), key.size()}; }
 
-std::string property_of(const Slice& prefix) { return "starling.blob_bytes." + prefix.ToString(true); }
+constexpr std::string_view kProperty = "starling.blobs.";
+
+std::string property_of(const Slice& prefix) { return std::string(kProperty) + prefix.ToString(true); }
+
+// The blobs that one sorted file has for one prefix of keys.
+struct Sum {
+  uint64_t bytes = 0;
+  uint64_t first_file = UINT64_MAX;
+  uint64_t last_file = 0;
+};
 
 struct Reference {
   uint64_t file;
@@ -145,14 +155,17 @@ class Counter : public rocksdb::TablePropertiesCollector {
 
   Status AddUserKey(const Slice& key, const Slice& value, rocksdb::EntryType type, rocksdb::SequenceNumber, uint64_t) override {
     if (type == rocksdb::kEntryBlobIndex && key.size() >= prefix_bytes_) {
-      sums_[std::string(key.data(), prefix_bytes_)] += key.size() + parse_reference(value).size;
+      Sum& sum = sums_[std::string(key.data(), prefix_bytes_)];
+      const auto [file, size] = parse_reference(value);
+      sum = {sum.bytes + key.size() + size, std::min(sum.first_file, file), std::max(sum.last_file, file)};
     }
     return Status::OK();
   }
 
   Status Finish(rocksdb::UserCollectedProperties* properties) override {
-    for (const auto& [prefix, bytes] : sums_) {
-      properties->emplace(property_of(prefix), std::to_string(bytes));
+    for (const auto& [prefix, sum] : sums_) {
+      const std::string files = std::to_string(sum.first_file) + " " + std::to_string(sum.last_file);
+      properties->emplace(property_of(prefix), std::to_string(sum.bytes) + " " + files);
     }
     return Status::OK();
   }
@@ -161,7 +174,7 @@ class Counter : public rocksdb::TablePropertiesCollector {
 
  private:
   const size_t prefix_bytes_;
-  std::map<std::string, uint64_t> sums_;
+  std::map<std::string, Sum> sums_;
 };
 
 class CounterFactory : public rocksdb::TablePropertiesCollectorFactory {
@@ -246,6 +259,25 @@ bool has_keys_in(rocksdb_t* db, rust::Str name, Key start, Key end) {
     at += kRecordHeaderBytes + lengths[0] + lengths[1];
   }
   return false;
+}
+
+rust::Vec<FilesOfPrefix> files_of_prefixes(rocksdb_t* db, Family* family) {
+  rocksdb::TablePropertiesCollection sorted_files;
+  check(db->rep->GetPropertiesOfAllTables(family->rep, &sorted_files));
+  rust::Vec<FilesOfPrefix> all;
+  for (const auto& [path, sorted] : sorted_files) {
+    for (const auto& [name, value] : sorted->user_collected_properties) {
+      std::string prefix;
+      if (name.starts_with(kProperty) && Slice(name.substr(kProperty.size())).DecodeHex(&prefix)) {
+        FilesOfPrefix files{};
+        uint64_t bytes = 0;
+        std::istringstream(value) >> bytes >> files.first >> files.last;
+        std::copy(prefix.begin(), prefix.end(), std::back_inserter(files.prefix));
+        all.push_back(std::move(files));
+      }
+    }
+  }
+  return all;
 }
 
 bool compact(rocksdb_t* db, Family* family, Key first, Key last, rust::Slice<const Blob> moved) {

@@ -6,7 +6,7 @@
 use std::ops::Deref;
 use std::sync::atomic::{AtomicPtr, Ordering};
 
-pub use bridge::{Blob, BlobFile};
+pub use bridge::{Blob, BlobFile, FilesOfPrefix};
 pub use cxx::Exception as Error;
 use librocksdb_sys::{rocksdb_column_family_handle_destroy, rocksdb_column_family_handle_t as Handle};
 use rocksdb::{AsColumnFamilyRef, AsRawPtr, DB, Options};
@@ -27,6 +27,13 @@ mod bridge {
         key: Vec<u8>,
         file: u64,
         size_bytes: u64,
+    }
+
+    /// The lowest and the highest number of the blob files to which one sorted file's keys with a prefix refer.
+    struct FilesOfPrefix {
+        prefix: Vec<u8>,
+        first: u64,
+        last: u64,
     }
 
     unsafe extern "C++" {
@@ -52,6 +59,7 @@ mod bridge {
             files: &[u64],
         ) -> Result<Vec<Blob>>;
         unsafe fn has_keys_in(db: *mut RawDb, name: &str, start: &[u8], end: &[u8]) -> Result<bool>;
+        unsafe fn files_of_prefixes(db: *mut RawDb, family: *mut RawFamily) -> Result<Vec<FilesOfPrefix>>;
         unsafe fn compact(
             db: *mut RawDb,
             family: *mut RawFamily,
@@ -159,6 +167,11 @@ impl Family<'_> {
     pub fn has_keys_in(self, file: &BlobFile, start: &[u8], end: &[u8]) -> Result<bool, Error> {
         // SAFETY: the database is borrowed for the whole call.
         unsafe { bridge::has_keys_in(self.db.as_raw_ptr().cast(), &file.name(), start, end) }
+    }
+
+    pub fn files_of_prefixes(self) -> Result<Vec<FilesOfPrefix>, Error> {
+        // SAFETY: the handle belongs to the database, which is borrowed.
+        unsafe { bridge::files_of_prefixes(self.db.as_raw_ptr().cast(), self.handle.cast()) }
     }
 
     /// Compacts the keys from `first` to `last`; an empty key is no limit. The `moved` blobs go to

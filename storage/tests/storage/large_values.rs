@@ -237,7 +237,8 @@ fn a_table_without_large_values_is_restored_without_their_files() {
     store.flush().unwrap();
     store.engine().checkpoint("one").unwrap();
     let mut files = store.engine().open_copy(&copy).unwrap().sorted_files().unwrap();
-    files.retain(|file| file.opened_for.as_ref().is_some_and(|(first, _)| *first == OTHER.id.0.to_be_bytes()));
+    files
+        .retain(|file| file.opened_for.as_ref().is_some_and(|(first, _)| first.starts_with(&OTHER.id.0.to_be_bytes())));
     assert_eq!(files.len(), 2);
     files.iter().for_each(|file| std::fs::remove_file(copy.join(&file.name)).unwrap());
     let partial = open_copy(&store, &copy, CopyMode::Partial);

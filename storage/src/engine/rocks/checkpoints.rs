@@ -12,8 +12,9 @@ use rocksdb::{
     BottommostLevelCompaction, Cache, ColumnFamilyDescriptor, CompactOptions, DB, DBRecoveryMode, ReadOptions,
     ReadTier, WriteOptions,
 };
-use starling_blob_files::{BLOB_FAMILY, Database, Family};
+use starling_blob_files::{BLOB_FAMILY, Database};
 
+use super::errors::blob_error;
 use super::file_sizes::KnownFiles;
 use super::index_layout::IndexLayout;
 use super::large_values::{Separation, stored_family};
@@ -146,11 +147,18 @@ pub(super) fn sorted_files(RocksEngine { db, separation, .. }: &RocksEngine) -> 
         .iter()
         .filter(|file| file.column_family_name == BLOB_FAMILY)
         .map(|file| file.name.trim_start_matches('/').to_owned());
-    let values = db.blob_family().into_iter().flat_map(Family::blob_files).map(|file| file.name());
-    files.extend(keys.chain(values).map(|name| SortedFile {
-        name,
-        space: Space::Rows,
-        opened_for: separation.columns.bounds(),
+    files.extend(keys.map(|name| SortedFile { name, space: Space::Rows, opened_for: separation.columns.bounds() }));
+    let Some(family) = db.blob_family() else { return Ok(files) };
+    let tables = family.files_of_prefixes().map_err(|error| blob_error(&error))?;
+    files.extend(family.blob_files().iter().map(|file| {
+        let prefixes = || {
+            tables.iter().filter(|table| (table.first..=table.last).contains(&file.number)).map(|table| &table.prefix)
+        };
+        SortedFile {
+            name: file.name(),
+            space: Space::Rows,
+            opened_for: prefixes().min().cloned().zip(prefixes().max().map(|last| [last, &[0xFF; 32][..]].concat())),
+        }
     }));
     Ok(files)
 }
