@@ -11,6 +11,8 @@ pub(crate) const LARGE_VALUE_BYTES: usize = 16 << 10;
 pub enum Collection {
     /// One step, if a third of the files' bytes are garbage, or if the disk needs the space.
     Routine,
+    /// Less than a third of each file up to this number.
+    Cheap { last_file: u64 },
     /// So many bytes, as far as the files up to this number have a twentieth of garbage.
     DownTo { garbage_bytes: u64, last_file: u64 },
     /// None, in the files up to this number.

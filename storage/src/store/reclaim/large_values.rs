@@ -56,7 +56,7 @@ impl Reclaimer {
         for (request, is_complete) in compacted {
             let collection = match request.kind {
                 _ if is_complete => Collection::Complete { last_file },
-                Kind::Mixed => Collection::DownTo { garbage_bytes: u64::MAX, last_file },
+                Kind::Mixed => Collection::Cheap { last_file },
                 Kind::Dropped | Kind::Cleared => Collection::DownTo { garbage_bytes, last_file },
             };
             self.note_progress(request, |progress| progress.collection = Some(collection));

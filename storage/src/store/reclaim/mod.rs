@@ -67,7 +67,7 @@ impl Reclaimer {
         self.write_and_reclaim(Batch::new(), &[Request { kind: Kind::Mixed, table, start, end }], Durability::NoSync)
     }
 
-    /// Like [`Reclaimer::reclaim_space`] for a whole table, but leaves the garbage in blob files to the routine collection.
+    /// Like [`Reclaimer::reclaim_space`] for a whole table, but empties only the blob files with much garbage.
     #[doc(hidden)]
     pub fn reclaim_purged(&self, table: TableRef) -> Result<(), StoreError> {
         if !self.shared.engine.has_files() {

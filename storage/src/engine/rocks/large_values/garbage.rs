@@ -43,15 +43,16 @@ impl RocksEngine {
                 Collection::DownTo { garbage_bytes, .. } if self.file_sizes().blobs.garbage_bytes <= garbage_bytes => {
                     Moved::All
                 }
-                Collection::DownTo { last_file, .. } | Collection::Complete { last_file } => {
-                    self.move_blobs(family, |files| {
-                        files.retain(|file| file.number <= last_file);
-                        match collection {
-                            Collection::Complete { .. } => keep_with_garbage(files, u64::MAX),
-                            _ => choose(files, LEAST_SHARE),
-                        }
-                    })?
-                }
+                Collection::DownTo { last_file, .. }
+                | Collection::Cheap { last_file }
+                | Collection::Complete { last_file } => self.move_blobs(family, |files| {
+                    files.retain(|file| file.number <= last_file);
+                    match collection {
+                        Collection::Complete { .. } => keep_with_garbage(files, u64::MAX),
+                        Collection::Cheap { .. } => choose(files, ROUTINE_SHARE),
+                        _ => choose(files, LEAST_SHARE),
+                    }
+                })?,
             };
             if moved != Moved::Some {
                 return Ok(moved == Moved::All);
