@@ -147,7 +147,7 @@ impl WatermarkGossip {
                 .filter(keeps_tombstones)
                 .filter_map(|id| in_sync.get(id).copied())
                 .min()
-                .unwrap_or(no_peers_s);
+                .unwrap_or_else(|| time_without_peers(cluster, id, no_peers_s, now_s));
             let ranges = cluster.table_ranges(id).filter(|_| table.first_companion.is_some());
             let proposals_s =
                 ranges.map(|ranges| context.watermark.unfinished_since_s(id, ranges.history.last_change()));
@@ -181,6 +181,15 @@ impl Holders {
             (*table, times.iter().flatten().map(|times| believed(times.of(*table))).min().unwrap_or(NEVER_IN_SYNC))
         })
     }
+}
+
+/// The in-sync time of a table that this node repairs with nobody. If other nodes hold the rest of the table, that time must not last for
+/// ever: this node may log a batch for one of them while its gossip does not arrive there.
+fn time_without_peers(cluster: &ClusterState, table: TableId, no_peers_s: u64, now_s: i64) -> u64 {
+    let is_shared = cluster
+        .table_ranges(table)
+        .is_some_and(|ranges| ranges.holders().len() > 1 && ranges.holders().contains(&cluster.local_index));
+    if is_shared && no_peers_s == NO_PEERS { now_s.unsigned_abs() } else { no_peers_s }
 }
 
 fn holders(cluster: &ClusterState) -> Vec<Holders> {

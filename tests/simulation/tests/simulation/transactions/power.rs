@@ -6,7 +6,7 @@ use starling_simulation::transactions::model::Contents;
 use starling_simulation::transactions::model::Operation::Insert;
 use starling_simulation::transactions::{Layout, Reply, Request, Script, Step, Treatment, Work};
 
-use super::{APPLIED, BACKGROUND_MS, Cast, KEY, cluster, dropping, has_part, increment, on_key, read};
+use super::{APPLIED, BACKGROUND_MS, Cast, KEY, cluster, cql, dropping, has_part, increment, on_key, read};
 
 fn periodic(layout: Layout) -> Layout {
     Layout { is_periodic: true, ..layout }
@@ -133,4 +133,21 @@ fn the_only_copy_of_a_batch_is_copied_before_it_is_replayed() {
     script.run_for(BACKGROUND_MS);
     assert_eq!([0, 3].map(|place| has_part(&mut script, a, 1, place)), [true; 2]);
     script.finish();
+}
+
+#[test]
+fn the_only_replica_keeps_its_tombstone_while_it_cannot_hear_of_a_logged_batch() {
+    let mut script = Script::new(Layout { replicas: 1, purges: true, ..Layout::of(3) });
+    assert_eq!(script.ask(0, cql("CREATE TABLE sim.t (k int PRIMARY KEY) WITH gc_grace_seconds = 5")), Reply::Done);
+    script.run_for(10_000);
+    let [own, cut] = [0, 2].map(|node| (0..99).find(|key| script.replicas(*key, 0) == [node]).unwrap());
+    script.intercept(dropping(|message| message.to == 2));
+    let batch =
+        format!("BEGIN BATCH INSERT INTO sim.t (k) VALUES ({own}); INSERT INTO sim.t (k) VALUES ({cut}); APPLY BATCH");
+    assert!(!script.ask(0, cql(&batch)).is_success() && script.node(0).unwrap().logged_batches() > 0);
+    assert_eq!(script.ask(2, cql(&format!("DELETE FROM sim.t WHERE k = {cut}"))), Reply::Done);
+    script.run_for(40_000);
+    script.deliver_all();
+    script.run_until("the batch is replayed", |script| script.node(0).unwrap().logged_batches() == 0);
+    assert_eq!(script.ask(2, cql(&format!("SELECT k FROM sim.t WHERE k = {cut}"))), Reply::Rows(Vec::new()));
 }
