@@ -95,7 +95,10 @@ impl World {
     /// the timestamp.
     pub(crate) fn with_kept_timestamp(&self, coordinator: &Life, mut request: ClientRequest) -> ClientRequest {
         let clock = coordinator.node.clock();
-        if (self.has_far_clocks() && clock.stamp_lead_us() > 0 || clock.reads_before_writes())
+        let is_ahead = clock.now_us() > EPOCH_US + (self.now() + self.machines[0].max_clock_skew_us() / 2) as i64;
+        if (self.has_far_clocks() && clock.stamp_lead_us() > 0
+            || clock.reads_before_writes()
+            || is_ahead && clock.may_mistake_drivers_timestamps())
             && let ClientRequest::Query { text, parameters } = &mut request
             && let Some(timestamp_us) = parameters.timestamp_us.take()
         {

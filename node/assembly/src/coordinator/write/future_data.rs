@@ -33,7 +33,7 @@ const READS_MAX: usize = 32;
 /// A deletion that cannot read all its rows is lifted this far above the latest stored stamp, in microseconds. That covers the lifted
 /// writes that other nodes have not told yet.
 const UNREAD_LEAD_US: i64 = 100_000;
-/// After a jump of the clocks, that also needs a conflict, or so many rows. A slow network alone must not give a driver's deletion a wrong timestamp.
+/// After a jump of the clocks, that also needs so many rows. A slow network alone must not give a driver's deletion a wrong timestamp.
 const MANY_ROWS: usize = 1_000;
 
 /// The timestamps of a write that may be lifted.
@@ -214,10 +214,8 @@ impl Coordinator {
 
     /// The conflicts that a deletion of many rows may have; `None` for other writes.
     fn conflicts_of_unread_rows(&self, lookup: &Lookup) -> Option<Vec<(i64, i64)>> {
-        let (written, since) = (
-            &lookup.part.mutation.partition,
-            lookup.write.0.since.filter(|_| lookup.rows_read >= MANY_ROWS || !lookup.conflicts.is_empty()),
-        );
+        let (written, since) =
+            (&lookup.part.mutation.partition, lookup.write.0.since.filter(|_| lookup.rows_read >= MANY_ROWS));
         self.context.clock.future_until().or(since).filter(|_| written.rows.is_empty())?;
         let stored_us = timestamp_us(self.context.clock.latest_stored()).saturating_add(UNREAD_LEAD_US);
         let deletions = written.range_tombstones.iter().map(|range| range.deletion).chain(written.deletion);

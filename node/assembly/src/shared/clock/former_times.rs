@@ -33,6 +33,8 @@ struct FormerTime {
     used_us: u64,
     /// The monotonic time until which this node tells the other nodes of such a driver, in microseconds.
     tell_until_us: u64,
+    /// A lower bound of the servers' timestamps since the jump, if this node has seen it.
+    first_stamp: Option<Stamp>,
 }
 
 pub(super) struct FormerTimes {
@@ -53,19 +55,23 @@ impl NodeClock {
     pub(super) fn note_jump(&self, from_us: i64, to_us: i64) {
         self.former.times.lock().retain(|time| time.lead_us.saturating_add_unsigned(self.max_skew_us) < to_us);
         if from_us < to_us {
-            self.note_former_time(from_us);
+            self.note_former_time(
+                from_us,
+                self.platform.monotonic_us().checked_add_signed(to_us - TELL_US.cast_signed()),
+            );
         }
     }
 
-    fn note_former_time(&self, lead_us: i64) {
+    fn note_former_time(&self, lead_us: i64, first_stamp: Option<Stamp>) {
         let (mut times, used_us) = (self.former.times.lock(), self.platform.monotonic_us());
         if let Some(same) = times.iter_mut().find(|time| time.lead_us.abs_diff(lead_us) <= self.max_skew_us) {
             (same.lead_us, same.used_us) = (same.lead_us.min(lead_us), used_us);
+            same.first_stamp = same.first_stamp.or(first_stamp);
             return;
         }
         times.sort_by_key(|time| std::cmp::Reverse(time.used_us));
         times.truncate(TIMES_MAX - 1);
-        times.push(FormerTime { lead_us, used_us, tell_until_us: 0 });
+        times.push(FormerTime { lead_us, used_us, tell_until_us: 0, first_stamp });
         self.former.has_any.store(true, Ordering::Relaxed);
     }
 
@@ -84,7 +90,7 @@ impl NodeClock {
         let (now_us, asked_us) = (self.platform.monotonic_us(), flagged_us & !(FORMER | IN_USE));
         let is_wanted = flagged_us & IN_USE != 0 || now_us < self.former.started_us + LEARNING_US;
         if is_wanted && now_us.checked_sub(asked_us).is_some_and(|trip_us| trip_us <= self.max_skew_us) {
-            self.note_former_time(lead_us(asked_us, wall_us));
+            self.note_former_time(lead_us(asked_us, wall_us), None);
         }
     }
 
@@ -112,6 +118,19 @@ impl NodeClock {
         };
         let shown = times.iter_mut().filter(is_shown).min_by_key(|time| time.lead_us)?;
         (shown.used_us, shown.tell_until_us) = (now_us, now_us + TELL_US);
-        now_us.checked_add_signed(shown.lead_us)
+        now_us.checked_add_signed(shown.lead_us).map(|present| present + self.allowance_us(shown, now_us))
+    }
+
+    /// Drivers' clocks may be a little ahead of the former time. Their timestamps can be told from the servers' timestamps only while all of
+    /// those are further ahead.
+    fn allowance_us(&self, time: &FormerTime, now_us: u64) -> u64 {
+        let is_distinct = time.first_stamp > (now_us + self.max_skew_us).checked_add_signed(time.lead_us);
+        if is_distinct && self.future_until().is_none() { self.max_skew_us } else { 0 }
+    }
+
+    /// Whether this node may take a driver's timestamp for one that a server has given after a jump of the clocks.
+    #[doc(hidden)]
+    pub fn may_mistake_drivers_timestamps(&self) -> bool {
+        self.former.times.lock().iter().any(|time| self.allowance_us(time, self.platform.monotonic_us()) == 0)
     }
 }

@@ -252,6 +252,11 @@ fn a_driver_with_the_former_time_is_protected_on_all_nodes_and_in_retries() {
     assert_eq!([script.ask(0, at(&script, SET, 97, 0)), script.reply(slow)], [Reply::Done, Reply::Done]);
     script.deliver_all();
     assert_eq!(values(&mut script, "v", "sim.t WHERE p = 97"), [2], "a slow read does not change the drivers' order");
+    assert_eq!(
+        [script.ask(0, at(&script, SET, 96, 1)), script.ask(0, at(&script, INSERT, 96, 0))],
+        [Reply::Done, Reply::Done]
+    );
+    assert_eq!(values(&mut script, "v", "sim.t WHERE p = 96"), [2], "a driver's clock may be a little ahead");
     let explicit = SET.replace("SET", &format!("USING TIMESTAMP {} SET", script.now_us() - 500));
     assert!(has_error(&script.ask(1, at(&script, &explicit, 2, 0)), "Leave out USING TIMESTAMP"));
 
