@@ -88,8 +88,12 @@ impl Publisher {
         let mark = self.mark(round).min(truncated_at.unwrap_or(u64::MAX));
         // A mark that is ahead of all clocks comes from clocks that were wrong.
         if round.reach.is_complete && mark > head.mark || head.mark > round.now.saturating_add(2 * round.skew_us) {
+            let earlier_us = if round.reach.is_complete && mark > head.mark { head.complete_until_us } else { 0 };
             head.mark = if round.reach.is_complete { mark } else { 0 };
-            head.complete_until_us = head.mark.saturating_sub(round.stamp_lead_us + round.skew_us).cast_signed();
+            // A write's stamp may be ahead of its coordinator's clock by the skew again, as after several quick restarts.
+            let by_clocks = head.mark.min(self.lowest_waiting().saturating_sub(round.skew_us));
+            head.complete_until_us =
+                earlier_us.max(by_clocks.saturating_sub(round.stamp_lead_us + round.skew_us).cast_signed());
             // A time in the future comes from clocks that were wrong.
             if !(1..=round.now).contains(&head.first_marked_at) {
                 head.first_marked_at = round.now;
@@ -101,6 +105,10 @@ impl Publisher {
         {
             let Quorums { quorum, local_quorum } = round.quorums;
             (head.drained, draft.has_drained) = (Some(Drained { epoch, quorum, local_quorum }), true);
+        } else if let Some(drained) = &mut head.drained {
+            // The replication factor may rise again before the writes of these quorums are published.
+            drained.quorum = drained.quorum.min(round.quorums.quorum);
+            drained.local_quorum = drained.local_quorum.min(round.quorums.local_quorum);
         }
 
         let has_barriers = draft.has_drained && !self.barriers.is_empty();
@@ -155,8 +163,47 @@ impl Publisher {
 
     /// The stamp before which all acknowledged writes are published once this round's append has succeeded.
     fn mark(&self, round: &Round) -> u64 {
+        round.began_at.min(round.unfinished).min(self.lowest_waiting())
+    }
+
+    /// A lower bound of the stamps of the entries that this round leaves in the outboxes.
+    fn lowest_waiting(&self) -> u64 {
         let waiting = self.entries.iter().find(|entry| !entry.is_selected).map(|entry| entry.listed.id);
-        let lowest = waiting.into_iter().chain(self.cut).map(|id| id.stamp).min().unwrap_or(u64::MAX);
-        round.began_at.min(round.unfinished).min(lowest)
+        waiting.into_iter().chain(self.cut).map(|id| id.stamp).min().unwrap_or(u64::MAX)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const SECOND: u64 = 1_000_000;
+
+    /// The head after a round at second 100 with quorums of one, which leaves the entries from second 50 on.
+    fn head_after_round() -> Head {
+        let drained = Some(Drained { epoch: 1, quorum: 2, local_quorum: 2 });
+        let mut publisher = Publisher::new(0, Head { drained, ..Head::default() });
+        publisher.cut = Some(EntryId { stamp: 50 * SECOND, hash: 0 });
+        let round = Round {
+            began_at: 100 * SECOND,
+            now: 100 * SECOND,
+            stamp_lead_us: 0,
+            skew_us: 2 * SECOND,
+            reach: Reach { is_ordered: true, is_complete: true },
+            unfinished: u64::MAX,
+            quorums: Quorums { quorum: 1, local_quorum: 1 },
+            events: TableEvents::default(),
+        };
+        publisher.draft(&round).expect("the mark has moved").append.head
+    }
+
+    #[test]
+    fn a_waiting_write_may_be_acknowledged_twice_the_skew_before_its_stamp() {
+        assert_eq!(head_after_round().complete_until_us.unsigned_abs(), 46 * SECOND);
+    }
+
+    #[test]
+    fn the_head_keeps_the_lowest_quorums_since_it_was_drained() {
+        assert_eq!(head_after_round().drained, Some(Drained { epoch: 1, quorum: 1, local_quorum: 1 }));
     }
 }
