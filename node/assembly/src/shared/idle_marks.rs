@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use starling_format::{FormatVersion, record};
 use starling_storage::engine::Durability;
 use starling_storage::model::TableId;
-use starling_storage::store::Store;
+use starling_storage::store::{Store, StoreError};
 
 use super::clock::NodeClock;
 
@@ -87,11 +87,11 @@ impl IdleMarks {
     }
 
     /// Saves the marks for backups and restarts.
-    pub fn save(&self, store: &Store) -> Result<(), String> {
+    pub fn save(&self, store: &Store) -> Result<(), StoreError> {
         let runs = |marks: &[IdleMark]| marks.chunk_by(|a, b| a == b).map(|run| (run.len() as u16, run[0])).collect();
         let streams: Runs = self.marks.read().iter().map(|(id, marks)| (id.0, runs(marks))).collect();
-        let encoded = record::encode(IDLE_CHECKS_SINCE, &streams).map_err(|error| error.to_string())?;
-        store.meta().put_all(&[(KEY, Some(&encoded))], Durability::Sync).map_err(|error| error.to_string())
+        let encoded = record::encode(IDLE_CHECKS_SINCE, &streams).expect("a shard takes a few bytes");
+        store.meta().put_all(&[(KEY, Some(&encoded))], Durability::Sync)
     }
 
     /// The marks of a stream's shards, without those that come from wrong clocks.

@@ -57,6 +57,10 @@ impl EpochLog {
                     self.has_untrimmed_checkpoints.store(true, Ordering::Relaxed);
                 }
                 super::published::save(store, before)?;
+                // A backup must reach as far as the `complete_until` that clients have seen.
+                if !self.context.idle_marks.marks.read().is_empty() {
+                    self.context.idle_marks.save(store)?;
+                }
                 store.checkpointer().create(&snapshot.name, &tables)
             });
             if let Err(error) = taken {
