@@ -9,7 +9,7 @@ use std::sync::Arc;
 use starling_ring::Token;
 use starling_storage::engine::large_values::{Collection, LargeValues};
 use starling_storage::engine::rocks::{Keys, RocksEngine, RocksSettings};
-use starling_storage::engine::{Batch, CopyMode, Direction, DiskLimit, Durability, Space, Volume};
+use starling_storage::engine::{Batch, CopyMode, Direction, DiskLimit, Durability, EngineError, Space, Volume};
 use starling_storage::key;
 use starling_storage::model::{
     Cell, CellContent, ColumnData, ColumnId, Deletion, Mutation, ReadCommand, Row, TableId, TableRef,
@@ -198,14 +198,20 @@ fn a_dropped_table_leaves_shared_files_with_little_free_space() {
 }
 
 #[test]
-fn the_small_files_of_rare_writes_are_joined() {
+fn the_small_files_of_rare_writes_are_joined_around_a_damaged_file() {
     let directory = tempfile::tempdir().unwrap();
     let store = open(directory.path());
+    let mut failures = Vec::new();
     for number in 0..320 {
         write(&store, TABLE, number, value_row(1, 1, number + 1, 17_000));
         store.flush().unwrap();
-        assert_eq!(large(&store).collect(Collection::Routine, &|| false), Ok(true));
+        if number == 0 {
+            damage_first_blob(&store, directory.path());
+        }
+        failures
+            .extend(Some(large(&store).collect(Collection::Routine, &|| false)).filter(|outcome| *outcome != Ok(true)));
     }
+    assert!(matches!(failures[..], [Err(EngineError::Corrupt(_))]), "{failures:?}");
     assert!(store.engine().sorted_files().unwrap().iter().filter(|file| file.name.ends_with(".blob")).count() < 270);
 }
 
@@ -331,11 +337,7 @@ fn a_damaged_blob_is_named_and_stops_neither_writes_nor_the_collection() {
     let directory = tempfile::tempdir().unwrap();
     let store = open(directory.path());
     fill_both(&store, 0..100);
-    let name =
-        store.engine().sorted_files().unwrap().into_iter().find(|file| file.name.ends_with(".blob")).unwrap().name;
-    let mut content = std::fs::read(directory.path().join(&name)).unwrap();
-    content[1_000] ^= 1;
-    std::fs::write(directory.path().join(&name), content).unwrap();
+    let name = damage_first_blob(&store, directory.path());
     store.set_tables(&[TABLE], OTHER.id.0 + 1);
     assert!(store.drop_gone_tables().is_err() && store.reclaimer().backlog().has_deleted_data);
     let error = store.reclaimer().reclaim_queued(false, &|| false).unwrap_err().to_string();
@@ -343,4 +345,14 @@ fn a_damaged_blob_is_named_and_stops_neither_writes_nor_the_collection() {
     assert_eq!(store.reclaimer().reclaim_queued(false, &|| false), Ok(true));
     write(&store, TABLE, 7, value_row(1, 2, 1, VALUE_BYTES));
     assert!(store.engine().get(Space::Rows, &row_key(0)).is_err());
+}
+
+/// Returns the name of the file.
+fn damage_first_blob(store: &Store, directory: &Path) -> String {
+    let name =
+        store.engine().sorted_files().unwrap().into_iter().find(|file| file.name.ends_with(".blob")).unwrap().name;
+    let mut content = std::fs::read(directory.join(&name)).unwrap();
+    content[1_000] ^= 1;
+    std::fs::write(directory.join(&name), content).unwrap();
+    name
 }

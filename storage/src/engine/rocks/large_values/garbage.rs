@@ -87,8 +87,9 @@ impl RocksEngine {
         if !has_many_files && !state.moves.lock().is_running() {
             return Ok(Moved::All);
         }
+        let damaged = state.moves.lock().damaged.clone();
         self.move_blobs(family, |files| {
-            files.retain(|file| has_many_files && file.live_bytes < FILE_BYTES_MIN);
+            files.retain(|file| has_many_files && file.live_bytes < FILE_BYTES_MIN && !damaged.contains(&file.number));
             files.sort_by_key(|file| file.live_bytes);
         })
     }
