@@ -394,7 +394,8 @@ impl Engine for RocksEngine {
         for family in self.families() {
             self.db.compact_range_cf_opt(&family, None::<&[u8]>, None::<&[u8]>, &options);
         }
-        self.collect(Collection::Complete { last_file: self.last_file() }, &|| false).map(drop)
+        let is_done = self.collect(Collection::Complete { last_file: self.last_file() }, &|| false)?;
+        is_done.then_some(()).ok_or_else(|| EngineError::Full("the garbage in blob files cannot be removed now".into()))
     }
 
     fn checkpoint(&self, name: &str) -> Result<(), EngineError> {

@@ -356,3 +356,15 @@ fn damage_first_blob(store: &Store, directory: &Path) -> String {
     std::fs::write(directory.join(&name), content).unwrap();
     name
 }
+
+#[test]
+fn a_compaction_without_room_for_the_live_values_fails() {
+    let directory = tempfile::tempdir().unwrap();
+    let store = open(directory.path());
+    fill_both(&store, 0..5);
+    write(&store, TABLE, 0, deleted_row(2));
+    assert_eq!(large(&store).compact_keys(&row_key(0), &row_key(9)), Ok(true));
+    let limit = DiskLimit { free_bytes: 1 << 20, kept_bytes: 0, spare_bytes: 0 };
+    store.engine().limit_disk_use(limit, &store.engine().disk_needs());
+    assert!(matches!(store.engine().compact(), Err(EngineError::Full(_))));
+}
