@@ -4,6 +4,7 @@
 #![allow(unsafe_code)]
 
 use std::ops::Deref;
+use std::sync::OnceLock;
 use std::sync::atomic::{AtomicPtr, Ordering};
 
 pub use bridge::{Blob, BlobFile, FilesOfPrefix};
@@ -88,6 +89,8 @@ pub struct Database {
     blob_family: AtomicPtr<Handle>,
     /// Whether `db` owns that handle.
     was_opened_with_it: bool,
+    /// RocksDB only borrows some parts of a new family's options. They are dropped after `db`.
+    options: OnceLock<Options>,
 }
 
 /// A column family of a [`Database`].
@@ -100,7 +103,7 @@ pub struct Family<'a> {
 impl Database {
     pub fn new(db: DB) -> Self {
         let handle = db.cf_handle(BLOB_FAMILY).map_or(std::ptr::null_mut(), AsColumnFamilyRef::inner);
-        Database { db, blob_family: handle.into(), was_opened_with_it: !handle.is_null() }
+        Database { db, blob_family: handle.into(), was_opened_with_it: !handle.is_null(), options: OnceLock::new() }
     }
 
     #[inline]
@@ -116,9 +119,10 @@ impl Database {
         self.db.cf_handle(name).map(|family| Family { db: &self.db, handle: family.inner() })
     }
 
-    /// Fails if the family exists. The options must have no comparator or compaction filter, which RocksDB would only borrow.
+    /// Fails if the family exists. A second attempt uses the first attempt's options.
     pub fn create_blob_family(&self, options: &Options) -> Result<(), Error> {
-        // SAFETY: both objects are borrowed for the whole call, which copies the options.
+        let options = self.options.get_or_init(|| options.clone());
+        // SAFETY: the database is borrowed for the whole call, and the options outlive it.
         let handle =
             unsafe { bridge::create_family(self.db.as_raw_ptr().cast(), options.as_raw_ptr().cast(), BLOB_FAMILY) }?;
         self.blob_family.store(handle.cast(), Ordering::Release);
