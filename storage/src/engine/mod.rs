@@ -17,10 +17,13 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 pub use disk::{Compacted, DiskLimit, DiskNeeds, Volume};
+use starling_planted::{Bug, is_planted};
 pub use stats::{EngineStats, KeyUse};
 use thiserror::Error;
 
+use crate::canonical::{PurgeTimes, reduce_row};
 use crate::format;
+use crate::format::Stored;
 use crate::header::Header;
 use crate::model::Row;
 use crate::store::purge::row_list;
@@ -86,6 +89,14 @@ impl Space {
             Space::Meta | Space::Hints | Space::Indexes => parts.last().unwrap_or_default().to_vec(),
         }
     }
+}
+
+/// A merged row without its deleted values, and with no fragments counted. `None` if it is folded already, or damaged.
+pub(crate) fn fold_row(value: &Bytes) -> Option<Vec<u8>> {
+    let (mut row, fragments) = Row::from_stored(value).ok()?;
+    reduce_row(&mut row, None, &PurgeTimes::keep_all());
+    row.deletion = row.deletion.filter(|_| !is_planted(Bug::FoldDropsDeletions));
+    (fragments > 0).then(|| row.to_stored(0))
 }
 
 /// One operation of a batch.

@@ -10,14 +10,12 @@ use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
-use starling_planted::{Bug, is_planted};
 
 use crate::canonical::{PurgeTimes, reduce_row, row_is_empty};
-use crate::engine::{Batch, Durability, Space};
+use crate::engine::{Batch, Durability, Space, fold_row};
 use crate::format::Stored;
 use crate::header::Header;
 use crate::key;
-use crate::model::Row;
 
 use super::{Shared, StoreError};
 
@@ -101,12 +99,7 @@ impl Folds {
 /// The merged value; `None` if there is nothing to merge, or the value is damaged.
 pub(super) fn fold_value(space: Space, value: &Bytes) -> Option<Vec<u8>> {
     match space {
-        Space::Rows => {
-            let (mut row, fragments) = Row::from_stored(value).ok()?;
-            reduce_row(&mut row, None, &PurgeTimes::keep_all());
-            row.deletion = row.deletion.filter(|_| !is_planted(Bug::FoldDropsDeletions));
-            (fragments > 0).then(|| row.to_stored(0))
-        }
+        Space::Rows => fold_row(value),
         Space::Headers => {
             let (mut header, fragments) = Header::from_stored(value).ok()?;
             // Static values under the partition's deletion stay for the purge, which tells the change stream of them.
@@ -122,7 +115,7 @@ pub(super) fn fold_value(space: Space, value: &Bytes) -> Option<Vec<u8>> {
 
 #[test]
 fn static_values_under_a_deletion_are_left_to_the_purge() {
-    use crate::model::{Deletion, Marker};
+    use crate::model::{Deletion, Marker, Row};
     let static_row = Some(Row { marker: Some(Marker { timestamp_us: 1, expiry: None }), ..Row::default() });
     let deletion = Some(Deletion { timestamp_us: 2, local_deletion_time_s: 0, issue_stamp: 2 });
     let header = Header { deletion, static_row, ..Header::default() };

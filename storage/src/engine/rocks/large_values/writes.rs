@@ -11,10 +11,9 @@ use rocksdb::{ColumnFamily, WriteBatch};
 use starling_blob_files::Family;
 
 use super::columns::{LargeTable, table_of};
-use crate::canonical::{PurgeTimes, reduce_row};
 use crate::engine::large_values::LARGE_VALUE_BYTES;
 use crate::engine::rocks::RocksEngine;
-use crate::engine::{Batch, BatchOperation, EngineError, Space};
+use crate::engine::{Batch, BatchOperation, EngineError, Space, fold_row};
 use crate::format::Stored;
 use crate::model::{Cell, CellContent, ColumnData, Row, TableId};
 
@@ -27,13 +26,6 @@ const DEBT_PER_WRITE: usize = 128 << 10;
 /// Elements of collections do not count, because a write seldom replaces all of them.
 fn is_large(column: &ColumnData) -> bool {
     matches!(&column.cells[..], [Cell { path: None, content: CellContent::Live { value, .. }, .. }] if value.len() >= LARGE_VALUE_BYTES)
-}
-
-/// Drops the values under a row's deletion, and resets the count of fragments, so that no read has the row folded again.
-fn folded(stored: Bytes) -> Bytes {
-    let Ok((mut row, _)) = Row::from_stored(&stored) else { return stored };
-    reduce_row(&mut row, None, &PurgeTimes::keep_all());
-    row.to_stored(0).into()
 }
 
 /// Translates the rows of one batch.
@@ -154,7 +146,8 @@ impl<'a> RowWriter<'a> {
         let whole = if stored_bytes == 0 {
             fragment.clone()
         } else {
-            folded(Space::Rows.combine(stored().chain([&fragment[..]])).into())
+            let merged = Bytes::from(Space::Rows.combine(stored().chain([&fragment[..]])));
+            fold_row(&merged).map_or(merged, Bytes::from)
         };
         if whole.len() > REWRITE_FACTOR * fragment.len().max(stored_bytes.saturating_sub(whole.len())) {
             table.debt_bytes.fetch_add(stored_bytes.saturating_sub(FREE_READ_BYTES), Ordering::Relaxed);
