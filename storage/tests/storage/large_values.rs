@@ -368,3 +368,23 @@ fn a_compaction_without_room_for_the_live_values_fails() {
     store.engine().limit_disk_use(limit, &store.engine().disk_needs());
     assert!(matches!(store.engine().compact(), Err(EngineError::Full(_))));
 }
+
+/// Long keys make as many files of keys as a store with tens of GB has, so a pass needs several steps.
+#[test]
+fn a_collection_walks_over_many_files_of_keys() {
+    let directory = tempfile::tempdir().unwrap();
+    let engine = RocksEngine::open(directory.path(), &RocksSettings::default()).unwrap();
+    let store = Store::open(Arc::new(engine), StoreSettings::default()).unwrap();
+    large(&store).enable();
+    write(&store, TABLE, 0, value_row(1, 1, 1, VALUE_BYTES));
+    let key = |number: u64| [&row_key(0)[..], &noise(number, 20_000)].concat();
+    for number in (1..=2_400).chain([1]) {
+        let mut batch = Batch::new();
+        batch.put(Space::Rows, key(number), vec![number as u8; 17_000]);
+        store.engine().write(batch, Durability::NoSync).unwrap();
+    }
+    store.engine().compact().unwrap();
+    assert!(store.engine().stats().unwrap().level_files[6] > 20);
+    assert_eq!(large(&store).file_and_garbage_bytes().1, 0);
+    assert!((1..=2_400).all(|number| store.engine().get(Space::Rows, &key(number)).unwrap().unwrap() == vec![number as u8; 17_000]));
+}

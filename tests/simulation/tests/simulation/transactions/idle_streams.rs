@@ -182,3 +182,16 @@ fn a_restore_ignores_the_saved_marks_of_clocks_that_were_ahead() {
     script.run_for(10_000);
     assert_eq!(saved(&script), 0);
 }
+
+#[test]
+fn a_snapshot_saves_the_latest_idle_marks() {
+    for wait_ms in [0, 2_500] {
+        let mut script = idle_cluster(3, 1, 1);
+        script.run_for(wait_ms);
+        let node = script.node(0).unwrap();
+        let stream = node.streams.status()[0].table.stream.as_ref().unwrap().id();
+        let proven = node.streams.idle_marks(stream)[0];
+        script.take_snapshot(0);
+        assert!(ChangeLog::saved_idle_marks(stream, u64::MAX, script.store(0)).unwrap()[0] >= proven);
+    }
+}
