@@ -1,4 +1,4 @@
-//! What a store asks of an engine that keeps large values out of its compactions.
+//! The store's interface to the large values in an engine's blob files.
 
 use super::EngineError;
 use crate::model::{TableId, TableRef};

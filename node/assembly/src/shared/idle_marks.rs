@@ -94,7 +94,7 @@ impl IdleMarks {
         store.meta().put_all(&[(KEY, Some(&encoded))], Durability::Sync)
     }
 
-    /// The marks of a stream's shards, without those that come from wrong clocks.
+    /// The marks of a stream's shards. A mark from the future counts as no mark.
     pub fn of(&self, stream: TableId, clock: &NodeClock) -> Vec<IdleMark> {
         let latest = clock.reachable();
         let checked = |mark: &IdleMark| if mark.stamp <= latest { *mark } else { IdleMark::default() };
@@ -117,7 +117,7 @@ impl IdleMarks {
         }
     }
 
-    /// Returns those of these tables that may have been written since the last call.
+    /// Returns the given tables that may have been written since the last call.
     pub fn take_written(&self, tables: impl Iterator<Item = TableId>) -> Vec<TableId> {
         let flag = |table: &TableId| &self.written[table.0 as usize % FLAGS];
         let written: Vec<TableId> = tables.filter(|table| flag(table).load(Ordering::Relaxed)).collect();

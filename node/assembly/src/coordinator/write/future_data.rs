@@ -33,7 +33,8 @@ const READS_MAX: usize = 32;
 /// A deletion that cannot read all its rows is lifted this far above the latest stored stamp, in microseconds. That covers the lifted
 /// writes that other nodes have not told yet.
 const UNREAD_LEAD_US: i64 = 100_000;
-/// After a jump of the clocks, that also needs so many rows. A slow network alone must not give a driver's deletion a wrong timestamp.
+/// After a jump of the clocks, a deletion is lifted in that way only if it has read this many rows.
+/// A slow network alone must not give a driver's deletion a wrong timestamp.
 const MANY_ROWS: usize = 1_000;
 
 /// The timestamps of a write that may be lifted.
