@@ -203,7 +203,7 @@ fn the_small_files_of_rare_writes_are_joined_around_a_damaged_file() {
     let store = open(directory.path());
     let mut failures = Vec::new();
     for number in 0..320 {
-        write(&store, TABLE, number, value_row(1, 1, number + 1, 17_000));
+        write(&store, TABLE, number, value_row(1, 1, number + 1, 17_000 + 10 * number as usize));
         store.flush().unwrap();
         if number == 0 {
             damage_first_blob(&store, directory.path());

@@ -192,6 +192,9 @@ fn a_snapshot_saves_the_latest_idle_marks() {
         let stream = node.streams.status()[0].table.stream.as_ref().unwrap().id();
         let proven = node.streams.idle_marks(stream)[0];
         script.take_snapshot(0);
+        script.run_until("node 0 has its checkpoint", |script| {
+            !script.store(0).unwrap().checkpointer().names().unwrap().is_empty()
+        });
         assert!(ChangeLog::saved_idle_marks(stream, u64::MAX, script.store(0)).unwrap()[0] >= proven);
     }
 }
