@@ -155,6 +155,24 @@ fn vectors() {
     .check();
 }
 
+/// A search of the whole table must score more vectors as the table grows. A search within a filter must not.
+#[test]
+fn filtered_vector_searches() {
+    Case {
+        schema: &[
+            "CREATE TABLE sim.t (k int, c int, tag int, v vector<float, 8>, PRIMARY KEY (k, c))",
+            "CREATE INDEX ON sim.t (v) USING 'sai'",
+            "CREATE INDEX ON sim.t (tag)",
+        ],
+        load: &["INSERT INTO sim.t (k, c, tag, v) VALUES ($k / 10, $k, $k / 10, $vector)"],
+        change: &[
+            "SELECT c FROM sim.t WHERE k = $k / 10 ORDER BY v ANN OF $vector LIMIT 3",
+            "SELECT c FROM sim.t WHERE tag = $k / 10 ORDER BY v ANN OF $vector LIMIT 3",
+        ],
+    }
+    .check();
+}
+
 #[test]
 fn a_view_whose_keys_change() {
     Case { schema: &[TABLE, VIEW], change: &[UPDATE, "SELECT k FROM sim.by_v WHERE v = $new"], ..PLAIN }.check();
