@@ -280,7 +280,13 @@ impl Metadata {
                 (Some(was), Some(history)) => {
                     let from = before.range_replicas(&old, &name, &was.replication);
                     let to = self.range_replicas(&new, &name, &keyspace.replication);
-                    let history = history.after(position, (&old, &from.read), (&new, &to.read));
+                    let mut history = history.after(position, (&old, &from.read), (&new, &to.read));
+                    let moving = before.movements.get(&name).into_iter().flatten();
+                    for replication in moving.map(|movement| &movement.from.replication).chain([&was.replication]) {
+                        if *replication != keyspace.replication && self.format_version.number() >= 8 {
+                            history.note_former(replication, before.position.epoch);
+                        }
+                    }
                     if before.movements.contains_key(&name) || self.movements.contains_key(&name) {
                         let history = history.after(position, (&old, from.written()), (&new, to.written()));
                         history.with_changed(position, &self.movements_since(&name, position))

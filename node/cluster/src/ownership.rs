@@ -3,11 +3,12 @@
 //! Fences use it: a coordinator and a replica with different log positions agree on the owners of a range as long as
 //! neither lacks the last change of its replicas.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
+use starling_format::Since;
 use starling_ring::placement::Placement;
-use starling_ring::{HostId, Token, Topology};
+use starling_ring::{HostId, ReplicationStrategy, Token, Topology};
 
 use super::LogPosition;
 
@@ -21,12 +22,15 @@ pub struct RangeHistory {
     /// Inclusive ends of the ranges in ascending order, the last being [`Token::MAX`], with the position at which the
     /// replicas last changed.
     runs: Vec<(Token, LogPosition)>,
+    /// The former replication factors, in all and in the smallest datacenter, each with the last epoch in which a range had it.
+    #[serde(with = "Since::<8>")]
+    former_factors: BTreeMap<(u32, u32), u64>,
 }
 
 impl RangeHistory {
     /// A history in which all ranges changed at `position`.
     pub fn new(position: LogPosition) -> Self {
-        RangeHistory { runs: vec![(Token::MAX, position)] }
+        RangeHistory { runs: vec![(Token::MAX, position)], ..RangeHistory::default() }
     }
 
     /// The position at which the replicas of `token` last changed.
@@ -59,7 +63,7 @@ impl RangeHistory {
         let mut all: BTreeSet<Token> = ends(before.1).into_iter().chain(ends(after.1)).collect();
         all.extend(self.runs.iter().map(|(end, _)| *end));
         all.insert(Token::MAX);
-        let mut next = RangeHistory::default();
+        let mut next = self.without_runs();
         for end in all {
             let is_same = replicas(before, end) == replicas(after, end);
             next.push(end, if is_same { self.changed_at(end) } else { position });
@@ -73,7 +77,7 @@ impl RangeHistory {
     pub fn with_changed(&self, position: LogPosition, changed: &[(Token, Token)]) -> RangeHistory {
         let mut ends: BTreeSet<Token> = self.runs.iter().map(|(end, _)| *end).collect();
         ends.extend(changed.iter().flat_map(|(start, end)| [*start, *end]).filter(|token| *token > Token::MIN));
-        let mut next = RangeHistory::default();
+        let mut next = self.without_runs();
         let mut changed = changed.iter().peekable();
         for end in ends {
             while changed.next_if(|(_, last)| *last < end).is_some() {}
@@ -82,6 +86,21 @@ impl RangeHistory {
         }
         next.limit();
         next
+    }
+
+    /// The former replication factors that a range had in `epoch` or later: in all, and in the smallest datacenter.
+    #[doc(hidden)]
+    pub fn former_factors_since(&self, epoch: u64) -> impl Iterator<Item = (u32, u32)> {
+        self.former_factors.iter().filter(move |(_, last)| **last >= epoch).map(|(factors, _)| *factors)
+    }
+
+    /// Records that some ranges still had a former replication in `epoch`.
+    pub(crate) fn note_former(&mut self, replication: &ReplicationStrategy, epoch: u64) {
+        self.former_factors.insert(factors(replication), epoch);
+    }
+
+    fn without_runs(&self) -> RangeHistory {
+        RangeHistory { runs: Vec::new(), former_factors: self.former_factors.clone() }
     }
 
     fn push(&mut self, end: Token, position: LogPosition) {
@@ -103,6 +122,14 @@ impl RangeHistory {
             runs.into_iter().for_each(|(end, position)| self.push(end, position));
         }
     }
+}
+
+/// The number of replicas in all, and in the datacenter that has the fewest.
+#[doc(hidden)]
+pub fn factors(replication: &ReplicationStrategy) -> (u32, u32) {
+    let total = replication.replication_factor();
+    let ReplicationStrategy::NetworkTopology { datacenters } = replication else { return (total, total) };
+    (total, datacenters.values().copied().filter(|replicas| *replicas > 0).min().unwrap_or(total))
 }
 
 fn replicas((topology, placement): (&Topology, &Placement), token: Token) -> BTreeSet<HostId> {

@@ -106,7 +106,7 @@ impl Publisher {
             let Quorums { quorum, local_quorum } = round.quorums;
             (head.drained, draft.has_drained) = (Some(Drained { epoch, quorum, local_quorum }), true);
         } else if let Some(drained) = &mut head.drained {
-            // The replication factor may rise again before the writes of these quorums are published.
+            // The replication factor may rise again. Below format version 8, the metadata does not record the former factor.
             drained.quorum = drained.quorum.min(round.quorums.quorum);
             drained.local_quorum = drained.local_quorum.min(round.quorums.local_quorum);
         }

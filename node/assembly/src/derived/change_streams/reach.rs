@@ -3,9 +3,11 @@
 use std::collections::BTreeSet;
 
 use starling_catalog::schema::Table;
+use starling_cluster::ownership::factors;
 use starling_coordinate::publisher::{Quorums, RangeAnswers, Reach};
 use starling_coordinate::{Replica, ReplicaPart};
 use starling_ring::{HostId, ReplicationStrategy, Token};
+use starling_storage::changes::block::Drained;
 
 use crate::coordinator::write::legs::written_replicas;
 use crate::shared::cluster_state::ClusterState;
@@ -22,12 +24,15 @@ fn majority(replicas: u32) -> u32 {
 }
 
 fn quorums(replication: &ReplicationStrategy) -> Quorums {
-    let quorum = majority(replication.replication_factor());
-    let ReplicationStrategy::NetworkTopology { datacenters } = replication else {
-        return Quorums { quorum, local_quorum: quorum };
-    };
-    let local_quorum = datacenters.values().filter(|replicas| **replicas > 0).map(|replicas| majority(*replicas)).min();
-    Quorums { quorum, local_quorum: local_quorum.unwrap_or(quorum) }
+    quorums_of(factors(replication))
+}
+
+fn quorums_of((total, local): (u32, u32)) -> Quorums {
+    Quorums { quorum: majority(total), local_quorum: majority(local) }
+}
+
+fn lower(a: Quorums, b: Quorums) -> Quorums {
+    Quorums { quorum: a.quorum.min(b.quorum), local_quorum: a.local_quorum.min(b.local_quorum) }
 }
 
 /// Whether a write that a quorum of these replicas has acknowledged is at one that has answered.
@@ -85,13 +90,18 @@ pub(super) fn count(
     })
 }
 
+/// Lowers the quorums of `drained` to the smallest that the table has had since then.
+pub(super) fn with_former_quorums(cluster: &ClusterState, table: &Table, drained: Drained) -> Drained {
+    let ranges = cluster.table_ranges(table.table.id).into_iter();
+    let former = ranges.flat_map(|ranges| ranges.history.former_factors_since(drained.epoch)).map(quorums_of);
+    let Quorums { quorum, local_quorum } =
+        former.fold(Quorums { quorum: drained.quorum, local_quorum: drained.local_quorum }, lower);
+    Drained { quorum, local_quorum, ..drained }
+}
+
 /// The smallest quorums of a table, also by the former replication of ranges that move.
 pub(super) fn lowest_quorums(cluster: &ClusterState, table: &Table) -> Option<Quorums> {
     let movements = cluster.table_ranges(table.table.id)?.movements();
-    let lower = |a: Quorums, b: Quorums| Quorums {
-        quorum: a.quorum.min(b.quorum),
-        local_quorum: a.local_quorum.min(b.local_quorum),
-    };
     let present = quorums(&cluster.schema().keyspace(&table.keyspace)?.replication);
     Some(movements.iter().map(|movement| quorums(&movement.from.replication)).fold(present, lower))
 }

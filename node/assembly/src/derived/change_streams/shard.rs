@@ -250,7 +250,8 @@ impl Shard {
         };
         // A table that is captured from its creation on has no earlier entries, and no node that writes to it without capturing.
         let created = stream.created_in_epoch.map(|epoch| Drained { epoch, quorum: u32::MAX, local_quorum: u32::MAX });
-        let (drained, tokens) = (head.drained.or(created), shard_tokens(self.number, stream.shards));
+        let drained = head.drained.or(created).map(|drained| reach::with_former_quorums(cluster, table, drained));
+        let tokens = shard_tokens(self.number, stream.shards);
         let answered = Answered { all: hosts(true), reliable: hosts(false) };
         let answers = reach::count(cluster, table, tokens, drained.map_or(0, |drained| drained.epoch), &answered)?;
         let definition = || record::encode(cluster.metadata.format_version, &cluster.metadata.schema.only(table)).ok();

@@ -101,6 +101,41 @@ fn passes_write(script: &mut Script, node: usize) -> bool {
     until_us > written_us
 }
 
+#[test]
+fn a_stalled_stream_waits_for_the_only_replica_of_a_former_replication_factor() {
+    let mut script = Script::new(Layout::of(3));
+    let set_factor = |script: &mut Script, factor: u32| {
+        let alter = format!(
+            "ALTER KEYSPACE sim WITH replication = {{'class': 'SimpleStrategy', 'replication_factor': {factor}}}"
+        );
+        assert!(script.ask(0, cql(&alter)).is_success());
+        script.run_for(1_000);
+        script.run_until("the ranges have moved", |script| !script.is_moving());
+    };
+    let (publisher, holder) = (script.replicas(0, 0)[0], script.replicas(0, 0)[1]);
+    // No pull reaches all nodes, so the head of the log records no quorums.
+    script.intercept(dropping(move |message| message.step == Step::Pull && message.from == holder));
+    assert!(
+        script
+            .ask(0, cql("CREATE TABLE sim.t0 (p int PRIMARY KEY) WITH cdc = {'enabled': true, 'shards': 1}"))
+            .is_success()
+    );
+    script.run_for(20_000);
+    set_factor(&mut script, 1);
+    let key = (1..1_000).find(|key| script.replicas(*key, 0) == [holder]).unwrap();
+    assert!(script.ask(0, cql(&format!("INSERT INTO sim.t0 (p) VALUES ({key})"))).is_success());
+    set_factor(&mut script, 3);
+    script.crash(holder);
+    script.deliver_all();
+    assert!(!passes_write(&mut script, publisher));
+    script.start(&[holder]);
+    script.run_for(20_000);
+    assert_eq!(progress(&mut script, publisher).0, 1);
+    script.crash(holder);
+    script.run_for(30_000);
+    assert_marks_advance(&mut script, &[publisher], false);
+}
+
 fn passes_failing_appends() -> bool {
     let mut script = idle_cluster(3, 1, 1);
     script.intercept(dropping(|message| message.step == Step::Prepare));
