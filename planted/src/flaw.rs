@@ -30,6 +30,8 @@ pub enum Flaw {
     IdleMarkWithoutQuorum,
     /// An idle mark passes unfinished batches, proposals and range deletions.
     IdleMarkIgnoresUnfinished,
+    /// The sweep of a large Paxos state reads an unfinished proposal only once.
+    SweepForgetsUnfinished,
 }
 
 #[cfg(feature = "planted")]

@@ -1,9 +1,11 @@
 //! Commits a batch of writes to the engine.
 
+use std::collections::BTreeSet;
 use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 use starling_planted::{Bug, is_planted};
+use starling_ring::Token;
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
 use super::indexes::EntryRoom;
@@ -19,7 +21,7 @@ use crate::format::fragment;
 use crate::header::Header;
 use crate::hints::Hint;
 use crate::key;
-use crate::model::{Mutation, Partition, REPEATED_KEY_BYTES_MAX};
+use crate::model::{Mutation, Partition, REPEATED_KEY_BYTES_MAX, TableRef};
 use crate::trees::CommitMarks;
 
 /// Size of the repeated partition keys in one piece of a mutation that is too large for a batch, in bytes.
@@ -155,6 +157,15 @@ impl Store {
             self.commit_in_pieces(index, mutation, durability, &mut committed)?;
         }
         Ok(committed)
+    }
+
+    /// The tokens of a table that were written since the last call. `None` means that any token may have been written. A table can have
+    /// only one caller.
+    #[doc(hidden)]
+    pub fn take_written_tokens(&self, table: TableRef) -> Option<BTreeSet<Token>> {
+        let shards = &self.shared.shards;
+        let taken = Vec::from_iter((0..shards.count()).map(|shard| shards.recent(shard).take_written_tokens(table)));
+        taken.iter().all(Option::is_some).then(|| taken.into_iter().flatten().flatten().collect())
     }
 
     fn write_batch(

@@ -1,9 +1,14 @@
 //! What a shard remembers about its recent commits: which keys are hot, and the writes to partitions that are being purged.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
+
+use starling_ring::Token;
 
 use super::heavy_hitters::HeavyHitters;
 use crate::model::{Mutation, Partition, Row, TableRef};
+
+/// Beyond this number, the written tokens of a table are forgotten.
+const WRITTEN_TOKENS_MAX: usize = 65_536;
 
 /// The state of a shard that its lock protects.
 #[derive(Debug)]
@@ -13,13 +18,20 @@ pub(crate) struct RecentCommits {
     /// The transient tables that a purge is reading, each with the prefixes of the partitions that were written meanwhile. A table
     /// is watched for one short step.
     watched_tables: Vec<(TableRef, HashSet<Vec<u8>>)>,
+    /// The tokens of some tables that were written since they were last taken.
+    written_tokens: BTreeMap<TableRef, BTreeSet<Token>>,
     /// Finds keys that gather many fragments.
     pub(crate) heavy_hitters: HeavyHitters,
 }
 
 impl RecentCommits {
     pub(crate) fn new() -> Self {
-        RecentCommits { watched: HashMap::new(), watched_tables: Vec::new(), heavy_hitters: HeavyHitters::new() }
+        RecentCommits {
+            watched: HashMap::new(),
+            watched_tables: Vec::new(),
+            written_tokens: BTreeMap::new(),
+            heavy_hitters: HeavyHitters::new(),
+        }
     }
 
     /// Begins to record the writes to a partition.
@@ -46,10 +58,21 @@ impl RecentCommits {
         watched.is_none_or(|(_, written)| written.contains(partition_prefix))
     }
 
+    /// The tokens of a table that were written since the last call. `None` at the first call, and if they are not all known.
+    pub(crate) fn take_written_tokens(&mut self, table: TableRef) -> Option<BTreeSet<Token>> {
+        self.written_tokens.insert(table, BTreeSet::new())
+    }
+
     /// Records a write of the current commit.
     pub(crate) fn touch(&mut self, partition_prefix: &[u8], Mutation { table, partition, .. }: &Mutation) {
         if let Some((_, written)) = self.watched_tables.iter_mut().find(|(watched, _)| watched == table) {
             written.insert(partition_prefix.to_vec());
+        }
+        if let Some(tokens) = self.written_tokens.get_mut(table)
+            && tokens.insert(partition.token)
+            && tokens.len() > WRITTEN_TOKENS_MAX
+        {
+            self.written_tokens.remove(table);
         }
         if !self.watched.is_empty()
             && let Some(oldest_us) = self.watched.get_mut(partition_prefix)
@@ -62,6 +85,7 @@ impl RecentCommits {
     pub(crate) fn touch_all(&mut self) {
         self.watched.values_mut().for_each(|oldest_us| *oldest_us = Some(i64::MIN));
         self.watched_tables.clear();
+        self.written_tokens.clear();
     }
 
     /// The lowest timestamp written to a partition since it is watched, in microseconds; `None` if it was not written. A

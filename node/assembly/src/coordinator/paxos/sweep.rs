@@ -1,8 +1,9 @@
 //! Scans this node's Paxos state for proposals that were accepted and never committed, and finishes them.
 //!
 //! Such a proposal may be decided, so it cannot expire. Until it is finished, it holds back the repair watermark of its table.
+//! Of a state that is larger than a page, a sweep reads only the tokens that were written since the last sweep, or were unfinished then.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
@@ -11,7 +12,7 @@ use starling_catalog::schema::{Companion, Table};
 use starling_cluster::LogPosition;
 use starling_coordinate::paxos::acceptor;
 use starling_message::Accepted;
-use starling_planted::{Limit, limit};
+use starling_planted::{Flaw, Limit, limit};
 use starling_ring::Token;
 use starling_storage::model::{Partition, ReadCommand, ReadTarget, TableRef};
 use starling_storage::walk::TableWalk;
@@ -29,14 +30,18 @@ const PAUSE_US: u64 = 3_000_000;
 const PAGE_BYTES: u32 = 256 << 10;
 /// Maximum number of proposals that one sweep begins to finish. The next sweep takes the others.
 const FINISHED_MAX: usize = 1_024;
+/// Number of single tokens that a step reads.
+const STEP_TOKENS: usize = 256;
+/// After a sweep that has found more unfinished proposals, the next sweep reads the whole state.
+const UNFINISHED_MAX: usize = 65_536;
 
 /// Sweeps the tables that have Paxos state.
 #[derive(Default)]
 pub(crate) struct Sweeper(Mutex<BTreeMap<TableRef, State>>);
 
 enum State {
-    /// Until this monotonic time, in microseconds.
-    Pausing(u64),
+    /// Until this monotonic time, in microseconds. A large state has the tokens that the last sweep has found unfinished.
+    Pausing(u64, Option<BTreeSet<Token>>),
     Running(Sweep),
 }
 
@@ -46,6 +51,10 @@ struct Sweep {
     /// The earliest origin that an unfinished proposal may have, in seconds since 1970.
     oldest_s: i64,
     walk: TableWalk,
+    /// The tokens that are read after the walk.
+    tokens: BTreeSet<Token>,
+    unfinished: BTreeSet<Token>,
+    is_large: bool,
     finished: usize,
 }
 
@@ -57,14 +66,17 @@ impl Sweeper {
         states.retain(|table, _| context.store.check_table(*table).is_ok());
         let (began_us, mut step) = (context.now().us, Step::Idle(POLL_INTERVAL));
         for table in cluster.primary_tables().filter(|table| table.first_companion.is_some()) {
-            let state = states.entry(table.table).or_insert(State::Pausing(0));
-            if matches!(state, State::Pausing(until_us) if began_us >= *until_us) {
-                let Some(sweep) = Sweep::begin(coordinator, cluster, table) else { return step };
+            let state = states.entry(table.table).or_insert(State::Pausing(0, None));
+            if let State::Pausing(until_us, unfinished) = state
+                && began_us >= *until_us
+            {
+                let Some(sweep) = Sweep::begin(coordinator, cluster, table, unfinished.take()) else { return step };
                 *state = State::Running(sweep);
             }
             let State::Running(sweep) = state else { continue };
             step = Step::WORKED;
-            match sweep.next_page(coordinator, cluster, table) {
+            let outcome = sweep.step(coordinator, cluster, table);
+            match outcome {
                 Some(()) if !sweep.walk.is_done() => continue,
                 Some(()) => context.watermark.set_swept(table.table.id, sweep.replicas_since, sweep.oldest_s),
                 None if context.store.check_table(table.table).is_err() => {}
@@ -73,7 +85,9 @@ impl Sweeper {
                     context.platform.on_job_error(NodeJob::PaxosSweep, error);
                 }
             }
-            *state = State::Pausing(began_us + PAUSE_US);
+            let knows_unfinished = outcome.is_some() && sweep.is_large && sweep.unfinished.len() < UNFINISHED_MAX;
+            *state =
+                State::Pausing(began_us + PAUSE_US, knows_unfinished.then(|| std::mem::take(&mut sweep.unfinished)));
         }
         step
     }
@@ -86,29 +100,69 @@ impl Sweeper {
 
 impl Sweep {
     /// `None` while this node's clock is wrong.
-    fn begin(coordinator: &Coordinator, cluster: &ClusterState, table: &Table) -> Option<Sweep> {
+    fn begin(
+        coordinator: &Coordinator,
+        cluster: &ClusterState,
+        table: &Table,
+        unfinished: Option<BTreeSet<Token>>,
+    ) -> Option<Sweep> {
         // No older proposal is accepted from now on, but one may be on its way to the disk.
         let now_s = coordinator.context.raise_floor()?;
         let issued_s = |origin| coordinator.context.clock.stamp_time.issued_s(origin);
         let oldest_s = coordinator.locks.oldest_origin(table.table.id).map_or(now_s, issued_s).min(now_s);
         let replicas_since = cluster.table_ranges(table.table.id)?.history.last_change();
-        Some(Sweep { replicas_since, oldest_s, walk: TableWalk::whole(None), finished: 0 })
+        // This comes after the look at the locks, so that it has each proposal that was no longer being written then.
+        let tokens = unfinished.and_then(|unfinished| {
+            let written = coordinator.context.store.take_written_tokens(table.companion(Companion::Paxos)?)?;
+            Some(if Flaw::SweepForgetsUnfinished.is_planted() { written } else { &written | &unfinished })
+        });
+        let (mut walk, is_large) = (TableWalk::whole(None), tokens.is_some());
+        if is_large {
+            walk.advance(None);
+        }
+        Some(Sweep {
+            replicas_since,
+            oldest_s,
+            walk,
+            tokens: tokens.unwrap_or_default(),
+            unfinished: BTreeSet::new(),
+            is_large,
+            finished: 0,
+        })
+    }
+
+    /// Reads a page of the whole state, or some of the tokens. `None` if the state cannot be read.
+    fn step(&mut self, coordinator: &Coordinator, cluster: &ClusterState, table: &Arc<Table>) -> Option<()> {
+        for _ in 0..STEP_TOKENS {
+            self.next_page(coordinator, cluster, table)?;
+            if !self.walk.is_done() {
+                self.is_large = true;
+                break;
+            }
+            let Some(token) = self.tokens.pop_first() else { break };
+            self.walk = TableWalk::new((Token(token.0.saturating_sub(1)), token));
+        }
+        Some(())
     }
 
     /// `None` if the state cannot be read.
     fn next_page(&mut self, coordinator: &Coordinator, cluster: &ClusterState, table: &Arc<Table>) -> Option<()> {
-        let all = ReadTarget::TokenRange { start: Token::MIN, end: Token::MAX };
-        let command = ReadCommand::of_stored(table.companion(Companion::Paxos)?, false, all);
+        let (start, end) = self.walk.rest();
+        let command =
+            ReadCommand::of_stored(table.companion(Companion::Paxos)?, false, ReadTarget::TokenRange { start, end });
         let command = ReadCommand { size_limit_bytes: limit(Limit::SweepBytes, PAGE_BYTES), ..command };
         let page =
             self.walk.next_page(|resume| coordinator.context.store.read(&ReadCommand { resume, ..command })).ok()?;
         let timeout_ms = coordinator.context.config.settings.write_request_timeout.ms;
         let abandoned_before_us = (coordinator.context.wall_ms().saturating_sub(timeout_ms) * 1_000).cast_signed();
         let stamp_time = &coordinator.context.clock.stamp_time;
-        let unfinished = |partition: &Partition| {
-            acceptor::is_unfinished(partition) && cluster.is_owner(table.table.id, partition.token)
-        };
-        for partition in page.into_iter().filter(unfinished) {
+        for partition in page.into_iter().filter(acceptor::is_unfinished) {
+            if self.unfinished.len() < UNFINISHED_MAX {
+                self.unfinished.insert(partition.token);
+            }
+            if !cluster.is_owner(table.table.id, partition.token) {
+                continue;
+            }
             let Accepted { ballot, proposal, .. } = acceptor::decode(&partition).ok()?.accepted?;
             let proposal = proposal?;
             // The age of a ballot from the future is unknown.

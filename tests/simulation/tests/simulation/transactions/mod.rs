@@ -10,6 +10,7 @@ mod limits;
 mod moving_ranges;
 mod oracles;
 mod paxos;
+mod paxos_sweep;
 mod power;
 mod round_trips;
 mod schema;
