@@ -72,7 +72,8 @@ impl Settings {
             |name: &str| (name, 0).to_socket_addrs().ok()?.map(|found| found.ip()).min_by_key(IpAddr::is_ipv6);
         let rack_properties =
             file.and_then(|path| std::fs::read_to_string(path.with_file_name("cassandra-rackdc.properties")).ok());
-        let container_limit = MachineMemory::of_process().container_limit;
+        let memory = MachineMemory::of_process();
+        let container_limit = memory.container_limit.map(|limit| memory.total.map_or(limit, |total| limit.min(total)));
         let surroundings =
             Surroundings { resolve: &resolve, rack_properties, container_limit, cores: cores::of_process()? };
         let read = Self::read(&text, &surroundings, environment::of_process(), flags);

@@ -13,27 +13,35 @@ const SMALL_MEMORY: Size = mib(768);
 /// From this much memory on, the default sizes use only a small part of it.
 const LARGE_MEMORY: Size = gib(4);
 
+/// The caches of a node in a larger container are sized for this fraction of it.
+const CONTAINER_SHARE: u64 = 4;
+/// Larger memtables gain little. They lengthen the start after a crash, and need a larger reserve on the disk.
+const MEMTABLES_MAX: Size = gib(2);
+
 impl Settings {
     /// Sets the sizes that are not set by themselves. The rest, six sixteenths, is for all that has bounds of its own, and for
     /// the operating system's cache, which counts against a container's limit too.
     ///
-    /// Without `memory_limit`, the limit of a small container takes its place. That limit only lowers the defaults, because the
-    /// node may share its cgroup with other processes.
+    /// Without `memory_limit`, the limit of a small container takes its place. That limit only lowers the defaults. Of a large
+    /// container the node takes only a part, because it may share its cgroup with other processes.
     pub(super) fn fit_memory(&mut self, container_limit: Option<Size>, is_set: impl Fn(&str) -> bool) {
         let may_grow = self.memory_limit.is_some();
-        let Some(limit) = self.memory_limit.or(container_limit.filter(|limit| *limit < LARGE_MEMORY)) else { return };
-        if !may_grow {
+        let Some(mut limit) = self.memory_limit.or(container_limit) else { return };
+        let is_large_container = !may_grow && limit >= LARGE_MEMORY;
+        if is_large_container {
+            limit.bytes /= CONTAINER_SHARE;
+        } else if !may_grow {
             self.memory_limit = Some(limit.max(LIMIT_MIN));
         }
         let shared_bytes = if limit < SMALL_MEMORY { limit.bytes / 2 } else { limit.bytes };
         let sixteenths = |count: u64| Size { bytes: shared_bytes / 16 * count }.max(mib(1));
-        for (key, size, count) in [
-            ("block_cache_size", &mut self.block_cache_size, 6),
-            ("row_cache_size", &mut self.row_cache_size, 1),
-            ("memtable_size", &mut self.memtable_size, 2),
+        for (key, size, share) in [
+            ("block_cache_size", &mut self.block_cache_size, sixteenths(6)),
+            ("row_cache_size", &mut self.row_cache_size, sixteenths(1)),
+            ("memtable_size", &mut self.memtable_size, sixteenths(2).min(MEMTABLES_MAX)),
         ] {
-            if !is_set(key) && (may_grow || sixteenths(count) < *size) {
-                *size = sixteenths(count);
+            if !is_set(key) && (may_grow || if is_large_container { share > *size } else { share < *size }) {
+                *size = share;
             }
         }
         if may_grow && !is_set("native_transport_max_request_data_in_flight") {
@@ -116,7 +124,7 @@ mod tests {
     }
 
     #[test]
-    fn a_container_lowers_the_defaults() {
+    fn the_defaults_follow_the_container() {
         let caches = |text: &str, limit: Size| {
             let (settings, _) = in_container(text, limit);
             [settings.block_cache_size, settings.row_cache_size, settings.memtable_size]
@@ -124,7 +132,9 @@ mod tests {
         assert_eq!(caches("", mib(512)), [mib(96), mib(16), mib(32)]);
         assert_eq!(caches("", mib(256)), [mib(48), mib(8), mib(16)]);
         assert_eq!(caches("", gib(1)), [mib(256), mib(64), mib(128)]);
-        assert_eq!(caches("", gib(32)), [mib(256), mib(128), mib(128)]);
+        assert_eq!(caches("", gib(32)), [gib(3), mib(512), gib(1)]);
+        assert_eq!(caches("", gib(4)), [mib(384), mib(128), mib(128)]);
+        assert_eq!(caches("memory_limit: 128GiB", gib(128)), [gib(48), gib(8), gib(2)]);
         assert_eq!(caches("block_cache_size: 256MiB", mib(512)), [mib(256), mib(16), mib(32)]);
         assert_eq!(caches("memory_limit: 1GiB", gib(2)), [mib(384), mib(64), mib(128)]);
     }
@@ -138,8 +148,9 @@ mod tests {
         assert_eq!(lines("", mib(512)), ["", "the container's memory limit is 512MiB, and the block cache has 96MiB"]);
         assert!(lines("", mib(256))[0].contains("is 256MiB, but a node needs at least 512MiB"));
         assert!(lines("memory_limit: 2GiB", gib(1))[0].contains("is 1GiB, but memory_limit is 2GiB"));
-        assert!(lines("", gib(32))[1].contains("only 256MiB of 32GiB"));
-        assert!(lines("", gib(128))[1].contains("only 256MiB of 64GiB"));
+        assert_eq!(lines("", gib(32)), ["", ""]);
+        let advice = Settings::default().advice_for(MachineMemory { total: Some(gib(64)), container_limit: None });
+        assert!(advice.is_some_and(|line| line.contains("only 256MiB of 64GiB")));
         assert_eq!(lines("memory_limit: 8GiB", gib(32)), ["", ""]);
         assert_eq!(lines("block_cache_size: 8GiB", gib(32)), ["", ""]);
     }
