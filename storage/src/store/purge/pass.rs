@@ -10,6 +10,7 @@ use starling_ring::Token;
 
 use super::group::{Group, PARTITIONS_MAX, Target};
 use super::index::{Entry, Section};
+use super::row_list::LIST_BYTES_MAX;
 use super::touches::Touches;
 use super::transient::TransientScan;
 use super::{PurgeProgress, scan};
@@ -195,7 +196,9 @@ impl PurgePass {
         let snapshot = purger.shared.engine.snapshot()?;
         let mut entries = snapshot.cursor_uncached(Space::Trees, &self.next_key, &self.end_key)?;
         let (mut targets, mut when_done) = (Vec::<Target>::new(), Batch::new());
-        while targets.len() < PARTITIONS_MAX && entries.advance()? {
+        let mut listed_bytes = 0;
+        while targets.len() < PARTITIONS_MAX && listed_bytes < LIST_BYTES_MAX && entries.advance()? {
+            listed_bytes += entries.value().len();
             let key = entries.key();
             match Entry::decode(key, entries.value())? {
                 // Entries with different due times can name the same partition, which a group may contain only once.

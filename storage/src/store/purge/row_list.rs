@@ -11,8 +11,8 @@ use crate::model::Slice;
 
 /// First byte of such a value.
 const ROWS: u8 = 2;
-/// A longer list is left out, so the purge reads the whole covering slice. That is room for about 1,000 short keys.
-const LIST_BYTES_MAX: usize = 12 << 10;
+/// A longer list is left out, so the purge reads the whole covering slice. That is room for about 100,000 short keys.
+pub(super) const LIST_BYTES_MAX: usize = 1 << 20;
 
 /// All rows. No clustering key begins with 0xFF.
 pub(super) const ALL_ROWS: Slice = Slice { start: Bytes::new(), end: Bytes::from_static(&[0xFF]) };
@@ -86,7 +86,7 @@ mod tests {
                 Vec::from_iter((0..count).rev().map(|number| encode(vec![row(number)])).chain([encode(Vec::new())]));
             decode(&combine_rows(values.iter().map(Vec::as_slice)))
         };
-        assert_eq!(merged(1_000), Vec::from_iter((0..1_000).map(row)));
-        assert_eq!(merged(5_000), [Slice { start: row(0).start, end: row(4_999).end }]);
+        assert_eq!(merged(100_000), Vec::from_iter((0..100_000).map(row)));
+        assert_eq!(merged(200_000), [Slice { start: row(0).start, end: row(199_999).end }]);
     }
 }
