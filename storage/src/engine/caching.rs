@@ -93,6 +93,10 @@ impl Engine for CachingEngine {
         self.engine.release_logs()
     }
 
+    fn compact_tombstone_run(&self) -> Result<bool, EngineError> {
+        self.engine.compact_tombstone_run()
+    }
+
     fn compact(&self) -> Result<(), EngineError> {
         self.engine.compact()
     }

@@ -338,6 +338,12 @@ pub trait Engine: Send + Sync {
         Ok(())
     }
 
+    /// Compacts a few files in which cursors keep stepping over deleted keys, if that is worth it. Returns whether it has finished a range.
+    #[doc(hidden)]
+    fn compact_tombstone_run(&self) -> Result<bool, EngineError> {
+        Ok(false)
+    }
+
     /// Compacts all data.
     fn compact(&self) -> Result<(), EngineError>;
 

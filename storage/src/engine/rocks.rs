@@ -19,6 +19,7 @@ mod orphans;
 mod range_compaction;
 mod reads;
 mod shape;
+mod tombstone_runs;
 mod trash;
 
 use std::path::{Path, PathBuf};
@@ -114,6 +115,7 @@ pub struct RocksEngine {
     /// Number of files that were written to be ingested.
     ingested: AtomicU64,
     known_files: KnownFiles,
+    tombstone_runs: tombstone_runs::TombstoneRuns,
     /// Whether flushes and compactions write [`IndexLayout::Partitioned`].
     is_partitioned: AtomicBool,
     failure: OnceLock<EngineError>,
@@ -177,10 +179,12 @@ impl RocksEngine {
             spaces.push(ColumnFamilyDescriptor::new(space.name(), options));
         }
         spaces.extend(large_values::stored_family(path, &options, settings, &cache, shape)?);
+        let blob_files = orphans::blob_files_in(path);
         let db = DB::open_cf_descriptors(&options, path, spaces).map(Database::new);
         let db = db.map_err(|error| encryption::explain(open_error(path, &error), path, keys))?;
         // Not before: another process may have the store open.
         remove_ingested(path);
+        orphans::remove_blob_files(&db, path, blob_files);
         checkpoints::recover(path)?;
         let old_files = OldFiles::find(&db, path, keys)?;
         if keys.newest().is_some() {
@@ -209,6 +213,7 @@ impl RocksEngine {
             background,
             ingested,
             known_files: KnownFiles::default(),
+            tombstone_runs: Default::default(),
             is_partitioned: AtomicBool::new(layout == IndexLayout::Partitioned),
             failure,
         })
@@ -386,6 +391,10 @@ impl Engine for RocksEngine {
         self.flush_small_spaces_if_logs_are_stale()
     }
 
+    fn compact_tombstone_run(&self) -> Result<bool, EngineError> {
+        self.compact_due_run()
+    }
+
     fn compact(&self) -> Result<(), EngineError> {
         self.background.hurry();
         self.flush()?;
@@ -395,6 +404,7 @@ impl Engine for RocksEngine {
             self.db.compact_range_cf_opt(&family, None::<&[u8]>, None::<&[u8]>, &options);
         }
         let is_done = self.collect(Collection::Complete { last_file: self.last_file() }, &|| false)?;
+        self.check_blob_files()?;
         is_done.then_some(()).ok_or_else(|| EngineError::Full("the garbage in blob files cannot be removed now".into()))
     }
 

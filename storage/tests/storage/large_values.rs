@@ -72,6 +72,11 @@ fn fill_both(store: &Store, numbers: Range<u64>) {
     store.flush().unwrap();
 }
 
+/// Gives each blob file the same mixture of both tables.
+fn fill_evenly(store: &Store, count: u64) {
+    (0..count).step_by(10).for_each(|first| fill_both(store, first..first + 10));
+}
+
 fn row_key(number: u64) -> Vec<u8> {
     key::row_key(TABLE, Token(number as i64), &number.to_be_bytes(), &clustering(0))
 }
@@ -387,4 +392,87 @@ fn a_collection_walks_over_many_files_of_keys() {
     assert!(store.engine().stats().unwrap().level_files[6] > 20);
     assert_eq!(large(&store).file_and_garbage_bytes().1, 0);
     assert!((1..=2_400).all(|number| store.engine().get(Space::Rows, &key(number)).unwrap().unwrap() == vec![number as u8; 17_000]));
+}
+
+#[test]
+fn files_that_a_checkpoint_keeps_are_emptied_only_with_much_spare_space() {
+    for (spare_bytes, moved_mb) in [(5 << 20, 0), (100 << 20, 4)] {
+        let directory = tempfile::tempdir().unwrap();
+        let store = open(directory.path());
+        fill_evenly(&store, 110);
+        store.engine().checkpoint("one").unwrap();
+        store.engine().limit_disk_use(
+            DiskLimit { free_bytes: 1 << 30, kept_bytes: 0, spare_bytes },
+            &store.engine().disk_needs(),
+        );
+        drop_other(&store);
+        assert_eq!(store.reclaimer().reclaim_queued(true, &|| false), Ok(true));
+        assert_eq!(compacted_mb(&store), moved_mb);
+    }
+}
+
+#[test]
+fn a_blob_file_that_a_crash_has_left_unfinished_is_deleted() {
+    let directory = tempfile::tempdir().unwrap();
+    let store = open(directory.path());
+    fill_both(&store, 0..5);
+    let file = store.engine().sorted_files().unwrap().into_iter().find(|file| file.name.ends_with(".blob")).unwrap();
+    drop(store);
+    let orphan = directory.path().join("000099.blob");
+    std::fs::write(&orphan, &std::fs::read(directory.path().join(file.name)).unwrap()[..10_000]).unwrap();
+    assert_eq!((count_rows(&open(directory.path()), TABLE), orphan.exists()), (5, false));
+}
+
+#[test]
+fn a_new_key_reaches_all_files_but_a_damaged_blob_file() {
+    let directory = tempfile::tempdir().unwrap();
+    let store = open(directory.path());
+    fill_both(&store, 0..50);
+    let name = damage_first_blob(&store, directory.path());
+    drop(store);
+    let store = open_plain(directory.path(), &Keys::parse(&"01".repeat(32)).unwrap());
+    let outcomes = Vec::from_iter((0..40).map(|_| store.engine().reencrypt_part()));
+    assert!(outcomes[39].as_ref().is_err_and(|error| error.to_string().contains(&name)), "{outcomes:?}");
+    let mut plain = Vec::from_iter(store.engine().sorted_files().unwrap().into_iter().map(|file| file.name));
+    plain.retain(|name| starling_encryption::key_of(&directory.path().join(name)).is_ok_and(|key| key.is_none()));
+    assert_eq!(plain, [name]);
+    store.reclaimer().reclaim_space(OTHER, Token::MIN, Token::MAX).unwrap();
+    assert_eq!(store.reclaimer().reclaim_queued(false, &|| false), Ok(true));
+}
+
+#[test]
+fn the_collection_after_a_drop_resumes_after_a_restart() {
+    let directory = tempfile::tempdir().unwrap();
+    let store = open(directory.path());
+    fill_evenly(&store, 200);
+    drop_other(&store);
+    store.reclaimer().reclaim_queued(true, &|| compacted_mb(&store) >= 1).unwrap();
+    assert!(large(&store).file_and_garbage_bytes().1 > 2_000_000);
+    drop(store);
+    let store = open(directory.path());
+    store.set_tables(&[TABLE], OTHER.id.0 + 1);
+    assert_eq!(store.reclaimer().reclaim_queued(true, &|| false), Ok(true));
+    assert_eq!(large(&store).file_and_garbage_bytes().1, 0);
+}
+
+#[test]
+fn the_compaction_of_a_table_resumes_after_a_restart_unless_it_was_requested_again() {
+    for is_repeated in [false, true] {
+        let directory = tempfile::tempdir().unwrap();
+        let store = open_plain(directory.path(), &Keys::default());
+        (0..600).for_each(|number| write(&store, TABLE, number, value_row(1, 1, number + 1, VALUE_BYTES)));
+        store.engine().compact().unwrap();
+        let (before_mb, request) = (compacted_mb(&store), || store.reclaimer().reclaim_purged(TABLE).unwrap());
+        request();
+        store.reclaimer().reclaim_queued(false, &|| compacted_mb(&store) >= before_mb + 10).unwrap();
+        if is_repeated {
+            request();
+        }
+        store.reclaimer().reclaim_queued(false, &|| compacted_mb(&store) >= before_mb + 16).unwrap();
+        drop(store);
+        let store = open_plain(directory.path(), &Keys::default());
+        assert_eq!(store.reclaimer().reclaim_queued(false, &|| false), Ok(true));
+        let expected_mb = if is_repeated { 24..40 } else { 1..14 };
+        assert!(expected_mb.contains(&compacted_mb(&store)), "{} MB", compacted_mb(&store));
+    }
 }

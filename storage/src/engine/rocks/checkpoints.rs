@@ -90,6 +90,7 @@ impl RocksEngine {
             background,
             ingested: AtomicU64::new(0),
             known_files: KnownFiles::default(),
+            tombstone_runs: Default::default(),
             is_partitioned: false.into(),
             failure: OnceLock::new(),
         })

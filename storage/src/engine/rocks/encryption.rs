@@ -50,7 +50,7 @@ impl OldFiles {
 }
 
 impl RocksEngine {
-    /// Writes the oldest blob files anew. Returns false if no blob file has an old key.
+    /// Writes the oldest blob files anew. Returns false if no undamaged blob file has an old key.
     fn reencrypt_blob_files(&self) -> Result<bool, EngineError> {
         let Some(family) = self.db.blob_family() else { return Ok(false) };
         let files: BTreeMap<String, u64> = family.blob_files().iter().map(|file| (file.name(), file.number)).collect();
@@ -59,7 +59,8 @@ impl RocksEngine {
         let Some(last) = old.iter().filter_map(|name| files.get(name)).max() else { return Ok(false) };
         drop(old);
         match self.move_blobs(family, |files| files.retain(|file| file.number <= *last))? {
-            Moved::All | Moved::Some => Ok(true),
+            Moved::All => Ok(false),
+            Moved::Some => Ok(true),
             Moved::Postponed => Err(EngineError::Full(
                 "large values cannot be encrypted anew now: the disk has no room, or a read still needs their file"
                     .into(),
@@ -79,11 +80,14 @@ impl RocksEngine {
         let next = {
             let mut old = self.old_files.0.lock();
             live.retain(|file| old.contains(&file.name));
-            *old = live.iter().map(|file| file.name.clone()).collect();
+            old.retain(|name| name.ends_with(".blob"));
+            old.extend(live.iter().map(|file| file.name.clone()));
             // From the lowest level on: on the way to it, files above are written anew too.
             live.into_iter().max_by_key(|file| file.level)
         };
-        let Some(file) = next else { return Ok(false) };
+        let Some(file) = next else {
+            return if self.old_files.count() == 0 { Ok(false) } else { self.check_blob_files().map(|()| true) };
+        };
         let Some(family) = self.db.family(&file.column_family_name) else {
             return Err(EngineError::Open(format!("no space {}", file.column_family_name)));
         };

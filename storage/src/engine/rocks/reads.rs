@@ -6,6 +6,7 @@ use rocksdb::{DBPinnableSlice, DBRawIterator, ErrorKind, ReadOptions, ReadTier};
 use super::RocksEngine;
 use super::errors::engine_error;
 use super::large_values::{BothParts, whole_row};
+use super::tombstone_runs::{REPORTED_STEPS_MIN, TombstoneRuns, steps_of_thread};
 use crate::engine::{Cursor, Direction, EngineError, Snapshot, Space};
 
 /// Options of reads that go no further than `tier`.
@@ -65,7 +66,18 @@ impl RocksSnapshot<'_> {
             options
         };
         let cursor = |iterator| {
-            Box::new(RocksCursor { iterator, direction, next: if start < end { Next::First } else { Next::End } })
+            let next = if start < end { Next::First } else { Next::End };
+            let (runs, bounds) = (&self.engine.tombstone_runs, [start, end].concat());
+            Box::new(RocksCursor {
+                iterator,
+                direction,
+                next,
+                space,
+                bounds,
+                start_length: start.len(),
+                runs,
+                earlier_steps: steps_of_thread(),
+            })
         };
         let inline = cursor(self.snapshot.raw_iterator_cf_opt(self.engine.family(space)?, options()));
         let Some(family) = self.engine.separate_family_in(space, start, end) else { return Ok(inline) };
@@ -107,6 +119,30 @@ struct RocksCursor<'a> {
     iterator: DBRawIterator<'a>,
     direction: Direction,
     next: Next,
+    space: Space,
+    /// The start key, followed by the end key.
+    bounds: Vec<u8>,
+    start_length: usize,
+    runs: &'a TombstoneRuns,
+    /// The thread's steps over tombstones before this cursor was made.
+    earlier_steps: u64,
+}
+
+impl Drop for RocksCursor<'_> {
+    fn drop(&mut self) {
+        // The count includes the thread's other open cursors. Counting at each step would slow down all scans.
+        let steps = steps_of_thread().saturating_sub(self.earlier_steps);
+        if steps >= REPORTED_STEPS_MIN {
+            let ((start, end), reached) = (self.bounds.split_at(self.start_length), self.iterator.key());
+            let (start, end) = match self.direction {
+                Direction::Forward => (start, reached.unwrap_or(end)),
+                Direction::Reverse => (reached.unwrap_or(start), end),
+            };
+            if start < end {
+                self.runs.report(self.space, start.to_vec()..end.to_vec(), steps);
+            }
+        }
+    }
 }
 
 impl Cursor for RocksCursor<'_> {

@@ -42,18 +42,23 @@ impl Reclaimer {
         let mut compacted = Vec::new();
         for (request, progress) in new.take_while(|_| !must_stop()) {
             let ((start, end), is_complete) = (request.keys(), request.kind == Kind::Mixed && !progress.is_routine);
+            if request.kind != Kind::Mixed && progress.earlier_garbage_bytes.is_none() {
+                self.store_progress(request, |progress| progress.earlier_garbage_bytes = Some(before.garbage_bytes))?;
+            }
             let is_joined = !is_complete
                 || large.visit_replaced((&start, &end), must_stop, &mut |key| self.put_whole(key))?
                     && self.shared.engine.wait_for_snapshots();
             if is_joined && large.compact_keys(&start, &end)? {
-                compacted.push((request, is_complete));
+                compacted.push((request, is_complete, progress.earlier_garbage_bytes));
             }
         }
         let deleted =
             before.by_table.iter().map(|(table, bytes)| bytes.saturating_sub(self.shared.large_value_bytes(*table)));
         let garbage_bytes = large.file_and_garbage_bytes().1.saturating_sub(deleted.sum()).max(before.garbage_bytes);
         let last_file = large.last_file();
-        for (request, is_complete) in compacted {
+        for (request, is_complete, earlier_bytes) in compacted {
+            // An interrupted attempt has turned the values into garbage already.
+            let garbage_bytes = earlier_bytes.unwrap_or(garbage_bytes);
             let collection = match request.kind {
                 _ if is_complete => Collection::Complete { last_file },
                 Kind::Mixed => Collection::Cheap { last_file },
@@ -76,7 +81,7 @@ impl Reclaimer {
     /// Finishes a request whose sorted files are compacted. Returns the request instead if its table has large values.
     pub(super) fn finish_unless_large(&self, request: Request) -> Result<Option<Request>, StoreError> {
         if self.shared.engine.large_values().is_some_and(|large| large.has_table(request.table.id)) {
-            self.note_progress(&request, |progress| progress.resume = Some((usize::MAX, Vec::new())));
+            self.store_progress(&request, |progress| progress.resume = Some((usize::MAX, Vec::new())))?;
             return Ok(Some(request));
         }
         self.finish(&request).map(|()| None)

@@ -15,7 +15,7 @@ use starling_ring::Token;
 
 use super::shards::LockedShard;
 use super::{Refusal, Shared, StoreError};
-use crate::engine::{Batch, BatchOperation, Compacted, Direction, Durability, Space};
+use crate::engine::{Batch, BatchOperation, Compacted, Direction, Durability, EngineError, Space};
 use crate::model::TableRef;
 use queue::{Kind, Progress, REQUESTS_MAX, ReclaimQueue, Request};
 
@@ -57,7 +57,7 @@ impl Reclaimer {
 
     /// Queues a background compaction of the tokens `start < token <= end` of a table, which frees the space of the keys
     /// that were deleted or overwritten there. Returns at once. The compaction rewrites the live data of the range, a few
-    /// files at a time, and is repeated after a crash.
+    /// files at a time, and resumes after a crash.
     ///
     /// [`Reclaimer::drop_table`] and [`Reclaimer::clear_ranges`] queue their ranges themselves.
     ///
@@ -82,6 +82,14 @@ impl Reclaimer {
             Ok(self.shared.engine.write(batch, Durability::NoSync)?)
         })?;
         queue.requests.entry(request).and_modify(|progress| progress.is_routine = is_routine);
+        Ok(())
+    }
+
+    /// Compacts a few files in which reads keep stepping over deleted keys, if that is worth it.
+    #[doc(hidden)]
+    pub fn compact_tombstone_run(&self) -> Result<(), EngineError> {
+        let is_finished = self.shared.engine.compact_tombstone_run()?;
+        self.shared.stats.ranges_reclaimed.fetch_add(is_finished.into(), Ordering::Relaxed);
         Ok(())
     }
 
@@ -243,7 +251,7 @@ impl Reclaimer {
                     Compacted::Postponed => return Ok(false),
                     Compacted::UpTo(next) => start = next,
                 }
-                self.note_progress(request, |progress| progress.resume = Some((index, start.clone())));
+                self.store_progress(request, |progress| progress.resume = Some((index, start.clone())))?;
                 if is_interrupted() {
                     return Ok(false);
                 }
@@ -256,6 +264,19 @@ impl Reclaimer {
         if let Some(progress) = self.queue.lock().requests.get_mut(request) {
             change(progress);
         }
+    }
+
+    /// Like [`Reclaimer::note_progress`], but also for a restart. A request that was repeated has to begin anew then.
+    fn store_progress(&self, request: &Request, change: impl FnOnce(&mut Progress)) -> Result<(), StoreError> {
+        let mut queue = self.queue.lock();
+        let Some(progress) = queue.requests.get_mut(request) else { return Ok(()) };
+        change(progress);
+        if progress.is_repeated {
+            return Ok(());
+        }
+        let mut batch = Batch::new();
+        batch.put(Space::Meta, request.meta_key(), progress.encode(request.kind));
+        Ok(self.shared.engine.write(batch, Durability::NoSync)?)
     }
 
     /// Removes a request from the queue, or begins it anew if it was repeated meanwhile.

@@ -19,8 +19,10 @@ const PREFIX: &[u8] = b"reclaim/";
 /// always accepted, so the queue exceeds this by at most the number of tables.
 pub(super) const REQUESTS_MAX: usize = 10_000;
 
-/// The stored value of a request that only the purge has made. Other requests have an empty value.
+/// The stored value of a new request that only the purge has made. Other new requests have an empty value.
 pub(super) const ROUTINE: &[u8] = &[1];
+/// A stored position has only the table and the token of its key, so that the metadata has no keys of users.
+const STORED_KEY_BYTES: usize = 16;
 
 /// What has happened to the data of a request. Requests are served in this order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -80,7 +82,7 @@ pub(super) struct ReclaimQueue {
     pub deletions: u64,
 }
 
-/// How far a request has come. A restart begins each request anew.
+/// How far a request has come.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Progress {
     /// The request was repeated after the work on it had begun, so it must be served once more.
@@ -89,10 +91,35 @@ pub(super) struct Progress {
     pub is_routine: bool,
     /// The collection that it waits for, once its large values have become garbage.
     pub collection: Option<Collection>,
+    /// The garbage in the blob files before its deletion was first compacted there, in bytes.
+    pub earlier_garbage_bytes: Option<u64>,
     /// Number of times that its whole files were deleted.
     pub file_deletions: u8,
     /// Where its compaction goes on: the index of the key range, and the key. `None` before the first step.
     pub resume: Option<(usize, Vec<u8>)>,
+}
+
+impl Progress {
+    /// The part that outlives a restart.
+    pub fn encode(&self, kind: Kind) -> Vec<u8> {
+        let mut value = vec![u8::from(self.is_routine)];
+        if kind != Kind::Mixed {
+            value.extend(self.earlier_garbage_bytes.into_iter().flat_map(u64::to_be_bytes));
+        } else if let Some((index, key)) = &self.resume {
+            value.push(u8::try_from(*index).unwrap_or(u8::MAX));
+            value.extend(key.iter().take(STORED_KEY_BYTES));
+        }
+        value
+    }
+
+    fn decode(kind: Kind, value: &[u8]) -> Progress {
+        let (rest, is_routine) = (value.get(1..).unwrap_or_default(), value.starts_with(ROUTINE));
+        if kind == Kind::Mixed {
+            let resume = rest.split_first().map(|(index, key)| (usize::from(*index), key.to_vec()));
+            return Progress { is_routine, resume, ..Progress::default() };
+        }
+        Progress { earlier_garbage_bytes: rest.try_into().ok().map(u64::from_be_bytes), ..Progress::default() }
+    }
 }
 
 impl ReclaimQueue {
@@ -101,8 +128,9 @@ impl ReclaimQueue {
         let mut cursor = snapshot.cursor(Space::Meta, PREFIX, &[PREFIX, &[0xFF]].concat(), Direction::Forward)?;
         let mut queue = ReclaimQueue::default();
         while cursor.advance()? {
-            let progress = Progress { is_routine: cursor.value() == ROUTINE, ..Progress::default() };
-            queue.requests.extend(Request::parse(cursor.key()).map(|request| (request, progress)));
+            queue.requests.extend(
+                Request::parse(cursor.key()).map(|request| (request, Progress::decode(request.kind, cursor.value()))),
+            );
         }
         Ok(queue)
     }

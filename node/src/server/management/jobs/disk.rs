@@ -1,20 +1,21 @@
 //! The two jobs that look after the disk: one watches its free space, the other reclaims the space of deleted data and
 //! of old commit logs.
 
+use std::cell::RefCell;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Result, bail};
 use starling_assembly::background::{Step, left};
 use starling_assembly::{ClusterState, Node};
 use starling_cluster::{ChangeError, ChangeRequest, LogPosition};
 use starling_storage::engine::EngineError;
-use starling_storage::engine::large_values::Collection;
 use starling_storage::model::TableRef;
 use starling_storage::store::StoreError;
 
+use super::upkeep::Upkeep;
 use crate::server::machine::disk::disk_space::volume_of;
 use crate::server::management::reports::Reports;
 use crate::server::platform::job_runner::Job;
@@ -24,8 +25,6 @@ const WATCH_PAUSE: Duration = Duration::from_millis(100);
 const NEAR_WATCH_PAUSE: Duration = Duration::from_millis(25);
 /// Pause between two looks at the queue of ranges to reclaim.
 const RECLAIM_PAUSE: Duration = Duration::from_millis(200);
-/// Pause between two looks for commit logs that are no longer needed. Each look may flush the small spaces.
-const LOG_RELEASE_PAUSE: Duration = Duration::from_secs(10);
 /// The first and the longest pause before a postponed range is tried again.
 const RETRY_PAUSE_MIN: Duration = Duration::from_secs(1);
 const RETRY_PAUSE_MAX: Duration = Duration::from_secs(30);
@@ -99,11 +98,10 @@ pub fn reclaimer(reports: &Arc<Reports>) -> Box<dyn Job> {
         retry_pause: RETRY_PAUSE_MIN,
         retry_at: Instant::now(),
         deletions: 0,
-        garbage_due_at: Instant::now(),
         tables: Tables::default(),
         // A table may have been dropped just before the last process ended.
         has_obsolete_hints: true,
-        logs_due_at: Instant::now() + LOG_RELEASE_PAUSE,
+        upkeep: RefCell::new(Upkeep::new()),
     })
 }
 
@@ -115,41 +113,14 @@ struct Reclaimer {
     deletions: u64,
     tables: Tables,
     has_obsolete_hints: bool,
-    logs_due_at: Instant,
-    garbage_due_at: Instant,
-}
-
-impl Reclaimer {
-    /// Takes a step of the routine collection in the blob files, if one is due.
-    fn collect_garbage(&mut self, must_stop: &dyn Fn() -> bool) -> Result<()> {
-        let store = &self.reports.world.store;
-        let Some(large) = store.engine().large_values().filter(|_| Instant::now() >= self.garbage_due_at) else {
-            return Ok(());
-        };
-        let is_interrupted = || must_stop() || store.reclaimer().backlog().deletions != self.deletions;
-        let collected = large.collect(Collection::Routine, &is_interrupted);
-        if collected != Ok(true) {
-            self.garbage_due_at = Instant::now() + RETRY_PAUSE_MIN;
-        }
-        match collected {
-            // The watcher reports a full disk, and a stopped engine has reported its failure.
-            Ok(_) | Err(EngineError::Full(_) | EngineError::Stopped(_)) => Ok(()),
-            Err(error) => bail!("the disk space of replaced large values cannot be reclaimed now: {error}"),
-        }
-    }
+    upkeep: RefCell<Upkeep>,
 }
 
 impl Job for Reclaimer {
     fn step(&mut self, must_stop: &dyn Fn() -> bool) -> Result<Step> {
         let Reports { node, world, .. } = &*self.reports;
-        if Instant::now() >= self.logs_due_at {
-            let released = world.store.engine().release_logs();
-            self.logs_due_at = Instant::now() + LOG_RELEASE_PAUSE;
-            // The watcher reports a full disk, and a stopped engine has reported its failure.
-            if !matches!(released, Err(EngineError::Full(_) | EngineError::Stopped(_))) {
-                released.context("old commit logs cannot be deleted now")?;
-            }
-        }
+        self.upkeep.borrow_mut().step(&world.store);
+        self.upkeep.borrow_mut().take_failure()?;
         // Before the node has a cluster state, the store does not know which tables are dropped.
         let Some(cluster) = node.cluster_state() else { return Ok(Step::Idle(RECLAIM_PAUSE)) };
         let (backlog, has_lost_table) = (world.store.reclaimer().backlog(), self.tables.follow(&cluster));
@@ -159,15 +130,22 @@ impl Job for Reclaimer {
             (self.retry_pause, self.retry_at) = (RETRY_PAUSE_MIN, Instant::now());
         }
         if backlog.ranges == 0 && !self.has_obsolete_hints {
-            return self.collect_garbage(must_stop).map(|()| Step::Idle(RECLAIM_PAUSE));
+            return Ok(Step::Idle(RECLAIM_PAUSE));
         } else if Instant::now() < self.retry_at {
-            return self.collect_garbage(must_stop).map(|()| Step::Waiting(RECLAIM_PAUSE));
+            return Ok(Step::Waiting(RECLAIM_PAUSE));
         }
         // A disk that takes writes again may still have too little room for the compaction.
         let lacks_room = world.disk.is_low() || self.retry_pause > RETRY_PAUSE_MIN;
         let needs_ballast = (backlog.has_deleted_data || self.has_obsolete_hints) && lacks_room;
+        // A pass can take hours. The space of the ballast is only for the deleted data.
+        let between_steps = || {
+            if !needs_ballast && !must_stop() {
+                self.upkeep.borrow_mut().step(&world.store);
+            }
+            must_stop()
+        };
         let mut pass = || {
-            let is_all_served = world.store.reclaimer().reclaim_queued(world.disk.is_near(), must_stop)?;
+            let is_all_served = world.store.reclaimer().reclaim_queued(world.disk.is_near(), &between_steps)?;
             if self.has_obsolete_hints {
                 node.handoff.discard_obsolete(must_stop)?;
                 self.has_obsolete_hints = false;

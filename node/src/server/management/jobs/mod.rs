@@ -7,6 +7,7 @@ pub(crate) mod encryption;
 mod indexing;
 mod maintenance;
 mod purging;
+mod upkeep;
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;

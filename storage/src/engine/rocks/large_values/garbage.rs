@@ -33,13 +33,8 @@ impl RocksEngine {
         must_stop: &dyn Fn() -> bool,
     ) -> Result<bool, EngineError> {
         while !must_stop() {
-            let damaged = self.separation.moves.lock().damaged.clone();
-            let choose = |files: &mut Vec<BlobFile>, share: u64| {
-                files.retain(|file| !damaged.contains(&file.number));
-                keep_with_garbage(files, share);
-            };
             let moved = match collection {
-                Collection::Routine => return Ok(self.routine_step(family, choose)? != Moved::Postponed),
+                Collection::Routine => return Ok(self.routine_step(family)? != Moved::Postponed),
                 Collection::DownTo { garbage_bytes, .. } if self.file_sizes().blobs.garbage_bytes <= garbage_bytes => {
                     Moved::All
                 }
@@ -49,8 +44,8 @@ impl RocksEngine {
                     files.retain(|file| file.number <= last_file);
                     match collection {
                         Collection::Complete { .. } => keep_with_garbage(files, u64::MAX),
-                        Collection::Cheap { .. } => choose(files, ROUTINE_SHARE),
-                        _ => choose(files, LEAST_SHARE),
+                        Collection::Cheap { .. } => self.choose_files(files, ROUTINE_SHARE),
+                        _ => self.choose_files(files, LEAST_SHARE),
                     }
                 })?,
             };
@@ -61,7 +56,16 @@ impl RocksEngine {
         Ok(false)
     }
 
-    fn routine_step(&self, family: Family<'_>, choose: impl Fn(&mut Vec<BlobFile>, u64)) -> Result<Moved, EngineError> {
+    /// Leaves the files that are worth emptying. A file that a checkpoint keeps frees no space yet. But with daily snapshots that is true of
+    /// nearly all files, so it is emptied if the spare space could take the same share of all files twice.
+    fn choose_files(&self, files: &mut Vec<BlobFile>, share: u64) {
+        keep_with_garbage(files, share);
+        let spare_share = self.background.disk.spare_bytes() as f64 / self.file_sizes().blobs.file_bytes as f64;
+        let live_share = |file: &BlobFile| file.live_bytes as f64 / (file.live_bytes + file.garbage_bytes) as f64;
+        files.retain(|file| 2.0 * live_share(file) <= spare_share || !self.is_linked(file));
+    }
+
+    fn routine_step(&self, family: Family<'_>) -> Result<Moved, EngineError> {
         let (state, disk) = (&self.separation, &self.background.disk);
         let (least_bytes, uncounted_bytes) =
             (disk.shape.file_bytes() / 4, state.uncounted_bytes.load(Ordering::Relaxed));
@@ -77,8 +81,10 @@ impl RocksEngine {
             .is_behind
             .store(has_garbage && (is_short || 5 * blobs.garbage_bytes >= 2 * blobs.file_bytes), Ordering::Relaxed);
         if has_garbage {
-            let moved =
-                self.move_blobs(family, |files| choose(files, if is_short { LEAST_SHARE } else { ROUTINE_SHARE }))?;
+            let moved = self.move_blobs(family, |files| {
+                self.choose_files(files, if is_short { LEAST_SHARE } else { ROUTINE_SHARE })
+            })?;
+            state.is_behind.fetch_and(moved == Moved::Some, Ordering::Relaxed);
             // If no file is worth it, the caller should not list the files again at once.
             return Ok(if moved == Moved::All { Moved::Postponed } else { moved });
         }
@@ -87,9 +93,8 @@ impl RocksEngine {
         if !has_many_files && !state.moves.lock().is_running() {
             return Ok(Moved::All);
         }
-        let damaged = state.moves.lock().damaged.clone();
         self.move_blobs(family, |files| {
-            files.retain(|file| has_many_files && file.live_bytes < FILE_BYTES_MIN && !damaged.contains(&file.number));
+            files.retain(|file| has_many_files && file.live_bytes < FILE_BYTES_MIN);
             files.sort_by_key(|file| file.live_bytes);
         })
     }

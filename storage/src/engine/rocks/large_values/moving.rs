@@ -1,6 +1,7 @@
 //! Empties blob files by moving their live blobs to new files. RocksDB deletes a blob file once it has no live blob.
 
 use std::collections::BTreeSet;
+use std::os::unix::fs::MetadataExt;
 
 use rocksdb::ReadOptions;
 use starling_blob_files::{BLOB_FAMILY, Blob, BlobFile, Family};
@@ -22,13 +23,15 @@ struct Pass {
     /// The numbers of the files that it empties, in ascending order.
     files: Vec<u64>,
     next_key: Vec<u8>,
+    /// Whether a checkpoint keeps one of the files, so that the pass takes space instead of freeing it.
+    has_linked_files: bool,
 }
 
 #[derive(Default)]
 pub(super) struct Moves {
     pass: Option<Pass>,
-    /// The files that have a damaged blob. They stay until that blob's row is gone.
-    pub damaged: BTreeSet<u64>,
+    /// The files that have a damaged blob. No further pass takes them.
+    damaged: BTreeSet<u64>,
 }
 
 impl Moves {
@@ -55,24 +58,31 @@ impl RocksEngine {
         choose: impl FnOnce(&mut Vec<BlobFile>),
     ) -> Result<Moved, EngineError> {
         let mut moves = self.separation.moves.lock();
-        let Some(mut pass) = moves.pass.take().or_else(|| self.plan_pass(family, choose)) else {
+        let Some(mut pass) = moves.pass.take().or_else(|| self.plan_pass(family, &moves.damaged, choose)) else {
             return Ok(Moved::All);
         };
         let (mut blobs, is_last) = self.next_blobs(family, &mut pass)?;
-        if blobs.iter().map(|blob| blob.size_bytes).sum::<u64>() > self.background.disk.room_bytes() {
+        let disk = &self.background.disk;
+        let room_bytes = if pass.has_linked_files { disk.spare_bytes() / 2 } else { disk.room_bytes() };
+        if blobs.iter().map(|blob| blob.size_bytes).sum::<u64>() > room_bytes {
             return Ok(Moved::Postponed);
         }
         // A compaction that meets a damaged blob stops the whole store.
         let (mut options, mut failure) = (ReadOptions::default(), None);
         options.fill_cache(false);
+        let keys = blobs.first().zip(blobs.last()).map(|(first, last)| (first.key.clone(), last.key.clone()));
         blobs.retain(|blob| {
-            let Err(error) = self.db.get_pinned_cf_opt(&family, &blob.key, &options) else { return true };
+            let error = match self.db.get_pinned_cf_opt(&family, &blob.key, &options) {
+                // The blob of a deleted row was not checked. The compaction drops it without reading it.
+                Ok(found) => return found.is_some(),
+                Err(error) => error,
+            };
             moves.damaged.insert(blob.file);
             failure = Some(EngineError::Corrupt(format!("{}/{:06}.blob: {error}", self.path.display(), blob.file)));
             false
         });
-        if let Some((first, last)) = blobs.first().zip(blobs.last())
-            && !self.compact_blob_family(family, (&first.key, &last.key), &blobs)?
+        if let Some((first, last)) = keys
+            && !self.compact_blob_family(family, (&first, &last), &blobs)?
         {
             return Ok(Moved::Postponed);
         }
@@ -83,21 +93,45 @@ impl RocksEngine {
         failure.map_or(Ok(moved), Err)
     }
 
-    fn plan_pass(&self, family: Family<'_>, choose: impl FnOnce(&mut Vec<BlobFile>)) -> Option<Pass> {
+    /// Whether a checkpoint has a hard link to a file.
+    pub(super) fn is_linked(&self, file: &BlobFile) -> bool {
+        self.path.join(file.name()).metadata().is_ok_and(|metadata| metadata.nlink() > 1)
+    }
+
+    /// Fails if the store still has a file that could not be emptied because of a damaged blob.
+    pub(in crate::engine::rocks) fn check_blob_files(&self) -> Result<(), EngineError> {
+        let moves = self.separation.moves.lock();
+        let mut files = self.db.blob_family().into_iter().flat_map(Family::blob_files);
+        files.find(|file| moves.damaged.contains(&file.number)).map_or(Ok(()), |file| {
+            Err(EngineError::Corrupt(format!(
+                "{} has a damaged value, so it cannot be rewritten",
+                self.path.join(file.name()).display()
+            )))
+        })
+    }
+
+    fn plan_pass(
+        &self,
+        family: Family<'_>,
+        damaged: &BTreeSet<u64>,
+        choose: impl FnOnce(&mut Vec<BlobFile>),
+    ) -> Option<Pass> {
         let (mut chosen, disk) = (family.blob_files(), &self.background.disk);
         let all_bytes: u64 = chosen.iter().map(|file| file.live_bytes).sum();
         let wanted_bytes = (all_bytes / PASS_SHARE).max(disk.shape.file_bytes() / 2).min(disk.room_bytes() / 2);
+        chosen.retain(|file| !damaged.contains(&file.number));
         choose(&mut chosen);
-        let (mut files, mut moved_bytes) = (Vec::new(), 0);
+        let (mut files, mut moved_bytes, mut has_linked_files) = (Vec::new(), 0, false);
         for file in chosen {
             moved_bytes += file.live_bytes;
             if moved_bytes > wanted_bytes && !files.is_empty() {
                 break;
             }
             files.push(file.number);
+            has_linked_files |= self.is_linked(&file);
         }
         files.sort_unstable();
-        (!files.is_empty()).then_some(Pass { files, next_key: Vec::new() })
+        (!files.is_empty()).then_some(Pass { files, next_key: Vec::new(), has_linked_files })
     }
 
     /// The blobs of the next step in the order of their keys, and whether it is the last step.
