@@ -35,10 +35,12 @@ impl Settings {
         }
         let shared_bytes = if limit < SMALL_MEMORY { limit.bytes / 2 } else { limit.bytes };
         let sixteenths = |count: u64| Size { bytes: shared_bytes / 16 * count }.max(mib(1));
+        // Larger memtables need a larger reserve, which a node may not have after an upgrade.
+        let memtables_max = if is_large_container { self.memtable_size } else { MEMTABLES_MAX };
         for (key, size, share) in [
             ("block_cache_size", &mut self.block_cache_size, sixteenths(6)),
             ("row_cache_size", &mut self.row_cache_size, sixteenths(1)),
-            ("memtable_size", &mut self.memtable_size, sixteenths(2).min(MEMTABLES_MAX)),
+            ("memtable_size", &mut self.memtable_size, sixteenths(2).min(memtables_max)),
         ] {
             if !is_set(key) && (may_grow || if is_large_container { share > *size } else { share < *size }) {
                 *size = share;
@@ -132,7 +134,7 @@ mod tests {
         assert_eq!(caches("", mib(512)), [mib(96), mib(16), mib(32)]);
         assert_eq!(caches("", mib(256)), [mib(48), mib(8), mib(16)]);
         assert_eq!(caches("", gib(1)), [mib(256), mib(64), mib(128)]);
-        assert_eq!(caches("", gib(32)), [gib(3), mib(512), gib(1)]);
+        assert_eq!(caches("", gib(32)), [gib(3), mib(512), mib(128)]);
         assert_eq!(caches("", gib(4)), [mib(384), mib(128), mib(128)]);
         assert_eq!(caches("memory_limit: 128GiB", gib(128)), [gib(48), gib(8), gib(2)]);
         assert_eq!(caches("block_cache_size: 256MiB", mib(512)), [mib(256), mib(16), mib(32)]);

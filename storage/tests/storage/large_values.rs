@@ -476,3 +476,15 @@ fn the_compaction_of_a_table_resumes_after_a_restart_unless_it_was_requested_aga
         assert!(expected_mb.contains(&compacted_mb(&store)), "{} MB", compacted_mb(&store));
     }
 }
+
+#[test]
+fn polls_over_deleted_large_values_cause_only_one_compaction() {
+    let directory = tempfile::tempdir().unwrap();
+    let (store, mut batch) = (open(directory.path()), Batch::new());
+    (0..1_100).for_each(|number| write(&store, TABLE, number, value_row(1, 1, 1, 17_000)));
+    store.flush().unwrap();
+    (0..1_100).for_each(|number| batch.delete(Space::Rows, row_key(number)));
+    store.engine().write(batch, Durability::NoSync).unwrap();
+    let compacts = |_: &u32| count_rows(&store, TABLE) == 0 && store.engine().compact_tombstone_run().unwrap();
+    assert_eq!((0..600).filter(compacts).count(), 1);
+}

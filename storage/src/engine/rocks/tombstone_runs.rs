@@ -8,11 +8,12 @@ use parking_lot::Mutex;
 use rocksdb::perf::{PerfContext, PerfMetric};
 
 use super::RocksEngine;
+use crate::engine::large_values::LargeValues;
 use crate::engine::{Compacted, EngineError, Space};
 
 /// A cursor reports its range if it has stepped over this many tombstones.
 pub(super) const REPORTED_STEPS_MIN: u64 = 1_000;
-/// Maximum number of ranges. A further range replaces the range with the fewest steps.
+/// Maximum number of ranges. A further range replaces the range that was reported longest ago.
 const RUNS_MAX: usize = 256;
 /// A step over a tombstone takes as much CPU time as compacting this many bytes.
 const BYTES_PER_STEP: u64 = 32;
@@ -51,8 +52,7 @@ impl TombstoneRuns {
         let earlier_steps: u64 = runs.extract_if(.., |run| run.overlaps(&new)).map(|run| run.steps).sum();
         new.steps += earlier_steps;
         runs.truncate(RUNS_MAX - 1);
-        let place = runs.partition_point(|run| run.steps >= new.steps);
-        runs.insert(place, new);
+        runs.insert(0, new);
     }
 }
 
@@ -60,7 +60,7 @@ impl RocksEngine {
     /// Compacts a few files of a range that is due. Returns whether that range is done now.
     pub(super) fn compact_due_run(&self) -> Result<bool, EngineError> {
         let may_be_due = |run: &&Run| run.steps * BYTES_PER_STEP >= COMPACTION_BYTES_MIN;
-        let runs: Vec<Run> = self.tombstone_runs.0.lock().iter().take_while(may_be_due).cloned().collect();
+        let runs: Vec<Run> = self.tombstone_runs.0.lock().iter().filter(may_be_due).cloned().collect();
         let Some(due) = runs.into_iter().find(|run| run.steps * BYTES_PER_STEP >= self.rewritten_bytes(run)) else {
             return Ok(false);
         };
@@ -68,9 +68,10 @@ impl RocksEngine {
         // A range that could not be compacted has to become due again.
         self.tombstone_runs.0.lock().retain(|run| !run.overlaps(&due));
         if let Ok(Compacted::UpTo(next)) = &compacted {
-            self.tombstone_runs.report(due.space, next.clone()..due.keys.end, due.steps);
+            self.tombstone_runs.report(due.space, next.clone()..due.keys.end.clone(), due.steps);
         }
-        Ok(compacted? == Compacted::All)
+        let is_done = compacted? == Compacted::All;
+        Ok(is_done && (due.space != Space::Rows || self.compact_keys(&due.keys.start, &due.keys.end)?))
     }
 
     /// Estimates what a compaction rewrites: the range itself, level 0, the level below it, and a file of each other level.
@@ -118,16 +119,12 @@ mod tests {
     }
 
     #[test]
-    fn the_ranges_with_the_most_steps_are_kept() {
+    fn ranges_that_are_no_longer_read_make_room() {
         let runs = TombstoneRuns::default();
-        for key in 0..1_000u32 {
-            runs.report(
-                Space::Rows,
-                key.to_be_bytes().to_vec()..(key + 1).to_be_bytes().to_vec(),
-                if key == 7 { 9 } else { 1 },
-            );
+        for key in (0..1_000u32).chain([7, 8, 7, 8]) {
+            runs.report(Space::Rows, key.to_be_bytes().to_vec()..(key + 1).to_be_bytes().to_vec(), key.into());
         }
         let runs = runs.0.lock();
-        assert_eq!((runs.len(), runs[0].steps), (RUNS_MAX, 9));
+        assert_eq!((runs.len(), runs[0].steps, runs[1].steps), (RUNS_MAX, 16, 14));
     }
 }

@@ -118,9 +118,23 @@ struct Reclaimer {
 
 impl Job for Reclaimer {
     fn step(&mut self, must_stop: &dyn Fn() -> bool) -> Result<Step> {
+        // On a nearly full disk, deleted data gets the remaining room first.
+        let served = self.serve_queue(must_stop);
+        let upkeep = self.upkeep.get_mut();
+        if !must_stop() {
+            upkeep.step(&self.reports.world.store);
+        }
+        served.and_then(|step| upkeep.take_failure().map(|()| step))
+    }
+
+    fn progress(&self) -> Option<String> {
+        left("ranges", self.reports.world.store.reclaimer().backlog().ranges)
+    }
+}
+
+impl Reclaimer {
+    fn serve_queue(&mut self, must_stop: &dyn Fn() -> bool) -> Result<Step> {
         let Reports { node, world, .. } = &*self.reports;
-        self.upkeep.borrow_mut().step(&world.store);
-        self.upkeep.borrow_mut().take_failure()?;
         // Before the node has a cluster state, the store does not know which tables are dropped.
         let Some(cluster) = node.cluster_state() else { return Ok(Step::Idle(RECLAIM_PAUSE)) };
         let (backlog, has_lost_table) = (world.store.reclaimer().backlog(), self.tables.follow(&cluster));
@@ -162,10 +176,6 @@ impl Job for Reclaimer {
             Err(error) => bail!("the disk space of deleted data cannot be reclaimed now: {error}"),
         }
         Ok(Step::Waiting(RECLAIM_PAUSE))
-    }
-
-    fn progress(&self) -> Option<String> {
-        left("ranges", self.reports.world.store.reclaimer().backlog().ranges)
     }
 }
 

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::os::unix::fs::MetadataExt;
 
-use rocksdb::ReadOptions;
+use rocksdb::{ErrorKind, ReadOptions};
 use starling_blob_files::{BLOB_FAMILY, Blob, BlobFile, Family};
 
 use crate::engine::EngineError;
@@ -61,7 +61,7 @@ impl RocksEngine {
         let Some(mut pass) = moves.pass.take().or_else(|| self.plan_pass(family, &moves.damaged, choose)) else {
             return Ok(Moved::All);
         };
-        let (mut blobs, is_last) = self.next_blobs(family, &mut pass)?;
+        let (blobs, is_last) = self.next_blobs(family, &mut pass)?;
         let disk = &self.background.disk;
         let room_bytes = if pass.has_linked_files { disk.spare_bytes() / 2 } else { disk.room_bytes() };
         if blobs.iter().map(|blob| blob.size_bytes).sum::<u64>() > room_bytes {
@@ -71,18 +71,21 @@ impl RocksEngine {
         let (mut options, mut failure) = (ReadOptions::default(), None);
         options.fill_cache(false);
         let keys = blobs.first().zip(blobs.last()).map(|(first, last)| (first.key.clone(), last.key.clone()));
-        blobs.retain(|blob| {
-            let error = match self.db.get_pinned_cf_opt(&family, &blob.key, &options) {
+        let mut readable = Vec::new();
+        for blob in blobs {
+            match self.db.get_pinned_cf_opt(&family, &blob.key, &options) {
                 // The blob of a deleted row was not checked. The compaction drops it without reading it.
-                Ok(found) => return found.is_some(),
-                Err(error) => error,
-            };
-            moves.damaged.insert(blob.file);
-            failure = Some(EngineError::Corrupt(format!("{}/{:06}.blob: {error}", self.path.display(), blob.file)));
-            false
-        });
+                Ok(found) => readable.extend(found.map(|_| blob)),
+                Err(error) if error.kind() == ErrorKind::Corruption => {
+                    moves.damaged.insert(blob.file);
+                    failure =
+                        Some(EngineError::Corrupt(format!("{}/{:06}.blob: {error}", self.path.display(), blob.file)));
+                }
+                Err(error) => return Err(engine_error(&error)),
+            }
+        }
         if let Some((first, last)) = keys
-            && !self.compact_blob_family(family, (&first, &last), &blobs)?
+            && !self.compact_blob_family(family, (&first, &last), &readable)?
         {
             return Ok(Moved::Postponed);
         }
