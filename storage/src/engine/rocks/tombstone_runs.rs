@@ -46,7 +46,7 @@ impl Run {
 }
 
 impl TombstoneRuns {
-    /// Records a cursor's range. It replaces the ranges that it overlaps, so that one long scan does not widen them for good.
+    /// Records a cursor's range. The new range replaces overlapping ranges, because a union would stay wide after one long scan.
     pub fn report(&self, space: Space, keys: Range<Vec<u8>>, steps: u64) {
         let (mut runs, mut new) = (self.0.lock(), Run { space, keys, steps });
         let earlier_steps: u64 = runs.extract_if(.., |run| run.overlaps(&new)).map(|run| run.steps).sum();

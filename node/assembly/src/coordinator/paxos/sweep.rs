@@ -111,7 +111,7 @@ impl Sweep {
         let issued_s = |origin| coordinator.context.clock.stamp_time.issued_s(origin);
         let oldest_s = coordinator.locks.oldest_origin(table.table.id).map_or(now_s, issued_s).min(now_s);
         let replicas_since = cluster.table_ranges(table.table.id)?.history.last_change();
-        // This comes after the look at the locks, so that it has each proposal that was no longer being written then.
+        // Take the tokens after reading the locks. A proposal whose write ends in between would otherwise be missed.
         let tokens = unfinished.and_then(|unfinished| {
             let written = coordinator.context.store.take_written_tokens(table.companion(Companion::Paxos)?)?;
             Some(if Flaw::SweepForgetsUnfinished.is_planted() { written } else { &written | &unfinished })
