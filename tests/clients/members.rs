@@ -5,7 +5,7 @@ use std::fs::{self, File};
 use super::python::{CASSANDRA, in_folder};
 use crate::harness::installed;
 use crate::harness::process::{self, Running};
-use crate::harness::{Cluster, Exposition, admin_ok, wait_until};
+use crate::harness::{Cluster, Exposition, admin_ok, preload, wait_until};
 
 /// While this file exists, the driver retries only the writes that a node has refused.
 const STRICT: &str = "strict";
@@ -66,7 +66,13 @@ fn python_cassandra_driver_while_three_nodes_become_six_and_three_again() {
 #[test]
 fn python_cassandra_driver_during_rolling_restarts() {
     let restarts = crate::faults::rounds(3, 100);
-    let mut cluster = Cluster::of("python-restarts", 3);
+    let mut cluster = Cluster::of("python-restarts", 1);
+    let library = preload::compile(&cluster, "late_shutdown");
+    for _ in 0..2 {
+        let mut node = cluster.prepare(&[]);
+        node.set_environment("LD_PRELOAD", library.to_str().unwrap());
+        cluster.add_prepared(node);
+    }
     let Some(load) = Load::start(&cluster, "python-restarts") else { return };
     for number in (0..3).cycle().take(restarts) {
         cluster.node(number).stop();

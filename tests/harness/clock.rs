@@ -1,10 +1,9 @@
 //! Sets the wall clocks of nodes ahead, and back.
 
 use std::fs;
-use std::path::{Path, PathBuf};
-use std::process::Command;
+use std::path::PathBuf;
 
-use super::{Cluster, Node};
+use super::{Cluster, Node, preload};
 
 /// A clock that some nodes of a cluster share. It is right until [`WrongClock::set_ahead`] is called.
 pub struct WrongClock {
@@ -16,10 +15,7 @@ pub struct WrongClock {
 impl WrongClock {
     /// Compiles the library that changes the clock.
     pub fn new(cluster: &Cluster) -> WrongClock {
-        let library = cluster.folder().join("clock_ahead.so");
-        let source = Path::new(&std::env::var_os("CARGO_MANIFEST_DIR").unwrap()).join("tests/harness/clock_ahead.c");
-        let compiled = Command::new("cc").args(["-shared", "-fPIC", "-o"]).arg(&library).arg(source).status().unwrap();
-        assert!(compiled.success(), "cc: {compiled}");
+        let library = preload::compile(cluster, "clock_ahead");
         WrongClock { library, switch: cluster.folder().join("ahead") }
     }
 

@@ -9,6 +9,7 @@ pub mod clock;
 mod exposition;
 pub mod namespace;
 mod node;
+pub mod preload;
 pub mod process;
 mod recording;
 pub mod responses;

@@ -59,6 +59,8 @@ pub(super) enum LastRequests {
     Refuse,
     /// As `Refuse`, but the connection [ends with UNPREPARED](Reader::ends_with_unprepared).
     RefuseForJava,
+    /// As `RefuseForJava` from protocol version 5 on. Before that, the driver cannot prepare a statement again after a USE.
+    RefuseForPython,
     /// They are refused with UNAVAILABLE, because the Node.js driver retries only idempotent requests after IS_BOOTSTRAPPING. The
     /// connection [ends with UNPREPARED](Reader::ends_with_unprepared).
     RefuseForNodeJs,
@@ -72,6 +74,7 @@ impl LastRequests {
     pub(super) fn for_driver(name: &str) -> Self {
         match name.to_ascii_lowercase() {
             name if name.contains("java driver") => LastRequests::RefuseForJava,
+            name if name.contains("python driver") => LastRequests::RefuseForPython,
             name if name.contains("node.js") => LastRequests::RefuseForNodeJs,
             name if name.contains("gocql") => LastRequests::Execute,
             _ => LastRequests::Refuse,
@@ -171,7 +174,7 @@ impl Reader {
             LastRequests::Execute => true,
             // The Node.js driver does not retry a PREPARE that was refused.
             LastRequests::RefuseForNodeJs => matches!(request, Request::Prepare { .. }) && !self.is_ending,
-            LastRequests::Refuse | LastRequests::RefuseForJava => false,
+            LastRequests::Refuse | LastRequests::RefuseForJava | LastRequests::RefuseForPython => false,
         };
         !is_exempt && requests::is_for_node(request) && self.server.is_closed()
     }
@@ -196,10 +199,15 @@ impl Reader {
     /// Whether requests with a prepared statement are now refused with UNPREPARED, and a PREPARE gets no response.
     ///
     /// After any other refusal, the retry may succeed before the driver has noticed the end of this connection. The application's
-    /// next request may then be sent here, and fail. After UNPREPARED, the Java and Node.js drivers send a PREPARE on this
+    /// next request may then be sent here, and fail. After UNPREPARED, the Java, Node.js and Python drivers send a PREPARE on this
     /// connection, and try another node only when that PREPARE fails with the connection.
     fn ends_with_unprepared(&self) -> bool {
-        self.is_ending && matches!(self.last_requests, LastRequests::RefuseForJava | LastRequests::RefuseForNodeJs)
+        self.is_ending
+            && match self.last_requests {
+                LastRequests::RefuseForJava | LastRequests::RefuseForNodeJs => true,
+                LastRequests::RefuseForPython => self.version >= Some(5),
+                LastRequests::Refuse | LastRequests::Execute => false,
+            }
     }
 
     /// Answers every request that has arrived, and ends the connection.
