@@ -103,6 +103,11 @@ impl Latencies {
             && spare.mean_us > asked.mean_us / FASTER_TIMES
     }
 
+    /// Whether a replica has long had a read, since `since_us`, and has answered no other read lately.
+    pub(super) fn is_silent(&self, host: HostId, since_us: u64, now_us: u64) -> bool {
+        now_us >= self.estimates.get(&host).map_or(since_us, |estimate| estimate.answered_us.max(since_us)) + SILENT_US
+    }
+
     /// Whether one more speculative read may be sent; it then counts as sent.
     pub fn may_speculate(&mut self) -> bool {
         self.speculation.take()

@@ -94,6 +94,10 @@ struct Contact {
 }
 
 impl Contact {
+    fn is_open(&self) -> bool {
+        matches!(self.state, ContactState::Asked { .. } | ContactState::Behind { .. })
+    }
+
     fn has_sent_data(&self) -> bool {
         matches!(self.state, ContactState::Replied(Received::Data(_) | Received::LiveData(_)))
     }
@@ -288,12 +292,23 @@ impl ReadCoordination {
             self.speculate_ms = self.speculate_next_ms(now);
             return;
         }
-        let is_open = |c: &&Contact| matches!(c.state, ContactState::Asked { .. } | ContactState::Behind { .. });
-        let slow: Vec<u16> = self.contacts.iter().filter(is_open).map(|c| c.replica.datacenter).collect();
+        let slow: Vec<u16> = self.contacts.iter().filter(|c| c.is_open()).map(|c| c.replica.datacenter).collect();
         if self.turn_to_spare(now, |spare| slow.contains(&spare), orders) {
             self.speculated += 1;
         }
         self.speculate_ms = self.speculate_next_ms(now);
+    }
+
+    /// Whether a spare could answer in place of a replica that has not answered yet.
+    fn has_useful_spare(&self) -> bool {
+        let helps =
+            |spare: &Replica| self.contacts.iter().any(|c| c.is_open() && c.replica.datacenter == spare.datacenter);
+        !matches!(self.requirement.scope(), Scope::Each(_)) || self.spares.iter().any(helps)
+    }
+
+    /// Whether a replica hangs. The read then goes round it even if the budget for speculative reads is used up.
+    fn waits_for_silent(&self, now: Instant, latencies: &Latencies) -> bool {
+        self.contacts.iter().any(|c| matches!(c.state, ContactState::Asked { since_us } if latencies.is_silent(c.replica.host, since_us, now.us)))
     }
 
     /// Whether the replicas that have not answered yet are only busy, like the next spare.
@@ -438,7 +453,9 @@ impl ReadCoordination {
             let is_repair = matches!(self.round, Round::Repair { .. });
             if !is_repair && self.follows_latency && self.are_all_busy(now, latencies) {
                 self.speculate_ms = Some(now.ms() + BUSY_MS);
-            } else if is_repair || latencies.may_speculate() {
+            } else if is_repair
+                || self.has_useful_spare() && (self.waits_for_silent(now, latencies) || latencies.may_speculate())
+            {
                 self.speculate(now, orders);
             } else {
                 self.speculate_ms = self.speculate_next_ms(now);

@@ -49,3 +49,18 @@ fn an_answer_to_another_read_shows_that_a_replica_does_not_hang() {
     assert_eq!(reading.time(800), None);
     assert_eq!(reading.asked(), [1]);
 }
+
+#[test]
+fn a_read_goes_round_a_silent_replica_although_the_budget_is_used_up() {
+    let mut reading = Reading::start(&Layout::new(&[3]), ConsistencyLevel::One, 0, one_partition()).unwrap();
+    while reading.latencies.may_speculate() {}
+    assert_eq!((0..1_000).find(|&now_ms| reading.time(now_ms).is_none() && reading.asked().len() == 2), Some(510));
+}
+
+#[test]
+fn a_read_that_no_spare_can_help_takes_nothing_from_the_budget() {
+    let mut reading = Reading::start(&Layout::new(&[3, 1]), ConsistencyLevel::EachQuorum, 0, one_partition()).unwrap();
+    (0..2).for_each(|replica| assert_eq!(reading.answer(0, replica, &holding(9)), None));
+    (0..400).for_each(|now_ms| assert_eq!(reading.time(now_ms), None));
+    assert!((0..1_000).all(|_| reading.latencies.may_speculate()));
+}
