@@ -2,7 +2,7 @@
 //! and operators see that background work waits for them.
 
 use std::collections::BTreeMap;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use parking_lot::RwLock;
 use starling_message::ReplicaFailure;
@@ -39,6 +39,8 @@ pub(crate) struct Troubles {
     present: RwLock<BTreeMap<HostId, Trouble>>,
     /// The last time at which each node had a trouble that concerns this node.
     last_us: RwLock<BTreeMap<HostId, u64>>,
+    /// Whether `present` has a node that is up. Requests can skip its lock otherwise.
+    has_live_node: AtomicBool,
 }
 
 impl Troubles {
@@ -73,6 +75,7 @@ impl Troubles {
         let own = present.iter().filter(|(_, trouble)| !matches!(trouble, Trouble::SilentTo(_)));
         last_us.extend(own.map(|(host, _)| *host).chain(joining).map(|host| (host, now_us)));
         last_us.retain(|_, at_us| now_us < *at_us + AVOID_US);
+        self.has_live_node.store(present.values().any(|trouble| *trouble != Trouble::Down), Ordering::Relaxed);
         *self.present.write() = present;
     }
 
@@ -82,6 +85,11 @@ impl Troubles {
 
     pub fn is_silent(&self, host: HostId) -> bool {
         self.present.read().get(&host) == Some(&Trouble::Silent)
+    }
+
+    /// Whether a live node can be relied on to forward a write to the other replicas of its datacenter.
+    pub fn can_forward(&self, host: HostId) -> bool {
+        !self.has_live_node.load(Ordering::Relaxed) || !self.present.read().contains_key(&host)
     }
 
     /// Sorts the more reliable nodes first.

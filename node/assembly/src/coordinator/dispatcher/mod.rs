@@ -162,8 +162,20 @@ impl Dispatcher {
         self.context.traces.on_orders(&*self.context, operation, &orders);
         let is_remote = |order: &mut Order| order.to != coordinator && !matches!(order.work, Work::Hint { .. });
         for Order { to, leg, fence, work } in orders.extract_if(.., is_remote) {
+            let reply_to = ReplyTo { operation, leg };
+            let send = |to, request| {
+                self.context.send(Destination::Host(to), PeerMessage::Request { coordinator, reply_to, fence, request })
+            };
             let request = match work {
-                Work::Mutate { encoded, forward_to, .. } => {
+                Work::Mutate { encoded, mut forward_to, .. } => {
+                    if !forward_to.is_empty() && !self.context.troubles.can_forward(to) {
+                        for other in forward_to.drain(..) {
+                            send(
+                                other,
+                                ReplicaRequest::Mutate { mutation: Payload(encoded.clone()), forward_to: Vec::new() },
+                            );
+                        }
+                    }
                     ReplicaRequest::Mutate { mutation: Payload(encoded), forward_to }
                 }
                 Work::Read { command, digest_only, live_only } => {
@@ -183,8 +195,7 @@ impl Dispatcher {
                 }
                 Work::Hint { .. } => continue,
             };
-            let reply_to = ReplyTo { operation, leg };
-            self.context.send(Destination::Host(to), PeerMessage::Request { coordinator, reply_to, fence, request });
+            send(to, request);
         }
         if !orders.is_empty() {
             self.parts.anti_entropy.note_foreground();

@@ -2,9 +2,9 @@
 
 use starling_ring::ConsistencyLevel::Any;
 use starling_simulation::transactions::model::Operation::{Insert, Read};
-use starling_simulation::transactions::{Request, Script, Treatment};
+use starling_simulation::transactions::{Layout, Request, Script, Treatment};
 
-use super::{cluster, on_key};
+use super::{cluster, cql, dropping, on_key};
 
 /// Much longer than the simulated disks and clients take, in microseconds.
 const ROUND_TRIP_US: u64 = 80_000;
@@ -32,4 +32,15 @@ fn an_uncontended_write_takes_two_round_trips_and_a_serial_read_one() {
         assert_eq!(round_trips(&mut script, node, on_key(Read)), 1, "a read after a false condition");
     }
     script.finish();
+}
+
+#[test]
+fn a_write_to_another_datacenter_does_not_wait_for_a_silent_replica_to_forward_it() {
+    let mut script = Script::new(Layout { has_remote_node: true, ..Layout::of(4) });
+    assert!(script.ask(0, cql("CREATE TABLE sim.t (p int PRIMARY KEY)")).is_success());
+    script.intercept(dropping(|message| (message.from, message.to) == (3, 1)));
+    script.run_for(10_000);
+    for key in 0..20 {
+        assert_eq!(round_trips(&mut script, 3, cql(&format!("INSERT INTO sim.t (p) VALUES ({key})"))), 0);
+    }
 }
