@@ -32,6 +32,8 @@ pub struct ClientCall {
     pub trace: Option<TraceKey>,
     /// The timestamp that the driver has sent with a write.
     pub driver_timestamp_us: Option<i64>,
+    /// Whether all its timestamps are from USING TIMESTAMP. They may equal the driver's or the server's timestamp by chance.
+    pub chooses_timestamps: bool,
     /// An upper bound of the timestamps that the client has seen, if those are too far ahead for this node's clock.
     pub seen_until: Option<u64>,
 }
@@ -58,6 +60,7 @@ impl ClientCall {
             statement: None,
             trace: None,
             driver_timestamp_us: None,
+            chooses_timestamps: false,
             seen_until: None,
         }
     }
@@ -75,6 +78,7 @@ impl ClientCall {
             statement: None,
             trace: None,
             driver_timestamp_us: None,
+            chooses_timestamps: false,
             seen_until: None,
         }
     }
@@ -92,6 +96,7 @@ impl ClientCall {
             statement: None,
             trace: None,
             driver_timestamp_us: None,
+            chooses_timestamps: false,
             seen_until: None,
         }
     }

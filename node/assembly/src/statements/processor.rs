@@ -195,6 +195,11 @@ impl QueryProcessor {
         }
         let context = self.bind_context(&parameters, prepared.writes())?;
         let values = std::mem::replace(&mut parameters.values, BoundValues::NONE);
+        call.chooses_timestamps = prepared.writes()
+            && match &values {
+                BoundValues::Positional(values) => prepared.chooses_timestamps(values.iter()),
+                BoundValues::Named(values) => prepared.chooses_timestamps(values.iter().map(|(_, value)| value)),
+            };
         let bound = prepared.bind(values, &context)?;
         call.operation = OperationKind::of(&bound, prepared.is_batch());
         if let Some(explain) = prepared.explain {
@@ -379,6 +384,7 @@ impl QueryProcessor {
         }
         let table = parts.first().and_then(|(prepared, _)| prepared.first_user_table());
         call.statement = first.zip(table).map(|(first, table)| counters.of_batch(&first, table));
+        call.chooses_timestamps = parts.iter().all(|(prepared, values)| prepared.chooses_timestamps(values.iter()));
         let context = self.bind_context(parameters, true)?;
         let parts = parts.iter().map(|(prepared, values)| (&**prepared, values.clone())).collect();
         let operation = plan::bind_batch(kind, parts, &context)?;

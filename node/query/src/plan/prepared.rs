@@ -218,6 +218,14 @@ impl Prepared {
         matches!(self.plan, Plan::Batch(_))
     }
 
+    /// Whether all its writes are certain to get their timestamps from USING TIMESTAMP.
+    #[doc(hidden)]
+    pub fn chooses_timestamps<'a>(&self, mut values: impl Iterator<Item = &'a BoundValue>) -> bool {
+        let has_clauses = matches!(&self.plan, Plan::Batch(batch) if batch.attributes.timestamp.is_some())
+            || self.plan.modifications().iter().all(|part| part.attributes.timestamp.is_some());
+        has_clauses && !values.any(|value| matches!(value, BoundValue::Unset))
+    }
+
     /// Whether the statement, or one in the batch, has an IF clause.
     pub fn is_conditional(&self) -> bool {
         self.is_conditional

@@ -40,6 +40,8 @@ const MANY_ROWS: usize = 1_000;
 /// The timestamps of a write that may be lifted.
 #[derive(Clone, Copy)]
 pub(super) enum Liftable {
+    /// All timestamps are from USING TIMESTAMP.
+    None,
     /// The stamp, and this timestamp of the driver. A timestamp from USING TIMESTAMP stays.
     Defaults(Option<i64>),
     /// All timestamps, as of the entries of views.
@@ -289,6 +291,10 @@ impl Lookup {
         let skew_us = context.config.settings.max_clock_skew.ms * 1_000;
         let reachable_us = timestamp_us(since.map_or(context.clock.reachable(), |since| since + skew_us));
         let lifted: Vec<i64> = match self.write.0.liftable {
+            Liftable::None => {
+                self.conflicts.retain(|_, stored_us| *stored_us > reachable_us);
+                Vec::new()
+            }
             Liftable::All => self.conflicts.keys().copied().collect(),
             Liftable::Defaults(driver_us) => {
                 let stamp_us = timestamp_us(self.part.mutation.issue_stamp);

@@ -89,7 +89,8 @@ impl Coordinator {
             None => self.begin_write(cluster, call, write, level, now_us, Origin::Client(level)),
             Some(until) => {
                 let deadline_ms = now_us / 1_000 + self.context.config.settings.write_request_timeout.ms;
-                let liftable = Liftable::Defaults(call.driver_timestamp_us);
+                let liftable =
+                    if call.chooses_timestamps { Liftable::None } else { Liftable::Defaults(call.driver_timestamp_us) };
                 self.write_over_future_data(
                     cluster,
                     call,

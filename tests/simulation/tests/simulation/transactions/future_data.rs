@@ -85,6 +85,8 @@ fn each_form_of_write_wins_and_other_rows_get_the_present_time() {
         let now_us = script.now_us();
         let explicit = |c| cql(&format!("UPDATE sim.t USING TIMESTAMP {now_us} SET v = 3 WHERE p = 0 AND c = {c}"));
         assert!(has_error(&script.ask(0, explicit(1)), "while a clock was ahead"));
+        let same_as_driver = Request { timestamp_us: Some(now_us), ..explicit(1) };
+        assert!(has_error(&script.ask(0, same_as_driver), "while a clock was ahead"));
         assert_eq!(script.ask(0, explicit(2)), Reply::Done);
     }
 }
