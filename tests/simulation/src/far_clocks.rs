@@ -14,6 +14,8 @@ use crate::world::{Event, Phase, World};
 const DAY_S: i64 = 86_400;
 /// The leads that are too long to wait for, in seconds.
 const FAR_LEADS_S: [i64; 2] = [3_600, 365 * DAY_S];
+/// How long the request of a driver with a former time may take to arrive, by the manual, in microseconds.
+const REQUEST_AGE_US: i64 = 15_000_000;
 /// Interval between two polls of a survey, in microseconds.
 pub const POLL_US: u64 = 100_000;
 /// Range of the operator's pause between two commands, in microseconds.
@@ -91,16 +93,26 @@ impl World {
         outcome
     }
 
+    /// Whether a driver could send this timestamp if its clock were as far behind as this seed's wrong clocks. After their correction, the
+    /// manual lets such a driver win over earlier writes.
+    fn shows_clocks_behind(&self, timestamp_us: i64) -> bool {
+        let behind_us = self.shape.mix.as_ref().map_or(0, |mix| -mix.clock_error_s * 1_000_000);
+        let (age_us, skew_us) =
+            (EPOCH_US + self.now() as i64 - timestamp_us, self.machines[0].max_clock_skew_us() as i64);
+        behind_us > skew_us && age_us > skew_us && (-skew_us..=REQUEST_AGE_US + skew_us).contains(&(age_us - behind_us))
+    }
+
     /// Moves a request's timestamp into its statement, if the coordinator may replace a driver's timestamp by design. Most oracles rely on
     /// the timestamp.
     pub(crate) fn with_kept_timestamp(&self, coordinator: &Life, mut request: ClientRequest) -> ClientRequest {
         let clock = coordinator.node.clock();
         let is_ahead = clock.now_us() > EPOCH_US + (self.now() + self.machines[0].max_clock_skew_us() / 2) as i64;
-        if (self.has_far_clocks() && clock.stamp_lead_us() > 0
+        let may_replace = self.has_far_clocks() && clock.stamp_lead_us() > 0
             || clock.reads_before_writes()
-            || is_ahead && clock.may_mistake_drivers_timestamps())
-            && let ClientRequest::Query { text, parameters } = &mut request
-            && let Some(timestamp_us) = parameters.timestamp_us.take()
+            || is_ahead && clock.may_mistake_drivers_timestamps();
+        if let ClientRequest::Query { text, parameters } = &mut request
+            && let Some(timestamp_us) =
+                parameters.timestamp_us.take_if(|at_us| may_replace || self.shows_clocks_behind(*at_us))
         {
             *text = using_timestamp(text, timestamp_us);
         }
