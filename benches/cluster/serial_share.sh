@@ -26,7 +26,7 @@ perf script -i "$folder/perf.data" --no-inline -F comm,tid,ip,sym | awk -v peers
     for (frame = 2; frame <= NF; frame++) {
         if ($frame ~ /quinn::endpoint::EndpointDriver/) { share["the socket"]++; break }
         if ($frame ~ /quinn::connection::ConnectionDriver/) { share["a QUIC connection"] += 1 / peers; break }
-        if ($frame ~ /starling_links::connection.*(read_lane|deliver_some|LaneTask>?::read)/) { share["a reader of a link"] += 1 / peers; break }
+        if ($frame ~ /starling_links::(connection|delivery).*(read_lane|deliver_some|LaneTask>?::read)/) { share["a reader of a link"] += 1 / peers; break }
     }
     if ($0 ~ /rocksdb::DBImpl::Write(Group)?ToWAL/) share["the commit log"]++
 } END { for (name in share) printf "%5.1f%% %s\n", 100 * share[name] / NR, name }' | sort -rn | awk '$2 != "thread" || ++threads <= 3'

@@ -1,10 +1,9 @@
-//! One connection to another node: connecting or accepting, the exchange of greetings on each lane, and receiving
-//! messages.
+//! One connection to another node: connecting or accepting, and the exchange of greetings on each lane.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
 use rustls::pki_types::CertificateDer;
@@ -15,20 +14,13 @@ use starling_settings::InternodeCompression;
 use tokio::task::JoinSet;
 use uuid::Uuid;
 
-use super::compression::LaneReader;
+use super::Links;
 use super::hello::{self, Greeting};
 use super::lane::LaneQueue;
 use super::node_certificate::NodeCertificate;
 use super::tls::{CERTIFICATE_NAME, newest_format};
-use super::{Inbox, Links};
 use crate::{wakeups, writers};
 
-/// Number of messages that a lane delivers between two looks at the time. Each may read many rows. 8 to 32.
-const MESSAGES_PER_LOOK: u32 = 16;
-/// Time after which a lane's turn ends. Chunks that have come are read without a pause, so an overloaded lane would keep
-/// its thread, also from the task that sends its answers. Longer than a client's turn, so that what other nodes have begun goes before
-/// new requests: with equal turns, goodput was half of the peak. 2 to 10 ms.
-const TURN: Duration = Duration::from_millis(2);
 /// Time within which another node must complete its handshake and greeting.
 const GREETING_TIMEOUT: Duration = Duration::from_secs(2);
 /// Time without an answer after which another attempt to connect starts in parallel; it doubles with each. QUIC doubles the
@@ -36,7 +28,6 @@ const GREETING_TIMEOUT: Duration = Duration::from_secs(2);
 /// shorter time connects sooner, but sends more packets, which the socket holds for seconds while a machine that is gone does not
 /// tell its hardware address. From a round trip to `GREETING_TIMEOUT`.
 const DIAL_AGAIN_AFTER: Duration = Duration::from_millis(300);
-const READ_CHUNK_MAX_BYTES: usize = 256 << 10;
 /// The first format version whose nodes read compressed frames.
 const COMPRESSION_SINCE: u8 = 7;
 const LANES: [Lane; 3] = Lane::ALL;
@@ -357,38 +348,6 @@ impl Links {
             writers::spawn(&self.runtime, Box::pin(LaneTask::new(self, &link).write(lane, send)));
             tokio::spawn(LaneTask::new(self, &link).read(recv));
         }
-    }
-
-    async fn read_lane(&self, from: HostId, mut stream: quinn::RecvStream) -> Result<()> {
-        let (mut reader, mut worked) = (LaneReader::default(), Duration::ZERO);
-        while let Some(chunk) = stream.read_chunk(READ_CHUNK_MAX_BYTES, true).await? {
-            reader.add(&chunk.bytes);
-            let Some(inbox) = self.inbox() else { bail!("shutting down") };
-            let mut has_more = true;
-            while has_more {
-                let began = Instant::now();
-                has_more = self.deliver_some(&*inbox, from, &mut reader)?;
-                worked += began.elapsed();
-                if worked >= TURN {
-                    worked = Duration::ZERO;
-                    tokio::task::yield_now().await;
-                }
-            }
-            reader.shrink();
-        }
-        Ok(())
-    }
-
-    /// Delivers the first messages that have arrived. Returns whether there may be more.
-    fn deliver_some(&self, inbox: &dyn Inbox, from: HostId, reader: &mut LaneReader) -> Result<bool> {
-        for _ in 0..MESSAGES_PER_LOOK {
-            let Some((message, size_bytes)) = reader.next_message()? else { return Ok(false) };
-            let kind = message.message.kind();
-            self.figures.received[kind].fetch_add(1, Ordering::Relaxed);
-            self.figures.received_bytes[kind].fetch_add(size_bytes as u64, Ordering::Relaxed);
-            inbox.on_peer_message(from, message);
-        }
-        Ok(true)
     }
 }
 

@@ -4,6 +4,7 @@ pub mod authority;
 mod compression;
 mod congestion;
 mod connection;
+mod delivery;
 pub mod figures;
 pub mod hello;
 pub mod lane;
@@ -96,6 +97,7 @@ pub struct Links {
     compression: Mutex<InternodeCompression>,
     runtime: Handle,
     inbox: OnceLock<Weak<dyn Inbox>>,
+    delivery_tasks: OnceLock<delivery::DeliveryTasks>,
     peers: ShardedLock<Peers>,
     handshakes: Arc<()>,
     warned: Mutex<Option<Instant>>,
@@ -124,6 +126,7 @@ impl Links {
             compression: Mutex::default(),
             runtime: Handle::current(),
             inbox: OnceLock::new(),
+            delivery_tasks: OnceLock::new(),
             peers: ShardedLock::default(),
             handshakes: Arc::new(()),
             warned: Mutex::new(None),

@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering;
 use std::task::Poll;
 use std::time::{Duration, Instant};
 
-use crate::endpoint::{Endpoint, HANG_GUARD, data, wait_until};
+use crate::endpoint::{Endpoint, HANG_GUARD, control, data, wait_until};
 
 /// There is one thread, so the test sees what was delivered in each turn.
 #[tokio::test]
@@ -49,4 +49,26 @@ async fn a_compressed_lane_keeps_up_with_a_task_that_is_always_ready() {
     }));
     let compressed_bytes = busy_task.await.unwrap();
     assert!(compressed_bytes >= MESSAGE_BYTES as u64, "only {compressed_bytes} bytes are compressed");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+async fn with_many_cores_a_lane_that_is_behind_shares_its_answers_with_further_tasks() {
+    const MESSAGES: u64 = 1_000;
+    for (cores, is_shared) in [(2, false), (16, true)] {
+        let folder = tempfile::tempdir().unwrap();
+        let [a, b] = [1, 2].map(|number| Endpoint::open(number, &folder.path().join("ca")));
+        a.learn(b.host_id, b.address);
+        b.links.set_cores(cores);
+        b.set_work_time(Duration::from_micros(200));
+        (0..MESSAGES)
+            .flat_map(|number| [data(number, 150), control(MESSAGES + number)])
+            .for_each(|message| a.send(b.host_id, message));
+        wait_until("all messages have arrived", || b.count() as u64 == 2 * MESSAGES && b.links.delivery_tasks() == 0)
+            .await;
+        let (mut answers, others): (Vec<u64>, Vec<u64>) =
+            b.arrived().iter().map(|(_, message)| message.stamp).partition(|stamp| *stamp < MESSAGES);
+        assert_eq!((answers.is_sorted(), others.is_sorted()), (!is_shared, true));
+        answers.sort_unstable();
+        assert!(answers.into_iter().eq(0..MESSAGES));
+    }
 }

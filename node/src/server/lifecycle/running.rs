@@ -83,6 +83,7 @@ pub async fn start_node(settings: Settings) -> Result<Running> {
     };
     let links = Links::bind(internode, greeting, &settings.server_encryption_options)?;
     links.set_compression(settings.internode_compression);
+    links.set_cores(available_processors());
     let mode = match settings.commitlog_sync {
         CommitlogSync::Batch => SyncMode::Batch,
         CommitlogSync::Periodic => SyncMode::Periodic { interval_ms: settings.commitlog_sync_period.ms },

@@ -43,6 +43,11 @@ pub(super) fn write(page: &mut Page<'_>, links: &Links) -> fmt::Result {
     let of = |host: &String| [("peer", host.clone())];
     let open = peers.iter().map(|(host, peer)| (of(host), peer.links as u64));
     page.gauges("internode_links", "Open links by peer (a host id).", open)?;
+    page.gauge(
+        "internode_delivery_tasks",
+        "Further tasks that serve reads and answers from other nodes.",
+        links.delivery_tasks() as u64,
+    )?;
     let round_trips = peers.iter().map(|(host, peer)| (of(host), peer.round_trip.as_secs_f64()));
     page.gauges("internode_round_trip_seconds", "Round trip time as the link measures it.", round_trips)?;
     let lanes = peers.iter().flat_map(|(host, peer)| {
