@@ -283,6 +283,7 @@ fn every_limit_is_watched() {
         "disk_read_threads_busy",
         "engine_block_cache_bytes",
         "engine_row_cache_bytes",
+        "engine_tombstone_runs",
         "engine_trash_bytes",
         "native_large_requests",
         "prepared_statements",

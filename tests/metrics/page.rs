@@ -22,6 +22,7 @@ pub const BOUNDED: &[&str] = &[
     "disk_read_threads_busy",
     "engine_block_cache_bytes",
     "engine_row_cache_bytes",
+    "engine_tombstone_runs",
     "engine_trash_bytes",
     "fold_queue",
     "hints_bytes",

@@ -93,6 +93,10 @@ impl Engine for CachingEngine {
         self.engine.release_logs()
     }
 
+    fn tombstone_runs(&self) -> (usize, usize) {
+        self.engine.tombstone_runs()
+    }
+
     fn compact_tombstone_run(&self) -> Result<bool, EngineError> {
         self.engine.compact_tombstone_run()
     }

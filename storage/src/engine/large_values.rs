@@ -51,6 +51,9 @@ pub trait LargeValues {
     /// Turns the deleted and overwritten values of the keys `start..end` into garbage. Returns false if the disk has no room for that.
     fn compact_keys(&self, start: &[u8], end: &[u8]) -> Result<bool, EngineError>;
 
+    /// Fails if a collection had to leave a file because of a damaged value.
+    fn check_files(&self) -> Result<(), EngineError>;
+
     /// Frees the space of garbage. Returns false if that was stopped, or if the disk has no room for it.
     fn collect(&self, collection: Collection, must_stop: &dyn Fn() -> bool) -> Result<bool, EngineError>;
 }

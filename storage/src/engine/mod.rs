@@ -338,6 +338,12 @@ pub trait Engine: Send + Sync {
         Ok(())
     }
 
+    /// The number of key ranges in which cursors have stepped over many deleted keys, and its limit.
+    #[doc(hidden)]
+    fn tombstone_runs(&self) -> (usize, usize) {
+        (0, 0)
+    }
+
     /// Compacts a few files in which cursors keep stepping over deleted keys, if that is worth it. Returns whether it has finished a range.
     #[doc(hidden)]
     fn compact_tombstone_run(&self) -> Result<bool, EngineError> {

@@ -391,6 +391,10 @@ impl Engine for RocksEngine {
         self.flush_small_spaces_if_logs_are_stale()
     }
 
+    fn tombstone_runs(&self) -> (usize, usize) {
+        self.tombstone_runs.depth()
+    }
+
     fn compact_tombstone_run(&self) -> Result<bool, EngineError> {
         self.compact_due_run()
     }

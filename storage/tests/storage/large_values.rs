@@ -348,6 +348,7 @@ fn a_damaged_blob_is_named_and_stops_neither_writes_nor_the_collection() {
     let error = store.reclaimer().reclaim_queued(false, &|| false).unwrap_err().to_string();
     assert!(error.contains(&name), "{error}");
     assert_eq!(store.reclaimer().reclaim_queued(false, &|| false), Ok(true));
+    assert!(store.reclaimer().check_reclaimed(TABLE).unwrap_err().to_string().contains(&name));
     write(&store, TABLE, 7, value_row(1, 2, 1, VALUE_BYTES));
     assert!(store.engine().get(Space::Rows, &row_key(0)).is_err());
 }

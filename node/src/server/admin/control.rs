@@ -63,12 +63,16 @@ fn compact(reports: &Reports, query: Option<&str>) -> Result<Value, Refused> {
         .iter()
         .try_for_each(|table| store.reclaimer().reclaim_space(table.table, Token::MIN, Token::MAX))
         .map_err(failed)?;
+    let compacted = Vec::from_iter(tables.iter().map(|table| table.table));
     let operation = reports.world.operations.begin(reports.node.host_id(), "compaction", move |_| {
         let ranges = store.reclaimer().backlog().ranges;
-        Report {
-            outcome: if ranges == 0 { Outcome::Done } else { Outcome::Running },
-            progress: json!({ "ranges_left": ranges }),
-        }
+        let check = || compacted.iter().try_for_each(|table| store.reclaimer().check_reclaimed(*table));
+        let outcome = match (ranges == 0).then(check) {
+            None => Outcome::Running,
+            Some(Ok(())) => Outcome::Done,
+            Some(Err(error)) => Outcome::Failed(error.to_string()),
+        };
+        Report { outcome, progress: json!({ "ranges_left": ranges }) }
     });
     Ok(json!({ "operation": operation.to_string(), "tables": tables.len() }))
 }

@@ -46,6 +46,10 @@ impl Run {
 }
 
 impl TombstoneRuns {
+    pub fn depth(&self) -> (usize, usize) {
+        (self.0.lock().len(), RUNS_MAX)
+    }
+
     /// Records a cursor's range. The new range replaces overlapping ranges, because a union would stay wide after one long scan.
     pub fn report(&self, space: Space, keys: Range<Vec<u8>>, steps: u64) {
         let (mut runs, mut new) = (self.0.lock(), Run { space, keys, steps });

@@ -93,6 +93,16 @@ impl Reclaimer {
         Ok(())
     }
 
+    /// Fails if a damaged blob file may have kept deleted values of a table from being removed.
+    #[doc(hidden)]
+    pub fn check_reclaimed(&self, table: TableRef) -> Result<(), EngineError> {
+        self.shared
+            .engine
+            .large_values()
+            .filter(|large| large.has_table(table.id))
+            .map_or(Ok(()), |large| large.check_files())
+    }
+
     /// Estimated size of a table in files, deleted data included, in bytes.
     pub fn table_file_bytes(&self, table: TableRef) -> u64 {
         self.file_bytes_of(&Request::whole(Kind::Mixed, table)) + self.shared.large_value_bytes(table)

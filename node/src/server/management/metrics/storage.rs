@@ -56,6 +56,12 @@ fn write_upkeep(page: &mut Page<'_>, store: &Store) -> fmt::Result {
     page.bounded("fold_queue", "Keys with many fragments that wait to be folded.", Depth::new(waiting, limit))?;
     let (bytes, limit) = store.dead_runs_bytes();
     page.bounded("dead_runs_bytes", "Runs of deleted rows that reads skip.", Depth::new(bytes, limit))?;
+    let (runs, limit) = store.engine().tombstone_runs();
+    page.bounded(
+        "engine_tombstone_runs",
+        "Key ranges in which reads step over many deleted keys.",
+        Depth::new(runs, limit),
+    )?;
     let backlog = store.reclaimer().backlog();
     let backlog = Depth::new(backlog.ranges, backlog.ranges_max);
     page.bounded("reclaim_queue", "Key ranges whose deleted data is still on the disk.", backlog)?;

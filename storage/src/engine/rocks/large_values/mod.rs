@@ -96,6 +96,10 @@ impl RocksEngine {
 }
 
 impl LargeValues for RocksEngine {
+    fn check_files(&self) -> Result<(), EngineError> {
+        self.check_blob_files()
+    }
+
     fn enable(&self) {
         self.separation.is_enabled.store(true, Ordering::Relaxed);
     }
