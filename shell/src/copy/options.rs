@@ -13,7 +13,7 @@ use crate::values::{DateOrder, Spelling, boolean, check_format};
 const FOR_BOTH: &str = "BOOLSTYLE DATETIMEFORMAT DECIMALSEP DELIMITER ENCODING ESCAPE FORMAT HEADER KEEPTIMES MAXATTEMPTS \
     MAXREQUESTS NULL QUOTE REQUESTTIMEOUT RESUME SPREADSHEET";
 const FOR_IMPORT: &str = "CHUNKSIZE CREATE DATEORDER ERRFILE INGESTRATE MAXBATCHSIZE MAXINSERTERRORS MAXPARSEERRORS MAXROWS SKIPCOLS \
-    SKIPNULLS SKIPROWS THOUSANDSSEP TTL UNESCAPE";
+    SHORTROWS SKIPNULLS SKIPROWS THOUSANDSSEP TTL UNESCAPE";
 const FOR_EXPORT: &str = "BEGINTOKEN ENDTOKEN GZIP MAXOUTPUTSIZE PAGESIZE PAGETIMEOUT";
 /// These can also be set for one column, as in `DECIMALSEP(price) = ','`.
 pub(super) const FOR_COLUMNS: [&str; 5] = ["BOOLSTYLE", "DATEORDER", "DATETIMEFORMAT", "DECIMALSEP", "THOUSANDSSEP"];
@@ -60,11 +60,17 @@ pub(super) struct Options {
     pub skipped_rows: u64,
     pub skipped_columns: Vec<String>,
     pub skips_nulls: bool,
+    pub allows_short_rows: Option<bool>,
     pub ttl: Option<i32>,
     pub begin_token: Option<i64>,
     pub end_token: Option<i64>,
     pub file_rows_max: Option<u64>,
     pub page_rows: Option<u64>,
+}
+
+/// A timeout of at most a day, in milliseconds.
+fn timeout_ms(seconds: u64) -> u64 {
+    seconds.min(86_400) * 1_000
 }
 
 impl Options {
@@ -186,9 +192,7 @@ impl Options {
             "resume" => self.resumes = flag()?,
             "maxattempts" => self.attempts_max = positive()?,
             "maxrequests" => self.requests_max = positive()?,
-            "requesttimeout" | "pagetimeout" => {
-                self.timeout_ms = positive()?.map(|seconds| seconds.min(86_400) * 1_000)
-            }
+            "requesttimeout" | "pagetimeout" => self.timeout_ms = positive()?.map(timeout_ms),
             "chunksize" => self.chunk_rows = positive()?,
             "maxbatchsize" => self.batch_rows = positive()?,
             "ingestrate" => self.rows_per_second = positive()?,
@@ -198,6 +202,7 @@ impl Options {
             "maxrows" => self.rows_max = limit()?,
             "skiprows" => self.skipped_rows = limit()?.unwrap_or(0),
             "skipcols" => self.skipped_columns = list(),
+            "shortrows" => self.allows_short_rows = Some(flag()?),
             "skipnulls" => self.skips_nulls = flag()?,
             "ttl" => {
                 self.ttl = limit()?.map(i32::try_from).transpose().map_err(|_| wrong("at most 630720000 seconds"))?

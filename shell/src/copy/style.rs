@@ -4,8 +4,8 @@ use starling_driver::{CqlType, Value};
 
 use super::read::{Cell, CellKind};
 use crate::values::{
-    DateOrder, Problem, Spelling, decimal_mark_of, has_sub_milliseconds, is_null_word, order_of, proves_milliseconds,
-    unsure_mark_of,
+    DateOrder, Problem, Spelling, accounting_negative, decimal_mark_of, has_sub_milliseconds, is_null_word, order_of,
+    proves_milliseconds, unsure_mark_of,
 };
 
 /// The decimal marks that some numbers prove.
@@ -41,6 +41,7 @@ pub(super) struct Style {
     /// Whether the column has had a value that needed a decision. Later values must follow that decision.
     is_settled: bool,
     has_dropped_digits: bool,
+    has_accounting_negatives: bool,
     /// The words that have been read as null.
     pub null_words: Vec<String>,
     /// Decisions that have not been printed.
@@ -57,6 +58,7 @@ impl Style {
             file_marks,
             is_settled: false,
             has_dropped_digits: false,
+            has_accounting_negatives: false,
             null_words: Vec::new(),
             decisions: Vec::new(),
         };
@@ -81,6 +83,13 @@ impl Style {
             Value::Timestamp(_) if !self.has_dropped_digits && self.drops_digits(&cell.text) => {
                 self.has_dropped_digits = true;
                 self.decisions.push(format!("digits below a millisecond are dropped, as in {}", cell.text.trim()));
+            }
+            _ if !self.has_accounting_negatives
+                && self.cql_type.is_numeric()
+                && accounting_negative(cell.text.trim()).is_some() =>
+            {
+                self.has_accounting_negatives = true;
+                self.decisions.push(format!("numbers like {} are negative", cell.text.trim()));
             }
             _ => {}
         }

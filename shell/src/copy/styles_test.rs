@@ -67,6 +67,23 @@ fn integers() -> BoxedStrategy<Column> {
     select(vec!["", ",", ".", " "]).prop_flat_map(move |group| column(T::BigInt, cell(group))).boxed()
 }
 
+/// Writes the negative numbers of a column as in accounting.
+fn in_accounting((mut column, has_brackets): (Column, bool)) -> Column {
+    for (text, _) in column.cells.iter_mut().filter(|(text, _)| text.starts_with('-')) {
+        *text = if has_brackets { format!("({})", &text[1..]) } else { format!("{}-", &text[1..]) };
+    }
+    column
+}
+
+/// Lists of numbers. Only a file with commas between its fields lets them be told from fractions.
+fn lists(delimiter: char) -> BoxedStrategy<Column> {
+    if delimiter == ',' {
+        column(T::Text, "[0-9](,[0-9]){0,2}".prop_map(|text: String| (text.clone(), Value::Text(text))))
+    } else {
+        texts()
+    }
+}
+
 fn moments() -> BoxedStrategy<Column> {
     let patterns = [
         "%F %T",
@@ -120,7 +137,9 @@ fn texts() -> BoxedStrategy<Column> {
 /// The columns of a file, its delimiter, and its word for null.
 fn any_file() -> impl Strategy<Value = (Vec<Column>, char)> {
     (select(vec![',', ';', '\t']), select(vec!["", "NA", "NULL", "\\N"])).prop_flat_map(|(delimiter, null)| {
-        let any_column = prop_oneof![2 => fractions(delimiter == ';'), 1 => integers(), 2 => moments(), 2 => texts()];
+        let numbers = prop_oneof![2 => fractions(delimiter == ';'), 1 => integers()];
+        let amounts = (numbers.clone(), any::<bool>()).prop_map(in_accounting);
+        let any_column = prop_oneof![3 => numbers, 1 => amounts, 1 => lists(delimiter), 2 => moments(), 2 => texts()];
         let with_nulls = (any_column, 0..3 * ROWS).prop_map(move |(mut column, row)| {
             // A word in text columns alone cannot be told from text.
             if row < ROWS && (column.cql_type != T::Text || ["", "\\N"].contains(&null)) {
@@ -142,8 +161,12 @@ fn write(columns: &[Column], delimiter: char, has_key: bool) -> (tempfile::TempD
         text += &format!("\n{}", if has_key { row } else { 0 });
         text.extend(columns.iter().map(|column| format!("{delimiter}{}", field(&column.cells[row].0))));
     }
+    file_with("t.csv", &text)
+}
+
+fn file_with(name: &str, text: &str) -> (tempfile::TempDir, Input) {
     let directory = tempfile::tempdir().unwrap();
-    let path = directory.path().join("t.csv");
+    let path = directory.path().join(name);
     std::fs::write(&path, text).unwrap();
     (directory, Input::File(path))
 }
@@ -158,6 +181,27 @@ fn import(input: &Input, table: &Table) -> Result<Vec<Vec<Value>>, String> {
 
 fn names_an_option(problem: &str) -> bool {
     ["DECIMALSEP", "DATEORDER", "DATETIMEFORMAT", "NULL =", "QUOTE ="].iter().any(|option| problem.contains(option))
+}
+
+/// The rows of a file in its proposed table.
+fn created(name: &str, text: &str) -> Result<Vec<Vec<Value>>, String> {
+    let (_directory, input) = file_with(name, text);
+    import(&input, &Proposal::of(&input, &Options::default())?.table)
+}
+
+#[test]
+fn a_short_row_that_may_be_damaged_names_the_option() {
+    for rows in ["1;35;\n2;83\n3;1;b\n", "1;35;\n2;83;\n3;1"] {
+        assert!(created("t.csv", &format!("id;seen;note\n{rows}")).unwrap_err().contains("SHORTROWS"), "{rows}");
+    }
+}
+
+#[test]
+fn only_a_total_in_the_last_row_gets_a_note() {
+    for (text, has_note) in [("k,n\na,1\nTotal:,1\n,\n", true), ("k,n\nTotal,1\na,1", false)] {
+        let decisions = Proposal::of(&file_with("t.csv", text).1, &Options::default()).unwrap().decisions;
+        assert_eq!(decisions.concat().contains("looks like a total"), has_note);
+    }
 }
 
 proptest! {
@@ -175,6 +219,21 @@ proptest! {
             }
             Err(problem) => prop_assert!(names_an_option(&problem), "{}", problem),
         }
+    }
+
+    #[test]
+    fn an_object_around_the_rows_changes_nothing(outer in r#"("id":7,)?("name":"list",)?("count":2,)?"#, ids in vec(0..4, 1..4)) {
+        let rows = Vec::from_iter(ids.iter().map(|id| format!(r#"{{"id":{id},"name":"a"}}"#))).join(",");
+        prop_assert_eq!(created("t.json", &format!(r#"{{{outer}"rows":[{rows}]}}"#)), created("t.json", &format!("[{rows}]")));
+    }
+
+    #[test]
+    fn later_rows_may_leave_out_empty_last_fields(ends in vec(";{0,2}", 1..5), delimiter in "[,;\t]") {
+        let rows = |is_full: bool| {
+            let rows = ends.iter().enumerate().map(|(id, end)| format!("{id};83{}\n", if is_full { ";;" } else { end }));
+            created("t.csv", &format!("id;seen;a;b\n9;35;;\n{}", rows.collect::<String>()).replace(';', &delimiter))
+        };
+        prop_assert_eq!(rows(false), Ok(rows(true).unwrap()));
     }
 
     /// A value is kept if its export is the file's text, or if it is the value that the text means.

@@ -9,7 +9,7 @@ mod write;
 
 pub(crate) use dates::{DateOrder, check_format, has_sub_milliseconds, order_of};
 pub(crate) use epochs::proves_milliseconds;
-pub(crate) use numbers::{decimal_mark_of, unsure_mark_of};
+pub(crate) use numbers::{accounting_negative, decimal_mark_of, unsure_mark_of};
 pub(crate) use read::{Problem, Spelling, boolean, is_null_word};
 pub(crate) use write::{CsvStyle, write_json, write_json_object, write_json_string, write_scalar};
 

@@ -20,7 +20,15 @@ fn other(mark: char) -> char {
     if mark == '.' { ',' } else { '.' }
 }
 
+/// The amount of a negative number that is written as in accounting: `(72.6)` or `72.6-`.
+pub(crate) fn accounting_negative(text: &str) -> Option<&str> {
+    let amount = text.strip_suffix('-').or_else(|| text.strip_prefix('(')?.strip_suffix(')'))?.trim();
+    (amount.starts_with(|c: char| c.is_ascii_digit()) && amount.ends_with(|c: char| c.is_ascii_digit()))
+        .then_some(amount)
+}
+
 fn evidence(text: &str) -> Evidence {
+    let text = accounting_negative(text).unwrap_or(text);
     let Some((at, mark)) = text.char_indices().rfind(|(_, c)| matches!(c, '.' | ',')) else { return Evidence::None };
     let (head, tail) = (text[..at].trim_start_matches(['-', '+', '\u{2212}']), &text[at + 1..]);
     let is_digits = |text: &str| text.bytes().all(|byte| byte.is_ascii_digit());
@@ -54,6 +62,9 @@ pub(crate) fn unsure_mark_of(text: &str) -> Option<char> {
 impl Spelling {
     /// The number with a decimal point and without other marks; `None` if its marks are in the wrong places.
     pub fn plain_number<'t>(&self, text: &'t str, is_integer: bool) -> Result<Option<Cow<'t, str>>, Problem> {
+        if let Some(amount) = accounting_negative(text) {
+            return Ok(self.plain_number(amount, is_integer)?.map(|amount| format!("-{amount}").into()));
+        }
         if text.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'-' || byte == b'+') {
             return Ok(Some(text.into()));
         }

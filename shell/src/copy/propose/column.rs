@@ -5,9 +5,9 @@ use std::ops::Range;
 
 use starling_driver::{CqlType, Value};
 
-use crate::copy::read::{Cell, CellKind};
+use crate::copy::read::{Cell, CellKind, Source};
 use crate::copy::style::{Marks, Style};
-use crate::values::{Problem, Spelling, decimal_mark_of, has_sub_milliseconds, is_null_word};
+use crate::values::{Problem, Spelling, accounting_negative, decimal_mark_of, has_sub_milliseconds, is_null_word};
 
 /// The first of these that keeps all values of a column is its type.
 const TYPES: [CqlType; 10] = [
@@ -52,10 +52,14 @@ pub(super) struct Profile {
     pub bare_null_words: BTreeSet<String>,
     /// Why the column is text although it may be something else.
     pub doubt: Option<String>,
+    /// The number of digits after the comma in each value so far, if all values can be lists of whole numbers.
+    list_scales: Option<BTreeSet<usize>>,
 }
 
 impl Profile {
-    pub fn new(declared: Option<CqlType>, has_types: bool, spelling: &Spelling, sample: &[&Cell]) -> Profile {
+    pub fn new(declared: Option<CqlType>, source: &dyn Source, spelling: &Spelling, sample: &[&Cell]) -> Profile {
+        let (has_types, is_told) = (source.has_types(), spelling.decimal_mark.or(spelling.thousands_mark).is_some());
+        let list_scales = (source.doubts_comma() && !is_told).then(BTreeSet::new);
         let is_declared = declared.is_some();
         let types = declared.map_or(TYPES.to_vec(), |declared| vec![declared]);
         let candidate = |cql_type: &CqlType| Candidate {
@@ -67,7 +71,15 @@ impl Profile {
             words: BTreeSet::new(),
         };
         let candidates = types.iter().map(candidate).collect();
-        Profile { candidates, is_declared, has_types, has_values: false, bare_null_words: BTreeSet::new(), doubt: None }
+        Profile {
+            candidates,
+            is_declared,
+            has_types,
+            has_values: false,
+            bare_null_words: BTreeSet::new(),
+            doubt: None,
+            list_scales,
+        }
     }
 
     pub fn add(&mut self, cell: &Cell) {
@@ -78,6 +90,12 @@ impl Profile {
         self.has_values |= !text.is_empty();
         if cell.is_bare && !text.is_empty() && is_null_word(text) {
             self.bare_null_words.insert(text.to_owned());
+        }
+        if !text.is_empty() && !is_null_word(text) {
+            self.list_scales.take_if(|_| self.candidates.is_empty() || !text.split(',').all(is_plain_integer));
+            self.list_scales
+                .iter_mut()
+                .for_each(|scales| _ = scales.insert(text.split_once(',').map_or(0, |(_, rest)| rest.len())));
         }
         let is_string = self.has_types && cell.kind == CellKind::Text;
         self.candidates.retain_mut(|candidate| match candidate.style.read(cell) {
@@ -94,6 +112,15 @@ impl Profile {
             }
             Err(Problem::Invalid(_)) => false,
         });
+    }
+
+    /// Gives up the numeric types if values such as `2,4` may be lists. Two or more decimals in every value, as in prices, are no doubt.
+    pub fn finish(&mut self) {
+        let are_lists = self.list_scales.as_ref().is_some_and(|scales| scales.len() > 1 || scales.contains(&1));
+        if are_lists && self.choose().0.is_numeric() {
+            self.candidates.clear();
+            self.doubt = Some("its values may be lists; if they are numbers, set DECIMALSEP = ','".to_owned());
+        }
     }
 
     /// The type, and the word for null that the column uses with it.
@@ -129,7 +156,8 @@ impl Candidate {
             Value::Timestamp(milliseconds) => is_likely_date(text, *milliseconds) && !has_sub_milliseconds(text),
             // `12:30` can be a score or a length of time.
             Value::Time(_) => text.matches(':').count() == 2 || text.ends_with(['m', 'M']),
-            _ if is_string => false,
+            // `(0.5)` can be a remark, and `5-` the start of a range.
+            _ if is_string || accounting_negative(text).is_some() => false,
             Value::Int(_) | Value::BigInt(_) => is_plain_integer(text),
             Value::Varint(_) => cell.kind == CellKind::Exact && is_plain_integer(text),
             Value::Double(number) if !number.is_finite() => true,

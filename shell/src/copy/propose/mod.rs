@@ -126,10 +126,11 @@ impl Proposal {
             for index in profiles.len()..source.names().len() {
                 let cells: Vec<&Cell> = clean.iter().filter_map(|record| record.cells.get(index)).collect();
                 let spelling = Spelling { doubts_point, ..options.spelling_of(&source.names()[index]).clone() };
-                profiles.push(Profile::new(source.declared_type(index), source.has_types(), &spelling, &cells));
+                profiles.push(Profile::new(source.declared_type(index), source, &spelling, &cells));
             }
             profiles.iter_mut().zip(&record.cells).for_each(|(profile, cell)| profile.add(cell));
         })?;
+        profiles.iter_mut().for_each(Profile::finish);
         let mut proposal =
             Proposal { table: Table::default(), remarks: Vec::new(), decisions: source.take_decisions() };
         proposal

@@ -12,6 +12,10 @@ use crate::copy::table::Table;
 /// At least this much text after the current record is in memory, to tell what its backslashes mean.
 const LOOKAHEAD_BYTES: usize = 256 << 10;
 
+/// The words with which spreadsheets begin a row of totals.
+const TOTAL_LABELS: [&str; 9] =
+    ["total", "totals", "grand total", "sum", "summe", "gesamt", "gesamtergebnis", "totale", "totaal"];
+
 const SET_QUOTE: &str =
     "Set QUOTE = '' if quotes are ordinary characters in this file, or QUOTE = '\"' if they enclose fields";
 
@@ -44,6 +48,13 @@ pub(super) struct CsvSource<'a> {
     marks_encoding: bool,
     /// Whether the QUOTE option has said what quotes mean.
     knows_quotes: bool,
+    allows_short_rows: Option<bool>,
+    /// The number of fields up to the last one that has a value, in the first buffer or in any row so far.
+    used_fields: Option<usize>,
+    has_short_rows: bool,
+    lacks_last_line_end: bool,
+    /// The line of the last row, if that row looks like a spreadsheet's total.
+    total_line: Option<u64>,
     decisions: Vec<String>,
 }
 
@@ -76,6 +87,11 @@ impl<'a> CsvSource<'a> {
             names: Vec::new(),
             header: None,
             doubts_point: false,
+            allows_short_rows: options.allows_short_rows,
+            used_fields: None,
+            has_short_rows: false,
+            lacks_last_line_end: false,
+            total_line: None,
             marks_encoding: options.encoding.is_some(),
             knows_quotes: options.quote.is_some() || options.is_for_spreadsheets,
             decisions: Vec::new(),
@@ -129,6 +145,11 @@ impl<'a> CsvSource<'a> {
         }
         self.names = csv_header::names(&layout, options, table, &mut self.decisions)?;
         self.header = layout.header;
+        let needed = self.needed_fields();
+        let whole = self.dialect.records(&self.buffer[self.offset..], "").filter(|(split, _)| split.fields >= needed);
+        self.used_fields = whole
+            .filter_map(|(_, record)| Some(record.cells.iter().rposition(|cell| !cell.text.is_empty())? + 1))
+            .max();
         Ok(())
     }
 
@@ -153,6 +174,7 @@ impl<'a> CsvSource<'a> {
             Ok(_) if self.is_at_end => {
                 // Old DOS programs end a file with Ctrl-Z.
                 bytes.truncate(bytes.len() - usize::from(bytes.ends_with(b"\n\x1a")));
+                self.lacks_last_line_end = !matches!(bytes.last(), Some(b'\n' | b'\r'));
                 bytes.extend((!bytes.is_empty() && !bytes.ends_with(b"\n")).then_some(b'\n'));
             }
             Ok(_) => {}
@@ -238,19 +260,45 @@ impl<'a> CsvSource<'a> {
             && may_be_several_rows(raw, self.dialect.delimiter, self.names.len())
     }
 
+    /// The number of fields up to the last one with a name. A spreadsheet can add empty fields after that.
+    fn needed_fields(&self) -> usize {
+        self.header.as_ref().map_or(self.names.len(), |header| {
+            header.iter().rposition(|name| !name.is_empty()).map_or(0, |last| last + 1)
+        })
+    }
+
+    /// Adds the missing fields of a well-formed row, and notes what later rows are compared with.
+    fn complete(&mut self, record: &mut Record, fields: usize) {
+        let mut filled = (1..fields + 1).zip(&record.cells).filter(|(_, cell)| !cell.text.is_empty());
+        let label = filled.clone().next().map_or("", |(_, cell)| cell.text.trim_matches([' ', ':']));
+        self.total_line = TOTAL_LABELS.iter().any(|total| label.eq_ignore_ascii_case(total)).then_some(record.line);
+        self.used_fields = self.used_fields.max(filled.next_back().map(|(count, _)| count));
+        for index in fields..self.needed_fields() {
+            record.begin_cell(index, CellKind::Null);
+            if !std::mem::replace(&mut self.has_short_rows, true) {
+                self.decisions
+                    .push(format!("missing fields at the end of a row are null, first in line {}", record.line));
+            }
+        }
+    }
+
     fn problem_of(&self, record: &Record, split: &Split) -> Option<String> {
-        let (cells, expected) = (&record.cells[..split.fields], self.names.len());
+        let (cells, needed) = (&record.cells[..split.fields], self.needed_fields());
+        // Some programs leave out the empty fields at the end of a row. A row that lacks other fields may have been cut off.
+        let is_cut_off = self.lacks_last_line_end && self.offset == self.buffer.len();
+        let may_be_short =
+            self.allows_short_rows.unwrap_or(self.used_fields.is_some_and(|used| used <= cells.len()) && !is_cut_off);
         let is_header = |header: &Vec<String>| {
             header.len() == cells.len() && header.iter().zip(cells).all(|(name, cell)| *name == cell.text)
         };
-        // A spreadsheet can add empty fields at the end of a row.
-        let needed = self
-            .header
-            .as_ref()
-            .map_or(expected, |header| header.iter().rposition(|name| !name.is_empty()).map_or(0, |last| last + 1));
         if self.backslashes == Backslashes::Guessed && split.has_needless_escape {
             Some("this row has a backslash that is no escape, unlike earlier rows; set ESCAPE to a backslash or to the quote".to_owned())
-        } else if cells.len() < needed || cells[needed..].iter().any(|cell| !cell.text.trim().is_empty()) {
+        } else if cells.len() < needed && !may_be_short {
+            Some(format!(
+                "the row has {} fields instead of {needed}; SHORTROWS = true reads the missing last fields as null",
+                cells.len()
+            ))
+        } else if cells.iter().skip(needed).any(|cell| !cell.text.trim().is_empty()) {
             Some(format!("the row has {} fields instead of {needed}", cells.len()))
         } else {
             self.header.as_ref().is_some_and(is_header).then(|| "the row repeats the header".to_owned())
@@ -270,8 +318,13 @@ impl Source for CsvSource<'_> {
             {
                 cell.kind = CellKind::Null;
             }
+            if record.problem.is_none() {
+                self.complete(record, split.fields);
+            }
             return Ok(true);
         }
+        let note = |line| format!("line {line} looks like a total, but counts as a row. To leave it out, set MAXROWS");
+        self.decisions.extend(self.total_line.take().map(note));
         Ok(false)
     }
 
@@ -281,6 +334,10 @@ impl Source for CsvSource<'_> {
 
     fn doubts_point(&self) -> bool {
         self.doubts_point
+    }
+
+    fn doubts_comma(&self) -> bool {
+        self.dialect.delimiter == b','
     }
 
     fn has_types(&self) -> bool {

@@ -1,13 +1,14 @@
 //! The records of a JSON file: an array of objects, or objects one after the other, as in JSON Lines.
 
 use std::borrow::Cow;
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 use std::io::{BufRead, Cursor};
 
 use serde::de::{Deserialize, Deserializer, MapAccess, Visitor};
 use serde_json::value::RawValue;
 
 use super::{CellKind, RECORD_BYTES_MAX, REJECTION_FIELDS, Record, Source};
+use crate::copy::options::Options;
 use crate::copy::table::Table;
 use crate::values::write_json_string;
 
@@ -165,6 +166,23 @@ fn is_row(members: &[(Key<'_>, &RawValue)], table: &Table) -> bool {
     has_key || table.generated_key().is_some() && !fields.contains(&None)
 }
 
+/// Whether an array has the rows, although the object around it could be a row too. Its objects then have exactly the table's fields.
+fn are_rows(name: &str, array: &RawValue, table: &Table, options: &Options) -> bool {
+    // A table that is being proposed has no key yet.
+    if options.creates_table || !table.fields.iter().any(|field| field.role.is_key()) {
+        return true;
+    }
+    let is_usual = ["data", "items", "records", "results", "rows"].iter().any(|usual| name.eq_ignore_ascii_case(usual));
+    if !is_usual || table.field_named(name).is_some() || options.skips(name, &[]) {
+        return false;
+    }
+    let objects: Vec<Members<'_>> = serde_json::from_str(array.get()).unwrap_or_default();
+    let names = BTreeSet::from_iter(objects.iter().flat_map(|object| &object.0).map(|(Key(name), _)| name));
+    let fields =
+        BTreeSet::from_iter(names.iter().map(|name| table.field_named(name)).chain(table.generated_key().map(Some)));
+    fields.into_iter().eq((0..table.fields.len()).map(Some))
+}
+
 impl<'a> JsonSource<'a> {
     pub fn new(file: &str, text: Box<dyn BufRead + 'a>) -> Self {
         let (scanner, ahead) = (Scanner::default(), VecDeque::new());
@@ -172,7 +190,7 @@ impl<'a> JsonSource<'a> {
     }
 
     /// If the file is one object around an array of rows, as web services return them, goes on with that array.
-    pub fn find_wrapped_rows(&mut self, table: Option<&Table>) -> Result<(), String> {
+    pub fn find_wrapped_rows(&mut self, table: Option<&Table>, options: &Options) -> Result<(), String> {
         for _ in 0..2 {
             self.scan()?;
             self.ahead.push_back((self.scanner.first_line, std::mem::take(&mut self.scanner.record)));
@@ -186,8 +204,11 @@ impl<'a> JsonSource<'a> {
         let is_array_of_objects =
             |json: &str| json.strip_prefix('[').is_some_and(|rest| rest.trim_start().starts_with('{'));
         let arrays: Vec<_> = members.iter().filter(|(_, value)| is_array_of_objects(value.get())).collect();
+        // The outer object may have the same names as the rows, such as `id`.
+        let wraps_rows =
+            |table: &Table| matches!(arrays[..], [(Key(name), rows)] if are_rows(name, rows, table, options));
         match arrays[..] {
-            _ if members.len() > 1 && table.is_some_and(|table| is_row(&members, table)) => {}
+            _ if members.len() > 1 && table.is_some_and(|table| is_row(&members, table) && !wraps_rows(table)) => {}
             [(Key(name), rows)] => {
                 let others: Vec<&str> =
                     members.iter().map(|(Key(other), _)| &**other).filter(|other| other != name).collect();

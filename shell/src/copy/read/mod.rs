@@ -95,6 +95,11 @@ pub(super) trait Source {
         false
     }
 
+    /// Whether a field such as `2,4` is as likely a list as a number.
+    fn doubts_comma(&self) -> bool {
+        false
+    }
+
     /// Whether the format tells strings from numbers.
     fn has_types(&self) -> bool {
         true
@@ -185,7 +190,7 @@ pub(super) fn open<'a>(
     if is_json {
         let mut source = json::JsonSource::new(&name, Box::new(text));
         if named != Some(FileFormat::Jsonl) {
-            source.find_wrapped_rows(table)?;
+            source.find_wrapped_rows(table, options)?;
         }
         return Ok(Box::new(source));
     }
