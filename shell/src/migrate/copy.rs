@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use serde::{Deserialize, Serialize};
-use starling_driver::{Bytes, CqlError, DriverError, PreparedStatement, Session, Uuid};
+use starling_driver::{Bytes, CqlError, CqlType, DriverError, PreparedStatement, Session, Uuid, Value};
 use tokio::sync::{Semaphore, mpsc};
 use tokio::task::JoinSet;
 
@@ -243,11 +243,40 @@ impl Copier {
             match persevere(|| self.writer.write(row, lacks_statics)).await {
                 Ok(()) => lacks_statics = false,
                 Err(error) if blames_row(&error) => {
-                    refused.push(format!("the row {} is refused: {error}", self.writer.layout.key_text(&row[0].key)));
+                    let layout = &self.writer.layout;
+                    let invalid = layout
+                        .slots
+                        .iter()
+                        .zip(&row[0].slots)
+                        .find(|(slot, stored)| is_invalid(&slot.cql_type, &stored.value));
+                    let column = invalid.map(|(slot, _)| format!("column {}: ", slot.selector)).unwrap_or_default();
+                    refused.push(format!("the row {} is refused: {column}{error}", layout.key_text(&row[0].key)));
                 }
                 Err(error) => return Err(error),
             }
         }
         Ok(refused)
     }
+}
+
+/// Whether the bytes of a slot are no value of its type, such as a text that is not UTF-8.
+fn is_invalid(cql_type: &CqlType, value: &Value) -> bool {
+    match (cql_type, value) {
+        (_, Value::Blob(bytes)) => cql_type.validate(bytes).is_err(),
+        (CqlType::List(inner) | CqlType::Set(inner), Value::List(items)) => {
+            items.iter().any(|item| is_invalid(inner, item))
+        }
+        (CqlType::Map(keys, values), Value::Map(entries)) => {
+            entries.iter().any(|(key, value)| is_invalid(keys, key) || is_invalid(values, value))
+        }
+        _ => false,
+    }
+}
+
+#[test]
+fn text_that_is_not_utf8_is_found_in_collections() {
+    let is_found = |byte: u8| {
+        is_invalid(&CqlType::Set(Box::new(CqlType::Text)), &Value::List(vec![Value::Blob(vec![byte].into())]))
+    };
+    assert!(is_found(0xe9) && !is_found(b'e'));
 }

@@ -12,6 +12,18 @@ const CREATIONS: [&str; 6] = [
     "CREATE CUSTOM INDEX ",
     "CREATE MATERIALIZED VIEW ",
 ];
+/// Options of Cassandra 6, of Cassandra 3 and of ScyllaDB that have no meaning in Starling.
+const FOREIGN_OPTIONS: [&str; 9] = [
+    "auto_repair",
+    "fast_path",
+    "transactional_migration_from",
+    "transactional_mode",
+    "dclocal_read_repair_chance",
+    "read_repair_chance",
+    "paxos_grace_seconds",
+    "tablets",
+    "tombstone_gc",
+];
 /// The indentation of a column or field.
 const INDENT: &str = "    ";
 
@@ -37,6 +49,27 @@ pub(super) fn without_clustering_order(statement: &str) -> String {
         Some((before, after)) => format!("{before} WITH COMPACT STORAGE{after}"),
         None => statement.to_owned(),
     }
+}
+
+/// The statement without the [`FOREIGN_OPTIONS`], and the names of those that it had.
+pub(super) fn without_foreign_options(statement: &str) -> (String, Vec<&'static str>) {
+    let (mut out, mut rest, mut names) = (String::new(), statement, Vec::new());
+    let (mut depth, mut is_in_options, mut has_kept, mut is_skipping) = (0, false, false, false);
+    while !rest.is_empty() {
+        let mut token;
+        (token, rest) = rest.split_at(token_length(rest));
+        depth += i32::from(token == "(") - i32::from(token == ")");
+        is_in_options |= depth == 0 && token == "WITH";
+        if is_in_options && matches!(token, "WITH" | "AND") {
+            let foreign = FOREIGN_OPTIONS.into_iter().find(|name| rest.trim_start().split(' ').next() == Some(name));
+            names.extend(foreign);
+            (is_skipping, token) = (foreign.is_some(), if has_kept { "AND" } else { "WITH" });
+            has_kept |= !is_skipping;
+        }
+        is_skipping &= token != ";";
+        out.push_str(if is_skipping { "" } else { token });
+    }
+    (out, names)
 }
 
 fn with_quotes(statement: &str, types: UserTypes<'_>) -> String {
@@ -113,5 +146,19 @@ fn described_statements_can_run_again() {
         ),
     ] {
         assert_eq!(runnable(described, types), expected);
+    }
+}
+
+#[test]
+fn foreign_options_are_left_out() {
+    for (described, expected) in [
+        ("k WITH a = 1 AND tablets = {'enabled': true};", "k WITH a = 1 ;"),
+        (
+            "t (v int MASKED WITH f()) WITH fast_path = ' AND ;' AND a = ' AND tablets = 1';",
+            "t (v int MASKED WITH f()) WITH a = ' AND tablets = 1';",
+        ),
+        ("WHERE a = 1 AND tablets = 1 WITH auto_repair = {}\n    AND fast_path = '';", "WHERE a = 1 AND tablets = 1 ;"),
+    ] {
+        assert_eq!(without_foreign_options(described).0, expected);
     }
 }

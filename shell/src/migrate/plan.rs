@@ -1,6 +1,6 @@
 //! What a migration copies of the source's schema, and what it cannot copy.
 
-use std::collections::HashSet;
+use std::collections::{BTreeSet, HashSet};
 
 use starling_driver::{DriverError, Session};
 
@@ -9,7 +9,7 @@ use super::layout::{Layout, TableName};
 use super::objects::{self, Id, Kind, Object};
 use super::{Clusters, MigrateCommand, copy, counted, masks, obstacles, printable};
 use crate::language::quoted;
-use crate::table_rules::TableRules;
+use crate::table_rules::{TableRules, uncommented};
 
 /// The classes of custom indexes that Starling has, by the last part of their name in lower case.
 const INDEX_CLASSES: [&str; 3] = ["sai", "storageattachedindex", "sasiindex"];
@@ -24,6 +24,8 @@ pub(super) struct Plan {
     pub left_out: Vec<String>,
     /// The tables among those things.
     refused_tables: Vec<String>,
+    /// The options that were taken out of the statements.
+    foreign_options: BTreeSet<&'static str>,
     /// One line for each other thing that would stop the migration.
     obstacles: Vec<String>,
     /// The objects that the target has already.
@@ -32,7 +34,8 @@ pub(super) struct Plan {
 
 /// `system` and the keyspaces that start with `system_` belong to the cluster itself.
 fn is_system(keyspace: &str) -> bool {
-    const OWN: [&str; 6] = ["auth", "distributed", "schema", "traces", "views", "virtual_schema"];
+    const OWN: [&str; 8] =
+        ["accord", "auth", "cluster_metadata", "distributed", "schema", "traces", "views", "virtual_schema"];
     keyspace == "system" || keyspace.strip_prefix("system_").is_some_and(|rest| OWN.contains(&rest))
 }
 
@@ -88,6 +91,7 @@ impl Plan {
         while let Some(row) = described.next_row().await? {
             let (kind, name): (String, String) = (row.get("type")?, described::unquoted(&row.get::<String>("name")?));
             let (full_name, text) = (format!("{keyspace}.{name}"), row.get::<String>("create_statement")?);
+            let (text, foreign) = described::without_foreign_options(uncommented(&text));
             let object = |kind: Kind, needs: &[Id]| {
                 let statement = described::runnable(&text, UserTypes { names: &types, columns: &[] });
                 Object { id: (kind, full_name.clone()), statement, needs: needs.to_vec() }
@@ -122,6 +126,7 @@ impl Plan {
             };
             match found {
                 Ok(object) => {
+                    self.foreign_options.extend(foreign);
                     needs.extend(matches!(object.id.0, Kind::Keyspace | Kind::Type).then(|| object.id.clone()));
                     self.objects.push(object);
                 }
@@ -202,6 +207,9 @@ impl Plan {
         say!("To copy: {keyspaces}, {tables}{views}, {types}, {indexes} and {roles}.");
         say!("Cannot be copied:");
         self.left_out.iter().for_each(|line| say!("- {}", printable(line)));
+        if !self.foreign_options.is_empty() {
+            say!("- options that Starling does not have: {}", Vec::from_iter(self.foreign_options.clone()).join(", "));
+        }
         say!("- deletions: a row that the target has, but the source no longer has, stays; --verify finds it");
         say!("- the TTL of a row that has only its primary key: such a row gets the table's default TTL");
         say!("- a primary key that outlives its values: a row whose values all have a TTL vanishes with them");

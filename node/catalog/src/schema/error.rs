@@ -44,3 +44,14 @@ pub fn table_exists(keyspace: &str, table: &str) -> CqlError {
         message: format!("Cannot add already existing table \"{table}\" to keyspace \"{keyspace}\""),
     }
 }
+
+/// The error for an option that Cassandra 5.0 does not have. It has advice for the options of other versions and of ScyllaDB.
+pub(super) fn unknown_property(name: &str) -> CqlError {
+    let origin = match name {
+        "dclocal_read_repair_chance" | "read_repair_chance" => "Cassandra 3",
+        "auto_repair" | "fast_path" | "transactional_migration_from" | "transactional_mode" => "Cassandra 6",
+        "paxos_grace_seconds" | "tablets" | "tombstone_gc" => "ScyllaDB",
+        _ => return syntax(format!("Unknown property '{name}'")),
+    };
+    syntax(format!("Unknown property '{name}'. It is an option of {origin}, and can be left out"))
+}

@@ -8,7 +8,7 @@ use starling_cql_lite::protocol::error::CqlError;
 use starling_ring::placement::ReplicationStrategy;
 
 use super::change::{ChangeContext, ChangeType, SchemaOutcome, with_keyspace};
-use super::error::{config, invalid, keyspace_exists, not_modifiable, syntax};
+use super::error::{config, invalid, keyspace_exists, not_modifiable, unknown_property};
 use super::given_property::properties;
 use super::name::{KEYSPACE_NAME_LENGTH, is_valid_name};
 use super::property::Properties;
@@ -151,7 +151,7 @@ fn keyspace_properties(given: &[Property]) -> Result<Properties, CqlError> {
     let properties = properties(given)?;
     for name in properties.keys() {
         if name != "replication" && name != "durable_writes" {
-            return Err(syntax(format!("Unknown property '{name}'")));
+            return Err(unknown_property(name));
         }
     }
     if let Some(replication) = properties.get("replication") {

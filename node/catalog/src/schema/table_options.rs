@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use starling_cql_lite::protocol::error::CqlError;
 
 use super::compaction::canonical_compaction;
-use super::error::{config, syntax};
+use super::error::{config, unknown_property};
 use super::property::{Properties, PropertyValue};
 use super::storage_options::{canonical_caching, canonical_compression};
 use super::{SpeculativeRetry, TableOptions};
@@ -235,7 +235,7 @@ fn canonical_value(name: &str, value: &PropertyValue) -> Result<PropertyValue, C
         // In Cassandra, `extensions` is for tools that write the schema tables directly; setting it through CQL has no
         // effect.
         "extensions" => value.as_map(name).map(|_| default_value(name))?,
-        _ => return Err(syntax(format!("Unknown property '{name}'"))),
+        _ => return Err(unknown_property(name)),
     })
 }
 

@@ -7,7 +7,11 @@ fn refused_table_options() {
     let mut session = Session::new();
     for (option, code, message) in [
         ("nothing = 1", SYNTAX, "Unknown property 'nothing'"),
-        ("dclocal_read_repair_chance = 0.1", SYNTAX, "Unknown property"),
+        (
+            "dclocal_read_repair_chance = 0.1",
+            SYNTAX,
+            "Unknown property 'dclocal_read_repair_chance'. It is an option of Cassandra 3, and can be left out",
+        ),
         ("comment = {'a': 'b'}", SYNTAX, "Invalid value for property 'comment'. It should be a string"),
         ("caching = 'all'", SYNTAX, "Invalid value for property 'caching'. It should be a map."),
         ("comment = 'a' AND comment = 'b'", SYNTAX, "Multiple definition for property 'comment'"),
