@@ -166,3 +166,27 @@ fn ask_who(cqlsh: &std::ffi::OsStr, folder: &Path, node: &str, arguments: &[&str
     command.args(arguments).env("HOME", folder).env("PYTHONWARNINGS", "ignore");
     process::run(command, folder, "cqlsh")
 }
+
+#[test]
+fn an_exporter_with_a_certificate_needs_to_see_masked_keys() {
+    let encrypted = start("logins-masked");
+    run_as_superuser(
+        &encrypted,
+        &format!(
+            "CREATE KEYSPACE k WITH replication = {{'class': 'SimpleStrategy', 'replication_factor': 3}}; \
+         CREATE TABLE k.t (k int MASKED WITH mask_default() PRIMARY KEY) WITH cdc = {{'shards': 1}}; \
+         CONSISTENCY ALL; INSERT INTO k.t (k) VALUES (7); REVOKE UNMASK ON ALL KEYSPACES FROM {USER};"
+        ),
+    );
+    let export = || {
+        let mut exporter = Command::new(program());
+        exporter.args(["stream", "k.t", &encrypted.cluster.contact_points()[0], "--until", "now"]);
+        exporter.arg("--tls-authority").arg(&encrypted.authority).arg("--tls-certificate").arg(&encrypted.certificate);
+        exporter.arg("--tls-private-key").arg(&encrypted.private_key);
+        process::run(exporter, encrypted.cluster.folder(), "exporter")
+    };
+    let refused = export();
+    assert!(!refused.success && refused.stderr.contains("needs the permission UNMASK"), "{}", refused.stderr);
+    run_as_superuser(&encrypted, &format!("GRANT UNMASK ON k.t TO {USER};"));
+    assert!(export().stdout.contains(r#""after":{"k":7}"#));
+}

@@ -38,6 +38,7 @@ const BATCH_SHARDS_MAX: usize = 16;
 /// Its calls may be cancelled: no event is lost by that.
 pub struct Consumer<T = Row> {
     settings: Settings,
+    id: uuid::Uuid,
     tables: Tables,
     /// Whether the table may have changed since `tables` was prepared.
     is_altered: bool,
@@ -79,12 +80,15 @@ impl<T: FromRow> Consumer<T> {
         let tables = Tables::prepare(session, &settings).await?;
         tables.check_masks(&settings).await?;
         T::positions(&tables.scan.columns())?;
-        let group = settings.group.as_ref().map(|name| Group::new(session, &settings, name));
+        let id = tables.member_id();
+        let group = settings.group.as_ref().map(|name| Group::new(session, &settings, name, id));
         let mut cursors = if let Some(group) = &group { group.read().await?.1 } else { Vec::new() };
+        tables
+            .check_key_form(cursors.iter().filter_map(|cursor| cursor.owner).filter(|_| settings.needs_stable_keys))?;
         let now_ms = tables.now_ms().await?;
         let has_created_group = group.is_some() && cursors.is_empty();
         if cursors.is_empty() {
-            let positions = first_positions(&tables, settings.scans).await?;
+            let positions = first_positions(&tables, &settings).await?;
             cursors =
                 positions.into_iter().map(|position| Cursor { owner: None, fencing_token: now_ms, position }).collect();
             if let Some(group) = &group {
@@ -104,6 +108,7 @@ impl<T: FromRow> Consumer<T> {
             .map(|(shard, cursor)| (shard, ShardReader::new(shard, cursor.fencing_token, cursor.position)))
             .collect();
         Ok(Consumer {
+            id,
             is_altered: false,
             has_created_group,
             is_new_until: Instant::now() + if is_new { new_for } else { Duration::ZERO },
@@ -260,6 +265,7 @@ impl<T: FromRow> Consumer<T> {
             try_join_all(busy.iter().map(|shard| self.readers[shard].clone().read::<T>(&self.tables, budget))).await?;
         // A key column may have got a mask during the reads.
         self.tables.check_masks(&self.settings).await?;
+        self.tables.check_key_form(self.settings.needs_stable_keys.then_some(self.id).into_iter())?;
         // Without a lease, another member may have delivered newer rows meanwhile.
         if self.group.as_ref().is_some_and(|group| self.rebalanced_at.is_none_or(|at| !group.has_lease_since(at))) {
             self.rebalanced_at = None;
@@ -356,6 +362,10 @@ impl<T: FromRow> Consumer<T> {
         };
         let changes: Vec<_> = self.cursors.iter().enumerate().filter_map(changed).collect();
         if !changes.is_empty() {
+            // The claims store this member's id, which must not have the hash of former key columns.
+            if self.settings.needs_stable_keys {
+                Tables::prepare(&self.tables.session, &self.settings).await?.check_present_key_form(id).await?;
+            }
             // If the outcome is unknown, the next call has to find it out.
             self.rebalanced_at = None;
             // Another member may have read past a change of the columns.

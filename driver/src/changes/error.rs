@@ -28,6 +28,11 @@ pub enum ChangeError {
     /// The table does not exist, the role cannot see its keys, or the group was deleted.
     #[error("{0}")]
     Refused(String),
+    #[doc(hidden)]
+    #[error(
+        "a key column of {0} was renamed, or its type was altered, so new events would not match the keys of earlier events"
+    )]
+    KeysChanged(String),
 }
 
 impl From<DriverError> for ChangeError {
@@ -51,7 +56,7 @@ impl ChangeError {
             | ChangeError::Driver(DriverError::NoHostAvailable { .. })
             | ChangeError::NotStarted(_) => true,
             ChangeError::Driver(error) => error.is_outcome_unknown(),
-            ChangeError::CursorLost(_) | ChangeError::Refused(_) => false,
+            ChangeError::CursorLost(_) | ChangeError::Refused(_) | ChangeError::KeysChanged(_) => false,
         }
     }
 }

@@ -17,6 +17,8 @@ pub struct ChangeEvent<T = Row> {
     /// Grows whenever the shard gets another consumer. A copy that ignores an event with a lower token than its row has is safe from a
     /// consumer that was paused while it lost the shard.
     pub fencing_token: u64,
+    /// Whether the row of a [`Change::Deleted`] has expired, and was not deleted. If a row gets several such events, the last one counts.
+    pub has_expired: bool,
 }
 
 /// The present state of a row that has changed. A key has the columns of the primary key.

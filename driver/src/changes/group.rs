@@ -82,15 +82,9 @@ impl Drop for Group {
 
 impl Group {
     /// A consumer that is no member yet.
-    pub fn new(session: &Session, settings: &Settings, name: &str) -> Group {
+    pub fn new(session: &Session, settings: &Settings, name: &str, id: Uuid) -> Group {
         let table = format!("{}.{}", quoted(&settings.keyspace), quoted(&format!("{}_cursors", settings.table)));
-        let member = Member {
-            session: session.clone(),
-            table,
-            group: name.to_owned(),
-            id: Uuid::new_v4(),
-            lease: Arc::default(),
-        };
+        let member = Member { session: session.clone(), table, group: name.to_owned(), id, lease: Arc::default() };
         Group { member, renewals: None, shortened_at: Mutex::default() }
     }
 

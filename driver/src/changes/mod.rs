@@ -14,8 +14,11 @@ mod cursor;
 mod error;
 mod event;
 mod group;
+mod key_form;
+mod masks;
 mod reader;
 mod start;
+mod statics;
 mod stream;
 mod tables;
 
@@ -25,9 +28,11 @@ use std::time::Duration;
 pub use consumer::Consumer;
 pub use error::ChangeError;
 pub use event::{Cause, Change, ChangeEvent};
+pub use start::Start;
 pub use stream::ChangeStream;
 
 use crate::{FromRow, Row, Session};
+use error::Retries;
 
 /// The settings of a [`Consumer`]; from [`Session::changes`].
 #[derive(Debug)]
@@ -43,7 +48,8 @@ struct Settings {
     keyspace: String,
     table: String,
     group: Option<String>,
-    scans: bool,
+    start: Start,
+    needs_stable_keys: bool,
     retry_for: Duration,
 }
 
@@ -51,7 +57,8 @@ impl Session {
     /// Begins a consumer of a table's changes, whose rows have the type `T`. The names are case-sensitive and have no quotes.
     pub fn changes<T: FromRow>(&self, keyspace: &str, table: &str) -> ConsumerBuilder<T> {
         let (keyspace, table, retry_for) = (keyspace.to_owned(), table.to_owned(), Duration::from_secs(60));
-        let settings = Settings { keyspace, table, group: None, scans: false, retry_for };
+        let settings =
+            Settings { keyspace, table, group: None, start: Start::Oldest, needs_stable_keys: false, retry_for };
         ConsumerBuilder { session: self.clone(), settings, row_type: PhantomData }
     }
 }
@@ -66,9 +73,33 @@ impl<T: FromRow> ConsumerBuilder<T> {
 
     /// Makes a new group begin with all rows of the table, and continue with the changes from then on. It has no effect on a group that
     /// exists.
-    pub fn initial_scan(mut self) -> Self {
-        self.settings.scans = true;
+    pub fn initial_scan(self) -> Self {
+        self.start_at(Start::Scan)
+    }
+
+    /// Sets where a new group begins. It has no effect on a group that exists.
+    pub fn start_at(mut self, start: Start) -> Self {
+        self.settings.start = start;
         self
+    }
+
+    /// Makes the consumer fail if the names or types of the key columns differ from those that its group has delivered.
+    #[doc(hidden)]
+    pub fn stable_keys(mut self) -> Self {
+        self.settings.needs_stable_keys = true;
+        self
+    }
+
+    /// Moves an existing group to another position. Its running consumers continue from there within seconds.
+    ///
+    /// # Errors
+    /// If the group does not exist, or the stream does not reach back so far. Otherwise see [`ChangeError`].
+    pub async fn rewind(self, to: Start) -> Result<(), ChangeError> {
+        let (mut retries, settings) = (Retries::new(self.settings.retry_for), Settings { start: to, ..self.settings });
+        while let Err(error) = start::rewind(&self.session, &settings).await {
+            retries.after(error).await?;
+        }
+        Ok(())
     }
 
     /// Sets for how long a call is retried after timeouts, overload and unavailable replicas. 60 seconds by default.

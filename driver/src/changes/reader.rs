@@ -4,16 +4,20 @@ use std::collections::{HashSet, VecDeque};
 
 use bytes::Bytes;
 use futures_util::stream::{self, StreamExt, TryStreamExt};
+use starling_ring::Token;
 
 use super::cursor::{Head, Position, tokens};
+use super::statics::DeliveredStatics;
 use super::tables::{Key, Tables, quorum};
 use super::{Cause, Change, ChangeError, ChangeEvent};
-use crate::{FromRow, QueryOptions, QueryResult, Value, WireRow};
+use crate::{FromRow, QueryOptions, QueryResult, Row, Value, WireRow};
 
 /// Number of rows of one shard that are read at a time.
 const READS_MAX: usize = 32;
 /// Maximum number of partitions in [`ShardReader::with_rows`]. Forgetting them costs only needless events.
 const WITH_ROWS_MAX: usize = 8_192;
+/// [`ShardReader::deleted`] is emptied at this size. It needs only the last seconds.
+const DELETED_MAX: usize = 16_384;
 
 /// A change that names a row or a partition.
 #[derive(Clone, Debug)]
@@ -22,6 +26,8 @@ struct Touch {
     sequence: Option<u64>,
     issued_at_ms: Option<i64>,
     cause: Cause,
+    /// Whether the change is an expiry, or a write whose TTL has ended.
+    has_expired: bool,
 }
 
 /// The state of a shard that this consumer owns. A read works on a copy, so a read that fails or is cancelled changes nothing.
@@ -39,6 +45,9 @@ pub(super) struct ShardReader {
     paging_state: Option<Bytes>,
     /// The partitions for which the last event has said that they have no row of only static values.
     with_rows: HashSet<Key>,
+    statics: DeliveredStatics,
+    /// The hashes of the rows whose last write was a deletion. The expiry of one of their values can be published after that.
+    deleted: HashSet<i64>,
 }
 
 /// The events of one read.
@@ -73,6 +82,8 @@ impl ShardReader {
             partitions: None,
             paging_state: None,
             with_rows: HashSet::new(),
+            deleted: HashSet::new(),
+            statics: DeliveredStatics::default(),
         }
     }
 
@@ -113,6 +124,14 @@ impl ShardReader {
             sequence,
             issued_at_ms,
             fencing_token: self.fencing_token.unsigned_abs(),
+            has_expired: false,
+        }
+    }
+
+    fn deletion<T>(&self, key: Row, touch: &Touch) -> ChangeEvent<T> {
+        ChangeEvent {
+            has_expired: touch.has_expired,
+            ..self.event(Change::Deleted { key }, touch.sequence, touch.issued_at_ms)
         }
     }
 
@@ -142,11 +161,15 @@ impl ShardReader {
 
     async fn scan<T: FromRow>(&mut self, events: &mut Events<'_, T>, from: i64, rows: u32) -> Result<(), ChangeError> {
         let (tables, last) = (events.tables, tokens(self.shard, self.head.map_or(1, |head| head.shards)).1);
+        // This fails once the changes since the start of the scan begin to expire. The rest of the scan would be in vain.
+        self.next_changes(tables, &mut self.position.clone(), Budget { rows: 1, size_bytes: 0, is_new_group: false })
+            .await?;
         let page = tables.rows(&tables.scan, &[Value::BigInt(from), Value::BigInt(last)], self.page(rows)).await?;
+        self.statics.note_walk(tables, &page, self.paging_state.is_none());
         self.add_rows(
             events,
             &page,
-            &Touch { key: Key::new(), sequence: None, issued_at_ms: None, cause: Cause::Scan },
+            &Touch { key: Key::new(), sequence: None, issued_at_ms: None, cause: Cause::Scan, has_expired: false },
         )?;
         self.paging_state = page.paging_state().cloned();
         // A successor repeats the partition in which the page has ended.
@@ -191,7 +214,13 @@ impl ShardReader {
     ) -> Result<(), ChangeError> {
         let (tables, mut after) = (events.tables, self.position);
         let page = self.next_changes(tables, &mut after, budget).await?;
-        let touches = touches(events, page.wire_rows(), &mut after);
+        if self.deleted.len() >= DELETED_MAX {
+            self.deleted.clear();
+        }
+        let touches = touches(events, page.wire_rows(), &mut after, &mut self.deleted);
+        if events.is_altered {
+            self.statics = DeliveredStatics::default();
+        }
         let (rows, mut partitions): (Vec<Touch>, Vec<Touch>) =
             touches.into_iter().partition(|touch| touch.key.len() == tables.key_len);
         let reads: Vec<_> = rows.iter().map(|touch| read_row(tables, touch)).collect();
@@ -206,8 +235,7 @@ impl ShardReader {
             let Some((row, first_row)) = found.try_next().await? else { break };
             self.add_rows(events, &row, touch)?;
             if row.wire_rows().is_empty() {
-                let key = tables.key_row(&row, &touch.key);
-                events.events.push(self.event(Change::Deleted { key }, touch.sequence, touch.issued_at_ms));
+                events.events.push(self.deletion(tables.key_row(&row, &touch.key), touch));
             }
             // The static values of a partition get a row of their own when its last row goes, and lose it with its first row.
             match first_row.filter(|page| tables.is_static_row(page)) {
@@ -228,11 +256,15 @@ impl ShardReader {
         };
         let (tables, is_first_page) = (events.tables, self.paging_state.is_none());
         let page = tables.partition(&touch.key, self.page(rows)).await?;
-        self.add_rows(events, &page, &touch)?;
+        let is_unchanged = is_first_page && !tables.is_static_row(&page) && self.statics.are_unchanged(tables, &page);
+        if !is_unchanged {
+            self.statics.note_walk(tables, &page, is_first_page);
+            self.add_rows(events, &page, &touch)?;
+        }
         if is_first_page && !tables.is_static_row(&page) {
             self.delete_static_row(events, &page, &touch);
         }
-        self.paging_state = page.paging_state().cloned();
+        self.paging_state = page.paging_state().cloned().filter(|_| !is_unchanged);
         if let (None, Some((touches, _))) = (&self.paging_state, &mut self.partitions) {
             touches.pop_front();
         }
@@ -252,6 +284,7 @@ impl ShardReader {
         page: &QueryResult,
         touch: &Touch,
     ) -> Result<(), ChangeError> {
+        self.statics.note_rows(events.tables, page);
         for (cells, row) in page.wire_rows().iter().zip(page.rows_as::<T>()?) {
             let key = events.tables.key_in(cells);
             self.with_rows.remove(&key);
@@ -270,10 +303,8 @@ impl ShardReader {
         // A copy, so that the set does not keep whole responses alive.
         let key: Key =
             touch.key.iter().take(events.tables.partition_key_len).map(|value| Bytes::copy_from_slice(value)).collect();
-        let change = Change::Deleted { key: events.tables.key_row(page, &key) };
-        events
-            .events
-            .extend(self.with_rows.insert(key).then(|| self.event(change, touch.sequence, touch.issued_at_ms)));
+        let deletion = self.deletion(events.tables.key_row(page, &key), touch);
+        events.events.extend(self.with_rows.insert(key).then_some(deletion));
     }
 }
 
@@ -288,10 +319,15 @@ async fn read_row(tables: &Tables, touch: &Touch) -> Result<(QueryResult, Option
 
 /// The rows and partitions that some changes name, in the order of their last changes. Advances the position up to a truncation, a
 /// change of the columns, or a gap. The next read fails at a gap.
-fn touches<T>(events: &mut Events<'_, T>, changes: &[WireRow], position: &mut Position) -> Vec<Touch> {
+fn touches<T>(
+    events: &mut Events<'_, T>,
+    changes: &[WireRow],
+    position: &mut Position,
+    deleted: &mut HashSet<i64>,
+) -> Vec<Touch> {
     let (tables, mut touches) = (events.tables, Vec::new());
     for change in changes {
-        let (operation, key) = (change[1].as_deref().unwrap_or_default(), tables.key_in(&change[3..]));
+        let (operation, key) = (change[1].as_deref().unwrap_or_default(), tables.key_in(&change[5..]));
         let is_next = !events.is_altered && number(&change[0]) == Some(position.sequence + 1);
         // A write can be published before the change of the columns that it needs.
         events.is_altered |= operation == b"update_static" && !tables.has_statics && !tables.is_fresh;
@@ -307,12 +343,20 @@ fn touches<T>(events: &mut Events<'_, T>, changes: &[WireRow], position: &mut Po
         let is_skipped = matches!(operation, b"alter" | b"obsolete" | b"delete_range")
             || key.len() < tables.key_len && !tables.has_statics && !is_static;
         if !is_skipped {
+            let hash = Token::from_key(&key.join(&0xff)).0;
+            match operation {
+                b"delete" | b"touch_deleted" => _ = deleted.insert(hash),
+                b"insert" | b"update" | b"update_static" => _ = deleted.remove(&hash),
+                _ => {}
+            }
             let cause = if operation == b"insert" { Cause::Insert } else { Cause::Update };
             touches.push(Touch {
                 key,
                 sequence: Some(position.sequence.unsigned_abs()),
                 issued_at_ms: number(&change[2]),
                 cause,
+                has_expired: operation == b"touch_expired" && !deleted.contains(&hash)
+                    || number(&change[3]).is_some_and(|at_ms| Some(at_ms) <= number(&change[4])),
             });
         }
     }

@@ -1,5 +1,6 @@
 //! The statements with which a consumer reads a captured table and its changes.
 
+use std::collections::HashSet;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use bytes::Bytes;
@@ -57,10 +58,12 @@ pub(super) struct Tables {
     pub key_len: usize,
     pub partition_key_len: usize,
     pub has_statics: bool,
-    key_names: Vec<String>,
+    pub key_names: Vec<String>,
+    /// The columns that are neither in the key nor static.
+    pub regular_names: HashSet<String>,
     /// The columns of the last key that was shown.
-    key_columns: Mutex<Arc<[Column]>>,
-    /// Selects the sequence number, the operation, the time and the key of a shard's changes: after a number, or from the oldest.
+    pub key_columns: Mutex<Arc<[Column]>>,
+    /// Selects the sequence number, the operation, the time, the expiry, the present time and the key of a shard's changes: after a number, or from the oldest.
     pub changes_after: PreparedStatement,
     oldest_changes: PreparedStatement,
     row: PreparedStatement,
@@ -87,7 +90,9 @@ impl Tables {
             names.iter().map(|name| of_name(name)).collect::<Vec<_>>().join(separator)
         };
         let logged = list(&key, &|name| quoted(&logged_name(name)), ", ");
-        let changes = format!("SELECT sequence, operation, issued_at, {logged} FROM {changes_name} WHERE shard = ?");
+        let changes = format!(
+            "SELECT sequence, operation, issued_at, expires_at, toTimestamp(now()), {logged} FROM {changes_name} WHERE shard = ?"
+        );
         let by = |names| {
             format!("SELECT * FROM {own_name} WHERE {}", list(names, &|name| format!("{} = ?", quoted(name)), " AND "))
         };
@@ -107,6 +112,12 @@ impl Tables {
             key_columns: Mutex::default(),
             key_len: key.len(),
             key_names: key.iter().map(|name| (*name).to_owned()).collect(),
+            regular_names: metadata
+                .columns
+                .iter()
+                .filter(|column| column.kind == ColumnKind::Regular)
+                .map(|column| column.name.clone())
+                .collect(),
             row: row.binding_bytes(),
             partition: session.prepare(&texts[3]).await?.binding_bytes(),
             scan: session.prepare(&texts[4]).await?,
@@ -218,25 +229,4 @@ fn blobs(key: &[Bytes]) -> Vec<Value> {
 /// The name that a column of the table has in `NAME_changes`.
 fn logged_name(column: &str) -> String {
     format!("{column}{}", if RESERVED.contains(&column.trim_end_matches('_')) { "_" } else { "" })
-}
-
-impl Tables {
-    /// Refuses a role that sees masked keys. It could not read the changed rows again, and would take them for deleted.
-    pub async fn check_masks(&self, Settings { keyspace, table, .. }: &Settings) -> Result<(), ChangeError> {
-        let Tables { session, name, key_names, .. } = self;
-        let Some(credentials) = &session.inner.connection_settings.credentials else { return Ok(()) };
-        let select = "SELECT column_name FROM system_schema.column_masks WHERE keyspace_name = ? AND table_name = ?";
-        let masked: Vec<(String,)> = session.cql(select, (keyspace, table)).all().await?;
-        let Some((column,)) = masked.iter().find(|(column,)| key_names.contains(column)) else { return Ok(()) };
-        let role = quoted(&credentials.user);
-        let roles: Vec<Row> = session.cql(&format!("LIST ROLES OF {role}"), ()).all().await?;
-        let is_superuser = roles.iter().any(|role| role.get("super").unwrap_or(false));
-        let list = format!("LIST UNMASK PERMISSION ON TABLE {}.{} OF {role}", quoted(keyspace), quoted(table));
-        if is_superuser || session.cql(&list, ()).optional::<Row>().await?.is_some() {
-            return Ok(());
-        }
-        Err(ChangeError::Refused(format!(
-            "the key column {column} of {name} is masked, so a consumer needs the permission UNMASK"
-        )))
-    }
 }

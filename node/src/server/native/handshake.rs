@@ -1,9 +1,11 @@
 //! The start of a client connection: the messages OPTIONS and STARTUP.
 
+use bytes::BytesMut;
 use starling_cql_lite::protocol::compression::Compression;
 use starling_cql_lite::protocol::payload::{
     CLOSE_NOTICE_OPTION, CLOSE_NOTICE_VERSION, REQUEST_ID_OPTION, REQUEST_ID_VERSION, STAMP_OPTION, STAMP_VERSION,
 };
+use starling_cql_lite::protocol::response::{ResponseHead, write_supported};
 use starling_cql_lite::protocol::segment::SegmentFormat;
 
 use super::closing::LastRequests;
@@ -11,7 +13,7 @@ use super::outgoing::Framing;
 
 /// The options of the SUPPORTED message. The protocol has no Snappy compression from version 5 on. The last three
 /// options announce Starling's extensions; clients that do not know them ignore them.
-pub(super) fn supported(version: u8) -> [(&'static str, &'static [&'static str]); 6] {
+fn supported(version: u8) -> [(&'static str, &'static [&'static str]); 6] {
     let compression: &[&str] = if version >= 5 { &["lz4"] } else { &["lz4", "snappy"] };
     [
         ("CQL_VERSION", &["3.4.7"]),
@@ -21,6 +23,13 @@ pub(super) fn supported(version: u8) -> [(&'static str, &'static [&'static str])
         (REQUEST_ID_OPTION, &[REQUEST_ID_VERSION]),
         (CLOSE_NOTICE_OPTION, &[CLOSE_NOTICE_VERSION]),
     ]
+}
+
+/// Answers OPTIONS. A client that has logged in by its certificate learns its role in this way.
+pub(super) fn write_options(out: &mut BytesMut, head: &ResponseHead<'_>, role: Option<&str>) {
+    let mut options: Vec<(&str, &[&str])> = supported(head.version).into();
+    options.extend(role.is_some().then_some(("STARLING_ROLE", role.as_slice())));
+    write_supported(out, head, &options);
 }
 
 /// What the client has chosen in STARTUP.

@@ -78,7 +78,7 @@ fn not_ready() -> CqlError {
 
 impl NativeServer {
     /// Whether every client that has logged in has all permissions (`AllowAllAuthorizer`).
-    fn is_unrestricted(&self) -> bool {
+    pub(super) fn is_unrestricted(&self) -> bool {
         self.authorizer == Authorizer::AllowAll
     }
 

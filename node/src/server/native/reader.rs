@@ -13,7 +13,7 @@ use starling_cql_lite::protocol::event::Event;
 use starling_cql_lite::protocol::frame::{FLAG_COMPRESSION, FrameError, Header, LOWEST_VERSION};
 use starling_cql_lite::protocol::request::{Request, decode_request_with_payload};
 use starling_cql_lite::protocol::response::{
-    ResponseHead, write_auth_success, write_authenticate, write_error, write_frame_error, write_ready, write_supported,
+    ResponseHead, write_auth_success, write_authenticate, write_error, write_frame_error, write_ready,
 };
 use tokio::io::{AsyncRead, AsyncReadExt};
 use tokio::sync::watch;
@@ -431,8 +431,8 @@ impl Reader {
                 Ok(())
             }
             Request::Options => {
-                let supported = handshake::supported(header.version);
-                self.connection.append(|out| write_supported(out, &head, &supported));
+                let role = self.connection.session.role().filter(|_| !self.server.is_unrestricted());
+                self.connection.append(|out| handshake::write_options(out, &head, role.as_deref()));
                 Ok(())
             }
             _ if self.awaits_login => {
