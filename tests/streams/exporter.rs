@@ -73,7 +73,7 @@ fn static_columns_and_changed_columns_reach_the_copy() {
     }
     shop.run("UPDATE shop.t SET v = 3 WHERE k = 9 AND shard = 9;\nALTER TABLE shop.t DROP v;\nALTER TABLE shop.t RENAME shard TO c");
     shop.run("ALTER TABLE shop.t ADD w text;\nUPDATE shop.t SET w = 'new' WHERE k = 9 AND c = 9");
-    let last = shop.export("shop.t --group g --format flat");
+    let last = shop.export("shop.t --group g --format flat --allow-new-keys");
     assert!(
         last.contains(&json!({"key": {"k": 9, "c": 9}, "value": {"k": 9, "c": 9, "s": null, "w": "new"}})),
         "{last:?}"
@@ -103,8 +103,11 @@ fn a_running_exporter_follows_changes_of_the_schema() {
         "CREATE TYPE shop.name (first text);
         CREATE TABLE shop.t (k frozen<name>, shard int, v int, PRIMARY KEY (shard, k)) WITH cdc = {'shards': 2}",
     );
-    let _exporter =
-        process::start(shop.exporter("shop.t --group g --format flat --to events"), shop.cluster.folder(), "running");
+    let _exporter = process::start(
+        shop.exporter("shop.t --group g --format flat --to events --allow-new-keys"),
+        shop.cluster.folder(),
+        "running",
+    );
     let becomes = |what: &str, is_right: &dyn Fn(Vec<String>) -> bool| {
         wait_until(what, || {
             let text = std::fs::read_to_string(shop.cluster.folder().join("events")).unwrap_or_default();
@@ -130,12 +133,14 @@ fn a_running_exporter_follows_changes_of_the_schema() {
 fn an_exporter_whose_reader_has_stopped_ends_at_a_signal() {
     let shop = Shop::with_orders("streams-blocked", 1, "");
     shop.insert("ada", 0..5_000, "");
-    let mut exporter = shop.exporter("shop.orders --group g").stdout(Stdio::piped()).spawn().unwrap();
+    let mut exporter =
+        shop.exporter("shop.orders --group g").stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
     // The second batch is larger than the pipe.
     exporter.stdout.as_mut().unwrap().read_exact(&mut [0; 30_000]).unwrap();
     assert!(Command::new("kill").arg(exporter.id().to_string()).status().unwrap().success());
     wait_until("it ends", || exporter.try_wait().unwrap().is_some());
-    assert!(exporter.wait().unwrap().success());
+    let ended = exporter.wait_with_output().unwrap();
+    assert!(ended.status.success() && String::from_utf8_lossy(&ended.stderr).contains("lost if its reader ends early"));
     assert_eq!(shop.client.lines("SELECT members FROM shop.orders_cursors LIMIT 1"), ["null"]);
 }
 
@@ -179,6 +184,7 @@ fn a_target_that_fails_loses_nothing() {
     shop.insert("ada", 0..10, "");
     let full = shop.try_export("shop.orders --group g --to /dev/full");
     assert!(!full.success && full.stderr.contains("No space left on device"), "{}", full.stderr);
+    assert!(shop.try_export("shop.orders --group g --to broker:9092").stderr.contains("Write kafka://broker:9092"));
     // Nothing listens on this port of the test's own address.
     let gone =
         shop.try_export(&format!("shop.orders --group g --retry-for 2 --to kafka://{}:9092", shop.cluster.address(0)));

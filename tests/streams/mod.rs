@@ -1,10 +1,12 @@
 //! Change streams with real processes: the log in CQL, the exporter, consumer groups, the limits, and restores to a point in time.
 
+mod events;
 mod exporter;
 mod groups;
 mod kafka;
 mod limits;
 mod log;
+mod positions;
 mod recipes;
 mod restore;
 mod wrong_clocks;

@@ -1,19 +1,21 @@
 //! The command line of `starling stream`.
 
 use std::path::PathBuf;
+use std::time::Duration;
 
 use clap::ValueEnum;
+use starling_driver::changes::Start;
 
 use crate::arguments::{LoginArgs, MoreArgs, ShellArgs, ShellCommand};
 
 /// The arguments of `starling stream`.
 #[derive(Clone, Debug, clap::Args)]
 pub struct StreamCommand {
-    /// The table. It needs the option cdc = true.
+    /// The table, or several with commas between them. Each needs the option cdc = true.
     #[arg(value_name = "KEYSPACE.TABLE")]
     pub(super) table: String,
     /// Where the events go: a file, - for standard output, or kafka://HOST:PORT[,HOST:PORT...][/TOPIC]. The default topic is
-    /// starling.KEYSPACE.TABLE.
+    /// starling.{keyspace}.{table}.
     #[arg(long, value_name = "TARGET", default_value = "-")]
     pub(super) to: String,
     /// The form of the events.
@@ -29,6 +31,21 @@ pub struct StreamCommand {
     /// Begin with all rows of the table. It has no effect on a group that exists.
     #[arg(long)]
     pub(super) initial_scan: bool,
+    /// Where a new group begins: oldest, scan, now, or a time like 2027-01-05T14:30:00Z. It has no effect on a group that exists.
+    #[arg(long, value_name = "START", value_parser = parse_start, conflicts_with = "initial_scan")]
+    pub(super) from: Option<Start>,
+    /// Move the group to such a start, and exit. Its exporters continue from there.
+    #[arg(long, value_name = "START", value_parser = parse_start, requires = "group", conflicts_with_all = ["initial_scan", "from", "until", "to"])]
+    pub(super) rewind: Option<Start>,
+    /// Append the keys of rows that cannot be exported to this file, and go on. Without it, such a row stops the exporter.
+    #[arg(long, value_name = "FILE")]
+    pub(super) rejects: Option<String>,
+    /// How NaN and the infinities are sent. The default is string, which Kafka Connect reads as 0.0.
+    #[arg(long, value_enum, value_name = "FORM", ignore_case = true)]
+    pub(super) non_finite: Option<NonFinite>,
+    /// Go on after a key column was renamed or its type was altered, although rows then get other keys.
+    #[arg(long)]
+    pub(super) allow_new_keys: bool,
     /// Exit once everything that was acknowledged before the start is delivered.
     #[arg(long, value_enum, value_name = "WHEN", ignore_case = true)]
     pub(super) until: Option<Until>,
@@ -115,6 +132,9 @@ pub(super) struct KafkaArgs {
     /// The SASL mechanism. The default is plain.
     #[arg(long, value_name = "MECHANISM", value_enum, ignore_case = true, requires = "kafka_username")]
     pub kafka_sasl: Option<Mechanism>,
+    /// Compress the records. The default is none.
+    #[arg(long, value_name = "CODEC", value_enum, ignore_case = true)]
+    pub kafka_compression: Option<Codec>,
 }
 
 #[derive(Clone, Copy, Debug, ValueEnum)]
@@ -126,7 +146,42 @@ pub(super) enum Mechanism {
     ScramSha512,
 }
 
+#[derive(Clone, Copy, Debug, ValueEnum)]
+pub(super) enum Codec {
+    None,
+    Gzip,
+    Lz4,
+    Snappy,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub(super) enum NonFinite {
+    String,
+    Null,
+}
+
+fn parse_start(text: &str) -> Result<Start, String> {
+    Ok(match text.trim().to_ascii_uppercase().as_str() {
+        "OLDEST" | "EARLIEST" => Start::Oldest,
+        "SCAN" => Start::Scan,
+        "NOW" | "LATEST" => Start::Now,
+        time => {
+            let time = time.parse::<chrono::DateTime<chrono::FixedOffset>>();
+            Start::Time(
+                time.map_err(
+                    |_| "give oldest, scan, now, or a time with seconds and a zone, like 2027-01-05T14:30:00Z",
+                )?
+                .timestamp_millis(),
+            )
+        }
+    })
+}
+
 impl StreamCommand {
+    pub(super) fn retry_duration(&self) -> Duration {
+        Duration::from_secs(self.retry_for.into())
+    }
+
     /// A command of the shell that runs a script over the same connection.
     pub(super) fn as_shell_command(&self) -> ShellCommand {
         let connection = self.connection.clone();
@@ -145,4 +200,17 @@ impl StreamCommand {
         };
         ShellCommand { basic, more, has_host, has_request_timeout, reads_defaults: true }
     }
+}
+
+#[test]
+fn a_start_has_the_usual_spellings_of_a_time() {
+    for time in [
+        "1970-01-01t00:00:01z",
+        "1970-01-01 00:00:01 UTC",
+        "1970-01-01 01:00:01.000000+0100",
+        "1970-01-01T01:00:01+01:00",
+    ] {
+        assert_eq!(parse_start(time), Ok(Start::Time(1_000)), "{time}");
+    }
+    assert!(parse_start("1970-01-01 00:00:01").is_err() && parse_start("Now") == Ok(Start::Now));
 }

@@ -89,6 +89,33 @@ fn write_value(cql_type: &CqlType, value: &Value, out: &mut String) {
     }
 }
 
+/// Whether a value is or contains NaN or an infinity, which JSON has no numbers for.
+pub(super) fn has_non_finite(value: &Value) -> bool {
+    match value {
+        Value::Float(number) => !number.is_finite(),
+        Value::Double(number) => !number.is_finite(),
+        Value::List(items) | Value::Set(items) | Value::Vector(items) | Value::Tuple(items) => {
+            items.iter().any(has_non_finite)
+        }
+        Value::Map(entries) => entries.iter().any(|(key, value)| has_non_finite(key) || has_non_finite(value)),
+        Value::Udt(fields) => fields.iter().any(|(_, value)| has_non_finite(value)),
+        _ => false,
+    }
+}
+
+/// Replaces those numbers by null, except in the keys of maps.
+pub(super) fn clear_non_finite(value: &mut Value) {
+    match value {
+        Value::List(items) | Value::Set(items) | Value::Vector(items) | Value::Tuple(items) => {
+            items.iter_mut().for_each(clear_non_finite)
+        }
+        Value::Map(entries) => entries.iter_mut().for_each(|(_, value)| clear_non_finite(value)),
+        Value::Udt(fields) => fields.iter_mut().for_each(|(_, value)| clear_non_finite(value)),
+        _ if has_non_finite(value) => *value = Value::Null,
+        _ => {}
+    }
+}
+
 /// The schema of an object with these fields.
 pub(super) fn struct_schema(name: Option<String>, fields: impl IntoIterator<Item = (impl Into<String>, Json)>) -> Json {
     let field = |(name, mut schema): (_, Json)| {

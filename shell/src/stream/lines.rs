@@ -3,19 +3,25 @@
 use std::fs::{File, OpenOptions};
 use std::io::{self, Write};
 use std::os::fd::AsFd;
-use std::os::unix::fs::FileExt;
+use std::os::unix::fs::{FileExt, FileTypeExt};
 use std::path::Path;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, PoisonError};
+
+use serde_json::json;
 
 use super::events::Record;
 
 const LINE_START: &str = "{\"key\":";
 
+#[derive(Clone)]
 pub(super) struct Lines {
     name: String,
-    file: Arc<File>,
+    /// The lock keeps the lines of several tables apart.
+    file: Arc<Mutex<File>>,
     /// Whether it is a regular file, and not a pipe or a terminal.
     is_regular: bool,
+    /// Whether another program reads it.
+    pub is_pipe: bool,
 }
 
 impl Lines {
@@ -24,6 +30,16 @@ impl Lines {
         if target.contains("://") {
             return Err(format!("--to {target} is not supported. Give a file, - or kafka://HOST:PORT"));
         }
+        if is_broker_address(target) && !Path::new(target).exists() {
+            let address = target
+                .strip_prefix("kafka:")
+                .filter(|rest| rest.contains(':'))
+                .unwrap_or(target)
+                .trim_start_matches('/');
+            return Err(format!(
+                "{target} looks like the address of a broker. Write kafka://{address} for Kafka, or ./{target} for a file"
+            ));
+        }
         let name = if target == "-" { "the output" } else { target }.to_owned();
         let opened = if target == "-" {
             io::stdout().as_fd().try_clone_to_owned().map(File::from)
@@ -31,28 +47,56 @@ impl Lines {
             open_file(Path::new(target))
         };
         let lines = opened.and_then(|file| {
-            Ok(Lines { is_regular: file.metadata()?.is_file(), name: name.clone(), file: Arc::new(file) })
+            let kind = file.metadata()?.file_type();
+            Ok(Lines {
+                is_regular: kind.is_file(),
+                is_pipe: kind.is_fifo() || kind.is_socket(),
+                name: name.clone(),
+                file: Arc::new(file.into()),
+            })
         });
         lines.map_err(|error| format!("cannot write {name}: {error}"))
     }
 
-    /// Writes on another thread, so that a reader which has stopped does not keep the exporter from ending.
-    pub async fn write(&self, records: &[Record]) -> Result<(), String> {
-        if records.is_empty() {
-            return Ok(());
+    /// Writes events. Each line has the name of the `table`, if that is given.
+    pub async fn write(&self, records: &[Record], table: Option<&str>) -> Result<(), String> {
+        let (mut text, table) =
+            (String::new(), table.map_or_else(String::new, |name| format!(r#","table":{}"#, json!(name))));
+        for Record { key, value, has_expired, .. } in records {
+            let expired = if *has_expired && value.is_none() { r#","expired":true"# } else { "" };
+            text.extend([LINE_START, key, r#","value":"#, value.as_deref().unwrap_or("null"), expired, &table, "}\n"]);
         }
-        let mut text = String::new();
-        for Record { key, value, .. } in records {
-            text.extend([LINE_START, key, ",\"value\":", value.as_deref().unwrap_or("null"), "}\n"]);
+        self.append(text).await
+    }
+
+    /// Writes the keys of rows that cannot be exported, each with its reason.
+    pub async fn write_rejects(&self, table: &str, rejects: &[(String, String)]) -> Result<(), String> {
+        let line = |(key, reason): &(String, String)| {
+            format!(r#"{LINE_START}{key},"table":{},"reason":{}}}"#, json!(table), json!(reason)) + "\n"
+        };
+        self.append(rejects.iter().map(line).collect()).await
+    }
+
+    /// Writes on another thread, so that a reader which has stopped does not keep the exporter from ending.
+    async fn append(&self, text: String) -> Result<(), String> {
+        if text.is_empty() {
+            return Ok(());
         }
         let (file, is_regular) = (self.file.clone(), self.is_regular);
         let write = move || {
-            (&*file).write_all(text.as_bytes()).and_then(|()| if is_regular { file.sync_data() } else { Ok(()) })
+            let mut file = file.lock().unwrap_or_else(PoisonError::into_inner);
+            file.write_all(text.as_bytes()).and_then(|()| if is_regular { file.sync_data() } else { Ok(()) })
         };
         let written = tokio::task::spawn_blocking(write).await.unwrap_or_else(|error| Err(error.into()));
         written
             .map_err(|error| format!("cannot write {}: {error}. The group has not moved past these events", self.name))
     }
+}
+
+/// Whether a target is like `HOST:PORT[,HOST:PORT...][/TOPIC]`, perhaps after a mistyped scheme.
+fn is_broker_address(target: &str) -> bool {
+    let first = target.trim_start_matches("kafka:/").split(['/', ',']).next().unwrap_or_default();
+    first.rsplit_once(':').is_some_and(|(_, port)| port.len() >= 3 && port.parse::<u16>().is_ok())
 }
 
 fn open_file(path: &Path) -> io::Result<File> {
@@ -98,4 +142,14 @@ fn only_a_cut_off_event_is_removed() {
         drop(open_file(&path).unwrap());
         assert_eq!(std::fs::read_to_string(&path).unwrap(), after);
     }
+}
+
+#[test]
+fn addresses_are_told_from_the_names_of_files() {
+    assert!(
+        ["broker:9092", "a:9092,b:9092/t", "[::1]:9092", "kafka:/a:9092", "kafka:a:443"]
+            .into_iter()
+            .all(is_broker_address)
+    );
+    assert!(!["./broker:9092", "events-12:30", "/var/a:9092", "-"].into_iter().any(is_broker_address));
 }

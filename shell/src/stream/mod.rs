@@ -1,49 +1,36 @@
 //! `starling stream`: exports a table's changes to Kafka or to a file. docs/manual/change-streams.md describes it.
 //!
-//! The driver's consumer reads the changes, and [`events`] turns them into records. A batch is committed only after its target has it for
-//! good, so a failure repeats events and loses none.
+//! The driver's consumer reads the changes, [`events`] turns them into records, and [`export`] delivers those.
 
 mod arguments;
 mod events;
+mod export;
 mod json;
 mod kafka;
 mod lines;
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
-use starling_driver::Row;
-use starling_driver::changes::Consumer;
+use futures_util::future::{join_all, try_join_all};
+use futures_util::stream::FuturesUnordered;
+use futures_util::{TryFutureExt, TryStreamExt};
+use starling_driver::changes::{ChangeError, ConsumerBuilder, Start};
+use starling_driver::{Row, Session};
 use tokio::signal::unix::{SignalKind, signal};
-use tokio::time::Instant;
 
 pub use arguments::StreamCommand;
 
 use crate::language::{qualified_name, words};
 use crate::migrate::printable;
 use crate::settings::Settings;
-use events::{Encoder, Record};
+use events::Encoder;
+use export::{Export, Target};
 use kafka::Kafka;
 use lines::Lines;
 
-/// `--until now` goes this far beyond its start, in milliseconds. A row that has just expired takes that long to reach the stream.
-const EXPIRY_DELAY_MS: i64 = 2_500;
 /// How long an exporter that stops tries to tell its group.
 const FAREWELL: Duration = Duration::from_secs(5);
-
-enum Target {
-    Lines(Lines),
-    Kafka(Box<Kafka>),
-}
-
-impl Target {
-    /// Returns once the target has the records for good.
-    async fn write(&mut self, records: &[Record]) -> Result<(), String> {
-        match self {
-            Target::Lines(lines) => lines.write(records).await,
-            Target::Kafka(kafka) => kafka.write(records).await,
-        }
-    }
-}
 
 /// Runs the exporter and returns the exit code: 0 if it has reached `--until`, or was stopped by a signal and had no `--until`; otherwise 2.
 pub fn stream(command: &StreamCommand) -> i32 {
@@ -53,7 +40,7 @@ pub fn stream(command: &StreamCommand) -> i32 {
         runtime.shutdown_background();
         outcome
     });
-    outcome.inspect_err(|reason| eprintln!("starling stream: {}", printable(reason))).map_or(2, |()| 0)
+    outcome.inspect_err(|reason| warn(reason)).map_or(2, |()| 0)
 }
 
 /// The keyspace and the table, which are spelled as in CQL.
@@ -64,84 +51,92 @@ fn table_name(text: &str, default_keyspace: Option<String>) -> Result<(String, S
         .ok_or_else(|| format!("{text} is not of the form KEYSPACE.TABLE"))
 }
 
-async fn run(command: &StreamCommand) -> Result<(), String> {
-    let settings = Settings::of(&command.as_shell_command())?;
-    let (keyspace, table) = table_name(&command.table, settings.keyspace)?;
-    let retry_for = Duration::from_secs(command.retry_for.into());
-    let mut target = match Kafka::of(command, (&keyspace, &table), retry_for)? {
-        Some(kafka) => Target::Kafka(Box::new(kafka)),
-        None => Target::Lines(Lines::open(&command.to)?),
-    };
-    let session =
-        settings.builder.connect().await.map_err(|error| format!("cannot connect to {}: {error}", settings.host))?;
-    let builder = session.changes(&keyspace, &table).retry_for(retry_for);
-    let builder = command.group.iter().fold(builder, |builder, group| builder.group(group));
-    let builder = if command.initial_scan { builder.initial_scan() } else { builder };
-    let mut consumer = builder.start().await.map_err(|error| error.to_string())?;
-    if let Some(group) = command.group.as_ref().filter(|_| consumer.has_created_group()) {
-        eprintln!(
-            "The group {group} is new. If it has existed before, as before a DROP TABLE and a restore, empty your copy and build it again."
+/// The tables of a list with commas. Names of tables have no commas, even in quotes.
+fn table_names(list: &str, default_keyspace: Option<&String>) -> Result<BTreeSet<(String, String)>, String> {
+    list.split(',').map(|text| table_name(text.trim(), default_keyspace.cloned())).collect()
+}
+
+fn warn(text: &str) {
+    eprintln!("starling stream: {}", printable(text));
+}
+
+fn explain(error: ChangeError) -> String {
+    match error {
+        ChangeError::KeysChanged(_) => {
+            format!("{error}. Empty the copy, and build it again after --rewind scan. Or pass --allow-new-keys")
+        }
+        error => error.to_string(),
+    }
+}
+
+/// The target of each table.
+fn targets(command: &StreamCommand, tables: &BTreeSet<(String, String)>) -> Result<Vec<Target>, String> {
+    let topics = tables.iter().map(|(keyspace, table)| Kafka::of(command, (keyspace, table)));
+    if let Some(topics) = topics.collect::<Result<Option<Vec<Kafka>>, String>>()? {
+        if BTreeSet::from_iter(topics.iter().map(|topic| &topic.name)).len() < tables.len() {
+            return Err(
+                "each table needs a topic of its own. Leave out the topic, or put {keyspace} and {table} into its name"
+                    .into(),
+            );
+        }
+        return Ok(topics.into_iter().map(|kafka| Target::Kafka(Box::new(kafka))).collect());
+    }
+    let lines = Lines::open(&command.to)?;
+    if lines.is_pipe && command.group.is_some() {
+        warn(
+            "the group moves on once events are in the pipe, so they are lost if its reader ends early. --to FILE loses none",
         );
     }
+    Ok(tables.iter().map(|_| Target::Lines { lines: lines.clone(), is_shared: tables.len() > 1 }).collect())
+}
 
-    let signals =
-        [SignalKind::interrupt(), SignalKind::terminate()].map(|kind| signal(kind).map_err(|error| error.to_string()));
-    let [mut interrupt, mut terminate] = match signals {
-        [Ok(interrupt), Ok(terminate)] => [interrupt, terminate],
-        [Err(error), _] | [_, Err(error)] => return Err(error),
-    };
-    let mut export = Export { encoder: Encoder::new(command, keyspace, table), is_delivered: true };
+fn consumer(command: &StreamCommand, session: &Session, (keyspace, table): &(String, String)) -> ConsumerBuilder<Row> {
+    let start = command.from.unwrap_or(if command.initial_scan { Start::Scan } else { Start::Oldest });
+    let builder = session.changes(keyspace, table).retry_for(command.retry_duration()).start_at(start);
+    let builder = command.group.iter().fold(builder, |builder, group| builder.group(group));
+    if command.allow_new_keys { builder } else { builder.stable_keys() }
+}
+
+async fn run(command: &StreamCommand) -> Result<(), String> {
+    let settings = Settings::of(&command.as_shell_command())?;
+    let tables = table_names(&command.table, settings.keyspace.as_ref())?;
+    let connecting =
+        settings.builder.connect().map_err(|error| format!("cannot connect to {}: {error}", settings.host));
+    let group = command.group.as_deref().unwrap_or_default();
+    if let Some(start) = command.rewind {
+        let session = connecting.await?;
+        for name in &tables {
+            consumer(command, &session, name).rewind(start).await.map_err(explain)?;
+            eprintln!("The group {group} of {}.{} was moved.", name.0, name.1);
+        }
+        if start == Start::Scan {
+            warn("a scan sends no deletions, so begin with an empty copy");
+        }
+        return Ok(());
+    }
+    let targets = targets(command, &tables)?;
+    let rejects = command.rejects.as_deref().map(Lines::open).transpose()?;
+    let (session, mut exports) = (connecting.await?, Vec::new());
+    let consumers =
+        try_join_all(tables.iter().map(|name| consumer(command, &session, name).start())).await.map_err(explain)?;
+    for (((keyspace, table), target), consumer) in tables.iter().zip(targets).zip(consumers) {
+        if consumer.has_created_group() {
+            eprintln!(
+                "The group {group} is new for {keyspace}.{table}. If it has existed before, as before a DROP TABLE and a restore, empty your copy and build it again."
+            );
+        }
+        exports.push(Export::new(consumer, Encoder::new(command, keyspace, table), target, rejects.clone()));
+    }
+    let listen = |kind| signal(kind).map_err(|error| error.to_string());
+    let (mut interrupt, mut terminate) = (listen(SignalKind::interrupt())?, listen(SignalKind::terminate())?);
     let stopped = || command.until.map_or(Ok(()), |_| Err("stopped before everything was delivered".to_owned()));
     let outcome = tokio::select! {
-        outcome = export.run(command, &mut consumer, &mut target) => outcome,
+        outcome = FuturesUnordered::from_iter(exports.iter_mut().map(|export| export.run(command))).try_collect::<()>() => outcome,
         _ = interrupt.recv() => stopped(),
         _ = terminate.recv() => stopped(),
     };
-    // If this fails, the next exporter waits a few seconds and repeats the last batch.
-    let farewell = async { if export.is_delivered { consumer.close().await } else { consumer.abandon().await } };
-    let _ = tokio::time::timeout(FAREWELL, farewell).await;
+    let _ = tokio::time::timeout(FAREWELL, join_all(exports.into_iter().map(Export::end))).await;
     outcome
-}
-
-struct Export {
-    encoder: Encoder,
-    /// Whether the target has the consumer's last batch.
-    is_delivered: bool,
-}
-
-impl Export {
-    async fn run(
-        &mut self,
-        command: &StreamCommand,
-        consumer: &mut Consumer<Row>,
-        target: &mut Target,
-    ) -> Result<(), String> {
-        let until_ms = match command.until {
-            Some(_) => Some(consumer.now_ms().await.map_err(|error| error.to_string())? + EXPIRY_DELAY_MS),
-            None => None,
-        };
-        if let Target::Kafka(kafka) = target {
-            kafka.write(&[]).await?;
-        }
-        let state = |consumer: &Consumer<Row>| (consumer.complete_until_ms(), consumer.group_progress());
-        let mut progress = (state(consumer), Instant::now());
-        while until_ms.is_none_or(|until_ms| consumer.complete_until_ms() < Some(until_ms)) {
-            let batch = consumer.next_batch().await.map_err(|error| error.to_string())?;
-            self.is_delivered = batch.is_empty();
-            target.write(&self.encoder.records(&batch)?).await?;
-            self.is_delivered = true;
-            let complete_until_ms = consumer.complete_until_ms();
-            if let (Target::Kafka(kafka), Some(at_ms)) = (&mut *target, complete_until_ms) {
-                kafka.write_mark(&self.encoder, at_ms, until_ms.is_some_and(|until_ms| at_ms >= until_ms)).await?;
-            }
-            if !batch.is_empty() || state(consumer) != progress.0 {
-                progress = (state(consumer), Instant::now());
-            } else if until_ms.is_some() && progress.1.elapsed().as_secs() >= u64::from(command.retry_for).max(30) {
-                return Err("the stream does not advance: nodes are down, or another exporter of the group is stuck. See `starling admin streams`".into());
-            }
-        }
-        Ok(())
-    }
 }
 
 #[test]

@@ -14,7 +14,7 @@ import org.apache.kafka.connect.source.SourceRecord;
 
 /**
  * Rebuilds a table from a topic with Kafka's own client, Kafka Connect's JSON converter and Debezium's transformation. Prints each row as
- * JSON. The arguments are the broker, the topic, and "debezium" for envelopes with schemas or "flat" for rows without.
+ * JSON. The arguments are the broker, the topic, and "flat" for rows without schemas or else the transformation's mode for deletions.
  */
 public final class Rebuild {
     private static JsonConverter converter(boolean hasSchemas, boolean isKey) {
@@ -25,12 +25,12 @@ public final class Rebuild {
 
     public static void main(String[] arguments) {
         String topic = arguments[1];
-        boolean isDebezium = arguments[2].equals("debezium");
+        boolean isDebezium = !arguments[2].equals("flat");
         JsonConverter keys = converter(isDebezium, true);
         JsonConverter values = converter(isDebezium, false);
         JsonConverter plain = converter(false, false);
         ExtractNewRecordState<SourceRecord> flatten = new ExtractNewRecordState<>();
-        flatten.configure(Map.of("delete.tombstone.handling.mode", "tombstone"));
+        flatten.configure(Map.of("delete.tombstone.handling.mode", isDebezium ? arguments[2] : "drop"));
 
         Map<String, Object> settings = Map.of("bootstrap.servers", arguments[0]);
         KafkaConsumer<byte[], byte[]> consumer = new KafkaConsumer<>(settings, new ByteArrayDeserializer(), new ByteArrayDeserializer());
@@ -53,10 +53,14 @@ public final class Rebuild {
                     }
                     SourceRecord record = new SourceRecord(null, null, topic, 0, key.schema(), key.value(), value.schema(), value.value());
                     record = isDebezium ? flatten.apply(record) : record;
-                    if (record != null && record.value() == null) {
+                    if (record == null) {
+                        continue;
+                    }
+                    String row = record.value() == null ? null : new String(plain.fromConnectData(topic, record.valueSchema(), record.value()));
+                    if (row == null || row.contains("\"__deleted\":\"true\"")) {
                         rows.remove(key.value().toString());
-                    } else if (record != null) {
-                        rows.put(key.value().toString(), new String(plain.fromConnectData(topic, record.valueSchema(), record.value())));
+                    } else {
+                        rows.put(key.value().toString(), row.replace(",\"__deleted\":\"false\"", ""));
                     }
                 }
             }

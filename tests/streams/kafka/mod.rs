@@ -1,102 +1,23 @@
 //! `starling stream` into a real Kafka broker, in `make soak`. `Rebuild.java` reads the topics.
 
-use std::ffi::OsString;
-use std::net::{Ipv4Addr, TcpStream};
-use std::path::PathBuf;
-use std::process::Command;
+mod broker;
+mod limits;
+mod sink;
+
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 
 use starling_driver::{ConsistencyLevel, Session};
 
-use super::{Shop, sorted};
-use crate::applications::{installed_for_soak, jvm};
-use crate::harness::certificates::{Authority, For};
-use crate::harness::process::{self, Running};
+use super::Shop;
+use crate::applications::installed_for_soak;
+use crate::harness::process;
 use crate::harness::{STREAMING_GUARD, wait_at_most, wait_until};
+
+use broker::Broker;
 
 const CHANGES: u32 = 1_000_000;
 const WRITERS: u32 = 32;
-
-/// A broker on a node's address. Port 9092 is open to all, and port 9094 needs TLS and SASL.
-struct Broker {
-    installation: OsString,
-    address: Ipv4Addr,
-    folder: PathBuf,
-    running: Option<Running>,
-}
-
-impl Broker {
-    fn new(installation: OsString, shop: &Shop) -> Broker {
-        let (address, folder) = (shop.cluster.address(0), shop.cluster.folder().to_owned());
-        let (certificate, key) = (folder.join("kafka.crt"), folder.join("kafka.key"));
-        Authority::new(&folder.join("kafka-ca.crt")).issue(
-            "kafka",
-            &[address.to_string()],
-            For::Node,
-            &certificate,
-            &key,
-        );
-        std::fs::write(folder.join("kafka.pem"), [key, certificate].map(|path| std::fs::read(path).unwrap()).concat())
-            .unwrap();
-        let (path, security) = (folder.display(), "org.apache.kafka.common.security");
-        let settings = format!(
-            "process.roles=broker,controller
-            node.id=1
-            controller.quorum.voters=1@{address}:9093
-            controller.listener.names=CONTROLLER
-            listeners=PLAINTEXT://{address}:9092,CONTROLLER://{address}:9093,SASL_SSL://{address}:9094
-            listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT,SASL_SSL:SASL_SSL
-            log.dirs={path}/kafka
-            num.partitions=3
-            auto.create.topics.enable=false
-            log.cleaner.enable=false
-            ssl.keystore.type=PEM
-            ssl.keystore.location={path}/kafka.pem
-            sasl.enabled.mechanisms=PLAIN,SCRAM-SHA-512
-            listener.name.sasl_ssl.plain.sasl.jaas.config={security}.plain.PlainLoginModule required user_ada=\"secret\";
-            listener.name.sasl_ssl.scram-sha-512.sasl.jaas.config={security}.scram.ScramLoginModule required;"
-        );
-        std::fs::write(folder.join("kafka.properties"), settings).unwrap();
-        let mut broker = Broker { installation, address, folder, running: None };
-        let mut format = broker.java("kafka.tools.StorageTool");
-        format.args([
-            "format",
-            "-t",
-            "c3RhcmxpbmctdGVzdHMtMQ",
-            "-c",
-            "kafka.properties",
-            "--add-scram",
-            "SCRAM-SHA-512=[name=ada,password=secret]",
-        ]);
-        let formatted = process::run(format, &broker.folder, "format");
-        assert!(formatted.success, "{}", formatted.stderr);
-        broker.start();
-        broker
-    }
-
-    fn java(&self, class: &str) -> Command {
-        let mut command = jvm::run_class(&self.installation, class);
-        command.current_dir(&self.folder);
-        command
-    }
-
-    fn start(&mut self) {
-        let mut broker = self.java("kafka.Kafka");
-        broker.arg("kafka.properties");
-        self.running = Some(process::start(broker, &self.folder, "kafka"));
-        wait_until("the broker listens", || TcpStream::connect((self.address, 9094)).is_ok());
-    }
-
-    /// The rows that a topic leaves, sorted.
-    fn rebuild(&self, topic: &str, format: &str) -> Vec<String> {
-        let mut rebuild = self.java("Rebuild");
-        rebuild.args([&format!("{}:9092", self.address), topic, format]);
-        let ended = process::run(rebuild, &self.folder, "rebuild");
-        assert!(ended.success, "{}", ended.stderr);
-        sorted(ended.stdout.lines().map(|row| serde_json::from_str(row).unwrap()))
-    }
-}
 
 #[test]
 fn kafka_connect_and_debezium_read_the_events_of_a_secure_topic() {
@@ -111,7 +32,7 @@ fn kafka_connect_and_debezium_read_the_events_of_a_secure_topic() {
         TRUNCATE shop.t;
         UPDATE shop.t SET a = true, b = 0.5, c = 1, d = 2, e = 3, f = uuid(), g = {'x': 1}, h = {city: 'Bonn', zips: [1]} WHERE k IN (1, 2, 3, 4);
         UPDATE shop.t SET a = false WHERE k = 5;
-        DELETE FROM shop.t WHERE k = 2",
+        INSERT INTO shop.t (k) VALUES (6)",
     );
     let export = |more: &str, password: &str| {
         let login = "--kafka-tls-authority kafka-ca.crt --kafka-username ada";
@@ -123,11 +44,16 @@ fn kafka_connect_and_debezium_read_the_events_of_a_secure_topic() {
     let refused = export("", "wrong");
     assert!(!refused.success && refused.stderr.contains("Sasl"), "{}", refused.stderr);
     for (more, topic, format) in [
-        (" --schemas", "starling.shop.t", "debezium"),
+        (" --schemas --kafka-compression gzip", "starling.shop.t", "tombstone"),
+        ("/a --schemas --kafka-compression lz4", "a", "rewrite"),
+        ("/b.{table} --schemas --kafka-compression snappy", "b.t", "delete-to-tombstone"),
         ("/rows --format flat --kafka-sasl SCRAM-SHA-512", "rows", "flat"),
     ] {
-        let ended = export(more, "secret");
-        assert!(ended.success, "{}", ended.stderr);
+        for statement in ["INSERT INTO shop.t (k) VALUES (7)", "DELETE FROM shop.t WHERE k = 7"] {
+            shop.run(statement);
+            let ended = export(&format!("{more} --group {topic}"), "secret");
+            assert!(ended.success, "{}", ended.stderr);
+        }
         assert_eq!(broker.rebuild(topic, format), shop.rows("shop.t"));
     }
 }

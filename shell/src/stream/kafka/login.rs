@@ -3,11 +3,17 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use rskafka::client::{Credentials, SaslConfig};
+use kafka_protocol::messages::{
+    ApiKey, SaslAuthenticateRequest, SaslAuthenticateResponse, SaslHandshakeRequest, SaslHandshakeResponse,
+};
+use rsasl::prelude::{Mechname, SASLClient, SASLConfig};
+use tokio::net::TcpStream;
+use tokio_rustls::TlsConnector;
 use tokio_rustls::rustls::pki_types::pem::PemObject;
-use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
 use tokio_rustls::rustls::{ClientConfig, RootCertStore, crypto};
 
+use super::connection::{Connection, Failure, Transport};
 use crate::stream::arguments::{KafkaArgs, Mechanism};
 
 const PASSWORD_VARIABLE: &str = "STARLING_KAFKA_PASSWORD";
@@ -23,7 +29,7 @@ impl KafkaArgs {
         self.kafka_tls || self.kafka_tls_authority.is_some() || self.kafka_tls_certificate.is_some()
     }
 
-    pub(super) fn tls(&self) -> Result<Option<Arc<ClientConfig>>, String> {
+    fn tls(&self) -> Result<Option<Arc<ClientConfig>>, String> {
         if !self.uses_tls() {
             return Ok(None);
         }
@@ -51,15 +57,71 @@ impl KafkaArgs {
             .map_err(|error| format!("cannot use {}: {error}", certificate.display()))
     }
 
-    pub(super) fn sasl(&self) -> Result<Option<SaslConfig>, String> {
+    fn sasl(&self) -> Result<Option<(&'static str, Arc<SASLConfig>)>, String> {
         let Some(user) = &self.kafka_username else { return Ok(None) };
         let password = std::env::var(PASSWORD_VARIABLE)
             .map_err(|_| format!("set {PASSWORD_VARIABLE} to the password of {user}"))?;
-        let credentials = Credentials::new(user.clone(), password);
-        Ok(Some(match self.kafka_sasl.unwrap_or(Mechanism::Plain) {
-            Mechanism::Plain => SaslConfig::Plain(credentials),
-            Mechanism::ScramSha256 => SaslConfig::ScramSha256(credentials),
-            Mechanism::ScramSha512 => SaslConfig::ScramSha512(credentials),
-        }))
+        let config = SASLConfig::with_credentials(None, user.clone(), password).map_err(|error| error.to_string())?;
+        let mechanism = match self.kafka_sasl.unwrap_or(Mechanism::Plain) {
+            Mechanism::Plain => "PLAIN",
+            Mechanism::ScramSha256 => "SCRAM-SHA-256",
+            Mechanism::ScramSha512 => "SCRAM-SHA-512",
+        };
+        Ok(Some((mechanism, config)))
     }
+}
+
+pub(super) struct Login {
+    tls: Option<TlsConnector>,
+    sasl: Option<(&'static str, Arc<SASLConfig>)>,
+}
+
+/// The name in `HOST:PORT` that the broker's certificate must have.
+fn server_name(address: &str) -> Result<ServerName<'static>, Failure> {
+    let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
+    ServerName::try_from(host.trim_matches(['[', ']']).to_owned()).map_err(Failure::lasting)
+}
+
+impl Login {
+    pub fn of(arguments: &KafkaArgs) -> Result<Login, String> {
+        Ok(Login { tls: arguments.tls()?.map(TlsConnector::from), sasl: arguments.sasl()? })
+    }
+
+    pub async fn encrypt(&self, socket: TcpStream, address: &str) -> Result<Box<dyn Transport>, Failure> {
+        let Some(tls) = &self.tls else { return Ok(Box::new(socket)) };
+        Ok(Box::new(tls.connect(server_name(address)?, socket).await.map_err(Failure::temporary)?))
+    }
+
+    /// Logs in with SASL. A refusal is final, but a connection that breaks is not.
+    pub async fn authenticate(&self, connection: &mut Connection) -> Result<(), Failure> {
+        let Some((mechanism, config)) = &self.sasl else { return Ok(()) };
+        let request = SaslHandshakeRequest::default().with_mechanism((*mechanism).into());
+        let response: SaslHandshakeResponse = connection.request(ApiKey::SaslHandshake, 1, &request).await?;
+        Failure::check(response.error_code, Some(&format!("the broker offers {:?}", response.mechanisms)))?;
+        let name = Mechname::parse(mechanism.as_bytes()).map_err(Failure::lasting)?;
+        let mut session = SASLClient::new(config.clone()).start_suggested(&[name]).map_err(Failure::lasting)?;
+        let mut challenge: Option<bytes::Bytes> = None;
+        loop {
+            let mut token = Vec::new();
+            let state = session.step(challenge.as_deref(), &mut token).map_err(Failure::lasting)?;
+            if state.has_sent_message() {
+                let request = SaslAuthenticateRequest::default().with_auth_bytes(token.into());
+                let response: SaslAuthenticateResponse =
+                    connection.request(ApiKey::SaslAuthenticate, 2, &request).await?;
+                Failure::check(response.error_code, response.error_message.as_deref())?;
+                challenge = Some(response.auth_bytes);
+            }
+            if state.is_finished() {
+                return Ok(());
+            }
+        }
+    }
+}
+
+#[test]
+fn a_certificate_is_checked_against_the_host_without_its_port() {
+    assert_eq!(
+        ["[::1]:9094", "broker:9094"].map(|address| server_name(address).unwrap().to_str().into_owned()),
+        ["::1", "broker"]
+    );
 }

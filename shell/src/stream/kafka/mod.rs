@@ -1,83 +1,42 @@
-//! Sends records to a Kafka topic, and waits until all in-sync replicas have them.
+//! Sends records to a Kafka topic with an idempotent producer, and waits until all in-sync replicas have them.
 
+mod brokers;
+mod connection;
 mod login;
+mod partition;
+mod topic;
 
-use std::collections::BTreeMap;
-use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::future::try_join_all;
-use rskafka::BackoffConfig;
-use rskafka::client::error::{Error, ProtocolError};
-use rskafka::client::partition::{Compression, PartitionClient, UnknownTopicHandling};
-use rskafka::client::{Client, ClientBuilder, SaslConfig};
-use rskafka::record::Record as Message;
+use kafka_protocol::records::Compression;
 use tokio::time::Instant;
-use tokio_rustls::rustls::ClientConfig;
 
 use super::StreamCommand;
-use super::events::{Encoder, Record, now_ms};
+use super::arguments::Codec;
+use super::events::{Encoder, Record};
+use brokers::Brokers;
+use login::Login;
+use partition::{Message, Refusal};
+use topic::Topic;
 
 const SCHEME: &str = "kafka://";
 const DEFAULT_PORT: u16 = 9092;
-/// Size of the records in one request, in bytes. A broker takes 1 MB by default.
-const REQUEST_BYTES: usize = 512 << 10;
-/// Time limit of one request.
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(15);
-const PAUSE: Duration = Duration::from_secs(1);
 /// Time between two records with `complete_until`, at least.
 const MARK_INTERVAL: Duration = Duration::from_secs(1);
+/// New partitions are noticed after this time, and before each truncation.
+const METADATA_AGE: Duration = Duration::from_secs(60);
+/// By default, a broker answers a request of 100 MiB by closing the connection.
+const MESSAGE_BYTES_MAX: usize = 96 << 20;
 
 pub(super) struct Kafka {
-    brokers: Vec<String>,
-    topic: String,
-    tls: Option<Arc<ClientConfig>>,
-    sasl: Option<SaslConfig>,
+    /// The name of the topic.
+    pub name: String,
+    brokers: Brokers,
+    events: Topic,
+    marks: Topic,
     retry_for: Duration,
-    connection: Option<Connection>,
     /// The last `complete_until` that was sent, and when it was.
     mark: Option<(i64, Instant)>,
-}
-
-struct Connection {
-    partitions: Vec<PartitionClient>,
-    marks: PartitionClient,
-}
-
-/// The failure of an attempt.
-struct Failure {
-    reason: String,
-    /// Whether another attempt would fail too.
-    is_final: bool,
-}
-
-impl From<Error> for Failure {
-    fn from(error: Error) -> Self {
-        use ProtocolError::{
-            InvalidRecord, InvalidTopicException, MessageTooLarge, PolicyViolation, RecordListTooLarge,
-            TopicAuthorizationFailed,
-        };
-        let reason = match &error {
-            Error::ServerError { protocol_error: MessageTooLarge | RecordListTooLarge, .. } => {
-                "a row is larger than the topic takes. Raise its max.message.bytes".to_owned()
-            }
-            Error::ServerError {
-                protocol_error: InvalidRecord | InvalidTopicException | PolicyViolation | TopicAuthorizationFailed,
-                ..
-            } => error.to_string(),
-            _ => {
-                return Failure {
-                    reason: error.to_string(),
-                    is_final: error.to_string().contains("Sasl handshake failed"),
-                };
-            }
-        };
-        Failure { reason, is_final: true }
-    }
-}
-
-async fn in_time<T>(request: impl Future<Output = Result<T, Error>>) -> Result<T, Failure> {
-    Ok(tokio::time::timeout(REQUEST_TIMEOUT, request).await.unwrap_or(Err(Error::Timeout))?)
 }
 
 /// The brokers and the topic in the rest of a `kafka://` address.
@@ -105,64 +64,86 @@ fn partition_of(key: &[u8], partitions: usize) -> usize {
     (murmur2::murmur2(key, murmur2::KAFKA_SEED) & 0x7FFF_FFFF) as usize % partitions
 }
 
-fn message(key: &str, value: Option<&str>, headers: BTreeMap<String, Vec<u8>>) -> Message {
-    let timestamp = chrono::DateTime::from_timestamp_millis(now_ms()).unwrap_or_default();
-    Message { key: Some(key.into()), value: value.map(Into::into), headers, timestamp }
+/// The one or two messages of a record.
+fn messages(event: usize, record: &Record) -> Vec<Message> {
+    let mut headers = vec![
+        ("starling.fencing_token", record.fencing_token.to_string().into()),
+        ("starling.op", record.op.to_string().into()),
+        ("starling.shard", record.shard.to_string().into()),
+    ];
+    headers.extend(record.has_expired.then(|| ("starling.expired", "true".into())));
+    let first = Message { event, key: record.key.clone().into(), value: record.value.clone().map(Into::into), headers };
+    match (record.op, &record.value) {
+        // Compaction removes a key only after a record without a value.
+        ('d', Some(_)) => vec![first.clone(), Message { value: None, ..first }],
+        // Compaction would remove a truncation without a value, and keep the rows before it. The key is null in JSON.
+        ('t', None) => vec![first.clone(), Message { value: Some(first.key.clone()), ..first }],
+        _ => vec![first],
+    }
 }
 
 impl Kafka {
     /// The target of a command; `None` if that is not Kafka. Nothing is connected yet.
-    pub fn of(
-        command: &StreamCommand,
-        (keyspace, table): (&str, &str),
-        retry_for: Duration,
-    ) -> Result<Option<Kafka>, String> {
+    pub fn of(command: &StreamCommand, (keyspace, table): (&str, &str)) -> Result<Option<Kafka>, String> {
+        let arguments = &command.kafka;
         let Some((_, address)) =
             command.to.split_at_checked(SCHEME.len()).filter(|(scheme, _)| scheme.eq_ignore_ascii_case(SCHEME))
         else {
-            let has_options = command.kafka.uses_tls() || command.kafka.kafka_username.is_some();
+            let has_options =
+                arguments.uses_tls() || arguments.kafka_username.is_some() || arguments.kafka_compression.is_some();
             return if has_options {
                 Err("the options for Kafka need --to kafka://HOST:PORT".into())
             } else {
                 Ok(None)
             };
         };
-        let (brokers, topic) = parse(address)?;
-        let topic = topic.map_or_else(|| format!("starling.{keyspace}.{table}"), str::to_owned);
-        let (tls, sasl) = (command.kafka.tls()?, command.kafka.sasl()?);
-        Ok(Some(Kafka { brokers, topic, tls, sasl, retry_for, connection: None, mark: None }))
+        let address = address.replace("{keyspace}", keyspace).replace("{table}", table);
+        let (bootstrap, name) = parse(&address)?;
+        let name = name.map_or_else(|| format!("starling.{keyspace}.{table}"), str::to_owned);
+        let compression = match arguments.kafka_compression {
+            None | Some(Codec::None) => Compression::None,
+            Some(Codec::Gzip) => Compression::Gzip,
+            Some(Codec::Lz4) => Compression::Lz4,
+            Some(Codec::Snappy) => Compression::Snappy,
+        };
+        Ok(Some(Kafka {
+            brokers: Brokers::new(bootstrap, Login::of(arguments)?),
+            events: Topic::new(name.clone(), -1, compression),
+            marks: Topic::new(format!("{name}.complete_until"), 1, Compression::None),
+            name,
+            retry_for: command.retry_duration(),
+            mark: None,
+        }))
     }
 
-    /// Sends records. Without records it only makes sure that there is a connection.
-    pub async fn write(&mut self, records: &[Record]) -> Result<(), String> {
-        self.retry(async |connection| {
-            let mut messages = vec![Vec::new(); connection.partitions.len()];
-            for record in records {
-                let headers = [
-                    ("op", record.op.to_string()),
-                    ("shard", record.shard.to_string()),
-                    ("fencing_token", record.fencing_token.to_string()),
-                ];
-                let headers: BTreeMap<String, Vec<u8>> =
-                    headers.map(|(name, value)| (format!("starling.{name}"), value.into_bytes())).into();
-                let own = partition_of(record.key.as_bytes(), messages.len());
-                // Kafka keeps no order across partitions, so each partition needs to know where it was truncated.
-                for messages in if record.op == 't' { &mut messages[..] } else { &mut messages[own..=own] } {
-                    messages.push(message(&record.key, record.value.as_deref(), headers.clone()));
-                    // Compaction removes a key only after a record without a value.
-                    messages.extend(
-                        (record.op == 'd' && record.value.is_some())
-                            .then(|| message(&record.key, None, headers.clone())),
-                    );
-                }
+    /// Sends records, and returns those that the topic does not take. The first call opens the topics.
+    pub async fn write(&mut self, records: &[Record]) -> Result<Vec<Refusal>, String> {
+        self.events.expire_leaders(if records.iter().any(|record| record.op == 't') {
+            Duration::ZERO
+        } else {
+            METADATA_AGE
+        });
+        let mut refusals = self.events.flush(&mut self.brokers, self.retry_for).await?;
+        self.marks.flush(&mut self.brokers, self.retry_for).await?;
+        for (event, record) in records.iter().enumerate() {
+            let (messages, all) = (messages(event, record), &mut self.events.partitions);
+            if messages[0].size_bytes() > MESSAGE_BYTES_MAX {
+                refusals.push((event, format!("its record has more than {} MiB", MESSAGE_BYTES_MAX >> 20)));
+                continue;
             }
-            try_join_all(
-                connection.partitions.iter().zip(messages).map(|(partition, messages)| produce(partition, messages)),
-            )
-            .await
-            .map(drop)
-        })
-        .await
+            // Kafka keeps no order across partitions, so each partition needs to know where it was truncated.
+            let own = partition_of(record.key.as_bytes(), all.len());
+            for partition in if record.op == 't' { &mut all[..] } else { &mut all[own..=own] } {
+                partition.waiting.extend(messages.iter().cloned());
+            }
+        }
+        refusals.extend(self.events.flush(&mut self.brokers, self.retry_for).await?);
+        refusals.sort();
+        refusals.dedup_by_key(|(event, _)| *event);
+        match refusals.iter().find(|(event, _)| records[*event].op == 't') {
+            Some((_, reason)) => Err(format!("cannot write a truncation to the topic {}: {reason}", self.name)),
+            None => Ok(refusals),
+        }
     }
 
     /// Sends `complete_until` to its own topic, if it has changed and the last one is not too recent.
@@ -173,87 +154,16 @@ impl Kafka {
         }
         let (key, value) = encoder.mark(at_ms);
         self.mark = Some((at_ms, Instant::now()));
-        self.retry(async |connection| {
-            produce(&connection.marks, vec![message(&key, Some(&value), BTreeMap::new())]).await
+        self.marks.partitions[0].waiting.push_back(Message {
+            key: key.into(),
+            value: Some(value.into()),
+            ..Message::default()
+        });
+        let refusal = self.marks.flush(&mut self.brokers, self.retry_for).await?.pop();
+        refusal.map_or(Ok(()), |(_, reason)| {
+            Err(format!("cannot write to the topic {}.complete_until: {reason}", self.name))
         })
-        .await
     }
-
-    /// Repeats an attempt from its start, each time over new connections. So the last record of each key is always the newest.
-    async fn retry(&mut self, attempt: impl AsyncFn(&Connection) -> Result<(), Failure>) -> Result<(), String> {
-        let (began, mut has_warned) = (Instant::now(), false);
-        loop {
-            let connection = match self.connection.take() {
-                Some(connection) => Ok(connection),
-                None => self.connect().await,
-            };
-            let outcome = match connection {
-                Ok(connection) => attempt(&connection).await.map(|()| self.connection = Some(connection)),
-                Err(failure) => Err(failure),
-            };
-            let Err(Failure { reason, is_final }) = outcome else { return Ok(()) };
-            let problem = format!("cannot write to the topic {} at {}: {reason}", self.topic, self.brokers.join(","));
-            if is_final || began.elapsed() >= self.retry_for {
-                return Err(format!(
-                    "{problem}. Nothing is lost: the group continues here when it is started again within the stream's ttl"
-                ));
-            }
-            if !std::mem::replace(&mut has_warned, true) {
-                eprintln!("starling stream: {problem}. Trying again for {} s", self.retry_for.as_secs());
-            }
-            tokio::time::sleep(PAUSE).await;
-        }
-    }
-
-    async fn connect(&self) -> Result<Connection, Failure> {
-        let backoff =
-            BackoffConfig { deadline: Some(Duration::from_secs(2)), max_backoff: PAUSE, ..BackoffConfig::default() };
-        let builder = ClientBuilder::new(self.brokers.clone()).client_id("starling-stream").backoff_config(backoff);
-        let builder = self.tls.iter().fold(builder, |builder, tls| builder.tls_config(tls.clone()));
-        let client =
-            in_time(self.sasl.iter().fold(builder, |builder, sasl| builder.sasl_config(sasl.clone())).build()).await?;
-        let partitions = open_topic(&client, &self.topic, -1).await?;
-        let marks = open_topic(&client, &format!("{}.complete_until", self.topic), 1).await?.swap_remove(0);
-        Ok(Connection { partitions, marks })
-    }
-}
-
-/// The partitions of a topic, at least one. A missing topic is created with so many partitions; -1 is the broker's default.
-async fn open_topic(client: &Client, name: &str, partitions: i32) -> Result<Vec<PartitionClient>, Failure> {
-    for _ in 0..20 {
-        let topics = in_time(client.list_topics()).await?;
-        if let Some(topic) = topics.iter().find(|topic| topic.name == name && !topic.partitions.is_empty()) {
-            let open =
-                |partition: &i32| in_time(client.partition_client(name, *partition, UnknownTopicHandling::Retry));
-            return try_join_all(topic.partitions.iter().map(open)).await;
-        }
-        let create = async {
-            match client.controller_client()?.create_topic(name, partitions, -1, 10_000).await {
-                Err(Error::ServerError { protocol_error: ProtocolError::TopicAlreadyExists, .. }) => Ok(()),
-                created => created,
-            }
-        };
-        in_time(create).await.map_err(|failure| Failure {
-            reason: format!("cannot create the topic {name}: {}", failure.reason),
-            ..failure
-        })?;
-        tokio::time::sleep(Duration::from_millis(100)).await;
-    }
-    Err(Failure { reason: format!("the brokers do not list the topic {name}"), is_final: false })
-}
-
-/// Sends messages to a partition, one request at a time.
-async fn produce(partition: &PartitionClient, messages: Vec<Message>) -> Result<(), Failure> {
-    let mut messages = messages.into_iter().peekable();
-    while let Some(first) = messages.next() {
-        let (mut size_bytes, mut request) = (first.approximate_size(), vec![first]);
-        while let Some(next) = messages.next_if(|next| size_bytes + next.approximate_size() <= REQUEST_BYTES) {
-            size_bytes += next.approximate_size();
-            request.push(next);
-        }
-        in_time(partition.produce(request, Compression::NoCompression)).await?;
-    }
-    Ok(())
 }
 
 #[test]
