@@ -90,3 +90,18 @@ fn a_rewind_leaves_out_changes_that_are_about_to_expire() {
     shop.insert("ada", 9..10, "");
     assert_eq!(ids(&shop, &mut running), [9]);
 }
+
+#[test]
+fn a_rewind_keeps_the_rest_of_an_initial_scan() {
+    let shop = Shop::start("streams-unfinished", 1, "");
+    shop.run(ORDERS);
+    shop.insert("ada", 1..2, "");
+    shop.run("ALTER TABLE shop.orders WITH cdc = {'shards': 1}");
+    drop(start(&shop, Start::Scan).unwrap());
+    shop.client
+        .runtime
+        .block_on(shop.client.session.changes::<Row>("shop", "orders").group("Scan").rewind(Start::Oldest))
+        .unwrap();
+    shop.insert("ada", 9..10, "");
+    assert_eq!(ids(&shop, &mut start(&shop, Start::Scan).unwrap()), [1, 9]);
+}

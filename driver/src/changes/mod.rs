@@ -83,7 +83,7 @@ impl<T: FromRow> ConsumerBuilder<T> {
         self
     }
 
-    /// Makes the consumer fail if the names or types of the key columns differ from those that its group has delivered.
+    /// Makes the consumer fail if a key column was renamed, or its type was altered, since its group last ran.
     #[doc(hidden)]
     pub fn stable_keys(mut self) -> Self {
         self.settings.needs_stable_keys = true;
@@ -91,6 +91,7 @@ impl<T: FromRow> ConsumerBuilder<T> {
     }
 
     /// Moves an existing group to another position. Its running consumers continue from there within seconds.
+    /// An unfinished initial scan is completed first.
     ///
     /// # Errors
     /// If the group does not exist, or the stream does not reach back so far. Otherwise see [`ChangeError`].

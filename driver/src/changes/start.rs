@@ -165,11 +165,13 @@ pub(super) async fn rewind(session: &Session, settings: &Settings) -> Result<(),
             )));
         }
         let moved = |(shard, old): (usize, &Cursor)| {
+            let position =
+                Position { scan_from: positions[shard].scan_from.or(old.position.scan_from), ..positions[shard] };
             let owner = old.owner.filter(|_| settings.start != Start::Scan);
             (
                 shard,
                 Some(old.fencing_token),
-                Cursor { owner, fencing_token: now_ms.max(old.fencing_token + 1), position: positions[shard] },
+                Cursor { owner, fencing_token: now_ms.max(old.fencing_token + 1), position },
             )
         };
         if group.write(&Vec::from_iter(cursors.iter().enumerate().map(moved))).await? {
