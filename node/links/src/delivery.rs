@@ -59,9 +59,8 @@ impl Links {
         while let Some(chunk) = stream.read_chunk(READ_CHUNK_MAX_BYTES, true).await? {
             reader.add(&chunk.bytes);
             let tasks = self.delivery_tasks.get();
-            if tasks.is_some() {
-                add_arrived(&mut reader, &mut stream).await?;
-            }
+            // The messages that have arrived before an error are still delivered.
+            let added = if tasks.is_some() { add_arrived(&mut reader, &mut stream).await } else { Ok(()) };
             let Some(inbox) = self.inbox() else { bail!("shutting down") };
             let (mut has_more, mut is_behind) = (true, false);
             while has_more {
@@ -76,6 +75,7 @@ impl Links {
                 }
             }
             reader.shrink();
+            added?;
         }
         Ok(())
     }
