@@ -51,7 +51,7 @@ pub(super) fn without_clustering_order(statement: &str) -> String {
     }
 }
 
-/// The statement without the [`FOREIGN_OPTIONS`], and the names of those that it had.
+/// The statement without the [`FOREIGN_OPTIONS`], and the names of the removed options.
 pub(super) fn without_foreign_options(statement: &str) -> (String, Vec<&'static str>) {
     let (mut out, mut rest, mut names) = (String::new(), statement, Vec::new());
     let (mut depth, mut is_in_options, mut has_kept, mut is_skipping) = (0, false, false, false);

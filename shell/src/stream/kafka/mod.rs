@@ -116,7 +116,7 @@ impl Kafka {
         }))
     }
 
-    /// Sends records, and returns those that the topic does not take. The first call opens the topics.
+    /// Sends records, and returns a refusal for each record that the topic does not take. The first call opens the topics.
     pub async fn write(&mut self, records: &[Record]) -> Result<Vec<Refusal>, String> {
         self.events.expire_leaders(if records.iter().any(|record| record.op == 't') {
             Duration::ZERO

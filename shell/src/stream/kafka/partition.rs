@@ -17,7 +17,7 @@ const BATCH_BYTES_MAX: usize = 512 << 10;
 /// About the size of a message besides its key and its value, in bytes.
 const OVERHEAD_BYTES: usize = 100;
 
-/// Who sends the next batch, and its number.
+/// The producer id and epoch, and the sequence number of the next batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Identity {
     pub id: i64,
