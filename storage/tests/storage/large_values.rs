@@ -489,3 +489,16 @@ fn polls_over_deleted_large_values_cause_only_one_compaction() {
     let compacts = |_: &u32| count_rows(&store, TABLE) == 0 && store.engine().compact_tombstone_run().unwrap();
     assert_eq!((0..600).filter(compacts).count(), 1);
 }
+
+#[test]
+fn a_drop_frees_values_that_a_compaction_has_already_turned_into_garbage() {
+    let directory = tempfile::tempdir().unwrap();
+    let store = open(directory.path());
+    fill_both(&store, 0..50);
+    drop_other(&store);
+    store.flush().unwrap();
+    assert_eq!(large(&store).compact_keys(&[0], &[0xff]), Ok(true));
+    assert!(large(&store).file_and_garbage_bytes().1 > 0);
+    assert_eq!(store.reclaimer().reclaim_queued(false, &|| false), Ok(true));
+    assert_eq!(large(&store).file_and_garbage_bytes().1, 0);
+}

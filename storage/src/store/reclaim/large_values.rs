@@ -17,13 +17,17 @@ pub(super) struct SizesBefore {
 }
 
 impl Reclaimer {
+    pub(super) fn garbage_bytes(&self) -> u64 {
+        self.shared.engine.large_values().map_or(0, |large| large.file_and_garbage_bytes().1)
+    }
+
     pub(super) fn large_value_sizes(&self, requests: &[(Request, Progress)]) -> SizesBefore {
         SizesBefore {
             by_table: requests
                 .iter()
                 .map(|(request, _)| (request.table, self.shared.large_value_bytes(request.table)))
                 .collect(),
-            garbage_bytes: self.shared.engine.large_values().map_or(0, |large| large.file_and_garbage_bytes().1),
+            garbage_bytes: self.garbage_bytes(),
         }
     }
 
@@ -42,23 +46,28 @@ impl Reclaimer {
         let mut compacted = Vec::new();
         for (request, progress) in new.take_while(|_| !must_stop()) {
             let ((start, end), is_complete) = (request.keys(), request.kind == Kind::Mixed && !progress.is_routine);
+            // A background compaction may have turned the deleted values into garbage before this pass.
+            let grown_bytes =
+                progress.queued_garbage_bytes.map_or(0, |queued| before.garbage_bytes.saturating_sub(queued));
             if request.kind != Kind::Mixed && progress.earlier_garbage_bytes.is_none() {
-                self.store_progress(request, |progress| progress.earlier_garbage_bytes = Some(before.garbage_bytes))?;
+                self.store_progress(request, |progress| {
+                    progress.earlier_garbage_bytes = Some(before.garbage_bytes - grown_bytes)
+                })?;
             }
             let is_joined = !is_complete
                 || large.visit_replaced((&start, &end), must_stop, &mut |key| self.put_whole(key))?
                     && self.shared.engine.wait_for_snapshots();
             if is_joined && large.compact_keys(&start, &end)? {
-                compacted.push((request, is_complete, progress.earlier_garbage_bytes));
+                compacted.push((request, is_complete, progress.earlier_garbage_bytes, grown_bytes));
             }
         }
         let deleted =
             before.by_table.iter().map(|(table, bytes)| bytes.saturating_sub(self.shared.large_value_bytes(*table)));
         let garbage_bytes = large.file_and_garbage_bytes().1.saturating_sub(deleted.sum()).max(before.garbage_bytes);
         let last_file = large.last_file();
-        for (request, is_complete, earlier_bytes) in compacted {
+        for (request, is_complete, earlier_bytes, grown_bytes) in compacted {
             // An interrupted attempt has turned the values into garbage already.
-            let garbage_bytes = earlier_bytes.unwrap_or(garbage_bytes);
+            let garbage_bytes = earlier_bytes.unwrap_or(garbage_bytes - grown_bytes);
             let collection = match request.kind {
                 _ if is_complete => Collection::Complete { last_file },
                 Kind::Mixed => Collection::Cheap { last_file },

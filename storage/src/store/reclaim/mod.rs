@@ -75,7 +75,7 @@ impl Reclaimer {
         }
         let (request, mut queue) = (Request::whole(Kind::Mixed, table), self.queue.lock());
         let is_routine = queue.requests.get(&request).is_none_or(|progress| progress.is_routine);
-        queue.add(&[request], Batch::new(), |mut batch| {
+        queue.add(self.garbage_bytes(), &[request], Batch::new(), |mut batch| {
             if is_routine {
                 batch.put(Space::Meta, request.meta_key(), queue::ROUTINE);
             }
@@ -171,7 +171,7 @@ impl Reclaimer {
         let requests = if self.shared.engine.has_files() { requests } else { &[] };
         let write =
             |batch: Batch| if batch.is_empty() { Ok(()) } else { Ok(self.shared.engine.write(batch, durability)?) };
-        self.queue.lock().add(requests, batch, write)
+        self.queue.lock().add(self.garbage_bytes(), requests, batch, write)
     }
 
     /// The queued requests, and the number of deletions so far.

@@ -93,6 +93,8 @@ pub(super) struct Progress {
     pub collection: Option<Collection>,
     /// The garbage in the blob files before its deletion was first compacted there, in bytes.
     pub earlier_garbage_bytes: Option<u64>,
+    /// The garbage in the blob files when the request was queued, in bytes. It is not stored.
+    pub queued_garbage_bytes: Option<u64>,
     /// Number of times that its whole files were deleted.
     pub file_deletions: u8,
     /// Where its compaction goes on: the index of the key range, and the key. `None` before the first step.
@@ -138,6 +140,7 @@ impl ReclaimQueue {
     /// Writes `batch` together with `requests` by calling `write`, and queues the requests if that succeeds.
     pub fn add(
         &mut self,
+        garbage_bytes: u64,
         requests: &[Request],
         mut batch: Batch,
         write: impl FnOnce(Batch) -> Result<(), StoreError>,
@@ -156,7 +159,7 @@ impl ReclaimQueue {
             self.requests
                 .entry(request)
                 .and_modify(|progress| (progress.is_repeated, progress.is_routine) = (true, false))
-                .or_default();
+                .or_insert(Progress { queued_garbage_bytes: Some(garbage_bytes), ..Progress::default() });
         }
         Ok(())
     }
