@@ -13,7 +13,7 @@ pub enum Collection {
     Routine,
     /// Less than a third of each file up to this number.
     Cheap { last_file: u64 },
-    /// So many bytes, as far as the files up to this number have a twentieth of garbage.
+    /// So many bytes and at most a third, as far as the files up to this number have a twentieth of garbage.
     DownTo { garbage_bytes: u64, last_file: u64 },
     /// None, in the files up to this number.
     Complete { last_file: u64 },

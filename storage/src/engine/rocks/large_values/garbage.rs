@@ -35,9 +35,7 @@ impl RocksEngine {
         while !must_stop() {
             let moved = match collection {
                 Collection::Routine => return Ok(self.routine_step(family)? != Moved::Postponed),
-                Collection::DownTo { garbage_bytes, .. } if self.file_sizes().blobs.garbage_bytes <= garbage_bytes => {
-                    Moved::All
-                }
+                Collection::DownTo { garbage_bytes, .. } if self.is_down_to(garbage_bytes) => Moved::All,
                 Collection::DownTo { last_file, .. }
                 | Collection::Cheap { last_file }
                 | Collection::Complete { last_file } => self.move_blobs(family, |files| {
@@ -54,6 +52,12 @@ impl RocksEngine {
             }
         }
         Ok(false)
+    }
+
+    /// Whether the garbage is at most this size, and at most the routine share. The size is an estimate, which can be too high.
+    fn is_down_to(&self, garbage_bytes: u64) -> bool {
+        let blobs = self.file_sizes().blobs;
+        blobs.garbage_bytes <= garbage_bytes.min(blobs.file_bytes / ROUTINE_SHARE)
     }
 
     /// Leaves the files that are worth emptying. A file that a checkpoint keeps frees no space yet. But with daily snapshots that is true of
