@@ -43,23 +43,32 @@ fn keep_a_cache_right() {
 fn undo_a_wrong_delete() {
     let shop = Shop::with_orders("streams-undo", 1, "");
     let host = shop.cluster.address(0).to_string();
-    shop.insert("ada", 0..3, "");
+    shop.run("ALTER TABLE shop.orders WITH default_time_to_live = 3600");
+    shop.insert("ada", 0..3, "USING TTL 0");
     admin_ok(shop.cluster.address(0), &["snapshot", "--name", "nightly"]);
-    shop.insert("ada", 3..6, "");
+    shop.insert("ada", 3..6, "USING TTL 90000");
     shop.run("DELETE FROM shop.orders WHERE customer = 'ada'");
     shop.insert("bob", 0..2, "");
+    shop.run("UPDATE shop.orders SET note = 'later' WHERE customer = 'ada' AND id = 5");
     shop.wait_until_complete("shop.orders");
 
-    let stamp: i64 = shop.client.run(block("Undo a wrong DELETE", "sql")).first().unwrap().get("stamp").unwrap();
+    let deletion = shop.client.run(block("Undo a wrong DELETE", "sql"));
     let script =
         block("Undo a wrong DELETE", "sh").replace("starling admin", &format!("\"$STARLING\" admin --host {host}"));
     let mut shell = Command::new("bash");
     shell
         .args(["-euc", &script.replace("starling shell", &format!("\"$STARLING\" shell {host}"))])
         .current_dir(shop.cluster.folder());
-    shell.env("STAMP", stamp.to_string()).env("STARLING", program()).env("HOME", shop.cluster.folder());
+    for column in ["stamp", "write_timestamp"] {
+        shell.env(column.to_uppercase(), deletion.first().unwrap().get::<i64>(column).unwrap().to_string());
+    }
+    shell.env("STARLING", program()).env("HOME", shop.cluster.folder());
     let ended = process::run(shell, shop.cluster.folder(), "recipe");
     assert!(ended.success, "{}", ended.stderr);
     assert_eq!(shop.client.lines("SELECT customer, count(note) FROM shop.orders GROUP BY customer").len(), 2);
     assert_eq!(shop.client.lines("SELECT count(note) FROM shop.orders WHERE customer = 'ada'"), ["6"]);
+    let hours = shop
+        .client
+        .lines("SELECT note, (ttl(note) + 1800) / 3600 FROM shop.orders WHERE customer = 'ada' AND id IN (0, 4, 5)");
+    assert_eq!(hours, ["note 0 | null", "note 4 | 25", "later | 1"]);
 }
