@@ -9,6 +9,7 @@ use super::{
     start_admin, text, wait_until_alive, with_store,
 };
 use crate::harness::{Cluster, admin_ok, admin_refused, http_get, wait_at_most, wait_until};
+use crate::operators::settings_file;
 
 const LOCATION: &str = "s3://bucket/backup";
 const LAST_SUCCESS: &str = "starling_backup_last_success_timestamp_seconds";
@@ -29,6 +30,9 @@ fn a_backup_that_a_restore_would_refuse_fails_and_is_not_dropped() {
     assert!(metric(all[0], "starling_backup_failures_total") > 0.0);
     // Two of three replicas are enough.
     admin_ok(all[0], &["snapshot", "--name", "three", "--to", text(&location), "--drop", "three"]);
+    wait_until("the dropped snapshot's backup counts", || {
+        all[..2].iter().all(|node| metric(*node, LAST_SUCCESS) > 1e9)
+    });
 
     cluster.node(2).start();
     wait_until("the third node has uploaded too", || admin_ok(all[0], &["snapshots"]).contains("(3 nodes)"));
@@ -36,6 +40,26 @@ fn a_backup_that_a_restore_would_refuse_fails_and_is_not_dropped() {
     admin_ok(all[0], &["restore", text(&location.join("all")), "two", "--into", "two_copy"]);
     admin_ok(all[0], &["restore", text(&location.join("three")), "--into", "three_copy"]);
     assert_eq!([keys(all[0], "two_copy.t").len(), keys(all[0], "three_copy.t").len()], [50, 50]);
+}
+
+#[test]
+fn a_scheduled_backup_counts_only_if_it_could_be_restored() {
+    let mut cluster = Cluster::new("backup-scheduled");
+    let location = cluster.folder().join("location");
+    let settings = settings_file(&cluster, &format!("snapshot_interval: 1d\nsnapshot_location: {}\n", text(&location)));
+    (0..3).for_each(|_| _ = cluster.add(&["--config", &settings]));
+    let alive = [0, 1].map(|index| cluster.address(index));
+    cluster.node(2).kill();
+    wait_until_alive(&alive);
+    create(alive[0], "two", 2);
+    wait_until("a failure is counted", || {
+        alive.iter().any(|node| metric(*node, "starling_backup_failures_total") > 0.0)
+    });
+    assert_eq!(alive.map(|node| metric(node, LAST_SUCCESS)), [0.0; 2]);
+
+    cluster.node(1).kill_and_restart();
+    cluster.node(2).start();
+    wait_until("the backup counts", || (0..3).all(|index| metric(cluster.address(index), LAST_SUCCESS) > 1e9));
 }
 
 #[test]
@@ -47,7 +71,7 @@ fn the_command_fails_if_another_nodes_upload_keeps_failing() {
     let said = admin_refused(first, &["snapshot", "--name", "nightly", "--to", LOCATION, "--drop", "--patience", "2"]);
     assert!(said.contains(&format!("node {second} has made no progress")) && said.contains("403"), "{said}");
     assert!(metric(second, "starling_backup_failures_total") > 0.0);
-    assert_eq!(metric(second, LAST_SUCCESS), 0.0);
+    assert_eq!([first, second].map(|node| metric(node, LAST_SUCCESS)), [0.0; 2]);
 
     store.objects().refused_path = None;
     wait_until("the upload is retried", || metric(second, LAST_SUCCESS) > 1e9);

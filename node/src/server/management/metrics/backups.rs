@@ -10,7 +10,7 @@ use crate::server::platform::world::World;
 pub(super) fn write(page: &mut Page<'_>, world: &World) -> fmt::Result {
     page.gauge(
         "backup_last_success_timestamp_seconds",
-        "When this node last completed the upload of a checkpoint, in seconds since 1970; 0 if it never has.",
+        "When a backup with this node's checkpoint last became restorable, in seconds since 1970; 0 if none has.",
         Uploads::last_success_s(&world.store),
     )?;
     page.counter(

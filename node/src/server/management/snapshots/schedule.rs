@@ -9,8 +9,9 @@ use std::time::Duration;
 use jiff::Timestamp;
 use starling_assembly::{ClusterState, Node};
 use starling_cluster::snapshots::NewSnapshot;
+use tokio::task::JoinSet;
 
-use crate::server::management::snapshots;
+use crate::server::management::snapshots::{self, status};
 use crate::server::platform::world::World;
 
 const LOOK_INTERVAL: Duration = Duration::from_secs(1);
@@ -18,6 +19,8 @@ const LOOK_INTERVAL: Duration = Duration::from_secs(1);
 const RETRY_PAUSE: Duration = Duration::from_secs(60);
 /// Time limit for checking the backup location.
 const LOCATION_PATIENCE: Duration = Duration::from_secs(20);
+/// A snapshot has failed after this many checks. A node may be late with its answer, or about to repeat an upload.
+const CHECKS_MAX: u32 = 3;
 
 /// The name of the snapshot for the interval that has this time. Both are in milliseconds.
 fn name_at(now_ms: i64, interval_ms: u64) -> String {
@@ -43,6 +46,7 @@ pub(crate) async fn run(node: Arc<Node>, world: Arc<World>) {
     if interval_ms == 0 {
         return std::future::pending().await;
     }
+    let mut checks = JoinSet::new();
     loop {
         tokio::time::sleep(LOOK_INTERVAL).await;
         let Some(cluster) = node.cluster_state().filter(|_| node.is_ready()) else {
@@ -62,7 +66,11 @@ pub(crate) async fn run(node: Arc<Node>, world: Arc<World>) {
         let has_location = new.to.is_some();
         let local = NewSnapshot { name: format!("{name}-local"), to: None, of: Vec::new(), ttl_ms };
         match snapshots::take_and_seal(node.clone(), world.clone(), new, LOCATION_PATIENCE).await {
-            Ok(_) => tracing::info!(name, "took a scheduled snapshot"),
+            Ok(_) => {
+                tracing::info!(name, "took a scheduled snapshot");
+                while checks.try_join_next().is_some() {}
+                checks.spawn(report_unless_restorable(node.clone(), world.clone(), name));
+            }
             Err(refused) => {
                 tracing::error!(name, "the scheduled snapshot has failed: {}", refused.error);
                 // A failure with a location has been counted already.
@@ -74,6 +82,34 @@ pub(crate) async fn run(node: Arc<Node>, world: Arc<World>) {
             }
         }
     }
+}
+
+/// Waits until no node works on a snapshot any more, and counts a failed backup if a restore would refuse the result.
+async fn report_unless_restorable(node: Arc<Node>, world: Arc<World>, name: String) {
+    let (mut checks, mut expires_at_ms) = (1..CHECKS_MAX, None);
+    let mut error = "it has expired before it was complete: raise snapshot_retention".to_owned();
+    loop {
+        let Ok((metadata, snapshot)) = snapshots::find(&node, &name) else {
+            let latest_ms = (node.clock().now_us() / 1_000).saturating_add_unsigned(node.settings().max_clock_skew.ms);
+            // Before its expiry, only an operator drops a snapshot.
+            if expires_at_ms.is_none_or(|at_ms| at_ms > latest_ms) {
+                return;
+            }
+            break;
+        };
+        expires_at_ms = snapshot.expires_at_ms();
+        let states = status::progress(&node, &world, &metadata, &snapshot).await;
+        if states.iter().all(|one| one["state"] == "done" || one["state"] == "failing") {
+            let Err(gap) = status::check(&node, &world, &metadata, &snapshot, LOCATION_PATIENCE).await else { return };
+            error = gap;
+            if checks.next().is_none() {
+                break;
+            }
+        }
+        tokio::time::sleep(LOOK_INTERVAL).await;
+    }
+    tracing::error!(name, "the scheduled snapshot cannot be restored: {error}");
+    world.uploads.backup_failures.fetch_add(1, Ordering::Relaxed);
 }
 
 /// Takes a snapshot that stays on the nodes, unless it exists. A restore to a point in time needs it while the location is unusable.

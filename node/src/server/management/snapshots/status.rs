@@ -1,6 +1,6 @@
 //! Reports how far the nodes are with a snapshot, and checks that a restore would accept the result.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::sync::Arc;
@@ -11,13 +11,14 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use starling_assembly::{Node, NodeStatus};
 use starling_cluster::Metadata;
-use starling_cluster::snapshots::{ClusterSnapshot, tables_of};
+use starling_cluster::snapshots::ClusterSnapshot;
 use starling_ring::HostId;
 
-use crate::server::platform::archive::coverage::{self, Ranges, ranges_of};
+use crate::server::platform::archive::coverage::ranges_of;
 use crate::server::platform::archive::manifest::SnapshotId;
+use crate::server::platform::archive::restorable::{self, held_in};
 use crate::server::platform::archive::source::Source;
-use crate::server::platform::archive::{Archive, checkpoint, on_thread, probe};
+use crate::server::platform::archive::{Archive, probe};
 use crate::server::platform::world::World;
 
 /// Time limit for asking another node about its checkpoints.
@@ -141,10 +142,8 @@ pub async fn check(
     patience: Duration,
 ) -> Result<(), String> {
     // Ranges may have moved since the snapshot, so use the metadata in this node's checkpoint.
-    let (directory, engine) = (world.uploads.checkpoint(&snapshot.name), world.store.engine().clone());
-    let read = move || checkpoint::open(engine.open_copy(&directory).map_err(|error| error.to_string())?);
     let then = match world.uploads.state(snapshot).is_sealed {
-        true => on_thread(move || read().map(|(_, contents)| contents.metadata)).await??,
+        true => restorable::metadata_in(&world.store, world.uploads.checkpoint(&snapshot.name)).await?,
         false => now.clone(),
     };
     let held = match &snapshot.to {
@@ -166,26 +165,5 @@ pub async fn check(
             held_in(&source, &then, SnapshotId::of(now, snapshot)).await?
         }
     };
-    let named = tables_of(&then.schema, &snapshot.of);
-    let tables = then.schema.tables().filter(|table| snapshot.of.is_empty() || named.contains(&table.table.id));
-    let keyspaces: BTreeSet<&str> = tables.map(|table| table.keyspace.as_str()).collect();
-    let keyspaces =
-        then.schema.keyspaces.values().filter(|one| !one.is_virtual && keyspaces.contains(one.name.as_str()));
-    coverage::check(&then, keyspaces.map(Arc::as_ref), &held)
-}
-
-/// The ranges of the complete checkpoints in `source`.
-async fn held_in(source: &Source, metadata: &Metadata, id: SnapshotId) -> Result<BTreeMap<HostId, Ranges>, String> {
-    let mut held = BTreeMap::new();
-    for name in source.list().await? {
-        let Some(manifest) = source.manifest(&name).await?? else { continue };
-        match (manifest.origin, name.parse().map(HostId)) {
-            (Some(origin), _) if origin.snapshot == id => _ = held.insert(origin.host_id, origin.ranges),
-            (Some(origin), _) => return Err(format!("{} belongs to {}", source.label(&name), origin.snapshot)),
-            // A node of an earlier release has uploaded this checkpoint.
-            (None, Ok(host)) => _ = held.insert(host, ranges_of(metadata, host)?),
-            (None, Err(_)) => {}
-        }
-    }
-    Ok(held)
+    restorable::check(&then, snapshot, &held)
 }

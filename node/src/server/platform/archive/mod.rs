@@ -12,6 +12,7 @@ pub(crate) mod manifest;
 #[cfg(not(feature = "rocksdb"))]
 mod no_store;
 pub(crate) mod probe;
+pub(crate) mod restorable;
 mod seal;
 pub(crate) mod source;
 #[cfg(feature = "rocksdb")]

@@ -10,7 +10,7 @@ use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use starling_assembly::Node;
 use starling_cluster::snapshots::{ClusterSnapshot, place_of};
-use starling_cluster::{ChangeRequest, LogPosition};
+use starling_cluster::{ChangeRequest, LogPosition, Metadata};
 use starling_storage::store::Store;
 use tokio::sync::Notify;
 use tokio::task::{JoinError, JoinSet};
@@ -18,7 +18,7 @@ use tokio::task::{JoinError, JoinSet};
 use super::manifest::{MANIFEST_FILE, SnapshotId};
 use super::seal::{KnownSums, seal};
 use super::upload::{Step, StoredFiles, upload};
-use super::{Archive, on_thread, probe};
+use super::{Archive, on_thread, probe, restorable};
 use crate::server::machine::process::clock;
 use crate::server::platform::operations::changes::change;
 
@@ -34,10 +34,13 @@ const HISTORY_KEY: &[u8] = b"backup/history";
 /// Number of uploads that a node remembers, and whose files later uploads can reuse.
 const HISTORY_MAX: usize = 8;
 
+/// The end of an attempt to upload: the snapshot's position, its location, the stored files, and after a success the snapshot with its metadata.
+type Ended = (LogPosition, String, StoredFiles, Option<(ClusterSnapshot, Metadata)>);
+
 /// This node's last completed uploads.
 #[derive(Debug, Default, Serialize, Deserialize)]
 struct History {
-    /// When the last upload was completed, in seconds since 1970.
+    /// When a backup with this node's checkpoint last became restorable, in seconds since 1970.
     last_success_s: u64,
     /// The location and the snapshot's name of each upload, oldest first.
     uploads: Vec<(String, String)>,
@@ -100,7 +103,7 @@ impl Uploads {
         self.update(snapshot, |state| state.is_wanted = true);
     }
 
-    /// When this node last completed an upload, in seconds since 1970; 0 if it never has.
+    /// When a backup with this node's checkpoint last became restorable, in seconds since 1970; 0 if none has.
     pub fn last_success_s(store: &Store) -> u64 {
         History::load(store).last_success_s
     }
@@ -108,7 +111,66 @@ impl Uploads {
     /// Seals and uploads checkpoints as snapshots are taken. Never returns.
     pub async fn run(self: &Arc<Self>, node: Arc<Node>, store: Arc<Store>) {
         // A long upload must not delay the sealing of a later snapshot.
-        tokio::join!(self.keep_sealing(&node, &store), self.keep_uploading(&node, &store));
+        tokio::join!(
+            self.keep_sealing(&node, &store),
+            self.keep_uploading(&node, &store),
+            self.confirm_after_restart(&node, &store)
+        );
+    }
+
+    /// The node may have stopped after its own upload, and before the uploads of the other nodes.
+    async fn confirm_after_restart(&self, node: &Node, store: &Arc<Store>) {
+        while !node.is_ready() {
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
+        let uploaded = node.cluster_state().and_then(|cluster| {
+            cluster.metadata.snapshots.iter().rfind(|one| one.stored.contains(&node.host_id())).cloned()
+        });
+        if let Some(snapshot) = uploaded.filter(|one| one.at_ms / 1_000 > Self::last_success_s(store).cast_signed()) {
+            match restorable::metadata_in(store, self.checkpoint(&snapshot.name)).await {
+                Ok(then) => self.confirm(node, store, &snapshot, &then).await,
+                Err(error) => tracing::warn!(name = snapshot.name, "the backup cannot be checked: {error}"),
+            }
+        }
+    }
+
+    /// Records a success once enough nodes have uploaded their checkpoints. `then` is the metadata in the snapshot.
+    async fn confirm(&self, node: &Node, store: &Arc<Store>, snapshot: &ClusterSnapshot, then: &Metadata) {
+        let Some(to) = &snapshot.to else { return };
+        let confirmed = match restorable::wait_for_backup(node, then, snapshot, &snapshot.place(to)).await {
+            Ok(true) => {
+                self.change_history(store, |history| {
+                    history.last_success_s = (clock::wall_us() / 1_000_000).unsigned_abs()
+                })
+                .await
+            }
+            Ok(false) => {
+                return tracing::warn!(
+                    name = snapshot.name,
+                    to,
+                    "the snapshot was dropped before its backup was restorable"
+                );
+            }
+            Err(error) => Err(error),
+        };
+        if let Err(error) = confirmed {
+            tracing::warn!(name = snapshot.name, to, "the backup cannot be checked: {error}");
+            self.backup_failures.fetch_add(1, Ordering::Relaxed);
+        }
+    }
+
+    async fn change_history(
+        &self,
+        store: &Arc<Store>,
+        change: impl FnOnce(&mut History) + Send + 'static,
+    ) -> Result<(), String> {
+        let (store, _changing) = (store.clone(), self.history_lock.lock().await);
+        on_thread(move || {
+            let mut history = History::load(&store);
+            change(&mut history);
+            history.save(&store);
+        })
+        .await
     }
 
     async fn keep_sealing(&self, node: &Arc<Node>, store: &Arc<Store>) {
@@ -150,11 +212,12 @@ impl Uploads {
     /// Uploads to different locations run side by side. Uploads to one location take turns, so that each can reuse earlier files.
     async fn keep_uploading(self: &Arc<Self>, node: &Arc<Node>, store: &Arc<Store>) {
         let mut stored = BTreeMap::<LogPosition, StoredFiles>::new();
-        let (mut running, mut busy) = (JoinSet::<(LogPosition, String, StoredFiles)>::new(), BTreeSet::new());
+        let (mut running, mut busy) = (JoinSet::<Ended>::new(), BTreeSet::new());
+        let mut confirming = JoinSet::new();
         loop {
             tokio::time::sleep(POLL_INTERVAL).await;
             while let Some(ended) = running.try_join_next() {
-                let (position, to, files) = match ended.map_err(JoinError::try_into_panic) {
+                let (position, to, files, uploaded) = match ended.map_err(JoinError::try_into_panic) {
                     Ok(ended) => ended,
                     Err(Ok(panic)) => std::panic::resume_unwind(panic),
                     // The runtime is shutting down.
@@ -162,7 +225,12 @@ impl Uploads {
                 };
                 busy.remove(&to);
                 stored.insert(position, files);
+                if let Some((snapshot, then)) = uploaded {
+                    let (this, node, store) = (self.clone(), node.clone(), store.clone());
+                    confirming.spawn(async move { this.confirm(&node, &store, &snapshot, &then).await });
+                }
             }
+            while confirming.try_join_next().is_some() {}
             let Some(cluster) = node.cluster_state().filter(|_| running.len() < UPLOADS_MAX) else { continue };
             let is_pending = |one: &ClusterSnapshot| one.to.is_some() && !one.stored.contains(&node.host_id());
             let is_free = |one: &ClusterSnapshot| one.to.as_ref().is_some_and(|to| !busy.contains(to));
@@ -178,18 +246,20 @@ impl Uploads {
             busy.insert(to.clone());
             let (this, node, store) = (self.clone(), node.clone(), store.clone());
             running.spawn(async move {
+                let mut uploaded = None;
                 match this.upload_one(&node, &store, &snapshot, &to, &mut files).await {
-                    Ok(()) => {
+                    Ok(then) => {
                         let bytes: u64 = files.values().map(|file| file.bytes).sum();
                         tracing::info!(name = snapshot.name, to, bytes, "this node's backup is complete");
                         this.update(&snapshot, |state| state.error = None);
+                        uploaded = Some((snapshot.clone(), then));
                     }
                     Err(error) => {
                         let is_counted = this.note_failure(&node, &snapshot, error);
                         this.failures.fetch_add(u64::from(is_counted), Ordering::Relaxed);
                     }
                 }
-                (snapshot.position, to, files)
+                (snapshot.position, to, files, uploaded)
             });
         }
     }
@@ -208,6 +278,7 @@ impl Uploads {
         }
     }
 
+    /// Returns the metadata in the uploaded checkpoint.
     async fn upload_one(
         &self,
         node: &Arc<Node>,
@@ -215,7 +286,7 @@ impl Uploads {
         snapshot: &ClusterSnapshot,
         to: &str,
         stored: &mut StoredFiles,
-    ) -> Result<(), String> {
+    ) -> Result<Metadata, String> {
         let this = (to.trim_end_matches('/').to_owned(), snapshot.name.clone());
         let loading = store.clone();
         let mut history = on_thread(move || History::load(&loading)).await?;
@@ -239,15 +310,14 @@ impl Uploads {
             error = self.watch_location(to, &probed, &progress) => return Err(error),
             () = until_dropped(node, snapshot) => return Err("the snapshot was dropped".into()),
         }
-        let (store, history_lock) = (store.clone(), self.history_lock.lock().await);
-        on_thread(move || History::load(&store).add(this, &store)).await?;
-        drop(history_lock);
+        let then = restorable::metadata_in(store, checkpoint).await?;
+        self.change_history(store, |history| history.add(this)).await?;
         // The entry names the snapshot only by its name, which a later snapshot may have taken meanwhile.
         if !is_kept(node, snapshot) {
             return Err("the snapshot was dropped".into());
         }
         let noted = change(node, ChangeRequest::snapshot_stored(snapshot.name.clone(), node.host_id())).await;
-        noted.map(|_| ()).map_err(|refused| refused.error)
+        noted.map(|_| then).map_err(|refused| refused.error)
     }
 
     /// The newest snapshot that `is_wanted` accepts, and that is not waiting for a retry.
@@ -301,12 +371,14 @@ impl History {
         stored.and_then(|json| serde_json::from_slice(&json).ok()).unwrap_or_default()
     }
 
-    fn add(mut self, upload: (String, String), store: &Store) {
-        self.last_success_s = (clock::wall_us() / 1_000_000).unsigned_abs();
+    fn add(&mut self, upload: (String, String)) {
         self.uploads.retain(|earlier| *earlier != upload);
         self.uploads.push(upload);
         self.uploads.drain(..self.uploads.len().saturating_sub(HISTORY_MAX));
-        let json = serde_json::to_vec(&self).map_err(|error| error.to_string());
+    }
+
+    fn save(&self, store: &Store) {
+        let json = serde_json::to_vec(self).map_err(|error| error.to_string());
         // The backup itself is complete, and matters most when the disk is full.
         if let Err(error) =
             json.and_then(|json| store.meta().put(HISTORY_KEY, &json).map_err(|error| error.to_string()))
