@@ -1,5 +1,6 @@
 //! Backups: their manifests, damage to their files, uploads and restores.
 
+mod advice;
 mod automatic;
 mod damage;
 mod released;

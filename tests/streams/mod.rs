@@ -8,6 +8,7 @@ mod limits;
 mod log;
 mod positions;
 mod recipes;
+mod replacing;
 mod restore;
 mod wrong_clocks;
 

@@ -18,7 +18,7 @@ impl Shop {
         admin_ok(self.cluster.address(0), &["restore", snapshot, "shop.orders", "--until", until, "--into", into])
     }
 
-    fn refused_restore(&self, snapshot: &str, until: &str) -> String {
+    pub(super) fn refused_restore(&self, snapshot: &str, until: &str) -> String {
         admin_refused(
             self.cluster.address(0),
             &["restore", snapshot, "shop.orders", "--until", until, "--into", "refused"],

@@ -17,6 +17,10 @@ use super::{LogPosition, Metadata};
 pub const AUTOMATIC_SNAPSHOTS_MAX: usize = 500;
 /// The first format version that has automatic snapshots.
 const SINCE_VERSION: u8 = 6;
+/// The first format version in which the snapshot of a DROP also keeps the tables' change streams.
+const STREAMS_SINCE_VERSION: u8 = 8;
+/// Marks the log of a change stream in [`Automatic::tables`], in the place of its incarnation, which is always 0.
+const STREAM: u32 = u32::MAX;
 /// Maximum length of the keyspace's or table's part of a snapshot's name.
 const SUBJECT_LENGTH_MAX: usize = 50;
 
@@ -44,7 +48,17 @@ impl ClusterSnapshot {
     /// The tables whose data an automatic snapshot keeps; none for other snapshots.
     pub fn kept_tables(&self) -> impl Iterator<Item = TableRef> {
         let tables = self.automatic.iter().flat_map(|automatic| &automatic.tables);
-        tables.map(|&(id, incarnation)| TableRef { id: TableId(id), incarnation })
+        tables.map(|&(id, incarnation)| TableRef {
+            id: TableId(id),
+            incarnation: if incarnation == STREAM { 0 } else { incarnation },
+        })
+    }
+
+    /// Those of the kept tables that are the logs of change streams.
+    #[doc(hidden)]
+    pub fn kept_streams(&self) -> impl Iterator<Item = TableId> {
+        let tables = self.automatic.iter().flat_map(|automatic| &automatic.tables);
+        tables.filter(|(_, incarnation)| *incarnation == STREAM).map(|(id, _)| TableId(*id))
     }
 
     /// When the snapshot is dropped, in milliseconds since 1970; `None` if it is kept.
@@ -63,6 +77,12 @@ impl Metadata {
     /// The snapshots that operators have taken, for which nodes have checkpoints; oldest first.
     pub fn requested_snapshots(&self) -> impl DoubleEndedIterator<Item = &ClusterSnapshot> {
         self.snapshots.iter().filter(|snapshot| snapshot.automatic.is_none())
+    }
+
+    /// The automatic snapshot that keeps the change stream of a dropped table.
+    #[doc(hidden)]
+    pub fn snapshot_with_stream(&self, stream: TableId) -> Option<&ClusterSnapshot> {
+        self.snapshots.iter().find(|snapshot| snapshot.kept_streams().any(|kept| kept == stream))
     }
 
     /// Adds an automatic snapshot to a schema change, if the change drops or truncates tables.
@@ -94,7 +114,10 @@ impl Metadata {
         // An operator may have given a snapshot the same name.
         let mut names = (self.epoch().saturating_add(1)..=u64::MAX).map(|number| format!("{verb}-{number}-{subject}"));
         let name = names.find(|name| self.snapshots.iter().all(|snapshot| snapshot.name != *name))?;
-        let tables = lost.iter().map(|table| (table.table.id.0, table.table.incarnation)).collect();
+        let mut tables: Vec<_> = lost.iter().map(|table| (table.table.id.0, table.table.incarnation)).collect();
+        if !is_truncated && self.format_version.number() >= STREAMS_SINCE_VERSION {
+            tables.extend(lost.iter().flat_map(|table| &table.stream).map(|stream| (stream.id().0, STREAM)));
+        }
         Some(NewAutomaticSnapshot { name, of, automatic: Automatic { tables, ttl_ms } })
     }
 

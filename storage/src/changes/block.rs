@@ -28,7 +28,7 @@ pub struct Head {
     pub complete_until_us: i64,
     /// The table's incarnation after the last truncation in the log.
     pub incarnation: u32,
-    /// The stamp of the last change of the table's columns in the log.
+    /// The stamp of the last change of the table's definition in the log.
     pub altered_at: u64,
     /// The highest stamp of a published entry.
     pub highest_stamp: u64,

@@ -74,7 +74,7 @@ pub enum EntryKind {
     Barrier,
     /// Only in a block: the table was truncated.
     Truncate,
-    /// Only in a block: the table's columns have changed. The content is the new definition.
+    /// Only in a block: the table's definition has changed. The content is the new definition.
     Alter,
 }
 

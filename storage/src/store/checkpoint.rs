@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::{Meta, StoreError};
+use super::{Meta, StoreError, outbox};
 use crate::engine::{Batch, Durability, Engine, Space};
 use crate::key;
 use crate::model::TableId;
@@ -92,7 +92,8 @@ impl Checkpointer {
     }
 
     /// Trims a checkpoint so that its files contain nothing but the rows of `tables` and some metadata: the keys that
-    /// begin with `kept_prefix`, and the entries in `meta`. Unlike [`Checkpointer::trim`], this rewrites files.
+    /// begin with `kept_prefix`, and the entries in `meta`. Unlike [`Checkpointer::trim`], this rewrites files. The log of a change
+    /// stream keeps its outbox.
     ///
     /// # Errors
     /// If the disk fails or is full. The call can be repeated.
@@ -114,7 +115,10 @@ impl Checkpointer {
             let ranges = match space {
                 Space::Rows | Space::Headers => ranges_of_other_tables(tables),
                 Space::Meta => ranges_outside(kept_meta.clone(), KEYS_END.to_vec()),
-                Space::Hints | Space::Trees | Space::Indexes => vec![(Vec::new(), KEYS_END.to_vec())],
+                Space::Indexes => {
+                    ranges_outside(tables.iter().copied().map(outbox::key_range).collect(), KEYS_END.to_vec())
+                }
+                Space::Hints | Space::Trees => vec![(Vec::new(), KEYS_END.to_vec())],
             };
             erased.extend(ranges.into_iter().map(|(start, end)| (space, start, end)));
         }

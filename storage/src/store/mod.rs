@@ -199,7 +199,11 @@ impl Store {
     /// Sets the tables and incarnations whose data [`Store::drop_gone_tables`] leaves alone. Call it before
     /// [`Store::set_tables`] takes them away.
     pub fn set_kept_tables(&self, kept: BTreeSet<TableRef>) {
-        self.shared.tables.write().kept = kept;
+        let mut tables = self.shared.tables.write();
+        if !tables.kept.is_subset(&kept) {
+            self.outboxes.look_for_orphans();
+        }
+        tables.kept = kept;
     }
 
     /// Sets the dropped columns of the tables that have any, in ascending order. Their values are no longer written, and the

@@ -39,7 +39,7 @@ pub struct TableEvents {
     pub truncated_at: Option<u64>,
     /// Whether that stamp is only an upper bound.
     pub is_truncation_earlier: bool,
-    /// The stamp of the last change of the columns, and the table's encoded definition.
+    /// The stamp of the last change of the table's definition, and that definition in its encoding.
     pub altered: Option<(u64, Bytes)>,
 }
 
@@ -63,6 +63,12 @@ impl Draft {
 impl Publisher {
     /// The append of this round; `None` if there is nothing to tell.
     pub fn draft(&mut self, round: &Round) -> Option<Draft> {
+        self.draft_after(round, &[])
+    }
+
+    /// Like [`Publisher::draft`], with the unpublished definitions that came before [`TableEvents::altered`], oldest first.
+    #[doc(hidden)]
+    pub fn draft_after(&mut self, round: &Round, definitions: &[(u64, Bytes)]) -> Option<Draft> {
         let mut draft = Draft::claim(self.head);
         let (head, mut items) = (&mut draft.append.head, Vec::new());
         let event = |kind: EntryKind, stamp, content| Item {
@@ -71,7 +77,7 @@ impl Publisher {
             changes: 1,
             content,
         };
-        if let Some((stamp, definition)) = &round.events.altered {
+        for (stamp, definition) in definitions.iter().chain(&round.events.altered) {
             items.push(event(EntryKind::Alter, *stamp, definition.clone()));
             head.altered_at = *stamp;
         }

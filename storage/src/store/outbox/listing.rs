@@ -4,12 +4,13 @@ use bytes::Bytes;
 use starling_planted::{Limit, limit};
 use starling_ring::Token;
 
-use super::{KEY_BYTES, Outbox, Outboxes, SPACE, parse_key};
+use super::{KEY_BYTES, Outbox, Outboxes, SPACE, parse_key, stream_start};
 use crate::changes::pull::{Listed, Listing, ShardPull};
 use crate::changes::{EntryId, EntryKind};
 use crate::engine::{Batch, Direction, Durability};
 use crate::format::FormatError;
 use crate::format::wire::Reader;
+use crate::model::TableId;
 use crate::store::StoreError;
 
 /// A listing ends after this many entries, or when their contents have this many bytes.
@@ -34,6 +35,29 @@ impl Outboxes {
         }
         let mut content_bytes = 0;
         pulls.iter().map(|pull| self.list(outbox, pull, &mut content_bytes)).collect()
+    }
+
+    /// Visits the stored entries of one shard of a stream, which need not be captured any more. The visitor returns whether to go on.
+    /// Returns whether the shard has a barrier.
+    #[doc(hidden)]
+    pub fn visit_stored(
+        &self,
+        stream: TableId,
+        shard: u16,
+        visit: &mut dyn FnMut(Listed) -> bool,
+    ) -> Result<bool, StoreError> {
+        let bound = |shard: u16| [&stream_start(stream.0)[..], &shard.to_be_bytes()].concat();
+        let snapshot = self.shared.engine.snapshot()?;
+        let mut entries = snapshot.cursor_uncached(SPACE, &bound(shard), &bound(shard.saturating_add(1)))?;
+        let mut has_barrier = false;
+        while entries.advance()? {
+            match parse_key(entries.key())?.1 {
+                EntryId::BARRIER => has_barrier = true,
+                id if visit(listed(id, entries.value(), true)?) => {}
+                _ => break,
+            }
+        }
+        Ok(has_barrier)
     }
 
     fn list(&self, outbox: &Outbox, pull: &ShardPull, content_bytes: &mut usize) -> Result<Listing, StoreError> {

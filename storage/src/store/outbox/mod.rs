@@ -10,7 +10,7 @@ mod buckets;
 mod capture;
 mod listing;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 
@@ -150,6 +150,11 @@ fn stream_start(stream: u32) -> [u8; 8] {
     ((u64::from(u32::MAX) << 32) | u64::from(stream)).to_be_bytes()
 }
 
+/// The range of the keys of a stream's outbox.
+pub(super) fn key_range(stream: TableId) -> (Vec<u8>, Vec<u8>) {
+    (stream_start(stream.0).to_vec(), stream_start(stream.0.saturating_add(1)).to_vec())
+}
+
 /// The shard and the id in an entry's key.
 fn parse_key(key: &[u8]) -> Result<(u16, EntryId), FormatError> {
     let [_, _, _, _, _, _, _, _, high, low, id @ ..] =
@@ -211,6 +216,11 @@ impl Outboxes {
             tables.outboxes.insert(table, outbox);
         }
         self.has_orphans.fetch_or(!before.is_empty(), Ordering::Relaxed);
+    }
+
+    /// Has [`Outboxes::maintain`] look for the entries of streams that are neither captured nor kept.
+    pub(super) fn look_for_orphans(&self) {
+        self.has_orphans.store(true, Ordering::Relaxed);
     }
 
     /// The outbox of a captured table.
@@ -286,14 +296,17 @@ impl Outboxes {
         self.shared.shards.wait_for_commits();
         let (snapshot, mut batch) = (self.shared.engine.snapshot()?, Batch::new());
         // After the snapshot, so that each current stream in the snapshot is known.
-        let current = self.all();
+        let needed: BTreeSet<TableId> = {
+            let tables = self.shared.tables.read();
+            tables.outboxes.values().map(|outbox| outbox.stream).chain(tables.kept.iter().map(|log| log.id)).collect()
+        };
         let mut entries = snapshot.cursor(SPACE, &PREFIX, &stream_start(u32::MAX), Direction::Forward)?;
         let mut deleted = Vec::new();
         while entries.advance()? {
             let stream = entries.key().get(PREFIX.len()..).and_then(<[u8]>::first_chunk);
             let stream = u32::from_be_bytes(*stream.ok_or(FormatError::Malformed("key of an outbox entry"))?);
             let (start, end) = (stream_start(stream), stream_start(stream + 1));
-            if current.values().all(|outbox| outbox.stream.0 != stream) {
+            if !needed.contains(&TableId(stream)) {
                 batch.delete_range(SPACE, start.to_vec(), end.to_vec());
                 deleted.push((start, end));
             }

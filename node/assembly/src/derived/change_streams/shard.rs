@@ -21,6 +21,7 @@ use starling_storage::model::{ReadCommand, ReadResult, TableId, TableRef};
 use super::reach::{self, Answered};
 use super::{Event, Tick};
 use crate::coordinator::paxos::Appended;
+use crate::replica::epoch_log::definitions;
 use crate::shared::cluster_state::ClusterState;
 
 /// Time from one pull to the next, in milliseconds. A change is published by the second pull that lists it. A shorter time makes
@@ -324,7 +325,14 @@ impl Shard {
             let idle = tick.context.idle_marks.of(self.stream, &tick.context.clock);
             publisher.raise_mark(idle.get(usize::from(self.number)).map_or(0, |mark| mark.stamp));
         }
-        match publisher.draft(&round) {
+        let mut earlier = Vec::new();
+        if let Some(((altered_at, _), (_, stream))) =
+            round.events.altered.as_ref().zip(captured(tick.cluster, self.table))
+        {
+            earlier = definitions::replaced_since(&tick.context.store, stream, publisher.head().altered_at);
+            earlier.retain(|(stamp, _)| stamp < altered_at);
+        }
+        match publisher.draft_after(&round, &earlier) {
             Some(mut draft) => {
                 if let Some(block) = &mut draft.append.block {
                     // A restore skips the blocks from before its snapshot, whose clocks may have been ahead.

@@ -1,5 +1,8 @@
 //! Reads the blocks of a change stream for a restore, from the running cluster or from the checkpoints of a later backup.
 
+use std::sync::Arc;
+
+use starling_cluster::Metadata;
 use starling_repair::reconcile;
 use starling_storage::changes::block::{Block, Head};
 use starling_storage::changes::log;
@@ -7,6 +10,7 @@ use starling_storage::model::{ReadCommand, ReadResult, Slice, TableId, TableRef}
 use starling_storage::store::Store;
 use starling_storage::walk::TableWalk;
 
+use super::unpublished::Unpublished;
 use crate::shared::idle_marks::saved_marks;
 
 /// Size of the blocks that are read at a time, in bytes.
@@ -22,6 +26,7 @@ pub struct ChangeLog<'a> {
     /// The time for the expiry of blocks, in seconds since 1970.
     now_s: i64,
     idle_marks: Box<dyn Fn() -> Vec<u64> + Send + 'a>,
+    pub(super) unpublished: Option<Unpublished>,
 }
 
 /// Reads from all these stores, and merges their answers.
@@ -43,7 +48,27 @@ fn damaged(error: impl std::fmt::Display) -> String {
 impl<'a> ChangeLog<'a> {
     /// The log of the stream with this id. Blocks that have expired by `now_s` are not read.
     pub fn new(stream: TableId, now_s: i64, read: LogReader<'a>) -> Self {
-        ChangeLog { read, table: TableRef { id: stream, incarnation: 0 }, now_s, idle_marks: Box::new(Vec::new) }
+        ChangeLog {
+            read,
+            table: TableRef { id: stream, incarnation: 0 },
+            now_s,
+            idle_marks: Box::new(Vec::new),
+            unpublished: None,
+        }
+    }
+
+    /// Adds the changes that the metadata at the log's end knows, and that may not be published yet.
+    #[doc(hidden)]
+    pub fn ending_in(self, metadata: Arc<Metadata>) -> Self {
+        ChangeLog { unpublished: Unpublished::new(metadata, self.table.id), ..self }
+    }
+
+    /// After [`ChangeLog::ending_in`]: adds the unpublished changes in the automatic snapshot of the DROP at this stamp. The
+    /// checkpoints must cover a majority of each range's replicas.
+    #[doc(hidden)]
+    pub fn dropped_at(self, stamp: u64, checkpoints: Arc<[Store]>) -> Self {
+        let unpublished = self.unpublished.map(|rest| rest.dropped(stamp, checkpoints));
+        ChangeLog { unpublished, ..self }
     }
 
     /// Raises the mark of each shard to the stamp that `marks` gives before its head is read.

@@ -1,10 +1,12 @@
 //! The pure parts of a restore: which tables it creates, and which data it writes to them. The server adds files, threads and retries.
 
 mod change_log;
+mod definition;
 mod merge;
 mod point_in_time;
 mod schema;
 mod split;
+mod unpublished;
 mod user_types;
 
 pub use change_log::{ChangeLog, LogReader, read_merged};

@@ -4,15 +4,16 @@
 
 use std::sync::Arc;
 
+use bytes::Bytes;
 use starling_catalog::schema::{ChangeStream, Schema, Table};
-use starling_format::record;
 use starling_settings::Settings;
 use starling_storage::changes::EntryKind;
 use starling_storage::changes::block::{Block, Head};
-use starling_storage::model::{ColumnId, Mutation, Partition, TableRef};
+use starling_storage::model::{Mutation, Partition, TableRef};
 use starling_storage::store::Store;
 
 use super::ChangeLog;
+use super::definition::{self, Definitions, too_often};
 use crate::replica::batch_log::for_each_logged_batch;
 use crate::replica::epoch_log::published::published_sequences;
 use crate::shared::clock::stored_stamp;
@@ -39,6 +40,8 @@ pub struct History {
     pub earliest: u64,
     /// The latest stamp up to which the log has every acknowledged write; 0 if the stream has not started.
     pub latest: u64,
+    /// The same without the changes that were not published before a DROP.
+    published: u64,
 }
 
 /// A table at a point in time.
@@ -47,6 +50,7 @@ pub struct PointInTime {
     pub schema: Schema,
     /// Whether the table was truncated after the snapshot, so that the snapshot's rows are not restored.
     pub is_truncated: bool,
+    is_definition_certain: bool,
     table: TableRef,
     until: u64,
     sequences: Vec<(u64, u64)>,
@@ -89,12 +93,17 @@ impl History {
         }
         // A write is acknowledged up to a timeout after its stamp.
         let margin_us = skew_us + settings.write_request_timeout.ms * 1_000;
-        let latest = heads.iter().map(|head| head.mark.saturating_sub(margin_us)).min().unwrap_or(0);
+        let published = heads.iter().map(|head| head.mark.saturating_sub(margin_us)).min().unwrap_or(0);
+        let mut latest = u64::MAX;
+        for (shard, head) in (0..).zip(&heads) {
+            let dropped_at = log.unpublished.as_ref().map_or(Ok(None), |rest| rest.complete_until(shard, head))?;
+            latest = latest.min(dropped_at.unwrap_or(head.mark.saturating_sub(margin_us)));
+        }
         let earliest = taken_at.max(stream.altered_at()).max(stream.truncations.last().copied().unwrap_or(0));
         // A node that learned of the stream late has uncaptured writes, and `latest_write` does not cover those.
         let started = heads.iter().map(|head| head.first_marked_at).min().filter(|_| stream.created_in_epoch.is_none());
         let earliest = earliest.max(started.map_or(0, |stamp| stamp + skew_us));
-        Ok(History { table: table.clone(), sequences, earliest, latest })
+        Ok(History { table: table.clone(), sequences, earliest, latest, published })
     }
 
     /// The table at a stamp. `schema` is that of the snapshot.
@@ -102,9 +111,8 @@ impl History {
     /// # Errors
     /// If the log cannot be read.
     pub fn at(self, log: &ChangeLog<'_>, schema: &Schema, until: u64) -> Result<PointInTime, String> {
-        let (mut table, mut schema) = (self.table.table, schema.only(&self.table));
-        let mut altered_at = self.table.stream.as_ref().map_or(0, ChangeStream::altered_at);
-        let (mut logged_at, mut has_later_truncation) = (altered_at, false);
+        let (mut table, mut definitions) = (self.table.table, Definitions::new(schema.only(&self.table), until));
+        let mut has_later_truncation = false;
         let mut follow = |block: &Block| {
             for item in &block.items {
                 if item.kind == EntryKind::Truncate && item.id.stamp <= until {
@@ -115,55 +123,46 @@ impl History {
                         return Err(too_often("truncated"));
                     }
                 } else if item.kind == EntryKind::Alter {
-                    let later: Schema = record::decode(&item.content)
-                        .map_err(|error| format!("a logged schema is damaged: {error}"))?;
-                    let streams = || later.tables().flat_map(|table| &table.stream);
-                    if logged_at <= until && streams().any(|stream| stream.may_lack_alteration(logged_at, until)) {
-                        return Err(too_often("altered"));
-                    }
-                    logged_at = item.id.stamp;
-                    // One event stands for several changes that follow each other closely.
-                    let mut stamps = streams().flat_map(|stream| &stream.alterations);
-                    let is_altered = stamps.any(|stamp| altered_at < *stamp && *stamp <= until);
-                    drop(stamps);
-                    if is_altered {
-                        schema = if item.id.stamp <= until { later } else { with_columns_of_both(&schema, later)? };
-                        altered_at = item.id.stamp;
-                    }
+                    definitions.add(definition::decode(&item.content)?);
                 }
             }
             Ok(())
         };
         // Each shard has all of the table's events.
         self.sequences.first().map_or(Ok(()), |sequences| log.visit(0, *sequences, &mut follow))?;
-        Ok(PointInTime { schema, is_truncated: table != self.table.table, table, until, sequences: self.sequences })
+        if let Some(rest) = &log.unpublished {
+            rest.definitions().try_for_each(|schema| schema.map(|schema| definitions.add(schema)))?;
+            let last = rest.table.table.incarnation;
+            while until > self.published
+                && !has_later_truncation
+                && let Some(stamp) = rest.stream.truncated_at(table.incarnation, last)
+            {
+                has_later_truncation = stamp > until;
+                if has_later_truncation && rest.stream.is_truncation_forgotten(table.incarnation, last) {
+                    return Err(too_often("truncated"));
+                }
+                table.incarnation += u32::from(!has_later_truncation);
+            }
+        }
+        let (schema, is_definition_certain) = definitions.finish()?;
+        Ok(PointInTime {
+            schema,
+            is_definition_certain,
+            is_truncated: table != self.table.table,
+            table,
+            until,
+            sequences: self.sequences,
+        })
     }
-}
-
-fn too_often(changed: &str) -> String {
-    format!(
-        "the table was {changed} so often around that time that the stream lacks the exact times. Choose an earlier or a later time"
-    )
-}
-
-/// The schema for a time between two logged definitions of a table. Rows may use the columns of both.
-fn with_columns_of_both(earlier: &Schema, mut later: Schema) -> Result<Schema, String> {
-    let Some((before, after)) = earlier.tables().next().zip(later.tables().next()) else { return Ok(later) };
-    let mut table = Table::clone(after);
-    if (before.next_column_id..after.next_column_id).any(|id| after.column_by_id(ColumnId(id)).is_none()) {
-        return Err(
-            "a column was added and dropped around that time, and the stream lacks its definition. Choose another time"
-                .into(),
-        );
-    }
-    for dropped in before.columns.iter().filter(|column| after.column_by_id(column.id).is_none()) {
-        table.restore_column(dropped.clone());
-    }
-    later.replace(table);
-    Ok(later)
 }
 
 impl PointInTime {
+    /// False if the table's definition was changed at an unknown time, or if the definition of that time is lost.
+    #[doc(hidden)]
+    pub fn is_definition_certain(&self) -> bool {
+        self.is_definition_certain
+    }
+
     /// Calls `write` with each mutation that has to be added to the snapshot's rows. The order does not matter, as long as no
     /// tombstone is purged meanwhile.
     ///
@@ -174,16 +173,23 @@ impl PointInTime {
         log: &ChangeLog<'_>,
         mut write: impl FnMut(Partition) -> Result<(), String>,
     ) -> Result<(), String> {
-        let mut replay_block = |block: &Block| {
-            for item in block.items.iter().filter(|item| item.kind.is_mutation() && item.id.stamp <= self.until) {
-                let mutation =
-                    Mutation::decode(&item.content).map_err(|error| format!("a logged change is damaged: {error}"))?;
-                if mutation.table == self.table {
-                    write(mutation.partition)?;
-                }
-            }
-            Ok(())
+        let mut replay = |encoded: &Bytes| {
+            let mutation = Mutation::decode(encoded).map_err(|error| format!("a logged change is damaged: {error}"))?;
+            if mutation.table == self.table { write(mutation.partition) } else { Ok(()) }
         };
-        (0..).zip(&self.sequences).try_for_each(|(shard, sequences)| log.visit(shard, *sequences, &mut replay_block))
+        for (shard, sequences) in (0..).zip(&self.sequences) {
+            let rest = log.unpublished.as_ref();
+            let mut unpublished =
+                rest.map(|rest| rest.mutation_ids(shard, self.until)).transpose()?.unwrap_or_default();
+            log.visit(shard, *sequences, &mut |block: &Block| {
+                let mut due = block.items.iter().filter(|item| item.kind.is_mutation() && item.id.stamp <= self.until);
+                due.try_for_each(|item| {
+                    unpublished.remove(&item.id);
+                    replay(&item.content)
+                })
+            })?;
+            rest.map_or(Ok(()), |rest| rest.replay(shard, unpublished, &mut replay))?;
+        }
+        Ok(())
     }
 }

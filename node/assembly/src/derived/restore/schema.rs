@@ -117,7 +117,7 @@ impl Selection {
                 }
                 if target.view(&table.name).is_some() {
                     return Err(CqlError::Invalid(format!(
-                        "{name}.{} is a materialized view: drop it first",
+                        "{name}.{} is a materialized view: restore into another keyspace (--into NAME)",
                         table.name
                     )));
                 }

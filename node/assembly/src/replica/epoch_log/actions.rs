@@ -80,7 +80,7 @@ impl EpochLog {
             {
                 has_new_snapshot = true;
                 // A restore to a point in time needs an entry for each write that the checkpoint lacks.
-                super::store_schema::configure_capture(&self.context, &after.schema);
+                super::store_schema::configure_capture(&self.context, after);
                 self.context.cut.begin(after);
                 self.actions.lock().is_paused = true;
                 let mut take = || self.take_checkpoints(before, after);

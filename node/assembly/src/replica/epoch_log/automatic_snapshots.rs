@@ -46,7 +46,9 @@ impl EpochLog {
         for keyspace in then.schema.keyspaces.values_mut().filter(|keyspace| !keyspace.is_virtual) {
             Arc::make_mut(keyspace).tables.retain(|_, table| kept.contains(&table.table));
         }
-        if then.schema.tables().filter(|table| kept.contains(&table.table)).count() < kept.len() {
+        if then.schema.tables().filter(|table| kept.contains(&table.table)).count()
+            < kept.len() - snapshot.kept_streams().count()
+        {
             return Err("it was down while the tables existed".into());
         }
         let encoded = record::encode(then.format_version, &then).map_err(|error| error.to_string())?;

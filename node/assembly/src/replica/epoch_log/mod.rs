@@ -6,6 +6,7 @@
 mod actions;
 mod automatic_snapshots;
 pub(crate) mod checkpoints;
+pub(crate) mod definitions;
 mod member_lines;
 pub(crate) mod published;
 pub(crate) mod store_schema;
@@ -398,7 +399,10 @@ impl EpochLog {
             }
             // Before other nodes learn that the entry is adopted, so that no write that follows from it arrives earlier.
             ClusterAction::Adopting { before, after } => {
-                before.iter().for_each(|before| self.record_automatic_snapshots(before, &after));
+                if let Some(before) = &before {
+                    self.record_automatic_snapshots(before, &after);
+                    definitions::record(&self.context.store, before, &after);
+                }
                 let known = before.map_or(LogPosition::ZERO, |before| before.position);
                 self.clear_new_ranges(cluster.host_id(), &after, known);
             }

@@ -3,9 +3,10 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use starling_catalog::schema::{Schema, Table};
+use starling_catalog::schema::Table;
+use starling_cluster::Metadata;
 use starling_storage::model::{ColumnId, TableId, TableRef};
-use starling_storage::store::CapturedTable;
+use starling_storage::store::{CapturedTable, Refusal};
 
 use crate::replica::indexing::indexes_of;
 use crate::replica::resync::LOST_TAIL_KEY;
@@ -25,9 +26,11 @@ pub(super) fn configure_store(context: &Context, cluster: &ClusterState) {
     store
         .indexer()
         .set_indexes(indexes_of(cluster).map(|(table, index)| (table.table, index.definition(table))).collect());
-    configure_capture(context, &metadata.schema);
+    configure_capture(context, metadata);
     let tables: Vec<TableRef> = cluster.stored_tables().map(|table| table.table).collect();
     store.set_tables(&tables, metadata.schema.next_table_id);
+    // The store now refuses the writes to dropped tables, so their capture can end.
+    configure_capture(context, metadata);
     store.set_dropped_columns(dropped_columns(cluster));
     store.purger().set_transient_tables(
         cluster.stored_tables().filter(|table| table.role().rules().is_transient).map(|table| table.table.id),
@@ -43,12 +46,19 @@ pub(super) fn configure_store(context: &Context, cluster: &ClusterState) {
 }
 
 /// Tells the store which tables to capture. Call it before any request or checkpoint depends on this schema.
-pub(super) fn configure_capture(context: &Context, schema: &Schema) {
-    let captured = schema.tables().filter_map(|table| {
+pub(super) fn configure_capture(context: &Context, metadata: &Metadata) {
+    let captured = metadata.schema.tables().filter_map(|table| {
         let stream = table.stream.as_ref()?;
         Some(CapturedTable { table: table.table.id, stream: stream.id(), shards: stream.shards })
     });
-    let mut captured = captured.peekable();
+    // A stream that an automatic snapshot keeps must not miss the last writes to its table.
+    let is_written = |id| context.store.check_table(TableRef { id, incarnation: u32::MAX }) != Err(Refusal::Gone);
+    let dropped = context.store.outboxes().all().into_iter().filter_map(|(table, outbox)| {
+        let is_kept = is_written(table) && metadata.snapshot_with_stream(outbox.stream()).is_some();
+        // The outbox exists, and keeps its number of shards.
+        is_kept.then(|| CapturedTable { table, stream: outbox.stream(), shards: 0 })
+    });
+    let mut captured = captured.chain(dropped.collect::<Vec<_>>()).peekable();
     let has_lost_tail = captured.peek().is_some() && context.store.meta().get(LOST_TAIL_KEY) != Ok(None);
     context.store.outboxes().set_captured(captured, has_lost_tail, context.clock.stamp_now());
 }

@@ -13,7 +13,7 @@ use starling_storage::model::TableId;
 pub(super) use option::{canonical_value, follow_option};
 pub use tables::{ChangeColumn, StreamPart, USER_COLUMNS_FROM};
 
-use super::{Companion, Keyspace, Schema, Table};
+use super::{Companion, Keyspace, MaterializedView, Schema, Table};
 
 /// The name of the table option.
 pub(super) const OPTION: &str = "cdc";
@@ -38,7 +38,7 @@ pub struct ChangeStream {
     pub enabled_in_epoch: u64,
     /// The stamps of the latest truncations, oldest first. The last one has led to the table's current incarnation.
     pub truncations: Vec<u64>,
-    /// The stamps of the latest changes of the table's columns, in ascending order.
+    /// The stamps of the latest changes of the table's definition, in ascending order.
     pub alterations: Vec<u64>,
 }
 
@@ -51,7 +51,7 @@ impl ChangeStream {
         TableId(self.first_id)
     }
 
-    /// The stamp of the last change of the table's columns; 0 if they are unchanged since capture was enabled.
+    /// The stamp of the last change of the table's definition; 0 if it is unchanged since capture was enabled.
     pub fn altered_at(&self) -> u64 {
         self.alterations.last().copied().unwrap_or(0)
     }
@@ -67,7 +67,7 @@ impl ChangeStream {
         current.saturating_sub(ended) as usize > self.truncations.len()
     }
 
-    /// Whether a change of the columns after one stamp and up to another may be missing in `alterations`.
+    /// Whether a change of the definition after one stamp and up to another may be missing in `alterations`.
     pub fn may_lack_alteration(&self, after: u64, until: u64) -> bool {
         self.alterations.len() >= STAMPS_MAX && self.alterations[0] > after.max(until)
     }
@@ -76,6 +76,16 @@ impl ChangeStream {
 fn push_stamp(stamps: &mut Vec<u64>, stamp: u64) {
     stamps.push(stamps.last().map_or(stamp, |last| stamp.max(last + 1)));
     stamps.drain(..stamps.len().saturating_sub(STAMPS_MAX));
+}
+
+impl Table {
+    /// Whether two states of one table have the same columns, options, indexes and views.
+    #[doc(hidden)]
+    pub fn has_definition_of(&self, other: &Table) -> bool {
+        let unbuilt = |view: &Arc<MaterializedView>| MaterializedView { build: Default::default(), ..(**view).clone() };
+        (&self.columns, &self.options, &self.indexes) == (&other.columns, &other.options, &other.indexes)
+            && self.views.iter().map(unbuilt).eq(other.views.iter().map(unbuilt))
+    }
 }
 
 impl Schema {
@@ -88,7 +98,7 @@ impl Schema {
                 None => stream.created_in_epoch = Some(epoch),
                 Some(old) if old.stream.is_none() => stream.enabled_in_epoch = epoch,
                 Some(old) if old.table != table.table => push_stamp(&mut stream.truncations, stamp),
-                Some(old) if old.columns != table.columns => push_stamp(&mut stream.alterations, stamp),
+                Some(old) if !old.has_definition_of(table) => push_stamp(&mut stream.alterations, stamp),
                 Some(_) => return None,
             }
             Some(Table { stream: Some(stream), ..Table::clone(table) })

@@ -159,6 +159,11 @@ impl Backup {
         self.intact.iter().any(|(_, contents)| contents.only.is_some())
     }
 
+    /// Whether the snapshot was not limited to other tables.
+    pub fn has_table(&self, id: TableId) -> bool {
+        self.intact.iter().all(|(_, contents)| contents.only.as_ref().is_none_or(|only| only.contains(&id)))
+    }
+
     pub fn checkpoints(&self) -> usize {
         self.intact.len()
     }

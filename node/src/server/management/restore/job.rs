@@ -14,7 +14,7 @@ use super::backup::Backup;
 use super::progress::Tracker;
 use super::reader::{Wanted, delete_downloads};
 use super::resume::Unfinished;
-use super::until::{self, LogSource, Rewind};
+use super::until::{self, Rewind};
 use super::writer::Writer;
 use super::{RestoreRequest, roles};
 use crate::server::platform::archive::on_thread;
@@ -26,7 +26,7 @@ use crate::server::platform::world::World;
 const RESTORING_DIRECTORY: &str = "restoring";
 const VERIFYING_DIRECTORY: &str = "verifying";
 /// The same for the later backup from which a restore to a point in time takes the changes.
-const CHANGES_DIRECTORY: &str = "restoring-changes";
+pub(super) const CHANGES_DIRECTORY: &str = "restoring-changes";
 
 pub(super) struct Job {
     pub node: Arc<Node>,
@@ -85,12 +85,11 @@ impl Job {
         }
         // Refuse as early as possible: the rows are not downloaded yet.
         self.check_coverage(&backup, &selection)?;
-        let now = self.node.cluster_state().ok_or("this node belongs to no cluster yet")?.metadata.clone();
+        let now = self.metadata()?;
         let (record, is_resumed) = self.record(&backup, &now).await?;
-        selection.add_to(&now, record.uuid).map_err(|error| error.to_string())?;
         let log = match self.request.until {
-            Some(until) => Some((self.open_log(&backup, &selection, changes).await?, until)),
-            None => None,
+            Some(until) => Some((self.open_log(&backup.metadata, &selection, changes).await?, until)),
+            None => self.check_obstacles(&selection, record.uuid, None).map(|()| None)?,
         };
         let stores = backup.load(selection.table_ids()).await?;
         self.check_coverage(&backup, &selection)?;
@@ -105,12 +104,16 @@ impl Job {
                 let (rewind, stores, note) =
                     until::rewind(&self.node, (&mut backup, stores), &selection, log, until).await?;
                 notes.push(note);
-                (stores, Selection::of(&rewind.filling_schema(), &self.request.table_choice())?, Some(rewind))
+                let selection = Selection::of(&rewind.filling_schema(), &self.request.table_choice())?;
+                // Only now, so that nobody drops a table for a time that cannot be restored.
+                self.check_obstacles(&selection, record.uuid, Some(&rewind.source))?;
+                (stores, selection, Some(rewind))
             }
             None => (stores, selection, None),
         };
         self.tracker.update(|progress| {
-            (progress.notes, progress.checkpoints) = (notes, backup.checkpoints());
+            progress.notes.extend(notes);
+            progress.checkpoints = backup.checkpoints();
             progress.missing = backup.missing().iter().map(ToString::to_string).collect();
         });
         let (store, saved) = (self.world.store.clone(), record.clone());
@@ -119,38 +122,11 @@ impl Job {
         written.map_err(|error| format!("{error}. Run the same command again to resume the restore"))
     }
 
-    /// Opens the log of the selected table's stream, in a later backup or else in this cluster. Also returns the metadata there.
-    async fn open_log(
-        &self,
-        backup: &Backup,
-        selection: &Selection,
-        changes: Option<Source>,
-    ) -> Result<(LogSource, Arc<Metadata>), String> {
-        let (table, stream) = until::captured_table(selection)?;
-        let Some(source) = changes else {
-            let now = self.node.cluster_state().ok_or("this node belongs to no cluster yet")?.metadata.clone();
-            until::check_same_stream(&backup.metadata, &now, (&table, &stream))?;
-            return Ok((LogSource::Cluster(self.node.clone()), now));
-        };
-        let (staging, nothing) = (self.world.disk.folder().join(CHANGES_DIRECTORY), Wanted::Tables(Vec::new()));
-        let mut later =
-            Backup::open(source, staging, self.world.clone(), self.tracker.clone(), &nothing, false).await?;
-        if later.is_partial() {
-            return Err(
-                "--changes-from needs a snapshot of all tables: a snapshot of some tables has no change streams".into(),
-            );
-        }
-        until::check_same_stream(&backup.metadata, &later.metadata, (&table, &stream))?;
-        let stores = later.load(vec![stream.id()]).await?;
-        self.check_coverage(&later, &Selection::of(&later.metadata.schema, &self.request.table_choice())?)?;
-        let latest_ms =
-            later.id().map(|id| id.taken_at_ms.saturating_add_unsigned(self.node.settings().max_clock_skew.ms));
-        let stamp_at =
-            |at_ms: i64| later.metadata.accepted_clocks.stamp_at_us(at_ms.saturating_mul(1_000)).unsigned_abs();
-        Ok((LogSource::Backup(stores, latest_ms.map_or(u64::MAX, stamp_at)), Arc::new(later.metadata)))
+    pub fn metadata(&self) -> Result<Arc<Metadata>, String> {
+        Ok(self.node.cluster_state().ok_or("this node belongs to no cluster yet")?.metadata.clone())
     }
 
-    fn check_coverage(&self, backup: &Backup, selection: &Selection) -> Result<(), String> {
+    pub fn check_coverage(&self, backup: &Backup, selection: &Selection) -> Result<(), String> {
         match backup.check_coverage(selection) {
             Err(error) if !self.request.is_forced => Err(format!(
                 "{error}. Nothing was written: add intact checkpoints, or use --force to restore what is there"
@@ -208,6 +184,7 @@ impl Job {
         }
         self.tracker.update(|progress| {
             progress.tables = tables.len();
+            progress.notes.extend(tables.iter().filter_map(|(source, target)| renamed_indexes(source, target)));
             progress.names = tables.iter().map(|(_, table)| format!("{}.{}", table.keyspace, table.name)).collect();
         });
         let (node, store, tracker) = (self.node.clone(), self.world.store.clone(), self.tracker.clone());
@@ -256,6 +233,18 @@ impl Job {
         self.tracker.update(|progress| progress.notes.push(note));
         Ok(())
     }
+}
+
+/// A note about the indexes whose names were taken.
+fn renamed_indexes(source: &Table, target: &Table) -> Option<String> {
+    let renamed = target.indexes.iter().map(|index| index.name.as_str()).filter(|name| source.index(name).is_none());
+    let renamed = renamed.collect::<Vec<_>>().join(", ");
+    (!renamed.is_empty()).then(|| {
+        format!(
+            "These indexes of {}.{} have new names, because their own names are in use: {renamed}.",
+            target.keyspace, target.name
+        )
+    })
 }
 
 /// The schema once the tables are filled; `None` if it does not change. A captured table gets a new stream only now, so that the

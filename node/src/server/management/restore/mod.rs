@@ -6,6 +6,9 @@
 
 mod backup;
 mod job;
+mod log_source;
+mod new_partitions;
+mod obstacles;
 mod progress;
 mod reader;
 mod resume;

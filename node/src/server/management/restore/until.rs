@@ -1,24 +1,26 @@
-//! The part of a restore with `--until`: checks the time against the restorable interval, and opens the table's change stream.
+//! The part of a restore with `--until`: checks the time against the restorable interval.
 
-use std::sync::{Arc, mpsc};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use jiff::Timestamp;
 use starling_assembly::Node;
-use starling_assembly::restore::{ChangeLog, History, PointInTime, Selection, latest_write, read_merged};
+use starling_assembly::restore::{ChangeLog, History, PointInTime, Selection, latest_write};
 use starling_catalog::schema::{ChangeStream, Schema, Table, TableOptions};
 use starling_cluster::Metadata;
-use starling_storage::model::{ReadCommand, ReadResult, TableId};
 use starling_storage::store::Store;
 
 use super::backup::Backup;
+use super::log_source::OpenLog;
 use crate::server::platform::archive::on_thread;
 
 /// How long a restore waits for the stream to pass a time that is not in the future.
 const MARK_PATIENCE: Duration = Duration::from_secs(20);
-/// Maximum number of attempts for a read of the log, and the pause before another attempt or another look at the stream.
-const ATTEMPTS_MAX: u32 = 40;
+/// The pause before another look at the stream.
 const PAUSE: Duration = Duration::from_millis(500);
+
+const UNCERTAIN_DEFINITION: &str = " Warning: the stream lacks a change of the table's definition. The columns, options, indexes and views \
+                                    may be those of another time: check them with DESCRIBE.";
 
 /// The time to restore.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -52,31 +54,6 @@ impl std::str::FromStr for Until {
     }
 }
 
-/// Where the changes come from.
-pub(super) enum LogSource {
-    Cluster(Arc<Node>),
-    /// The checkpoints of a later backup, and an upper bound of the stamp of its snapshot.
-    Backup(Vec<Store>, u64),
-}
-
-impl LogSource {
-    fn open(self, stream: TableId) -> Result<ChangeLog<'static>, String> {
-        Ok(match self {
-            LogSource::Cluster(node) => {
-                let (reader, now_s) = (node.clone(), node.clock().now_us() / 1_000_000);
-                ChangeLog::new(stream, now_s, Box::new(move |command| read_from_cluster(&reader, &command)))
-                    .with_idle_marks(move || node.streams.idle_marks(stream))
-            }
-            // A backup keeps its blocks, however old they are.
-            LogSource::Backup(stores, taken_at) => {
-                let marks = ChangeLog::saved_idle_marks(stream, taken_at, &stores)?;
-                ChangeLog::new(stream, 0, Box::new(move |command| read_merged(&stores, &command)))
-                    .with_idle_marks(move || marks.clone())
-            }
-        })
-    }
-}
-
 /// A table at a point in time, with the log that has its changes.
 pub(super) struct Rewind {
     /// The table as the snapshot defines it.
@@ -101,46 +78,12 @@ pub(super) fn captured_table(selection: &Selection) -> Result<(Arc<Table>, Chang
     Ok((table.clone(), stream))
 }
 
-/// Checks that a cluster or a backup with this metadata still has the stream that the snapshot's table had.
-pub(super) fn check_same_stream(
-    saved: &Metadata,
-    later: &Metadata,
-    (table, stream): (&Table, &ChangeStream),
-) -> Result<(), String> {
-    let name = format!("{}.{}", table.keyspace, table.name);
-    if later.cluster_id != saved.cluster_id {
-        return Err(format!(
-            "the changes of {name} are in another cluster: give a later backup of that cluster with --changes-from"
-        ));
-    }
-    let now = later.schema.table(&table.keyspace, &table.name).filter(|now| now.uuid == table.uuid);
-    match now.and_then(|now| now.stream.as_ref()) {
-        Some(now) if now.id() == stream.id() && later.position >= saved.position => Ok(()),
-        _ => Err(format!(
-            "the change stream that {name} had at the snapshot is not there: the table was dropped, or capture was switched off. A \
-             backup from before that can be given with --changes-from"
-        )),
-    }
-}
-
-fn read_from_cluster(node: &Node, command: &ReadCommand) -> Result<ReadResult, String> {
-    let mut attempts = 1..ATTEMPTS_MAX;
-    loop {
-        let (sender, receiver) = mpsc::channel();
-        node.streams.read_log(command.clone(), move |found| _ = sender.send(found));
-        match receiver.recv().map_err(|_| "the node is stopping")? {
-            Err(_) if attempts.next().is_some() => std::thread::sleep(PAUSE),
-            found => return found.map_err(|error| format!("the change stream cannot be read: {error}")),
-        }
-    }
-}
-
 /// Chooses the checkpoints and the changes for a time. Returns the checkpoints, and a note with the restorable interval.
 pub(super) async fn rewind(
     node: &Node,
     (backup, stores): (&mut Backup, Vec<Store>),
     selection: &Selection,
-    (source, later): (LogSource, Arc<Metadata>),
+    OpenLog { log, metadata: later, ends_at }: OpenLog,
     until: Until,
 ) -> Result<(Rewind, Vec<Store>, String), String> {
     let (table, stream) = captured_table(selection)?;
@@ -151,13 +94,11 @@ pub(super) async fn rewind(
     };
     let taken_at =
         stamp_at(backup.id().ok_or("--until needs a snapshot of this release")?.taken_at_ms.saturating_mul(1_000));
-    let may_wait = matches!(source, LogSource::Cluster(_)) && until <= node.clock().stamp_now();
-    let ends_at = if let LogSource::Backup(_, taken_at) = source { taken_at } else { u64::MAX };
-    let log = source.open(stream.id())?;
+    let may_wait = ends_at.is_none() && until <= node.clock().stamp_now();
     let (settings, source, began) = (node.settings(), table.clone(), Instant::now());
     let find = move || loop {
         let mut history = History::find(&log, (&table, &stream), (taken_at, &stores), &settings)?;
-        history.latest = history.latest.min(ends_at);
+        history.latest = history.latest.min(ends_at.unwrap_or(u64::MAX));
         if history.latest >= until.max(taken_at) || !may_wait || began.elapsed() >= MARK_PATIENCE {
             let writes = stores.iter().map(latest_write).collect::<Result<Vec<u64>, String>>()?;
             return Ok::<_, String>((history, writes, log, stores));
@@ -185,7 +126,12 @@ pub(super) async fn rewind(
     let stores = stores.into_iter().zip(is_kept).filter_map(|(store, is_kept)| is_kept.then_some(store)).collect();
     let schema = backup.metadata.schema.clone();
     let (point, log) = on_thread(move || history.at(&log, &schema, until).map(|point| (point, log))).await??;
-    Ok((Rewind { source, point, log }, stores, format!("{interval} Restoring it as of {}.", show(&later, until))))
+    let doubt = if point.is_definition_certain() { "" } else { UNCERTAIN_DEFINITION };
+    Ok((
+        Rewind { source, point, log },
+        stores,
+        format!("{interval} Restoring it as of {}.{doubt}", show(&later, until)),
+    ))
 }
 
 /// The log has only the stamps of writes, so it cannot tell when a write from the future really happened.

@@ -7,13 +7,14 @@ use std::time::{Duration, Instant};
 use parking_lot::{Condvar, Mutex};
 use starling_assembly::Node;
 use starling_assembly::client::{ClientResponse, ClientSink, ClientTicket};
-use starling_assembly::restore::{TableReader, split, split_off_half};
+use starling_assembly::restore::{TableReader, full_scan, split, split_off_half};
 use starling_catalog::schema::Table;
 use starling_cql_lite::protocol::error::CqlError;
-use starling_storage::model::{Partition, TableRef};
+use starling_storage::model::{Partition, ReadCommand, ReadTarget, TableRef};
 use starling_storage::store::Store;
 use starling_storage::walk::TableWalk;
 
+use super::new_partitions::NewPartitions;
 use super::progress::Tracker;
 use super::resume::{TableProgress, Unfinished};
 use super::until::Rewind;
@@ -97,9 +98,11 @@ impl<'a> Writer<'a> {
         if !rewind.point.is_truncated {
             self.write_table(checkpoints, &rewind.source, target)?;
         }
-        let mut changes = 0u64;
+        let (mut changes, mut new) = (0u64, NewPartitions::default());
+        let saved = if rewind.point.is_truncated { &[] } else { checkpoints };
         rewind.point.replay(&rewind.log, |partition| {
             changes += 1;
+            new.add(partition.token, || is_absent(saved, &rewind.source, &partition))?;
             split(partition, MUTATION_BYTES_MAX).into_iter().try_for_each(|piece| {
                 self.wait_for(IN_FLIGHT_MAX - 1, target)?;
                 let size_bytes = self.write(piece, 1, target);
@@ -110,6 +113,8 @@ impl<'a> Writer<'a> {
         self.wait_for(0, target)?;
         self.tracker.update(|progress| {
             progress.notes.push(format!("Writes that were replayed from the change stream: {changes}."));
+            progress.notes.extend((!new.is_exact()).then(|| "The number of partitions is an estimate.".into()));
+            progress.partitions += new.count();
             progress.tables_done += 1;
         });
         Ok(())
@@ -196,6 +201,19 @@ impl<'a> Writer<'a> {
         let ticket = ClientTicket { sink: self.pending.clone(), request: self.next_number };
         self.node.write_stored(ticket, table, partition) as u64
     }
+}
+
+/// Whether no checkpoint has anything of a partition.
+fn is_absent(checkpoints: &[Store], table: &Table, partition: &Partition) -> Result<bool, String> {
+    let target = ReadTarget::Partition { token: partition.token, key: partition.key.clone() };
+    let command = ReadCommand { target, row_limit: 1, ..full_scan(table.table, table.has_clustering()) };
+    for checkpoint in checkpoints {
+        let found = checkpoint.read(&command).map_err(|error| format!("the snapshot cannot be read: {error}"))?;
+        if !found.partitions.is_empty() {
+            return Ok(false);
+        }
+    }
+    Ok(true)
 }
 
 /// Whether the coordinator has refused a write because of `max_mutation_size`. The protocol has no error code for that.

@@ -42,6 +42,8 @@ pub fn seal(
     if !of.is_empty() {
         strip(store, &id.name, of, &contents)?;
         sorted = inspect(store, directory)?.0;
+        // Only the outboxes of kept streams are left in this space. A restore fetches each file that is not in this list.
+        sorted.retain(|file| file.space != Space::Indexes);
     }
     let Contents { host, mut ranges, .. } = contents;
     ranges.retain(|keyspace, _| of.is_empty() || of.iter().any(|name| name.split('.').next() == Some(keyspace)));

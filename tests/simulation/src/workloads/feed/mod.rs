@@ -2,6 +2,7 @@
 //! stream's guarantees. In the end the consumer's copy must equal the table, and a [`restore`] must equal the table at its time.
 
 mod consumer;
+mod definitions;
 mod oracle;
 mod restore;
 mod writes;
@@ -22,6 +23,7 @@ use crate::shape::Shape;
 use crate::transactions::{Envelope, Step, Treatment};
 use crate::world::{Phase, World};
 use consumer::Consumer;
+use definitions::Definitions;
 use oracle::Oracle;
 use writes::Writer;
 
@@ -48,7 +50,7 @@ pub(super) struct Feed {
     consumer: Consumer,
     oracle: Oracle,
     tasks: BTreeMap<usize, Task>,
-    added_columns: u32,
+    definitions: Definitions,
     /// The nodes that miss the messages of one step, and until when, in simulated microseconds.
     gap: Option<(Step, Vec<usize>, u64)>,
     is_restored: bool,
@@ -66,7 +68,7 @@ impl Feed {
             consumer: Consumer::new(shards, is_captured_at_once),
             oracle: Oracle::new(shards, shape.clock_lead_s()),
             tasks: BTreeMap::new(),
-            added_columns: 0,
+            definitions: Definitions::default(),
             gap: None,
             is_restored: false,
         };
@@ -85,18 +87,19 @@ impl Feed {
         if is_captured && world.random.one_in(300) && self.oracle.begin_truncation() {
             return (Task::Truncating, "TRUNCATE sim.feed".into(), ConsistencyLevel::Quorum);
         }
-        if world.random.one_in(150) {
-            self.added_columns += 1;
-            return (
-                Task::Altering,
-                format!("ALTER TABLE sim.feed ADD x{} text", self.added_columns),
-                ConsistencyLevel::Quorum,
-            );
+        if world.random.one_in(80) {
+            self.observe_definition(world);
+            return (Task::Altering, self.definitions.draw(&mut world.random), ConsistencyLevel::Quorum);
         }
         let request = self.writer.draw(world, is_captured);
         self.oracle.request_begins(&request, is_captured, world.now());
         let ids = request.writes.iter().map(|(id, _)| *id).collect();
         (Task::Writing(ids), request.text, request.level)
+    }
+
+    fn observe_definition(&mut self, world: &mut World) {
+        let problem = world.newest_metadata().and_then(|metadata| self.definitions.observe(&metadata.schema));
+        problem.into_iter().for_each(|problem| world.violation(problem));
     }
 
     fn write_answered(&mut self, world: &mut World, client: usize, response: Option<&ClientResponse>) {
@@ -145,7 +148,10 @@ impl Workload for Feed {
         let Some(node) = world.pick_node(client) else { return world.idle(client) };
         if world.is_first_client(client) {
             if self.consumer.is_done() && !std::mem::replace(&mut self.is_restored, true) {
-                restore::problem(world, &self.oracle).into_iter().for_each(|problem| world.violation(problem));
+                self.observe_definition(world);
+                restore::problem(world, &self.oracle, &self.definitions)
+                    .into_iter()
+                    .for_each(|problem| world.violation(problem));
             }
             let is_reading = self.is_enabled && world.phase != Phase::Convergence && !self.consumer.is_done();
             let Some(request) = is_reading.then(|| self.consumer.next_request(world)) else {

@@ -12,6 +12,7 @@ use starling_storage::merge::merge_partition;
 use starling_storage::model::{Mutation, Partition, TableRef};
 use starling_storage::store::Store;
 
+use super::definitions::Definitions;
 use super::oracle::{Oracle, Write};
 use super::writes::{Effect, UNCAPTURED_FROM};
 use crate::snapshots::{Restorable, restored_parts};
@@ -29,10 +30,10 @@ struct Restored {
 }
 
 /// The first restore that fails, or has a wrong result.
-pub(super) fn problem(world: &mut World, oracle: &Oracle) -> Option<String> {
+pub(super) fn problem(world: &mut World, oracle: &Oracle, definitions: &Definitions) -> Option<String> {
     world.restorable_snapshots().into_iter().find_map(|snapshot| {
         let name = snapshot.name.clone();
-        match restore(world, snapshot) {
+        match restore(world, snapshot, definitions) {
             Ok(None) => None,
             Ok(Some(restored)) => {
                 let until = restored.until;
@@ -47,7 +48,7 @@ pub(super) fn problem(world: &mut World, oracle: &Oracle) -> Option<String> {
 
 /// The table at a random stamp. `None` if the snapshot has no stream, if no time can be restored yet, or if a disk fault has damaged the
 /// table in a checkpoint that the restore reads.
-fn restore(world: &mut World, snapshot: Restorable) -> Result<Option<Restored>, String> {
+fn restore(world: &mut World, snapshot: Restorable, definitions: &Definitions) -> Result<Option<Restored>, String> {
     let Restorable { name, mut checkpoints, is_complete, .. } = snapshot;
     let (Some(metadata), Some(first)) = (world.newest_metadata(), checkpoints.first()) else { return Ok(None) };
     let records = first.scan_meta(journal::PREFIX, None, usize::MAX).map_err(|error| error.to_string())?;
@@ -74,7 +75,8 @@ fn restore(world: &mut World, snapshot: Restorable) -> Result<Option<Restored>, 
         0,
         Box::new(move |command| read_merged(stores.iter().map(|store| &**store), &command)),
     )
-    .with_idle_marks(move || marks.clone());
+    .with_idle_marks(move || marks.clone())
+    .ending_in(metadata);
     let history = History::find(&log, (table, stream), (taken_at, &checkpoints), &running[0].node.settings())?;
 
     // The checkpoint of one replica of three may be skipped, if it is too late.
@@ -89,6 +91,10 @@ fn restore(world: &mut World, snapshot: Restorable) -> Result<Option<Restored>, 
     let until = earliest + world.random.below(span_us);
     checkpoints.retain(|checkpoint: &Store| latest_write(checkpoint).is_ok_and(|latest| latest <= until));
     let point = history.at(&log, &saved.schema, until)?;
+    // The command warns of an uncertain definition.
+    if let Some(problem) = definitions.difference(&point.schema, until).filter(|_| point.is_definition_certain()) {
+        return Err(problem);
+    }
     let parts = if point.is_truncated { Some(Vec::new()) } else { restored_parts(&checkpoints, table) };
     let Some(mut parts) = parts else { return Ok(None) };
     point.replay(&log, |partition| {

@@ -1,0 +1,50 @@
+//! Follows the advice of a restore that cannot create its tables. `streams::replacing` does so for tables that exist.
+
+use super::{create_keyspace, insert, keys, run, text};
+use crate::harness::{Cluster, admin_ok, admin_refused};
+
+#[test]
+fn the_advice_of_a_refused_restore_works() {
+    let (mut source, target) = (Cluster::new("restore-advice-source"), Cluster::of("restore-advice", 1));
+    source.add(&["--datacenter", "east"]);
+    let (from, to, location) = (source.address(0), target.address(0), source.folder().join("location"));
+    run(from, ["CREATE KEYSPACE east WITH replication = {'class': 'NetworkTopologyStrategy', 'east': 1}"]);
+    for keyspace in ["typed", "viewed", "indexed"] {
+        [from, to].into_iter().for_each(|node| create_keyspace(node, keyspace, 1));
+    }
+    create_keyspace(from, "wide", 3);
+    for keyspace in ["east", "typed", "viewed", "indexed", "wide"] {
+        run(from, [format!("CREATE TABLE {keyspace}.t (k int PRIMARY KEY, v text)")]);
+        insert(from, &format!("{keyspace}.t"), if keyspace == "wide" { 0..0 } else { 0..3 });
+    }
+    run(from, ["CREATE TYPE typed.u (a int)", "ALTER TABLE typed.t ADD u u", "CREATE INDEX i ON indexed.t (v)"]);
+    run(
+        to,
+        [
+            "CREATE TYPE typed.u (a text)",
+            "CREATE TABLE typed.t (k int PRIMARY KEY)",
+            "CREATE TABLE viewed.base (k int PRIMARY KEY)",
+            "CREATE MATERIALIZED VIEW viewed.t AS SELECT * FROM viewed.base WHERE k IS NOT NULL PRIMARY KEY (k)",
+            "CREATE TABLE indexed.other (k int PRIMARY KEY, v int)",
+            "CREATE INDEX i ON indexed.other (v)",
+        ],
+    );
+    admin_ok(from, &["snapshot", "--name", "all", "--to", text(&location)]);
+    let backup = location.join("all");
+
+    for (keyspace, rows) in [("east", 3), ("wide", 0)] {
+        let refusal = admin_refused(to, &["restore", text(&backup), keyspace]);
+        assert!(refusal.contains("first create the keyspace"), "{refusal}");
+        create_keyspace(to, keyspace, 1);
+        admin_ok(to, &["restore", text(&backup), keyspace]);
+        assert_eq!(keys(to, &format!("{keyspace}.t")).len(), rows);
+    }
+    for keyspace in ["typed", "viewed"] {
+        let refusal = admin_refused(to, &["restore", text(&backup), keyspace]);
+        assert!(refusal.contains("--into NAME") && !refusal.contains("DROP"), "{refusal}");
+        admin_ok(to, &["restore", text(&backup), keyspace, "--into", &format!("{keyspace}_copy")]);
+        assert_eq!(keys(to, &format!("{keyspace}_copy.t")).len(), 3);
+    }
+    let printed = admin_ok(to, &["restore", text(&backup), "indexed"]);
+    assert!(printed.contains("names are in use: i_1."), "{printed}");
+}
