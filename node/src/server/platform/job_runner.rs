@@ -7,6 +7,7 @@ use parking_lot::{Condvar, Mutex};
 use starling_assembly::Node;
 use starling_assembly::background::{NodeJob, Pace, Pacer, Step};
 use starling_query::system::{Fact, ReportRow};
+use starling_storage::store::{Refusal, StoreError};
 
 use crate::server::machine::process::background::BackgroundThread;
 use crate::server::machine::process::{clock, time_slices};
@@ -203,6 +204,10 @@ impl Slot {
                 }
                 Ok(Step::Waiting(time)) => self.sleep("waiting", time),
                 Ok(Step::Idle(time)) => self.sleep("idle", time),
+                // A table was dropped or truncated during the step.
+                Err(error) if matches!(error.downcast_ref(), Some(StoreError::Refused(Refusal::Gone))) => {
+                    self.sleep("waiting", REFRESH_INTERVAL)
+                }
                 Err(error) => {
                     tracing::warn!("{error:#}");
                     self.note_error(format!("{error:#}"));
@@ -284,6 +289,20 @@ mod tests {
         assert!(steps.recv_timeout(REFRESH_INTERVAL).is_err());
         RATE.store(1 << 30, Ordering::Relaxed);
         assert!(steps.recv_timeout(PATIENCE).is_ok());
+    }
+
+    #[test]
+    fn a_dropped_table_is_no_error() {
+        struct Dropped<'a>(&'a Slot);
+        impl Job for Dropped<'_> {
+            fn step(&mut self, _: &dyn Fn() -> bool) -> anyhow::Result<Step> {
+                self.0.status.lock().must_stop = true;
+                Err(anyhow::Error::new(StoreError::Refused(Refusal::Gone)).context("the work has failed"))
+            }
+        }
+        let slot = Slot::default();
+        slot.run(&mut Dropped(&slot), || Pace::UNLIMITED);
+        assert_eq!(slot.status.lock().errors, 0);
     }
 
     #[test]

@@ -130,8 +130,8 @@ impl Work<'_> {
         // The sweep may have passed entries without judging them.
         self.upkeep.sweep.come_back_by(0);
         check::note_failure(self, error);
-        // Missing replicas have alerts of their own.
-        if matches!(error, CqlError::Server(_)) {
+        // Missing replicas have alerts of their own. The view may have been dropped or truncated during this step.
+        if matches!(error, CqlError::Server(_)) && self.context().store.check_table(self.plan.table.table).is_ok() {
             self.context()
                 .platform
                 .on_job_error(NodeJob::Views, format!("the work on the view {} has failed: {error}", self.name()));

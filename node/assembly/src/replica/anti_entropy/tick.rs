@@ -9,7 +9,7 @@ use starling_message::{Fence, ReplicaAnswer, ReplicaFailure, SyncAnswer};
 use starling_ring::HostId;
 use starling_storage::engine::Durability;
 use starling_storage::model::TableRef;
-use starling_storage::store::Store;
+use starling_storage::store::{Refusal, Store};
 
 use super::AntiEntropyMetrics;
 use super::catch_up::CatchUp;
@@ -95,6 +95,11 @@ impl Tick<'_> {
     /// Shows an error in the list of jobs.
     pub fn note_error(&self, error: String) {
         self.context.platform.on_job_error(self.job, error);
+    }
+
+    /// Whether a table was dropped or truncated, which may have happened during this step. Work on it then fails, and that is no error.
+    pub fn is_gone(&self, table: TableRef) -> bool {
+        self.context.store.check_table(table) == Err(Refusal::Gone)
     }
 
     /// Logs a failure of the disk, and shows it in the list of jobs.

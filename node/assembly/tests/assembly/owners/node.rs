@@ -7,6 +7,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
 use parking_lot::Mutex;
+use starling_assembly::background::NodeJob;
 use starling_assembly::client::{
     ClientEvent, ClientRequest, ClientResponse, ClientSink, ClientTicket, Parameters, Session,
 };
@@ -54,6 +55,7 @@ struct Played {
     /// Hints that wait to be written.
     hints: Mutex<Vec<(Write, CommitTicket)>>,
     searches: Mutex<Vec<PendingRead>>,
+    job_errors: Mutex<Vec<String>>,
 }
 
 impl Platform for Played {
@@ -94,6 +96,9 @@ impl Platform for Played {
     }
     fn publish(&self, _: ClientEvent) {}
     fn wake_at(&self, _: usize, _: u64) {}
+    fn on_job_error(&self, _: NodeJob, error: String) {
+        self.job_errors.lock().push(error);
+    }
     fn on_ready(&self) {}
     fn on_fatal(&self, reason: String) {
         panic!("{reason}");
@@ -181,6 +186,11 @@ impl Lone {
         }
         lone.sent();
         lone
+    }
+
+    /// The errors that jobs have shown to operators.
+    pub fn job_errors(&self) -> Vec<String> {
+        self.played.job_errors.lock().clone()
     }
 
     fn sees_both(&self) -> bool {

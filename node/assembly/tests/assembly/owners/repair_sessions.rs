@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use starling_message::{Fence, PeerMessage, SyncAnswer, SyncAsk, SyncMessage};
+use starling_message::{Fence, PeerMessage, ReplicaFailure, SyncAnswer, SyncAsk, SyncMessage};
 use starling_repair::sync::{SyncScope, answer_peer};
 use starling_ring::{ConsistencyLevel, HostId};
 use starling_storage::engine::memory::{MemoryEngine, MemorySettings};
@@ -214,4 +214,26 @@ fn repeated_request_is_not_mistaken_for_an_earlier_session() {
     assert_eq!(run_sessions_with_equal_peers(&lone), 3);
     deliver(&lone, host(2), table_ref, SyncAsk::Hurry { age_ms: 3_900 });
     assert_eq!(run_sessions_with_equal_peers(&lone), 3);
+}
+
+/// The peers have learnt of a DROP or TRUNCATE before this node. With one replica more, the node also streams.
+#[test]
+fn a_table_that_peers_have_dropped_is_no_error_of_repair_or_streaming() {
+    for (failure, is_error) in [(ReplicaFailure::Gone, false), (ReplicaFailure::Storage, true)] {
+        let (mut lone, _) = with_three_replicas();
+        lone.decide("ALTER KEYSPACE k WITH replication = {'class': 'SimpleStrategy', 'replication_factor': 2}");
+        for _ in 0..400 {
+            lone.node.anti_entropy.tick();
+            for (to, message) in lone.sent() {
+                let PeerMessage::Sync(SyncMessage::Ask { number, .. }) = message else { continue };
+                let refusal = SyncMessage::Answer { number, answer: SyncAnswer::Refused(failure) };
+                lone.node.on_peer_message(to, unstamped(PeerMessage::Sync(refusal)));
+            }
+            lone.pass_ms(50);
+        }
+        let errors = lone.job_errors();
+        for text in ["the repair of", "does not send its data"] {
+            assert_eq!(errors.iter().any(|error| error.contains(text)), is_error, "{text}: {errors:?}");
+        }
+    }
 }

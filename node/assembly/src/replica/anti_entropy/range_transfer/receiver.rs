@@ -8,7 +8,9 @@ use std::time::Duration;
 use starling_catalog::schema::Companion;
 use starling_cluster::LogPosition;
 use starling_format::record;
-use starling_message::{Destination, Payload, PeerMessage, StreamRequest, SyncAnswer, SyncAsk, SyncMessage};
+use starling_message::{
+    Destination, Payload, PeerMessage, ReplicaFailure, StreamRequest, SyncAnswer, SyncAsk, SyncMessage,
+};
 use starling_ring::HostId;
 use starling_storage::model::TableRef;
 use starling_storage::store::Store;
@@ -251,7 +253,9 @@ impl RangeReceiver {
                 tracing::debug!(?range, %from, "streaming request failed: {other:?}");
                 self.on_source_failure(&range, now_us);
                 // The first failures are normal, while a log entry has reached only one of the two nodes.
-                if self.paused_until_us >= now_us + RETRY_US {
+                if self.paused_until_us >= now_us + RETRY_US
+                    && !matches!(other, SyncAnswer::Refused(ReplicaFailure::Gone))
+                {
                     tick.note_error(format!("{} does not send its data: {other:?}", tick.cluster.node_name(from)));
                 }
             }
@@ -312,9 +316,11 @@ impl RangeReceiver {
     /// If received data could not be written, drops all state in memory and resumes at the checkpoints.
     fn restart_on_error(&mut self, tick: &Tick, written: Result<(), String>) {
         if let Err(error) = written {
-            let error = format!("cannot store streamed data, and will stream it again: {error}");
-            tracing::warn!("{error}");
-            tick.note_error(error);
+            if !self.transfers.keys().any(|range| tick.is_gone(range.table)) {
+                let error = format!("cannot store streamed data, and will stream it again: {error}");
+                tracing::warn!("{error}");
+                tick.note_error(error);
+            }
             let RangeReceiver { failures, planned_for, alive, totals, .. } = std::mem::take(self);
             *self = RangeReceiver { failures, planned_for, alive, totals, ..RangeReceiver::default() };
             self.back_off(tick.context.now().us);

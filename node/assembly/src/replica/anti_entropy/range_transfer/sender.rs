@@ -109,7 +109,9 @@ impl RangeSender {
         let answer =
             tick.refusal(from, table, fence).map_or_else(|| self.read(tick, (from, number), table, &request), Ok);
         let answer = answer.unwrap_or_else(|error| {
-            tick.note_error(format!("cannot read {}: {error}", tick.cluster.table_name(table.id)));
+            if !tick.is_gone(table) {
+                tick.note_error(format!("cannot read {}: {error}", tick.cluster.table_name(table.id)));
+            }
             SyncAnswer::Refused(storage_failure(&error))
         });
         send_answer(tick.context, from, number, answer);

@@ -125,6 +125,15 @@ impl From<StoreError> for SessionEnd {
     }
 }
 
+impl From<SyncError> for SessionEnd {
+    fn from(error: SyncError) -> Self {
+        match error {
+            SyncError::Store(error) => error.into(),
+            error => aborted(error),
+        }
+    }
+}
+
 fn aborted(reason: impl ToString) -> SessionEnd {
     SessionEnd::Aborted(reason.to_string())
 }
@@ -192,6 +201,7 @@ impl Session {
                     self.phase = Phase::ReadyToSend;
                     Ok(())
                 }
+                Some(Err(ReplicaFailure::Gone)) => Err(aborted(TABLE_GONE)),
                 Some(Err(failure)) => Err(aborted(format!("rows were not applied: {failure:?}"))),
                 None => Ok(()),
             },
@@ -281,8 +291,7 @@ impl Session {
                 hasher.enqueue(self.pair.table);
                 self.wait_for_hashing(now_us)
             }
-            Err(SyncError::Store(error)) => Err(error.into()),
-            Err(error) => Err(aborted(error)),
+            Err(error) => Err(error.into()),
         }
     }
 
@@ -334,6 +343,7 @@ impl Session {
             }
             SyncAnswer::Off => Err(aborted("the other replica has anti-entropy switched off")),
             SyncAnswer::Refused(ReplicaFailure::Behind) => Err(aborted(PEER_BEHIND)),
+            SyncAnswer::Refused(ReplicaFailure::Gone) => Err(aborted(TABLE_GONE)),
             SyncAnswer::Refused(failure) => Err(aborted(format!("refused: {failure:?}"))),
             SyncAnswer::Stale(position) => {
                 tick.shared.epoch_log.fetch_if_newer(self.pair.peer, position);
@@ -345,7 +355,7 @@ impl Session {
             SyncAnswer::Compared(response) if matches!(self.phase, Phase::AwaitingResponse(_)) => {
                 tick.shared.resync.count_page();
                 let protocol = self.protocol.as_mut().expect(HAS_PROTOCOL);
-                let rows = protocol.on_answer(&tick.context.store, response).map_err(aborted)?;
+                let rows = protocol.on_answer(&tick.context.store, response)?;
                 self.phase = Phase::ReadyToSend;
                 if !rows.is_empty() {
                     self.count_rows(tick, rows.iter().map(|row| row.encode().len() as u64).sum());
