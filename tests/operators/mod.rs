@@ -1,6 +1,7 @@
 //! What an operator who comes from Cassandra does: finding problems, tracing, nodetool's verbs, and the web page.
 
 mod browser;
+mod derived_data;
 mod health;
 mod page;
 mod problems;

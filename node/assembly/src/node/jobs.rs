@@ -16,7 +16,7 @@ impl Node {
         let Some(cluster) = self.cluster_state() else { return Step::Idle(POLL_INTERVAL) };
         let waiting_if =
             |has_work, interval| if has_work { Step::Waiting(interval) } else { Step::Idle(POLL_INTERVAL) };
-        match job {
+        let step = match job {
             NodeJob::Hints => waiting_if(self.handoff.tick(), HINTS_INTERVAL),
             NodeJob::BatchReplay => {
                 self.coordinator.in_turn(|turn| self.coordinator.batches.replay_batches(&cluster, turn));
@@ -26,6 +26,20 @@ impl Node {
             NodeJob::Views => self.views.step(&cluster),
             NodeJob::PaxosSweep => self.sweeper.step(&self.coordinator, &cluster),
             _ => self.anti_entropy.step(job),
+        };
+        match step {
+            Step::Idle(pause) if self.backlog(job).is_some() => Step::Waiting(pause),
+            step => step,
+        }
+    }
+
+    /// The unfinished work of the jobs that pause while a node that they need is away.
+    fn backlog(&self, job: NodeJob) -> Option<String> {
+        match job {
+            NodeJob::Hints => left("hints", self.handoff.pending().iter().map(|to| to.summary.count as usize).sum()),
+            NodeJob::Views => left("views to build or check", self.views.unfinished()),
+            NodeJob::Streams => left("streams to start or resume", self.streams.held_up()),
+            _ => None,
         }
     }
 
@@ -37,11 +51,10 @@ impl Node {
     /// Tells operators how much work a job has left; `None` if it has none. Call it on the job's thread.
     pub fn job_progress(&self, job: NodeJob) -> Option<String> {
         match job {
-            NodeJob::Hints => left("hints", self.handoff.pending().iter().map(|to| to.summary.count as usize).sum()),
             NodeJob::BatchReplay => left("batches", self.logged_batches()),
             NodeJob::PaxosSweep => left("tables", self.sweeper.tables_left()),
-            NodeJob::Views => {
-                left("views to build or check", self.views.unfinished()).map(|left| match self.describe_awaited() {
+            NodeJob::Hints | NodeJob::Views | NodeJob::Streams => {
+                self.backlog(job).map(|left| match self.describe_awaited() {
                     Some(nodes) => format!("{left}; {nodes}"),
                     None => left,
                 })

@@ -123,9 +123,12 @@ fn summary(statement: &Statement, keyspace: Option<&str>) -> String {
         Statement::CreateTable(statement) => table(&statement.name),
         Statement::CopyTable(statement) => table(&statement.name),
         Statement::AlterTable(statement) => table(&statement.name),
-        Statement::DropTable(statement) | Statement::DropType(statement) | Statement::DropIndex(statement) => {
-            table(&statement.name)
-        }
+        Statement::DropTable(statement)
+        | Statement::DropType(statement)
+        | Statement::DropIndex(statement)
+        | Statement::DropView(statement) => table(&statement.name),
+        Statement::CreateView(statement) => table(&statement.name),
+        Statement::AlterView(statement) => table(&statement.name),
         Statement::CreateType(statement) => table(&statement.name),
         Statement::AlterType(statement) => table(&statement.name),
         Statement::CreateIndex(statement) => format!("ON {}", table(&statement.table)),

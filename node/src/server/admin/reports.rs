@@ -10,7 +10,7 @@ use axum::routing::get;
 use serde_json::{Map, Value, json};
 use starling_assembly::ClusterState;
 use starling_catalog::schema::Table;
-use starling_catalog::schema::create_statement::{create_index, create_table};
+use starling_catalog::schema::create_statement::{create_index, create_table, create_view};
 use starling_cql_advice::describe::briefly;
 use starling_query::plan::partition_key_of;
 use starling_query::system::{Fact, PARTITIONER, RELEASE_VERSION, SNITCH};
@@ -106,7 +106,7 @@ async fn events(State(reports): State<Arc<Reports>>) -> Response {
     answer(tokio::task::spawn_blocking(build).await)
 }
 
-/// The statements that create one table and its indexes, and the replication of its keyspace.
+/// The statements that create one view, or one table and its indexes; what is derived from the table; and the keyspace's replication.
 async fn schema(State(reports): State<Arc<Reports>>, RawQuery(query): RawQuery) -> Response {
     let find = || {
         let cluster = member_cluster_state(&reports)?;
@@ -114,9 +114,17 @@ async fn schema(State(reports): State<Arc<Reports>>, RawQuery(query): RawQuery) 
             return Err(Refused::new(StatusCode::BAD_REQUEST, "give keyspace and table"));
         };
         let indexes = table.indexes.iter().map(|index| create_index(table, index));
-        let statements: Vec<String> = [briefly(&create_table(table, false))].into_iter().chain(indexes).collect();
+        let definition =
+            table.as_view().map_or_else(|| create_table(table, false), |(base, view)| create_view(base, view, false));
+        let statements: Vec<String> = [briefly(&definition)].into_iter().chain(indexes).collect();
         let keyspace = cluster.metadata.schema.keyspaces.get(&table.keyspace);
-        Ok(json!({ "statements": statements, "replication": keyspace.map(|found| found.replication.options()) }))
+        Ok(json!({
+            "statements": statements,
+            "replication": keyspace.map(|found| found.replication.options()),
+            "base_table": table.as_view().map(|(base, _)| &base.name),
+            "views": table.view_tables().map(|view| view.name).collect::<Value>(),
+            "cdc": table.stream.is_some(),
+        }))
     };
     answer::<()>(Ok(find()))
 }

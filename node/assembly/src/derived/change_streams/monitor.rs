@@ -21,6 +21,10 @@ const INTERVAL_MS: u64 = 3_000;
 const REFRESH_MS: u64 = 600_000;
 /// Only this many bytes of cursors are read, which is enough for about 2,000 groups of 16 shards.
 const CURSOR_BYTES_MAX: u32 = 4 << 20;
+/// A stream is stalled once its `complete_until` is so many seconds old.
+const STALLED_S: u64 = 60;
+/// A new stream should show its first `complete_until` within so many seconds.
+const START_S: u64 = 10;
 
 /// A table's change stream.
 #[derive(Clone, Debug)]
@@ -48,6 +52,18 @@ pub struct StreamStatus {
     pub full_at: Option<String>,
     /// The consumer groups, by name.
     pub groups: Vec<GroupStatus>,
+}
+
+impl StreamStatus {
+    /// Whether `complete_until` has not advanced for a minute.
+    pub fn is_stalled(&self) -> bool {
+        self.lag_s >= STALLED_S
+    }
+
+    /// Whether the first `complete_until` is overdue.
+    pub fn is_late_to_start(&self) -> bool {
+        self.complete_until_ms.is_none() && self.lag_s >= START_S
+    }
 }
 
 /// A consumer group.
@@ -79,6 +95,8 @@ struct State {
     /// The monotonic time until which each table needs no read unless it is written, in milliseconds.
     fresh_until_ms: BTreeMap<TableId, u64>,
     due_ms: u64,
+    /// The result of [`ChangeStreams::held_up`], which is kept until the next reads.
+    held_up: Option<usize>,
 }
 
 impl Monitor {
@@ -87,7 +105,7 @@ impl Monitor {
         if *now_ms < state.due_ms || !context.clock.is_open() {
             return;
         }
-        state.due_ms = now_ms + INTERVAL_MS;
+        (state.due_ms, state.held_up) = (now_ms + INTERVAL_MS, None);
         state.partitions.retain(|table, _| cluster.table(*table).is_some());
         let since_ms = |id: TableId| (id, state.known_since_ms.get(&id).copied().unwrap_or(*now_ms));
         state.known_since_ms = cluster.stream_tables().map(|table| since_ms(table.table.id)).collect();
@@ -127,6 +145,17 @@ fn heads_only(shards: u16) -> Narrowing {
 }
 
 impl ChangeStreams {
+    /// The number of streams that do not advance while some node is down or faulty.
+    pub(crate) fn held_up(&self) -> usize {
+        if let Some(count) = self.monitor.0.lock().held_up {
+            return count;
+        }
+        let streams = if self.context.troubles.present().is_empty() { Vec::new() } else { self.status() };
+        let count = streams.iter().filter(|stream| stream.is_stalled() || stream.is_late_to_start()).count();
+        self.monitor.0.lock().held_up = Some(count);
+        count
+    }
+
     /// The state of each stream. The heads and the cursors are up to a few seconds old.
     pub fn status(&self) -> Vec<StreamStatus> {
         let Some(cluster) = self.context.cluster_state() else { return Vec::new() };

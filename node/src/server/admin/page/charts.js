@@ -2,12 +2,27 @@
 
 import { element, percent } from "./parts.js";
 
-const COLOURS = 6;
+/** The colours of the first nodes. They differ in hue and in lightness, and suit both themes. */
+const NODE_COLOURS = ["#1f6fd0", "#e69f00", "#009e73", "#d9539b", "#7fcdf0", "#8c5a2b", "#9a7be8", "#b5c92e"];
+/** Steps of this many degrees around the colour wheel never return to a hue. */
+const GOLDEN_ANGLE = 137.508;
 /** A line is interrupted where two points are further apart than this. */
 const GAP_MS = 25000;
 
 /** @type {(index: number) => string} */
-export const colour = (index) => `colour-${index % COLOURS}`;
+export const colour = (index) => `colour-${index}`;
+
+/**
+ * Gives an element the colour of a node. No two nodes have the same colour.
+ * @template {HTMLElement|SVGElement} T
+ * @param {T} target
+ * @param {number} index The node's place in the list of nodes.
+ * @returns {T}
+ */
+export function inNodeColour(target, index) {
+  target.style.color = NODE_COLOURS[index] ?? `oklch(${0.5 + 0.15 * (index % 3)} 0.11 ${index * GOLDEN_ANGLE})`;
+  return target;
+}
 
 /** @type {(tag: string, attributes: Record<string, string|number>, ...children: (Node|string)[]) => SVGElement} */
 function shape(tag, attributes, ...children) {
@@ -28,10 +43,10 @@ export function ring(nodes) {
   const arcs = tokens.map(({ at, token, node, index }, place) => {
     const start = tokens.at(place - 1).at - (place === 0 ? 1 : 0);
     const dashes = { pathLength: 1, "stroke-dasharray": `${at - start} ${1 - at + start}`, "stroke-dashoffset": -start };
-    const classes = `${colour(index)} ${node.state.startsWith("U") ? "" : "down"}`;
+    const classes = node.state.startsWith("U") ? "" : "down";
     const circle = { cx: 100, cy: 100, r: 84, transform: "rotate(-90 100 100)", class: classes, ...dashes };
     const title = `${node.address}: ${percent(at - start)} of the ring, up to the token ${token}`;
-    return shape("a", { href: `#node/${node.host_id}`, tabindex: -1 }, shape("circle", circle, shape("title", {}, title)));
+    return shape("a", { href: `#node/${node.host_id}`, tabindex: -1 }, inNodeColour(shape("circle", circle, shape("title", {}, title)), index));
   });
   const label = shape("text", { x: 100, y: 105 }, `${tokens.length} tokens`);
   return shape("svg", { viewBox: "0 0 200 200", class: "ring", role: "img", "aria-label": "The token ring" }, ...arcs, label);

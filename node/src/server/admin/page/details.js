@@ -3,8 +3,8 @@
 import { ask, askAll, rowsOf } from "./api.js";
 import { events } from "./events.js";
 import { ofAllNodes } from "./panel.js";
-import { age, bytes, count, duration, element, facts, inSeconds, nodeLink, percent, table } from "./parts.js";
-import { VIEWS, largestPartitions, state, statements } from "./views.js";
+import { age, bytes, count, duration, element, facts, inSeconds, nodeLink, percent, table, tableLink } from "./parts.js";
+import { VIEWS, buildState, largestPartitions, state, statements } from "./views.js";
 
 /** @typedef {import("./panel.js").Panel} Panel */
 
@@ -42,16 +42,27 @@ const BY_NODE = [
   ["Measured", (row) => row.measured_at && row.localTime(row.measured_at), age],
 ];
 
+/** The schema of a table or of a materialized view. @type {(keyspace: string, name: string) => ReturnType<Panel["load"]>} */
+async function definition(keyspace, name) {
+  const schema = await ask(`schema?${new URLSearchParams({ keyspace, table: name })}`);
+  const { base_table: base, views, replication: { class: _, ...factors } } = schema;
+  const builds = base || views.length ? rowsOf(await askAll("reports/materialized_views")) : [];
+  const stateOf = (view) => buildState(builds.filter((row) => row.keyspace_name === keyspace && row.view_name === view));
+  const listed = views.map((view) => element("div", {}, tableLink({ keyspace, table: view }), " (", stateOf(view), ")"));
+  const related = base ? [["Base table", tableLink({ keyspace, table: base })], ["State", stateOf(name)]] : [
+    ["Views", listed.length ? element("div", {}, ...listed) : "none"],
+    ["Change stream", schema.cdc ? element("a", { href: "#streams" }, "on (cdc = true)") : "off"],
+  ];
+  const replicas = Object.entries(factors).map(([where, factor]) => (where === "replication_factor" ? factor : `${factor} in ${where}`));
+  const content = element("div", {}, element("pre", {}, schema.statements.join("\n\n")), facts([["Replicas", replicas.join(", ")], ...related]));
+  return [content, [], `${base ? "Materialized view" : "Table"} ${keyspace}.${name}`];
+}
+
 /** @type {(keyspace: string, name: string) => Panel[]} */
 export function tableView(keyspace, name) {
   const own = (nodes) => rowsOf(nodes).filter((row) => row.keyspace_name === keyspace && row.table_name === name);
-  const schema = async () => {
-    const { statements, replication: { class: _, ...factors } } = await ask(`schema?${new URLSearchParams({ keyspace, table: name })}`);
-    const replicas = Object.entries(factors).map(([where, factor]) => (where === "replication_factor" ? factor : `${factor} in ${where}`));
-    return [element("div", {}, element("pre", {}, statements.join("\n\n")), facts([["Replicas", replicas.join(", ")]]))];
-  };
   return [
-    { title: `Table ${keyspace}.${name}`, note: "Options at their default are left out.", load: schema },
+    { title: `${keyspace}.${name}`, note: "Options at their default are left out.", load: () => definition(keyspace, name) },
     ofAllNodes("On each node", "reports/table_stats", (nodes) => table(BY_NODE, own(nodes), "No node has this table."), {
       note: "Reads and writes count on the node that coordinates them.",
       action: ["Measure now", () => askAll("reports/table_stats?refresh=true")],

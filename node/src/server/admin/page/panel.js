@@ -5,16 +5,16 @@ import { silentNodes } from "./banner.js";
 import { age, element, sortTables } from "./parts.js";
 
 /**
- * `load` returns the panel's content, and the nodes that it has asked. `action` is a button's text and work.
- * @typedef {{title: string, note?: string, size?: string, action?: [string, () => Promise<any>], load: () => Promise<[Node, import("./api.js").NodeAnswer[]?]>}} Panel
+ * `load` returns the panel's content, the nodes that it has asked, and a new title if it has one. `action` is a button's text and work.
+ * @typedef {{title: string, note?: string, size?: string, action?: [string, () => Promise<any>], load: () => Promise<[Node, import("./api.js").NodeAnswer[]?, string?]>}} Panel
  */
 
-/** @type {(title: string, path: string, draw: (nodes: import("./api.js").NodeAnswer[]) => Node, more?: object) => Panel} */
+/** @type {(title: string, path: string, draw: (nodes: import("./api.js").NodeAnswer[]) => Node|Promise<Node>, more?: object) => Panel} */
 export function ofAllNodes(title, path, draw, more = {}) {
   /** @type {(hostId?: string) => ReturnType<Panel["load"]>} With a host id, the panel shows only that node. */
   const load = async (hostId) => {
     const nodes = (await askAll(path)).filter((node) => !hostId || node.hostId === hostId);
-    return [draw(nodes), nodes];
+    return [await draw(nodes), nodes];
   };
   return { title, load, ...more };
 }
@@ -37,6 +37,7 @@ const needsMention = ({ hostId, error }) => Boolean(error) && error !== "it is d
 export function makePanel({ title, note, size, action, load }, refreshAll) {
   const [body, problems] = [element("div", {}, element("p", { className: "note" }, "Loading…")), element("div")];
   const [updated, applyOrder] = [element("span", { className: "age" }), sortTables(body)];
+  const name = element("h2", {}, title);
   let isLoading = false;
   const update = async () => {
     // An update would undo the reader's selection, or remove the values under the pointer.
@@ -44,7 +45,8 @@ export function makePanel({ title, note, size, action, load }, refreshAll) {
     if (isLoading || isInUse) return;
     isLoading = true;
     try {
-      const [content, nodes = []] = await load();
+      const [content, nodes = [], newTitle = title] = await load();
+      if (newTitle !== name.textContent) name.textContent = newTitle;
       const scrolled = body.firstChild.scrollLeft;
       body.replaceChildren(content);
       applyOrder();
@@ -57,7 +59,7 @@ export function makePanel({ title, note, size, action, load }, refreshAll) {
     }
     isLoading = false;
   };
-  const heading = element("div", { className: "title" }, element("h2", {}, title), updated);
+  const heading = element("div", { className: "title" }, name, updated);
   if (action) {
     const button = element("button", {}, action[0]);
     button.onclick = async () => {

@@ -1,7 +1,7 @@
 // The views of the page. Each has panels, and each panel loads its own figures.
 
 import { ask, askAll, merge, rowsOf } from "./api.js";
-import { colour, lines, ring } from "./charts.js";
+import { colour, inNodeColour, lines, ring } from "./charts.js";
 import { ofAllNodes } from "./panel.js";
 import { age, bytes, count, duration, element, inSeconds, nodeLink, percent, table, tableLink } from "./parts.js";
 
@@ -14,7 +14,6 @@ const STEP_MS = 10000;
 const ofNode = (row) => nodeLink(row.hostId, row.node);
 const client = (row) => row.address && `${row.address}:${row.port}`;
 const descending = (rows, value) => rows.sort((a, b) => value(b) - value(a));
-const byHostId = (nodes) => nodes.sort((a, b) => a.host_id.localeCompare(b.host_id));
 
 /** @type {(node: {state: string, disk_full: boolean}) => HTMLElement} */
 export function state(node) {
@@ -26,17 +25,16 @@ export function state(node) {
 /** @type {Panel["load"]} */
 async function nodesPanel() {
   const [status, nodes] = await Promise.all([ask("status"), askAll("info")]);
-  const rows = byHostId(status.nodes).map((node, index) => {
+  const rows = status.nodes.map((node, index) => {
     const known = nodes.find((other) => other.hostId === node.host_id);
     return { ...known?.answer, ...node, index, at: known?.at, isStale: Boolean(known?.error) };
   });
-  const address = (row) => element("span", { title: row.host_id }, element("span", { className: colour(row.index) }, "● "), nodeLink(row.host_id, row.address));
+  const address = (row) => element("span", { title: row.host_id }, inNodeColour(element("span", {}, "● "), row.index), nodeLink(row.host_id, row.address));
   const columns = [
     ["Address", address], ["State", state], ["Datacenter", "datacenter"], ["Rack", "rack"], ["Load", "load_bytes", bytes],
     ["Owns", "datacenter_share", percent], ["Free disk", "disk_free_bytes", bytes],
     ["Uptime", "uptime_seconds", inSeconds], ["As of", "at", age],
   ];
-  rows.sort((a, b) => `${a.datacenter} ${a.address}`.localeCompare(`${b.datacenter} ${b.address}`, "en", { numeric: true }));
   return [table(columns, rows, `This node belongs to no cluster yet: ${status.waiting_for}`), nodes];
 }
 
@@ -53,7 +51,7 @@ function history(nodes) {
 }
 
 const overview = [
-  { title: "Ring", size: "third", load: async () => [ring(byHostId((await ask("ring")).nodes))] },
+  { title: "Ring", size: "third", load: async () => [ring((await ask("ring")).nodes)] },
   { title: "Nodes", size: "two-thirds", note: "Owns is the share of the datacenter's ring.", load: nodesPanel },
   ofAllNodes("Requests per second", "reports/request_history", (nodes) => {
     const series = [["reads", RATES[0], colour(0)], ["writes", RATES[1], colour(1)], ["errors", RATES[2], "bad"]];
@@ -64,7 +62,10 @@ const overview = [
   }, { size: "half", note: "Of the slowest node." }),
 ];
 
-function tablesTable(nodes) {
+/** @type {(nodes: import("./api.js").NodeAnswer[]) => Promise<HTMLElement>} */
+async function tablesTable(nodes) {
+  const views = new Set((await ask("reports/materialized_views")).rows.map((row) => `${row.keyspace_name}.${row.view_name}`));
+  const remarks = (row) => [views.has(`${row.keyspace_name}.${row.table_name}`) ? " (view)" : "", row.is_estimate ? " (estimated)" : ""];
   const measured = rowsOf(nodes).map((row) => ({ ...row, at: row.measured_at && row.localTime(row.measured_at) }));
   const rows = merge(measured, {
     by: ["keyspace_name", "table_name"],
@@ -73,7 +74,7 @@ function tablesTable(nodes) {
     min: ["at"],
   });
   const columns = [
-    ["Table", (row) => element("span", {}, tableLink(row), row.is_estimate ? " (estimated)" : "")], ["Data", "data_bytes", bytes], ["On disk", "disk_bytes", bytes],
+    ["Table", (row) => element("span", {}, tableLink(row), ...remarks(row))], ["Data", "data_bytes", bytes], ["On disk", "disk_bytes", bytes],
     ["Rows", "rows", count], ["Tombstones", "tombstones", count], ["Largest partition", "largest_partition_bytes", bytes],
     ["Reads", "reads", count], ["Read p99", "read_p99_us", duration], ["Writes", "writes", count], ["Write p99", "write_p99_us", duration],
     ["Measured", "at", age],
@@ -91,11 +92,35 @@ export function largestPartitions(reported) {
   return table(columns, descending(rows, (row) => row.data_bytes).slice(0, 20), "No partition has been measured yet.");
 }
 
+/** @type {(reason: string) => HTMLElement} */
+const waiting = (reason) => element("span", { className: "bad" }, `Waiting: ${reason}`);
+
+/** The state of a materialized view, from each node's row for it. @type {(reported: any[]) => HTMLElement|string} */
+export function buildState(reported) {
+  const current = reported.filter((row) => !row.isStale);
+  if (!current.length) return "–";
+  const failing = current.find((row) => row.last_error && (!row.is_built || row.is_check_pending));
+  if (failing) return waiting(failing.waiting_for ?? failing.last_error);
+  if (current.every((row) => row.is_built)) return current.some((row) => row.is_check_pending) ? "Built, being checked" : "Built";
+  const awaited = current.find((row) => row.waiting_for)?.waiting_for;
+  const done = Math.min(...current.map((row) => row.build_percent));
+  return awaited && done === 100 ? waiting(awaited) : `Building, ${done}%`;
+}
+
+/** @type {(nodes: import("./api.js").NodeAnswer[]) => HTMLElement} */
+function materializedViews(nodes) {
+  const groups = Map.groupBy(rowsOf(nodes).filter((row) => !row.isStale), (row) => `${row.keyspace_name}.${row.view_name}`);
+  const rows = [...groups.values()].map((group) => ({ ...group[0], state: buildState(group) }));
+  const columns = [["View", (row) => tableLink({ ...row, table_name: row.view_name })], ["Base table", tableLink], ["State", "state", "text"]];
+  return table(columns, rows, "There are no materialized views.");
+}
+
 const tables = [
   ofAllNodes("Tables", "reports/table_stats", tablesTable, {
     note: "Sums over all nodes, so each replica counts. Requests are counted since each node's start.",
     action: ["Measure now", () => askAll("reports/table_stats?refresh=true")],
   }),
+  ofAllNodes("Materialized views", "reports/materialized_views", materializedViews),
   ofAllNodes("Largest partitions", "reports/large_partitions", (nodes) => largestPartitions(rowsOf(nodes))),
 ];
 
@@ -197,11 +222,14 @@ const maintenance = [
 ];
 
 const streams = [
-  ofAllNodes("Change streams", "reports/streams", (nodes) => {
+  ofAllNodes("Change streams", "reports/streams", async (nodes) => {
+    const awaited = (await ask("status")).background_waits_for;
+    const notStarted = () => (awaited ? waiting(awaited) : "Starting");
     const reported = rowsOf(nodes).map((row) => ({ ...row, until: row.complete_until && row.localTime(row.complete_until) }));
     const rows = merge(reported, { by: ["keyspace_name", "table_name"], max: ["changes", "until", "outbox_bytes", "outbox_age_seconds", "refuses_writes"] });
     const columns = [
-      ["Table", tableLink], ["Shards", "shards", count], ["Changes", "changes", count], ["Complete until", "until", age],
+      ["Table", tableLink], ["State", (row) => (row.until ? "Started" : notStarted())],
+      ["Shards", "shards", count], ["Changes", "changes", count], ["Complete until", "until", age],
       ["Retention", "retention_seconds", inSeconds], ["Largest outbox", "outbox_bytes", bytes], ["Oldest entry", "outbox_age_seconds", inSeconds],
       ["Writes", (row) => (row.refuses_writes ? "refused" : "accepted")],
     ];

@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 use starling_assembly::{ClusterState, LogStatus, Node, NodeStatus};
 use starling_cluster::MemberState;
 use starling_cluster::movements::RangeMovement;
-use starling_ring::HostId;
+use starling_ring::{HostId, Member};
 
 /// Members and nodes on their way in. There is no cluster state before this node is a member; shares of the ring are not known
 /// then.
@@ -13,10 +13,7 @@ pub fn status_of(log: &LogStatus, cluster: Option<&ClusterState>, is_level: bool
     let shares = cluster.map(|cluster| cluster.topology().ownership()).unwrap_or_default();
     let local_shares = cluster.map(|cluster| cluster.topology().datacenter_ownership()).unwrap_or_default();
     let share = |shares: &[f64], host: HostId| shares.get(usize::from(cluster?.topology().index_of(host)?)).copied();
-    let nodes: Vec<Value> = log
-        .nodes
-        .iter()
-        .filter_map(|node| Some((node, state_of(node)?, metadata.node(node.host_id)?)))
+    let nodes: Vec<Value> = listed(log)
         .map(|(node, state, member)| {
             json!({
                 "state": state,
@@ -58,8 +55,7 @@ pub fn with_full_disks(mut status: Value, node: &Node, is_own_disk_full: bool) -
 
 /// The members' tokens.
 pub fn ring_of(log: &LogStatus) -> Value {
-    let members = log.nodes.iter().filter_map(|node| Some((node, state_of(node)?, log.metadata.node(node.host_id)?)));
-    let nodes = members.map(|(node, state, member)| {
+    let nodes = listed(log).map(|(node, state, member)| {
         json!({
             "state": state,
             "address": member.listen_address.to_string(),
@@ -71,6 +67,14 @@ pub fn ring_of(log: &LogStatus) -> Value {
         })
     });
     json!({ "nodes": nodes.collect::<Vec<Value>>() })
+}
+
+/// The nodes with their states, by datacenter and address. The commands and the web page keep this order.
+fn listed(log: &LogStatus) -> impl Iterator<Item = (&NodeStatus, String, &Member)> {
+    let nodes = log.nodes.iter().filter_map(|node| Some((node, state_of(node)?, log.metadata.node(node.host_id)?)));
+    let mut nodes = Vec::from_iter(nodes);
+    nodes.sort_by_key(|&(_, _, member)| (&member.datacenter, member.listen_address));
+    nodes.into_iter()
 }
 
 /// Whether a node gets or gives a range.

@@ -1,6 +1,7 @@
 //! Answers "is anything wrong, and where?" for the web page, and remembers when each problem began and ended.
 
 mod cluster;
+mod materialized_views;
 mod own;
 mod streams;
 
@@ -64,6 +65,7 @@ impl Health {
         let (counters, timeline) = &mut *self.0.lock();
         let mut problems = cluster::problems(&reports.node);
         problems.extend(streams::problems(&reports.node));
+        problems.extend(materialized_views::problems(&reports.node));
         problems.extend(own::problems(reports, counters));
         timeline.record(&problems, clock::wall_us() / 1_000);
         problems

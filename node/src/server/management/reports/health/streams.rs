@@ -5,14 +5,12 @@ use starling_assembly::Node;
 use super::Problem;
 use super::Severity::{self, Critical, Warning};
 
-/// A stream is reported once its `complete_until` is so many seconds old.
-const STALLED_S: u64 = 60;
-
 pub(super) fn problems(node: &Node) -> Vec<Problem> {
     let mut problems = Vec::new();
     let mut add = |severity: Severity, summary: String, detail: String| {
         problems.push(Problem { summary, detail, severity, is_own: false, host_id: None });
     };
+    let awaited = node.describe_awaited();
     for stream in node.streams.status() {
         let name = format!("{}.{}", stream.table.keyspace, stream.table.name);
         if let Some(address) = &stream.full_at {
@@ -20,7 +18,10 @@ pub(super) fn problems(node: &Node) -> Vec<Problem> {
                 "Its outbox on node {address} is full. Bring back the nodes that are down, or set cdc = false."
             );
             add(Critical, format!("Writes to {name} are refused"), detail);
-        } else if stream.lag_s >= STALLED_S {
+        } else if let Some(nodes) = awaited.as_ref().filter(|_| stream.is_late_to_start()) {
+            let detail = format!("A new stream needs an answer from every node, but {nodes}.");
+            add(Warning, format!("The change stream of {name} is waiting"), detail);
+        } else if stream.is_stalled() {
             let detail =
                 format!("It is not complete for the last {} s. Bring back the nodes that are down.", stream.lag_s);
             add(Warning, format!("The change stream of {name} is stalled"), detail);
