@@ -9,6 +9,8 @@ use crate::{HostId, Member, Token};
 
 /// Number of tokens in the ring.
 const RING: u128 = 1 << 64;
+/// Two ranges count as equally long if they differ by less than one part in this many. Cuts leave rounding errors.
+const LENGTH_TOLERANCE: u128 = 1 << 20;
 
 /// A member of the datacenter, with the ranges that it can give tokens from.
 struct Owner {
@@ -17,6 +19,21 @@ struct Owner {
     share: u128,
     /// `(length, start)` of each range; `start` is exclusive.
     ranges: BTreeSet<(u128, Token)>,
+}
+
+impl Owner {
+    /// Removes the largest range. Among ranges of equal length, it is the range that is farthest from the `chosen` tokens,
+    /// so that the new member's tokens spread over the whole ring.
+    fn take_range(&mut self, chosen: &[Token]) -> Option<(u128, Token)> {
+        let (longest, _) = *self.ranges.last()?;
+        let clearance = |(length, start): &(u128, Token)| {
+            let middle = start.advanced_by((length / 2) as u64);
+            chosen.iter().map(|token| token.distance_to(middle).min(middle.distance_to(*token))).min()
+        };
+        let largest = self.ranges.range((longest - longest / LENGTH_TOLERANCE, Token::MIN)..);
+        let range = largest.copied().max_by_key(clearance)?;
+        self.ranges.take(&range)
+    }
 }
 
 /// Chooses `num_tokens` tokens for a member that joins `rack` of `datacenter`.
@@ -45,7 +62,7 @@ pub fn allocate_tokens_by_weight(
         let weight_sum: u128 = owners.iter().map(|owner| owner.weight).sum();
         let mut need = RING / (weight_sum + num_tokens as u128).max(1) * num_tokens as u128;
         for left in (1..=num_tokens).rev() {
-            let Some((token, taken)) = cut(&mut owners, need, left, &mut used) else {
+            let Some((token, taken)) = cut(&mut owners, need, left, &tokens, &mut used) else {
                 break;
             };
             need = need.saturating_sub(taken);
@@ -92,14 +109,20 @@ fn owners_of(members: &[Member], weights: &Weights, datacenter: &str) -> Vec<Own
 
 /// Takes a part of the largest range of the member that owns the most for its tokens. Returns the new token and the
 /// length taken; `None` if no range can be divided any more.
-fn cut(owners: &mut [Owner], need: u128, left: usize, used: &mut BTreeSet<Token>) -> Option<(Token, u128)> {
+fn cut(
+    owners: &mut [Owner],
+    need: u128,
+    left: usize,
+    chosen: &[Token],
+    used: &mut BTreeSet<Token>,
+) -> Option<(Token, u128)> {
     owners.sort_by(|a, b| (b.share * a.weight).cmp(&(a.share * b.weight)));
     let level = level_after(owners, need, left);
     let donor = owners.iter_mut().find(|owner| owner.ranges.last().is_some_and(|&(length, _)| length > 2))?;
     let excess = donor.share.saturating_sub(level * donor.weight);
     // With more tokens left than donors, each donor gives several parts.
     let pieces = (excess * left as u128).checked_div(need).unwrap_or(1).max(1);
-    let (length, start) = donor.ranges.pop_last()?;
+    let (length, start) = donor.take_range(chosen)?;
     let taken = (excess / pieces).clamp(1, length - 1);
     let end_of_range = start.advanced_by(length as u64);
     let mut token = start.advanced_by(taken as u64);

@@ -46,9 +46,9 @@ pub fn balance_tokens_by_weight(members: &mut [Member], weights: &Weights, strat
             |what: u8| xxh3_64(&[members[last].host_id.0.as_bytes(), &number.to_be_bytes()[..], &[what]].concat());
         let place = (random(0) % members[last].tokens.len() as u64) as usize;
         let before = members[last].tokens[place];
-        // A third of the tries go anywhere, the others to places nearer and nearer.
-        let distance = if number % 3 == 0 { random(1) } else { random(1) >> (random(2) % 12) };
-        members[last].tokens[place] = Token(before.0.wrapping_add(distance as i64));
+        // A third of the tries go anywhere, the others to places nearer and nearer, in both directions.
+        let distance = random(1).cast_signed() >> if number % 3 == 0 { 0 } else { random(2) % 12 };
+        members[last].tokens[place] = Token(before.0.wrapping_add(distance));
         // `None`: another member has that token.
         match unevenness(members) {
             Some(unevenness) if unevenness < lowest && members[last].tokens[place] != Token::MIN => lowest = unevenness,

@@ -17,6 +17,9 @@ use super::Metadata;
 const STRATEGIES_MAX: usize = 4;
 /// The replication factor that they are balanced for while there are no keyspaces with data.
 const USUAL_REPLICAS: u32 = 3;
+/// Up to this many nodes, a datacenter is also balanced for two replicas before any keyspace has that factor. In a larger
+/// datacenter, that would make the factors in use less even.
+const SMALL_DATACENTER_NODES: usize = 5;
 
 impl Metadata {
     /// The members as the ring has them once all changes under way are done: joining nodes have their tokens, leaving
@@ -95,7 +98,12 @@ impl Metadata {
         let tokens = allocate_tokens_by_weight(&nodes, &weights, &member.datacenter, num_tokens);
         nodes.push(Member { tokens, ..member.clone() });
         let weights = weights.into_iter().chain([(member.host_id, num_tokens)]).collect();
-        balance_tokens_by_weight(&mut nodes, &weights, &self.balanced_strategies(&member.datacenter));
+        let mut strategies = self.balanced_strategies(&member.datacenter);
+        let size = nodes.iter().filter(|node| node.datacenter == member.datacenter && !node.tokens.is_empty()).count();
+        if size <= SMALL_DATACENTER_NODES {
+            add_strategy(&mut strategies, &replicas_in(&member.datacenter, 2));
+        }
+        balance_tokens_by_weight(&mut nodes, &weights, &strategies);
         let mut tokens = nodes.pop().expect("the joining node was added last").tokens;
         // The tokens of leaving members are not given away, because these members may stay after all.
         let mut taken: BTreeSet<Token> = self.members.iter().flat_map(|member| member.tokens.iter().copied()).collect();
@@ -129,19 +137,24 @@ impl Metadata {
 
     /// The replications with which a datacenter is to be balanced.
     fn balanced_strategies(&self, datacenter: &str) -> Vec<ReplicationStrategy> {
-        let in_datacenter = |factor: u32| ReplicationStrategy::NetworkTopology {
-            datacenters: BTreeMap::from([(datacenter.to_owned(), factor)]),
-        };
-        let mut strategies = vec![in_datacenter(1)];
+        let mut strategies = vec![replicas_in(datacenter, 1)];
         for keyspace in self.schema.keyspaces.values().filter(|keyspace| !keyspace.tables.is_empty()) {
-            if strategies.len() < STRATEGIES_MAX && !strategies.contains(&keyspace.replication) {
-                strategies.push(keyspace.replication.clone());
-            }
+            add_strategy(&mut strategies, &keyspace.replication);
         }
         if strategies.len() == 1 {
-            strategies.push(in_datacenter(USUAL_REPLICAS));
+            strategies.push(replicas_in(datacenter, USUAL_REPLICAS));
         }
         strategies
+    }
+}
+
+fn replicas_in(datacenter: &str, factor: u32) -> ReplicationStrategy {
+    ReplicationStrategy::NetworkTopology { datacenters: BTreeMap::from([(datacenter.to_owned(), factor)]) }
+}
+
+fn add_strategy(strategies: &mut Vec<ReplicationStrategy>, strategy: &ReplicationStrategy) {
+    if strategies.len() < STRATEGIES_MAX && !strategies.contains(strategy) {
+        strategies.push(strategy.clone());
     }
 }
 

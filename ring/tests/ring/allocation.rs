@@ -47,6 +47,17 @@ fn one_datacenter_grows_evenly_to_a_hundred() {
 }
 
 #[test]
+fn the_third_member_has_tokens_all_around_the_ring() {
+    for num_tokens in [8, 16, 64] {
+        let mut members = Vec::new();
+        (0..3).for_each(|_| join(&mut members, "datacenter1", "rack1", num_tokens));
+        let tokens = &members[2].tokens;
+        let mut gaps = tokens.iter().zip(tokens.iter().cycle().skip(1)).map(|(token, next)| token.distance_to(*next));
+        assert!(gaps.all(|gap| gap <= u64::MAX / num_tokens as u64 * 2), "{tokens:?}");
+    }
+}
+
+#[test]
 fn datacenters_with_interleaved_joins_grow_evenly() {
     for datacenters in 2..=3usize {
         let mut members = Vec::new();

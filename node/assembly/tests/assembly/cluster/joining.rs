@@ -5,6 +5,7 @@ use std::net::SocketAddr;
 use starling_catalog::schema::FIRST_USER_TABLE_ID;
 use starling_cluster::movements::MovedRanges;
 use starling_cluster::{ChangeRequest, Identity, MemberState};
+use starling_ring::{Placement, ReplicationStrategy};
 
 use super::network::{Network, ROUGH, address, identity};
 
@@ -31,6 +32,26 @@ fn nodes_join_one_after_another() {
     network.run_until(5_000, |n| n.common_epoch() == Some(7));
     let tokens: usize = network.metadata(0).members.iter().map(|m| m.tokens.len()).sum();
     assert_eq!(tokens, 16);
+}
+
+#[test]
+fn a_small_cluster_is_balanced_for_keyspaces_that_are_created_later() {
+    let mut network = Network::new(1);
+    for number in 1..=5 {
+        let place = network.add(Identity { num_tokens: 16, ..identity(number) });
+        network.run_until(30_000, |n| n.machines[place].is_ready);
+        let topology = network.metadata(place).topology().unwrap();
+        for factor in 1..=u32::from(number.min(3)) {
+            let datacenters = [(topology.members()[0].datacenter.clone(), factor)].into();
+            let placement = Placement::new(&topology, &ReplicationStrategy::NetworkTopology { datacenters });
+            for index in 0..u16::from(number) {
+                let owned = placement.ranges().filter(|(.., replicas)| replicas.contains(&index));
+                let share: f64 = owned.map(|(start, end, _)| start.distance_to(end) as f64 / u64::MAX as f64).sum();
+                let of_fair = share * f64::from(number) / f64::from(factor);
+                assert!((0.94..1.06).contains(&of_fair), "{of_fair} with {factor} replicas on {number} nodes");
+            }
+        }
+    }
 }
 
 #[test]

@@ -109,7 +109,8 @@ fn a_log_is_recovered_by_a_member_that_was_leaving() {
 #[test]
 fn heirs_get_tokens_once_a_member_has_left() {
     let mut network = Network::formed(3, 4);
-    let (stays, leaves) = (host(&network, 3), host(&network, 2));
+    // The member that has joined last needs no heirs: the ring was balanced without it.
+    let (stays, leaves) = (host(&network, 1), host(&network, 2));
     let tokens = network.metadata(0).members.iter().map(|member| member.tokens.clone()).collect::<Vec<_>>();
     network.create_keyspace(0, "k");
     network.run_for(1_000);
