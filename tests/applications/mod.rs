@@ -6,6 +6,7 @@ mod jaeger;
 pub mod jvm;
 mod langchain;
 mod shedlock;
+mod spark;
 mod spring;
 pub mod traces;
 mod zipkin;
