@@ -267,7 +267,7 @@ impl Session {
             }
             Response::SchemaChange(_) => {
                 Box::pin(self.follow_schema_change(node)).await;
-                QueryResult::default()
+                QueryResult { has_changed_schema: true, ..QueryResult::default() }
             }
             _ => return Err(DriverError::Protocol("a statement was answered by something else".to_owned())),
         };

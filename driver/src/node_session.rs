@@ -145,7 +145,8 @@ impl NodeSession {
                 QueryResult::default()
             }
             // Starling answers a schema change once every live node has adopted it.
-            Response::Void | Response::SchemaChange(_) => QueryResult::default(),
+            Response::SchemaChange(_) => QueryResult { has_changed_schema: true, ..QueryResult::default() },
+            Response::Void => QueryResult::default(),
             _ => return Err(DriverError::Protocol("a statement was answered by something else".to_owned())),
         };
         Ok(QueryResult { warnings: frame.warnings, trace_id: frame.tracing_id, ..result })

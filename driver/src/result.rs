@@ -98,6 +98,7 @@ pub struct QueryResult {
     pub(crate) paging_state: Option<Bytes>,
     pub(crate) warnings: Vec<String>,
     pub(crate) trace_id: Option<Uuid>,
+    pub(crate) has_changed_schema: bool,
 }
 
 impl PartialEq for QueryResult {
@@ -167,6 +168,11 @@ impl QueryResult {
     /// if this is the last page.
     pub fn paging_state(&self) -> Option<&Bytes> {
         self.paging_state.as_ref()
+    }
+
+    /// Whether the statement has changed the schema. A CREATE with IF NOT EXISTS, for example, may change nothing.
+    pub fn has_changed_schema(&self) -> bool {
+        self.has_changed_schema
     }
 
     /// Warnings of the server about the statement.

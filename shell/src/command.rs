@@ -29,6 +29,10 @@ pub enum Command {
     ShowVersion,
     /// SHOW HOST.
     ShowHost,
+    /// SHOW VIEWS, `\dv`.
+    ShowViews,
+    /// SHOW STREAMS.
+    ShowStreams,
     /// SOURCE 'file'.
     Source(String),
     /// CLEAR, CLS.
@@ -163,11 +167,13 @@ pub fn parse(line: &str) -> Result<Command, String> {
         ("SHOW", ["VERSION"]) => Ok(Command::ShowVersion),
         ("SHOW", ["HOST"]) => Ok(Command::ShowHost),
         ("SHOW", ["SESSION", id]) => id.parse().map(Command::ShowSession).map_err(|_| format!("{id} is not a UUID")),
+        ("SHOW", ["VIEWS"]) | ("SHOW" | "DESCRIBE" | "DESC", ["MATERIALIZED", "VIEWS"]) => Ok(Command::ShowViews),
+        ("SHOW", ["STREAMS"]) => Ok(Command::ShowStreams),
         ("SHOW", ["TABLES"]) => parse("DESCRIBE TABLES"),
         ("SHOW", ["DATABASES" | "KEYSPACES" | "SCHEMAS"]) => parse("DESCRIBE KEYSPACES"),
         ("SHOW", ["CREATE", "TABLE", _] | ["COLUMNS", "FROM", _]) => parse(&format!("DESCRIBE TABLE {}", words[2])),
         ("SHOW", _) => {
-            Err("SHOW takes VERSION, HOST or SESSION with the id of a trace. DESCRIBE shows the schema".to_owned())
+            Err("SHOW takes TABLES, VIEWS, STREAMS, VERSION, HOST or SESSION with the id of a trace. DESCRIBE shows the schema".to_owned())
         }
         ("SOURCE", _) => path_of(rest).map(Command::Source),
         ("TRACING", [] | ["ON" | "OFF"]) => Ok(Command::Tracing(upper.first().map(|word| *word == "ON"))),
@@ -199,6 +205,7 @@ fn parse_short(line: &str) -> Result<Command, String> {
         ("?" | "h", topic) => parse(&format!("HELP {topic}")),
         ("l", "") => parse("DESCRIBE KEYSPACES"),
         ("d" | "dt", "") => parse("DESCRIBE TABLES"),
+        ("dv" | "dm", "") => Ok(Command::ShowViews),
         ("d", name) => Ok(Command::DescribeBriefly(format!("DESCRIBE {name}"))),
         ("d+", name) => parse(&format!("DESCRIBE {name}")),
         ("x", "") => Ok(Command::ToggleExpand),

@@ -27,7 +27,9 @@ pub(crate) fn topics() -> impl Iterator<Item = &'static str> {
 
 /// The help for a topic in upper case, or the list of all topics.
 pub(crate) fn help(wanted: Option<&str>) -> Result<String, String> {
-    let Some(wanted) = wanted.map(|wanted| wanted.replace('_', " ")) else { return Ok(overview()) };
+    let Some(wanted) = wanted.map(|wanted| wanted.replace('_', " ").replace("CREATE VIEW", "VIEW")) else {
+        return Ok(overview());
+    };
     let is_wanted = |name: &&str| {
         format!("{} ", name.trim_start_matches('\\').to_uppercase())
             .starts_with(&format!("{} ", wanted.trim_start_matches('\\')))
@@ -73,6 +75,9 @@ mod tests {
         );
         assert!(help(Some("ALTER TABLE")).is_ok_and(|text| text.contains("ALTER TABLE name ADD")));
         assert!(help(Some("SELCT")).is_err_and(|text| text.ends_with("Did you mean SELECT?")));
+        for name in ["VIEW", "MATERIALIZED VIEWS", "CREATE VIEW", "CREATE_MATERIALIZED_VIEW"] {
+            assert!(help(Some(name)).is_ok_and(|text| text.starts_with("\nVIEWS")), "{name}");
+        }
         for name in command::SUPPORTED.iter().chain(crate::language::STATEMENT_WORDS).filter(|name| **name != "ADD") {
             assert!(help(Some(name)).is_ok(), "{name}");
         }

@@ -35,11 +35,22 @@ fn sql_gets_a_sentence_that_says_what_to_write_in_cql() {
         ("INSERT INTO t (k, c) VALUES (1, 2), (3, 4)", "one row"),
         ("DELETE FROM t", "TRUNCATE"),
         ("UPDATE t SET v = 'a'", "whole primary key"),
+        ("BEGIN;", "BEGIN BATCH"),
+        ("CREATE OR REPLACE VIEW v AS SELECT * FROM t", "only materialized views"),
+        ("CREATE MATERIALIZED VIEW v AS SELECT * FROM t WHERE v IS NOT NULL", "PRIMARY KEY (email, id)"),
+        ("REFRESH MATERIALIZED VIEW v", "no refresh"),
+        ("SELECT * FROM ks.order", "reserved"),
+        ("SELECT k, desc FROM order", "reserved"),
+        ("SELECT * FROM t WHERE order = 1", "reserved"),
+        ("INSERT INTO t (from, to) VALUES (1, 2)", "reserved"),
         ("COMMIT", "BEGIN BATCH"),
         ("SELECT * FORM t", "Did you mean FROM?"),
     ] {
         let error = shell.error(statement);
         assert!(error.contains(advice), "{statement}: {error}");
+    }
+    for statement in ["SELECT k, FROM t", "SELECT * FROM WHERE k = 1", "ALTER TABLE t ADD INDEX i (v)"] {
+        assert!(!shell.error(statement).contains("reserved"), "{statement}");
     }
     assert!(shell.ok("SHOW TABLES\nSHOW CREATE TABLE t\n\\x\nHELP DROP TABLE").contains("CREATE TABLE ks.t"));
     assert!(shell.ok("EXPLAIN SELECT * FROM t WHERE k = 1").contains("\n ├─ "));

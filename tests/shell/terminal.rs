@@ -24,7 +24,7 @@ impl Terminal {
         let terminal = Terminal { shell: Shell::start(name, SCHEMA) };
         let (home, host) = (terminal.shell.cluster.folder().display(), terminal.shell.host());
         let line = format!(
-            "exec env -u NO_COLOR -u XDG_DATA_HOME -u LESS HOME={home} {variables} {} shell {host} -k ks --request-timeout 600",
+            "cd {home} && exec env -u NO_COLOR -u XDG_DATA_HOME -u LESS HOME={home} {variables} {} shell {host} -k ks --request-timeout 600",
             program().display()
         );
         terminal.tmux(&["new-session", "-d", "-x", &width.to_string(), "-y", "24", &line]);
@@ -249,8 +249,51 @@ fn keys_during_a_copy_leave_no_progress_bar_behind() {
     std::fs::write(&file, (0..200_000).map(|number| format!("bob,{number},x\n")).collect::<String>()).unwrap();
     terminal.type_in(&format!("COPY orders FROM '{}' WITH INGESTRATE = 1000;\r", file.display()));
     terminal.expect(" left");
+    terminal.wait_for("that the progress is saved", |_| terminal.shell.has_file("import_ks_orders.resume"));
     terminal.type_in("\r\r\x03");
     terminal.expect("WITH RESUME = true.");
     let screen = terminal.expect_prompt();
     assert!(!screen.contains(" left"), "{screen}");
+}
+
+#[test]
+fn control_c_advises_resume_only_if_that_works() {
+    let Some(terminal) = Terminal::start("terminal-resume", 120, "") else { return };
+    terminal.shell.ok("CREATE TABLE hits (k int PRIMARY KEY, n counter); CREATE TABLE t (k int PRIMARY KEY, n int)");
+    terminal.shell.write("t.csv", (0..10_000).map(|key| format!("{key},1\n")).collect::<String>());
+    for (table, can_resume) in [("t", true), ("hits", false)] {
+        terminal.run("ELAPSED", "Elapsed time");
+        terminal.type_in(&format!("COPY {table} FROM 't.csv' WITH INGESTRATE = 500;\r"));
+        terminal
+            .wait_for("progress", |screen| screen.contains(" left") && terminal.shell.has_file("import_ks_t.resume"));
+        terminal.type_in("\x03");
+        terminal.expect("Cancelled.");
+        assert_eq!(terminal.expect_prompt().contains("repeat it WITH RESUME = true"), can_resume);
+    }
+    terminal.shell.ok("COPY t FROM 't.csv' WITH RESUME = true");
+    assert_eq!(terminal.shell.rows("SELECT k FROM t").len(), 10_000);
+}
+
+#[test]
+fn views_and_streams_are_listed_and_statements_say_what_they_have_done() {
+    let Some(terminal) = Terminal::start("terminal-views", 70, "PAGER=cat") else { return };
+    let view = "CREATE MATERIALIZED VIEW IF NOT EXISTS by_number AS SELECT * FROM orders \
+        WHERE number IS NOT NULL AND customer IS NOT NULL PRIMARY KEY (number, customer);";
+    terminal.run(view, "\nCreated view ks.by_number (");
+    terminal.run(view, "\nNothing was changed: view ks.by_number already exists (");
+    terminal.run("ALTER TABLE orders WITH cdc = true;", "\nAltered table ks.orders (");
+    let listed = terminal.run("\\d", "by_number (of orders)");
+    assert!(listed.contains("orders_changes (of orders)"), "{listed}");
+    let described = terminal.run("\\d orders", "(number, customer)\n WITH CLUSTERING ORDER BY (customer ASC);");
+    assert!(described.contains("AND cdc = true;"), "{described}");
+    terminal.run("DESCRIBE MATERIALIZED VIEWS", "│ by_number │ orders");
+    terminal.run("SHOW STREAMS", "│ orders");
+    terminal.run("BEGIN;", "Use BEGIN BATCH ...\nAPPLY BATCH");
+    terminal.wait_for("the name of the stream", |screen| {
+        let is_complete = screen.ends_with("FROM orders_changes");
+        terminal.type_in(if is_complete { "" } else { "\x15SELECT * FROM orders_\t" });
+        is_complete
+    });
+    // Scripts print what cqlsh prints.
+    assert_eq!(terminal.shell.ok("ALTER TABLE orders ADD total int; DESCRIBE TABLES"), "\norders\n\n");
 }

@@ -1,10 +1,11 @@
 //! Shortens the output of DESCRIBE.
 
-/// A CREATE TABLE with only the options that have an effect and are not at their default.
+/// A CREATE TABLE or CREATE MATERIALIZED VIEW with only the options that have an effect and are not at their default.
 pub fn briefly(statement: &str) -> String {
     const SEPARATOR: &str = "\n    AND ";
-    const DEFAULTS: [(&str, &str); 7] = [
+    const DEFAULTS: [(&str, &str); 8] = [
         ("allow_auto_snapshot", "true"),
+        ("cdc", "false"),
         ("client_timestamps", "'honour'"),
         ("comment", "''"),
         ("default_time_to_live", "0"),
@@ -12,14 +13,17 @@ pub fn briefly(statement: &str) -> String {
         ("read_repair", "'BLOCKING'"),
         ("speculative_retry", "'99p'"),
     ];
-    let Some((columns, options)) = statement.strip_suffix(';').and_then(|text| text.split_once("\n) WITH ")) else {
+    const IGNORED_BY_VIEWS: [&str; 2] = ["cdc", "client_timestamps"];
+    let is_view = statement.starts_with("CREATE MATERIALIZED VIEW ");
+    let (with, end) = if is_view { (")\n WITH ", ")") } else { ("\n) WITH ", "\n)") };
+    let Some((columns, options)) = statement.strip_suffix(';').and_then(|text| text.split_once(with)) else {
         return statement.to_owned();
     };
-    let matters = |option: &&str| {
-        option
-            .split_once(" = ")
-            .is_none_or(|(name, value)| DEFAULTS.iter().any(|default| default.0 == name && default.1 != value))
+    let matters = |option: &&str| match option.split_once(" = ") {
+        Some((name, _)) if is_view && IGNORED_BY_VIEWS.contains(&name) => false,
+        Some((name, value)) => DEFAULTS.iter().any(|default| default.0 == name && default.1 != value),
+        None => true,
     };
     let kept: Vec<&str> = options.split(SEPARATOR).filter(matters).collect();
-    format!("{columns}\n){}{};", if kept.is_empty() { "" } else { " WITH " }, kept.join(SEPARATOR))
+    format!("{columns}{}{};", if kept.is_empty() { end } else { with }, kept.join(SEPARATOR))
 }

@@ -7,10 +7,11 @@ use starling_cql_lite::parser::parse_statement;
 const KEYWORDS: &str = "ADD, ALL KEYSPACES, ALL PERMISSIONS, ALL ROLES, ALLOW FILTERING, ALTER, ANALYZE, AND, ANN OF, APPLY BATCH, AS, ASC, \
     AUTHORIZE, BATCH, BEGIN, BETWEEN, BY, CHECK, CLUSTER, CLUSTERING ORDER BY, CONTAINS, COUNTER, CREATE, CUSTOM INDEX, \
     DEFAULT, DELETE, DESC, DESCRIBE, DISTINCT, DROP, EXISTS, EXPLAIN, FALSE, FILTERING, FROM, GRANT, GROUP BY, IF, IN, INDEX, INSERT, \
-    INTERNALS, INTO, JSON, KEY, KEYSPACE, KEYSPACES, LIKE, LIMIT, LIST, LOGIN, MASKED WITH, MODIFY, NOT, NULL, OF, ON, \
+    INTERNALS, INTO, IS NOT NULL, JSON, KEY, KEYSPACE, KEYSPACES, LIKE, LIMIT, LIST, LOGIN, MASKED WITH, MATERIALIZED VIEW, \
+    MODIFY, NOT, NULL, OF, ON, \
     OPTIONS, ORDER BY, PASSWORD, PER PARTITION LIMIT, PERMISSIONS, PRIMARY KEY, RENAME, REVOKE, ROLE, ROLES, SCHEMA, SELECT, \
     SET, STATIC, SUPERUSER, TABLE, TABLES, TIMESTAMP, TO, TRUE, TRUNCATE, TTL, TYPE, TYPES, UNLOGGED, UNSET, UPDATE, USE, \
-    USER, USERS, USING, VALUES, WHERE, WITH";
+    USER, USERS, USING, VALUES, VIEW, WHERE, WITH";
 
 /// Keywords that are also valid names, each with the word after which it is worth offering.
 const AMBIGUOUS: &[(&str, &[&str])] = &[
@@ -33,7 +34,7 @@ pub const FUNCTIONS: &str = "avg( cast( count( current_date( current_timestamp( 
 
 /// The most common options of tables, separated by spaces.
 pub const TABLE_OPTIONS: &str =
-    "comment compaction compression default_time_to_live gc_grace_seconds read_repair speculative_retry";
+    "cdc comment compaction compression default_time_to_live gc_grace_seconds read_repair speculative_retry";
 
 /// A name that is no keyword.
 const ANY_NAME: &str = "zzzz";
@@ -82,6 +83,9 @@ impl Beginning<'_> {
                 |(word, known): &(&str, &[&str])| previous.eq_ignore_ascii_case(word) && known.contains(&keyword);
             !could_be_name || is_reserved(&first) || AMBIGUOUS.iter().any(is_known)
         };
-        all_keywords().filter(|keyword| is_offered(keyword) && self.accepts(keyword)).collect()
+        // The parser accepts IS NOT NULL in every WHERE clause, but the server only in the definition of a view.
+        let is_create = self.0.trim_start().get(..6).is_some_and(|word| word.eq_ignore_ascii_case("create"));
+        let allowed = all_keywords().filter(|keyword| is_create || *keyword != "IS NOT NULL");
+        allowed.filter(|keyword| is_offered(keyword) && self.accepts(keyword)).collect()
     }
 }

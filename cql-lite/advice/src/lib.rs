@@ -4,6 +4,7 @@
 pub mod describe;
 pub mod filtering;
 pub mod grammar;
+mod indexes;
 pub mod names;
 pub mod place;
 pub mod sql;

@@ -1,11 +1,21 @@
 //! Recognises SQL in a refused statement, and says what to write in CQL.
 
 use starling_cql_lite::lexer::TokenKind;
+use starling_cql_lite::lexer::keyword::is_reserved;
+use starling_cql_lite::parser::parse_statement;
 
-use crate::{Word, words};
+use crate::{Word, place, words};
+
+const VIEW: &str = "CQL has only materialized views, which show a table under another primary key: CREATE MATERIALIZED VIEW by_email AS \
+    SELECT * FROM users WHERE email IS NOT NULL AND id IS NOT NULL PRIMARY KEY (email, id);";
+const TRANSACTION: &str = "CQL has no transactions of several statements. Use BEGIN BATCH ... APPLY BATCH, or a condition such as IF NOT EXISTS.";
+const RESERVED: &str = "This word is reserved in CQL. To use it as a name, write it in double quotes, as in \"order\".";
 
 /// Phrases of SQL, with `|` between alternatives, and the advice for them. `#` stands for a number, and `"` for a quoted name.
-const PHRASES: [(&str, &str); 22] = [
+const PHRASES: [(&str, &str); 25] = [
+    ("create view|create or replace view|create or replace materialized", VIEW),
+    ("drop view|alter view|describe view", "Write MATERIALIZED VIEW in place of VIEW."),
+    ("refresh materialized", "A materialized view needs no refresh: each write to its table updates it."),
     ("join", "CQL has no JOIN. Store the columns that a query needs in one table, or run two queries."),
     ("or", "CQL has no OR. For several values of one column, write column IN (a, b). Otherwise run two queries."),
     ("union|intersect|except", "CQL cannot combine queries. Run them one after the other."),
@@ -40,10 +50,7 @@ const PHRASES: [(&str, &str); 22] = [
     ("drop database", "A database is a keyspace: write DROP KEYSPACE."),
     ("add column|drop column", "Leave out the word COLUMN."),
     (") , (", "An INSERT writes one row in CQL. Repeat it for each row, or load a file with COPY."),
-    (
-        "start transaction|begin transaction|commit|rollback",
-        "CQL has no transactions of several statements. Use BEGIN BATCH ... APPLY BATCH, or a condition such as IF NOT EXISTS.",
-    ),
+    ("start transaction|begin transaction|begin work|commit|rollback|savepoint", TRANSACTION),
     ("= \"|like \"", "Text goes in single quotes, as in 'Sun'. Double quotes are for names."),
     ("`", "Names go in double quotes in CQL, and most names need none."),
 ];
@@ -64,10 +71,21 @@ const TYPES: [(&str, &str); 9] = [
 /// The parser can notice the error this many words after the beginning of a phrase, or one word before it.
 const PHRASE_WORDS_MAX: usize = 3;
 
+/// A statement is parsed again for each reserved word that it uses as a name, up to these limits.
+const RESERVED_NAMES_MAX: usize = 16;
+const REPARSED_BYTES_MAX: usize = 64 << 10;
+
 /// The advice for a syntax error at this offset, in bytes.
 pub fn for_syntax_error(statement: &str, offset: usize) -> Option<&'static str> {
+    if parses_with_quotes(statement, offset) {
+        return Some(RESERVED);
+    }
     let words = words(statement);
     let at = words.iter().take_while(|word| word.start < offset).count();
+    // The definition of a view rightly has IS NOT NULL.
+    if begins_with(&words, "create materialized view") && !words.iter().any(|word| word.is("join")) {
+        return (at == words.len() || words[at].text == ";").then_some(VIEW);
+    }
     // In `LEFT OUTER JOIN`, or after a table's alias, the error is further ahead of the word that tells.
     let reach = |phrase: &str| if phrase == "join" { words.len() } else { words.len().min(at + 2) };
     let is_near = |phrase: &str| {
@@ -75,6 +93,22 @@ pub fn for_syntax_error(statement: &str, offset: usize) -> Option<&'static str> 
     };
     let found = PHRASES.iter().find(|(phrases, _)| phrases.split('|').any(is_near));
     found.map(|(_, advice)| *advice).or_else(|| for_missing_clause(&words, at))
+}
+
+/// Whether the statement's only mistake is that it uses reserved words as names. The first error is at `offset`.
+fn parses_with_quotes(statement: &str, mut offset: usize) -> bool {
+    if statement.len() > REPARSED_BYTES_MAX {
+        return false;
+    }
+    let mut text = statement.to_owned();
+    for _ in 0..RESERVED_NAMES_MAX {
+        let word = words(&text).iter().find(|word| word.start == offset).map(|word| word.text.to_ascii_lowercase());
+        let Some(word) = word.filter(|word| is_reserved(word)) else { break };
+        text.replace_range(offset..offset + word.len(), &format!("\"{word}\""));
+        let Err(error) = parse_statement(&text) else { return true };
+        offset = place::offset(&text, &error.to_string()).unwrap_or(text.len());
+    }
+    false
 }
 
 fn begins_with(words: &[Word<'_>], phrase: &str) -> bool {
@@ -90,13 +124,18 @@ fn begins_with(words: &[Word<'_>], phrase: &str) -> bool {
 
 /// `at` is the index of the word with the error.
 fn for_missing_clause(words: &[Word<'_>], at: usize) -> Option<&'static str> {
-    let (first, lacks) =
-        (words.first()?, |keyword: &str| at == words.len() && !words.iter().any(|word| word.is(keyword)));
+    let (first, is_at_end) = (words.first()?, words[at..].iter().all(|word| word.text == ";"));
+    let lacks = |keyword: &str| is_at_end && !words.iter().any(|word| word.is(keyword));
     Some(match first.text.to_ascii_lowercase().as_str() {
         "insert" if words.get(at)?.is("values") && !words[..at].iter().any(|word| word.text == "(") => {
             "An INSERT has to name its columns in CQL: INSERT INTO t (a, b) VALUES (1, 2)."
         }
         "update" if lacks("where") => "An UPDATE needs WHERE with the row's whole primary key.",
+        "begin" if lacks("batch") => TRANSACTION,
+        // TRUNCATE would also delete the columns that the user wants to keep.
+        "delete" if lacks("where") && !words.get(1)?.is("from") => {
+            "A DELETE of columns needs WHERE with the row's whole primary key."
+        }
         "delete" if lacks("where") => {
             "A DELETE needs WHERE with the partition key. TRUNCATE deletes all rows of a table."
         }
@@ -120,6 +159,9 @@ pub fn for_refusal(message: &str) -> Option<String> {
         }
         _ if message.starts_with("No keyspace has been specified") => {
             "Write keyspace.table, or run USE first. DESCRIBE KEYSPACES lists the keyspaces."
+        }
+        _ if message.starts_with("Cannot use ALTER TABLE on a materialized view") => {
+            "That statement changes only options. To add or rename a column, alter the view's table."
         }
         _ if message.to_lowercase().starts_with("order by is") => {
             "ORDER BY works within one partition, on its clustering columns. For another order, write a second table that has it."

@@ -78,7 +78,9 @@ pub fn for_unknown_name(statement: &str, message: &str, schema: &Schema, current
             Missing::Keyspace | Missing::Table if is_qualifier || previous.is_any(&["use", "keyspace"]) => {
                 schema.keyspaces.keys().collect()
             }
-            Missing::Table if previous.text == "." || previous.is_any(crate::BEFORE_TABLE) || at == 1 => {
+            Missing::Table
+                if previous.text == "." || previous.is_any(crate::BEFORE_TABLE) || previous.is("view") || at == 1 =>
+            {
                 let qualifier = words[..at - 1].last().filter(|_| previous.text == ".").and_then(Word::name);
                 schema.keyspaces.get(qualifier.as_deref().or(current)?)?.tables.keys().collect()
             }

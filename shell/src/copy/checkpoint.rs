@@ -2,6 +2,8 @@
 
 use std::fs;
 use std::path::PathBuf;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use serde::Serialize;
@@ -9,18 +11,32 @@ use serde::de::DeserializeOwned;
 
 const INTERVAL: Duration = Duration::from_secs(1);
 
+/// Whether a checkpoint's file exists. Clones share the value, so it is still known after Ctrl-C has dropped the COPY.
+#[derive(Clone, Default)]
+pub(crate) struct Resumable(Arc<AtomicBool>);
+
+impl Resumable {
+    pub fn get(&self) -> bool {
+        self.0.load(Ordering::Relaxed)
+    }
+
+    fn set(&self, exists: bool) {
+        self.0.store(exists, Ordering::Relaxed);
+    }
+}
+
 pub(crate) struct Checkpoint {
     /// `None` if this COPY cannot be resumed.
     path: Option<PathBuf>,
     /// Describes the COPY. Only an equal one may go on from this file.
     identity: String,
     saved: Instant,
-    pub exists: bool,
+    pub exists: Resumable,
 }
 
 impl Checkpoint {
     pub fn new(path: Option<PathBuf>, identity: String) -> Checkpoint {
-        Checkpoint { path, identity, saved: Instant::now(), exists: false }
+        Checkpoint { path, identity, saved: Instant::now(), exists: Resumable::default() }
     }
 
     pub fn load<T: DeserializeOwned>(&mut self) -> Result<T, String> {
@@ -30,11 +46,11 @@ impl Checkpoint {
             .map_err(|error| format!("there is nothing to resume: {}: {error}", path.display()))?;
         let (identity, state): (String, T) =
             serde_json::from_str(&text).map_err(|error| format!("{}: {error}", path.display()))?;
-        self.exists = identity == self.identity;
+        self.exists.set(identity == self.identity);
         let other = || {
             format!("{} belongs to another COPY: the files, the columns or the options have changed", path.display())
         };
-        self.exists.then_some(state).ok_or_else(other)
+        self.exists.get().then_some(state).ok_or_else(other)
     }
 
     pub fn is_due(&self) -> bool {
@@ -47,7 +63,8 @@ impl Checkpoint {
         let (new, text) = (path.with_extension("resume-new"), serde_json::to_string(&(&self.identity, state)));
         let saved =
             text.map_err(Into::into).and_then(|text| fs::write(&new, text)).and_then(|()| fs::rename(&new, path));
-        (self.saved, self.exists) = (Instant::now(), saved.is_ok());
+        self.saved = Instant::now();
+        self.exists.set(saved.is_ok());
         if let Err(error) = saved {
             eprintln!("Note: the progress cannot be saved, so this run cannot be resumed: {}: {error}", path.display());
             self.path = None;
@@ -56,15 +73,18 @@ impl Checkpoint {
 
     /// Removes the file, which must not outlive the state that it describes.
     pub fn remove(&mut self) {
-        self.exists = false;
+        self.exists.set(false);
         // Mostly there is none.
         let _ = self.path.as_ref().map(fs::remove_file);
     }
 
     /// Adds how to go on to the message of a failure.
     pub fn with_hint(&self, message: &str) -> String {
-        let hint =
-            if self.exists { "\nTo go on from there, run the same COPY with the option RESUME = true." } else { "" };
+        let hint = if self.exists.get() {
+            "\nTo go on from there, run the same COPY with the option RESUME = true."
+        } else {
+            ""
+        };
         format!("{message}{hint}")
     }
 }

@@ -72,6 +72,7 @@ struct Job {
     options: Options,
     /// The options of each request.
     request: QueryOptions,
+    resumable: checkpoint::Resumable,
 }
 
 /// Runs a COPY statement. `script` has the data of `FROM STDIN` if it is the standard input itself.
@@ -117,7 +118,7 @@ async fn run_with(shell: &mut Shell, text: &str, mut data: Option<&mut dyn std::
     let table = Table::load(&session, &keyspace, &name, &statement, options.keeps_times).await?;
     let mut request = QueryOptions::default().consistency(shell.consistency);
     request.timeout_ms = options.timeout_ms;
-    let job = Job { session, table, options, request };
+    let job = Job { session, table, options, request, resumable: shell.resumable.clone() };
     let summary = if statement.is_import {
         let files = statement.path.as_deref().map(import::files).transpose()?.unwrap_or_default();
         let stdin = input.as_ref().map_or_else(|| Origin::of_stdin(data), Input::origin);

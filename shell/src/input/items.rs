@@ -37,7 +37,10 @@ pub(super) fn first_item(text: &str) -> Option<Found> {
         return Some(one_line(text, first.start));
     }
     let found = |last: Token, end, is_complete| Found { text: first.start..last.end, end, is_command, is_complete };
-    let parses = |last: Token| parse_statement(&text[first.start..last.end]).is_ok();
+    let parses = |last: Token| {
+        let text = &text[first.start..last.end];
+        parse_statement(text).is_ok() || command::parse(text) == Ok(command::Command::ShowViews)
+    };
     let (mut last, mut may_be_whole) = (first, true);
     loop {
         let token = lexer.next_token();

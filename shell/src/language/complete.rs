@@ -4,7 +4,7 @@ use starling_cql_lite::lexer::TokenKind;
 use starling_cql_lite::parser::split_statements;
 
 use super::grammar::{Beginning, FUNCTIONS, TABLE_OPTIONS, TYPES};
-use super::schema::{Keyspace, Schema};
+use super::schema::{Keyspace, Kind, Schema};
 use super::{BEFORE_TABLE, STATEMENT_WORDS, Word, quoted, table_of, words};
 use crate::{command, copy, help};
 
@@ -80,10 +80,10 @@ impl Context<'_> {
             ("SERIAL", 2) => self.keywords(["SERIAL", "LOCAL_SERIAL"]),
             ("PAGING" | "EXPAND" | "TRACING" | "ELAPSED", 1) => self.keywords(["ON", "OFF"]),
             ("FORMAT", 1) => self.keywords(["TABLE", "CSV", "JSON", "JSONL", "MARKDOWN"]),
-            ("SHOW", 1) => self.keywords(["VERSION", "HOST", "SESSION"]),
+            ("SHOW", 1) => self.keywords(["VERSION", "HOST", "SESSION", "TABLES", "VIEWS", "STREAMS"]),
             ("HELP", 1) => self.keywords(help::topics()),
-            ("\\", 1) => spaced("chart d l q watch").collect(),
-            ("\\", _) => self.tables(),
+            ("\\", 1) => spaced("chart d dv l q watch").collect(),
+            ("\\", _) => self.tables_and_views(),
             ("COPY", _) => self.for_copy(),
             _ => self.for_statement(),
         }
@@ -93,7 +93,7 @@ impl Context<'_> {
         let last = self.before[self.before.len() - 1];
         let has = |kind| self.before.iter().any(|word| word.kind == kind);
         match self.before.iter().find(|word| word.is_any(&["from", "to"])) {
-            None if self.before.len() == 1 || last.kind == TokenKind::Dot => self.tables(),
+            None if self.before.len() == 1 || last.kind == TokenKind::Dot => self.tables_and_views(),
             None if has(TokenKind::LeftParen) && !has(TokenKind::RightParen) => self.columns(),
             None => self.keywords(["FROM", "TO"]),
             Some(direction) if *direction == last => self.keywords([if last.is("to") { "STDOUT" } else { "STDIN" }]),
@@ -105,6 +105,10 @@ impl Context<'_> {
 
     fn for_statement(&self) -> Vec<String> {
         let (beginning, last) = (Beginning(self.beginning), self.before[self.before.len() - 1]);
+        if matches!(self.before[..], [verb, .., option, sign] if verb.is_any(&["create", "alter"]) && option.is("cdc") && sign.kind == TokenKind::Eq)
+        {
+            return spaced("true false").collect();
+        }
         let mut found = self.keywords(beginning.keywords(last.text));
         if !beginning.accepts_name() {
             if beginning.accepts_function() {
@@ -118,20 +122,29 @@ impl Context<'_> {
         let deciding = unqualified.iter().rfind(|word| !word.is_any(&["if", "not", "exists"])).unwrap_or(&last);
         let is_create = self.before[0].is("create");
         match deciding.text.to_ascii_lowercase().as_str() {
-            "keyspace" | "use" if !is_create => found.extend(self.schema.keyspaces.keys().map(|name| quoted(name))),
+            "keyspace" | "use" if !is_create => {
+                found.extend(self.schema.names.keyspaces.keys().map(|name| quoted(name)))
+            }
             "keyspace" | "role" | "user" => {}
-            "table" | "type" | "index" if is_create => found.extend(self.qualified(|_| Vec::new())),
-            "type" => found.extend(self.qualified(|keyspace| keyspace.types.iter().collect())),
-            "index" => found.extend(self.qualified(|keyspace| keyspace.indexes.iter().collect())),
-            "describe" | "desc" => found.extend(self.tables()),
-            word if BEFORE_TABLE.contains(&word) && (word != "like" || is_create) => found.extend(self.tables()),
+            "table" | "type" | "index" | "view" if is_create => found.extend(self.qualified(|_, _| Vec::new())),
+            "type" => found.extend(self.qualified(|_, keyspace| keyspace.types.iter().collect())),
+            "index" => found.extend(self.qualified(|_, keyspace| keyspace.indexes.iter().collect())),
+            "describe" | "desc" => found.extend(self.tables_and_views()),
+            "view" => found.extend(self.of_kinds(&[Kind::View])),
+            "from" if !is_create && self.before.iter().any(|word| word.is("select")) => {
+                found.extend(self.of_kinds(&[Kind::Table, Kind::View, Kind::Stream]));
+            }
+            word if BEFORE_TABLE.contains(&word) && (word != "like" || is_create) => {
+                found.extend(self.of_kinds(&[Kind::Table]))
+            }
             _ if beginning.accepts_type() => {
                 found = spaced(TYPES).collect();
                 found.extend(self.current().into_iter().flat_map(|keyspace| &keyspace.types).map(|name| quoted(name)));
             }
-            "with" | "and" if self.before[0].is_any(&["create", "alter"]) => {
-                let is_keyspace = self.before.get(1).is_some_and(|word| word.is("keyspace"));
-                found.extend(spaced(if is_keyspace { "replication durable_writes" } else { TABLE_OPTIONS }));
+            "with" | "and"
+                if self.before[0].is_any(&["create", "alter"]) && self.before.iter().any(|word| word.is("with")) =>
+            {
+                found.extend(self.options())
             }
             _ => {
                 let columns = if beginning.accepts_column() { self.columns() } else { Vec::new() };
@@ -143,34 +156,45 @@ impl Context<'_> {
         found
     }
 
+    /// The options of the keyspace, table or view that the statement creates or alters.
+    fn options(&self) -> impl Iterator<Item = String> {
+        let is_about = |object| self.before.get(1).is_some_and(|word| word.is(object));
+        let is_view = is_about("materialized");
+        spaced(if is_about("keyspace") { "replication durable_writes" } else { TABLE_OPTIONS })
+            .filter(move |option| !is_view || !["cdc", "default_time_to_live"].contains(&option.as_str()))
+    }
+
     fn current(&self) -> Option<&Keyspace> {
-        self.schema.keyspaces.get(self.keyspace?)
+        self.schema.names.keyspaces.get(self.keyspace?)
     }
 
     /// After `keyspace.`, the names in that keyspace. Otherwise those in the current keyspace, and the keyspaces.
-    fn qualified(&self, names: impl Fn(&Keyspace) -> Vec<&String>) -> Vec<String> {
-        let listed = |keyspace: Option<&Keyspace>| -> Vec<String> {
-            keyspace.map(&names).unwrap_or_default().into_iter().map(|name| quoted(name)).collect()
+    fn qualified(&self, names: impl for<'k> Fn(&str, &'k Keyspace) -> Vec<&'k String>) -> Vec<String> {
+        let keyspaces = &self.schema.names.keyspaces;
+        let listed = |keyspace: Option<&str>| -> Vec<String> {
+            let found = keyspace.and_then(|name| Some(names(name, keyspaces.get(name)?)));
+            found.unwrap_or_default().into_iter().map(|name| quoted(name)).collect()
         };
         match self.before.as_slice() {
-            [.., keyspace, dot] if dot.kind == TokenKind::Dot => {
-                listed(keyspace.name().and_then(|name| self.schema.keyspaces.get(&name)))
-            }
-            _ => listed(self.current())
-                .into_iter()
-                .chain(self.schema.keyspaces.keys().map(|name| quoted(name) + "."))
-                .collect(),
+            [.., keyspace, dot] if dot.kind == TokenKind::Dot => listed(keyspace.name().as_deref()),
+            _ => listed(self.keyspace).into_iter().chain(keyspaces.keys().map(|name| quoted(name) + ".")).collect(),
         }
     }
 
-    fn tables(&self) -> Vec<String> {
-        self.qualified(|keyspace| keyspace.tables.keys().collect())
+    fn of_kinds(&self, kinds: &[Kind]) -> Vec<String> {
+        self.qualified(|name, keyspace| {
+            keyspace.tables.keys().filter(|table| kinds.contains(&self.schema.kind(name, table))).collect()
+        })
+    }
+
+    fn tables_and_views(&self) -> Vec<String> {
+        self.of_kinds(&[Kind::Table, Kind::View])
     }
 
     fn columns(&self) -> Vec<String> {
         let table = table_of(&self.all, self.before.len());
-        let columns =
-            table.and_then(|(keyspace, table)| self.schema.columns(keyspace.as_deref().or(self.keyspace), &table));
+        let columns = table
+            .and_then(|(keyspace, table)| self.schema.names.columns(keyspace.as_deref().or(self.keyspace), &table));
         columns.unwrap_or_default().iter().map(|name| quoted(name)).collect()
     }
 }
@@ -178,12 +202,12 @@ impl Context<'_> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::language::schema::example;
+    use crate::language::schema::{example, example_with_derived};
 
     /// The candidates at `|`.
-    fn candidates(text: &str) -> String {
+    fn candidates(text: &str, schema: &Schema) -> String {
         let cursor = text.find('|').unwrap_or(text.len());
-        match complete(&text.replace('|', ""), cursor, &example(), Some("shop")) {
+        match complete(&text.replace('|', ""), cursor, schema, Some("shop")) {
             Completion::Words(_, words) => words.iter().map(|word| word.trim_end()).collect::<Vec<_>>().join(", "),
             Completion::File => "a file".to_owned(),
         }
@@ -219,10 +243,38 @@ mod tests {
             ("SELECT * FROM orders WHERE customer = 'se", ""),
             (".", ""),
         ] {
-            let found = candidates(text);
+            let found = candidates(text, &example());
             wrong.extend((found != expected).then(|| format!("{text}: {found}")));
         }
         assert_eq!(wrong, [""; 0]);
+    }
+
+    #[test]
+    fn views_and_streams_are_offered_where_the_server_accepts_them() {
+        let view = "CREATE MATERIALIZED VIEW v AS SELECT * FROM";
+        for (text, expected) in [
+            ("CREATE MAT", "MATERIALIZED VIEW"),
+            ("DESC MAT", "MATERIALIZED VIEW"),
+            ("DROP MATERIALIZED ", "VIEW"),
+            ("DROP MATERIALIZED VIEW IF EXISTS shop.", "orders_by_number"),
+            ("DROP TABLE or", "orders"),
+            ("INSERT INTO or", "orders"),
+            ("\\d or", "orders, orders_by_number"),
+            ("SELECT * FROM or", "orders, orders_by_number, orders_changes"),
+            ("SELECT * FROM orders_changes WHERE sh", "shard"),
+            ("SELECT * FROM orders WHERE number I", "IN"),
+            (&format!("{view} or"), "orders"),
+            (&format!("{view} orders WHERE number IS"), "IS NOT NULL"),
+            (&format!("{view} orders WHERE number IS NOT NULL AND c"), "customer"),
+            (&format!("{view} orders WHERE number IS NOT NULL PRIMARY KEY (n"), "number"),
+            ("ALTER TABLE orders WITH cd", "cdc"),
+            ("ALTER TABLE orders WITH cdc = ", "false, true"),
+            ("ALTER MATERIALIZED VIEW orders_by_number WITH cd", ""),
+            ("HELP CD", "CDC"),
+            ("HELP VI", "VIEWS"),
+        ] {
+            assert_eq!(candidates(text, &example_with_derived()), expected, "{text}");
+        }
     }
 
     proptest::proptest! {

@@ -4,6 +4,7 @@ pub(crate) mod chart;
 mod fitted;
 pub(crate) mod names;
 pub(crate) mod plain;
+pub(crate) mod prose;
 
 use starling_driver::{Column, QueryResult, Row, Value};
 

@@ -6,16 +6,22 @@ use starling_driver::Value;
 use super::Shell;
 use crate::language::schema::all_rows;
 use crate::language::suggest::Mistake;
-use crate::language::{sql, table_of, words};
+use crate::language::{quoted, sql, table_of, words};
 
 impl Shell {
     /// `message` is the server's, and `mistake` is the place of a syntax error.
     pub(super) async fn advice(&mut self, statement: &str, message: &str, mistake: Option<&Mistake>) -> Option<String> {
         match mistake {
-            Some(mistake) => sql::for_syntax_error(statement, mistake.offset).map(str::to_owned),
+            Some(mistake) => Some(self.fit_to_cluster(sql::for_syntax_error(statement, mistake.offset)?).await),
             None if filtering::is_refusal(message) => self.filtering_advice(statement).await,
             None => sql::for_refusal(message),
         }
+    }
+
+    /// A keyspace with three replicas on one node would refuse QUORUM, conditional writes and reads of change streams.
+    async fn fit_to_cluster(&mut self, advice: &str) -> String {
+        let Some((before, after)) = advice.split_once("'replication_factor': 3") else { return advice.to_owned() };
+        format!("{before}'replication_factor': {}{after}", self.fitting_replication_factor().await.unwrap_or(3))
     }
 
     async fn filtering_advice(&mut self, statement: &str) -> Option<String> {
@@ -37,6 +43,11 @@ impl Shell {
         };
         let (partition_key, clustering) = (names(&["partition_key"]), names(&["clustering"]));
         let columns = Columns { partition_key, clustering, others: names(&["regular", "static"]) };
-        (!columns.partition_key.is_empty()).then(|| filtering::advice(&words, &keyspace, &table, &columns))
+        let describe = format!("DESCRIBE KEYSPACE {}", quoted(&keyspace));
+        let rows: Vec<(String, String, String, String)> =
+            all_rows(&mut self.session, &describe).await.unwrap_or_default();
+        let described: Vec<String> = rows.into_iter().map(|(.., statement)| statement).collect();
+        (!columns.partition_key.is_empty())
+            .then(|| filtering::advice_in_keyspace(&words, &keyspace, &table, &columns, &described))
     }
 }

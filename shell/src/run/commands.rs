@@ -62,6 +62,8 @@ impl Shell {
             Command::Capture(change) => self.set_capture(change)?,
             Command::ShowVersion => self.versions().await?,
             Command::ShowHost => self.connected_to(),
+            Command::ShowViews => return self.show_views().await,
+            Command::ShowStreams => return self.show_streams().await,
             Command::ShowSession(id) => return self.show_trace(id).await,
             Command::Login(role, password) => self.log_in(role, password).await?,
             Command::Source(path) => {
@@ -76,11 +78,10 @@ impl Shell {
             Command::Describe(statement) => return self.describe(&statement, false).await,
             Command::DescribeBriefly(statement) => return self.describe(&statement, true).await,
             Command::Copy(statement) => {
-                self.is_copying = true;
                 let uses_terminal = words(&statement).iter().any(|word| word.is_any(&["stdin", "stdout"]));
                 let _silence = (self.settings.is_interactive && !uses_terminal).then(NoEcho::begin);
                 let copied = Box::pin(copy::run(self, &statement, script)).await;
-                self.is_copying = false;
+                self.resumable = Default::default();
                 return copied;
             }
             Command::Watch(pause, times) => return self.watch(pause, times).await,
@@ -130,12 +131,17 @@ impl Shell {
         if ending.has_failed { Err(Failure::default()) } else { Ok(()) }
     }
 
-    /// The sample gets up to three replicas, so that it can still be read after a node was stopped.
-    async fn create_sample(&mut self, depth: usize) -> Result<String, Failure> {
+    /// Three replicas, so that a node can be stopped, or fewer if a datacenter has fewer nodes.
+    pub(super) async fn fitting_replication_factor(&mut self) -> Result<usize, Failure> {
         let mut nodes: Vec<(String,)> = all_rows(&mut self.session, "SELECT data_center FROM system.local").await?;
         nodes.extend(all_rows(&mut self.session, "SELECT data_center FROM system.peers").await?);
         let smallest = nodes.iter().map(|node| nodes.iter().filter(|other| *other == node).count()).min();
-        let text = include_str!("sample.cql").replace("REPLICAS", &smallest.unwrap_or(1).min(3).to_string());
+        Ok(smallest.unwrap_or(1).min(3))
+    }
+
+    async fn create_sample(&mut self, depth: usize) -> Result<String, Failure> {
+        let text =
+            include_str!("sample.cql").replace("REPLICAS", &self.fitting_replication_factor().await?.to_string());
         self.source(&mut Script::of_text(Some("SAMPLE".to_owned()), text), depth).await?;
         Ok(SAMPLE_HINT.to_owned())
     }

@@ -1,11 +1,13 @@
-//! DESCRIBE, in cqlsh's layout.
+//! DESCRIBE, in cqlsh's layout, and the lists of materialized views and change streams.
 
 use starling_cql_advice::describe::briefly;
-use starling_driver::Row;
+use starling_driver::{Row, Value};
 
+use super::outcome::full_name;
 use super::{FETCH_ROWS, Shell};
 use crate::error_text::Failure;
 use crate::language::highlight::highlight;
+use crate::language::schema::{self, CHANGES_SUFFIX};
 use crate::language::{quoted, words};
 use crate::render::Format;
 use crate::render::names::in_columns;
@@ -47,7 +49,46 @@ impl Shell {
             let width = screen.map_or(79, |screen| screen.width - 1);
             names(&rows, keyspace.filter(|_| !is_keyspaces), is_keyspaces || keyspace.is_some(), width)
         };
-        self.show_text(&(shown + "\n"))
+        // Scripts get cqlsh's list, which has only tables.
+        let lists_tables = screen.is_some() && matches!(words(statement)[..], [_, word] if word.is("tables"));
+        let derived = if lists_tables { self.views_and_streams().await } else { String::new() };
+        self.show_text(&format!("{shown}{derived}\n"))
+    }
+
+    /// The views and the change streams of the current keyspace, or of all keyspaces if none is in use.
+    async fn views_and_streams(&mut self) -> String {
+        let views = schema::views(&mut self.session).await.unwrap_or_default();
+        let captured = schema::captured_tables(&mut self.session).await.unwrap_or_default();
+        let streams =
+            captured.into_iter().map(|(keyspace, table)| (keyspace, format!("{table}{CHANGES_SUFFIX}"), table));
+        let current = self.session.keyspace();
+        let line = |(keyspace, name, table): (String, String, String)| {
+            let name = full_name(current.is_none().then_some(keyspace.as_str()), &name);
+            current.is_none_or(|current| current == keyspace).then(|| format!("{name} (of {})\n", quoted(&table)))
+        };
+        let mut shown = String::new();
+        for (title, all) in [("Materialized views", views), ("Change streams", streams.collect())] {
+            let lines: String = all.into_iter().filter_map(line).collect();
+            if !lines.is_empty() {
+                shown += &format!("\n{title}\n{}\n{lines}", "-".repeat(title.len()));
+            }
+        }
+        shown
+    }
+
+    pub(super) async fn show_views(&mut self) -> Result<(), Failure> {
+        self.show_in_keyspace(schema::VIEWS, "WHERE").await
+    }
+
+    pub(super) async fn show_streams(&mut self) -> Result<(), Failure> {
+        self.show_in_keyspace(schema::CAPTURED_TABLES, "AND").await
+    }
+
+    /// Runs a query of a system table, only for the current keyspace if there is one. `keyword` begins that condition.
+    async fn show_in_keyspace(&mut self, query: &str, keyword: &str) -> Result<(), Failure> {
+        let keyspace = self.session.keyspace().map(|name| Value::Text(name.to_owned()).to_literal());
+        let condition = keyspace.map(|name| format!(" {keyword} keyspace_name = {name}")).unwrap_or_default();
+        self.run_query(&format!("{query}{condition} ALLOW FILTERING"), self.viewer()).await
     }
 }
 

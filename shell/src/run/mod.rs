@@ -3,6 +3,7 @@
 mod advice;
 mod commands;
 mod describe;
+mod outcome;
 mod query;
 mod trace;
 
@@ -10,6 +11,7 @@ use std::fs::File;
 
 use starling_driver::{ConsistencyLevel, NodeSession, QueryOptions};
 
+use crate::copy::checkpoint::Resumable;
 use crate::error_text::Failure;
 use crate::input::{Item, Script};
 use crate::language::{Word, quoted, words};
@@ -57,8 +59,8 @@ pub(crate) struct Shell {
     last_select: Option<String>,
     /// Counts the changes of role, so that other sessions can follow them.
     pub logins: u64,
-    /// Stays true if Ctrl-C has interrupted a COPY.
-    pub is_copying: bool,
+    /// Stays set if Ctrl-C has interrupted a COPY that can be resumed.
+    pub resumable: Resumable,
     /// Whether the last USE at the prompt has failed.
     has_use_failed: bool,
 }
@@ -78,7 +80,7 @@ impl Shell {
             capture: None,
             last_select: None,
             logins: 0,
-            is_copying: false,
+            resumable: Resumable::default(),
             has_use_failed: false,
             settings,
         })
@@ -97,7 +99,7 @@ impl Shell {
             };
             let is_typed = self.settings.is_interactive && depth == 0;
             if is_typed && let Some(refusal) = self.refusal_after_failed_use(&item) {
-                eprintln!("{refusal}");
+                eprintln!("{}", self.wrapped(&refusal));
                 return ending;
             }
             if is_typed && self.settings.asks_first && !is_confirmed(&item) {
@@ -149,7 +151,7 @@ impl Shell {
         let text = failure.describe(&item.text, origin, self.screen().map(|screen| screen.width));
         let (first, rest) = text.split_at(text.find('\n').unwrap_or(text.len()));
         let has_colors = self.settings.has_colors && self.settings.is_interactive;
-        eprintln!("{}{rest}", Style::Error.paint_if(has_colors, first));
+        eprintln!("{}{}", Style::Error.paint_if(has_colors, &self.wrapped(first)), self.wrapped(rest));
     }
 
     /// Prints a message that is not a result. It goes to standard error if standard output is meant for a program.

@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 
 use starling_driver::{DriverError, QueryOptions, QueryResult};
 
+use super::outcome::outcome;
 use super::{FETCH_ROWS, Shell};
 use crate::error_text::Failure;
 use crate::language::schema;
@@ -29,7 +30,12 @@ impl Shell {
         terminal::screen(self.settings.has_colors).filter(|_| self.settings.is_interactive && self.capture.is_none())
     }
 
-    fn viewer(&self) -> Viewer {
+    /// A message that is wrapped to the terminal's width, if there is a terminal.
+    pub(super) fn wrapped(&self, message: &str) -> String {
+        render::prose::wrap(message, self.screen().map(|screen| screen.width))
+    }
+
+    pub(super) fn viewer(&self) -> Viewer {
         Viewer::new(self.screen().filter(|_| self.page_rows.is_some() && !terminal::has_waiting_input()))
     }
 
@@ -51,7 +57,7 @@ impl Shell {
             Err(error) => return Err(self.explain(error, statement).await),
         };
         for warning in page.warnings() {
-            eprintln!("Warning: {warning}");
+            eprintln!("{}", self.wrapped(&format!("Warning: {warning}")));
         }
         Ok(page)
     }
@@ -66,7 +72,7 @@ impl Shell {
             && Missing::in_message(&message).is_some()
             && let Ok(schema) = schema::load(&mut self.session).await
         {
-            failure.mistake = for_unknown_name(statement, &message, &schema, self.session.keyspace());
+            failure.mistake = for_unknown_name(statement, &message, &schema.names, self.session.keyspace());
         }
         failure
     }
@@ -84,6 +90,7 @@ impl Shell {
         let mut renderer = Renderer::new(format, self.expand, screen);
         renderer.is_tree = statement.get(..7).is_some_and(|word| word.eq_ignore_ascii_case("explain"));
         let (mut options, mut elapsed, mut traces) = (self.options(), Duration::ZERO, Vec::new());
+        let mut said = None;
         let has_rows = loop {
             let began = Instant::now();
             self.session.set_tracing(self.is_tracing);
@@ -92,6 +99,7 @@ impl Shell {
             elapsed += began.elapsed();
             traces.extend(page.trace_id());
             if page.columns().is_empty() {
+                said = screen.map(|_| outcome(statement, self.session.keyspace(), page.has_changed_schema()));
                 break false;
             }
             check_cells(&page, format)?;
@@ -108,10 +116,12 @@ impl Shell {
             self.show(&mut viewer, &renderer.end(elapsed.as_deref()))?;
         }
         drop(viewer);
-        if let Some(elapsed) = elapsed.filter(|_| !(has_rows && screen.is_some() && format == Format::Table)) {
-            self.tell(
-                &Style::Faint.paint_if(self.settings.has_colors && format == Format::Table, &format!("({elapsed})")),
-            );
+        let elapsed = elapsed.filter(|_| !(has_rows && screen.is_some() && format == Format::Table));
+        let has_colors = self.settings.has_colors && format == Format::Table;
+        let elapsed = elapsed.map(|elapsed| Style::Faint.paint_if(has_colors, &format!("({elapsed})")));
+        let parts: Vec<String> = said.into_iter().chain(elapsed).collect();
+        if !parts.is_empty() {
+            self.tell(&parts.join(" "));
         }
         for id in traces {
             self.show_trace(id).await?;

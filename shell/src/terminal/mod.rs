@@ -126,7 +126,7 @@ async fn run_until_interrupted(shell: &mut Shell, script: &mut Script) -> bool {
     is_exit.unwrap_or_else(|| {
         shell.session.set_tracing(false);
         eprintln!("\nCancelled. The server may still carry out a write that was sent.");
-        if std::mem::take(&mut shell.is_copying) {
+        if std::mem::take(&mut shell.resumable).get() {
             eprintln!("To continue the COPY, repeat it WITH RESUME = true.");
         }
         false

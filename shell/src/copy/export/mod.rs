@@ -148,7 +148,7 @@ fn announce_losses(Job { table, options, .. }: &Job) {
 
 /// Returns the summary to print.
 pub(super) async fn export(job: &Job, path: Option<&str>) -> Result<String, Failure> {
-    let (Job { session, table, options, request }, began) = (job, Instant::now());
+    let (Job { session, table, options, request, .. }, began) = (job, Instant::now());
     let format = format_of(job, path)?;
     let file = path.map(expand_home);
     if file.is_none() && options.file_rows_max.is_some() {
@@ -163,6 +163,7 @@ pub(super) async fn export(job: &Job, path: Option<&str>) -> Result<String, Fail
         .map(|file| format!("{}.resume", file.display()).into());
     let shape = (format, encoder::csv_style(options, path), options.is_gzipped, options.begin_token, options.end_token);
     let mut checkpoint = Checkpoint::new(state_file, format!("{} {shape:?}", table.select()));
+    checkpoint.exists = job.resumable.clone();
     let mut progress =
         if options.resumes { checkpoint.load()? } else { Progress { ranges: ranges(job)?, ..Progress::default() } };
     let select = format!("{} WHERE token({1}) > ? AND token({1}) <= ?", table.select(), table.partition_key);

@@ -90,6 +90,7 @@ pub(super) async fn import<'a>(job: &Job, files: &'a [PathBuf], stdin: Origin<'a
         (&options.spelling, options.delimiter, options.quote, options.escape, options.has_header, options.skipped_rows);
     let identity = format!("{} {files:?} {versions:?} {parsing:?} {:?}", table.select(), options.column_spellings);
     let mut checkpoint = Checkpoint::new(can_resume.then(|| error_file.with_extension("resume")), identity);
+    checkpoint.exists = job.resumable.clone();
     let progress = if options.resumes { checkpoint.load()? } else { Progress::default() };
     let (sender, rejects) = (Sender::new(job, &writes), Rejects::new(error_file));
     let (repeats, began) = (Repeats::default(), Instant::now());
@@ -191,7 +192,7 @@ impl Import<'_> {
         progress.imported += (chunk.records.len() - rejected.len()) as u64;
         progress.unreadable += unreadable as u64;
         progress.refused += (rejected.len() - unreadable) as u64;
-        if self.checkpoint.is_due() || self.checkpoint.exists && !rejected.is_empty() {
+        if self.checkpoint.is_due() || self.checkpoint.exists.get() && !rejected.is_empty() {
             self.checkpoint.save(progress);
         }
         bar.set_message(rows_text(progress.imported));

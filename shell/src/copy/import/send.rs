@@ -36,7 +36,7 @@ pub(super) struct Sender {
 pub(super) struct Sending(JoinSet<Result<Refused, DriverError>>);
 
 impl Sender {
-    pub fn new(Job { session, table, options, request }: &Job, writes: &Writes) -> Sender {
+    pub fn new(Job { session, table, options, request, .. }: &Job, writes: &Writes) -> Sender {
         let shared = Shared {
             session: session.clone(),
             request: request.clone(),
