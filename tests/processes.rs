@@ -4,6 +4,7 @@
 #![allow(clippy::print_stdout, reason = "tests print their seeds and figures")]
 
 mod access;
+mod advice;
 mod applications;
 mod backups;
 mod basics;

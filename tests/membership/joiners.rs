@@ -8,7 +8,8 @@ use std::time::Duration;
 
 use starling_ring::ConsistencyLevel;
 
-use super::{count_rows, fill, get, state, wait_for_state};
+use super::{count_rows, fill, get, log_text, state, wait_for_state};
+use crate::advice::between;
 use crate::harness::{Cluster, Node, admin_ok, admin_refused, http_get, wait_until};
 use crate::log::client::Client;
 
@@ -181,7 +182,11 @@ fn a_member_whose_removal_is_aborted_keeps_its_only_copy() {
 
     let mut kept = std::fs::read_dir(cluster.node(2).data_dir.join("snapshots")).unwrap();
     let kept = kept.next().unwrap().unwrap().path();
-    admin_ok(dead, &["restore", kept.to_str().unwrap(), "small", "--into", "rescued", "--force"]);
+    let advised = between(&log_text(cluster.node(2)), "To get its rows, run `starling admin ", "`");
+    let command = advised.replace("NEW_KEYSPACE", "rescued").replace("KEYSPACE", "small");
+    let arguments = command.split(' ').map(|word| if word == "DIRECTORY" { kept.to_str().unwrap() } else { word });
+    admin_ok(dead, &arguments.collect::<Vec<_>>());
+    assert_eq!(count_rows(first, "small"), remaining);
     assert!(
         remaining < SMALL_ROWS && remaining + count_rows(first, "rescued") >= SMALL_ROWS,
         "{remaining} rows remain"

@@ -1,5 +1,6 @@
 //! `starling migrate`, from another Starling cluster and, in `make soak`, from real Cassandra nodes.
 
+mod advice;
 mod cassandra;
 mod checks;
 

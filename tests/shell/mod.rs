@@ -16,15 +16,15 @@ use std::process::{Command, Stdio};
 use crate::harness::{Cluster, program};
 
 /// One node with the keyspace `ks`. The cluster's directory is the shell's home and working directory.
-struct Shell {
-    cluster: Cluster,
+pub struct Shell {
+    pub cluster: Cluster,
 }
 
 #[derive(Debug)]
-struct Ended {
-    code: Option<i32>,
-    stdout: String,
-    stderr: String,
+pub struct Ended {
+    pub code: Option<i32>,
+    pub stdout: String,
+    pub stderr: String,
 }
 
 fn ended(command: &mut Command, input: &[u8]) -> Ended {
@@ -37,11 +37,11 @@ fn ended(command: &mut Command, input: &[u8]) -> Ended {
 }
 
 impl Shell {
-    fn start(name: &str, schema: &str) -> Shell {
+    pub fn start(name: &str, schema: &str) -> Shell {
         Shell::on(Cluster::with_long_timeouts(name).with_nodes(1), schema)
     }
 
-    fn on(cluster: Cluster, schema: &str) -> Shell {
+    pub fn on(cluster: Cluster, schema: &str) -> Shell {
         let shell = Shell { cluster };
         let keyspace = "CREATE KEYSPACE ks WITH replication = {'class': 'SimpleStrategy', 'replication_factor': 1}";
         let ended = ended(shell.bare().args([&shell.host(), "-e", &format!("{keyspace}; USE ks; {schema}")]), b"");
@@ -70,32 +70,32 @@ impl Shell {
         command
     }
 
-    fn run(&self, statements: &str) -> Ended {
+    pub fn run(&self, statements: &str) -> Ended {
         ended(&mut self.command(&["-e", statements]), b"")
     }
 
     /// The standard output of statements that must succeed.
-    fn ok(&self, statements: &str) -> String {
+    pub fn ok(&self, statements: &str) -> String {
         let ended = self.run(statements);
         assert_eq!(ended.code, Some(0), "{statements}: {ended:?}");
         ended.stdout
     }
 
     /// The standard error of statements that must fail.
-    fn error(&self, statements: &str) -> String {
+    pub fn error(&self, statements: &str) -> String {
         let ended = self.run(statements);
         assert_eq!(ended.code, Some(1), "{statements}: {ended:?}");
         ended.stderr
     }
 
     /// The sorted rows of a query, as JSON.
-    fn rows(&self, query: &str) -> Vec<String> {
+    pub fn rows(&self, query: &str) -> Vec<String> {
         let mut rows: Vec<String> = self.ok(&format!("FORMAT jsonl; {query}")).lines().map(str::to_owned).collect();
         rows.sort();
         rows
     }
 
-    fn write(&self, name: &str, content: impl AsRef<[u8]>) {
+    pub fn write(&self, name: &str, content: impl AsRef<[u8]>) {
         fs::write(self.cluster.folder().join(name), content).unwrap();
     }
 

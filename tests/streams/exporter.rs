@@ -222,6 +222,8 @@ fn a_cursor_with_a_gap_gets_an_error() {
         "{}",
         interrupted.stderr
     );
+    // An initial scan would leave Bob's deleted rows in the old copy.
+    assert!(interrupted.stderr.contains("Empty your copy"), "{}", interrupted.stderr);
     let report = || admin_ok(shop.cluster.address(0), &["streams", "--format", "json"]);
     let has_none_left = |group: &Json| group["retention_left_seconds"] == 0;
     wait_until("both groups are lost", || {

@@ -4,6 +4,7 @@
 
 #![allow(clippy::unwrap_used)]
 
+mod advice;
 mod documents;
 mod floors;
 mod layers;

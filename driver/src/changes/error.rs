@@ -18,7 +18,9 @@ pub enum ChangeError {
     Driver(DriverError),
     /// Changes after the consumer's position are gone: they have expired, or capture was off for a while. The copy has to be built
     /// again, by a new group with an initial scan.
-    #[error("{0}. Build the copy again, with a new consumer group and an initial scan")]
+    #[error(
+        "{0}. Empty your copy, which may have rows that are deleted now. Build the copy again, with a new consumer group and an initial scan"
+    )]
     CursorLost(String),
     /// The stream has not started, because a node has not learned of it yet.
     #[error(

@@ -43,7 +43,9 @@ pub(super) async fn of_indexes(clusters: &Clusters, objects: &[Object]) -> Resul
     let names = objects.iter().filter(|object| object.id.0 == Kind::Index).map(|object| &object.id.1);
     let line = |name: &String| {
         let (table, column) = theirs.get(name).filter(|found| ours.get(name) != Some(found))?;
-        Some(format!("index {name}: on the target, an index on {table} ({column}) has this name. Drop that index"))
+        Some(format!(
+            "index {name}: on the target, an index on {table} ({column}) has this name. Drop that index, and create it again under another name"
+        ))
     };
     Ok(names.filter_map(line).collect())
 }

@@ -121,7 +121,17 @@ pub(crate) fn table(schema: &Schema, session: Option<&str>, name: &QualifiedName
 
 fn no_table(keyspace: &Keyspace, name: &str) -> CqlError {
     let owner = StreamPart::ALL.into_iter().find_map(|part| keyspace.tables.get(name.strip_suffix(part.suffix())?));
+    let is_taken =
+        |owner: &Table, part: StreamPart| keyspace.has_table_or_view(&format!("{}{}", owner.name, part.suffix()));
     match owner.filter(|_| !keyspace.is_virtual) {
+        Some(owner) if owner.is_counter() || owner.is_compact => invalid(format!(
+            "table {name} does not exist, because the changes of tables with counters or COMPACT STORAGE are not captured"
+        )),
+        Some(owner) if StreamPart::ALL.into_iter().any(|part| is_taken(owner, part)) => invalid(format!(
+            "table {name} does not exist, because the changes of {} are not captured: another table has a name that its \
+             stream needs",
+            owner.name
+        )),
         Some(owner) => invalid(format!(
             "table {name} does not exist, because the changes of {0}.{1} are not captured. To capture them, run ALTER TABLE \
              {0}.{1} WITH cdc = true",

@@ -88,7 +88,8 @@ impl EpochLog {
         match self.context.store.engine().checkpoint(&name) {
             Ok(()) => tracing::warn!(
                 "this node may have the only copy of data that the cluster has given up ({loss}). The copy is kept in \
-                 snapshots/{name} in the data directory: restore it with `starling admin restore --force`, or delete it"
+                 snapshots/{name} in the data directory. To get its rows, run `starling admin restore DIRECTORY KEYSPACE \
+                 --into NEW_KEYSPACE --force` on this node. Keep the present tables, which have the other rows"
             ),
             Err(error) => self.halt(format!("this node's only copy of some data ({loss}) cannot be kept: {error}")),
         }

@@ -1,0 +1,74 @@
+//! The advice for a query that needs ALLOW FILTERING.
+
+use super::{assert_says, between};
+use crate::shell::Shell;
+
+const SCHEMA: &str = "CREATE TYPE span (length duration); CREATE TYPE trip (took frozen<span>); CREATE TYPE place (zip int);
+    CREATE TABLE t (p int, q int, c int, d int, s int STATIC, v int, \"Order\" text, known int, m map<int, int>, l list<int>,
+        f frozen<set<int>>, took duration, trip frozen<trip>, home frozen<place>, PRIMARY KEY ((p, q), c, d));
+    CREATE INDEX known ON t (known);
+    INSERT INTO t (p, q, c, d, s, v, \"Order\", known, m, l, f, home) VALUES (1, 1, 1, 1, 1, 1, 'a', 1, {1: 1}, [1], {1}, {zip: 1});
+    INSERT INTO t (p, q, c, d, s, v) VALUES (2, 2, 2, 2, 2, 2);
+    CREATE TABLE hits (k int, c int, n counter, PRIMARY KEY (k, c));
+    CREATE TABLE old (k int, c int, v int, PRIMARY KEY (k, c)) WITH COMPACT STORAGE;
+    CREATE TABLE users (id int PRIMARY KEY, email text, age int);
+    CREATE MATERIALIZED VIEW by_email AS SELECT * FROM users WHERE email IS NOT NULL AND id IS NOT NULL PRIMARY KEY (email, id);
+    INSERT INTO users (id, email, age) VALUES (1, 'ada', 36)";
+
+/// Creates the advised indexes, checks that the query finds its row, and drops them again. Returns their number.
+fn follow(shell: &Shell, query: &str) -> usize {
+    let advised = between(&shell.error(query), "without a scan: ", "\n");
+    let rows = shell.rows(&format!("{query} ALLOW FILTERING; {advised} {query}"));
+    assert!(matches!(&rows[..], [before, after] if before == after), "{query}: {rows:?}");
+    let names = shell.ok("FORMAT csv; SELECT index_name FROM system_schema.indexes WHERE keyspace_name = 'ks'");
+    let drops: Vec<String> =
+        names.lines().filter(|name| name.contains("_idx")).map(|name| format!("DROP INDEX \"{name}\";")).collect();
+    shell.ok(&drops.concat());
+    drops.len()
+}
+
+#[test]
+fn advised_indexes_are_accepted_and_answer_the_query() {
+    let shell = Shell::start("advice-indexes", SCHEMA);
+    for (condition, indexes) in [
+        ("v > -1 AND v < 2", 1),
+        ("v IN (1, 3) AND \"Order\" LIKE 'a%'", 2),
+        ("known = 1 AND s BETWEEN 0 AND 1", 1),
+        ("p = 1", 1),
+        ("c = 1 AND v = 1", 2),
+        ("(c, d) = (1, 1)", 2),
+        ("p = 1 AND q = 1 AND c = 1 AND d > 0 AND v = 1", 1),
+        ("m CONTAINS KEY 1 AND m CONTAINS 1 AND m[1] = 1", 3),
+        ("l CONTAINS 1 AND f = {1} AND home = {zip: 1}", 3),
+    ] {
+        assert_eq!(follow(&shell, &format!("SELECT * FROM t WHERE {condition}")), indexes, "{condition}");
+    }
+    for query in [
+        "t WHERE v != 1",
+        "t WHERE v = 1 AND l NOT CONTAINS 1",
+        "t WHERE f CONTAINS 1",
+        "t WHERE took = 1h",
+        "t WHERE trip = {took: {length: 1h}}",
+        "users WHERE id > 1 AND age = 1",
+        "hits WHERE c = 1",
+        "old WHERE v = 1",
+        "by_email WHERE age = 36",
+        "system_schema.tables WHERE comment = ''",
+    ] {
+        let error = shell.error(&format!("SELECT * FROM {query}"));
+        assert!(error.contains("finds rows by") && !error.contains("CREATE INDEX"), "{query}: {error}");
+    }
+    let table = between(&shell.error("SELECT * FROM by_email WHERE age = 36"), "query its table ", ".\n");
+    follow(&shell, &format!("SELECT * FROM {table} WHERE age = 36"));
+
+    let target = between(&shell.error("CREATE INDEX ON t (f)"), "by using the '", "'");
+    assert_eq!(shell.rows(&format!("CREATE INDEX ON t ({target}); SELECT p FROM t WHERE f = {{1}}")).len(), 1);
+    let sasi = |analyzer: &str| {
+        format!(
+            "CREATE CUSTOM INDEX ON users (email) USING 'org.apache.cassandra.index.sasi.SASIIndex' \
+             WITH OPTIONS = {{'analyzer_class': 'org.apache.cassandra.index.sasi.analyzer.{analyzer}'}}"
+        )
+    };
+    shell.ok(&sasi(&between(&shell.error(&sasi("StandardAnalyzer")), "set analyzer_class to its ", " ")));
+    assert_says(&shell.ok("SELECT age FROM users WHERE email LIKE 'a%'"), "36");
+}
