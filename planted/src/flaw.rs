@@ -32,6 +32,14 @@ pub enum Flaw {
     IdleMarkIgnoresUnfinished,
     /// The sweep of a large Paxos state reads an unfinished proposal only once.
     SweepForgetsUnfinished,
+    /// An expired cell is purged although a replica may lack it.
+    ExpiryIgnoresHorizon,
+    /// An expired time window is dropped although a replica may lack some of its rows.
+    WindowIgnoresHorizon,
+    /// A time window is dropped with the rows that outlive it.
+    WindowDropsSurvivors,
+    /// A time window is created for times that have rows outside windows.
+    WindowHidesOlderRows,
 }
 
 #[cfg(feature = "planted")]

@@ -6,6 +6,8 @@ pub mod changes;
 pub mod commit_delay;
 pub mod committer;
 pub mod engine;
+#[doc(hidden)]
+pub mod expiry;
 pub mod format;
 mod former_names;
 pub mod header;
@@ -20,6 +22,9 @@ pub mod range_read;
 pub mod ranges;
 pub mod store;
 pub mod stub;
+#[doc(hidden)]
+pub mod table_options;
 pub mod threads;
 pub mod trees;
 pub mod walk;
+mod windows;

@@ -25,7 +25,12 @@ pub const LAYERS: &[Layer] = &[
     Layer { package: "starling-encryption", may_use: &[], never: &["tokio", "quinn", "axum", "rand"] },
     Layer { package: "starling-sharded-lock", may_use: &[], never: &["tokio", "quinn", "axum", "rand"] },
     Layer { package: "starling-blob-files", may_use: &[], never: &["tokio", "quinn", "axum", "rand"] },
-    Layer { package: "starling-file-index", may_use: &[], never: &["tokio", "quinn", "axum", "rand"] },
+    Layer { package: "starling-columns", may_use: &[], never: IMPURE_CRATES },
+    Layer {
+        package: "starling-file-index",
+        may_use: &["starling-columns"],
+        never: &["tokio", "quinn", "axum", "rand"],
+    },
     Layer { package: "starling-rate-limiter", may_use: &[], never: &["tokio", "quinn", "axum", "rand"] },
     Layer {
         package: "starling-storage",
@@ -211,6 +216,7 @@ pub const LAYERS: &[Layer] = &[
     Layer {
         package: "starling-fuzz",
         may_use: &[
+            "starling-columns",
             "starling-catalog",
             "starling-cluster",
             "starling-cql-lite",
@@ -405,6 +411,7 @@ pub const UNSAFE: &[(&str, &str)] = &[
     ("storage/blob_files/src/lib.rs", "docs/decisions/0024-large-values.md"),
     ("storage/file_index/src/compression.rs", "docs/decisions/0014-data-files.md"),
     ("storage/file_index/src/lib.rs", "docs/decisions/0014-data-files.md"),
+    ("storage/file_index/src/rows.rs", "docs/decisions/0025-columns.md"),
     ("storage/rate_limiter/src/lib.rs", "docs/decisions/0008-rate-limiter.md"),
     ("node/allocator/src/lib.rs", "docs/decisions/0002-dependencies.md"),
     ("node/time_slice/src/linux.rs", "docs/decisions/0009-time-slices.md"),

@@ -23,8 +23,10 @@ pub enum ReportCommand {
     /// Show the percentiles of a table's read and write latencies on each node.
     #[command(alias = "cfhistograms")]
     Tablehistograms(Selection),
+    /// Show each table's compression ratio, its time windows, its expired data, and what that data waits for.
+    Tablestorage(tables::MeasuredArguments),
     /// List the largest partitions.
-    Largepartitions(tables::LargeArguments),
+    Largepartitions(tables::MeasuredArguments),
     /// List the partitions that got the most reads and writes in the last minute.
     #[command(alias = "hotpartitions")]
     Toppartitions(requests::HotArguments),
@@ -47,6 +49,7 @@ pub fn run(node: &Endpoint, command: &ReportCommand) -> Result<()> {
     match command {
         ReportCommand::Tablestats(arguments) => tables::stats(node, arguments),
         ReportCommand::Tablehistograms(selection) => tables::histograms(node, selection),
+        ReportCommand::Tablestorage(arguments) => tables::storage(node, arguments),
         ReportCommand::Largepartitions(arguments) => tables::large_partitions(node, arguments),
         ReportCommand::Toppartitions(arguments) => requests::hot_partitions(node, arguments),
         ReportCommand::Slowqueries(selection) => requests::slow_requests(node, selection),

@@ -20,7 +20,7 @@ pub struct StatsArguments {
 }
 
 #[derive(Args)]
-pub struct LargeArguments {
+pub struct MeasuredArguments {
     #[command(flatten)]
     selection: Selection,
     #[command(flatten)]
@@ -113,6 +113,28 @@ pub(super) fn stats(node: &Endpoint, arguments: &StatsArguments) -> Result<()> {
     report.show(&selection.output, &COLUMNS, [NO_TABLES, note])
 }
 
+pub(super) fn storage(
+    node: &Endpoint,
+    MeasuredArguments { selection, refresh: Refresh { refresh } }: &MeasuredArguments,
+) -> Result<()> {
+    const COLUMNS: [Column; 9] = [
+        Column::text("Table", "table"),
+        Column::text("Node", "node"),
+        Column::size("Data", "data_bytes"),
+        Column::size("On disk", "disk_bytes"),
+        Column::text("Ratio", "compression_ratio"),
+        Column::number("Windows", "windows"),
+        Column::size("Expired", "expired_bytes"),
+        Column::text("Waits for", "expired_waits_for"),
+        Column::duration("Age", "age_us"),
+    ];
+    let mut report = Report::fetch_named(node, &format!("table_storage?refresh={refresh}"), &selection.names)?;
+    report.add_age("measured_at");
+    report.sort_descending("data_bytes");
+    let note = "Data and Expired are before compression, and include unflushed rows. --refresh measures them now.";
+    report.show(&selection.output, &COLUMNS, [NO_TABLES, note])
+}
+
 pub(super) fn histograms(node: &Endpoint, selection: &Selection) -> Result<()> {
     const COLUMNS: [Column; 12] = [
         Column::text("Table", "table"),
@@ -137,7 +159,7 @@ pub(super) fn histograms(node: &Endpoint, selection: &Selection) -> Result<()> {
     )
 }
 
-pub(super) fn large_partitions(node: &Endpoint, arguments: &LargeArguments) -> Result<()> {
+pub(super) fn large_partitions(node: &Endpoint, arguments: &MeasuredArguments) -> Result<()> {
     const COLUMNS: [Column; 6] = [
         Column::text("Table", "table"),
         Column::size("Size", "data_bytes"),
@@ -146,7 +168,7 @@ pub(super) fn large_partitions(node: &Endpoint, arguments: &LargeArguments) -> R
         Column::duration("Age", "age_us"),
         Column::text("Partition key", "partition_key"),
     ];
-    let LargeArguments { selection, refresh: Refresh { refresh } } = arguments;
+    let MeasuredArguments { selection, refresh: Refresh { refresh } } = arguments;
     let mut report = Report::fetch_named(node, &format!("large_partitions?refresh={refresh}"), &selection.names)?;
     report.add_age("measured_at");
     report.merge(&["table", "partition_key", "partition_token"], &[], &["data_bytes", "rows", "tombstones", "age_us"]);

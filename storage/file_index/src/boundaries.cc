@@ -29,7 +29,7 @@ constexpr size_t kKeyTrailerBytes = 8;
 thread_local size_t index_bytes = 0;
 
 // Ends a block where RocksDB would, unless the block is too small for the key that the index would get.
-class BlockPolicy : public FlushBlockPolicy {
+class BlockPolicy : public DelayedBlockPolicy {
  public:
   BlockPolicy(const BlockBasedTableOptions& options, const BlockBuilder& block, size_t block_bytes_per_index_byte)
       : block_(block),
@@ -39,10 +39,9 @@ class BlockPolicy : public FlushBlockPolicy {
     index_bytes = 0;
   }
 
-  // Returns whether the block ends before this entry.
-  bool Update(const Slice& key, const Slice& value) override {
+  bool UpdateUnless(bool must_grow, const Slice& key, const Slice& value) override {
     const Slice user_key(key.data(), key.size() - kKeyTrailerBytes);
-    bool ends = by_size_->Update(key, value);
+    bool ends = !must_grow && by_size_->Update(key, value);
     if (ends && index_key_bytes_ > short_key_bytes_max_) {
       // The index gets only as much of the block's last key as separates it from the next key.
       rocksdb::BytewiseComparator()->FindShortestSeparator(&long_key_, user_key);

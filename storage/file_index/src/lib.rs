@@ -6,6 +6,8 @@
 #![allow(unsafe_code)]
 
 mod compression;
+#[doc(hidden)]
+pub mod rows;
 
 pub use compression::skip_incompressible;
 use rocksdb::{AsRawPtr, Options};

@@ -1,14 +1,13 @@
 //! An engine with a [row cache](super::row_cache) above it.
 
-use std::path::Path;
 use std::sync::Arc;
 
 use bytes::Bytes;
 
 use super::row_cache::{RowCache, Write};
-use super::{
-    Batch, BatchOperation, Compacted, DiskLimit, DiskNeeds, Durability, Engine, EngineError, EngineSize, EngineStats,
-    KeyUse, Snapshot, Space, StagedEntries, StagedFile,
+use crate::engine::{
+    self, Batch, BatchOperation, Durability, Engine, EngineError, EngineStats, Snapshot, Space, StagedEntries,
+    StagedFile,
 };
 
 /// Keeps rows that are looked up again and again in memory. Snapshots and cursors read the engine.
@@ -54,10 +53,6 @@ impl Engine for CachingEngine {
         self.engine.stage(space, entries, synced_bytes)
     }
 
-    fn prepare_ingest(&self, files: &[StagedFile]) -> Result<(), EngineError> {
-        self.engine.prepare_ingest(files)
-    }
-
     fn ingest(&self, files: Vec<StagedFile>) -> Result<(), EngineError> {
         let _write = self.cache.write_all();
         self.engine.ingest(files)
@@ -81,126 +76,9 @@ impl Engine for CachingEngine {
         self.engine.snapshot_cached()
     }
 
-    fn sync(&self) -> Result<(), EngineError> {
-        self.engine.sync()
-    }
-
-    fn flush(&self) -> Result<(), EngineError> {
-        self.engine.flush()
-    }
-
-    fn release_logs(&self) -> Result<(), EngineError> {
-        self.engine.release_logs()
-    }
-
-    fn tombstone_runs(&self) -> (usize, usize) {
-        self.engine.tombstone_runs()
-    }
-
-    fn compact_tombstone_run(&self) -> Result<bool, EngineError> {
-        self.engine.compact_tombstone_run()
-    }
-
-    fn compact(&self) -> Result<(), EngineError> {
-        self.engine.compact()
-    }
-
-    fn checkpoint(&self, name: &str) -> Result<(), EngineError> {
-        self.engine.checkpoint(name)
-    }
-
-    fn change_checkpoint(
-        &self,
-        name: &str,
-        batch: Batch,
-        reclaimed: &[(Space, Vec<u8>, Vec<u8>)],
-    ) -> Result<(), EngineError> {
-        self.engine.change_checkpoint(name, batch, reclaimed)
-    }
-
-    fn erase_from_checkpoint(
-        &self,
-        name: &str,
-        batch: Batch,
-        erased: &[(Space, Vec<u8>, Vec<u8>)],
-    ) -> Result<(), EngineError> {
-        self.engine.erase_from_checkpoint(name, batch, erased)
-    }
-
-    fn open_copy_as(&self, directory: &Path, mode: super::CopyMode) -> Result<Arc<dyn Engine>, EngineError> {
-        self.engine.open_copy_as(directory, mode)
-    }
-
-    fn remove_checkpoint(&self, name: &str) -> Result<(), EngineError> {
-        self.engine.remove_checkpoint(name)
-    }
-
-    fn open_copy(&self, folder: &Path) -> Result<Arc<dyn Engine>, EngineError> {
-        self.engine.open_copy(folder)
-    }
-
     fn reclaim(&self, space: Space, start: &[u8], last: &[u8], is_thorough: bool) -> Result<(), EngineError> {
         let _write = (space == Space::Rows).then(|| self.cache.write_all());
         self.engine.reclaim(space, start, last, is_thorough)
-    }
-
-    fn has_files(&self) -> bool {
-        self.engine.has_files()
-    }
-
-    fn large_values(&self) -> Option<&dyn super::large_values::LargeValues> {
-        self.engine.large_values()
-    }
-
-    fn range_bytes(&self, space: Space, start: &[u8], end: &[u8]) -> u64 {
-        self.engine.range_bytes(space, start, end)
-    }
-
-    fn wait_for_snapshots(&self) -> bool {
-        self.engine.wait_for_snapshots()
-    }
-
-    fn compact_range(
-        &self,
-        space: Space,
-        start: &[u8],
-        end: &[u8],
-        deleted_bytes: u64,
-    ) -> Result<Compacted, EngineError> {
-        // A compaction changes no visible value, so the cache stays valid.
-        self.engine.compact_range(space, start, end, deleted_bytes)
-    }
-
-    fn disk_needs(&self) -> DiskNeeds {
-        self.engine.disk_needs()
-    }
-
-    fn limit_disk_use(&self, limit: DiskLimit, needs: &DiskNeeds) {
-        self.engine.limit_disk_use(limit, needs);
-    }
-
-    fn reencrypt_part(&self) -> Result<bool, EngineError> {
-        self.engine.reencrypt_part()
-    }
-
-    fn key_uses(&self) -> Result<Vec<KeyUse>, EngineError> {
-        self.engine.key_uses()
-    }
-
-    fn size(&self) -> EngineSize {
-        self.engine.size()
-    }
-
-    fn space_bytes(&self, space: Space) -> u64 {
-        self.engine.space_bytes(space)
-    }
-
-    fn limit_background_writes(&self, bytes_per_s: u64) {
-        self.engine.limit_background_writes(bytes_per_s);
-    }
-
-    fn sorted_files(&self) -> Result<Vec<super::SortedFile>, EngineError> {
-        self.engine.sorted_files()
     }
 
     fn stats(&self) -> Option<EngineStats> {
@@ -214,17 +92,7 @@ impl Engine for CachingEngine {
         })
     }
 
-    fn has_lost_tail(&self) -> bool {
-        self.engine.has_lost_tail()
-    }
-
-    fn acknowledge_lost_tail(&self) -> Result<(), EngineError> {
-        self.engine.acknowledge_lost_tail()
-    }
-
-    fn failure(&self) -> Option<EngineError> {
-        self.engine.failure()
-    }
+    engine::forward::forward_upkeep!();
 }
 
 #[cfg(test)]

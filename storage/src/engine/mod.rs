@@ -2,6 +2,7 @@
 
 pub mod caching;
 mod disk;
+pub(crate) mod forward;
 #[doc(hidden)]
 pub mod large_values;
 pub mod memory;
@@ -25,8 +26,9 @@ use crate::canonical::{PurgeTimes, reduce_row};
 use crate::format;
 use crate::format::Stored;
 use crate::header::Header;
-use crate::model::Row;
+use crate::model::{Row, TableId};
 use crate::store::purge::row_list;
+use crate::table_options::BlockOptions;
 use crate::trees;
 
 /// A key space (column family) of the engine. Tables are key prefixes within the spaces.
@@ -120,7 +122,7 @@ pub struct Batch {
     /// Whether the writer has locked the batch's rows. The engine may then replace a merge by a read and a put.
     pub(crate) has_locked_rows: bool,
     /// The tables that may begin to keep large values separately with this batch.
-    pub(crate) separable_tables: Vec<crate::model::TableId>,
+    pub(crate) separable_tables: Vec<TableId>,
 }
 
 impl Batch {
@@ -166,6 +168,11 @@ impl Batch {
     /// Its operations, in order.
     pub fn operations(&self) -> &[BatchOperation] {
         &self.operations
+    }
+
+    /// Its operations, for changes. The batch keeps its size.
+    pub(crate) fn operations_mut(&mut self) -> &mut Vec<BatchOperation> {
+        &mut self.operations
     }
 
     /// Takes the operations out.
@@ -417,6 +424,10 @@ pub trait Engine: Send + Sync {
     fn large_values(&self) -> Option<&dyn large_values::LargeValues> {
         None
     }
+
+    /// Sets how the blocks of new files store these tables. Other tables have the default.
+    #[doc(hidden)]
+    fn set_block_options(&self, _tables: &[(TableId, BlockOptions)]) {}
 
     /// Estimated size of the keys `start..end` in files, deleted ones included, in bytes.
     fn range_bytes(&self, _space: Space, _start: &[u8], _end: &[u8]) -> u64 {

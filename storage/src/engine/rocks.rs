@@ -18,22 +18,24 @@ mod options;
 mod orphans;
 mod range_compaction;
 mod reads;
+mod row_blocks;
 mod shape;
+mod statistics;
 mod tombstone_runs;
 mod trash;
 
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicBool, AtomicU64};
+use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64};
 use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
-use rocksdb::statistics::Ticker;
 use rocksdb::{
     BottommostLevelCompaction, Cache, ColumnFamily, ColumnFamilyDescriptor, CompactOptions, DB, DBRecoveryMode,
     FlushOptions, Options, ReadOptions, ReadTier, WriteBatch, WriteOptions, properties,
 };
 use starling_blob_files::{Database, Family};
 pub use starling_encryption::{KeyId, Keys, KeysError};
+use starling_file_index::rows::TableRules;
 
 use background::BackgroundWrites;
 use disk_use::DiskUse;
@@ -51,6 +53,8 @@ use super::{
     Batch, BatchOperation, Compacted, DiskLimit, DiskNeeds, Durability, Engine, EngineError, EngineSize, EngineStats,
     KeyUse, Snapshot, Space, StagedEntries, StagedFile, Volume,
 };
+use crate::model::TableId;
+use crate::table_options::BlockOptions;
 
 /// Settings of the RocksDB engine.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -93,8 +97,7 @@ impl Default for RocksSettings {
 
 /// Accepts an incomplete record at the very end of the log, which was never acknowledged. Any other damage is an error.
 const WHOLE_LOG: DBRecoveryMode = DBRecoveryMode::TolerateCorruptedTailRecords;
-/// RocksDB's default number of levels.
-const LEVELS: usize = 7;
+
 /// The engine on RocksDB.
 pub struct RocksEngine {
     db: Database,
@@ -118,6 +121,9 @@ pub struct RocksEngine {
     tombstone_runs: tombstone_runs::TombstoneRuns,
     /// Whether flushes and compactions write [`IndexLayout::Partitioned`].
     is_partitioned: AtomicBool,
+    table_rules: TableRules,
+    /// How often the level below level 0 is halved, because rows are small.
+    level_halvings: AtomicU32,
     failure: OnceLock<EngineError>,
 }
 
@@ -172,9 +178,10 @@ impl RocksEngine {
         }
         let shape = background.disk.shape;
         shape.apply_to_database(&mut options, settings);
-        let (mut spaces, layout) = (Vec::new(), IndexLayout::before_open(path, settings));
+        let (mut spaces, table_rules, layout) =
+            (Vec::new(), TableRules::default(), IndexLayout::before_open(path, settings));
         for space in Space::ALL {
-            let mut options = compacting_space_options(space, settings, &cache, layout)?;
+            let mut options = compacting_space_options(space, settings, &cache, (layout, &table_rules))?;
             shape.apply_to_space(&mut options, space, settings);
             spaces.push(ColumnFamilyDescriptor::new(space.name(), options));
         }
@@ -215,6 +222,8 @@ impl RocksEngine {
             known_files: KnownFiles::default(),
             tombstone_runs: Default::default(),
             is_partitioned: AtomicBool::new(layout == IndexLayout::Partitioned),
+            table_rules,
+            level_halvings: 0.into(),
             failure,
         })
     }
@@ -437,7 +446,7 @@ impl Engine for RocksEngine {
         batch: Batch,
         erased: &[(Space, Vec<u8>, Vec<u8>)],
     ) -> Result<(), EngineError> {
-        checkpoints::erase(&self.path, &self.keys, name, batch, erased, self.background.disk.spare_bytes() / 2)
+        checkpoints::erase(self, name, batch, erased, self.background.disk.spare_bytes() / 2)
     }
 
     fn open_copy_as(&self, directory: &Path, mode: super::CopyMode) -> Result<Arc<dyn Engine>, EngineError> {
@@ -475,6 +484,10 @@ impl Engine for RocksEngine {
         Some(self)
     }
 
+    fn set_block_options(&self, tables: &[(TableId, BlockOptions)]) {
+        self.table_rules.set(tables.iter().map(|(id, options)| (id.0, row_blocks::rule_of(*options))).collect());
+    }
+
     fn range_bytes(&self, space: Space, start: &[u8], end: &[u8]) -> u64 {
         self.file_bytes_in(space, start, end)
     }
@@ -506,6 +519,7 @@ impl Engine for RocksEngine {
         // RocksDB writes changed options to a file.
         if limit.spare_bytes > 0 {
             self.follow_growth();
+            self.follow_row_size();
         }
     }
 
@@ -534,40 +548,7 @@ impl Engine for RocksEngine {
     }
 
     fn stats(&self) -> Option<EngineStats> {
-        let ticker = |ticker| self.options.get_ticker_count(ticker);
-        let files_at = |level| self.sum_of(&properties::num_files_at_level(level));
-        Some(EngineStats {
-            memtable_bytes: self.sum_of(properties::CUR_SIZE_ALL_MEM_TABLES),
-            memtables_waiting: self.sum_of(properties::NUM_IMMUTABLE_MEM_TABLE),
-            flushes_running: self.shared(properties::NUM_RUNNING_FLUSHES),
-            compactions_running: self.shared(properties::NUM_RUNNING_COMPACTIONS),
-            compaction_pending_bytes: self.sum_of(properties::ESTIMATE_PENDING_COMPACTION_BYTES),
-            is_write_stopped: self.shared(properties::IS_WRITE_STOPPED) > 0,
-            delayed_write_rate_bytes: self.shared(properties::ACTUAL_DELAYED_WRITE_RATE),
-            stalled_us: ticker(Ticker::StallMicros),
-            background_write_limit_bytes_per_s: self.background.limit_bytes_per_s(),
-            background_errors: self.background_errors().saturating_sub(self.compactions_postponed()),
-            compactions_postponed: self.compactions_postponed(),
-            block_cache_bytes: self.shared(properties::BLOCK_CACHE_USAGE),
-            block_cache_limit_bytes: self.shared(properties::BLOCK_CACHE_CAPACITY),
-            block_cache_pinned_bytes: self.shared(properties::BLOCK_CACHE_PINNED_USAGE),
-            block_cache_hits: ticker(Ticker::BlockCacheHit),
-            block_cache_misses: ticker(Ticker::BlockCacheMiss),
-            table_reader_bytes: self.table_reader_bytes(),
-            sst_bytes: self.file_sizes().total_bytes(),
-            level_files: (0..LEVELS).map(files_at).collect(),
-            trash_bytes: self.background.trash.size_bytes(),
-            trash_limit_bytes: trash::BYTES_MAX,
-            wal_bytes: self.wal_bytes(),
-            wal_written_bytes: ticker(Ticker::WalFileBytes),
-            flush_written_bytes: ticker(Ticker::FlushWriteBytes),
-            compaction_read_bytes: ticker(Ticker::CompactReadBytes),
-            compaction_written_bytes: ticker(Ticker::CompactWriteBytes),
-            snapshots: self.shared(properties::NUM_SNAPSHOTS),
-            reencryption_files: self.old_files.count(),
-            // The row cache is above.
-            ..EngineStats::default()
-        })
+        Some(self.statistics())
     }
 
     fn has_lost_tail(&self) -> bool {

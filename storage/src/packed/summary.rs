@@ -27,6 +27,8 @@ pub(crate) struct RowSummary {
     pub has_stub_values: bool,
     /// The earliest time at which a part of it was deleted or expires, in seconds since 1970.
     purge_from_s: i64,
+    /// The first expiry, from which on the row may have a [settled](crate::expiry) cell to leave out.
+    expires_from_s: i64,
     /// The oldest timestamp of any part, in microseconds.
     oldest_us: i64,
     /// Whether it has an empty column, or a part that one of its own deletions shadows.
@@ -42,6 +44,7 @@ impl RowSummary {
         let summary = RowSummary::read(&mut reader).ok().filter(|_| reader.remaining() == 0)?;
         let is_canonical = !summary.has_needless_parts
             && summary.purge_from_s >= times.purge_before_s
+            && summary.expires_from_s > times.now_s
             && covering.is_none_or(|covering| covering.timestamp_us < summary.oldest_us);
         (is_canonical && times.now_s < summary.alive_until_s).then_some(summary)
     }
@@ -54,6 +57,7 @@ impl RowSummary {
             alive_until_s: i64::MIN,
             has_stub_values: false,
             purge_from_s: i64::MAX,
+            expires_from_s: i64::MAX,
             oldest_us: i64::MAX,
             has_needless_parts: false,
         };
@@ -101,7 +105,7 @@ impl RowSummary {
     #[inline]
     fn note_expiry(&mut self, expiry: Option<Expiry>) {
         self.alive_until_s = self.alive_until_s.max(alive_until_s(expiry));
-        self.purge_from_s = self.purge_from_s.min(expiry.map_or(i64::MAX, |expiry| expiry.expires_at_s));
+        self.expires_from_s = self.expires_from_s.min(expiry.map_or(i64::MAX, |expiry| expiry.expires_at_s));
     }
 
     /// Returns the size of the value, in bytes.

@@ -5,7 +5,9 @@ use bytes::Bytes;
 use starling_planted::{Bug, is_planted};
 use starling_ring::Token;
 
+use super::purge::Settling;
 use crate::canonical::{PurgeTimes, RowTimes, partition_is_empty, reduce_row, row_is_empty};
+use crate::expiry::{Settled, expiring};
 use crate::header::Header;
 use crate::index::{Narrowing, RowKeys};
 use crate::key;
@@ -39,6 +41,9 @@ pub(crate) enum Flow {
 pub(crate) struct Collector<'a> {
     command: &'a ReadCommand,
     times: PurgeTimes,
+    /// Whether the table's settled cells are left out once they have expired. It is looked up at the first expired cell.
+    omits_settled: bool,
+    settling: Option<&'a Settling>,
     /// The response without its packed rows.
     result: ReadResult,
     rows: Packer,
@@ -142,6 +147,8 @@ impl<'a> Collector<'a> {
         Collector {
             command,
             times: PurgeTimes::new(command.now_s, grace_s),
+            omits_settled: false,
+            settling: None,
             result: ReadResult::default(),
             rows: Packer::new(command.row_limit),
             keeps_decoded_rows: false,
@@ -171,6 +178,11 @@ impl<'a> Collector<'a> {
     /// Aborts the read after this many rows.
     pub(crate) fn within(self, rows_max: Option<u32>) -> Self {
         Collector { rows_left: rows_max, ..self }
+    }
+
+    /// Leaves out the expired cells that another replica may have purged.
+    pub(crate) fn omitting(self, settling: &'a Settling) -> Self {
+        Collector { settling: Some(settling), ..self }
     }
 
     /// Whether the read was aborted, and the response is incomplete.
@@ -236,8 +248,19 @@ impl<'a> Collector<'a> {
             return self.abort();
         }
         self.rows_left = self.rows_left.map(|left| left - 1);
-        let row_times = self.dead_rows.as_ref().map(|_| RowTimes::of(&row));
+        let mut row_times = self.dead_rows.as_ref().map(|_| RowTimes::of(&row));
         reduce_row(&mut row, open.header.covering(&clustering), &self.times);
+        let settled = Settled {
+            written_before_s: self.times.purge_before_s,
+            expired_before_s: self.times.now_s.saturating_add(1),
+        };
+        let has_expired =
+            |_: &mut &Settling| expiring(&row).any(|(_, expiry, _)| expiry.expires_at_s <= self.times.now_s);
+        self.omits_settled |=
+            self.settling.take_if(has_expired).is_some_and(|settling| settling.of(self.command.table).is_some());
+        if self.omits_settled && settled.remove_from(&mut row) {
+            row_times.iter_mut().for_each(|times| times.purge_from_s = i64::MIN);
+        }
         let is_dead = row_is_empty(&row);
         let is_alive = !is_dead && is_live(&row, self.command.now_s);
         let summed = self.dead_rows.as_mut().filter(|_| !is_alive).zip(row_times);
@@ -246,7 +269,7 @@ impl<'a> Collector<'a> {
         self.dead_fragments += u32::from(is_dead);
         let mut has_too_many_dead = false;
         if let Some((tally, row_times)) = summed {
-            tally.add(&clustering, &row, row_times, self.is_walking);
+            tally.add(&clustering, &row, (row_times, self.omits_settled), self.is_walking);
             has_too_many_dead = tally.is_full();
         } else if is_listed {
             self.size_bytes += std::mem::take(&mut open.size_bytes) + row_size_bytes(&clustering, &row);

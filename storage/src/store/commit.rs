@@ -325,7 +325,7 @@ impl Store {
         if let Some(locked) = locked.as_mut() {
             locked.touch(&prefix, mutation);
         }
-        self.purger.inboxes().note_write(batch, mutation.table, &prefix, partition);
+        self.purger.inboxes().note_write(batch, (&self.shared, tables), mutation.table, &prefix, partition);
         tables.indexes.note_write(batch, entry_room, mutation.table, &prefix, partition);
         if let Some(header) = Header::of(partition) {
             // Before the write, so that reads that follow it look up the header.

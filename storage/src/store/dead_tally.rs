@@ -4,6 +4,7 @@ use bytes::Bytes;
 use xxhash_rust::xxh3::xxh3_128;
 
 use crate::canonical::{PurgeTimes, RowTimes, row_is_empty};
+use crate::expiry::{expiring, settles_s};
 use crate::format::put_row;
 use crate::format::wire::put_bytes;
 use crate::key;
@@ -59,7 +60,7 @@ impl DeadTally {
     }
 
     /// Adds a row that has been reduced. `times` are those that it had before. `in_run`: the row follows the last one.
-    pub fn add(&mut self, clustering: &Bytes, row: &Row, times: RowTimes, in_run: bool) {
+    pub fn add(&mut self, clustering: &Bytes, row: &Row, (times, omits_settled): (RowTimes, bool), in_run: bool) {
         let dead = if row_is_empty(row) { DeadRows::default() } else { self.hash(clustering, row) };
         self.total.add(dead);
         if !in_run {
@@ -67,6 +68,10 @@ impl DeadTally {
         }
         let was_purged = times.purge_from_s < self.times.purge_before_s;
         let stays_until_s = if was_purged { RowTimes::of(row).purge_from_s } else { times.purge_from_s };
+        let settling = expiring(row)
+            .take_while(|_| omits_settled)
+            .map(|(timestamp_us, expiry, _)| settles_s(timestamp_us, expiry));
+        let stays_until_s = settling.fold(stays_until_s, i64::min);
         let horizons_s = if was_purged { self.times.purge_before_s } else { i64::MIN }..=stays_until_s;
         let (newest_us, dead_from_s) = (times.newest_us, times.expires_s);
         let slice = Slice { start: clustering.clone(), end: Bytes::new() };

@@ -25,6 +25,8 @@ mod heavy_hitters;
 mod indexes;
 mod memory_read;
 mod meta;
+mod one_key;
+mod options;
 mod outbox;
 pub(crate) mod purge;
 mod range_read;
@@ -42,6 +44,7 @@ use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use parking_lot::Mutex;
 use starling_ring::Token;
 use starling_sharded_lock::ShardedLock;
 
@@ -53,7 +56,9 @@ use crate::key;
 use crate::model::{ColumnId, LiveRead, ReadCommand, ReadResult, ReadTarget, TableId, TableRef};
 use crate::packed::PackedRead;
 use crate::stub::HashForm;
+use crate::table_options::BlockOptions;
 use crate::trees::{self, MerkleTrees, TreeState};
+use crate::windows::{self, Windows};
 
 pub use checkpoint::Checkpointer;
 pub use commit::{Committed, WriteRef};
@@ -153,7 +158,8 @@ pub struct Store {
     outboxes: Outboxes,
     checkpointer: Checkpointer,
     folds: Folds,
-    reclaimer: Reclaimer,
+    block_options: Mutex<Vec<(TableRef, BlockOptions)>>,
+    reclaimer: Arc<Reclaimer>,
     purger: Arc<Purger>,
     indexer: Arc<Indexer>,
     range_transfers: RangeTransfers,
@@ -163,18 +169,22 @@ impl Store {
     /// Opens the store. All tables are accepted until
     /// [`Store::set_tables`] is called.
     pub fn open(engine: Arc<dyn Engine>, settings: StoreSettings) -> Result<Store, StoreError> {
+        let windows = Arc::new(Windows::open(engine)?);
         let engine: Arc<dyn Engine> = match settings.row_cache_bytes {
-            0 => engine,
-            bytes => Arc::new(CachingEngine::new(engine, bytes)),
+            0 => windows.clone(),
+            bytes => Arc::new(CachingEngine::new(windows.clone(), bytes)),
         };
         let filter = HeaderFilter::load(&*engine, settings.header_filter_bytes)?;
         let hints = HintLog::open(engine.clone(), settings.hints)?;
         let marks = trees::open(&*engine, || stored_tables(&*engine), &settings)?;
         let tables = ShardedLock::new(Tables::new(Indexes::load(&*engine, settings.is_read_only)?));
         let (shards, trees) = (Shards::new(settings.shards.clamp(1, 64)), TreeState::new(marks));
-        let (has_stubs, stats) = Default::default();
-        let shared = Arc::new(Shared { engine, settings, shards, trees, filter, tables, has_stubs, stats });
-        let (purger, indexer) = (Arc::new(Purger::new(shared.clone())), Arc::new(Indexer::new(shared.clone())));
+        let (has_stubs, stats, settling) = Default::default();
+        let shared =
+            Arc::new(Shared { engine, settings, shards, trees, filter, tables, has_stubs, stats, windows, settling });
+        let reclaimer = Arc::new(Reclaimer::open(shared.clone())?);
+        let (purger, indexer) =
+            (Arc::new(Purger::new(shared.clone(), reclaimer.clone())), Arc::new(Indexer::new(shared.clone())));
         Ok(Store {
             fenced_epoch: AtomicU64::new(0),
             hints,
@@ -182,7 +192,8 @@ impl Store {
             outboxes: Outboxes::open(shared.clone())?,
             checkpointer: Checkpointer::new(shared.engine.clone()),
             folds: Folds::new(shared.clone()),
-            reclaimer: Reclaimer::open(shared.clone())?,
+            block_options: Mutex::default(),
+            reclaimer,
             range_transfers: RangeTransfers::new(shared.clone(), indexer.clone(), purger.clone()),
             purger,
             indexer,
@@ -339,6 +350,7 @@ impl Store {
         let mut read = EngineRead {
             engine: &*self.shared.engine,
             filter: &self.shared.filter,
+            settling: &self.shared.settling,
             command,
             rows_max: mode.rows_max,
             is_cached_only: mode.is_cached_only,
@@ -390,6 +402,7 @@ impl Store {
         // The first row of a table may be damaged. The tables that the trees know are dropped all the same.
         let listed = stored_tables(&*self.shared.engine);
         let mut stored = listed.clone().unwrap_or_default();
+        stored.extend(self.shared.windows.tables());
         stored.extend(trees::known_tables(&*self.shared.engine.snapshot()?)?);
         self.shared.trees.retain(|table| self.shared.check_table(table) != Err(Refusal::Gone));
         for table in stored {
@@ -420,12 +433,12 @@ impl Store {
 /// The tables and incarnations that have stored data. Takes one seek for each.
 pub(crate) fn stored_tables(engine: &dyn Engine) -> Result<BTreeSet<TableRef>, StoreError> {
     let snapshot = engine.snapshot()?;
-    let mut tables = BTreeSet::new();
+    let mut tables = BTreeSet::from_iter(windows::stored_tables(engine)?);
     for space in [Space::Rows, Space::Headers] {
         let mut cursor = snapshot.cursor(space, &[], &[0xFF; 32], Direction::Forward)?;
         while cursor.advance()? {
             let table = key::parse_engine_key(cursor.key())?.table;
-            tables.insert(table);
+            tables.extend((!windows::is_window(table)).then_some(table));
             cursor.seek(&key::incarnation_end(table));
         }
     }

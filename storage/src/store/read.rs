@@ -7,6 +7,7 @@ use parking_lot::Mutex;
 use starling_planted::{Bug, is_planted};
 use starling_ring::Token;
 
+use super::purge::Settling;
 use crate::engine::{Cursor, Direction, Engine, EngineError, Snapshot, Space};
 use crate::format::Stored;
 use crate::header::Header;
@@ -29,6 +30,7 @@ const POINT_LOOKUPS_MAX: usize = 128;
 pub(crate) struct EngineRead<'a> {
     pub(crate) engine: &'a dyn Engine,
     pub(crate) filter: &'a HeaderFilter,
+    pub(crate) settling: &'a Settling,
     pub(crate) command: &'a ReadCommand,
     /// Maximum number of rows; the read is aborted beyond it.
     pub(crate) rows_max: Option<u32>,
@@ -47,7 +49,7 @@ pub(crate) struct EngineRead<'a> {
 impl<'a> EngineRead<'a> {
     /// Executes the read. Returns the result, and whether it is complete or the read was aborted.
     pub(crate) fn run(&mut self) -> Result<(PackedRead, bool), StoreError> {
-        let mut collector = Collector::new(self.command).within(self.rows_max);
+        let mut collector = Collector::new(self.command).within(self.rows_max).omitting(self.settling);
         self.collect(&mut collector)?;
         let is_whole = !collector.is_aborted();
         Ok((collector.finish().0, is_whole))
@@ -57,7 +59,8 @@ impl<'a> EngineRead<'a> {
     /// are worth to be skipped by the next read.
     pub(super) fn run_live(&mut self, run_rows_min: u32, form: HashForm) -> Result<(PackedRead, bool), StoreError> {
         let command = self.command;
-        let mut collector = Collector::new(command).within(self.rows_max).summing_dead_rows(run_rows_min, form);
+        let mut collector =
+            Collector::new(command).within(self.rows_max).omitting(self.settling).summing_dead_rows(run_rows_min, form);
         self.collect(&mut collector)?;
         let is_whole = !collector.is_aborted();
         let (read, found) = collector.finish();

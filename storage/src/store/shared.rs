@@ -6,15 +6,20 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use starling_ring::Token;
 use starling_sharded_lock::ShardedLock;
 
+use super::purge::Settling;
 use super::{HeaderFilter, Refusal, Shards, StoreError, StoreSettings, StoreStats, Tables};
 use crate::engine::{Direction, Engine, Space};
 use crate::key;
 use crate::model::TableRef;
 use crate::stub::HashForm;
 use crate::trees::TreeState;
+use crate::windows::Windows;
 
 pub(crate) struct Shared {
     pub engine: Arc<dyn Engine>,
+    /// A layer of `engine`.
+    pub windows: Arc<Windows>,
+    pub settling: Settling,
     pub settings: StoreSettings,
     pub shards: Shards,
     pub trees: TreeState,

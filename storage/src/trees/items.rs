@@ -7,7 +7,8 @@ use bytes::Bytes;
 use xxhash_rust::xxh3::{xxh3_64, xxh3_128};
 
 use crate::canonical::{PurgeTimes, RowTimes, reduce_row, row_is_empty};
-use crate::engine::{Cursor, EngineError, Snapshot, Space};
+use crate::engine::{Snapshot, Space};
+use crate::expiry::Settled;
 use crate::format::{Stored, put_header, put_row};
 use crate::header::Header;
 use crate::key;
@@ -68,6 +69,13 @@ impl Item {
         static_rows.chain(&mut self.row).for_each(|row| make_stubs(row, before_s));
     }
 
+    /// Removes the expired cells that may be purged early. Returns whether anything is left.
+    #[doc(hidden)]
+    pub fn outlives(&mut self, settled: Settled) -> bool {
+        self.row.take_if(|row| settled.remove_from(row) && row_is_empty(row));
+        self.row.is_some() || self.header.is_some()
+    }
+
     /// The digest by which replicas compare rows.
     pub fn digest(&self, buffer: &mut Vec<u8>) -> ItemDigest {
         let content = self.hash(buffer) as u64;
@@ -112,31 +120,6 @@ struct OpenPartition {
     header: Header,
 }
 
-/// A cursor over one key that was looked up. Unlike a seek, a lookup skips the files whose Bloom filters lack the key.
-struct OneKey {
-    key: Vec<u8>,
-    value: Option<Bytes>,
-    is_read: bool,
-}
-
-impl Cursor for OneKey {
-    fn advance(&mut self) -> Result<bool, EngineError> {
-        Ok(!std::mem::replace(&mut self.is_read, true) && self.value.is_some())
-    }
-
-    fn seek(&mut self, key: &[u8]) {
-        self.is_read = key > self.key.as_slice();
-    }
-
-    fn key(&self) -> &[u8] {
-        &self.key
-    }
-
-    fn value(&self) -> &[u8] {
-        self.value.as_deref().unwrap_or_default()
-    }
-}
-
 /// An iterator over the items of an interval.
 pub(crate) struct Items<'a> {
     snapshot: &'a dyn Snapshot,
@@ -163,14 +146,7 @@ impl<'a> Items<'a> {
         form: HashForm,
     ) -> Result<Self, StoreError> {
         let (start, end) = interval.engine_keys(table);
-        let walk = |space| match end.strip_suffix(&[0]) == Some(&start) {
-            true => PositionedCursor::new(Box::new(OneKey {
-                key: start.clone(),
-                value: snapshot.get(space, &start)?,
-                is_read: false,
-            })),
-            false => PositionedCursor::new(snapshot.cursor_uncached(space, &start, &end)?),
-        };
+        let walk = |space| PositionedCursor::uncached(snapshot, space, &start, &end);
         let times = PurgeTimes { now_s: i64::MIN, purge_before_s };
         Ok(Items {
             snapshot,

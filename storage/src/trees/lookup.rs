@@ -163,8 +163,10 @@ impl MerkleTrees<'_> {
         self.shared.check_table(table)?;
         let snapshot = self.shared.engine.snapshot()?;
         let mut items = Items::new(&*snapshot, table, interval, purge_before_s, self.shared.hash_form())?;
-        while let Some(item) = items.next()? {
-            if !visit(item) {
+        // Leaves count these cells until they are purged. But a replica that has purged them must not get them back.
+        let settled = self.shared.settling.of(table).map(|schedule| schedule.settled);
+        while let Some(mut item) = items.next()? {
+            if settled.is_none_or(|settled| item.outlives(settled)) && !visit(item) {
                 break;
             }
         }

@@ -243,6 +243,26 @@ impl CommitMarks<'_> {
         self.marks.made.fetch_add(1, Ordering::Relaxed);
     }
 
+    /// Like [`CommitMarks::touch_purged`], for ascending keys of one partition.
+    pub(crate) fn touch_purged_rows(&mut self, table: TableRef, keys: &[&[u8]], batch: &mut Batch) {
+        match keys {
+            [first, .., last] if self.record_of(table).is_some() => {
+                let (start, end) =
+                    (Bytes::copy_from_slice(&first[TABLE_LENGTH..]), key::successor(&last[TABLE_LENGTH..]));
+                self.touch_purged_interval(table, &Interval { start, end }, batch);
+            }
+            _ => keys.iter().for_each(|key| self.touch_purged(table, key, batch)),
+        }
+    }
+
+    /// Like [`CommitMarks::touch_purged`], for any keys of an interval.
+    pub(crate) fn touch_purged_interval(&mut self, table: TableRef, interval: &Interval, batch: &mut Batch) {
+        match self.record_of(table) {
+            Some(record) => self.records[record].2.add_interval(Kind::Stale, interval),
+            None => self.touch_interval(table, interval, batch),
+        }
+    }
+
     /// Notes that the purge has changed the hash of a key. Each replica makes that change by itself.
     pub(crate) fn touch_purged(&mut self, table: TableRef, key: &[u8], batch: &mut Batch) {
         let Some(record) = self.record_of(table) else { return self.touch(table, key, batch) };

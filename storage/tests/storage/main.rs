@@ -24,5 +24,6 @@ mod rocks_processes;
 mod rocks_store;
 mod stubs;
 mod suite;
+mod time_series;
 mod trees;
 mod vector_indexes;

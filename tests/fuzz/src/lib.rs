@@ -3,6 +3,7 @@
 //! A target is a plain function of bytes. `tests/fuzz/libfuzzer` gives them to libFuzzer; an ordinary test runs each on
 //! its seeds and on many small changes of them.
 
+mod columns;
 mod frames;
 mod gossip;
 mod internode;
@@ -15,7 +16,8 @@ mod storage;
 pub type Target = fn(&[u8]);
 
 /// All targets by name.
-pub const TARGETS: [(&str, Target); 6] = [
+pub const TARGETS: [(&str, Target); 7] = [
+    ("columns", columns::run),
     ("frames", frames::run),
     ("gossip", gossip::run),
     ("internode", internode::run),

@@ -31,6 +31,16 @@ use crate::gossip::host;
 /// Named seeds of a target that are made and not recorded.
 pub fn made(target: &str) -> Vec<(String, Vec<u8>)> {
     match target {
+        "columns" => vec![
+            (
+                "readings".to_owned(),
+                include_bytes!("../../../storage/columns/tests/columns/golden/ascending.bin").to_vec(),
+            ),
+            (
+                "messages".to_owned(),
+                include_bytes!("../../../storage/columns/tests/columns/golden/messages.bin").to_vec(),
+            ),
+        ],
         "frames" => frames(),
         "gossip" => vec![("exchange".to_owned(), gossip())],
         "internode" => internode(),

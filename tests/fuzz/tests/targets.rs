@@ -79,4 +79,4 @@ macro_rules! targets {
     };
 }
 
-targets!(frames, gossip, internode, language, log, storage);
+targets!(columns, frames, gossip, internode, language, log, storage);

@@ -31,6 +31,8 @@ pub enum Feature {
     Views,
     /// Rows move within views and an index while they are read.
     MovingRows,
+    /// A time series with TTLs, which is stored in time windows.
+    TimeWindows,
     /// Requests must succeed during faults.
     Availability,
     /// Tables and columns are created and dropped.

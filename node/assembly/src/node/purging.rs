@@ -31,7 +31,11 @@ impl Node {
     /// If the table is gone, or the disk fails.
     pub fn begin_purge(&self, table: &Table) -> Result<PurgePass, StoreError> {
         let _purging = self.context.purging.lock();
-        self.context.store.purger().begin_purge(self.purge_rules(table))
+        let rules = self.purge_rules(table);
+        // The watermark stands still while a replica is down. One wrong clock cannot destroy live values by either time.
+        let confirmed_s =
+            self.context.clock.majority_now_us().map(|now_us| now_us / 1_000_000 - self.context.watermark.margin_s);
+        self.context.store.purger().begin_purge_at(rules, rules.stub_before_s.max(confirmed_s.unwrap_or(i64::MIN)))
     }
 
     /// Whether a pass has to wait until its table's outbox has room. Like hints, its touches must not cause a client's write to be refused.

@@ -215,7 +215,7 @@ fn set_options(
     table.options = table.options.with_properties(&properties)?;
     counters::check_options(table)?;
     table.check_base_options()?;
-    let mut warnings = table_options::warnings(&properties, &table.options);
+    let mut warnings = table_options::warnings(&properties, &table.options, table.window_s().is_some());
     // A table of an earlier release may have the option without a stream. Only a statement that names the option starts one.
     if properties.contains_key(stream::OPTION) {
         warnings.extend(stream::follow_option(schema, table, next_table_id)?);

@@ -1,5 +1,4 @@
-//! The table option `compaction`: validates it and converts it to the form that clients see. It has no effect on
-//! storage.
+//! The table option `compaction`: validates it and converts it to the form that clients see.
 
 use std::collections::BTreeMap;
 

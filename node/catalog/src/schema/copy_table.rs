@@ -50,7 +50,7 @@ pub(super) fn copy(
         table.options.texts.remove(stream::OPTION);
     }
     counters::check_options(&table)?;
-    let mut warnings = table_options::warnings(&properties, &table.options);
+    let mut warnings = table_options::warnings(&properties, &table.options, table.window_s().is_some());
     if !copy.with_indexes {
         table.indexes.clear();
     }

@@ -47,7 +47,8 @@ pub(super) fn create(
         set_mask(&mut table, &column.name.name, column.mask.as_ref(), masks)?;
         set_constraints(&mut table, &column.name.name, &column.constraints)?;
     }
-    let mut warnings = table_options::warnings(&properties(&create.properties)?, &table.options);
+    let mut warnings =
+        table_options::warnings(&properties(&create.properties)?, &table.options, table.window_s().is_some());
     let next = register(schema, table, context, &mut warnings)?;
     Ok(SchemaOutcome::table(next, ChangeType::Created, keyspace, name).with_warnings(warnings))
 }

@@ -30,6 +30,7 @@ mod replication;
 mod role;
 mod speculative_retry;
 mod storage_options;
+mod stored_as;
 mod stream;
 mod table_options;
 mod type_change;

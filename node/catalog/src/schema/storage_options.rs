@@ -1,5 +1,4 @@
-//! The table options `caching` and `compression`: validates them and converts them to the form that clients see. They
-//! have no effect on storage.
+//! The table options `caching` and `compression`: validates them and converts them to the form that clients see.
 
 use std::collections::BTreeMap;
 

@@ -58,8 +58,7 @@ const WITHOUT_EFFECT: &[(&str, &str)] = &[
     ("additional_write_policy", "writes always go to all replicas"),
     ("bloom_filter_fp_chance", SHARED_STORAGE),
     ("caching", "all tables share the node's caches"),
-    ("compaction", SHARED_STORAGE),
-    ("compression", SHARED_STORAGE),
+    ("compaction", "only TimeWindowCompactionStrategy has one, in a table whose first clustering column is a time"),
     ("crc_check_chance", SHARED_STORAGE),
     ("incremental_backups", "backups are made from snapshots"),
     ("max_index_interval", SHARED_STORAGE),
@@ -71,10 +70,11 @@ const SHARED_STORAGE: &str = "all tables share the node's storage settings";
 
 /// A warning for each option without effect that a statement sets. Default values get no warning, so that the output of
 /// DESCRIBE runs without any. `options`: the table's options after the statement.
-pub(super) fn warnings(given: &Properties, options: &TableOptions) -> Vec<String> {
+pub(super) fn warnings(given: &Properties, options: &TableOptions, has_windows: bool) -> Vec<String> {
     let ignored =
         WITHOUT_EFFECT.iter().filter(|(name, _)| given.contains_key(*name) && options.texts.contains_key(*name));
     let mut warnings: Vec<String> = ignored
+        .filter(|(name, _)| !(has_windows && *name == "compaction"))
         .map(|(name, instead)| format!("The table option {name} is stored but has no effect: {instead}"))
         .collect();
     if given.get("extensions").is_some_and(|value| *value != default_value("extensions")) {

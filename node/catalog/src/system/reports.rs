@@ -127,4 +127,12 @@ pub(super) const REPORTS: &[Definition] = &[
             is_check_pending boolean, waiting_for text,
             PRIMARY KEY (keyspace_name, table_name, view_name))",
     ),
+    report(
+        86,
+        "compression, time windows and expired data of each table on this node",
+        "CREATE TABLE table_storage (
+            keyspace_name text, table_name text, data_bytes bigint, disk_bytes bigint, compression_ratio double,
+            windows bigint, windows_limit bigint, expired_bytes bigint, expired_waits_for text, measured_at timestamp,
+            PRIMARY KEY (keyspace_name, table_name))",
+    ),
 ];

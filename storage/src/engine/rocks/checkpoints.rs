@@ -59,7 +59,10 @@ impl RocksEngine {
         let settings = RocksSettings { block_cache_bytes: CACHE_BYTES, ..RocksSettings::default() };
         let cache = Cache::new_lru_cache(settings.block_cache_bytes);
         let spaces = Space::ALL.map(|space| {
-            ColumnFamilyDescriptor::new(space.name(), space_options(space, &settings, &cache, IndexLayout::Whole))
+            ColumnFamilyDescriptor::new(
+                space.name(),
+                space_options(space, &settings, &cache, (IndexLayout::Whole, &Default::default())),
+            )
         });
         let mut options = database_options(&settings, keys)?;
         options.create_if_missing(false);
@@ -92,6 +95,8 @@ impl RocksEngine {
             known_files: KnownFiles::default(),
             tombstone_runs: Default::default(),
             is_partitioned: false.into(),
+            table_rules: Default::default(),
+            level_halvings: 0.into(),
             failure: OnceLock::new(),
         })
     }
@@ -178,8 +183,7 @@ pub(super) fn change(
 /// Writes `batch` to a checkpoint, and removes every trace of the `erased` key ranges from the checkpoint's files. It may
 /// copy up to `room_bytes` of large values.
 pub(super) fn erase(
-    path: &Path,
-    keys: &Keys,
+    RocksEngine { path, keys, table_rules, .. }: &RocksEngine,
     name: &str,
     batch: Batch,
     erased: &[(Space, Vec<u8>, Vec<u8>)],
@@ -187,6 +191,7 @@ pub(super) fn erase(
 ) -> Result<(), EngineError> {
     modify(path, name, |directory| {
         let engine = open_for_change(directory, keys)?;
+        engine.table_rules.set(table_rules.get());
         engine.erase(batch, erased)?;
         engine.erase_separate_parts(erased, room_bytes)?;
         drop(engine);

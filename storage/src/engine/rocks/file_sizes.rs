@@ -20,6 +20,8 @@ pub(super) struct SpaceSizes {
     /// It includes the replaced files that cursors still read.
     pub total_bytes: u64,
     pub live_bytes: u64,
+    /// An estimate, which includes the memtables.
+    pub keys: u64,
     /// By level, rounded to MiB.
     pub level_bytes: Vec<u64>,
     /// The level into which level 0 is compacted.
@@ -109,6 +111,7 @@ impl RocksEngine {
         Some(SpaceSizes {
             total_bytes: value(properties::TOTAL_SST_FILES_SIZE)? + blob_bytes,
             live_bytes: value(properties::ESTIMATE_LIVE_DATA_SIZE)?,
+            keys: value(properties::ESTIMATE_NUM_KEYS)?,
             level_bytes: table.lines().skip(2).filter_map(size_bytes).collect(),
             base_level: value(properties::BASE_LEVEL)? as usize,
         })

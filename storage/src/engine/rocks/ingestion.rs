@@ -68,7 +68,7 @@ impl RocksEngine {
         synced_bytes: usize,
     ) -> Result<StagedFile, EngineError> {
         let path = self.path.join(format!("{INGESTED}{}", self.ingested.fetch_add(1, Ordering::Relaxed)));
-        let mut options = space_options(space, &self.settings, &self.cache, self.index_layout());
+        let mut options = space_options(space, &self.settings, &self.cache, (self.index_layout(), &self.table_rules));
         options.set_env(&environment(&self.keys)?);
         let mut writer = SstFileWriter::create(&options);
         self.stop_on(writer.open(&path))?;

@@ -3,6 +3,7 @@
 use rocksdb::statistics::StatsLevel;
 use rocksdb::{BlockBasedOptions, Cache, DBCompressionType, DataBlockIndexType, Env, LogLevel, MergeOperands, Options};
 use starling_encryption::Keys;
+use starling_file_index::rows::TableRules;
 
 use super::RocksSettings;
 use super::index_layout::IndexLayout;
@@ -49,7 +50,9 @@ const INFO_LOG_BYTES_MAX: usize = 1 << 20;
 
 /// Options of the whole database.
 pub(super) fn database_options(settings: &RocksSettings, keys: &Keys) -> Result<Options, EngineError> {
-    let mut options = Options::default();
+    // Otherwise each cursor would stay within one partition of a window. The crate has no setter for this option.
+    let options = Options::default().get_options_from_string("prefix_seek_opt_in_only=true");
+    let mut options = options.map_err(|error| EngineError::Open(error.to_string()))?;
     options.create_if_missing(true);
     options.create_missing_column_families(true);
     options.set_paranoid_checks(true);
@@ -103,7 +106,7 @@ pub(super) fn compacting_space_options(
     space: Space,
     settings: &RocksSettings,
     cache: &Cache,
-    layout: IndexLayout,
+    layout: (IndexLayout, &TableRules),
 ) -> Result<Options, EngineError> {
     let zstandard = |options: &str| format!("bottommost_compression=kZSTD;bottommost_compression_opts={{{options}}}");
     let last_level = match space {
@@ -118,7 +121,12 @@ pub(super) fn compacting_space_options(
 
 /// Options of one space with LZ4 on all levels. They are for reading checkpoints, and for the files of streamed ranges, which must
 /// be written quickly.
-pub(super) fn space_options(space: Space, settings: &RocksSettings, cache: &Cache, layout: IndexLayout) -> Options {
+pub(super) fn space_options(
+    space: Space,
+    settings: &RocksSettings,
+    cache: &Cache,
+    layout: (IndexLayout, &TableRules),
+) -> Options {
     complete(Options::default(), space, settings, cache, layout)
 }
 
@@ -133,7 +141,8 @@ pub(super) fn blob_family_options(
         Options::default().get_options_from_string("blob_compression_type=kZSTD;blob_compression_opts={level=1}");
     let options = options.map_err(|error| EngineError::Open(error.to_string()))?;
     // Like metadata, the family has filters and no merge operator.
-    let mut options = complete(options, Space::Meta, settings, cache, IndexLayout::Partitioned);
+    let mut options =
+        complete(options, Space::Meta, settings, cache, (IndexLayout::Partitioned, &TableRules::default()));
     options.set_write_buffer_size(shape.memtable_bytes(settings.write_buffer_bytes / BLOBS_WRITE_BUFFER_SHARE));
     options.set_target_file_size_base(KEY_FILE_BYTES);
     options.set_max_bytes_for_level_base(4 * KEY_FILE_BYTES);
@@ -151,7 +160,7 @@ fn complete(
     space: Space,
     settings: &RocksSettings,
     cache: &Cache,
-    layout: IndexLayout,
+    (layout, rules): (IndexLayout, &TableRules),
 ) -> Options {
     let mut blocks = BlockBasedOptions::default();
     blocks.set_block_cache(cache);
@@ -171,9 +180,12 @@ fn complete(
         options.set_memtable_prefix_bloom_ratio(MEMTABLE_BLOOM_RATIO);
     }
     options.set_block_based_table_factory(&blocks);
-    starling_file_index::limit_index(&mut options);
+    match space {
+        Space::Rows => super::row_blocks::apply(rules, &mut options),
+        _ => starling_file_index::limit_index(&mut options),
+    }
     options.set_compression_type(DBCompressionType::Lz4);
-    if matches!(space, Space::Rows | Space::Hints) {
+    if space == Space::Hints {
         starling_file_index::skip_incompressible(&mut options);
     }
     options.set_write_buffer_size(memtable_bytes(space, settings));

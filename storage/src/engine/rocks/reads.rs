@@ -63,6 +63,9 @@ impl RocksSnapshot<'_> {
             options.fill_cache(fills_cache);
             options.set_iterate_lower_bound(start);
             options.set_iterate_upper_bound(end);
+            if space == Space::Rows {
+                super::row_blocks::use_filters(&mut options, start, end);
+            }
             options
         };
         let cursor = |iterator| {

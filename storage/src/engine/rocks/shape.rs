@@ -74,15 +74,19 @@ impl Shape {
         if self.is_large && has_small_files { LEVEL_UNITS } else { 0 }
     }
 
+    /// Each compaction of level 0 rewrites the level below it, so both have about the same size.
+    pub(super) fn first_level_bytes(self, space: Space, settings: &RocksSettings) -> u64 {
+        let flushed_bytes = self.memtable_bytes(memtable_bytes(space, settings).max(FILE_BYTES as usize)) as u64;
+        (LEVEL_UNITS + self.extra_flushed_files(space, settings)) * flushed_bytes
+    }
+
     pub(super) fn apply_to_space(self, options: &mut Options, space: Space, settings: &RocksSettings) {
         let (memtable_bytes, flushed_files) =
             (memtable_bytes(space, settings), LEVEL_UNITS + self.extra_flushed_files(space, settings));
         options.set_level_zero_file_num_compaction_trigger(flushed_files as i32);
         options.set_write_buffer_size(self.memtable_bytes(memtable_bytes));
         options.set_target_file_size_base(self.file_bytes());
-        // Each compaction of level 0 rewrites the level below it, so both have about the same size.
-        let flushed_bytes = self.memtable_bytes(memtable_bytes.max(FILE_BYTES as usize)) as u64;
-        options.set_max_bytes_for_level_base(flushed_files * flushed_bytes);
+        options.set_max_bytes_for_level_base(self.first_level_bytes(space, settings));
         options.set_max_compaction_bytes(self.compaction_bytes());
     }
 }

@@ -14,19 +14,21 @@ use super::dropped_columns::strip;
 use super::index::Section;
 use super::postdated::{Postdated, naming_row};
 use super::row_list::{ALL_ROWS, normalize};
+use super::rows::{Purger, RowChange};
+use super::schedule::Schedule;
 use super::touches::{Touch, Touches};
 use super::{PurgeProgress, PurgeRules};
-use crate::canonical::{PurgeTimes, RowTimes, reduce_row, row_is_empty};
+use crate::canonical::RowTimes;
 use crate::engine::{Batch, Durability, Snapshot, Space};
 use crate::format::Stored;
 use crate::header::Header;
 use crate::key;
-use crate::model::{ColumnId, Deletion, Row, Slice};
+use crate::model::{ColumnId, Deletion, Slice};
 use crate::store::outbox::Captures;
 use crate::store::read::PositionedCursor;
 use crate::store::shards::LockedShard;
 use crate::store::{Shared, StoreError};
-use crate::stub::{HashForm, first_stub_s, make_stubs};
+use crate::stub::HashForm;
 use crate::trees::CommitMarks;
 
 /// Maximum number of partitions in a group.
@@ -34,9 +36,6 @@ pub(super) const PARTITIONS_MAX: usize = 256;
 /// A step ends when it has read this many rows, or this many bytes. Writes to a shard wait while a step's changes are applied.
 const STEP_ROWS_MAX: usize = 1_024;
 const STEP_BYTES_MAX: usize = 1 << 20;
-/// Due times are rounded up by at most this fraction of the wait. So a partition has about this many entries in the index, and
-/// data stays longer than necessary by at most this fraction.
-const DUE_STEPS: i64 = 8;
 
 /// Rows that are at most so many rows apart are filed as one slice.
 const GAP_ROWS_MAX: usize = 4;
@@ -70,23 +69,10 @@ struct Job {
     changes: Vec<RowChange>,
 }
 
-/// The sections of the index in which a row or header is filed.
-type Visits = [Option<Section>; 3];
-
-/// A row that is rewritten, deleted or touched.
-struct RowChange {
-    key: Vec<u8>,
-    /// `None` if the row is only touched. `Some(None)` deletes the row.
-    value: Option<Option<Vec<u8>>>,
-    touch: Option<Touch>,
-    freed_bytes: usize,
-    had_dropped_columns: bool,
-    was_postdated: bool,
-}
-
 /// Partitions that are purged together, so that they share the shards' locks.
 pub(super) struct Group {
     rules: PurgeRules,
+    schedule: Option<Schedule>,
     touches: Option<Touches>,
     dropped: Vec<ColumnId>,
     jobs: VecDeque<Job>,
@@ -110,7 +96,11 @@ impl Step {
 
 impl Group {
     /// Has the shards watch these partitions, which must be distinct.
-    pub fn begin(shared: &Shared, (rules, touches): (PurgeRules, Option<Touches>), targets: Vec<Target>) -> Self {
+    pub fn begin(
+        shared: &Shared,
+        (rules, schedule, touches): (PurgeRules, Option<Schedule>, Option<Touches>),
+        targets: Vec<Target>,
+    ) -> Self {
         let job = |Target { prefix, rows }| {
             // No write can reach a partition whose key is malformed, so any shard will do.
             let shard = key::parse_engine_key(&prefix).map_or(0, |parsed| shared.shards.number_of(parsed.token));
@@ -125,7 +115,7 @@ impl Group {
             }
         };
         let dropped = shared.tables.read().dropped_columns(rules.table.id).to_vec();
-        let group = Group { rules, touches, dropped, jobs: targets.into_iter().map(job).collect() };
+        let group = Group { rules, schedule, touches, dropped, jobs: targets.into_iter().map(job).collect() };
         for (shard, jobs) in by_shard(group.jobs.iter()) {
             let mut recent = shared.shards.recent(shard);
             jobs.into_iter().for_each(|(_, job)| recent.watch(&job.prefix));
@@ -148,8 +138,11 @@ impl Group {
     }
 
     fn try_step(&mut self, shared: &Shared, progress: &mut PurgeProgress) -> Result<u64, StoreError> {
+        let taken_along = shared.windows.taking_along(self.rules.table);
         let purger = Purger {
             shared,
+            schedule: self.schedule,
+            taken_along: taken_along.as_ref().map(|is_taken| is_taken as _),
             rules: self.rules,
             touches: self.touches.as_ref(),
             dropped: &self.dropped,
@@ -189,15 +182,6 @@ fn by_shard<'a>(jobs: impl Iterator<Item = &'a Job>) -> BTreeMap<usize, Vec<(usi
     shards
 }
 
-/// Applies the rules to the partitions of a group.
-struct Purger<'a> {
-    shared: &'a Shared,
-    rules: PurgeRules,
-    touches: Option<&'a Touches>,
-    dropped: &'a [ColumnId],
-    makes_stubs: bool,
-}
-
 /// The changes to one shard, which is locked meanwhile.
 struct ShardChanges<'a> {
     locked: LockedShard<'a>,
@@ -208,10 +192,6 @@ struct ShardChanges<'a> {
 }
 
 impl Purger<'_> {
-    fn times(&self) -> PurgeTimes {
-        PurgeTimes { now_s: self.rules.now_s, purge_before_s: self.rules.purge_before_s }
-    }
-
     /// Reads the next rows of a partition, and notes their changes in the job. Returns whether all its rows are read.
     fn read(&self, snapshot: &dyn Snapshot, job: &mut Job, step: &mut Step) -> Result<bool, StoreError> {
         if step.is_full() {
@@ -245,8 +225,7 @@ impl Purger<'_> {
         let last = if slices.len() > OWN_CURSORS_MAX { slices.back() } else { slices.front() };
         let Some((first, end)) = slices.front().zip(last.map(|last| last.end.clone())) else { return Ok(true) };
         let key_of = |clustering: &[u8]| [prefix, clustering].concat();
-        let mut rows =
-            PositionedCursor::new(snapshot.cursor_uncached(Space::Rows, &key_of(&first.start), &key_of(&end))?)?;
+        let mut rows = PositionedCursor::uncached(snapshot, Space::Rows, &key_of(&first.start), &key_of(&end))?;
         step.rows_read += if later.is_empty() { 1 } else { GAP_ROWS_MAX };
         while rows.valid
             && let Some(slice) = slices.front_mut()
@@ -306,62 +285,6 @@ impl Purger<'_> {
         Ok(())
     }
 
-    /// The change to a stored row, if any, and when to visit the row again.
-    fn purge_row(
-        &self,
-        key: &[u8],
-        value: &[u8],
-        covering: Option<Deletion>,
-    ) -> Result<(Option<RowChange>, Visits), StoreError> {
-        let (mut row, _) = Row::from_stored(&Bytes::copy_from_slice(value))?;
-        let before = row.clone();
-        let had_dropped_columns = strip(&mut row, self.dropped);
-        reduce_row(&mut row, covering, &self.times());
-        let stub_from_s = self.make_stubs(&mut row);
-        let is_empty = row_is_empty(&row);
-        let is_changed = is_empty || row != before;
-        let touch = self.touches.and_then(|touches| touches.of_row(&before, covering, self.dropped));
-        let change = (is_changed || touch.is_some()).then(|| {
-            let kept = (!is_empty).then(|| row.to_stored(0));
-            let freed_bytes =
-                kept.as_ref().map_or(key.len() + value.len(), |kept| value.len().saturating_sub(kept.len()));
-            RowChange {
-                key: key.to_vec(),
-                value: is_changed.then_some(kept),
-                touch,
-                freed_bytes,
-                had_dropped_columns,
-                was_postdated: Postdated(self.rules.purge_before_s).is_in_row(&before),
-            }
-        });
-        Ok((change, self.visits(RowTimes::of(&row).purge_from_s, stub_from_s, Some(&row))))
-    }
-
-    /// Makes the stubs that are due. Returns when the row's next stub can be made.
-    fn make_stubs(&self, row: &mut Row) -> Option<i64> {
-        self.makes_stubs.then(|| make_stubs(row, self.rules.stub_before_s))?;
-        first_stub_s(row)
-    }
-
-    /// The next visits to data that is purgeable from `purge_from_s` on, and can get a stub from `stub_from_s` on. `row` has
-    /// the values that may need a touch.
-    fn visits(&self, purge_from_s: i64, stub_from_s: Option<i64>, row: Option<&Row>) -> Visits {
-        // The visit that makes a stub files that stub for purging.
-        let needs_own_visit = purge_from_s < stub_from_s.unwrap_or(i64::MAX);
-        [
-            needs_own_visit.then(|| Section::Due(self.due_s(purge_from_s, self.rules.gc_grace_s))),
-            stub_from_s.map(|from_s| Section::Expired(self.due_s(from_s, 0))),
-            self.touches.zip(row).and_then(|(touches, row)| touches.next_visit(row)),
-        ]
-    }
-
-    /// Rounds a time up, the further the longer it takes until that time is `grace_s` in the past.
-    fn due_s(&self, from_s: i64, grace_s: u32) -> i64 {
-        let wait_s = from_s.saturating_sub(self.rules.now_s).max(0).saturating_add(grace_s.into());
-        let step_s = 1 << (wait_s / DUE_STEPS).max(1).ilog2();
-        (from_s.div_euclid(step_s) + 1).saturating_mul(step_s)
-    }
-
     /// Writes the changes of some jobs of one shard. The flag says whether all rows of the job are read.
     fn write(
         &self,
@@ -414,6 +337,14 @@ impl Purger<'_> {
         step: &mut Step,
         progress: &mut PurgeProgress,
     ) -> Result<(), StoreError> {
+        // A row that was written meanwhile may lose other cells than its change says.
+        let counted =
+            job.changes.iter().filter(|change| change.had_settled_cells || was_written && self.schedule.is_some());
+        changes.marks.touch_purged_rows(
+            self.rules.table,
+            &Vec::from_iter(counted.map(|change| &change.key[..])),
+            &mut changes.batch,
+        );
         let mut apply = |change: &RowChange| {
             if let Some(value) = &change.value {
                 (progress.keys, step.freed_bytes) = (progress.keys + 1, step.freed_bytes + change.freed_bytes);
@@ -477,7 +408,7 @@ impl Purger<'_> {
         progress.postponed += usize::from(is_postponed);
         let mut visits = self.visits(purge_from_s, stub_from_s, header.static_row.as_ref());
         if is_postponed {
-            visits = [Some(self.rules.retry_section()), None, visits[2]];
+            visits = [Some(self.rules.retry_section()), None, None, visits[3]];
         }
         for section in visits.into_iter().flatten() {
             section.add_rows(&mut step.later, self.rules.table, &job.prefix, Vec::new());

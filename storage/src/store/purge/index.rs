@@ -14,8 +14,10 @@ use super::row_list;
 use super::row_list::ALL_ROWS;
 use crate::canonical::row_is_empty;
 use crate::engine::{Batch, Space};
+use crate::expiry::Lifetime;
 use crate::format::FormatError;
 use crate::model::{CellContent, Partition, Row, Slice, TableId, TableRef};
+use crate::store::{Shared, Tables};
 use crate::trees::{Interval, TABLE_LENGTH};
 
 /// First byte of the index's keys in [`Space::Trees`].
@@ -40,6 +42,8 @@ pub(super) enum Section {
     Touch(i64),
     /// A single record, which says up to when the expired values of a captured table have their touches.
     LastTouch,
+    /// The entries for [settled](crate::expiry) cells that expire before this time, in seconds since 1970.
+    Settled(i64),
 }
 
 impl Section {
@@ -52,6 +56,7 @@ impl Section {
             Section::Expired(due_s) => (4, due_s),
             Section::Touch(due_s) => (5, due_s),
             Section::LastTouch => (6, i64::MIN),
+            Section::Settled(due_s) => (7, due_s),
         };
         let mut key = Vec::with_capacity(HEAD_LENGTH + position.len());
         key.push(KIND);
@@ -157,21 +162,40 @@ impl Inboxes {
 
     /// Adds an entry to the batch if the write has a tombstone or a TTL. The caller must hold the partition's shard lock
     /// until the batch is written.
-    pub(crate) fn note_write(&self, batch: &mut Batch, table: TableRef, prefix: &[u8], partition: &Partition) {
-        let mut rows = partition.rows.iter().filter(|(_, row)| needs_purge(row)).map(|(clustering, _)| clustering);
+    pub(crate) fn note_write(
+        &self,
+        batch: &mut Batch,
+        (shared, tables): (&Shared, &Tables),
+        table: TableRef,
+        prefix: &[u8],
+        partition: &Partition,
+    ) {
+        let mut rows = partition.rows.iter().filter(|(_, row)| needs_purge(row));
         let first = rows.next();
         let has_deletions = partition.deletion.is_some() || !partition.range_tombstones.is_empty();
-        if first.is_none() && !has_deletions && !partition.static_row.as_ref().is_some_and(needs_purge) {
+        let has_header = has_deletions || partition.static_row.as_ref().is_some_and(needs_purge);
+        if first.is_none() && !has_header {
             return;
         }
         if self.transient.read().contains(&table.id) {
             return;
         }
-        let rows = first.into_iter().chain(rows).cloned().map(Slice::of_row);
+        // The first visit to a row of a captured table files its expiry for the change stream.
+        let is_captured = tables.outboxes.contains_key(&table.id);
+        let taken_along = shared.windows.taking_along(table).filter(|_| !is_captured);
+        let rows = first.into_iter().chain(rows).filter(|(clustering, row)| {
+            taken_along.as_ref().is_none_or(|is_taken| !is_taken(clustering, &Lifetime::of(row)))
+        });
+        let rows = rows.map(|(clustering, _)| Slice::of_row(clustering.clone()));
         let ranges =
             partition.range_tombstones.iter().map(|range| Slice { start: range.start.clone(), end: range.end.clone() });
         let slices = if partition.deletion.is_some() { vec![ALL_ROWS] } else { rows.chain(ranges).collect() };
-        Section::Inbox(self.uses_second(table)).add_rows(batch, table, prefix, slices);
+        if has_header || !slices.is_empty() {
+            // The rows of a wide partition need their first visit, which joins them to a few slices.
+            let only_row = first.filter(|(clustering, _)| clustering.is_empty() && !has_header && !is_captured);
+            let section = only_row.and_then(|(_, row)| shared.settling.of(table)?.section_for_write(row));
+            section.unwrap_or_else(|| Section::Inbox(self.uses_second(table))).add_rows(batch, table, prefix, slices);
+        }
     }
 
     /// Adds an entry for an interval that receives data of unknown content. The caller must hold all shard locks until the

@@ -3,11 +3,13 @@
 //!
 //! - [`index`] records where there is something to purge, and when. [`row_list`] encodes its rows.
 //! - [`pass`] works through a table's due entries of that index.
-//! - [`group`] purges partitions while they are being written.
+//! - [`group`] purges partitions while they are being written. [`rows`] has the rules for one row.
 //! - [`postdated`] finds the purged data whose rows repair has to compare.
 //! - [`scan`] lists the partitions of an interval that the index knows nothing about yet.
 //! - [`touches`] tells a change stream about the rows that have vanished.
 //! - [`transient`] scans the tables whose writes the index leaves out.
+//! - [`schedule`] knows when a row needs its next visit.
+//! - [`windows`] drops whole time windows.
 
 pub(super) mod dropped_columns;
 mod group;
@@ -15,18 +17,23 @@ pub(crate) mod index;
 mod pass;
 mod postdated;
 pub(crate) mod row_list;
+mod rows;
 mod scan;
+mod schedule;
 mod touches;
 mod transient;
+mod windows;
 
 use std::sync::Arc;
 
 use starling_ring::Token;
 
 pub use pass::{PurgePass, PurgeRules};
+pub(crate) use schedule::Settling;
 
-use super::{Shared, StoreError};
+use super::{Reclaimer, Shared, StoreError};
 use crate::canonical::PurgeTimes;
+use crate::expiry::Settled;
 use crate::key;
 use crate::model::{Position, TableRef};
 use group::{Group, PARTITIONS_MAX, Target};
@@ -69,12 +76,13 @@ pub struct PurgeProgress {
 /// Purges the tables of a store.
 pub struct Purger {
     shared: Arc<Shared>,
+    reclaimer: Arc<Reclaimer>,
     inboxes: Inboxes,
 }
 
 impl Purger {
-    pub(super) fn new(shared: Arc<Shared>) -> Self {
-        Purger { shared, inboxes: Inboxes::default() }
+    pub(super) fn new(shared: Arc<Shared>, reclaimer: Arc<Reclaimer>) -> Self {
+        Purger { shared, reclaimer, inboxes: Inboxes::default() }
     }
 
     /// Forgets a purge horizon that a wrong clock has moved into the future. It would hide new tombstones from repair. The
@@ -84,7 +92,14 @@ impl Purger {
     /// If the disk fails.
     pub fn forget_horizon(&self, table: TableRef) -> Result<(), StoreError> {
         self.inboxes.set_scanned(table, i64::MIN);
+        self.shared.settling.forget_horizon(table);
         self.shared.trees().forget_purge_horizon(table)
+    }
+
+    /// The expired cells that the latest pass over a table may purge before the purge horizon has passed their expiry.
+    #[doc(hidden)]
+    pub fn settled(&self, table: TableRef) -> Option<Settled> {
+        self.shared.settling.of(table).map(|schedule| schedule.settled)
     }
 
     /// The part of the purge index in which writes are recorded.
@@ -119,8 +134,11 @@ impl Purger {
                 let parsed = key::parse_engine_key(last)?;
                 progress.resume = Some(Position { token: parsed.token, key: parsed.key, clustering: None });
             }
-            let mut group =
-                Group::begin(&self.shared, (rules, touches.clone()), prefixes.into_iter().map(Target::whole).collect());
+            let mut group = Group::begin(
+                &self.shared,
+                (rules, None, touches.clone()),
+                prefixes.into_iter().map(Target::whole).collect(),
+            );
             while !group.is_done() {
                 group.step(&self.shared, &mut progress)?;
             }

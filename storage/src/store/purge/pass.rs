@@ -11,8 +11,10 @@ use starling_ring::Token;
 use super::group::{Group, PARTITIONS_MAX, Target};
 use super::index::{Entry, Section};
 use super::row_list::LIST_BYTES_MAX;
+use super::schedule::Schedule;
 use super::touches::Touches;
 use super::transient::TransientScan;
+use super::windows::WindowWork;
 use super::{PurgeProgress, scan};
 use crate::engine::{Batch, Durability, Space};
 use crate::key;
@@ -56,6 +58,8 @@ enum Stage {
     /// The inbox that writes used until the pass switched them to the other one.
     Inbox,
     Touch,
+    /// It begins with the time windows.
+    Settled,
     Due,
     Expired,
     Done,
@@ -73,6 +77,8 @@ struct Work {
 /// A pass in flight. Call [`Purger::purge_some`] until it is done or fails.
 pub struct PurgePass {
     rules: PurgeRules,
+    schedule: Option<Schedule>,
+    windows: Option<WindowWork>,
     /// `None` unless the table is captured.
     touches: Option<Touches>,
     /// Whether the pass has visited any partition.
@@ -138,7 +144,14 @@ impl PurgePass {
                 let until_s = self.touches.as_ref().map_or(self.rules.now_s, |touches| touches.until_s);
                 self.enter(Stage::Touch, Section::Touch(i64::MIN), Section::Touch(until_s));
             }
-            Stage::Touch => self.enter(Stage::Due, Section::Due(i64::MIN), Section::Due(self.rules.purge_before_s)),
+            Stage::Touch => {
+                let settled = self.schedule.map(|schedule| schedule.settled);
+                self.windows = settled
+                    .map_or(Ok(None), |settled| WindowWork::begin(purger, self.table(), settled, self.rules.now_s))?;
+                let until_s = settled.map_or(self.rules.stub_before_s, |settled| settled.expired_before_s);
+                self.enter(Stage::Settled, Section::Settled(i64::MIN), Section::Settled(until_s));
+            }
+            Stage::Settled => self.enter(Stage::Due, Section::Due(i64::MIN), Section::Due(self.rules.purge_before_s)),
             Stage::Due => {
                 self.enter(Stage::Expired, Section::Expired(i64::MIN), Section::Expired(self.rules.stub_before_s));
             }
@@ -170,6 +183,9 @@ impl PurgePass {
             return Ok(());
         }
         while self.group.is_none() && !self.is_done() {
+            if let Some(windows) = self.windows.as_mut().filter(|windows| !windows.is_done()) {
+                return windows.step(purger, progress);
+            }
             match self.next_targets(purger, progress)? {
                 Some(Work { targets, when_done, is_unindexed }) => {
                     let touches = match &self.touches {
@@ -177,7 +193,8 @@ impl PurgePass {
                         touches => touches.clone(),
                     };
                     self.has_visited = true;
-                    self.group = Some((Group::begin(&purger.shared, (self.rules, touches), targets), when_done));
+                    self.group =
+                        Some((Group::begin(&purger.shared, (self.rules, self.schedule, touches), targets), when_done));
                 }
                 None => self.next_stage(purger)?,
             }
@@ -259,6 +276,12 @@ impl Purger {
     /// # Errors
     /// If the table is gone, or the disk fails.
     pub fn begin_purge(&self, rules: PurgeRules) -> Result<PurgePass, StoreError> {
+        self.begin_purge_at(rules, rules.stub_before_s)
+    }
+
+    /// Like [`Purger::begin_purge`], with a later time that has certainly passed, in seconds since 1970.
+    #[doc(hidden)]
+    pub fn begin_purge_at(&self, rules: PurgeRules, passed_s: i64) -> Result<PurgePass, StoreError> {
         self.shared.check_table(rules.table)?;
         // Raise the horizon first, so that the Merkle trees do not count the data that is about to be purged.
         self.shared.trees().raise_purge_horizon(rules.table, rules.purge_before_s)?;
@@ -267,8 +290,12 @@ impl Purger {
         let uncompacted_sweep = self.queue_sweep_if_needed(rules)?;
         let (next_key, end_key) = (Vec::new(), Vec::new());
         let scan = self.inboxes.needs_scan(rules.table, rules.purge_before_s).then(|| TransientScan::new(rules));
+        // A change stream learns of an expiry before the cell goes.
+        let passed_s = touches.as_ref().map_or(passed_s, |touches| passed_s.min(touches.until_s));
         let mut pass = PurgePass {
             rules,
+            schedule: self.shared.settling.begin_pass(&rules, passed_s),
+            windows: None,
             touches,
             has_visited: false,
             stage: Stage::Done,

@@ -1,12 +1,12 @@
 //! Deletes the data of dropped tables, and of token ranges that this node no longer replicates.
 
-use bytes::Bytes;
 use starling_ring::Token;
 
 use crate::engine::{Batch, Durability, Space};
 use crate::key;
 use crate::model::{TableId, TableRef};
 use crate::trees::{self, Interval, mark_changed};
+use crate::windows::{Window, is_window};
 
 use super::queue::{Kind, Request};
 use super::{Reclaimer, StoreError};
@@ -23,8 +23,32 @@ impl Reclaimer {
         let mut guards = self.shared.shards.lock_all();
         guards.iter_mut().for_each(LockedShard::touch_all);
         let last = TableRef { id, incarnation: keep.map_or(u32::MAX, |keep| keep.saturating_sub(1)) };
+        for table in self.shared.windows.tables().into_iter().filter(|table| table.id == id && *table <= last) {
+            self.shared
+                .windows
+                .of(table)
+                .iter()
+                .try_for_each(|window| self.delete_window(table, window, Batch::new()))?;
+            self.shared.windows.forget(table)?;
+        }
         let batch = Self::table_deletion(&start, &end);
         self.write_and_reclaim(batch, &[Request::whole(Kind::Dropped, last)], Durability::NoSync)
+    }
+
+    /// Deletes a closed window that has nothing but expired rows.
+    pub(in crate::store) fn drop_window(&self, table: TableRef, window: &Window) -> Result<(), StoreError> {
+        let (_guards, mut batch) = (self.shared.shards.lock_all(), Batch::new());
+        let mut marks = self.shared.trees.commit_marks();
+        marks.touch_purged_interval(table, &Interval::ALL, &mut batch);
+        marks.finish(&mut batch);
+        self.delete_window(table, window, batch)?;
+        Ok(self.shared.windows.remove(table, window.number)?)
+    }
+
+    fn delete_window(&self, table: TableRef, window: &Window, mut batch: Batch) -> Result<(), StoreError> {
+        let request = Request::whole(Kind::Cleared, TableRef { incarnation: window.number, ..table });
+        batch.append(self.range_deletion(&[(request.table, request.start, request.end)]));
+        self.write_and_reclaim(batch, &[request], Durability::NoSync)
     }
 
     /// The batch that deletes the rows, headers and Merkle trees of the tables in the engine keys `start..end`.
@@ -57,6 +81,10 @@ impl Reclaimer {
             false => ranges.iter().map(|(table, ..)| *table).collect(),
         };
         cleared.dedup();
+        let in_parts = |request: Request| {
+            self.shared.windows.parts_of(request.table).map(move |table| Request { table, ..request })
+        };
+        let requests = Vec::from_iter(requests.into_iter().flat_map(in_parts));
         let mut guards = self.shared.shards.lock_all();
         guards.iter_mut().for_each(LockedShard::touch_all);
         self.write_and_reclaim(self.range_deletion(ranges), &requests, Durability::Sync)?;
@@ -69,10 +97,11 @@ impl Reclaimer {
         let mut batch = Batch::new();
         for (table, start, end) in ranges {
             let (first, last) = key::token_range(*table, *start, *end);
-            for space in [Space::Rows, Space::Headers] {
-                batch.delete_range(space, Bytes::from(first.clone()), Bytes::from(last.clone()));
+            batch.delete_range(Space::Rows, first.clone(), last.clone());
+            if !is_window(*table) {
+                batch.delete_range(Space::Headers, first, last);
+                mark_changed(&mut batch, &self.shared.trees, *table, &Interval::of_tokens(*start, *end));
             }
-            mark_changed(&mut batch, &self.shared.trees, *table, &Interval::of_tokens(*start, *end));
         }
         batch
     }

@@ -64,7 +64,8 @@ impl Reclaimer {
     /// # Errors
     /// If the disk fails.
     pub fn reclaim_space(&self, table: TableRef, start: Token, end: Token) -> Result<(), StoreError> {
-        self.write_and_reclaim(Batch::new(), &[Request { kind: Kind::Mixed, table, start, end }], Durability::NoSync)
+        let parts = self.shared.windows.parts_of(table).map(|table| Request { kind: Kind::Mixed, table, start, end });
+        self.write_and_reclaim(Batch::new(), &Vec::from_iter(parts), Durability::NoSync)
     }
 
     /// Like [`Reclaimer::reclaim_space`] for a whole table, but empties only the blob files with much garbage.
@@ -73,6 +74,10 @@ impl Reclaimer {
         if !self.shared.engine.has_files() {
             return Ok(());
         }
+        self.shared.windows.parts_of(table).try_for_each(|part| self.queue_routine(part))
+    }
+
+    fn queue_routine(&self, table: TableRef) -> Result<(), StoreError> {
         let (request, mut queue) = (Request::whole(Kind::Mixed, table), self.queue.lock());
         let is_routine = queue.requests.get(&request).is_none_or(|progress| progress.is_routine);
         queue.add(self.garbage_bytes(), &[request], Batch::new(), |mut batch| {
@@ -105,7 +110,9 @@ impl Reclaimer {
 
     /// Estimated size of a table in files, deleted data included, in bytes.
     pub fn table_file_bytes(&self, table: TableRef) -> u64 {
-        self.file_bytes_of(&Request::whole(Kind::Mixed, table)) + self.shared.large_value_bytes(table)
+        let bytes_of =
+            |part| self.file_bytes_of(&Request::whole(Kind::Mixed, part)) + self.shared.large_value_bytes(part);
+        self.shared.windows.parts_of(table).map(bytes_of).sum()
     }
 
     /// The state of the queue.

@@ -48,7 +48,11 @@ impl Journal<'_> {
         let written_bytes = self.state().written_bytes.load(Ordering::Relaxed);
         // The earlier writes may not be in files yet.
         let unflushed_bytes = self.state().progress.lock().refreshed_bytes.min(UNFLUSHED_BYTES_MAX);
-        if written_bytes > unflushed_bytes && written_bytes >= self.file_bytes() {
+        // Each dropped window makes all leaves stale again.
+        if written_bytes > unflushed_bytes
+            && self.shared.windows.of(self.table).is_empty()
+            && written_bytes >= self.file_bytes()
+        {
             2 * written_bytes as usize
         } else {
             0

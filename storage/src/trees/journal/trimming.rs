@@ -28,8 +28,11 @@ impl Journal<'_> {
 
     /// The size of the table's rows in files, in bytes.
     pub fn file_bytes(&self) -> u64 {
-        let (start, end) = Interval::ALL.engine_keys(self.table);
-        self.shared.engine.range_bytes(Space::Rows, &start, &end) + self.shared.large_value_bytes(self.table)
+        let bytes_of = |part| {
+            let (start, end) = Interval::ALL.engine_keys(part);
+            self.shared.engine.range_bytes(Space::Rows, &start, &end) + self.shared.large_value_bytes(part)
+        };
+        self.shared.windows.parts_of(self.table).map(bytes_of).sum()
     }
 
     /// Whether a journal of this size is above the table's limit.

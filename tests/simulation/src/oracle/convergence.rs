@@ -1,6 +1,7 @@
 //! In the end all replicas of a range hold the same data on disk, tombstones and expired cells included, except for what may be
 //! purged.
 
+use starling_storage::expiry::Settled;
 use starling_storage::model::{Partition, TableRef};
 use starling_storage::trees::Interval;
 
@@ -19,11 +20,17 @@ pub fn problem(machines: &[Machine]) -> Option<String> {
         let watermarks_s =
             machines.iter().filter_map(|machine| Some(machine.life.as_ref()?.node.table_watermark_s(table.table.id)));
         let stub_before_s = watermarks_s.max()?.cast_signed();
+        let purges =
+            || machines.iter().filter_map(|machine| machine.life.as_ref()?.store.purger().settled(table.table));
+        let settled = Settled {
+            written_before_s: purge_horizon_s,
+            expired_before_s: purges().map(|settled| settled.expired_before_s).max().unwrap_or(i64::MIN),
+        };
         let ranges = view.placement(&table.keyspace)?.scan_ranges();
         ranges.into_iter().find_map(|(start, end, replicas)| {
             let replicas = replicas.iter().filter_map(|index| machine_of(*index)).filter(|n| !machines[*n].is_wiped);
             let held = |number: usize| {
-                held(&machines[number], table.table, &Interval::of_tokens(start, end), (purge_horizon_s, stub_before_s))
+                held(&machines[number], table.table, &Interval::of_tokens(start, end), (settled, stub_before_s))
             };
             let mut held = replicas.map(|number| (number, held(number)));
             let (first, of_first) = held.next()?;
@@ -48,13 +55,15 @@ fn held(
     machine: &Machine,
     table: TableRef,
     range: &Interval,
-    (purge_horizon_s, stub_before_s): (i64, i64),
+    (settled, stub_before_s): (Settled, i64),
 ) -> Option<Vec<Partition>> {
     let store = &machine.life.as_ref()?.store;
     let mut held = Vec::new();
-    let visited = store.trees().visit_items(table, range, purge_horizon_s, |mut item| {
-        item.make_stubs(stub_before_s);
-        held.extend(item.into_fragment());
+    let visited = store.trees().visit_items(table, range, settled.written_before_s, |mut item| {
+        if item.outlives(settled) {
+            item.make_stubs(stub_before_s);
+            held.extend(item.into_fragment());
+        }
         true
     });
     visited.ok().map(|()| held)

@@ -8,6 +8,7 @@ mod inbox;
 mod names;
 mod orders;
 mod presets;
+mod readings;
 mod replication;
 mod restore;
 mod user_types;
@@ -55,6 +56,8 @@ pub(crate) const VIEWS: Draw = views::Views::drawn;
 
 /// The workload with rows that move within views. The searches for planted bugs leave it out.
 pub(crate) const INBOX: Draw = inbox::Inbox::drawn;
+/// The workload with time windows. The searches for planted bugs leave it out.
+pub(crate) const READINGS: Draw = readings::Readings::drawn;
 
 /// Clients that use some tables, and the oracle that checks their responses. It reports problems with `World::violation`.
 pub(crate) trait Workload {

@@ -17,6 +17,8 @@ use crate::shared::context::Context;
 pub(crate) const PURGE_INDEX_SINCE: u8 = 6;
 /// The first format version whose nodes can open a store with blob files.
 const BLOB_FILES_SINCE: u8 = 8;
+/// The first format version with blocks that are stored by column, time windows, and the early purge of settled cells.
+const STORAGE_OPTIONS_SINCE: u8 = 8;
 
 /// Gives the store the tables of a new cluster state. Call it before any request uses that state.
 pub(super) fn configure_store(context: &Context, cluster: &ClusterState) {
@@ -27,6 +29,10 @@ pub(super) fn configure_store(context: &Context, cluster: &ClusterState) {
         .indexer()
         .set_indexes(indexes_of(cluster).map(|(table, index)| (table.table, index.definition(table))).collect());
     configure_capture(context, metadata);
+    if metadata.format_version.number() >= STORAGE_OPTIONS_SINCE {
+        store
+            .set_storage_options(cluster.stored_tables().map(|table| (table.table, table.storage_options())).collect());
+    }
     let tables: Vec<TableRef> = cluster.stored_tables().map(|table| table.table).collect();
     store.set_tables(&tables, metadata.schema.next_table_id);
     // The store now refuses the writes to dropped tables, so their capture can end.

@@ -234,6 +234,13 @@ impl NodeClock {
         is_trusted.then(|| self.now_us())
     }
 
+    /// This node's time in microseconds since 1970, if the clocks of most members have confirmed it.
+    pub(crate) fn majority_now_us(&self) -> Option<i64> {
+        let comparison = self.comparison.lock();
+        (comparison.time.support == Support::Majority && self.reason_to_refuse(&comparison).is_none())
+            .then(|| self.now_us())
+    }
+
     /// The earliest clock of the live members in microseconds since 1970, if no two of their clocks agree.
     pub(crate) fn earliest_disputed_us(&self) -> Option<i64> {
         let comparison = self.comparison.lock();

@@ -7,7 +7,8 @@ use std::sync::atomic::{AtomicI64, Ordering};
 
 use starling_planted::{Bug, is_planted};
 use starling_storage::engine::Durability;
-use starling_storage::model::{CellContent, Deletion, Partition};
+use starling_storage::expiry::date_no_earlier_than;
+use starling_storage::model::Partition;
 use starling_storage::store::{Store, StoreError};
 
 use super::{RepairWatermark, STORE_INTERVAL_S};
@@ -50,7 +51,7 @@ impl RepairWatermark {
         }
     }
 
-    /// Dates a write's deletions late enough for all purge horizons. That changes nothing unless the clocks have gone back by about
+    /// Dates a write's deletions and expiring cells late enough for all purge horizons. That changes nothing unless the clocks have gone back by about
     /// `gc_grace_seconds` or more.
     #[inline]
     pub fn date_deletions(&self, partition: &mut Partition, gc_grace_s: u32) {
@@ -59,23 +60,6 @@ impl RepairWatermark {
         }
         // Another node's watermark may be a little later than this node's.
         let least_s = self.peak.at_s.load(Ordering::Relaxed).saturating_add(self.margin_s - i64::from(gc_grace_s));
-        let raise =
-            |deletion: &mut Deletion| deletion.local_deletion_time_s = deletion.local_deletion_time_s.max(least_s);
-        partition
-            .deletion
-            .iter_mut()
-            .chain(partition.range_tombstones.iter_mut().map(|range| &mut range.deletion))
-            .for_each(raise);
-        for row in partition.rows.iter_mut().map(|(_, row)| row).chain(&mut partition.static_row) {
-            row.deletion.iter_mut().for_each(raise);
-            for column in &mut row.columns {
-                column.deletion.iter_mut().for_each(raise);
-                for cell in &mut column.cells {
-                    if let CellContent::Tombstone { local_deletion_time_s, .. } = &mut cell.content {
-                        *local_deletion_time_s = least_s.max(*local_deletion_time_s);
-                    }
-                }
-            }
-        }
+        date_no_earlier_than(partition, least_s);
     }
 }

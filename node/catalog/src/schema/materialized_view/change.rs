@@ -146,7 +146,7 @@ fn with_properties(
             "Cannot set default_time_to_live for a materialized view. Its rows expire with those of its base table",
         ));
     }
-    warnings.extend(table_options::warnings(given, &options));
+    warnings.extend(table_options::warnings(given, &options, false));
     let ignored = [stream::OPTION, CLIENT_TIMESTAMPS]
         .into_iter()
         .filter(|name| given.contains_key(*name) && options.texts.contains_key(*name));

@@ -56,6 +56,7 @@ impl Cleanup {
         let snapshots = self.node.epoch_log.drop_old_snapshots().context("dropped snapshots cannot be deleted");
         // The store learns the tables of a cluster state before that cluster state is published.
         self.store.drop_gone_tables().context("the data of dropped tables cannot be deleted")?;
+        self.store.follow_block_options().context("tables with new storage options cannot be queued for compaction")?;
         self.known = cluster.metadata.position;
         snapshots
     }

@@ -179,7 +179,11 @@ fn pass_interval(table: &Table, longest: Duration) -> Duration {
         return CAPTURED_INTERVAL;
     }
     let ttl_s = Some(table.options.default_ttl_s).filter(|ttl_s| *ttl_s > 0).unwrap_or(u32::MAX);
-    Duration::from_secs((table.tombstone_grace_s() / 2).min(ttl_s / 4).into()).max(INTERVAL_MIN).min(longest)
+    // A pass that only looks for due windows reads nothing.
+    let for_windows_s = table.storage_options().window_s.map_or(u32::MAX, |window_s| window_s.min(ttl_s / 8) / 4);
+    Duration::from_secs((table.tombstone_grace_s() / 2).min(ttl_s / 4).min(for_windows_s).into())
+        .max(INTERVAL_MIN)
+        .min(longest)
 }
 
 fn failure(table: &str, error: StoreError) -> Result<()> {

@@ -24,14 +24,34 @@ pub(super) fn write(page: &mut Page<'_>, reports: &Reports) -> fmt::Result {
         ("table_rows", "Live rows of a table on this node, as last measured."),
         ("table_tombstones", "Tombstones of a table on this node, as last measured."),
         ("table_largest_partition_bytes", "Size of a table's largest partition on this node, as last measured."),
+        ("table_data_bytes", "Size of a table's keys and values on this node before compression, as last measured."),
+        (
+            "table_expired_bytes",
+            "The part of a table's keys and values on this node that has expired, as last measured.",
+        ),
     ];
     for (place, (name, help)) in gauges.into_iter().enumerate() {
         let values = tables.iter().map(|(labels, found, _)| {
             let largest = found.largest.first().map_or(0, |largest| largest.amount.bytes);
-            (labels.clone(), [found.disk_bytes, found.total.rows, found.total.tombstones, largest][place])
+            (
+                labels.clone(),
+                [
+                    found.disk_bytes,
+                    found.total.rows,
+                    found.total.tombstones,
+                    largest,
+                    found.total.bytes,
+                    found.total.expired_bytes,
+                ][place],
+            )
         });
         page.gauges(name, help, values)?;
     }
+    let windows = cluster
+        .iter()
+        .flat_map(|cluster| cluster.tables_and_views())
+        .map(|table| (labels(table), reports.world.store.window_count(table.table).0 as u64));
+    page.gauges("table_windows", "Time windows of a table on this node.", windows)?;
     let by_operation = tables.iter().flat_map(|([keyspace, table], _, counters)| {
         [("read", &counters.reads), ("write", &counters.writes)].map(|(operation, durations)| {
             ([keyspace.clone(), table.clone(), ("operation", operation.to_owned())], durations.values())

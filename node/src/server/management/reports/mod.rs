@@ -9,6 +9,7 @@ mod history;
 mod materialized_views;
 mod queues;
 mod requests;
+mod storage;
 mod streams;
 mod survey;
 mod tables;
@@ -69,6 +70,7 @@ impl Reports {
         };
         Some(match name {
             "table_stats" => with_cluster_state(&|cluster| tables::table_stats(self, cluster)),
+            "table_storage" => with_cluster_state(&|cluster| storage::rows(self, cluster)),
             "disk_usage" => with_cluster_state(&|cluster| tables::disk_usage(self, cluster)),
             "large_partitions" => with_cluster_state(&|cluster| tables::large_partitions(self, cluster)),
             "size_estimates" => with_cluster_state(&|cluster| estimates::size_estimates(&self.survey, cluster)),

@@ -10,8 +10,9 @@ use starling_assembly::background::Step;
 use starling_assembly::{ClusterState, Node};
 use starling_catalog::schema::Table;
 use starling_ring::Token;
+use starling_storage::expiry::expiring;
 use starling_storage::live::{is_live, live_static_row};
-use starling_storage::model::{CellContent, Partition, ReadCommand, ReadTarget, Row, TableRef};
+use starling_storage::model::{CellContent, Expiry, Partition, ReadCommand, ReadTarget, Row, TableRef};
 use starling_storage::store::{Store, StoreError};
 use starling_storage::walk::TableWalk;
 
@@ -71,6 +72,12 @@ pub struct Amount {
     pub tombstones: u64,
     /// Cells of live rows that were deleted or set to null.
     pub deleted_cells: u64,
+    /// The part of `bytes` that has expired.
+    pub expired_bytes: u64,
+    /// The first expiry of that part, in seconds since 1970.
+    pub expired_since_s: Option<i64>,
+    /// The first write of that part, likewise.
+    pub expired_written_s: Option<i64>,
 }
 
 #[derive(Clone, Debug)]
@@ -226,13 +233,15 @@ impl Survey {
         let scaled = |count: u64| read.map_or(count, |read| (count as f64 * share(Token::MAX) / read) as u64);
         let mut total = pass.total;
         pass.open.iter().for_each(|open| total.add(open.amount));
-        let Amount { bytes, partitions, rows, tombstones, deleted_cells } = total;
+        let Amount { bytes, partitions, rows, tombstones, deleted_cells, expired_bytes, .. } = total;
         known.total = Amount {
             bytes: scaled(bytes),
             partitions: scaled(partitions),
             rows: scaled(rows),
             tombstones: scaled(tombstones),
             deleted_cells: scaled(deleted_cells),
+            expired_bytes: scaled(expired_bytes),
+            ..total
         };
         known.largest = pass.largest.clone();
         pass.open.iter().for_each(|open| rank(&mut known.largest, open));
@@ -303,12 +312,17 @@ impl Amount {
             let deleted_cells = amount.add_cells(row);
             amount.bytes += clustering.len() as u64;
             let is_alive = is_live(row, now_s);
+            amount.add_expired(row, if is_alive { 0 } else { clustering.len() }, now_s);
             amount.rows += u64::from(is_alive);
             amount.tombstones += u64::from(!is_alive);
             amount.deleted_cells += if is_alive { deleted_cells } else { 0 };
         }
         amount.deleted_cells += partition.static_row.as_ref().map_or(0, |row| amount.add_cells(row));
+        partition.static_row.iter().for_each(|row| amount.add_expired(row, 0, now_s));
         amount.partitions = u64::from(amount.rows > 0 || live_static_row(partition, now_s).is_some());
+        if amount.partitions == 0 && amount.expired_since_s.is_some() {
+            amount.expired_bytes += partition.key.len() as u64;
+        }
         amount
     }
 
@@ -327,7 +341,24 @@ impl Amount {
         deleted
     }
 
+    /// Adds a row's expired values, and `key_bytes` if it has any.
+    fn add_expired(&mut self, row: &Row, mut key_bytes: usize, now_s: i64) {
+        for (_, Expiry { ttl_s, expires_at_s }, bytes) in
+            expiring(row).filter(|(_, expiry, _)| expiry.expires_at_s <= now_s)
+        {
+            self.add(Amount {
+                expired_bytes: (bytes + std::mem::take(&mut key_bytes)) as u64,
+                expired_since_s: Some(expires_at_s),
+                expired_written_s: Some(expires_at_s.saturating_sub(ttl_s.into())),
+                ..Amount::default()
+            });
+        }
+    }
+
     fn add(&mut self, other: Amount) {
+        self.expired_bytes += other.expired_bytes;
+        self.expired_since_s = self.expired_since_s.into_iter().chain(other.expired_since_s).min();
+        self.expired_written_s = self.expired_written_s.into_iter().chain(other.expired_written_s).min();
         self.bytes += other.bytes;
         self.partitions += other.partitions;
         self.rows += other.rows;

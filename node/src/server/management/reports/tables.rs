@@ -9,7 +9,7 @@ use starling_query::system::{Fact, ReportRow};
 
 use super::Reports;
 
-fn row(table: &Table, facts: impl IntoIterator<Item = (&'static str, Fact)>) -> ReportRow {
+pub(super) fn row(table: &Table, facts: impl IntoIterator<Item = (&'static str, Fact)>) -> ReportRow {
     let names = [("keyspace_name", table.keyspace.as_str().into()), ("table_name", table.name.as_str().into())];
     names.into_iter().chain(facts).collect()
 }

@@ -10,6 +10,7 @@ use starling_assembly::client::{ClientResponse, ClientSink, ClientTicket};
 use starling_assembly::restore::{TableReader, full_scan, split, split_off_half};
 use starling_catalog::schema::Table;
 use starling_cql_lite::protocol::error::CqlError;
+use starling_storage::expiry::date_no_earlier_than;
 use starling_storage::model::{Partition, ReadCommand, ReadTarget, TableRef};
 use starling_storage::store::Store;
 use starling_storage::walk::TableWalk;
@@ -100,7 +101,9 @@ impl<'a> Writer<'a> {
         }
         let (mut changes, mut new) = (0u64, NewPartitions::default());
         let saved = if rewind.point.is_truncated { &[] } else { checkpoints };
-        rewind.point.replay(&rewind.log, |partition| {
+        rewind.point.replay(&rewind.log, |mut partition| {
+            // A replica may miss this change, and keep the value that the change replaces.
+            date_no_earlier_than(&mut partition, self.node.clock().now_us() / 1_000_000);
             changes += 1;
             new.add(partition.token, || is_absent(saved, &rewind.source, &partition))?;
             split(partition, MUTATION_BYTES_MAX).into_iter().try_for_each(|piece| {

@@ -4,6 +4,7 @@
 mod batch_log;
 mod checker;
 mod every_message;
+mod expiry;
 mod future_data;
 mod idle_streams;
 mod limits;

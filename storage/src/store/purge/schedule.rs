@@ -1,0 +1,106 @@
+//! When the purge has to visit a row again.
+
+use std::collections::BTreeMap;
+
+use starling_sharded_lock::ShardedLock;
+
+use super::PurgeRules;
+use super::index::Section;
+use crate::expiry::{Lifetime, Settled, expiring, settles_s};
+use crate::model::{Row, TableRef};
+use crate::stub;
+use crate::table_options::StorageOptions;
+
+/// Due times are rounded up by at most this fraction of the wait. So a partition has about this many entries in the index, and
+/// data stays longer than necessary by at most this fraction.
+const DUE_STEPS: i64 = 8;
+
+/// Rounds a time up, the further the longer it takes until that time is `grace_s` in the past.
+pub(super) fn due_s(from_s: i64, now_s: i64, grace_s: u32) -> i64 {
+    let wait_s = from_s.saturating_sub(now_s).max(0).saturating_add(grace_s.into());
+    let step_s = 1 << (wait_s / DUE_STEPS).max(1).ilog2();
+    from_s.div_euclid(step_s).saturating_add(1).saturating_mul(step_s)
+}
+
+/// The times of the latest pass over a table whose expired cells go as soon as they are settled.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Schedule {
+    pub settled: Settled,
+    stub_before_s: i64,
+    grace_s: u32,
+}
+
+impl Schedule {
+    /// The next visits to a row. Each visit files what it leaves.
+    pub(super) fn visits(self, row: &Row, now_s: i64) -> [Option<Section>; 3] {
+        let (mut purge_s, mut stub_s, mut expiry_s) = (i64::MAX, i64::MAX, i64::MAX);
+        for (timestamp_us, expiry, value_bytes) in expiring(row) {
+            let (settles_s, expires_s) = (settles_s(timestamp_us, expiry), expiry.expires_at_s);
+            let settles_first = settles_s < self.settled.written_before_s
+                || expires_s.saturating_sub(settles_s) >= self.grace_s.max(1).into();
+            if settles_first && expires_s >= self.settled.expired_before_s {
+                expiry_s = expiry_s.min(expires_s);
+            } else if value_bytes > stub::VALUE_BYTES {
+                stub_s = stub_s.min(expires_s);
+            } else {
+                purge_s = purge_s.min(settles_s.min(expires_s));
+            }
+        }
+        let purge_s = purge_s.min(Lifetime::of(row).deleted_s);
+        let needs_own_visit = purge_s.saturating_add(self.grace_s.into()) < stub_s.min(expiry_s);
+        [
+            needs_own_visit.then(|| Section::Due(due_s(purge_s, now_s, self.grace_s))),
+            (stub_s < i64::MAX).then(|| Section::Expired(due_s(stub_s, now_s, 0))),
+            (expiry_s < i64::MAX).then(|| Section::Settled(due_s(expiry_s, now_s, 0))),
+        ]
+    }
+
+    /// The section in which a write can file its row at once, without the inbox. The pass in flight must not reach that section.
+    pub(super) fn section_for_write(self, row: &Row) -> Option<Section> {
+        let lifetime = Some(Lifetime::of(row)).filter(|lifetime| lifetime.deleted_s == i64::MAX)?;
+        match self.visits(row, lifetime.written_s) {
+            [Some(due), None, None] if due > Section::Due(self.settled.written_before_s) => Some(due),
+            [None, Some(due), None] if due > Section::Expired(self.stub_before_s) => Some(due),
+            [None, None, Some(due)] if due > Section::Settled(self.settled.expired_before_s) => Some(due),
+            _ => None,
+        }
+    }
+}
+
+/// The schedules of a store's tables.
+pub(crate) struct Settling(ShardedLock<BTreeMap<TableRef, Schedule>>);
+
+impl Default for Settling {
+    fn default() -> Self {
+        Settling(ShardedLock::new(BTreeMap::new()))
+    }
+}
+
+impl Settling {
+    pub fn of(&self, table: TableRef) -> Option<Schedule> {
+        self.0.read().get(&table).copied()
+    }
+
+    pub fn configure(&self, tables: &BTreeMap<TableRef, StorageOptions>) {
+        let settled = Settled { written_before_s: i64::MIN, expired_before_s: i64::MIN };
+        let (mut known, unpurged) = (self.0.write(), Schedule { settled, stub_before_s: i64::MIN, grace_s: 0 });
+        let schedules = tables.iter().filter_map(|(table, options)| {
+            Some((*table, Schedule { grace_s: options.grace_s?, ..*known.get(table).unwrap_or(&unpurged) }))
+        });
+        *known = schedules.collect();
+    }
+
+    /// Announces a pass, which waits for the commits in flight before it reads a section with due times.
+    pub(super) fn begin_pass(&self, rules: &PurgeRules, expired_before_s: i64) -> Option<Schedule> {
+        let mut known = self.0.write();
+        let schedule = known.get_mut(&rules.table)?;
+        schedule.settled = Settled { written_before_s: rules.purge_before_s, expired_before_s };
+        schedule.stub_before_s = rules.stub_before_s;
+        Some(*schedule)
+    }
+
+    /// Takes back a horizon that a wrong clock has moved into the future.
+    pub(super) fn forget_horizon(&self, table: TableRef) {
+        self.0.write().entry(table).and_modify(|schedule| schedule.settled.written_before_s = i64::MIN);
+    }
+}

@@ -1,0 +1,112 @@
+//! What windows and columns do to RocksDB's files.
+
+use std::path::Path;
+use std::sync::Arc;
+
+use proptest::prelude::*;
+use starling_ring::Token;
+use starling_storage::engine::rocks::{RocksEngine, RocksSettings};
+use starling_storage::engine::{Durability, Engine, EngineError, Space};
+use starling_storage::model::{ReadCommand, ReadTarget};
+use starling_storage::store::{Store, StoreError};
+use starling_storage::table_options::StorageOptions;
+
+use super::{START_S, TTL_S, clustering, model, mutation, open, options, purge, row};
+use crate::common::{TABLE, read_all};
+
+fn rocks(directory: &Path) -> Arc<dyn Engine> {
+    Arc::new(RocksEngine::open(directory, &RocksSettings::default()).unwrap())
+}
+
+/// Writes 1,000 rows of the ten seconds from a time on for each sensor, and flushes them.
+fn write(store: &Store, sensors: impl IntoIterator<Item = u8>, from_s: i64) {
+    let times_ms = || (0..1_000).map(|number| from_s * 1_000 + number * 10);
+    for sensor in sensors {
+        let rows = times_ms()
+            .map(|at_ms| (clustering(at_ms, false), row(at_ms * 1_000 + (at_ms % 9_973).pow(3) % 251, TTL_S, 1)));
+        store.commit(&[mutation(sensor, rows.collect())], Durability::NoSync).unwrap();
+    }
+    store.flush().unwrap();
+}
+
+fn reclaim(store: &Store) -> u64 {
+    assert_eq!(store.reclaim_queued(false, &|| false), Ok(true));
+    store.engine().space_bytes(Space::Rows)
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig::with_cases(12))]
+    #[test]
+    fn windows_change_no_result(steps in model::steps(), is_descending: bool) {
+        let directory = tempfile::tempdir().unwrap();
+        model::check(&rocks(directory.path()), &steps, is_descending);
+    }
+}
+
+#[test]
+fn stored_files_follow_new_options_after_a_restart() {
+    let directory = tempfile::tempdir().unwrap();
+    let old = open(rocks(directory.path()), StorageOptions::default());
+    write(&old, 0..20, START_S);
+    let rows = old.read(&read_all()).unwrap();
+    drop(old);
+    let (mut off, mut strong) = (options(None), StorageOptions::default());
+    (off.blocks.is_uncompressed, strong.blocks.zstandard_level) = (true, Some(9));
+    for (options, bytes_per_row) in [(options(None), 1..4), (off, 45..70), (strong, 5..16)] {
+        open(rocks(directory.path()), options).follow_block_options().unwrap();
+        let store = open(rocks(directory.path()), options);
+        let size_bytes = reclaim(&store);
+        assert!(bytes_per_row.contains(&(size_bytes / 20_000)), "{options:?}: {size_bytes}");
+        assert!(store.read(&read_all()).unwrap() == rows);
+        store.follow_block_options().unwrap();
+        assert_eq!(store.reclaim_backlog().ranges, 0);
+    }
+}
+
+#[test]
+fn thirty_windows_keep_the_size_of_their_live_rows_and_are_not_visited() {
+    let directory = tempfile::tempdir().unwrap();
+    let (store, mut sizes) = (open(rocks(directory.path()), options(Some(10))), Vec::new());
+    purge(&store, START_S);
+    for from_s in (START_S..).step_by(10).take(30) {
+        write(&store, 0..8, from_s);
+        // The write that creates a window is in the purge index.
+        assert!(purge(&store, from_s + 10) <= 1);
+        sizes.push(reclaim(&store));
+    }
+    assert!(sizes.iter().all(|size| *size * 10 <= sizes[5] * 13), "{sizes:?}");
+}
+
+#[test]
+fn a_slice_reads_no_block_of_the_windows_without_its_partition() {
+    let directory = tempfile::tempdir().unwrap();
+    let store = open(rocks(directory.path()), options(Some(10)));
+    purge(&store, START_S);
+    (0..20).for_each(|window| write(&store, [0, 1 + window, 99], START_S + 10 * i64::from(window)));
+    store.engine().compact().unwrap();
+    let misses = |sensor: u8, reversed| {
+        let (before, target) = (
+            store.engine().stats().unwrap(),
+            ReadTarget::Partition { token: Token(sensor.into()), key: vec![sensor].into() },
+        );
+        let found = store.read(&ReadCommand { target, reversed, ..read_all() }).unwrap();
+        assert_eq!(found.partitions[0].rows.len(), 1_000);
+        store.engine().stats().unwrap().block_cache_misses - before.block_cache_misses
+    };
+    // The first reads load the indexes and filters.
+    let counts = [(1, false), (1, true), (20, false), (19, true)].map(|(sensor, reversed)| misses(sensor, reversed));
+    assert!(counts[2] <= 6 && counts[3] <= 6, "{counts:?}");
+}
+
+#[test]
+fn a_damaged_block_of_columns_is_an_error() {
+    let directory = tempfile::tempdir().unwrap();
+    write(&open(rocks(directory.path()), options(None)), 0..20, START_S);
+    let file =
+        rocks(directory.path()).sorted_files().unwrap().into_iter().find(|file| file.space == Space::Rows).unwrap();
+    let mut bytes = std::fs::read(directory.path().join(&file.name)).unwrap();
+    bytes[5_000] ^= 1;
+    std::fs::write(directory.path().join(file.name), bytes).unwrap();
+    let read = open(rocks(directory.path()), options(None)).read(&read_all());
+    assert!(matches!(read, Err(StoreError::Engine(EngineError::Corrupt(_)))));
+}
