@@ -35,7 +35,12 @@ impl Windows {
             let is_old = plan.ttl_s > 0 && age_s > (plan.life_s() / CENSUSES_PER_LIFE).unsigned_abs();
             planner.wanted_s.is_some() && (is_old || known.layout.outside == Layout::unknown().outside)
         };
-        if !is_due || self.staged.try_lock().is_none_or(|files| files.values().any(|staged| *staged == table)) {
+        let waits_for_files = self.staged.try_lock().is_none_or(|mut files| {
+            // An abandoned file is deleted.
+            files.retain(|path, _| !matches!(path.try_exists(), Ok(false)));
+            files.values().any(|staged| *staged == table)
+        });
+        if !is_due || waits_for_files {
             return Ok(None);
         }
         self.change(table, |layout, _| _ = layout.census.get_or_insert_default())?;

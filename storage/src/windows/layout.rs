@@ -26,6 +26,8 @@ pub(super) struct Plan {
     pub grace_s: i64,
     /// The TTL of most recent writes; 0 if they should stay outside windows.
     pub ttl_s: i64,
+    /// Whether that TTL rests on few writes. It then makes no window longer than the table asks for.
+    pub is_tentative: bool,
 }
 
 impl Plan {
@@ -34,9 +36,13 @@ impl Plan {
         self.ttl_s.max(self.grace_s)
     }
 
+    fn length_max_s(self) -> i64 {
+        (self.life_s() / WINDOWS_PER_LIFE.start).max(1)
+    }
+
     pub fn length_s(self) -> i64 {
-        let (shortest_s, longest_s) = (self.life_s() / WINDOWS_PER_LIFE.end, self.life_s() / WINDOWS_PER_LIFE.start);
-        if self.ttl_s == 0 { self.window_s } else { self.window_s.clamp(shortest_s, longest_s).max(1) }
+        let shortest_s = if self.is_tentative { 1 } else { (self.life_s() / WINDOWS_PER_LIFE.end).max(1) };
+        if self.ttl_s == 0 { self.window_s } else { self.window_s.clamp(shortest_s, self.length_max_s()) }
     }
 }
 
@@ -119,6 +125,8 @@ impl Layout {
         if let Some(times_s) = times_s.filter(is_near)
             && is_free
             && plan.ttl_s > 0
+            // The period of a `date` is at least a day.
+            && times_s.end - times_s.start <= plan.length_max_s()
             && self.windows.len() < WINDOWS_MAX
         {
             let length_s = times_s.end - times_s.start;

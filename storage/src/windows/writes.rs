@@ -15,6 +15,9 @@ use crate::model::TableRef;
 const LEAD_MAX: u8 = 16;
 /// A longer value stays outside windows if it expires before it is settled, because a stub then frees its space sooner.
 const UNSTUBBED_BYTES_MAX: usize = 64;
+/// A grace period above this many seconds and above the TTL suspends purging, as during a restore. A window that was sized for it would
+/// keep expired rows long after that suspension.
+const GRACE_MAX_S: u32 = 32 * 86_400;
 /// The length of the periods of a table that gets no windows, in seconds.
 const UNWANTED_PERIOD_S: u32 = 86_400;
 
@@ -32,10 +35,12 @@ pub(super) struct Planner {
 impl Planner {
     pub fn plan(&self) -> Plan {
         let (window_s, grace_s) = self.wanted_s.unwrap_or((UNWANTED_PERIOD_S, 0));
+        let is_wanted = self.wanted_s.is_some() && grace_s <= GRACE_MAX_S.max(self.ttl_s);
         Plan {
             window_s: window_s.into(),
             grace_s: grace_s.into(),
-            ttl_s: self.wanted_s.map_or(0, |_| self.ttl_s.into()),
+            ttl_s: if is_wanted { self.ttl_s.into() } else { 0 },
+            is_tentative: self.lead < LEAD_MAX / 2,
         }
     }
 

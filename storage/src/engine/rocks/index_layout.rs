@@ -70,7 +70,8 @@ mod tests {
     const ROWS: u64 = 100_000;
 
     fn key(row: u64) -> Vec<u8> {
-        xxh3_64(&row.to_be_bytes()).to_be_bytes().to_vec()
+        // The first half names the table.
+        u128::from(xxh3_64(&row.to_be_bytes())).to_be_bytes().to_vec()
     }
 
     /// The bytes that a lookup loads from files, and the same for a short background scan.
@@ -111,7 +112,7 @@ mod tests {
             let settings = RocksSettings { block_cache_bytes: 64 << 10, ..RocksSettings::default() };
             let mut engine = RocksEngine::open(directory.path(), &settings).unwrap();
             let mut batch = Batch::new();
-            (0..ROWS).for_each(|row| batch.put(Space::Rows, key(row), key(row).repeat(30)));
+            (0..ROWS).for_each(|row| batch.put(Space::Rows, key(row), key(row)[8..].repeat(30)));
             engine.write(batch, Durability::NoSync).unwrap();
             engine.compact().unwrap();
             let whole = bytes_per_read(&engine);

@@ -12,9 +12,9 @@ use starling_storage::store::{Store, StoreError};
 use starling_storage::table_options::StorageOptions;
 
 use super::{START_S, TTL_S, clustering, model, mutation, open, options, purge, row};
-use crate::common::{TABLE, read_all};
+use crate::common::read_all;
 
-fn rocks(directory: &Path) -> Arc<dyn Engine> {
+pub fn rocks(directory: &Path) -> Arc<dyn Engine> {
     Arc::new(RocksEngine::open(directory, &RocksSettings::default()).unwrap())
 }
 

@@ -3,6 +3,8 @@
 
 #[cfg(feature = "rocksdb")]
 mod files;
+#[cfg(feature = "rocksdb")]
+mod lengths;
 mod model;
 
 use std::sync::Arc;

@@ -2,7 +2,7 @@
 //! purged.
 
 use starling_storage::expiry::Settled;
-use starling_storage::model::{Partition, TableRef};
+use starling_storage::model::{Cell, CellContent, Partition, TableRef};
 use starling_storage::trees::Interval;
 
 use crate::machine::Machine;
@@ -62,9 +62,28 @@ fn held(
     let visited = store.trees().visit_items(table, range, settled.written_before_s, |mut item| {
         if item.outlives(settled) {
             item.make_stubs(stub_before_s);
-            held.extend(item.into_fragment());
+            held.extend(item.into_fragment().ok().and_then(|fragment| without_settled_stubs(fragment, settled)));
         }
         true
     });
     visited.ok().map(|()| held)
+}
+
+/// A stub no longer says when it was written, so it stays until the horizon has passed its expiry. A replica that had not yet made the stub
+/// may have purged the cell as settled.
+fn without_settled_stubs(mut fragment: Partition, settled: Settled) -> Option<Partition> {
+    let is_settled = |cell: &Cell| match cell.content {
+        CellContent::Live { expiry: Some(expiry), .. } if expiry.ttl_s == 0 => {
+            cell.timestamp_us / 1_000_000 < settled.written_before_s && expiry.expires_at_s < settled.expired_before_s
+        }
+        _ => false,
+    };
+    fragment.rows.retain_mut(|(_, row)| {
+        row.columns.retain_mut(|column| {
+            column.cells.retain(|cell| !is_settled(cell));
+            column.deletion.is_some() || !column.cells.is_empty()
+        });
+        row.marker.is_some() || row.deletion.is_some() || !row.columns.is_empty()
+    });
+    (fragment != Partition::empty(fragment.token, fragment.key.clone())).then_some(fragment)
 }
