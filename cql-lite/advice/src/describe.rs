@@ -3,11 +3,12 @@
 /// A CREATE TABLE or CREATE MATERIALIZED VIEW with only the options that have an effect and are not at their default.
 pub fn briefly(statement: &str) -> String {
     const SEPARATOR: &str = "\n    AND ";
-    const DEFAULTS: [(&str, &str); 8] = [
+    const DEFAULTS: [(&str, &str); 9] = [
         ("allow_auto_snapshot", "true"),
         ("cdc", "false"),
         ("client_timestamps", "'honour'"),
         ("comment", "''"),
+        ("compression", "{'chunk_length_in_kb': '16', 'class': 'org.apache.cassandra.io.compress.LZ4Compressor'}"),
         ("default_time_to_live", "0"),
         ("gc_grace_seconds", "864000"),
         ("read_repair", "'BLOCKING'"),
@@ -21,6 +22,7 @@ pub fn briefly(statement: &str) -> String {
     };
     let matters = |option: &&str| match option.split_once(" = ") {
         Some((name, _)) if is_view && IGNORED_BY_VIEWS.contains(&name) => false,
+        Some(("compaction", value)) => !is_view && value.contains("TimeWindowCompactionStrategy"),
         Some((name, value)) => DEFAULTS.iter().any(|default| default.0 == name && default.1 != value),
         None => true,
     };

@@ -131,7 +131,6 @@ fn options_without_effect_are_accepted_with_a_warning() {
         "bloom_filter_fp_chance = 0.1",
         "caching = {'keys': 'NONE'}",
         "compaction = {'class': 'LeveledCompactionStrategy'}",
-        "compression = {'enabled': false}",
         "crc_check_chance = 0.5",
         "extensions = {'a': 0x01}",
         "incremental_backups = false",
@@ -151,6 +150,12 @@ fn options_without_effect_are_accepted_with_a_warning() {
                 "{warnings:?}"
             );
         }
+    }
+    assert!(session.run("ALTER TABLE t0 WITH compression = {'class': 'ZstdCompressor'}").warnings.is_empty());
+    for (first, warnings) in [("timeuuid", 0), ("text", 1)] {
+        let table = format!("by_{first} (a int, b {first}, PRIMARY KEY (a, b))");
+        let create = format!("CREATE TABLE {table} WITH compaction = {{'class': 'TimeWindowCompactionStrategy'}}");
+        assert_eq!(session.run(&create).warnings.len(), warnings);
     }
     assert!(session.run("ALTER TABLE t0 WITH read_repair = 'NONE' AND gc_grace_seconds = 5").warnings.is_empty());
     assert!(session.run("ALTER TABLE t0 WITH additional_write_policy = '99p'").warnings.is_empty());

@@ -2,6 +2,7 @@
 
 use serde_json::{Value, json};
 use starling_assembly::ClusterState;
+use starling_catalog::schema::create_statement::{create_index, create_table, create_type, create_view};
 use starling_catalog::schema::{Column, Schema};
 use starling_cql_advice::suggest::{self, Missing};
 use starling_cql_advice::{filtering, names, place, sql, table_of, words};
@@ -27,6 +28,10 @@ pub(super) fn explain(message: &str, statement: &str, current: Option<&str>, clu
     };
     let at = mistake.as_ref().and_then(|mistake| Some(statement.get(..mistake.offset)?.chars().count()));
     let advice = advice.or_else(|| Some(format!("Did you mean {}?", mistake?.meant?)));
+    let smallest = cluster
+        .and_then(|cluster| cluster.topology().datacenters().iter().map(|datacenter| datacenter.members.len()).min());
+    let fitting = format!("'replication_factor': {}", smallest.unwrap_or(3).clamp(1, 3));
+    let advice = advice.map(|advice| advice.replace("'replication_factor': 3", &fitting));
     json!({ "error": message, "at": at, "advice": advice })
 }
 
@@ -46,9 +51,21 @@ fn names_in(schema: &Schema) -> names::Schema {
 fn key_advice(statement: &str, current: Option<&str>, schema: &Schema) -> Option<String> {
     let words = words(statement);
     let (keyspace, name) = table_of(&words, 1)?;
-    let table = schema.table(keyspace.as_deref().or(current)?, &name)?;
+    let keyspace = schema.keyspace(keyspace.as_deref().or(current)?)?;
+    let types = keyspace.types.in_creation_order().into_iter();
+    let mut described: Vec<String> = types.map(|(_, user_type)| create_type(&keyspace.name, user_type)).collect();
+    let table = if let Some((base, view)) = keyspace.view(&name) {
+        described.push(create_view(base, view, false));
+        base.view_table(view).into()
+    } else {
+        let table = keyspace.tables.get(&name)?;
+        described.push(create_table(table, false));
+        described.extend(table.indexes.iter().map(|index| create_index(table, index)));
+        table.clone()
+    };
     let (partition_key, clustering) = (column_names(table.partition_key()), column_names(table.clustering()));
     let mut others = column_names(&table.columns);
     others.retain(|name| !partition_key.contains(name) && !clustering.contains(name));
-    Some(filtering::advice(&words, &table.keyspace, &name, &filtering::Columns { partition_key, clustering, others }))
+    let columns = filtering::Columns { partition_key, clustering, others };
+    Some(filtering::advice_in_keyspace(&words, &table.keyspace, &name, &columns, &described))
 }

@@ -42,6 +42,11 @@ const BY_NODE = [
   ["Measured", (row) => row.measured_at && row.localTime(row.measured_at), age],
 ];
 
+const STORAGE = [
+  ["Node", (row) => nodeLink(row.hostId, row.node)], ["Compression ratio", "compression_ratio", String], ["Time windows", "windows", count],
+  ["Expired data", "expired_bytes", bytes], ["It waits for", "expired_waits_for"],
+];
+
 /** The schema of a table or of a materialized view. @type {(keyspace: string, name: string) => ReturnType<Panel["load"]>} */
 async function definition(keyspace, name) {
   const schema = await ask(`schema?${new URLSearchParams({ keyspace, table: name })}`);
@@ -66,6 +71,9 @@ export function tableView(keyspace, name) {
     ofAllNodes("On each node", "reports/table_stats", (nodes) => table(BY_NODE, own(nodes), "No node has this table."), {
       note: "Reads and writes count on the node that coordinates them.",
       action: ["Measure now", () => askAll("reports/table_stats?refresh=true")],
+    }),
+    ofAllNodes("Compression and expiry", "reports/table_storage", (nodes) => table(STORAGE, own(nodes), "No node has this table."), {
+      note: "The ratio is the size on disk divided by the data, which includes unflushed rows.",
     }),
     ofAllNodes("Largest partitions", "reports/large_partitions", (nodes) => largestPartitions(own(nodes))),
     ofAllNodes("Statements", "reports/statements", (nodes) => statements(own(nodes))),
