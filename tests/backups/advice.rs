@@ -6,7 +6,7 @@ use crate::harness::{Cluster, admin_ok, admin_refused};
 #[test]
 fn the_advice_of_a_refused_restore_works() {
     let (mut source, target) = (Cluster::new("restore-advice-source"), Cluster::of("restore-advice", 1));
-    source.add(&["--datacenter", "east"]);
+    source.add(&["--dc", "east"]);
     let (from, to, location) = (source.address(0), target.address(0), source.folder().join("location"));
     run(from, ["CREATE KEYSPACE east WITH replication = {'class': 'NetworkTopologyStrategy', 'east': 1}"]);
     for keyspace in ["typed", "viewed", "indexed"] {
@@ -47,4 +47,23 @@ fn the_advice_of_a_refused_restore_works() {
     }
     let printed = admin_ok(to, &["restore", text(&backup), "indexed"]);
     assert!(printed.contains("names are in use: i_1."), "{printed}");
+}
+
+#[test]
+fn a_backup_is_restored_once_the_foreign_directory_is_removed() {
+    let cluster = Cluster::of("restore-advice-mixed", 1);
+    let (node, location) = (cluster.address(0), cluster.folder().join("location"));
+    super::create(node, "ks", 1);
+    for (name, rows) in [("first", 3), ("second", 5)] {
+        insert(node, "ks.t", 0..rows);
+        admin_ok(node, &["snapshot", "--name", name, "--to", text(&location)]);
+    }
+    let (backup, foreign) = (location.join("first"), location.join("first/foreign"));
+    std::fs::rename(location.join("second").join(cluster.nodes()[0].ready("host_id")), &foreign).unwrap();
+    let restore = ["restore", text(&backup), "--into", "copy"];
+    let refusal = admin_refused(node, &restore);
+    assert!(refusal.contains("Remove the directory") && refusal.contains(text(&foreign)), "{refusal}");
+    std::fs::remove_dir_all(foreign).unwrap();
+    admin_ok(node, &restore);
+    assert_eq!(keys(node, "copy.t").len(), 3);
 }

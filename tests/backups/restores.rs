@@ -235,5 +235,16 @@ async fn roles_are_restored_on_request_and_are_not_in_a_snapshot_of_one_table() 
     let clerk = log_in(&target, "clerk", "clerk-password").await.unwrap();
     query(&clerk, "SELECT * FROM copy.t").await.unwrap();
     assert!(query(&clerk, "SELECT * FROM plain.t").await.is_err());
-    log_in(&target, "cassandra", "new-password").await.unwrap();
+    let operator = log_in(&target, "cassandra", "new-password").await.unwrap();
+
+    // The advice for replacing a table keeps its grants.
+    let words = ["restore", text(&all), "--into", "copy"];
+    let refusal = admin_refused(address, &words);
+    let advised = Vec::from_iter(refusal.split('`').skip(1).step_by(2));
+    query(&operator, advised[1]).await.unwrap();
+    admin_ok(address, &words);
+    for grant in advised[2].split_terminator(';') {
+        query(&operator, grant).await.unwrap();
+    }
+    query(&clerk, "SELECT * FROM copy.t").await.unwrap();
 }

@@ -116,7 +116,10 @@ fn a_read_without_a_position_skips_changes_that_had_a_shorter_ttl() {
         shop.insert("ada", id..id + 1, "");
         shop.wait_until_complete("shop.orders");
     }
-    assert_eq!(shop.client.lines("SELECT id FROM shop.orders_changes"), ["1", "3"]);
+    assert_eq!(
+        shop.client.lines("SELECT id, operation FROM shop.orders_changes"),
+        ["1 | insert", "null | alter", "3 | insert"]
+    );
     assert!(
         shop.refused("SELECT id FROM shop.orders_changes WHERE shard = 0 AND sequence > 0").contains("have expired")
     );

@@ -10,6 +10,7 @@ mod positions;
 mod recipes;
 mod replacing;
 mod restore;
+mod undo;
 mod wrong_clocks;
 
 use std::collections::BTreeMap;

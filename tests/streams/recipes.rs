@@ -56,12 +56,8 @@ fn undo_a_wrong_delete() {
     let script =
         block("Undo a wrong DELETE", "sh").replace("starling admin", &format!("\"$STARLING\" admin --host {host}"));
     let mut shell = Command::new("bash");
-    shell
-        .args(["-euc", &script.replace("starling shell", &format!("\"$STARLING\" shell {host}"))])
-        .current_dir(shop.cluster.folder());
-    for column in ["stamp", "write_timestamp"] {
-        shell.env(column.to_uppercase(), deletion.first().unwrap().get::<i64>(column).unwrap().to_string());
-    }
+    shell.args(["-euc", &script]).current_dir(shop.cluster.folder());
+    shell.env("STAMP", deletion.first().unwrap().get::<i64>("stamp").unwrap().to_string());
     shell.env("STARLING", program()).env("HOME", shop.cluster.folder());
     let ended = process::run(shell, shop.cluster.folder(), "recipe");
     assert!(ended.success, "{}", ended.stderr);

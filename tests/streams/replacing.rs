@@ -1,6 +1,8 @@
 //! A restore to a point in time gives back the table's definition too, also after a DROP.
 
-use super::Shop;
+use starling_ring::ConsistencyLevel::Quorum;
+
+use super::{Shop, rebuild, sorted};
 use crate::harness::{admin_ok, admin_refused, wait_until};
 
 const VIEW: &str = "CREATE MATERIALIZED VIEW shop.by_id AS SELECT * FROM shop.orders WHERE id IS NOT NULL AND customer IS NOT NULL \
@@ -9,8 +11,14 @@ const VIEW: &str = "CREATE MATERIALIZED VIEW shop.by_id AS SELECT * FROM shop.or
 impl Shop {
     /// The definitions in a keyspace without its name, and the rows of its table.
     fn state(&self, keyspace: &str) -> (String, Vec<String>) {
+        let select = format!("SELECT JSON * FROM {keyspace}.orders");
+        let rows =
+            self.client.runtime.block_on(self.client.session.cql(&select, ()).consistency(Quorum).all()).unwrap();
         let described = self.client.lines(&format!("DESCRIBE KEYSPACE {keyspace}")).join("\n");
-        (described.replace(keyspace, ""), self.rows(&format!("{keyspace}.orders")))
+        (
+            described.replace(keyspace, ""),
+            sorted(rows.into_iter().map(|(row,): (String,)| serde_json::from_str(&row).unwrap())),
+        )
     }
 }
 
@@ -81,6 +89,28 @@ fn the_advice_to_replace_a_table_works_without_an_automatic_snapshot() {
     let printed = follow_advice(&["restore", "base", "shop.orders", "--until", &time]);
     assert!(printed.contains(" 2 partitions"), "{printed}");
     assert_eq!(shop.state("shop"), state);
-    follow_advice(&["restore", "base", "shop.orders"]);
+    assert!(follow_advice(&["restore", "base", "shop.orders"]).contains("build them again with an initial scan"));
+    assert_eq!(rebuild(&shop.export("shop.orders --initial-scan")), saved.1);
     assert_eq!(shop.state("shop"), saved);
+}
+
+#[test]
+fn a_dropped_keyspace_comes_back_with_the_replication_of_that_time() {
+    let shop = Shop::with_orders("streams-replication", 1, "");
+    admin_ok(shop.cluster.address(0), &["snapshot", "--name", "base"]);
+    shop.run("ALTER KEYSPACE shop WITH replication = {'class': 'NetworkTopologyStrategy', 'replication_factor': 1} AND durable_writes = false");
+    let (time, state) = (shop.moment(), shop.state("shop"));
+    shop.run("DROP KEYSPACE shop");
+    shop.restore("base", &time, "shop");
+    assert_eq!(shop.state("shop"), state);
+}
+
+#[test]
+fn a_restore_says_that_it_could_not_start_the_stream() {
+    let shop = Shop::with_orders("streams-name-in-use", 1, "");
+    admin_ok(shop.cluster.address(0), &["snapshot", "--name", "base"]);
+    let time = shop.moment();
+    shop.run("DROP TABLE shop.orders;\nCREATE TABLE shop.orders_changes (id int PRIMARY KEY)");
+    let printed = shop.restore("base", &time, "shop");
+    assert!(printed.contains("shop.orders has no change stream, because the name orders_changes"), "{printed}");
 }

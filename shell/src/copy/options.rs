@@ -13,7 +13,7 @@ use crate::values::{DateOrder, Spelling, boolean, check_format};
 const FOR_BOTH: &str = "BOOLSTYLE DATETIMEFORMAT DECIMALSEP DELIMITER ENCODING ESCAPE FORMAT HEADER KEEPTIMES MAXATTEMPTS \
     MAXREQUESTS NULL QUOTE REQUESTTIMEOUT RESUME SPREADSHEET";
 const FOR_IMPORT: &str = "CHUNKSIZE CREATE DATEORDER ERRFILE INGESTRATE MAXBATCHSIZE MAXINSERTERRORS MAXPARSEERRORS MAXROWS SKIPCOLS \
-    SHORTROWS SKIPNULLS SKIPROWS THOUSANDSSEP TIMESTAMP TTL UNESCAPE";
+    SHORTROWS SKIPNULLS SKIPROWS THOUSANDSSEP TTL UNESCAPE";
 const FOR_EXPORT: &str = "BEGINTOKEN ENDTOKEN GZIP MAXOUTPUTSIZE PAGESIZE PAGETIMEOUT";
 /// These can also be set for one column, as in `DECIMALSEP(price) = ','`.
 pub(super) const FOR_COLUMNS: [&str; 5] = ["BOOLSTYLE", "DATEORDER", "DATETIMEFORMAT", "DECIMALSEP", "THOUSANDSSEP"];
@@ -46,8 +46,6 @@ pub(super) struct Options {
     pub creates_table: bool,
     pub is_for_spreadsheets: bool,
     pub keeps_times: bool,
-    /// The write time that takes the place of the kept write times.
-    pub timestamp_us: Option<i64>,
     pub resumes: bool,
     pub attempts_max: Option<u64>,
     pub requests_max: Option<u64>,
@@ -106,9 +104,6 @@ impl Options {
             if let Some((name, column)) = name.strip_suffix(')').and_then(|name| name.split_once('(')) {
                 options.set_for_column(statement.is_import, column, name, value)?;
             }
-        }
-        if options.timestamp_us.is_some() && !options.keeps_times {
-            return Err("TIMESTAMP needs KEEPTIMES = true: it replaces the write times in the file".to_owned());
         }
         if !statement.is_import && options.quote == Some(NO_QUOTE) {
             return Err("COPY TO needs a QUOTE, because a value may contain the delimiter".to_owned());
@@ -194,7 +189,6 @@ impl Options {
             "unescape" => self.spelling.unescapes = flag()?,
             "spreadsheet" => (self.is_for_spreadsheets, self.spelling.removes_guards) = (flag()?, flag()?),
             "keeptimes" => self.keeps_times = flag()?,
-            "timestamp" => self.timestamp_us = Some(number()?),
             "resume" => self.resumes = flag()?,
             "maxattempts" => self.attempts_max = positive()?,
             "maxrequests" => self.requests_max = positive()?,

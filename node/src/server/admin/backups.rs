@@ -154,7 +154,14 @@ fn restore_request(query: Option<&str>) -> Result<RestoreRequest, Refused> {
         return Err(Refused::new(StatusCode::BAD_REQUEST, error));
     }
     let wrong = |error: String| Refused::new(StatusCode::BAD_REQUEST, error);
-    let until = text(query, "until").map(|until| until.parse()).transpose().map_err(wrong)?;
+    let undo = text(query, "undo");
+    let has_others = ["until", "into", "changes_folder", "changes_name"].iter().any(|name| text(query, name).is_some())
+        || argument(query, "roles") == Some("true");
+    if undo.as_ref().is_some_and(|stamp| has_others || stamp.parse::<u64>().is_err()) {
+        return Err(wrong("undo takes a stamp, and excludes until, into, roles and a backup with changes".into()));
+    }
+    let is_undo = undo.is_some();
+    let until = text(query, "until").or(undo).map(|until| until.parse()).transpose().map_err(wrong)?;
     let changes_from = match (text(query, "changes_folder"), text(query, "changes_name")) {
         (None, None) => None,
         _ if until.is_none() => return Err(wrong("a backup with changes needs the argument until".into())),
@@ -162,6 +169,7 @@ fn restore_request(query: Option<&str>) -> Result<RestoreRequest, Refused> {
     };
     Ok(RestoreRequest {
         until,
+        is_undo,
         changes_from,
         folder: folder.unwrap_or_default().into(),
         snapshot,

@@ -40,8 +40,6 @@ pub(super) struct Writes {
     has_counters: bool,
     statics: Statics,
     keeps_times: bool,
-    /// The write time of all values, if the option TIMESTAMP sets it.
-    given_us: Option<i64>,
     /// The fields whose nulls are not written.
     without_nulls: Vec<usize>,
     ttl: Value,
@@ -71,13 +69,10 @@ impl Writes {
         };
         let skips_nulls = options.skips_nulls || options.keeps_times || table.has_counters();
         let is_constrained = |field: &Field| table.rules.constrained.contains(&field.name);
-        let forms = Forms::prepare(job).await?;
         Ok(Writes {
             session: session.clone(),
             fields: table.fields.clone(),
-            // The INSERT of a marker comes a microsecond before the values, and must not be older than TIMESTAMP either.
-            given_us: options.timestamp_us.map(|given_us| given_us.saturating_add(forms.marker.is_some().into())),
-            forms,
+            forms: Forms::prepare(job).await?,
             has_counters: table.has_counters(),
             statics: Statics::default(),
             keeps_times: options.keeps_times,
@@ -102,7 +97,7 @@ impl Writes {
         bytes: usize,
         writes: &mut Vec<Write>,
     ) -> Result<(), String> {
-        self.timestamp_us = self.given_us.unwrap_or(self.timestamp_us.saturating_add(1));
+        self.timestamp_us += 1;
         let is_in_row = |(field, value): (&Field, &Value)| {
             matches!(field.role, Role::Clustering | Role::Regular) && !is_absent(value)
         };
@@ -201,10 +196,7 @@ impl Writes {
             let newest = *newest.ok_or_else(|| format!("{0} has a value, but writetime({0}) has none", field.name))?;
             // A TTL of 0 would mean "never".
             let ttl = self.ttl.as_i64().unwrap_or(first.map_or(0, |ttl| ttl.max(1)));
-            groups
-                .entry((field.role == Role::Regular, self.given_us.unwrap_or(newest), Some(ttl)))
-                .or_default()
-                .push(index);
+            groups.entry((field.role == Role::Regular, newest, Some(ttl))).or_default().push(index);
         }
         Ok(groups)
     }

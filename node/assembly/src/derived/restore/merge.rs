@@ -77,6 +77,16 @@ impl<'a> TableReader<'a> {
         Ok(TableReader { checkpoints, logged, command, is_counter })
     }
 
+    /// Adds a write to the data of the checkpoints. It is kept in memory.
+    pub(super) fn add(&self, mutation: Mutation) -> Result<(), StoreError> {
+        self.logged.commit(&[mutation], Durability::NoSync).map(drop)
+    }
+
+    /// Limits the following pages to a part of the table.
+    pub(super) fn restrict(&mut self, target: ReadTarget) {
+        self.command.target = target;
+    }
+
     /// The first page, or the page after the position at which another page was truncated.
     ///
     /// # Errors

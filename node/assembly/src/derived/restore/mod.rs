@@ -6,6 +6,7 @@ mod merge;
 mod point_in_time;
 mod schema;
 mod split;
+mod undo;
 mod unpublished;
 mod user_types;
 

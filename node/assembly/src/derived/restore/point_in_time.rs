@@ -51,9 +51,9 @@ pub struct PointInTime {
     /// Whether the table was truncated after the snapshot, so that the snapshot's rows are not restored.
     pub is_truncated: bool,
     is_definition_certain: bool,
-    table: TableRef,
-    until: u64,
-    sequences: Vec<(u64, u64)>,
+    pub(super) table: TableRef,
+    pub(super) until: u64,
+    pub(super) sequences: Vec<(u64, u64)>,
 }
 
 impl History {

@@ -94,11 +94,16 @@ impl Schema {
     pub fn stamp_streams(&mut self, before: &Schema, stamp: u64, epoch: u64) {
         let stamped = |table: &Arc<Table>| {
             let mut stream = table.stream.clone()?;
+            let [old_keyspace, new_keyspace] = [before, &*self].map(|schema| {
+                schema.keyspace(&table.keyspace).map(|keyspace| (&keyspace.replication, keyspace.durable_writes))
+            });
             match before.table(&table.keyspace, &table.name).filter(|old| old.table.id == table.table.id) {
                 None => stream.created_in_epoch = Some(epoch),
                 Some(old) if old.stream.is_none() => stream.enabled_in_epoch = epoch,
                 Some(old) if old.table != table.table => push_stamp(&mut stream.truncations, stamp),
-                Some(old) if !old.has_definition_of(table) => push_stamp(&mut stream.alterations, stamp),
+                Some(old) if !old.has_definition_of(table) || old_keyspace != new_keyspace => {
+                    push_stamp(&mut stream.alterations, stamp)
+                }
                 Some(_) => return None,
             }
             Some(Table { stream: Some(stream), ..Table::clone(table) })

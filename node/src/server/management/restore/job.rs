@@ -103,6 +103,10 @@ impl Job {
             Some((log, until)) => {
                 let (rewind, stores, note) =
                     until::rewind(&self.node, (&mut backup, stores), &selection, log, until).await?;
+                if self.request.is_undo {
+                    self.tracker.update(|progress| progress.notes.extend(notes));
+                    return self.undo(stores, rewind, record).await;
+                }
                 notes.push(note);
                 let selection = Selection::of(&rewind.filling_schema(), &self.request.table_choice())?;
                 // Only now, so that nobody drops a table for a time that cannot be restored.
@@ -160,7 +164,7 @@ impl Job {
             notes.push("Resuming an interrupted restore.".into());
         }
         let roles = backup.metadata.roles.by_name.len();
-        if roles > 0 && !self.request.has_roles {
+        if roles > 0 && !self.request.has_roles && !self.request.is_undo {
             notes.push(format!("The snapshot's {roles} roles and their grants are left out: --roles restores them."));
         }
         notes
@@ -202,10 +206,19 @@ impl Job {
             if tables.iter().any(|(source, target)| source.keyspace == target.keyspace) {
                 self.tracker.update(|progress| progress.notes.push(note.into()));
             }
+            let ids = Vec::from_iter(
+                tables
+                    .iter()
+                    .filter(|(source, _)| options.is_some() || source.stream.is_some())
+                    .map(|(_, target)| target.table.id),
+            );
             let finish = move |metadata: &Metadata| Ok(finished(metadata, &tables, options.as_ref()));
             change(&self.node, ChangeRequest::schema("finish a restore", finish))
                 .await
                 .map_err(|refused| refused.error)?;
+            let now = self.metadata()?;
+            let warnings = ids.into_iter().filter_map(|id| missing_stream(&now, now.schema.table_by_id(id)?));
+            self.tracker.update(|progress| progress.notes.extend(warnings));
         }
         if self.request.has_roles {
             self.add_roles(selection, saved).await?;
@@ -245,6 +258,18 @@ fn renamed_indexes(source: &Table, target: &Table) -> Option<String> {
             target.keyspace, target.name
         )
     })
+}
+
+/// A warning about a restored table whose stream could not be started.
+fn missing_stream(metadata: &Metadata, table: &Table) -> Option<String> {
+    let Table { keyspace, name, .. } = table;
+    let cause = match metadata.schema.start_stream(table.table.id, metadata.epoch()) {
+        _ if table.stream.is_some() => return None,
+        None => format!("the name {name}_changes or {name}_cursors is in use"),
+        Some(_) if metadata.can_capture() => return None,
+        Some(_) => "some nodes may still run an earlier release".into(),
+    };
+    Some(format!("Warning: {keyspace}.{name} has no change stream, because {cause}."))
 }
 
 /// The schema once the tables are filled; `None` if it does not change. A captured table gets a new stream only now, so that the

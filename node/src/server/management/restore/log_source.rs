@@ -111,8 +111,8 @@ fn check_same_stream(
     match now.and_then(|now| now.stream.as_ref()) {
         Some(now) if now.id() == stream.id() && later.position >= saved.position => Ok(()),
         _ => Err(format!(
-            "the change stream that {name} had at the snapshot is not there: capture was switched off, or the table was dropped and \
-             has no automatic snapshot with its stream. A backup from before that can be given with --changes-from"
+            "the change stream that {name} had at the snapshot is not there: capture was switched off, or the table was dropped. \
+             A backup from before that can be given with --changes-from. Without that option, a dropped table's automatic snapshot is used"
         )),
     }
 }

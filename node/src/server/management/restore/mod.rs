@@ -13,6 +13,7 @@ mod progress;
 mod reader;
 mod resume;
 mod roles;
+mod undo;
 mod until;
 mod writer;
 
@@ -65,6 +66,8 @@ pub struct RestoreRequest {
     pub has_roles: bool,
     /// Restore the table as it was at this time, with the help of its change stream.
     pub until: Option<Until>,
+    /// Write only what the deletion with the stamp `until` has removed, into the existing table.
+    pub is_undo: bool,
     /// A later backup, whose change stream is used instead of this cluster's: its directory or URL, or its name.
     pub changes_from: Option<(PathBuf, Option<String>)>,
 }

@@ -101,17 +101,10 @@ impl<'a> Writer<'a> {
         }
         let (mut changes, mut new) = (0u64, NewPartitions::default());
         let saved = if rewind.point.is_truncated { &[] } else { checkpoints };
-        rewind.point.replay(&rewind.log, |mut partition| {
-            // A replica may miss this change, and keep the value that the change replaces.
-            date_no_earlier_than(&mut partition, self.node.clock().now_us() / 1_000_000);
+        rewind.point.replay(&rewind.log, |partition| {
             changes += 1;
             new.add(partition.token, || is_absent(saved, &rewind.source, &partition))?;
-            split(partition, MUTATION_BYTES_MAX).into_iter().try_for_each(|piece| {
-                self.wait_for(IN_FLIGHT_MAX - 1, target)?;
-                let size_bytes = self.write(piece, 1, target);
-                self.count(0, size_bytes);
-                Ok(())
-            })
+            self.write_change(partition, target)
         })?;
         self.wait_for(0, target)?;
         self.tracker.update(|progress| {
@@ -120,6 +113,30 @@ impl<'a> Writer<'a> {
             progress.partitions += new.count();
             progress.tables_done += 1;
         });
+        Ok(())
+    }
+
+    /// Writes the data that the deletion at the point in time has removed.
+    pub fn write_deleted(mut self, checkpoints: &[Store], rewind: &Rewind, target: &Arc<Table>) -> Result<(), String> {
+        let (now_s, mut last_key) = (self.node.clock().now_us() / 1_000_000, None);
+        rewind.point.undo((checkpoints, &rewind.log), (target, now_s), |partition| {
+            self.count(last_key.replace(partition.key.clone()).is_none_or(|last| last != partition.key).into(), 0);
+            self.write_change(partition, target)
+        })?;
+        last_key.ok_or("that write has deleted nothing that would be alive now")?;
+        self.wait_for(0, target)?;
+        self.tracker.update(|progress| progress.tables_done += 1);
+        Ok(())
+    }
+
+    fn write_change(&mut self, mut partition: Partition, target: &Arc<Table>) -> Result<(), String> {
+        // A replica may miss this change, and keep the value that the change replaces.
+        date_no_earlier_than(&mut partition, self.node.clock().now_us() / 1_000_000);
+        for piece in split(partition, MUTATION_BYTES_MAX) {
+            self.wait_for(IN_FLIGHT_MAX - 1, target)?;
+            let size_bytes = self.write(piece, 1, target);
+            self.count(0, size_bytes);
+        }
         Ok(())
     }
 

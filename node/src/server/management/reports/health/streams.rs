@@ -15,7 +15,8 @@ pub(super) fn problems(node: &Node) -> Vec<Problem> {
         let name = format!("{}.{}", stream.table.keyspace, stream.table.name);
         if let Some(address) = &stream.full_at {
             let detail = format!(
-                "Its outbox on node {address} is full. Bring back the nodes that are down, or set cdc = false."
+                "Its outbox on node {address} is full. Bring back the nodes that are down, or set cdc = false. That deletes the \
+                 stream, and needs most voters."
             );
             add(Critical, format!("Writes to {name} are refused"), detail);
         } else if let Some(nodes) = awaited.as_ref().filter(|_| stream.is_late_to_start()) {
