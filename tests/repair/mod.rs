@@ -8,3 +8,4 @@ mod large_row;
 mod purging;
 mod replicas;
 mod steady_size;
+mod time_series;
