@@ -36,9 +36,9 @@ pub struct RestoreArguments {
     /// With --until: take the changes from this later snapshot or backup, instead of the running cluster.
     #[arg(long, value_name = "NAME_URL_OR_DIRECTORY", requires = "until")]
     changes_from: Option<PathBuf>,
-    /// Bring back only what the DELETE with this stamp has removed from the existing table.
-    #[arg(long, value_name = "STAMP", requires = "what", conflicts_with_all = ["until", "into", "roles", "changes_from"])]
-    undo: Option<u64>,
+    /// Bring back only what the DELETEs with these stamps have removed from the existing table.
+    #[arg(long, value_name = "STAMP", value_delimiter = ',', requires = "what", conflicts_with_all = ["until", "into", "roles", "changes_from"])]
+    undo: Vec<u64>,
     /// Also restore the roles and their grants. Roles that exist keep their passwords and options.
     #[arg(long)]
     roles: bool,
@@ -58,7 +58,9 @@ pub fn run(node: &Endpoint, arguments: &RestoreArguments) -> Result<()> {
     if let Some(later) = &arguments.changes_from {
         query.push_str(&format!("&changes_{}", source_argument(node, later)?));
     }
-    query.extend(arguments.undo.map(|stamp| format!("&undo={stamp}")));
+    if !arguments.undo.is_empty() {
+        query.push_str(&format!("&undo={}", Vec::from_iter(arguments.undo.iter().map(u64::to_string)).join(",")));
+    }
     let (into, until) = (arguments.into.as_deref(), arguments.until.as_deref());
     for (name, value) in [("keyspace", keyspace), ("table", table), ("into", into), ("until", until)] {
         if let Some(value) = value {

@@ -1,5 +1,7 @@
 //! After `restore --undo`, a table equals a twin that has had all the same writes except the deletion.
 
+use std::collections::BTreeSet;
+
 use super::Shop;
 use crate::harness::{admin_ok, admin_refused, wait_until};
 
@@ -11,6 +13,36 @@ const DELETIONS: [&str; 6] = [
     "DELETE l[0] FROM shop.t WHERE p = 4 AND c = 1",
     "BEGIN BATCH DELETE FROM shop.t WHERE p = 5 DELETE FROM shop.t WHERE p = 6 AND c IN (1, 2) APPLY BATCH",
 ];
+
+fn stamps_of(shop: &Shop) -> BTreeSet<String> {
+    shop.wait_until_complete("shop.t");
+    let changes = shop.client.lines("SELECT stamp, operation FROM shop.t_changes");
+    let writes = changes.iter().filter(|line| !line.contains("touch")).filter_map(|line| line.split(' ').next());
+    writes.map(str::to_owned).collect()
+}
+
+#[test]
+fn other_writes_stay_in_effect_whatever_their_timestamps() {
+    let shop = Shop::start("streams-undo-order", 1, "");
+    shop.run("CREATE TABLE shop.t (p int PRIMARY KEY, v text, s set<int>) WITH cdc = {'shards': 1};\nINSERT INTO shop.t (p, s) VALUES (0, {9})");
+    admin_ok(shop.cluster.address(0), &["snapshot", "--name", "base"]);
+    shop.run("TRUNCATE shop.t;\nUPDATE shop.t USING TIMESTAMP 10 SET v = 'old', s = s + {1} WHERE p IN (0, 1, 2, 3)");
+    let earlier = stamps_of(&shop);
+    shop.run(
+        "DELETE FROM shop.t WHERE p = 0;
+         DELETE FROM shop.t WHERE p IN (0, 1);
+         BEGIN BATCH DELETE FROM shop.t USING TIMESTAMP 20 WHERE p = 2 UPDATE shop.t USING TIMESTAMP 21 SET v = 'new' WHERE p = 2 APPLY BATCH;
+         BEGIN BATCH DELETE s FROM shop.t WHERE p = 3 UPDATE shop.t SET s = s + {2} WHERE p = 3 APPLY BATCH",
+    );
+    let wrong = Vec::from_iter(&stamps_of(&shop) - &earlier);
+    shop.run("UPDATE shop.t USING TIMESTAMP 30 SET v = 'late' WHERE p = 1");
+    shop.wait_until_complete("shop.t");
+    let refusal = admin_refused(shop.cluster.address(0), &["restore", "base", "shop.t", "--undo", &wrong[0]]);
+    assert!(refusal.contains("another deletion"), "{refusal}");
+    admin_ok(shop.cluster.address(0), &["restore", "base", "shop.t", "--undo", &wrong.join(",")]);
+    let rows = shop.client.lines("SELECT v, collection_count(s) FROM shop.t WHERE p IN (0, 1, 2, 3)");
+    assert_eq!(rows, ["old | 1", "late | 1", "new | 1", "old | 2"]);
+}
 
 #[test]
 fn each_kind_of_deletion_is_undone() {
@@ -32,12 +64,7 @@ fn each_kind_of_deletion_is_undone() {
     (10..40).for_each(|c| both(&format!("INSERT INTO @ (p, c, big) VALUES (0, {c}, '{}')", "x".repeat(100_000))));
     admin_ok(node, &["snapshot", "--name", "base"]);
     everywhere("UPDATE @ SET s = s + {2} WHERE p = # AND c = 1;\nDELETE FROM @ WHERE p = # AND c = 0");
-    let stamps = || {
-        shop.wait_until_complete("shop.t");
-        let changes = shop.client.lines("SELECT stamp, operation FROM shop.t_changes");
-        let writes = changes.iter().filter(|line| !line.contains("touch")).filter_map(|line| line.split(' ').next());
-        std::collections::BTreeSet::from_iter(writes.map(str::to_owned))
-    };
+    let stamps = || stamps_of(&shop);
     let earlier = stamps();
     DELETIONS.into_iter().for_each(|deletion| shop.run(deletion));
     let wrong = &stamps() - &earlier;
@@ -47,7 +74,7 @@ fn each_kind_of_deletion_is_undone() {
     );
     let known = stamps().len();
 
-    for stamp in wrong.iter().chain(wrong.first()) {
+    for stamp in &wrong {
         admin_ok(node, &["restore", "base", "shop.t", "--undo", stamp]);
     }
     for select in [

@@ -1,5 +1,6 @@
 //! The routes for snapshots, restores and verifications.
 
+use std::collections::BTreeSet;
 use std::fs::File;
 use std::os::unix::fs::FileExt;
 use std::sync::Arc;
@@ -157,11 +158,13 @@ fn restore_request(query: Option<&str>) -> Result<RestoreRequest, Refused> {
     let undo = text(query, "undo");
     let has_others = ["until", "into", "changes_folder", "changes_name"].iter().any(|name| text(query, name).is_some())
         || argument(query, "roles") == Some("true");
-    if undo.as_ref().is_some_and(|stamp| has_others || stamp.parse::<u64>().is_err()) {
-        return Err(wrong("undo takes a stamp, and excludes until, into, roles and a backup with changes".into()));
-    }
-    let is_undo = undo.is_some();
-    let until = text(query, "until").or(undo).map(|until| until.parse()).transpose().map_err(wrong)?;
+    let undo = undo.iter().flat_map(|stamps| stamps.split(',')).map(str::parse).collect::<Result<BTreeSet<u64>, _>>();
+    let undo = undo.ok().filter(|stamps| stamps.is_empty() || !has_others && text(query, "table").is_some());
+    let undo = undo.ok_or_else(|| {
+        wrong("undo needs stamps and one table, and excludes until, into, roles and changes-from".into())
+    })?;
+    let until = text(query, "until").or(undo.first().map(u64::to_string));
+    let until = until.map(|until| until.parse()).transpose().map_err(wrong)?;
     let changes_from = match (text(query, "changes_folder"), text(query, "changes_name")) {
         (None, None) => None,
         _ if until.is_none() => return Err(wrong("a backup with changes needs the argument until".into())),
@@ -169,7 +172,7 @@ fn restore_request(query: Option<&str>) -> Result<RestoreRequest, Refused> {
     };
     Ok(RestoreRequest {
         until,
-        is_undo,
+        undo,
         changes_from,
         folder: folder.unwrap_or_default().into(),
         snapshot,

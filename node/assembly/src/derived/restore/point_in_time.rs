@@ -52,7 +52,7 @@ pub struct PointInTime {
     pub is_truncated: bool,
     is_definition_certain: bool,
     pub(super) table: TableRef,
-    pub(super) until: u64,
+    until: u64,
     pub(super) sequences: Vec<(u64, u64)>,
 }
 

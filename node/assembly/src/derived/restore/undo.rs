@@ -1,6 +1,8 @@
-//! Finds the data that one DELETE has removed. That data is written again a microsecond after the deletion, so later writes still win.
+//! Finds the data that would be alive without some DELETEs, from a snapshot and all other logged writes.
+//!
+//! That data is written again a microsecond after the deletion, so later writes still win.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use starling_catalog::schema::Table;
@@ -18,42 +20,49 @@ use super::{ChangeLog, PointInTime, TableReader};
 const CHANGES_MIB_MAX: usize = 256;
 
 impl PointInTime {
-    /// Calls `write` with the data that the mutations with exactly this stamp have deleted, one partition after the other. `table` is the
+    /// Calls `write` with the data that the mutations with these stamps have deleted, one partition after the other. `table` is the
     /// table as it is now.
     ///
     /// # Errors
-    /// If no mutation has this stamp, the snapshot or the log cannot be read, or `write` fails.
+    /// If a stamp has no mutation, the snapshot or the log cannot be read, or `write` fails.
     #[doc(hidden)]
     pub fn undo(
         &self,
         (checkpoints, log): (&[Store], &ChangeLog<'_>),
         (table, now_s): (&Table, i64),
+        stamps: &BTreeSet<u64>,
         mut write: impl FnMut(Partition) -> Result<(), String>,
     ) -> Result<(), String> {
         if table.table != self.table {
             return Err("the table was truncated after that deletion".into());
         }
-        let mut deletions = BTreeMap::<Bytes, Partition>::new();
-        self.visit(
-            log,
-            |stamp| stamp == self.until,
-            |Mutation { partition, .. }, _| {
+        let (mut deletions, mut missing) = (BTreeMap::<Bytes, Partition>::new(), stamps.clone());
+        self.visit(log, |stamp, Mutation { partition, .. }, _| {
+            if stamps.contains(&stamp) {
+                missing.remove(&stamp);
                 let empty = Partition::empty(partition.token, partition.key.clone());
-                merge_partition(deletions.entry(partition.key.clone()).or_insert(empty), partition);
-                Ok(())
-            },
-        )?;
-        if deletions.is_empty() {
-            return Err(format!("no write in {}.{}_changes has the stamp {}", table.keyspace, table.name, self.until));
+                merge_partition(
+                    deletions.entry(partition.key.clone()).or_insert(empty),
+                    keep(partition, Part::Deletions),
+                );
+            }
+            Ok(())
+        })?;
+        if let Some(stamp) = missing.first() {
+            return Err(format!("no write in {}.{}_changes has the stamp {stamp}", table.keyspace, table.name));
         }
-        let (mut reader, mut held_bytes) = (TableReader::new(checkpoints, table)?, 0);
-        self.visit(log, |stamp| stamp < self.until, |mutation, size_bytes| {
+        let (mut reader, mut held_bytes) =
+            (TableReader::new(if self.is_truncated { &[] } else { checkpoints }, table)?, 0);
+        self.visit(log, |stamp, mut mutation, size_bytes| {
             if !deletions.contains_key(&mutation.partition.key) {
                 return Ok(());
             }
             held_bytes += size_bytes;
             if held_bytes > CHANGES_MIB_MAX << 20 {
-                return Err(format!("the deleted partitions have over {CHANGES_MIB_MAX} MiB of changes since the snapshot. Nothing was written"));
+                return Err(format!("those partitions have over {CHANGES_MIB_MAX} MiB of changes since the snapshot"));
+            }
+            if stamps.contains(&stamp) {
+                mutation.partition = keep(mutation.partition, Part::Values);
             }
             reader.add(mutation).map_err(|error| error.to_string())
         })?;
@@ -71,18 +80,18 @@ impl PointInTime {
         Ok(())
     }
 
-    /// Calls `take` with each published mutation whose stamp is wanted, and with its size in bytes.
+    /// Calls `take` with the stamp, the content and the size in bytes of each published mutation.
     fn visit(
         &self,
         log: &ChangeLog<'_>,
-        is_wanted: impl Fn(u64) -> bool,
-        mut take: impl FnMut(Mutation, usize) -> Result<(), String>,
+
+        mut take: impl FnMut(u64, Mutation, usize) -> Result<(), String>,
     ) -> Result<(), String> {
         let mut visit = |block: &Block| {
-            block.items.iter().filter(|item| item.kind.is_mutation() && is_wanted(item.id.stamp)).try_for_each(|item| {
+            block.items.iter().filter(|item| item.kind.is_mutation()).try_for_each(|item| {
                 let mutation =
                     Mutation::decode(&item.content).map_err(|error| format!("a logged change is damaged: {error}"))?;
-                if mutation.table == self.table { take(mutation, item.content.len()) } else { Ok(()) }
+                if mutation.table == self.table { take(item.id.stamp, mutation, item.content.len()) } else { Ok(()) }
             })
         };
         (0..).zip(&self.sequences).try_for_each(|(shard, sequences)| log.visit(shard, *sequences, &mut visit))
@@ -138,9 +147,36 @@ impl Loss<'_> {
     }
 }
 
-/// The timestamp with which a write to a column deletes a cell. To replace a collection is no deletion.
-fn deleted_us(written: &ColumnData, cell: &Cell) -> Option<i64> {
-    let whole = written.deletion.filter(|_| written.cells.is_empty()).map(|deletion| deletion.timestamp_us);
-    let own = written.cells.binary_search_by(|own| own.path.cmp(&cell.path)).ok().map(|at| &written.cells[at]);
-    whole.max(own.filter(|own| matches!(own.content, CellContent::Tombstone { .. })).map(|own| own.timestamp_us))
+/// The timestamp with which the deletions in a column delete a cell.
+fn deleted_us(deletions: &ColumnData, cell: &Cell) -> Option<i64> {
+    let own = deletions.cells.binary_search_by(|own| own.path.cmp(&cell.path)).ok();
+    deletions.deletion.map(|deletion| deletion.timestamp_us).max(own.map(|at| deletions.cells[at].timestamp_us))
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Part {
+    Deletions,
+    Values,
+}
+
+/// One part of a write. The tombstone that replaces a collection belongs to the values.
+fn keep(mut partition: Partition, part: Part) -> Partition {
+    let keeps_deletions = part == Part::Deletions;
+    partition.deletion.take_if(|_| !keeps_deletions);
+    partition.range_tombstones.retain(|_| keeps_deletions);
+    let keep_row = |row: &mut Row| {
+        row.deletion.take_if(|_| !keeps_deletions);
+        row.marker.take_if(|_| keeps_deletions);
+        row.columns.retain_mut(|ColumnData { deletion, cells, .. }| {
+            deletion.take_if(|deletion| {
+                cells.iter().any(|cell| cell.timestamp_us > deletion.timestamp_us) == keeps_deletions
+            });
+            cells.retain(|cell| matches!(cell.content, CellContent::Tombstone { .. }) == keeps_deletions);
+            deletion.is_some() || !cells.is_empty()
+        });
+        !row_is_empty(row)
+    };
+    partition.static_row.take_if(|row| !keep_row(row));
+    partition.rows.retain_mut(|(_, row)| keep_row(row));
+    partition
 }

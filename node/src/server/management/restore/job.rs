@@ -103,7 +103,7 @@ impl Job {
             Some((log, until)) => {
                 let (rewind, stores, note) =
                     until::rewind(&self.node, (&mut backup, stores), &selection, log, until).await?;
-                if self.request.is_undo {
+                if !self.request.undo.is_empty() {
                     self.tracker.update(|progress| progress.notes.extend(notes));
                     return self.undo(stores, rewind, record).await;
                 }
@@ -164,7 +164,7 @@ impl Job {
             notes.push("Resuming an interrupted restore.".into());
         }
         let roles = backup.metadata.roles.by_name.len();
-        if roles > 0 && !self.request.has_roles && !self.request.is_undo {
+        if roles > 0 && !self.request.has_roles && self.request.undo.is_empty() {
             notes.push(format!("The snapshot's {roles} roles and their grants are left out: --roles restores them."));
         }
         notes

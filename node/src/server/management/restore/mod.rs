@@ -17,6 +17,7 @@ mod undo;
 mod until;
 mod writer;
 
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -66,8 +67,8 @@ pub struct RestoreRequest {
     pub has_roles: bool,
     /// Restore the table as it was at this time, with the help of its change stream.
     pub until: Option<Until>,
-    /// Write only what the deletion with the stamp `until` has removed, into the existing table.
-    pub is_undo: bool,
+    /// Write only what the deletions with these stamps have removed, into the existing table. `until` is the first stamp.
+    pub undo: BTreeSet<u64>,
     /// A later backup, whose change stream is used instead of this cluster's: its directory or URL, or its name.
     pub changes_from: Option<(PathBuf, Option<String>)>,
 }

@@ -17,7 +17,10 @@ impl Job {
         self.tracker
             .update(|progress| (progress.tables, progress.table, progress.names) = (1, name.clone(), vec![name]));
         let (node, store, tracker) = (self.node.clone(), self.world.store.clone(), self.tracker.clone());
-        on_thread(move || Writer::new(&node, &store, &tracker, record).write_deleted(&checkpoints, &rewind, &target))
-            .await?
+        let stamps = self.request.undo.clone();
+        on_thread(move || {
+            Writer::new(&node, &store, &tracker, record).write_deleted(&checkpoints, &rewind, &target, &stamps)
+        })
+        .await?
     }
 }

@@ -1,6 +1,6 @@
 //! Writes the data in a snapshot's checkpoints to the replicas that own it now.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -116,14 +116,21 @@ impl<'a> Writer<'a> {
         Ok(())
     }
 
-    /// Writes the data that the deletion at the point in time has removed.
-    pub fn write_deleted(mut self, checkpoints: &[Store], rewind: &Rewind, target: &Arc<Table>) -> Result<(), String> {
+    /// Writes the data that the deletions with these stamps have removed.
+    pub fn write_deleted(
+        mut self,
+        checkpoints: &[Store],
+        rewind: &Rewind,
+        target: &Arc<Table>,
+        stamps: &BTreeSet<u64>,
+    ) -> Result<(), String> {
         let (now_s, mut last_key) = (self.node.clock().now_us() / 1_000_000, None);
-        rewind.point.undo((checkpoints, &rewind.log), (target, now_s), |partition| {
+        rewind.point.undo((checkpoints, &rewind.log), (target, now_s), stamps, |partition| {
             self.count(last_key.replace(partition.key.clone()).is_none_or(|last| last != partition.key).into(), 0);
             self.write_change(partition, target)
         })?;
-        last_key.ok_or("that write has deleted nothing that would be alive now")?;
+        last_key
+            .ok_or("that write has deleted nothing that is missing now, or another deletion covers the same data")?;
         self.wait_for(0, target)?;
         self.tracker.update(|progress| progress.tables_done += 1);
         Ok(())
