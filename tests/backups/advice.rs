@@ -67,3 +67,30 @@ fn a_backup_is_restored_once_the_foreign_directory_is_removed() {
     admin_ok(node, &restore);
     assert_eq!(keys(node, "copy.t").len(), 3);
 }
+
+#[test]
+fn a_snapshot_is_taken_again_and_restored_table_by_table_or_without_its_manifest() {
+    let mut cluster = Cluster::of("restore-advice-again", 1);
+    let (node, saved) = (cluster.address(0), cluster.folder().join("saved"));
+    super::create(node, "ks", 1);
+    run(node, ["CREATE TABLE ks.u (k int PRIMARY KEY, v text)"]);
+    admin_ok(node, &["snapshot", "--name", "base"]);
+    ["ks.t", "ks.u"].into_iter().for_each(|table| insert(node, table, 0..3));
+    admin_ok(node, &["drop-snapshot", "base"]);
+    admin_ok(node, &["snapshot", "--name", "again"]);
+    for table in ["t", "u"] {
+        admin_ok(node, &["restore", "again", &format!("ks.{table}"), "--into", "copy"]);
+        assert_eq!(keys(node, &format!("copy.{table}")).len(), 3);
+    }
+
+    let data = cluster.node(0).data_dir.clone();
+    cluster.node(0).stop();
+    super::copy(&data.join("snapshots/again"), &saved);
+    super::copy(&saved, &data);
+    std::fs::remove_file(data.join("part.json")).unwrap();
+    let marker = data.join("CHECKPOINT");
+    assert!(cluster.node(0).refused().contains(&format!("delete {}", marker.display())));
+    std::fs::remove_file(marker).unwrap();
+    cluster.node(0).start();
+    assert_eq!(keys(node, "ks.t").len(), 3);
+}

@@ -1,6 +1,7 @@
 //! Follows the advice of a migration that cannot run.
 
 use super::{Migration, SUPERUSER, node_with_logins};
+use crate::harness::wait_until;
 use crate::operators::Client;
 
 #[test]
@@ -27,4 +28,37 @@ fn a_migration_runs_after_its_advice_and_the_target_loses_no_index() {
     for table in ["copied", "present"] {
         assert_eq!(migration.target.lines(&format!("SELECT k FROM shop.{table} WHERE v = 2")), ["1"]);
     }
+}
+
+#[test]
+fn a_migration_runs_once_the_refused_objects_are_created_by_hand() {
+    let source = node_with_logins("migration-by-hand-source");
+    let migration =
+        Migration::between(source.address(0), Client::connect(source.address(0), SUPERUSER), "migration-by-hand");
+    let objects = [
+        "CREATE KEYSPACE shop WITH replication = {'class': 'SimpleStrategy', 'replication_factor': 1}",
+        "CREATE TYPE shop.size (cm int)",
+        "CREATE TABLE shop.t (k int PRIMARY KEY, v int, s size)",
+        "CREATE INDEX by_v ON shop.t (v)",
+        "CREATE MATERIALIZED VIEW shop.copy AS SELECT * FROM shop.t WHERE k IS NOT NULL PRIMARY KEY (k)",
+    ];
+    objects.into_iter().for_each(|statement| _ = migration.source.run(statement));
+    migration.source.run("INSERT INTO shop.t (k, v, s) VALUES (1, 2, {cm: 3})");
+    migration.target.run("CREATE ROLE owner WITH LOGIN = true AND SUPERUSER = true AND PASSWORD = 'owner-password'");
+    let owner = Client::connect(migration.cluster.address(0), Some(("owner", "owner-password")));
+    owner.run("ALTER ROLE cassandra WITH SUPERUSER = false");
+    owner.run("GRANT SELECT, MODIFY ON ALL KEYSPACES TO cassandra");
+
+    for (statement, noun) in objects.into_iter().zip(["keyspace", "type", "table", "index", "view"]) {
+        assert!(migration.run(&["--no-roles"], 2).contains(&format!("the {noun} yourself")));
+        owner.run(statement);
+    }
+    migration.run(&["--no-roles"], 0);
+    assert_eq!(owner.lines("SELECT s.cm FROM shop.t WHERE v = 2"), ["3"]);
+    wait_until("the view has the row", || {
+        owner
+            .runtime
+            .block_on(owner.session.cql("SELECT k FROM shop.copy", ()).run())
+            .is_ok_and(|found| found.rows().len() == 1)
+    });
 }

@@ -48,4 +48,8 @@ fn a_group_goes_on_and_a_restore_warns() {
     events.extend(shop.export("shop.orders --group g"));
     assert_eq!(rebuild(&events), shop.rows("shop.orders"));
     assert!(shop.restore("before", &moment, "rescue").contains("clocks have been ahead"));
+
+    admin_ok(shop.cluster.address(0), &["accept-clocks"]);
+    shop.restore("before", &shop.moment(), "accepted");
+    assert_eq!(shop.rows("accepted.orders"), shop.rows("shop.orders"));
 }
