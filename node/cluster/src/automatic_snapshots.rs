@@ -54,7 +54,7 @@ impl ClusterSnapshot {
         })
     }
 
-    /// Those of the kept tables that are the logs of change streams.
+    /// The logs of change streams among the kept tables.
     #[doc(hidden)]
     pub fn kept_streams(&self) -> impl Iterator<Item = TableId> {
         let tables = self.automatic.iter().flat_map(|automatic| &automatic.tables);

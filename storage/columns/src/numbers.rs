@@ -36,7 +36,7 @@ pub(crate) struct Plan {
     values: Vec<i64>,
     /// The index of the earlier series, and of its scale.
     reference: Option<(usize, usize)>,
-    /// The first number, if the others are differences.
+    /// The first number, if the later numbers are stored as differences.
     first: Option<i64>,
     base: i64,
     /// A common factor of the distances.

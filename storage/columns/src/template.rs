@@ -8,7 +8,7 @@ pub(crate) const TEMPLATES_MAX: usize = 1_024;
 /// Maximum number of columns that make up a key.
 pub(crate) const KEY_COLUMNS_MAX: usize = 16;
 
-/// What follows the constant bytes of a template. `C` identifies a column.
+/// The variable part after the constant bytes of a template. `C` identifies a column.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Step<C> {
     /// The next number of a column, as a signed varint.

@@ -19,7 +19,7 @@ const WINDOWS_PER_LIFE: Range<i64> = 6..48;
 const LATE_SHARE: i64 = 8;
 const LATE_S: i64 = 2;
 
-/// What decides about new windows. Times are in seconds.
+/// The parameters of new windows. Times are in seconds.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Plan {
     pub window_s: i64,

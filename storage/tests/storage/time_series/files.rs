@@ -1,4 +1,4 @@
-//! What windows and columns do to RocksDB's files.
+//! Tests RocksDB's files with time windows and column blocks.
 
 use std::path::Path;
 use std::sync::Arc;

@@ -28,7 +28,7 @@ pub(super) fn rows(reports: &Reports, cluster: &ClusterState) -> Vec<ReportRow> 
     cluster.tables_and_views().map(|table| of_table(table)).collect()
 }
 
-/// What the table's oldest expired data waits for.
+/// The reason why the table's oldest expired data is still stored.
 fn obstacle(
     Reports { node, world, .. }: &Reports,
     cluster: &ClusterState,
