@@ -127,10 +127,14 @@ fn a_stalled_stream_waits_for_the_only_replica_of_a_former_replication_factor() 
     set_factor(&mut script, 3);
     script.crash(holder);
     script.deliver_all();
-    assert!(!passes_write(&mut script, publisher));
+    let written_us = script.now_us();
+    script.run_for(20_000);
+    let (changes, until_us) = progress(&mut script, publisher);
+    assert_eq!(changes, 2, "only the two alterations are published");
+    assert!(until_us <= written_us);
     script.start(&[holder]);
     script.run_for(20_000);
-    assert_eq!(progress(&mut script, publisher).0, 1);
+    assert_eq!(progress(&mut script, publisher).0, 3);
     script.crash(holder);
     script.run_for(30_000);
     assert_marks_advance(&mut script, &[publisher], false);
